@@ -3,9 +3,9 @@
 #include "api/arguments.h"
 
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "etf/utf8.h"
-#include "etf/writer.h"
 #include "registry/custom.h"
 #include "registry/options.h"
 #include "settings/value.h"
@@ -30,9 +30,7 @@ int arguments_fail_key(struct buf *reason, struct bytes key)
     if (key.size > KEY_SHOWN_MAX) {
         return arguments_fail(reason, "unknown_option");
     }
-    etf_put_tuple(reason, 2);
-    etf_put_atom(reason, "unknown_option");
-    etf_put_raw(reason, key);
+    TERM_PUT_TUPLE(reason, OF_ATOM("unknown_option"), OF_RAW(key));
     return ERR_BADARG;
 }
 
@@ -190,10 +188,9 @@ int arguments_nodes(struct bytes raw, struct bytes *ret_nodes,
 int arguments_number(struct bytes raw, uint64_t min, uint64_t max,
                      uint64_t *ret_value)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     uint64_t value;
 
-    if (etf_read_u64(&reader, &value) != 0 || value < min || value > max) {
+    if (TERM_MATCH(raw, AS_U64(&value)) != 0 || value < min || value > max) {
         return ERR_BADARG;
     }
     *ret_value = value;
@@ -258,7 +255,7 @@ int arguments_needs(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     request->raw_resources = raw;
-    if (options_have(raw, "custom") && request->since < API_PLACEMENT_SINCE) {
+    if (term_has(raw, "custom") && request->since < API_PLACEMENT_SINCE) {
         request->since = API_PLACEMENT_SINCE;
     }
     return arguments_resources(raw, &request->resources, reason);

@@ -3,6 +3,7 @@
 
 #include "api/arguments.h"
 #include "base/err.h"
+#include "etf/term.h"
 #include "registry/backups.h"
 
 #include <stddef.h>
@@ -62,10 +63,9 @@ static int take_value(struct bytes raw, const struct key *key,
 static int take_pair(struct bytes name, struct bytes raw,
                      struct api_request *request, struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(name);
     uint64_t timeout_ms;
 
-    if (etf_take_atom(&reader, "timeout")) {
+    if (term_is(name, "timeout")) {
         if (arguments_number(raw, 1, API_TIMEOUT_MS_MAX, &timeout_ms) != 0) {
             return arguments_fail(reason, "timeout");
         }
@@ -73,7 +73,7 @@ static int take_pair(struct bytes name, struct bytes raw,
         return 0;
     }
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        if (etf_take_atom(&reader, keys[i].name)) {
+        if (term_is(name, keys[i].name)) {
             return take_value(raw, &keys[i], request) == 0
                        ? 0
                        : arguments_fail(reason, keys[i].name);

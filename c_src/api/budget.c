@@ -3,7 +3,8 @@
  * the stored options; quorate_spec:check_budget/1 has the same rules. */
 #include "api/arguments.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 
 enum {
     BUDGET_SINCE = 4,        /* a cluster version */
@@ -13,27 +14,23 @@ enum {
 
 static bool is_limit(struct bytes key, struct bytes value)
 {
-    struct etf_reader name = etf_reader_of(key);
     uint64_t number;
 
-    if (etf_take_atom(&name, "memory")) {
+    if (term_is(key, "memory")) {
         return arguments_number(value, 1, MEMORY_MIB_MAX, &number) == 0;
     }
-    return (etf_take_atom(&name, "processes") ||
-            etf_take_atom(&name, "messages") ||
-            etf_take_atom(&name, "reductions")) &&
+    return (term_is(key, "processes") || term_is(key, "messages") ||
+            term_is(key, "reductions")) &&
            arguments_number(value, 1, INT64_MAX, &number) == 0;
 }
 
 static bool is_action(struct bytes key, struct bytes value)
 {
-    struct etf_reader name = etf_reader_of(key);
     struct etf_reader action = etf_reader_of(value);
 
-    return etf_take_atom(&name, "action") &&
-           (etf_take_atom(&action, "report") ||
-            etf_take_atom(&action, "restart") ||
-            etf_take_atom(&action, "stop"));
+    return term_is(key, "action") && (etf_take_atom(&action, "report") ||
+                                      etf_take_atom(&action, "restart") ||
+                                      etf_take_atom(&action, "stop"));
 }
 
 int arguments_budget(struct bytes raw, struct api_request *request,
@@ -57,9 +54,7 @@ int arguments_budget(struct bytes raw, struct api_request *request,
         if (is_limit(key, value)) {
             has_limit = true;
         } else if (!is_action(key, value)) {
-            etf_put_tuple(reason, 2);
-            etf_put_atom(reason, "budget");
-            etf_put_raw(reason, key);
+            TERM_PUT_TUPLE(reason, OF_ATOM("budget"), OF_RAW(key));
             return ERR_BADARG;
         }
     }

@@ -3,6 +3,7 @@
 
 #include "api/arguments.h"
 #include "base/err.h"
+#include "etf/term.h"
 
 /* Each function takes `timeout`, and these options. */
 static const struct {
@@ -76,19 +77,18 @@ int config_each_pair(struct bytes raw, config_pair_cb *take, void *arg)
 /* Returns the name of an option that the function takes, or NULL. */
 static const char *name_of(enum api_type type, struct bytes key)
 {
-    struct etf_reader reader = etf_reader_of(key);
     const size_t names_max = sizeof(taken[0].names) / sizeof(taken[0].names[0]);
 
     for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++) {
         for (size_t n = 0; taken[i].type == type && n < names_max; n++) {
             const char *name = taken[i].names[n];
 
-            if (name != NULL && etf_take_atom(&reader, name)) {
+            if (name != NULL && term_is(key, name)) {
                 return name;
             }
         }
     }
-    return etf_take_atom(&reader, "timeout") ? "timeout" : NULL;
+    return term_is(key, "timeout") ? "timeout" : NULL;
 }
 
 static bool take_u32(struct bytes raw, uint64_t min, uint64_t max,

@@ -4,6 +4,7 @@
 #include "api/arguments.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "etf/match.h"
 #include "registry/options.h"
 
 #include <stddef.h>
@@ -59,14 +60,13 @@ static unsigned function_of(enum api_type type)
 /* Reads an integer or a float from 0 to 100. */
 static int read_percent(struct bytes raw, uint64_t *ret_share)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     double percent;
 
     if (arguments_number(raw, 0, 100, ret_share) == 0) {
         *ret_share *= PERCENT;
         return 0;
     }
-    if (etf_read_double(&reader, &percent) != 0 ||
+    if (TERM_MATCH(raw, AS_DOUBLE(&percent)) != 0 ||
         !(percent >= 0 && percent <= 100)) {
         return ERR_BADARG;
     }
@@ -77,7 +77,6 @@ static int read_percent(struct bytes raw, uint64_t *ret_share)
 static int take_value(struct bytes raw, const struct key *key,
                       struct deployment_options *options)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     void *field = (uint8_t *)options + key->offset;
     uint64_t number = 0;
     struct buf no_text;
@@ -89,7 +88,7 @@ static int take_value(struct bytes raw, const struct key *key,
         return arguments_id(raw, key->name, options->text, field, &no_text);
     }
     if (key->type == KEY_BOOL) {
-        rv = etf_read_bool(&reader, &is_true);
+        rv = TERM_MATCH(raw, AS_BOOL(&is_true));
         *(uint8_t *)field = is_true;
         return rv;
     }
@@ -103,20 +102,19 @@ static int take_value(struct bytes raw, const struct key *key,
 static int take_pair(struct bytes name, struct bytes raw, enum api_type type,
                      struct deployment_options *options, struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(name);
     uint64_t timeout_ms;
 
-    if (etf_take_atom(&reader, "traceparent")) {
+    if (term_is(name, "traceparent")) {
         return 0;
     }
-    if (etf_take_atom(&reader, "timeout")) {
+    if (term_is(name, "timeout")) {
         return arguments_number(raw, 1, API_TIMEOUT_MS_MAX, &timeout_ms) == 0
                    ? 0
                    : arguments_fail(reason, "timeout");
     }
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         if ((keys[i].functions & function_of(type)) != 0 &&
-            etf_take_atom(&reader, keys[i].name)) {
+            term_is(name, keys[i].name)) {
             return take_value(raw, &keys[i], options) == 0
                        ? 0
                        : arguments_fail(reason, keys[i].name);
@@ -167,7 +165,7 @@ int deployment_take_options(struct bytes raw, struct api_request *request,
         return rv;
     }
     request->plan = raw;
-    if (options_find(raw, "timeout", &timeout) &&
+    if (term_find(raw, "timeout", &timeout) &&
         arguments_number(timeout, 1, API_TIMEOUT_MS_MAX, &timeout_ms) == 0) {
         request->timeout_ms = (uint32_t)timeout_ms;
     }

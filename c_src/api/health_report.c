@@ -2,29 +2,20 @@
 #include "api/health_report.h"
 
 #include "api/results.h"
-#include "etf/writer.h"
-
-static void put_text(struct buf *buf, const char *key, struct bytes text)
-{
-    etf_put_atom(buf, key);
-    etf_put_binary(buf, text);
-}
+#include "etf/build.h"
 
 static void put_finding(struct buf *buf, const struct health_finding *finding)
 {
-    etf_put_map(buf, 8);
-    etf_put_atom(buf, "name");
-    etf_put_atom_bytes(buf, finding->name);
-    etf_put_atom(buf, "severity");
-    etf_put_atom(buf, finding->is_critical ? "critical" : "warning");
-    etf_put_atom(buf, "about");
-    results_put_node(buf, finding->about);
-    etf_put_atom(buf, "since");
-    etf_put_u64(buf, finding->since_ms);
-    put_text(buf, "detail", finding->detail);
-    put_text(buf, "meaning", bytes_of_string(finding->meaning));
-    put_text(buf, "action", bytes_of_string(finding->action));
-    put_text(buf, "advice", bytes_of_string(finding->advice));
+    struct term_map map = term_map_begin(buf);
+
+    pair_atom_bytes(&map, "name", finding->name);
+    pair_atom(&map, "severity", finding->is_critical ? "critical" : "warning");
+    pair_optional_atom(&map, "about", finding->about);
+    pair_u64(&map, "since", finding->since_ms);
+    pair_binary(&map, "detail", finding->detail);
+    pair_string(&map, "meaning", finding->meaning);
+    pair_string(&map, "action", finding->action);
+    pair_string(&map, "advice", finding->advice);
 }
 
 /* Returns the number of findings of a severity, and appends them to `buf`
@@ -50,19 +41,16 @@ void health_report_put(struct buf *buf, struct bytes member,
                        uint64_t more)
 {
     bool is_critical = each(findings, count, true, NULL) > 0;
+    struct term_map map = term_map_begin(buf);
 
-    etf_put_map(buf, 4);
-    etf_put_atom(buf, "verdict");
-    etf_put_atom(buf, is_critical ? "critical" : count > 0 ? "warning" : "ok");
-    etf_put_atom(buf, "member");
-    results_put_node(buf, member);
-    etf_put_atom(buf, "findings");
-    if (count > 0) {
-        etf_put_list(buf, (uint32_t)count);
-    }
+    pair_atom(&map, "verdict",
+              is_critical ? "critical"
+              : count > 0 ? "warning"
+                          : "ok");
+    pair_optional_atom(&map, "member", member);
+    etf_put_list(pair_key(&map, "findings"), (uint32_t)count);
     (void)each(findings, count, true, buf);
     (void)each(findings, count, false, buf);
     etf_put_nil(buf);
-    etf_put_atom(buf, "more");
-    etf_put_u64(buf, more);
+    pair_u64(&map, "more", more);
 }

@@ -5,7 +5,7 @@
 
 #include "api/arguments.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "registry/policy.h"
 
 enum {
@@ -19,11 +19,8 @@ static int fail(const struct policy_error *error, struct buf *reason)
     if (error->key.size == 0 || error->key.size > KEY_SIZE_MAX) {
         return arguments_fail(reason, "isolation");
     }
-    etf_put_tuple(reason, 2);
-    etf_put_atom(reason, "isolation");
-    etf_put_tuple(reason, 2);
-    etf_put_raw(reason, error->key);
-    etf_put_string_binary(reason, error->why);
+    TERM_PUT_TUPLE(reason, OF_ATOM("isolation"),
+                   OF_TUPLE(OF_RAW(error->key), OF_STRING(error->why)));
     return ERR_BADARG;
 }
 

@@ -5,8 +5,8 @@
 #include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "registry/merges.h"
 #include "registry/options.h"
 
@@ -83,7 +83,7 @@ static int read_term(struct etf_reader *reader, size_t size_max,
 
 static bool is_periodic(struct bytes options)
 {
-    return options_have(options, "periodic_timers");
+    return term_has(options, "periodic_timers");
 }
 
 static const char *chain_tag(struct bytes options)
@@ -157,11 +157,9 @@ int merge_take_count(struct bytes raw, struct api_request *request,
 int merge_take_seen(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    int rv = etf_read_tuple_of(&reader, 2);
+    int rv =
+        TERM_MATCH_TUPLE(raw, AS_U64(&request->epoch), AS_U64(&request->seq));
 
-    rv = rv == 0 ? etf_read_u64(&reader, &request->epoch) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &request->seq) : rv;
     return rv == 0 ? 0 : arguments_fail(reason, "version");
 }
 
@@ -218,19 +216,18 @@ void merge_put_cluster(struct buf *buf, uint64_t cluster)
 
 void merge_put_record(struct buf *buf, const struct sandbox *sandbox)
 {
+    struct term_map map;
+
     etf_put_tuple(buf, 6);
     etf_put_binary(buf, sandbox->id);
     etf_put_raw(buf, sandbox->spec);
     etf_put_raw(buf, sandbox->options);
-    etf_put_map(buf, 2);
-    etf_put_atom(buf, "cpu");
-    etf_put_u64(buf, sandbox->need.cpu);
-    etf_put_atom(buf, "memory");
-    etf_put_u64(buf, sandbox->need.memory);
+    map = term_map_begin(buf);
+    pair_u64(&map, "cpu", sandbox->need.cpu);
+    pair_u64(&map, "memory", sandbox->need.memory);
     if (sandbox->is_chained) {
-        etf_put_tuple(buf, 2);
-        etf_put_atom(buf, chain_tag(sandbox->options));
+        term_tagged(buf, chain_tag(sandbox->options));
     }
     etf_put_u64(buf, sandbox->priority);
-    etf_put_atom(buf, sandbox->has_run ? "true" : "false");
+    etf_put_bool(buf, sandbox->has_run);
 }

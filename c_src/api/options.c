@@ -5,8 +5,8 @@
 #include "api/arguments.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "placement/demands.h"
 #include "registry/release_limits.h"
 #include "settings/value.h"
@@ -71,9 +71,7 @@ static int read_seq(struct bytes raw, struct api_request *request)
 /* Whether the term is this atom. */
 static bool is_atom(struct bytes raw, const char *name)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    return etf_take_atom(&reader, name);
+    return term_is(raw, name);
 }
 
 static int read_mode(struct bytes raw, struct api_request *request)
@@ -86,11 +84,10 @@ static int read_mode(struct bytes raw, struct api_request *request)
  * registered, earliest or latest. */
 static int read_module(struct bytes raw, struct api_request *request)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes name;
 
     (void)request;
-    return etf_read_atom(&reader, &name);
+    return TERM_MATCH(raw, AS_ATOM(&name));
 }
 
 static int read_how(struct bytes raw, struct api_request *request)
@@ -172,9 +169,8 @@ static int read_consistency(struct bytes raw, struct api_request *request)
 
 static int read_node_name(struct bytes raw, struct bytes *ret_name)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes name;
-    int rv = etf_read_atom(&reader, &name);
+    int rv = TERM_MATCH(raw, AS_ATOM(&name));
 
     if (rv != 0 || name.size == 0 || name.size > REGISTRY_NODE_SIZE_MAX) {
         return ERR_BADARG;
@@ -239,13 +235,12 @@ static int read_after(struct bytes raw, struct api_request *request,
 /* Reads the beginning of an id. All ids begin with an empty prefix. */
 static int read_prefix(struct bytes raw, struct api_request *request)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     enum etf_type type = ETF_TUPLE;
     struct bytes text;
     struct buf no_text;
 
     if ((etf_type_of(raw, &type) == 0 && type == ETF_NIL) ||
-        (etf_read_binary(&reader, &text) == 0 && text.size == 0)) {
+        (TERM_MATCH(raw, AS_BINARY(&text)) == 0 && text.size == 0)) {
         return 0;
     }
     buf_init(&no_text, 0);
@@ -267,9 +262,7 @@ static int read_placement(struct bytes raw, struct api_request *request,
         return arguments_fail_key(reason, wrong);
     }
     if (rv != 0 && wrong.size > 0) {
-        etf_put_tuple(reason, 2);
-        etf_put_atom(reason, "placement");
-        etf_put_raw(reason, wrong);
+        TERM_PUT_TUPLE(reason, OF_ATOM("placement"), OF_RAW(wrong));
         return ERR_BADARG;
     }
     return rv == 0 ? 0 : arguments_fail(reason, "placement");
@@ -327,11 +320,10 @@ static int read_store(struct bytes raw, struct api_request *request)
 /* Reads the name of an application, an atom. */
 static int read_app(struct bytes raw, struct api_request *request)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes name;
 
     need_version(request, API_CHAIN_SINCE);
-    return etf_read_atom(&reader, &name) == 0 && name.size > 0 &&
+    return TERM_MATCH(raw, AS_ATOM(&name)) == 0 && name.size > 0 &&
                    name.size <= RELEASE_APP_SIZE_MAX &&
                    !bytes_is(name, "nil") && !bytes_is(name, "undefined")
                ? 0
@@ -387,11 +379,10 @@ static const struct option {
 static int read_option(struct bytes key, struct bytes value,
                        struct api_request *request, struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(key);
     const struct option *option = NULL;
     struct bytes name;
 
-    if (etf_read_atom(&reader, &name) != 0) {
+    if (TERM_MATCH(key, AS_ATOM(&name)) != 0) {
         return arguments_fail_key(reason, key);
     }
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
@@ -442,7 +433,7 @@ int arguments_options(struct bytes raw, struct api_request *request,
     int rv = 0;
 
     if ((request->function->options & API_OPTION_SPEC) != 0) {
-        (void)options_find(raw, "spec", &spec); /* has its own limit */
+        (void)term_find(raw, "spec", &spec); /* has its own limit */
     }
     if (raw.size - spec.size > REGISTRY_OPTIONS_SIZE_MAX ||
         etf_read_map(&reader, &pairs) != 0) {
@@ -459,11 +450,11 @@ int arguments_options(struct bytes raw, struct api_request *request,
     }
     /* One that exists may have checkpoints already. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
-        !options_have(raw, "checkpoint")) {
+        !term_has(raw, "checkpoint")) {
         return arguments_fail(reason, "no_checkpoint");
     }
     /* Its virtual machine ends with the lease. */
-    if (rv == 0 && options_have(raw, "isolation") &&
+    if (rv == 0 && term_has(raw, "isolation") &&
         registry_mode_of(raw) == SANDBOX_AVAILABLE) {
         return arguments_fail(reason, "isolation");
     }

@@ -4,7 +4,7 @@
 #include "api/results.h"
 #include "base/ensure.h"
 #include "base/numbers.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 
 static void put_set(struct buf *buf, const struct partition_report *report,
                     uint16_t set)
@@ -22,9 +22,7 @@ static void put_set(struct buf *buf, const struct partition_report *report,
 
 static void put_groups(struct buf *buf, const struct partition_report *report)
 {
-    if (report->group_count > 0) {
-        etf_put_list(buf, report->group_count);
-    }
+    etf_put_list(buf, report->group_count);
     for (uint32_t i = 0; i < report->group_count; i++) {
         put_set(buf, report, report->groups[i]);
     }
@@ -33,44 +31,33 @@ static void put_groups(struct buf *buf, const struct partition_report *report)
 
 static void put_one_way(struct buf *buf, const struct partition_report *report)
 {
-    uint32_t count = 0;
+    struct term_list list = term_list_begin(buf);
 
-    for (uint32_t i = 0; i < report->member_count; i++) {
-        count += (uint32_t)__builtin_popcount(report->one_way[i]);
-    }
-    if (count > 0) {
-        etf_put_list(buf, count);
-    }
     for (uint32_t i = 0; i < report->member_count; i++) {
         for (uint32_t j = 0; j < report->member_count; j++) {
             if (has_bit(report->one_way[i], j)) {
-                etf_put_tuple(buf, 2);
+                etf_put_tuple(term_list_add(&list), 2);
                 results_put_node(buf, report->members[i].name);
                 results_put_node(buf, report->members[j].name);
             }
         }
     }
-    etf_put_nil(buf);
+    term_list_end(&list);
 }
 
 static void put_rtts(struct buf *buf, const struct partition_report *report)
 {
-    uint32_t count = 0;
+    struct term_map map = term_map_begin(buf);
+    struct term_map inner;
 
-    for (uint32_t i = 0; i < report->member_count; i++) {
-        count += report->members[i].has_rtt;
-    }
-    etf_put_map(buf, count);
     for (uint32_t i = 0; i < report->member_count; i++) {
         const struct partition_report_member *member = &report->members[i];
 
         if (member->has_rtt) {
-            results_put_node(buf, member->name);
-            etf_put_map(buf, 2);
-            etf_put_atom(buf, "last");
-            etf_put_u64(buf, member->rtt_last_us);
-            etf_put_atom(buf, "median");
-            etf_put_u64(buf, member->rtt_median_us);
+            results_put_node(pair_begin(&map), member->name);
+            inner = term_map_begin(buf);
+            pair_u64(&inner, "last", member->rtt_last_us);
+            pair_u64(&inner, "median", member->rtt_median_us);
         }
     }
 }
@@ -78,30 +65,20 @@ static void put_rtts(struct buf *buf, const struct partition_report *report)
 void partition_report_put(struct buf *buf,
                           const struct partition_report *report)
 {
+    struct term_map map;
+
     ensure(report->member_count <= PARTITION_REPORT_MEMBERS_MAX);
-    etf_put_map(buf, 10);
-    etf_put_atom(buf, "verdict");
-    etf_put_atom(buf, report->verdict);
-    etf_put_atom(buf, "since");
-    etf_put_u64(buf, report->since_ms);
-    etf_put_atom(buf, "quorum");
-    etf_put_bool(buf, report->has_quorum);
-    etf_put_atom(buf, "deadline");
-    if (report->has_deadline) {
-        etf_put_u64(buf, report->deadline_ms);
-    } else {
-        etf_put_atom(buf, "undefined");
-    }
-    etf_put_atom(buf, "expected");
-    results_put_nodes(buf, report->expected, report->expected_count);
-    etf_put_atom(buf, "missing");
-    results_put_nodes(buf, report->missing, report->missing_count);
-    etf_put_atom(buf, "unheard");
-    put_set(buf, report, report->unheard);
-    etf_put_atom(buf, "groups");
-    put_groups(buf, report);
-    etf_put_atom(buf, "one_way");
-    put_one_way(buf, report);
-    etf_put_atom(buf, "rtt");
-    put_rtts(buf, report);
+    map = term_map_begin(buf);
+    pair_atom(&map, "verdict", report->verdict);
+    pair_u64(&map, "since", report->since_ms);
+    pair_bool(&map, "quorum", report->has_quorum);
+    pair_u64_if(&map, "deadline", report->has_deadline, report->deadline_ms);
+    results_put_nodes(pair_key(&map, "expected"), report->expected,
+                      report->expected_count);
+    results_put_nodes(pair_key(&map, "missing"), report->missing,
+                      report->missing_count);
+    put_set(pair_key(&map, "unheard"), report, report->unheard);
+    put_groups(pair_key(&map, "groups"), report);
+    put_one_way(pair_key(&map, "one_way"), report);
+    put_rtts(pair_key(&map, "rtt"), report);
 }

@@ -11,9 +11,9 @@
 #include "api/stored.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 
 /* Reads a raw term of limited size. */
 static int take_term(struct bytes raw, size_t size_max, const char *what,
@@ -35,10 +35,8 @@ static bool takes_chain(enum api_type type)
 static int take_state(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
     if (request->type == API_WRITE_CHAIN) {
-        if (etf_read_binary(&reader, &raw) != 0 || raw.size == 0) {
+        if (TERM_MATCH(raw, AS_BINARY(&raw)) != 0 || raw.size == 0) {
             return arguments_fail(reason, "state");
         }
         request->is_chain = true;
@@ -52,10 +50,9 @@ static int take_state(struct bytes raw, struct api_request *request,
 static int take_number(struct bytes raw, const char *what, uint64_t *ret_number,
                        struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     uint64_t number;
 
-    if (etf_read_u64(&reader, &number) != 0 || number > INT64_MAX) {
+    if (TERM_MATCH(raw, AS_U64(&number)) != 0 || number > INT64_MAX) {
         return arguments_fail(reason, what);
     }
     *ret_number = number;
@@ -94,19 +91,16 @@ static int take_id(struct bytes raw, struct api_request *request,
 static int take_topic(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    if (etf_take_atom(&reader, "partition")) {
+    if (term_is(raw, "partition")) {
         request->topic = API_TOPIC_PARTITION;
         return 0;
     }
-    if (etf_take_atom(&reader, "traces")) {
+    if (term_is(raw, "traces")) {
         request->topic = API_TOPIC_TRACES;
         return 0;
     }
     request->topic = API_TOPIC_CLUSTERS;
-    return etf_take_atom(&reader, "clusters") ? 0
-                                              : arguments_fail(reason, "topic");
+    return term_is(raw, "clusters") ? 0 : arguments_fail(reason, "topic");
 }
 
 static int take_reference(struct bytes raw, struct api_request *request,
@@ -151,18 +145,15 @@ static int take_mfa(struct bytes raw, struct api_request *request,
 static int take_atom(struct bytes raw, const char *what, struct bytes *ret_name,
                      struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    return etf_read_atom(&reader, ret_name) == 0 ? 0
-                                                 : arguments_fail(reason, what);
+    return TERM_MATCH(raw, AS_ATOM(ret_name)) == 0
+               ? 0
+               : arguments_fail(reason, what);
 }
 
 static int take_binary(struct bytes raw, const char *what,
                        struct bytes *ret_bytes, struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    return etf_read_binary(&reader, ret_bytes) == 0
+    return TERM_MATCH(raw, AS_BINARY(ret_bytes)) == 0
                ? 0
                : arguments_fail(reason, what);
 }
@@ -444,8 +435,7 @@ int api_fail_term(int err, const char *what, struct buf *error_reason)
 {
     bool is_deep = err == ERR_LIMIT;
 
-    etf_put_tuple(error_reason, 2);
-    etf_put_atom(error_reason, is_deep ? "limit" : "equal_keys");
+    term_tagged(error_reason, is_deep ? "limit" : "equal_keys");
     return arguments_fail(error_reason, is_deep ? "depth" : what);
 }
 

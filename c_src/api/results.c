@@ -4,43 +4,14 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "registry/conflict_copies.h"
 
 /* --- Parts ---------------------------------------------------------------- */
 
-static void put_key_u64(struct buf *buf, const char *key, uint64_t value)
+static void put_silence(struct term_map *map, uint64_t silent_ms)
 {
-    etf_put_atom(buf, key);
-    etf_put_u64(buf, value);
-}
-
-static void put_silence(struct buf *buf, uint64_t silent_ms)
-{
-    if (silent_ms == RESULTS_NEVER_HEARD) {
-        etf_put_atom(buf, "silent_ms");
-        etf_put_atom(buf, "undefined");
-    } else {
-        put_key_u64(buf, "silent_ms", silent_ms);
-    }
-}
-
-static void put_key_atom(struct buf *buf, const char *key, const char *value)
-{
-    etf_put_atom(buf, key);
-    etf_put_atom(buf, value);
-}
-
-static void put_key_bool(struct buf *buf, const char *key, bool value)
-{
-    etf_put_atom(buf, key);
-    etf_put_bool(buf, value);
-}
-
-static void put_key_node(struct buf *buf, const char *key, struct bytes name)
-{
-    etf_put_atom(buf, key);
-    results_put_node(buf, name);
+    pair_u64_if(map, "silent_ms", silent_ms != RESULTS_NEVER_HEARD, silent_ms);
 }
 
 /* Appends a raw term, or `undefined` if it is empty. */
@@ -55,18 +26,13 @@ static void put_raw_or_undefined(struct buf *buf, struct bytes raw)
 
 static void put_pair(struct buf *buf, uint64_t first, uint64_t second)
 {
-    etf_put_tuple(buf, 2);
-    etf_put_u64(buf, first);
-    etf_put_u64(buf, second);
+    TERM_PUT_TUPLE(buf, OF_U64(first), OF_U64(second));
 }
 
 /* Appends {error, {Atom, ...}} up to the atom. */
 static void put_error_head(struct buf *buf, const char *atom)
 {
-    etf_put_tuple(buf, 2);
-    etf_put_atom(buf, "error");
-    etf_put_tuple(buf, 2);
-    etf_put_atom(buf, atom);
+    TERM_PUT_TUPLE(buf, OF_ATOM("error"), OF_TUPLE(OF_ATOM(atom), OF_NEXT));
 }
 
 /* --- ok and errors -------------------------------------------------------- */
@@ -85,9 +51,7 @@ void results_put_ok_tuple(struct buf *buf, uint32_t arity)
 
 void results_put_error(struct buf *buf, const char *atom)
 {
-    etf_put_tuple(buf, 2);
-    etf_put_atom(buf, "error");
-    etf_put_atom(buf, atom);
+    TERM_PUT_TUPLE(buf, OF_ATOM("error"), OF_ATOM(atom));
 }
 
 void results_put_error_code(struct buf *buf, int err)
@@ -168,9 +132,7 @@ static void put_sandbox_status(struct buf *buf, const struct sandbox *sandbox)
         etf_put_atom(buf, "stopping");
         break;
     case SANDBOX_FAILED:
-        etf_put_tuple(buf, 2);
-        etf_put_atom(buf, "failed");
-        put_raw_or_undefined(buf, sandbox->reason);
+        put_raw_or_undefined(term_tagged(buf, "failed"), sandbox->reason);
         break;
     case SANDBOX_SLEEPING:
         etf_put_atom(buf, "sleeping");
@@ -178,78 +140,68 @@ static void put_sandbox_status(struct buf *buf, const struct sandbox *sandbox)
     }
 }
 
-static void put_sandbox_pairs(struct buf *buf, const struct sandbox *sandbox)
+/* Returns the map, for further pairs. */
+static struct term_map put_sandbox_map(struct buf *buf,
+                                       const struct sandbox *sandbox)
 {
     const struct worker *worker = sandbox->worker;
+    struct term_map map = term_map_begin(buf);
 
-    etf_put_atom(buf, "id");
-    etf_put_binary(buf, sandbox->id);
-    put_key_u64(buf, "epoch", sandbox->epoch);
-    etf_put_atom(buf, "status");
-    put_sandbox_status(buf, sandbox);
-    put_key_node(buf, "worker",
-                 worker != NULL ? worker->name : bytes_of(NULL, 0));
-    etf_put_atom(buf, "pid");
-    put_raw_or_undefined(buf, sandbox->pid);
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    put_sandbox_status(pair_key(&map, "status"), sandbox);
+    pair_optional_atom(&map, "worker",
+                       worker != NULL ? worker->name : bytes_of(NULL, 0));
+    pair_optional_raw(&map, "pid", sandbox->pid);
     if (sandbox->is_moving) {
-        put_key_bool(buf, "moving", true);
+        pair_bool(&map, "moving", true);
     }
     if (sandbox->is_pinned) {
-        put_key_bool(buf, "pinned", true);
+        pair_bool(&map, "pinned", true);
     }
-}
-
-/* Begins a map with the pairs of a sandbox, and further ones. */
-static void put_sandbox_map(struct buf *buf, const struct sandbox *sandbox,
-                            uint32_t further)
-{
-    etf_put_map(buf, 5U + sandbox->is_moving + sandbox->is_pinned + further);
-    put_sandbox_pairs(buf, sandbox);
+    return map;
 }
 
 void results_put_sandbox(struct buf *buf, const struct sandbox *sandbox)
 {
-    put_sandbox_map(buf, sandbox, 0);
+    put_sandbox_map(buf, sandbox);
 }
 
 void results_put_ok_sandbox(struct buf *buf, const struct sandbox *sandbox)
 {
-    results_put_ok_tuple(buf, 2);
-    results_put_sandbox(buf, sandbox);
+    results_put_sandbox(term_tagged(buf, "ok"), sandbox);
 }
 
 void results_put_local_sandbox(struct buf *buf, const struct sandbox *sandbox,
                                uint64_t applied_index, uint64_t silent_ms)
 {
-    results_put_ok_tuple(buf, 2);
-    put_sandbox_map(buf, sandbox, 3);
-    put_key_atom(buf, "consistency", "local");
-    put_key_u64(buf, "applied_index", applied_index);
-    put_silence(buf, silent_ms);
+    struct term_map map = put_sandbox_map(term_tagged(buf, "ok"), sandbox);
+
+    pair_atom(&map, "consistency", "local");
+    pair_u64(&map, "applied_index", applied_index);
+    put_silence(&map, silent_ms);
 }
 
 void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
                                 uint64_t silent_ms)
 {
-    put_sandbox_map(buf, sandbox, 1);
-    put_silence(buf, silent_ms);
+    struct term_map map = put_sandbox_map(buf, sandbox);
+
+    put_silence(&map, silent_ms);
 }
 
 void results_put_conflict(struct buf *buf, const struct copy *copy)
 {
-    etf_put_map(buf, 8);
-    put_key_u64(buf, "copy", copy->number);
-    etf_put_atom(buf, "id");
-    etf_put_binary(buf, copy->id);
-    put_key_u64(buf, "epoch", copy->epoch);
-    put_key_u64(buf, "time", copy->time_s);
-    put_key_u64(buf, "size", copy->size);
-    put_key_atom(buf, "status",
-                 copy->restore_epoch != 0 ? "restoring" : "kept");
-    etf_put_atom(buf, "about");
-    put_raw_or_undefined(buf, copy->about);
-    etf_put_atom(buf, "outcome");
-    put_raw_or_undefined(buf, copy->outcome);
+    struct term_map map = term_map_begin(buf);
+
+    pair_u64(&map, "copy", copy->number);
+    pair_binary(&map, "id", copy->id);
+    pair_u64(&map, "epoch", copy->epoch);
+    pair_u64(&map, "time", copy->time_s);
+    pair_u64(&map, "size", copy->size);
+    pair_atom(&map, "status", copy->restore_epoch != 0 ? "restoring" : "kept");
+    pair_optional_raw(&map, "about", copy->about);
+    pair_optional_raw(&map, "outcome", copy->outcome);
 }
 
 /* --- Members and workers -------------------------------------------------- */
@@ -266,9 +218,7 @@ void results_put_node(struct buf *buf, struct bytes name)
 void results_put_nodes(struct buf *buf, const struct bytes *names, size_t count)
 {
     ensure(count <= UINT32_MAX);
-    if (count > 0) {
-        etf_put_list(buf, (uint32_t)count);
-    }
+    etf_put_list(buf, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         results_put_node(buf, names[i]);
     }
@@ -277,63 +227,55 @@ void results_put_nodes(struct buf *buf, const struct bytes *names, size_t count)
 
 void results_put_member(struct buf *buf, const struct results_member *member)
 {
-    etf_put_map(buf, 9);
-    put_key_node(buf, "name", member->name);
-    put_key_bool(buf, "up", member->is_up);
-    put_key_atom(buf, "role", member->role);
-    put_key_atom(buf, "standing", member->standing);
-    put_key_bool(buf, "outdated", member->is_outdated);
-    etf_put_atom(buf, "address");
-    etf_put_string_binary(buf, member->address);
-    etf_put_atom(buf, "version");
-    if (member->version == 0) {
-        etf_put_atom(buf, "undefined");
-    } else {
-        etf_put_u64(buf, member->version);
-    }
-    put_silence(buf, member->silent_ms);
-    put_key_bool(buf, "lost", member->is_lost);
+    struct term_map map = term_map_begin(buf);
+
+    pair_optional_atom(&map, "name", member->name);
+    pair_bool(&map, "up", member->is_up);
+    pair_atom(&map, "role", member->role);
+    pair_atom(&map, "standing", member->standing);
+    pair_bool(&map, "outdated", member->is_outdated);
+    pair_string(&map, "address", member->address);
+    pair_optional_u64(&map, "version", member->version);
+    put_silence(&map, member->silent_ms);
+    pair_bool(&map, "lost", member->is_lost);
 }
 
 void results_put_worker(struct buf *buf, const struct results_worker *worker)
 {
     const struct worker *record = worker->worker;
+    struct term_map map = term_map_begin(buf);
+    struct term_map inner;
 
-    etf_put_map(buf, 13);
-    put_key_node(buf, "name", record->name);
-    put_key_u64(buf, "lease", record->lease);
-    put_key_u64(buf, "stop_extension_ms", record->extension_ms);
-    put_key_node(buf, "member", worker->member);
-    put_key_bool(buf, "up", worker->is_up);
-    put_key_atom(buf, "serves", registry_serves_name(record->serves));
-    put_key_u64(buf, "sandboxes", record->sandbox_count);
-    etf_put_atom(buf, "capacity");
-    etf_put_map(buf, 3);
-    put_key_u64(buf, "cpu", record->capacity.cpu);
-    put_key_u64(buf, "memory", record->capacity.memory);
-    put_key_u64(buf, "sandboxes", record->sandboxes_max);
-    etf_put_atom(buf, "committed");
-    etf_put_map(buf, 2);
-    put_key_u64(buf, "cpu", record->committed.cpu);
-    put_key_u64(buf, "memory", record->committed.memory);
-    etf_put_atom(buf, "load");
-    etf_put_map(buf, LOAD_FIGURES + 1);
+    pair_optional_atom(&map, "name", record->name);
+    pair_u64(&map, "lease", record->lease);
+    pair_u64(&map, "stop_extension_ms", record->extension_ms);
+    pair_optional_atom(&map, "member", worker->member);
+    pair_bool(&map, "up", worker->is_up);
+    pair_atom(&map, "serves", registry_serves_name(record->serves));
+    pair_u64(&map, "sandboxes", record->sandbox_count);
+    inner = pair_map(&map, "capacity");
+    pair_u64(&inner, "cpu", record->capacity.cpu);
+    pair_u64(&inner, "memory", record->capacity.memory);
+    pair_u64(&inner, "sandboxes", record->sandboxes_max);
+    inner = pair_map(&map, "committed");
+    pair_u64(&inner, "cpu", record->committed.cpu);
+    pair_u64(&inner, "memory", record->committed.memory);
+    inner = pair_map(&map, "load");
     for (size_t i = 0; i < LOAD_FIGURES; i++) {
-        put_key_u64(buf, load_figure_name((enum load_figure)i),
-                    worker->load.figures[i] / 10);
+        pair_u64(&inner, load_figure_name((enum load_figure)i),
+                 worker->load.figures[i] / 10);
     }
-    put_key_u64(buf, "age_ms", worker->load_age_ms);
-    put_silence(buf, worker->silent_ms);
-    put_key_atom(buf, "standing",
-                 record->standing == WORKER_DRAINING &&
-                         record->sandbox_count == 0
-                     ? "drained"
-                     : registry_standing_name(record->standing));
-    etf_put_atom(buf, "labels");
+    pair_u64(&inner, "age_ms", worker->load_age_ms);
+    put_silence(&map, worker->silent_ms);
+    pair_atom(&map, "standing",
+              record->standing == WORKER_DRAINING && record->sandbox_count == 0
+                  ? "drained"
+                  : registry_standing_name(record->standing));
+    pair_key(&map, "labels");
     if (record->labels.size > 0) {
         etf_put_raw(buf, record->labels);
     } else {
-        etf_put_map(buf, 0);
+        term_map_begin(buf);
     }
 }
 
@@ -348,31 +290,27 @@ void results_put_whereis(struct buf *buf, const struct registered_name *name)
 
 void results_put_name(struct buf *buf, const struct registered_name *name)
 {
-    etf_put_map(buf, 4);
-    etf_put_atom(buf, "name");
-    etf_put_raw(buf, name->name);
-    etf_put_atom(buf, "pid");
-    etf_put_raw(buf, name->pid);
-    put_key_u64(buf, "epoch", name->epoch);
-    etf_put_atom(buf, "meta");
-    etf_put_raw(buf, name->meta);
+    struct term_map map = term_map_begin(buf);
+
+    pair_raw(&map, "name", name->name);
+    pair_raw(&map, "pid", name->pid);
+    pair_u64(&map, "epoch", name->epoch);
+    pair_raw(&map, "meta", name->meta);
 }
 
 void results_put_ok_name(struct buf *buf, const struct registered_name *name)
 {
-    results_put_ok_tuple(buf, 2);
-    results_put_name(buf, name);
+    results_put_name(term_tagged(buf, "ok"), name);
 }
 
 void results_put_replicated(struct buf *buf, uint64_t epoch, uint64_t seq,
                             uint32_t replicas)
 {
-    results_put_ok_tuple(buf, 2);
-    etf_put_map(buf, 3);
-    etf_put_atom(buf, "version");
-    put_pair(buf, epoch, seq);
-    put_key_u64(buf, "replicas", replicas);
-    put_key_atom(buf, "durability", "majority_disk");
+    struct term_map map = term_map_begin(term_tagged(buf, "ok"));
+
+    put_pair(pair_key(&map, "version"), epoch, seq);
+    pair_u64(&map, "replicas", replicas);
+    pair_atom(&map, "durability", "majority_disk");
 }
 
 void results_put_state(struct buf *buf, struct bytes state, uint64_t epoch,
@@ -395,31 +333,26 @@ void results_end_state(struct buf *buf, uint64_t epoch, uint64_t seq)
 
 /* --- Selection ------------------------------------------------------------ */
 
-static void put_key_score(struct buf *buf, uint32_t score_milli)
-{
-    etf_put_atom(buf, "score");
-    etf_put_double(buf, score_milli / 1000.0);
-}
-
 void results_put_selected(struct buf *buf,
                           const struct placement_candidate *candidates,
                           const struct bytes *names, size_t count,
                           size_t chosen)
 {
+    struct term_map map;
+
     ensure(chosen < count);
     ensure(count <= UINT32_MAX);
-    results_put_ok_tuple(buf, 2);
-    etf_put_map(buf, 3);
-    put_key_node(buf, "node", names[chosen]);
-    put_key_score(buf, candidates[chosen].score_milli);
-    etf_put_atom(buf, "candidates");
-    etf_put_list(buf, (uint32_t)count);
+    map = term_map_begin(term_tagged(buf, "ok"));
+    pair_optional_atom(&map, "node", names[chosen]);
+    pair_double(&map, "score", candidates[chosen].score_milli / 1000.0);
+    etf_put_list(pair_key(&map, "candidates"), (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
-        etf_put_map(buf, 3);
-        put_key_node(buf, "node", names[i]);
-        put_key_score(buf, candidates[i].score_milli);
-        put_key_atom(buf, "verdict",
-                     placement_verdict_name(candidates[i].verdict));
+        struct term_map inner = term_map_begin(buf);
+
+        pair_optional_atom(&inner, "node", names[i]);
+        pair_double(&inner, "score", candidates[i].score_milli / 1000.0);
+        pair_atom(&inner, "verdict",
+                  placement_verdict_name(candidates[i].verdict));
     }
     etf_put_nil(buf);
 }
@@ -429,19 +362,19 @@ void results_put_no_capacity(struct buf *buf,
                              size_t count)
 {
     uint64_t counts[PLACEMENT_VERDICTS] = {0};
-    uint32_t pairs = 0;
+    struct term_map map;
 
     for (size_t i = 0; i < count; i++) {
         ensure(candidates[i].verdict < PLACEMENT_VERDICTS);
-        pairs += counts[candidates[i].verdict]++ == 0 ? 1 : 0;
+        counts[candidates[i].verdict]++;
     }
     put_error_head(buf, "no_capacity");
-    etf_put_map(buf, pairs);
+    map = term_map_begin(buf);
     for (int verdict = 0; verdict < PLACEMENT_VERDICTS; verdict++) {
         if (counts[verdict] > 0) {
-            put_key_u64(buf,
-                        placement_verdict_name((enum placement_verdict)verdict),
-                        counts[verdict]);
+            pair_u64(&map,
+                     placement_verdict_name((enum placement_verdict)verdict),
+                     counts[verdict]);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 #include "api/arguments.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "security/revocations.h"
 
 static bool read_serial(struct bytes raw, struct serial *ret_serial)
@@ -91,6 +91,7 @@ void serials_put(struct buf *term, struct bytes entries)
 {
     struct cursor cursor = cursor_of(entries);
     struct revocation entry;
+    struct term_map map;
 
     if (entries.size >= REVOCATION_SIZE) {
         etf_put_list(term, (uint32_t)(entries.size / REVOCATION_SIZE));
@@ -99,15 +100,10 @@ void serials_put(struct buf *term, struct bytes entries)
         char text[SERIAL_TEXT_SIZE];
 
         serial_format(&entry.serial, text);
-        etf_put_map(term, 2);
-        etf_put_atom(term, "serial");
-        etf_put_string_binary(term, text);
-        etf_put_atom(term, "expires");
-        if (entry.expiry_s == REVOCATION_FOREVER) {
-            etf_put_atom(term, "undefined");
-        } else {
-            etf_put_u64(term, entry.expiry_s);
-        }
+        map = term_map_begin(term);
+        pair_string(&map, "serial", text);
+        pair_u64_if(&map, "expires", entry.expiry_s != REVOCATION_FOREVER,
+                    entry.expiry_s);
     }
     etf_put_nil(term);
 }

@@ -3,15 +3,10 @@
  * for it (metrics/metrics.h): a new one needs nothing here. */
 #include "api/results.h"
 #include "base/ensure.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "metrics/metrics.h"
 
 #include <string.h>
-
-enum {
-    TEXTS = 7,
-    MAPS = 3, /* links, snapshot, member_versions */
-};
 
 /* The order in which people know them; other numbers come behind these. */
 static const char *const order[] = {
@@ -50,17 +45,16 @@ struct numbers {
     bool is_put[METRICS_STATUS_MAX];
 };
 
-static void put_number(struct buf *buf, struct numbers *numbers, size_t i)
+static void put_once(struct term_map *map, struct numbers *numbers, size_t i)
 {
     if (!numbers->is_put[i]) {
         numbers->is_put[i] = true;
-        etf_put_atom(buf, numbers->rows[i].key);
-        etf_put_u64(buf, numbers->rows[i].value);
+        pair_u64(map, numbers->rows[i].key, numbers->rows[i].value);
     }
 }
 
 /* Whether the key is that of a text. */
-static bool put_text(struct buf *buf, const struct results_status *status,
+static bool put_text(struct term_map *map, const struct results_status *status,
                      const char *key)
 {
     const struct {
@@ -68,7 +62,7 @@ static bool put_text(struct buf *buf, const struct results_status *status,
         const char *atom; /* one of these three */
         const struct bytes *node;
         const char *text;
-    } texts[TEXTS] = {
+    } texts[] = {
         {"name", .node = &status->name},
         {"version", .text = status->version},
         {"role", .atom = status->role},
@@ -78,58 +72,57 @@ static bool put_text(struct buf *buf, const struct results_status *status,
         {"consistency", .atom = status->consistency},
     };
 
-    for (size_t i = 0; i < TEXTS; i++) {
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         if (strcmp(texts[i].key, key) != 0) {
             continue;
         }
-        etf_put_atom(buf, key);
+        pair_key(map, key);
         if (texts[i].atom != NULL) {
-            etf_put_atom(buf, texts[i].atom);
+            etf_put_atom(map->buf, texts[i].atom);
         } else if (texts[i].node != NULL) {
-            results_put_node(buf, *texts[i].node);
+            results_put_node(map->buf, *texts[i].node);
         } else {
-            etf_put_string_binary(buf, texts[i].text);
+            etf_put_string_binary(map->buf, texts[i].text);
         }
         return true;
     }
     return false;
 }
 
-static void put_map(struct buf *buf, const struct results_status *status,
-                    const char *map)
+static void put_map(struct term_map *map, const struct results_status *status,
+                    const char *key)
 {
-    struct numbers numbers = {0};
+    struct term_map inner = pair_map(map, key);
+    struct metrics_number rows[METRICS_STATUS_MAX];
+    size_t count = metrics_status(status->metrics, status->source, key, rows);
 
-    numbers.count =
-        metrics_status(status->metrics, status->source, map, numbers.rows);
-    etf_put_atom(buf, map);
-    etf_put_map(buf, (uint32_t)numbers.count);
-    for (size_t i = 0; i < numbers.count; i++) {
-        put_number(buf, &numbers, i);
+    for (size_t i = 0; i < count; i++) {
+        pair_u64(&inner, rows[i].key, rows[i].value);
     }
 }
 
 void results_put_status(struct buf *buf, const struct results_status *status)
 {
     struct numbers numbers = {0};
+    struct term_map map;
 
     numbers.count =
         metrics_status(status->metrics, status->source, "", numbers.rows);
-    etf_put_map(buf, (uint32_t)numbers.count + TEXTS + MAPS);
+    map = term_map_begin(buf);
     for (size_t i = 0; i < sizeof(order) / sizeof(order[0]); i++) {
-        if (put_text(buf, status, order[i])) {
+        if (put_text(&map, status, order[i])) {
             continue;
         }
         for (size_t j = 0; j < numbers.count; j++) {
             if (strcmp(numbers.rows[j].key, order[i]) == 0) {
-                put_number(buf, &numbers, j);
+                put_once(&map, &numbers, j);
             }
         }
     }
     for (size_t i = 0; i < numbers.count; i++) {
-        put_number(buf, &numbers, i);
+        put_once(&map, &numbers, i);
     }
-    put_map(buf, status, "links");
-    put_map(buf, status, "snapshot");
-    etf_put_atom(buf, "member_versions"); /* its value follows */
+    put_map(&map, status, "links");
+    put_map(&map, status, "snapshot");
+    pair_key(&map, "member_versions"); /* its value follows */
 }

@@ -2,27 +2,24 @@
 #include "api/stored.h"
 
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 
 static const char tag[] = "$quorate_chain";
 
 void stored_put_head(struct buf *buf, struct bytes value)
 {
     if (chain_is(value)) {
-        etf_put_tuple(buf, 2);
-        etf_put_atom(buf, tag);
-        etf_put_binary_head(buf, value.size);
+        etf_put_binary_head(term_tagged(buf, tag), value.size);
     }
 }
 
 bool stored_unwrap(struct bytes raw, struct bytes *ret_chain)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes value;
 
-    if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, tag) ||
-        etf_read_binary(&reader, &value) != 0 || !chain_is(value)) {
+    if (TERM_MATCH_TUPLE(raw, IS_ATOM(tag), AS_BINARY(&value)) != 0 ||
+        !chain_is(value)) {
         return false;
     }
     *ret_chain = value;
@@ -77,52 +74,39 @@ int stored_read_base(struct bytes raw, struct state_base *ret_base)
 
 void stored_put_version(struct buf *buf, struct state_version version)
 {
-    etf_put_tuple(buf, 2);
-    etf_put_u64(buf, version.epoch);
-    etf_put_u64(buf, version.seq);
+    TERM_PUT_TUPLE(buf, OF_U64(version.epoch), OF_U64(version.seq));
 }
 
-void stored_put_record(struct buf *buf, const struct chain_record *record,
-                       uint32_t further)
+struct term_map stored_put_record(struct buf *buf,
+                                  const struct chain_record *record)
 {
-    bool has_timers = record->timer_count > 0;
-    bool is_revert = record->reverted_to.epoch != 0;
+    struct term_map map = term_map_begin(buf);
 
-    etf_put_map(buf, 5U + has_timers + is_revert + record->has_schema +
-                         (record->deployment != 0) + further);
-    etf_put_atom(buf, "version");
-    stored_put_version(buf, record->version);
-    etf_put_atom(buf, "time");
-    etf_put_u64(buf, record->time_ms);
-    etf_put_atom(buf, "size");
-    etf_put_u64(buf, record->state_size);
-    etf_put_atom(buf, "timers");
-    etf_put_u64(buf, record->timer_count);
-    etf_put_atom(buf, "after_gap");
-    etf_put_bool(buf, record->follows_gap);
-    if (has_timers) {
-        etf_put_atom(buf, "next_timer");
-        etf_put_u64(buf, record->timer_ms);
+    stored_put_version(pair_key(&map, "version"), record->version);
+    pair_u64(&map, "time", record->time_ms);
+    pair_u64(&map, "size", record->state_size);
+    pair_u64(&map, "timers", record->timer_count);
+    pair_bool(&map, "after_gap", record->follows_gap);
+    if (record->timer_count > 0) {
+        pair_u64(&map, "next_timer", record->timer_ms);
     }
-    if (is_revert) {
-        etf_put_atom(buf, "reverted_to");
-        stored_put_version(buf, record->reverted_to);
+    if (record->reverted_to.epoch != 0) {
+        stored_put_version(pair_key(&map, "reverted_to"), record->reverted_to);
     }
     if (record->has_schema) {
-        etf_put_atom(buf, "schema");
-        etf_put_u64(buf, record->schema);
+        pair_u64(&map, "schema", record->schema);
     }
     if (record->deployment != 0) {
-        etf_put_atom(buf, "deployment");
-        etf_put_u64(buf, record->deployment);
+        pair_u64(&map, "deployment", record->deployment);
     }
+    return map;
 }
 
 void stored_put_history(struct buf *buf, const struct chain *chain)
 {
     etf_put_list(buf, chain->count);
     for (uint32_t i = chain->count; i > 0; i--) {
-        stored_put_record(buf, &chain->records[i - 1], 0);
+        stored_put_record(buf, &chain->records[i - 1]);
     }
     etf_put_nil(buf);
 }

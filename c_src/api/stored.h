@@ -7,6 +7,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "etf/build.h"
 #include "state/chain.h"
 
 /* Appends what has to precede the bytes of a stored value to make it a term:
@@ -25,9 +26,9 @@ int stored_read_base(struct bytes raw, struct state_base *ret_base) MUST_USE;
 /* Appends {Epoch, Seq}. */
 void stored_put_version(struct buf *buf, struct state_version version);
 
-/* Appends the map that describes a record, of which `further` pairs follow. */
-void stored_put_record(struct buf *buf, const struct chain_record *record,
-                       uint32_t further);
+/* Appends the map that describes a record, and returns it for further pairs. */
+struct term_map stored_put_record(struct buf *buf,
+                                  const struct chain_record *record);
 
 /* Appends the list of state_history/1, the newest record first. */
 void stored_put_history(struct buf *buf, const struct chain *chain);

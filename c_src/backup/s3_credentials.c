@@ -3,7 +3,7 @@
  * No error shows what they have returned. */
 #include "backup/s3.h"
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "io/loop.h"
 #include "io/sys.h"
 #include "settings/text.h"
@@ -149,21 +149,15 @@ static int run(char *command, uint32_t timeout_ms, struct buf *output,
     return rv;
 }
 
-/* Returns a reader at the value of a key, or an empty reader. */
-static struct etf_reader member_of(struct bytes object, const char *name)
+/* Returns the raw value of a key, or empty bytes. */
+static struct bytes member_of(struct bytes object, const char *name)
 {
-    struct etf_reader reader = etf_reader_of(object);
-    struct bytes key;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
-
-    while (rv == 0 && pairs-- > 0 && etf_read_binary(&reader, &key) == 0) {
-        if (bytes_is(key, name)) {
-            return reader;
+    TERM_FOREACH_PAIR (pair, object) {
+        if (bytes_is(term_binary(pair.key), name)) {
+            return pair.value;
         }
-        rv = etf_skip(&reader);
     }
-    return etf_reader_of(bytes_of(NULL, 0));
+    return bytes_of(NULL, 0);
 }
 
 static int take_json(struct s3_credentials *keys, struct bytes text,
@@ -171,24 +165,18 @@ static int take_json(struct s3_credentials *keys, struct bytes text,
 {
     struct json_reader json = {.rest = cursor_of(text)};
     struct bytes fields[FIELDS];
-    struct etf_reader value;
-    uint64_t version = 0;
 
     if (json_read_value(&json, term) != 0) {
         buf_clear(term);
     }
-    value = member_of(buf_bytes(term), "Version");
-    if (etf_read_u64(&value, &version) != 0 || version != 1) {
+    if (term_u64(member_of(buf_bytes(term), "Version")) != 1) {
         buf_printf(
             error,
             "credential_process must print a JSON object with \"Version\": 1");
         return ERR_REFUSED;
     }
     for (size_t i = 0; i < FIELDS; i++) {
-        value = member_of(buf_bytes(term), names[i]);
-        if (etf_read_binary(&value, &fields[i]) != 0) {
-            fields[i] = bytes_of(NULL, 0);
-        }
+        fields[i] = term_binary(member_of(buf_bytes(term), names[i]));
     }
     return take_fields(keys, fields, "the output of credential_process", error);
 }

@@ -180,7 +180,7 @@ static bool describe(struct failover *failover, const struct sandbox *sandbox,
     }
     buf_clear(&failover->key);
     buf_put(&failover->key, need, AMOUNTS * sizeof(need[0]));
-    if (!options_find(sandbox->options, "placement", &raw) ||
+    if (!term_find(sandbox->options, "placement", &raw) ||
         demands_read(raw, &demands, &wrong) != 0) {
         return is_complete;
     }

@@ -13,6 +13,7 @@
 #include "base/numbers.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "etf/term.h"
 #include "registry/alarms.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
@@ -374,7 +375,7 @@ int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
                            const struct backup_record *record)
 {
     struct registry *registry = &apply->machine->registry;
-    bool has_timers = options_have(sandbox->options, "timers");
+    bool has_timers = term_has(sandbox->options, "timers");
     int rv;
 
     if (record->sandbox.status >= BACKUP_FAILED) {

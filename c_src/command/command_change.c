@@ -9,7 +9,8 @@
 #include "base/mem.h"
 #include "cluster/worker_process.h"
 #include "command/apply.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "registry/custom.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
@@ -45,7 +46,7 @@ static bool can_read(const struct apply *apply, const struct worker *worker,
                      struct bytes options)
 {
     return worker == NULL || (apply_worker_reads(apply, worker, options) &&
-                              (!options_have(options, "isolation") ||
+                              (!term_has(options, "isolation") ||
                                worker_process_reads_chains(worker->process)));
 }
 
@@ -93,15 +94,14 @@ static int change(struct apply *apply, struct sandbox *sandbox,
     struct registry *registry = &apply->machine->registry;
     const struct relocation *relocation =
         registry_relocation(registry, sandbox);
-    bool has_need = options_have(command->sandbox.options, "resources");
-    bool has_priority = options_have(command->sandbox.options, "priority");
+    bool has_need = term_has(command->sandbox.options, "resources");
+    bool has_priority = term_has(command->sandbox.options, "priority");
     const struct resources need =
         has_need ? command->sandbox.need : sandbox->need;
     int rv;
 
     if (registry_mode_of(merged) != sandbox->mode ||
-        (sandbox->mode == SANDBOX_AVAILABLE &&
-         options_have(merged, "isolation"))) {
+        (sandbox->mode == SANDBOX_AVAILABLE && term_has(merged, "isolation"))) {
         return ERR_BADARG;
     }
     if (apply_check_workers(apply, sandbox, merged) != 0) {
@@ -151,8 +151,8 @@ static int next_spec(const struct apply *apply, const struct sandbox *sandbox,
     struct bytes given = apply_has_version(apply, COMMAND_VERSION_4)
                              ? apply->command->sandbox.spec
                              : bytes_of(NULL, 0);
-    bool was_isolated = options_have(sandbox->options, "isolation");
-    bool has_policy = options_have(changes, "isolation");
+    bool was_isolated = term_has(sandbox->options, "isolation");
+    bool has_policy = term_has(changes, "isolation");
 
     if (given.size > 0 && (was_isolated || has_policy || has_record(apply))) {
         isolation_wrap(spec, given);
@@ -231,8 +231,9 @@ static int isolate(struct apply *apply, struct sandbox *sandbox,
     struct bytes present;
     struct buf changes;
     int rv;
+    struct term_map map;
 
-    if (options_find(sandbox->options, "isolation", &present)) {
+    if (term_find(sandbox->options, "isolation", &present)) {
         return bytes_equal(present, policy) ||
                        (apply_has_version(apply, COMMAND_VERSION_5) &&
                         order_of(apply, policy, present) == ORDER_SAME)
@@ -243,9 +244,8 @@ static int isolate(struct apply *apply, struct sandbox *sandbox,
         return ERR_EXISTS;
     }
     buf_init(&changes, REGISTRY_OPTIONS_SIZE_MAX);
-    etf_put_map(&changes, 1);
-    etf_put_atom(&changes, "isolation");
-    etf_put_raw(&changes, policy);
+    map = term_map_begin(&changes);
+    pair_raw(&map, "isolation", policy);
     rv = buf_error(&changes);
     rv = rv == 0 ? change_both(apply, sandbox, buf_bytes(&changes)) : rv;
     buf_close(&changes);
@@ -292,7 +292,7 @@ static int replace_policy(struct apply *apply, struct sandbox *sandbox,
     if (!isolation_of_server(apply->command->sandbox.spec, &other) ||
         order_of(apply, policy, other) != ORDER_SAME) {
         return !has_record(apply) &&
-                       options_find(sandbox->options, "isolation", &other) &&
+                       term_find(sandbox->options, "isolation", &other) &&
                        order_of(apply, policy, other) != ORDER_OTHER
                    ? change_both(apply, sandbox, changes)
                    : enforce(apply, sandbox, policy, changes);
@@ -318,14 +318,14 @@ int apply_change(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    if (options_find(changes, ISOLATION_FIRST_KEY, &policy)) {
+    if (term_find(changes, ISOLATION_FIRST_KEY, &policy)) {
         return has_records ? enforce(apply, sandbox, policy, bytes_of(NULL, 0))
                            : isolate(apply, sandbox, policy);
     }
-    if (has_records && options_find(changes, ISOLATION_CODE_KEY, &policy)) {
+    if (has_records && term_find(changes, ISOLATION_CODE_KEY, &policy)) {
         return isolate(apply, sandbox, policy);
     }
-    return has_records && options_find(changes, "isolation", &policy)
+    return has_records && term_find(changes, "isolation", &policy)
                ? replace_policy(apply, sandbox, policy, changes)
                : change_both(apply, sandbox, changes);
 }

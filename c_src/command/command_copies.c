@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "etf/term.h"
 #include "registry/conflict_copies.h"
 #include "registry/options.h"
 #include "registry/tables.h"
@@ -40,7 +41,7 @@ uint64_t apply_next_copy(const struct apply *apply)
 static bool is_of_revert(const struct apply *apply, struct bytes about)
 {
     return apply_has_version(apply, COMMAND_VERSION_4) &&
-           options_have(about, "revert");
+           term_has(about, "revert");
 }
 
 /* Drops the copies that interrupted reverts have left. */

@@ -6,7 +6,8 @@
 #include "base/fields.h"
 #include "base/mem.h"
 #include "command/apply.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
 #include "registry/policy.h"
@@ -24,6 +25,7 @@ int apply_limit_options(const struct apply *apply, struct bytes id,
     struct buf normal;
     struct buf change;
     int rv = ERR_BADARG;
+    struct term_map map;
 
     buf_init(ret_limited, REGISTRY_OPTIONS_SIZE_MAX);
     if (!enforced_find(&apply->machine->enforced, id, &enforced)) {
@@ -31,9 +33,9 @@ int apply_limit_options(const struct apply *apply, struct bytes id,
     }
     buf_init(&normal, 0);
     buf_init(&change, REGISTRY_OPTIONS_SIZE_MAX);
-    etf_put_map(&change, 1);
-    etf_put_atom(&change, "isolation");
-    if (options_find(options, "isolation", &given)) {
+    map = term_map_begin(&change);
+    pair_key(&map, "isolation");
+    if (term_find(options, "isolation", &given)) {
         rv = policy_normalize(given, &normal, NULL);
     }
     if (rv == ERR_BADARG) {
@@ -76,7 +78,7 @@ static int confine(const struct apply *apply, const struct sandbox *sandbox,
     if (rv == ERR_NOMEM || (rv == 0 && ret->options.size == 0)) {
         return rv;
     }
-    if (!options_have(sandbox->options, "isolation")) {
+    if (!term_has(sandbox->options, "isolation")) {
         isolation_wrap(&ret->spec, sandbox->spec);
     } else if (rv == 0) {
         etf_put_raw(&ret->spec, sandbox->spec);
@@ -240,7 +242,7 @@ static int note_enforced(const struct sandbox *sandbox, struct buf *found,
     struct buf code;
     int rv;
 
-    if (!options_find(sandbox->options, "isolation", &stored) ||
+    if (!term_find(sandbox->options, "isolation", &stored) ||
         !isolation_unwrap(sandbox->spec, &spec) ||
         !isolation_of_server(spec, &in_code)) {
         return 0;

@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "command/apply.h"
 #include "command/releases_record.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
@@ -315,11 +315,8 @@ int apply_deploy_step(struct apply *apply)
  * (quorate_server_process). */
 static bool is_removed_server(struct bytes reason)
 {
-    struct etf_reader reader = etf_reader_of(reason);
-
-    return etf_read_tuple_of(&reader, 2) == 0 &&
-           etf_take_atom(&reader, "shutdown") &&
-           etf_take_atom(&reader, "quorate_delete");
+    return TERM_MATCH_TUPLE(reason, IS_ATOM("shutdown"),
+                            IS_ATOM("quorate_delete")) == 0;
 }
 
 /* A sandbox that was created under the deployment has nothing to go back to. A

@@ -18,7 +18,7 @@
 #include "cluster/worker_process.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "registry/alarms.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
@@ -72,7 +72,7 @@ bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
     }
     return worker_process_reads_chains(worker->process) &&
            (!apply_has_version(apply, COMMAND_VERSION_5) ||
-            !options_have(options, "periodic_timers") ||
+            !term_has(options, "periodic_timers") ||
             worker_process_repeats_timers(worker->process));
 }
 
@@ -274,11 +274,9 @@ bool apply_is_halt(const struct apply *apply, struct bytes reason)
 
 static bool has_lost_state(const struct sandbox *sandbox)
 {
-    struct etf_reader reader = etf_reader_of(sandbox->reason);
-
     return sandbox->status == SANDBOX_STARTING &&
            database_is_among(sandbox->replicas, sandbox->replica_count) &&
-           etf_take_atom(&reader, "state_lost");
+           term_is(sandbox->reason, "state_lost");
 }
 
 /* Handles a failed start: the sandbox tries another worker, unless it has

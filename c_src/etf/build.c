@@ -78,13 +78,26 @@ void pair_raw(struct term_map *map, const char *key, struct bytes value)
     etf_put_raw(pair_key(map, key), value);
 }
 
+void pair_u64_if(struct term_map *map, const char *key, bool is_known,
+                 uint64_t value)
+{
+    if (is_known) {
+        pair_u64(map, key, value);
+    } else {
+        pair_atom(map, key, "undefined");
+    }
+}
+
 void pair_optional_u64(struct term_map *map, const char *key, uint64_t value)
 {
-    if (value == 0) {
-        pair_atom(map, key, "undefined");
-    } else {
-        pair_u64(map, key, value);
-    }
+    pair_u64_if(map, key, value != 0, value);
+}
+
+void pair_optional_atom(struct term_map *map, const char *key,
+                        struct bytes value)
+{
+    pair_atom_bytes(map, key,
+                    value.size == 0 ? bytes_of_string("undefined") : value);
 }
 
 void pair_optional_binary(struct term_map *map, const char *key,

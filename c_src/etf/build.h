@@ -42,12 +42,18 @@ void pair_raw(struct term_map *map, const char *key, struct bytes value);
 
 /* Write `undefined` in place of 0, NULL or an empty value. */
 void pair_optional_u64(struct term_map *map, const char *key, uint64_t value);
+void pair_optional_atom(struct term_map *map, const char *key,
+                        struct bytes value);
 void pair_optional_binary(struct term_map *map, const char *key,
                           struct bytes value);
 void pair_optional_string(struct term_map *map, const char *key,
                           const char *value);
 void pair_optional_raw(struct term_map *map, const char *key,
                        struct bytes value);
+
+/* Writes `undefined` unless the value is known. */
+void pair_u64_if(struct term_map *map, const char *key, bool is_known,
+                 uint64_t value);
 
 /* A list with one header for all elements. */
 struct term_list {

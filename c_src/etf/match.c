@@ -29,10 +29,13 @@ static int match_bytes(struct etf_reader *reader,
                        const struct term_pattern *pattern)
 {
     struct bytes value;
-    int rv = pattern->kind == TERM_AS_BINARY ? etf_read_binary(reader, &value)
+    int rv = pattern->kind == TERM_AS_RAW    ? etf_read_raw(reader, &value)
              : pattern->kind == TERM_AS_ATOM ? etf_read_atom(reader, &value)
-                                             : etf_read_raw(reader, &value);
+                                             : etf_read_binary(reader, &value);
 
+    if (rv != 0 && pattern->kind == TERM_AS_TEXT) {
+        rv = etf_read_atom(reader, &value);
+    }
     if (rv != 0 || value.size < pattern->min || value.size > pattern->max) {
         return rv != 0 ? rv : ERR_BADARG;
     }
@@ -107,6 +110,7 @@ static int match(struct etf_reader *reader, const struct term_pattern *pattern)
         return etf_read_bool(reader, pattern->flag);
     case TERM_AS_ATOM:
     case TERM_AS_BINARY:
+    case TERM_AS_TEXT:
     case TERM_AS_RAW:
         return match_bytes(reader, pattern);
     case TERM_AS_REST:

@@ -34,12 +34,14 @@
 /* The last element of the whole term, raw, without walking through it. */
 #define AS_REST(to)     {.kind = TERM_AS_REST, .bytes = (to)}
 
-/* With bounds of the value, or of the size in bytes. */
+/* With bounds of the value, or of the size in bytes. A text is a binary or an
+ * atom. */
 #define AS_U8_IN(to, low, high)     TERM_BOUNDED(U8, u8, to, low, high)
 #define AS_U32_IN(to, low, high)    TERM_BOUNDED(U32, u32, to, low, high)
 #define AS_U64_IN(to, low, high)    TERM_BOUNDED(U64, u64, to, low, high)
 #define AS_ATOM_IN(to, low, high)   TERM_BOUNDED(ATOM, bytes, to, low, high)
 #define AS_BINARY_IN(to, low, high) TERM_BOUNDED(BINARY, bytes, to, low, high)
+#define AS_TEXT_IN(to, low, high)   TERM_BOUNDED(TEXT, bytes, to, low, high)
 #define AS_RAW_IN(to, low, high)    TERM_BOUNDED(RAW, bytes, to, low, high)
 #define TERM_BOUNDED(type, member, to, low, high) \
     {.kind = TERM_AS_##type, .member = (to), .min = (low), .max = (high)}
@@ -84,6 +86,7 @@ struct term_pattern {
         TERM_AS_BOOL,
         TERM_AS_ATOM,
         TERM_AS_BINARY,
+        TERM_AS_TEXT,
         TERM_AS_RAW,
         TERM_AS_REST,
         TERM_AS_ANY,

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "etf/term.h"
 
+#include "base/err.h"
+
 #define ABSENT bytes_of("", 0)
 
 bool term_has_type(struct bytes term, enum etf_type type)
@@ -66,6 +68,13 @@ struct bytes term_atom(struct bytes term)
     return etf_read_atom(&reader, &value) == 0 ? value : ABSENT;
 }
 
+struct bytes term_string(struct bytes term)
+{
+    struct term_iterator bytes = term_elements(term);
+
+    return bytes.list.string.size > 0 ? bytes.list.string : ABSENT;
+}
+
 struct bytes term_text(struct bytes term)
 {
     return term_has_type(term, ETF_ATOM) ? term_atom(term) : term_binary(term);
@@ -110,7 +119,8 @@ struct bytes term_untag(struct bytes tuple, const char *tag)
                : ABSENT;
 }
 
-struct bytes term_get_named(struct bytes map, struct bytes key)
+static bool find(struct bytes map, struct bytes key, bool has_only_atoms,
+                 struct bytes *ret_value)
 {
     struct etf_reader reader = etf_reader_of(map);
     uint32_t pairs;
@@ -118,21 +128,22 @@ struct bytes term_get_named(struct bytes map, struct bytes key)
 
     for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
         struct bytes name;
-        struct bytes value;
 
         if (etf_read_atom(&reader, &name) != 0) {
-            rv = etf_skip(&reader);
+            rv = has_only_atoms ? ERR_BADARG : etf_skip(&reader);
         } else if (bytes_equal(name, key)) {
-            return etf_read_raw(&reader, &value) == 0 ? value : ABSENT;
+            return etf_read_raw(&reader, ret_value) == 0;
         }
         rv = rv == 0 ? etf_skip(&reader) : rv;
     }
-    return ABSENT;
+    return false;
 }
 
 struct bytes term_get(struct bytes map, const char *key)
 {
-    return term_get_named(map, bytes_of_string(key));
+    struct bytes value;
+
+    return find(map, bytes_of_string(key), false, &value) ? value : ABSENT;
 }
 
 uint64_t term_get_u64(struct bytes map, const char *key)
@@ -157,7 +168,20 @@ struct bytes term_get_text(struct bytes map, const char *key)
 
 bool term_has(struct bytes map, const char *key)
 {
-    return term_get(map, key).size > 0;
+    struct bytes value;
+
+    return term_find(map, key, &value);
+}
+
+bool term_find(struct bytes map, const char *key, struct bytes *ret_value)
+{
+    return find(map, bytes_of_string(key), true, ret_value);
+}
+
+bool term_find_named(struct bytes map, struct bytes key,
+                     struct bytes *ret_value)
+{
+    return find(map, key, true, ret_value);
 }
 
 struct term_iterator term_elements(struct bytes list)

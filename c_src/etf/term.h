@@ -17,8 +17,9 @@ uint64_t term_u64(struct bytes term);
 int64_t term_i64(struct bytes term);
 double term_double(struct bytes term); /* of a float or an integer */
 struct bytes term_binary(struct bytes term);
-struct bytes term_atom(struct bytes term); /* its name */
-struct bytes term_text(struct bytes term); /* of a binary or an atom */
+struct bytes term_atom(struct bytes term);   /* its name */
+struct bytes term_string(struct bytes term); /* a list encoded as bytes */
+struct bytes term_text(struct bytes term);   /* of a binary or an atom */
 
 /* Counts the elements of a list or a tuple, or the pairs of a map. */
 uint32_t term_count(struct bytes term);
@@ -31,12 +32,17 @@ struct bytes term_untag(struct bytes tuple, const char *tag);
 
 /* Return the value of a key, which is an atom. */
 struct bytes term_get(struct bytes map, const char *key);
-struct bytes term_get_named(struct bytes map, struct bytes key);
 uint64_t term_get_u64(struct bytes map, const char *key);
 bool term_get_bool(struct bytes map, const char *key);
 struct bytes term_get_binary(struct bytes map, const char *key);
 struct bytes term_get_text(struct bytes map, const char *key);
+
+/* Search a map of atoms, such as options, up to a key of another type. Rules of
+ * the log depend on that. */
 bool term_has(struct bytes map, const char *key);
+bool term_find(struct bytes map, const char *key, struct bytes *ret_value);
+bool term_find_named(struct bytes map, struct bytes key,
+                     struct bytes *ret_value);
 
 /* Iterates over a list or a map:
  *

@@ -14,6 +14,7 @@
 #include <math.h>
 
 enum {
+    SMALL_ATOM_TAG = 119,
     BINARY_TAG = 109,
     BINARY_HEADER = 1 + 4,  /* tag, size */
     COUNT_SIZE_MAX = 1 + 4, /* of tuples, maps and lists without elements */
@@ -80,8 +81,21 @@ static int check_atom(struct bytes name)
 void etf_put_atom_bytes(struct buf *buf, struct bytes name)
 {
     const char *text = name.size == 0 ? "" : (const char *)name.data;
-    int rv = check_atom(name);
+    int rv;
 
+    /* Nearly all atoms; ei would check their encoding twice more. */
+    if (name.size <= UINT8_MAX && utf8_is_ascii(name)) {
+        uint8_t *room = buf_reserve(buf, ATOM_HEADER + name.size);
+
+        if (room != NULL) {
+            room[0] = SMALL_ATOM_TAG;
+            room[1] = (uint8_t)name.size;
+            memcpy(room + 2, text, name.size);
+            buf_commit(buf, 2 + name.size);
+        }
+        return;
+    }
+    rv = check_atom(name);
     if (rv != 0) {
         fail(buf, rv);
         return;
@@ -161,12 +175,11 @@ void etf_put_map(struct buf *buf, uint32_t pairs)
 
 void etf_put_list(struct buf *buf, uint32_t count)
 {
-    ensure(count > 0);
     if (count > INT_MAX) {
         fail(buf, ERR_LIMIT);
-        return;
+    } else if (count > 0) {
+        ENCODE(buf, COUNT_SIZE_MAX, ei_encode_list_header, (int)count);
     }
-    ENCODE(buf, COUNT_SIZE_MAX, ei_encode_list_header, (int)count);
 }
 
 void etf_put_nil(struct buf *buf)

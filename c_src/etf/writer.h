@@ -27,8 +27,8 @@ void etf_put_binary_head(struct buf *buf, size_t size);
 void etf_put_string_binary(struct buf *buf, const char *text); /* a binary */
 void etf_put_tuple(struct buf *buf, uint32_t arity); /* elements follow */
 void etf_put_map(struct buf *buf, uint32_t pairs);   /* key, value, ... */
-void etf_put_list(struct buf *buf, uint32_t count);  /* count > 0; then
-                                                        elements and a nil */
+/* Elements and a nil follow. An empty list is only the nil. */
+void etf_put_list(struct buf *buf, uint32_t count);
 void etf_put_nil(struct buf *buf);
 void etf_put_raw(struct buf *buf, struct bytes raw); /* a raw term */
 

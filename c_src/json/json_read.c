@@ -2,7 +2,7 @@
 #include "json/json_read.h"
 
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -332,7 +332,7 @@ int json_read_value(struct json_reader *reader, struct buf *term)
             stack[depth++] = (struct container){
                 .closer = first == '[' ? ']' : '}', .start = term->size};
             if (first == '{') {
-                etf_put_map(term, 0);
+                term_map_begin(term);
             }
         }
         rv = rv != 0 ? rv : read_between(reader, stack, &depth, term);

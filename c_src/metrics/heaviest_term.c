@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Merges the heaviest sandboxes of several workers and members. */
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "metrics/heaviest.h"
 
 #include <string.h>
@@ -38,66 +38,46 @@ void heaviest_merge(struct heaviest *heaviest, struct bytes id, uint64_t weight)
 
 void heaviest_put_term(const struct heaviest_lists *lists, struct buf *term)
 {
-    etf_put_map(term, HEAVIEST_KINDS);
+    struct term_map map = term_map_begin(term);
+
     for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
         const struct heaviest *heaviest = &lists->of[kind];
 
-        etf_put_atom(term, kind_names[kind]);
-        if (heaviest->count > 0) {
-            etf_put_list(term, (uint32_t)heaviest->count);
-        }
+        etf_put_list(pair_key(&map, kind_names[kind]),
+                     (uint32_t)heaviest->count);
         for (size_t i = 0; i < heaviest->count; i++) {
-            etf_put_tuple(term, 2);
-            etf_put_binary(term, heavy_id(&heaviest->rows[i]));
-            etf_put_u64(term, heaviest->rows[i].weight);
+            TERM_PUT_TUPLE(term, OF_BINARY(heavy_id(&heaviest->rows[i])),
+                           OF_U64(heaviest->rows[i].weight));
         }
         etf_put_nil(term);
     }
 }
 
-static int read_rows(struct etf_reader *reader, struct heaviest *heaviest)
+static int read_rows(struct bytes raw, void *heaviest)
 {
-    struct etf_list list;
-    bool has_more = false;
-    size_t count = 0;
-    int rv = etf_list_begin(reader, &list);
+    struct term_iterator rows = term_elements(raw);
+    struct bytes id;
+    uint64_t weight;
 
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        struct bytes id;
-        uint64_t weight;
-
-        rv = etf_read_tuple_of(&list.element, 2);
-        rv = rv == 0 ? etf_read_binary(&list.element, &id) : rv;
-        rv = rv == 0 ? etf_read_u64(&list.element, &weight) : rv;
-        if (rv == 0 && (id.size == 0 || id.size > HEAVIEST_ID_SIZE_MAX ||
-                        ++count > HEAVIEST_MAX)) {
-            rv = ERR_BADARG;
+    while (term_next(&rows)) {
+        if (rows.index == HEAVIEST_MAX ||
+            TERM_MATCH_TUPLE(rows.value,
+                             AS_BINARY_IN(&id, 1, HEAVIEST_ID_SIZE_MAX),
+                             AS_U64(&weight)) != 0) {
+            return ERR_BADARG;
         }
-        if (rv == 0) {
-            heaviest_merge(heaviest, id, weight);
-        }
+        heaviest_merge(heaviest, id, weight);
     }
-    return rv;
+    return rows.error;
 }
 
 void heaviest_read_term(struct bytes raw, struct heaviest_lists *lists)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    struct term_key keys[HEAVIEST_KINDS];
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-        int kind = 0;
-
-        rv = etf_read_atom(&reader, &key);
-        while (rv == 0 && kind < HEAVIEST_KINDS &&
-               !bytes_is(key, kind_names[kind])) {
-            kind++;
-        }
-        if (rv == 0) {
-            rv = kind < HEAVIEST_KINDS ? read_rows(&reader, &lists->of[kind])
-                                       : etf_skip(&reader);
-        }
+    for (int i = 0; i < HEAVIEST_KINDS; i++) {
+        keys[i] =
+            (struct term_key){kind_names[i], AS_CALL(read_rows, &lists->of[i])};
     }
+    (void)!TERM_MATCH(raw, AS_MAP(keys)); /* rows before an error count */
 }

@@ -4,7 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/version.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/calls/requests.h"
 #include "node/internal.h"
 #include "node/membership/membership.h"
@@ -112,8 +112,7 @@ static void put_token(struct node *node, const struct api_request *api,
         results_put_error_number(result, "too_few_members", up);
         return;
     }
-    results_put_ok_tuple(result, 2);
-    etf_put_u64(result,
+    etf_put_u64(term_tagged(result, "ok"),
                 command_epoch(&node->machine, node->machine.applied_index));
 }
 

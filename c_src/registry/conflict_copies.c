@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
+#include "etf/term.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
 
@@ -150,8 +151,8 @@ size_t registry_count_restore_copies(const struct registry *registry)
     LIST_FOREACH (link, &registry->copies) {
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
-        count += copy->kind == COPY_OF_DUPLICATE &&
-                 options_have(copy->about, "backup");
+        count +=
+            copy->kind == COPY_OF_DUPLICATE && term_has(copy->about, "backup");
     }
     return count;
 }

@@ -2,31 +2,31 @@
 #include "registry/custom.h"
 
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "registry/groups.h"
 #include "registry/options.h"
 
 int custom_read(struct bytes raw, struct custom_needs *ret_needs)
 {
-    struct etf_reader reader = etf_reader_of(raw);
+    struct term_iterator pairs = term_pairs(raw);
     struct custom_needs needs = {.count = 0};
-    uint32_t pairs;
+    struct bytes name;
+    uint32_t amount;
 
-    if (etf_read_map(&reader, &pairs) != 0 || pairs > CUSTOM_KINDS_MAX) {
-        return ERR_BADARG;
-    }
-    for (uint32_t i = 0; i < pairs; i++) {
-        struct bytes name;
-        uint64_t amount;
-
-        if (etf_read_atom(&reader, &name) != 0 || name.size == 0 ||
-            etf_read_u64(&reader, &amount) != 0 || amount > CUSTOM_AMOUNT_MAX ||
+    while (term_next(&pairs)) {
+        name = term_atom(pairs.key);
+        if (pairs.index == CUSTOM_KINDS_MAX || name.size == 0 ||
+            TERM_MATCH(pairs.value, AS_U32_IN(&amount, 0, CUSTOM_AMOUNT_MAX)) !=
+                0 ||
             custom_amount(&needs, name) != 0) {
             return ERR_BADARG;
         }
         needs.names[needs.count] = name;
-        needs.amounts[needs.count] = (uint32_t)amount;
+        needs.amounts[needs.count] = amount;
         needs.count += amount != 0;
+    }
+    if (pairs.error != 0) {
+        return ERR_BADARG;
     }
     *ret_needs = needs;
     return 0;
@@ -37,8 +37,7 @@ struct custom_needs custom_of_resources(struct bytes resources)
     struct custom_needs needs;
     struct bytes raw;
 
-    return options_find(resources, "custom", &raw) &&
-                   custom_read(raw, &needs) == 0
+    return term_find(resources, "custom", &raw) && custom_read(raw, &needs) == 0
                ? needs
                : (struct custom_needs){.count = 0};
 }
@@ -47,7 +46,7 @@ struct custom_needs custom_of_options(struct bytes options)
 {
     struct bytes resources;
 
-    return options_find(options, "resources", &resources)
+    return term_find(options, "resources", &resources)
                ? custom_of_resources(resources)
                : (struct custom_needs){.count = 0};
 }

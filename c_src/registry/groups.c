@@ -4,7 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "registry/custom.h"
 #include "registry/options.h"
 #include "registry/relocations.h"
@@ -23,19 +23,11 @@ struct share {
 
 struct bytes registry_group_of(struct bytes options)
 {
-    struct etf_reader reader;
-    struct bytes placement;
-    struct bytes raw;
-    struct bytes name;
+    struct bytes value;
 
-    if (!options_find(options, "placement", &placement) ||
-        !options_find(placement, "group", &raw)) {
-        return bytes_of(NULL, 0);
-    }
-    reader = etf_reader_of(raw);
-    return etf_read_binary(&reader, &name) == 0 ||
-                   etf_read_atom(&reader, &name) == 0
-               ? name
+    return term_find(options, "placement", &value) &&
+                   term_find(value, "group", &value)
+               ? term_text(value)
                : bytes_of(NULL, 0);
 }
 

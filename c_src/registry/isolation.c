@@ -1,17 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "registry/isolation.h"
 
+#include "etf/build.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 #include "registry/options.h"
 
 void isolation_wrap(struct buf *wrapped, struct bytes spec)
 {
-    etf_put_tuple(wrapped, 3);
-    etf_put_atom(wrapped, "quorate_isolated");
-    etf_put_atom(wrapped, "start_link");
-    etf_put_list(wrapped, 1);
-    etf_put_raw(wrapped, spec);
+    TERM_PUT_TUPLE(wrapped, OF_ATOM("quorate_isolated"), OF_ATOM("start_link"),
+                   OF_NEXT);
+    etf_put_raw(term_cons(wrapped), spec);
     etf_put_nil(wrapped);
 }
 
@@ -40,12 +38,12 @@ bool isolation_of_server(struct bytes spec, struct bytes *ret_policy)
 {
     struct bytes found;
 
-    if (!options_find(spec, "start", &found) ||
+    if (!term_find(spec, "start", &found) ||
         !argument_of(found, "quorate_server", &found) ||
-        !options_find(found, "options", &found)) {
+        !term_find(found, "options", &found)) {
         return false;
     }
-    if (!options_find(found, "isolation", ret_policy)) {
+    if (!term_find(found, "isolation", ret_policy)) {
         *ret_policy = bytes_of_string("w\5false");
     }
     return true;

@@ -4,158 +4,95 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "registry/custom.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 
-static bool find_key(struct bytes options, struct bytes key,
-                     struct bytes *ret_value)
+/* Options end at a key that is no atom. */
+static bool next_option(struct term_iterator *pairs, struct bytes *ret_key)
 {
-    struct etf_reader reader = etf_reader_of(options);
-    struct bytes name;
-    struct bytes value;
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
-
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        rv = etf_read_atom(&reader, &name);
-        rv = rv == 0 ? etf_read_raw(&reader, &value) : rv;
-        if (rv == 0 && bytes_equal(name, key)) {
-            *ret_value = value;
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool have_key(struct bytes options, struct bytes key)
-{
-    struct bytes value;
-
-    return find_key(options, key, &value);
-}
-
-bool options_have(struct bytes options, const char *key)
-{
-    return have_key(options, bytes_of_string(key));
-}
-
-bool options_find(struct bytes options, const char *key,
-                  struct bytes *ret_value)
-{
-    return find_key(options, bytes_of_string(key), ret_value);
+    return term_next(pairs) && TERM_MATCH(pairs->key, AS_ATOM(ret_key)) == 0;
 }
 
 bool options_are_demanding(struct bytes options)
 {
-    return options_have(options, "placement") ||
+    return term_has(options, "placement") ||
            custom_of_options(options).count > 0;
 }
 
 bool options_are_chained(struct bytes options)
 {
-    struct etf_reader reader = etf_reader_of(options);
+    struct term_iterator pairs = term_pairs(options);
     struct bytes key;
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        rv = etf_read_atom(&reader, &key);
-        if (rv == 0 && (bytes_is(key, "history") || bytes_is(key, "timers") ||
-                        bytes_is(key, "patches") || bytes_is(key, "app"))) {
+    while (next_option(&pairs, &key)) {
+        if (bytes_is(key, "history") || bytes_is(key, "timers") ||
+            bytes_is(key, "patches") || bytes_is(key, "app")) {
             return true;
         }
-        rv = rv == 0 ? etf_skip(&reader) : rv;
     }
     return false;
 }
 
 bool options_have_history(struct bytes options)
 {
-    struct etf_reader reader;
     struct bytes value;
 
-    if (!options_find(options, "history", &value)) {
-        return false;
-    }
-    reader = etf_reader_of(value);
-    return !etf_take_atom(&reader, "false");
+    return term_find(options, "history", &value) && !term_is(value, "false");
 }
 
 void options_note_chain(struct sandbox *sandbox)
 {
     sandbox->is_chained = options_are_chained(sandbox->options);
     sandbox->has_timers =
-        sandbox->is_chained && options_have(sandbox->options, "timers");
-    sandbox->has_app =
-        sandbox->is_chained && options_have(sandbox->options, "app");
+        sandbox->is_chained && term_has(sandbox->options, "timers");
+    sandbox->has_app = sandbox->is_chained && term_has(sandbox->options, "app");
 }
 
-/* Counts the pairs of `present` whose keys `changes` doesn't have, and appends
- * them if `merged` isn't NULL. */
-static uint32_t keep_others(struct bytes present, struct bytes changes,
-                            struct buf *merged)
+static void copy_pair(struct term_map *map, const struct term_iterator *pair)
 {
-    struct etf_reader reader = etf_reader_of(present);
-    uint32_t kept = 0;
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
-
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct etf_reader name_reader = reader;
-        struct bytes name;
-        struct bytes key;
-        struct bytes value;
-
-        rv = etf_read_atom(&name_reader, &name);
-        rv = rv == 0 ? etf_read_raw(&reader, &key) : rv;
-        rv = rv == 0 ? etf_read_raw(&reader, &value) : rv;
-        if (rv == 0 && !have_key(changes, name)) {
-            kept++;
-            if (merged != NULL) {
-                etf_put_raw(merged, key);
-                etf_put_raw(merged, value);
-            }
-        }
-    }
-    return kept;
+    etf_put_raw(pair_begin(map), pair->key);
+    etf_put_raw(map->buf, pair->value);
 }
 
 int options_merge(struct bytes present, struct bytes changes,
                   struct buf *merged)
 {
-    struct etf_reader reader = etf_reader_of(changes);
-    struct bytes rest;
-    uint32_t pairs;
+    struct term_iterator pairs = term_pairs(present);
+    struct term_map map;
+    struct bytes key;
+    struct bytes value;
 
-    if (etf_read_map(&reader, &pairs) != 0) {
+    if (term_pairs(changes).error != 0) {
         return ERR_BADARG;
     }
-    etf_put_map(merged, pairs + keep_others(present, changes, NULL));
-    (void)keep_others(present, changes, merged);
-    if (pairs > 0 && etf_read_rest(&reader, &rest) == 0) {
-        etf_put_raw(merged, rest);
+    map = term_map_begin(merged);
+    while (next_option(&pairs, &key)) {
+        if (!term_find_named(changes, key, &value)) {
+            copy_pair(&map, &pairs);
+        }
+    }
+    TERM_FOREACH_PAIR (pair, changes) {
+        copy_pair(&map, &pair);
     }
     return buf_error(merged);
 }
 
 int options_without(struct bytes options, const char *key, struct buf *rest)
 {
-    struct buf only;
-    int rv;
+    struct term_map map = term_map_begin(rest);
+    struct term_iterator pairs = term_pairs(options);
+    struct bytes name;
 
-    buf_init(&only, REGISTRY_OPTIONS_SIZE_MAX);
-    etf_put_map(&only, 1);
-    etf_put_atom(&only, key);
-    etf_put_nil(&only);
-    etf_put_map(rest, keep_others(options, buf_bytes(&only), NULL));
-    (void)keep_others(options, buf_bytes(&only), rest);
-    rv = buf_error(&only);
-    buf_close(&only);
-    return rv == 0 ? buf_error(rest) : rv;
+    while (next_option(&pairs, &name)) {
+        if (!bytes_is(name, key)) {
+            copy_pair(&map, &pairs);
+        }
+    }
+    return buf_error(rest);
 }
 
 static void exchange(struct resources *sum, const struct resources *before,

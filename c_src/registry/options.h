@@ -6,13 +6,8 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "etf/term.h"
 #include "registry/registry.h"
-
-bool options_have(struct bytes options, const char *key);
-
-/* Returns the value of a key in a raw map of atoms. */
-bool options_find(struct bytes options, const char *key,
-                  struct bytes *ret_value);
 
 /* Returns whether a sandbox demands more of its worker than CPUs and
  * memory. */

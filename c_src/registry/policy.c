@@ -3,7 +3,7 @@
 #include "registry/policy.h"
 
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "etf/utf8.h"
 #include "etf/writer.h"
 #include "registry/policy_keys.h"
@@ -57,9 +57,7 @@ static bool pairs_next(struct pairs *pairs, struct bytes *ret_key,
 
 static bool is_atom(struct bytes raw, const char *name)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    return etf_take_atom(&reader, name);
+    return term_is(raw, name);
 }
 
 /* --- Texts ---------------------------------------------------------------- */
@@ -136,10 +134,9 @@ static bool take_text(struct bytes raw, struct buf *text)
 
 static bool take_word(struct bytes raw, struct buf *text)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes name;
 
-    if (etf_read_atom(&reader, &name) != 0) {
+    if (TERM_MATCH(raw, AS_ATOM(&name)) != 0) {
         return take_text(raw, text);
     }
     buf_put_bytes(text, name);
@@ -295,9 +292,8 @@ static struct bytes value_of(struct bytes raw, struct bytes name)
 
     pairs_begin(&pairs, raw);
     while (pairs_next(&pairs, &key, &value)) {
-        struct etf_reader reader = etf_reader_of(key);
 
-        if (etf_read_atom(&reader, &key) == 0 && bytes_equal(key, name)) {
+        if (TERM_MATCH(key, AS_ATOM(&key)) == 0 && bytes_equal(key, name)) {
             found = value;
         }
     }
@@ -312,10 +308,9 @@ static bool put_functions(struct bytes raw, struct policy_items *entries)
 
     pairs_begin(&pairs, raw);
     while (pairs_next(&pairs, &key, &value)) {
-        struct etf_reader reader = etf_reader_of(key);
         struct bytes name;
 
-        if (etf_read_atom(&reader, &name) != 0 || !is_function(value)) {
+        if (TERM_MATCH(key, AS_ATOM(&name)) != 0 || !is_function(value)) {
             return false;
         }
         if (!pairs.is_list || value_of(raw, name).data == value.data) {
@@ -357,7 +352,6 @@ static bool put_level(struct parser *parser, enum policy_kind kind,
                       struct bytes raw)
 {
     const struct policy_key *key = &policy_keys[kind];
-    struct etf_reader reader = etf_reader_of(raw);
     uint64_t level = 0;
     bool is_valid;
 
@@ -369,7 +363,7 @@ static bool put_level(struct parser *parser, enum policy_kind kind,
     } else if (kind == POLICY_CPU && is_atom(raw, "infinity")) {
         return true;
     } else {
-        if (etf_read_u64(&reader, &level) != 0 && kind == POLICY_MEMORY &&
+        if (TERM_MATCH(raw, AS_U64(&level)) != 0 && kind == POLICY_MEMORY &&
             take_text(raw, &parser->text)) {
             level = mib_of(lowered(&parser->text));
         }

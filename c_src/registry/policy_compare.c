@@ -25,7 +25,7 @@ static void entries_begin(struct entries *entries, struct bytes policy,
     struct bytes value;
 
     *entries = (struct entries){.kind = kind};
-    if (!options_find(policy, policy_keys[kind].name, &value)) {
+    if (!term_find(policy, policy_keys[kind].name, &value)) {
         return;
     }
     entries->reader = etf_reader_of(value);
@@ -106,7 +106,7 @@ static uint64_t level_of(struct bytes policy, enum policy_kind kind)
     struct bytes value;
     uint64_t level;
 
-    if (!options_find(policy, key->name, &value)) {
+    if (!term_find(policy, key->name, &value)) {
         return key->level;
     }
     reader = etf_reader_of(value);

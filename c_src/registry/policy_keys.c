@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "registry/policy_keys.h"
 
-#include "etf/writer.h"
+#include "etf/build.h"
 
 #define PATHS "expected absolute paths without .., outside /proc, /sys and /dev"
 
@@ -46,7 +46,7 @@ struct policy_items policy_begin(struct buf *out)
 {
     const struct policy_items policy = {.out = out, .head = out->size};
 
-    etf_put_map(out, 0);
+    term_map_begin(out);
     return policy;
 }
 
@@ -64,9 +64,9 @@ struct policy_items policy_begin_entries(const struct policy_items *policy,
     etf_put_atom(entries.out, policy_keys[kind].name);
     entries.head = entries.out->size;
     if (kind == POLICY_FUNCTIONS) {
-        etf_put_map(entries.out, 0);
+        term_map_begin(entries.out);
     } else {
-        etf_put_list(entries.out, 1);
+        term_cons(entries.out);
     }
     return entries;
 }

@@ -5,7 +5,7 @@
 #include "base/ensure.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "registry/alarms.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
@@ -153,19 +153,8 @@ bool registry_status_is_idle(enum sandbox_status status)
 
 enum sandbox_mode registry_mode_of(struct bytes options)
 {
-    struct etf_reader reader = etf_reader_of(options);
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
-
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        if (etf_take_atom(&reader, "mode")) {
-            return etf_take_atom(&reader, "available") ? SANDBOX_AVAILABLE
-                                                       : SANDBOX_STRONG;
-        }
-        rv = etf_skip(&reader);
-        rv = rv == 0 ? etf_skip(&reader) : rv;
-    }
-    return SANDBOX_STRONG;
+    return term_is(term_get(options, "mode"), "available") ? SANDBOX_AVAILABLE
+                                                           : SANDBOX_STRONG;
 }
 
 const char *registry_mode_name(enum sandbox_mode mode)

@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/fields.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "registry/options.h"
 
 enum { SERVER_SIZE = 4 + 4, SERVER_VSN_DEFAULT = 1 };
@@ -61,14 +61,10 @@ struct deployment *releases_open(const struct registry *registry,
 
 struct bytes releases_app_of(struct bytes options)
 {
-    struct etf_reader reader;
     struct bytes value;
 
-    if (!options_find(options, "app", &value)) {
-        return bytes_of(NULL, 0);
-    }
-    reader = etf_reader_of(value);
-    return etf_read_atom(&reader, &value) == 0 ? value : bytes_of(NULL, 0);
+    return term_find(options, "app", &value) ? term_atom(value)
+                                             : bytes_of(NULL, 0);
 }
 
 /* A CRC is linear, so the multiplications mix similar ids. */

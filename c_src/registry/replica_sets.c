@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "registry/conflict_copies.h"
 #include "registry/iterator.h"
 #include "registry/registry.h"
@@ -277,22 +277,11 @@ uint32_t registry_states_at(const struct registry *registry, uint64_t member)
 
 uint8_t registry_wanted_replicas(struct bytes options)
 {
-    struct etf_reader reader = etf_reader_of(options);
-    uint32_t pairs;
-    int64_t wanted;
-    int rv = etf_read_map(&reader, &pairs);
+    uint64_t wanted = term_get_u64(options, "rf");
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        if (etf_take_atom(&reader, "rf")) {
-            return etf_read_i64(&reader, &wanted) == 0 && wanted >= 1 &&
-                           wanted <= REPLICA_SET_SIZE_MAX
-                       ? (uint8_t)wanted
-                       : REPLICA_SET_SIZE_DEFAULT;
-        }
-        rv = etf_skip(&reader);
-        rv = rv == 0 ? etf_skip(&reader) : rv;
-    }
-    return REPLICA_SET_SIZE_DEFAULT;
+    return wanted >= 1 && wanted <= REPLICA_SET_SIZE_MAX
+               ? (uint8_t)wanted
+               : REPLICA_SET_SIZE_DEFAULT;
 }
 
 /* --- The replica sets of one state

@@ -3,7 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "settings/settings.h"
 #include "settings/text.h"
@@ -27,18 +27,13 @@ bool cluster_setting_is_lease_time(struct bytes key)
 /* Other terms leave the text empty. */
 static void put_text(struct buf *text, struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    struct bytes bytes;
     int64_t number;
 
-    if (etf_read_i64(&reader, &number) == 0) {
+    if (TERM_MATCH(raw, AS_I64(&number)) == 0) {
         buf_printf(text, "%lld", (long long)number);
-    } else if (etf_read_atom(&reader, &bytes) == 0 ||
-               etf_read_binary(&reader, &bytes) == 0) {
-        buf_put_bytes(text, bytes);
-    } else if (etf_list_begin(&reader, &list) == 0 && list.is_string) {
-        buf_put_bytes(text, list.string);
+    } else {
+        buf_put_bytes(text, term_has_type(raw, ETF_STRING) ? term_string(raw)
+                                                           : term_text(raw));
     }
 }
 

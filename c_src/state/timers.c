@@ -3,35 +3,21 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "etf/writer.h"
 
-static int read_timer(struct etf_reader *pairs, uint64_t returned_ms,
+static int read_timer(const struct term_iterator *pair, uint64_t returned_ms,
                       struct returned_timers *read)
 {
-    bool is_deletion = etf_take_atom(pairs, "$delete_after");
-    struct etf_reader fields;
-    struct etf_reader number;
-    struct bytes timer;
-    struct bytes time;
+    struct bytes time = term_at(pair->value, 0);
+    uint64_t at_ms = term_u64(time);
     uint64_t period_ms;
-    uint64_t at_ms;
-    uint32_t arity;
 
-    if ((!is_deletion && etf_skip(pairs) != 0) ||
-        etf_read_raw(pairs, &timer) != 0) {
+    if (at_ms == 0 || at_ms > INT64_MAX) {
         return ERR_CORRUPT;
     }
-    fields = etf_reader_of(timer);
-    if (etf_read_tuple(&fields, &arity) != 0 ||
-        etf_read_raw(&fields, &time) != 0) {
-        return ERR_CORRUPT;
-    }
-    number = etf_reader_of(time);
-    if (etf_read_u64(&number, &at_ms) != 0 || at_ms == 0 || at_ms > INT64_MAX) {
-        return ERR_CORRUPT;
-    }
-    if (is_deletion && etf_read_u64(&fields, &period_ms) == 0 &&
+    if (term_is(pair->key, "$delete_after") &&
+        TERM_MATCH(term_at(pair->value, 1), AS_U64(&period_ms)) == 0 &&
         period_ms <= INT64_MAX - returned_ms &&
         at_ms < returned_ms + period_ms) {
         at_ms = returned_ms + period_ms;
@@ -47,16 +33,13 @@ static int read_timer(struct etf_reader *pairs, uint64_t returned_ms,
 int timers_read(struct bytes timers, uint64_t returned_ms,
                 struct returned_timers *ret_read)
 {
-    struct etf_reader pairs = etf_reader_of(timers);
-    uint32_t count = 0;
-    int rv =
-        timers.size == 0 || etf_read_map(&pairs, &count) == 0 ? 0 : ERR_CORRUPT;
+    struct term_iterator pairs = term_pairs(timers);
 
     *ret_read = (struct returned_timers){.earliest_ms = 0};
-    for (uint32_t i = 0; rv == 0 && i < count; i++) {
-        rv = read_timer(&pairs, returned_ms, ret_read);
+    while (term_next(&pairs)) {
+        pairs.error = read_timer(&pairs, returned_ms, ret_read);
     }
-    return rv;
+    return timers.size == 0 || pairs.error == 0 ? 0 : ERR_CORRUPT;
 }
 
 int timers_read_newest(const struct chain *chain, uint64_t returned_ms,

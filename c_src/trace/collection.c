@@ -3,8 +3,8 @@
 
 #include "base/err.h"
 #include "base/numbers.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "trace/span.h"
 
 #include <stdlib.h>
@@ -184,17 +184,12 @@ int collection_add(struct span_collection *collection, struct bytes raw)
 
 int collection_add_list(struct span_collection *collection, struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    struct bytes element;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator spans = term_elements(raw);
 
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        rv = etf_read_raw(&list.element, &element);
-        rv = rv != 0 ? rv : collection_add(collection, element);
+    while (term_next(&spans)) {
+        spans.error = collection_add(collection, spans.value);
     }
-    return rv == 0 ? 0 : ERR_MALFORMED;
+    return spans.error == 0 ? 0 : ERR_MALFORMED;
 }
 
 static bool is_same(const struct row *a, const struct row *b)
@@ -279,9 +274,7 @@ void collection_put_spans(struct span_collection *collection, struct buf *term)
     size_t count;
     const struct row *rows = sort(collection, &count);
 
-    if (count > 0) {
-        etf_put_list(term, (uint32_t)count);
-    }
+    etf_put_list(term, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         etf_put_raw(
             term, bytes_of(collection->terms.data + rows[i].at, rows[i].size));
@@ -292,39 +285,28 @@ void collection_put_spans(struct span_collection *collection, struct buf *term)
 static void put_missing(const struct node_row *nodes, size_t count,
                         struct buf *term)
 {
-    uint32_t missing = 0;
+    struct term_list list = term_list_begin(term);
 
     for (size_t i = 0; i < count; i++) {
-        missing += nodes[i].is_missing;
-    }
-    if (missing > 0) {
-        etf_put_list(term, missing);
-    }
-    for (size_t i = 0; i < count; i++) {
         if (nodes[i].is_missing) {
-            etf_put_atom_bytes(term, name_of(&nodes[i]));
+            etf_put_atom_bytes(term_list_add(&list), name_of(&nodes[i]));
         }
     }
-    etf_put_nil(term);
+    term_list_end(&list);
 }
 
 static void put_clocks(const struct node_row *nodes, size_t count,
                        struct buf *term)
 {
-    uint32_t known = 0;
+    struct term_map map = term_map_begin(term);
+    struct term_map inner;
 
     for (size_t i = 0; i < count; i++) {
-        known += nodes[i].uncertainty_us != UINT64_MAX;
-    }
-    etf_put_map(term, known);
-    for (size_t i = 0; i < count; i++) {
         if (nodes[i].uncertainty_us != UINT64_MAX) {
-            etf_put_atom_bytes(term, name_of(&nodes[i]));
-            etf_put_map(term, 2);
-            etf_put_atom(term, "ahead");
-            etf_put_i64(term, nodes[i].ahead_us);
-            etf_put_atom(term, "uncertainty");
-            etf_put_u64(term, nodes[i].uncertainty_us);
+            etf_put_atom_bytes(pair_begin(&map), name_of(&nodes[i]));
+            inner = term_map_begin(term);
+            pair_i64(&inner, "ahead", nodes[i].ahead_us);
+            pair_u64(&inner, "uncertainty", nodes[i].uncertainty_us);
         }
     }
 }
@@ -333,14 +315,10 @@ void collection_put(struct span_collection *collection, struct buf *term)
 {
     size_t count;
     const struct node_row *nodes = nodes_of(collection, &count);
+    struct term_map map = term_map_begin(term);
 
-    etf_put_map(term, 4);
-    etf_put_atom(term, "spans");
-    collection_put_spans(collection, term);
-    etf_put_atom(term, "missing");
-    put_missing(nodes, count, term);
-    etf_put_atom(term, "clocks");
-    put_clocks(nodes, count, term);
-    etf_put_atom(term, "truncated");
-    etf_put_bool(term, collection->is_truncated);
+    collection_put_spans(collection, pair_key(&map, "spans"));
+    put_missing(nodes, count, pair_key(&map, "missing"));
+    put_clocks(nodes, count, pair_key(&map, "clocks"));
+    pair_bool(&map, "truncated", collection->is_truncated);
 }

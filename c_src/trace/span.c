@@ -3,9 +3,9 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 
 /* Two times can be added and converted to nanoseconds without an overflow. */
 #define TIME_US_MAX (UINT64_C(1) << 53)
@@ -59,279 +59,168 @@ struct span span_child(const struct span *parent, const char *name, uint64_t id)
 
 /* --- Encoding ------------------------------------------------------------- */
 
-static void put_text(struct buf *term, const char *key, struct bytes text)
-{
-    etf_put_atom(term, key);
-    etf_put_binary(term, text);
-}
-
-static void put_ids(struct buf *term, struct trace_id trace, uint64_t id)
+static void put_ids(struct term_map *map, struct trace_id trace, uint64_t id)
 {
     const struct trace_text trace_text = trace_id_text(trace);
     const struct trace_text span_text = span_id_text(id);
 
-    put_text(term, "trace_id", bytes_of_string(trace_text.text));
-    put_text(term, "span_id", bytes_of_string(span_text.text));
+    pair_string(map, "trace_id", trace_text.text);
+    pair_string(map, "span_id", span_text.text);
 }
 
-static void put_attributes(struct buf *term, const struct span *span)
+static void put_attributes(struct term_map *map, const struct span *span)
 {
-    etf_put_atom(term, "attributes");
-    etf_put_map(term, (uint32_t)span->attribute_count);
+    struct term_map inner = pair_map(map, "attributes");
+
     for (size_t i = 0; i < span->attribute_count; i++) {
         const struct span_attribute *attribute = &span->attributes[i];
 
-        etf_put_atom_bytes(term, attribute->key);
+        etf_put_atom_bytes(pair_begin(&inner), attribute->key);
         if (attribute->is_number) {
-            etf_put_u64(term, attribute->number);
+            etf_put_u64(map->buf, attribute->number);
         } else {
-            etf_put_binary(term, attribute->text);
+            etf_put_binary(map->buf, attribute->text);
         }
     }
 }
 
-static void put_links(struct buf *term, const struct span *span)
+static void put_links(struct term_map *map, const struct span *span)
 {
-    etf_put_atom(term, "links");
-    etf_put_list(term, (uint32_t)span->link_count);
+    etf_put_list(pair_key(map, "links"), (uint32_t)span->link_count);
     for (size_t i = 0; i < span->link_count; i++) {
-        etf_put_map(term, 3);
-        put_ids(term, span->links[i].trace, span->links[i].span);
-        etf_put_atom(term, "relation");
-        etf_put_atom_bytes(term, span->links[i].relation);
+        struct term_map inner = term_map_begin(map->buf);
+
+        put_ids(&inner, span->links[i].trace, span->links[i].span);
+        pair_atom_bytes(&inner, "relation", span->links[i].relation);
     }
-    etf_put_nil(term);
+    etf_put_nil(map->buf);
 }
 
-static void put_event(struct buf *term, const struct span *span)
+static void put_event(struct term_map *map, const struct span *span)
 {
-    put_text(term, "operation_id", span->operation);
-    etf_put_atom(term, "type");
+    pair_binary(map, "operation_id", span->operation);
+    pair_key(map, "type");
     if (span->is_type_atom) {
-        etf_put_atom_bytes(term, span->name);
+        etf_put_atom_bytes(map->buf, span->name);
     } else {
-        etf_put_binary(term, span->name);
+        etf_put_binary(map->buf, span->name);
     }
-    etf_put_atom(term, "metadata");
-    etf_put_raw(term, span->metadata);
+    pair_raw(map, "metadata", span->metadata);
 }
 
 void span_put_term(struct buf *term, const struct span *span)
 {
     const struct trace_text parent = span_id_text(span->parent);
     bool is_event = span->kind == SPAN_EVENT;
+    struct term_map map = term_map_begin(term);
 
-    etf_put_map(term, 9U + (span->error.size > 0) + (span->sandbox.size > 0) +
-                          (span->link_count > 0) + span->is_copy +
-                          3U * is_event);
-    put_text(term, "name", span->name);
-    etf_put_atom(term, "kind");
-    etf_put_atom(term, kinds[span->kind]);
-    put_ids(term, span->trace, span->id);
-    etf_put_atom(term, "parent_id");
-    if (span->parent == 0) {
-        etf_put_atom(term, "undefined");
-    } else {
-        etf_put_string_binary(term, parent.text);
-    }
-    etf_put_atom(term, "node");
-    etf_put_atom_bytes(term, span->node);
-    etf_put_atom(term, "timestamp");
-    etf_put_u64(term, span->start_us);
-    etf_put_atom(term, "duration");
-    etf_put_u64(term, span->duration_us);
-    put_attributes(term, span);
+    pair_binary(&map, "name", span->name);
+    pair_atom(&map, "kind", kinds[span->kind]);
+    put_ids(&map, span->trace, span->id);
+    pair_optional_string(&map, "parent_id",
+                         span->parent == 0 ? NULL : parent.text);
+    pair_atom_bytes(&map, "node", span->node);
+    pair_u64(&map, "timestamp", span->start_us);
+    pair_u64(&map, "duration", span->duration_us);
+    put_attributes(&map, span);
     if (span->error.size > 0) {
-        put_text(term, "error", span->error);
+        pair_binary(&map, "error", span->error);
     }
     if (span->sandbox.size > 0) {
-        put_text(term, "sandbox", span->sandbox);
+        pair_binary(&map, "sandbox", span->sandbox);
     }
     if (span->link_count > 0) {
-        put_links(term, span);
+        put_links(&map, span);
     }
     if (span->is_copy) {
-        etf_put_atom(term, "copy");
-        etf_put_bool(term, true);
+        pair_bool(&map, "copy", true);
     }
     if (is_event) {
-        put_event(term, span);
+        put_event(&map, span);
     }
 }
 
 /* --- Decoding ------------------------------------------------------------- */
 
-static bool read_text(struct etf_reader *reader, struct bytes *ret_text)
+#define AS_SPAN_TEXT(to) AS_BINARY_IN(to, 0, SPAN_TEXT_SIZE_MAX)
+
+static int read_trace_id(struct bytes raw, void *id)
 {
-    return etf_read_binary(reader, ret_text) == 0 &&
-           ret_text->size <= SPAN_TEXT_SIZE_MAX;
+    return trace_id_read(term_binary(raw), id) ? 0 : ERR_MALFORMED;
 }
 
-static bool read_trace_id(struct etf_reader *reader, struct trace_id *ret_id)
+static int read_span_id(struct bytes raw, void *id)
 {
-    struct bytes text;
-
-    return read_text(reader, &text) && trace_id_read(text, ret_id);
+    return span_id_read(term_binary(raw), id) ? 0 : ERR_MALFORMED;
 }
 
-static bool read_span_id(struct etf_reader *reader, uint64_t *ret_id)
+static int read_parent_id(struct bytes raw, void *id)
 {
-    struct bytes text;
-
-    return read_text(reader, &text) && span_id_read(text, ret_id);
+    return term_is(raw, "undefined") ? 0 : read_span_id(raw, id);
 }
 
-static bool read_time(struct etf_reader *reader, uint64_t *ret_us)
-{
-    return etf_read_u64(reader, ret_us) == 0 && *ret_us < TIME_US_MAX;
-}
-
-static bool read_kind(struct etf_reader *reader, struct span *span)
+static int read_kind(struct bytes raw, void *kind)
 {
     for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (etf_take_atom(reader, kinds[i])) {
-            span->kind = (enum span_kind)i;
-            return true;
+        if (term_is(raw, kinds[i])) {
+            *(enum span_kind *)kind = (enum span_kind)i;
+            return 0;
         }
     }
-    return false;
+    return ERR_MALFORMED;
 }
 
-static bool read_attribute(struct etf_reader *reader, struct span *span)
+static int read_attributes(struct bytes raw, void *arg)
 {
-    struct span_attribute attribute = {.is_number = false};
-
-    if (etf_read_atom(reader, &attribute.key) != 0) {
-        return false;
-    }
-    for (size_t i = 0; i < span->attribute_count; i++) {
-        if (bytes_equal(span->attributes[i].key, attribute.key)) {
-            return false;
-        }
-    }
-    attribute.is_number = etf_read_u64(reader, &attribute.number) == 0;
-    if (attribute.is_number ? attribute.number > INT64_MAX
-                            : !read_text(reader, &attribute.text)) {
-        return false;
-    }
-    add_attribute(span, attribute);
-    return true;
-}
-
-static bool read_attributes(struct etf_reader *reader, struct span *span)
-{
-    uint32_t pairs = 0;
-    bool is_valid =
-        etf_read_map(reader, &pairs) == 0 && pairs <= SPAN_ATTRIBUTES_MAX;
+    struct term_iterator pairs = term_pairs(raw);
+    struct span *span = arg;
 
     span->attribute_count = 0;
-    for (uint32_t i = 0; is_valid && i < pairs; i++) {
-        is_valid = read_attribute(reader, span);
-    }
-    return is_valid;
-}
+    while (term_next(&pairs)) {
+        struct span_attribute it = {.is_number = false};
 
-static bool read_link(struct etf_reader *reader, struct span_link *link)
-{
-    uint32_t pairs = 0;
-    bool is_valid = etf_read_map(reader, &pairs) == 0;
-
-    *link = (struct span_link){.span = 0};
-    for (uint32_t i = 0; is_valid && i < pairs; i++) {
-        if (etf_take_atom(reader, "trace_id")) {
-            is_valid = read_trace_id(reader, &link->trace);
-        } else if (etf_take_atom(reader, "span_id")) {
-            is_valid = read_span_id(reader, &link->span);
-        } else {
-            is_valid = etf_take_atom(reader, "relation") &&
-                       etf_read_atom(reader, &link->relation) == 0;
+        it.is_number =
+            TERM_MATCH(pairs.value, AS_U64_IN(&it.number, 0, INT64_MAX)) == 0;
+        if (pairs.index == SPAN_ATTRIBUTES_MAX ||
+            TERM_MATCH(pairs.key, AS_ATOM(&it.key)) != 0 ||
+            (!it.is_number &&
+             TERM_MATCH(pairs.value, AS_SPAN_TEXT(&it.text)) != 0)) {
+            return ERR_MALFORMED;
         }
+        for (size_t i = 0; i < span->attribute_count; i++) {
+            if (bytes_equal(span->attributes[i].key, it.key)) {
+                return ERR_MALFORMED;
+            }
+        }
+        add_attribute(span, it);
     }
-    return is_valid && trace_id_is_set(link->trace) && link->span != 0 &&
-           link->relation.size > 0;
+    return pairs.error;
 }
 
-static bool read_links(struct etf_reader *reader, struct span *span)
+static int read_links(struct bytes raw, void *arg)
 {
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(reader, &list);
+    struct term_iterator links = term_elements(raw);
+    struct span *span = arg;
 
     span->link_count = 0;
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+    while (term_next(&links)) {
+        struct span_link link = {.span = 0};
+        struct bytes wrong;
+        const struct term_key keys[] = {
+            {"trace_id", AS_CALL(read_trace_id, &link.trace)},
+            {"span_id", AS_CALL(read_span_id, &link.span)},
+            {"relation", AS_ATOM(&link.relation)},
+        };
+
         if (span->link_count == SPAN_LINKS_MAX ||
-            !read_link(&list.element, &span->links[span->link_count++])) {
-            return false;
+            TERM_MATCH(links.value, AS_CLOSED_MAP(keys, &wrong)) != 0 ||
+            !trace_id_is_set(link.trace) || link.span == 0 ||
+            link.relation.size == 0) {
+            return ERR_MALFORMED;
         }
+        span->links[span->link_count++] = link;
     }
-    return rv == 0;
-}
-
-/* Reads the keys that only some spans have. */
-static bool read_optional(struct etf_reader *reader, struct bytes key,
-                          struct span *span, struct bytes *type)
-{
-    if (bytes_is(key, "error")) {
-        return read_text(reader, &span->error);
-    }
-    if (bytes_is(key, "sandbox")) {
-        return read_text(reader, &span->sandbox);
-    }
-    if (bytes_is(key, "links")) {
-        return read_links(reader, span);
-    }
-    if (bytes_is(key, "copy")) {
-        return etf_read_bool(reader, &span->is_copy) == 0;
-    }
-    if (bytes_is(key, "operation_id")) {
-        return read_text(reader, &span->operation);
-    }
-    if (bytes_is(key, "metadata")) {
-        return etf_read_raw(reader, &span->metadata) == 0;
-    }
-    if (bytes_is(key, "type") && etf_read_atom(reader, type) == 0) {
-        return true;
-    }
-    return etf_skip(reader) == 0;
-}
-
-static bool read_pair(struct etf_reader *reader, struct span *span,
-                      struct bytes *type)
-{
-    struct bytes key;
-
-    if (etf_read_atom(reader, &key) != 0) {
-        return false;
-    }
-    if (bytes_is(key, "name")) {
-        return read_text(reader, &span->name);
-    }
-    if (bytes_is(key, "kind")) {
-        return read_kind(reader, span);
-    }
-    if (bytes_is(key, "trace_id")) {
-        return read_trace_id(reader, &span->trace);
-    }
-    if (bytes_is(key, "span_id")) {
-        return read_span_id(reader, &span->id);
-    }
-    if (bytes_is(key, "parent_id")) {
-        return etf_take_atom(reader, "undefined") ||
-               read_span_id(reader, &span->parent);
-    }
-    if (bytes_is(key, "node")) {
-        return etf_read_atom(reader, &span->node) == 0;
-    }
-    if (bytes_is(key, "timestamp")) {
-        return read_time(reader, &span->start_us);
-    }
-    if (bytes_is(key, "duration")) {
-        return read_time(reader, &span->duration_us);
-    }
-    if (bytes_is(key, "attributes")) {
-        return read_attributes(reader, span);
-    }
-    return read_optional(reader, key, span, type);
+    return links.error;
 }
 
 int span_check_metadata(struct bytes raw, uint64_t seed)
@@ -347,17 +236,30 @@ int span_check_metadata(struct bytes raw, uint64_t seed)
 
 int span_read_term(struct bytes raw, uint64_t seed, struct span *ret_span)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct span span = {.id = 0};
     struct bytes type = bytes_of(NULL, 0);
-    uint32_t pairs = 0;
-    bool is_valid = etf_read_map(&reader, &pairs) == 0;
+    const struct term_key keys[] = {
+        {"name", AS_SPAN_TEXT(&span.name)},
+        {"kind", AS_CALL(read_kind, &span.kind)},
+        {"trace_id", AS_CALL(read_trace_id, &span.trace)},
+        {"span_id", AS_CALL(read_span_id, &span.id)},
+        {"parent_id", AS_CALL(read_parent_id, &span.parent)},
+        {"node", AS_ATOM(&span.node)},
+        {"timestamp", AS_U64_IN(&span.start_us, 0, TIME_US_MAX - 1)},
+        {"duration", AS_U64_IN(&span.duration_us, 0, TIME_US_MAX - 1)},
+        {"attributes", AS_CALL(read_attributes, &span)},
+        /* Only some spans have these keys. */
+        {"error", AS_SPAN_TEXT(&span.error)},
+        {"sandbox", AS_SPAN_TEXT(&span.sandbox)},
+        {"links", AS_CALL(read_links, &span)},
+        {"copy", AS_BOOL(&span.is_copy)},
+        {"operation_id", AS_SPAN_TEXT(&span.operation)},
+        {"metadata", AS_RAW(&span.metadata)},
+        {"type", AS_RAW(&type)},
+    };
 
-    for (uint32_t i = 0; is_valid && i < pairs; i++) {
-        is_valid = read_pair(&reader, &span, &type);
-    }
-    if (!is_valid || !trace_id_is_set(span.trace) || span.id == 0 ||
-        span.name.size == 0 || span.node.size == 0) {
+    if (TERM_MATCH(raw, AS_MAP(keys)) != 0 || !trace_id_is_set(span.trace) ||
+        span.id == 0 || span.name.size == 0 || span.node.size == 0) {
         return ERR_MALFORMED;
     }
     if (span.kind != SPAN_EVENT) {
@@ -367,7 +269,7 @@ int span_read_term(struct bytes raw, uint64_t seed, struct span *ret_span)
                span_check_metadata(span.metadata, seed) != 0) {
         return ERR_MALFORMED;
     }
-    span.is_type_atom = bytes_equal(type, span.name);
+    span.is_type_atom = bytes_equal(term_atom(type), span.name);
     *ret_span = span;
     return 0;
 }

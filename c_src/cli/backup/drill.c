@@ -28,7 +28,7 @@ static bool may_have_status(const struct backup_record *record,
     return status == record->sandbox.status ||
            (status == BACKUP_ACTIVE &&
             record->sandbox.status == BACKUP_SLEEPING &&
-            options_have(record->sandbox.options, "timers"));
+            term_has(record->sandbox.options, "timers"));
 }
 
 static bool is_same_record(const struct backup_record *a,

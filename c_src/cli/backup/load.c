@@ -159,7 +159,7 @@ static int write_sandbox(struct loading *loading, size_t index)
     if (rv != 0) {
         return rv;
     }
-    if (options_have(state.record.sandbox.options, "isolation") ||
+    if (term_has(state.record.sandbox.options, "isolation") ||
         enforced_find(&loading->policies, state.record.id, &policy)) {
         import_skip(import, index, "local mode can't isolate it");
         return 0;

@@ -6,7 +6,7 @@
 
 #include "api/config.h"
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "node/audit_log/internal.h"
 
 #include "json/json.h"
@@ -34,11 +34,9 @@ struct words {
 static void put_value(struct buf *text, struct bytes raw)
 {
     struct etf_reader reader = etf_reader_of(raw);
-    struct etf_reader string = reader;
-    struct etf_list list;
 
-    if (etf_list_begin(&string, &list) == 0 && list.is_string) {
-        buf_put_bytes(text, list.string);
+    if (term_has_type(raw, ETF_STRING) || term_has_type(raw, ETF_NIL)) {
+        buf_put_bytes(text, term_string(raw));
     } else if (json_put_plain(text, &reader) != 0 &&
                json_put_term(text, raw) != 0) {
         buf_printf(text, "?");
@@ -84,17 +82,13 @@ static void put_keys_of_pairs(struct buf *text, struct bytes raw)
 static void put_keys(struct buf *text, struct bytes raw)
 {
     struct words words = {.text = text, .start = text->size};
-    struct etf_reader reader = etf_reader_of(raw);
+    struct term_iterator keys = term_elements(raw);
     const struct bytes none = bytes_of(NULL, 0);
-    struct etf_list list;
-    struct bytes key;
-    bool has_more =
-        add_key(&words, raw, none) != 0 && etf_list_begin(&reader, &list) == 0;
 
-    while (has_more) {
-        has_more = etf_list_next(&list, &has_more) == 0 && has_more &&
-                   etf_read_raw(&list.element, &key) == 0 &&
-                   add_key(&words, key, none) == 0;
+    if (add_key(&words, raw, none) != 0) {
+        while (term_next(&keys)) {
+            keys.error = add_key(&words, keys.value, none);
+        }
     }
 }
 
@@ -103,11 +97,10 @@ static void put_keys(struct buf *text, struct bytes raw)
 static int add_field(void *arg, struct bytes key, struct bytes value)
 {
     const struct words *words = (const struct words *)arg;
-    struct etf_reader reader = etf_reader_of(key);
 
     for (const struct field *field = words->fields; field->key != NULL;
          field++) {
-        if (etf_take_atom(&reader, field->key)) {
+        if (term_is(key, field->key)) {
             next_word(words);
             buf_printf(words->text, "%s=", field->key);
             field->put(words->text, value);
@@ -235,13 +228,11 @@ static bool is_shown(uint8_t argument)
 
 static void put_function(struct buf *text, struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes module;
     struct bytes function;
 
-    if (etf_read_tuple_of(&reader, 3) == 0 &&
-        etf_read_atom(&reader, &module) == 0 &&
-        etf_read_atom(&reader, &function) == 0) {
+    if (TERM_MATCH_TUPLE(raw, AS_ATOM(&module), AS_ATOM(&function), AS_ANY) ==
+        0) {
         buf_printf(text, "%.*s:%.*s", (int)module.size, module.data,
                    (int)function.size, function.data);
     }
@@ -279,19 +270,12 @@ static void put_argument(struct buf *text, const struct api_function *function,
 
 void audit_put_arguments(struct buf *text, const struct audit_call *call)
 {
-    struct etf_reader reader = etf_reader_of(call->args);
-    struct etf_list list;
-    bool has_more = call->args.size > 0 && etf_list_begin(&reader, &list) == 0;
+    struct term_iterator args = term_elements(call->args);
 
-    for (uint32_t i = 0; has_more && i < call->function->arity; i++) {
-        struct bytes raw;
-
-        if (etf_list_next(&list, &has_more) == 0 && has_more &&
-            etf_read_raw(&list.element, &raw) == 0) {
-            buf_printf(text, "%s", i == 0 ? "" : ", ");
-            put_argument(text, call->function, call->function->arguments[i],
-                         raw);
-        }
+    while (term_next(&args) && args.index < call->function->arity) {
+        buf_printf(text, "%s", args.index == 0 ? "" : ", ");
+        put_argument(text, call->function,
+                     call->function->arguments[args.index], args.value);
     }
 }
 
@@ -299,14 +283,10 @@ void audit_put_outcome(struct buf *text, const struct api_function *function,
                        struct bytes answer)
 {
     const struct module *module = module_of(function);
-    struct etf_reader reader = etf_reader_of(answer);
-    enum etf_type type;
-    struct bytes map;
+    struct bytes map = term_untag(answer, "ok");
 
     if (module != NULL && module->outcome != NULL &&
-        etf_read_tuple_of(&reader, 2) == 0 && etf_take_atom(&reader, "ok") &&
-        etf_peek(&reader, &type) == 0 && type == ETF_MAP &&
-        etf_read_raw(&reader, &map) == 0) {
+        term_has_type(map, ETF_MAP)) {
         buf_printf(text, " -> ");
         put_fields(text, map, module->outcome);
     }

@@ -2,7 +2,7 @@
  * A record is a JSON object on one line. Its texts are printable ASCII without
  * JSON's escapes: other bytes become %XX, and a quote becomes an apostrophe. So
  * a line is safe on a terminal, and is read back without a JSON parser. */
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/audit_log/internal.h"
 
 #define COUNT_KEY ",\"count\":"
@@ -96,15 +96,10 @@ bool audit_parse(struct bytes line, struct audit_record *ret_record)
 
 void audit_put_term(struct buf *term, const struct audit_record *record)
 {
-    etf_put_map(term, AUDIT_FIELDS + 1);
+    struct term_map map = term_map_begin(term);
+
     for (int i = 0; i < AUDIT_FIELDS; i++) {
-        etf_put_atom(term, names[i]);
-        if (record->fields[i].size > 0) {
-            etf_put_binary(term, record->fields[i]);
-        } else {
-            etf_put_atom(term, "undefined");
-        }
+        pair_optional_binary(&map, names[i], record->fields[i]);
     }
-    etf_put_atom(term, "count");
-    etf_put_u64(term, record->count);
+    pair_u64(&map, "count", record->count);
 }

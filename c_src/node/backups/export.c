@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 #include "registry/conflict_copies.h"
@@ -144,10 +144,8 @@ static int keep_value(struct node *node, struct state_export *export,
 static bool is_merged_without_state(const struct state_export *export,
                                     const struct request *request)
 {
-    struct etf_reader reader = etf_reader_of(export->value);
-
     return export->source != request->api.copy &&
-           etf_take_atom(&reader, "undefined");
+           term_is(export->value, "undefined");
 }
 
 /* A completion must not start an operation; at_read() does that. */

@@ -3,7 +3,7 @@
  * page is {ok, Records}, one binary of blocks; the last page is empty. */
 #include "api/results.h"
 #include "command/backup_record.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/backups/internal.h"
 
 enum { PAGE_SIZE_MAX = 8 * 1024 * 1024 };
@@ -11,8 +11,7 @@ enum { PAGE_SIZE_MAX = 8 * 1024 * 1024 };
 /* Returns where the records begin. */
 static size_t begin_page(struct buf *result)
 {
-    results_put_ok_tuple(result, 2);
-    etf_put_binary_head(result, 0);
+    etf_put_binary_head(term_tagged(result, "ok"), 0);
     return result->size;
 }
 

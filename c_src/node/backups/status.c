@@ -4,13 +4,13 @@
 #include "api/merge.h"
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/backups/internal.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 #include "node/workers/workers.h"
 
-enum { HAND_BACK_MS = 500, STATUS_KEYS = 13 };
+enum { HAND_BACK_MS = 500 };
 
 static const char *phase_name(enum backups_phase phase)
 {
@@ -23,102 +23,84 @@ static const char *phase_name(enum backups_phase phase)
 
 /* --- The status ----------------------------------------------------------- */
 
-static void put_number(struct buf *result, const char *key, uint64_t number)
-{
-    etf_put_atom(result, key);
-    etf_put_u64(result, number);
-}
-
-static void put_time(struct buf *result, const char *key, uint64_t time_ms)
-{
-    etf_put_atom(result, key);
-    if (time_ms == 0) {
-        etf_put_atom(result, "undefined");
-    } else {
-        etf_put_u64(result, time_ms);
-    }
-}
-
-static void put_last(struct buf *result, const char *key,
+static void put_last(struct term_map *map, const char *key,
                      const struct backups_result *last)
 {
-    etf_put_atom(result, key);
+    struct term_map inner;
+
+    pair_key(map, key);
     if (last->time_ms == 0) {
-        etf_put_atom(result, "undefined");
+        etf_put_atom(map->buf, "undefined");
         return;
     }
-    etf_put_map(result, 5);
-    etf_put_atom(result, "name");
-    etf_put_string_binary(result, last->name);
-    put_number(result, "time_ms", last->time_ms);
-    put_number(result, "duration_ms", last->duration_ms);
-    put_number(result, "sandboxes", last->sandboxes);
-    put_number(result, "size", last->size);
+    inner = term_map_begin(map->buf);
+    pair_string(&inner, "name", last->name);
+    pair_u64(&inner, "time_ms", last->time_ms);
+    pair_u64(&inner, "duration_ms", last->duration_ms);
+    pair_u64(&inner, "sandboxes", last->sandboxes);
+    pair_u64(&inner, "size", last->size);
 }
 
-static void put_restore(struct buf *result, const struct backups *backups)
+static void put_restore(struct term_map *map, const struct backups *backups)
 {
-    etf_put_atom(result, "restore");
+    struct term_map inner;
+
+    pair_key(map, "restore");
     if (backups->restored_name[0] == '\0') {
-        etf_put_atom(result, "undefined");
+        etf_put_atom(map->buf, "undefined");
         return;
     }
-    etf_put_map(result, 4);
-    etf_put_atom(result, "copy");
-    etf_put_bool(result, backups_is_copy(backups));
-    etf_put_atom(result, "name");
-    etf_put_string_binary(result, backups->restored_name);
-    put_time(result, "time_ms", backups->restored_ms);
-    etf_put_atom(result, "ancestors");
+    inner = term_map_begin(map->buf);
+    pair_bool(&inner, "copy", backups_is_copy(backups));
+    pair_string(&inner, "name", backups->restored_name);
+    pair_optional_u64(&inner, "time_ms", backups->restored_ms);
+    pair_key(&inner, "ancestors");
     for (uint8_t i = 0; i < backups->ancestor_count; i++) {
-        etf_put_list(result, 1);
-        merge_put_cluster(result, backups->ancestors[i]);
+        merge_put_cluster(term_cons(map->buf), backups->ancestors[i]);
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
-static void put_repositories(struct buf *result,
+static void put_repositories(struct term_map *map,
                              const struct backups_repositories *used)
 {
-    etf_put_atom(result, "repositories");
+    pair_key(map, "repositories");
     for (uint8_t i = 0; i < used->count; i++) {
-        etf_put_list(result, 1);
-        etf_put_map(result, 4);
-        etf_put_atom(result, "location");
-        etf_put_string_binary(result, used->entries[i].location);
-        etf_put_atom(result, "name");
-        etf_put_string_binary(result, used->entries[i].name);
-        put_number(result, "id", used->entries[i].id);
-        put_number(result, "place", used->entries[i].place);
+        struct term_map inner = term_map_begin(term_cons(map->buf));
+
+        pair_string(&inner, "location", used->entries[i].location);
+        pair_string(&inner, "name", used->entries[i].name);
+        pair_u64(&inner, "id", used->entries[i].id);
+        pair_u64(&inner, "place", used->entries[i].place);
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
 static void put_status(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     const struct backups *backups = &node->machine.backups;
+    struct term_map map = term_map_begin(result);
 
     (void)api;
-    etf_put_map(result, STATUS_KEYS);
-    etf_put_atom(result, "phase");
-    etf_put_atom(result, phase_name(backups->phase));
-    etf_put_atom(result, "awaits_restore");
-    etf_put_bool(result, node_awaits_restore(node) || postgres_is_held(node));
-    put_last(result, "last_backup", &backups->last[BACKUPS_CREATE]);
-    put_last(result, "last_drill", &backups->last[BACKUPS_DRILL]);
-    put_time(result, "backup_failed_ms",
-             backups->last[BACKUPS_CREATE].failed_ms);
-    put_time(result, "drill_failed_ms", backups->last[BACKUPS_DRILL].failed_ms);
-    put_restore(result, backups);
-    put_repositories(result, &node->machine.repositories);
-    put_number(result, "since", backups->since);
-    put_number(result, "repository",
-               backups->phase == BACKUPS_STOPPED ? backups->run : 0);
-    put_number(result, "epoch",
-               command_epoch(&node->machine, node->machine.applied_index));
-    put_number(result, "sandboxes", node->machine.registry.sandboxes.count);
-    put_number(result, "copies", node->machine.registry.copy_count);
+    pair_atom(&map, "phase", phase_name(backups->phase));
+    pair_bool(&map, "awaits_restore",
+              node_awaits_restore(node) || postgres_is_held(node));
+    put_last(&map, "last_backup", &backups->last[BACKUPS_CREATE]);
+    put_last(&map, "last_drill", &backups->last[BACKUPS_DRILL]);
+    pair_optional_u64(&map, "backup_failed_ms",
+                      backups->last[BACKUPS_CREATE].failed_ms);
+    pair_optional_u64(&map, "drill_failed_ms",
+                      backups->last[BACKUPS_DRILL].failed_ms);
+    put_restore(&map, backups);
+    put_repositories(&map, &node->machine.repositories);
+    pair_u64(&map, "since", backups->since);
+    pair_u64(&map, "repository",
+             backups->phase == BACKUPS_STOPPED ? backups->run : 0);
+    pair_u64(&map, "epoch",
+             command_epoch(&node->machine, node->machine.applied_index));
+    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "copies", node->machine.registry.copy_count);
 }
 
 /* --- Commands ------------------------------------------------------------- */

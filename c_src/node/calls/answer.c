@@ -3,8 +3,8 @@
  * forwarded the call. Big results are not copied. */
 #include "api/results.h"
 #include "base/err.h"
+#include "etf/build.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 #include "node/calls/internal.h"
 
 static size_t put_splice(const struct call_splice *splice, struct buf *out)
@@ -108,8 +108,7 @@ static int send_result(struct node *node, const struct request *request)
     int rv;
 
     buf_init(&head, CHUNKS_CHUNK_MAX / 2);
-    etf_put_tuple(&head, 2);
-    etf_put_u64(&head, request->forward_number);
+    TERM_PUT_TUPLE(&head, OF_U64(request->forward_number), OF_NEXT);
     buf_put(&head, node->result.term.data, node->result.splice.at);
     rv = buf_error(&head);
     rv = rv != 0 ? rv : take_result(node, &body);

@@ -5,8 +5,8 @@
  *   ◀── forwarded: the result       in which the receiver leads
  *   ◀── not_taken: ask the next leader */
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/calls/internal.h"
 
 enum { FORWARD_HEAD_MAX = 2048, WHY_SIZE_MAX = 4096 };
@@ -51,7 +51,7 @@ void forwards_pass(struct node *node, struct request *request,
     etf_put_u64(&head, request->passed_term);
     etf_put_u64(&head, request->id.session);
     etf_put_u64(&head, request->id.number);
-    etf_put_atom(&head, request->is_unknown ? "true" : "false");
+    etf_put_bool(&head, request->is_unknown);
     if (has_origin) {
         etf_put_u64(&head, request->origin);
     }
@@ -83,9 +83,7 @@ void forwards_decline(struct node *node, struct link *link, uint64_t number,
     struct buf text;
 
     buf_init(&text, FORWARD_HEAD_MAX);
-    etf_put_tuple(&text, 2);
-    etf_put_u64(&text, number);
-    etf_put_atom(&text, is_lost ? "true" : "false");
+    TERM_PUT_TUPLE(&text, OF_U64(number), OF_ATOM(is_lost ? "true" : "false"));
     /* If it isn't sent, the timeout of the other member ends the call. */
     if (buf_error(&text) != 0 ||
         links_send(node, link, "not_taken",
@@ -143,19 +141,13 @@ static int read_forward(struct bytes body, struct forward *ret_forward)
 
 static int count_args(struct bytes args, uint32_t *ret_arity)
 {
-    struct etf_reader reader = etf_reader_of(args);
-    struct etf_list list;
-    bool more = true;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator list = term_elements(args);
 
     *ret_arity = 0;
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
+    while (term_next(&list)) {
         *ret_arity += 1;
-        if (!list.is_string) {
-            rv = etf_skip(&list.element);
-        }
     }
-    return rv;
+    return list.error;
 }
 
 /* Returns whether members forward such calls. API_EXECUTE isn't forwarded: a
@@ -237,15 +229,12 @@ int forwards_receive(struct node *node, struct link *link, struct bytes body,
 int forwards_receive_refusal(struct node *node, struct link *link,
                              struct bytes body, struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
     struct request *request;
     uint64_t number;
     bool is_lost;
-    int rv = etf_read_tuple_of(&reader, 2);
+    int rv = TERM_MATCH_TUPLE(body, AS_U64(&number), AS_BOOL(&is_lost));
 
     (void)shared;
-    rv = rv == 0 ? etf_read_u64(&reader, &number) : rv;
-    rv = rv == 0 ? etf_read_bool(&reader, &is_lost) : rv;
     if (rv != 0) {
         return rv;
     }
@@ -266,14 +255,11 @@ int forwards_receive_refusal(struct node *node, struct link *link,
 int forwards_receive_result(struct node *node, struct link *link,
                             struct bytes body, struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
     struct request *request;
     uint64_t number;
     struct bytes result;
-    int rv = etf_read_tuple_of(&reader, 2);
+    int rv = TERM_MATCH_TUPLE(body, AS_U64(&number), AS_REST(&result));
 
-    rv = rv == 0 ? etf_read_u64(&reader, &number) : rv;
-    rv = rv == 0 ? etf_read_rest(&reader, &result) : rv;
     if (rv != 0) {
         return rv;
     }

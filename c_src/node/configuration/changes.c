@@ -10,8 +10,8 @@
  * a worker that doesn't answer refuses nothing. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/configuration/internal.h"
 
 enum {
@@ -53,13 +53,12 @@ static void fail(struct node *node, struct request *request, int err)
 /* Answers {ok, Keys}: the imported keys that have another value here. */
 static void imported(struct node *node, struct request *request)
 {
-    struct etf_reader reader = etf_reader_of(request->api.config.terms[0]);
     struct buf *answer = result_begin(node);
     struct bytes items = bytes_of(NULL, 0);
     struct config_join join;
     struct config_pair pair;
 
-    if (etf_read_binary(&reader, &items) != 0) {
+    if (TERM_MATCH(request->api.config.terms[0], AS_BINARY(&items)) != 0) {
         request_fail(node, request, ERR_BADARG);
         return;
     }
@@ -67,8 +66,7 @@ static void imported(struct node *node, struct request *request)
     results_put_ok_tuple(answer, 2);
     while (config_join_next(&join, &pair)) {
         if (pair.has_right && !bytes_equal(pair.left.value, pair.right.value)) {
-            etf_put_list(answer, 1);
-            etf_put_binary(answer, pair.right.key);
+            etf_put_binary(term_cons(answer), pair.right.key);
         }
     }
     etf_put_nil(answer);
@@ -129,10 +127,8 @@ static void validated(struct node *node, struct request *request,
     }
     node->configuration->refused++;
     answer = result_begin(node);
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, "error");
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, "refused");
+    TERM_PUT_TUPLE(answer, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM("refused"), OF_NEXT));
     config_put_reasons(answer, inquiry);
     request_finish(node, request);
 }
@@ -148,11 +144,8 @@ static void validate(struct node *node, struct request *request,
 
     limit_ms = limit_ms < VALIDATE_MS ? limit_ms : VALIDATE_MS;
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 4);
-    etf_put_atom(&question, "config_validate");
-    etf_put_u64(&question, revision);
-    etf_put_u64(&question, limit_ms);
-    etf_put_binary(&question, patch);
+    TERM_PUT_TUPLE(&question, OF_ATOM("config_validate"), OF_U64(revision),
+                   OF_U64(limit_ms), OF_BINARY(patch));
     config_inquire(node, request,
                    (struct config_inquiry){
                        .done = validated, .revision = revision, .items = items},

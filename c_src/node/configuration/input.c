@@ -5,8 +5,9 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 #include "node/configuration/internal.h"
 
 #include <stdlib.h>
@@ -33,11 +34,8 @@ static int refuse(struct buf *answer, const char *what)
 static int refuse_with(struct buf *answer, const char *reason,
                        struct bytes detail)
 {
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, "error");
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, reason);
-    etf_put_binary(answer, detail);
+    TERM_PUT_TUPLE(answer, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM(reason), OF_BINARY(detail)));
     return ERR_BADARG;
 }
 
@@ -194,29 +192,17 @@ static int gather(void *arg, struct bytes raw_key, struct bytes value)
 /* Reads one key, or a list of keys. */
 static int gather_deletions(struct gathering *all, struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
+    struct term_iterator keys = term_elements(raw);
     struct config_text text;
-    struct etf_list list;
-    bool has_more = false;
     int rv = 0;
 
-    if (take_text(raw, &text) || etf_list_begin(&reader, &list) != 0 ||
-        (list.is_string && list.left > 0)) {
+    if (take_text(raw, &text) || keys.error != 0 || term_string(raw).size > 0) {
         return gather(all, raw, bytes_of(NULL, 0));
     }
-    while (rv == 0) {
-        struct bytes key;
-
-        if (etf_list_next(&list, &has_more) != 0 ||
-            (has_more && etf_read_raw(&list.element, &key) != 0)) {
-            return refuse(all->answer, "key");
-        }
-        if (!has_more) {
-            break;
-        }
-        rv = gather(all, key, bytes_of(NULL, 0));
+    while (rv == 0 && term_next(&keys)) {
+        rv = gather(all, keys.value, bytes_of(NULL, 0));
     }
-    return rv;
+    return keys.error == 0 ? rv : refuse(all->answer, "key");
 }
 
 static int compare_items(const void *a, const void *b)
@@ -296,13 +282,12 @@ int config_input_patch(struct node *node, const struct api_request *api,
 int config_input_table(struct node *node, struct bytes raw, struct buf *table,
                        struct buf *answer)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct config_item item;
     struct cursor cursor;
     struct bytes items;
     int rv = 0;
 
-    if (etf_read_binary(&reader, &items) != 0 || !config_is_table(items)) {
+    if (TERM_MATCH(raw, AS_BINARY(&items)) != 0 || !config_is_table(items)) {
         return refuse(answer, "values");
     }
     cursor = cursor_of(items);

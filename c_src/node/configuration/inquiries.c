@@ -4,8 +4,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/configuration/internal.h"
 #include "node/workers/surveys.h"
 
@@ -30,14 +30,11 @@ static void discard(void *user)
 
 static void read_reply(struct bytes raw, struct config_reply *reply)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes status;
     struct bytes reasons;
 
-    if (etf_read_tuple_of(&reader, 3) != 0 ||
-        etf_read_atom(&reader, &status) != 0 ||
-        etf_read_u64(&reader, &reply->revision) != 0 ||
-        etf_read_raw(&reader, &reasons) != 0) {
+    if (TERM_MATCH_TUPLE(raw, AS_ATOM(&status), AS_U64(&reply->revision),
+                         AS_RAW(&reasons)) != 0) {
         reply->status = CONFIG_SILENT;
     } else if (bytes_is(status, "refused")) {
         void *copy = reasons.size <= REASONS_SIZE_MAX
@@ -148,27 +145,18 @@ size_t config_count_replies(const struct config_inquiry *inquiry,
 
 static void put_reasons_of(struct buf *answer, const struct config_reply *reply)
 {
-    struct etf_reader reader = etf_reader_of(reply->reasons);
-    struct etf_list list;
+    struct term_iterator rows = term_elements(reply->reasons);
     struct bytes module;
     struct bytes reason;
-    bool has_more = false;
 
-    if (etf_list_begin(&reader, &list) != 0) {
-        return;
-    }
-    while (etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_tuple_of(&list.element, 2) == 0 &&
-           etf_read_raw(&list.element, &module) == 0 &&
-           etf_read_raw(&list.element, &reason) == 0) {
-        etf_put_list(answer, 1);
-        etf_put_map(answer, 3);
-        etf_put_atom(answer, "worker");
-        etf_put_atom_bytes(answer, bytes_of(reply->name, reply->name_size));
-        etf_put_atom(answer, "module");
-        etf_put_raw(answer, module);
-        etf_put_atom(answer, "reason");
-        etf_put_raw(answer, reason);
+    while (term_next(&rows) && TERM_MATCH_TUPLE(rows.value, AS_RAW(&module),
+                                                AS_RAW(&reason)) == 0) {
+        struct term_map map = term_map_begin(term_cons(answer));
+
+        pair_atom_bytes(&map, "worker",
+                        bytes_of(reply->name, reply->name_size));
+        pair_raw(&map, "module", module);
+        pair_raw(&map, "reason", reason);
     }
 }
 

@@ -2,35 +2,21 @@
  * The calls that read the configuration. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/configuration/internal.h"
 #include "registry/custom.h"
 
-static void put_number(struct buf *answer, const char *key, uint64_t number)
-{
-    etf_put_atom(answer, key);
-    etf_put_u64(answer, number);
-}
-
-/* Appends two pairs. */
-static void put_key_and_label(struct buf *answer,
+static void put_key_and_label(struct term_map *map,
                               const struct config_item *item)
 {
-    etf_put_atom(answer, "key");
-    etf_put_binary(answer, item->key);
-    etf_put_atom(answer, "label");
-    if (item->label.size > 0) {
-        etf_put_binary(answer, item->label);
-    } else {
-        etf_put_atom(answer, "undefined");
-    }
+    pair_binary(map, "key", item->key);
+    pair_optional_binary(map, "label", item->label);
 }
 
-static void put_value(struct buf *answer, const char *key, struct bytes value)
+static void put_value(struct term_map *map, const char *key, struct bytes value)
 {
     if (value.size > 0) {
-        etf_put_atom(answer, key);
-        etf_put_raw(answer, value);
+        pair_raw(map, key, value);
     }
 }
 
@@ -102,15 +88,16 @@ static void watch(struct node *node, struct request *request)
     uint64_t revision = node->machine.config.revision;
     struct buf *answer = result_begin(node);
     struct bytes value;
+    struct term_map map;
 
     if (find_value(node, &request->api, &value, answer) == 0) {
         if (given->has_revision && given->revision == revision) {
             list_append(&node->configuration->watchers, &request->queue);
             return;
         }
-        etf_put_map(answer, 1U + (value.size > 0));
-        put_number(answer, "revision", revision);
-        put_value(answer, "value", value);
+        map = term_map_begin(answer);
+        pair_u64(&map, "revision", revision);
+        put_value(&map, "value", value);
     }
     request_finish(node, request);
 }
@@ -141,22 +128,21 @@ static void answer_list(struct node *node, const struct api_request *api,
 {
     struct cursor cursor = cursor_of(buf_bytes(&node->machine.config.table));
     struct config_item item;
+    struct term_map map = term_map_begin(answer);
+    struct term_map inner;
 
-    etf_put_map(answer, 2);
-    put_number(answer, "revision", node->machine.config.revision);
-    etf_put_atom(answer, "keys");
+    pair_u64(&map, "revision", node->machine.config.revision);
+    pair_key(&map, "keys");
     while (config_item_next(&cursor, &item)) {
         if (!has_prefix(item.key, api->prefix)) {
             continue;
         }
-        etf_put_list(answer, 1);
-        etf_put_map(answer, 5U + !item.is_hidden);
-        put_key_and_label(answer, &item);
-        put_number(answer, "revision", item.revision);
-        put_number(answer, "size", item.value.size);
-        etf_put_atom(answer, "hidden");
-        etf_put_bool(answer, item.is_hidden);
-        put_value(answer, "value",
+        inner = term_map_begin(term_cons(answer));
+        put_key_and_label(&inner, &item);
+        pair_u64(&inner, "revision", item.revision);
+        pair_u64(&inner, "size", item.value.size);
+        pair_bool(&inner, "hidden", item.is_hidden);
+        put_value(&inner, "value",
                   item.is_hidden ? bytes_of(NULL, 0) : item.value);
     }
     etf_put_nil(answer);
@@ -184,18 +170,16 @@ static void put_change(struct buf *answer, const struct config_change *change)
     struct cursor cursor = cursor_of(buf_bytes(&change->undo));
     struct bytes last = bytes_of(NULL, 0);
     struct config_item item;
+    struct term_map map = term_map_begin(answer);
 
-    etf_put_map(answer, 5);
-    put_number(answer, "revision", change->revision);
-    put_number(answer, "previous", change->previous);
-    put_number(answer, "time_ms", change->time_ms);
-    etf_put_atom(answer, "action");
-    etf_put_atom(answer, actions[change->action]);
-    etf_put_atom(answer, "keys");
+    pair_u64(&map, "revision", change->revision);
+    pair_u64(&map, "previous", change->previous);
+    pair_u64(&map, "time_ms", change->time_ms);
+    pair_atom(&map, "action", actions[change->action]);
+    pair_key(&map, "keys");
     while (config_item_next(&cursor, &item)) {
         if (!bytes_equal(item.key, last)) {
-            etf_put_list(answer, 1);
-            etf_put_binary(answer, item.key);
+            etf_put_binary(term_cons(answer), item.key);
         }
         last = item.key;
     }
@@ -211,8 +195,7 @@ static void answer_history(struct node *node, const struct api_request *api,
 
     for (uint32_t i = store->change_count; i > 0 && count < api->limit; i--) {
         if (touches(&store->changes[i - 1], api->prefix)) {
-            etf_put_list(answer, 1);
-            put_change(answer, &store->changes[i - 1]);
+            put_change(term_cons(answer), &store->changes[i - 1]);
             count++;
         }
     }
@@ -223,6 +206,7 @@ static void put_difference(struct buf *answer, struct config_pair pair)
 {
     bool is_hidden = pair.left.is_hidden || pair.right.is_hidden;
     const char *change = "changed";
+    struct term_map map;
 
     if (pair.left.value.size == 0 || pair.right.value.size == 0) {
         change = pair.left.value.size == 0 ? "added" : "deleted";
@@ -231,15 +215,12 @@ static void put_difference(struct buf *answer, struct config_pair pair)
         pair.left.value.size = 0;
         pair.right.value.size = 0;
     }
-    etf_put_map(answer,
-                4U + (pair.left.value.size > 0) + (pair.right.value.size > 0));
-    put_key_and_label(answer, &pair.left);
-    etf_put_atom(answer, "change");
-    etf_put_atom(answer, change);
-    etf_put_atom(answer, "hidden");
-    etf_put_bool(answer, is_hidden);
-    put_value(answer, "old", pair.left.value);
-    put_value(answer, "new", pair.right.value);
+    map = term_map_begin(answer);
+    put_key_and_label(&map, &pair.left);
+    pair_atom(&map, "change", change);
+    pair_bool(&map, "hidden", is_hidden);
+    put_value(&map, "old", pair.left.value);
+    put_value(&map, "new", pair.right.value);
 }
 
 static void answer_diff(struct node *node, const struct api_request *api,
@@ -259,8 +240,7 @@ static void answer_diff(struct node *node, const struct api_request *api,
 
         while (config_join_next(&join, &pair)) {
             if (config_pair_differs(&pair)) {
-                etf_put_list(answer, 1);
-                put_difference(answer, pair);
+                put_difference(term_cons(answer), pair);
             }
         }
         etf_put_nil(answer);

@@ -2,7 +2,7 @@
  * The answers that say which workers have applied a revision. That is not in
  * the log: the workers are asked each time. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/configuration/internal.h"
 
 enum {
@@ -26,8 +26,7 @@ static void put_workers(struct buf *answer,
         const struct config_reply *reply = &inquiry->replies[i];
 
         if (reply->status >= first && reply->status <= last) {
-            etf_put_list(answer, 1);
-            put_worker(answer, reply);
+            put_worker(term_cons(answer), reply);
         }
     }
     etf_put_nil(answer);
@@ -35,20 +34,17 @@ static void put_workers(struct buf *answer,
 
 static void put_change(struct buf *answer, const struct config_inquiry *inquiry)
 {
-    results_put_ok_tuple(answer, 2);
-    etf_put_map(answer, 6);
-    etf_put_atom(answer, "revision");
-    etf_put_u64(answer, inquiry->revision);
-    etf_put_atom(answer, "changed");
-    etf_put_bool(answer, inquiry->is_changed);
-    etf_put_atom(answer, "applied");
-    put_workers(answer, inquiry, CONFIG_APPLIED, CONFIG_APPLIED);
-    etf_put_atom(answer, "refused");
-    put_workers(answer, inquiry, CONFIG_REFUSED, CONFIG_REFUSED);
-    etf_put_atom(answer, "silent");
-    put_workers(answer, inquiry, CONFIG_APPLYING, CONFIG_SILENT);
-    etf_put_atom(answer, "reasons");
-    config_put_reasons(answer, inquiry);
+    struct term_map map = term_map_begin(term_tagged(answer, "ok"));
+
+    pair_u64(&map, "revision", inquiry->revision);
+    pair_bool(&map, "changed", inquiry->is_changed);
+    put_workers(pair_key(&map, "applied"), inquiry, CONFIG_APPLIED,
+                CONFIG_APPLIED);
+    put_workers(pair_key(&map, "refused"), inquiry, CONFIG_REFUSED,
+                CONFIG_REFUSED);
+    put_workers(pair_key(&map, "silent"), inquiry, CONFIG_APPLYING,
+                CONFIG_SILENT);
+    config_put_reasons(pair_key(&map, "reasons"), inquiry);
 }
 
 static void put_sync(struct buf *answer, const struct config_inquiry *inquiry)
@@ -57,10 +53,8 @@ static void put_sync(struct buf *answer, const struct config_inquiry *inquiry)
         results_put_ok(answer);
         return;
     }
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, "error");
-    etf_put_tuple(answer, 2);
-    etf_put_atom(answer, "sync_failed");
+    TERM_PUT_TUPLE(answer, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM("sync_failed"), OF_NEXT));
     put_workers(answer, inquiry, CONFIG_REFUSED, CONFIG_SILENT);
 }
 
@@ -70,34 +64,24 @@ static void put_row(struct buf *answer, const struct config_reply *reply)
                                         [CONFIG_REFUSED] = "refused",
                                         [CONFIG_APPLYING] = "applying",
                                         [CONFIG_SILENT] = "silent"};
+    struct term_map map = term_map_begin(answer);
 
-    etf_put_map(answer, 3);
-    etf_put_atom(answer, "worker");
-    put_worker(answer, reply);
-    etf_put_atom(answer, "status");
-    etf_put_atom(answer, names[reply->status]);
-    etf_put_atom(answer, "revision");
-    if (reply->status == CONFIG_SILENT) {
-        etf_put_atom(answer, "undefined");
-    } else {
-        etf_put_u64(answer, reply->revision);
-    }
+    put_worker(pair_key(&map, "worker"), reply);
+    pair_atom(&map, "status", names[reply->status]);
+    pair_u64_if(&map, "revision", reply->status != CONFIG_SILENT,
+                reply->revision);
 }
 
 /* The settings that the configuration overrides on this member. */
 static void put_settings(const struct node *node, struct buf *answer)
 {
     const struct cluster_settings *settings = &node->cluster_settings;
-    uint32_t count = 0;
+    struct term_map map = term_map_begin(answer);
 
-#define COUNT(name) count += settings->name.is_set;
-    CLUSTER_SETTINGS(COUNT)
-    etf_put_map(answer, count);
-#define PUT(name)                                           \
-    if (settings->name.is_set) {                            \
-        etf_put_atom(answer, #name);                        \
-        cluster_setting_put(answer, bytes_of_string(#name), \
-                            settings->name.value);          \
+#define PUT(name)                                                          \
+    if (settings->name.is_set) {                                           \
+        cluster_setting_put(pair_key(&map, #name), bytes_of_string(#name), \
+                            settings->name.value);                         \
     }
     CLUSTER_SETTINGS(PUT)
 }
@@ -106,24 +90,18 @@ static void put_status(const struct node *node, struct buf *answer,
                        const struct config_inquiry *inquiry)
 {
     struct bytes table = buf_bytes(&node->machine.config.table);
+    struct term_map map = term_map_begin(answer);
 
-    etf_put_map(answer, 6);
-    etf_put_atom(answer, "revision");
-    etf_put_u64(answer, inquiry->revision);
-    etf_put_atom(answer, "keys");
-    etf_put_u64(answer, config_items_count(table));
-    etf_put_atom(answer, "size");
-    etf_put_u64(answer, table.size);
-    etf_put_atom(answer, "settings");
-    put_settings(node, answer);
-    etf_put_atom(answer, "workers");
+    pair_u64(&map, "revision", inquiry->revision);
+    pair_u64(&map, "keys", config_items_count(table));
+    pair_u64(&map, "size", table.size);
+    put_settings(node, pair_key(&map, "settings"));
+    pair_key(&map, "workers");
     for (size_t i = 0; i < inquiry->count; i++) {
-        etf_put_list(answer, 1);
-        put_row(answer, &inquiry->replies[i]);
+        put_row(term_cons(answer), &inquiry->replies[i]);
     }
     etf_put_nil(answer);
-    etf_put_atom(answer, "reasons");
-    config_put_reasons(answer, inquiry);
+    config_put_reasons(pair_key(&map, "reasons"), inquiry);
 }
 
 static void done(struct node *node, struct request *request,
@@ -153,10 +131,8 @@ void config_report(struct node *node, struct request *request,
     wait_ms = is_status ? STATUS_WAIT_MS + REPLY_MS : wait_ms;
     wait_ms = wait_ms < left_ms ? wait_ms : left_ms;
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 4);
-    etf_put_atom(&question, "config_applied");
-    etf_put_u64(&question, revision);
-    etf_put_u64(&question, is_status ? STATUS_WAIT_MS : wait_ms);
+    TERM_PUT_TUPLE(&question, OF_ATOM("config_applied"), OF_U64(revision),
+                   OF_U64(is_status ? STATUS_WAIT_MS : wait_ms), OF_NEXT);
     /* Whether the worker calls the callbacks again that have failed. */
     etf_put_bool(&question, request->api.type == API_CONFIG_SYNC);
     config_inquire(node, request,

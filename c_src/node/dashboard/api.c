@@ -3,7 +3,7 @@
  * to the fields in their row, so that a new field of a function is not served
  * until somebody has named it here. */
 #include "base/ensure.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "metrics/history.h"
 #include "node/calls/handlers.h"
 #include "node/dashboard/internal.h"
@@ -52,8 +52,7 @@ static void put_answer(struct node *node, const struct source *source,
 
     buf_init(&arguments, ARGUMENTS_SIZE_MAX);
     if (argument.size > 0) {
-        etf_put_list(&arguments, 1);
-        etf_put_raw(&arguments, argument);
+        etf_put_raw(term_cons(&arguments), argument);
     }
     etf_put_nil(&arguments);
     rv = buf_error(&arguments);
@@ -83,15 +82,15 @@ static void page_metrics(struct node *node, const struct http_request *request,
     static const struct source source = {"quorate", "history", "names points"};
     uint64_t limit = HISTORY_POINTS;
     struct buf options;
+    struct term_map map;
 
     if (!http_request_number(request, "limit", 1, HISTORY_POINTS, &limit)) {
         dashboard_refuse(answer, 400, "limit must be a number from 1 to 900");
         return;
     }
     buf_init(&options, ARGUMENTS_SIZE_MAX);
-    etf_put_map(&options, 1);
-    etf_put_atom(&options, "limit");
-    etf_put_u64(&options, limit);
+    map = term_map_begin(&options);
+    pair_u64(&map, "limit", limit);
     answer->body.error = buf_error(&options);
     buf_printf(&answer->body, "{\"uptime_ms\":%llu,\"history\":",
                (unsigned long long)(node->now_ms - node->started_ms));
@@ -134,12 +133,12 @@ static void page_config_history(struct node *node,
     static const struct source source = {
         "config_sync", "history", "revision previous time_ms action keys"};
     struct buf options;
+    struct term_map map;
 
     (void)request;
     buf_init(&options, ARGUMENTS_SIZE_MAX);
-    etf_put_map(&options, 1);
-    etf_put_atom(&options, "limit");
-    etf_put_u64(&options, CONFIG_CHANGES_SHOWN);
+    map = term_map_begin(&options);
+    pair_u64(&map, "limit", CONFIG_CHANGES_SHOWN);
     answer->body.error = buf_error(&options);
     if (buf_error(&options) == 0) {
         put_answer(node, &source, buf_bytes(&options), &answer->body);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * /api/traces: the newest spans of a sandbox on this member. */
+#include "etf/term.h"
 #include "node/dashboard/internal.h"
 #include "node/spans/spans.h"
 
@@ -14,23 +15,18 @@ static const char fields[] =
 /* Appends the last spans of a list. */
 static int put_newest(struct bytes spans, struct buf *body)
 {
-    struct etf_reader reader = etf_reader_of(spans);
+    struct term_iterator list = term_elements(spans);
+    uint32_t count = term_count(spans);
     const char *separator = "";
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
 
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        struct bytes span;
-
-        rv = etf_read_raw(&list.element, &span);
-        if (rv == 0 && list.left < SPANS_SHOWN) {
+    while (term_next(&list)) {
+        if (count - list.index <= SPANS_SHOWN) {
             buf_printf(body, "%s", separator);
-            rv = json_put_fields(body, span, fields);
+            list.error = json_put_fields(body, list.value, fields);
             separator = ",";
         }
     }
-    return rv;
+    return list.error;
 }
 
 void dashboard_traces(struct node *node, const struct http_request *request,

@@ -4,7 +4,7 @@
 #include "node/links/access.h"
 
 #include "base/ensure.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/links/links.h"
 #include "node/shared/parts.h"
 #include "registry/options.h"
@@ -81,7 +81,7 @@ static bool runs_elsewhere(const struct link *link,
 static bool sets_policy(const struct api_request *api)
 {
     return api->type == API_CHANGE_SANDBOX &&
-           options_have(api->options, "isolation");
+           term_has(api->options, "isolation");
 }
 
 /* Returns whether a caller without the right to write states replaces one. */

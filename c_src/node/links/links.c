@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "dist/control_scan.h"
 #include "dist/frame.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "node/links/access.h"
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
@@ -163,9 +163,7 @@ static int open_envelope(struct bytes message, struct bytes *ret_kind,
 /* Returns the content of a body that must be a binary. */
 static int open_binary(struct bytes body, struct bytes *ret_content)
 {
-    struct etf_reader reader = etf_reader_of(body);
-
-    return etf_read_binary(&reader, ret_content);
+    return TERM_MATCH(body, AS_BINARY(ret_content));
 }
 
 static void refused(void *arg, struct peer *peer, const char *cause)
@@ -261,26 +259,17 @@ static void agent_message(struct node *node, struct link *link,
 static void receive_calls(struct node *node, struct link *link,
                           struct bytes body)
 {
-    struct etf_reader reader = etf_reader_of(body);
+    struct term_iterator calls = term_elements(body);
     struct inbox_event event;
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
 
-    for (int i = 0; rv == 0; i++) {
-        rv = etf_list_next(&list, &has_more);
-        if (rv != 0 || !has_more) {
-            return;
-        }
-        if (i == BATCH_MAX) {
+    while (term_next(&calls)) {
+        if (calls.index == BATCH_MAX) {
             refused(node, link->peer, "too many calls in one message");
             peer_cut(link->peer, "too many calls in one message");
             return;
         }
         if (inbox_open_batched(&node->links->inbox, &link->inbox_peer,
-                               bytes_of(list.element.cursor.next,
-                                        cursor_left(&list.element.cursor)),
-                               peer_out(link->peer), &event)) {
+                               calls.value, peer_out(link->peer), &event)) {
             dispatch(node, link, &event);
         }
     }

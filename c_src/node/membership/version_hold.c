@@ -11,7 +11,7 @@
  * file names that entry, and a later release in the log deletes the file. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/internal.h"
 
 #include <errno.h>
@@ -275,10 +275,8 @@ static void check_call(const struct node *node, bool is_hold,
         /* A raise, or the opposite call, is under way. */
         results_put_error_code(result, ERR_BUSY);
     } else if (!is_hold && holder != NULL) {
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "error");
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "held_by");
+        TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                       OF_TUPLE(OF_ATOM("held_by"), OF_NEXT));
         results_put_node(result, holder->name);
     }
 }

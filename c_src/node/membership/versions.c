@@ -2,7 +2,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "cluster/version_message.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/internal.h"
 
 enum {
@@ -344,12 +344,13 @@ uint32_t versions_known(const struct node *node, const struct member *member)
 
 void versions_put_members(const struct node *node, struct buf *result)
 {
-    etf_put_map(result, node->members.count);
+    struct term_map map = term_map_begin(result);
+
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
         uint32_t known = versions_known(node, member);
 
-        results_put_node(result, member->name);
+        results_put_node(pair_begin(&map), member->name);
         if (known == 0) {
             etf_put_atom(result, "undefined");
         } else {
@@ -360,17 +361,13 @@ void versions_put_members(const struct node *node, struct buf *result)
 
 void versions_put_info(const struct node *node, struct buf *result)
 {
-    etf_put_map(result, 5);
-    etf_put_atom(result, "version");
-    etf_put_u64(result, node->machine.version);
-    etf_put_atom(result, "known");
-    etf_put_u64(result, COMMAND_VERSION_MAX);
-    etf_put_atom(result, "held");
-    etf_put_bool(result, version_hold_is_on(node));
-    etf_put_atom(result, "hold_committed");
-    etf_put_bool(result, version_hold_is_committed(node));
-    etf_put_atom(result, "members");
-    versions_put_members(node, result);
+    struct term_map map = term_map_begin(result);
+
+    pair_u64(&map, "version", node->machine.version);
+    pair_u64(&map, "known", COMMAND_VERSION_MAX);
+    pair_bool(&map, "held", version_hold_is_on(node));
+    pair_bool(&map, "hold_committed", version_hold_is_committed(node));
+    versions_put_members(node, pair_key(&map, "members"));
 }
 
 static void put_cluster_version(struct node *node,

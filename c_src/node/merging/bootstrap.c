@@ -5,7 +5,7 @@
  * log that. */
 #include "cluster/bootstrap_rule.h"
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
 
@@ -95,8 +95,7 @@ static void put_list(const struct node *node, filter_fn *filter,
         const struct member *member = members_at(&node->members, i);
 
         if (filter != NULL && filter(node, member)) {
-            etf_put_list(result, 1);
-            etf_put_atom_bytes(result, member->name);
+            etf_put_atom_bytes(term_cons(result), member->name);
         }
     }
     etf_put_nil(result);
@@ -104,17 +103,16 @@ static void put_list(const struct node *node, filter_fn *filter,
 
 void bootstrap_put(const struct node *node, struct buf *result)
 {
+    struct term_map map;
+
     if (!is_bootstrapping(node)) {
         etf_put_atom(result, "none");
         return;
     }
-    etf_put_map(result, 3);
-    etf_put_atom(result, "there");
-    put_list(node, is_there, result);
-    etf_put_atom(result, "silent");
-    put_list(node, is_silent, result);
-    etf_put_atom(result, "needed");
-    put_list(node, is_stuck(node) ? is_needed : NULL, result);
+    map = term_map_begin(result);
+    put_list(node, is_there, pair_key(&map, "there"));
+    put_list(node, is_silent, pair_key(&map, "silent"));
+    put_list(node, is_stuck(node) ? is_needed : NULL, pair_key(&map, "needed"));
 }
 
 /* --- The log of the member ------------------------------------------------ */

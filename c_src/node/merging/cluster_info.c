@@ -5,15 +5,13 @@
 #include "api/results.h"
 #include "base/fields.h"
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/lineage.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
-
-enum { INFO_KEYS = 27 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -45,7 +43,7 @@ static void put_sources(const struct merge_sources *sources, bool are_admitted,
         const struct merge_source *source = sources->items[i];
 
         if ((source->answer == SOURCE_ADMITTED) == are_admitted) {
-            etf_put_list(result, 1);
+            term_cons(result);
             etf_put_tuple(result, 2);
             merge_put_cluster(result, source->cluster);
             etf_put_u64(result, source->attempt);
@@ -55,20 +53,19 @@ static void put_sources(const struct merge_sources *sources, bool are_admitted,
 }
 
 /* Appends the keys `ancestors` and `recovered_from`, with their lists. */
-static void put_past(const struct node *node, struct buf *result)
+static void put_past(const struct node *node, struct term_map *map)
 {
-    etf_put_atom(result, "ancestors");
+    pair_key(map, "ancestors");
     for (uint8_t i = 0; i < node->machine.backups.ancestor_count; i++) {
-        etf_put_list(result, 1);
-        merge_put_cluster(result, node->machine.backups.ancestors[i]);
+        merge_put_cluster(term_cons(map->buf),
+                          node->machine.backups.ancestors[i]);
     }
-    etf_put_nil(result);
-    etf_put_atom(result, "recovered_from");
+    etf_put_nil(map->buf);
+    pair_key(map, "recovered_from");
     for (size_t i = 0; lineage_recovered_from(node, i) != 0; i++) {
-        etf_put_list(result, 1);
-        merge_put_cluster(result, lineage_recovered_from(node, i));
+        merge_put_cluster(term_cons(map->buf), lineage_recovered_from(node, i));
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
 static void put_identity(const struct node *node, struct buf *result)
@@ -122,67 +119,43 @@ static void put_info(struct node *node, const struct api_request *api,
     const struct descriptor *descriptor = membership_descriptor(node);
     const struct outgoing_merge *outgoing = &node->machine.outgoing;
     const struct membership *now = consensus_membership(node);
+    struct term_map map = term_map_begin(result);
 
     (void)api;
-    etf_put_map(result, INFO_KEYS);
-    etf_put_atom(result, "cluster");
-    put_cluster_or_none(result, descriptor->cluster);
-    etf_put_atom(result, "version");
-    etf_put_u64(result, node->machine.version);
-    etf_put_atom(result, "phase");
-    etf_put_atom(result, phase_name(outgoing->phase));
-    etf_put_atom(result, "host");
-    put_cluster_or_none(result, outgoing->cluster);
-    etf_put_atom(result, "host_members");
-    target_file_put(node, result);
-    etf_put_atom(result, "agreed");
-    put_cluster_or_none(result, outgoing->agreed);
-    etf_put_atom(result, "attempt");
-    etf_put_u64(result, outgoing->attempt);
-    etf_put_atom(result, "voters");
-    etf_put_u64(result, now->voter_count);
-    etf_put_atom(result, "has_grown");
-    etf_put_bool(result, merging_has_grown(node) && !postgres_is_held(node));
+    put_cluster_or_none(pair_key(&map, "cluster"), descriptor->cluster);
+    pair_u64(&map, "version", node->machine.version);
+    pair_atom(&map, "phase", phase_name(outgoing->phase));
+    put_cluster_or_none(pair_key(&map, "host"), outgoing->cluster);
+    target_file_put(node, pair_key(&map, "host_members"));
+    put_cluster_or_none(pair_key(&map, "agreed"), outgoing->agreed);
+    pair_u64(&map, "attempt", outgoing->attempt);
+    pair_u64(&map, "voters", now->voter_count);
+    pair_bool(&map, "has_grown",
+              merging_has_grown(node) && !postgres_is_held(node));
     /* Until the log is applied after a start, every cluster looks empty. */
-    etf_put_atom(result, "has_data");
-    etf_put_bool(result,
-                 node->machine.registry.sandboxes.count > 0 || !node->is_ready);
-    etf_put_atom(result, "may_vote");
-    etf_put_bool(result, node->settings->vote);
-    etf_put_atom(result, "born");
-    etf_put_u64(result, node->machine.first_epoch);
-    etf_put_atom(result, "members");
-    etf_put_u64(result, node->members.count);
-    etf_put_atom(result, "awaits");
-    etf_put_u64(result, node_awaits_members(node)
-                            ? (mode_awaits_members(&node->machine)
-                                   ? node->machine.awaited_members
-                                   : node->settings->cluster_size)
-                            : 0);
-    etf_put_atom(result, "cluster_size");
-    etf_put_u64(result, node->settings->cluster_size);
-    etf_put_atom(result, "awaits_restore");
-    etf_put_bool(result, node_awaits_restore(node));
-    etf_put_atom(result, "founders");
-    bootstrap_put(node, result);
-    etf_put_atom(result, "stray");
-    etf_put_atom(result, merging_is_unjoined(node) ? "true" : "false");
-    etf_put_atom(result, "leads");
-    etf_put_atom(result, consensus_is_leader(node) ? "true" : "false");
-    etf_put_atom(result, "leases");
-    etf_put_u64(result, count_leases(&node->machine.registry));
-    etf_put_atom(result, "quorum");
-    etf_put_atom(result, consensus_has_quorum(node) ? "true" : "false");
-    etf_put_atom(result, "epoch");
-    etf_put_u64(result,
-                command_epoch(&node->machine, node->machine.applied_index));
-    etf_put_atom(result, "wards");
-    put_sources(&node->machine.sources, true, result);
-    etf_put_atom(result, "attempts");
-    put_sources(&node->machine.sources, false, result);
-    put_past(node, result);
-    etf_put_atom(result, "identity");
-    put_identity(node, result);
+    pair_bool(&map, "has_data",
+              node->machine.registry.sandboxes.count > 0 || !node->is_ready);
+    pair_bool(&map, "may_vote", node->settings->vote);
+    pair_u64(&map, "born", node->machine.first_epoch);
+    pair_u64(&map, "members", node->members.count);
+    pair_u64(&map, "awaits",
+             node_awaits_members(node) ? (mode_awaits_members(&node->machine)
+                                              ? node->machine.awaited_members
+                                              : node->settings->cluster_size)
+                                       : 0);
+    pair_u64(&map, "cluster_size", node->settings->cluster_size);
+    pair_bool(&map, "awaits_restore", node_awaits_restore(node));
+    bootstrap_put(node, pair_key(&map, "founders"));
+    pair_bool(&map, "stray", merging_is_unjoined(node));
+    pair_bool(&map, "leads", consensus_is_leader(node));
+    pair_u64(&map, "leases", count_leases(&node->machine.registry));
+    pair_bool(&map, "quorum", consensus_has_quorum(node));
+    pair_u64(&map, "epoch",
+             command_epoch(&node->machine, node->machine.applied_index));
+    put_sources(&node->machine.sources, true, pair_key(&map, "wards"));
+    put_sources(&node->machine.sources, false, pair_key(&map, "attempts"));
+    put_past(node, &map);
+    put_identity(node, pair_key(&map, "identity"));
 }
 
 /* --- Clusters that stay apart --------------------------------------------- */
@@ -204,8 +177,7 @@ static void put_apart(struct node *node, struct buf *result)
     uint64_t count = merging_count_apart(node);
 
     for (uint64_t i = 0; i < count; i++) {
-        etf_put_list(result, 1);
-        merge_put_cluster(result, node->merging->apart[i]);
+        merge_put_cluster(term_cons(result), node->merging->apart[i]);
     }
     etf_put_nil(result);
 }
@@ -216,9 +188,8 @@ static void tell_apart(struct node *node)
     struct buf message;
 
     buf_init(&message, APART_SIZE_MAX);
-    etf_put_tuple(&message, 3);
-    etf_put_atom(&message, "quorate");
-    etf_put_atom(&message, "clusters_apart");
+    TERM_PUT_TUPLE(&message, OF_ATOM("quorate"), OF_ATOM("clusters_apart"),
+                   OF_NEXT);
     put_apart(node, &message);
     if (buf_error(&message) == 0) {
         partitions_tell(node, API_TOPIC_CLUSTERS, buf_bytes(&message));
@@ -269,20 +240,17 @@ static void apart(struct node *node, const struct api_request *api,
 static void plan(struct node *node, const struct api_request *api,
                  struct buf *result)
 {
+    struct term_map map = term_map_begin(result);
+
     (void)api;
-    etf_put_map(result, 6);
-    etf_put_atom(result, "cluster");
-    put_cluster_or_none(result, membership_descriptor(node)->cluster);
-    etf_put_atom(result, "voters");
-    etf_put_u64(result, consensus_membership(node)->voter_count);
-    etf_put_atom(result, "sandboxes");
-    etf_put_u64(result, node->machine.registry.sandboxes.count);
-    etf_put_atom(result, "names");
-    etf_put_u64(result, node->machine.registry.names.count);
-    etf_put_atom(result, "goes_into");
-    put_cluster_or_none(result, node->machine.outgoing.agreed);
-    etf_put_atom(result, "apart");
-    put_apart(node, result);
+    put_cluster_or_none(pair_key(&map, "cluster"),
+                        membership_descriptor(node)->cluster);
+    pair_u64(&map, "voters", consensus_membership(node)->voter_count);
+    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "names", node->machine.registry.names.count);
+    put_cluster_or_none(pair_key(&map, "goes_into"),
+                        node->machine.outgoing.agreed);
+    put_apart(node, pair_key(&map, "apart"));
 }
 
 METRIC_READ(clusters_apart, merging_count_apart(node))

@@ -7,7 +7,7 @@
 #include "api/stored.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/merging/internal.h"
 #include "registry/tables.h"
 
@@ -38,8 +38,7 @@ static void put_state(struct node *node, struct buf *result,
         etf_put_nil(result);
         return;
     }
-    etf_put_list(result, 1);
-    stored_put_head(result, done->value);
+    stored_put_head(term_cons(result), done->value);
     if (done->blob != NULL) {
         result_splice(node, done->value, done->blob);
     } else {
@@ -167,9 +166,8 @@ static void peeked(struct node *node, struct request *request,
     result = result_begin(node);
     put_sandbox(result, sandbox, 2);
     put_state(node, result, done);
-    etf_put_tuple(result, 2);
-    etf_put_u64(result, done->version.epoch);
-    etf_put_u64(result, done->version.seq);
+    TERM_PUT_TUPLE(result, OF_U64(done->version.epoch),
+                   OF_U64(done->version.seq));
     request_finish(node, request);
 }
 
@@ -208,11 +206,8 @@ static void put_copies(struct node *node, const struct api_request *api,
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
         if (copy->kind != COPY_MOVES) {
-            etf_put_list(result, 1);
-            etf_put_tuple(result, 3);
-            etf_put_binary(result, copy->id);
-            etf_put_u64(result, copy->number);
-            etf_put_u64(result, copy->epoch);
+            TERM_PUT_TUPLE(term_cons(result), OF_BINARY(copy->id),
+                           OF_U64(copy->number), OF_U64(copy->epoch));
         }
     }
     etf_put_nil(result);

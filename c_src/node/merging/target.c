@@ -6,7 +6,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
 #include "registry/conflict_copies.h"
@@ -120,12 +120,11 @@ static void stored(struct node *node, struct request *request,
  * `worker => Node` if it is known where the sandbox ran. */
 static void put_about(struct buf *about, const struct api_request *api)
 {
-    etf_put_map(about, api->worker.size > 0 ? 2 : 1);
-    etf_put_atom(about, "guest");
-    merge_put_cluster(about, api->merge.cluster);
+    struct term_map map = term_map_begin(about);
+
+    merge_put_cluster(pair_key(&map, "guest"), api->merge.cluster);
     if (api->worker.size > 0) {
-        etf_put_atom(about, "worker");
-        etf_put_atom_bytes(about, api->worker);
+        pair_atom_bytes(&map, "worker", api->worker);
     }
 }
 

@@ -3,7 +3,7 @@
  * the target's answer, only the target can release it. So the node has to find
  * the target after a restart, whoever it is connected to. */
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "io/sys.h"
 #include "node/merging/internal.h"
 
@@ -41,10 +41,8 @@ void target_file_put(const struct node *node, struct buf *result)
         for (uint32_t i = 0; i < target.directory.count; i++) {
             const struct directory_entry *entry = &target.directory.entries[i];
 
-            etf_put_list(result, 1);
-            etf_put_tuple(result, 2);
-            etf_put_atom(result, entry->name);
-            etf_put_binary(result, bytes_of_string(entry->address));
+            TERM_PUT_TUPLE(term_cons(result), OF_ATOM(entry->name),
+                           OF_BINARY(bytes_of_string(entry->address)));
         }
     }
     etf_put_nil(result);

@@ -3,61 +3,23 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/calls/requests.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 
-static void put_number(struct buf *result, const char *key, uint64_t number)
+static void put_identity(struct term_map *map, uint32_t index)
 {
-    etf_put_atom(result, key);
-    etf_put_u64(result, number);
-}
-
-static void put_text(struct buf *result, const char *key, const char *text)
-{
-    etf_put_atom(result, key);
-    etf_put_string_binary(result, text);
-}
-
-static void put_word(struct buf *result, const char *key, const char *word)
-{
-    etf_put_atom(result, key);
-    etf_put_atom(result, word);
-}
-
-static void put_flag(struct buf *result, const char *key, bool flag)
-{
-    etf_put_atom(result, key);
-    etf_put_bool(result, flag);
-}
-
-/* Begins a list under a key. */
-static void put_list(struct buf *result, const char *key, size_t count)
-{
-    etf_put_atom(result, key);
-    if (count > 0) {
-        etf_put_list(result, (uint32_t)count);
-    }
-}
-
-/* Two pairs. */
-static void put_identity(struct buf *result, uint32_t index)
-{
-    put_word(result, "kind", receiver_kind_name(receiver_kind_of(index)));
-    put_number(result, "number", receiver_number_of(index));
+    pair_atom(map, "kind", receiver_kind_name(receiver_kind_of(index)));
+    pair_u64(map, "number", receiver_number_of(index));
 }
 
 /* --- quorate:alerts() ----------------------------------------------------- */
 
-static void put_age(struct buf *result, const char *key,
+static void put_age(struct term_map *map, const char *key,
                     const struct node *node, uint64_t time_ms)
 {
-    if (time_ms == 0) {
-        put_word(result, key, "undefined");
-    } else {
-        put_number(result, key, node->now_ms - time_ms);
-    }
+    pair_u64_if(map, key, time_ms != 0, node->now_ms - time_ms);
 }
 
 static void put_receiver(struct buf *result, const struct node *node,
@@ -65,58 +27,52 @@ static void put_receiver(struct buf *result, const struct node *node,
 {
     const struct alerting *alerting = node->monitoring->alerting;
     const struct receiver *receiver = &alerting->receivers[index];
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 9);
-    put_identity(result, index);
-    put_flag(result, "active",
-             alerting_is_sender(alerting, receiver_kind_of(index)));
-    put_number(result, "sent", receiver->sent);
-    put_number(result, "failed", receiver->failed);
-    put_flag(result, "failing", receiver_is_failing(node, receiver));
-    put_text(result, "error", receiver->error);
-    put_age(result, "last_success_ms", node, receiver->success_ms);
-    put_age(result, "last_failure_ms", node, receiver->failure_ms);
+    put_identity(&map, index);
+    pair_bool(&map, "active",
+              alerting_is_sender(alerting, receiver_kind_of(index)));
+    pair_u64(&map, "sent", receiver->sent);
+    pair_u64(&map, "failed", receiver->failed);
+    pair_bool(&map, "failing", receiver_is_failing(node, receiver));
+    pair_string(&map, "error", receiver->error);
+    put_age(&map, "last_success_ms", node, receiver->success_ms);
+    put_age(&map, "last_failure_ms", node, receiver->failure_ms);
 }
 
 static void put_alert(struct buf *result, const struct alert *alert)
 {
-    etf_put_map(result, 6);
-    put_word(result, "name", alert->name);
-    put_word(result, "severity", alert->is_critical ? "critical" : "warning");
-    etf_put_atom(result, "about");
-    results_put_node(result, bytes_of_string(alert->about));
-    put_word(result, "status", alert_status_name(alert->status));
-    put_number(result, "since", alert->present_ms);
-    put_text(result, "detail", alert->detail);
+    struct term_map map = term_map_begin(result);
+
+    pair_atom(&map, "name", alert->name);
+    pair_atom(&map, "severity", alert->is_critical ? "critical" : "warning");
+    pair_optional_atom(&map, "about", bytes_of_string(alert->about));
+    pair_atom(&map, "status", alert_status_name(alert->status));
+    pair_u64(&map, "since", alert->present_ms);
+    pair_string(&map, "detail", alert->detail);
 }
 
 static void put_alerts(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     const struct alerting *alerting = node->monitoring->alerting;
-    uint32_t indexes[RECEIVERS_MAX];
-    size_t count = 0;
+    struct term_map map = term_map_begin(result);
+    struct term_list list;
 
     (void)api;
+    pair_optional_atom(&map, "member", node->self->name);
+    list = pair_list(&map, "receivers");
     for (uint32_t i = 0; alerting != NULL && i < RECEIVERS_MAX; i++) {
         if (alerting->receivers[i].sender != NULL) {
-            indexes[count++] = i;
+            put_receiver(term_list_add(&list), node, i);
         }
     }
-    etf_put_map(result, 3);
-    etf_put_atom(result, "member");
-    results_put_node(result, node->self->name);
-    put_list(result, "receivers", count);
-    for (size_t i = 0; i < count; i++) {
-        put_receiver(result, node, indexes[i]);
+    term_list_end(&list);
+    list = pair_list(&map, "alerts");
+    for (size_t i = 0; alerting != NULL && i < alerting->table.count; i++) {
+        put_alert(term_list_add(&list), &alerting->table.list[i]);
     }
-    etf_put_nil(result);
-    count = alerting == NULL ? 0 : alerting->table.count;
-    put_list(result, "alerts", count);
-    for (size_t i = 0; i < count; i++) {
-        put_alert(result, &alerting->table.list[i]);
-    }
-    etf_put_nil(result);
+    term_list_end(&list);
 }
 
 /* --- quorate:test_alerts() ------------------------------------------------ */
@@ -185,21 +141,18 @@ static void put_tested(struct buf *result, const struct sender *sender,
                        uint32_t index)
 {
     struct sender_state state;
+    struct term_map map;
 
     sender_get_state(sender, &state);
-    etf_put_map(result, 7);
-    put_identity(result, index);
-    put_flag(result, "ok", !state.is_failing);
-    if (state.status == 0) {
-        put_word(result, "status", "undefined");
-    } else {
-        put_number(result, "status", state.status);
-    }
-    put_text(result, "error", state.error);
+    map = term_map_begin(result);
+    put_identity(&map, index);
+    pair_bool(&map, "ok", !state.is_failing);
+    pair_optional_u64(&map, "status", state.status);
+    pair_string(&map, "error", state.error);
     /* An error page may quote the path of the URL. */
-    put_text(result, "answer",
-             strpbrk(state.answer, "/%") == NULL ? state.answer : "");
-    put_number(result, "took_ms", state.took_ms);
+    pair_string(&map, "answer",
+                strpbrk(state.answer, "/%") == NULL ? state.answer : "");
+    pair_u64(&map, "took_ms", state.took_ms);
 }
 
 void alert_test_tick(struct node *node)
@@ -227,9 +180,7 @@ void alert_test_tick(struct node *node)
     if (request != NULL) {
         struct buf *result = result_begin(node);
 
-        if (count > 0) {
-            etf_put_list(result, count);
-        }
+        etf_put_list(result, count);
         for (uint32_t i = 0; i < RECEIVERS_MAX; i++) {
             if (test->senders[i] != NULL) {
                 put_tested(result, test->senders[i], i);

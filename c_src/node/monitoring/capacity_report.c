@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Capacity as users see it: quorate:capacity(), findings and metrics. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/monitoring/internal.h"
 
 #include <assert.h>
@@ -22,47 +22,29 @@ struct row {
     struct health_forecast forecast;
 };
 
-static void put_optional(struct buf *result, const char *key, bool is_known,
-                         uint64_t number)
-{
-    etf_put_atom(result, key);
-    if (is_known) {
-        etf_put_u64(result, number);
-    } else {
-        etf_put_atom(result, "undefined");
-    }
-}
-
-static void put_number(struct buf *result, const char *key, uint64_t number)
-{
-    put_optional(result, key, true, number);
-}
-
 static void put_row(struct buf *result, const struct row *row)
 {
     const struct health_forecast *forecast = &row->forecast;
     bool is_known = forecast->hours >= TRENDS_HOURS_MIN;
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 8);
-    etf_put_atom(result, "resource");
-    etf_put_atom(result, capacity_resource_name(row->resource));
-    etf_put_atom(result, "member");
-    results_put_node(result, row->member);
-    put_number(result, "used", forecast->used);
-    put_optional(result, "limit", forecast->limit != 0, forecast->limit);
-    etf_put_atom(result, "trend");
-    etf_put_atom(result, !is_known                      ? "unknown"
-                         : forecast->growth_per_day > 0 ? "growing"
-                                                        : "steady");
-    etf_put_atom(result, "growth_per_day");
+    pair_atom(&map, "resource", capacity_resource_name(row->resource));
+    pair_optional_atom(&map, "member", row->member);
+    pair_u64(&map, "used", forecast->used);
+    pair_u64_if(&map, "limit", forecast->limit != 0, forecast->limit);
+    pair_atom(&map, "trend",
+              !is_known                      ? "unknown"
+              : forecast->growth_per_day > 0 ? "growing"
+                                             : "steady");
+    pair_key(&map, "growth_per_day");
     if (is_known) {
         etf_put_i64(result, forecast->growth_per_day);
     } else {
         etf_put_atom(result, "undefined");
     }
-    put_optional(result, "full_in_ms", forecast->full_in_s != HEALTH_NEVER_FULL,
-                 forecast->full_in_s * 1000);
-    put_number(result, "hours", forecast->hours);
+    pair_u64_if(&map, "full_in_ms", forecast->full_in_s != HEALTH_NEVER_FULL,
+                forecast->full_in_s * 1000);
+    pair_u64(&map, "hours", forecast->hours);
 }
 
 /* Adds a row for each member that has reported its storage. */
@@ -118,41 +100,36 @@ static const char *lost_part(const struct failover_outcome *outcome)
 static void put_outcome(struct buf *result,
                         const struct failover_outcome *outcome)
 {
-    etf_put_map(result, 7);
-    etf_put_atom(result, "without");
-    etf_put_atom(result, lost_part(outcome));
-    etf_put_atom(result, "name");
-    etf_put_string_binary(result, outcome->name);
-    etf_put_atom(result, "fits");
-    etf_put_bool(result, outcome->no_capacity == 0 && outcome->no_worker == 0);
-    put_number(result, "sandboxes", outcome->sandboxes);
-    put_number(result, "no_capacity", outcome->no_capacity);
-    put_number(result, "no_worker", outcome->no_worker);
-    put_number(result, "unchecked", outcome->unchecked);
+    struct term_map map = term_map_begin(result);
+
+    pair_atom(&map, "without", lost_part(outcome));
+    pair_string(&map, "name", outcome->name);
+    pair_bool(&map, "fits",
+              outcome->no_capacity == 0 && outcome->no_worker == 0);
+    pair_u64(&map, "sandboxes", outcome->sandboxes);
+    pair_u64(&map, "no_capacity", outcome->no_capacity);
+    pair_u64(&map, "no_worker", outcome->no_worker);
+    pair_u64(&map, "unchecked", outcome->unchecked);
 }
 
 static void put_capacity(struct node *node, const struct api_request *api,
                          struct buf *result)
 {
     const struct capacity *capacity = &node->monitoring->capacity;
+    struct term_map map;
 
     (void)api;
     capacity_refresh(node);
-    etf_put_map(result, 4);
-    etf_put_atom(result, "member");
-    results_put_node(result, node->self->name);
-    etf_put_atom(result, "resources");
-    put_resources(result, node);
-    etf_put_atom(result, "failover");
-    if (capacity->report.count > 0) {
-        etf_put_list(result, (uint32_t)capacity->report.count);
-    }
+    map = term_map_begin(result);
+    pair_optional_atom(&map, "member", node->self->name);
+    put_resources(pair_key(&map, "resources"), node);
+    etf_put_list(pair_key(&map, "failover"), (uint32_t)capacity->report.count);
     for (size_t i = 0; i < capacity->report.count; i++) {
         put_outcome(result, &capacity->report.outcomes[i]);
     }
     etf_put_nil(result);
-    put_optional(result, "failover_age_ms", capacity->report_ms != 0,
-                 node->now_ms - capacity->report_ms);
+    pair_u64_if(&map, "failover_age_ms", capacity->report_ms != 0,
+                node->now_ms - capacity->report_ms);
 }
 
 const struct handler capacity_handlers[] = {

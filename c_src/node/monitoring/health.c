@@ -3,7 +3,7 @@
  * embedded member include its Erlang node. Neither the start nor the life of a
  * member depends on a majority: a platform would end the members that it needs.
  */
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
@@ -150,7 +150,7 @@ const struct health_check monitoring_quorum[] = {
 /* Appends `ok`, or the reasons of the failed checks. Returns whether all pass.
  */
 static bool put_probe(const struct node *node, const char *name,
-                      const struct health_check *checks, struct buf *result)
+                      const struct health_check *checks, struct term_map *map)
 {
     bool is_well = true;
     struct buf text;
@@ -166,11 +166,11 @@ static bool put_probe(const struct node *node, const char *name,
             is_well = false;
         }
     }
-    etf_put_atom(result, name);
+    pair_key(map, name);
     if (is_well) {
-        etf_put_atom(result, "ok");
+        etf_put_atom(map->buf, "ok");
     } else {
-        etf_put_binary(result, buf_bytes(&text));
+        etf_put_binary(map->buf, buf_bytes(&text));
     }
     buf_close(&text);
     return is_well;
@@ -200,14 +200,14 @@ static void put_probes(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     bool is_spare;
+    struct term_map map = term_map_begin(result);
 
     (void)api;
-    etf_put_map(result, 4);
-    (void)put_probe(node, "startup", monitoring_startup, result);
-    (void)put_probe(node, "live", monitoring_live, result);
+    (void)put_probe(node, "startup", monitoring_startup, &map);
+    (void)put_probe(node, "live", monitoring_live, &map);
     is_spare =
-        put_probe(node, "ready", monitoring_ready, result) && !node->is_ready;
-    etf_put_atom(result, "proxy");
+        put_probe(node, "ready", monitoring_ready, &map) && !node->is_ready;
+    pair_key(&map, "proxy");
     if (is_spare) {
         put_proxy(node, result);
     } else {

@@ -7,7 +7,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/links/links.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
@@ -122,23 +122,21 @@ void heaviest_close(struct node *node)
 static void put_rows(const struct node *node, const struct heaviest *heaviest,
                      struct buf *result)
 {
-    if (heaviest->count > 0) {
-        etf_put_list(result, (uint32_t)heaviest->count);
-    }
+    struct term_map map;
+
+    etf_put_list(result, (uint32_t)heaviest->count);
     for (size_t i = 0; i < heaviest->count; i++) {
         struct bytes id = heavy_id(&heaviest->rows[i]);
         const struct sandbox *sandbox =
             registry_sandbox(&node->machine.registry, id);
 
-        etf_put_map(result, 3);
-        etf_put_atom(result, "id");
-        etf_put_binary(result, id);
-        etf_put_atom(result, "worker");
-        results_put_node(result, sandbox == NULL || sandbox->worker == NULL
-                                     ? bytes_of(NULL, 0)
-                                     : sandbox->worker->name);
-        etf_put_atom(result, "value");
-        etf_put_u64(result, heaviest->rows[i].weight);
+        map = term_map_begin(result);
+        pair_binary(&map, "id", id);
+        pair_optional_atom(&map, "worker",
+                           sandbox == NULL || sandbox->worker == NULL
+                               ? bytes_of(NULL, 0)
+                               : sandbox->worker->name);
+        pair_u64(&map, "value", heaviest->rows[i].weight);
     }
     etf_put_nil(result);
 }
@@ -166,6 +164,7 @@ static void put_heaviest(struct node *node, const struct api_request *api,
     struct heaviest_lists lists = {0};
     const struct member *missing[MEMBERS_MAX];
     uint32_t missing_count = 0;
+    struct term_map map;
 
     (void)api;
     add_own(node, &lists);
@@ -177,15 +176,12 @@ static void put_heaviest(struct node *node, const struct api_request *api,
             missing[missing_count++] = member;
         }
     }
-    etf_put_map(result, HEAVIEST_KINDS + 1);
+    map = term_map_begin(result);
     for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
-        etf_put_atom(result, heaviest_kind_name((enum heaviest_kind)kind));
-        put_rows(node, &lists.of[kind], result);
+        put_rows(node, &lists.of[kind],
+                 pair_key(&map, heaviest_kind_name((enum heaviest_kind)kind)));
     }
-    etf_put_atom(result, "missing");
-    if (missing_count > 0) {
-        etf_put_list(result, missing_count);
-    }
+    etf_put_list(pair_key(&map, "missing"), missing_count);
     for (uint32_t i = 0; i < missing_count; i++) {
         etf_put_atom_bytes(result, missing[i]->name);
     }

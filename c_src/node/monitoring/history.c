@@ -3,7 +3,7 @@
 #include "metrics/history.h"
 
 #include "base/ensure.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/monitoring/internal.h"
 
 enum { NAME_SIZE_MAX = 128 };
@@ -63,24 +63,15 @@ static void put_history(struct node *node, const struct api_request *api,
 {
     const struct history *history = &node->monitoring->history;
     size_t count = size_min(history->count, api->limit);
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 2);
-    etf_put_atom(result, "names");
-    if (history->column_count == 0) { /* it could not be allocated */
-        etf_put_nil(result);
-    } else {
-        put_names(result, history);
-    }
-    etf_put_atom(result, "points");
-    if (count > 0) {
-        etf_put_list(result, (uint32_t)count);
-    }
+    put_names(pair_key(&map, "names"), history);
+    etf_put_list(pair_key(&map, "points"), (uint32_t)count);
     for (size_t age = 0; age < count; age++) {
         uint64_t time_ms = 0;
         const uint64_t *figures = history_point(history, age, &time_ms);
 
-        etf_put_tuple(result, 2);
-        etf_put_u64(result, node->now_ms - time_ms);
+        TERM_PUT_TUPLE(result, OF_U64(node->now_ms - time_ms), OF_NEXT);
         etf_put_list(result, (uint32_t)history->column_count);
         for (size_t i = 0; i < history->column_count; i++) {
             put_figure(result, &history->columns[i], figures[i]);

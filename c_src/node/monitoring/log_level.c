@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The calls for log levels. The next start uses the setting again. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "io/log_levels.h"
 #include "node/monitoring/internal.h"
 
@@ -9,22 +9,17 @@
  * level of their own. */
 static void put_levels(struct buf *result)
 {
-    uint32_t count = 0;
     const char *part;
     int level;
+    struct term_map map;
+    struct term_map inner;
 
-    for (size_t i = 0; log_levels_part(i, &level) != NULL; i++) {
-        count += level != LOG_LEVEL_UNKNOWN;
-    }
-    etf_put_map(result, 2);
-    etf_put_atom(result, "level");
-    etf_put_atom(result, log_level_name(log_levels_general()));
-    etf_put_atom(result, "parts");
-    etf_put_map(result, count);
+    map = term_map_begin(result);
+    pair_atom(&map, "level", log_level_name(log_levels_general()));
+    inner = pair_map(&map, "parts");
     for (size_t i = 0; (part = log_levels_part(i, &level)) != NULL; i++) {
         if (level != LOG_LEVEL_UNKNOWN) {
-            etf_put_atom(result, part);
-            etf_put_atom(result, log_level_name((enum log_level)level));
+            pair_atom(&inner, part, log_level_name((enum log_level)level));
         }
     }
 }

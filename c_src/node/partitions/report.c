@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "node/partitions/internal.h"
 
@@ -46,40 +46,24 @@ static bool is_reached(const struct node *node, const struct worker *worker)
 /* An iterator over all expected nodes that are not members. */
 struct walk {
     size_t position;
-    struct etf_reader reader;
-    struct etf_list list;
+    struct term_iterator set;
     bool is_among_set;
 };
 
 static struct walk walk_begin(const struct node *node)
 {
-    struct walk walk = {.position = 0};
-
-    walk.reader = etf_reader_of(node->partitions->expected);
-    return walk;
+    return (struct walk){.set = term_elements(node->partitions->expected)};
 }
 
 static bool next_of_set(const struct node *node, struct walk *walk,
                         struct bytes *ret_name)
 {
-    bool has_more = false;
+    walk->is_among_set = true;
+    while (term_next(&walk->set) &&
+           TERM_MATCH(walk->set.value, AS_ATOM(ret_name)) == 0) {
+        const struct worker *worker =
+            registry_worker(&node->machine.registry, *ret_name);
 
-    if (!walk->is_among_set) {
-        walk->is_among_set = true;
-        if (node->partitions->expected.size == 0 ||
-            etf_list_begin(&walk->reader, &walk->list) != 0) {
-            return false;
-        }
-    } else if (node->partitions->expected.size == 0) {
-        return false;
-    }
-    while (etf_list_next(&walk->list, &has_more) == 0 && has_more) {
-        const struct worker *worker;
-
-        if (etf_read_atom(&walk->list.element, ret_name) != 0) {
-            return false;
-        }
-        worker = registry_worker(&node->machine.registry, *ret_name);
         if ((worker == NULL || worker->lease == 0) &&
             members_by_name(&node->members, *ret_name) == NULL) {
             return true;

@@ -6,7 +6,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/partitions/internal.h"
 
 struct subscriber {
@@ -87,9 +87,7 @@ static bool tell(struct node *node, const struct subscriber *subscriber,
 static int put_message(struct node *node, const char *word, struct buf *message)
 {
     buf_init(message, PARTITIONS_REPORT_MAX);
-    etf_put_tuple(message, 3);
-    etf_put_atom(message, "quorate");
-    etf_put_atom(message, word);
+    TERM_PUT_TUPLE(message, OF_ATOM("quorate"), OF_ATOM(word), OF_NEXT);
     report_put(node, message);
     return buf_error(message);
 }
@@ -205,8 +203,7 @@ void subscribers_add(struct node *node, const struct api_request *api,
     }
     list_append(&partitions->subscribers, &subscriber->link);
     partitions->subscriber_count++;
-    results_put_ok_tuple(result, 2);
-    etf_put_raw(result, reference_of(subscriber));
+    etf_put_raw(term_tagged(result, "ok"), reference_of(subscriber));
     tell_new(node, subscriber);
 }
 

@@ -11,8 +11,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/backup_record.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/postgres/internal.h"
 #include "registry/options.h"
 
@@ -235,27 +235,26 @@ static const struct pg_job *find_losses(struct node *node)
     return NULL;
 }
 
-static void put_in_doubt(const struct node *node, struct buf *result)
+static void put_in_doubt(const struct node *node, struct term_map *map)
 {
     const struct map *sandboxes = &node->machine.registry.sandboxes;
     const struct sandbox *sandbox;
     size_t position = 0;
     uint32_t count = 0;
 
-    etf_put_atom(result, "in_doubt");
+    pair_key(map, "in_doubt");
     while (count < PG_LOSSES_MAX &&
            (sandbox = map_next(sandboxes, &position)) != NULL) {
         if (sandbox->status == SANDBOX_FAILED &&
             bytes_is(sandbox->reason, in_doubt)) {
-            etf_put_list(result, 1);
-            etf_put_binary(result, sandbox->id);
+            etf_put_binary(term_cons(map->buf), sandbox->id);
             count++;
         }
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
-static void put_losses(const struct pg_job *losses, struct buf *result)
+static void put_losses(const struct pg_job *losses, struct term_map *map)
 {
     struct cursor cursor = cursor_of(buf_bytes(&losses->answer));
     uint64_t count = 0;
@@ -266,16 +265,15 @@ static void put_losses(const struct pg_job *losses, struct buf *result)
     ensure(cursor_u64(&cursor, &count) == 0 &&
            cursor_u64(&cursor, &elsewhere) == 0 &&
            cursor_u8(&cursor, &has_changed) == 0);
-    calls_put_number(result, "lost_in_postgres", count);
-    calls_put_number(result, "lost_on_members", elsewhere);
-    etf_put_atom(result, "server_changed");
-    etf_put_bool(result, has_changed != 0);
-    etf_put_atom(result, "unreadable");
+    pair_u64(map, "lost_in_postgres", count);
+    pair_u64(map, "lost_on_members", elsewhere);
+    pair_bool(map, "server_changed", has_changed != 0);
+    pair_key(map, "unreadable");
     while (cursor_block(&cursor, &id) == 0) {
-        etf_put_list(result, 1);
-        etf_put_binary(result, tables_name(id).size > 0 ? tables_name(id) : id);
+        etf_put_binary(term_cons(map->buf),
+                       tables_name(id).size > 0 ? tables_name(id) : id);
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
 static void answer_progress(struct node *node, struct request *request)
@@ -285,25 +283,21 @@ static void answer_progress(struct node *node, struct request *request)
     const struct pg_job *losses = find_losses(node);
     const struct pg_cluster *row = watch_own_row(node);
     struct buf *result = result_begin(node);
+    struct term_map map = term_map_begin(term_tagged(result, "ok"));
 
-    results_put_ok_tuple(result, 2);
-    etf_put_map(result, losses == NULL ? 6 : 11);
-    etf_put_atom(result, "not_recovered");
+    pair_key(&map, "not_recovered");
     for (size_t i = 0; i < sizeof(not_stored) / sizeof(not_stored[0]); i++) {
-        etf_put_list(result, 1);
-        etf_put_atom(result, not_stored[i]);
+        etf_put_atom(term_cons(result), not_stored[i]);
     }
     etf_put_nil(result);
-    calls_put_number(result, "expected", row == NULL ? 0 : row->states);
-    etf_put_atom(result, "done");
-    etf_put_bool(result, losses != NULL);
-    calls_put_number(result, "sandboxes",
-                     node->machine.registry.sandboxes.count);
-    calls_put_number(result, "copies", node->machine.registry.copy_count);
-    calls_put_number(result, "epochs_above", node->machine.backups.since - 1);
+    pair_u64(&map, "expected", row == NULL ? 0 : row->states);
+    pair_bool(&map, "done", losses != NULL);
+    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "copies", node->machine.registry.copy_count);
+    pair_u64(&map, "epochs_above", node->machine.backups.since - 1);
     if (losses != NULL) {
-        put_in_doubt(node, result);
-        put_losses(losses, result);
+        put_in_doubt(node, &map);
+        put_losses(losses, &map);
     }
     request_finish(node, request);
 }
@@ -381,18 +375,13 @@ static void adopt(struct node *node, struct request *request)
 {
     const struct registry *registry = &node->machine.registry;
     const struct pg_cluster *row = NULL;
-    struct bytes raw = bytes_of(NULL, 0);
-    struct etf_reader reader;
     const char *refusal;
     struct bytes name;
-    bool is_forced;
+    bool is_forced = term_get_bool(request->api.meta, "force");
 
-    (void)options_find(request->api.meta, "force", &raw);
-    reader = etf_reader_of(raw);
-    is_forced = etf_take_atom(&reader, "true");
-    (void)options_find(request->api.meta, "cluster", &raw);
-    reader = etf_reader_of(raw);
-    if (etf_read_binary(&reader, &name) != 0 || node->postgres->store == NULL) {
+    if (TERM_MATCH(term_get(request->api.meta, "cluster"), AS_BINARY(&name)) !=
+            0 ||
+        node->postgres->store == NULL) {
         results_put_badarg_atom(result_begin(node),
                                 node->postgres->store == NULL ? "no_postgres"
                                                               : "options");

@@ -3,62 +3,50 @@
 #include "api/merge.h"
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/postgres/internal.h"
-
-void calls_put_number(struct buf *result, const char *key, uint64_t number)
-{
-    etf_put_atom(result, key);
-    etf_put_u64(result, number);
-}
 
 /* --- The status ----------------------------------------------------------- */
 
-static void put_id(struct buf *result, const char *key, uint64_t id)
+static void put_id(struct term_map *map, const char *key, uint64_t id)
 {
-    etf_put_atom(result, key);
+    pair_key(map, key);
     if (id == 0) {
-        etf_put_atom(result, "undefined");
+        etf_put_atom(map->buf, "undefined");
     } else {
-        merge_put_cluster(result, id);
+        merge_put_cluster(map->buf, id);
     }
 }
 
-static void put_others(const struct node *node, struct buf *result)
+static void put_others(const struct node *node, struct term_map *map)
 {
     const struct pg_probe *look = &node->postgres->watch.look;
+    struct term_map inner;
 
-    etf_put_atom(result, "other_clusters");
+    pair_key(map, "other_clusters");
     for (uint32_t i = watch_own_row(node) != NULL; i < look->count; i++) {
         const struct pg_cluster *row = &look->clusters[i];
 
-        etf_put_list(result, 1);
-        etf_put_map(result, 6);
-        etf_put_atom(result, "name");
-        if (row->name[0] == '\0') {
-            etf_put_atom(result, "undefined");
-        } else {
-            etf_put_string_binary(result, row->name);
-        }
-        etf_put_atom(result, "predecessor");
-        etf_put_bool(result, row->is_predecessor);
-        put_id(result, "cluster", row->cluster);
-        put_id(result, "key", row->key);
-        calls_put_number(result, "states", row->states);
-        calls_put_number(result, "silent_ms", row->silent_ms);
+        inner = term_map_begin(term_cons(map->buf));
+        pair_optional_string(&inner, "name", row->name);
+        pair_bool(&inner, "predecessor", row->is_predecessor);
+        put_id(&inner, "cluster", row->cluster);
+        put_id(&inner, "key", row->key);
+        pair_u64(&inner, "states", row->states);
+        pair_u64(&inner, "silent_ms", row->silent_ms);
     }
-    etf_put_nil(result);
+    etf_put_nil(map->buf);
 }
 
-static void put_counts(const struct node *node, struct buf *result)
+static void put_counts(const struct node *node, struct term_map *map)
 {
     const struct registry *registry = &node->machine.registry;
     uint64_t count = postgres_count(node);
 
-    calls_put_number(result, "in_postgres", count);
-    calls_put_number(result, "on_members",
-                     registry->sandboxes.count + registry->copy_count - count);
+    pair_u64(map, "in_postgres", count);
+    pair_u64(map, "on_members",
+             registry->sandboxes.count + registry->copy_count - count);
 }
 
 static void put_status(struct node *node, const struct api_request *api,
@@ -72,10 +60,10 @@ static void put_status(struct node *node, const struct api_request *api,
         [POSTGRES_SUSPECT] = "suspect",
         [POSTGRES_FENCED] = "fenced"};
     const struct database *database = &node->machine.database;
+    struct term_map map = term_map_begin(result);
 
     (void)api;
-    etf_put_map(result, 10);
-    etf_put_atom(result, "postgres");
+    pair_key(&map, "postgres");
     if (postgres_status(node) == POSTGRES_STARTING && postgres_is_held(node) &&
         node->machine.version >= COMMAND_VERSION_4) {
         /* Scripts wait for `ready` before they restore or adopt. */
@@ -83,33 +71,28 @@ static void put_status(struct node *node, const struct api_request *api,
     } else {
         etf_put_atom(result, statuses[postgres_status(node)]);
     }
-    etf_put_atom(result, "why");
-    etf_put_string_binary(result, postgres_why(node));
-    etf_put_atom(result, "default");
-    etf_put_atom(result, choice_is_wanted(node, bytes_of(NULL, 0)) ? "postgres"
-                                                                   : "members");
-    put_counts(node, result);
-    put_id(result, "cluster", node->postgres->cluster);
-    put_id(result, "key", database->key);
-    calls_put_number(result, "timeline", database->server.timeline);
-    etf_put_atom(result, "synchronous");
-    etf_put_bool(result, database->server.is_synchronous);
-    put_others(node, result);
+    pair_string(&map, "why", postgres_why(node));
+    pair_atom(&map, "default",
+              choice_is_wanted(node, bytes_of(NULL, 0)) ? "postgres"
+                                                        : "members");
+    put_counts(node, &map);
+    put_id(&map, "cluster", node->postgres->cluster);
+    put_id(&map, "key", database->key);
+    pair_u64(&map, "timeline", database->server.timeline);
+    pair_bool(&map, "synchronous", database->server.is_synchronous);
+    put_others(node, &map);
 }
 
 /* --- Migration ------------------------------------------------------------ */
 
 static void answer_progress(struct node *node, struct request *request)
 {
-    struct buf *result = result_begin(node);
+    struct term_map map = term_map_begin(term_tagged(result_begin(node), "ok"));
 
-    results_put_ok_tuple(result, 2);
-    etf_put_map(result, 3);
-    etf_put_atom(result, "done");
-    etf_put_bool(result, node->postgres->is_leading &&
-                             !postgres_is_migrating(node) &&
-                             node->postgres->entries.count == 0);
-    put_counts(node, result);
+    pair_bool(&map, "done",
+              node->postgres->is_leading && !postgres_is_migrating(node) &&
+                  node->postgres->entries.count == 0);
+    put_counts(node, &map);
     request_finish(node, request);
 }
 
@@ -126,14 +109,13 @@ static void migration_begun(struct node *node, struct request *request,
 
 static void migrate(struct node *node, struct request *request)
 {
-    struct etf_reader reader = etf_reader_of(request->api.meta);
-    bool is_in = etf_take_atom(&reader, "postgres");
+    bool is_in = term_is(request->api.meta, "postgres");
     /* The workers of such a member could save nothing afterwards. */
     const struct member *member = is_in ? others_find_unconnected(node) : NULL;
     const struct command command =
         watch_step(node, is_in ? DATABASE_TO_POSTGRES : DATABASE_TO_MEMBERS);
 
-    if (!is_in && !etf_take_atom(&reader, "members")) {
+    if (!is_in && !term_is(request->api.meta, "members")) {
         results_put_badarg_atom(result_begin(node), "store");
     } else if (node->postgres->store == NULL) {
         results_put_badarg_atom(result_begin(node), "no_postgres");
@@ -147,10 +129,8 @@ static void migrate(struct node *node, struct request *request)
     } else if (member != NULL) {
         struct buf *result = result_begin(node);
 
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "error");
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "not_connected");
+        TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                       OF_TUPLE(OF_ATOM("not_connected"), OF_NEXT));
         results_put_node(result, member->name);
     } else {
         request_propose(node, request, &command, migration_begun);
@@ -165,7 +145,7 @@ static void accepted(struct node *node, struct request *request,
                      const struct command_result *result)
 {
     const struct database_server *server = &node->machine.database.server;
-    struct buf *answer;
+    struct term_map map;
 
     if (result->rv != 0) {
         request_fail(node, request, ERR_BUSY);
@@ -174,11 +154,9 @@ static void accepted(struct node *node, struct request *request,
     log_line(LOG_WARN, "postgres_accepted",
              "system_identifier=%llu timeline=%u",
              (unsigned long long)server->system, (unsigned)server->timeline);
-    answer = result_begin(node);
-    results_put_ok_tuple(answer, 2);
-    etf_put_map(answer, 2);
-    calls_put_number(answer, "system_identifier", server->system);
-    calls_put_number(answer, "timeline", server->timeline);
+    map = term_map_begin(term_tagged(result_begin(node), "ok"));
+    pair_u64(&map, "system_identifier", server->system);
+    pair_u64(&map, "timeline", server->timeline);
     request_finish(node, request);
 }
 

@@ -5,7 +5,7 @@
  * sandbox. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/postgres/internal.h"
 #include "registry/options.h"
 
@@ -25,14 +25,12 @@ uint64_t postgres_count(const struct node *node)
 
 static enum state_store store_in(struct bytes options)
 {
-    struct etf_reader reader;
     struct bytes value;
 
-    if (!options_find(options, "store", &value)) {
+    if (!term_find(options, "store", &value)) {
         return STORE_ANY;
     }
-    reader = etf_reader_of(value);
-    return etf_take_atom(&reader, "postgres") ? STORE_POSTGRES : STORE_MEMBERS;
+    return term_is(value, "postgres") ? STORE_POSTGRES : STORE_MEMBERS;
 }
 
 /* --- New states ----------------------------------------------------------- */

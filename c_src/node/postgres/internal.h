@@ -235,7 +235,6 @@ void others_tick(struct node *node);
 /* calls.c */
 extern const struct handler store_handlers[];
 void calls_continue_accepting(struct node *node);
-void calls_put_number(struct buf *result, const char *key, uint64_t number);
 
 extern const struct metric postgres_metrics[];
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * PostgreSQL as a part of a member. */
 #include "base/err.h"
+#include "etf/term.h"
 #include "node/postgres/internal.h"
 #include "registry/options.h"
 #include "store/postgres/pg_url.h"
@@ -157,7 +158,7 @@ static void on_event(struct node *node, const struct command_event *event)
     entries_event(node, event);
     if (event->type == EVENT_SOURCE_ADMITTED ||
         (event->type == EVENT_CHANGED &&
-         options_have(event->sandbox->options, "store") &&
+         term_has(event->sandbox->options, "store") &&
          postgres_stores(event->sandbox) !=
              choice_is_wanted(node, event->sandbox->options))) {
         choice_reconsider(node);

@@ -6,7 +6,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "command/releases_record.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/releases/internal.h"
 #include "settings/value.h"
 
@@ -25,10 +25,7 @@ static struct buf *begin_refusal(struct node *node, const char *atom)
 {
     struct buf *result = result_begin(node);
 
-    etf_put_tuple(result, 2);
-    etf_put_atom(result, "error");
-    etf_put_tuple(result, 2);
-    etf_put_atom(result, atom);
+    TERM_PUT_TUPLE(result, OF_ATOM("error"), OF_TUPLE(OF_ATOM(atom), OF_NEXT));
     return result;
 }
 

@@ -2,6 +2,7 @@
  * One pass over all sandboxes serves all deployments. It takes several turns,
  * so it may miss a sandbox, or count it twice, if the table changes. Nothing
  * that is safe depends on these counts, and the next pass corrects them. */
+#include "etf/term.h"
 #include "node/releases/internal.h"
 #include "registry/database.h"
 #include "registry/options.h"
@@ -38,7 +39,7 @@ static void count_chosen(const struct census_subject *subject,
     } else if (sandbox->worker != NULL && !is_deployed) {
         census->left++;
         census->old++;
-        census->unsaved += !options_have(sandbox->options, "checkpoint");
+        census->unsaved += !term_has(sandbox->options, "checkpoint");
     } else if (sandbox->status == SANDBOX_RUNNING) {
         census->running++;
     } else if (sandbox->status == SANDBOX_FAILED) {

@@ -4,8 +4,8 @@
  * them run the user's check. The workers keep the counts
  * (quorate_deployment_table), so a new leader gets them, too. */
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/releases/internal.h"
 #include "node/workers/surveys.h"
 #include "registry/options.h"
@@ -30,26 +30,16 @@ const char *failure_name(enum failure_kind kind)
 
 static uint64_t number_of(struct bytes answer, const char *key, uint64_t max)
 {
-    struct etf_reader reader;
-    struct bytes raw;
-    uint64_t number;
+    uint64_t number = term_get_u64(answer, key);
 
-    if (!options_find(answer, key, &raw)) {
-        return 0;
-    }
-    reader = etf_reader_of(raw);
-    if (etf_read_u64(&reader, &number) != 0) {
-        return 0;
-    }
     return number < max ? number : max;
 }
 
 /* The text goes into the log and into findings. */
 static void take_check(struct bytes raw, struct evidence *evidence)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct bytes text = bytes_of(NULL, 0);
-    size_t size = etf_read_binary(&reader, &text) == 0
+    size_t size = TERM_MATCH(raw, AS_BINARY(&text)) == 0
                       ? size_min(text.size, sizeof(evidence->check) - 1)
                       : 0;
 
@@ -90,7 +80,7 @@ static void answered(struct node *node, void *user, struct bytes name,
             number_of(answer, failure_name((enum failure_kind)kind),
                       REGISTRY_SANDBOXES_MAX);
     }
-    if (options_find(answer, "failed_check", &check)) {
+    if (term_find(answer, "failed_check", &check)) {
         evidence->failed_checks[side]++;
         if (side == SIDE_NEW) {
             take_check(check, evidence);
@@ -144,11 +134,8 @@ void evidence_turn(struct node *node, struct rollout *rollout)
     *poll = (struct poll){.number = rollout->number,
                           .overruled = rollout->overruled};
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 4);
-    etf_put_atom(&question, "deployment");
-    etf_put_string_binary(&question, deployment->app);
-    etf_put_u64(&question, deployment->number);
-    etf_put_u64(&question, poll->overruled);
+    TERM_PUT_TUPLE(&question, OF_ATOM("deployment"), OF_STRING(deployment->app),
+                   OF_U64(deployment->number), OF_U64(poll->overruled));
     config.question = buf_bytes(&question);
     if (buf_error(&question) != 0 || surveys_start(node, &config) != 0) {
         poll->number = 0;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The answers of the module `deployment` (docs/reference/deployments.md). */
 #include "api/deployment.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/releases/internal.h"
 
 #include <stdio.h>
@@ -10,34 +10,16 @@
 
 enum {
     DIGEST_SHOWN = 6, /* bytes */
-    SUBJECT_KEYS = 6,
-    SUMMARY_KEYS = SUBJECT_KEYS + 8,
     OFFERED_MAX = 32,
 };
 
-static void put_number(struct buf *result, const char *key, uint64_t number)
+static void put_percent(struct term_map *map, const char *key, uint32_t share)
 {
-    etf_put_atom(result, key);
-    etf_put_u64(result, number);
-}
-
-static void put_text(struct buf *result, const char *key, const char *text)
-{
-    etf_put_atom(result, key);
-    if (text[0] == '\0') {
-        etf_put_atom(result, "undefined");
-    } else {
-        etf_put_string_binary(result, text);
-    }
-}
-
-static void put_percent(struct buf *result, const char *key, uint32_t share)
-{
-    etf_put_atom(result, key);
+    pair_key(map, key);
     if (share % 100 == 0) {
-        etf_put_u64(result, share / 100);
+        etf_put_u64(map->buf, share / 100);
     } else {
-        etf_put_double(result, share / 100.0);
+        etf_put_double(map->buf, share / 100.0);
     }
 }
 
@@ -45,17 +27,18 @@ static void put_release(const struct node *node, const char *app,
                         const struct release_id *release, struct buf *result)
 {
     char digest[2 * DIGEST_SHOWN + 1] = "";
+    struct term_map map;
 
     for (size_t i = 0; release_is_complete(release) && i < DIGEST_SHOWN; i++) {
         (void)snprintf(digest + 2 * i, 3, "%02x", release->digest[i]);
     }
-    etf_put_map(result, 4);
-    put_text(result, "vsn", release->vsn);
-    put_text(result, "digest", digest);
-    put_number(result, "schema", release->schema);
-    put_number(result, "workers",
-               releases_count_workers(&node->machine.registry,
-                                      bytes_of_string(app), release));
+    map = term_map_begin(result);
+    pair_optional_string(&map, "vsn", release->vsn);
+    pair_optional_string(&map, "digest", digest);
+    pair_u64(&map, "schema", release->schema);
+    pair_u64(&map, "workers",
+             releases_count_workers(&node->machine.registry,
+                                    bytes_of_string(app), release));
 }
 
 /* Returns how many voters are embedded in workers of the old release. */
@@ -86,33 +69,33 @@ static uint32_t count_old_voters(const struct node *node,
 }
 
 static void put_subject(const struct node *node,
-                        const struct deployment *deployment, struct buf *result)
+                        const struct deployment *deployment,
+                        struct term_map *map)
 {
-    put_text(result, "app", deployment->app);
-    etf_put_atom(result, "from");
-    put_release(node, deployment->app, &deployment->from, result);
-    etf_put_atom(result, "to");
-    put_release(node, deployment->app, &deployment->to, result);
-    put_percent(result, "canary", deployment->share);
-    etf_put_atom(result, "rollback");
-    etf_put_atom(result, deployment->changes_schema ||
-                                 deployment->phase == DEPLOYMENT_REVERTED
-                             ? "drops_writes"
-                             : "keeps_state");
-    put_number(result, "old_voters", count_old_voters(node, deployment));
+    pair_optional_string(map, "app", deployment->app);
+    put_release(node, deployment->app, &deployment->from,
+                pair_key(map, "from"));
+    put_release(node, deployment->app, &deployment->to, pair_key(map, "to"));
+    put_percent(map, "canary", deployment->share);
+    pair_atom(map, "rollback",
+              deployment->changes_schema ||
+                      deployment->phase == DEPLOYMENT_REVERTED
+                  ? "drops_writes"
+                  : "keeps_state");
+    pair_u64(map, "old_voters", count_old_voters(node, deployment));
 }
 
-static void put_census(const struct census *census, struct buf *result)
+static void put_census(const struct census *census, struct term_map *map)
 {
-    etf_put_atom(result, "sandboxes");
-    etf_put_map(result, 7);
-    put_number(result, "total", census->total);
-    put_number(result, "chosen", census->chosen);
-    put_number(result, "running", census->running);
-    put_number(result, "left", census->left);
-    put_number(result, "waiting", census->waiting);
-    put_number(result, "sleeping", census->sleeping);
-    put_number(result, "without_checkpoint", census->unsaved);
+    struct term_map inner = pair_map(map, "sandboxes");
+
+    pair_u64(&inner, "total", census->total);
+    pair_u64(&inner, "chosen", census->chosen);
+    pair_u64(&inner, "running", census->running);
+    pair_u64(&inner, "left", census->left);
+    pair_u64(&inner, "waiting", census->waiting);
+    pair_u64(&inner, "sleeping", census->sleeping);
+    pair_u64(&inner, "without_checkpoint", census->unsaved);
 }
 
 /* Returns the rollout if its census is of the present stage. */
@@ -151,18 +134,20 @@ const char *report_status_name(const struct node *node,
     return rollout->stage.is_healthy ? "healthy" : "observing";
 }
 
-static void put_dropped(const struct deployment *deployment, struct buf *result)
+static void put_dropped(const struct deployment *deployment,
+                        struct term_map *map)
 {
-    etf_put_atom(result, "dropped");
+    struct term_map inner;
+
+    pair_key(map, "dropped");
     if (deployment->phase != DEPLOYMENT_REVERTED) {
-        etf_put_atom(result, "undefined");
+        etf_put_atom(map->buf, "undefined");
         return;
     }
-    etf_put_map(result, 3);
-    put_number(result, "sandboxes", deployment->sandboxes);
-    put_number(result, "writes", deployment->writes);
-    etf_put_atom(result, "kept");
-    etf_put_bool(result, !deployment->is_discarded);
+    inner = term_map_begin(map->buf);
+    pair_u64(&inner, "sandboxes", deployment->sandboxes);
+    pair_u64(&inner, "writes", deployment->writes);
+    pair_bool(&inner, "kept", !deployment->is_discarded);
 }
 
 /* The log stores the warning of the last step as its reason. */
@@ -185,59 +170,60 @@ static const char *warning_of(const struct node *node,
 }
 
 /* Appends what every member knows. */
-static void put_summary(const struct node *node,
-                        const struct deployment *deployment, uint32_t further,
-                        struct buf *result)
+static struct term_map put_summary(const struct node *node,
+                                   const struct deployment *deployment,
+                                   struct buf *result)
 {
-    etf_put_map(result, SUMMARY_KEYS + further);
-    put_subject(node, deployment, result);
-    put_number(result, "deployment", deployment->number);
-    etf_put_atom(result, "status");
-    etf_put_atom(result, report_status_name(node, deployment));
-    put_text(result, "reason",
-             has_warning(deployment) ? "" : deployment->reason);
-    put_text(result, "warning", warning_of(node, deployment));
-    put_number(result, "started_ms", deployment->started_ms);
-    put_number(result, "changed_ms", deployment->changed_ms);
-    put_number(result, "moved", deployment->sandboxes);
-    put_dropped(deployment, result);
+    struct term_map map = term_map_begin(result);
+
+    put_subject(node, deployment, &map);
+    pair_u64(&map, "deployment", deployment->number);
+    pair_atom(&map, "status", report_status_name(node, deployment));
+    pair_optional_string(&map, "reason",
+                         has_warning(deployment) ? "" : deployment->reason);
+    pair_optional_string(&map, "warning", warning_of(node, deployment));
+    pair_u64(&map, "started_ms", deployment->started_ms);
+    pair_u64(&map, "changed_ms", deployment->changed_ms);
+    pair_u64(&map, "moved", deployment->sandboxes);
+    put_dropped(deployment, &map);
+    return map;
 }
 
-static void put_rules(const struct deployment_rules *rules, struct buf *result)
+static void put_rules(const struct deployment_rules *rules,
+                      struct term_map *map)
 {
-    etf_put_atom(result, "options");
-    etf_put_map(result, 7);
-    put_number(result, "max_parallel", rules->max_parallel);
-    put_number(result, "min_healthy_time", rules->min_healthy_ms);
-    put_number(result, "healthy_deadline", rules->healthy_deadline_ms);
-    put_number(result, "progress_deadline", rules->progress_deadline_ms);
-    put_percent(result, "tolerance", rules->tolerance);
-    etf_put_atom(result, "auto_revert");
-    etf_put_bool(result, rules->auto_revert != 0);
-    etf_put_atom(result, "auto_promote");
-    etf_put_bool(result, rules->auto_promote != 0);
+    struct term_map inner = pair_map(map, "options");
+
+    pair_u64(&inner, "max_parallel", rules->max_parallel);
+    pair_u64(&inner, "min_healthy_time", rules->min_healthy_ms);
+    pair_u64(&inner, "healthy_deadline", rules->healthy_deadline_ms);
+    pair_u64(&inner, "progress_deadline", rules->progress_deadline_ms);
+    put_percent(&inner, "tolerance", rules->tolerance);
+    pair_bool(&inner, "auto_revert", rules->auto_revert != 0);
+    pair_bool(&inner, "auto_promote", rules->auto_promote != 0);
 }
 
-static void put_sides(struct buf *result, const char *key, uint64_t on_new,
+static void put_sides(struct term_map *map, const char *key, uint64_t on_new,
                       uint64_t on_old)
 {
-    etf_put_atom(result, key);
-    etf_put_map(result, 2);
-    put_number(result, "new", on_new);
-    put_number(result, "old", on_old);
+    struct term_map inner = pair_map(map, key);
+
+    pair_u64(&inner, "new", on_new);
+    pair_u64(&inner, "old", on_old);
 }
 
-static void put_evidence(const struct evidence *evidence, struct buf *result)
+static void put_evidence(const struct evidence *evidence, struct term_map *map)
 {
-    put_number(result, "writes", evidence->writes);
-    etf_put_atom(result, "failures");
-    etf_put_map(result, FAILURE_KINDS + 1);
+    struct term_map inner;
+
+    pair_u64(map, "writes", evidence->writes);
+    inner = pair_map(map, "failures");
     for (int kind = 0; kind < FAILURE_KINDS; kind++) {
-        put_sides(result, failure_name((enum failure_kind)kind),
+        put_sides(&inner, failure_name((enum failure_kind)kind),
                   evidence->failed[kind][SIDE_NEW],
                   evidence->failed[kind][SIDE_OLD]);
     }
-    put_sides(result, "failed_checks", evidence->failed_checks[SIDE_NEW],
+    put_sides(&inner, "failed_checks", evidence->failed_checks[SIDE_NEW],
               evidence->failed_checks[SIDE_OLD]);
 }
 
@@ -254,28 +240,28 @@ void report_status(const struct node *node, const struct deployment *deployment,
 {
     static const struct evidence none = {.writes = 0};
     const struct rollout *rollout = rollout_of(node, deployment->number);
-    bool is_open = deployment->phase == DEPLOYMENT_OPEN;
+    struct term_map map = put_summary(node, deployment, result);
 
-    put_summary(node, deployment, is_open ? 4 : 1, result);
-    put_rules(&deployment->rules, result);
-    if (is_open) {
-        put_census(census, result);
-        put_evidence(rollout == NULL ? &none : &rollout->evidence, result);
+    put_rules(&deployment->rules, &map);
+    if (deployment->phase == DEPLOYMENT_OPEN) {
+        put_census(census, &map);
+        put_evidence(rollout == NULL ? &none : &rollout->evidence, &map);
     }
 }
 
 void report_plan(const struct node *node, const struct tally *tally,
                  struct buf *result)
 {
+    struct term_map map;
+
     if (buf_error(&tally->ids) != 0) {
         result->error = buf_error(&tally->ids);
         return;
     }
-    etf_put_map(result, SUBJECT_KEYS + 2);
-    put_subject(node, &tally->deployment, result);
-    put_census(&tally->census, result);
-    etf_put_atom(result, "ids");
-    buf_put_bytes(result, buf_bytes(&tally->ids));
+    map = term_map_begin(result);
+    put_subject(node, &tally->deployment, &map);
+    put_census(&tally->census, &map);
+    buf_put_bytes(pair_key(&map, "ids"), buf_bytes(&tally->ids));
     etf_put_nil(result);
 }
 
@@ -301,8 +287,7 @@ void report_offered(const struct node *node, const char *app,
         }
         if (i == count) {
             seen[count++] = release.id;
-            etf_put_list(result, 1);
-            put_release(node, app, &release.id, result);
+            put_release(node, app, &release.id, term_cons(result));
         }
     }
     etf_put_nil(result);
@@ -312,27 +297,26 @@ void report_list(struct node *node, const struct api_request *api,
                  struct buf *result)
 {
     const struct releases *releases = node->machine.registry.releases;
+    struct term_map map;
+    struct term_map inner;
 
     (void)api;
-    etf_put_map(result, 2);
-    etf_put_atom(result, "apps");
+    map = term_map_begin(result);
+    pair_key(&map, "apps");
     for (uint32_t i = 0; releases != NULL && i < releases->app_count; i++) {
         const struct app *app = &releases->apps[i];
 
-        etf_put_list(result, 1);
-        etf_put_map(result, 3);
-        put_text(result, "app", app->name);
-        etf_put_atom(result, "current");
-        put_release(node, app->name, &app->current.id, result);
-        etf_put_atom(result, "offered");
-        report_offered(node, app->name, result);
+        inner = term_map_begin(term_cons(result));
+        pair_optional_string(&inner, "app", app->name);
+        put_release(node, app->name, &app->current.id,
+                    pair_key(&inner, "current"));
+        report_offered(node, app->name, pair_key(&inner, "offered"));
     }
     etf_put_nil(result);
-    etf_put_atom(result, "deployments");
+    pair_key(&map, "deployments");
     for (uint32_t i = releases == NULL ? 0 : releases->deployment_count; i > 0;
          i--) {
-        etf_put_list(result, 1);
-        put_summary(node, &releases->deployments[i - 1], 0, result);
+        put_summary(node, &releases->deployments[i - 1], term_cons(result));
     }
     etf_put_nil(result);
 }

@@ -4,7 +4,7 @@
  * time. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/releases/internal.h"
 
 enum {
@@ -38,8 +38,7 @@ static bool count_some(const struct node *node, struct tally *tally)
         }
         census_count(&subject, sandbox, &tally->census);
         if (tally->census.chosen > before && before < tally->limit) {
-            etf_put_list(&tally->ids, 1);
-            etf_put_binary(&tally->ids, sandbox->id);
+            etf_put_binary(term_cons(&tally->ids), sandbox->id);
         }
         after = sandbox->id;
     }

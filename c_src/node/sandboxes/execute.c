@@ -13,9 +13,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "node/links/access.h"
 #include "node/sandboxes/internal.h"
 
@@ -160,14 +159,10 @@ static void execute_at_read(struct node *node, struct request *request)
 static void put_exception(struct buf *result, const char *class, bool is_signal,
                           struct bytes reason)
 {
-    etf_put_tuple(result, 2);
-    etf_put_atom(result, "error");
-    etf_put_tuple(result, 3);
-    etf_put_atom(result, "exception");
-    etf_put_atom(result, class);
+    TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM("exception"), OF_ATOM(class), OF_NEXT));
     if (is_signal) {
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "signal");
+        term_tagged(result, "signal");
     }
     etf_put_raw(result, reason);
 }

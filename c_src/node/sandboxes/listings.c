@@ -3,7 +3,7 @@
  * byte order. Callers get more by asking again with the last one. */
 #include "api/results.h"
 #include "base/smallest.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/sandboxes/internal.h"
 #include "registry/conflict_copies.h"
 
@@ -105,9 +105,7 @@ static void put_listing(const struct node *node, const struct api_request *api,
     if (!find_in_order(listing, &found)) {
         find_owned(listing, &found);
     }
-    if (found.count > 0) {
-        etf_put_list(result, (uint32_t)found.count);
-    }
+    etf_put_list(result, (uint32_t)found.count);
     for (size_t i = 0; i < found.count; i++) {
         if (api->type == API_NAMES) {
             results_put_name(result, found.entries[i].value);
@@ -167,8 +165,7 @@ static void put_conflicts(const struct node *node,
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
         if (api->id.size == 0 || bytes_equal(api->id, copy->id)) {
-            etf_put_list(result, 1);
-            results_put_conflict(result, copy);
+            results_put_conflict(term_cons(result), copy);
         }
     }
     etf_put_nil(result);

@@ -5,7 +5,8 @@
  * that is on another worker. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
 #include "registry/isolation.h"
@@ -149,7 +150,7 @@ static void moving_changed(struct node *node, struct request *request,
 {
     bool isolates = request->api.type == API_ENFORCE_ISOLATION ||
                     request->api.type == API_SET_CODE_POLICY ||
-                    options_have(request->api.options, "isolation");
+                    term_has(request->api.options, "isolation");
 
     if (isolates && result->rv == ERR_EXISTS) {
         fail_with_atom(node, request, "already_isolated");
@@ -175,8 +176,8 @@ static void moving_change(struct node *node, struct request *request)
 
     /* Without checkpoints it would lose what it has in memory. */
     if (request->api.sleeps && sandbox != NULL &&
-        !options_have(sandbox->options, "checkpoint") &&
-        !options_have(request->api.options, "checkpoint")) {
+        !term_has(sandbox->options, "checkpoint") &&
+        !term_has(request->api.options, "checkpoint")) {
         results_put_badarg_atom(result_begin(node), "no_checkpoint");
         request_finish(node, request);
         return;
@@ -208,11 +209,11 @@ static void change_option(struct node *node, struct request *request,
     struct command command = {
         .type = COMMAND_CHANGE, .request = request->id, .id = request->api.id};
     struct buf options;
+    struct term_map map;
 
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
-    etf_put_map(&options, 1);
-    etf_put_atom(&options, key);
-    etf_put_raw(&options, request->api.meta);
+    map = term_map_begin(&options);
+    pair_raw(&map, key, request->api.meta);
     if (buf_error(&options) == 0) {
         command.sandbox.options = buf_bytes(&options);
         command.sandbox.priority = request->api.priority;

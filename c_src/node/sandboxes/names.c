@@ -2,7 +2,7 @@
  * Calls that register and unregister names, on the leader. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/sandboxes/internal.h"
 
 /* Answers a register call. The result of a repeated call refers to its name,
@@ -13,8 +13,7 @@ static void names_registered(struct node *node, struct request *request,
     struct buf *out = result_begin(node);
 
     if (result->rv == 0) {
-        results_put_ok_tuple(out, 2);
-        etf_put_u64(out, result->epoch);
+        etf_put_u64(term_tagged(out, "ok"), result->epoch);
     } else if (result->rv == ERR_EXISTS && result->name == NULL) {
         results_put_error_code(out, ERR_BUSY);
     } else if (result->rv == ERR_STALE_REQUEST) {

@@ -3,29 +3,26 @@
  * that set a policy. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/sandboxes/internal.h"
 
 static void put_records(struct node *node, const struct api_request *api,
                         struct buf *result)
 {
     const struct enforced *enforced = &node->machine.enforced;
+    struct term_map map;
 
     (void)api;
-    if (enforced->count > 0) {
-        etf_put_list(result, (uint32_t)enforced->count);
-    }
+    etf_put_list(result, (uint32_t)enforced->count);
     for (size_t i = 0; i < enforced->count; i++) {
         const struct enforced_record *record = &enforced->records[i];
 
-        etf_put_map(result, 3);
-        etf_put_atom(result, "id");
-        etf_put_binary(result, record->id);
-        etf_put_atom(result, "exists");
-        etf_put_bool(result, registry_sandbox(&node->machine.registry,
-                                              record->id) != NULL);
-        etf_put_atom(result, "isolation");
-        etf_put_raw(result, record->policy);
+        map = term_map_begin(result);
+        pair_binary(&map, "id", record->id);
+        pair_bool(&map, "exists",
+                  registry_sandbox(&node->machine.registry, record->id) !=
+                      NULL);
+        pair_raw(&map, "isolation", record->policy);
     }
     etf_put_nil(result);
 }

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
+#include "etf/term.h"
 #include "node/membership/membership.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
@@ -151,7 +152,7 @@ static int propose_wrapped(struct node *node, struct command command,
     int rv;
 
     buf_init(&wrapped, REGISTRY_SPEC_SIZE_MAX);
-    if (options_have(command.sandbox.options, "isolation")) {
+    if (term_has(command.sandbox.options, "isolation")) {
         isolation_wrap(&wrapped, command.sandbox.spec);
         command.sandbox.spec = buf_bytes(&wrapped);
     }
@@ -420,8 +421,8 @@ static void answer_existing(struct node *node, struct request *request,
         request_finish(node, request);
     } else if (sandbox->status == SANDBOX_STOPPING) {
         request_fail(node, request, ERR_BUSY);
-    } else if (options_have(request->api.options, "isolation") &&
-               !options_have(sandbox->options, "isolation")) {
+    } else if (term_has(request->api.options, "isolation") &&
+               !term_has(sandbox->options, "isolation")) {
         results_put_error(result_begin(node), "not_isolated");
         request_finish(node, request);
     } else if (sandbox->status == SANDBOX_SLEEPING) {

@@ -6,6 +6,7 @@
 
 #include "api/results.h"
 #include "base/err.h"
+#include "etf/term.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
 #include "registry/options.h"
@@ -47,7 +48,7 @@ static void sleep_at_read(struct node *node, struct request *request)
 
     if (sandbox == NULL) {
         request_fail(node, request, ERR_NOT_FOUND);
-    } else if (!options_have(sandbox->options, "checkpoint")) {
+    } else if (!term_has(sandbox->options, "checkpoint")) {
         results_put_badarg_atom(result_begin(node), "no_checkpoint");
         request_finish(node, request);
     } else if (sandbox->is_pinned) {

@@ -2,7 +2,7 @@
  * Starts the sandboxes of a merged cluster on their previous workers, if
  * possible. Otherwise they would all pile up on the target cluster's workers,
  * because their previous workers attach only a moment after the merge. */
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/scheduling/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/options.h"
@@ -13,15 +13,7 @@ enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
  * (node/merging/target.c); empty: there is none. */
 static struct bytes worker_in(struct bytes about)
 {
-    struct etf_reader reader;
-    struct bytes value;
-    struct bytes name;
-
-    if (!options_find(about, "worker", &value)) {
-        return bytes_of(NULL, 0);
-    }
-    reader = etf_reader_of(value);
-    return etf_read_atom(&reader, &name) == 0 ? name : bytes_of(NULL, 0);
+    return term_atom(term_get(about, "worker"));
 }
 
 static struct bytes former_worker(const struct node *node,

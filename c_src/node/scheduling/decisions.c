@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/members.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
@@ -176,25 +176,20 @@ static struct bytes name_of(const struct node *node, uint64_t id)
 }
 
 /* Converts thousandths to points or percent. */
-static void put_points(struct buf *result, const char *key, int64_t milli)
+static void put_points(struct term_map *map, const char *key, int64_t milli)
 {
-    etf_put_atom(result, key);
-    etf_put_double(result, (double)milli / PLACEMENT_POINT);
+    pair_double(map, key, (double)milli / PLACEMENT_POINT);
 }
 
-/* Appends two pairs. Returns the closeness score, in thousandths. */
-static int32_t put_closeness(struct buf *result, uint32_t round_trip_us)
+/* Returns the closeness score, in thousandths. */
+static int32_t put_closeness(struct term_map *map, uint32_t round_trip_us)
 {
     int32_t milli = (int32_t)closeness_steps(round_trip_us) *
                     CLOSENESS_STEP_POINTS * PLACEMENT_POINT;
 
-    put_points(result, "closeness", milli);
-    etf_put_atom(result, "round_trip_us");
-    if (round_trip_us == CLOSENESS_UNKNOWN) {
-        etf_put_atom(result, "undefined");
-    } else {
-        etf_put_u64(result, round_trip_us);
-    }
+    put_points(map, "closeness", milli);
+    pair_u64_if(map, "round_trip_us", round_trip_us != CLOSENESS_UNKNOWN,
+                round_trip_us);
     return milli;
 }
 
@@ -205,47 +200,37 @@ static void put_row(struct buf *result, const struct node *node,
     const struct placement_candidate *row = &opened->workers.rows[i];
     struct placement_terms terms =
         placement_terms_of(&opened->workers, &opened->request, i);
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, decision->round_trips != NULL ? 11 : 9);
     if (decision->round_trips != NULL) {
-        terms.preference -= put_closeness(result, decision->round_trips[i]);
+        terms.preference -= put_closeness(&map, decision->round_trips[i]);
     }
-    etf_put_atom(result, "node");
-    results_put_node(result, name_of(node, decision->workers[i]));
-    etf_put_atom(result, "verdict");
-    etf_put_atom(result, i == opened->chosen
-                             ? placement_verdict_name(PLACEMENT_CHOSEN)
-                             : placement_verdict_name(row->verdict));
-    put_points(result, "score", row->score_milli);
-    put_points(result, "cpu", terms.cpu);
-    put_points(result, "memory", terms.memory);
-    etf_put_atom(result, "sandboxes");
-    etf_put_u64(result, row->sandboxes);
-    put_points(result, "preference", terms.preference);
-    etf_put_atom(result, "load_age_ms");
-    etf_put_u64(result, row->age_ms);
-    etf_put_atom(result, "stale");
-    etf_put_bool(result, row->condition == PLACEMENT_IS_SUSPECT);
+    pair_optional_atom(&map, "node", name_of(node, decision->workers[i]));
+    pair_atom(&map, "verdict",
+              i == opened->chosen ? placement_verdict_name(PLACEMENT_CHOSEN)
+                                  : placement_verdict_name(row->verdict));
+    put_points(&map, "score", row->score_milli);
+    put_points(&map, "cpu", terms.cpu);
+    put_points(&map, "memory", terms.memory);
+    pair_u64(&map, "sandboxes", row->sandboxes);
+    put_points(&map, "preference", terms.preference);
+    pair_u64(&map, "load_age_ms", row->age_ms);
+    pair_bool(&map, "stale", row->condition == PLACEMENT_IS_SUSPECT);
 }
 
-/* Begins an answer that gets this many further pairs. Returns whether the
- * sandbox has a policy. */
-static bool put_head(struct buf *result, const struct node *node,
-                     struct bytes id, uint32_t further)
+/* Begins an answer. Returns whether the sandbox has a policy. */
+static bool put_head(struct term_map *map, const struct node *node,
+                     struct bytes id)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, id);
     struct bytes policy;
     bool is_isolated =
-        sandbox != NULL && options_find(sandbox->options, "isolation", &policy);
+        sandbox != NULL && term_find(sandbox->options, "isolation", &policy);
 
-    results_put_ok_tuple(result, 2);
-    etf_put_map(result, 1U + is_isolated + further);
-    etf_put_atom(result, "id");
-    etf_put_binary(result, id);
+    pair_binary(map, "id", id);
     if (is_isolated) {
-        etf_put_atom(result, "isolation");
-        etf_put_raw(result, policy);
+        pair_raw(map, "isolation", policy);
     }
     return is_isolated;
 }
@@ -253,14 +238,13 @@ static bool put_head(struct buf *result, const struct node *node,
 /* The policy of a sandbox is known for longer than its placement. */
 static void explain_policy(struct node *node, struct request *request)
 {
-    struct buf *result = result_begin(node);
+    struct term_map map = term_map_begin(term_tagged(result_begin(node), "ok"));
 
-    if (!put_head(result, node, request->api.id, 1)) {
+    if (!put_head(&map, node, request->api.id)) {
         request_fail(node, request, ERR_NOT_FOUND);
         return;
     }
-    etf_put_atom(result, "candidates");
-    etf_put_nil(result);
+    etf_put_nil(pair_key(&map, "candidates"));
     request_finish(node, request);
 }
 
@@ -268,22 +252,18 @@ static void put_decision(struct buf *result, const struct node *node,
                          const struct decision *decision,
                          const struct placement_decision *opened)
 {
-    (void)put_head(result, node, decision->id, 5);
-    etf_put_atom(result, "node");
-    results_put_node(result,
-                     opened->chosen == SIZE_MAX
-                         ? bytes_of(NULL, 0)
-                         : name_of(node, decision->workers[opened->chosen]));
-    etf_put_atom(result, "age_ms");
-    etf_put_u64(result, node->now_ms - decision->at_ms);
-    etf_put_atom(result, "cpu");
-    etf_put_u64(result, opened->request.cpu);
-    etf_put_atom(result, "memory");
-    etf_put_u64(result, opened->request.memory);
-    etf_put_atom(result, "candidates");
-    if (decision->worker_count > 0) {
-        etf_put_list(result, (uint32_t)decision->worker_count);
-    }
+    struct term_map map = term_map_begin(term_tagged(result, "ok"));
+
+    (void)put_head(&map, node, decision->id);
+    pair_optional_atom(&map, "node",
+                       opened->chosen == SIZE_MAX
+                           ? bytes_of(NULL, 0)
+                           : name_of(node, decision->workers[opened->chosen]));
+    pair_u64(&map, "age_ms", node->now_ms - decision->at_ms);
+    pair_u64(&map, "cpu", opened->request.cpu);
+    pair_u64(&map, "memory", opened->request.memory);
+    etf_put_list(pair_key(&map, "candidates"),
+                 (uint32_t)decision->worker_count);
     for (size_t i = 0; i < decision->worker_count; i++) {
         put_row(result, node, decision, opened, i);
     }

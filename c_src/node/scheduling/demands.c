@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/members.h"
+#include "etf/term.h"
 #include "node/scheduling/internal.h"
 #include "registry/groups.h"
 #include "registry/options.h"
@@ -96,7 +97,7 @@ static bool is_avoided(const struct node *node, size_t i,
             missing_code_refused(choice->refused, row->lease)) ||
            (choice->is_move && row->is_crowded) ||
            (row->lacks_chains && options_are_chained(choice->options)) ||
-           (row->is_old && options_have(choice->options, "periodic_timers")) ||
+           (row->is_old && term_has(choice->options, "periodic_timers")) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_local *)table->workers[i]->user_data)
@@ -361,7 +362,7 @@ int selection_begin(struct node *node, const struct placement_request *request,
                            ? custom_of_resources(choice->resources)
                            : custom_of_options(choice->options);
     rv = resources_prepare(node, &selection->needs, selection->request.custom);
-    return rv == 0 && options_find(choice->options, "placement", &raw)
+    return rv == 0 && term_find(choice->options, "placement", &raw)
                ? put_demands(node, selection, raw, choice->sandbox)
                : rv;
 }

@@ -9,7 +9,8 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "registry/options.h"
@@ -85,35 +86,20 @@ static void add(struct placement_workers *workers, size_t index,
     placement_workers_set(workers, index, &row);
 }
 
-static void put_worker(struct buf *buf, const char *key,
-                       const struct worker *worker)
-{
-    etf_put_atom(buf, key);
-    results_put_node(buf, worker->name);
-}
-
-static void put_number(struct buf *buf, const char *key, uint64_t value)
-{
-    etf_put_atom(buf, key);
-    etf_put_u64(buf, value);
-}
-
 static void put_move(struct dry_run *run, const struct planner_move *move)
 {
     const struct sandbox *sandbox =
         (const struct sandbox *)(uintptr_t)move->sandbox;
     struct buf *buf = &run->moves;
+    struct term_map map = term_map_begin(buf);
 
-    etf_put_map(buf, 7);
-    etf_put_atom(buf, "id");
-    etf_put_binary(buf, sandbox->id);
-    put_number(buf, "epoch", sandbox->epoch);
-    put_worker(buf, "from", run->rows[move->from]);
-    put_worker(buf, "to", run->rows[move->to]);
-    put_number(buf, "cpu", move->cpu);
-    put_number(buf, "memory", move->memory);
-    etf_put_atom(buf, "keeps_state");
-    etf_put_bool(buf, options_have(sandbox->options, "checkpoint"));
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    pair_optional_atom(&map, "from", run->rows[move->from]->name);
+    pair_optional_atom(&map, "to", run->rows[move->to]->name);
+    pair_u64(&map, "cpu", move->cpu);
+    pair_u64(&map, "memory", move->memory);
+    pair_bool(&map, "keeps_state", term_has(sandbox->options, "checkpoint"));
     run->move_count++;
 }
 
@@ -161,32 +147,31 @@ static double points(uint64_t load)
 
 static void put_loads(struct buf *buf, const struct dry_run *run)
 {
-    if (run->row_count > 0) {
-        etf_put_list(buf, (uint32_t)run->row_count);
-    }
+    etf_put_list(buf, (uint32_t)run->row_count);
     for (size_t i = 0; i < run->row_count; i++) {
-        etf_put_map(buf, 3);
-        put_worker(buf, "node", run->rows[i]);
-        etf_put_atom(buf, "load");
-        etf_put_double(buf, points(run->loads[i]));
-        etf_put_atom(buf, "load_after");
-        etf_put_double(buf, points(planner_load(&run->planner, i)));
+        struct term_map map = term_map_begin(buf);
+
+        pair_optional_atom(&map, "node", run->rows[i]->name);
+        pair_double(&map, "load", points(run->loads[i]));
+        pair_double(&map, "load_after", points(planner_load(&run->planner, i)));
     }
     etf_put_nil(buf);
 }
 
 static void put_left_out(struct buf *buf, const struct planner_skipped *skipped)
 {
-    etf_put_map(buf, 3);
-    put_number(buf, "pinned", skipped->pinned);
-    put_number(buf, "resting", skipped->resting);
-    put_number(buf, "moving", skipped->moving);
+    struct term_map map = term_map_begin(buf);
+
+    pair_u64(&map, "pinned", skipped->pinned);
+    pair_u64(&map, "resting", skipped->resting);
+    pair_u64(&map, "moving", skipped->moving);
 }
 
 static void answer(struct node *node, struct request *request, bool is_whole)
 {
     struct dry_run *run = &node->scheduling->dry_run;
     struct buf *buf;
+    struct term_map map;
 
     if (buf_error(&run->moves) != 0) {
         request_fail(node, request, buf_error(&run->moves));
@@ -194,26 +179,17 @@ static void answer(struct node *node, struct request *request, bool is_whole)
         return;
     }
     buf = result_begin(node);
-    results_put_ok_tuple(buf, 2);
-    etf_put_map(buf, 7);
+    map = term_map_begin(term_tagged(buf, "ok"));
     /* Several callers may be planning at once. */
-    put_number(buf, "plan", rng_next(&node->rng) >> 16);
-    etf_put_atom(buf, "moves");
-    if (run->move_count > 0) {
-        etf_put_list(buf, run->move_count);
-        buf_put_bytes(buf, buf_bytes(&run->moves));
-    }
+    pair_u64(&map, "plan", rng_next(&node->rng) >> 16);
+    etf_put_list(pair_key(&map, "moves"), run->move_count);
+    buf_put_bytes(buf, buf_bytes(&run->moves));
     etf_put_nil(buf);
-    etf_put_atom(buf, "whole");
-    etf_put_bool(buf, is_whole);
-    etf_put_atom(buf, "mean");
-    etf_put_double(buf, points(run->planner.mean));
-    etf_put_atom(buf, "most");
-    etf_put_double(buf, points(planner_join_limit(&run->planner)));
-    etf_put_atom(buf, "workers");
-    put_loads(buf, run);
-    etf_put_atom(buf, "left_out");
-    put_left_out(buf, &run->planner.skipped);
+    pair_bool(&map, "whole", is_whole);
+    pair_double(&map, "mean", points(run->planner.mean));
+    pair_double(&map, "most", points(planner_join_limit(&run->planner)));
+    put_loads(pair_key(&map, "workers"), run);
+    put_left_out(pair_key(&map, "left_out"), &run->planner.skipped);
     request_finish(node, request);
     clear(run);
 }

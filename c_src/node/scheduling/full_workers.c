@@ -3,7 +3,7 @@
  * that moment (quorate_admission.erl). That is not a failure: the sandbox goes
  * to the next worker at once. The refusing worker is skipped for a second,
  * since it would refuse other sandboxes too. */
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "io/sys.h"
 #include "node/scheduling/internal.h"
 
@@ -18,14 +18,9 @@ enum {
 static const char *lack_of(struct bytes reason)
 {
     static const char *const lacks[] = {"memory", "cpu", "sandboxes"};
-    struct etf_reader reader = etf_reader_of(reason);
 
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "refused")) {
-        return NULL;
-    }
     for (size_t i = 0; i < sizeof(lacks) / sizeof(lacks[0]); i++) {
-        if (etf_take_atom(&reader, lacks[i])) {
+        if (term_is(term_untag(reason, "refused"), lacks[i])) {
             return lacks[i];
         }
     }

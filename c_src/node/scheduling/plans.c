@@ -9,8 +9,8 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 
@@ -55,49 +55,19 @@ uint64_t plans_paused_s(const struct node *node)
 
 /* --- Reading -------------------------------------------------------------- */
 
-static int find(struct bytes map, const char *wanted, struct bytes *ret_value)
-{
-    struct etf_reader reader = etf_reader_of(map);
-    struct bytes key;
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
-
-    while (rv == 0 && pairs-- > 0) {
-        rv = etf_read_raw(&reader, &key);
-        rv = rv == 0 ? etf_read_raw(&reader, ret_value) : rv;
-        if (rv == 0) {
-            struct etf_reader name = etf_reader_of(key);
-
-            if (etf_take_atom(&name, wanted)) {
-                return 0;
-            }
-        }
-    }
-    return ERR_BADARG;
-}
-
 static int find_number(struct bytes map, const char *wanted,
                        uint64_t *ret_number)
 {
-    struct bytes raw = {0};
-    struct etf_reader reader;
-    int rv = find(map, wanted, &raw);
-
-    reader = etf_reader_of(raw);
-    return rv == 0 ? etf_read_u64(&reader, ret_number) : rv;
+    return TERM_MATCH(term_get(map, wanted), AS_U64(ret_number)) == 0
+               ? 0
+               : ERR_BADARG;
 }
 
 static int read_move(struct bytes map, struct planned_move *ret_move)
 {
-    struct bytes raw = {0};
-    struct etf_reader reader;
-    int rv = find(map, "id", &raw);
+    int rv = TERM_MATCH(term_get(map, "id"), AS_BINARY(&ret_move->id));
 
-    reader = etf_reader_of(raw);
-    rv = rv == 0 ? etf_read_binary(&reader, &ret_move->id) : rv;
-    rv = rv == 0 ? find(map, "to", &raw) : rv;
-    reader = etf_reader_of(raw);
-    rv = rv == 0 ? etf_read_atom(&reader, &ret_move->to) : rv;
+    rv = rv == 0 ? TERM_MATCH(term_get(map, "to"), AS_ATOM(&ret_move->to)) : rv;
     return rv == 0 ? find_number(map, "epoch", &ret_move->epoch) : rv;
 }
 
@@ -105,28 +75,18 @@ static int read_move(struct bytes map, struct planned_move *ret_move)
 static int read_moves(struct bytes map, struct planned_move *moves,
                       uint32_t *ret_count)
 {
-    struct bytes raw = {0};
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    uint32_t count = 0;
-    int rv = find(map, "moves", &raw);
+    struct term_iterator list = term_elements(term_get(map, "moves"));
 
-    reader = etf_reader_of(raw);
-    rv = rv == 0 ? etf_list_begin(&reader, &list) : rv;
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        struct bytes move;
-
-        rv = list.is_string ? ERR_BADARG : etf_read_raw(&list.element, &move);
-        if (rv == 0 && moves != NULL) {
-            moves[count] = (struct planned_move){0};
-            rv = read_move(move, &moves[count]);
+    for (*ret_count = 0; term_next(&list); ++*ret_count) {
+        if (list.index == API_LIMIT_MAX) {
+            return ERR_BADARG;
         }
-        count++;
-        rv = rv == 0 && count > API_LIMIT_MAX ? ERR_BADARG : rv;
+        if (moves != NULL) {
+            moves[list.index] = (struct planned_move){0};
+            list.error = read_move(list.value, &moves[list.index]);
+        }
     }
-    *ret_count = count;
-    return rv;
+    return list.error == 0 ? 0 : ERR_BADARG;
 }
 
 /* --- Moves ---------------------------------------------------------------- */
@@ -200,9 +160,7 @@ static enum outcome look_at(struct node *node, const struct plan *plan,
 static void put_ids(struct buf *buf, const struct plan *plan,
                     enum outcome outcome, uint32_t count)
 {
-    if (count > 0) {
-        etf_put_list(buf, count);
-    }
+    etf_put_list(buf, count);
     for (uint32_t i = 0; i < plan->count; i++) {
         if (plan->moves[i].outcome == outcome) {
             etf_put_binary(buf, plan->moves[i].id);
@@ -217,6 +175,7 @@ static void answer(struct node *node, struct plan *plan, const char *how)
     struct request *request = plan->request;
     uint32_t counts[OUTCOMES] = {0};
     struct buf *buf = result_begin(node);
+    struct term_map map;
 
     for (uint32_t i = 0; i < plan->count; i++) {
         if (plan->moves[i].outcome <= MOVING) {
@@ -228,16 +187,11 @@ static void answer(struct node *node, struct plan *plan, const char *how)
              "plan=%llu end=%s moved=%u outdated=%u left=%u",
              (unsigned long long)plan->number, how, (unsigned)counts[MOVED],
              (unsigned)counts[OUTDATED], (unsigned)counts[LEFT]);
-    results_put_ok_tuple(buf, 2);
-    etf_put_map(buf, 4);
-    etf_put_atom(buf, "end");
-    etf_put_atom(buf, how);
-    etf_put_atom(buf, "moved");
-    etf_put_u64(buf, counts[MOVED]);
-    etf_put_atom(buf, "outdated");
-    put_ids(buf, plan, OUTDATED, counts[OUTDATED]);
-    etf_put_atom(buf, "left");
-    put_ids(buf, plan, LEFT, counts[LEFT]);
+    map = term_map_begin(term_tagged(buf, "ok"));
+    pair_atom(&map, "end", how);
+    pair_u64(&map, "moved", counts[MOVED]);
+    put_ids(pair_key(&map, "outdated"), plan, OUTDATED, counts[OUTDATED]);
+    put_ids(pair_key(&map, "left"), plan, LEFT, counts[LEFT]);
     request_finish(node, request); /* and forgets the plan */
 }
 

@@ -11,6 +11,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/term.h"
 #include "etf/writer.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
@@ -203,7 +204,7 @@ static bool may_move(const struct node *node, const struct sandbox *sandbox)
     case SETTINGS_REBALANCE_NONE:
         break;
     case SETTINGS_REBALANCE_CHECKPOINT:
-        return options_have(sandbox->options, "checkpoint");
+        return term_has(sandbox->options, "checkpoint");
     case SETTINGS_REBALANCE_ALL:
         return true;
     }

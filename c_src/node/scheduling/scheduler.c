@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/journal/recorder.h"
 #include "node/scheduling/internal.h"
@@ -455,7 +456,7 @@ void scheduler_start_failed(const struct node *node,
     uint32_t attempts = crashes > failures ? crashes : failures;
 
     if (event->sandbox->has_run &&
-        options_have(event->sandbox->options, "isolation")) {
+        term_has(event->sandbox->options, "isolation")) {
         attempts += BACKOFF_ISOLATED_STEPS;
     }
     if (local != NULL) {

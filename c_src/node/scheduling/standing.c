@@ -3,9 +3,9 @@
  * when the worker is empty, or at its timeout. */
 #include "api/results.h"
 #include "base/err.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 
@@ -115,34 +115,25 @@ static void standing_change(struct node *node, struct request *request)
     request_propose(node, request, &command, standing_applied);
 }
 
-/* Reads an atom or a binary. */
-static int read_text(struct etf_reader *reader, struct bytes *ret_text)
-{
-    return etf_read_binary(reader, ret_text) == 0
-               ? 0
-               : etf_read_atom(reader, ret_text);
-}
-
 /* Normalizes all keys and values to binaries, so that equal labels compare
  * equal. */
 static int put_labels(struct buf *labels, struct bytes raw, struct rng *rng)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
+    struct term_iterator pairs = term_pairs(raw);
+    struct term_map map = term_map_begin(labels);
+    struct bytes key;
+    struct bytes value;
+    int rv;
 
-    if (rv == 0) {
-        etf_put_map(labels, pairs);
-    }
-    for (uint32_t i = 0; rv == 0 && i < 2 * pairs; i++) {
-        struct bytes text;
-
-        rv = read_text(&reader, &text);
-        if (rv == 0) {
-            etf_put_binary(labels, text);
+    while (term_next(&pairs)) {
+        if (TERM_MATCH(pairs.key, AS_TEXT_IN(&key, 0, SIZE_MAX)) != 0 ||
+            TERM_MATCH(pairs.value, AS_TEXT_IN(&value, 0, SIZE_MAX)) != 0) {
+            return ERR_BADARG;
         }
+        etf_put_binary(pair_begin(&map), key);
+        etf_put_binary(labels, value);
     }
-    rv = rv == 0 ? buf_error(labels) : rv;
+    rv = pairs.error == 0 ? buf_error(labels) : pairs.error;
     return rv == 0 ? etf_keys_differ(buf_bytes(labels), rng_next(rng)) : rv;
 }
 

@@ -6,7 +6,7 @@
 
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/links/secrets.h"
 #include "node/links/trust.h"
 #include "node/security/internal.h"
@@ -30,12 +30,10 @@ static uint64_t updates_of(const struct node *node)
 static bool put_updates(struct node *node)
 {
     struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(body);
 
-    etf_put_map(body, 2);
-    etf_put_atom(body, "revoked");
-    etf_put_binary(body, revocations_bytes(trust_revoked(node)));
-    etf_put_atom(body, "rotates");
-    etf_put_bool(body, cookies_have_alternate(secrets_cookies(node)));
+    pair_binary(&map, "revoked", revocations_bytes(trust_revoked(node)));
+    pair_bool(&map, "rotates", cookies_have_alternate(secrets_cookies(node)));
     return buf_error(body) == 0;
 }
 
@@ -116,7 +114,7 @@ static void pass_ids(struct node *node, struct request *request,
     struct inquiry_row row;
 
     for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
-        etf_put_list(result, 1);
+        term_cons(result);
         etf_put_tuple(result, 2);
         results_put_node(result, row.name);
         if (row.term.size == 0 || row.term.size > IDS_SIZE_MAX) {

@@ -6,51 +6,31 @@
  * Each node answers [#{peer, serial, expires}]. An entry with its own name is a
  * certificate that it has loaded since its start. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "io/tls.h"
 #include "node/links/trust.h"
 #include "node/security/internal.h"
 
 /* --- This member's answer ------------------------------------------------- */
 
-static bool is_wanted(struct bytes wanted, struct bytes text)
-{
-    struct etf_reader reader = etf_reader_of(wanted);
-    struct etf_list list;
-    struct bytes word;
-    bool has_more = false;
-    bool is_list = etf_list_begin(&reader, &list) == 0;
-
-    while (is_list && etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_binary(&list.element, &word) == 0) {
-        if (bytes_equal(word, text)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Appends the last two pairs of a map. */
-static void put_certificate(struct buf *term,
+static void put_certificate(struct term_map *map,
                             const struct revocation *certificate)
 {
     char serial[SERIAL_TEXT_SIZE];
 
     serial_format(&certificate->serial, serial);
-    etf_put_atom(term, "serial");
-    etf_put_string_binary(term, serial);
-    etf_put_atom(term, "expires");
-    etf_put_u64(term, certificate->expiry_s);
+    pair_string(map, "serial", serial);
+    pair_u64(map, "expires", certificate->expiry_s);
 }
 
 static void put_entry(struct buf *term, struct bytes peer,
                       const struct revocation *certificate)
 {
-    etf_put_list(term, 1);
-    etf_put_map(term, 3);
-    etf_put_atom(term, "peer");
-    etf_put_binary(term, peer);
-    put_certificate(term, certificate);
+    struct term_map map = term_map_begin(term_cons(term));
+
+    pair_binary(&map, "peer", peer);
+    put_certificate(&map, certificate);
 }
 
 void certificates_put(const struct node *node, struct bytes wanted,
@@ -64,14 +44,14 @@ void certificates_put(const struct node *node, struct bytes wanted,
         const struct tls_identity *proved = peer_certificate(link->peer);
 
         if (proved != NULL &&
-            (is_wanted(wanted, link->inbox_peer.name) ||
-             is_wanted(wanted, bytes_of_string(proved->serial)))) {
+            (facts_list_has(wanted, link->inbox_peer.name) ||
+             facts_list_has(wanted, bytes_of_string(proved->serial)))) {
             put_entry(
                 term, link->inbox_peer.name,
                 &(struct revocation){proved->number, proved->not_after_s});
         }
     }
-    while (is_wanted(wanted, node->self->name) &&
+    while (facts_list_has(wanted, node->self->name) &&
            revocation_next(&own, &loaded)) {
         put_entry(term, node->self->name, &loaded);
     }
@@ -85,16 +65,11 @@ void certificates_put(const struct node *node, struct bytes wanted,
 static void put_entries(const struct node *node, struct buf *result,
                         const struct inquiry_row *row, bool are_links)
 {
-    struct etf_reader reader = etf_reader_of(row->term);
-    struct etf_list list;
-    struct bytes entry;
-    bool has_more = false;
-    bool is_list = row->term.size > 0 && etf_list_begin(&reader, &list) == 0;
+    struct term_map map;
 
-    while (is_list && etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list.element, &entry) == 0) {
+    TERM_FOREACH (entry, row->term) {
         struct bytes peer = facts_text(entry, "peer");
-        struct revocation seen = {.expiry_s = facts_number(entry, "expires")};
+        struct revocation seen = {.expiry_s = term_get_u64(entry, "expires")};
 
         if (!serial_parse(facts_text(entry, "serial"), &seen.serial) ||
             (are_links ? bytes_equal(peer, row->name)
@@ -102,13 +77,10 @@ static void put_entries(const struct node *node, struct buf *result,
                              facts_are_revoked(entry, trust_revoked(node)))) {
             continue;
         }
-        etf_put_list(result, 1);
-        etf_put_map(result, 4);
-        etf_put_atom(result, "node");
-        results_put_node(result, row->name);
-        etf_put_atom(result, "peer");
-        etf_put_binary(result, peer);
-        put_certificate(result, &seen);
+        map = term_map_begin(term_cons(result));
+        pair_optional_atom(&map, "node", row->name);
+        pair_binary(&map, "peer", peer);
+        put_certificate(&map, &seen);
     }
 }
 
@@ -117,23 +89,19 @@ static void report(struct node *node, struct request *request,
 {
     struct buf *result = result_begin(node);
     struct inquiry_row row;
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 3);
     for (int links = 1; links >= 0; links--) {
-        etf_put_atom(result, links == 1 ? "links" : "valid");
+        pair_key(&map, links == 1 ? "links" : "valid");
         for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
             put_entries(node, result, &row, links == 1);
         }
         etf_put_nil(result);
     }
-    etf_put_atom(result, "unchecked");
+    pair_key(&map, "unchecked");
     for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
-        struct etf_reader reader = etf_reader_of(row.term);
-        struct etf_list list;
-
-        if (row.term.size == 0 || etf_list_begin(&reader, &list) != 0) {
-            etf_put_list(result, 1);
-            results_put_node(result, row.name);
+        if (term_elements(row.term).error != 0) {
+            results_put_node(term_cons(result), row.name);
         }
     }
     etf_put_nil(result);

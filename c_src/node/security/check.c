@@ -2,7 +2,8 @@
  * security:setup_secure_cluster: a table of weaknesses, each with a rule that
  * finds it in the facts of a node. docs/operations/security.md lists them. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/links/trust.h"
 #include "node/security/internal.h"
 
@@ -57,7 +58,7 @@ static bool is_revoked(const struct examined *it)
 
 static bool expires_soon(const struct examined *it)
 {
-    uint64_t expiry_s = facts_number(it->row.term, "expires");
+    uint64_t expiry_s = term_get_u64(it->row.term, "expires");
 
     return expiry_s != 0 && expiry_s < sys_wall_s() + EXPIRY_WARNING_S;
 }
@@ -80,16 +81,9 @@ static bool lacks_authority(const struct examined *it)
 
 static bool has_unused_authority(const struct examined *it)
 {
-    struct etf_reader reader = facts_value(it->row.term, "trusts");
-    struct etf_list list;
-    bool has_more = false;
-    size_t count = 0;
-    int rv = etf_list_begin(&reader, &list);
+    struct bytes trusts = term_get(it->row.term, "trusts");
 
-    while (rv == 0 && etf_list_next(&list, &has_more) == 0 && has_more) {
-        count++;
-    }
-    return count > count_trusted(it);
+    return term_is_list(trusts) && term_count(trusts) > count_trusted(it);
 }
 
 static bool has_rejected_files(const struct examined *it)
@@ -99,7 +93,7 @@ static bool has_rejected_files(const struct examined *it)
 
 static bool has_stale_links(const struct examined *it)
 {
-    return facts_number(it->row.term, "stale_links") > 0;
+    return term_get_u64(it->row.term, "stale_links") > 0;
 }
 
 static bool is_unchecked(const struct examined *it)
@@ -219,18 +213,13 @@ static void collect_authorities(const struct inquiry *inquiry,
 static void begin_finding(struct buf *result, const struct weakness *weakness)
 {
     static const char *const severities[] = {"info", "warning", "critical"};
+    struct term_map map = term_map_begin(term_cons(result));
 
-    etf_put_list(result, 1);
-    etf_put_map(result, 5);
-    etf_put_atom(result, "name");
-    etf_put_atom(result, weakness->name);
-    etf_put_atom(result, "severity");
-    etf_put_atom(result, severities[weakness->severity]);
-    etf_put_atom(result, "meaning");
-    etf_put_string_binary(result, weakness->meaning);
-    etf_put_atom(result, "fix");
-    etf_put_string_binary(result, weakness->fix);
-    etf_put_atom(result, "nodes");
+    pair_atom(&map, "name", weakness->name);
+    pair_atom(&map, "severity", severities[weakness->severity]);
+    pair_string(&map, "meaning", weakness->meaning);
+    pair_string(&map, "fix", weakness->fix);
+    pair_key(&map, "nodes");
 }
 
 /* Returns whether a node has the weakness. */
@@ -249,8 +238,7 @@ static bool put_finding(struct buf *result, const struct weakness *weakness,
             begin_finding(result, weakness);
         }
         is_found = true;
-        etf_put_list(result, 1);
-        results_put_node(result, it->row.name);
+        results_put_node(term_cons(result), it->row.name);
     }
     if (is_found) {
         etf_put_nil(result);
@@ -265,10 +253,11 @@ static void report(struct node *node, struct request *request,
     struct buf *result = result_begin(node);
     struct examined it = {.node = node};
     enum severity worst = SEVERITY_INFO;
+    struct term_map map;
 
     collect_authorities(inquiry, &it);
-    etf_put_map(result, 3);
-    etf_put_atom(result, "findings");
+    map = term_map_begin(result);
+    pair_key(&map, "findings");
     for (size_t i = 0; i < sizeof(weaknesses) / sizeof(weaknesses[0]); i++) {
         if (put_finding(result, &weaknesses[i], inquiry, &it) &&
             weaknesses[i].severity > worst) {
@@ -276,10 +265,8 @@ static void report(struct node *node, struct request *request,
         }
     }
     etf_put_nil(result);
-    etf_put_atom(result, "verdict");
-    etf_put_atom(result, verdicts[worst]);
-    etf_put_atom(result, "member");
-    results_put_node(result, node->self->name);
+    pair_atom(&map, "verdict", verdicts[worst]);
+    pair_optional_atom(&map, "member", node->self->name);
     request_finish(node, request);
 }
 

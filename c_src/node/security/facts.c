@@ -3,7 +3,8 @@
  * security:credentials lists them. */
 #include "api/arguments.h"
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "io/tls.h"
 #include "node/links/secrets.h"
 #include "node/links/trust.h"
@@ -13,31 +14,14 @@
 
 #include <stdio.h>
 
-enum { FACTS = 15, ID_TEXT_SIZE = 9, TEXT_SIZE_MAX = 512 };
+enum { ID_TEXT_SIZE = 9, TEXT_SIZE_MAX = 512 };
 
 /* --- Writing -------------------------------------------------------------- */
 
-static void put_text(struct buf *term, const char *key, struct bytes text)
+static void put_text(struct term_map *map, const char *key, struct bytes text)
 {
-    etf_put_atom(term, key);
-    if (text.size == 0) {
-        etf_put_atom(term, "undefined");
-    } else {
-        etf_put_binary(term,
-                       bytes_of(text.data, size_min(text.size, TEXT_SIZE_MAX)));
-    }
-}
-
-static void put_number(struct buf *term, const char *key, uint64_t number)
-{
-    etf_put_atom(term, key);
-    etf_put_u64(term, number);
-}
-
-static void put_flag(struct buf *term, const char *key, bool value)
-{
-    etf_put_atom(term, key);
-    etf_put_bool(term, value);
+    pair_optional_binary(
+        map, key, bytes_of(text.data, size_min(text.size, TEXT_SIZE_MAX)));
 }
 
 static struct bytes id_of(struct bytes cookie, char room[ID_TEXT_SIZE])
@@ -46,7 +30,7 @@ static struct bytes id_of(struct bytes cookie, char room[ID_TEXT_SIZE])
     return bytes_of_string(cookie.size == 0 ? "" : room);
 }
 
-static void put_tls(const struct node *node, struct buf *term)
+static void put_tls(const struct node *node, struct term_map *map)
 {
     static const struct tls_identity none;
     const struct tls *tls = links_tls(node);
@@ -54,23 +38,22 @@ static void put_tls(const struct node *node, struct buf *term)
         tls == NULL ? &none : tls_own_identity(tls);
     const char *authority;
 
-    etf_put_atom(term, "tls");
-    etf_put_atom(term, tls == NULL                    ? "off"
-                       : node->settings->tls_optional ? "optional"
-                                                      : "required");
-    put_text(term, "serial", bytes_of_string(own->serial));
-    put_number(term, "expires", own->not_after_s);
-    put_text(term, "authority", bytes_of_string(own->authority));
-    etf_put_atom(term, "trusts");
+    pair_atom(map, "tls",
+              tls == NULL                    ? "off"
+              : node->settings->tls_optional ? "optional"
+                                             : "required");
+    put_text(map, "serial", bytes_of_string(own->serial));
+    pair_u64(map, "expires", own->not_after_s);
+    put_text(map, "authority", bytes_of_string(own->authority));
+    pair_key(map, "trusts");
     for (size_t i = 0;
          tls != NULL && (authority = tls_authority(tls, i)) != NULL; i++) {
-        etf_put_list(term, 1);
-        etf_put_string_binary(term, authority);
+        etf_put_string_binary(term_cons(map->buf), authority);
     }
-    etf_put_nil(term);
-    put_flag(term, "unverified",
-             tls != NULL &&
-                 node->settings->verify_name != SETTINGS_VERIFY_STRICT);
+    etf_put_nil(map->buf);
+    pair_bool(map, "unverified",
+              tls != NULL &&
+                  node->settings->verify_name != SETTINGS_VERIFY_STRICT);
 }
 
 /* Nodes with embedded members need the right, to merge their clusters. */
@@ -95,66 +78,30 @@ void facts_put(struct node *node, struct bytes asker, struct buf *term)
     struct trust_counts counts = trust_count_links(node);
     const char *error = trust_reload_error(node);
     char room[ID_TEXT_SIZE];
+    struct term_map map = term_map_begin(term);
 
-    etf_put_map(term, FACTS);
-    put_tls(node, term);
-    put_text(term, "cookie", id_of(cookies_find(cookies, asker), room));
-    put_text(term, "alternate_cookie",
+    put_tls(node, &map);
+    put_text(&map, "cookie", id_of(cookies_find(cookies, asker), room));
+    put_text(&map, "alternate_cookie",
              id_of(cookies_find_alternate(cookies, asker), room));
-    put_flag(term, "rotates", cookies_have_alternate(cookies));
-    put_flag(term, "weak_cookie", cookies_have_weak(cookies));
-    put_flag(term, "workers_manage", may_workers_manage(node));
-    put_flag(term, "open_http",
-             settings->http_listen.text[0] != '\0' &&
-                 settings->http_token_file[0] == '\0');
-    put_number(term, "plain_links", counts.plain);
-    put_number(term, "stale_links", counts.stale);
-    put_text(term, "reload_error", bytes_of_string(error == NULL ? "" : error));
+    pair_bool(&map, "rotates", cookies_have_alternate(cookies));
+    pair_bool(&map, "weak_cookie", cookies_have_weak(cookies));
+    pair_bool(&map, "workers_manage", may_workers_manage(node));
+    pair_bool(&map, "open_http",
+              settings->http_listen.text[0] != '\0' &&
+                  settings->http_token_file[0] == '\0');
+    pair_u64(&map, "plain_links", counts.plain);
+    pair_u64(&map, "stale_links", counts.stale);
+    put_text(&map, "reload_error", bytes_of_string(error == NULL ? "" : error));
 }
 
 /* --- Reading -------------------------------------------------------------- */
 
-struct etf_reader facts_value(struct bytes facts, const char *key)
-{
-    static const uint8_t nil[] = {106};
-    struct etf_reader reader = etf_reader_of(facts);
-    uint32_t pairs = 0;
-
-    if (facts.size == 0 || etf_read_map(&reader, &pairs) != 0) {
-        pairs = 0;
-    }
-    for (; pairs > 0; pairs--) {
-        struct bytes name;
-        struct bytes value;
-
-        if (etf_take_atom(&reader, key)) {
-            return reader;
-        }
-        if (arguments_pair(&reader, &name, &value) != 0) {
-            break;
-        }
-    }
-    return etf_reader_of(bytes_of(nil, sizeof(nil)));
-}
-
 struct bytes facts_text(struct bytes facts, const char *key)
 {
-    struct etf_reader reader = facts_value(facts, key);
-    struct bytes text;
+    struct bytes value = term_get(facts, key);
 
-    return !etf_take_atom(&reader, "undefined") &&
-                   (etf_read_binary(&reader, &text) == 0 ||
-                    etf_read_atom(&reader, &text) == 0)
-               ? text
-               : bytes_of(NULL, 0);
-}
-
-uint64_t facts_number(struct bytes facts, const char *key)
-{
-    struct etf_reader reader = facts_value(facts, key);
-    uint64_t number;
-
-    return etf_read_u64(&reader, &number) == 0 ? number : 0;
+    return term_is(value, "undefined") ? bytes_of(NULL, 0) : term_text(value);
 }
 
 bool facts_are(struct bytes facts, const char *key)
@@ -162,30 +109,22 @@ bool facts_are(struct bytes facts, const char *key)
     return bytes_is(facts_text(facts, key), "true");
 }
 
-/* Reads the next binary of a list. */
-static bool next_text(struct etf_list *list, struct bytes *ret_text)
+bool facts_list_has(struct bytes list, struct bytes text)
 {
-    bool has_more = false;
-
-    return etf_list_next(list, &has_more) == 0 && has_more &&
-           etf_read_binary(&list->element, ret_text) == 0;
-}
-
-bool facts_trust(struct bytes facts, struct bytes authority)
-{
-    struct etf_reader reader = facts_value(facts, "trusts");
-    struct etf_list list;
-    struct bytes trusted;
-
-    if (etf_list_begin(&reader, &list) != 0) {
-        return false;
-    }
-    while (next_text(&list, &trusted)) {
-        if (bytes_equal(trusted, authority)) {
+    TERM_FOREACH (element, list) {
+        if (!term_has_type(element, ETF_BINARY)) {
+            break;
+        }
+        if (bytes_equal(term_binary(element), text)) {
             return true;
         }
     }
     return false;
+}
+
+bool facts_trust(struct bytes facts, struct bytes authority)
+{
+    return facts_list_has(term_get(facts, "trusts"), authority);
 }
 
 bool facts_are_revoked(struct bytes facts, const struct revocations *revoked)
@@ -224,34 +163,30 @@ static void put_row(struct buf *result, const struct inquiry_row *row)
     static const char *const texts[] = {"cookie", "alternate_cookie", "serial",
                                         "authority", "reload_error"};
     enum { TEXTS = sizeof(texts) / sizeof(texts[0]) };
-    struct etf_reader reader = facts_value(row->term, "trusts");
     struct bytes tls = facts_text(row->term, "tls");
-    struct etf_list list;
-    struct bytes trusted;
-    bool has_list = etf_list_begin(&reader, &list) == 0;
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, TEXTS + 7);
-    etf_put_atom(result, "node");
-    results_put_node(result, row->name);
-    etf_put_atom(result, "kind");
-    etf_put_atom(result, row->is_member ? "member" : "worker");
-    etf_put_atom(result, "tls");
-    etf_put_atom(result, bytes_is(tls, "required")   ? "required"
-                         : bytes_is(tls, "optional") ? "optional"
-                         : bytes_is(tls, "off")      ? "off"
-                                                     : "unknown");
+    pair_optional_atom(&map, "node", row->name);
+    pair_atom(&map, "kind", row->is_member ? "member" : "worker");
+    pair_atom(&map, "tls",
+              bytes_is(tls, "required")   ? "required"
+              : bytes_is(tls, "optional") ? "optional"
+              : bytes_is(tls, "off")      ? "off"
+                                          : "unknown");
     for (size_t i = 0; i < TEXTS; i++) {
-        put_text(result, texts[i], facts_text(row->term, texts[i]));
+        put_text(&map, texts[i], facts_text(row->term, texts[i]));
     }
-    etf_put_atom(result, "trusts");
-    while (has_list && next_text(&list, &trusted)) {
-        etf_put_list(result, 1);
-        etf_put_binary(result, trusted);
+    pair_key(&map, "trusts");
+    TERM_FOREACH (trusted, term_get(row->term, "trusts")) {
+        if (!term_has_type(trusted, ETF_BINARY)) {
+            break;
+        }
+        etf_put_raw(term_cons(result), trusted);
     }
     etf_put_nil(result);
-    put_number(result, "expires", facts_number(row->term, "expires"));
-    put_number(result, "plain_links", facts_number(row->term, "plain_links"));
-    put_number(result, "stale_links", facts_number(row->term, "stale_links"));
+    pair_u64(&map, "expires", term_get_u64(row->term, "expires"));
+    pair_u64(&map, "plain_links", term_get_u64(row->term, "plain_links"));
+    pair_u64(&map, "stale_links", term_get_u64(row->term, "stale_links"));
 }
 
 static void list_credentials(struct node *node, struct request *request,
@@ -263,8 +198,7 @@ static void list_credentials(struct node *node, struct request *request,
     for (int members = 1; members >= 0; members--) {
         for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
             if (row.is_member == (members == 1)) {
-                etf_put_list(result, 1);
-                put_row(result, &row);
+                put_row(term_cons(result), &row);
             }
         }
     }

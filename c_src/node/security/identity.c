@@ -3,25 +3,14 @@
  * The node has proved what holds on all of these links. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "io/tls.h"
 #include "node/links/trust.h"
 #include "node/security/internal.h"
 
 enum proof { PROOF_COOKIE, PROOF_CERTIFICATE, PROOF_HOST, PROOF_NAME, PROOFS };
 enum { ARGUMENT_SIZE_MAX = 512 };
-
-static void put_text(struct buf *term, const char *key, const char *text)
-{
-    etf_put_atom(term, key);
-    etf_put_string_binary(term, text);
-}
-
-static void put_word(struct buf *term, const char *key, const char *word)
-{
-    etf_put_atom(term, key);
-    etf_put_atom(term, word);
-}
 
 static void put_certificate(const struct node *node, const struct link *link,
                             struct buf *term)
@@ -32,20 +21,20 @@ static void put_certificate(const struct node *node, const struct link *link,
                                          [TRUST_UNKNOWN_AUTHORITY] =
                                              "unknown_authority"};
     const struct tls_identity *identity = peer_certificate(link->peer);
+    struct term_map map;
 
     if (identity == NULL) {
         etf_put_atom(term, "undefined");
         return;
     }
-    etf_put_map(term, 7);
-    put_word(term, "status", states[trust_certificate(node, link)]);
-    put_text(term, "subject", identity->subject);
-    put_text(term, "issuer", identity->issuer);
-    put_text(term, "serial", identity->serial);
-    put_text(term, "sha256", identity->fingerprint);
-    put_text(term, "authority", identity->authority);
-    etf_put_atom(term, "expires");
-    etf_put_u64(term, identity->not_after_s);
+    map = term_map_begin(term);
+    pair_atom(&map, "status", states[trust_certificate(node, link)]);
+    pair_string(&map, "subject", identity->subject);
+    pair_string(&map, "issuer", identity->issuer);
+    pair_string(&map, "serial", identity->serial);
+    pair_string(&map, "sha256", identity->fingerprint);
+    pair_string(&map, "authority", identity->authority);
+    pair_u64(&map, "expires", identity->not_after_s);
 }
 
 /* Returns a bit for each enum proof. */
@@ -74,24 +63,22 @@ void proofs_put(const struct node *node, struct bytes name, struct buf *term)
                                           [TRUST_RETIRED] = "retired"};
     const struct link *link = links_find(node, name);
     char address[PEERS_ADDRESS_SIZE];
+    struct term_map map;
 
     if (link == NULL) {
         etf_put_atom(term, "none");
         return;
     }
     peer_address(link->peer, address);
-    etf_put_tuple(term, 2);
-    etf_put_u64(term, proofs_of(node, link));
-    etf_put_map(term, 6);
-    etf_put_atom(term, "member");
-    results_put_node(term, node->self->name);
-    put_text(term, "address", address);
-    put_word(term, "role", role_text(link->role));
-    etf_put_atom(term, "manage");
-    etf_put_bool(term, link->may_manage || role_may(link->role, RIGHT_MANAGE));
-    put_word(term, "cookie", cookies[trust_cookie(node, link)]);
-    etf_put_atom(term, "certificate");
-    put_certificate(node, link, term);
+    TERM_PUT_TUPLE(term, OF_U64(proofs_of(node, link)), OF_NEXT);
+    map = term_map_begin(term);
+    pair_optional_atom(&map, "member", node->self->name);
+    pair_string(&map, "address", address);
+    pair_atom(&map, "role", role_text(link->role));
+    pair_bool(&map, "manage",
+              link->may_manage || role_may(link->role, RIGHT_MANAGE));
+    pair_atom(&map, "cookie", cookies[trust_cookie(node, link)]);
+    put_certificate(node, link, pair_key(&map, "certificate"));
 }
 
 /* Appends the list of links. Returns their number. */
@@ -103,15 +90,12 @@ static size_t put_links(struct buf *result, const struct inquiry *inquiry,
 
     *ret_proofs = UINT64_MAX;
     for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
-        struct etf_reader reader = etf_reader_of(row.term);
         struct bytes link;
         uint64_t proofs;
 
-        if (row.term.size > 0 && etf_read_tuple_of(&reader, 2) == 0 &&
-            etf_read_u64(&reader, &proofs) == 0 &&
-            etf_read_raw(&reader, &link) == 0) {
-            etf_put_list(result, 1);
-            etf_put_raw(result, link);
+        if (row.term.size > 0 &&
+            TERM_MATCH_TUPLE(row.term, AS_U64(&proofs), AS_RAW(&link)) == 0) {
+            etf_put_raw(term_cons(result), link);
             *ret_proofs &= proofs;
             count++;
         }
@@ -127,22 +111,19 @@ static void report(struct node *node, struct request *request,
                                               "name"};
     struct buf *result = result_begin(node);
     uint64_t proofs;
+    struct term_map map = term_map_begin(term_tagged(result, "ok"));
 
-    results_put_ok_tuple(result, 2);
-    etf_put_map(result, 3);
-    etf_put_atom(result, "node");
-    results_put_node(result, request->api.node);
-    etf_put_atom(result, "links");
+    pair_optional_atom(&map, "node", request->api.node);
+    pair_key(&map, "links");
     if (put_links(result, inquiry, &proofs) == 0) {
         results_put_error(result_begin(node), "not_connected");
         request_finish(node, request);
         return;
     }
-    etf_put_atom(result, "proved");
+    pair_key(&map, "proved");
     for (unsigned i = 0; i < PROOFS; i++) {
         if ((proofs >> i & 1) != 0) {
-            etf_put_list(result, 1);
-            etf_put_atom(result, names[i]);
+            etf_put_atom(term_cons(result), names[i]);
         }
     }
     etf_put_nil(result);

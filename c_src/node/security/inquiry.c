@@ -3,7 +3,8 @@
  * repeated: a node whose answer is lost counts as silent at the deadline. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/security/internal.h"
 #include "node/workers/surveys.h"
 
@@ -179,9 +180,7 @@ static bool send_term(struct node *node, struct link *link, const char *kind,
     bool is_sent;
 
     buf_init(&body, (size_t)2 * TERM_SIZE_MAX);
-    etf_put_tuple(&body, 2);
-    etf_put_u64(&body, number);
-    etf_put_raw(&body, term);
+    TERM_PUT_TUPLE(&body, OF_U64(number), OF_RAW(term));
     is_sent =
         buf_error(&body) == 0 &&
         links_send(node, link, kind,
@@ -193,11 +192,7 @@ static bool send_term(struct node *node, struct link *link, const char *kind,
 static int read_term(struct bytes body, uint64_t *ret_number,
                      struct bytes *ret_term)
 {
-    struct etf_reader reader = etf_reader_of(body);
-
-    return etf_read_tuple_of(&reader, 2) == 0 &&
-                   etf_read_u64(&reader, ret_number) == 0 &&
-                   etf_read_raw(&reader, ret_term) == 0
+    return TERM_MATCH_TUPLE(body, AS_U64(ret_number), AS_RAW(ret_term)) == 0
                ? 0
                : ERR_MALFORMED;
 }
@@ -354,11 +349,9 @@ void inquiry_start(struct node *node, struct request *request,
     int rv;
 
     buf_init(&question, TERM_SIZE_MAX);
-    etf_put_tuple(&question, 2);
-    etf_put_atom(&question, "security");
+    term_tagged(&question, "security");
     begin = question.size;
-    etf_put_tuple(&question, 2);
-    etf_put_atom(&question, kind->question);
+    term_tagged(&question, kind->question);
     if (argument.size == 0) {
         etf_put_nil(&question);
     } else {

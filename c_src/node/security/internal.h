@@ -3,7 +3,7 @@
 #ifndef QUORATE_NODE_SECURITY_INTERNAL_H
 #define QUORATE_NODE_SECURITY_INTERNAL_H
 
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/calls/requests.h"
 #include "security/revocations.h"
 
@@ -67,9 +67,9 @@ void facts_put(struct node *node, struct bytes asker, struct buf *term);
 
 /* Read a value of such a map. Anything unexpected counts as empty, 0 or false.
  * A text is a binary, or an atom other than `undefined`. */
-struct etf_reader facts_value(struct bytes facts, const char *key);
 struct bytes facts_text(struct bytes facts, const char *key);
-uint64_t facts_number(struct bytes facts, const char *key);
+/* Returns whether a raw list of binaries has this text. */
+bool facts_list_has(struct bytes list, struct bytes text);
 bool facts_are(struct bytes facts, const char *key);
 
 bool facts_trust(struct bytes facts, struct bytes authority);

@@ -6,7 +6,8 @@
 #include "api/results.h"
 #include "api/serials.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "io/tls.h"
 #include "node/links/trust.h"
 #include "node/security/internal.h"
@@ -35,7 +36,7 @@ static bool is_shut_out(const struct node *node, const struct inquiry_row *row,
     return !tls_trusts(tls, text) ||
            !facts_trust(row->term,
                         bytes_of_string(tls_own_identity(tls)->authority)) ||
-           facts_number(row->term, "expires") < sys_wall_s();
+           term_get_u64(row->term, "expires") < sys_wall_s();
 }
 
 struct tally {
@@ -70,8 +71,7 @@ static struct tally count_voters(const struct node *node,
         }
         tally.shut_out += row.term.size > 0;
         if (lost != NULL) {
-            etf_put_list(lost, 1);
-            results_put_node(lost, row.name);
+            results_put_node(term_cons(lost), row.name);
         }
     }
     return tally;
@@ -102,10 +102,8 @@ static bool refuses(struct node *node, struct request *request,
         return true;
     }
     result = result_begin(node);
-    etf_put_tuple(result, 2);
-    etf_put_atom(result, "error");
-    etf_put_tuple(result, 2);
-    etf_put_atom(result, "would_lose_majority");
+    TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM("would_lose_majority"), OF_NEXT));
     (void)count_voters(node, inquiry, revoked, result);
     etf_put_nil(result);
     request_finish(node, request);
@@ -262,23 +260,20 @@ static void report_cuts(struct node *node, struct request *request,
     struct buf *result = result_begin(node);
     struct inquiry_row row;
     uint64_t total = 0;
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 2);
-    etf_put_atom(result, "unchecked");
+    pair_key(&map, "unchecked");
     for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
-        struct etf_reader reader = etf_reader_of(row.term);
         uint64_t count;
 
-        if (row.term.size > 0 && etf_read_u64(&reader, &count) == 0) {
+        if (row.term.size > 0 && TERM_MATCH(row.term, AS_U64(&count)) == 0) {
             total += (uint32_t)count;
         } else {
-            etf_put_list(result, 1);
-            results_put_node(result, row.name);
+            results_put_node(term_cons(result), row.name);
         }
     }
     etf_put_nil(result);
-    etf_put_atom(result, "stale_links");
-    etf_put_u64(result, total);
+    pair_u64(&map, "stale_links", total);
     request_finish(node, request);
 }
 

@@ -5,30 +5,25 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 
 enum { REMEMBERED_MS = 60 * 1000 };
 
-/* Reads up to the stack of an error whose reason is `undef`. */
-static bool read_undef(struct bytes reason, struct etf_reader *ret_stack)
+/* Returns the stack of an error whose reason is `undef`; else empty bytes. */
+static struct bytes undef_stack(struct bytes reason)
 {
-    uint32_t arity;
+    struct bytes stack;
 
-    *ret_stack = etf_reader_of(reason);
-    return etf_read_tuple(ret_stack, &arity) == 0 &&
-           (arity == 2 || (arity == 3 && etf_take_atom(ret_stack, "error"))) &&
-           etf_take_atom(ret_stack, "undef");
+    return TERM_MATCH_TUPLE(reason, IS_ATOM("error"), IS_ATOM("undef"),
+                            AS_REST(&stack)) == 0
+               ? stack
+               : term_untag(reason, "undef");
 }
 
 bool missing_code_is(struct bytes reason)
 {
-    struct etf_reader atom = etf_reader_of(reason);
-    struct etf_reader pair = etf_reader_of(reason);
-    struct etf_reader stack;
-
-    return etf_take_atom(&atom, "undef") || read_undef(reason, &stack) ||
-           (etf_read_tuple_of(&pair, 2) == 0 &&
-            etf_take_atom(&pair, "cannot_isolate"));
+    return term_is(reason, "undef") || undef_stack(reason).size > 0 ||
+           term_untag(reason, "cannot_isolate").size > 0;
 }
 
 struct bytes missing_code_reason(void)
@@ -47,60 +42,34 @@ static uint64_t hash(struct bytes module)
 }
 
 /* Reads {Module, Function, Arguments}. */
-static uint64_t read_module(struct etf_reader *reader)
+static uint64_t read_module(struct bytes call)
 {
     struct bytes module;
-    uint32_t arity;
 
-    if (etf_read_tuple(reader, &arity) != 0 || arity < 3 ||
-        etf_read_atom(reader, &module) != 0) {
-        return 0;
-    }
-    return hash(module);
+    return TERM_MATCH(term_at(call, 0), AS_ATOM(&module)) == 0 &&
+                   term_count(call) >= 3
+               ? hash(module)
+               : 0;
 }
 
 uint64_t missing_code_module(struct bytes spec)
 {
-    struct etf_reader reader = etf_reader_of(spec);
-    uint32_t count;
-    int rv;
-
-    if (etf_read_map(&reader, &count) == 0) {
-        for (uint32_t i = 0; i < count; i++) {
-            if (etf_take_atom(&reader, "start")) {
-                return read_module(&reader);
-            }
-            rv = etf_skip(&reader); /* the key */
-            rv = rv == 0 ? etf_skip(&reader) : rv;
-            if (rv != 0) {
-                return 0;
-            }
-        }
-        return 0;
+    if (term_has_type(spec, ETF_MAP)) {
+        return read_module(term_get(spec, "start"));
     }
     /* {Id, {Module, Function, Arguments}, ...}, or only the start function. */
-    reader = etf_reader_of(spec);
-    if (etf_read_tuple(&reader, &count) == 0 && count == 6 &&
-        etf_skip(&reader) == 0) {
-        return read_module(&reader);
-    }
-    reader = etf_reader_of(spec);
-    return read_module(&reader);
+    return read_module(term_count(spec) == 6 ? term_at(spec, 1) : spec);
 }
 
 void missing_code_note(struct missing_code *missing, struct bytes spec,
                        struct bytes reason, uint64_t now_ms)
 {
     uint64_t module = missing_code_module(spec);
-    struct etf_reader reader;
-    struct etf_list stack;
+    struct term_iterator stack = term_elements(undef_stack(reason));
     uint32_t oldest = 0;
-    bool has_call = false;
 
-    if (module == 0 || !read_undef(reason, &reader) ||
-        etf_list_begin(&reader, &stack) != 0 ||
-        etf_list_next(&stack, &has_call) != 0 || !has_call ||
-        read_module(&stack.element) != module) {
+    if (module == 0 || !term_next(&stack) ||
+        read_module(stack.value) != module) {
         return;
     }
     for (uint32_t i = 0; i < MISSING_CODE_MODULES; i++) {

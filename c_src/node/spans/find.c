@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Searches the rings. A search reads only the slots, not the terms. */
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/spans/internal.h"
 #include "trace/collection.h"
 
@@ -39,11 +39,10 @@ static bool matches(const struct search *search, const struct span_slot *slot)
     return false;
 }
 
-/* Appends the newest matches of a ring, the oldest of them first, and adds to
- * their count. False: there are more. */
+/* Appends the newest matches of a ring, the oldest of them first. False: there
+ * are more. */
 static bool put_matches(const struct search *search,
-                        const struct span_ring *ring, struct buf *terms,
-                        uint32_t *count)
+                        const struct span_ring *ring, struct term_list *spans)
 {
     const struct span_slot *found[SPANS_FOUND_MAX];
     bool is_complete = true;
@@ -62,9 +61,8 @@ static bool put_matches(const struct search *search,
             size += slot->size;
         }
     }
-    *count += left;
     for (; left > 0; left--) {
-        etf_put_raw(terms, span_slot_term(found[left - 1]));
+        etf_put_raw(term_list_add(spans), span_slot_term(found[left - 1]));
     }
     return is_complete;
 }
@@ -75,24 +73,17 @@ bool spans_put_found(const struct node *node, const struct spans_query *query,
     struct search search = {.query = query,
                             .trace = spans_trace_of(query->id),
                             .key = spans_key(node, query->id)};
-    size_t begin = term->size;
+    struct term_list spans = term_list_begin(term);
     bool is_complete = true;
-    uint32_t count = 0;
 
-    etf_put_list(term, 1); /* the length follows */
     for (int i = 0; i < SPANS_RINGS; i++) {
         search.matches_all = query->id.size == 0 && i == SPANS_PROBLEMS;
         if ((i != SPANS_EVENTS || !query->omits_events) &&
-            !put_matches(&search, &node->spans->rings[i], term, &count)) {
+            !put_matches(&search, &node->spans->rings[i], &spans)) {
             is_complete = false;
         }
     }
-    if (buf_error(term) == 0 && count == 0) {
-        buf_truncate(term, begin);
-    } else if (buf_error(term) == 0) {
-        buf_patch_u32(term, begin + 1, count);
-    }
-    etf_put_nil(term);
+    term_list_end(&spans);
     return is_complete;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/shared/metric_read.h"
 #include "node/spans/internal.h"
 #include "settings/text.h"
@@ -146,40 +146,29 @@ static void take_reported(struct node *node, struct bytes worker,
 void spans_receive_report(struct node *node, struct bytes worker,
                           struct bytes body)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    struct bytes raw;
+    struct bytes list = bytes_of(NULL, 0);
     uint64_t dropped = 0;
-    bool has_more = false;
-    int rv = etf_read_tuple_of(&reader, 2);
+    int rv = TERM_MATCH_TUPLE(body, AS_U64(&dropped), AS_REST(&list));
+    struct term_iterator spans = term_elements(list);
 
-    rv = rv == 0 ? etf_read_u64(&reader, &dropped) : rv;
-    rv = rv == 0 ? etf_list_begin(&reader, &list) : rv;
     node->spans->dropped += dropped < UINT32_MAX ? dropped : UINT32_MAX;
-    for (uint32_t count = 0;
-         rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more;
-         count++) {
-        if (count == SPANS_PER_SECOND_MAX) {
-            node->spans->dropped += 1 + (uint64_t)list.left;
+    while (term_next(&spans)) {
+        if (spans.index == SPANS_PER_SECOND_MAX) {
+            node->spans->dropped += 1 + (uint64_t)spans.list.left;
             return;
         }
-        rv = etf_read_raw(&list.element, &raw);
-        if (rv == 0) {
-            take_reported(node, worker, raw);
-        }
+        take_reported(node, worker, spans.value);
     }
-    node->counters.unknown_messages += rv != 0;
+    node->counters.unknown_messages += rv != 0 || spans.error != 0;
 }
 
 void spans_put_settings(const struct node *node, struct buf *body)
 {
-    etf_put_map(body, 3);
-    etf_put_atom(body, "on");
-    etf_put_bool(body, spans_are_on(node));
-    etf_put_atom(body, "sample_one_in");
-    etf_put_u64(body, node->spans->sample_one_in);
-    etf_put_atom(body, "slow_ms");
-    etf_put_u64(body, node->settings->trace_slow_ms);
+    struct term_map map = term_map_begin(body);
+
+    pair_bool(&map, "on", spans_are_on(node));
+    pair_u64(&map, "sample_one_in", node->spans->sample_one_in);
+    pair_u64(&map, "slow_ms", node->settings->trace_slow_ms);
 }
 
 /* --- The part ------------------------------------------------------------- */

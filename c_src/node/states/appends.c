@@ -11,7 +11,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/journal/recorder.h"
 #include "node/states/internal.h"
 #include "state/message.h"
@@ -124,10 +124,8 @@ static void written(struct node *node, struct request *request,
         etf_put_u64(result, request->crc);
         etf_put_u64(result, sandbox == NULL ? 0 : sandbox->replica_count);
     } else if (done->rv == ERR_REFUSED) {
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "error");
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "behind");
+        TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                       OF_TUPLE(OF_ATOM("behind"), OF_NEXT));
     } else {
         states_fail_write(node, request, done);
         return;

@@ -5,7 +5,7 @@
 #include "api/stored.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/states/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/options.h"
@@ -51,11 +51,9 @@ static void answer_history(struct node *node, struct request *request,
     if (rv != 0) {
         results_put_error_code(result, rv);
     } else if (chain == NULL) {
-        results_put_ok_tuple(result, 2);
-        etf_put_nil(result);
+        etf_put_nil(term_tagged(result, "ok"));
     } else {
-        results_put_ok_tuple(result, 2);
-        stored_put_history(result, chain);
+        stored_put_history(term_tagged(result, "ok"), chain);
     }
     mem_free(chain);
     request_finish(node, request);
@@ -65,6 +63,7 @@ static void answer_at(struct node *node, struct request *request,
                       const struct states_folded *folded)
 {
     struct buf *result = result_begin(node);
+    struct term_map map;
 
     if (folded->state.size == 0) {
         request_fail(node, request, ERR_NOT_FOUND);
@@ -72,9 +71,8 @@ static void answer_at(struct node *node, struct request *request,
     }
     results_put_ok_tuple(result, 3);
     states_put_bytes(node, folded->state, folded->single);
-    stored_put_record(result, &folded->record, 1);
-    etf_put_atom(result, "exact");
-    etf_put_bool(result, folded->is_exact);
+    map = stored_put_record(result, &folded->record);
+    pair_bool(&map, "exact", folded->is_exact);
     request_finish(node, request);
 }
 
@@ -106,7 +104,7 @@ static void answer_timers(struct node *node, struct request *request,
 
     results_put_ok_tuple(result, 2);
     if (folded->timers.size == 0) {
-        etf_put_map(result, 0);
+        term_map_begin(result);
     } else if (timers_read(folded->timers, node->machine.backups.restored_ms,
                            &read) == 0 &&
                read.outdated.size > 0) {

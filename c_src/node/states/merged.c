@@ -3,7 +3,7 @@
  * is in a conflict copy, which the log drops once the owner has written that
  * state. */
 #include "base/err.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/states/internal.h"
 #include "registry/conflict_copies.h"
 
@@ -28,15 +28,13 @@ bool merged_find(const struct node *node, struct request *request,
 bool merged_take(struct node *node, struct request *request,
                  struct state_completion *done)
 {
-    struct etf_reader reader = etf_reader_of(done->value);
-
     request->reads_copy = false;
     if (done->rv == ERR_NOT_FOUND || (done->rv == 0 && done->value.size == 0)) {
         request->sealed_epoch = 0;
         states_repeat_later(node, request);
         return false;
     }
-    if (done->rv == 0 && etf_take_atom(&reader, "undefined")) {
+    if (done->rv == 0 && term_is(done->value, "undefined")) {
         done->value = bytes_of(NULL, 0);
         done->blob = NULL;
     }

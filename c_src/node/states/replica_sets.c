@@ -2,7 +2,7 @@
  * Which members may store states, and which states have all of their replicas:
  * the same on every member, by the log. */
 #include "api/results.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
 
@@ -284,29 +284,20 @@ bool replica_sets_are_to_move(const struct node *node)
 
 /* --- Answers -------------------------------------------------------------- */
 
-static void put_number(struct buf *result, const char *key, uint64_t value)
-{
-    etf_put_atom(result, key);
-    etf_put_u64(result, value);
-}
-
 static void put_row(struct node *node, const struct member *member,
                     bool may_store, struct buf *result)
 {
     struct replica_sets_report report = replica_sets_report(node, member->id);
+    struct term_map map = term_map_begin(result);
 
-    etf_put_map(result, 8);
-    etf_put_atom(result, "name");
-    results_put_node(result, member->name);
-    etf_put_atom(result, "up");
-    etf_put_bool(result, member->is_up);
-    etf_put_atom(result, "stores");
-    etf_put_bool(result, may_store);
-    put_number(result, "states", report.states);
-    put_number(result, "complete", report.complete);
-    put_number(result, "moving", report.moving);
-    put_number(result, "waiting", report.waiting);
-    put_number(result, "unreachable", report.unreachable);
+    pair_optional_atom(&map, "name", member->name);
+    pair_bool(&map, "up", member->is_up);
+    pair_bool(&map, "stores", may_store);
+    pair_u64(&map, "states", report.states);
+    pair_u64(&map, "complete", report.complete);
+    pair_u64(&map, "moving", report.moving);
+    pair_u64(&map, "waiting", report.waiting);
+    pair_u64(&map, "unreachable", report.unreachable);
 }
 
 static void put_replica_sets(struct node *node, const struct api_request *api,

@@ -7,8 +7,8 @@
  * A replica counts as lost if its member was removed from the cluster, or is
  * down and named by the operator. The decision ends when these states have
  * moved, or with the next change of the members or the leader. */
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/states/internal.h"
 
 bool survivors_give_up(const struct node *node, uint64_t id)
@@ -128,17 +128,12 @@ void survivors_tick(struct node *node)
 
 static void name_lost(struct node *node, struct bytes nodes)
 {
-    struct etf_reader reader = etf_reader_of(nodes);
     struct states *states = node->states;
-    struct etf_list list;
-    struct bytes name;
-    bool more;
-    int rv = etf_list_begin(&reader, &list);
 
     survivors_forget(node);
-    while (rv == 0 && etf_list_next(&list, &more) == 0 && more &&
-           etf_read_atom(&list.element, &name) == 0) {
-        const struct member *member = members_by_name(&node->members, name);
+    TERM_FOREACH (name, nodes) {
+        const struct member *member =
+            members_by_name(&node->members, term_atom(name));
 
         if (member != NULL && states->lost_count < MEMBERS_MAX) {
             states->lost[states->lost_count++] = member->id;
@@ -150,6 +145,7 @@ static void accept_survivors(struct node *node, const struct api_request *api,
                              struct buf *result)
 {
     uint64_t counts[FATES] = {0};
+    struct term_map map;
 
     name_lost(node, api->nodes);
     count_fates(node, counts);
@@ -159,13 +155,10 @@ static void accept_survivors(struct node *node, const struct api_request *api,
         log_line(LOG_WARN, "survivors_accepted", "states=%llu",
                  (unsigned long long)counts[FATE_SURVIVES]);
     }
-    etf_put_map(result, 3);
-    etf_put_atom(result, "accepted");
-    etf_put_u64(result, counts[FATE_SURVIVES]);
-    etf_put_atom(result, "awaiting_members");
-    etf_put_u64(result, counts[FATE_AWAITED]);
-    etf_put_atom(result, "without_copy");
-    etf_put_u64(result, counts[FATE_LOST]);
+    map = term_map_begin(result);
+    pair_u64(&map, "accepted", counts[FATE_SURVIVES]);
+    pair_u64(&map, "awaiting_members", counts[FATE_AWAITED]);
+    pair_u64(&map, "without_copy", counts[FATE_LOST]);
 }
 
 const struct handler survivors_handlers[] = {

@@ -11,8 +11,8 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/partitions/partitions.h"
 #include "node/tracing/internal.h"
 #include "node/workers/surveys.h"
@@ -75,12 +75,9 @@ static void finish(struct node *node, struct search *search)
 /* {Number, Id, [TraceId]} */
 static void put_find(const struct search *search, struct buf *body)
 {
-    etf_put_tuple(body, 3);
-    etf_put_u64(body, search->number);
-    etf_put_binary(body, search->query.id);
-    if (search->query.trace_count > 0) {
-        etf_put_list(body, (uint32_t)search->query.trace_count);
-    }
+    TERM_PUT_TUPLE(body, OF_U64(search->number), OF_BINARY(search->query.id),
+                   OF_NEXT);
+    etf_put_list(body, (uint32_t)search->query.trace_count);
     for (size_t i = 0; i < search->query.trace_count; i++) {
         const struct trace_text trace = trace_id_text(search->query.traces[i]);
 
@@ -289,11 +286,10 @@ static void worker_answered(struct node *node, void *user, struct bytes worker,
                             struct bytes answer)
 {
     struct search *search = (struct search *)user;
-    struct etf_reader reader = etf_reader_of(answer);
     uint64_t clock_us;
 
     (void)node;
-    if (etf_read_u64(&reader, &clock_us) == 0) {
+    if (TERM_MATCH(answer, AS_U64(&clock_us)) == 0) {
         collection_add_clock(&search->collection, worker, clock_us,
                              search->asked_us, sys_wall_us());
     } else {

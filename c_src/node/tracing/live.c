@@ -3,8 +3,8 @@
  * asks the other members for their spans, and repeats that every second. The
  * rings are the only queue. */
 #include "base/err.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/term.h"
 #include "node/partitions/partitions.h"
 #include "node/tracing/internal.h"
 
@@ -41,9 +41,7 @@ static struct buf *begin_message(struct node *node)
 {
     struct buf *message = result_begin(node);
 
-    etf_put_tuple(message, 3);
-    etf_put_atom(message, "quorate");
-    etf_put_atom(message, "trace");
+    TERM_PUT_TUPLE(message, OF_ATOM("quorate"), OF_ATOM("trace"), OF_NEXT);
     return message;
 }
 
@@ -91,26 +89,23 @@ static void follow_members(struct node *node)
 int live_receive_spans(struct node *node, struct link *link, struct bytes body,
                        struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    struct bytes raw;
+    struct term_iterator spans = term_elements(body);
     struct span span;
-    bool has_more = false;
-    int rv =
-        body.size > BATCH_SIZE_MAX ? ERR_LIMIT : etf_list_begin(&reader, &list);
 
     (void)link;
     (void)shared;
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        rv = etf_read_raw(&list.element, &raw);
-        if (rv == 0 && span_read_term(raw, rng_next(&node->rng), &span) == 0) {
+    if (body.size > BATCH_SIZE_MAX) {
+        return ERR_LIMIT;
+    }
+    while (term_next(&spans)) {
+        if (span_read_term(spans.value, rng_next(&node->rng), &span) == 0) {
             struct buf *message = begin_message(node);
 
             span_put_term(message, &span);
             tell(node, message);
         }
     }
-    return rv;
+    return spans.error;
 }
 
 /* --- The other members ---------------------------------------------------- */
@@ -148,22 +143,19 @@ static void send_new(struct node *node, struct follower *follower)
     struct link *link = links_member(node, follower->member);
     const struct span_slot *slot;
     struct buf body;
-    uint32_t count = 0;
+    struct term_list spans = term_list_begin(&body);
 
     /* The spans wait in their rings while the link has better things to do. */
     if (link == NULL || peer_is_busy(link->peer)) {
         return;
     }
     buf_init(&body, BATCH_SIZE_MAX);
-    etf_put_list(&body, 1); /* the length follows */
     while (body.size < BATCH_SIZE &&
            (slot = tracing_next(node, &follower->cursor)) != NULL) {
-        etf_put_raw(&body, span_slot_term(slot));
-        count++;
+        etf_put_raw(term_list_add(&spans), span_slot_term(slot));
     }
-    etf_put_nil(&body);
-    if (count > 0 && buf_error(&body) == 0) {
-        buf_patch_u32(&body, 1, count);
+    term_list_end(&spans);
+    if (spans.count > 0 && buf_error(&body) == 0) {
         node->counters.dropped_messages +=
             links_send(node, link, "new_spans",
                        &(struct chunks_message){.body = buf_bytes(&body)}) != 0;

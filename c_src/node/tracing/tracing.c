@@ -3,7 +3,7 @@
 #include "base/err.h"
 #include "base/numbers.h"
 #include "cluster/descriptor.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/membership/membership.h"
 #include "node/tracing/internal.h"
 
@@ -42,14 +42,9 @@ struct link *tracing_link(const struct node *node, const struct member *member)
 
 static bool read_type(struct bytes raw, struct span *event)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-
-    event->is_type_atom = etf_read_atom(&reader, &event->name) == 0;
-    if (!event->is_type_atom && etf_read_binary(&reader, &event->name) != 0 &&
-        etf_list_begin(&reader, &list) == 0 && list.is_string) {
-        event->name = list.string;
-    }
+    event->is_type_atom = term_has_type(raw, ETF_ATOM);
+    event->name =
+        term_has_type(raw, ETF_STRING) ? term_string(raw) : term_text(raw);
     return event->name.size > 0;
 }
 

@@ -4,8 +4,8 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/calls/handlers.h"
 #include "node/links/links.h"
 #include "node/shared/metric_read.h"
@@ -47,35 +47,26 @@ static bool is_kind(struct bytes name)
     return name.size > 0 && name.size <= VIOLATION_KIND_SIZE_MAX;
 }
 
-/* Reads the head of a tuple, and its elements Id, Kind, Object and Count. */
-static int read_report(struct etf_reader *reader, uint32_t arity,
-                       struct violation *report)
+/* Reads {Id, Kind, Object, Count}; with the arity 7 also Worker, First and
+ * Last. */
+static int read_report(struct bytes raw, uint32_t arity, struct violation *row)
 {
-    int rv = etf_read_tuple_of(reader, arity);
+    struct bytes object;
+    struct term_pattern tuple =
+        AS_TUPLE(AS_BINARY_IN(&row->sandbox, 0, REGISTRY_ID_SIZE_MAX),
+                 AS_ATOM(&row->kind), AS_RAW(&object),
+                 AS_U64_IN(&row->count, 1, UINT64_MAX),
+                 AS_ATOM_IN(&row->worker, 0, REGISTRY_NODE_SIZE_MAX),
+                 AS_U64(&row->first_ms), AS_U64(&row->last_ms));
 
-    rv = rv == 0 ? etf_read_binary(reader, &report->sandbox) : rv;
-    rv = rv == 0 ? etf_read_atom(reader, &report->kind) : rv;
-    report->has_object = rv == 0 && !etf_take_atom(reader, "undefined");
-    rv = report->has_object ? etf_read_binary(reader, &report->object) : rv;
-    rv = rv == 0 ? etf_read_u64(reader, &report->count) : rv;
-    return rv == 0 && report->count > 0 && is_kind(report->kind) &&
-                   report->sandbox.size <= REGISTRY_ID_SIZE_MAX &&
-                   report->object.size <= VIOLATION_OBJECT_SIZE_MAX
-               ? 0
-               : ERR_MALFORMED;
-}
-
-/* Reads {Id, Kind, Object, Count, Worker, First, Last}. */
-static int read_row(struct etf_reader *reader, struct violation *row)
-{
-    int rv = read_report(reader, 7, row);
-
-    rv = rv == 0 ? etf_read_atom(reader, &row->worker) : rv;
-    rv = rv == 0 ? etf_read_u64(reader, &row->first_ms) : rv;
-    rv = rv == 0 ? etf_read_u64(reader, &row->last_ms) : rv;
-    return rv == 0 && row->worker.size <= REGISTRY_NODE_SIZE_MAX
-               ? 0
-               : ERR_MALFORMED;
+    tuple.max = arity;
+    if (term_match(raw, &tuple) != 0 || !is_kind(row->kind)) {
+        return ERR_MALFORMED;
+    }
+    row->has_object =
+        TERM_MATCH(object, AS_BINARY_IN(&row->object, 0,
+                                        VIOLATION_OBJECT_SIZE_MAX)) == 0;
+    return row->has_object || term_is(object, "undefined") ? 0 : ERR_MALFORMED;
 }
 
 static void put_binary_if(struct buf *term, bool is_there, struct bytes bytes)
@@ -103,21 +94,16 @@ static void put_row(void *arg, const struct violation *row)
 
 static void put_map(struct buf *term, const struct violation *row)
 {
-    etf_put_map(term, 7);
-    etf_put_atom(term, "sandbox");
-    put_binary_if(term, row->sandbox.size > 0, row->sandbox);
-    etf_put_atom(term, "kind");
-    etf_put_atom_bytes(term, row->kind);
-    etf_put_atom(term, "object");
-    put_binary_if(term, row->has_object, row->object);
-    etf_put_atom(term, "count");
-    etf_put_u64(term, row->count);
-    etf_put_atom(term, "worker");
-    results_put_node(term, row->worker);
-    etf_put_atom(term, "first");
-    etf_put_u64(term, row->first_ms);
-    etf_put_atom(term, "last");
-    etf_put_u64(term, row->last_ms);
+    struct term_map map = term_map_begin(term);
+
+    put_binary_if(pair_key(&map, "sandbox"), row->sandbox.size > 0,
+                  row->sandbox);
+    pair_atom_bytes(&map, "kind", row->kind);
+    put_binary_if(pair_key(&map, "object"), row->has_object, row->object);
+    pair_u64(&map, "count", row->count);
+    pair_optional_atom(&map, "worker", row->worker);
+    pair_u64(&map, "first", row->first_ms);
+    pair_u64(&map, "last", row->last_ms);
 }
 
 /* --- Reports of workers --------------------------------------------------- */
@@ -149,21 +135,19 @@ void violations_receive_report(struct node *node, struct link *link,
                                struct bytes body)
 {
     struct violations *violations = node->violations;
-    struct etf_reader reader = etf_reader_of(body);
+    struct term_iterator rows = term_elements(body);
     const uint64_t now_ms = sys_wall_ms();
-    struct etf_list list;
-    bool has_more = false;
-    int rv = body.size > ROWS_SIZE_MAX ||
-                     link->inbox_peer.name.size > REGISTRY_NODE_SIZE_MAX
-                 ? ERR_LIMIT
-                 : etf_list_begin(&reader, &list);
 
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+    if (body.size > ROWS_SIZE_MAX ||
+        link->inbox_peer.name.size > REGISTRY_NODE_SIZE_MAX) {
+        rows.error = ERR_LIMIT;
+    }
+    while (term_next(&rows)) {
         struct violation report = {.worker = link->inbox_peer.name,
                                    .first_ms = now_ms,
                                    .last_ms = now_ms};
 
-        if (read_report(&list.element, 4, &report) != 0) {
+        if (read_report(rows.value, 4, &report) != 0) {
             violations->dropped++;
         } else if (violation_table_add(&violations->table, &report) != 0) {
             violations->dropped += report.count;
@@ -171,7 +155,7 @@ void violations_receive_report(struct node *node, struct link *link,
             *counter_of(violations, &report) += report.count;
         }
     }
-    node->counters.unknown_messages += rv != 0;
+    node->counters.unknown_messages += rows.error != 0;
 }
 
 /* --- Among members -------------------------------------------------------- */
@@ -195,20 +179,16 @@ static void tick(struct node *node)
     struct violation_table *table = &node->violations->table;
     const struct violation *row;
     struct buf rows;
-    uint32_t count = 0;
+    struct term_list list = term_list_begin(&rows);
 
-    LIST_FOREACH (item, &table->updates) {
-        count++;
-    }
-    if (count == 0) {
+    if (list_is_empty(&table->updates)) {
         return;
     }
     buf_init(&rows, ROWS_SIZE_MAX);
-    etf_put_list(&rows, count);
     while ((row = violation_table_take_updates(table)) != NULL) {
-        put_row(&rows, row);
+        put_row(term_list_add(&list), row);
     }
-    etf_put_nil(&rows);
+    term_list_end(&list);
     for (uint32_t i = 0; i < node->members.count; i++) {
         send_rows(node, members_at(&node->members, i), &rows);
     }
@@ -234,24 +214,23 @@ static void member_up(struct node *node, struct member *member)
 static int receive_rows(struct node *node, struct link *link, struct bytes body,
                         struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    bool has_more = false;
-    int rv =
-        body.size > ROWS_SIZE_MAX ? ERR_LIMIT : etf_list_begin(&reader, &list);
+    struct term_iterator rows = term_elements(body);
 
     (void)link;
     (void)shared;
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+    if (body.size > ROWS_SIZE_MAX) {
+        return ERR_LIMIT;
+    }
+    while (term_next(&rows)) {
         struct violation row = {.count = 0};
 
-        rv = read_row(&list.element, &row);
-        if (rv == 0 &&
+        rows.error = read_report(rows.value, 7, &row);
+        if (rows.error == 0 &&
             violation_table_merge(&node->violations->table, &row) != 0) {
             node->counters.dropped_messages++;
         }
     }
-    return rv;
+    return rows.error;
 }
 
 /* --- Answers -------------------------------------------------------------- */
@@ -301,9 +280,7 @@ void violations_put(const struct node *node, struct bytes id, size_t limit,
     qsort(selection.all, selection.count, sizeof(struct selected),
           newest_first);
     count = size_min(selection.count, limit);
-    if (count > 0) {
-        etf_put_list(term, (uint32_t)count);
-    }
+    etf_put_list(term, (uint32_t)count);
     for (size_t i = 0; i < count; i++) {
         put_map(term, selection.all[i].row);
     }

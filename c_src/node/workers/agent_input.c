@@ -3,65 +3,39 @@
  * reports. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 #include "node/links/access.h"
 #include "node/violations/violations.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
 
 /* What is too big, or has no memory, is missed until the next one. */
-static int read_heaviest(struct etf_reader *reader, struct agent *agent)
+static int read_heaviest(struct bytes raw, void *arg)
 {
-    struct bytes raw;
-    int rv = etf_read_raw(reader, &raw);
+    struct agent *agent = arg;
 
-    if (rv == 0 && raw.size <= AGENT_HEAVIEST_SIZE_MAX) {
+    if (raw.size <= AGENT_HEAVIEST_SIZE_MAX) {
         void *copy = mem_copy(raw.data, raw.size);
 
         mem_free((void *)(uintptr_t)agent->heaviest.data);
         agent->heaviest = bytes_of(copy, copy == NULL ? 0 : raw.size);
     }
-    return rv;
+    return 0;
 }
 
 /* Reads {Calls, Failed} since the last keep-alive. Another term is ignored. */
-static int read_calls(struct node *node, struct agent *agent,
-                      struct etf_reader *reader)
+static void read_calls(struct node *node, struct agent *agent, struct bytes raw)
 {
-    struct etf_reader counts = *reader;
     uint64_t calls;
     uint64_t failed;
 
-    if (etf_read_tuple_of(&counts, 2) == 0 &&
-        etf_read_u64(&counts, &calls) == 0 &&
-        etf_read_u64(&counts, &failed) == 0 && calls <= UINT32_MAX &&
-        failed <= calls) {
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&calls), AS_U64(&failed)) == 0 &&
+        calls <= UINT32_MAX && failed <= calls) {
         agent->calls += calls;
         agent->failed_calls += failed;
         node->counters.worker_calls += calls;
         node->counters.worker_calls_failed += failed;
     }
-    return etf_skip(reader);
-}
-
-/* Skips the value of an unknown key. */
-static int read_problem(struct agent *agent, struct bytes key,
-                        struct etf_reader *reader)
-{
-    if (bytes_is(key, "checkpoints_failing")) {
-        return checkpoints_read_problem(reader, &agent->failing);
-    }
-    if (bytes_is(key, "checkpoints_incomplete")) {
-        return checkpoints_read_problem(reader, &agent->incomplete);
-    }
-    if (bytes_is(key, "timers_failing")) {
-        return servers_read_problem(reader, &agent->timers_failing);
-    }
-    if (bytes_is(key, "servers_not_loading")) {
-        return servers_read_problem(reader, &agent->not_loading);
-    }
-    return etf_skip(reader);
 }
 
 /* `ms` is UINT64_MAX if the keep-alive asks for none. */
@@ -81,52 +55,45 @@ static void note_extension(struct node *node, struct agent *agent, uint64_t ms)
     }
 }
 
-static void receive_keepalive(struct node *node, struct link *link,
-                              struct bytes body)
+static void take_keepalive(struct node *node, struct agent *agent,
+                           struct bytes body)
 {
-    struct agent *agent = agents_find(node, link->inbox_peer.name);
-    struct etf_reader reader = etf_reader_of(body);
     struct bytes incarnation = bytes_of(NULL, 0);
     struct bytes round_trips = bytes_of(NULL, 0);
+    struct bytes load = bytes_of(NULL, 0);
+    struct bytes calls = bytes_of(NULL, 0);
+    struct bytes config = bytes_of(NULL, 0);
     uint64_t clock = 0;
     uint64_t extension_ms = UINT64_MAX;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    const struct term_key keys[] = {
+        {"incarnation", AS_BINARY(&incarnation)},
+        {"clock", AS_U64(&clock)},
+        {"stop_extension", AS_U64(&extension_ms)},
+        {"load", AS_RAW(&load)},
+        {"calls", AS_RAW(&calls)},
+        {"heaviest", AS_CALL(read_heaviest, agent)},
+        {"config", AS_RAW(&config)},
+        {"round_trips", AS_RAW(&round_trips)},
+        {"names", AS_NOTED(&agent->asks_names, AS_U64(&agent->names_index))},
+        {"checkpoints_failing",
+         AS_CALL(checkpoints_read_problem, &agent->failing)},
+        {"checkpoints_incomplete",
+         AS_CALL(checkpoints_read_problem, &agent->incomplete)},
+        {"timers_failing",
+         AS_CALL(servers_read_problem, &agent->timers_failing)},
+        {"servers_not_loading",
+         AS_CALL(servers_read_problem, &agent->not_loading)},
+    };
+    int rv;
 
-    if (agent == NULL || agent->link != link) {
-        return; /* It attaches again, since no renewal comes. */
-    }
     agent->failing.count = 0;
     agent->incomplete.count = 0;
     agent->timers_failing.example_count = 0;
     agent->not_loading.example_count = 0;
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-
-        rv = etf_read_atom(&reader, &key);
-        if (rv == 0 && bytes_is(key, "incarnation")) {
-            rv = etf_read_binary(&reader, &incarnation);
-        } else if (rv == 0 && bytes_is(key, "clock")) {
-            rv = etf_read_u64(&reader, &clock);
-        } else if (rv == 0 && bytes_is(key, "stop_extension")) {
-            rv = etf_read_u64(&reader, &extension_ms);
-        } else if (rv == 0 && bytes_is(key, "load")) {
-            rv = loads_read(node, agent, &reader);
-        } else if (rv == 0 && bytes_is(key, "calls")) {
-            rv = read_calls(node, agent, &reader);
-        } else if (rv == 0 && bytes_is(key, "heaviest")) {
-            rv = read_heaviest(&reader, agent);
-        } else if (rv == 0 && bytes_is(key, "config")) {
-            rv = config_updates_read(node, agent, &reader);
-        } else if (rv == 0 && bytes_is(key, "round_trips")) {
-            rv = etf_read_raw(&reader, &round_trips);
-        } else if (rv == 0 && bytes_is(key, "names")) {
-            rv = etf_read_u64(&reader, &agent->names_index);
-            agent->asks_names = rv == 0;
-        } else if (rv == 0) {
-            rv = read_problem(agent, key, &reader);
-        }
-    }
+    rv = TERM_MATCH(body, AS_MAP(keys));
+    loads_read(node, agent, load);
+    read_calls(node, agent, calls);
+    config_updates_read(node, agent, config);
     if (rv != 0) {
         node->counters.unknown_messages++;
     } else if (agent_is_incarnation(agent, incarnation)) {
@@ -153,17 +120,14 @@ static bool lacks_code(const struct node *node, const struct sandbox *sandbox,
 static void receive_report(struct node *node, const struct link *link,
                            struct bytes body, enum command_type type)
 {
-    struct etf_reader reader = etf_reader_of(body);
     struct command command = {.type = type};
     struct sandbox *sandbox;
     struct bytes term;
     size_t term_max = type == COMMAND_STARTED ? REGISTRY_PID_SIZE_MAX
                                               : REGISTRY_REASON_SIZE_MAX;
-    int rv = etf_read_tuple_of(&reader, 3);
+    int rv = TERM_MATCH_TUPLE(body, AS_BINARY(&command.id),
+                              AS_U64(&command.epoch), AS_RAW(&term));
 
-    rv = rv == 0 ? etf_read_binary(&reader, &command.id) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &command.epoch) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &term) : rv;
     if (rv != 0 || command.id.size == 0 ||
         command.id.size > REGISTRY_ID_SIZE_MAX) {
         node->counters.unknown_messages++;
@@ -194,19 +158,27 @@ static void receive_report(struct node *node, const struct link *link,
     consensus_submit(node, &command);
 }
 
+static void receive_keepalive(struct node *node, struct link *link,
+                              struct bytes body)
+{
+    struct agent *agent = agents_find(node, link->inbox_peer.name);
+
+    /* Any other agent attaches again, since no renewal comes. */
+    if (agent != NULL && agent->link == link) {
+        take_keepalive(node, agent, body);
+    }
+}
+
 /* Reads {incarnation => I}. Returns the agent of this link, if it has that
  * incarnation. */
 static struct agent *
 read_incarnation(struct node *node, const struct link *link, struct bytes body)
 {
     struct agent *agent = agents_find(node, link->inbox_peer.name);
-    struct etf_reader reader = etf_reader_of(body);
     struct bytes incarnation;
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
 
-    if (rv != 0 || pairs != 1 || !etf_take_atom(&reader, "incarnation") ||
-        etf_read_binary(&reader, &incarnation) != 0) {
+    if (term_count(body) != 1 || TERM_MATCH(term_get(body, "incarnation"),
+                                            AS_BINARY(&incarnation)) != 0) {
         node->counters.unknown_messages++;
         return NULL;
     }
@@ -222,13 +194,10 @@ static void receive_running(struct node *node, struct link *link,
                             struct bytes body)
 {
     struct agent *agent = agents_find(node, link->inbox_peer.name);
-    struct etf_reader reader = etf_reader_of(body);
     struct bytes incarnation;
     struct bytes running;
-    int rv = etf_read_tuple_of(&reader, 2);
+    int rv = TERM_MATCH_TUPLE(body, AS_BINARY(&incarnation), AS_RAW(&running));
 
-    rv = rv == 0 ? etf_read_binary(&reader, &incarnation) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &running) : rv;
     if (rv != 0) {
         node->counters.unknown_messages++;
     } else if (agent != NULL && agent->link == link && agent->lease != 0 &&
@@ -272,28 +241,14 @@ static void receive_serves(struct node *node, struct link *link,
                            struct bytes body)
 {
     struct agent *agent = agents_find(node, link->inbox_peer.name);
-    struct etf_reader reader = etf_reader_of(body);
     enum worker_serves serves = SERVES_ALL;
     struct bytes incarnation = bytes_of(NULL, 0);
-    uint32_t pairs;
-    int rv = etf_read_map(&reader, &pairs);
+    const struct term_key keys[] = {
+        {"incarnation", AS_BINARY(&incarnation)},
+        {"serves", AS_CALL(attach_message_serves, &serves)},
+    };
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-        struct bytes atom;
-
-        rv = etf_read_atom(&reader, &key);
-        if (rv == 0 && bytes_is(key, "incarnation")) {
-            rv = etf_read_binary(&reader, &incarnation);
-        } else if (rv == 0 && bytes_is(key, "serves")) {
-            rv = etf_read_atom(&reader, &atom);
-            rv = rv == 0 && !attach_message_serves(atom, &serves) ? ERR_BADARG
-                                                                  : rv;
-        } else if (rv == 0) {
-            rv = etf_skip(&reader);
-        }
-    }
-    if (rv != 0) {
+    if (TERM_MATCH(body, AS_MAP(keys)) != 0) {
         node->counters.unknown_messages++;
     } else if (agent != NULL && agent->link == link &&
                agent_is_incarnation(agent, incarnation)) {
@@ -323,19 +278,12 @@ static void receive_started(struct node *node, struct link *link,
 static void receive_all_started(struct node *node, struct link *link,
                                 struct bytes body)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    struct bytes report;
-    bool more;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator reports = term_elements(body);
 
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
-        rv = etf_read_raw(&list.element, &report);
-        if (rv == 0) {
-            receive_started(node, link, report);
-        }
+    while (term_next(&reports)) {
+        receive_started(node, link, reports.value);
     }
-    node->counters.unknown_messages += rv != 0;
+    node->counters.unknown_messages += reports.error != 0;
 }
 
 static void receive_failed(struct node *node, struct link *link,
@@ -362,20 +310,18 @@ static void receive_stays(struct node *node, struct link *link,
                           struct bytes body)
 {
     const struct agent *agent = agents_find(node, link->inbox_peer.name);
-    struct etf_reader reader = etf_reader_of(body);
     struct command command = {.type = COMMAND_RELOCATE};
-    int rv = etf_read_tuple_of(&reader, 3);
+    struct bytes why;
 
-    rv = rv == 0 ? etf_read_binary(&reader, &command.id) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &command.epoch) : rv;
-    if (rv != 0 || command.id.size == 0 ||
-        command.id.size > REGISTRY_ID_SIZE_MAX) {
+    if (TERM_MATCH_TUPLE(body,
+                         AS_BINARY_IN(&command.id, 1, REGISTRY_ID_SIZE_MAX),
+                         AS_U64(&command.epoch), AS_REST(&why)) != 0) {
         node->counters.unknown_messages++;
     } else if (agent != NULL && agent->link == link && agent->lease != 0) {
         command.worker = agent->worker;
         command.lease = agent->lease;
         consensus_submit(node, &command);
-        node->counters.moves_forbidden += etf_take_atom(&reader, "forbidden");
+        node->counters.moves_forbidden += term_is(why, "forbidden");
     }
 }
 

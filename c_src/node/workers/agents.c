@@ -5,9 +5,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/descriptor.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "node/membership/membership.h"
 #include "node/workers/internal.h"
 
@@ -66,16 +65,13 @@ struct agent *agents_next(const struct node *node, size_t *position)
     return map_next(&node->workers->agents, position);
 }
 
-struct buf *agent_body(struct node *node, const struct agent *agent,
-                       uint32_t pairs)
+struct term_map agent_body(struct node *node, const struct agent *agent)
 {
-    struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(result_begin(node));
 
-    etf_put_map(body, pairs);
-    etf_put_atom(body, "incarnation");
-    etf_put_binary(body,
-                   bytes_of(agent->incarnation, sizeof(agent->incarnation)));
-    return body;
+    pair_binary(&map, "incarnation",
+                bytes_of(agent->incarnation, sizeof(agent->incarnation)));
+    return map;
 }
 
 void workers_ask_to_hand_back(struct node *node)
@@ -85,7 +81,7 @@ void workers_ask_to_hand_back(struct node *node)
 
     while ((agent = agents_next(node, &position)) != NULL) {
         if (agent->lease != 0) {
-            (void)agent_body(node, agent, 1);
+            (void)agent_body(node, agent);
             agent_send(node, agent, "hand_back");
         }
     }
@@ -98,16 +94,11 @@ void agent_send(struct node *node, const struct agent *agent, const char *kind)
     }
 }
 
-void agent_order(struct node *node, const struct agent *agent, const char *kind)
+void agent_order(struct node *node, const struct agent *agent, const char *kind,
+                 struct term_map *map)
 {
-    struct buf *body = &node->result.term;
-    struct etf_reader reader = etf_reader_of(buf_bytes(body));
-    uint32_t pairs;
-
-    if (buf_error(body) == 0 && etf_read_map(&reader, &pairs) == 0) {
-        buf_patch_u32(body, 1, pairs + 1); /* after the tag of the map */
-        etf_put_atom(body, "cluster");
-        etf_put_u64(body, membership_descriptor(node)->cluster);
+    if (buf_error(map->buf) == 0) {
+        pair_u64(map, "cluster", membership_descriptor(node)->cluster);
         agent_send(node, agent, kind);
     }
 }
@@ -204,54 +195,38 @@ static bool has_name(const struct member *member)
 
 static void put_member_names(const struct node *node, struct buf *body)
 {
-    uint32_t count = 0;
+    struct term_list names = term_list_begin(body);
 
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        count += has_name(members_at(&node->members, i));
-    }
-    if (count > 0) {
-        etf_put_list(body, count);
-    }
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
 
         if (has_name(member)) {
-            etf_put_atom_bytes(body, member->name);
+            etf_put_atom_bytes(term_list_add(&names), member->name);
         }
     }
-    etf_put_nil(body);
+    term_list_end(&names);
 }
 
 static void send_attached(struct node *node, const struct agent *agent)
 {
-    struct buf *body = agent_body(node, agent, 11U + agents_can_extend(node));
+    struct term_map map = agent_body(node, agent);
 
     if (agents_can_extend(node)) {
-        agent_put_extension(node, agent, body);
+        pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     }
-    etf_put_atom(body, "stop_budget");
-    etf_put_u64(body, node->settings->stop_budget_ms);
-    etf_put_atom(body, "on_hung_worker");
-    etf_put_atom(body, node->settings->on_hung_worker == SETTINGS_HUNG_KILL
-                           ? "kill"
-                           : "report");
-    etf_put_atom(body, "lease");
-    etf_put_u64(body, agent->lease);
-    etf_put_atom(body, "clock");
-    etf_put_u64(body, agent->attach_clock);
-    etf_put_atom(body, "ttl_owner");
-    etf_put_u64(body, node->settings->ttl_owner_ms);
-    etf_put_atom(body, "keepalive_interval");
-    etf_put_u64(
-        body, part_of_term(node, KEEPALIVES_A_TERM, KEEPALIVE_INTERVAL_MAX_MS));
-    etf_put_atom(body, "cluster");
-    etf_put_u64(body, membership_descriptor(node)->cluster);
-    etf_put_atom(body, "workers");
-    etf_put_u64(body, node->workers->agents.count);
-    etf_put_atom(body, "tracing");
-    spans_put_settings(node, body);
-    etf_put_atom(body, "members");
-    put_member_names(node, body);
+    pair_u64(&map, "stop_budget", node->settings->stop_budget_ms);
+    pair_atom(&map, "on_hung_worker",
+              node->settings->on_hung_worker == SETTINGS_HUNG_KILL ? "kill"
+                                                                   : "report");
+    pair_u64(&map, "lease", agent->lease);
+    pair_u64(&map, "clock", agent->attach_clock);
+    pair_u64(&map, "ttl_owner", node->settings->ttl_owner_ms);
+    pair_u64(&map, "keepalive_interval",
+             part_of_term(node, KEEPALIVES_A_TERM, KEEPALIVE_INTERVAL_MAX_MS));
+    pair_u64(&map, "cluster", membership_descriptor(node)->cluster);
+    pair_u64(&map, "workers", node->workers->agents.count);
+    spans_put_settings(node, pair_key(&map, "tracing"));
+    put_member_names(node, pair_key(&map, "members"));
     agent_send(node, agent, "attached");
 }
 
@@ -275,10 +250,9 @@ void agents_tell_members(struct node *node)
     size_t position = 0;
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
-        struct buf *body = agent_body(node, agent, 2);
+        struct term_map map = agent_body(node, agent);
 
-        etf_put_atom(body, "members");
-        put_member_names(node, body);
+        put_member_names(node, pair_key(&map, "members"));
         agent_send(node, agent, "members");
     }
 }
@@ -326,7 +300,7 @@ void agents_restored(struct node *node)
 
 static void send_lease_lost(struct node *node, const struct agent *agent)
 {
-    (void)agent_body(node, agent, 1);
+    (void)agent_body(node, agent);
     agent_send(node, agent, "lease_lost");
 }
 

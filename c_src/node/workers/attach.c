@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/links/access.h"
 #include "node/membership/membership.h"
 #include "node/workers/attach_message.h"
@@ -176,8 +176,7 @@ static void tell_others(struct node *node, struct link *link, struct bytes pid)
         const struct member *member = members_at(&node->members, i);
 
         if (member != node->self && member->is_up) {
-            etf_put_list(body, 1);
-            etf_put_atom_bytes(body, member->name);
+            etf_put_atom_bytes(term_cons(body), member->name);
         }
     }
     etf_put_nil(body);
@@ -221,10 +220,8 @@ static void refuse_name(struct node *node, struct link *link,
     struct buf *body = result_begin(node);
 
     warn_name_in_use(node, worker, holder, host);
-    etf_put_tuple(body, 3);
-    etf_put_atom(body, "name_in_use");
-    etf_put_binary(body, holder);
-    etf_put_binary(body, host);
+    TERM_PUT_TUPLE(body, OF_ATOM("name_in_use"), OF_BINARY(holder),
+                   OF_BINARY(host));
     links_send_pid(node, link, message->pid, "refused");
 }
 

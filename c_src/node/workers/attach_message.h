@@ -39,7 +39,7 @@ int attach_message_read(struct bytes body,
 /* Returns whether sandboxes of the earlier run are still running. */
 bool attach_message_has_outlived(const struct attach_message *message);
 
-/* Decodes `all`, `own` or `none`. False: another atom. */
-bool attach_message_serves(struct bytes atom, enum worker_serves *ret_serves);
+/* Decodes `all`, `own` or `none` into an `enum worker_serves`. ERR_BADARG. */
+int attach_message_serves(struct bytes raw, void *ret_serves);
 
 #endif

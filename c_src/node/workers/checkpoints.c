@@ -5,7 +5,8 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -45,11 +46,8 @@ static void ask_owner(struct node *node, struct request *request,
     int rv;
 
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 4);
-    etf_put_atom(&question, "checkpoint");
-    etf_put_binary(&question, sandbox->id);
-    etf_put_u64(&question, sandbox->epoch);
-    etf_put_u64(&question, request->api.timeout_ms);
+    TERM_PUT_TUPLE(&question, OF_ATOM("checkpoint"), OF_BINARY(sandbox->id),
+                   OF_U64(sandbox->epoch), OF_U64(request->api.timeout_ms));
     rv = number == NULL ? ERR_NOMEM : buf_error(&question);
     if (rv == 0) {
         rv = surveys_start(
@@ -97,12 +95,12 @@ const struct handler checkpoints_handlers[] = {
 static void save_answered(struct node *node, void *user, struct bytes worker,
                           struct bytes answer)
 {
-    struct etf_reader reader = etf_reader_of(answer);
     uint64_t failed;
 
     (void)node;
     (void)user;
-    if (answer.size > 0 && etf_read_u64(&reader, &failed) == 0 && failed > 0) {
+    if (answer.size > 0 && TERM_MATCH(answer, AS_U64(&failed)) == 0 &&
+        failed > 0) {
         log_line(LOG_ERROR, "final_checkpoints_failed",
                  "worker=%.*s sandboxes=%llu why=\"they lose their changes "
                  "since the last checkpoint if the majority ends; the log of "
@@ -127,10 +125,8 @@ bool workers_have_saved(struct node *node, uint64_t deadline_ms)
         return node->workers->saving == SAVING_DONE || left_ms == 0;
     }
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 3);
-    etf_put_atom(&question, "save");
-    etf_put_atom_bytes(&question, node->self->name);
-    etf_put_u64(&question, left_ms);
+    TERM_PUT_TUPLE(&question, OF_ATOM("save"), OF_ATOM_BYTES(node->self->name),
+                   OF_U64(left_ms));
     node->workers->saving = SAVING_BEGUN;
     if (buf_error(&question) != 0 ||
         surveys_start(
@@ -161,23 +157,14 @@ static void set_example(struct checkpoint_problem *problem, struct bytes id)
     problem->example[size] = '\0';
 }
 
-int checkpoints_read_problem(struct etf_reader *reader,
-                             struct checkpoint_problem *ret_problem)
+int checkpoints_read_problem(struct bytes raw, void *problem)
 {
-    struct etf_reader pair;
-    struct bytes raw;
     struct bytes id;
     uint64_t count;
-    int rv = etf_read_raw(reader, &raw);
 
-    if (rv != 0) {
-        return rv;
-    }
-    pair = etf_reader_of(raw);
-    if (etf_read_tuple_of(&pair, 2) == 0 && etf_read_u64(&pair, &count) == 0 &&
-        etf_read_binary(&pair, &id) == 0) {
-        ret_problem->count = count;
-        set_example(ret_problem, id);
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&count), AS_BINARY(&id)) == 0) {
+        ((struct checkpoint_problem *)problem)->count = count;
+        set_example(problem, id);
     }
     return 0;
 }
@@ -195,17 +182,12 @@ static bool is_recent(uint64_t time_s)
 void checkpoints_event(struct node *node, const struct command_event *event)
 {
     struct workers *workers = node->workers;
-    struct etf_reader reader;
     uint64_t time_s;
 
-    if (event->type != EVENT_UNPLACED || !event->is_returned ||
-        event->sandbox->reason.size == 0) {
-        return;
-    }
-    reader = etf_reader_of(event->sandbox->reason);
-    if (etf_read_tuple_of(&reader, 2) == 0 &&
-        etf_take_atom(&reader, "not_saved") &&
-        etf_read_u64(&reader, &time_s) == 0 && is_recent(time_s)) {
+    if (event->type == EVENT_UNPLACED && event->is_returned &&
+        TERM_MATCH_TUPLE(event->sandbox->reason, IS_ATOM("not_saved"),
+                         AS_U64(&time_s)) == 0 &&
+        is_recent(time_s)) {
         workers->missing.count = workers_missing_checkpoints(node) == NULL
                                      ? 1
                                      : workers->missing.count + 1;

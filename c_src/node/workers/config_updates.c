@@ -10,7 +10,8 @@
  * A link keeps the order of messages. So a sandbox never starts with older
  * values than the log had at its grant. */
 #include "cluster/descriptor.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/membership/membership.h"
 #include "node/workers/internal.h"
 #include "settings/cluster_settings.h"
@@ -24,7 +25,7 @@ static void send_items(struct node *node, struct agent *agent,
     const struct config_store *store = &node->machine.config;
     const struct worker *worker =
         registry_worker(&node->machine.registry, agent->worker);
-    struct buf *body;
+    struct term_map map;
 
     if (!agent->config.is_supported || agent->lease == 0 || worker == NULL) {
         return;
@@ -33,26 +34,20 @@ static void send_items(struct node *node, struct agent *agent,
         agent->config.applied != store->revision) {
         agent->config.behind_ms = node->now_ms;
     }
-    body = agent_body(node, agent, 5U + (base != NULL));
+    map = agent_body(node, agent);
     if (base != NULL) {
-        etf_put_atom(body, "base");
-        etf_put_u64(body, *base);
+        pair_u64(&map, "base", *base);
     }
-    etf_put_atom(body, "from");
-    etf_put_u64(body, membership_descriptor(node)->cluster);
-    etf_put_atom(body, "position");
-    etf_put_tuple(body, 2);
-    etf_put_u64(body, store->revision);
-    etf_put_u64(body,
-                command_epoch(&node->machine, node->machine.applied_index));
-    etf_put_atom(body, "labels");
+    pair_u64(&map, "from", membership_descriptor(node)->cluster);
+    TERM_PUT_TUPLE(
+        pair_key(&map, "position"), OF_U64(store->revision),
+        OF_U64(command_epoch(&node->machine, node->machine.applied_index)));
     if (worker->labels.size > 0) {
-        etf_put_raw(body, worker->labels);
+        pair_raw(&map, "labels", worker->labels);
     } else {
-        etf_put_map(body, 0);
+        pair_map(&map, "labels");
     }
-    etf_put_atom(body, "items");
-    etf_put_binary(body, items);
+    pair_binary(&map, "items", items);
     agent_send(node, agent, "config");
 }
 
@@ -118,23 +113,19 @@ void config_updates_event(struct node *node, const struct command_event *event)
     }
 }
 
-int config_updates_read(struct node *node, struct agent *agent,
-                        struct etf_reader *reader)
+void config_updates_read(struct node *node, struct agent *agent,
+                         struct bytes raw)
 {
     struct agent_config *config = &agent->config;
-    struct etf_reader fields = *reader;
     struct bytes modules;
     uint64_t applied;
     size_t size;
 
-    if (etf_take_atom(reader, "incomplete")) {
+    if (term_is(raw, "incomplete")) {
         config_updates_send(node, agent);
-        return 0;
     }
-    if (etf_read_tuple_of(&fields, 2) != 0 ||
-        etf_read_u64(&fields, &applied) != 0 ||
-        etf_read_binary(&fields, &modules) != 0) {
-        return etf_skip(reader);
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&applied), AS_BINARY(&modules)) != 0) {
+        return;
     }
     if (applied == node->machine.config.revision) {
         config->behind_ms = 0;
@@ -149,7 +140,6 @@ int config_updates_read(struct node *node, struct agent *agent,
         config->refusing[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
     }
     config->refusing[size] = '\0';
-    return etf_skip(reader);
 }
 
 bool agent_refuses_config(const struct agent *agent)

@@ -6,7 +6,7 @@
 #include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 
@@ -177,24 +177,20 @@ void conflicts_not_owner(struct node *node, const struct agent *agent,
                          const struct sandbox *sandbox)
 {
     struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(body);
 
-    etf_put_map(body, 5);
-    etf_put_atom(body, "id");
-    etf_put_binary(body, running->id);
-    etf_put_atom(body, "mode");
-    etf_put_atom(body,
-                 sandbox == NULL ? "none" : registry_mode_name(sandbox->mode));
-    etf_put_atom(body, "epoch");
-    etf_put_u64(body, running->epoch);
-    etf_put_atom(body, "reason");
-    etf_put_atom(body, "not_owner");
-    etf_put_atom(body, "owner_epoch");
+    pair_binary(&map, "id", running->id);
+    pair_atom(&map, "mode",
+              sandbox == NULL ? "none" : registry_mode_name(sandbox->mode));
+    pair_u64(&map, "epoch", running->epoch);
+    pair_atom(&map, "reason", "not_owner");
+    pair_key(&map, "owner_epoch");
     if (sandbox == NULL) {
         etf_put_atom(body, "none");
     } else {
         etf_put_u64(body, sandbox->epoch);
     }
-    agent_order(node, agent, "stop");
+    agent_order(node, agent, "stop", &map);
     log_line(LOG_WARN, "not_owner", "worker=%.*s epoch=%llu owner_epoch=%llu",
              (int)agent->worker.size, agent->worker.data,
              (unsigned long long)running->epoch,
@@ -207,10 +203,9 @@ void conflicts_ask_agents(struct node *node, struct bytes id)
     size_t position = 0;
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
-        struct buf *body = agent_body(node, agent, 2);
+        struct term_map map = agent_body(node, agent);
 
-        etf_put_atom(body, "id");
-        etf_put_binary(body, id);
+        pair_binary(&map, "id", id);
         agent_send(node, agent, "running");
     }
 }

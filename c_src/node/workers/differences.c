@@ -5,7 +5,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -23,11 +23,10 @@ struct differences {
 
 static void add_unchecked(struct differences *all, struct bytes worker)
 {
-    etf_put_map(&all->rows, 2);
-    etf_put_atom(&all->rows, "kind");
-    etf_put_atom(&all->rows, "unchecked");
-    etf_put_atom(&all->rows, "worker");
-    etf_put_atom_bytes(&all->rows, worker);
+    struct term_map map = term_map_begin(&all->rows);
+
+    pair_atom(&map, "kind", "unchecked");
+    pair_atom_bytes(&map, "worker", worker);
     all->count++;
 }
 
@@ -73,10 +72,8 @@ static void done(struct node *node, void *user)
         struct buf *result = result_begin(node);
 
         results_put_ok_tuple(result, 2);
-        if (all->count > 0) {
-            etf_put_list(result, all->count);
-            buf_put_bytes(result, buf_bytes(&all->rows));
-        }
+        etf_put_list(result, all->count);
+        buf_put_bytes(result, buf_bytes(&all->rows));
         etf_put_nil(result);
         request_finish(node, request);
     }
@@ -98,9 +95,8 @@ static void differences_at_read(struct node *node, struct request *request)
     *all = (struct differences){.request = request->number};
     buf_init(&all->rows, ROWS_SIZE_MAX);
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 2);
-    etf_put_atom(&question, "compare");
-    etf_put_u64(&question, request->api.timeout_ms);
+    TERM_PUT_TUPLE(&question, OF_ATOM("compare"),
+                   OF_U64(request->api.timeout_ms));
     rv = buf_error(&question);
     if (rv == 0) {
         rv = surveys_start(

@@ -5,7 +5,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "etf/reader.h"
+#include "etf/build.h"
 #include "node/calls/requests.h"
 #include "node/journal/recorder.h"
 #include "node/sandboxes/sandboxes.h"
@@ -74,8 +74,8 @@ void config_updates_send(struct node *node, struct agent *agent);
 void config_updates_follow(struct node *node);
 void config_updates_event(struct node *node, const struct command_event *event);
 /* Reads the value of `config` in a keep-alive. */
-int config_updates_read(struct node *node, struct agent *agent,
-                        struct etf_reader *reader) MUST_USE;
+void config_updates_read(struct node *node, struct agent *agent,
+                         struct bytes raw);
 
 /* --- agents.c ------------------------------------------------------------- */
 
@@ -103,10 +103,8 @@ void agent_put_opaque(struct buf *body, struct bytes raw);
  * would break their links, is replaced by an atom. */
 struct bytes agent_term(struct node *node, struct bytes term, size_t size_max);
 
-/* Begins the body of a message to an agent: a map with this number of pairs, of
- * which `incarnation` is the first. */
-struct buf *agent_body(struct node *node, const struct agent *agent,
-                       uint32_t pairs);
+/* Begins the body of a message to an agent: a map with its `incarnation`. */
+struct term_map agent_body(struct node *node, const struct agent *agent);
 
 /* Sends a message to an agent, if it is connected. The body is in
  * node->result.term. */
@@ -114,14 +112,14 @@ void agent_send(struct node *node, const struct agent *agent, const char *kind);
 
 /* The same for an order about a sandbox, whose body is a map. Adds the key
  * `cluster`: the agent ignores orders of other clusters. */
-void agent_order(struct node *node, const struct agent *agent,
-                 const char *kind);
+void agent_order(struct node *node, const struct agent *agent, const char *kind,
+                 struct term_map *map);
 
 /* release_updates.c */
 /* Proposes the agent's releases, unless the log has them. */
 void release_updates_offer(struct node *node, const struct agent *agent);
 /* Appends the pair `deployment` of a start order; there must be releases. */
-void release_updates_put(const struct node *node, struct buf *body,
+void release_updates_put(const struct node *node, struct term_map *map,
                          const struct sandbox *sandbox);
 void release_updates_tick(struct node *node);
 
@@ -145,8 +143,7 @@ void agents_restored(struct node *node);
 /* loads.c */
 /* Reads the load in a keep-alive. Wrong metrics are no error: the lease must
  * not depend on them. */
-int loads_read(struct node *node, struct agent *agent,
-               struct etf_reader *reader) MUST_USE;
+void loads_read(struct node *node, struct agent *agent, struct bytes raw);
 int loads_receive(struct node *node, struct link *link, struct bytes body,
                   struct blob *shared) MUST_USE;
 void loads_tick(struct node *node);
@@ -181,16 +178,13 @@ void name_updates_event(struct node *node, const struct command_event *event);
 /* Appends a pair: what was freed before the entry `index`, as far as the agent
  * doesn't know it. */
 void name_updates_put(struct node *node, const struct agent *agent,
-                      struct buf *body, uint64_t index);
+                      struct term_map *map, uint64_t index);
 
 /* renewals.c */
 /* Returns whether the cluster's version has extensions of the stop budget. */
 bool agents_can_extend(const struct node *node);
-/* Returns the committed extension; agent_put_extension() appends it as a pair.
- */
+/* Returns the committed extension. */
 uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
-void agent_put_extension(const struct node *node, const struct agent *agent,
-                         struct buf *body);
 /* Does what agent_renewed() does, and informs the agent. `index`: the entry
  * that renews it, if all entries before are applied; else 0. */
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
@@ -209,9 +203,9 @@ void surveys_agent_answer(struct node *node, struct link *link,
                           struct bytes body);
 
 /* checkpoints.c */
-/* Reads {Count, Id} in a keep-alive. Another term is ignored. */
-int checkpoints_read_problem(struct etf_reader *reader,
-                             struct checkpoint_problem *ret_problem) MUST_USE;
+/* Reads {Count, Id} into a `struct checkpoint_problem`. Another term is
+ * ignored. */
+int checkpoints_read_problem(struct bytes raw, void *problem) MUST_USE;
 void checkpoints_event(struct node *node, const struct command_event *event);
 
 /* watchdog.c */
@@ -265,9 +259,9 @@ void seals_turn(struct node *node);
 void fenced_tick(struct node *node);
 
 /* servers.c */
-/* Reads {Count, [{Id, Reason}]}. Another term is ignored. */
-int servers_read_problem(struct etf_reader *reader,
-                         struct server_problem *ret_problem) MUST_USE;
+/* Reads {Count, [{Id, Reason}]} into a `struct server_problem`. Another term is
+ * ignored. */
+int servers_read_problem(struct bytes raw, void *problem) MUST_USE;
 void servers_tick(struct node *node); /* leader */
 
 /* readoption.c */
@@ -284,7 +278,7 @@ void readoption_event(struct node *node, const struct command_event *event);
 void readoption_tick(struct node *node);
 /* Appends two pairs to a start order: the mode, and the epoch that may
  * continue. */
-void readoption_put(struct buf *body, const struct sandbox *sandbox);
+void readoption_put(struct term_map *map, const struct sandbox *sandbox);
 
 /* provisional.c */
 /* The data in the attach message of an agent that gets no lease. */

@@ -3,75 +3,56 @@
  * that a new leader knows it at once. It is passed on when it has changed, and
  * otherwise once in a period. What a worker doesn't report again grows old. */
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/workers/internal.h"
+
+#include <math.h>
 
 enum { FIRST_FIGURES = 2 }; /* known before version 3; each report has them */
 
 /* --- From agents ---------------------------------------------------------- */
 
-static size_t figure_of(struct bytes key)
-{
-    size_t figure = 0;
-
-    while (figure < LOAD_FIGURES &&
-           !bytes_is(key, load_figure_name((enum load_figure)figure))) {
-        figure++;
-    }
-    return figure;
-}
-
 /* ERR_NOT_FOUND: nothing was measured since the last keep-alive. */
 static int read_report(struct bytes raw, struct load *ret_load)
 {
-    const uint32_t needed = (1U << FIRST_FIGURES) - 1;
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t found = 0;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    struct term_key keys[LOAD_FIGURES];
+    double percents[LOAD_FIGURES];
+    size_t found = 0;
+    size_t needed = 0;
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-        size_t figure;
-        double value;
-
-        if (etf_read_atom(&reader, &key) != 0) {
+    for (size_t i = 0; i < LOAD_FIGURES; i++) {
+        percents[i] = NAN; /* no term has it */
+        keys[i] = (struct term_key){load_figure_name((enum load_figure)i),
+                                    AS_DOUBLE(&percents[i])};
+    }
+    if (TERM_MATCH(raw, AS_MAP(keys)) != 0) {
+        return ERR_BADARG;
+    }
+    for (size_t i = 0; i < LOAD_FIGURES; i++) {
+        if (percents[i] >= 0 && percents[i] <= 100) {
+            ret_load->figures[i] = (uint16_t)(percents[i] * 10);
+            found++;
+            needed += i < FIRST_FIGURES;
+        } else if (!isnan(percents[i])) {
             return ERR_BADARG;
         }
-        figure = figure_of(key);
-        if (figure == LOAD_FIGURES) {
-            rv = etf_skip(&reader);
-        } else if (etf_read_double(&reader, &value) == 0 && value >= 0 &&
-                   value <= 100) {
-            ret_load->figures[figure] = (uint16_t)(value * 10);
-            found |= 1U << figure;
-        } else {
-            rv = ERR_BADARG;
-        }
     }
-    if (rv == 0 && found == 0) {
-        return ERR_NOT_FOUND;
-    }
-    return rv == 0 && (found & needed) == needed ? 0 : ERR_BADARG;
+    return found == 0                ? ERR_NOT_FOUND
+           : needed == FIRST_FIGURES ? 0
+                                     : ERR_BADARG;
 }
 
-int loads_read(struct node *node, struct agent *agent,
-               struct etf_reader *reader)
+void loads_read(struct node *node, struct agent *agent, struct bytes raw)
 {
     struct load report = {{0}};
-    struct bytes raw;
-    int rv = etf_read_raw(reader, &raw);
+    int rv = raw.size == 0 ? ERR_NOT_FOUND : read_report(raw, &report);
 
-    if (rv != 0) {
-        return rv;
-    }
-    rv = read_report(raw, &report);
     if (rv == 0) {
         node->workers->loads_jumped += load_filter_add(&agent->load, &report);
         agent->has_new_load = true;
     }
     node->workers->loads_wrong += rv == ERR_BADARG;
-    return 0;
 }
 
 /* --- Between members ------------------------------------------------------ */
@@ -91,20 +72,21 @@ static void note_load(struct node *node, struct bytes name,
 }
 
 /* Reads {Worker, Figure, ...}. Later releases may have more of them. */
-static int receive_row(struct node *node, struct etf_reader *reader)
+static int receive_row(struct node *node, struct bytes row)
 {
+    struct etf_reader reader = etf_reader_of(row);
     struct load load = {{0}};
     struct bytes name;
     uint32_t arity;
 
-    if (etf_read_tuple(reader, &arity) != 0 || arity <= FIRST_FIGURES ||
-        etf_read_binary(reader, &name) != 0) {
+    if (etf_read_tuple(&reader, &arity) != 0 || arity <= FIRST_FIGURES ||
+        etf_read_binary(&reader, &name) != 0) {
         return ERR_MALFORMED;
     }
     for (uint32_t i = 0; i < arity - 1; i++) {
         uint64_t value;
 
-        if (etf_read_u64(reader, &value) != 0) {
+        if (etf_read_u64(&reader, &value) != 0) {
             return ERR_MALFORMED;
         }
         if (i < LOAD_FIGURES) {
@@ -118,17 +100,14 @@ static int receive_row(struct node *node, struct etf_reader *reader)
 int loads_receive(struct node *node, struct link *link, struct bytes body,
                   struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    bool more;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator rows = term_elements(body);
 
     (void)link;
     (void)shared;
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
-        rv = receive_row(node, &list.element);
+    while (term_next(&rows)) {
+        rows.error = receive_row(node, rows.value);
     }
-    return rv == 0 ? 0 : ERR_MALFORMED;
+    return rows.error == 0 ? 0 : ERR_MALFORMED;
 }
 
 static bool is_due(const struct node *node, const struct agent *agent)
@@ -175,28 +154,18 @@ void loads_send_to_members(struct node *node, const char *kind,
 
 static void pass_on(struct node *node)
 {
+    struct term_list rows = term_list_begin(result_begin(node));
     struct agent *agent;
-    struct buf *body;
     size_t position = 0;
-    uint32_t count = 0;
 
     while ((agent = agents_next(node, &position)) != NULL) {
-        count += is_due(node, agent);
-    }
-    if (count == 0) {
-        return;
-    }
-    body = result_begin(node);
-    etf_put_list(body, count);
-    position = 0;
-    while ((agent = agents_next(node, &position)) != NULL) {
         if (is_due(node, agent)) {
-            put_row(node, body, agent);
+            put_row(node, term_list_add(&rows), agent);
         }
     }
-    etf_put_nil(body);
-    if (buf_error(body) == 0) {
-        loads_send_to_members(node, "load", buf_bytes(body));
+    term_list_end(&rows);
+    if (rows.count > 0 && buf_error(rows.buf) == 0) {
+        loads_send_to_members(node, "load", buf_bytes(rows.buf));
     }
 }
 

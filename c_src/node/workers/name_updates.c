@@ -9,7 +9,7 @@
  * The agent says what it knows, so nothing is missing after a lost message or
  * at another member. */
 #include "base/ensure.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 
 void name_updates_event(struct node *node, const struct command_event *event)
@@ -40,25 +40,23 @@ static void put_row(struct buf *body, const struct freed_name *row)
 }
 
 void name_updates_put(struct node *node, const struct agent *agent,
-                      struct buf *body, uint64_t index)
+                      struct term_map *map, uint64_t index)
 {
     const struct freed_names *freed = &node->workers->freed_names;
     uint32_t count;
 
     ensure(index > 0);
-    etf_put_atom(body, "names");
-    etf_put_tuple(body, 2);
+    pair_key(map, "names");
+    etf_put_tuple(map->buf, 2);
     /* The entry that renews the lease may free more names. */
-    etf_put_u64(body, index - 1);
+    etf_put_u64(map->buf, index - 1);
     if (!freed_names_after(freed, agent->names_index, &count)) {
-        etf_put_atom(body, "all");
+        etf_put_atom(map->buf, "all");
         return;
     }
-    if (count > 0) {
-        etf_put_list(body, count);
-    }
+    etf_put_list(map->buf, count);
     for (uint32_t i = 0; i < count; i++) {
-        put_row(body, freed_names_at(freed, i));
+        put_row(map->buf, freed_names_at(freed, i));
     }
-    etf_put_nil(body);
+    etf_put_nil(map->buf);
 }

@@ -4,8 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/links/access.h"
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
@@ -43,11 +42,6 @@ static void await_effect(struct node *node, struct sandbox_local *local)
     list_append(&node->workers->orders, &local->order_link);
 }
 
-static void put_key(struct buf *body, const char *key)
-{
-    etf_put_atom(body, key);
-}
-
 void agent_put_opaque(struct buf *body, struct bytes raw)
 {
     etf_put_binary_head(body, 1 + raw.size);
@@ -77,9 +71,8 @@ static void put_restore(struct buf *body, const struct copy *copy)
         etf_put_atom(body, "none");
         return;
     }
-    etf_put_tuple(body, 2);
-    etf_put_u64(body, copy->number);
-    etf_put_atom(body, copy->how == COPY_RESOLVE ? "resolve" : "take");
+    TERM_PUT_TUPLE(body, OF_U64(copy->number),
+                   OF_ATOM(copy->how == COPY_RESOLVE ? "resolve" : "take"));
 }
 
 /* Returns whether a sandbox is one of many that start again, and nobody is
@@ -102,86 +95,72 @@ static void send_start(struct node *node, const struct agent *agent,
                        const struct state_completion *recovered)
 {
     const struct recorder_run run = agent_run(agent);
-    bool has_bulk = is_bulk(node, sandbox);
-    bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
     uint64_t restored_ms =
         sandbox->has_timers ? node->machine.backups.restored_ms : 0;
     bool is_lost = recovered != NULL && recovered->rv != 0;
-    bool has_crashed =
-        registry_facts(&node->machine.registry, sandbox).crashes > 0;
     struct trace_context context;
     bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(body);
 
-    etf_put_map(body, 8U + has_bulk + is_traced + has_app + is_lost +
-                          has_crashed + (restored_ms != 0));
-    if (has_crashed) {
-        put_key(body, "has_crashed");
-        etf_put_bool(body, true);
+    if (registry_facts(&node->machine.registry, sandbox).crashes > 0) {
+        pair_bool(&map, "has_crashed", true);
     }
     if (restored_ms != 0) {
-        put_key(body, "restored_at");
-        etf_put_u64(body, restored_ms);
+        pair_u64(&map, "restored_at", restored_ms);
     }
     if (is_lost) {
-        put_key(body, "state_lost");
-        etf_put_bool(body, true);
+        pair_bool(&map, "state_lost", true);
     }
-    if (has_app) {
-        release_updates_put(node, body, sandbox);
+    if (sandbox->has_app && node->machine.registry.releases != NULL) {
+        release_updates_put(node, &map, sandbox);
     }
     if (is_traced) {
         const struct trace_text traceparent = traceparent_text(&context);
 
-        put_key(body, "traceparent");
-        etf_put_string_binary(body, traceparent.text);
+        pair_string(&map, "traceparent", traceparent.text);
     }
-    if (has_bulk) {
-        put_key(body, "bulk");
-        etf_put_bool(body, true);
+    if (is_bulk(node, sandbox)) {
+        pair_bool(&map, "bulk", true);
     }
-    put_key(body, "id");
-    etf_put_binary(body, sandbox->id);
-    put_key(body, "epoch");
-    etf_put_u64(body, sandbox->epoch);
-    put_key(body, "spec");
-    agent_put_opaque(body, is_lost ? bytes_of(NULL, 0) : sandbox->spec);
-    put_key(body, "options");
-    agent_put_opaque(body, sandbox->options);
-    put_key(body, "restore");
-    put_restore(body, registry_restoring(&node->machine.registry, sandbox));
-    readoption_put(body, sandbox);
-    put_key(body, "state");
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    agent_put_opaque(pair_key(&map, "spec"),
+                     is_lost ? bytes_of(NULL, 0) : sandbox->spec);
+    agent_put_opaque(pair_key(&map, "options"), sandbox->options);
+    put_restore(pair_key(&map, "restore"),
+                registry_restoring(&node->machine.registry, sandbox));
+    readoption_put(&map, sandbox);
+    pair_key(&map, "state");
     if (recovered != NULL && recovered->has_value &&
         recovered->value.size > 0) {
-        etf_put_tuple(body, 2);
-        etf_put_tuple(body, 2);
-        etf_put_u64(body, recovered->version.epoch);
-        etf_put_u64(body, recovered->version.seq);
+        TERM_PUT_TUPLE(body,
+                       OF_TUPLE(OF_U64(recovered->version.epoch),
+                                OF_U64(recovered->version.seq)),
+                       OF_NEXT);
         put_state(node, recovered);
     } else {
         etf_put_atom(body, "none");
     }
     recorder_ordered(node, JOURNAL_ORDERED_START, &run, sandbox->id,
                      sandbox->epoch);
-    agent_order(node, agent, "start");
+    agent_order(node, agent, "start", &map);
     result_end(node);
 }
 
 /* Appends where a sandbox is to move. */
-static void put_target(const struct node *node, struct buf *body,
+static void put_target(const struct node *node, struct term_map *map,
                        const struct sandbox *sandbox)
 {
     const struct relocation *relocation =
         registry_relocation(&node->machine.registry, sandbox);
 
-    put_key(body, "moves");
-    etf_put_bool(body, true);
-    put_key(body, "to");
+    pair_bool(map, "moves", true);
+    pair_key(map, "to");
     if (relocation == NULL || relocation->target == NULL) {
-        etf_put_atom(body, "undefined");
+        etf_put_atom(map->buf, "undefined");
     } else {
-        etf_put_atom_bytes(body, relocation->target->name);
+        etf_put_atom_bytes(map->buf, relocation->target->name);
     }
 }
 
@@ -193,25 +172,20 @@ void orders_send_stop(struct node *node, const struct agent *agent,
 {
     const struct recorder_run run = agent_run(agent);
     bool sleeps = moves && sandbox->falls_asleep;
-    struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(result_begin(node));
 
-    etf_put_map(body, moves ? 5U + sleeps : 3U);
-    put_key(body, "id");
-    etf_put_binary(body, sandbox->id);
-    put_key(body, "epoch");
-    etf_put_u64(body, sandbox->epoch);
-    put_key(body, "reason");
-    etf_put_atom(body, reason);
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    pair_atom(&map, "reason", reason);
     if (moves) {
-        put_target(node, body, sandbox);
+        put_target(node, &map, sandbox);
     }
     if (sleeps) {
-        put_key(body, "sleeps");
-        etf_put_bool(body, true);
+        pair_bool(&map, "sleeps", true);
     }
     recorder_ordered(node, JOURNAL_ORDERED_STOP, &run, sandbox->id,
                      sandbox->epoch);
-    agent_order(node, agent, "stop");
+    agent_order(node, agent, "stop", &map);
 }
 
 /* Tells the agent the options and the specification, if they have changed since
@@ -220,22 +194,17 @@ void orders_send_stop(struct node *node, const struct agent *agent,
 void orders_options(struct node *node, const struct sandbox *sandbox)
 {
     const struct agent *agent = orders_agent_of(node, sandbox);
-    struct buf *body;
+    struct term_map map;
 
     if (agent == NULL || !sandbox->has_changed) {
         return;
     }
-    body = result_begin(node);
-    etf_put_map(body, 4);
-    put_key(body, "spec");
-    agent_put_opaque(body, sandbox->spec);
-    put_key(body, "id");
-    etf_put_binary(body, sandbox->id);
-    put_key(body, "epoch");
-    etf_put_u64(body, sandbox->epoch);
-    put_key(body, "options");
-    agent_put_opaque(body, sandbox->options);
-    agent_order(node, agent, "options");
+    map = term_map_begin(result_begin(node));
+    agent_put_opaque(pair_key(&map, "spec"), sandbox->spec);
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    agent_put_opaque(pair_key(&map, "options"), sandbox->options);
+    agent_order(node, agent, "options", &map);
 }
 
 void orders_recovered(struct node *node, const struct sandbox *sandbox,
@@ -344,20 +313,17 @@ void orders_confirm(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
     struct sandbox_local *local = sandbox_local(sandbox);
-    struct buf *body;
+    struct term_map map;
 
     if (agent == NULL || local == NULL) {
         return;
     }
     local->confirm_epoch = sandbox->epoch;
     await_effect(node, local);
-    body = result_begin(node);
-    etf_put_map(body, 2);
-    put_key(body, "id");
-    etf_put_binary(body, sandbox->id);
-    put_key(body, "epoch");
-    etf_put_u64(body, sandbox->epoch);
-    agent_order(node, agent, "confirm");
+    map = term_map_begin(result_begin(node));
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    agent_order(node, agent, "confirm", &map);
 }
 
 void orders_confirmed(struct sandbox *sandbox, uint64_t epoch)

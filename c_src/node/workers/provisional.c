@@ -24,8 +24,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "node/links/access.h"
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
@@ -69,33 +69,18 @@ void provisional_attached(struct node *node, struct link *link)
     }
 }
 
-/* An iterator over the ids that a stray has reported. */
-struct ids {
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more;
-};
-
-static void ids_begin(struct ids *ids, const struct stray *stray)
+/* Reads the next of the ids that a stray has reported. */
+static bool ids_next(struct term_iterator *ids, struct bytes *ret_id)
 {
-    ids->reader = etf_reader_of(stray->ids);
-    ids->has_more =
-        stray->ids.size > 0 && etf_list_begin(&ids->reader, &ids->list) == 0;
-}
-
-static bool ids_next(struct ids *ids, struct bytes *ret_id)
-{
-    return ids->has_more && etf_list_next(&ids->list, &ids->has_more) == 0 &&
-           ids->has_more && etf_read_binary(&ids->list.element, ret_id) == 0;
+    return term_next(ids) && TERM_MATCH(ids->value, AS_BINARY(ret_id)) == 0;
 }
 
 static uint32_t count_ids(const struct stray *stray)
 {
-    struct ids ids;
+    struct term_iterator ids = term_elements(stray->ids);
     struct bytes id;
     uint32_t count = 0;
 
-    ids_begin(&ids, stray);
     while (ids_next(&ids, &id)) {
         count++;
     }
@@ -136,10 +121,9 @@ void provisional_refused(struct node *node, struct link *link,
 
 static bool runs(const struct stray *stray, struct bytes id)
 {
-    struct ids ids;
+    struct term_iterator ids = term_elements(stray->ids);
     struct bytes present;
 
-    ids_begin(&ids, stray);
     while (ids_next(&ids, &present)) {
         if (bytes_equal(present, id)) {
             return true;
@@ -214,21 +198,15 @@ static void send_start(struct node *node, const struct stray *stray,
                        const struct request *request)
 {
     struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(body);
 
-    etf_put_map(body, 6);
-    etf_put_atom(body, "incarnation");
-    etf_put_binary(body,
-                   bytes_of(stray->incarnation, sizeof(stray->incarnation)));
-    etf_put_atom(body, "member");
-    etf_put_atom_bytes(body, node->self->name);
-    etf_put_atom(body, "number");
-    etf_put_u64(body, request->number);
-    etf_put_atom(body, "id");
-    etf_put_binary(body, request->api.id);
-    etf_put_atom(body, "spec");
-    agent_put_opaque(body, request->api.spec);
-    etf_put_atom(body, "options");
-    agent_put_opaque(body, request->api.options);
+    pair_binary(&map, "incarnation",
+                bytes_of(stray->incarnation, sizeof(stray->incarnation)));
+    pair_atom_bytes(&map, "member", node->self->name);
+    pair_u64(&map, "number", request->number);
+    pair_binary(&map, "id", request->api.id);
+    agent_put_opaque(pair_key(&map, "spec"), request->api.spec);
+    agent_put_opaque(pair_key(&map, "options"), request->api.options);
     if (buf_error(body) == 0) {
         links_send_pid(node, stray->link, stray->pid, "provisional");
     }
@@ -260,13 +238,9 @@ struct answer {
 
 static int read_answer(struct bytes body, struct answer *answer)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    int rv = etf_read_tuple_of(&reader, 4);
-
-    rv = rv == 0 ? etf_read_u64(&reader, &answer->number) : rv;
-    rv = rv == 0 ? etf_read_atom(&reader, &answer->outcome) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &answer->epoch) : rv;
-    return rv == 0 ? etf_read_raw(&reader, &answer->term) : rv;
+    return TERM_MATCH_TUPLE(body, AS_U64(&answer->number),
+                            AS_ATOM(&answer->outcome), AS_U64(&answer->epoch),
+                            AS_RAW(&answer->term));
 }
 
 static void tell_running(struct node *node, struct request *request,
@@ -294,11 +268,10 @@ static void tell_running(struct node *node, struct request *request,
 static void refused(struct node *node, struct request *request,
                     const struct answer *answer)
 {
-    struct etf_reader why = etf_reader_of(answer->term);
     struct link *link = request->starts_on;
 
     request->starts_on = NULL;
-    if (etf_take_atom(&why, "busy")) {
+    if (term_is(answer->term, "busy")) {
         request_fail(node, request, ERR_BUSY);
         return;
     }
@@ -369,11 +342,11 @@ struct offer {
     struct bytes options; /* raw */
 };
 
-static int read_opaque(struct etf_reader *reader, struct bytes *ret_raw)
+static int read_opaque(struct bytes raw, void *ret_raw)
 {
     struct etf_limits limits = etf_limits_default(ARGUMENTS_SIZE_MAX);
     struct bytes external;
-    int rv = etf_read_binary(reader, &external);
+    int rv = TERM_MATCH(raw, AS_BINARY(&external));
 
     limits.depth_max--; /* it is put into a list */
     return rv == 0 ? etf_validate_external(external, &limits, ret_raw) : rv;
@@ -381,14 +354,10 @@ static int read_opaque(struct etf_reader *reader, struct bytes *ret_raw)
 
 static int read_offer(struct bytes body, struct offer *offer)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    int rv = etf_read_tuple_of(&reader, 5);
-
-    rv = rv == 0 ? etf_read_binary(&reader, &offer->incarnation) : rv;
-    rv = rv == 0 ? etf_read_binary(&reader, &offer->id) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &offer->pid) : rv;
-    rv = rv == 0 ? read_opaque(&reader, &offer->spec) : rv;
-    return rv == 0 ? read_opaque(&reader, &offer->options) : rv;
+    return TERM_MATCH_TUPLE(body, AS_BINARY(&offer->incarnation),
+                            AS_BINARY(&offer->id), AS_RAW(&offer->pid),
+                            AS_CALL(read_opaque, &offer->spec),
+                            AS_CALL(read_opaque, &offer->options));
 }
 
 /* Checks an offer by the rules and rights of create_sandbox. */

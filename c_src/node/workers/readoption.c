@@ -13,7 +13,7 @@
  * and quorate:replicate_state/1 use the new one at once. */
 #include "base/ensure.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 
@@ -222,19 +222,18 @@ static bool may_be_provisional(const struct sandbox *sandbox)
            sandbox->created_epoch == sandbox->epoch;
 }
 
-void readoption_put(struct buf *body, const struct sandbox *sandbox)
+void readoption_put(struct term_map *map, const struct sandbox *sandbox)
 {
     const struct sandbox_local *local =
         (const struct sandbox_local *)sandbox->user_data;
     uint64_t prior = local == NULL ? 0 : local->prior_epoch;
 
-    etf_put_atom(body, "mode");
-    etf_put_atom(body, registry_mode_name(sandbox->mode));
-    etf_put_atom(body, "prior");
+    pair_atom(map, "mode", registry_mode_name(sandbox->mode));
+    pair_key(map, "prior");
     if (!sandbox->is_restoring && (prior != 0 || may_be_provisional(sandbox))) {
-        etf_put_u64(body, prior);
+        etf_put_u64(map->buf, prior);
     } else {
-        etf_put_atom(body, "none");
+        etf_put_atom(map->buf, "none");
     }
 }
 

@@ -12,6 +12,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/match.h"
 #include "node/links/access.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
@@ -21,16 +22,15 @@ enum { RECONCILE_A_TURN = 2000 }; /* sandboxes of all agents */
 /* Handles one {Id, Epoch, Pid} that an agent runs. `number`: of the
  * reconciliation; 0: none. */
 static int look_at_running(struct node *node, const struct agent *agent,
-                           struct etf_reader *reader, uint64_t number)
+                           struct bytes raw, uint64_t number)
 {
     struct command started = {.type = COMMAND_STARTED};
     struct sandbox *sandbox;
     struct sandbox_local *local;
-    int rv = etf_read_tuple_of(reader, 3);
+    int rv =
+        TERM_MATCH_TUPLE(raw, AS_BINARY(&started.id), AS_U64(&started.epoch),
+                         AS_RAW(&started.report.pid));
 
-    rv = rv == 0 ? etf_read_binary(reader, &started.id) : rv;
-    rv = rv == 0 ? etf_read_u64(reader, &started.epoch) : rv;
-    rv = rv == 0 ? etf_read_raw(reader, &started.report.pid) : rv;
     if (rv != 0) {
         return rv;
     }
@@ -75,19 +75,15 @@ static void refused(struct node *node, const struct agent *agent, int rv)
 bool reconcile_some(struct node *node, const struct agent *agent,
                     struct bytes running)
 {
-    struct etf_reader reader = etf_reader_of(running);
-    struct etf_list list;
-    bool more;
-    int rv;
+    struct term_iterator list = term_elements(running);
 
-    rv = etf_list_begin(&reader, &list);
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
-        rv = look_at_running(node, agent, &list.element, 0);
+    while (term_next(&list)) {
+        list.error = look_at_running(node, agent, list.value, 0);
     }
-    if (rv != 0) {
-        refused(node, agent, rv);
+    if (list.error != 0) {
+        refused(node, agent, list.error);
     }
-    return rv == 0;
+    return list.error == 0;
 }
 
 static void look_at_wanted(struct node *node, const struct agent *agent,
@@ -128,12 +124,10 @@ static bool go_through_list(struct node *node, struct agent *agent,
     struct reconciliation *of = &agent->reconciliation;
 
     while (!of->is_list_done && *work > 0) {
-        bool more = false;
-        int rv = etf_list_next(&of->list, &more);
+        bool more = term_next(&of->list);
+        int rv = more ? look_at_running(node, agent, of->list.value, of->number)
+                      : of->list.error;
 
-        if (rv == 0 && more) {
-            rv = look_at_running(node, agent, &of->list.element, of->number);
-        }
         if (rv != 0) {
             refused(node, agent, rv);
         }
@@ -179,15 +173,10 @@ void reconcile_begin(struct node *node, struct agent *agent)
 {
     struct reconciliation *of = &agent->reconciliation;
     uint32_t work = RECONCILE_A_TURN;
-    int rv;
 
     reconcile_stop(agent);
-    of->reader = etf_reader_of(agent->running);
-    rv = etf_list_begin(&of->reader, &of->list);
-    if (rv != 0) {
-        refused(node, agent, rv);
-    }
-    of->is_list_done = rv != 0;
+    of->list = term_elements(agent->running);
+    of->is_list_done = false;
     of->number = ++node->workers->reconcile_number;
     of->order_last = node->machine.registry.ring_order_last;
     of->next = NULL;

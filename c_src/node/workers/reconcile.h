@@ -6,7 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -17,9 +17,8 @@ struct command_event;
 
 /* A comparison after an attach, kept in the agent. */
 struct reconciliation {
-    struct list link;         /* in node->workers->reconciling */
-    struct etf_reader reader; /* of agent->running */
-    struct etf_list list;     /* the rest of it */
+    struct list link;          /* in node->workers->reconciling */
+    struct term_iterator list; /* of agent->running */
     bool is_list_done;
     uint64_t number;     /* marks the notes of sandboxes in the list */
     uint64_t order_last; /* ring_order of the last sandbox to compare */

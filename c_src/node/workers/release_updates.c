@@ -3,7 +3,7 @@
  * deployments. By this they know which earlier states to keep
  * (quorate_deployment_table). Each start order has it, too, so a lost message
  * only makes a worker keep a state for longer. */
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 #include "registry/releases.h"
 
@@ -27,50 +27,48 @@ void release_updates_offer(struct node *node, const struct agent *agent)
     }
 }
 
-static void put_numbers(struct buf *body, const struct releases *releases,
+static void put_numbers(struct term_map *map, const struct releases *releases,
                         const char *key, bool are_kept)
 {
-    etf_put_atom(body, key);
+    pair_key(map, key);
     for (uint32_t i = 0; i < releases->deployment_count; i++) {
         const struct deployment *deployment = &releases->deployments[i];
 
         if (are_kept ? deployment_keeps_dropped(deployment)
                      : deployment->phase == DEPLOYMENT_REVERTED) {
-            etf_put_list(body, 1);
-            etf_put_u64(body, deployment->number);
+            etf_put_u64(term_cons(map->buf), deployment->number);
         }
     }
-    etf_put_nil(body);
+    etf_put_nil(map->buf);
 }
 
-static void put_view(struct buf *body, const struct releases *releases)
+static struct term_map put_view(struct buf *body,
+                                const struct releases *releases)
 {
-    etf_put_map(body, 4);
-    etf_put_atom(body, "last");
-    etf_put_u64(body, releases->number_last);
-    etf_put_atom(body, "open");
+    struct term_map map = term_map_begin(body);
+
+    pair_u64(&map, "last", releases->number_last);
+    pair_key(&map, "open");
     for (uint32_t i = 0; i < releases->deployment_count; i++) {
         const struct deployment *deployment = &releases->deployments[i];
 
         if (deployment->phase == DEPLOYMENT_OPEN) {
-            etf_put_list(body, 1);
-            etf_put_tuple(body, 2);
-            etf_put_string_binary(body, deployment->app);
-            etf_put_u64(body, deployment->number);
+            TERM_PUT_TUPLE(term_cons(body), OF_STRING(deployment->app),
+                           OF_U64(deployment->number));
         }
     }
     etf_put_nil(body);
-    put_numbers(body, releases, "reverted", false);
-    put_numbers(body, releases, "kept", true);
+    put_numbers(&map, releases, "reverted", false);
+    put_numbers(&map, releases, "kept", true);
+    return map;
 }
 
-void release_updates_put(const struct node *node, struct buf *body,
+void release_updates_put(const struct node *node, struct term_map *map,
                          const struct sandbox *sandbox)
 {
-    etf_put_atom(body, "deployment");
-    etf_put_tuple(body, 2);
-    etf_put_u64(body, sandbox->deployment);
-    put_view(body, node->machine.registry.releases);
+    TERM_PUT_TUPLE(pair_key(map, "deployment"), OF_U64(sandbox->deployment),
+                   OF_NEXT);
+    put_view(map->buf, node->machine.registry.releases);
 }
 
 void release_updates_tick(struct node *node)
@@ -84,8 +82,9 @@ void release_updates_tick(struct node *node)
         if (agent->lease != 0 && agent->link != NULL &&
             agent->releases_told != releases->revision) {
             agent->releases_told = releases->revision;
-            put_view(result_begin(node), releases);
-            agent_order(node, agent, "deployments");
+            struct term_map map = put_view(result_begin(node), releases);
+
+            agent_order(node, agent, "deployments", &map);
         }
     }
 }

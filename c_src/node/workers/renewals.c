@@ -10,7 +10,7 @@
  *
  * This is correct if no entry before the renewal can end the lease. */
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 
 enum { LOOKED_AT_A_TURN = 64 }; /* entries */
@@ -30,32 +30,20 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
                : 0;
 }
 
-void agent_put_extension(const struct node *node, const struct agent *agent,
-                         struct buf *body)
-{
-    etf_put_atom(body, "stop_extension");
-    etf_put_u64(body, agent_extension_ms(node, agent));
-}
-
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index)
 {
-    struct buf *body = result_begin(node);
-    bool has_names = agent->asks_names && index != 0;
-    bool has_extension = agents_can_extend(node) && index != 0;
+    struct term_map map = term_map_begin(result_begin(node));
 
     agent_renewed(agent, clock);
-    etf_put_map(body, 2U + has_names + has_extension);
-    if (has_extension) {
-        agent_put_extension(node, agent, body);
+    if (agents_can_extend(node) && index != 0) {
+        pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     }
-    if (has_names) {
-        name_updates_put(node, agent, body, index);
+    if (agent->asks_names && index != 0) {
+        name_updates_put(node, agent, &map, index);
     }
-    etf_put_atom(body, "lease");
-    etf_put_u64(body, agent->lease);
-    etf_put_atom(body, "clock");
-    etf_put_u64(body, clock);
+    pair_u64(&map, "lease", agent->lease);
+    pair_u64(&map, "clock", clock);
     agent_send(node, agent, "renewed");
 }
 

@@ -12,7 +12,7 @@
 #include "api/stored.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/releases.h"
@@ -123,14 +123,13 @@ static void keep(struct node *node, struct request *request,
                               .copy.size = blob_bytes(folded->single).size,
                               .copy.time_s = sys_wall_s()};
     struct buf about;
+    struct term_map map;
 
     if (!folded->is_exact && folded->at.by == CHAIN_VERSION) {
         struct buf *result = result_begin(node);
 
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "error");
-        etf_put_tuple(result, 2);
-        etf_put_atom(result, "thinned");
+        TERM_PUT_TUPLE(result, OF_ATOM("error"),
+                       OF_TUPLE(OF_ATOM("thinned"), OF_NEXT));
         stored_put_version(result, folded->record.version);
         request_finish(node, request);
         return;
@@ -141,9 +140,8 @@ static void keep(struct node *node, struct request *request,
         return;
     }
     buf_init(&about, ABOUT_SIZE_MAX);
-    etf_put_map(&about, 1);
-    etf_put_atom(&about, "revert");
-    stored_put_version(&about, folded->record.version);
+    map = term_map_begin(&about);
+    stored_put_version(pair_key(&map, "revert"), folded->record.version);
     if (buf_error(&about) != 0 || revert == NULL) {
         request_fail(node, request, ERR_NOMEM);
     } else {

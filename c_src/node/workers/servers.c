@@ -2,6 +2,7 @@
  * What a member has to do with servers, which workers run: it keeps their
  * problems for the health checks, and asks workers to put idle servers to sleep
  * when a sandbox lacks their resources. */
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "node/workers/internal.h"
 
@@ -22,17 +23,14 @@ static size_t append_printable(char *text, size_t at, size_t end,
 }
 
 /* Reads {Id, Reason}. A long id is truncated. */
-static bool read_example(struct etf_reader *reader,
-                         char text[SERVER_EXAMPLE_SIZE])
+static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
 {
     const size_t end = SERVER_EXAMPLE_SIZE - 1;
     struct bytes reason;
     struct bytes id;
     size_t at;
 
-    if (etf_read_tuple_of(reader, 2) != 0 ||
-        etf_read_binary(reader, &id) != 0 ||
-        etf_read_binary(reader, &reason) != 0) {
+    if (TERM_MATCH_TUPLE(raw, AS_BINARY(&id), AS_BINARY(&reason)) != 0) {
         return false;
     }
     at = append_printable(text, 0, end / 2, reason);
@@ -43,26 +41,22 @@ static bool read_example(struct etf_reader *reader,
     return true;
 }
 
-int servers_read_problem(struct etf_reader *reader,
-                         struct server_problem *ret_problem)
+int servers_read_problem(struct bytes raw, void *problem)
 {
-    struct etf_reader pair = *reader;
-    struct etf_list list;
-    bool more;
+    struct server_problem *it = problem;
+    struct bytes examples;
 
-    ret_problem->example_count = 0;
-    if (etf_read_tuple_of(&pair, 2) == 0 &&
-        etf_read_u64(&pair, &ret_problem->count) == 0 &&
-        etf_list_begin(&pair, &list) == 0) {
-        while (
-            ret_problem->example_count < SERVER_EXAMPLES_MAX &&
-            etf_list_next(&list, &more) == 0 && more &&
-            read_example(&list.element,
-                         ret_problem->examples[ret_problem->example_count])) {
-            ret_problem->example_count++;
+    it->example_count = 0;
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&it->count), AS_REST(&examples)) == 0) {
+        TERM_FOREACH (example, examples) {
+            if (it->example_count == SERVER_EXAMPLES_MAX ||
+                !read_example(example, it->examples[it->example_count])) {
+                break;
+            }
+            it->example_count++;
         }
     }
-    return etf_skip(reader);
+    return 0;
 }
 
 /* --- Resources ------------------------------------------------------------ */

@@ -9,7 +9,7 @@
  * message counts as no answer at the deadline. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -49,10 +49,8 @@ static struct bytes name_of(const struct asked *asked)
 
 static void put_message(struct buf *body, const struct message *message)
 {
-    etf_put_tuple(body, 4);
-    etf_put_u64(body, message->origin);
-    etf_put_u64(body, message->number);
-    etf_put_binary(body, message->worker);
+    TERM_PUT_TUPLE(body, OF_U64(message->origin), OF_U64(message->number),
+                   OF_BINARY(message->worker), OF_NEXT);
     if (message->term.size == 0) {
         etf_put_atom(body, "no_answer");
     } else {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Asks the workers which of their servers have tasks, when the rebalancer is
  * about to choose moves. Workers of earlier releases give no answer. */
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
@@ -11,17 +12,11 @@ enum { ANSWER_MS = 500 };
 static void answered(struct node *node, void *user, struct bytes worker,
                      struct bytes answer)
 {
-    struct etf_reader reader = etf_reader_of(answer);
-    struct etf_list list;
+    struct term_iterator ids = term_elements(answer);
     struct bytes id;
-    bool has_more = false;
 
     (void)user;
-    if (etf_list_begin(&reader, &list) != 0) {
-        return;
-    }
-    while (etf_list_next(&list, &has_more) == 0 && has_more &&
-           !list.is_string && etf_read_binary(&list.element, &id) == 0) {
+    while (term_next(&ids) && TERM_MATCH(ids.value, AS_BINARY(&id)) == 0) {
         struct sandbox *sandbox = registry_sandbox(&node->machine.registry, id);
 
         if (sandbox != NULL && sandbox->worker != NULL &&

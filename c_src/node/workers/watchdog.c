@@ -19,7 +19,7 @@
  *   isn't judged until its next message. (A working link is not enough, since
  *   messages of the worker may arrive seconds later.) */
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -57,14 +57,11 @@ void watchdog_turn(struct node *node)
 
 static void send_probe(struct node *node, struct agent *agent)
 {
-    struct buf *body = result_begin(node);
+    struct term_map map = term_map_begin(result_begin(node));
 
-    etf_put_map(body, 2);
-    etf_put_atom(body, "member");
-    etf_put_atom_bytes(body, node->self->name);
-    etf_put_atom(body, "incarnation");
-    etf_put_binary(body,
-                   bytes_of(agent->incarnation, sizeof(agent->incarnation)));
+    pair_atom_bytes(&map, "member", node->self->name);
+    pair_binary(&map, "incarnation",
+                bytes_of(agent->incarnation, sizeof(agent->incarnation)));
     agent_send(node, agent, "probe");
     agent->probe_sent_ms = node->now_ms;
 }

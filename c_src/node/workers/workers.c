@@ -132,9 +132,7 @@ static void put_workers(struct node *node, const struct api_request *api,
     size_t position = 0;
 
     (void)api;
-    if (registry->workers.count > 0) {
-        etf_put_list(result, (uint32_t)registry->workers.count);
-    }
+    etf_put_list(result, (uint32_t)registry->workers.count);
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
         const struct member *member =
             members_by_id(&node->members, worker->member);
