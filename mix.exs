@@ -121,7 +121,7 @@ defmodule Quorate.MixProject do
   # ExDoc sorts the modules of a group by name.
   defp groups_for_modules do
     [
-      Servers: [Quorate.Server],
+      Servers: [Quorate.Server, Quorate.Projection],
       "Working with servers": [Quorate.Case, Quorate.Dashboard, Quorate.Error, Quorate.History],
       Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor],
       Operations: [

@@ -131,7 +131,7 @@
                          functions => #{atom() => mfargs()},
                          memory => pos_integer() | unicode:chardata(),
                          cpu => pos_integer() | infinity, priority => low | normal,
-                         on_violation => report | stop}) | true.
+                         send => [module()], on_violation => report | stop}) | true.
 %% What an isolated sandbox may do; by default nothing but compute and save its state. `read':
 %% readable paths. `code': further directories with modules. `network': `"host:port"'.
 %% `functions': see {@link call_function/3}. `memory': MiB (256). `cpu': a quota in millicores,
@@ -385,9 +385,16 @@ call(Target, Request, Timeout) ->
     call_within(id(Target), Request, quorate_input:timeout(Timeout)).
 
 %% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
-%% state, use {@link sleep/1}. Errors: `not_found'.
+%% state, use {@link sleep/1}. It logs a warning if a server had unfinished jobs or messages.
+%% Errors: `not_found'.
 -spec stop_sandbox(any_id()) -> ok | {error, reason()}.
-stop_sandbox(Id) -> once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS).
+stop_sandbox(Id) ->
+    Counts = quorate_outbox_client:counts(id(Id)),
+    Answer = once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS),
+    _ = [logger:warning("quorate: server ~ts is deleted with unfinished work: ~0tp",
+                        [id(Id), Counts])
+         || Answer =:= ok, Counts =/= none],
+    Answer.
 
 %% @doc Stops a sandbox, and deletes it with its state, its history and its conflict copies. It is
 %% no error if there is none of these. Backups keep the sandbox; see `quorate sandbox erase'.

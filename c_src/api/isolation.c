@@ -6,10 +6,12 @@
 #include "api/arguments.h"
 #include "base/err.h"
 #include "etf/build.h"
+#include "etf/term.h"
 #include "registry/policy.h"
 
 enum {
     ISOLATION_SINCE = 4, /* a cluster version */
+    SEND_SINCE = 5,      /* of the key `send` */
     KEY_SIZE_MAX = 64,   /* bytes of a key that an error repeats */
     POLICY_SIZE_MAX = REGISTRY_OPTIONS_SIZE_MAX - 1024,
 };
@@ -44,6 +46,9 @@ int arguments_policy(struct bytes raw, struct api_request *request,
     if (request->spec.size >
         REGISTRY_SPEC_SIZE_MAX - ISOLATION_WRAPPER_SIZE_MAX) {
         return arguments_fail(reason, "spec");
+    }
+    if (request->since < SEND_SINCE && term_has(raw, "send")) {
+        request->since = SEND_SINCE;
     }
     if (request->since < ISOLATION_SINCE) {
         request->since = ISOLATION_SINCE;

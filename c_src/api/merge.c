@@ -9,6 +9,7 @@
 #include "etf/match.h"
 #include "registry/merges.h"
 #include "registry/options.h"
+#include "registry/outbox.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -81,14 +82,9 @@ static int read_term(struct etf_reader *reader, size_t size_max,
     return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
 }
 
-static bool is_periodic(struct bytes options)
-{
-    return term_has(options, "periodic_timers");
-}
-
 static const char *chain_tag(struct bytes options)
 {
-    return is_periodic(options) ? "periodic" : "chained";
+    return options_need_version_5(options) ? "periodic" : "chained";
 }
 
 /* That of a chained sandbox is {chained | periodic, Priority}. So members of
@@ -97,8 +93,9 @@ static int read_priority(struct etf_reader *reader, struct api_request *request,
                          uint64_t *ret_priority)
 {
     if (options_are_chained(request->options)) {
-        request->since = is_periodic(request->options) ? API_PERIODIC_SINCE
-                                                       : API_CHAIN_SINCE;
+        request->since = options_need_version_5(request->options)
+                             ? API_PERIODIC_SINCE
+                             : API_CHAIN_SINCE;
         if (etf_read_tuple_of(reader, 2) != 0 ||
             !etf_take_atom(reader, chain_tag(request->options))) {
             return ERR_BADARG;

@@ -303,7 +303,7 @@ static int read_chain_switch(struct bytes raw, struct api_request *request)
     return is_atom(raw, "true") ? 0 : ERR_BADARG;
 }
 
-/* A server sets it before its first periodic timer. */
+/* A server sets it before its first periodic timer, or its outbox. */
 static int read_periodic(struct bytes raw, struct api_request *request)
 {
     need_version(request, API_PERIODIC_SINCE);
@@ -369,6 +369,7 @@ static const struct option {
     {"history", API_OPTION_CHAIN, read_history},
     {"timers", API_OPTION_CHAIN, read_chain_switch},
     {"periodic_timers", API_OPTION_CHAIN, read_periodic},
+    {"outbox", API_OPTION_CHAIN, read_periodic},
     {"patches", API_OPTION_CHAIN, read_chain_switch},
     {"store", API_OPTION_STORE, read_store},
     {"app", API_OPTION_CHAIN, read_app},

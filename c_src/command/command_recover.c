@@ -10,6 +10,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "registry/options.h"
+#include "registry/outbox.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 
@@ -59,6 +61,25 @@ static int adopt(struct apply *apply, struct sandbox *sandbox)
     return rv;
 }
 
+/* Options that are too long for the mark must not prevent the recovery. */
+static int hold_work(struct apply *apply, struct sandbox *sandbox)
+{
+    const struct resources need = sandbox->need;
+    struct buf marked;
+    int rv;
+
+    buf_init(&marked, REGISTRY_OPTIONS_SIZE_MAX);
+    rv = outbox_mark_restored(sandbox->options, OUTBOX_RECOVERY, apply->index,
+                              &marked);
+    if (rv == 0) {
+        rv = registry_change_options(&apply->machine->registry, sandbox,
+                                     buf_bytes(&marked), &need,
+                                     sandbox->priority);
+    }
+    buf_close(&marked);
+    return rv == ERR_LIMIT ? 0 : rv;
+}
+
 static int adopt_all(struct apply *apply)
 {
     const struct map *sandboxes = &apply->machine->registry.sandboxes;
@@ -68,6 +89,10 @@ static int adopt_all(struct apply *apply)
 
     while (rv == 0 && (sandbox = map_next(sandboxes, &position)) != NULL) {
         rv = adopt(apply, sandbox);
+        if (rv == 0 && apply_has_version(apply, COMMAND_VERSION_5) &&
+            options_have_outbox(sandbox->options)) {
+            rv = hold_work(apply, sandbox);
+        }
     }
     return rv;
 }

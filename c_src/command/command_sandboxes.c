@@ -23,6 +23,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
 #include "registry/options.h"
+#include "registry/outbox.h"
 #include "registry/releases.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
@@ -72,7 +73,7 @@ bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
     }
     return worker_process_reads_chains(worker->process) &&
            (!apply_has_version(apply, COMMAND_VERSION_5) ||
-            !term_has(options, "periodic_timers") ||
+            !options_need_version_5(options) ||
             worker_process_repeats_timers(worker->process));
 }
 

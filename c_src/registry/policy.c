@@ -219,6 +219,13 @@ static bool put_entry(struct parser *parser, enum policy_kind kind,
     buf_truncate(&parser->text, 0);
     buf_truncate(&parser->path, 0);
     entries->count++;
+    if (kind == POLICY_SEND) {
+        bool is_word = take_word(raw, &parser->text);
+        struct bytes module = trimmed(buf_bytes(&parser->text));
+
+        etf_put_binary(entries->out, module);
+        return is_word && module.size > 0 && module.size <= UINT8_MAX;
+    }
     if (kind == POLICY_NETWORK) {
         bool is_text = take_destination(raw, &parser->text);
 

@@ -14,6 +14,7 @@ const struct policy_key policy_keys[POLICY_KINDS] = {
     [POLICY_FUNCTIONS] = {.name = "functions",
                           .expected = "expected atoms with {Module, Function, "
                                       "Arguments}"},
+    [POLICY_SEND] = {.name = "send", .expected = "expected modules"},
     [POLICY_MEMORY] = {.name = "memory",
                        .expected = "expected 192 to 1048576 MiB, as a number "
                                    "or such as \"1 GiB\"",

@@ -13,7 +13,7 @@
 
 -export([reply/3, exit/2, message/3, timers/1, decode/1, is_option/1]).
 
--export_type([frame/0, message/0, timer/0]).
+-export_type([frame/0, message/0, timer/0, outbox_request/0]).
 
 -compile({no_auto_import, [exit/2]}).
 
@@ -29,12 +29,20 @@
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | publish
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
-                 | {finding, timer | load, binary() | earlier | clear}
+                 | {outbox, outbox_request()}
+                 | {finding, timer | load | work | held | projection, binary() | earlier | clear}
                  | {server_write,
                     {Vsn :: non_neg_integer(), Size :: pos_integer()} | none | deleted,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
+                 | {with_outbox, Size :: pos_integer(), ServerWrite :: message()}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
                  | {function, Name :: binary(), Ms :: pos_integer()}.
+%% The tail has the messages; the size 0 asks for a refusal.
+-type outbox_request() :: {address | {deliver, Stream :: quorate_outbox:serial(),
+                                      [{quorate_outbox:serial(), Size :: non_neg_integer()}],
+                                      Ms :: pos_integer()},
+                           Module :: binary(), Key :: binary()}
+                        | {removed, [{quorate_outbox:sender(), quorate_outbox:serial()}]}.
 -type decoded() :: {ok, term()} | {error, quorate_untrusted:why()}.
 -type frame() :: {reply | exit, Number :: non_neg_integer(), decoded(), Simpler :: binary()}
                | {message, Number :: non_neg_integer(), message(), Tail :: binary()}.
@@ -45,6 +53,7 @@
 -define(IS_COUNT(N), (is_integer(N) andalso N >= 0 andalso N < 1 bsl 48)).
 -define(IS_NAME(Name), (is_binary(Name) andalso byte_size(Name) =< 255)).
 -define(TIME_MAX, 253402300799999).
+-define(ITEMS_MAX, 100). % of a request of the outbox
 -define(TIMERS_MAX, 2000).
 -define(WAIT_MAX_MS, 3600000).
 
@@ -120,7 +129,7 @@ is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
-    lists:member(Kind, [timer, load])
+    lists:member(Kind, [timer, load, work, held, projection])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({denied, Name}, _) -> ?IS_NAME(Name);
 is_message({relocate, Vsn}, _) -> ?IS_COUNT(Vsn);
@@ -133,11 +142,33 @@ is_message({tasks, none}, _) -> true;
 is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->
     is_server_state(State, TailSize) andalso are_timers(Timers)
         andalso not lists:keymember(cancel, 2, Timers) andalso is_delete_after(DeleteAfter);
+is_message({with_outbox, Size, {server_write, _, _, _} = Write}, TailSize) ->
+    ?IS_COUNT(Size) andalso Size =< TailSize andalso is_message(Write, TailSize - Size);
+is_message({outbox, {removed, Senders}}, _) when length(Senders) =< ?ITEMS_MAX ->
+    lists:all(fun({{Id, Stream}, Last}) -> ?IS_NAME(Id) andalso are_serials([Stream, Last]);
+                 (_) -> false
+              end, Senders);
+is_message({outbox, {How, Module, Key}}, TailSize) ->
+    ?IS_NAME(Module) andalso ?IS_NAME(Key) andalso TailSize =< 2 * quorate_untrusted:size_max()
+        andalso (How =:= address orelse is_delivery(How, TailSize));
 is_message({connect, Host, Port, Ms}, _) ->
     ?IS_NAME(Host) andalso ?IS_COUNT(Port) andalso Port < 65536 andalso is_wait(Ms);
 is_message({function, Name, Ms}, TailSize) ->
     ?IS_NAME(Name) andalso is_wait(Ms) andalso TailSize =< quorate_untrusted:size_max();
 is_message(_, _) -> false.
+
+is_delivery({deliver, Stream, Messages, Ms}, TailSize) when length(Messages) =< ?ITEMS_MAX ->
+    {Numbers, Sizes} = lists:unzip([Pair || {_, Size} = Pair <- Messages, ?IS_COUNT(Size)]),
+    length(Sizes) =:= length(Messages) andalso lists:sum(Sizes) =:= TailSize
+        andalso are_serials([Stream | Numbers]) andalso is_wait(Ms) andalso Ms > 0;
+is_delivery(_, _) ->
+    false.
+
+are_serials(Terms) ->
+    lists:all(fun({Epoch, Count}) when is_integer(Epoch) -> Epoch bsr 64 =:= 0
+                                                                andalso ?IS_COUNT(Count);
+                 (_) -> false
+              end, Terms).
 
 is_wait(Ms) -> ?IS_COUNT(Ms) andalso Ms =< ?WAIT_MAX_MS.
 

@@ -11,7 +11,8 @@
 -type policy() :: #{read := [binary()], code := [binary()], network := [binary()],
                     functions := #{atom() => {module(), atom(), [term()]}},
                     memory := pos_integer(), cpu := pos_integer() | infinity,
-                    priority := low | normal, on_violation := report | stop}.
+                    priority := low | normal, on_violation := report | stop,
+                    send => [Module :: binary(), ...]}.
 -type reason() :: {isolation, {Key :: term(), Why :: binary()}}.
 -type host() :: {name | suffix, binary()} | {net, bitstring(), Bits :: 32 | 128}.
 
@@ -34,7 +35,7 @@ parse(Given) ->
     try
         Map = map(policy, Given),
         {ok, maps:merge(?DEFAULTS, maps:map(fun value/2,
-                                            maps:filter(fun(_, Value) -> Value =/= nil end, Map)))}
+                                            maps:filter(fun is_given/2, Map)))}
     catch
         throw:{isolation, _} = Reason -> {error, Reason}
     end.
@@ -55,7 +56,7 @@ in_options(Options) ->
 %% destinations count only if both have the same entry.
 -spec is_within(policy(), policy()) -> boolean().
 is_within(Inner, Outer) ->
-    lists:all(fun({Key, Value}) -> is_within(Key, Value, map_get(Key, Outer)) end,
+    lists:all(fun({Key, Value}) -> is_within(Key, Value, maps:get(Key, Outer, [])) end,
               maps:to_list(Inner)).
 
 %% @doc Returns the bytes of the largest state. The worker holds several frames of that size.
@@ -94,8 +95,11 @@ allows_address(_, Address, Port, Policy) ->
 
 %% Internals: values
 
+%% `send' has no default, since earlier releases refuse the key.
+is_given(Key, Value) -> Value =/= nil andalso {Key, Value} =/= {send, []}.
+
 is_within(_, Same, Same) -> true;
-is_within(Key, Inner, Outer) when Key =:= read; Key =:= code; Key =:= network ->
+is_within(Key, Inner, Outer) when Key =:= read; Key =:= code; Key =:= network; Key =:= send ->
     Inner -- Outer =:= [];
 is_within(functions, Inner, Outer) -> maps:with(maps:keys(Inner), Outer) =:= Inner;
 is_within(Key, Inner, Outer) when Key =:= memory; Key =:= cpu -> Inner < Outer;
@@ -124,6 +128,10 @@ value(functions, Functions) ->
                      bad(functions, "expected an atom with {Module, Function, Arguments}, not "
                                     "~0tp with ~0tp", [Name, Other])
              end, map(functions, Functions));
+value(send, Module) when is_atom(Module) ->
+    value(send, [Module]);
+value(send, Modules) ->
+    lists:usort([module(Module) || Module <- list(send, Modules)]);
 value(memory, Given) ->
     case mib(Given) of
         Mib when is_integer(Mib), Mib >= ?MEMORY_MIN, Mib =< ?MEMORY_MAX -> Mib;
@@ -139,7 +147,13 @@ value(priority, Priority) ->
 value(on_violation, Action) ->
     word(on_violation, Action, [report, stop]);
 value(Key, _) ->
-    bad(Key, "unknown key; a policy has ~w", [lists:sort(maps:keys(?DEFAULTS))]).
+    bad(Key, "unknown key; a policy has ~w", [lists:sort([send | maps:keys(?DEFAULTS)])]).
+
+module(Given) ->
+    case text(case is_atom(Given) of true -> atom_to_binary(Given); false -> Given end) of
+        {ok, Name} when byte_size(Name) > 0, byte_size(Name) =< 255 -> Name;
+        _ -> bad(send, "expected modules, not ~0tp", [Given])
+    end.
 
 word(Key, Given, Words) ->
     Text = case is_atom(Given) of true -> {ok, atom_to_binary(Given)}; false -> text(Given) end,

@@ -54,7 +54,8 @@ tell(Message) -> send(quorate_frame:message(0, Message, <<>>)).
 send(Frame) -> gen_server:cast(?MODULE, {send, Frame}).
 
 -spec about() -> #{id := quorate:id(), epoch := quorate:epoch(), state_max := pos_integer(),
-                   load_max := integer(), timers := quorate_timers:timers(), module => module()}.
+                   load_max := integer(), timers := quorate_timers:timers(), module => module(),
+                   restore => quorate_outbox:restore() | unknown}.
 about() -> persistent_term:get(?MODULE).
 
 -spec receive_timers(pid()) -> ok.
@@ -182,7 +183,7 @@ order(prove, State) ->
     put_frame(quorate_frame:message(0, Proof, <<>>), State);
 order({start, #{context := Context} = Order}, State) ->
     About = maps:merge(maps:with([id, epoch], Context),
-                       maps:with([state_max, load_max, module], Order)),
+                       maps:with([state_max, load_max, module, restore], Order)),
     ok = persistent_term:put(?MODULE, About#{timers => maps:get(timers, Order, #{})}),
     ok = replace_modules(),
     _ = spawn(fun() -> tell_when_idle(?LOOKS_MAX, ?IDLE_LOOKS) end),
@@ -257,6 +258,7 @@ replace_modules() ->
                    {quorate_inside_watchers, [quorate_server_watchers]},
                    {quorate_inside_udp, [inet_udp]},
                    {quorate_inside_server, [quorate_server_writer, quorate_server_code,
+                                            quorate_server_delivery,
                                             quorate_server_client, quorate_server_findings]}]).
 
 replace(Name, File, Beam) ->

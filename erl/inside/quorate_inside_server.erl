@@ -1,14 +1,16 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The parts of a server that need the cluster, in an isolated virtual machine. quorate_inside
-%% loads this module as quorate_server_writer, quorate_server_code, quorate_server_client and
-%% quorate_server_findings; the worker runs the real ones (quorate_isolated_store).
+%% loads this module as quorate_server_writer, quorate_server_code, quorate_server_client,
+%% quorate_server_delivery and quorate_server_findings; the worker runs the real ones
+%% (quorate_isolated_store, quorate_isolated_messages).
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
--export([state/1, begin_timer/3]).
+-export([state/1, restore/1, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
+-export([address/2, deliver/1, removed/2, receipt/1]).
 -export([report/3, clear/2]).
 
 -define(DELETE_AFTER, '$delete_after').
@@ -20,7 +22,8 @@ new(_) -> inside.
 
 -spec state(map()) -> undefined | {ok, term()}.
 state(#{state := {ok, {quorate_server, 1, #{} = Value}}}) ->
-    {ok, {quorate_server, 1, quorate_inside_state:decode_all(Value)}};
+    Decoded = quorate_inside_state:decode_all(Value),
+    {ok, {quorate_server, 1, quorate_outbox_return:decode(fun quorate_untrusted:trust/1, Decoded)}};
 state(#{state := {ok, Stored}}) ->
     {ok, quorate_inside_state:decode(Stored)};
 state(#{state := undefined}) ->
@@ -31,6 +34,9 @@ timers(inside) ->
     maps:from_list([{quorate_untrusted:trust(Key),
                      setelement(2, Timer, quorate_untrusted:trust(element(2, Timer)))}
                     || {Key, Timer} <- maps:to_list(map_get(timers, quorate_inside:about()))]).
+
+-spec restore(inside) -> quorate_outbox:restore() | unknown.
+restore(inside) -> map_get(restore, quorate_inside:about()).
 
 -spec has_pins(inside | deleted) -> boolean().
 has_pins(_) -> quorate_inside:request(has_pins, <<>>).
@@ -44,7 +50,7 @@ delete_history(_) -> deleted.
 -spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside | deleted) ->
           {ok, inside} | {refused, term()}.
 write({quorate_server, 1, Value}, _, All, Storage) ->
-    Keys = [Key || Key <- [state, requests], is_map_key(Key, Value)],
+    Keys = [Key || Key <- [state, requests, outbox], is_map_key(Key, Value)],
     case quorate_inside_state:encode([map_get(Key, Value) || Key <- Keys], forms()) of
         {ok, Parts} -> send(Value, maps:from_list(lists:zip(Keys, Parts)), All, Storage);
         error -> {refused, {limit, size}}
@@ -58,7 +64,7 @@ forms() ->
     end.
 
 send(Value, Parts, All, Storage) ->
-    [State, Requests] = [maps:get(Key, Parts, <<>>) || Key <- [state, requests]],
+    [Outbox, State, _] = Tail = [maps:get(Key, Parts, <<>>) || Key <- [outbox, state, requests]],
     Head = case Value of
                #{state := _, vsn := Vsn} -> {Vsn, byte_size(State)};
                #{} when Storage =:= deleted -> deleted;
@@ -66,8 +72,12 @@ send(Value, Parts, All, Storage) ->
            end,
     case quorate_frame:timers(maps:remove(?DELETE_AFTER, All)) of
         {ok, Timers} ->
-            Request = {server_write, Head, Timers, maps:get(?DELETE_AFTER, All, none)},
-            case quorate_inside:request(Request, [State, Requests]) of
+            Write = {server_write, Head, Timers, maps:get(?DELETE_AFTER, All, none)},
+            Request = case Outbox of
+                          <<>> -> Write;
+                          _ -> {with_outbox, byte_size(Outbox), Write}
+                      end,
+            case quorate_inside:request(Request, Tail) of
                 ok -> {ok, inside};
                 Refused -> Refused
             end;
@@ -106,10 +116,46 @@ cast(_, _, _) -> quorate_inside:forbid(quorate_server, cast).
 -spec delete(term(), term()) -> {error, forbidden}.
 delete(_, _) -> quorate_inside:forbid(quorate_server, delete).
 
+%% As quorate_server_delivery
+
+-spec address({module(), term()}, binary()) -> {ok, quorate:id(), binary()} | {error, term()}.
+address({Module, Key}, Message) when is_integer(Key) ->
+    address({Module, integer_to_binary(Key)}, Message);
+address({Module, Given}, Message) ->
+    case io_lib:printable_unicode_list(Given) of
+        true -> to_receiver(address, Module, unicode:characters_to_binary(Given), [Message]);
+        false -> to_receiver(address, Module, Given, [Message])
+    end.
+
+-spec deliver(map()) -> {ok, map()} | {error, term()}.
+deliver(#{to := #{module := Module, key := Key}, sender := {_, Stream}, messages := Messages,
+          timeout := Ms}) ->
+    Sizes = [{Number, case Bytes of refuse -> 0; _ -> byte_size(Bytes) end}
+             || {Number, Bytes} <- Messages],
+    to_receiver({deliver, Stream, Sizes, Ms}, Module, Key,
+                [Bytes || {_, Bytes} <- Messages, is_binary(Bytes)]).
+
+to_receiver(How, Module, Key, Messages) when is_binary(Key), byte_size(Key) =< 255 ->
+    case lists:all(fun(Bytes) -> byte_size(Bytes) =< quorate_untrusted:size_max() end, Messages) of
+        true -> quorate_inside:request({outbox, {How, atom_to_binary(Module), Key}}, Messages);
+        false -> {error, {unsafe_message, too_large}}
+    end;
+to_receiver(_, _, _, _) ->
+    {error, {badarg, key}}.
+
+-spec removed(quorate:id(), [{quorate_outbox:sender(), quorate_outbox:serial()}]) -> term().
+removed(_, Senders) -> quorate_inside:request({outbox, {removed, Senders}}, <<>>).
+
+%% The worker would refuse a receipt with a pid or a fun in it.
+-spec receipt(map()) -> map().
+receipt(Receipt) ->
+    maps:map(fun(error, Reason) -> quorate_reason:kind(Reason); (_, Value) -> Value end,
+             maps:with([last, refused, error], Receipt)).
+
 %% As quorate_server_findings
 
--spec report(quorate:id(), timer | load, binary() | earlier) -> ok.
+-spec report(quorate:id(), quorate_server_findings:kind(), binary() | earlier) -> ok.
 report(_, Kind, Text) -> quorate_inside:tell({finding, Kind, Text}).
 
--spec clear(quorate:id(), timer | load) -> ok.
+-spec clear(quorate:id(), quorate_server_findings:kind()) -> ok.
 clear(_, Kind) -> quorate_inside:tell({finding, Kind, clear}).

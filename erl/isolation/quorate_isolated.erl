@@ -23,8 +23,8 @@
 
 -type mode() :: starting | running | {draining, Until :: integer()} | {suspending, pos_integer()}
               | suspended | stopping.
--type task() :: {function | connection, Number :: non_neg_integer() | answered,
-                 reference() | none}.
+-type task() :: {function | connection | {outbox, Queue :: term()},
+                 Number :: non_neg_integer() | answered, reference() | none}.
 
 -record(proxy, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
@@ -56,6 +56,7 @@
 -define(DELETE_MAX_MS, 30000).
 -define(FUNCTIONS_MAX, 16).
 -define(CONNECTIONS_MAX, 64).
+-define(TASKS_MAX, 192).
 %% Frames that nobody has asked for use the worker's CPU. Each counts as this many microseconds,
 %% and one more for these bytes; a machine may be this far ahead of the clock.
 -define(FRAME_US, 200).
@@ -276,6 +277,8 @@ event({task, Pid, {answer, Answer}}, Proxy) ->
     answer_task(Pid, Answer, Proxy);
 event({task, Pid, {denied, Object}}, Proxy) ->
     answer_task(Pid, {error, eacces}, violation(network, Object, Proxy));
+event({task, Pid, {forbidden, Module}}, Proxy) ->
+    answer_task(Pid, {error, forbidden}, violation(api, <<"send:", Module/binary>>, Proxy));
 event({task, Pid, {socket, Descriptor}}, #proxy{vm = Vm} = Proxy) ->
     Passed = quorate_isolated_vm:pass_socket(Descriptor, Vm),
     Pid ! passed,
@@ -354,6 +357,7 @@ modules(#proxy{start = {Module, _, _}}) ->
 %% A connection uses ports of the host, and the others ask the cluster for much.
 cost_us({connect, _, _, _}) -> ?COSTLY_US;
 cost_us({relocate, _}) -> ?COSTLY_US;
+cost_us({outbox, {removed, Senders}}) -> ?COSTLY_US * (1 + length(Senders) div 4);
 cost_us(recover) -> ?COSTLY_US;
 cost_us(_) -> ?FRAME_US.
 
@@ -429,6 +433,12 @@ message({function, Name, Ms}, Number, Argument, Proxy) ->
         [] ->
             send({answer, Number, {error, forbidden}}, violation(function, Name, Proxy))
     end;
+message({outbox, Request}, Number, Tail, #proxy{start = {quorate_server, _, [Given]}} = Proxy) ->
+    Sender = #{id => Proxy#proxy.id, epoch => Proxy#proxy.epoch, scope => map_get(scope, Given),
+               policy => Proxy#proxy.policy, code => modules(Proxy)},
+    Run = fun() -> quorate_isolated_messages:carry_out(Request, Tail, Sender) end,
+    add_task({{outbox, quorate_isolated_messages:queue(Request)}, Number, infinity},
+             fun() -> quorate_isolated_tasks:start(Run) end, Proxy);
 message({connect, Host, Port, Ms}, Number, _, #proxy{policy = Policy} = Proxy) ->
     case quorate_policy:destination(Host, Port, Policy) of
         denied ->
@@ -464,7 +474,10 @@ receive_timers(#proxy{id = Id, has_receiver = HasReceiver} = Proxy) ->
 %% Internals: tasks
 
 add_task({Kind, Number, Ms}, Start, #proxy{tasks = Tasks} = Proxy) ->
-    case {Kind, length([Pid || {Pid, {Each, _, _}} <- maps:to_list(Tasks), Each =:= Kind])} of
+    case {Kind, length([Each || {Each, Asked, _} <- maps:values(Tasks), Each =:= Kind,
+                               is_atom(Kind) orelse Asked =/= answered])} of
+        {{outbox, _}, Count} when Count > 0; map_size(Tasks) >= ?TASKS_MAX ->
+            send({answer, Number, {error, busy}}, Proxy);
         {function, Count} when Count >= ?FUNCTIONS_MAX ->
             send({answer, Number, {error, busy}}, Proxy);
         {connection, Count} when Count >= ?CONNECTIONS_MAX ->

@@ -32,6 +32,7 @@
 
 %% The proxy does nothing else during a write.
 -define(WRITE_MAX_MS, 120000).
+-define(OUTBOX, '$outbox').
 -define(DELETE_AFTER, '$delete_after').
 
 %% @doc Also returns what the inside has to know of a server.
@@ -45,6 +46,7 @@ new(#{start := {quorate_server, start_link, [#{found := Module} = Arguments]}},
               end,
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
      #{server => quorate_server_table:add(Id, IsEmpty), module => Module,
+       restore => quorate_server_writer:restore(Storage),
        timers => quorate_server_writer:timers(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
@@ -67,26 +69,11 @@ carry_out({timers, Timers}, _, #store{id = Id, epoch = Epoch} = Store) ->
     {quorate_writer:change_timers(Id, Epoch, changes(Timers, Store)), Store};
 carry_out({write, _, _, _}, _, Store) ->
     {{error, not_owner}, Store};
-carry_out({server_write, deleted, Timers, DeleteAfter}, Bytes,
-          #store{server = {Storage, Module}} = Store) ->
-    Deleting = Store#store{server = {quorate_server_writer:delete_history(Storage), Module}},
-    case carry_out({server_write, none, Timers, DeleteAfter}, Bytes, Deleting) of
-        {ok, Written} -> {ok, Written};
-        {Refused, _} -> {Refused, Store}
-    end;
-carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
-          #store{id = Id, server = {Storage, Module}} = Store) ->
-    Value = server_value(State, Bytes),
-    Marked = [{mark(Key), list_to_tuple([At, mark(Message) | Rest])}
-              || Timer <- Timers, [Key, At, Message | Rest] <- [tuple_to_list(Timer)]],
-    All = maps:from_list([{?DELETE_AFTER, DeleteAfter} || DeleteAfter =/= none] ++ Marked),
-    case quorate_server_writer:write(Value, erlang:external_size(Value), All, Storage) of
-        {ok, Written} ->
-            ok = quorate_server_table:put_empty(Id, State =:= none),
-            {ok, Store#store{server = {Written, Module}}};
-        {refused, Reason} -> {{refused, Reason}, Store};
-        {unknown, Reason} -> exit({not_saved, Reason})
-    end;
+carry_out({server_write, _, _, _} = Write, Bytes, #store{server = {_, _}} = Store) ->
+    write(Write, Bytes, #{}, Store);
+carry_out({with_outbox, Size, Write}, Bytes, #store{server = {_, _}} = Store) ->
+    {Outbox, Rest} = split_binary(Bytes, Size),
+    write(Write, Rest, #{outbox => quorate_untrusted:mark(Outbox)}, Store);
 carry_out({firing, Bytes}, _, #store{server = {Storage, _}} = Store) ->
     Timers = quorate_server_writer:timers(Storage),
     %% A timer from before the server was isolated has a plain key.
@@ -140,14 +127,15 @@ taken(Count, Store) -> publish(Store#store{taken = Count}).
 
 %% @doc Deletes the state and the timers of a server that doesn't answer. Returns the exit reason
 %% for the proxy. The request ids stay for a new virtual machine, which lets them expire; so a
-%% server with request ids is removed only if it had no state.
+%% server with request ids is removed only if it had no state. Its messages stay, too.
 -spec delete(store()) -> {ok, Reason :: term(), store()} | {error, term()}.
 delete(#store{id = Id} = Store) ->
     case quorate:recover_state(Id) of
-        {ok, {quorate_server, 1, #{state := _, requests := Requests}}, _} ->
-            delete(encoded(Requests), Store);
+        {ok, {quorate_server, 1, #{state := _, requests := Requests}} = Value, _} ->
+            delete(encoded(Requests), quorate_outbox_return:delete({ok, Value}), Store);
+        {ok, Value, _} -> delete(<<>>, quorate_outbox_return:delete({ok, Value}), Store);
         {error, Reason} when Reason =/= not_found -> {error, Reason};
-        _ -> delete(<<>>, Store)
+        _ -> delete(<<>>, #{}, Store)
     end.
 
 %% @doc Counts a failure of the timer that was running when the virtual machine ended.
@@ -170,14 +158,47 @@ crashed(_, _) ->
 
 %% Internals
 
+write({server_write, deleted, Timers, DeleteAfter}, Bytes, Outbox,
+      #store{server = {Storage, Module}} = Store) ->
+    Deleting = Store#store{server = {quorate_server_writer:delete_history(Storage), Module}},
+    case write({server_write, none, Timers, DeleteAfter}, Bytes, Outbox, Deleting) of
+        {ok, Written} -> {ok, Written};
+        {Refused, _} -> {Refused, Store}
+    end;
+write({server_write, State, Timers, DeleteAfter}, Bytes, Outbox,
+      #store{id = Id, server = {Storage, Module}} = Store) ->
+    Value = server_value(State, Bytes, Outbox),
+    Marked = lists:map(fun stored_timer/1, Timers),
+    All = maps:from_list([{?DELETE_AFTER, DeleteAfter} || DeleteAfter =/= none] ++ Marked),
+    case quorate_server_writer:write(Value, erlang:external_size(Value), All, Storage) of
+        {ok, Written} ->
+            ok = quorate_server_table:put_empty(Id, State =:= none),
+            {ok, Store#store{server = {Written, Module}}};
+        {refused, Reason} -> {{refused, Reason}, Store};
+        {unknown, Reason} -> exit({not_saved, Reason})
+    end.
+
+%% The timer of the outbox has only counts, which members and operators read.
+stored_timer(Timer) ->
+    [Key, At, Message | Rest] = tuple_to_list(Timer),
+    IsCount = fun(Count) -> is_integer(Count) andalso Count >= 0 andalso Count < 1 bsl 32 end,
+    case Key =:= quorate_untrusted:key(?OUTBOX) andalso quorate_untrusted:decode(Message) of
+        {ok, #{} = Given} ->
+            Counts = maps:with([jobs, messages, projections, held], Given),
+            {?OUTBOX, {At, maps:filter(fun(_, Count) -> IsCount(Count) end, Counts), 0}};
+        _ ->
+            {mark(Key), list_to_tuple([At, mark(Message) | Rest])}
+    end.
+
 publish(#store{id = Id, passed = Passed, taken = Taken} = Store) ->
     ok = quorate_server_table:put_passed(Id, Passed - Taken),
     Store.
 
-delete(Requests, Before) ->
-    case carry_out({server_write, deleted, [], none}, Requests, Before) of
+delete(Requests, Outbox, Before) ->
+    case write({server_write, deleted, [], none}, Requests, Outbox, Before) of
         {ok, #store{server = {Storage, _}} = Store} ->
-            {ok, case Requests =:= <<>> andalso not quorate_server_writer:has_pins(Storage) of
+            {ok, case Requests =:= <<>> andalso Outbox =:= #{}
+                     andalso not quorate_server_writer:has_pins(Storage) of
                      true -> {shutdown, quorate_delete};
                      false -> {isolated_vm, deleted}
                  end, Store};
@@ -205,13 +226,13 @@ follow(Id, #{found := Module} = Arguments, Storage) ->
         _:_ -> Storage % the server reports it
     end.
 
-server_value(State, Bytes) ->
+server_value(State, Bytes, Outbox) ->
     {Saved, Requests} = case State of
                             {Vsn, Size} ->
                                 {Front, Rest} = split_binary(Bytes, Size),
-                                {#{vsn => Vsn, state => quorate_untrusted:mark(Front)}, Rest};
+                                {Outbox#{vsn => Vsn, state => quorate_untrusted:mark(Front)}, Rest};
                             none ->
-                                {#{}, Bytes}
+                                {Outbox, Bytes}
                         end,
     {quorate_server, 1, case Requests of
                             <<>> -> Saved;

@@ -7,9 +7,10 @@
 %% A task sends its proxy `{quorate_isolated, {task, Pid, Result}}', or exits.
 -module(quorate_isolated_tasks).
 
--export([function/4, connection/4]).
+-export([function/4, connection/4, start/1, argument/2]).
 
--type result() :: {answer, term()} | {denied, Object :: binary()} | {socket, non_neg_integer()}.
+-type result() :: {answer, term()} | {denied, Object :: binary()} | {socket, non_neg_integer()}
+                | {forbidden, Module :: binary()}.
 -export_type([result/0]).
 
 -define(CONNECT_MAX_MS, 60000).
@@ -62,16 +63,14 @@ connection(Destination, Port, Ms, Policy) ->
         end
     end).
 
-%% Internals
-
+%% @doc Starts any other task.
+-spec start(fun(() -> result())) -> pid().
 start(Task) ->
     Proxy = self(),
     spawn_link(fun() -> tell(Proxy, Task()) end).
 
-tell(Proxy, Result) ->
-    Proxy ! {quorate_isolated, {task, self(), Result}},
-    ok.
-
+%% @doc Decodes a term from inside, which may have the atoms of these modules.
+-spec argument(binary(), [module()]) -> {ok, term()} | {error, quorate_untrusted:why()}.
 argument(Encoded, Modules) ->
     case quorate_untrusted:decode(Encoded) of
         {error, {unknown_atom, _}} ->
@@ -80,6 +79,12 @@ argument(Encoded, Modules) ->
         Decoded ->
             Decoded
     end.
+
+%% Internals
+
+tell(Proxy, Result) ->
+    Proxy ! {quorate_isolated, {task, self(), Result}},
+    ok.
 
 must({ok, Value}) -> Value;
 must({error, Reason}) -> throw({answer, {error, Reason}}).

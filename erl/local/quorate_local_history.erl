@@ -58,9 +58,11 @@ find(Stored, At, Options) ->
 
 %% @doc Returns the value with that version as its newest one.
 -spec revert(stored(), revert(), quorate:version(), Options :: map()) -> binary().
-revert(Stored, {Earlier, {State, Bytes}}, Version, Options) ->
+revert(Stored, {Earlier, {Old, Bytes}}, Version, Options) ->
     Now = os:system_time(millisecond),
     Before = quorate_history:open(Stored, quorate_history:limits(Options), Now),
+    {_, {Present, _}} = quorate_history:newest(Before),
+    State = quorate_outbox_return:replace_encoded(Old, Present),
     Timers = quorate_timers:restored(Now, quorate_timers:decode(Bytes)),
     {ok, Restored} = quorate_timers:encode(Timers),
     History = quorate_history:add({Version, Now}, {State, Restored},

@@ -8,7 +8,7 @@
 
 -define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
                      sleep_after, placement, history, timers, periodic_timers, patches, store,
-                     budget, app]).
+                     budget, app, outbox]).
 
 -spec id(term()) -> quorate:id().
 id(Id) when is_binary(Id), byte_size(Id) >= 1, byte_size(Id) =< 255 -> Id;
@@ -71,7 +71,8 @@ is_valid(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
 is_valid(Key, Value) when Key =:= conflict; Key =:= allow_move; Key =:= worker -> is_atom(Value);
 is_valid(Key, Value) when Key =:= limit; Key =:= seq; Key =:= required ->
     is_integer(Value) andalso Value > 0;
-is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= patches ->
+is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= patches;
+                          Key =:= outbox ->
     Value =:= true;
 is_valid(budget, Budget) ->
     case quorate_spec:check_budget(Budget) of

@@ -104,7 +104,8 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
             end,
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner, Record),
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
-        Begun = write(Kept, {Taken, Record, Given}, Able),
+        Held = hold_work(Kept, Beginning, Record, Given, Registered),
+        Begun = write(Kept, Held, {Taken, Record, Given}, Able),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
                    quorate_deadline:in(?RESTORE_MS)),
         _ = is_needless(Record, Other, Kept, Owner) andalso
@@ -188,11 +189,11 @@ saved({ok, {quorate_server, 1, #{} = Value}}, #{how := resolve})
 saved(State, _) ->
     State.
 
-%% A server adds the options `timers' and `periodic_timers' when it needs them, also for the timers
-%% of a copy. A sandbox that has just come with a merge has the options of its copy.
+%% A server adds the options `timers', `periodic_timers' and `outbox' when it needs them, also for
+%% a copy. A sandbox that has just come with a merge has the options of its copy.
 allow_timers(_, none, #{how := take, recovered := {undefined, _}} = Beginning) ->
     {none, Beginning};
-allow_timers({value, {ok, {quorate_server, _, _}}}, Chain, Beginning) ->
+allow_timers({value, {ok, {quorate_server, _, _}} = Value}, Chain, Beginning) ->
     #{id := Id, epoch := Epoch, options := Options} = Beginning,
     Whole = try Chain =:= none andalso not is_map_key(timers, Options)
                 andalso read_copy(Beginning#{chain => none}) of
@@ -202,7 +203,8 @@ allow_timers({value, {ok, {quorate_server, _, _}}}, Chain, Beginning) ->
                 throw:unsupported -> none
             end,
     Timers = quorate_chain_copy:timers(Whole),
-    Needed = [timers || map_size(Timers) > 0]
+    HasOutbox = quorate_outbox_return:has_outbox(Value),
+    Needed = [timers || HasOutbox orelse map_size(Timers) > 0] ++ [outbox || HasOutbox]
              ++ [periodic_timers || quorate_timers:has_periodic(Timers)],
     case Needed -- maps:keys(Options) of
         [] ->
@@ -358,20 +360,51 @@ with_timers(State, #{id := Id, chain := _}) ->
 with_timers(State, _) ->
     State.
 
-write(Kept, {Chain, Record, Given}, #{chain := Store, how := How}) ->
+%% Returns the value to write in place of the kept one, if an outbox needs that. A server that has
+%% just come with a merge has lost no write.
+hold_work(_, #{how := take}, #{about := #{guest := _}}, Given, Registered)
+  when Registered =:= undefined; Registered =:= Given ->
+    same;
+hold_work(Kept, #{how := How}, Record, Given, Registered) ->
+    Winner = case {Kept, is_revert(Record)} of
+                 {{value, Value}, _} -> Value;
+                 {registered, true} when Given =:= undefined -> Given;
+                 {registered, _} -> Registered
+             end,
+    Held = case {How, Winner} of
+               {take, Given} -> quorate_outbox_return:replace(Given, Registered);
+               {take, _} -> Winner;
+               {resolve, Registered} -> quorate_outbox_return:add_loser(Registered, Given);
+               {resolve, Given} -> quorate_outbox_return:add_loser(Given, Registered);
+               {resolve, _} ->
+                   Merged = quorate_outbox_return:replace(Winner, undefined),
+                   quorate_outbox_return:add_loser(quorate_outbox_return:add_loser(Merged, Given),
+                                                   Registered)
+           end,
+    case Held of
+        Winner -> same;
+        _ -> Held
+    end.
+
+write(Kept, Held, {Chain, Record, Given}, #{chain := Store, how := How}) ->
     %% A copy without a state replaces a state only in a revert, where the history keeps both.
     IsTaken = Chain =/= none
         andalso (Kept =:= {value, Given} orelse is_revert(Record)
                  orelse (How =:= take andalso quorate_chain_store:version(Store) =:= undefined)),
-    Put = case {IsTaken, Kept} of
-              {true, _} -> quorate_chain_copy:take(Chain, maps:get(about, Record), Store);
-              {_, {value, {ok, State}}} -> quorate_chain_copy:merge(State, Chain, Store);
-              {_, registered} -> {ok, Store}
+    Change = maps:from_list([{state, quorate_chain_store:encode(New)} || {ok, New} <- [Held]]),
+    Put = case {IsTaken, Kept, Held} of
+              {true, _, _} -> quorate_chain_copy:take(Chain, map_get(about, Record), Change, Store);
+              {_, registered, same} -> {ok, Store};
+              {_, registered, _} -> quorate_chain_store:put(Change, Store);
+              {_, {value, {ok, State}}, same} -> quorate_chain_copy:merge(State, Chain, Store);
+              {_, _, {ok, State}} -> quorate_chain_copy:merge(State, Chain, Store)
           end,
     {chain, flush(Put, ?CALL_MS)};
-write(registered, _, #{recovered := Recovered}) ->
+write(_, {ok, _} = Held, Copy, Beginning) ->
+    write({value, Held}, same, Copy, Beginning);
+write(registered, same, _, #{recovered := Recovered}) ->
     Recovered;
-write({value, {ok, State}}, _, #{id := Id, epoch := Epoch}) ->
+write({value, {ok, State}}, same, _, #{id := Id, epoch := Epoch}) ->
     %% Continues the numbering of the writes from this node.
     {ok, #{version := Version}} =
         carry(fun(Ms) -> quorate_writer:write(Id, Epoch, State, #{timeout => Ms}) end,

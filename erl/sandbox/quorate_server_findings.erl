@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The servers whose timers keep failing, or that can't load, as this node has seen them. The
+%% @doc The servers with problems of timers, outboxes or loads, as this node has seen them. The
 %% agent sends a summary with its keep-alives, from which the member makes the findings
-%% `timers_failing' and `servers_not_loading'.
+%% of the same names.
 %%
 %% Such a server may sleep between its attempts, and wake on another node. So an entry outlives the
 %% process, until the cluster shows that the server is deleted or has run elsewhere.
@@ -14,11 +14,11 @@
 
 -export_type([kind/0]).
 
--type kind() :: timer | load.
+-type kind() :: timer | load | work | held | projection.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load]).
+-define(KINDS, [timer, load, work, held, projection]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -58,12 +58,13 @@ clear(Id, Kind) ->
 
 %% @doc Returns the keys for a keep-alive: for each problem the number of servers, and the first
 %% ids with their reasons.
--spec summary() -> #{timers_failing | servers_not_loading =>
-                         {pos_integer(), [{quorate:id(), binary()}]}}.
+-spec summary() -> #{Finding :: atom() => {pos_integer(), [{quorate:id(), binary()}]}}.
 summary() ->
     Examples = [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}],
     maps:from_list([{Key, {max(length(First), ets:info(table(Kind), size)), First}}
-                    || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load}],
+                    || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load},
+                                       {work_failing, work}, {work_held, held},
+                                       {projections_lagging, projection}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
 
 -spec init([]) -> {ok, positions()}.
@@ -89,6 +90,9 @@ handle_info(_, Positions) ->
 %% Internals
 
 table(timer) -> quorate_timers_failing;
+table(work) -> quorate_work_failing;
+table(held) -> quorate_work_held;
+table(projection) -> quorate_projections_lagging;
 table(load) -> quorate_servers_not_loading.
 
 check_later(Positions) ->

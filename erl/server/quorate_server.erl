@@ -23,6 +23,7 @@
 %% <li>An idle server sleeps, and the next call wakes it.</li>
 %% <li>No exit reason deletes a state; only {@link delete/1}, a callback and `delete_after' do.</li>
 %% <li>Timers are saved with the state, wake the server, and change the state once.</li>
+%% <li>Jobs, messages and projections are saved with the state, and repeated after failures.</li>
 %% <li>A call with `request_id' is retried across a failover, and takes effect once.</li>
 %% </ul>
 %%
@@ -34,11 +35,14 @@
 -export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, peek/1, peek/2]).
 -export([stream/1, stream/2, next/1]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
+-export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
+         reproject/1]).
 -export([id/1, request_id/0, outcome/1]).
 -export([start_link/2]).
 
 -export_type([server/0, key/0, options/0, call_options/0, request_id/0, from/0, action/0,
               context/0, reason/0, result/1, call_result/0]).
+-export_type([servers/0, job/0, work/0, attempt_options/0]).
 
 -export_type([notice/0, stream/0]).
 
@@ -56,14 +60,15 @@
                      store => members | postgres,
                      profile => atom(), placement => quorate:placement(),
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
-                     isolation => quorate:policy(),
+                     isolation => quorate:policy(), project => boolean(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
 %% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
 %% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
 %% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. `delete_after': the
-%% state is deleted after this many ms without a call or a cast. The rest is as in
-%% {@link quorate:options()}.
+%% state is deleted after this many ms without a call or a cast. `project':
+%% `project(Key, {changed, View} | deleted, Version)' gets the newest view, and returns `ok'.
+%% The rest is as in {@link quorate:options()}.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
                           create => boolean(), traceparent => term()}.
 %% `request_id => true' generates an id. With `create => false' a key without a saved state
@@ -76,6 +81,10 @@
                 | {publish, Event :: term()}
                 | {after_save, fun(() -> term())}
                 | {async, Name :: term(), fun(() -> term())}
+                | {job, Name :: term(), {module(), atom(), [term()]}}
+                | {job, Name :: term(), {module(), atom(), [term()]}, attempt_options()}
+                | {send, server(), Message :: term()}
+                | {send, server(), Message :: term(), attempt_options()}
                 | {cancel_task, Name :: term()}
                 | {timer, Name :: term(), quorate:timer_time() | {every, Ms :: pos_integer()},
                    Payload :: term()}
@@ -84,6 +93,18 @@
 %% server. `async' runs in a process of its own, and `handle_async/3' gets the result, unless
 %% `cancel_task' ends it. `timer' sets or replaces a durable timer for `handle_timer/3', in the same
 %% write as the state, and `cancel' removes it. With `every' the timer repeats.
+%% `job' and `send' are saved in that write too. A job is attempted until its result is saved, for
+%% `handle_async/3'. A message changes its receiver's state once, through `handle_cast/2'.
+-type attempt_options() :: [{max_attempts, pos_integer()}] | #{max_attempts => pos_integer()}.
+%% The default is 5.
+-type job() :: #{id := binary(), attempt := pos_integer()}.
+-type work() :: #{kind := job | message | projection, status := running | waiting | held,
+                  since := integer(), failures := non_neg_integer(), at => integer(),
+                  reason => binary(), name => term(), id => binary(), call => term(),
+                  attempts => non_neg_integer(), to => term(), message => term()}.
+%% `waiting': for the next attempt at the Unix time `at', after a failure of the kind `reason'. The
+%% terms of an isolated server need {@link quorate:decode_isolated/1}.
+-type servers() :: server() | quorate:id() | module() | all.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
                 | {not_saved, term()} | expired | reply_lost | isolated | {deadlock, [quorate:id()]}
@@ -106,12 +127,15 @@
 -callback handle_info(Message :: term(), State) -> result(State).
 -callback handle_async(Name :: term(), {ok, term()} | {exit, term()}, State) -> result(State).
 -callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State) | delete.
+-callback handle_undelivered(To :: {module(), binary()}, Message :: term(), Reason :: term(),
+                             State) -> result(State).
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
 
 -optional_callbacks([view/1]).
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
+-optional_callbacks([handle_undelivered/4]).
 
 -define(REVERT_MS, 60000).
 
@@ -210,7 +234,7 @@ history(Server) -> with_id(Server, fun quorate:state_history/1).
 %% @doc Returns an earlier state, as `save/1' made it; see {@link quorate:state_at/3}.
 -spec state_at(server(), quorate:at()) -> {ok, term(), quorate:state_version()} | {error, reason()}.
 state_at(Server, At) ->
-    case with_id(Server, fun(Id) -> quorate:state_at(Id, At) end) of
+    case with_id(Server, fun(Id) -> value_at(Id, At) end) of
         {ok, Value, Version} ->
             case quorate_server_value:saved(Value) of
                 {ok, Saved} -> {ok, Saved, Version};
@@ -262,6 +286,43 @@ revert_to_version(Server, At, Options) ->
 -spec timers(server()) -> {ok, [quorate:timer()]} | {error, reason()}.
 timers(Server) -> with_id(Server, fun quorate:timers/1).
 
+%% @doc In a job, returns its id, which is the same in each attempt, and the number of this attempt.
+-spec job() -> job() | undefined.
+job() -> quorate_server_jobs:current().
+
+%% @doc Lists the unfinished jobs, messages and projection of a server, the oldest first, without
+%% waking it.
+-spec work(server() | quorate:id()) -> {ok, [work()]} | {error, reason()}.
+work(Server) -> quorate_server_work:list(Server).
+
+%% @doc Lists the ids of the servers that hold work of an earlier state. Reads each server's state,
+%% and wakes none.
+-spec held_work(servers()) -> {ok, [quorate:id()]} | {error, reason()}.
+held_work(Servers) -> quorate_server_work:held(Servers).
+
+%% @equiv release_work(Servers, held)
+-spec release_work(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
+release_work(Servers) -> release_work(Servers, held).
+
+%% @doc Attempts the work with this status now, and returns its count. Held work may have been
+%% carried out before.
+-spec release_work(servers(), held | waiting) -> {ok, non_neg_integer()} | {error, reason()}.
+release_work(Servers, Status) -> quorate_server_work:change(release, Servers, Status).
+
+%% @equiv discard_work(Servers, held)
+-spec discard_work(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
+discard_work(Servers) -> discard_work(Servers, held).
+
+%% @doc Drops the work with this status without a callback, and returns its count. Of the waiting
+%% messages to one receiver it drops only the first.
+-spec discard_work(servers(), held | waiting) -> {ok, non_neg_integer()} | {error, reason()}.
+discard_work(Servers, Status) -> quorate_server_work:change(discard, Servers, Status).
+
+%% @doc Has `project/3' called again for one server or all servers of a module, with a new version.
+%% Wakes each server, and returns once all have saved that request.
+-spec reproject(module() | server()) -> ok | {error, reason()}.
+reproject(Servers) -> quorate_server_work:reproject(Servers).
+
 %% @doc Returns the Unix time in ms by which timers fire. `Quorate.Case' can advance it in a test.
 -spec now() -> integer().
 now() -> quorate_server_table:now().
@@ -294,6 +355,27 @@ outcome(_) -> no_effect.
 start_link(Arguments, Context) -> quorate_server_process:start_link(Arguments, Context).
 
 %% Internals
+
+%% The outbox adds versions with the same state, which `previous' skips.
+value_at(Id, previous) ->
+    case {quorate:state_at(Id, latest), quorate:state_history(Id)} of
+        {{ok, {quorate_server, _, #{outbox := _}} = Value, #{version := Latest}}, {ok, Rows}} ->
+            first_other(Id, quorate_server_value:saved(Value),
+                        [Version || #{version := Version} <- Rows, Version < Latest]);
+        _ ->
+            quorate:state_at(Id, previous)
+    end;
+value_at(Id, At) ->
+    quorate:state_at(Id, At).
+
+first_other(_, _, []) ->
+    {error, not_found};
+first_other(Id, Saved, [Version | Earlier]) ->
+    Answer = quorate:state_at(Id, Version),
+    case [quorate_server_value:saved(Value) || {ok, Value, _} <- [Answer]] of
+        [Saved] -> first_other(Id, Saved, Earlier);
+        _ -> Answer
+    end.
 
 with_id(Server, Fun) ->
     case quorate_server_options:address(Server) of

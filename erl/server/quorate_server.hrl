@@ -6,6 +6,8 @@
 %% `{error, Reason}', or `{retry, Reason}' if the request didn't run and may succeed soon. A cast
 %% is `{?REQUEST, Request, Meta}'.
 -define(REQUEST, '$quorate_server').
+%% The tag of the messages for a server's outbox, and the key of its durable timer.
+-define(OUTBOX, '$outbox').
 
 %% With these reasons a server exits after it has answered every request that it has read. So a
 %% caller that sees one of them knows that its request didn't run.

@@ -9,6 +9,13 @@
 
 -export([run/4, carry_out/3, commit/1]).
 
+-export_type([run/0]).
+
+%% Loads the state, and runs a callback with these arguments before it.
+-type run() :: fun((atom(), [term()], quorate_server_callback:context(), #server{}) ->
+                       {{ok, quorate_server_callback:result()} | {error | retry, term()},
+                        #server{}}).
+
 -import(quorate_server_batch,
         [put_state/2, delete/1, effect/3, answer/3, answer_later/3, revoke_replies/1]).
 
@@ -25,6 +32,11 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
                     Nested -> committed(Nested)
                 end,
     case {Result, Committed} of
+        {{ok, {_, _, [_ | _] = Actions}}, {ok, Server}} ->
+            case quorate_server_outbox:admit(What, Actions, Server) of
+                ok -> {Result, Server};
+                Full -> {Full, revoke_replies(Server)}
+            end;
         {{ok, _}, {ok, Server}} -> {Result, Server};
         {_, {ok, Server}} -> {Result, revoke_replies(Server)};
         {_, {{error, Reason}, Server}} -> {{error, {not_saved, Reason}}, revoke_replies(Server)}
@@ -43,6 +55,10 @@ carry_out({_, Next, Actions}, Meta, Server) ->
                    ({reply, From, Reply}, S) -> answer({From, plain}, {ok, Reply}, S);
                    ({timer, _, _, _} = Timer, S) -> quorate_server_timers:action(Timer, S);
                    ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);
+                   ({job, _, _, _} = Job, S) -> quorate_server_jobs:add(Job, Meta, S);
+                   ({send, _, _, _, _} = Send, S) -> quorate_server_messages:add(Send, S);
+                   (Task, S) when element(1, Task) =:= async; element(1, Task) =:= cancel_task ->
+                        effect(Task, Meta, quorate_server_jobs:cancel(element(2, Task), S));
                    (Effect, S) -> effect(Effect, Meta, S)
                 end, Changed, Actions).
 

@@ -7,12 +7,16 @@
 -include("quorate_server_process.hrl").
 
 -export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
--export([change_timers/2, has_state/1]).
+-export([open/1, change_timers/2, has_state/1]).
 -export([answer/3, answer/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 
 %% The default timeout of a call.
 -define(CALL_MS, 5000).
+
+%% @doc Begins a batch, unless one is open.
+-spec open(#server{}) -> #server{}.
+open(#server{data = Data} = Server) -> change(Data, Server).
 
 %% @doc Begins a batch if the state differs.
 -spec put_state(term(), #server{}) -> #server{}.
@@ -124,7 +128,7 @@ write(State, #server{data = Data}) ->
     quorate_server_value:write(State, Data#data.requests, How, Data#data.store).
 
 explain(unsupported) ->
-    "; its options or timers need a newer cluster version: finish the upgrade";
+    "; its options, timers or outbox need a newer cluster version: finish the upgrade";
 explain(_) ->
     "".
 

@@ -4,17 +4,20 @@
 %% without letting an exception through, and with its result checked.
 -module(quorate_server_callback).
 
--export([become/4, run/3, result/3, start_task/1, describe/1]).
+-export([become/4, run/3, result/3, start_task/2, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
 %% Of the process on whose behalf the code runs.
 -type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
 -type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
-                   [quorate_server:action()]}.
+                   [quorate_server:action() | stored_action()]}.
+-type stored_action() :: {job, Name :: term(), Call :: binary(), MaxAttempts :: pos_integer()}
+                       | {send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}.
 -type exception() :: {exception, error | exit | throw, term(), erlang:stacktrace()}.
 
 -define(LOG_CHARACTERS, 4000).
+-define(ATTEMPTS, 5).
 
 %% @doc Labels the calling process for Logger, Observer and crash reports. Callbacks that no
 %% process of this node has asked for get the test of the scope as their `$callers'.
@@ -57,15 +60,15 @@ result(Module, Callback, Returned) ->
             lists:keymember(timer, 1, Actions)
                 andalso not erlang:function_exported(Module, handle_timer, 3)
                 andalso error({missing_callback, {Module, handle_timer, 3}}),
-            Result;
+            setelement(3, Result, [for_outbox(Action, Module) || Action <- Actions]);
         error ->
             bad(Module, Callback, Returned)
     end.
 
 %% @doc Starts a linked task with the context of the calling process, which gets the message
 %% `{?MODULE, Task, {ok, Value} | {exit, Reason}}'.
--spec start_task(fun(() -> term())) -> pid().
-start_task(Fun) ->
+-spec start_task(async | job | project, fun(() -> term())) -> pid().
+start_task(What, Fun) ->
     Scope = quorate_server_table:scope(),
     Context = quorate_trace:pass_on(quorate_trace:current(),
                                     #{caller => self(), callers => callers(get('$callers')),
@@ -75,9 +78,9 @@ start_task(Fun) ->
     Identity = quorate_server_telemetry:identity(),
     spawn_link(fun() ->
                        ok = quorate_server_telemetry:identify(Identity),
-                       _ = put('$process_label', {async, Label}),
+                       _ = put('$process_label', {What, Label}),
                        ok = quorate_server_table:adopt_scope(Scope),
-                       Server ! {?MODULE, self(), task_result(run(async, Context, Fun))}
+                       Server ! {?MODULE, self(), task_result(run(What, Context, Fun))}
                end).
 
 %% @doc Returns the text for an exception, in Elixir's words where Elixir runs.
@@ -176,7 +179,36 @@ are_actions([{timer, _, Time, _} | Rest]) ->
     quorate_timers:time(Time, os:system_time(millisecond)) =/= error andalso are_actions(Rest);
 are_actions([{cancel, _} | Rest]) -> are_actions(Rest);
 are_actions([{cancel_task, _} | Rest]) -> are_actions(Rest);
+are_actions([{Kind, To, What} | Rest]) when Kind =:= job; Kind =:= send ->
+    are_actions([{Kind, To, What, []} | Rest]);
+are_actions([{job, _, {M, F, Args}, Options} | Rest])
+  when is_atom(M), is_atom(F), length(Args) >= 0 ->
+    max_attempts(Options) =/= error andalso are_actions(Rest);
+are_actions([{send, {Module, _}, _, Options} | Rest]) when is_atom(Module) ->
+    max_attempts(Options) =/= error andalso are_actions(Rest);
 are_actions(_) -> false.
+
+max_attempts([]) -> ?ATTEMPTS;
+max_attempts([{max_attempts, Max}]) when is_integer(Max), Max > 0 -> Max;
+max_attempts(#{} = Options) -> max_attempts(maps:to_list(Options));
+max_attempts(_) -> error.
+
+for_outbox({Kind, To, What}, Module) when Kind =:= job; Kind =:= send ->
+    for_outbox({Kind, To, What, []}, Module);
+for_outbox({job, Name, Call, Options}, Module) ->
+    erlang:function_exported(Module, handle_async, 3)
+        orelse error({missing_callback, {Module, handle_async, 3}}),
+    {job, Name, quorate_untrusted:encode(Call), max_attempts(Options)};
+for_outbox({send, {Module, _} = To, Message, Options}, _) ->
+    Bytes = quorate_untrusted:encode(Message),
+    case quorate_server_delivery:address(To, Bytes) of
+        {ok, Id, Key} ->
+            {send, Id, quorate_untrusted:encode({Module, Key}), Bytes, max_attempts(Options)};
+        {error, Reason} ->
+            error({cannot_send, To, Reason})
+    end;
+for_outbox(Action, _) ->
+    Action.
 
 -spec bad(module(), atom(), term()) -> no_return().
 bad(Module, Callback, Returned) ->

@@ -6,7 +6,7 @@
 
 -include("quorate_server.hrl").
 
--export([call/3, cast/3, delete/2]).
+-export([call/3, cast/3, delete/2, outbox/4]).
 -export([deliver/3]).
 
 -define(TIMEOUT_MS, 5000).
@@ -24,7 +24,7 @@
 -define(LOOK_MS, 100).
 
 -record(call, {address :: quorate_server_options:address(),
-               body :: {call | cast, term()} | delete,
+               body :: {call | cast | outbox, term()} | delete,
                meta :: map(),
                until :: integer(),
                traceparent = none :: term(),
@@ -48,6 +48,18 @@ cast(Server, Request, Options) ->
 -spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
 delete(Server, Options) ->
     without_reply(request(Server, delete, Options, [timeout])).
+
+%% @doc Makes a request to the outbox of a server (quorate_server_operations). `unsupported': its
+%% worker has an earlier release.
+-spec outbox(quorate_server_options:address(), term(), Creates :: boolean(), pos_integer()) ->
+          {ok, term()} | {error, quorate_server:reason()}.
+outbox(#{module := Module} = Address, Operation, Creates, Ms) ->
+    case attempt(#call{address = Address, body = {outbox, Operation},
+                       meta = #{module => Module, create => Creates},
+                       until = quorate_deadline:in(Ms)}) of
+        {error, expired} -> {error, unsupported};
+        Answer -> Answer
+    end.
 
 %% @doc Sends a cast on the node of its server, unless the mailbox is full.
 -spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
@@ -184,7 +196,10 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
             end
     end;
 send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
-    Request = {?REQUEST, Body, Meta},
+    Request = case Body of
+                  {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
+                  _ -> {?REQUEST, Body, Meta}
+              end,
     case quorate_lookup:own_child(Id) of
         undefined ->
             %% The caller may be the start of an application, which a server must not wait for.
@@ -244,7 +259,7 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
         {ok, Options} ->
             {Spec, Given} = quorate_server_options:sandbox(Address, Options),
             Timeout = max(1, left(Call)),
-            case quorate:ensure_sandbox(Id, Spec, Given#{timeout => Timeout}) of
+            case quorate:ensure_sandbox(Id, Spec, (needed(Call, Given))#{timeout => Timeout}) of
                 %% At once: a server without a state is removed when it is idle.
                 {ok, _} -> started(create, Call);
                 {error, no_capacity} -> await_capacity(create, no_capacity, Call);
@@ -263,6 +278,10 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
         {error, Reason} ->
             give_up(Reason, Call)
     end.
+
+%% A server that a message creates has to start on a worker with outboxes.
+needed(#call{body = {outbox, _}}, Options) -> Options#{timers => true, outbox => true};
+needed(_, Options) -> Options.
 
 wake(#call{address = #{id := Id}} = Call) ->
     case quorate_client:wake(Id, #{timeout => max(1, left(Call))}) of

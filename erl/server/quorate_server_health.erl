@@ -1,16 +1,17 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Tells quorate_server_findings when a server's timers keep failing or its state can't be
-%% loaded, and when that is over. A part of the server's process. What it knows is in the process
+%% @doc Tells quorate_server_findings of the problems of a server's timers, outbox and load, and
+%% when they are over. A part of the server's process. What it knows is in the process
 %% dictionary, because the rollback of a batch must not undo it.
 -module(quorate_server_health).
 
 -include("quorate_server_process.hrl").
 
--export([timer_failed/1, loaded/3, waits/2]).
+-export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
 
-%% After this many failures in a row a timer is reported.
+%% After this many failures in a row a timer or an item of the outbox is reported.
 -define(FAILURES_MIN, 3).
+-define(LAG_MS, 60000).
 %% The reason of a timer's last failure, while any timer has failures.
 -define(TIMER, '$quorate_timer_failure').
 %% What was reported of it.
@@ -47,7 +48,40 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
             end
     end.
 
+%% @doc Looks at the outbox after a change.
+-spec outbox(Now :: integer(), quorate_outbox:outbox(), quorate:id()) -> ok.
+outbox(Now, Outbox, Id) ->
+    Items = quorate_outbox:items(Outbox),
+    Problems = maps:from_list([Found || {Key, Item} <- Items, Found <- problem(Now, Key, Item)]),
+    _ = is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined andalso
+        logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which "
+                       "may have been carried out before; call release_work or discard_work",
+                       [Id, quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items])]),
+    lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
+                  end, [work, held, projection]).
+
+%% @doc Notes that the outbox can't be saved.
+-spec outbox_refused(Reason :: term(), quorate:id()) -> ok.
+outbox_refused(Reason, Id) ->
+    tell({?MODULE, work}, quorate_reason:kind({not_saved, Reason}), Id, work).
+
 %% Internals
+
+problem(_, Key, #{at := held}) ->
+    [{held, kind(Key)}];
+problem(Now, Key, #{failures := Failures, since := Since, at := At, reason := Reason})
+  when Failures >= ?FAILURES_MIN; is_integer(At), At - Now > ?LAG_MS;
+       Key =:= project, Now - Since >= ?LAG_MS ->
+    case Key of
+        project -> [{projection, Reason}];
+        _ -> [{work, <<(kind(Key))/binary, ": ", Reason/binary>>}]
+    end;
+problem(_, _, _) ->
+    [].
+
+kind(project) -> <<"projection">>;
+kind({job, _}) -> <<"job">>;
+kind({send, _, _}) -> <<"message">>.
 
 failing(Failures, Reason, Id) ->
     _ = put(?TIMER, Reason),

@@ -20,7 +20,10 @@ start(Creator, #server{id = Id, arguments = Arguments} = Server) ->
     case erlang:function_exported(Module, resume, 2)
         orelse quorate_server_callback:run(options, #{}, Read) of
         true -> element(2, load(Creator, Server));
-        {ok, {ok, Options}} -> Server#server{options = Options};
+        {ok, {ok, Options}} ->
+            #data{store = Store} = Data = Server#server.data,
+            Server#server{options = Options,
+                          data = Data#data{store = quorate_server_value:project(Options, Store)}};
         _ -> Server
     end.
 

@@ -24,14 +24,14 @@
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
                       history => false, budget => #{}}).
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers, store, budget, isolation, app]).
--define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
+                  history, timers, store, budget, isolation, app, outbox]).
+-define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after, project]).
 
 %% @doc Returns the options of a module, with defaults.
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
 read(Module) ->
     case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
-        true -> with_timers(Module, in_app(Module, check(given(Module))));
+        true -> with_timers(Module, with_outbox(Module, in_app(Module, check(given(Module)))));
         false -> {error, {no_code, Module}}
     end.
 
@@ -117,10 +117,24 @@ in_app(Module, {ok, #{app := App}} = Checked) ->
 in_app(_, Checked) ->
     Checked.
 
+%% Workers without outboxes can't read these options. Other servers add `outbox' when they need it.
+with_outbox(Module, {ok, #{project := true} = Options}) ->
+    case erlang:function_exported(Module, project, 3) of
+        true -> {ok, Options#{outbox => true}};
+        false -> {error, {badarg, project}}
+    end;
+with_outbox(_, {ok, #{isolation := Policy} = Options}) ->
+    case quorate_policy:parse(Policy) of
+        {ok, #{send := _}} -> {ok, Options#{outbox => true}};
+        _ -> {ok, Options}
+    end;
+with_outbox(_, Checked) ->
+    Checked.
+
 %% The first timer would add this option, too, but with one more round trip.
 with_timers(Module, {ok, Options}) ->
     case erlang:function_exported(Module, handle_timer, 3)
-         orelse is_map_key(delete_after, Options) of
+         orelse is_map_key(delete_after, Options) orelse is_map_key(outbox, Options) of
         true -> {ok, Options#{timers => true}};
         false -> {ok, Options}
     end;
@@ -128,6 +142,7 @@ with_timers(_, Error) ->
     Error.
 
 is_on(isolation, false) -> false;
+is_on(project, false) -> false;
 is_on(history, false) -> false;
 is_on(delete_after, infinity) -> false;
 is_on(_, _) -> true.
@@ -183,7 +198,8 @@ is_valid(isolation, Policy) ->
     Policy =:= false orelse element(1, quorate_policy:parse(Policy)) =:= ok;
 is_valid(budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
 is_valid(app, App) -> is_atom(App) andalso App =/= nil andalso App =/= undefined;
-is_valid(timers, Value) -> Value =:= true;
+is_valid(Key, Value) when Key =:= timers; Key =:= outbox -> Value =:= true;
+is_valid(project, Value) -> is_boolean(Value);
 is_valid(delete_after, Ms) ->
     Ms =:= infinity orelse (is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 42);
 is_valid(sleep_after, Ms) ->

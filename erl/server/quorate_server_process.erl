@@ -63,17 +63,11 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     loop(arm(quorate_server_loader:start(Creator, Server))).
 
 -spec loop(#server{}) -> no_return().
-loop(#server{batch = none, effects = [], options = #{sleep_after := SleepAfter}} = Before) ->
-    Server = keep_awake(Before),
-    HasRung = quorate_server_timers:has_rung(Server),
-    ok = quorate_server_idle:waits(is_working(Server), Server),
-    receive
-        Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
-    after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
-        case HasRung of
-            true -> ok = quorate_server_use:busy(), loop(ring(Server));
-            false -> proc_lib:hibernate(?MODULE, loop, [Server])
-        end
+loop(#server{batch = none, effects = []} = Before) ->
+    case quorate_server_dispatch:step(fun callback/4, Before) of
+        idle -> await_message(Before);
+        #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));
+        Server -> loop(Server)
     end;
 loop(#server{batch = #batch{count = Count, began = Began} = Batch} = Server) ->
     case Count < ?BATCH_MAX andalso quorate_deadline:now_ms() - Began < ?BATCH_MS
@@ -109,6 +103,20 @@ system_code_change(Server, _, _, _) -> {ok, Server}.
 
 %% Internals: messages
 
+-spec await_message(#server{}) -> no_return().
+await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
+    Server = keep_awake(Before),
+    HasRung = quorate_server_timers:has_rung(Server),
+    ok = quorate_server_idle:waits(is_working(Server), Server),
+    receive
+        Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
+    after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
+        case HasRung of
+            true -> ok = quorate_server_use:busy(), loop(ring(Server));
+            false -> proc_lib:hibernate(?MODULE, loop, [Server])
+        end
+    end.
+
 %% Callers that have just got their replies may be about to call again.
 next_message() ->
     receive Message -> {ok, Message}
@@ -133,6 +141,12 @@ handle({'$gen_cast', Request}, Server) ->
     touch(unless_full(handle_cast, Request, Server));
 handle({{?LATER, Ticket}, Reply}, Server) ->
     answer_later(Ticket, Reply, Server);
+handle({Tag, Pid, Result}, #server{attempts = #attempts{running = Running}} = Server)
+  when is_map_key(Pid, Running), Tag =:= quorate_server_callback orelse Tag =:= 'EXIT' ->
+    quorate_server_dispatch:done(Pid, case Tag of 'EXIT' -> {exit, Result}; _ -> Result end,
+                                 Server);
+handle({?OUTBOX, Event}, Server) ->
+    quorate_server_dispatch:event(Event, Server);
 handle({quorate_server_callback, Task, Result}, Server) ->
     task_done(Task, Result, Server);
 handle({'EXIT', Parent, _}, #server{parent = Parent} = Server) ->
@@ -195,7 +209,11 @@ request(tasks, Caller, _, Before) ->
     answer(Caller, {ok, map_size(Server#server.tasks)}, Server);
 request({clock, Offset}, Caller, _, Server) ->
     ok = quorate_server_table:put_offset(Offset),
-    answer(Caller, {ok, ok}, ring(Server));
+    answer(Caller, {ok, ok}, quorate_server_dispatch:join_batch(ring(Server)));
+request({call, Operation}, Caller, #{id := {?OUTBOX, 0}} = Meta, Before) ->
+    {Answer, Server} = quorate_server_operations:handle(Operation, maps:with([module], Meta),
+                                                        fun callback/4, Before),
+    answer(Caller, Answer, Server);
 request({call, Request}, Caller, Meta, Server) ->
     case is_full(Server) of
         true -> ok = send(Caller, {error, busy}), Server;
@@ -269,6 +287,7 @@ task_done(Task, Result, Before) ->
                   false -> Before
               end,
     case quorate_server_tasks:take(Task, Settled) of
+        {_, #{job := Job}, Server} -> quorate_server_jobs:done(Job, Result, Server);
         {Name, Meta, Server} -> notify(handle_async, [Name, Result], Meta, Server);
         error -> Settled
     end.
@@ -392,6 +411,8 @@ run_effect({{publish, _}, _}, Server) ->
 run_effect({{async, Name, Fun}, Meta}, Server) ->
     Run = fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
     quorate_server_tasks:start(Name, Run, Meta, Server);
+run_effect({{job, Job}, Meta}, Server) ->
+    quorate_server_jobs:start(Job, Meta, Server);
 run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
@@ -418,6 +439,8 @@ keep_awake(Server) ->
     Server.
 
 is_working(#server{alarm = {paused, _, _}}) -> true;
+is_working(#server{attempts = #attempts{running = Running, paused_until = Paused}})
+  when map_size(Running) > 0; Paused =/= none -> true;
 is_working(#server{tasks = Tasks, waiting = Waiting}) -> map_size(Tasks) + map_size(Waiting) > 0.
 
 is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->
@@ -440,6 +463,7 @@ remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDelet
 remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
     case IsDue andalso is_removable(Server) andalso not is_working(Server)
         andalso quorate_server_requests:is_empty(Requests)
+        andalso quorate_server_outbox:is_done(Server)
         andalso not quorate_server_value:has_pins(Store) of
         true -> exit(?REMOVED);
         false -> Server
@@ -447,6 +471,7 @@ remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Ser
 
 -spec stop(term(), #server{}) -> no_return().
 stop(Reason, #server{id = Id} = Server) ->
-    _ = abandon_waiting(shutdown, quorate_server_tasks:cancel_all("stops", settle(Server))),
+    Saved = quorate_server_dispatch:stop(settle(Server)),
+    _ = abandon_waiting(shutdown, quorate_server_tasks:cancel_all("stops", Saved)),
     ok = quorate_server_table:delete(Id),
     exit(Reason).

@@ -29,6 +29,16 @@
                 count = 0 :: non_neg_integer(),
                 replies = [] :: [{caller(), term(), ran()}]}). % newest first
 
+%% What the process knows of its outbox beside the stored value. Times are monotonic.
+-record(attempts, {running = #{} :: #{pid() => {quorate_outbox:key() | senders, About :: term()}},
+                   confirmations = #{} :: #{quorate_outbox:key() =>
+                                                {Receiver :: pid(), quorate_outbox:serial()}},
+                   tickets = #{} :: #{quorate_outbox:sender() => binary()},
+                   seen = none :: term(), % by the last step of quorate_server_dispatch
+                   save_at = now :: integer() | now | none,
+                   paused_until = none :: integer() | none,
+                   alarm = none :: {reference(), Rings :: integer()} | none}).
+
 -record(server, {parent :: pid(),
                  id :: quorate:id(),
                  epoch :: quorate:epoch(),
@@ -44,6 +54,7 @@
                  waiting = #{} :: #{ticket() => {Until :: integer(), [caller()]}},
                  tasks = #{} :: #{pid() => {Name :: term(), quorate_server_callback:context(),
                                             Number :: pos_integer()}},
+                 attempts = #attempts{} :: #attempts{},
                  %% For durable timers. It rings at `Rings', in monotonic time.
                  alarm = none :: {UnixMs :: integer() | paused, reference(), Rings :: integer()}
                                | none,

@@ -13,8 +13,9 @@
           #server{}.
 start(Name, Fun, Meta, Server) ->
     Others = kill(named(Name, Server), Server),
-    {ok, Task} = quorate_server_callback:run(async, Meta,
-                                             fun() -> quorate_server_callback:start_task(Fun) end),
+    What = case Meta of #{job := _} -> job; #{} -> async end,
+    Start = fun() -> quorate_server_callback:start_task(What, Fun) end,
+    {ok, Task} = quorate_server_callback:run(async, Meta, Start),
     publish(Others#{Task => {Name, Meta, erlang:unique_integer([monotonic, positive])}}, Server).
 
 %% @doc Forgets a task that has finished. `error': it was cancelled.
@@ -46,8 +47,8 @@ cancel(Name, Server) -> publish(kill(named(Name, Server), Server), Server).
 cancel_all(_, #server{tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
     Server;
 cancel_all(Why, #server{id = Id, tasks = Tasks} = Server) ->
-    logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; restart "
-                   "work that must happen in resume/2",
+    logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; use "
+                   "a job for work that must happen",
                    [Id, Why, [Name || {Name, _, _} <- maps:values(Tasks)], 30]),
     publish(kill(maps:keys(Tasks), Server), Server).
 

@@ -3,7 +3,7 @@
 %% @doc The stored value of a server: loads it, and writes it.
 %%
 %% ```
-%%   {quorate_server, 1, #{vsn => Vsn, state => Saved, requests => Requests}}
+%%   {quorate_server, 1, #{vsn => Vsn, state => Saved, requests => Requests, outbox => Outbox}}
 %% '''
 %%
 %% Each key is optional. Without `state' the server starts from `init/1'. Unknown keys are written
@@ -11,36 +11,104 @@
 %% this release must not run the server.
 -module(quorate_server_value).
 
+-include("quorate_server.hrl").
+
 -export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/5, clear/1, write/4]).
 -export([configure/2, timers/1, change_timers/2, has_pins/1]).
+-export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
+         has_unsaved_outbox/1]).
 
 -export_type([store/0]).
 
 -record(store, {id :: quorate:id(),
+                epoch :: quorate:epoch(),
                 storage :: quorate_server_writer:storage(),
                 timers :: quorate_timers:timers(),
                 has_new_timers = false :: boolean(),
                 value :: map() | {unknown_format, term()},
                 %% What save/1 makes of the state that `value' loads as.
                 baseline = none :: {ok, term()} | none,
+                outbox = none :: quorate_outbox:outbox() | none,
+                saved_outbox = none :: quorate_outbox:outbox() | none,
+                %% The saved time of the outbox's timer, which is not among `timers'.
+                wakes_at = infinity :: integer() | infinity,
+                restore :: quorate_outbox:restore() | unknown,
+                projects = false :: boolean(),
                 warned = [] :: [big | transient]}).
 
 -opaque store() :: #store{}.
 
 -define(FORMAT, 1).
+%% The leader wakes a server by its own clock, which may be this far ahead.
+-define(EARLY_MS, 1000).
 -define(MIB, (1024 * 1024)).
 %% The limit of the members, less the rest of the request.
 -define(SIZE_MAX, (64 * ?MIB - 4096)).
 
 -spec new(map()) -> store().
-new(#{id := Id} = Context) ->
+new(#{id := Id, epoch := Epoch} = Context) ->
     Storage = quorate_server_writer:new(Context),
-    #store{id = Id, storage = Storage, timers = quorate_server_writer:timers(Storage),
-           value = unwrap(quorate_server_writer:state(Context))}.
+    Timers = quorate_server_writer:timers(Storage),
+    Value = unwrap(quorate_server_writer:state(Context)),
+    _ = [logger:warning("quorate: server ~ts has returned to an earlier state, without ~b later "
+                        "jobs and messages that may have been unfinished", [Id, Count])
+         || #{returned := _} <- [Value], Count <- [quorate_outbox_return:dropped(Value)],
+            Count > 0],
+    open_outbox(#store{id = Id, epoch = Epoch, storage = Storage, value = Value,
+                       timers = maps:remove(?OUTBOX, Timers), wakes_at = wakes_at(Timers),
+                       restore = quorate_server_writer:restore(Storage)}).
 
 -spec configure(quorate_server_options:options(), store()) -> store().
 configure(Options, #store{storage = Storage} = Store) ->
-    Store#store{storage = quorate_server_writer:configure(Options, Storage)}.
+    project(Options, Store#store{storage = quorate_server_writer:configure(Options, Storage)}).
+
+%% @doc Follows the option `project'.
+-spec project(quorate_server_options:options(), store()) -> store().
+project(#{project := true}, #store{value = #{}} = Store) ->
+    with_outbox(Store#store{projects = true});
+project(_, Store) ->
+    Store#store{projects = false}.
+
+-spec is_readable(store()) -> boolean().
+is_readable(#store{value = Value}) -> is_map(Value).
+
+-spec outbox(store()) -> quorate_outbox:outbox() | none.
+outbox(#store{outbox = Outbox}) -> Outbox.
+
+-spec saved_outbox(store()) -> quorate_outbox:outbox() | none.
+saved_outbox(#store{saved_outbox = Outbox}) -> Outbox.
+
+%% @doc The next write has this change.
+-spec change_outbox(fun((quorate_outbox:outbox()) -> quorate_outbox:outbox()), store()) -> store().
+change_outbox(Change, Before) ->
+    #store{outbox = Outbox} = Store = with_outbox(Before),
+    Store#store{outbox = Change(Outbox)}.
+
+%% @doc Begins with the outbox in the stored value.
+-spec open_outbox(store()) -> store().
+open_outbox(#store{value = Value, epoch = Epoch, restore = Restore} = Store)
+  when is_map_key(outbox, Value); is_map_key(returned, Value) ->
+    Outbox = quorate_outbox_return:open(Value, Epoch, Restore, quorate_server_table:now()),
+    Store#store{outbox = Outbox,
+                saved_outbox = case {Value, Outbox} of
+                                   {#{returned := _}, _} -> none;
+                                   {#{outbox := #{stream := Same}}, #{stream := Same}} -> Outbox;
+                                   _ -> none
+                               end};
+open_outbox(#store{saved_outbox = Outbox} = Store) ->
+    Store#store{outbox = Outbox}.
+
+%% @doc Returns whether the outbox needs a write, or its timer does: that is missing, or would wake
+%% the server for nothing.
+-spec has_unsaved_outbox(store()) -> boolean().
+has_unsaved_outbox(#store{outbox = none}) ->
+    false;
+has_unsaved_outbox(#store{outbox = Outbox, saved_outbox = Outbox, wakes_at = infinity}) ->
+    not quorate_outbox:is_empty(Outbox);
+has_unsaved_outbox(#store{outbox = Outbox, saved_outbox = Outbox, wakes_at = At} = Store) ->
+    At =< quorate_server_table:now() + ?EARLY_MS andalso wakes_at(all_timers(Store)) > At;
+has_unsaved_outbox(#store{}) ->
+    true.
 
 -spec timers(store()) -> quorate_timers:timers().
 timers(#store{timers = Timers}) -> Timers.
@@ -98,9 +166,10 @@ load(Module, Key, _, _, Store) ->
         Other -> error({bad_return, {Module, init, Other}})
     end.
 
-%% @doc Drops the state, the timers and the history. The next write makes that durable.
+%% @doc Drops the state, the timers, the jobs and the history. The next write makes that durable.
 -spec clear(store()) -> store().
-clear(#store{value = #{} = Value, storage = Storage} = Store) ->
+clear(#store{value = #{} = Value, storage = Storage} = Before) ->
+    Store = clear_outbox(Before),
     Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{},
                 storage = quorate_server_writer:delete_history(Storage)};
 clear(Store) ->
@@ -114,7 +183,7 @@ clear(Store) ->
 write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
     {ok, Store};
 write(State, Requests, How, #store{value = Before} = Store) ->
-    #store{value = Value} = Next = with_state(State, Store),
+    #store{value = Value} = Next = put_outbox(with_state(State, Store)),
     case with_requests(quorate_server_requests:stored(Requests), Value) of
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
@@ -158,17 +227,59 @@ with_state(unloaded, Store) ->
 with_state({_, Saved}, #store{baseline = {ok, Saved}} = Store) ->
     Store;
 with_state({Vsn, Saved}, #store{value = Value} = Store) ->
-    Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = {ok, Saved}}.
+    Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = {ok, Saved},
+                outbox = changed(Store#store.projects, Store#store.outbox)}.
+
+changed(_, none) -> none;
+changed(Projects, Outbox) -> quorate_outbox:changed(Projects, quorate_server_table:now(), Outbox).
+
+%% An empty outbox needs no write.
+with_outbox(#store{outbox = none, epoch = Epoch, restore = Restore} = Store) ->
+    Outbox = quorate_outbox:new({Epoch, 0}, Restore),
+    Store#store{outbox = Outbox, saved_outbox = Outbox};
+with_outbox(Store) ->
+    Store.
+
+%% The options are unknown if the module can't be loaded.
+clear_outbox(#store{outbox = none} = Store) ->
+    Store;
+clear_outbox(#store{outbox = #{projected := WasProjected} = Before, projects = Projects} = Store) ->
+    Outbox = quorate_outbox:without_jobs(Before),
+    Store#store{outbox = case is_empty(Store) of
+                             true -> Outbox;
+                             false -> changed(Projects orelse WasProjected, Outbox)
+                         end}.
+
+put_outbox(#store{value = Value, outbox = Outbox} = Store) ->
+    case has_unsaved_outbox(Store) of
+        true -> Store#store{value = (maps:remove(returned, Value))#{outbox => Outbox},
+                            saved_outbox = Outbox, restore = map_get(restore, Outbox),
+                            has_new_timers = true};
+        false -> Store
+    end.
+
+all_timers(#store{outbox = none, timers = Timers}) ->
+    Timers;
+all_timers(#store{outbox = Outbox, timers = Timers}) ->
+    case quorate_outbox:timer(quorate_server_table:now(), Outbox) of
+        none -> Timers;
+        Timer -> Timers#{?OUTBOX => Timer}
+    end.
+
+wakes_at(#{?OUTBOX := Timer}) -> element(1, Timer);
+wakes_at(#{}) -> infinity.
 
 with_requests(none, Value) -> Value;
 with_requests(Requests, Value) -> Value#{requests => Requests}.
 
 checked(Size, _) when Size > ?SIZE_MAX ->
     {refused, {limit, size}};
-checked(Size, #store{value = Value, timers = Timers, storage = Storage} = Before) ->
+checked(Size, #store{value = Value, storage = Storage} = Before) ->
+    Timers = all_timers(Before),
     Store = warn_transient(warn_big(Size, Before)),
     case quorate_server_writer:write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
-        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false}};
+        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false,
+                                          wakes_at = wakes_at(Timers)}};
         Failed -> Failed
     end.
 

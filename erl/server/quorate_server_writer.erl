@@ -8,7 +8,7 @@
 -module(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
--export([state/1, write_timers/2]).
+-export([state/1, restore/1, write_timers/2]).
 
 -export_type([storage/0]).
 
@@ -45,6 +45,11 @@ state(#{state := State}) -> State.
 timers(#storage{chain = none}) -> #{};
 timers(#storage{chain = Chain}) -> quorate_chain_store:timers(Chain).
 
+%% @doc See {@link quorate_chain_store:restore/1}.
+-spec restore(storage()) -> quorate_outbox:restore() | unknown.
+restore(#storage{chain = none}) -> unknown;
+restore(#storage{chain = Chain}) -> quorate_chain_store:restore(Chain).
+
 -spec has_pins(storage()) -> boolean().
 has_pins(#storage{chain = none}) -> false;
 has_pins(#storage{chain = Chain}) -> quorate_chain_store:has_pins(Chain).
@@ -63,7 +68,8 @@ delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
     Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
-    case maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)) of
+    Needs = maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)),
+    case with_outbox(Value, Needs, Storage) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
         #{patches := true} = Wanted ->
@@ -112,13 +118,23 @@ needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
         false -> #{periodic_timers => true}
     end.
 
+%% Likewise for workers without outboxes.
+with_outbox({_, _, #{outbox := _}}, Needs, Storage) ->
+    case restore(Storage) of
+        unknown -> (maps:remove(patches, Needs))#{timers => true, outbox => true};
+        _ -> Needs
+    end;
+with_outbox(_, Needs, _) ->
+    Needs.
+
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
     case retry(fun(Ms) -> quorate_chain_store:load(Id, Epoch, Wanted, Ms) end, Until) of
         {ok, Chain, Options} ->
             {ok, with_history(Storage#storage{chain = Chain,
                                               may_repeat = is_map_key(periodic_timers, Options)})};
         %% Members of an earlier release.
-        {error, {badarg, {unknown_option, periodic_timers}}} -> {error, unsupported};
+        {error, {badarg, {unknown_option, Key}}} when Key =:= periodic_timers; Key =:= outbox ->
+            {error, unsupported};
         {error, Reason} -> {error, Reason}
     end.
 

@@ -4,7 +4,7 @@
 %% a sandbox from another cluster. A part of quorate_conflict.
 -module(quorate_chain_copy).
 
--export([open/3, to_keep/2, take/3, merge/3, timers/1]).
+-export([open/3, to_keep/2, take/4, merge/3, timers/1]).
 
 %% @doc Returns the state in a copy, and its chain unless it is a plain state. Throws `unreadable'.
 -spec open(quorate:id(), {quorate:version(), binary()}, Options :: map()) ->
@@ -36,17 +36,20 @@ to_keep(none, State) ->
     State.
 
 %% @doc Makes the state and the timers of the copy the next version. A sandbox that has no value
-%% yet gets the copy's history as well.
--spec take(quorate_history:history(), About :: term(), quorate_chain_store:store()) ->
+%% yet gets the copy's history as well. `Change' may have a state in place of the copy's.
+-spec take(quorate_history:history(), About :: term(), quorate_chain_store:change(),
+           quorate_chain_store:store()) ->
           {ok, quorate_chain_store:store()} | {error, quorate:reason()}.
-take(History, #{revert := Version}, Store) ->
-    put_newest(#{reverted_to => Version}, History, Store);
-take(History, _, Store) ->
+take(History, #{revert := Version}, Change, Store) ->
+    put_newest(Change#{reverted_to => Version}, History, Store);
+take(History, _, Change, Store) ->
     case quorate_chain_store:adopt(History, Store) of
+        {ok, Adopted} when is_map_key(state, Change) ->
+            put_newest(Change, History, Adopted);
         {ok, Adopted} ->
             {ok, quorate_chain_store:restored(unix_ms(), Adopted)};
         exists ->
-            put_newest(#{}, History, Store)
+            put_newest(Change, History, Store)
     end.
 
 %% @doc Makes a state that a policy has merged of both sides the next version. It gets the timers of
@@ -106,4 +109,5 @@ timers(History, Store) ->
 
 put_newest(Change, History, Store) ->
     {_, {State, _}} = quorate_history:newest(History),
-    quorate_chain_store:put(Change#{state => State, timers => timers(History, Store)}, Store).
+    quorate_chain_store:put(maps:merge(#{state => State, timers => timers(History, Store)}, Change),
+                            Store).

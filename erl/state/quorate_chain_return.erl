@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Makes the record with which an earlier state returns to its chain. Its timers follow
-%% quorate_timers:restored/2. Pure.
+%% quorate_timers:restored/2, and its outbox quorate_outbox_return. Pure.
 -module(quorate_chain_return).
 
 -export([rollback/3, restore/2]).
@@ -15,7 +15,9 @@
                quorate_chain_release:release() | none) -> stored() | none.
 rollback(Now, History, Release) ->
     case Release =/= none andalso quorate_chain_release:base(History, Release) of
-        {#{version := Version} = Head, Content} ->
+        {#{version := Version} = Head, {Base, Timers}} ->
+            {_, {Dropped, _}} = quorate_history:newest(History),
+            Content = {quorate_outbox_return:replace_encoded(Base, Dropped), Timers},
             record(Now, Content, Version, maps:remove(deployment, quorate_chain:describe(Head)));
         _ ->
             none

@@ -16,7 +16,7 @@
 
 -export([open/4, load/4, read/3, configure/2, encode/1]).
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
--export([origin/1, check/2, has_pins/1]).
+-export([origin/1, check/2, has_pins/1, restore/1, restore_in/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
 
 -export_type([store/0, change/0]).
@@ -32,6 +32,7 @@
                 counters :: quorate_node_table:counters(),
                 history :: quorate_history:history(),
                 release :: quorate_chain_release:release() | none,
+                restore :: quorate_outbox:restore() | unknown,
                 has_timers :: boolean(),
                 timers :: quorate_timers:timers(),
                 version :: quorate:version() | undefined, % of the value, if it is acknowledged
@@ -63,7 +64,7 @@ open(Id, Epoch, Options, Stored) ->
                   _ -> quorate_chain_release:open(Stored, unix_ms())
               end,
     Store = #store{id = Id, epoch = Epoch, counters = Counters, history = History,
-                   release = Release,
+                   release = Release, restore = restore_in(Options),
                    has_timers = is_map_key(timers, Options), timers = timers_of(History),
                    version = case Stored of {Version, _} -> Version; none -> undefined end},
     _ = [quorate_node_table:raise(Counters, begun, Seq) || {{E, Seq}, _} <- [Stored], E =:= Epoch],
@@ -140,6 +141,15 @@ timers(#store{timers = Timers}) -> Timers.
 %% @doc Returns whether the sandbox has the option `timers'.
 -spec has_timers(store()) -> boolean().
 has_timers(#store{has_timers = HasTimers}) -> HasTimers.
+
+%% @doc Returns the last restore or recovery that has undone writes of a server. `unknown': its
+%% sandbox lacks the option `outbox'.
+-spec restore(store()) -> quorate_outbox:restore() | unknown.
+restore(#store{restore = Restore}) -> Restore.
+
+-spec restore_in(Options :: map()) -> quorate_outbox:restore() | unknown.
+restore_in(#{outbox := _} = Options) -> maps:get(restored, Options, none);
+restore_in(#{}) -> unknown.
 
 -spec is_dirty(store()) -> boolean().
 is_dirty(#store{status = Status}) -> Status =/= acknowledged.

@@ -10,6 +10,7 @@
 #include "cli/backup/transfer.h"
 #include "etf/writer.h"
 #include "io/sys.h"
+#include "registry/outbox.h"
 #include "state/timers.h"
 
 /* --- The manifest --------------------------------------------------------- */
@@ -171,6 +172,27 @@ int import_select_states(struct import *import)
         }
     }
     import->copies = 0;
+    return rv;
+}
+
+/* The server wakes to report its work, and to project its state again. */
+int import_hold_work(const struct import *import, bool is_copy,
+                     struct backup_record *record, struct buf *options)
+{
+    int rv;
+
+    buf_init(options, REGISTRY_OPTIONS_SIZE_MAX);
+    if (import->is_lossless || record->kind != BACKUP_SANDBOX ||
+        !options_have_outbox(record->sandbox.options)) {
+        return 0;
+    }
+    rv = outbox_mark_restored(record->sandbox.options,
+                              is_copy ? OUTBOX_COPY : OUTBOX_BACKUP,
+                              sys_wall_ms(), options);
+    record->sandbox.options = buf_bytes(options);
+    if (!is_copy && record->sandbox.status == BACKUP_SLEEPING) {
+        record->sandbox.status = BACKUP_ACTIVE;
+    }
     return rv;
 }
 

@@ -18,6 +18,7 @@ struct import {
     struct map places[2];
     uint8_t *progress; /* owned; for each place */
     uint64_t run;      /* 0: into a running cluster */
+    bool is_lossless;  /* the first restore of a final backup */
     /* The results. */
     uint64_t sandboxes;
     uint64_t copies;
@@ -54,6 +55,12 @@ int import_find_id(struct import *import, struct bytes id,
 
 /* Leaves out a selected sandbox, with a warning and the exit code 1. */
 void import_skip(struct import *import, size_t index, const char *why);
+
+/* Has a server hold the work in its outbox, unless no write is lost. The record
+ * then borrows its options from `options`, which the caller closes. */
+int import_hold_work(const struct import *import, bool is_copy,
+                     struct backup_record *record,
+                     struct buf *options) MUST_USE;
 
 /* Applies the option --no-timers to a stored value. */
 int import_drop_timers(struct import *import, struct bytes id,

@@ -153,6 +153,7 @@ static int write_sandbox(struct loading *loading, size_t index)
     struct returned_timers timers = {.earliest_ms = 0};
     uint64_t now_ms = sys_wall_ms();
     struct backup_state state;
+    struct buf options;
     struct bytes policy;
     int rv = backup_states_read(&loading->states, index, &state);
 
@@ -166,7 +167,8 @@ static int write_sandbox(struct loading *loading, size_t index)
     }
     buf_clear(&loading->value);
     buf_put_bytes(&loading->value, state.value);
-    rv = buf_error(&loading->value);
+    rv = import_hold_work(import, true, &state.record, &options);
+    rv = rv != 0 ? rv : buf_error(&loading->value);
     rv = rv != 0 ? rv
                  : import_drop_timers(import, state.record.id, &loading->value);
     if (rv == 0 && loading->job->options->local.no_timers == 0) {
@@ -176,6 +178,7 @@ static int write_sandbox(struct loading *loading, size_t index)
     rv = rv != 0 ? rv
                  : write_record(loading, index + 1, &state.record,
                                 timers.earliest_ms);
+    buf_close(&options);
     return rv != 0 || state.value.size == 0 ? rv
                                             : write_value(loading, index + 1);
 }

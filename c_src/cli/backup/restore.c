@@ -179,8 +179,9 @@ static int check_confirmed(struct restoration *restoration, bool is_needed)
 
 /* The cluster of an earlier restore may be running, too. Its members are known
  * only once it has a backup of its own, which is then the newest. */
-static bool was_restored(const struct restoration *restoration)
+static size_t count_restores(const struct restoration *restoration)
 {
+    size_t count = 0;
     struct mark mark;
 
     for (size_t i = 0; i < restoration->marks.count; i++) {
@@ -188,10 +189,21 @@ static bool was_restored(const struct restoration *restoration)
             mark.kind == MARK_RESTORED &&
             mark.cluster == restoration->summary->cluster.id &&
             mark.epoch > restoration->summary->epoch) {
-            return true;
+            count++;
         }
     }
-    return false;
+    return count;
+}
+
+/* This restore has its own mark by now. */
+static int find_lossless(struct restoration *restoration)
+{
+    bool is_final = false;
+    int rv = list_marks(restoration, &is_final);
+
+    restoration->import.is_lossless =
+        is_final && count_restores(restoration) <= 1;
+    return rv;
 }
 
 /* --- The restore of a cluster --------------------------------------------- */
@@ -251,7 +263,7 @@ static int prepare(struct restoration *restoration, uint64_t *ret_epoch)
     if (rv == 0 && !is_same) {
         rv = probe_members(restoration, is_final);
     }
-    if (rv == 0 && is_final && was_restored(restoration) &&
+    if (rv == 0 && is_final && count_restores(restoration) > 0 &&
         restoration->job->options->local.cluster == NULL) {
         return backup_fail(restoration->job, ERR_REFUSED,
                            "this backup was restored before. Make sure that "
@@ -400,6 +412,7 @@ static int restore_cluster(struct restoration *restoration)
         rv = is_copy ? prepare_copy(restoration, &epoch)
                      : prepare(restoration, &epoch);
     }
+    rv = rv == 0 && !is_copy ? find_lossless(restoration) : rv;
     if (rv != 0) {
         return rv;
     }

@@ -58,6 +58,7 @@ static int send_record(struct pipeline *pipeline,
 {
     uint32_t position = pipeline->free[--pipeline->free_count];
     struct transfer *transfer = &pipeline->transfers[position];
+    struct buf options;
     int rv;
 
     transfer->record = *record;
@@ -79,8 +80,16 @@ static int send_record(struct pipeline *pipeline,
         return rv;
     }
     pipeline->size += transfer->state.size;
-    (void)begin_call(pipeline, "import", record, 1, 0);
-    return session_send(pipeline->session, position);
+    rv = import_hold_work(pipeline->import,
+                          pipeline->import->job->options->local.copy != 0,
+                          &transfer->record, &options);
+    if (rv == 0) {
+        (void)begin_call(pipeline, "import", &transfer->record, 1, 0);
+        rv = session_send(pipeline->session, position);
+    }
+    transfer->record.sandbox.options = record->sandbox.options;
+    buf_close(&options);
+    return rv;
 }
 
 /* A value that is a term goes as a term, so that the member validates it. */

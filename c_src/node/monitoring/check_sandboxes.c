@@ -220,6 +220,37 @@ void check_timers_failing(const struct node *node, struct findings *findings)
     }
 }
 
+void check_work_failing(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->work_failing);
+    }
+}
+
+void check_work_held(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->work_held);
+    }
+}
+
+void check_projections_lagging(const struct node *node,
+                               struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->projections_lagging);
+    }
+}
+
 void check_servers_not_loading(const struct node *node,
                                struct findings *findings)
 {

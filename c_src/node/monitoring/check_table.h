@@ -308,6 +308,24 @@
           "The timer is repeated, after pauses of up to an hour.",             \
           "The log of the worker has the whole error. Fix `handle_timer`, "    \
           "cancel the timer, or delete the server.")                           \
+    CHECK(work_failing, MEMBER, WARNING, 0,                                    \
+          "A job or a message of a server has failed three times in a row.",   \
+          "It is repeated, after pauses of up to an hour. Later messages to "  \
+          "the same receiver wait.",                                           \
+          "`Quorate.Server.work/1` lists it, and the workers' logs have the "  \
+          "whole error. Fix the job, `handle_async` or the receiver.")         \
+    CHECK(work_held, MEMBER, WARNING, 0,                                       \
+          "An earlier state of a server has returned with jobs or messages, "  \
+          "which may have been carried out before.",                           \
+          "They don't run. The server and its new work do.",                   \
+          "`Quorate.Server.work/1` lists them. Then call `release_work` or "   \
+          "`discard_work`.")                                                   \
+    CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
+          "The projection of a server has failed three times in a row, or "    \
+          "has not finished within a minute.",                                 \
+          "It is repeated, after pauses of up to a minute. Calls don't wait.", \
+          "The log of the worker has the whole error. Repair the database, "   \
+          "or fix `project` or `view`.")                                       \
     CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
           "The last checkpoint of sandboxes on this worker failed, so their "  \
           "newest changes are only in memory.",                                \

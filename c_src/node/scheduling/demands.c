@@ -8,6 +8,7 @@
 #include "node/scheduling/internal.h"
 #include "registry/groups.h"
 #include "registry/options.h"
+#include "registry/outbox.h"
 #include "registry/releases.h"
 
 /* For each preferred label that a worker has. It outweighs half of the load. */
@@ -97,7 +98,7 @@ static bool is_avoided(const struct node *node, size_t i,
             missing_code_refused(choice->refused, row->lease)) ||
            (choice->is_move && row->is_crowded) ||
            (row->lacks_chains && options_are_chained(choice->options)) ||
-           (row->is_old && term_has(choice->options, "periodic_timers")) ||
+           (row->is_old && options_need_version_5(choice->options)) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_local *)table->workers[i]->user_data)

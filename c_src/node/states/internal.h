@@ -224,7 +224,7 @@ int catch_up_receive(struct node *node, struct link *link, struct bytes message,
 bool survivors_suffice(const struct node *node, const uint64_t *replicas,
                        size_t count);
 /* Makes such a move read from the surviving replicas. */
-void survivors_ask(const struct node *node, struct state_request *move);
+void survivors_ask(struct node *node, struct state_request *move);
 /* Returns whether the operator has given up a member that is down. */
 bool survivors_give_up(const struct node *node, uint64_t id);
 void survivors_tick(struct node *node);

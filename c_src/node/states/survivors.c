@@ -10,6 +10,7 @@
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/states/internal.h"
+#include "registry/outbox.h"
 
 bool survivors_give_up(const struct node *node, uint64_t id)
 {
@@ -90,13 +91,36 @@ static void add_survivor(const struct node *node, struct state_request *move,
     }
 }
 
-void survivors_ask(const struct node *node, struct state_request *move)
+/* These commands precede the end of the move, and so the next owner's start. */
+static void hold_work(struct node *node, const struct state_request *move)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, move->id);
+    struct command change = {.type = COMMAND_CHANGE, .id = move->id};
+    const struct command wake = {.type = COMMAND_WAKE, .id = move->id};
+    struct buf options;
+
+    if (sandbox == NULL || !options_have_outbox(sandbox->options)) {
+        return;
+    }
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    outbox_put_restored(&options, OUTBOX_RECOVERY, move->replica_set);
+    if (buf_error(&options) == 0) {
+        change.sandbox.options = buf_bytes(&options);
+        consensus_submit(node, &change);
+        consensus_submit(node, &wake);
+    }
+    buf_close(&options);
+}
+
+void survivors_ask(struct node *node, struct state_request *move)
 {
     const struct state_request before = *move;
 
     if (!survivors_suffice(node, before.replicas, before.replica_count)) {
         return;
     }
+    hold_work(node, move);
     move->asks_all = true;
     move->replica_count = 0;
     for (uint32_t i = 0; i < before.replica_count; i++) {

@@ -81,6 +81,12 @@ static void take_keepalive(struct node *node, struct agent *agent,
          AS_CALL(checkpoints_read_problem, &agent->incomplete)},
         {"timers_failing",
          AS_CALL(servers_read_problem, &agent->timers_failing)},
+        {"work_failing",
+         AS_CALL(servers_read_problem, &agent->work_failing)},
+        {"work_held",
+         AS_CALL(servers_read_problem, &agent->work_held)},
+        {"projections_lagging",
+         AS_CALL(servers_read_problem, &agent->projections_lagging)},
         {"servers_not_loading",
          AS_CALL(servers_read_problem, &agent->not_loading)},
     };
@@ -89,6 +95,9 @@ static void take_keepalive(struct node *node, struct agent *agent,
     agent->failing.count = 0;
     agent->incomplete.count = 0;
     agent->timers_failing.example_count = 0;
+    agent->work_failing.example_count = 0;
+    agent->work_held.example_count = 0;
+    agent->projections_lagging.example_count = 0;
     agent->not_loading.example_count = 0;
     rv = TERM_MATCH(body, AS_MAP(keys));
     loads_read(node, agent, load);

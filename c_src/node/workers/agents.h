@@ -86,6 +86,9 @@ struct agent {
     struct checkpoint_problem incomplete; /* children are omitted */
     struct server_problem timers_failing;
     struct server_problem not_loading;
+    struct server_problem work_failing;
+    struct server_problem work_held;
+    struct server_problem projections_lagging;
     uint64_t calls; /* by id and to servers, that its node has made */
     uint64_t failed_calls;
     struct load_filter load;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/shared/metric_read.h"
+#include "node/workers/agents.h"
 #include "node/workers/internal.h"
 
 static uint64_t count_workers(const struct node *node, bool is_refused)
@@ -16,6 +17,29 @@ static uint64_t count_workers(const struct node *node, bool is_refused)
     return count;
 }
 
+enum outbox_problem { WORK_FAILING, WORK_HELD, PROJECTIONS_LAGGING };
+
+static uint64_t count_servers(const struct node *node, enum outbox_problem kind)
+{
+    const struct agent *agent;
+    size_t position = 0;
+    uint64_t count = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        const struct server_problem *const problems[] = {
+            &agent->work_failing, &agent->work_held,
+            &agent->projections_lagging};
+
+        if (agent->link != NULL && problems[kind]->example_count > 0) {
+            count += problems[kind]->count;
+        }
+    }
+    return count;
+}
+
+METRIC_READ(work_failing, count_servers(node, WORK_FAILING))
+METRIC_READ(work_held, count_servers(node, WORK_HELD))
+METRIC_READ(projections_lagging, count_servers(node, PROJECTIONS_LAGGING))
 METRIC_READ(workers, count_workers(node, false))
 METRIC_READ(workers_refused, count_workers(node, true))
 METRIC_READ(workers_hung, node->counters.workers_hung)
@@ -67,6 +91,16 @@ const struct metric workers_metrics[] = {
      "Workers with a lease that have not reported their load for 15 s. They "
      "only get sandboxes that fit nowhere else.",
      .read = read_loads_old},
+    {"quorate_servers_work_failing", METRIC_GAUGE, METRIC_COUNT,
+     "Servers on this member's workers whose jobs or messages keep failing.",
+     .read = read_work_failing},
+    {"quorate_servers_work_held", METRIC_GAUGE, METRIC_COUNT,
+     "Servers on this member's workers that hold jobs or messages of an "
+     "earlier state.",
+     .read = read_work_held},
+    {"quorate_servers_projections_lagging", METRIC_GAUGE, METRIC_COUNT,
+     "Servers on this member's workers whose projections fail or lag.",
+     .read = read_projections_lagging},
     {"quorate_sandboxes_provisional", METRIC_GAUGE, METRIC_COUNT,
      "Sandboxes started without a majority, on this side of a partition.",
      .read = read_provisional, .status = "provisional"},

@@ -75,6 +75,7 @@ defmodule Quorate.Error do
   def bad_argument({:isolation, {key, why}}), do: ":isolation, #{inspect(key)}: #{why}"
   def bad_argument(:no_history), do: "no earlier states are kept; add the option history: true"
   def bad_argument(:at), do: "expected a version, a DateTime, :previous or :latest"
+  def bad_argument(:project), do: "a projection needs the option project: true, and project/3"
   def bad_argument(:options), do: "options are a keyword list"
   def bad_argument(what), do: "invalid value for #{inspect(what)}"
 
@@ -95,6 +96,9 @@ defmodule Quorate.Error do
   defp explain({:exception, :error, {:bad_return, {_, callback, value}}, _}),
     do: "#{callback} returned an invalid value: #{inspect(value)}"
 
+  defp explain({:exception, :error, {:cannot_send, to, why}, _}),
+    do: "the server can't send a message to #{inspect(to)}: #{inspect(why)}"
+
   defp explain({:exception, kind, reason, stack}),
     do: "the server raised\n" <> String.trim_trailing(Exception.format(kind, reason, stack))
 
@@ -108,7 +112,7 @@ defmodule Quorate.Error do
     do: "the new state can't be saved, since the module got another :vsn during the call"
 
   defp explain({:not_saved, :unsupported}),
-    do: "the new state can't be saved: its options or timers need a newer cluster version"
+    do: "the new state can't be saved: its options, timers or outbox need a newer cluster version"
 
   defp explain({:not_saved, why}), do: "the new state can't be saved: #{inspect(why)}"
 
@@ -116,8 +120,8 @@ defmodule Quorate.Error do
     do: "the reply can't leave the isolated server: #{inspect(why)}"
 
   defp explain(:busy) do
-    "too many waiting messages or kept request ids, or the cluster waits for its states " <>
-      "(see `quorate health`); try again later"
+    "too many waiting messages or kept request ids, a full outbox, or the cluster waits for its " <>
+      "states (see `quorate health`); try again later"
   end
 
   defp explain(:isolated), do: "the server is isolated, so its view can't be made outside"

@@ -29,6 +29,8 @@ defmodule Quorate.Server do
     * An idle server sleeps, and the next call wakes it.
     * No exit reason deletes a state; only `delete/2`, a callback and `:delete_after` do.
     * Timers are saved with the state, wake the server, and change the state once.
+    * [Jobs](jobs.md), [messages](messages.md) and [projections](projections.md) are saved with the
+      state, and repeated after failures.
     * A call with `:request_id` is retried across a failover, and takes effect once.
 
   [The guide](servers.md) explains them, and `Quorate.Case` helps with tests.
@@ -55,6 +57,7 @@ defmodule Quorate.Server do
       `state_at/2` and `revert/2`
     * `:app`: the application whose deployments the servers follow; see `Quorate.Deployment`
     * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
+    * `:project`: with `true`, `c:Quorate.Projection.project/3` gets the newest view
     * `:isolation`: a policy; each server then runs [isolated](isolation.md).
     * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.
       They are no security boundary.
@@ -71,7 +74,7 @@ defmodule Quorate.Server do
   @typedoc "For the action `:reply`, or `GenServer.reply/2`. Its pid is not the caller's."
   @type from :: :quorate_server.from()
   @typedoc """
-  Actions are carried out once the state is durable, at most once.
+  Actions are carried out once the state is durable. Only timers, jobs and messages survive a crash.
 
     * `{:reply, from, reply}` answers a call that got `:noreply` earlier.
     * `{:publish, event}` sends an event to the subscribers; see `subscribe/2`.
@@ -79,7 +82,11 @@ defmodule Quorate.Server do
     * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
       the result. The task keeps the server awake. A task with the same name cancels it, and so
       does a crash of the server. A move or a graceful stop waits a few seconds for it.
-    * `{:cancel_task, name}` cancels a task. `c:handle_async/3` doesn't run for it.
+    * `{:job, name, {module, function, args}, options}` is a task that is saved with the state, and
+      attempted until its result is saved, at most `:max_attempts` times (5).
+    * `{:send, {module, key}, message}` is saved with the state too, and changes the state of that
+      server once, through its `c:handle_cast/2`. A fourth element may have `:max_attempts` (5).
+    * `{:cancel_task, name}` cancels a task or a job. `c:handle_async/3` doesn't run for it.
     * `{:timer, name, time, payload}` sets or replaces a durable timer for `c:handle_timer/3`, in
       the same write as the state. `time` is `{:in, ms}`, or `{:at, time}` with a `DateTime` or Unix
       milliseconds. With `{:every, ms}` the timer repeats, and keeps its phase if it is set again
@@ -90,6 +97,10 @@ defmodule Quorate.Server do
           | {:publish, term()}
           | {:after_save, (() -> term())}
           | {:async, term(), (() -> term())}
+          | {:job, term(), {module(), atom(), [term()]}}
+          | {:job, term(), {module(), atom(), [term()]}, :quorate_server.attempt_options()}
+          | {:send, server(), term()}
+          | {:send, server(), term(), :quorate_server.attempt_options()}
           | {:cancel_task, term()}
           | {:timer, term(), time(), term()}
           | {:cancel, term()}
@@ -119,7 +130,14 @@ defmodule Quorate.Server do
   @doc "Handles any other message. Messages reach a server only while it is awake."
   @callback handle_info(message :: term(), state()) :: result()
 
-  @doc "Handles the result of an `:async` action."
+  @doc """
+  Takes back a message on which its receiver has failed `:max_attempts` times. The message has not
+  changed the receiver's state, and never will. Without this callback it is repeated once an hour.
+  """
+  @callback handle_undelivered(to :: server(), message :: term(), reason :: term(), state()) ::
+              result()
+
+  @doc "Handles the result of a task or a job. For a job it is repeated after an exception."
   @callback handle_async(name :: term(), {:ok, term()} | {:exit, term()}, state()) :: result()
 
   @doc """
@@ -156,6 +174,7 @@ defmodule Quorate.Server do
   @callback load(vsn :: non_neg_integer(), saved :: term()) :: state()
 
   @optional_callbacks handle_cast: 2, handle_info: 2, handle_async: 3, handle_timer: 3
+  @optional_callbacks handle_undelivered: 4
   @optional_callbacks resume: 2, save: 1, load: 2
 
   # Callbacks of GenServer that a ported module may still have.
@@ -165,8 +184,12 @@ defmodule Quorate.Server do
   }
 
   defmacro __using__(options) do
+    # Other modules may have a project/3 of their own.
+    projects? = is_list(options) and Keyword.get(options, :project, false) != false
+
     quote do
       @behaviour Quorate.Server
+      if unquote(projects?), do: @behaviour(Quorate.Projection)
       @on_definition Quorate.Server
       @after_compile Quorate.Server
 
@@ -370,6 +393,49 @@ defmodule Quorate.Server do
   @spec timers(server()) :: {:ok, [:quorate.timer()]} | {:error, reason()}
   def timers(server), do: server |> check_key() |> :quorate_server.timers() |> checked(server)
 
+  @doc "In a job, returns its `:id`, which is the same in each attempt, and the `:attempt`."
+  @spec job() :: :quorate_server.job() | nil
+  def job, do: with(:undefined <- :quorate_server.job(), do: nil)
+
+  @doc """
+  Lists the [unfinished work](waiting-work.md) of a server or an id, the oldest first, without
+  waking the server.
+  """
+  @spec work(server() | String.t()) :: {:ok, [:quorate_server.work()]} | {:error, reason()}
+  def work(server), do: for_servers(server, &:quorate_server.work/1)
+
+  @doc """
+  Lists the ids of the servers that hold work of an earlier state, without waking any server. Takes
+  a server, an id, a module or `:all`.
+  """
+  @spec held_work(:quorate_server.servers()) :: {:ok, [String.t()]} | {:error, reason()}
+  def held_work(servers), do: for_servers(servers, &:quorate_server.held_work/1)
+
+  @doc """
+  Attempts the work with this status now, and returns its count. Held work may have been carried out
+  before.
+  """
+  @spec release_work(:quorate_server.servers(), :held | :waiting) ::
+          {:ok, non_neg_integer()} | {:error, reason()}
+  def release_work(servers, status \\ :held),
+    do: for_servers(servers, &:quorate_server.release_work(&1, status))
+
+  @doc """
+  Drops the work with this status without a callback, and returns its count. Of the waiting messages
+  to one receiver it drops only the first.
+  """
+  @spec discard_work(:quorate_server.servers(), :held | :waiting) ::
+          {:ok, non_neg_integer()} | {:error, reason()}
+  def discard_work(servers, status \\ :held),
+    do: for_servers(servers, &:quorate_server.discard_work(&1, status))
+
+  @doc """
+  Has `project/3` called again for one server or all servers of a module, with a new version.
+  Wakes each server, and returns once all have saved that request.
+  """
+  @spec reproject(module() | server()) :: :ok | {:error, reason()}
+  def reproject(servers), do: for_servers(servers, &:quorate_server.reproject/1)
+
   @doc "Returns the time by which timers fire. `Quorate.Case.advance/1` moves it in a test."
   @spec now() :: DateTime.t()
   def now, do: DateTime.from_unix!(:quorate_server.now(), :millisecond)
@@ -398,6 +464,9 @@ defmodule Quorate.Server do
   rescue
     _ -> :unknown
   end
+
+  defp for_servers({_, _} = server, fun), do: server |> check_key() |> fun.() |> checked(server)
+  defp for_servers(servers, fun), do: servers |> fun.() |> checked({servers, nil})
 
   defp check_key({_, key} = server) when is_binary(key) or is_integer(key), do: server
   defp check_key({_, _} = server), do: checked({:error, {:badarg, :key}}, server)

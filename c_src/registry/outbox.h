@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The options of a server with an outbox (docs/internals/outbox.md).
+ *
+ *   outbox => true             only workers of cluster version 5 get it
+ *   restored => {Kind, Number} its state may lack acknowledged writes
+ *
+ * The server holds its jobs and messages whenever `restored` has changed. */
+#ifndef QUORATE_REGISTRY_OUTBOX_H
+#define QUORATE_REGISTRY_OUTBOX_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum outbox_restore { OUTBOX_BACKUP, OUTBOX_COPY, OUTBOX_RECOVERY };
+
+bool options_have_outbox(struct bytes options);
+
+/* Returns whether a sandbox has an outbox or periodic timers, which the same
+ * workers can read. */
+bool options_need_version_5(struct bytes options);
+
+/* Appends a map with only the option `restored`. */
+void outbox_put_restored(struct buf *changes, enum outbox_restore kind,
+                         uint64_t number);
+
+/* Appends the options with that option. Errors as of options_merge(). */
+int outbox_mark_restored(struct bytes options, enum outbox_restore kind,
+                         uint64_t number, struct buf *marked) MUST_USE;
+
+#endif

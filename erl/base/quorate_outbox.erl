@@ -1,0 +1,168 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The outbox of a server, as it is stored with its state: jobs, messages, the mark of a
+%% projection, and the last numbers of its senders (docs/internals/outbox.md). Pure.
+%%
+%% The user's terms are encoded. So a write doesn't encode them again, and the rest of an isolated
+%% server's outbox can be read without trusting them.
+-module(quorate_outbox).
+
+-export([new/2, number/1, item/2, find/2, put/3, remove/2, filter/2, map/2, items/1]).
+-export([failed/4, pause/2, changed/3, without_jobs/1, has_message/3]).
+-export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
+
+-export_type([outbox/0, key/0, item/0, serial/0, sender/0, entry/0, restore/0, counts/0]).
+
+-type time() :: integer(). % Unix time in ms
+-type serial() :: {quorate:epoch(), Counter :: non_neg_integer()}.
+%% The sandbox option `restored', which changes when acknowledged writes may have been lost.
+-type restore() :: {backup | copy | recovery, integer()} | none.
+-type key() :: {job, Name :: binary()} | {send, To :: quorate:id(), Stream :: serial()} | project.
+%% `at': the next attempt; only a job is saved as `running'. `result' waits for its callback.
+-type item() :: #{at := time() | running | held, since := time(), failures := non_neg_integer(),
+                  reason => binary(), result => binary(), number => serial(),
+                  attempts => non_neg_integer(), call => binary(), max => pos_integer(),
+                  to => binary(), error => binary(),
+                  messages => [{serial(), Message :: binary(), MaxAttempts :: pos_integer()}]}.
+-type sender() :: {quorate:id(), Stream :: serial()}.
+%% `Check': when to ask the sender whether the entry is still needed, and how often it was asked.
+-type entry() :: {Last :: serial(), quorate:epoch(), delivered | refused,
+                  Check :: {time(), non_neg_integer()}}.
+%% `projected': the saved state has been marked for its projection.
+-type outbox() :: #{last := serial(), stream := serial(), restore := restore(),
+                    projected := boolean(), work := #{key() => item()},
+                    senders := #{sender() => entry()}}.
+-type counts() :: #{jobs | messages | projections | held := non_neg_integer()}.
+
+-define(RETRY_MS, 1000).
+%% A sleeping server with held work wakes this often, which renews its finding.
+-define(HELD_MS, 3600000).
+%% For a server that was killed while it fell asleep.
+-define(RUNNING_MS, 10000).
+
+-spec new(Last :: serial(), restore() | unknown) -> outbox().
+new(Last, unknown) ->
+    new(Last, none);
+new(Last, Restore) ->
+    #{last => Last, stream => Last, restore => Restore, projected => false, work => #{},
+      senders => #{}}.
+
+%% @doc Takes the next number.
+-spec number(outbox()) -> {serial(), outbox()}.
+number(#{last := {Epoch, Counter}} = Outbox) ->
+    {{Epoch, Counter + 1}, Outbox#{last := {Epoch, Counter + 1}}}.
+
+%% @doc Returns an item that is due.
+-spec item(time(), Fields :: map()) -> item().
+item(Now, Fields) -> maps:merge(#{at => Now, since => Now, failures => 0}, Fields).
+
+-spec find(key(), outbox() | none) -> item() | none.
+find(Key, #{work := Work}) -> maps:get(Key, Work, none);
+find(_, none) -> none.
+
+-spec put(key(), item(), outbox()) -> outbox().
+put(Key, Item, #{work := Work} = Outbox) -> Outbox#{work := Work#{Key => Item}}.
+
+-spec remove(key(), outbox()) -> outbox().
+remove(Key, #{work := Work} = Outbox) -> Outbox#{work := maps:remove(Key, Work)}.
+
+-spec filter(fun((key(), item()) -> boolean()), outbox()) -> outbox().
+filter(Keep, #{work := Work} = Outbox) -> Outbox#{work := maps:filter(Keep, Work)}.
+
+-spec map(fun((key(), item()) -> item()), outbox()) -> outbox().
+map(Change, #{work := Work} = Outbox) -> Outbox#{work := maps:map(Change, Work)}.
+
+-spec items(outbox() | none) -> [{key(), item()}].
+items(#{work := Work}) -> maps:to_list(Work);
+items(none) -> [].
+
+%% @doc Repeats an item after a pause that doubles with each failure.
+-spec failed(Reason :: term(), time(), PauseMax :: pos_integer(), item()) -> item().
+failed(Reason, Now, Max, #{failures := Failures} = Item) ->
+    Item#{at := Now + pause(Failures, Max), failures := Failures + 1,
+          reason => quorate_reason:kind(Reason)}.
+
+-spec pause(EarlierFailures :: non_neg_integer(), Max :: pos_integer()) -> pos_integer().
+pause(Failures, Max) -> min(?RETRY_MS bsl min(Failures, 16), Max).
+
+%% @doc Notes a change of the state. A failing projection keeps its pause.
+-spec changed(Projects :: boolean(), time(), outbox()) -> outbox().
+changed(false, _, Outbox) ->
+    remove(project, Outbox#{projected := false});
+changed(true, Now, Before) ->
+    {Number, Outbox} = number(Before#{projected := true}),
+    put(project, case find(project, Outbox) of
+                     #{at := At} = Item when At =/= held -> Item#{number => Number};
+                     _ -> item(Now, #{number => Number})
+                 end, Outbox).
+
+-spec without_jobs(outbox()) -> outbox().
+without_jobs(Outbox) -> filter(fun(_, Item) -> not is_map_key(call, Item) end, Outbox).
+
+%% @doc Returns whether a queue has a message up to this number.
+-spec has_message(key(), serial(), outbox() | none) -> boolean().
+has_message(Key, Number, Outbox) ->
+    case find(Key, Outbox) of
+        #{messages := [{First, _, _} | _]} -> First =< Number;
+        none -> false
+    end.
+
+-spec is_empty(outbox() | none) -> boolean().
+is_empty(#{work := Work, senders := Senders}) -> map_size(Work) + map_size(Senders) =:= 0;
+is_empty(none) -> true.
+
+%% @doc Returns the number of jobs and messages, and their bytes.
+-spec usage(outbox() | none) -> {non_neg_integer(), non_neg_integer()}.
+usage(#{work := All}) ->
+    Work = maps:remove(project, All),
+    {count(maps:values(Work)), erlang:external_size(Work)};
+usage(none) ->
+    {0, 0}.
+
+%% @doc Counts each message of a queue.
+-spec count([item()]) -> non_neg_integer().
+count(Items) -> lists:sum([length(maps:get(messages, Item, [Item])) || Item <- Items]).
+
+-spec status(time(), item()) -> running | waiting | held.
+status(_, #{at := held}) -> held;
+status(Now, #{at := At}) when is_integer(At), At > Now -> waiting;
+status(_, _) -> running.
+
+%% @doc Returns the items whose time has come, the earliest first.
+-spec due(time(), outbox()) -> [{key(), item()}].
+due(Now, Outbox) ->
+    [Pair || {_, Pair} <- lists:keysort(1, [{At, Pair} || {_, #{at := At}} = Pair <- items(Outbox),
+                                                          is_integer(At), At =< Now])].
+
+%% @doc Returns the next time after this at which something becomes due.
+-spec next(time(), outbox()) -> time() | infinity.
+next(Now, Outbox) ->
+    Times = [At || {_, #{at := At}} <- items(Outbox), is_integer(At)] ++ checks(Outbox),
+    lists:min([infinity | [At || At <- Times, At > Now]]).
+
+%% @doc Returns the timer that wakes the server for its outbox.
+-spec timer(time(), outbox()) -> {time(), counts(), 0} | none.
+timer(Now, Outbox) ->
+    Items = [Item || {_, Item} <- items(Outbox)],
+    case [wake_at(Now, Item) || Item <- Items] ++ checks(Outbox) of
+        [] ->
+            none;
+        Times ->
+            {lists:min(Times),
+             #{jobs => count([Job || #{call := _} = Job <- Items]),
+               messages => count([Queue || #{messages := _} = Queue <- Items]),
+               projections => length([project || find(project, Outbox) =/= none]),
+               held => count([Held || #{at := held} = Held <- Items])}, 0}
+    end.
+
+%% @doc Returns the id of a job, which is short enough for any provider's idempotency key.
+-spec job_id(quorate:id(), serial()) -> binary().
+job_id(Id, {Epoch, Counter}) -> binary:encode_hex(erlang:md5([<<Epoch:64, Counter:64>>, Id])).
+
+%% Internals
+
+checks(#{senders := Senders}) -> [At || {_, _, _, {At, _}} <- maps:values(Senders)].
+
+wake_at(Now, #{at := held}) -> Now + ?HELD_MS;
+wake_at(Now, #{at := running, since := Since}) -> Now + max(?RUNNING_MS, Now - Since);
+wake_at(_, #{at := At}) -> At.

@@ -1,0 +1,151 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The rule for the outbox of a server whose acknowledged writes are undone: its jobs and
+%% messages are held, its senders' numbers don't go down, and it is projected again. Pure;
+%% test/models/messages.py checks the rule.
+%%
+%% A worker can't decode the outbox of an isolated server. So whoever replaces a value only lists
+%% the outboxes of both values under the key `returned', and the server applies the rule at its
+%% start, in {@link open/4}.
+-module(quorate_outbox_return).
+
+-export([has_outbox/1, replace/2, replace_encoded/2, add_loser/2, delete/1]).
+-export([decode/2, open/4, dropped/1]).
+
+-type value() :: {ok, term()} | undefined.
+
+-define(KEYS, [outbox, returned]).
+
+-spec has_outbox(value()) -> boolean().
+has_outbox(Value) -> parts(held, Value) =/= [].
+
+%% @doc Returns an earlier value that takes the place of the present value.
+-spec replace(Earlier :: value(), Present :: value()) -> value().
+replace(Earlier, Present) ->
+    Replaced = [{replaced, Part} || {_, Part} <- parts(held, Present)],
+    with_returned(parts(held, Earlier) ++ Replaced, ?KEYS, Earlier).
+
+%% @doc As {@link replace/2}, for the states in a chain. Decodes only those of servers.
+-spec replace_encoded(binary(), binary()) -> binary().
+replace_encoded(Earlier, Present) ->
+    Before = from_chain(Earlier),
+    case replace(Before, from_chain(Present)) of
+        Before -> Earlier;
+        {ok, Value} -> term_to_binary(Value, [{minor_version, 2}])
+    end.
+
+%% @doc Returns the value that wins a merge, with the work of the value that loses.
+-spec add_loser(Winner :: value(), Loser :: value()) -> value().
+add_loser(Winner, Loser) ->
+    with_returned(maps:get(returned, fields(Winner), []) ++ parts(held, Loser), [], Winner).
+
+%% @doc Returns what stays of the outbox when the worker deletes an isolated server.
+-spec delete(value()) -> map().
+delete(Value) ->
+    case maps:with(?KEYS, fields(Value)) of
+        None when None =:= #{} -> None;
+        Kept -> Kept#{returned => lists:usort([{deleted, none} | maps:get(returned, Kept, [])])}
+    end.
+
+%% @doc Decodes the outboxes in the fields of a value.
+-spec decode(fun((term()) -> term()), map()) -> map().
+decode(Decode, Fields) ->
+    maps:map(fun(outbox, Part) -> Decode(Part);
+                (returned, Parts) -> [{How, Decode(Part)} || {How, Part} <- Parts];
+                (_, Other) -> Other
+             end, Fields).
+
+%% @doc Returns the outbox with which an owner begins. `unknown': the sandbox lacks the option
+%% `outbox', so its options are older than its value. An outbox that is still marked as isolated is
+%% left out, since its jobs must not run on a worker.
+-spec open(Fields :: map(), quorate:epoch(), quorate_outbox:restore() | unknown,
+           Now :: integer()) -> quorate_outbox:outbox() | none.
+open(#{outbox := #{restore := Seen} = Own} = Fields, Epoch, Restore, Now)
+  when Restore =/= none, Restore =/= Seen ->
+    Parts = [{held, Own} | maps:get(returned, Fields, [])],
+    Outbox = lists:foldl(fun add/2, fresh(Parts, Epoch, Restore), Parts),
+    case {Restore, quorate_outbox:find(project, Own)} of
+        {{copy, _}, none} -> Outbox#{projected := true};
+        {{copy, _}, Mark} -> quorate_outbox:put(project, Mark#{at := held},
+                                                Outbox#{projected := true});
+        _ -> project(Parts, Now, Outbox)
+    end;
+open(#{returned := Parts} = Fields, Epoch, Restore, Now) ->
+    Own = case open(maps:remove(returned, Fields), Epoch, Restore, Now) of
+              none -> fresh(Parts, Epoch, Restore);
+              Found -> Found
+          end,
+    Outbox = project([{own, Own} | Parts], Now, lists:foldl(fun add/2, Own, Parts)),
+    case lists:keymember(deleted, 1, Parts) of
+        true -> quorate_outbox:without_jobs(Outbox);
+        false -> Outbox
+    end;
+open(#{outbox := #{last := {_, Counter}} = Outbox}, Epoch, _, _) ->
+    Outbox#{last := {Epoch, Counter}};
+open(_, _, _, _) ->
+    none.
+
+%% @doc Returns how many jobs and messages only the replaced values had.
+-spec dropped(Fields :: map()) -> non_neg_integer().
+dropped(Fields) ->
+    Numbers = fun(How) ->
+        lists:usort([Number || {Each, #{work := _} = Part} <- maps:get(returned, Fields, []),
+                               Each =:= How, {Key, Item} <- quorate_outbox:items(Part),
+                               Key =/= project, Number <- numbers(Item)])
+    end,
+    length(Numbers(replaced) -- Numbers(held)).
+
+%% Internals
+
+fields({ok, {quorate_server, 1, #{} = Fields}}) -> Fields;
+fields(_) -> #{}.
+
+parts(How, Value) ->
+    Fields = fields(Value),
+    [{How, Part} || #{outbox := Part} <- [Fields]] ++ maps:get(returned, Fields, []).
+
+with_returned([], _, Value) ->
+    Value;
+with_returned(Parts, Without, undefined) ->
+    with_returned(Parts, Without, {ok, {quorate_server, 1, #{}}});
+with_returned(Parts, Without, {ok, {quorate_server, 1, #{} = Fields}}) ->
+    {ok, {quorate_server, 1, (maps:without(Without, Fields))#{returned => lists:uniq(Parts)}}};
+with_returned(_, _, Other) ->
+    Other.
+
+%% A plain state from before the chain may have another encoding of the atom.
+from_chain(<<>>) -> undefined;
+from_chain(<<131, 104, 3, _, 14, "quorate_server", _/binary>> = Bytes) ->
+    {ok, quorate_etf:decode(Bytes)};
+from_chain(<<131, 104, 3, _, 14:16, "quorate_server", _/binary>> = Bytes) ->
+    {ok, quorate_etf:decode(Bytes)};
+from_chain(_) -> {ok, other}.
+
+%% New messages begin a new stream, so they neither wait for held messages nor outnumber them.
+fresh(Parts, Epoch, Restore) ->
+    Counter = lists:max([0 | [Used || {_, #{last := {_, Used}}} <- Parts]]),
+    quorate_outbox:new({Epoch, Counter + 1}, Restore).
+
+project(Parts, Now, Outbox) ->
+    quorate_outbox:changed([How || {How, #{projected := true}} <- Parts] =/= [], Now, Outbox).
+
+%% Later numbers than those of an earlier value may have been forgotten. With the epoch 0 its
+%% entries accept nothing without a ticket.
+add({held, #{work := Work, senders := Senders}}, #{work := Own} = Outbox) ->
+    Held = maps:map(fun(_, Item) -> hold(Item) end, maps:remove(project, Work)),
+    add_senders(maps:map(fun(_, Entry) -> setelement(2, Entry, 0) end, Senders),
+                Outbox#{work := maps:merge(Held, Own)});
+add({replaced, #{senders := Senders}}, Outbox) ->
+    add_senders(Senders, Outbox);
+add(_, Outbox) ->
+    Outbox.
+
+add_senders(Senders, #{senders := Own} = Outbox) ->
+    Outbox#{senders := maps:merge_with(fun(_, One, Other) -> max(One, Other) end, Senders, Own)}.
+
+%% A released job gets the attempt that was running again.
+hold(#{at := running, attempts := Attempts} = Job) -> Job#{at := held, attempts := Attempts - 1};
+hold(Item) -> Item#{at := held}.
+
+numbers(#{messages := Messages}) -> [Number || {Number, _, _} <- Messages];
+numbers(#{number := Number}) -> [Number].

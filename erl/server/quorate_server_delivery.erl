@@ -1,0 +1,82 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What the outbox of a server needs from other servers. In an isolated virtual machine
+%% quorate_inside_server takes its place, and the worker runs it (quorate_isolated_messages).
+%%
+%% ```
+%%   sender                                    receiver
+%%     messages ------------------------------>  knows no such sender in this epoch
+%%     checks its epoch <---------------------- ticket
+%%     messages, ticket ---------------------->  handle_cast/2, one write
+%%              <------------------------------ receipt
+%% '''
+-module(quorate_server_delivery).
+
+-export([address/2, deliver/1, deliver/2, removed/2, receipt/1]).
+
+-export_type([delivery/0, result/0, receipt/0]).
+
+%% `refuse': the receiver is to save that it never takes this message.
+-type delivery() :: #{to := quorate_server_options:address(), sender := quorate_outbox:sender(),
+                      epoch := quorate:epoch(), timeout := pos_integer(),
+                      messages := [{quorate_outbox:serial(), binary() | refuse}]}.
+%% The receiver's last number, and whether it has refused that message. `error' is of the next one.
+-type receipt() :: #{last := quorate_outbox:serial(), refused := boolean(), error => term(),
+                     pid => pid(), crowded => boolean()}.
+-type result() :: {ok, receipt()} | {error, term()}.
+
+-define(TICKETS_MAX, 3).
+
+%% @doc Returns the id and the key of the receiver of an encoded message.
+-spec address(term(), binary()) -> {ok, quorate:id(), Key :: binary()} | {error, term()}.
+address(To, _) ->
+    case quorate_server_options:address(To) of
+        {ok, #{id := Id, module := Module, key := Key}} ->
+            case erlang:function_exported(Module, handle_cast, 2)
+                andalso erlang:function_exported(Module, handle_call, 3) of
+                true -> {ok, Id, Key};
+                false -> {error, {missing_callback, {Module, handle_cast, 2}}}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+-spec deliver(delivery()) -> result().
+deliver(Delivery) -> deliver(Delivery, fun quorate_etf:decode/1).
+
+-spec deliver(delivery(), Decode :: fun((binary()) -> term())) -> result().
+deliver(#{to := #{id := Id} = To, messages := Encoded} = Delivery, Decode) ->
+    Messages = [{Number, case Bytes of refuse -> refuse; _ -> {cast, Decode(Bytes)} end}
+                || {Number, Bytes} <- Encoded],
+    Module = quorate_server_modules:find(Id, (maps:remove(id, To))#{options => #{}}),
+    offer(Delivery#{to := To#{module := Module}}, Messages, none, ?TICKETS_MAX).
+
+%% @doc Returns those senders that have removed their messages to a receiver, up to these numbers.
+-spec removed(quorate:id(), [{quorate_outbox:sender(), quorate_outbox:serial()}]) ->
+          [quorate_outbox:sender()].
+removed(Receiver, Senders) ->
+    [Sender || {Sender, Last} <- Senders, quorate_outbox_client:is_removed(Sender, Receiver, Last)].
+
+%% @doc Completes the receipt of the calling server.
+-spec receipt(receipt()) -> receipt().
+receipt(Receipt) -> Receipt#{pid => self()}.
+
+%% Internals
+
+offer(_, _, _, 0) ->
+    {error, busy};
+offer(#{to := To, sender := {Id, _} = Sender, epoch := Epoch, timeout := Ms} = Delivery, Messages,
+      Ticket, Left) ->
+    case quorate_server_client:outbox(To, {deliver, Sender, Epoch, Ticket, Messages}, true, Ms) of
+        {ok, {ticket, New}} ->
+            case quorate_client:check_epoch(Id, Epoch) of
+                {ok, current} -> offer(Delivery, Messages, New, Left - 1);
+                {error, Reason} -> {error, Reason}
+            end;
+        %% An isolated receiver can answer anything except a pid.
+        {ok, #{pid := Pid} = Receipt} when is_pid(Pid) -> {ok, Receipt};
+        {ok, #{last := {_, _}, refused := IsRefused} = Receipt} when is_boolean(IsRefused) ->
+            {ok, maps:with([last, refused, error], Receipt)};
+        {ok, _} -> {error, {unsafe_reply, malformed}};
+        {error, Reason} -> {error, Reason}
+    end.

@@ -1,0 +1,199 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Starts the attempts of a server's outbox that are due, and saves what they have left. A part
+%% of the server's process. It runs between two batches, so it sees only work that is durable.
+-module(quorate_server_dispatch).
+
+-include("quorate_server.hrl").
+-include("quorate_server_process.hrl").
+
+-export([step/2, done/3, event/2, join_batch/1, stop/1]).
+
+%% A finished item waits this long for a write that happens anyway.
+-define(SAVE_MS, 5000).
+%% After a refused write.
+-define(PAUSE_MS, 5000).
+-define(DELIVERIES_MAX, 64).
+-define(RESULTS_MAX, 64).
+-define(LOAD_PAUSE_MAX_MS, 60000).
+%% The wall clock may be set. Looking at it counts as use, so it must not keep a server awake.
+-define(LOOK_MS, 60000).
+
+%% @doc `idle': nothing has changed since the last step. Otherwise a batch may be open.
+-spec step(quorate_server_actions:run(), #server{}) -> #server{} | idle.
+step(Run, #server{attempts = Attempts, data = #data{store = Store}} = Server) ->
+    case quorate_server_value:outbox(Store) of
+        none ->
+            idle;
+        Outbox ->
+            #attempts{seen = Seen, alarm = Alarm, paused_until = Paused} = Attempts,
+            Now = quorate_deadline:now_ms(),
+            %% A callback may have received the message of the alarm.
+            HasRung = Alarm =/= none andalso Now >= element(2, Alarm),
+            case is_integer(Paused) andalso Now < Paused
+                orelse not HasRung andalso Seen =:= seen(Outbox, Server) of
+                true -> idle;
+                false -> look(Run, Server#server{attempts = Attempts#attempts{paused_until = none}})
+            end
+    end.
+
+%% @doc Takes the result of an attempt that is no job.
+-spec done(pid(), {ok | exit, term()}, #server{}) -> #server{}.
+done(Pid, Result, Before) ->
+    {Key, About, Server} = quorate_server_outbox:take_attempt(Pid, Before),
+    _ = Result =:= {exit, timeout} andalso exit(Pid, kill),
+    case Key of
+        project -> quorate_server_projection:done(About, Result, Server);
+        senders -> quorate_server_inbox:checked(About, Result, Server);
+        _ -> quorate_server_messages:done(Key, About, Result, Server)
+    end.
+
+%% @doc Handles a message with the tag of the outbox. The alarm only ends the wait.
+-spec event(term(), #server{}) -> #server{}.
+event({confirm, Sender, Epoch, Last}, Server) ->
+    quorate_server_inbox:confirmed(Sender, Epoch, Last, Server);
+event(_, Server) ->
+    Server.
+
+%% @doc Begins a batch if something is unsaved, and has the next step look at the clock.
+-spec join_batch(#server{}) -> #server{}.
+join_batch(#server{attempts = Attempts} = Before) ->
+    Server = Before#server{attempts = Attempts#attempts{seen = none}},
+    case is_unsaved(Server) of
+        true -> quorate_server_batch:open(Server);
+        false -> Server
+    end.
+
+%% @doc Ends all attempts, and saves the outbox with the time at which the server has to wake.
+-spec stop(#server{}) -> #server{}.
+stop(#server{attempts = #attempts{running = Running}} = Before) ->
+    Take = fun(Pid, S) ->
+        receive {quorate_server_callback, Pid, Result} -> done(Pid, Result, S) after 0 -> S end
+    end,
+    Ended = quorate_server_outbox:kill_attempts(all, lists:foldl(Take, Before, maps:keys(Running))),
+    Server = join_batch(quorate_server_jobs:stop(Ended)),
+    try quorate_server_actions:commit(Server) of
+        {_, Saved} -> quorate_server_messages:confirm(Saved)
+    catch
+        exit:{not_saved, _} -> Server % no caller waits for this write, and the sandbox won't sleep
+    end.
+
+%% Internals: saving
+
+%% A refused write may bring back a job whose task has ended.
+seen(Outbox, #server{options = Options, tasks = Tasks, data = #data{store = Store}}) ->
+    {Outbox, quorate_server_value:saved_outbox(Store), Options, map_size(Tasks)}.
+
+is_unsaved(#server{data = #data{store = Store}}) -> quorate_server_value:has_unsaved_outbox(Store).
+
+%% A server without a state is waiting for its removal.
+look(Run, Before) ->
+    #server{attempts = Attempts, data = #data{store = Store, must_write = MustWrite}} = Server =
+        quorate_server_projection:mark_if_missed(quorate_server_jobs:find_interrupted(Before)),
+    Now = quorate_deadline:now_ms(),
+    SaveAt = case {is_unsaved(Server), Attempts#attempts.save_at} of
+                 {false, _} -> none;
+                 {true, none} -> Now + ?SAVE_MS;
+                 {true, now} -> Now;
+                 {true, At} -> At
+             end,
+    case MustWrite orelse
+        SaveAt =/= none andalso (SaveAt =< Now orelse quorate_server_value:is_empty(Store)) of
+        true -> element(2, save(Server));
+        false -> start_due(Run, Server#server{attempts = Attempts#attempts{save_at = SaveAt}})
+    end.
+
+%% What was noted may be the reason for a refusal, and must not fail the writes of callers.
+save(Before) ->
+    case quorate_server_actions:commit(quorate_server_batch:open(Before)) of
+        {ok, #server{attempts = Attempts} = Server} ->
+            {ok, Server#server{attempts = Attempts#attempts{save_at = none, seen = none}}};
+        {{error, Reason}, Refused} ->
+            #server{id = Id, attempts = Attempts, data = #data{store = Store} = Data} = Server =
+                quorate_server_outbox:kill_attempts(all, Refused),
+            ok = quorate_server_health:outbox_refused(Reason, Id),
+            Until = quorate_deadline:in(?PAUSE_MS),
+            Paused = Attempts#attempts{save_at = now, seen = none, paused_until = Until},
+            Saved = Data#data{store = quorate_server_value:open_outbox(Store)},
+            {error, Server#server{attempts = arm(Until, disarm(Paused)), data = Saved}}
+    end.
+
+%% Internals: starting
+
+start_due(Run, #server{attempts = #attempts{running = Running}} = Before) ->
+    Now = quorate_server_table:now(),
+    Busy = maps:from_list(maps:values(Running)),
+    #{} = Outbox = quorate_server_outbox:get(Before),
+    {Queues, Others} =
+        lists:partition(fun({_, Item}) -> is_map_key(to, Item) andalso not is_map_key(result, Item)
+                        end, [Pair || {Key, _} = Pair <- quorate_outbox:due(Now, Outbox),
+                                      not is_map_key(Key, Busy)]),
+    Sending = lists:foldl(fun quorate_server_messages:start/2,
+                          quorate_server_messages:confirm(Before),
+                          lists:sublist(Queues, max(0, ?DELIVERIES_MAX - map_size(Running)))),
+    Server = case is_map_key(senders, Busy) of
+                 true -> Sending;
+                 false -> quorate_server_inbox:check(Now, Sending)
+             end,
+    case {Others, quorate_server_value:is_empty((Server#server.data)#data.store)} of
+        {[], _} -> wait(Now, Outbox, Server);
+        {[{project, Mark}], true} -> quorate_server_projection:start(Mark, Server);
+        _ -> loaded(Others, Run, quorate_server_loader:load(#{}, Server))
+    end.
+
+%% The user's code runs only with a loaded state, which proves that it may run on this node.
+loaded(Due, Run, {ok, #server{batch = none, effects = []} = Server}) ->
+    {Results, Rest} = lists:partition(fun({_, Item}) -> is_map_key(result, Item) end, Due),
+    case {lists:keyfind(project, 1, Rest), Rest} of
+        {{project, Mark}, _} -> quorate_server_projection:start(Mark, Server);
+        {false, []} -> handle_results(Results, Run, Server);
+        {false, Jobs} ->
+            element(2, save(lists:foldl(fun quorate_server_jobs:count_attempt/2, Server, Jobs)))
+    end;
+loaded(_, _, {ok, Resumed}) ->
+    element(2, save(Resumed));
+loaded(Due, _, {{_, Reason}, Server}) ->
+    lists:foldl(fun({Key, _}, S) -> quorate_server_outbox:fail(Key, Reason, ?LOAD_PAUSE_MAX_MS, S)
+                end, Server, Due).
+
+%% A result that has failed before gets writes of its own, so that it can't fail others.
+handle_results([Earliest | _] = Results, Run, Before) ->
+    Handle = fun(Pair, S) -> quorate_server_results:handle(Pair, Run, S) end,
+    case Earliest of
+        {_, #{failures := 0}} ->
+            New = lists:sublist([Pair || {_, #{failures := 0}} = Pair <- Results], ?RESULTS_MAX),
+            Expecting = lists:foldl(fun quorate_server_results:expect_failure/2, Before, New),
+            lists:foldl(Handle, Expecting, New);
+        _ ->
+            case save(quorate_server_results:expect_failure(Earliest, Before)) of
+                {ok, Server} -> element(2, quorate_server_actions:commit(Handle(Earliest, Server)));
+                {error, Server} -> Server
+            end
+    end.
+
+%% Internals: waiting
+
+wait(Now, Outbox, #server{id = Id, attempts = Attempts, options = Options} = Server) ->
+    ok = quorate_server_health:outbox(Now, Outbox, Id),
+    Look = case Options of
+               #{sleep_after := infinity} -> ?LOOK_MS;
+               #{sleep_after := Ms} -> 2 * Ms + ?LOOK_MS
+           end,
+    Times = [quorate_deadline:in(min(At - Now, Look)) || At <- [quorate_outbox:next(Now, Outbox)],
+                                                         is_integer(At)]
+        ++ [At || At <- [Attempts#attempts.save_at], is_integer(At)],
+    Armed = case Times of
+                [] -> disarm(Attempts);
+                _ -> arm(lists:min(Times), Attempts)
+            end,
+    Server#server{attempts = Armed#attempts{seen = seen(Outbox, Server)}}.
+
+arm(At, #attempts{alarm = {_, At}} = Attempts) ->
+    Attempts;
+arm(At, Attempts) ->
+    Timer = erlang:send_after(At, self(), {?OUTBOX, alarm}, [{abs, true}]),
+    (disarm(Attempts))#attempts{alarm = {Timer, At}}.
+
+disarm(#attempts{alarm = Alarm} = Attempts) ->
+    _ = [erlang:cancel_timer(Timer, [{async, true}, {info, false}]) || {Timer, _} <- [Alarm]],
+    Attempts#attempts{alarm = none}.

@@ -1,0 +1,164 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The sender's side of messages between servers: a queue for each receiver, with one delivery
+%% at a time. A part of the server's process; test/models/messages.py checks the rules.
+%%
+%% Only the receiver's errors count as attempts. An outage never makes a message undelivered.
+-module(quorate_server_messages).
+
+-include("quorate_server.hrl").
+-include("quorate_server_process.hrl").
+
+-export([add/2, start/2, done/4, remove/3, confirm/1]).
+
+-import(quorate_server_outbox, [find/2, note/2, save_now/1]).
+
+-define(DELIVERY_COUNT, 100).
+-define(DELIVERY_BYTES, 262144).
+%% Doubles with the first failures, for a slow receiver.
+-define(TIMEOUT_MS, 5000).
+-define(OUTAGE_PAUSE_MS, 30000).
+-define(HOUR_MS, 3600000).
+
+%% @doc Carries out the action `send'.
+-spec add({send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}, #server{}) ->
+          #server{}.
+add({send, Id, To, Message, Max}, Server) ->
+    quorate_server_outbox:change(fun(#{stream := Stream} = Before) ->
+        {Number, Outbox} = quorate_outbox:number(Before),
+        Key = {send, Id, Stream},
+        #{messages := Messages} = Queue = case quorate_outbox:find(Key, Outbox) of
+                                              none -> queue(To, []);
+                                              Found -> Found
+                                          end,
+        quorate_outbox:put(Key, Queue#{messages := Messages ++ [{Number, Message, Max}]}, Outbox)
+    end, Server).
+
+%% @doc Starts a delivery. After a failure the first message goes alone.
+-spec start({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
+start({{send, Receiver, Stream} = Key, Queue}, #server{id = Id, epoch = Epoch} = Server) ->
+    #{to := To, messages := [{First, _, Max} = Head | _] = All, attempts := Attempts,
+      failures := Failures} = Queue,
+    Messages = case Attempts >= Max andalso takes_back(Server) of
+                   true -> [{First, refuse}];
+                   false when Failures > 0 -> take([Head], 1, 0);
+                   false -> take(All, ?DELIVERY_COUNT, ?DELIVERY_BYTES)
+               end,
+    {Module, ToKey} = quorate_etf:decode(To),
+    Delivery = #{to => #{id => Receiver, module => Module, key => ToKey,
+                         scope => quorate_server_table:scope()},
+                 sender => {Id, Stream}, epoch => Epoch, messages => Messages,
+                 timeout => ?TIMEOUT_MS bsl min(Failures, 4)},
+    quorate_server_outbox:spawn_attempt(fun() -> quorate_server_delivery:deliver(Delivery) end,
+                                        Key, [Number || {Number, _} <- Messages], Server).
+
+%% @doc Notes the end of the delivery of these messages.
+-spec done(quorate_outbox:key(), [quorate_outbox:serial(), ...],
+           {ok, quorate_server_delivery:result()} | {exit, term()}, #server{}) -> #server{}.
+done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Before) ->
+    Taken = [Number || Number <- Sent, Number < Last orelse Number =:= Last andalso not IsRefused],
+    Removed = case Taken of
+                  [] -> Before;
+                  _ -> note(fun(Outbox) -> remove(Key, lists:last(Taken), Outbox) end, Before)
+              end,
+    Server = plan_confirmation(Key, Receipt, Removed),
+    case {find(Key, Server), Receipt} of
+        {#{messages := [{Last, _, _} | _]} = Queue, _} when IsRefused ->
+            Reason = maps:get(error, Queue, quorate_untrusted:encode(refused)),
+            put_queue(Key, Queue#{result => Reason}, Server);
+        {_, #{error := Reason}} -> count_attempt(Key, Reason, Server);
+        _ when Taken =:= [] -> outage(Key, busy, Server);
+        _ -> Server
+    end;
+done(Key, Sent, {ok, {error, Reason}}, Server) ->
+    case length(Sent) =:= 1 andalso is_caused_by_message(Reason) of
+        true -> count_attempt(Key, Reason, Server);
+        false -> outage(Key, Reason, Server)
+    end;
+done(Key, _, {exit, Reason}, Server) ->
+    outage(Key, Reason, Server).
+
+%% @doc Removes the messages of a queue up to a number.
+-spec remove(quorate_outbox:key(), quorate_outbox:serial(), quorate_outbox:outbox()) ->
+          quorate_outbox:outbox().
+remove(Key, Last, Outbox) ->
+    #{to := To, messages := Messages} = quorate_outbox:find(Key, Outbox),
+    case lists:dropwhile(fun({Number, _, _}) -> Number =< Last end, Messages) of
+        [] -> quorate_outbox:remove(Key, Outbox);
+        Rest -> quorate_outbox:put(Key, queue(To, Rest), Outbox)
+    end.
+
+%% @doc Tells the receivers of the removals that are saved. A receiver that misses this asks later.
+%% While more messages follow, its entry saves them the ticket.
+-spec confirm(#server{}) -> #server{}.
+confirm(#server{id = Id, epoch = Epoch, attempts = Attempts, data = Data} = Server) ->
+    Saved = quorate_server_value:saved_outbox(Data#data.store),
+    Keep = fun({send, _, Stream} = Key, {Pid, Last}) ->
+        quorate_outbox:find(Key, Saved) =/= none orelse
+            begin
+                _ = erlang:send(Pid, {?OUTBOX, {confirm, {Id, Stream}, Epoch, Last}},
+                                [noconnect, nosuspend]),
+                false
+            end
+    end,
+    Left = maps:filter(Keep, Attempts#attempts.confirmations),
+    Server#server{attempts = Attempts#attempts{confirmations = Left}}.
+
+%% Internals
+
+queue(To, Messages) ->
+    quorate_outbox:item(quorate_server_table:now(),
+                        #{to => To, messages => Messages, attempts => 0}).
+
+put_queue(Key, Queue, Server) ->
+    note(fun(Outbox) -> quorate_outbox:put(Key, Queue, Outbox) end, Server).
+
+take([{Number, Message, _} | Rest], Count, Bytes) when Count > 0, Bytes >= 0 ->
+    [{Number, Message} | take(Rest, Count - 1, Bytes - byte_size(Message))];
+take(_, _, _) ->
+    [].
+
+takes_back(Server) ->
+    erlang:function_exported(quorate_server_outbox:module(Server), handle_undelivered, 4).
+
+%% Each write of a receiver has the numbers of all its senders, so a crowded one doesn't wait.
+plan_confirmation(Key, #{pid := Pid, last := Last} = Receipt, Before) ->
+    #attempts{confirmations = Planned} = Attempts = Before#server.attempts,
+    Server = Before#server{attempts = Attempts#attempts{confirmations =
+                                                            Planned#{Key => {Pid, Last}}}},
+    case Receipt of
+        #{crowded := true} -> save_now(Server);
+        #{} -> Server
+    end;
+plan_confirmation(_, _, Server) ->
+    Server.
+
+is_caused_by_message({not_saved, Reason}) -> not is_atom(Reason);
+is_caused_by_message({unsafe_message, _}) -> true;
+is_caused_by_message({ended, Reason}) when is_tuple(Reason), tuple_size(Reason) > 0 ->
+    not lists:member(element(1, Reason), [nodedown, shutdown, not_saved]);
+is_caused_by_message({ended, Reason}) -> not lists:member(Reason, [noproc, shutdown]);
+is_caused_by_message(_) -> false.
+
+outage(Key, Reason, #server{id = Id} = Server) ->
+    _ = [logger:warning("quorate: server ~ts can't deliver its messages to ~ts, and keeps trying: "
+                        "~0tP", [Id, element(2, Key), Reason, 20])
+         || #{failures := 2} <- [find(Key, Server)]],
+    quorate_server_outbox:fail(Key, Reason, ?OUTAGE_PAUSE_MS, Server).
+
+count_attempt(Key, Reason, Server) ->
+    Now = quorate_server_table:now(),
+    case find(Key, Server) of
+        #{messages := [{_, _, Max} | _], attempts := Attempts} = Queue ->
+            Pause = case Attempts + 1 < Max orelse {takes_back(Server), Attempts + 1} of
+                        {true, Max} -> 0;
+                        {false, _} -> ?HOUR_MS;
+                        _ -> quorate_outbox:pause(Attempts, ?HOUR_MS)
+                    end,
+            Failed = quorate_outbox:failed(Reason, Now, ?HOUR_MS, Queue),
+            save_now(put_queue(Key, Failed#{at := Now + Pause, attempts => Attempts + 1,
+                                            error => quorate_server_outbox:encode_reason(Reason)},
+                               Server));
+        none ->
+            Server
+    end.

@@ -1,0 +1,66 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The requests to the outbox of a server, from other servers and from operators
+%% (quorate_outbox_client:request/2). A part of the server's process.
+-module(quorate_server_operations).
+
+-include("quorate_server_process.hrl").
+
+-export([handle/4]).
+
+%% @doc Returns the answer for the time after the write.
+-spec handle(term(), quorate_server_callback:context(), quorate_server_actions:run(), #server{}) ->
+          {term(), #server{}}.
+handle(Operation, Meta, Run, #server{data = #data{store = Store}} = Server) ->
+    case {quorate_server_value:is_readable(Store), Operation} of
+        {false, _} -> {{error, unsupported}, Server};
+        {true, {deliver, _, _, _, _}} -> quorate_server_inbox:take(Operation, Meta, Run, Server);
+        {true, _} -> handle(Operation, Server)
+    end.
+
+%% Internals
+
+handle(save, Server) ->
+    {{ok, ok}, quorate_server_dispatch:join_batch(Server)};
+handle({has, Key, Number}, Server) ->
+    {{ok, quorate_outbox:has_message(Key, Number, quorate_server_outbox:get(Server))},
+     quorate_server_dispatch:join_batch(Server)};
+handle(reproject, Before) ->
+    case quorate_server_batch:has_state(Before) andalso quorate_server_loader:load(#{}, Before) of
+        false ->
+            {{ok, 0}, Before};
+        {ok, #server{options = #{project := true}} = Server} ->
+            {{ok, 1}, quorate_server_outbox:change(fun quorate_server_projection:mark/1, Server)};
+        {ok, Server} ->
+            {{error, unsupported}, Server};
+        Failed ->
+            Failed
+    end;
+handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
+    Now = quorate_server_table:now(),
+    case [Pair || {_, Item} = Pair <- quorate_outbox:items(quorate_server_outbox:get(Server)),
+                  quorate_outbox:status(Now, Item) =:= Status] of
+        [] ->
+            {{ok, 0}, Server};
+        Pairs ->
+            Change = fun(Outbox) -> lists:foldl(fun(Pair, O) -> change(How, Now, Pair, O) end,
+                                                Outbox, Pairs) end,
+            Count = case {How, Status} of
+                        {discard, waiting} -> length(Pairs);
+                        _ -> quorate_outbox:count([Item || {_, Item} <- Pairs])
+                    end,
+            logger:notice("quorate: server ~ts ~tss ~b ~ts jobs, messages or projections",
+                          [Id, How, Count, Status]),
+            Stopped = quorate_server_outbox:kill_attempts([Key || {Key, _} <- Pairs], Server),
+            {{ok, Count}, quorate_server_outbox:change(Change, Stopped)}
+    end;
+handle(_, Server) ->
+    {{error, unsupported}, Server}.
+
+change(release, Now, {Key, Item}, Outbox) ->
+    quorate_outbox:put(Key, Item#{at := Now, since := Now}, Outbox);
+%% Only the first message of a queue has failed.
+change(discard, _, {Key, #{at := At, messages := [{First, _, _} | _]}}, Outbox) when At =/= held ->
+    quorate_server_messages:remove(Key, First, Outbox);
+change(discard, _, {Key, _}, Outbox) ->
+    quorate_outbox:remove(Key, Outbox).

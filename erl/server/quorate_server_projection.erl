@@ -1,0 +1,98 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Runs `project/3' for the saved state of a server, one attempt at a time. A part of the
+%% server's process. Each write of a changed state renumbers the mark in the outbox, and that number
+%% is the version.
+-module(quorate_server_projection).
+
+-include("quorate_server_process.hrl").
+
+-export([mark/1, mark_if_missed/1, start/2, done/3, fail/2]).
+
+-import(quorate_server_outbox, [note/2]).
+
+-define(TIMEOUT_MS, 60000).
+-define(PAUSE_MAX_MS, 60000).
+
+%% @doc Has the present state projected without a pause.
+-spec mark(quorate_outbox:outbox()) -> quorate_outbox:outbox().
+mark(Outbox) ->
+    quorate_outbox:changed(true, quorate_server_table:now(),
+                           quorate_outbox:remove(project, Outbox)).
+
+%% @doc Marks a state that was saved by code without the option `project'.
+-spec mark_if_missed(#server{}) -> #server{}.
+mark_if_missed(#server{options = #{project := true}, data = #data{store = Store}} = Server) ->
+    case quorate_server_value:is_empty(Store) orelse quorate_server_outbox:get(Server) of
+        #{projected := false} -> quorate_server_outbox:save_now(note(fun mark/1, Server));
+        _ -> Server
+    end;
+mark_if_missed(Server) ->
+    Server.
+
+%% @doc Starts an attempt. The state is loaded, unless it is deleted: `resume/2' could bring a
+%% deleted server back.
+-spec start(quorate_outbox:item(), #server{}) -> #server{}.
+start(Mark, #server{module = Module, options = Options, data = Data} = Server) ->
+    case quorate_server_value:is_empty(Data#data.store) of
+        true -> start_deletion(Mark, Server);
+        false -> start(Mark, Module, Options, Data#data.state, Server)
+    end.
+
+%% @doc Notes the end of an attempt.
+-spec done({quorate_outbox:serial(), Began :: integer(), reference()}, {ok | exit, term()},
+           #server{}) -> #server{}.
+done({Number, Began, Timer}, Result, Server) ->
+    _ = erlang:cancel_timer(Timer),
+    case {Result, quorate_server_outbox:find(project, Server)} of
+        {{exit, {Reason, Stack}}, _} when is_list(Stack) ->
+            fail(Reason, Server);
+        {{exit, Reason}, _} ->
+            fail(Reason, Server);
+        {{ok, _}, #{number := Later}} when Later =/= Number ->
+            Mark = quorate_outbox:item(Began, #{number => Later}),
+            note(fun(Outbox) -> quorate_outbox:put(project, Mark, Outbox) end, Server);
+        {{ok, _}, _} ->
+            note(fun(Outbox) -> quorate_outbox:remove(project, Outbox) end, Server)
+    end.
+
+-spec fail(Reason :: term(), #server{}) -> #server{}.
+fail(Reason, Server) -> quorate_server_outbox:fail(project, Reason, ?PAUSE_MAX_MS, Server).
+
+%% Internals
+
+start_deletion(Mark, #server{id = Id, arguments = Arguments} = Server) ->
+    Module = quorate_server_outbox:module(Server),
+    Read = fun() -> quorate_server_options:read(Module) end,
+    case quorate_server_callback:run(options, #{}, Read) of
+        {ok, {ok, Options}} ->
+            case quorate_server_code:may_run(Id, Arguments, Module, Options) of
+                true -> start(Mark, Module, Options, deleted, Server);
+                false -> fail(not_isolated, Server)
+            end;
+        {ok, {error, Reason}} -> fail(Reason, Server);
+        {error, Reason} -> fail(Reason, Server)
+    end.
+
+start(#{number := {Epoch, Counter} = Number}, Module, #{project := true}, State, Server) ->
+    #server{arguments = #{key := Key}} = Server,
+    Version = binary:encode_hex(<<Epoch:64, Counter:64>>),
+    Pid = quorate_server_callback:start_task(project, fun() ->
+        case Module:project(Key, change(Module, State), Version) of
+            ok -> ok;
+            Other -> error({bad_return, {Module, project, Other}})
+        end
+    end),
+    Timer = erlang:send_after(?TIMEOUT_MS, self(), {quorate_server_callback, Pid, {exit, timeout}}),
+    quorate_server_outbox:started(Pid, project, {Number, quorate_server_table:now(), Timer},
+                                  Server);
+start(_, _, _, _, Server) ->
+    note(fun(Outbox) -> quorate_outbox:changed(false, 0, Outbox) end, Server).
+
+change(_, deleted) ->
+    deleted;
+change(Module, {loaded, State}) ->
+    case erlang:function_exported(Module, view, 1) of
+        true -> {changed, Module:view(State)};
+        false -> {changed, State}
+    end.

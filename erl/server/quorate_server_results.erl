@@ -1,0 +1,70 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Gives the result of a job to `handle_async/3', and a refused message to
+%% `handle_undelivered/4'. A part of the server's process. The item is removed in the batch that has
+%% the effect of its callback, so it changes the state once.
+-module(quorate_server_results).
+
+-include("quorate_server_process.hrl").
+
+-export([expect_failure/2, handle/3]).
+
+-type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
+
+-define(PAUSE_MAX_MS, 3600000).
+
+%% @doc Counts a failure before the batch begins. It stays if the write is refused, or if the
+%% callback ends the process.
+-spec expect_failure(pair(), #server{}) -> #server{}.
+expect_failure({Key, _}, Server) ->
+    quorate_server_outbox:fail(Key, not_saved, ?PAUSE_MAX_MS, Server).
+
+%% @doc Runs the callback, unless an earlier callback has cancelled or replaced the job.
+-spec handle(pair(), quorate_server_actions:run(), #server{}) -> #server{}.
+handle({Key, Item}, Run, Before) ->
+    case is_waiting(Key, Before) andalso run(Key, Item, Run, Before#server{is_used = true}) of
+        false ->
+            Before;
+        {Outcome, Server} ->
+            case is_waiting(Key, Server) andalso Outcome of
+                false -> Server;
+                {ok, Result} -> carry_out(Result, Key, Item, Server);
+                {_, Reason} -> put_reason(Key, Reason, Server)
+            end
+    end.
+
+%% Internals
+
+is_waiting(Key, Server) ->
+    case quorate_server_outbox:find(Key, Server) of
+        #{result := _} -> true;
+        _ -> false
+    end.
+
+run({job, Name}, #{result := Result}, Run, Server) ->
+    Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)], #{}, Server);
+run(_, #{to := To, messages := [{_, Message, _} | _], result := Reason}, Run, Server) ->
+    Args = [quorate_etf:decode(To), decode(Message, Server), quorate_etf:decode(Reason)],
+    Run(handle_undelivered, Args, #{}, Server).
+
+decode(Bytes, Server) -> quorate_server_loader:update(quorate_etf:decode(Bytes), Server).
+
+%% The time of `delete_after' begins with the first write.
+carry_out(Result, Key, Item, Before) ->
+    Removed = quorate_server_outbox:change(fun(Outbox) -> remove(Key, Item, Outbox) end, Before),
+    Server = quorate_server_actions:carry_out(Result, #{}, Removed),
+    case quorate_server_batch:has_state(Before) of
+        true -> Server;
+        false -> quorate_server_timers:touch(Server)
+    end.
+
+remove(Key, #{messages := [{Number, _, _} | _]}, Outbox) ->
+    quorate_server_messages:remove(Key, Number, Outbox);
+remove(Key, _, Outbox) ->
+    quorate_outbox:remove(Key, Outbox).
+
+put_reason(Key, Reason, Server) ->
+    #{} = Item = quorate_server_outbox:find(Key, Server),
+    Failed = Item#{reason => quorate_reason:kind(Reason)},
+    Put = fun(Outbox) -> quorate_outbox:put(Key, Failed, Outbox) end,
+    quorate_server_outbox:save_now(quorate_server_outbox:note(Put, Server)).

@@ -1,0 +1,123 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The operator's side of outboxes: lists, releases and discards the work of one server or of
+%% many, and has them projected again. It wakes only the servers that have something to do.
+-module(quorate_server_work).
+
+-export([list/1, held/1, change/3, reproject/1]).
+
+-type error() :: {error, quorate_server:reason()}.
+
+-define(PAGE, 32). % servers that are asked at a time
+-define(CALL_MS, 60000).
+
+-spec list(term()) -> {ok, [quorate_server:work()]} | error().
+list(Id) when is_binary(Id) ->
+    case quorate_outbox_client:read(Id) of
+        {ok, Work, _} -> {ok, Work};
+        {error, Reason} -> {error, Reason}
+    end;
+list(Server) ->
+    with_id(Server, fun list/1).
+
+-spec held(term()) -> {ok, [quorate:id()]} | error().
+held(Servers) ->
+    Find = fun(Id) -> if_any(held, Id, {ok, []}, fun() -> {ok, [Id]} end) end,
+    case fold(Servers, Find, fun lists:append/2, []) of
+        {ok, Ids} -> {ok, lists:reverse(Ids)};
+        {error, Reason} -> {error, Reason}
+    end.
+
+-spec change(release | discard, term(), term()) -> {ok, non_neg_integer()} | error().
+change(How, Servers, Status) when Status =:= held; Status =:= waiting ->
+    sum(Servers, fun(Id) -> if_any(Status, Id, {ok, 0}, fun() -> ask(Id, {How, Status}) end) end);
+change(_, _, _) ->
+    {error, {badarg, status}}.
+
+-spec reproject(term()) -> ok | error().
+reproject({Module, _} = Server) when is_atom(Module) -> reproject(Module, Server);
+reproject(Module) when is_atom(Module) -> reproject(Module, Module);
+reproject(_) -> {error, {badarg, server}}.
+
+%% Internals
+
+reproject(Module, Servers) ->
+    case quorate_server_options:read(Module) of
+        {ok, #{project := true}} ->
+            case sum(Servers, fun(Id) -> ask(Id, reproject) end) of
+                {ok, _} -> ok;
+                {error, Reason} -> {error, Reason}
+            end;
+        {ok, _} -> {error, {badarg, project}};
+        {error, Reason} -> {error, Reason}
+    end.
+
+with_id(Server, Fun) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{id := Id}} -> Fun(Id);
+        {error, Reason} -> {error, Reason}
+    end.
+
+if_any(Status, Id, None, Fun) ->
+    case list(Id) of
+        {ok, Work} ->
+            case lists:any(fun(#{status := Each}) -> Each =:= Status end, Work) of
+                true -> Fun();
+                false -> None
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% The module only names the queue for capacity, since no server is created.
+ask(Id, Operation) ->
+    Address = #{id => Id, module => ?MODULE, key => <<>>, scope => <<>>},
+    case quorate_server_client:outbox(Address, Operation, false, ?CALL_MS) of
+        {ok, Count} when is_integer(Count) -> {ok, Count};
+        {ok, _} -> {error, {unsafe_reply, malformed}};
+        {error, not_found} -> {ok, 0};
+        {error, Reason} -> {error, Reason}
+    end.
+
+sum(Servers, Fun) -> fold(Servers, Fun, fun erlang:'+'/2, 0).
+
+fold(Id, Fun, _, _) when is_binary(Id) ->
+    Fun(Id);
+fold(all, Fun, Add, Zero) ->
+    Scope = quorate_server_table:scope(),
+    pages(Scope, Scope, {Fun, Add}, {ok, Zero});
+fold(Module, Fun, Add, Zero) when is_atom(Module) ->
+    case quorate_server_options:prefix(Module, quorate_server_table:scope()) of
+        {ok, Prefix} -> pages(Prefix, Prefix, {Fun, Add}, {ok, Zero});
+        {error, Reason} -> {error, Reason}
+    end;
+fold(Server, Fun, _, _) ->
+    with_id(Server, Fun).
+
+%% One server that fails doesn't keep the others from their turn.
+pages(Prefix, After, {Fun, Add} = Funs, Result) ->
+    Range = maps:filter(fun(_, Text) -> Text =/= <<>> end, #{prefix => Prefix, 'after' => After}),
+    case quorate:sandboxes(Range#{limit => ?PAGE, consistency => linearizable}) of
+        [] ->
+            Result;
+        [_ | _] = Rows ->
+            Scope = quorate_server_table:scope(),
+            Run = fun(Id) -> ok = quorate_server_table:adopt_scope(Scope), Fun(Id) end,
+            Requests = [{Id, erpc:send_request(node(), erlang, apply, [Run, [Id]])}
+                        || #{id := Id} <- Rows, binary:match(Id, <<"/">>) =/= nomatch],
+            Next = lists:foldl(fun({Id, Request}, Before) ->
+                                       add(Id, erpc:receive_response(Request), Add, Before)
+                               end, Result, Requests),
+            pages(Prefix, map_get(id, lists:last(Rows)), Funs, Next);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+add(_, {ok, Value}, Add, {ok, Sum}) ->
+    {ok, Add(Value, Sum)};
+add(_, {ok, _}, _, Error) ->
+    Error;
+add(Id, {error, Reason}, _, _) ->
+    logger:warning("quorate: the outbox of server ~ts was left out; repeat the call for it: ~0tP",
+                   [Id, Reason, 20]),
+    {error, Reason}.

@@ -1,0 +1,142 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reads the outbox of a server from outside, and wakes no server. A running server is asked
+%% too, because it saves the removal of finished work only with its next write.
+-module(quorate_outbox_client).
+
+-export([request/2, read/1, counts/1, is_removed/3]).
+
+-define(READ_MS, 5000).
+-define(SAVE_MS, 1000).
+-define(COUNT_MS, 250).
+
+%% @doc Returns the message for a server. An earlier release takes it for a call with an expired
+%% request id, and answers `expired'; it would crash on a new kind of request.
+-spec request(Operation :: term(), Meta :: map()) -> term().
+request(Operation, Meta) -> {'$quorate_server', {call, Operation}, Meta#{id => {'$outbox', 0}}}.
+
+%% @doc Lists the work of a server, the oldest first, with the version of its stored value.
+-spec read(quorate:id()) ->
+          {ok, [quorate_server:work()], quorate:version() | undefined} | {error, quorate:reason()}.
+read(Id) ->
+    case read(Id, none) of
+        {ok, [_ | _], _} ->
+            case save(Id, ?SAVE_MS) =:= {ok, ok} orelse quorate_chain_store:read(Id, 0, ?READ_MS) of
+                true -> read(Id, none);
+                {ok, _, Options} -> read(Id, quorate_chain_store:restore_in(Options));
+                {error, not_found} -> {ok, [], undefined};
+                {error, Reason} -> {error, Reason}
+            end;
+        Other ->
+            Other
+    end.
+
+%% @doc Counts the work of a sandbox that is about to be deleted, if that takes only a moment.
+-spec counts(term()) -> quorate_outbox:counts() | none.
+counts(Id) ->
+    case is_binary(Id) andalso binary:match(Id, <<"/">>) =/= nomatch andalso saved_counts(Id) of
+        #{} = Counts ->
+            case save(Id, ?COUNT_MS) of
+                {ok, ok} -> saved_counts(Id);
+                _ -> Counts
+            end;
+        _ ->
+            none
+    end.
+
+%% @doc Returns whether a sender has certainly removed its messages to a receiver, up to a number.
+%% The value of a running sender doesn't prove that: a restart may supersede its last write.
+-spec is_removed(quorate_outbox:sender(), Receiver :: quorate:id(), quorate_outbox:serial()) ->
+          boolean().
+is_removed({Id, Stream}, Receiver, Number) ->
+    Key = {send, Receiver, Stream},
+    case quorate_client:sandbox(Id, #{}) of
+        {ok, #{status := Status, pid := Pid}} = Row when Status =:= running; Status =:= sleeping ->
+            Look = fun(none, _) -> none;
+                      (Outbox, _) -> quorate_outbox:has_message(Key, Number, Outbox)
+                   end,
+            case {with_outbox(Id, none, Look), Status} of
+                {{ok, none, _}, _} -> true;
+                {{ok, _, _}, running} -> ask(Pid, {has, Key, Number}, ?SAVE_MS) =:= {ok, false};
+                {{ok, false, _}, sleeping} -> quorate_client:sandbox(Id, #{}) =:= Row;
+                _ -> false
+            end;
+        Other ->
+            Other =:= {error, not_found}
+    end.
+
+%% Internals
+
+save(Id, Ms) ->
+    case quorate_client:sandbox(Id, #{timeout => Ms}) of
+        {ok, #{status := running, pid := Pid}} -> ask(Pid, save, Ms);
+        _ -> not_running
+    end.
+
+ask(Pid, Operation, Ms) ->
+    try gen_server:call(Pid, request(Operation, #{}), Ms)
+    catch exit:_ -> not_running
+    end.
+
+saved_counts(Id) ->
+    case quorate_history_client:timers(Id, #{timeout => ?COUNT_MS}) of
+        {ok, Timers} ->
+            hd([Counts || #{key := '$outbox', message := Counts} <- Timers,
+                          #{jobs := Jobs, messages := Messages, projections := Marks} <- [Counts],
+                          {Jobs, Messages, Marks} =/= {0, 0, 0}] ++ [none]);
+        {error, _} ->
+            none
+    end.
+
+read(Id, Restore) ->
+    with_outbox(Id, Restore, fun(Outbox, Decode) ->
+        Now = quorate_server_table:now(),
+        Rows = [{Number, maps:merge(progress(Now, Item), Row)}
+                || {Key, Item} <- quorate_outbox:items(Outbox),
+                   {Number, Row} <- rows(Id, Key, Item, Decode)],
+        [Row || {_, Row} <- lists:keysort(1, Rows)]
+    end).
+
+%% The outbox of an isolated server may be anything.
+with_outbox(Id, Restore, Fun) ->
+    case quorate_client:recover_state(Id, ?READ_MS) of
+        {ok, {quorate_server, 1, #{} = Stored}, {Epoch, _} = Version} ->
+            try
+                Fields = quorate_outbox_return:decode(fun opened/1, Stored),
+                Decode = case Fields of
+                             Stored -> fun quorate_etf:decode/1;
+                             _ -> fun quorate_untrusted:mark/1
+                         end,
+                Now = quorate_server_table:now(),
+                {ok, Fun(quorate_outbox_return:open(Fields, Epoch, Restore, Now), Decode), Version}
+            catch
+                error:_ -> {error, corrupt}
+            end;
+        {ok, _, Version} -> {ok, Fun(none, none), Version};
+        {error, not_found} -> {ok, Fun(none, none), undefined};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% This node may not have loaded the modules that have the atoms of an outbox.
+opened(Part) ->
+    case quorate_untrusted:open(Part) of
+        {ok, Outbox} ->
+            Outbox;
+        {error, _} ->
+            _ = quorate_untrusted:learn_atoms([?MODULE]),
+            {ok, Outbox} = quorate_untrusted:open(Part),
+            Outbox
+    end.
+
+progress(Now, Item) ->
+    Status = quorate_outbox:status(Now, Item),
+    (maps:with([since, failures, reason | [at || Status =:= waiting]], Item))#{status => Status}.
+
+rows(Id, {job, Name}, #{number := Number, call := Call, attempts := Attempts}, Decode) ->
+    [{Number, #{kind => job, name => Decode(Name), id => quorate_outbox:job_id(Id, Number),
+                call => Decode(Call), attempts => Attempts}}];
+rows(_, {send, _, _}, #{to := To, messages := Messages}, Decode) ->
+    [{Number, #{kind => message, to => Decode(To), message => Decode(Message)}}
+     || {Number, Message, _} <- Messages];
+rows(_, project, #{number := Number}, _) ->
+    [{Number, #{kind => projection}}].

@@ -1,0 +1,450 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Jobs, messages and projections, in local mode and with three members and two workers.
+-module(outbox_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_outbox, [act/3, call/2, send/2, set/2, id/1, items/1, await/3, sleep/1, finding/2]).
+
+-define(GATE, {ct_outbox, gate, []}).
+-define(ONCE, [{max_attempts, 1}]).
+
+suite() -> [{timetrap, {seconds, 90}}].
+
+all() -> [{group, local}, {group, cluster}].
+
+groups() ->
+    Cases = [a_job_is_repeated, a_job_ends, a_crash_counts_and_a_stop_does_not, a_saved_result,
+             cancelled_jobs, invalid_actions, a_full_outbox, messages_in_order, a_failing_receiver,
+             undelivered, without_the_callback, late_copies, a_sender_that_is_gone, a_projection,
+             a_failing_projection, projected_again, a_revert, a_reverted_receiver, dropped_work],
+    [{local, [], Cases},
+     {cluster, [], Cases ++ [moves_and_crashes, findings, isolated, isolated_and_stuck]}].
+
+init_per_group(local, Config) ->
+    Context = quorate_ct:start(outbox),
+    Node = quorate_ct:node(Context, "local", #{name => false}),
+    _ = ct_nodes:run_application(Node, [{member, local}]),
+    true = ct_nodes:await_one([Node]),
+    [{context, Context}, {workers, [Node]} | Config];
+init_per_group(cluster, Config) ->
+    ct_cluster:workers(["a", "b"], #{}, [], ct_cluster:start(quorate_ct:start(outbox), Config)).
+
+end_per_group(_, Config) -> ct_cluster:stop(Config).
+
+init_per_testcase(Case, Config) -> [{test, Case} | Config].
+
+end_per_testcase(_, _) -> ok.
+
+%% Each case has its own keys, clock and table.
+on(Config, Fun) ->
+    Scope = <<(atom_to_binary(?config(test, Config)))/binary, "-">>,
+    Table = filename:join(maps:get(work, ?config(context, Config)), ?config(test, Config)),
+    ok = file:make_dir(Table),
+    quorate_ct:on(hd(?config(workers, Config)), fun() ->
+        ok = quorate_server_table:put_scope(self(), Scope),
+        [set(Key, Value) || {Key, Value} <- [{options, #{}}, {failing, []}, {open, false},
+                                             {table, Table}]],
+        try Fun()
+        after [quorate:stop_sandbox(Id) || #{id := Id} <- quorate:sandboxes()]
+        end
+    end).
+
+%% This module is a server without handle_async/3 and handle_undelivered/4.
+init(Key) -> ct_outbox:init(Key).
+handle_call(Request, From, Items) -> ct_outbox:handle_call(Request, From, Items).
+
+%% Jobs
+
+%% The server sleeps between the attempts.
+a_job_is_repeated(Config) -> on(Config, fun() ->
+    set(options, #{sleep_after => 200}),
+    act(1, [asked], [job(j, 5)]),
+    {First, #{id := Id, attempt := 1}} = attempt(),
+    ?assertMatch({ok, [#{kind := job, name := j, id := Id, attempts := 1, status := running}]},
+                 quorate_server:work({ct_outbox, 1})),
+    First ! fun() -> error(no_good) end,
+    {Second, #{id := Id, attempt := 2}} = attempt(),
+    Second ! fun() -> 42 end,
+    await(items, 1, [asked, {j, {ok, 42}}]),
+    await(status, 1, sleeping),
+    ?assertEqual({[], {ok, []}}, {ct_outbox:work(1), quorate:timers(id(1))}),
+    ?assertEqual(undefined, quorate_server:job())
+end).
+
+a_job_ends(Config) -> on(Config, fun() ->
+    act(1, [], [{job, j, {no_such_module, run, []}}]),
+    await_ahead(fun() -> items(1) =/= none end),
+    ?assertMatch([{j, {exit, {undef, _}}}], items(1)),
+    await(work, 1, [])
+end).
+
+a_crash_counts_and_a_stop_does_not(Config) -> on(Config, fun() ->
+    act(1, [asked], [job(j, 2)]),
+    {_, #{id := Id, attempt := 1}} = attempt(),
+    ok = quorate_ct:retry(sleep, [busy], fun() -> quorate:sleep(id(1)) end),
+    {_, #{id := Id, attempt := 1}} = attempt(),
+    kill(1),
+    {_, #{id := Id, attempt := 2}} = attempt(),
+    kill(1),
+    await(items, 1, [asked, {j, {exit, interrupted}}])
+end).
+
+a_saved_result(Config) -> on(Config, fun() ->
+    set(failing, [j]),
+    act(1, [asked], [job(j, 5)]),
+    element(1, attempt()) ! fun() -> 42 end,
+    await(work, 1, [{job, waiting}]),
+    kill(1),
+    set(failing, []),
+    await(items, 1, [asked, {j, {ok, 42}}]),
+    ?assertEqual({messages, []}, process_info(self(), messages))
+end).
+
+cancelled_jobs(Config) -> on(Config, fun() ->
+    Ids = [begin
+               act(1, [], [job(j, 5)]),
+               {Pid, #{id := Id}} = attempt(),
+               Ref = monitor(process, Pid),
+               ok = End(),
+               receive {'DOWN', Ref, _, _, _} -> ok end,
+               await(work, 1, []),
+               await(items, 1, Items),
+               Id
+           end || {End, Items} <-
+                      [{fun() -> act(1, [a], [{cancel_task, j}]) end, [a]},
+                       {fun() -> act(1, [], [{job, j, {erlang, abs, [1]}}]) end, [a, {j, {ok, 1}}]},
+                       {fun() -> quorate_server:delete({ct_outbox, 1}, 30000) end, none},
+                       {fun() -> act(1, [], [{async, j, fun() -> 2 end}]) end, [{j, {ok, 2}}]}]],
+    ?assertEqual(4, length(lists:usort(Ids)))
+end).
+
+invalid_actions(Config) -> on(Config, fun() ->
+    [?assertMatch({error, {exception, error, Reason, _}} when element(1, Reason) =:= Tag,
+                  call(Key, {[lost], [Action]}))
+     || {Key, Action, Tag} <- [{1, {job, j, fun() -> ok end}, bad_return},
+                               {1, {job, j, ?GATE, [{max_attempts, 0}]}, bad_return},
+                               {1, {job, j, ?GATE, [{attempts, 1}]}, bad_return},
+                               {{?MODULE, 1}, {job, j, ?GATE}, missing_callback},
+                               {1, {send, nobody, hello}, bad_return},
+                               {1, send({no_such_module, 1}, hello), cannot_send},
+                               {1, send({?MODULE, 1}, hello), cannot_send},
+                               {1, send(<<>>, hello), cannot_send}]],
+    ?assertMatch({error, {not_saved, _}}, call(1, {[unsavable], [job(j, 1), send(2, lost)]})),
+    act(1, [plain], []),
+    ?assertEqual(#{vsn => 1, state => [plain]}, ct_outbox:value(1)),
+    ?assertEqual(not_found, ct_outbox:status(2)),
+    ?assertEqual({error, {badarg, project}}, quorate_server:reproject(ct_outbox))
+end).
+
+%% Messages
+
+a_full_outbox(Config) -> on(Config, fun() ->
+    set(failing, [1]),
+    ?assertEqual({error, busy}, call(1, {[lost], [send(2, <<0:(17 bsl 23)>>)]})),
+    act(1, [full], [{send, {ct_outbox, 2}, N, [{max_attempts, 99}]} || N <- lists:seq(1, 1000)]),
+    ?assertEqual({error, busy}, call(1, {[lost], [job(j, 1)]})),
+    act(1, [kept], []),
+    set(failing, []),
+    await(items, 2, lists:seq(1, 1000)),
+    ?assertEqual([full, kept], items(1))
+end).
+
+%% With a cycle, and a message to the sender itself.
+messages_in_order(Config) -> on(Config, fun() ->
+    [act(1, [], [send(2, {act, [send(2, N), send(1, N)]})]) || N <- lists:seq(1, 30)],
+    [await(items, Key, lists:seq(1, 30)) || Key <- [1, 2]],
+    [await(work, Key, []) || Key <- [1, 2]],
+    await_ahead(fun() -> [ct_outbox:senders(Key) || Key <- [1, 2]] =:= [#{}, #{}] end)
+end).
+
+a_failing_receiver(Config) -> on(Config, fun() ->
+    set(failing, [b]),
+    act(1, [sent], [send(2, a), {send, {ct_outbox, 2}, b, #{max_attempts => 99}}, send(2, c),
+                    send(3, d)]),
+    await(work, 1, [{message, waiting}, {message, waiting}]),
+    ?assertMatch({ok, [#{to := {ct_outbox, <<"2">>}, message := b, reason := <<"error: no_good">>},
+                       #{message := c}]}, quorate_server:work(id(1))),
+    ?assertEqual([[a], [d]], [items(2), items(3)]),
+    ok = quorate_server:delete({ct_outbox, 1}, 30000),
+    ?assertEqual({ok, [<<"2">>, <<"3">>]}, quorate_server:keys(ct_outbox)),
+    set(failing, []),
+    await(items, 2, [a, b, c]),
+    await(status, 1, not_found)
+end).
+
+%% The refusal holds when the receiver would take the message, and through a crash.
+undelivered(Config) -> on(Config, fun() ->
+    set(failing, [b, undelivered]),
+    act(1, [], [{send, {ct_outbox, 2}, Item, ?ONCE} || Item <- [a, b, c]]),
+    true = quorate_ct:await(refused, fun() ->
+        lists:keymember(refused, 3, maps:values(ct_outbox:senders(2)))
+    end),
+    [{Sender, {Number, Epoch, _, _}}] = maps:to_list(ct_outbox:senders(2)),
+    set(failing, [undelivered]),
+    kill(2),
+    ?assertMatch({ok, #{refused := true}}, deliver(Sender, Epoch, Number, b)),
+    set(failing, []),
+    await(items, 2, [a, c]),
+    ?assertMatch([{undelivered, <<"2">>, b, {exception, error, no_good, _}}], items(1)),
+    act(3, [], [{send, {ct_outbox, 2}, unsavable, ?ONCE}]),
+    await(work, 3, []),
+    ?assertMatch([{undelivered, _, unsavable, {not_saved, _}}], items(3))
+end).
+
+without_the_callback(Config) -> on(Config, fun() ->
+    Sender = {?MODULE, 1},
+    set(failing, [b]),
+    act(Sender, [sent], [{send, {ct_outbox, 2}, Item, ?ONCE} || Item <- [poison, b]]),
+    await(work, Sender, [{message, waiting}, {message, waiting}]),
+    sleep(Sender),
+    {ok, [#{at := At} | _]} = quorate_server:work(Sender),
+    ?assert(At > quorate_server:now() + 3000000),
+    ?assertEqual({ok, 0}, quorate_server:discard_work(Sender)),
+    ?assertEqual(sleeping, ct_outbox:status(Sender)),
+    ?assertEqual({ok, 1}, quorate_server:discard_work(Sender, waiting)),
+    await(work, Sender, [{message, waiting}]),
+    set(failing, []),
+    ?assertEqual({ok, 1}, quorate_server:release_work(all, waiting)),
+    await(items, 2, [b])
+end).
+
+%% A former owner sends its message again, after the receiver has forgotten it and was removed.
+late_copies(Config) -> on(Config, fun() ->
+    act(1, [sent], [send(2, a)]),
+    #{outbox := #{stream := Stream, last := {Epoch, _} = Number}} = ct_outbox:value(1),
+    Sender = {id(1), Stream},
+    await(work, 1, []),
+    sleep(1),
+    {ok, _} = quorate:wake(id(1), #{timeout => 30000}),
+    _ = deliver(Sender, Epoch, Number, a),
+    ?assertEqual([a], items(2)),
+    ok = quorate_server:delete({ct_outbox, 2}, 30000),
+    await_ahead(fun() -> ct_outbox:status(2) =:= not_found end),
+    ?assertMatch({error, {stale_epoch, _}}, deliver(Sender, Epoch, Number, a)),
+    %% A copy with a ticket, from before the receiver forgot the sender.
+    Offer = fun(Ticket) ->
+        quorate_server_client:outbox(address(2), {deliver, Sender, Epoch, Ticket,
+                                                  [{Number, {cast, b}}]}, true, 30000)
+    end,
+    {ok, {ticket, Issued}} = Offer(none),
+    [?assertMatch({ok, #{last := Number}}, Offer(Issued)) || _ <- [first, again]],
+    await_ahead(fun() -> ct_outbox:senders(2) =:= #{} end),
+    ?assertMatch({ok, {ticket, _}}, Offer(Issued)),
+    ?assertEqual([b], items(2))
+end).
+
+%% The number outlasts a delete while the sender has the message.
+a_sender_that_is_gone(Config) -> on(Config, fun() ->
+    set(failing, [undelivered]),
+    act(1, [sent], [send(2, a), {send, {ct_outbox, 2}, poison, ?ONCE}]),
+    await(work, 1, [{message, waiting}]),
+    ok = quorate_server:delete({ct_outbox, 2}, 30000),
+    await_ahead(fun() -> [N || {_, _, _, {_, N}} <- maps:values(ct_outbox:senders(2))] > [0] end),
+    ok = quorate:stop_sandbox(id(1)),
+    await_ahead(fun() -> ct_outbox:status(2) =:= not_found end)
+end).
+
+%% Projections
+
+a_projection(Config) -> on(Config, fun() ->
+    set(options, #{project => true}),
+    act(2, [], []),
+    [act(1, [N], []) || N <- lists:seq(1, 20)],
+    await(row, 1, {changed, {view, lists:seq(1, 20)}}),
+    ?assertEqual(lists:sort(ct_outbox:rows(1)), ct_outbox:rows(1)),
+    sleep(1),
+    await(work, 1, []),
+    ok = quorate_server:delete({ct_outbox, 1}, 30000),
+    await(status, 1, not_found),
+    ?assertEqual(deleted, ct_outbox:row(1)),
+    act(1, [again], []),
+    await(row, 1, {changed, {view, [again]}}),
+    ?assertEqual({#{}, []}, {ct_outbox:value(2), ct_outbox:rows(2)})
+end).
+
+a_failing_projection(Config) -> on(Config, fun() ->
+    set(options, #{project => true, delete_after => 600000}),
+    set(failing, [view]),
+    [act(1, [Item], []) || Item <- [a, b]],
+    await(work, 1, [{projection, waiting}]),
+    kill(1),
+    set(failing, []),
+    await(rows, 1, [{changed, {view, [a, b]}}]),
+    set(failing, [project]),
+    await_ahead(fun() -> items(1) =:= none end),
+    await(work, 1, [{projection, waiting}]),
+    set(failing, []),
+    await_ahead(fun() -> ct_outbox:status(1) =:= not_found end),
+    ?assertEqual(deleted, ct_outbox:row(1))
+end).
+
+projected_again(Config) -> on(Config, fun() ->
+    [begin act(Key, [Key], []), sleep(Key) end || Key <- [1, 2]],
+    set(options, #{project => true}),
+    ok = quorate_server:reproject(ct_outbox),
+    [await(row, Key, {changed, {view, [Key]}}) || Key <- [1, 2]],
+    await(work, 1, []),
+    Rows = ct_outbox:rows(1),
+    ok = quorate_server:reproject({ct_outbox, 1}),
+    await(rows, 1, [{changed, {view, [1]}} | Rows])
+end).
+
+%% Undone writes; outbox_held_SUITE has the other ways
+
+a_revert(Config) -> on(Config, fun() ->
+    set(options, #{history => true, project => true}),
+    set(failing, [m]),
+    act(1, [first], [{job, j, ?GATE, ?ONCE}, {send, {ct_outbox, 2}, m, [{max_attempts, 99}]}]),
+    {ok, _, Version} = quorate_server:state_at({ct_outbox, 1}, latest),
+    set(failing, []),
+    set(open, true),
+    await(work, 1, []),
+    await_ahead(fun() -> ct_outbox:senders(2) =:= #{} end),
+    ok = quorate_server:revert({ct_outbox, 1}, Version),
+    await(row, 1, {changed, {view, [first]}}),
+    act(1, [], [send(2, new)]),
+    await(work, 1, [{job, held}, {message, held}]),
+    ?assertEqual([m, new], items(2)),
+    sleep(1),
+    ?assertEqual({ok, [id(1)]}, quorate_server:held_work(all)),
+    ?assertEqual({ok, 2}, quorate_server:release_work(ct_outbox)),
+    await(items, 1, [first, {j, {ok, passed}}]),
+    await(items, 2, [m, new, m]),
+    ok = quorate_server:revert({ct_outbox, 1}, Version),
+    ?assertEqual({ok, 2}, quorate_server:discard_work(id(1))),
+    await(work, 1, []),
+    ?assertEqual([[first], [m, new, m]], [items(1), items(2)])
+end).
+
+%% The failing message keeps the sender from confirming the first.
+a_reverted_receiver(Config) -> on(Config, fun() ->
+    set(options, #{history => true}),
+    act(2, [first], []),
+    act({?MODULE, 1}, [], [send(2, a), {send, {ct_outbox, 2}, poison, ?ONCE}]),
+    await(items, 2, [first, a]),
+    [{Sender, {Number, Epoch, _, _}}] = maps:to_list(ct_outbox:senders(2)),
+    act(2, [], [send(3, only_the_outbox_changes)]),
+    ok = quorate_server:revert({ct_outbox, 2}, previous),
+    ?assertMatch({ok, #{last := Number}}, deliver(Sender, Epoch, Number, a)),
+    ?assertEqual([first], items(2))
+end).
+
+%% A slow read doesn't delay the stop, and reports nothing.
+dropped_work(Config) -> on(Config, fun() ->
+    ok = logger:set_primary_config(level, warning),
+    ok = logger:add_primary_filter(?MODULE, {fun(Event, Pid) -> Pid ! Event end, self()}),
+    Counts = quorate_ct:await(reported, fun() ->
+        act(1, [], [{job, j, ?GATE}, send(2, poison)]),
+        ok = quorate:stop_sandbox(id(1)),
+        receive #{msg := {"quorate: server ~ts is deleted with" ++ _, [_, Found]}} -> {true, Found}
+        after 0 -> false
+        end
+    end),
+    ok = logger:remove_primary_filter(?MODULE),
+    ?assertMatch(#{jobs := 1, messages := 1}, Counts)
+end).
+
+%% Only in a cluster
+
+moves_and_crashes(Config) -> on(Config, fun() ->
+    Workers = [Node || #{name := Node} <- quorate:workers()],
+    [begin
+         {ok, ok} = quorate_server:call({ct_outbox, 1}, {[], [send(2, N)]},
+                                        #{request_id => true, timeout => 30000}),
+         case N rem 10 of
+             Key when Key =:= 1; Key =:= 2 -> kill(Key);
+             Key when Key =:= 6; Key =:= 7 ->
+                 quorate:move_sandbox(id(Key - 5), lists:nth(1 + N div 10 rem 2, Workers));
+             _ -> ok
+         end
+     end || N <- lists:seq(1, 40)],
+    await(work, 1, []),
+    ?assertEqual(lists:seq(1, 40), items(2))
+end).
+
+findings(Config) -> on(Config, fun() ->
+    set(options, #{project => true}),
+    set(failing, [project, j, m]),
+    act(1, [a], [{job, j, {erlang, abs, [1]}}]),
+    act({?MODULE, 1}, [a], [{send, {ct_outbox, 2}, m, [{max_attempts, 99}]}]),
+    await(findings, projections_lagging, [finding("no_good", 1)]),
+    await(findings, work_failing, [finding("job: error: no_good", 1),
+                                   finding("message: error: no_good", {?MODULE, 1})]),
+    set(failing, []),
+    await_ahead(fun() -> ct_outbox:work(1) ++ ct_outbox:work({?MODULE, 1}) =:= [] end),
+    [await(findings, Check, []) || Check <- [projections_lagging, work_failing]]
+end).
+
+isolated(Config) -> on(Config, fun() ->
+    set(options, #{project => true, history => true}),
+    isolate(1),
+    act(1, [], [{job, j, {erlang, node, []}}]),
+    Items = [plain, {j, {ok, nonode@nohost}}],
+    await(row, 1, {changed, {view, Items}}),
+    [?assertMatch({error, {exception, error, {cannot_send, _, Reason}, _}}, call(1, {[], [Send]}))
+     || {Send, Reason} <- [{send({ct_server, 1}, a), forbidden},
+                           {send(2, self()), {unsafe_message, pid}}]],
+    act(1, [], [{send, {ct_outbox, 2}, poison, ?ONCE}, send(2, {act, [send(1, back)]})]),
+    await(items, 1, Items ++ [{undelivered, <<"2">>, poison, <<"error: no_good">>}, back]),
+    await_ahead(fun() -> [ct_outbox:senders(Key) || Key <- [1, 2]] =:= [#{}, #{}] end),
+    act(1, [], [{job, k, ?GATE}]),
+    act(1, [undone], [{cancel_task, k}]),
+    ok = quorate_server:revert({ct_outbox, 1}, previous),
+    await(work, 1, [{job, held}]),
+    {ok, [#{name := Name}]} = quorate_server:work(id(1)),
+    ?assertMatch({{'$quorate_isolated', _}, {ok, k}}, {Name, quorate:decode_isolated(Name)}),
+    ?assertMatch({ok, [#{key := '$outbox', message := #{held := 1}}]}, quorate:timers(id(1))),
+    await(findings, work_held, [finding("job", 1)])
+end).
+
+%% A job ends the virtual machine. Then the worker deletes the server, which doesn't answer.
+isolated_and_stuck(Config) -> on(Config, fun() ->
+    set(options, #{project => true}),
+    set(failing, [m]),
+    isolate(1),
+    _ = call(1, {[], [{job, j, {erlang, halt, [1]}, ?ONCE}]}),
+    await(items, 1, [plain, {j, {exit, interrupted}}]),
+    act(1, [], [{job, k, ?GATE}, {send, {ct_outbox, 2}, m, [{max_attempts, 99}]}]),
+    {error, timeout} = quorate_server:call({ct_outbox, 1}, fun ct_outbox:gate/0, 500),
+    ok = quorate_ct:retry(delete, [timeout],
+                          fun() -> quorate_server:delete({ct_outbox, 1}, 2000) end),
+    await(row, 1, deleted),
+    set(failing, []),
+    await(items, 2, [m]),
+    await(work, 1, [])
+end).
+
+%% Helpers
+
+job(Name, Max) -> {job, Name, {ct_outbox, ask, [self()]}, [{max_attempts, Max}]}.
+
+attempt() -> receive {job, Pid, Job} -> {Pid, Job} end.
+
+kill(Key) ->
+    {ok, Pid} = call(Key, fun erlang:self/0),
+    Ref = monitor(process, Pid),
+    exit(Pid, kill),
+    receive {'DOWN', Ref, _, _, _} -> ok end.
+
+address(Key) -> element(2, quorate_server_options:address({ct_outbox, Key})).
+
+deliver(Sender, Epoch, Number, Message) ->
+    quorate_server_delivery:deliver(#{to => address(2), sender => Sender, epoch => Epoch,
+                                      messages => [{Number, term_to_binary(Message)}],
+                                      timeout => 30000}).
+
+%% Advances the clock while it waits.
+await_ahead(Condition) ->
+    true = quorate_ct:await(ahead, fun() ->
+        Condition() orelse begin ok = quorate_server_clock:advance(40000), false end
+    end).
+
+isolate(Key) ->
+    act(Key, [plain], []),
+    Policy = #{priority => normal, send => [ct_outbox],
+               functions => #{put_row => {ct_outbox, put_row, []}}},
+    ok = quorate:change_sandbox(id(Key), #{isolation => Policy}),
+    true = quorate_ct:await(isolated,
+                            fun() -> call(Key, fun erlang:node/0) =:= {ok, nonode@nohost} end).
