@@ -92,8 +92,8 @@
     ASK(SANDBOX_SHOW, "sandbox show", client_run, sandbox_show_question, "ID", \
         1, ASKS, "show the status and owner of a sandbox",                     \
         "quorate sandbox show user-42 -t q1@10.0.0.1")                         \
-    ASK(SANDBOX_STOP, "sandbox stop", client_run, sandbox_stop_question, "ID", \
-        1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
+    ASK(SANDBOX_STOP, "sandbox stop", sandbox_stop_run, sandbox_stop_question, \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "stop a sandbox and delete its state",                                 \
         "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_ERASE, "sandbox erase", sandbox_erase_run,                     \

@@ -89,10 +89,5 @@ start(#{number := {Epoch, Counter} = Number}, Module, #{project := true}, State,
 start(_, _, _, _, Server) ->
     note(fun(Outbox) -> quorate_outbox:changed(false, 0, Outbox) end, Server).
 
-change(_, deleted) ->
-    deleted;
-change(Module, {loaded, State}) ->
-    case erlang:function_exported(Module, view, 1) of
-        true -> {changed, Module:view(State)};
-        false -> {changed, State}
-    end.
+change(_, deleted) -> deleted;
+change(Module, {loaded, State}) -> {changed, quorate_server_view:of_state(Module, State)}.

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "cli/backup/cluster.h"
 #include "cli/backup/copy.h"
+#include "cli/dropped_work.h"
 #include "cli/fields.h"
 #include "cli/job.h"
 #include "etf/reader.h"
@@ -26,6 +27,8 @@ struct erasure {
     struct buf copies; /* their numbers, 64 bits each */
     uint64_t epoch;    /* what the id had up to here is erased */
     bool has_existed;
+    bool had_work;
+    struct dropped_work work;
 };
 
 /* --- The cluster ---------------------------------------------------------- */
@@ -241,6 +244,8 @@ static int run(struct erasure *erasure)
     rv = rv != 0 ? rv : check_running(erasure);
     rv = rv == 0 && url != NULL ? copy_check_repository(job, &erasure->view)
                                 : rv;
+    erasure->had_work =
+        rv == 0 && dropped_work_read(job->options, &erasure->work);
     rv = rv != 0 ? rv : remove_from_cluster(erasure);
     if (rv == 0 && url != NULL) {
         rv = notes_put_erasure(&job->repository, erasure->id,
@@ -257,6 +262,9 @@ static int run(struct erasure *erasure)
     backup_put_number(job, "copies_discarded",
                       erasure->copies.size / sizeof(uint64_t));
     etf_put_bool(backup_put_key(job, "kept_out_of_restores"), url != NULL);
+    if (erasure->had_work) {
+        dropped_work_put(backup_put_key(job, "dropped_work"), &erasure->work);
+    }
     rv = put_members(erasure);
     rv = rv == 0 && url != NULL ? put_series(erasure) : rv;
     backup_put_text(job, "remains",
