@@ -12,8 +12,7 @@ bool options_have_outbox(struct bytes options)
 
 bool options_need_version_5(struct bytes options)
 {
-    return term_has(options, "periodic_timers") ||
-           options_have_outbox(options);
+    return term_has(options, "periodic_timers") || options_have_outbox(options);
 }
 
 void outbox_put_restored(struct buf *changes, enum outbox_restore kind,

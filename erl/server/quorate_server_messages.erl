@@ -71,7 +71,7 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
         _ -> Server
     end;
 done(Key, Sent, {ok, {error, Reason}}, Server) ->
-    case length(Sent) =:= 1 andalso is_caused_by_message(Reason) of
+    case length(Sent) =:= 1 andalso is_caused_by_message(Reason, find(Key, Server)) of
         true -> count_attempt(Key, Reason, Server);
         false -> outage(Key, Reason, Server)
     end;
@@ -133,12 +133,14 @@ plan_confirmation(Key, #{pid := Pid, last := Last} = Receipt, Before) ->
 plan_confirmation(_, _, Server) ->
     Server.
 
-is_caused_by_message({not_saved, Reason}) -> not is_atom(Reason);
-is_caused_by_message({unsafe_message, _}) -> true;
-is_caused_by_message({ended, Reason}) when is_tuple(Reason), tuple_size(Reason) > 0 ->
-    not lists:member(element(1, Reason), [nodedown, shutdown, not_saved]);
-is_caused_by_message({ended, Reason}) -> not lists:member(Reason, [noproc, shutdown]);
-is_caused_by_message(_) -> false.
+%% A receiver is also killed when its node loses the lease, so one exit proves nothing.
+is_caused_by_message({not_saved, Reason}, _) -> not is_atom(Reason);
+is_caused_by_message({unsafe_message, _}, _) -> true;
+is_caused_by_message({ended, {Kind, _}}, #{reason := <<"ended">>}) ->
+    not lists:member(Kind, [nodedown, shutdown, not_saved]);
+is_caused_by_message({ended, Reason}, #{reason := <<"ended">>}) ->
+    not lists:member(Reason, [noproc, shutdown]);
+is_caused_by_message(_, _) -> false.
 
 outage(Key, Reason, #server{id = Id} = Server) ->
     _ = [logger:warning("quorate: server ~ts can't deliver its messages to ~ts, and keeps trying: "

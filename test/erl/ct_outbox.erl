@@ -5,7 +5,9 @@
 -behaviour(quorate_server).
 -compile([export_all, nowarn_export_all]).
 
-options() -> configured(options, #{}).
+%% An isolated server doesn't see the options of its node.
+options() ->
+    configured(options, maps:from_keys([project || is_pid(whereis(quorate_inside))], true)).
 
 init(_) -> {ok, []}.
 

@@ -19,7 +19,7 @@ groups() ->
              cancelled_jobs, invalid_actions, a_full_outbox, messages_in_order, a_failing_receiver,
              undelivered, without_the_callback, late_copies, a_sender_that_is_gone, a_projection,
              a_failing_projection, projected_again, a_revert, a_reverted_receiver, dropped_work],
-    [{local, [], Cases},
+    [{local, [], Cases ++ [many_senders]},
      {cluster, [], Cases ++ [moves_and_crashes, findings, isolated, isolated_and_stuck]}].
 
 init_per_group(local, Config) ->
@@ -157,6 +157,14 @@ messages_in_order(Config) -> on(Config, fun() ->
     [await(items, Key, lists:seq(1, 30)) || Key <- [1, 2]],
     [await(work, Key, []) || Key <- [1, 2]],
     await_ahead(fun() -> [ct_outbox:senders(Key) || Key <- [1, 2]] =:= [#{}, #{}] end)
+end).
+
+many_senders(Config) -> on(Config, fun() ->
+    Keys = lists:seq(2, 151),
+    act(0, [], [send(Key, {act, [send(1, Key)]}) || Key <- Keys]),
+    [await(work, Key, []) || Key <- [0 | Keys]],
+    ?assertEqual(Keys, lists:sort(items(1))),
+    await(senders, 1, #{})
 end).
 
 a_failing_receiver(Config) -> on(Config, fun() ->

@@ -58,6 +58,7 @@ restores(Before) ->
     on(Worker, fun fill/0),
     _ = backup(["create"], Config),
     #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = backup(["list"], Config),
+    _ = backup(["drill"], Config),
     %% Into the running cluster: over existing servers, and in place of deleted servers.
     on(Worker, fun() -> act(3, [lost], []), await(work, 3, []) end),
     _ = backup(["restore", "--sandbox", id(1), "--sandbox", id(3)], Config),
@@ -107,10 +108,11 @@ a_final_backup(Before) ->
 
 a_recovery(Config) ->
     Context = ?config(context, Config),
-    Members = quorate_ct:members(Context, ["a", "b"]),
+    Members = quorate_ct:members(Context, ["a", "b", "c"]),
     true = ct_backup:await_version(?config(client, Config), Members),
     Worker = attach(prepared("w", Config), Members, Config),
     on(Worker, fun fill/0),
+    _ = quorate_ct:settled(?config(client, Config), Members),
     ok = quorate_ct:kill_node(Context, Worker),
     [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
     [ok = file:delete(File) || File <- filelib:wildcard(path("table/*", Config))],
@@ -129,6 +131,7 @@ surviving_replicas(Config) ->
     Worker = attach(prepared("w", Config), Members, Config),
     Name = on(Worker, fun() ->
         set(options, #{rf => 2}),
+        set(open, false),
         act(1, [first], [{job, j, {ct_outbox, gate, []}}]),
         quorate_ct:await(replicas, fun() ->
             case quorate_client:read(state_replicator, replicas, [id(1)]) of
