@@ -80,6 +80,7 @@ static int restore_and_compare(struct drill *drill,
     int rv =
         cluster_view_await(session, drill->job->options->timeout_ms, &view);
 
+    import->is_lossless = true; /* nothing runs, and the records are compared */
     rv = rv != 0 ? rv
                  : import_cluster(import, session,
                                   drill->summary.epoch + COMMAND_EPOCH_JUMP,
