@@ -17,7 +17,11 @@ defmodule Quorate.IsolationTest do
   defmodule Tenant.Cart do
     use Quorate.Server,
       history: true,
-      isolation: [priority: :normal, functions: [price: {Tenant.Prices, :get, [10]}]]
+      isolation: [
+        priority: :normal,
+        functions: [price: {Tenant.Prices, :get, [10]}],
+        send: [Tenant.Cart]
+      ]
 
     require Logger
 
@@ -29,10 +33,14 @@ defmodule Quorate.IsolationTest do
       {:reply, price, [%Tenant.Item{name: name} | items], [{:timer, :check, {:in, 10}, name}]}
     end
 
+    def handle_call({:send, key}, _from, items),
+      do: {:reply, :ok, items, [{:send, {Tenant.Cart, key}, %Tenant.Item{name: "gift"}}]}
+
     def handle_call(:items, _from, items), do: {:reply, items, items}
     def handle_call({:eval, code}, _from, items),
       do: {:reply, elem(Code.eval_string(code), 0), items}
 
+    def handle_cast(item, items), do: {:noreply, [item | items]}
     def handle_timer(:check, name, items), do: {:noreply, items ++ [{:checked, name}]}
   end
 
@@ -68,6 +76,9 @@ defmodule Quorate.IsolationTest do
 
     assert call.({:eval, "{node(), Enum.sum(1..4), Task.await(Task.async(fn -> :done end))}"}) ==
              {:ok, {:nonode@nohost, 10, :done}}
+
+    assert call.({:send, "alice"}) == {:ok, :ok}
+    assert eventually(fn -> match?({:ok, [%{name: "gift"}, _, _]}, call.(:items)) end)
 
     assert {:error, {:exception, :error, _, _}} = call.({:eval, "raise \"no\""})
 

@@ -275,6 +275,7 @@ values_by_rpc(Config) ->
               {on_violation, [stop, "REPORT", kill]},
               {read, ["/", "/a//b/./", ["/a", <<"/b">>], "a", ["/a/../b"], "/proc/1", ["/devices"],
                       [], [a], [<<"/a", 0>>], [<<"/", 255>>], "/\x{e9}\x{4e16}", ["/a" | b]]},
+              {send, [a, [b, 'Elixir.A', <<" c">>], "a", [], [<<>>], {a, b}, 1, [a | b]]},
               {code, [<<"/a">>, [[$/, <<"b">>]], {a, b}]},
               {network, ["A.example:443", "a.example", "a.example:0", "a.example:65536", "*:1",
                          "*.example.:1", "a..b:1", "1.2.3:1", "1.2.3.4/24:1", "1.2.3.4/33:1",

@@ -54,7 +54,8 @@ a_rollback(Config) ->
     end).
 
 restores(Before) ->
-    {Worker, Config} = cluster("q", [], Before),
+    [Port] = quorate_ct:free_ports(1),
+    {Worker, Config} = cluster("q", ["--http-listen", lists:concat(["127.0.0.1:", Port])], Before),
     on(Worker, fun fill/0),
     _ = backup(["create"], Config),
     #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = backup(["list"], Config),
@@ -63,6 +64,9 @@ restores(Before) ->
     on(Worker, fun() -> act(3, [lost], []), await(work, 3, []) end),
     _ = backup(["restore", "--sandbox", id(1), "--sandbox", id(3)], Config),
     on(Worker, fun() -> await(work, 1, ?HELD), await(row, 3, ?FIRST) end),
+    true = quorate_ct:await(metric, fun() ->
+        budget_SUITE:metric("quorate_servers_work_held ", [{http, Port}]) =:= 1
+    end),
     ?assertMatch(#{<<"dropped_work">> := #{<<"jobs">> := 1, <<"messages">> := 1}},
                  json(["sandbox", "erase", id(1)], Config)),
     _ = backup(["restore", "--sandbox", id(1)], Config),

@@ -76,6 +76,9 @@ seeds() ->
                     {denied, <<"name">>}, {relocate, 2}, {failed, no_code}, {timers, [Timer]},
                     {write, #{seq => 1, expect => {1, 2}, timeout => 5}, [Timer], 3},
                     {server_write, {1, 2}, [Timer], {1, 2, 0}}, {connect, <<"host">>, 80, 5},
+                    {with_outbox, 1, {server_write, {1, 2}, [], none}},
+                    {outbox, {{deliver, {1, 0}, [{{1, 1}, 4}], 5}, <<"module">>, <<"key">>}},
+                    {outbox, {removed, [{{<<"id">>, {1, 0}}, {1, 1}}]}},
                     {function, <<"name">>, 5}]]
         ++ [quorate_frame:reply(7, {term(2), Term}, none) || Term <- Unsafe]
         ++ [quorate_frame:reply(7, term(3), text) || _ <- lists:seq(1, 30)]
