@@ -12,7 +12,8 @@
 -type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
 -type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
                    [quorate_server:action() | stored_action()]}.
--type stored_action() :: {job, Name :: term(), Call :: binary(), MaxAttempts :: pos_integer()}
+%% Before and after quorate_server_outbox:prepare/2.
+-type stored_action() :: {job | send, term(), term(), MaxAttempts :: pos_integer()}
                        | {send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}.
 -type exception() :: {exception, error | exit | throw, term(), erlang:stacktrace()}.
 
@@ -60,7 +61,7 @@ result(Module, Callback, Returned) ->
             lists:keymember(timer, 1, Actions)
                 andalso not erlang:function_exported(Module, handle_timer, 3)
                 andalso error({missing_callback, {Module, handle_timer, 3}}),
-            setelement(3, Result, [for_outbox(Action, Module) || Action <- Actions]);
+            setelement(3, Result, lists:map(fun with_attempts/1, Actions));
         error ->
             bad(Module, Callback, Returned)
     end.
@@ -188,27 +189,17 @@ are_actions([{send, {Module, _}, _, Options} | Rest]) when is_atom(Module) ->
     max_attempts(Options) =/= error andalso are_actions(Rest);
 are_actions(_) -> false.
 
+with_attempts({Kind, To, What}) when Kind =:= job; Kind =:= send ->
+    {Kind, To, What, ?ATTEMPTS};
+with_attempts({Kind, To, What, Options}) when Kind =:= job; Kind =:= send ->
+    {Kind, To, What, max_attempts(Options)};
+with_attempts(Action) ->
+    Action.
+
 max_attempts([]) -> ?ATTEMPTS;
 max_attempts([{max_attempts, Max}]) when is_integer(Max), Max > 0 -> Max;
 max_attempts(#{} = Options) -> max_attempts(maps:to_list(Options));
 max_attempts(_) -> error.
-
-for_outbox({Kind, To, What}, Module) when Kind =:= job; Kind =:= send ->
-    for_outbox({Kind, To, What, []}, Module);
-for_outbox({job, Name, Call, Options}, Module) ->
-    erlang:function_exported(Module, handle_async, 3)
-        orelse error({missing_callback, {Module, handle_async, 3}}),
-    {job, Name, quorate_untrusted:encode(Call), max_attempts(Options)};
-for_outbox({send, {Module, _} = To, Message, Options}, _) ->
-    Bytes = quorate_untrusted:encode(Message),
-    case quorate_server_delivery:address(To, Bytes) of
-        {ok, Id, Key} ->
-            {send, Id, quorate_untrusted:encode({Module, Key}), Bytes, max_attempts(Options)};
-        {error, Reason} ->
-            error({cannot_send, To, Reason})
-    end;
-for_outbox(Action, _) ->
-    Action.
 
 -spec bad(module(), atom(), term()) -> no_return().
 bad(Module, Callback, Returned) ->

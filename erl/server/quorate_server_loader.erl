@@ -115,8 +115,10 @@ warn_of_unused(Module) ->
 resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, State}}} = Before) ->
     #server{id = Id, epoch = Epoch, arguments = #{key := Key}} = Before,
     Context = #{key => Key, id => Id, epoch => Epoch},
-    Resume = fun() -> quorate_server_callback:result(Module, resume, Module:resume(State, Context))
-             end,
+    Resume = fun() ->
+        Checked = quorate_server_callback:result(Module, resume, Module:resume(State, Context)),
+        quorate_server_outbox:prepare(Module, Checked)
+    end,
     {Result, Server} = case erlang:function_exported(Module, resume, 2) of
                            true -> quorate_server_actions:run(resume, Meta, Resume, Before);
                            false -> {none, Before}

@@ -10,7 +10,7 @@
 
 -include("quorate_server_process.hrl").
 
--export([get/1, find/2, change/2, note/2, save_now/1, fail/4, admit/3, is_done/1]).
+-export([get/1, find/2, change/2, note/2, save_now/1, fail/4, prepare/2, admit/3, is_done/1]).
 -export([started/4, spawn_attempt/4, take_attempt/2, kill_attempts/2, module/1, encode_reason/1]).
 
 -type change() :: fun((quorate_outbox:outbox()) -> quorate_outbox:outbox()).
@@ -48,6 +48,12 @@ fail(Key, Reason, Max, Server) ->
             Failed = quorate_outbox:failed(Reason, quorate_server_table:now(), Max, Item),
             save_now(note(fun(Outbox) -> quorate_outbox:put(Key, Failed, Outbox) end, Server))
     end.
+
+%% @doc Encodes the jobs and messages in the result of a callback. Raises for those that could never
+%% be carried out.
+-spec prepare(module(), quorate_server_callback:result()) -> quorate_server_callback:result().
+prepare(_, {_, _, []} = Result) -> Result;
+prepare(Module, {Reply, Next, Actions}) -> {Reply, Next, [encode(Each, Module) || Each <- Actions]}.
 
 %% @doc Checks that the outbox can take the actions of a callback. The callbacks without which a
 %% full outbox couldn't drain may use twice the limits.
@@ -118,6 +124,21 @@ encode_reason(Reason) ->
                              end).
 
 %% Internals
+
+encode({job, Name, Call, Max}, Module) ->
+    erlang:function_exported(Module, handle_async, 3)
+        orelse error({missing_callback, {Module, handle_async, 3}}),
+    {job, Name, quorate_untrusted:encode(Call), Max};
+encode({send, {Module, _} = To, Message, Max}, _) ->
+    Bytes = quorate_untrusted:encode(Message),
+    case quorate_server_delivery:address(To, Bytes) of
+        {ok, Id, Key} ->
+            {send, Id, quorate_untrusted:encode({Module, Key}), Bytes, Max};
+        {error, Reason} ->
+            error({cannot_send, To, Reason})
+    end;
+encode(Action, _) ->
+    Action.
 
 without(_, none) -> none;
 without(Keys, Outbox) -> lists:foldl(fun quorate_outbox:remove/2, Outbox, Keys).

@@ -379,7 +379,8 @@ callback(Callback, Args, Meta, Before) ->
 run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, State}}} = Before) ->
     Run = fun() ->
                   Returned = apply(Module, Callback, Args ++ [State]),
-                  quorate_server_callback:result(Module, Callback, Returned)
+                  Checked = quorate_server_callback:result(Module, Callback, Returned),
+                  quorate_server_outbox:prepare(Module, Checked)
           end,
     case quorate_server_actions:run(Callback, Meta, Run, Before) of
         {{ok, {_, {_, State}, _}}, _} = Unchanged ->

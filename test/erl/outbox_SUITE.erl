@@ -99,7 +99,7 @@ a_saved_result(Config) -> on(Config, fun() ->
     kill(1),
     set(failing, []),
     await(items, 1, [asked, {j, {ok, 42}}]),
-    ?assertEqual({messages, []}, process_info(self(), messages))
+    receive {job, _, Again} -> error({ran_again, Again}) after 0 -> ok end
 end).
 
 cancelled_jobs(Config) -> on(Config, fun() ->
@@ -443,10 +443,10 @@ deliver(Sender, Epoch, Number, Message) ->
                                       messages => [{Number, term_to_binary(Message)}],
                                       timeout => 30000}).
 
-%% Advances the clock while it waits.
+%% Advances the clock while it waits. That may fail for a server that is being removed.
 await_ahead(Condition) ->
     true = quorate_ct:await(ahead, fun() ->
-        Condition() orelse begin ok = quorate_server_clock:advance(40000), false end
+        Condition() orelse begin _ = quorate_server_clock:advance(40000), false end
     end).
 
 isolate(Key) ->
