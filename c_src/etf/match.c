@@ -25,6 +25,20 @@ static int match_number(struct etf_reader *reader,
     return 0;
 }
 
+static int match_word(struct etf_reader *reader,
+                      const struct term_pattern *pattern)
+{
+    for (size_t i = 0; pattern->words[i] != NULL; i++) {
+        if (etf_take_atom(reader, pattern->words[i])) {
+            if (pattern->position != NULL) {
+                *pattern->position = (uint8_t)i;
+            }
+            return 0;
+        }
+    }
+    return ERR_BADARG;
+}
+
 static int match_bytes(struct etf_reader *reader,
                        const struct term_pattern *pattern)
 {
@@ -61,10 +75,28 @@ static int match_pair(struct etf_reader *reader, const struct term_pattern *map,
             return match(reader, &key->value);
         }
     }
-    if (map->kind == TERM_AS_CLOSED_MAP) {
+    if (map->kind != TERM_AS_MAP) {
         return ERR_NOT_FOUND;
     }
     return rv == 0 ? etf_skip(reader) : rv;
+}
+
+static int match_keywords(struct bytes raw, const struct term_pattern *map)
+{
+    struct term_iterator pairs = term_keywords(raw);
+    uint64_t found = 0;
+
+    ensure(map->max <= 64);
+    while (term_next(&pairs)) {
+        struct etf_reader pair = etf_reader_of(
+            bytes_of(pairs.key.data, pairs.key.size + pairs.value.size));
+
+        pairs.error = match_pair(&pair, map, &found);
+        if (pairs.error != 0) {
+            *map->wrong = pairs.key;
+        }
+    }
+    return pairs.error;
 }
 
 static int match_map(struct etf_reader *reader, const struct term_pattern *map)
@@ -131,6 +163,15 @@ static int match(struct etf_reader *reader, const struct term_pattern *pattern)
     case TERM_AS_MAP:
     case TERM_AS_CLOSED_MAP:
         return match_map(reader, pattern);
+    case TERM_AS_KEYWORDS:
+        rv = etf_read_raw(reader, &raw);
+        return rv == 0 ? match_keywords(raw, pattern) : rv;
+    case TERM_AS_WORD:
+        return match_word(reader, pattern);
+    case TERM_IS_ATOM_OR:
+        return etf_take_atom(reader, pattern->atom)
+                   ? 0
+                   : match(reader, pattern->inner);
     case TERM_AS_REQUIRED:
         return match(reader, pattern->inner);
     case TERM_AS_NOTED:

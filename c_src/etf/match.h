@@ -46,6 +46,16 @@
 #define TERM_BOUNDED(type, member, to, low, high) \
     {.kind = TERM_AS_##type, .member = (to), .min = (low), .max = (high)}
 
+/* One of these atoms. A uint8_t gets its position, unless `to` is NULL. */
+#define AS_WORD(to, ...)                     \
+    {.kind = TERM_AS_WORD, .position = (to), \
+     .words = (const char *const[]){__VA_ARGS__, NULL}}
+
+/* This atom, which stores nothing, or else the pattern. */
+#define IS_ATOM_OR(word, ...)                 \
+    {.kind = TERM_IS_ATOM_OR, .atom = (word), \
+     .inner = &(const struct term_pattern)__VA_ARGS__}
+
 /* Calls `int function(struct bytes raw, void *argument)`. */
 #define AS_CALL(function, argument) \
     {.kind = TERM_AS_CALL, .call = (function), .arg = (argument)}
@@ -64,6 +74,10 @@
  * of the pair that has failed, if any. */
 #define AS_CLOSED_MAP(table, ret_key)                                 \
     {.kind = TERM_AS_CLOSED_MAP, .keys = (table), .wrong = (ret_key), \
+     .max = TERM_KEY_COUNT(table)}
+/* As AS_CLOSED_MAP, and takes a list of {Key, Value} too. No key is required. */
+#define AS_KEYWORDS(table, ret_key)                                 \
+    {.kind = TERM_AS_KEYWORDS, .keys = (table), .wrong = (ret_key), \
      .max = TERM_KEY_COUNT(table)}
 #define TERM_KEY_COUNT(table) (sizeof(table) / sizeof((table)[0]))
 
@@ -97,8 +111,12 @@ struct term_pattern {
         TERM_AS_CLOSED_MAP,
         TERM_AS_REQUIRED,
         TERM_AS_NOTED,
+        TERM_AS_KEYWORDS,
+        TERM_AS_WORD,
+        TERM_IS_ATOM_OR,
     } kind;
     union {
+        void *variable;
         uint8_t *u8;
         uint32_t *u32;
         uint64_t *u64;
@@ -108,12 +126,15 @@ struct term_pattern {
         struct bytes *bytes;
         const char *name;
         int (*call)(struct bytes raw, void *arg);
+        const char *const *words;
         const struct term_pattern *inner;
         const struct term_key *keys;
     };
     union {
         uint64_t min;
         void *arg;
+        const char *atom;
+        uint8_t *position;
         bool *has_matched;
         struct bytes *wrong;
     };

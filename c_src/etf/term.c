@@ -203,6 +203,28 @@ struct term_iterator term_pairs(struct bytes map)
     return iterator;
 }
 
+struct term_iterator term_keywords(struct bytes map_or_list)
+{
+    struct term_iterator iterator = term_has_type(map_or_list, ETF_MAP)
+                                        ? term_pairs(map_or_list)
+                                        : term_elements(map_or_list);
+
+    iterator.has_keywords = true;
+    return iterator;
+}
+
+static int read_element(struct term_iterator *iterator)
+{
+    struct etf_reader *element = &iterator->list.element;
+
+    if (iterator->has_keywords &&
+        (etf_read_tuple_of(element, 2) != 0 ||
+         etf_read_raw(element, &iterator->key) != 0)) {
+        return ERR_BADARG;
+    }
+    return etf_read_rest(element, &iterator->value);
+}
+
 bool term_next(struct term_iterator *iterator)
 {
     struct etf_list *list = &iterator->list;
@@ -212,7 +234,7 @@ bool term_next(struct term_iterator *iterator)
     if (rv == 0 && !iterator->is_map) {
         list->reader = &iterator->reader;
         rv = etf_list_next(list, &has_next);
-        rv = has_next ? etf_read_rest(&list->element, &iterator->value) : rv;
+        rv = has_next ? read_element(iterator) : rv;
     } else if (rv == 0 && list->left > 0) {
         list->left--;
         has_next = true;

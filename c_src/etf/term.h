@@ -53,7 +53,7 @@ bool term_find_named(struct bytes map, struct bytes key,
  *     }
  *     return rows.error; */
 struct term_iterator {
-    struct bytes key;   /* raw; of maps only */
+    struct bytes key;   /* raw; of pairs only */
     struct bytes value; /* raw; a byte of a string is valid for one step */
     uint32_t index;     /* of `value`, from 0 */
     /* Ends the iteration. ERR_BADARG: the term has another type, or the list is
@@ -64,11 +64,14 @@ struct term_iterator {
     struct etf_reader reader;
     struct etf_list list;
     bool is_map;
+    bool has_keywords;
     bool is_in_body;
 };
 
 struct term_iterator term_elements(struct bytes list);
 struct term_iterator term_pairs(struct bytes map);
+/* As term_pairs(), and takes a list of {Key, Value} too. */
+struct term_iterator term_keywords(struct bytes map_or_list);
 bool term_next(struct term_iterator *iterator);
 
 /* Loops that ignore errors. They declare `element`, a raw term, or `pair`, an

@@ -56,6 +56,8 @@ static void getters_take_any_term(void **state)
     assert_int_equal(term_get_u64(map, "l"), 0);
     assert_int_equal(term_get_u64(term_get(map, "absent"), "n"), 0);
     assert_int_equal(term_get_u64(RAW("t\0\0\0\2a\1w\1nw\1na\3"), "n"), 3);
+    assert_false(term_has(RAW("t\0\0\0\2a\1w\1nw\1na\3"), "n"));
+    assert_true(term_has(map, "t"));
     assert_int_equal(term_count(map), 4);
     assert_int_equal(term_count(term_get(map, "l")), 2);
     assert_bytes(term_text(term_at(pair, 0)), "x", 1);
@@ -118,6 +120,28 @@ static void patterns_are_strict(void **state)
     }
 }
 
+static void keywords_are_maps_or_lists_of_pairs(void **state)
+{
+    struct bytes wrong = {0};
+    uint8_t word = 9;
+    const struct term_key keys[] = {
+        {"k", IS_ATOM_OR("z", AS_WORD(&word, "x", "y"))},
+    };
+    const struct term_pattern keywords = AS_KEYWORDS(keys, &wrong);
+
+    (void)state;
+    assert_ok(term_match(RAW("t\0\0\0\1w\1kw\1z"), &keywords));
+    assert_int_equal(word, 9);
+    assert_ok(term_match(RAW("l\0\0\0\1h\2w\1kw\1yj"), &keywords));
+    assert_int_equal(word, 1);
+    assert_err(term_match(RAW("l\0\0\0\1w\1kj"), &keywords), ERR_BADARG);
+    assert_int_equal(wrong.size, 0);
+    assert_err(term_match(RAW("l\0\0\0\1h\2w\1kw\1qj"), &keywords), ERR_BADARG);
+    assert_true(term_is(wrong, "k"));
+    assert_err(term_match(RAW("l\0\0\0\1h\2a\1a\1j"), &keywords),
+               ERR_NOT_FOUND);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +149,7 @@ int main(void)
         cmocka_unit_test(getters_take_any_term),
         cmocka_unit_test(loops_break_and_continue),
         cmocka_unit_test(patterns_are_strict),
+        cmocka_unit_test(keywords_are_maps_or_lists_of_pairs),
     };
 
     return cmocka_run_group_tests_name("etf_term", tests, NULL, NULL);
