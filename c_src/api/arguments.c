@@ -34,37 +34,65 @@ int arguments_fail_key(struct buf *reason, struct bytes key)
     return ERR_BADARG;
 }
 
+int arguments_map(struct bytes raw, struct term_pattern map, const char *what,
+                  struct buf *reason)
+{
+    struct bytes key = bytes_of(NULL, 0);
+    size_t size = reason->size;
+    int rv;
+
+    map.wrong = &key;
+    rv = term_match(raw, &map);
+    if (rv == 0 || rv == ERR_NOMEM || reason->size > size) {
+        return rv;
+    }
+    if (rv == ERR_TRUNCATED || key.size == 0) {
+        return arguments_fail(reason, what);
+    }
+    if (rv == ERR_NOT_FOUND) {
+        return arguments_fail_key(reason, key);
+    }
+    etf_put_atom_bytes(reason, term_atom(key));
+    return ERR_BADARG;
+}
+
+void arguments_need_version(struct api_request *request, uint32_t version)
+{
+    request->since = version > request->since ? version : request->since;
+}
+
+int arguments_read_consistency(struct bytes raw, void *route)
+{
+    bool is_local = term_is(raw, "local");
+
+    *(enum api_route *)route = is_local ? API_LOCAL : API_READ;
+    return is_local || term_is(raw, "linearizable") ? 0 : ERR_BADARG;
+}
+
 /* --- Ids ------------------------------------------------------------------ */
 
 /* Reads a string, a list of characters. */
-static int read_string(struct etf_reader *reader,
-                       uint8_t text[REGISTRY_ID_SIZE_MAX],
+static int read_string(struct bytes raw, uint8_t text[REGISTRY_ID_SIZE_MAX],
                        struct bytes *ret_string)
 {
-    struct etf_list list;
+    struct term_iterator characters = term_elements(raw);
     uint8_t encoded[UTF8_SIZE_MAX] = {0};
     size_t size = 0;
-    bool has_more = false;
-    int rv = etf_list_begin(reader, &list);
 
-    rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
-    while (rv == 0 && has_more) {
+    while (term_next(&characters)) {
         uint64_t c = 0;
-        size_t count;
+        size_t count = TERM_MATCH(characters.value, AS_U64(&c)) == 0
+                           ? utf8_encode(c, encoded)
+                           : 0;
 
-        rv = etf_read_u64(&list.element, &c);
-        count = rv == 0 ? utf8_encode(c, encoded) : 0;
         if (count == 0 || count > REGISTRY_ID_SIZE_MAX - size) {
             return ERR_BADARG;
         }
         memcpy(text + size, encoded, count);
         size += count;
-        rv = etf_list_next(&list, &has_more);
     }
-    if (rv == 0) {
-        *ret_string = bytes_of(text, size);
-    }
-    return rv;
+    *ret_string = bytes_of(text, size);
+    return characters.error;
 }
 
 static int read_integer(struct etf_reader *reader,
@@ -96,8 +124,7 @@ int arguments_id(struct bytes raw, const char *what,
     struct bytes id;
 
     if (etf_read_binary(&reader, &id) != 0 &&
-        etf_read_atom(&reader, &id) != 0 &&
-        read_string(&reader, text, &id) != 0) {
+        etf_read_atom(&reader, &id) != 0 && read_string(raw, text, &id) != 0) {
         return arguments_fail(reason, what);
     }
     if (id.size == 0 || id.size > REGISTRY_ID_SIZE_MAX) {
@@ -105,6 +132,15 @@ int arguments_id(struct bytes raw, const char *what,
     }
     *ret_id = id;
     return 0;
+}
+
+int arguments_read_id(struct bytes raw, void *text)
+{
+    const struct arguments_text *to = text;
+    struct buf no_text;
+
+    buf_init(&no_text, 0);
+    return arguments_id(raw, "id", to->room, to->id, &no_text);
 }
 
 int arguments_sandbox_id(struct bytes raw, const char *what,
@@ -133,130 +169,60 @@ int arguments_node(struct bytes raw, struct api_request *request,
     return rv;
 }
 
-/* Returns whether the list has the name before `end`, too. */
-static bool is_repeated(struct bytes raw, uint32_t end, struct bytes name)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    struct bytes other;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
-
-    for (uint32_t i = 0; rv == 0 && i < end; i++) {
-        rv = etf_list_next(&list, &has_more);
-        rv = rv == 0 ? etf_read_atom(&list.element, &other) : rv;
-        if (rv == 0 && bytes_equal(other, name)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-int arguments_nodes(struct bytes raw, struct bytes *ret_nodes,
+int arguments_nodes(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
+    struct term_iterator nodes = term_elements(raw);
     char text[SETTINGS_NAME_SIZE_MAX + 1];
-    struct etf_list list;
-    struct bytes name;
+    struct bytes names[API_NODES_MAX];
     struct buf no_text;
-    uint32_t count = 0;
-    bool has_more = false;
 
     buf_init(&no_text, 0);
-    if (etf_list_begin(&reader, &list) != 0) {
-        return arguments_fail(reason, "nodes");
-    }
-    while (etf_list_next(&list, &has_more) == 0) {
-        if (!has_more) {
-            *ret_nodes = raw;
-            return 0;
+    for (size_t count = 0; term_next(&nodes); count++) {
+        if (count == API_NODES_MAX) {
+            return arguments_fail(reason, "nodes");
         }
-        if (count == API_NODES_MAX || list.is_string ||
-            etf_read_atom(&list.element, &name) != 0 ||
-            value_name(name, text, &no_text) != 0 ||
-            is_repeated(raw, count, name)) {
-            break;
+        names[count] = term_atom(nodes.value);
+        nodes.error = value_name(names[count], text, &no_text);
+        for (size_t i = 0; nodes.error == 0 && i < count; i++) {
+            nodes.error = bytes_equal(names[i], names[count]) ? ERR_EXISTS : 0;
         }
-        count++;
     }
-    return arguments_fail(reason, "nodes");
+    request->nodes = raw;
+    return nodes.error == 0 ? 0 : arguments_fail(reason, "nodes");
 }
 
 /* --- Resources ------------------------------------------------------------ */
 
-int arguments_number(struct bytes raw, uint64_t min, uint64_t max,
-                     uint64_t *ret_value)
+static int check_custom(struct bytes raw, void *needs)
 {
-    uint64_t value;
-
-    if (TERM_MATCH(raw, AS_U64(&value)) != 0 || value < min || value > max) {
-        return ERR_BADARG;
-    }
-    *ret_value = value;
-    return 0;
-}
-
-int arguments_pair(struct etf_reader *reader, struct bytes *ret_key,
-                   struct bytes *ret_value)
-{
-    int rv = etf_read_raw(reader, ret_key);
-
-    return rv != 0 ? rv : etf_read_raw(reader, ret_value);
+    return custom_read(raw, needs);
 }
 
 int arguments_resources(struct bytes raw, struct resources *ret_resources,
                         struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct resources resources = {0};
-    uint32_t pairs;
+    struct custom_needs needs;
+    const struct term_key keys[] = {
+        {"cpu", AS_U32_IN(&resources.cpu, 0, RESOURCE_MAX)},
+        {"memory", AS_U32_IN(&resources.memory, 0, RESOURCE_MAX)},
+        {"custom", AS_CALL(check_custom, &needs)},
+    };
+    int rv = ARGUMENTS_MAP(raw, keys, "resources", reason);
 
-    if (etf_read_map(&reader, &pairs) != 0) {
-        return arguments_fail(reason, "resources");
+    if (rv == 0) {
+        *ret_resources = resources;
     }
-    for (uint32_t i = 0; i < pairs; i++) {
-        struct etf_reader key_reader;
-        struct bytes key;
-        struct bytes value;
-        uint64_t number;
-        bool is_cpu;
-
-        if (arguments_pair(&reader, &key, &value) != 0) {
-            return arguments_fail(reason, "resources");
-        }
-        key_reader = etf_reader_of(key);
-        if (etf_take_atom(&key_reader, "custom")) {
-            struct custom_needs needs;
-
-            if (custom_read(value, &needs) != 0) {
-                return arguments_fail(reason, "custom");
-            }
-            continue;
-        }
-        is_cpu = etf_take_atom(&key_reader, "cpu");
-        if (!is_cpu && !etf_take_atom(&key_reader, "memory")) {
-            return arguments_fail_key(reason, key);
-        }
-        if (arguments_number(value, 0, RESOURCE_MAX, &number) != 0) {
-            return arguments_fail(reason, is_cpu ? "cpu" : "memory");
-        }
-        if (is_cpu) {
-            resources.cpu = (uint32_t)number;
-        } else {
-            resources.memory = (uint32_t)number;
-        }
-    }
-    *ret_resources = resources;
-    return 0;
+    return rv;
 }
 
 int arguments_needs(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     request->raw_resources = raw;
-    if (term_has(raw, "custom") && request->since < API_PLACEMENT_SINCE) {
-        request->since = API_PLACEMENT_SINCE;
+    if (term_has(raw, "custom")) {
+        arguments_need_version(request, API_PLACEMENT_SINCE);
     }
     return arguments_resources(raw, &request->resources, reason);
 }

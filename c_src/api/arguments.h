@@ -9,7 +9,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 
 #include <stdint.h>
 
@@ -20,13 +20,34 @@ int arguments_fail(struct buf *reason, const char *what) MUST_USE;
  * returns ERR_BADARG. */
 int arguments_fail_key(struct buf *reason, struct bytes key) MUST_USE;
 
-/* Reads an integer from `min` to `max`. ERR_BADARG, without a reason. */
-int arguments_number(struct bytes raw, uint64_t min, uint64_t max,
-                     uint64_t *ret_value) MUST_USE;
+/* Reads options by AS_CLOSED_MAP or AS_KEYWORDS. The What is the key of an
+ * invalid value, unless an AS_CALL has appended a reason, or `what` if the term
+ * is no map. */
+int arguments_map(struct bytes raw, struct term_pattern map, const char *what,
+                  struct buf *reason) MUST_USE;
+#define ARGUMENTS_MAP(raw, keys, what, reason)                               \
+    arguments_map(raw, (struct term_pattern)AS_CLOSED_MAP(keys, NULL), what, \
+                  reason)
 
-/* Reads the next pair of a validated map. */
-int arguments_pair(struct etf_reader *reader, struct bytes *ret_key,
-                   struct bytes *ret_value) MUST_USE;
+/* Raises the cluster version that a request needs. */
+void arguments_need_version(struct api_request *request, uint32_t version);
+
+typedef int arguments_take_fn(struct bytes raw, struct api_request *request,
+                              struct buf *reason);
+
+/* Patterns of options that several modules have. */
+#define AS_TIMEOUT(to)        AS_U32_IN(to, 1, API_TIMEOUT_MS_MAX)
+#define AS_CONSISTENCY(route) AS_CALL(arguments_read_consistency, route)
+#define AS_ID(to, text) \
+    AS_CALL(arguments_read_id, (&(struct arguments_text){(to), (text)}))
+
+struct arguments_text {
+    struct bytes *id;
+    uint8_t *room; /* REGISTRY_ID_SIZE_MAX bytes */
+};
+
+int arguments_read_id(struct bytes raw, void *text) MUST_USE;
+int arguments_read_consistency(struct bytes raw, void *route) MUST_USE;
 
 /* Reads an id: a binary, string or atom of 1 to 255 bytes (the characters of a
  * string are converted to UTF-8 in `text`). `what` names it in the error. */
@@ -40,7 +61,7 @@ int arguments_sandbox_id(struct bytes raw, const char *what,
                          struct bytes *ret_id, struct buf *reason) MUST_USE;
 
 /* Reads a list of different node names (atoms), at most API_NODES_MAX. */
-int arguments_nodes(struct bytes raw, struct bytes *ret_nodes,
+int arguments_nodes(struct bytes raw, struct api_request *request,
                     struct buf *reason) MUST_USE;
 
 /* Reads the node name of a member, in any form of an id. */

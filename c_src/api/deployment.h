@@ -9,23 +9,12 @@
 /* The reason in the status of a deployment that has no evidence. */
 #define RELEASE_UNTESTED "untested: no write on the new release"
 
-struct deployment_options {
-    struct bytes to; /* a version, or the beginning of a digest; or empty */
-    uint32_t share;
-    uint32_t limit; /* of the ids in a plan */
-    struct deployment_rules rules;
-    uint8_t reverts_state;
-    uint8_t is_forced;
-    uint8_t text[REGISTRY_ID_SIZE_MAX]; /* `to`, if that was a string */
-};
-
-/* Checks the options, and keeps them in the request. Errors as in
+/* Reads the options into `request->deployment`. Errors as in
  * arguments.h. */
 int deployment_take_options(struct bytes raw, struct api_request *request,
                             struct buf *reason) MUST_USE;
 
-/* Decodes the options that a request has kept, with their defaults. */
-void deployment_options_of(const struct api_request *request,
-                           struct deployment_options *ret_options);
+/* Sets the defaults, also for a call without options. */
+void deployment_set_defaults(struct api_request *request);
 
 #endif

@@ -29,13 +29,11 @@ static int fail(const struct policy_error *error, struct buf *reason)
 int arguments_policy(struct bytes raw, struct api_request *request,
                      struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     struct policy_error error;
     struct buf normal;
-    uint32_t pairs;
     int rv;
 
-    if (raw.size > POLICY_SIZE_MAX || etf_read_map(&reader, &pairs) != 0) {
+    if (raw.size > POLICY_SIZE_MAX || !term_has_type(raw, ETF_MAP)) {
         return arguments_fail(reason, "isolation");
     }
     rv = policy_normalize(raw, &normal, &error);
@@ -47,11 +45,7 @@ int arguments_policy(struct bytes raw, struct api_request *request,
         REGISTRY_SPEC_SIZE_MAX - ISOLATION_WRAPPER_SIZE_MAX) {
         return arguments_fail(reason, "spec");
     }
-    if (request->since < SEND_SINCE && term_has(raw, "send")) {
-        request->since = SEND_SINCE;
-    }
-    if (request->since < ISOLATION_SINCE) {
-        request->since = ISOLATION_SINCE;
-    }
+    arguments_need_version(request, term_has(raw, "send") ? SEND_SINCE
+                                                          : ISOLATION_SINCE);
     return 0;
 }

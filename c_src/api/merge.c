@@ -20,12 +20,12 @@ enum {
 };
 
 /* Reads the number of a cluster. ERR_BADARG: it is none. */
-static int read_cluster(struct etf_reader *reader, uint64_t *ret_cluster)
+static int read_cluster(struct bytes raw, void *number)
 {
-    struct bytes text;
+    struct bytes text = term_binary(raw);
     uint64_t cluster = 0;
 
-    if (etf_read_binary(reader, &text) != 0 || text.size != CLUSTER_DIGITS) {
+    if (text.size != CLUSTER_DIGITS) {
         return ERR_BADARG;
     }
     for (size_t i = 0; i < text.size; i++) {
@@ -36,28 +36,18 @@ static int read_cluster(struct etf_reader *reader, uint64_t *ret_cluster)
         }
         cluster = cluster << 4 | (uint64_t)digit;
     }
-    *ret_cluster = cluster;
+    *(uint64_t *)number = cluster;
     return cluster == 0 ? ERR_BADARG : 0;
-}
-
-static int read_attempt(struct etf_reader *reader, uint64_t *ret_attempt)
-{
-    int rv = etf_read_u64(reader, ret_attempt);
-
-    return rv == 0 && *ret_attempt > 0 && *ret_attempt <= INT64_MAX
-               ? 0
-               : ERR_BADARG;
 }
 
 int merge_take(struct bytes raw, struct api_request *request,
                struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    int rv = etf_read_tuple_of(&reader, 3);
+    int rv =
+        TERM_MATCH_TUPLE(raw, AS_CALL(read_cluster, &request->merge.cluster),
+                         AS_U64_IN(&request->merge.attempt, 1, INT64_MAX),
+                         AS_CALL(read_cluster, &request->merge.target));
 
-    rv = rv == 0 ? read_cluster(&reader, &request->merge.cluster) : rv;
-    rv = rv == 0 ? read_attempt(&reader, &request->merge.attempt) : rv;
-    rv = rv == 0 ? read_cluster(&reader, &request->merge.target) : rv;
     return rv == 0 && request->merge.cluster != request->merge.target
                ? 0
                : arguments_fail(reason, "guest");
@@ -66,20 +56,9 @@ int merge_take(struct bytes raw, struct api_request *request,
 int merge_take_target(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-
-    return read_cluster(&reader, &request->merge.target) == 0
+    return read_cluster(raw, &request->merge.target) == 0
                ? 0
                : arguments_fail(reason, "cluster");
-}
-
-/* Reads an element as a raw term of limited size. */
-static int read_term(struct etf_reader *reader, size_t size_max,
-                     struct bytes *ret_raw)
-{
-    int rv = etf_read_raw(reader, ret_raw);
-
-    return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
 }
 
 static const char *chain_tag(struct bytes options)
@@ -89,66 +68,39 @@ static const char *chain_tag(struct bytes options)
 
 /* That of a chained sandbox is {chained | periodic, Priority}. So members of
  * earlier releases, which can't read its state, refuse the record. */
-static int read_priority(struct etf_reader *reader, struct api_request *request,
-                         uint64_t *ret_priority)
+static int read_priority(struct bytes raw, void *arg)
 {
+    struct api_request *request = arg;
+
     if (options_are_chained(request->options)) {
         request->since = options_need_version_5(request->options)
                              ? API_PERIODIC_SINCE
                              : API_CHAIN_SINCE;
-        if (etf_read_tuple_of(reader, 2) != 0 ||
-            !etf_take_atom(reader, chain_tag(request->options))) {
-            return ERR_BADARG;
-        }
+        raw = term_untag(raw, chain_tag(request->options));
     }
-    return etf_read_u64(reader, ret_priority);
+    return TERM_MATCH(raw, AS_U8_IN(&request->priority, 0, API_PRIORITY_MAX));
 }
 
 int merge_take_record(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct bytes resources = {0};
-    struct bytes has_run = {0};
-    uint64_t priority = 0;
-    uint32_t arity = 0;
-    int rv = etf_read_tuple(&reader, &arity);
+    struct bytes resources;
+    struct bytes has_run;
+    struct term_pattern record =
+        AS_TUPLE(AS_BINARY_IN(&request->id, 1, REGISTRY_ID_SIZE_MAX),
+                 AS_RAW_IN(&request->spec, 0, REGISTRY_SPEC_SIZE_MAX),
+                 AS_RAW_IN(&request->options, 0, REGISTRY_OPTIONS_SIZE_MAX),
+                 AS_RAW(&resources), AS_CALL(read_priority, request),
+                 AS_ATOM(&has_run), AS_ATOM(&request->worker));
 
-    if (arity != RECORD_ARITY && arity != RECORD_ARITY + 1) {
+    if (term_count(raw) == RECORD_ARITY) {
+        record.max = RECORD_ARITY;
+    }
+    if (term_match(raw, &record) != 0 || registry_id_is_reserved(request->id)) {
         return arguments_fail(reason, "record");
     }
-    rv = rv == 0 ? etf_read_binary(&reader, &request->id) : rv;
-    rv = rv == 0 ? read_term(&reader, REGISTRY_SPEC_SIZE_MAX, &request->spec)
-                 : rv;
-    rv = rv == 0
-             ? read_term(&reader, REGISTRY_OPTIONS_SIZE_MAX, &request->options)
-             : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &resources) : rv;
-    rv = rv == 0 ? read_priority(&reader, request, &priority) : rv;
-    rv = rv == 0 ? etf_read_atom(&reader, &has_run) : rv;
-    if (rv == 0 && arity > RECORD_ARITY) {
-        rv = etf_read_atom(&reader, &request->worker);
-    }
-    if (rv != 0 || request->id.size == 0 ||
-        request->id.size > REGISTRY_ID_SIZE_MAX ||
-        registry_id_is_reserved(request->id) || priority > API_PRIORITY_MAX) {
-        return arguments_fail(reason, "record");
-    }
-    request->priority = (uint8_t)priority;
-    request->has_run = bytes_equal(has_run, bytes_of_string("true"));
+    request->merge.has_run = bytes_is(has_run, "true");
     return arguments_resources(resources, &request->resources, reason);
-}
-
-int merge_take_count(struct bytes raw, struct api_request *request,
-                     struct buf *reason)
-{
-    uint64_t count;
-
-    if (arguments_number(raw, 0, MERGE_SANDBOXES_MAX, &count) != 0) {
-        return arguments_fail(reason, "count");
-    }
-    request->count = (uint32_t)count;
-    return 0;
 }
 
 int merge_take_seen(struct bytes raw, struct api_request *request,
@@ -163,27 +115,22 @@ int merge_take_seen(struct bytes raw, struct api_request *request,
 /* Reads the list, and appends what it has to `packed`, which may be NULL. */
 static int read_merged(struct bytes raw, struct buf *packed)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    bool has_more = true;
-    size_t count = 0;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator list = term_elements(raw);
+    uint64_t cluster;
+    uint64_t attempt;
 
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        uint64_t cluster = 0;
-        uint64_t attempt = 0;
-
-        rv = list.is_string || ++count > MERGE_ADMITTED_MAX
-                 ? ERR_BADARG
-                 : etf_read_tuple_of(&list.element, 2);
-        rv = rv == 0 ? read_cluster(&list.element, &cluster) : rv;
-        rv = rv == 0 ? read_attempt(&list.element, &attempt) : rv;
-        if (rv == 0 && packed != NULL) {
+    while (term_next(&list)) {
+        if (list.index == MERGE_ADMITTED_MAX ||
+            TERM_MATCH_TUPLE(list.value, AS_CALL(read_cluster, &cluster),
+                             AS_U64_IN(&attempt, 1, INT64_MAX)) != 0) {
+            return ERR_BADARG;
+        }
+        if (packed != NULL) {
             buf_put_u64(packed, cluster);
             buf_put_u64(packed, attempt);
         }
     }
-    return rv;
+    return list.error;
 }
 
 int merge_take_merged(struct bytes raw, struct api_request *request,
@@ -192,7 +139,7 @@ int merge_take_merged(struct bytes raw, struct api_request *request,
     if (read_merged(raw, NULL) != 0) {
         return arguments_fail(reason, "wards");
     }
-    request->merged = raw;
+    request->merge.merged = raw;
     return 0;
 }
 

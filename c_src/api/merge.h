@@ -21,8 +21,6 @@ int merge_take_target(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;
 int merge_take_record(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;
-int merge_take_count(struct bytes raw, struct api_request *request,
-                     struct buf *reason) MUST_USE;
 int merge_take_merged(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;
 /* Reads a version, into `epoch` and `seq`; {0, 0}: nothing was stored. */

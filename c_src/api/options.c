@@ -3,7 +3,6 @@
 #include "registry/options.h"
 
 #include "api/arguments.h"
-#include "base/ensure.h"
 #include "base/err.h"
 #include "etf/build.h"
 #include "etf/match.h"
@@ -11,102 +10,9 @@
 #include "registry/release_limits.h"
 #include "settings/value.h"
 
-static void need_version(struct api_request *request, uint32_t version)
+static int read_profile(struct bytes raw, void *arg)
 {
-    request->since = version > request->since ? version : request->since;
-}
-
-static int read_timeout(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-    int rv = arguments_number(raw, 1, API_TIMEOUT_MS_MAX, &value);
-
-    if (rv == 0) {
-        request->timeout_ms = (uint32_t)value;
-    }
-    return rv;
-}
-
-static int read_rf(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-    int rv = arguments_number(raw, 1, REGISTRY_REPLICAS_MAX, &value);
-
-    if (rv == 0) {
-        request->rf = (uint8_t)value;
-    }
-    return rv;
-}
-
-static int read_priority(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-    int rv = arguments_number(raw, 0, API_PRIORITY_MAX, &value);
-
-    if (rv == 0) {
-        request->priority = (uint8_t)value;
-    }
-    return rv;
-}
-
-static int read_limit(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-    int rv = arguments_number(raw, 1, API_LIMIT_MAX, &value);
-
-    if (rv == 0) {
-        request->limit = (uint32_t)value;
-    }
-    return rv;
-}
-
-static int read_seq(struct bytes raw, struct api_request *request)
-{
-    int rv = arguments_number(raw, 1, INT64_MAX, &request->seq);
-
-    request->has_seq = rv == 0;
-    return rv;
-}
-
-/* Whether the term is this atom. */
-static bool is_atom(struct bytes raw, const char *name)
-{
-    return term_is(raw, name);
-}
-
-static int read_mode(struct bytes raw, struct api_request *request)
-{
-    (void)request; /* the registry reads it from `options` */
-    return is_atom(raw, "strong") || is_atom(raw, "available") ? 0 : ERR_BADARG;
-}
-
-/* Ignored here: the agent reads it from `options`: a module, or of `conflict`
- * registered, earliest or latest. */
-static int read_module(struct bytes raw, struct api_request *request)
-{
-    struct bytes name;
-
-    (void)request;
-    return TERM_MATCH(raw, AS_ATOM(&name));
-}
-
-static int read_how(struct bytes raw, struct api_request *request)
-{
-    if (is_atom(raw, "resolve")) {
-        request->how = COPY_RESOLVE;
-        return 0;
-    }
-    return is_atom(raw, "take") ? 0 : ERR_BADARG;
-}
-
-static int read_durability(struct bytes raw, struct api_request *request)
-{
-    (void)request; /* there is only one */
-    return is_atom(raw, "majority_disk") ? 0 : ERR_BADARG;
-}
-
-static int read_profile(struct bytes raw, struct api_request *request)
-{
+    struct api_request *request = arg;
     static const struct {
         const char *name;
         enum placement_profile profile;
@@ -116,10 +22,10 @@ static int read_profile(struct bytes raw, struct api_request *request)
                     {"random", PLACEMENT_RANDOM}};
 
     for (size_t i = 0; i < sizeof(profiles) / sizeof(profiles[0]); i++) {
-        if (is_atom(raw, profiles[i].name)) {
+        if (term_is(raw, profiles[i].name)) {
             request->profile = profiles[i].profile;
             if (request->profile == PLACEMENT_BALANCED) {
-                need_version(request, API_PLACEMENT_SINCE);
+                arguments_need_version(request, API_PLACEMENT_SINCE);
             }
             return 0;
         }
@@ -127,77 +33,11 @@ static int read_profile(struct bytes raw, struct api_request *request)
     return ERR_BADARG;
 }
 
-/* Ignored here: the agent reads it from `options`. */
-static int read_agents_own(struct bytes raw, struct api_request *request)
+/* The agent checks its keys. */
+static int check_map(struct bytes raw, void *arg)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t pairs;
-
-    (void)request;
-    return etf_read_map(&reader, &pairs);
-}
-
-static int read_checkpoint(struct bytes raw, struct api_request *request)
-{
-    return is_atom(raw, "manual") ? 0 : read_agents_own(raw, request);
-}
-
-/* The agent reads the time from `options`. */
-static int read_sleep_after(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-
-    if (is_atom(raw, "infinity")) {
-        return 0;
-    }
-    request->sleeps = true;
-    return arguments_number(raw, API_SLEEP_AFTER_MS_MIN, UINT32_MAX, &value);
-}
-
-static int read_consistency(struct bytes raw, struct api_request *request)
-{
-    if (is_atom(raw, "local")) {
-        request->route = API_LOCAL;
-        return 0;
-    }
-    if (is_atom(raw, "linearizable")) {
-        request->route = API_READ;
-        return 0;
-    }
-    return ERR_BADARG;
-}
-
-static int read_node_name(struct bytes raw, struct bytes *ret_name)
-{
-    struct bytes name;
-    int rv = TERM_MATCH(raw, AS_ATOM(&name));
-
-    if (rv != 0 || name.size == 0 || name.size > REGISTRY_NODE_SIZE_MAX) {
-        return ERR_BADARG;
-    }
-    *ret_name = name;
-    return 0;
-}
-
-static int read_worker(struct bytes raw, struct api_request *request)
-{
-    return read_node_name(raw, &request->worker);
-}
-
-static int read_run_on(struct bytes raw, struct api_request *request)
-{
-    return read_node_name(raw, &request->run_on);
-}
-
-static int read_required(struct bytes raw, struct api_request *request)
-{
-    uint64_t value;
-    int rv = arguments_number(raw, 1, API_REQUIRED_MAX, &value);
-
-    if (rv == 0) {
-        request->required = (uint32_t)value;
-    }
-    return rv;
+    (void)arg;
+    return term_pairs(raw).error;
 }
 
 /* Reads HOST:PORT, a binary or a string. */
@@ -233,19 +73,15 @@ static int read_after(struct bytes raw, struct api_request *request,
 }
 
 /* Reads the beginning of an id. All ids begin with an empty prefix. */
-static int read_prefix(struct bytes raw, struct api_request *request)
+static int read_prefix(struct bytes raw, void *arg)
 {
-    enum etf_type type = ETF_TUPLE;
-    struct bytes text;
-    struct buf no_text;
+    struct api_request *request = arg;
+    struct bytes empty;
 
-    if ((etf_type_of(raw, &type) == 0 && type == ETF_NIL) ||
-        (TERM_MATCH(raw, AS_BINARY(&text)) == 0 && text.size == 0)) {
-        return 0;
-    }
-    buf_init(&no_text, 0);
-    return arguments_id(raw, "prefix", request->text[0], &request->prefix,
-                        &no_text);
+    return term_has_type(raw, ETF_NIL) ||
+                   TERM_MATCH(raw, AS_BINARY_IN(&empty, 0, 0)) == 0
+               ? 0
+               : TERM_MATCH(raw, AS_ID(&request->prefix, request->text[0]));
 }
 
 /* The option `placement` is kept with the others; here it is only checked. */
@@ -256,8 +92,9 @@ static int read_placement(struct bytes raw, struct api_request *request,
     struct bytes wrong;
     int rv = demands_read(raw, &demands, &wrong);
 
-    need_version(request, demands.close_to.size > 0 ? API_CLOSE_TO_SINCE
-                                                    : API_PLACEMENT_SINCE);
+    arguments_need_version(request, demands.close_to.size > 0
+                                        ? API_CLOSE_TO_SINCE
+                                        : API_PLACEMENT_SINCE);
     if (rv == ERR_NOT_FOUND) {
         return arguments_fail_key(reason, wrong);
     }
@@ -268,186 +105,151 @@ static int read_placement(struct bytes raw, struct api_request *request,
     return rv == 0 ? 0 : arguments_fail(reason, "placement");
 }
 
-static bool is_history_pair(struct etf_reader *reader)
-{
-    bool is_age = etf_take_atom(reader, "max_age");
-    uint64_t value;
-
-    if (!is_age && !etf_take_atom(reader, "max_size")) {
-        return false;
-    }
-    return (is_age && etf_take_atom(reader, "infinity")) ||
-           (etf_read_u64(reader, &value) == 0 && value > 0 &&
-            value <= (is_age ? INT64_MAX : API_STATE_SIZE_MAX));
-}
-
 /* Reads true, false, or #{max_age => Ms | infinity, max_size => Bytes}. */
-static int read_history(struct bytes raw, struct api_request *request)
+static int read_history(struct bytes raw, void *request)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t pairs = 0;
-    bool is_valid = is_atom(raw, "true") || is_atom(raw, "false") ||
-                    etf_read_map(&reader, &pairs) == 0;
+    struct bytes wrong;
+    uint64_t limit;
+    const struct term_key keys[] = {
+        {"max_age", IS_ATOM_OR("infinity", AS_U64_IN(&limit, 1, INT64_MAX))},
+        {"max_size", AS_U64_IN(&limit, 1, API_STATE_SIZE_MAX)},
+    };
 
-    for (uint32_t i = 0; is_valid && i < pairs; i++) {
-        is_valid = is_history_pair(&reader);
-    }
-    need_version(request, API_CHAIN_SINCE);
-    return is_valid ? 0 : ERR_BADARG;
-}
-
-/* Reads `timers` or `patches`, which can't be turned off. */
-static int read_chain_switch(struct bytes raw, struct api_request *request)
-{
-    need_version(request, API_CHAIN_SINCE);
-    return is_atom(raw, "true") ? 0 : ERR_BADARG;
-}
-
-/* A server sets it before its first periodic timer, or its outbox. */
-static int read_periodic(struct bytes raw, struct api_request *request)
-{
-    need_version(request, API_PERIODIC_SINCE);
-    return is_atom(raw, "true") ? 0 : ERR_BADARG;
-}
-
-/* The leader reads it from `options`. */
-static int read_store(struct bytes raw, struct api_request *request)
-{
-    need_version(request, API_CHAIN_SINCE);
-    return is_atom(raw, "members") || is_atom(raw, "postgres") ? 0 : ERR_BADARG;
-}
-
-/* Reads the name of an application, an atom. */
-static int read_app(struct bytes raw, struct api_request *request)
-{
-    struct bytes name;
-
-    need_version(request, API_CHAIN_SINCE);
-    return TERM_MATCH(raw, AS_ATOM(&name)) == 0 && name.size > 0 &&
-                   name.size <= RELEASE_APP_SIZE_MAX &&
-                   !bytes_is(name, "nil") && !bytes_is(name, "undefined")
+    arguments_need_version(request, API_CHAIN_SINCE);
+    return term_is(raw, "true") || term_is(raw, "false") ||
+                   TERM_MATCH(raw, AS_CLOSED_MAP(keys, &wrong)) == 0
                ? 0
                : ERR_BADARG;
 }
 
-static int read_spec(struct bytes raw, struct api_request *request)
+/* Reads the name of an application, an atom. */
+static int read_app(struct bytes raw, void *request)
 {
-    request->spec = raw;
-    return raw.size <= REGISTRY_SPEC_SIZE_MAX ? 0 : ERR_BADARG;
-}
-
-static const struct option {
-    const char *name;
-    uint64_t option; /* API_OPTION_... */
-    /* NULL: the reader gives the reason itself. */
-    int (*read)(struct bytes raw, struct api_request *request);
-} options[] = {
-    {"timeout", API_OPTION_TIMEOUT, read_timeout},
-    {"resources", API_OPTION_RESOURCES, NULL},
-    {"rf", API_OPTION_RF, read_rf},
-    {"mode", API_OPTION_MODE, read_mode},
-    {"durability", API_OPTION_DURABILITY, read_durability},
-    {"profile", API_OPTION_PROFILE, read_profile},
-    {"priority", API_OPTION_PRIORITY, read_priority},
-    {"checkpoint", API_OPTION_CHECKPOINT, read_checkpoint},
-    {"restarts", API_OPTION_RESTARTS, read_agents_own},
-    {"budget", API_OPTION_BUDGET, NULL},
-    {"isolation", API_OPTION_ISOLATION, NULL},
-    {"sleep_after", API_OPTION_SLEEP_AFTER, read_sleep_after},
-    {"consistency", API_OPTION_CONSISTENCY, read_consistency},
-    {"limit", API_OPTION_LIMIT, read_limit},
-    {"after", API_OPTION_AFTER, NULL},
-    {"prefix", API_OPTION_PREFIX, read_prefix},
-    {"worker", API_OPTION_WORKER, read_worker},
-    {"seq", API_OPTION_SEQ, read_seq},
-    {"address", API_OPTION_ADDRESS, NULL},
-    {"required", API_OPTION_REQUIRED, read_required},
-    {"node", API_OPTION_NODE, read_run_on},
-    {"conflict", API_OPTION_CONFLICT, read_module},
-    {"allow_move", API_OPTION_ALLOW_MOVE, read_module},
-    {"spec", API_OPTION_SPEC, read_spec},
-    {"history", API_OPTION_CHAIN, read_history},
-    {"timers", API_OPTION_CHAIN, read_chain_switch},
-    {"periodic_timers", API_OPTION_CHAIN, read_periodic},
-    {"outbox", API_OPTION_CHAIN, read_periodic},
-    {"patches", API_OPTION_CHAIN, read_chain_switch},
-    {"store", API_OPTION_STORE, read_store},
-    {"app", API_OPTION_CHAIN, read_app},
-    {"how", API_OPTION_HOW, read_how},
-    {"placement", API_OPTION_PLACEMENT, NULL},
-};
-
-static int read_option(struct bytes key, struct bytes value,
-                       struct api_request *request, struct buf *reason)
-{
-    const struct option *option = NULL;
     struct bytes name;
 
-    if (TERM_MATCH(key, AS_ATOM(&name)) != 0) {
-        return arguments_fail_key(reason, key);
-    }
-    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
-        if ((request->function->options & options[i].option) != 0 &&
-            bytes_is(name, options[i].name)) {
-            option = &options[i];
+    arguments_need_version(request, API_CHAIN_SINCE);
+    return term_is(raw, "nil") || term_is(raw, "undefined")
+               ? ERR_BADARG
+               : TERM_MATCH(raw, AS_ATOM_IN(&name, 1, RELEASE_APP_SIZE_MAX));
+}
+
+/* An option whose reader gives the reason itself. */
+struct argument {
+    arguments_take_fn *take;
+    struct api_request *request;
+    struct buf *reason;
+};
+
+static int read_argument(struct bytes raw, void *arg)
+{
+    const struct argument *argument = arg;
+
+    return argument->take(raw, argument->request, argument->reason);
+}
+
+/* The name of a key, if the function takes that option. */
+#define IF(option, name) \
+    ((request->function->options & API_OPTION_##option) != 0 ? (name) : NULL)
+#define AS_ARGUMENT(take) \
+    AS_CALL(read_argument, (&(struct argument){take, request, reason}))
+#define AS_NODE(to)   AS_ATOM_IN(to, 1, REGISTRY_NODE_SIZE_MAX)
+#define AS_SWITCH(to) AS_NOTED(to, IS_ATOM("true")) /* can't be turned off */
+
+struct noted {
+    bool needs_chains;
+    bool needs_version_5;
+    uint8_t resolves;
+};
+
+static int read_options(struct bytes raw, struct api_request *request,
+                        struct noted *noted, struct buf *reason)
+{
+    struct bytes atom; /* read later from `options`, like `number` */
+    uint64_t number;
+    const struct term_key keys[] = {
+        {IF(TIMEOUT, "timeout"), AS_TIMEOUT(&request->timeout_ms)},
+        {IF(CONSISTENCY, "consistency"), AS_CONSISTENCY(&request->route)},
+        {IF(SEQ, "seq"),
+         AS_NOTED(&request->has_seq, AS_U64_IN(&request->seq, 1, INT64_MAX))},
+        {IF(RESOURCES, "resources"), AS_ARGUMENT(arguments_needs)},
+        {IF(RF, "rf"), AS_U8_IN(&request->rf, 1, REGISTRY_REPLICAS_MAX)},
+        {IF(MODE, "mode"), AS_WORD(NULL, "strong", "available")},
+        {IF(DURABILITY, "durability"), IS_ATOM("majority_disk")},
+        {IF(PROFILE, "profile"), AS_CALL(read_profile, request)},
+        {IF(PRIORITY, "priority"),
+         AS_U8_IN(&request->priority, 0, API_PRIORITY_MAX)},
+        {IF(CHECKPOINT, "checkpoint"),
+         IS_ATOM_OR("manual", AS_CALL(check_map, NULL))},
+        {IF(RESTARTS, "restarts"), AS_CALL(check_map, NULL)},
+        {IF(BUDGET, "budget"), AS_ARGUMENT(arguments_budget)},
+        {IF(ISOLATION, "isolation"), AS_ARGUMENT(arguments_policy)},
+        {IF(SLEEP_AFTER, "sleep_after"),
+         IS_ATOM_OR(
+             "infinity",
+             AS_NOTED(&request->sleeps,
+                      AS_U64_IN(&number, API_SLEEP_AFTER_MS_MIN, UINT32_MAX)))},
+        {IF(LIMIT, "limit"), AS_U32_IN(&request->limit, 1, API_LIMIT_MAX)},
+        {IF(AFTER, "after"), AS_ARGUMENT(read_after)},
+        {IF(PREFIX, "prefix"), AS_CALL(read_prefix, request)},
+        {IF(WORKER, "worker"), AS_NODE(&request->worker)},
+        {IF(ADDRESS, "address"), AS_ARGUMENT(read_address)},
+        {IF(REQUIRED, "required"),
+         AS_U32_IN(&request->required, 1, API_REQUIRED_MAX)},
+        {IF(NODE, "node"), AS_NODE(&request->run_on)},
+        /* A module, or registered, earliest or latest. */
+        {IF(CONFLICT, "conflict"), AS_ATOM(&atom)},
+        {IF(ALLOW_MOVE, "allow_move"), AS_ATOM(&atom)},
+        {IF(SPEC, "spec"),
+         AS_RAW_IN(&request->spec, 0, REGISTRY_SPEC_SIZE_MAX)},
+        {IF(CHAIN, "history"), AS_CALL(read_history, request)},
+        {IF(CHAIN, "timers"), AS_SWITCH(&noted->needs_chains)},
+        {IF(CHAIN, "patches"), AS_SWITCH(&noted->needs_chains)},
+        /* A server sets such an option before it first uses the feature. */
+        {IF(CHAIN, "periodic_timers"), AS_SWITCH(&noted->needs_version_5)},
+        {IF(CHAIN, "outbox"), AS_SWITCH(&noted->needs_version_5)},
+        {IF(CHAIN, "app"), AS_CALL(read_app, request)},
+        {IF(STORE, "store"),
+         AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},
+        {IF(HOW, "how"), AS_WORD(&noted->resolves, "take", "resolve")},
+        {IF(PLACEMENT, "placement"), AS_ARGUMENT(read_placement)},
+        /* Every function with options takes it, with any value. */
+        {"traceparent", AS_RAW(&request->traceparent)},
+    };
+
+    return ARGUMENTS_MAP(raw, keys, "options", reason);
+}
+
+/* Returns the raw key and value of the pair that has this very value. */
+static struct bytes pair_with(struct bytes map, struct bytes value)
+{
+    TERM_FOREACH_PAIR (pair, map) {
+        if (pair.value.data == value.data) {
+            return bytes_of(pair.key.data, pair.key.size + value.size);
         }
     }
-    /* Every function with options takes it, with any value. */
-    if (option == NULL && bytes_is(name, "traceparent")) {
-        request->traceparent = bytes_of(key.data, key.size + value.size);
-        return 0;
-    }
-    if (option == NULL) {
-        return arguments_fail_key(reason, key);
-    }
-    if (option->option == API_OPTION_RESOURCES) {
-        return arguments_needs(value, request, reason);
-    }
-    if (option->option == API_OPTION_ISOLATION) {
-        return arguments_policy(value, request, reason);
-    }
-    if (option->option == API_OPTION_BUDGET) {
-        return arguments_budget(value, request, reason);
-    }
-    if (option->option == API_OPTION_AFTER) {
-        return read_after(value, request, reason);
-    }
-    if (option->option == API_OPTION_ADDRESS) {
-        return read_address(value, request, reason);
-    }
-    if (option->option == API_OPTION_PLACEMENT) {
-        return read_placement(value, request, reason);
-    }
-    ensure(option->read != NULL);
-    if (option->read(value, request) != 0) {
-        return arguments_fail(reason, option->name);
-    }
-    return 0;
+    return bytes_of(NULL, 0);
 }
 
 int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
+    struct noted noted = {.resolves = 0};
     struct bytes spec = bytes_of(NULL, 0);
-    uint32_t pairs;
-    int rv = 0;
+    int rv;
 
     if ((request->function->options & API_OPTION_SPEC) != 0) {
         (void)term_find(raw, "spec", &spec); /* has its own limit */
     }
-    if (raw.size - spec.size > REGISTRY_OPTIONS_SIZE_MAX ||
-        etf_read_map(&reader, &pairs) != 0) {
+    if (raw.size - spec.size > REGISTRY_OPTIONS_SIZE_MAX) {
         return arguments_fail(reason, "options");
     }
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-        struct bytes value;
-
-        if (arguments_pair(&reader, &key, &value) != 0) {
-            return arguments_fail(reason, "options");
-        }
-        rv = read_option(key, value, request, reason);
+    rv = read_options(raw, request, &noted, reason);
+    arguments_need_version(request, noted.needs_chains ? API_CHAIN_SINCE : 0);
+    arguments_need_version(request,
+                           noted.needs_version_5 ? API_PERIODIC_SINCE : 0);
+    request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
+    if (request->traceparent.size > 0) {
+        request->traceparent = pair_with(raw, request->traceparent);
     }
     /* One that exists may have checkpoints already. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&

@@ -14,6 +14,7 @@
 #include "etf/build.h"
 #include "etf/keys.h"
 #include "etf/match.h"
+#include "registry/merges.h"
 
 /* Reads a raw term of limited size. */
 static int take_term(struct bytes raw, size_t size_max, const char *what,
@@ -45,18 +46,6 @@ static int take_state(struct bytes raw, struct api_request *request,
         request->since = API_CHAIN_SINCE;
     }
     return take_term(raw, API_STATE_SIZE_MAX, "state", &request->state, reason);
-}
-
-static int take_number(struct bytes raw, const char *what, uint64_t *ret_number,
-                       struct buf *reason)
-{
-    uint64_t number;
-
-    if (TERM_MATCH(raw, AS_U64(&number)) != 0 || number > INT64_MAX) {
-        return arguments_fail(reason, what);
-    }
-    *ret_number = number;
-    return 0;
 }
 
 static int take_pid(struct bytes raw, struct api_request *request,
@@ -92,28 +81,25 @@ static int take_topic(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
     if (term_is(raw, "partition")) {
-        request->topic = API_TOPIC_PARTITION;
+        request->subscription.topic = API_TOPIC_PARTITION;
         return 0;
     }
     if (term_is(raw, "traces")) {
-        request->topic = API_TOPIC_TRACES;
+        request->subscription.topic = API_TOPIC_TRACES;
         return 0;
     }
-    request->topic = API_TOPIC_CLUSTERS;
+    request->subscription.topic = API_TOPIC_CLUSTERS;
     return term_is(raw, "clusters") ? 0 : arguments_fail(reason, "topic");
 }
 
 static int take_reference(struct bytes raw, struct api_request *request,
                           struct buf *reason)
 {
-    enum etf_type type;
-
-    if (raw.size > API_REFERENCE_SIZE_MAX || etf_type_of(raw, &type) != 0 ||
-        type != ETF_REFERENCE) {
-        return arguments_fail(reason, "reference");
-    }
-    request->reference = raw;
-    return 0;
+    request->subscription.reference = raw;
+    return raw.size <= API_REFERENCE_SIZE_MAX &&
+                   term_has_type(raw, ETF_REFERENCE)
+               ? 0
+               : arguments_fail(reason, "reference");
 }
 
 /* Reads {M, F, Args}. The node that runs the function checks the number of
@@ -121,69 +107,15 @@ static int take_reference(struct bytes raw, struct api_request *request,
 static int take_mfa(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_reader args_reader;
-    struct etf_list list;
-    bool has_more = true;
-    int rv = raw.size > API_MFA_SIZE_MAX ? ERR_BADARG : 0;
+    struct api_mfa *mfa = &request->mfa;
 
-    rv = rv == 0 ? etf_read_tuple_of(&reader, 3) : rv;
-    rv = rv == 0 ? etf_read_atom(&reader, &request->mfa.module) : rv;
-    rv = rv == 0 ? etf_read_atom(&reader, &request->mfa.function) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &request->mfa.args) : rv;
-    if (rv != 0) {
+    if (raw.size > API_MFA_SIZE_MAX ||
+        TERM_MATCH_TUPLE(raw, AS_ATOM(&mfa->module), AS_ATOM(&mfa->function),
+                         AS_REST(&mfa->args)) != 0 ||
+        !term_is_list(mfa->args)) {
         return arguments_fail(reason, "mfa");
     }
-    args_reader = etf_reader_of(request->mfa.args);
-    rv = etf_list_begin(&args_reader, &list);
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        rv = list.is_string ? 0 : etf_skip(&list.element);
-    }
-    return rv == 0 ? 0 : arguments_fail(reason, "mfa");
-}
-
-static int take_atom(struct bytes raw, const char *what, struct bytes *ret_name,
-                     struct buf *reason)
-{
-    return TERM_MATCH(raw, AS_ATOM(ret_name)) == 0
-               ? 0
-               : arguments_fail(reason, what);
-}
-
-static int take_binary(struct bytes raw, const char *what,
-                       struct bytes *ret_bytes, struct buf *reason)
-{
-    return TERM_MATCH(raw, AS_BINARY(ret_bytes)) == 0
-               ? 0
-               : arguments_fail(reason, what);
-}
-
-static int take_period(struct bytes raw, struct api_request *request,
-                       struct buf *reason)
-{
-    uint64_t period_ms;
-
-    if (arguments_number(raw, 1, API_PERIOD_MS_MAX, &period_ms) != 0) {
-        return arguments_fail(reason, "period");
-    }
-    request->period_ms = (uint32_t)period_ms;
     return 0;
-}
-
-static bool is_checkpoint_pair(struct etf_reader *reader)
-{
-    struct bytes atom;
-    uint64_t interval_ms;
-
-    if (etf_take_atom(reader, "interval")) {
-        return etf_read_u64(reader, &interval_ms) == 0 && interval_ms > 0 &&
-               interval_ms <= UINT32_MAX;
-    }
-    return etf_take_atom(reader, "callback") &&
-           (etf_take_atom(reader, "get_state") ||
-            (etf_read_tuple_of(reader, 2) == 0 &&
-             etf_read_atom(reader, &atom) == 0 &&
-             etf_read_atom(reader, &atom) == 0));
 }
 
 /* Reads `manual`, or #{interval => Ms, callback => {M, F}}. A worker that can't
@@ -191,64 +123,34 @@ static bool is_checkpoint_pair(struct etf_reader *reader)
 static int take_checkpoint(struct bytes raw, struct api_request *request,
                            struct buf *reason)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint32_t pairs = 0;
-    bool is_valid = etf_take_atom(&reader, "manual") ||
-                    (etf_read_map(&reader, &pairs) == 0 && pairs <= 2);
+    struct bytes name;
+    uint64_t interval_ms;
+    const struct term_key keys[] = {
+        {"interval", AS_U64_IN(&interval_ms, 1, UINT32_MAX)},
+        {"callback",
+         IS_ATOM_OR("get_state", AS_TUPLE(AS_ATOM(&name), AS_ATOM(&name)))},
+    };
+    int rv = TERM_MATCH(raw, IS_ATOM_OR("manual", AS_CLOSED_MAP(keys, &name)));
 
-    for (uint32_t i = 0; is_valid && i < pairs; i++) {
-        is_valid = is_checkpoint_pair(&reader);
-    }
     request->meta = raw;
-    return is_valid ? 0 : arguments_fail(reason, "checkpoint");
+    return rv == 0 && term_count(raw) <= 2
+               ? 0
+               : arguments_fail(reason, "checkpoint");
 }
 
-static int take_of_source(struct bytes raw, enum api_argument argument,
-                          struct api_request *request, struct buf *reason)
+static int take_worker(struct bytes raw, struct api_request *request,
+                       struct buf *reason)
 {
-    if (argument == API_ARG_MERGE) {
-        return merge_take(raw, request, reason);
-    }
-    if (argument == API_ARG_CLUSTER) {
-        return merge_take_target(raw, request, reason);
-    }
-    if (argument == API_ARG_RECORD) {
-        return merge_take_record(raw, request, reason);
-    }
-    if (argument == API_ARG_SEEN) {
-        return merge_take_seen(raw, request, reason);
-    }
-    return argument == API_ARG_COUNT ? merge_take_count(raw, request, reason)
-                                     : merge_take_merged(raw, request, reason);
+    return arguments_id(raw, "worker", request->text[1], &request->worker,
+                        reason);
 }
 
-/* Reads an argument that only one module has. */
-static int take_of_module(struct bytes raw, enum api_argument argument,
-                          struct api_request *request, struct buf *reason)
+/* node/configuration/ checks these terms. */
+static int take_config(struct bytes raw, struct api_request *request,
+                       struct buf *reason)
 {
-    if (argument == API_ARG_PART) {
-        return take_atom(raw, "part", &request->part, reason);
-    }
-    if (argument == API_ARG_LEVEL) {
-        return take_atom(raw, "level", &request->level, reason);
-    }
-    if (argument == API_ARG_BACKUP) {
-        return backup_take_arguments(raw, request, reason);
-    }
-    if (argument == API_ARG_SERIALS) {
-        return serials_take(raw, request, reason);
-    }
-    if (argument == API_ARG_DEPLOY) {
-        return deployment_take_options(raw, request, reason);
-    }
-    if (argument == API_ARG_CONFIG_OPTIONS) {
-        return config_take_options(raw, request, reason);
-    }
-    if (argument == API_ARG_CONFIG) {
-        request->config.terms[request->config.terms[0].size > 0] = raw;
-    } else {
-        request->plan = raw;
-    }
+    (void)reason;
+    request->config.terms[request->config.terms[0].size > 0] = raw;
     return 0;
 }
 
@@ -262,89 +164,85 @@ static int take_about(struct bytes raw, struct api_request *request,
                      "about", &request->meta, reason);
 }
 
-static int take_meta(struct bytes raw, enum api_argument argument,
-                     struct api_request *request, struct buf *reason)
+static int take_policy(struct bytes raw, struct api_request *request,
+                       struct buf *reason)
 {
-    if (argument == API_ARG_POLICY) {
-        request->meta = raw;
-        return arguments_policy(raw, request, reason);
-    }
-    return argument == API_ARG_LABELS
-               ? take_term(raw, REGISTRY_LABELS_SIZE_MAX, "labels",
-                           &request->meta, reason)
-               : take_term(raw, API_META_SIZE_MAX, "meta", &request->meta,
-                           reason);
+    request->meta = raw;
+    return arguments_policy(raw, request, reason);
 }
+
+#define FIELD(name, field, ...)                                        \
+    {                                                                  \
+        .what = (name), .offset = offsetof(struct api_request, field), \
+        .pattern = __VA_ARGS__                                         \
+    }
+#define TERM(name, field, size) FIELD(name, field, AS_RAW_IN(NULL, 0, size))
+
+/* An argument has a function that reads it, or else a field and a pattern. */
+static const struct argument {
+    arguments_take_fn *take;
+    const char *what; /* its name in an error */
+    size_t offset;
+    struct term_pattern pattern;
+} arguments[] = {
+    [API_ARG_ID] = {.take = take_id},
+    [API_ARG_SPEC] = TERM("spec", spec, REGISTRY_SPEC_SIZE_MAX),
+    [API_ARG_EPOCH] = FIELD("epoch", epoch, AS_U64_IN(NULL, 0, INT64_MAX)),
+    [API_ARG_STATE] = {.take = take_state},
+    [API_ARG_NAME] = TERM("name", name, REGISTRY_NAME_SIZE_MAX),
+    [API_ARG_PID] = {.take = take_pid},
+    [API_ARG_META] = TERM("meta", meta, API_META_SIZE_MAX),
+    [API_ARG_LABELS] = TERM("labels", meta, REGISTRY_LABELS_SIZE_MAX),
+    [API_ARG_POLICY] = {.take = take_policy},
+    [API_ARG_RESOURCES] = {.take = arguments_needs},
+    [API_ARG_OPTIONS] = {.take = arguments_options},
+    [API_ARG_NODE] = {.take = arguments_node},
+    [API_ARG_NODES] = {.take = arguments_nodes},
+    [API_ARG_WORKER] = {.take = take_worker},
+    [API_ARG_TOPIC] = {.take = take_topic},
+    [API_ARG_REFERENCE] = {.take = take_reference},
+    [API_ARG_MFA] = {.take = take_mfa},
+    [API_ARG_COPY] = FIELD("copy", copy, AS_U64_IN(NULL, 0, INT64_MAX)),
+    [API_ARG_ABOUT] = {.take = take_about},
+    [API_ARG_PART] = FIELD("part", log.part, AS_ATOM(NULL)),
+    [API_ARG_LEVEL] = FIELD("level", log.level, AS_ATOM(NULL)),
+    [API_ARG_PLAN] = TERM("plan", moves.plan, SIZE_MAX),
+    [API_ARG_SERIALS] = {.take = serials_take},
+    [API_ARG_BACKUP] = {.take = backup_take_arguments},
+    [API_ARG_CONFIG] = {.take = take_config},
+    [API_ARG_CONFIG_OPTIONS] = {.take = config_take_options},
+    [API_ARG_DEPLOY] = {.take = deployment_take_options},
+    [API_ARG_PERIOD] =
+        FIELD("period", moves.period_ms, AS_U32_IN(NULL, 1, API_PERIOD_MS_MAX)),
+    [API_ARG_MERGE] = {.take = merge_take},
+    [API_ARG_CLUSTER] = {.take = merge_take_target},
+    [API_ARG_RECORD] = {.take = merge_take_record},
+    [API_ARG_COUNT] =
+        FIELD("count", merge.count, AS_U32_IN(NULL, 0, MERGE_SANDBOXES_MAX)),
+    [API_ARG_MERGED] = {.take = merge_take_merged},
+    [API_ARG_SEEN] = {.take = merge_take_seen},
+    [API_ARG_CHECKPOINT] = {.take = take_checkpoint},
+    [API_ARG_IDENTITY] = FIELD("identity", merge.identity, AS_BINARY(NULL)),
+};
 
 static int take_argument(struct bytes raw, enum api_argument argument,
                          struct api_request *request, struct buf *reason)
 {
-    switch (argument) {
-    case API_ARG_ID:
-        return take_id(raw, request, reason);
-    case API_ARG_SPEC:
-        return take_term(raw, REGISTRY_SPEC_SIZE_MAX, "spec", &request->spec,
-                         reason);
-    case API_ARG_EPOCH:
-        return take_number(raw, "epoch", &request->epoch, reason);
-    case API_ARG_STATE:
-        return take_state(raw, request, reason);
-    case API_ARG_NAME:
-        return take_term(raw, REGISTRY_NAME_SIZE_MAX, "name", &request->name,
-                         reason);
-    case API_ARG_PID:
-        return take_pid(raw, request, reason);
-    case API_ARG_META:
-    case API_ARG_LABELS:
-    case API_ARG_POLICY:
-        return take_meta(raw, argument, request, reason);
-    case API_ARG_RESOURCES:
-        return arguments_needs(raw, request, reason);
-    case API_ARG_OPTIONS:
-        return arguments_options(raw, request, reason);
-    case API_ARG_NODE:
-        return arguments_node(raw, request, reason);
-    case API_ARG_NODES:
-        return arguments_nodes(raw, &request->nodes, reason);
-    case API_ARG_WORKER:
-        return arguments_id(raw, "worker", request->text[1], &request->worker,
-                            reason);
-    case API_ARG_TOPIC:
-        return take_topic(raw, request, reason);
-    case API_ARG_REFERENCE:
-        return take_reference(raw, request, reason);
-    case API_ARG_MFA:
-        return take_mfa(raw, request, reason);
-    case API_ARG_COPY:
-        return take_number(raw, "copy", &request->copy, reason);
-    case API_ARG_ABOUT:
-        return take_about(raw, request, reason);
-    case API_ARG_PART:
-    case API_ARG_LEVEL:
-    case API_ARG_PLAN:
-    case API_ARG_SERIALS:
-    case API_ARG_BACKUP:
-    case API_ARG_CONFIG:
-    case API_ARG_CONFIG_OPTIONS:
-    case API_ARG_DEPLOY:
-        return take_of_module(raw, argument, request, reason);
-    case API_ARG_PERIOD:
-        return take_period(raw, request, reason);
-    case API_ARG_MERGE:
-    case API_ARG_CLUSTER:
-    case API_ARG_RECORD:
-    case API_ARG_COUNT:
-    case API_ARG_MERGED:
-    case API_ARG_SEEN:
-        return take_of_source(raw, argument, request, reason);
-    case API_ARG_CHECKPOINT:
-        return take_checkpoint(raw, request, reason);
-    case API_ARG_IDENTITY:
-        return take_binary(raw, "identity", &request->identity, reason);
-    case API_ARG_NONE:
-        break;
+    const struct argument *row = &arguments[argument];
+    struct term_pattern pattern;
+    void *field = (uint8_t *)request + row->offset;
+
+    if (row->take != NULL) {
+        return row->take(raw, request, reason);
     }
-    unreachable();
+    ensure(row->what != NULL);
+    if (row->pattern.kind == TERM_AS_RAW) { /* its end is known */
+        return take_term(raw, row->pattern.max, row->what, field, reason);
+    }
+    pattern = row->pattern;
+    pattern.variable = field;
+    return term_match(raw, &pattern) == 0 ? 0
+                                          : arguments_fail(reason, row->what);
 }
 
 /* Returns an element as a raw term that lives as long as the arguments or the
@@ -380,6 +278,9 @@ static void set_defaults(struct api_request *request,
         .priority = API_PRIORITY_DEFAULT,
         .how = COPY_TAKE,
         .limit = API_LIMIT_MAX};
+    if (bytes_is(function->module, "deployment")) {
+        deployment_set_defaults(request);
+    }
     if (function->right == RIGHT_MANAGE) {
         request->timeout_ms = API_MEMBERS_TIMEOUT_MS_DEFAULT;
     }

@@ -13,6 +13,7 @@
 #include "placement/placement.h"
 #include "registry/conflict_copies.h"
 #include "registry/registry.h"
+#include "registry/release_limits.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -74,6 +75,27 @@ struct api_config {
     bool skips_validation;
 };
 
+/* Options of DEPLOY_...: see api/deployment.h. */
+struct deployment_options {
+    struct bytes to; /* a version, or the beginning of a digest; or empty */
+    uint32_t share;
+    uint32_t limit; /* of the ids in a plan */
+    struct deployment_rules rules;
+    uint8_t reverts_state;
+    uint8_t is_forced;
+};
+
+/* Arguments of MERGE_...: see api/merge.h. */
+struct api_merge {
+    uint64_t cluster; /* its number; all but LOOK, TAKE, JOIN */
+    uint64_t attempt;
+    uint64_t target;       /* number of the cluster that it merges into */
+    bool has_run;          /* BRING: the sandbox has */
+    uint32_t count;        /* ADMIT: sandboxes */
+    struct bytes merged;   /* ADMIT: a raw list */
+    struct bytes identity; /* DEPART, JOIN: text */
+};
+
 /* A decoded call. Bytes are borrowed from the arguments, except for ids that
  * were given as strings, and arguments from a list of small integers: they are
  * stored here, and `id` and others then point into the request itself, so it
@@ -118,32 +140,32 @@ struct api_request {
      * SUBSCRIBE: the node of `pid`; MOVE_SANDBOX: the target */
     struct bytes worker;
 
-    struct bytes nodes;     /* SET_EXPECTED_NODES: a raw list of atoms */
-    struct bytes reference; /* UNSUBSCRIBE, raw */
-    enum api_topic topic;   /* SUBSCRIBE */
+    struct bytes nodes; /* SET_EXPECTED_NODES: a raw list of atoms */
 
     struct bytes node;    /* ADD_MEMBER, REMOVE_MEMBER, TRANSFER_LEADERSHIP:
                              NAME@HOST */
     struct bytes address; /* ADD_MEMBER: HOST:PORT, or empty: not given */
 
-    struct bytes part;  /* SET_LOG_LEVEL: atom names */
-    struct bytes level; /* idem */
-
-    struct {
-        uint64_t cluster; /* its number */
-        uint64_t attempt;
-        uint64_t target;   /* number of the cluster that it merges into */
-    } merge;               /* MERGE_...: all but LOOK, TAKE, JOIN */
-    bool has_run;          /* MERGE_BRING: the sandbox has */
-    uint32_t count;        /* MERGE_ADMIT: sandboxes */
-    struct bytes merged;   /* MERGE_ADMIT: a raw list */
-    struct bytes identity; /* MERGE_DEPART, MERGE_JOIN: text */
-
-    struct api_config config;
-    struct api_backup backup;
-
-    struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw; DEPLOY_...: options */
-    uint32_t period_ms; /* PAUSE_MOVES, at least 1 */
+    /* The arguments of one module. Only that of `type` may be read. */
+    union {
+        struct api_backup
+            backup; /* the largest: initializers clear the first */
+        struct api_config config;
+        struct api_merge merge;
+        struct deployment_options deployment;
+        struct {
+            struct bytes part;
+            struct bytes level;
+        } log; /* SET_LOG_LEVEL: names of atoms */
+        struct {
+            enum api_topic topic;   /* SUBSCRIBE */
+            struct bytes reference; /* UNSUBSCRIBE, raw */
+        } subscription;
+        struct {
+            struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */
+            uint32_t period_ms; /* PAUSE_MOVES, at least 1 */
+        } moves;
+    };
 
     uint32_t required;   /* TOKEN, EXECUTE: members, 0 if not given */
     struct bytes run_on; /* EXECUTE: a node name, or empty: the caller's */
@@ -153,8 +175,8 @@ struct api_request {
         struct bytes args;     /* a raw proper list */
     } mfa;                     /* EXECUTE */
 
-    /* Converted strings: `id`, `node` or `prefix`; `after`, `address` or
-     * `worker`. */
+    /* Converted strings: `id`, `node` or `prefix`; `after`, `address`,
+     * `worker` or `to`. */
     uint8_t text[2][REGISTRY_ID_SIZE_MAX];
     uint8_t small[API_ARITY_MAX][2]; /* raw integers from a STRING */
 };

@@ -24,17 +24,6 @@ static void put_raw_or_undefined(struct buf *buf, struct bytes raw)
     }
 }
 
-static void put_pair(struct buf *buf, uint64_t first, uint64_t second)
-{
-    TERM_PUT_TUPLE(buf, OF_U64(first), OF_U64(second));
-}
-
-/* Appends {error, {Atom, ...}} up to the atom. */
-static void put_error_head(struct buf *buf, const char *atom)
-{
-    TERM_PUT_TUPLE(buf, OF_ATOM("error"), OF_TUPLE(OF_ATOM(atom), OF_NEXT));
-}
-
 /* --- ok and errors -------------------------------------------------------- */
 
 void results_put_ok(struct buf *buf)
@@ -60,23 +49,28 @@ void results_put_error_code(struct buf *buf, int err)
     results_put_error(buf, err_atom(err));
 }
 
+struct buf *results_begin_error(struct buf *buf, const char *atom)
+{
+    return term_tagged(term_tagged(buf, "error"), atom);
+}
+
 void results_put_error_raw(struct buf *buf, const char *atom, struct bytes raw)
 {
-    put_error_head(buf, atom);
+    results_begin_error(buf, atom);
     put_raw_or_undefined(buf, raw);
 }
 
 void results_put_error_number(struct buf *buf, const char *atom,
                               uint64_t number)
 {
-    put_error_head(buf, atom);
+    results_begin_error(buf, atom);
     etf_put_u64(buf, number);
 }
 
 void results_put_error_atoms(struct buf *buf, const char *atom,
                              const char *detail)
 {
-    put_error_head(buf, atom);
+    results_begin_error(buf, atom);
     etf_put_atom(buf, detail);
 }
 
@@ -87,13 +81,13 @@ void results_put_badarg(struct buf *buf, struct bytes what)
 
 void results_put_badarg_atom(struct buf *buf, const char *what)
 {
-    put_error_head(buf, "badarg");
+    results_begin_error(buf, "badarg");
     etf_put_atom(buf, what);
 }
 
 void results_put_sandbox_exists(struct buf *buf, const struct sandbox *sandbox)
 {
-    put_error_head(buf, "already_exists");
+    results_begin_error(buf, "already_exists");
     results_put_sandbox(buf, sandbox);
 }
 
@@ -110,8 +104,8 @@ void results_put_stale_epoch(struct buf *buf, uint64_t current)
 
 void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq)
 {
-    put_error_head(buf, "stale_version");
-    put_pair(buf, epoch, seq);
+    results_begin_error(buf, "stale_version");
+    TERM_PUT_TUPLE(buf, OF_U64(epoch), OF_U64(seq));
 }
 
 /* --- Sandboxes ------------------------------------------------------------ */
@@ -308,7 +302,7 @@ void results_put_replicated(struct buf *buf, uint64_t epoch, uint64_t seq,
 {
     struct term_map map = term_map_begin(term_tagged(buf, "ok"));
 
-    put_pair(pair_key(&map, "version"), epoch, seq);
+    TERM_PUT_TUPLE(pair_key(&map, "version"), OF_U64(epoch), OF_U64(seq));
     pair_u64(&map, "replicas", replicas);
     pair_atom(&map, "durability", "majority_disk");
 }
@@ -328,7 +322,7 @@ void results_begin_state(struct buf *buf)
 
 void results_end_state(struct buf *buf, uint64_t epoch, uint64_t seq)
 {
-    put_pair(buf, epoch, seq);
+    TERM_PUT_TUPLE(buf, OF_U64(epoch), OF_U64(seq));
 }
 
 /* --- Selection ------------------------------------------------------------ */
@@ -368,7 +362,7 @@ void results_put_no_capacity(struct buf *buf,
         ensure(candidates[i].verdict < PLACEMENT_VERDICTS);
         counts[candidates[i].verdict]++;
     }
-    put_error_head(buf, "no_capacity");
+    results_begin_error(buf, "no_capacity");
     map = term_map_begin(buf);
     for (int verdict = 0; verdict < PLACEMENT_VERDICTS; verdict++) {
         if (counts[verdict] > 0) {

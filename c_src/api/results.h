@@ -22,6 +22,8 @@ void results_put_ok_tuple(struct buf *buf, uint32_t arity);
 /* {error, Atom} by name or by code of base/err.h. */
 void results_put_error(struct buf *buf, const char *atom);
 void results_put_error_code(struct buf *buf, int err);
+/* Begins {error, {Atom, Detail}}, and returns `buf` for the detail. */
+struct buf *results_begin_error(struct buf *buf, const char *atom);
 /* {error, {Atom, Raw}}, e.g. start_failed. */
 void results_put_error_raw(struct buf *buf, const char *atom, struct bytes raw);
 /* {error, {badarg, What}}: a raw term, or an atom. */

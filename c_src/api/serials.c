@@ -4,49 +4,31 @@
 #include "api/arguments.h"
 #include "base/err.h"
 #include "etf/build.h"
+#include "etf/match.h"
 #include "security/revocations.h"
 
-static bool read_serial(struct bytes raw, struct serial *ret_serial)
+static int read_serial(struct bytes raw, void *serial)
 {
     uint8_t room[REGISTRY_ID_SIZE_MAX];
-    struct buf nowhere;
     struct bytes text;
 
-    buf_init(&nowhere, 0);
-    return arguments_id(raw, "serial", room, &text, &nowhere) == 0 &&
-           serial_parse(text, ret_serial);
-}
-
-static bool read_entry(struct bytes raw, struct revocation *entry)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    bool has_serial = false;
-    uint32_t pairs;
-
-    entry->expiry_s = REVOCATION_FOREVER;
-    if (etf_read_map(&reader, &pairs) != 0) {
-        return read_serial(raw, &entry->serial);
-    }
-    for (; pairs > 0; pairs--) {
-        struct bytes value;
-
-        if (etf_take_atom(&reader, "serial")) {
-            has_serial = etf_read_raw(&reader, &value) == 0 &&
-                         read_serial(value, &entry->serial);
-        } else if (!etf_take_atom(&reader, "expires") ||
-                   (!etf_take_atom(&reader, "undefined") &&
-                    etf_read_u64(&reader, &entry->expiry_s) != 0)) {
-            return false;
-        }
-    }
-    return has_serial;
+    return TERM_MATCH(raw, AS_ID(&text, room)) == 0 &&
+                   serial_parse(text, serial)
+               ? 0
+               : ERR_BADARG;
 }
 
 static int add(struct bytes raw, struct buf *entries)
 {
-    struct revocation entry;
+    struct revocation entry = {.expiry_s = REVOCATION_FOREVER};
+    struct bytes wrong;
+    const struct term_key keys[] = {
+        {"serial", AS_REQUIRED(AS_CALL(read_serial, &entry.serial))},
+        {"expires", IS_ATOM_OR("undefined", AS_U64(&entry.expiry_s))},
+    };
 
-    if (!read_entry(raw, &entry)) {
+    if (read_serial(raw, &entry.serial) != 0 &&
+        TERM_MATCH(raw, AS_CLOSED_MAP(keys, &wrong)) != 0) {
         return ERR_BADARG;
     }
     if (entries != NULL) {
@@ -57,27 +39,16 @@ static int add(struct bytes raw, struct buf *entries)
 
 int serials_read(struct bytes raw, struct buf *entries)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    bool has_more = false;
-    int rv = 0;
+    struct term_iterator list = term_elements(raw);
 
-    if (etf_list_begin(&reader, &list) != 0 || list.string.size > 0) {
+    if (list.error != 0 || term_string(raw).size > 0) {
         return add(raw, entries);
     }
-    for (size_t count = 0; rv == 0; count++) {
-        struct bytes element;
-
-        if (etf_list_next(&list, &has_more) != 0 ||
-            (has_more && etf_read_raw(&list.element, &element) != 0)) {
-            return ERR_BADARG;
-        }
-        if (!has_more) {
-            break;
-        }
-        rv = count == REVOCATIONS_MAX ? ERR_LIMIT : add(element, entries);
+    while (term_next(&list)) {
+        list.error = list.index == REVOCATIONS_MAX ? ERR_LIMIT
+                                                   : add(list.value, entries);
     }
-    return rv;
+    return list.error;
 }
 
 int serials_take(struct bytes raw, struct api_request *request,
@@ -93,9 +64,7 @@ void serials_put(struct buf *term, struct bytes entries)
     struct revocation entry;
     struct term_map map;
 
-    if (entries.size >= REVOCATION_SIZE) {
-        etf_put_list(term, (uint32_t)(entries.size / REVOCATION_SIZE));
-    }
+    etf_put_list(term, (uint32_t)(entries.size / REVOCATION_SIZE));
     while (revocation_next(&cursor, &entry)) {
         char text[SERIAL_TEXT_SIZE];
 

@@ -28,48 +28,31 @@ bool stored_unwrap(struct bytes raw, struct bytes *ret_chain)
 
 int stored_read_at(struct bytes raw, struct chain_at *ret_at)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    int rv;
-
     *ret_at = (struct chain_at){.by = CHAIN_LATEST};
-    if (etf_take_atom(&reader, "latest")) {
-        return 0;
-    }
-    if (etf_take_atom(&reader, "previous")) {
+    if (term_is(raw, "previous")) {
         ret_at->by = CHAIN_PREVIOUS;
-        return 0;
-    }
-    rv = etf_read_tuple_of(&reader, 2);
-    if (rv == 0 && etf_take_atom(&reader, "time")) {
+    } else if (TERM_MATCH_TUPLE(raw, IS_ATOM("time"),
+                                AS_U64(&ret_at->time_ms)) == 0) {
         ret_at->by = CHAIN_TIME;
-        rv = etf_read_u64(&reader, &ret_at->time_ms);
-    } else if (rv == 0) {
+    } else if (TERM_MATCH_TUPLE(raw, AS_U64(&ret_at->version.epoch),
+                                AS_U64(&ret_at->version.seq)) == 0) {
         ret_at->by = CHAIN_VERSION;
-        rv = etf_read_u64(&reader, &ret_at->version.epoch);
-        rv = rv == 0 ? etf_read_u64(&reader, &ret_at->version.seq) : rv;
+    } else if (!term_is(raw, "latest")) {
+        return ERR_BADARG;
     }
-    return rv == 0 ? 0 : ERR_BADARG;
+    return 0;
 }
 
 int stored_read_base(struct bytes raw, struct state_base *ret_base)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    uint64_t size;
-    uint64_t crc;
-
     *ret_base = (struct state_base){.seq = 0};
-    if (etf_take_atom(&reader, "none")) {
-        return 0;
-    }
-    if (etf_read_tuple_of(&reader, 3) != 0 ||
-        etf_read_u64(&reader, &ret_base->seq) != 0 ||
-        etf_read_u64(&reader, &size) != 0 || etf_read_u64(&reader, &crc) != 0 ||
-        ret_base->seq == 0 || size > CHAIN_SIZE_MAX || crc > UINT32_MAX) {
-        return ERR_BADARG;
-    }
-    ret_base->size = (uint32_t)size;
-    ret_base->crc = (uint32_t)crc;
-    return 0;
+    return term_is(raw, "none") ||
+                   TERM_MATCH_TUPLE(
+                       raw, AS_U64_IN(&ret_base->seq, 1, UINT64_MAX),
+                       AS_U32_IN(&ret_base->size, 0, CHAIN_SIZE_MAX),
+                       AS_U32_IN(&ret_base->crc, 0, UINT32_MAX)) == 0
+               ? 0
+               : ERR_BADARG;
 }
 
 void stored_put_version(struct buf *buf, struct state_version version)

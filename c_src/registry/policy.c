@@ -16,50 +16,6 @@ struct parser {
     struct buf path;
 };
 
-/* --- Maps, or lists of pairs ---------------------------------------------- */
-
-struct pairs {
-    struct etf_reader reader;
-    struct etf_list list;
-    uint32_t left; /* of a map */
-    bool is_list;
-    bool is_wrong;
-};
-
-static void pairs_begin(struct pairs *pairs, struct bytes raw)
-{
-    *pairs = (struct pairs){.reader = etf_reader_of(raw)};
-    if (etf_read_map(&pairs->reader, &pairs->left) != 0) {
-        pairs->is_list = etf_list_begin(&pairs->reader, &pairs->list) == 0;
-        pairs->is_wrong = !pairs->is_list;
-    }
-}
-
-static bool pairs_next(struct pairs *pairs, struct bytes *ret_key,
-                       struct bytes *ret_value)
-{
-    struct etf_reader *reader =
-        pairs->is_list ? &pairs->list.element : &pairs->reader;
-    bool has_more = pairs->left > 0;
-
-    if (pairs->is_list) {
-        pairs->is_wrong = etf_list_next(&pairs->list, &has_more) != 0 ||
-                          (has_more && etf_read_tuple_of(reader, 2) != 0);
-    } else {
-        pairs->left -= has_more;
-    }
-    if (has_more && !pairs->is_wrong) {
-        pairs->is_wrong = etf_read_raw(reader, ret_key) != 0 ||
-                          etf_read_raw(reader, ret_value) != 0;
-    }
-    return has_more && !pairs->is_wrong;
-}
-
-static bool is_atom(struct bytes raw, const char *name)
-{
-    return term_is(raw, name);
-}
-
 /* --- Texts ---------------------------------------------------------------- */
 
 static bool is_blank(uint8_t character)
@@ -88,11 +44,11 @@ static struct bytes lowered(struct buf *text)
     return trimmed(buf_bytes(text));
 }
 
-static bool take_character(struct etf_reader *reader, struct buf *text)
+static bool take_character(struct bytes raw, struct buf *text)
 {
     uint8_t encoded[UTF8_SIZE_MAX];
     uint64_t character = 0;
-    size_t size = etf_read_u64(reader, &character) == 0
+    size_t size = TERM_MATCH(raw, AS_U64(&character)) == 0
                       ? utf8_encode(character, encoded)
                       : 0;
 
@@ -100,12 +56,12 @@ static bool take_character(struct etf_reader *reader, struct buf *text)
     return size > 0;
 }
 
-static bool take_binary(struct etf_reader *reader, struct buf *text)
+static bool take_binary(struct bytes raw, struct buf *text)
 {
     struct bytes binary;
     size_t count;
 
-    if (etf_read_binary(reader, &binary) != 0 ||
+    if (TERM_MATCH(raw, AS_BINARY(&binary)) != 0 ||
         utf8_count(binary, &count) != 0) {
         return false;
     }
@@ -116,20 +72,18 @@ static bool take_binary(struct etf_reader *reader, struct buf *text)
 /* Appends a binary, or a list of characters and binaries. */
 static bool take_text(struct bytes raw, struct buf *text)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    bool has_more = true;
-    bool is_valid = true;
+    struct term_iterator list = term_elements(raw);
 
-    if (etf_list_begin(&reader, &list) != 0) {
-        return take_binary(&reader, text);
+    if (list.error != 0) {
+        return take_binary(raw, text);
     }
-    while (is_valid && has_more) {
-        is_valid = etf_list_next(&list, &has_more) == 0 &&
-                   (!has_more || take_character(&list.element, text) ||
-                    take_binary(&list.element, text));
+    while (term_next(&list)) {
+        if (!take_character(list.value, text) &&
+            !take_binary(list.value, text)) {
+            return false;
+        }
     }
-    return is_valid;
+    return list.error == 0;
 }
 
 static bool take_word(struct bytes raw, struct buf *text)
@@ -244,64 +198,45 @@ static bool put_entry(struct parser *parser, enum policy_kind kind,
 static bool put_list(struct parser *parser, enum policy_kind kind,
                      struct bytes raw, struct policy_items *entries)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    bool has_more = false;
+    struct term_iterator list = term_elements(raw);
 
-    if (etf_list_begin(&reader, &list) != 0) {
+    if (list.error != 0) {
         return put_entry(parser, kind, raw, entries);
     }
-    while (etf_list_next(&list, &has_more) == 0) {
-        struct bytes element;
-        enum etf_type type;
-
-        if (!has_more || etf_peek(&list.element, &type) != 0) {
-            return !has_more;
-        }
-        if (type == ETF_INTEGER && entries->count == 0) {
+    while (term_next(&list)) {
+        if (term_has_type(list.value, ETF_INTEGER) && entries->count == 0) {
             return put_entry(parser, kind, raw, entries);
         }
-        if (etf_read_raw(&list.element, &element) != 0 ||
-            !put_entry(parser, kind, element, entries)) {
+        if (!put_entry(parser, kind, list.value, entries)) {
             return false;
         }
     }
-    return false;
+    return list.error == 0;
 }
 
 /* --- Functions ------------------------------------------------------------ */
 
 static bool is_function(struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    struct bytes module;
-    struct bytes function;
-    bool has_more = true;
-    bool is_valid = etf_read_tuple_of(&reader, 3) == 0 &&
-                    etf_read_atom(&reader, &module) == 0 &&
-                    etf_read_atom(&reader, &function) == 0 &&
-                    etf_list_begin(&reader, &list) == 0;
+    struct bytes name;
+    struct bytes arguments;
 
-    while (is_valid && has_more) {
-        is_valid = etf_list_next(&list, &has_more) == 0;
-    }
-    return is_valid;
+    return TERM_MATCH_TUPLE(raw, AS_ATOM(&name), AS_ATOM(&name),
+                            AS_REST(&arguments)) == 0 &&
+           term_is_list(arguments);
 }
 
 /* Returns the value of an atom; of several pairs in a list the last counts. */
 static struct bytes value_of(struct bytes raw, struct bytes name)
 {
+    struct term_iterator pairs = term_keywords(raw);
     struct bytes found = bytes_of(NULL, 0);
-    struct pairs pairs;
     struct bytes key;
-    struct bytes value;
 
-    pairs_begin(&pairs, raw);
-    while (pairs_next(&pairs, &key, &value)) {
-
-        if (TERM_MATCH(key, AS_ATOM(&key)) == 0 && bytes_equal(key, name)) {
-            found = value;
+    while (term_next(&pairs)) {
+        if (TERM_MATCH(pairs.key, AS_ATOM(&key)) == 0 &&
+            bytes_equal(key, name)) {
+            found = pairs.value;
         }
     }
     return found;
@@ -309,24 +244,22 @@ static struct bytes value_of(struct bytes raw, struct bytes name)
 
 static bool put_functions(struct bytes raw, struct policy_items *entries)
 {
-    struct pairs pairs;
-    struct bytes key;
-    struct bytes value;
+    struct term_iterator pairs = term_keywords(raw);
+    struct bytes name;
 
-    pairs_begin(&pairs, raw);
-    while (pairs_next(&pairs, &key, &value)) {
-        struct bytes name;
-
-        if (TERM_MATCH(key, AS_ATOM(&name)) != 0 || !is_function(value)) {
+    while (term_next(&pairs)) {
+        if (TERM_MATCH(pairs.key, AS_ATOM(&name)) != 0 ||
+            !is_function(pairs.value)) {
             return false;
         }
-        if (!pairs.is_list || value_of(raw, name).data == value.data) {
+        if (term_has_type(raw, ETF_MAP) ||
+            value_of(raw, name).data == pairs.value.data) {
             etf_put_atom_bytes(entries->out, name);
-            etf_put_raw(entries->out, value);
+            etf_put_raw(entries->out, pairs.value);
             entries->count++;
         }
     }
-    return !pairs.is_wrong;
+    return pairs.error == 0;
 }
 
 /* --- Levels --------------------------------------------------------------- */
@@ -367,7 +300,7 @@ static bool put_level(struct parser *parser, enum policy_kind kind,
         is_valid = take_word(raw, &parser->text);
         level = bytes_is(lowered(&parser->text), key->words[1]);
         is_valid &= bytes_is(lowered(&parser->text), key->words[level]);
-    } else if (kind == POLICY_CPU && is_atom(raw, "infinity")) {
+    } else if (kind == POLICY_CPU && term_is(raw, "infinity")) {
         return true;
     } else {
         if (TERM_MATCH(raw, AS_U64(&level)) != 0 && kind == POLICY_MEMORY &&
@@ -388,7 +321,7 @@ static bool put_value(struct parser *parser, enum policy_kind kind,
     struct policy_items entries;
     bool is_valid;
 
-    if (raw.size == 0 || is_atom(raw, "nil")) {
+    if (raw.size == 0 || term_is(raw, "nil")) {
         return true;
     }
     if (kind >= POLICY_MEMORY) {
@@ -406,15 +339,13 @@ static bool find_values(struct bytes given, struct bytes keys[POLICY_KINDS],
                         struct bytes values[POLICY_KINDS],
                         struct policy_error *error)
 {
-    struct pairs pairs;
-    struct bytes key;
-    struct bytes value;
+    struct term_iterator pairs = term_keywords(given);
 
-    pairs_begin(&pairs, given);
-    while (pairs_next(&pairs, &key, &value)) {
+    while (term_next(&pairs)) {
+        struct bytes key = pairs.key;
         size_t kind = 0;
 
-        while (kind < POLICY_KINDS && !is_atom(key, policy_keys[kind].name)) {
+        while (kind < POLICY_KINDS && !term_is(key, policy_keys[kind].name)) {
             kind++;
         }
         if (kind == POLICY_KINDS) {
@@ -422,9 +353,9 @@ static bool find_values(struct bytes given, struct bytes keys[POLICY_KINDS],
             return false;
         }
         keys[kind] = key;
-        values[kind] = value;
+        values[kind] = pairs.value;
     }
-    return !pairs.is_wrong || is_atom(given, "true");
+    return pairs.error == 0 || term_is(given, "true");
 }
 
 int policy_normalize(struct bytes given, struct buf *ret_normal,

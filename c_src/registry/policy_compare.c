@@ -1,66 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Compares normal policies. */
-#include "etf/reader.h"
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "registry/options.h"
 #include "registry/policy.h"
 #include "registry/policy_keys.h"
 
 /* The entries of a key: binaries, or pairs of a name and a function. */
-struct entries {
-    struct etf_reader reader;
-    struct etf_list list;
-    uint32_t left;
-    enum policy_kind kind;
-};
 
 struct entry {
     struct bytes raw;
     struct bytes text; /* of a function: as `raw` */
 };
 
-static void entries_begin(struct entries *entries, struct bytes policy,
-                          enum policy_kind kind)
+static struct term_iterator entries_of(struct bytes policy,
+                                       enum policy_kind kind)
 {
-    struct bytes value;
+    struct bytes value = term_get(policy, policy_keys[kind].name);
 
-    *entries = (struct entries){.kind = kind};
-    if (!term_find(policy, policy_keys[kind].name, &value)) {
-        return;
-    }
-    entries->reader = etf_reader_of(value);
-    if (etf_read_map(&entries->reader, &entries->left) != 0 &&
-        etf_list_begin(&entries->reader, &entries->list) == 0) {
-        entries->left = entries->list.left;
-    }
+    return kind == POLICY_FUNCTIONS ? term_pairs(value) : term_elements(value);
 }
 
-static bool entries_next(struct entries *entries, struct entry *ret_entry)
+static bool entries_next(struct term_iterator *entries, struct entry *ret_entry)
 {
-    struct etf_reader reader;
-    struct bytes name;
-    struct bytes function;
-    bool has_more = false;
-
-    if (entries->left == 0) {
+    if (!term_next(entries)) {
         return false;
     }
-    entries->left--;
-    if (entries->kind == POLICY_FUNCTIONS) {
-        if (etf_read_raw(&entries->reader, &name) != 0 ||
-            etf_read_raw(&entries->reader, &function) != 0) {
-            return false;
-        }
-        ret_entry->raw = bytes_of(name.data, name.size + function.size);
+    if (entries->key.size > 0) {
+        ret_entry->raw = bytes_of(entries->key.data,
+                                  entries->key.size + entries->value.size);
         ret_entry->text = ret_entry->raw;
         return true;
     }
-    if (etf_list_next(&entries->list, &has_more) != 0 || !has_more ||
-        etf_read_raw(&entries->list.element, &ret_entry->raw) != 0) {
-        return false;
-    }
-    reader = etf_reader_of(ret_entry->raw);
-    return etf_read_binary(&reader, &ret_entry->text) == 0;
+    ret_entry->raw = entries->value;
+    return TERM_MATCH(entries->value, AS_BINARY(&ret_entry->text)) == 0;
 }
 
 /* Returns whether `inner` is a path below `outer`, or a name in its domain. */
@@ -86,10 +59,10 @@ static enum cover cover_of(struct bytes policy, enum policy_kind kind,
                            struct bytes text)
 {
     enum cover cover = COVER_NONE;
-    struct entries entries;
+    struct term_iterator entries;
     struct entry entry;
 
-    entries_begin(&entries, policy, kind);
+    entries = entries_of(policy, kind);
     while (entries_next(&entries, &entry)) {
         if (bytes_equal(text, entry.text)) {
             return COVER_SAME;
@@ -102,28 +75,26 @@ static enum cover cover_of(struct bytes policy, enum policy_kind kind,
 static uint64_t level_of(struct bytes policy, enum policy_kind kind)
 {
     const struct policy_key *key = &policy_keys[kind];
-    struct etf_reader reader;
     struct bytes value;
     uint64_t level;
 
     if (!term_find(policy, key->name, &value)) {
         return key->level;
     }
-    reader = etf_reader_of(value);
     /* A word that isn't the default is the second of two. */
-    return etf_read_u64(&reader, &level) == 0 ? level : 1 - key->level;
+    return TERM_MATCH(value, AS_U64(&level)) == 0 ? level : 1 - key->level;
 }
 
 static bool key_is_within(struct bytes inner, struct bytes outer,
                           enum policy_kind kind)
 {
-    struct entries entries;
+    struct term_iterator entries;
     struct entry entry;
 
     if (kind >= POLICY_MEMORY) {
         return level_of(inner, kind) <= level_of(outer, kind);
     }
-    entries_begin(&entries, inner, kind);
+    entries = entries_of(inner, kind);
     while (entries_next(&entries, &entry)) {
         if (cover_of(outer, kind, entry.text) == COVER_NONE) {
             return false;
@@ -147,10 +118,10 @@ bool policy_is_within(struct bytes inner, struct bytes outer)
 static void put_covered(struct policy_items *items, enum policy_kind kind,
                         struct bytes own, struct bytes other, enum cover most)
 {
-    struct entries entries;
+    struct term_iterator entries;
     struct entry entry;
 
-    entries_begin(&entries, own, kind);
+    entries = entries_of(own, kind);
     while (entries_next(&entries, &entry)) {
         enum cover cover = cover_of(other, kind, entry.text);
 

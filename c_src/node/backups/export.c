@@ -201,8 +201,7 @@ static void start_operation(struct node *node, struct request *request,
     int rv;
 
     if (!states_are_reachable(node, operation)) {
-        results_put_error(result_begin(node), "unreachable");
-        request_finish(node, request);
+        request_refuse(node, request, "unreachable");
         return;
     }
     export->has_task = operation->only_version || operation->type == STATE_SEAL;

@@ -15,12 +15,6 @@
 
 enum { STATE_SEQ = 1 }; /* each creation epoch gets one write */
 
-static void refuse(struct node *node, struct request *request, const char *what)
-{
-    results_put_badarg_atom(result_begin(node), what);
-    request_finish(node, request);
-}
-
 /* Members pass the terms of a record on to other nodes. */
 static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
 {
@@ -52,7 +46,7 @@ static bool take_record(struct node *node, struct request *request,
                    is_term(node, record->sandbox.reason, true);
     }
     if (!is_valid) {
-        refuse(node, request, "record");
+        request_badarg(node, request, "record");
     }
     return is_valid;
 }
@@ -64,7 +58,7 @@ static void created(struct node *node, struct request *request,
                     const struct command_result *result)
 {
     if (result->rv == ERR_BADARG) {
-        refuse(node, request, "record");
+        request_badarg(node, request, "record");
     } else if (result->rv != 0) {
         request_fail(node, request, result->rv);
     } else {
@@ -85,8 +79,7 @@ static void import(struct node *node, struct request *request)
     }
     /* One sandbox would end the hold, and all others would start empty. */
     if (postgres_is_held(node)) {
-        results_put_error(result_begin(node), "held");
-        request_finish(node, request);
+        request_refuse(node, request, "held");
         return;
     }
     if (record.kind == BACKUP_COPY && record.created_epoch == 0) {
@@ -123,9 +116,9 @@ static void release(struct node *node, struct request *request,
 
     request->api.id = record->id;
     if (record->kind == BACKUP_COPY) {
-        backups_applied(node, request, &(struct command_result){.rv = 0});
+        request_acknowledge(node, request, &(struct command_result){.rv = 0});
     } else {
-        request_propose(node, request, &command, backups_applied);
+        request_propose(node, request, &command, request_acknowledge);
     }
 }
 
@@ -176,7 +169,7 @@ static void write_state(struct node *node, struct request *request)
     }
     /* Terms must come as terms, so that they are validated. */
     if (etf_type_of(api->backup.bytes, &type) == 0) {
-        refuse(node, request, "bytes");
+        request_badarg(node, request, "bytes");
         return;
     }
     registry_copy_key(record.created_epoch, copy_key);

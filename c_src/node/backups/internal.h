@@ -26,10 +26,6 @@ extern const struct handler backups_export_handlers[];
 extern const struct handler backups_import_handlers[];
 extern const struct handler backups_table_handlers[];
 
-/* Answers `ok`, or the error of the command. */
-void backups_applied(struct node *node, struct request *request,
-                     const struct command_result *result);
-
 /* alarms.c */
 void alarm_reads_close(struct node *node);
 

@@ -2,7 +2,6 @@
  * The part `backups`: its status and metrics, and the calls that are one log
  * command. */
 #include "api/merge.h"
-#include "api/results.h"
 #include "base/err.h"
 #include "etf/build.h"
 #include "node/backups/internal.h"
@@ -105,17 +104,6 @@ static void put_status(struct node *node, const struct api_request *api,
 
 /* --- Commands ------------------------------------------------------------- */
 
-void backups_applied(struct node *node, struct request *request,
-                     const struct command_result *result)
-{
-    if (result->rv != 0) {
-        request_fail(node, request, result->rv);
-        return;
-    }
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
-}
-
 /* Each command encodes only its own fields. The time is the leader's, since
  * members compare it with their clocks. */
 static void propose(struct node *node, struct request *request)
@@ -138,11 +126,10 @@ static void propose(struct node *node, struct request *request)
                    .has_failed = given->has_failed}};
 
     if (command_validate(&command) != 0) {
-        results_put_badarg_atom(result_begin(node), "options");
-        request_finish(node, request);
+        request_badarg(node, request, "options");
         return;
     }
-    request_propose(node, request, &command, backups_applied);
+    request_propose(node, request, &command, request_acknowledge);
 }
 
 #define STEP(function, name)                             \

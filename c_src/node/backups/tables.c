@@ -78,10 +78,9 @@ static void import_table(struct node *node, struct request *request)
     if (table == NULL || table->since > node->machine.version) {
         request_fail(node, request, ERR_UNSUPPORTED);
     } else if (!table->import(&import, &command)) {
-        results_put_badarg_atom(result_begin(node), "options");
-        request_finish(node, request);
+        request_badarg(node, request, "options");
     } else {
-        request_propose(node, request, &command, backups_applied);
+        request_propose(node, request, &command, request_acknowledge);
     }
 }
 

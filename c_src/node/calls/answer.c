@@ -121,6 +121,36 @@ static int send_result(struct node *node, const struct request *request)
     return rv;
 }
 
+void request_ok(struct node *node, struct request *request)
+{
+    results_put_ok(result_begin(node));
+    request_finish(node, request);
+}
+
+void request_refuse(struct node *node, struct request *request,
+                    const char *atom)
+{
+    results_put_error(result_begin(node), atom);
+    request_finish(node, request);
+}
+
+void request_badarg(struct node *node, struct request *request,
+                    const char *what)
+{
+    results_put_badarg_atom(result_begin(node), what);
+    request_finish(node, request);
+}
+
+void request_acknowledge(struct node *node, struct request *request,
+                         const struct command_result *result)
+{
+    if (result->rv == 0) {
+        request_ok(node, request);
+    } else {
+        request_fail(node, request, result->rv);
+    }
+}
+
 void answer_forwarded(struct node *node, const struct request *request)
 {
     int rv = send_result(node, request);

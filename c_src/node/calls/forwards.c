@@ -83,13 +83,9 @@ void forwards_decline(struct node *node, struct link *link, uint64_t number,
     struct buf text;
 
     buf_init(&text, FORWARD_HEAD_MAX);
-    TERM_PUT_TUPLE(&text, OF_U64(number), OF_ATOM(is_lost ? "true" : "false"));
+    TERM_PUT_TUPLE(&text, OF_U64(number), OF_BOOL(is_lost));
     /* If it isn't sent, the timeout of the other member ends the call. */
-    if (buf_error(&text) != 0 ||
-        links_send(node, link, "not_taken",
-                   &(struct chunks_message){.head = buf_bytes(&text)}) != 0) {
-        node->counters.dropped_messages++;
-    }
+    links_tell(node, link, "not_taken", &text);
     buf_close(&text);
 }
 

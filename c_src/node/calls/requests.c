@@ -108,7 +108,8 @@ void request_fail(struct node *node, struct request *request, int err)
         request->api.route = API_LOCAL;
         (void)handler_answer(node, &request->api, result);
     } else {
-        results_put_error_code(result, err);
+        results_put_error_code(result,
+                               err == ERR_STALE_REQUEST ? ERR_TIMEOUT : err);
     }
     request_finish(node, request);
 }

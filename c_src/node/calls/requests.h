@@ -106,8 +106,15 @@ void request_again(struct node *node, struct request *request);
 /* Answers with the raw term in node->result.term, and frees the request. */
 void request_finish(struct node *node, struct request *request);
 
-/* Answers with {error, Atom of err}, and frees the request. */
+/* Answer with ok, {error, Atom of err}, {error, Atom} or {error, {badarg,
+ * What}}, and free the request. ERR_STALE_REQUEST becomes `timeout`: nobody
+ * knows whether that command was applied. */
+void request_ok(struct node *node, struct request *request);
 void request_fail(struct node *node, struct request *request, int err);
+void request_refuse(struct node *node, struct request *request,
+                    const char *atom);
+void request_badarg(struct node *node, struct request *request,
+                    const char *what);
 
 /* Proposes a command for a request; leader only. Calls `applied` when the
  * command is applied, if the request still exists. Handles all other ends
@@ -117,6 +124,9 @@ typedef void request_applied_fn(struct node *node, struct request *request,
 void request_propose(struct node *node, struct request *request,
                      const struct command *command,
                      request_applied_fn *applied);
+
+/* Answers with ok, or with the error of the command. */
+request_applied_fn request_acknowledge;
 
 /* Notes that a phase begins, and the previous one ends. */
 void request_phase(struct node *node, struct request *request,

@@ -33,12 +33,9 @@ static void look(void *arg)
 
 static void refuse(struct node *node, struct request *request, int err)
 {
-    struct buf why;
-
-    buf_init(&why, 64);
-    (void)api_fail_term(err, "state", &why); /* always ERR_BADARG */
-    results_put_badarg(result_begin(node), buf_bytes(&why));
-    buf_close(&why);
+    /* Always ERR_BADARG. */
+    (void)api_fail_term(err, "state",
+                        results_begin_error(result_begin(node), "badarg"));
     request_finish(node, request);
 }
 

@@ -16,7 +16,6 @@
 
 enum {
     VALIDATE_MS = 5000, /* the limit of a callback */
-    QUESTION_SIZE_MAX = CONFIG_PATCH_SIZE_MAX + 64,
 };
 
 static enum config_action action_of(const struct api_request *api)
@@ -43,8 +42,7 @@ static void fail(struct node *node, struct request *request, int err)
                                 "configuration");
         request_finish(node, request);
     } else {
-        request_fail(node, request,
-                     err == ERR_STALE_REQUEST ? ERR_TIMEOUT : err);
+        request_fail(node, request, err);
     }
 }
 
@@ -127,8 +125,7 @@ static void validated(struct node *node, struct request *request,
     }
     node->configuration->refused++;
     answer = result_begin(node);
-    TERM_PUT_TUPLE(answer, OF_ATOM("error"),
-                   OF_TUPLE(OF_ATOM("refused"), OF_NEXT));
+    results_begin_error(answer, "refused");
     config_put_reasons(answer, inquiry);
     request_finish(node, request);
 }
@@ -140,17 +137,16 @@ static void validate(struct node *node, struct request *request,
 {
     uint64_t revision = node->machine.config.revision;
     uint64_t limit_ms = config_time_left_ms(node, request) / 3;
-    struct buf question;
+    struct term_value question;
 
     limit_ms = limit_ms < VALIDATE_MS ? limit_ms : VALIDATE_MS;
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("config_validate"), OF_U64(revision),
-                   OF_U64(limit_ms), OF_BINARY(patch));
+    question = (struct term_value)OF_TUPLE(OF_ATOM("config_validate"),
+                                           OF_U64(revision), OF_U64(limit_ms),
+                                           OF_BINARY(patch));
     config_inquire(node, request,
                    (struct config_inquiry){
                        .done = validated, .revision = revision, .items = items},
-                   &question, 2 * limit_ms);
-    buf_close(&question);
+                   question, 2 * limit_ms);
 }
 
 /* --- The call ------------------------------------------------------------- */

@@ -92,13 +92,19 @@ static void fail(struct node *node, struct request *request, bool is_changed,
 }
 
 void config_inquire(struct node *node, struct request *request,
-                    struct config_inquiry inquiry, const struct buf *question,
+                    struct config_inquiry inquiry, struct term_value question,
                     uint64_t wait_ms)
 {
     struct config_inquiry *kept =
         mem_alloc(sizeof(*kept) + node->machine.registry.workers.count *
                                       sizeof(struct config_reply));
-    int rv = buf_error(question);
+    const struct survey_config survey = {.question = question,
+                                         .deadline_ms = node->now_ms + wait_ms,
+                                         .answered = answered,
+                                         .done = done,
+                                         .discard = discard,
+                                         .user = kept};
+    int rv;
 
     if (kept == NULL) {
         buf_close(&inquiry.items);
@@ -108,15 +114,7 @@ void config_inquire(struct node *node, struct request *request,
     *kept = inquiry;
     kept->request = request->number;
     kept->replies = (struct config_reply *)(void *)(kept + 1);
-    if (rv == 0) {
-        rv = surveys_start(
-            node, &(struct survey_config){.question = buf_bytes(question),
-                                          .deadline_ms = node->now_ms + wait_ms,
-                                          .answered = answered,
-                                          .done = done,
-                                          .discard = discard,
-                                          .user = kept});
-    }
+    rv = surveys_start(node, &survey);
     if (rv != 0) {
         discard(kept);
         fail(node, request, inquiry.is_changed, rv);

@@ -3,6 +3,7 @@
 #ifndef QUORATE_NODE_CONFIGURATION_INTERNAL_H
 #define QUORATE_NODE_CONFIGURATION_INTERNAL_H
 
+#include "etf/build.h"
 #include "node/calls/requests.h"
 #include "node/configuration/configuration.h"
 
@@ -80,7 +81,7 @@ struct config_inquiry {
 /* Puts a question to all workers. Takes `inquiry.items`. After an error the
  * request has failed. */
 void config_inquire(struct node *node, struct request *request,
-                    struct config_inquiry inquiry, const struct buf *question,
+                    struct config_inquiry inquiry, struct term_value question,
                     uint64_t wait_ms);
 
 /* Returns how long a request may wait for workers, and still answer in time. */

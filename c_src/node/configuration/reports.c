@@ -9,7 +9,6 @@ enum {
     WAIT_MS_DEFAULT = 5000,
     STATUS_WAIT_MS = 250, /* for a revision that is on its way */
     REPLY_MS = 2000,      /* for the reply of a worker that still applies */
-    QUESTION_SIZE_MAX = 64,
 };
 
 static void put_worker(struct buf *answer, const struct config_reply *reply)
@@ -53,8 +52,7 @@ static void put_sync(struct buf *answer, const struct config_inquiry *inquiry)
         results_put_ok(answer);
         return;
     }
-    TERM_PUT_TUPLE(answer, OF_ATOM("error"),
-                   OF_TUPLE(OF_ATOM("sync_failed"), OF_NEXT));
+    results_begin_error(answer, "sync_failed");
     put_workers(answer, inquiry, CONFIG_REFUSED, CONFIG_SILENT);
 }
 
@@ -126,21 +124,20 @@ void config_report(struct node *node, struct request *request,
     bool is_status = request->api.type == API_CONFIG_STATUS;
     uint64_t left_ms = config_time_left_ms(node, request);
     uint64_t wait_ms = given->has_wait ? given->wait_ms : WAIT_MS_DEFAULT;
-    struct buf question;
+    /* Whether the worker calls the callbacks again that have failed. */
+    bool retries = request->api.type == API_CONFIG_SYNC;
+    struct term_value question;
 
     wait_ms = is_status ? STATUS_WAIT_MS + REPLY_MS : wait_ms;
     wait_ms = wait_ms < left_ms ? wait_ms : left_ms;
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("config_applied"), OF_U64(revision),
-                   OF_U64(is_status ? STATUS_WAIT_MS : wait_ms), OF_NEXT);
-    /* Whether the worker calls the callbacks again that have failed. */
-    etf_put_bool(&question, request->api.type == API_CONFIG_SYNC);
+    question = (struct term_value)OF_TUPLE(
+        OF_ATOM("config_applied"), OF_U64(revision),
+        OF_U64(is_status ? STATUS_WAIT_MS : wait_ms), OF_BOOL(retries));
     config_inquire(node, request,
                    (struct config_inquiry){.done = done,
                                            .revision = revision,
                                            .is_changed = is_changed},
-                   &question, wait_ms);
-    buf_close(&question);
+                   question, wait_ms);
 }
 
 static void report_present(struct node *node, struct request *request)

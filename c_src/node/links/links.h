@@ -121,6 +121,17 @@ void links_send_binary(struct node *node, struct link *link, const char *kind,
 int links_send(struct node *node, struct link *link, const char *kind,
                const struct chunks_message *body) MUST_USE;
 
+/* As links_send(), for the term in a buffer, which may have an error. Returns
+ * whether it is sent. `link` may be NULL. */
+bool links_send_term(struct node *node, struct link *link, const char *kind,
+                     const struct buf *term) MUST_USE;
+/* Send such a term to a link, or to all linked members. A failure counts as a
+ * dropped message. */
+void links_tell(struct node *node, struct link *link, const char *kind,
+                const struct buf *term);
+void links_tell_members(struct node *node, const char *kind,
+                        const struct buf *term);
+
 /* Sends {quorate, 1, Kind, Body} to a pid. The body is node->result. */
 void links_send_pid(struct node *node, struct link *link, struct bytes pid,
                     const char *kind);

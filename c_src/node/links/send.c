@@ -133,6 +133,35 @@ int links_send(struct node *node, struct link *link, const char *kind,
     return 0;
 }
 
+bool links_send_term(struct node *node, struct link *link, const char *kind,
+                     const struct buf *term)
+{
+    const struct chunks_message body = {.body = buf_bytes(term)};
+
+    return link != NULL && buf_error(term) == 0 &&
+           links_send(node, link, kind, &body) == 0;
+}
+
+void links_tell(struct node *node, struct link *link, const char *kind,
+                const struct buf *term)
+{
+    if (link != NULL && !links_send_term(node, link, kind, term)) {
+        node->counters.dropped_messages++;
+    }
+}
+
+void links_tell_members(struct node *node, const char *kind,
+                        const struct buf *term)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self) {
+            links_tell(node, links_member(node, member->id), kind, term);
+        }
+    }
+}
+
 void links_send_pid(struct node *node, struct link *link, struct bytes pid,
                     const char *kind)
 {

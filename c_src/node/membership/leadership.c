@@ -6,13 +6,6 @@
 #include "base/err.h"
 #include "node/membership/internal.h"
 
-static void fail_with_atom(struct node *node, struct request *request,
-                           const char *atom)
-{
-    results_put_error(result_begin(node), atom);
-    request_finish(node, request);
-}
-
 static void succeed(struct node *node, struct request *request,
                     const struct member *leader)
 {
@@ -38,7 +31,7 @@ static void leadership_begin(struct node *node, struct request *request)
         return;
     }
     if ((roles & ROLE_VOTER) == 0) {
-        fail_with_atom(node, request, "not_a_voter");
+        request_refuse(node, request, "not_a_voter");
         return;
     }
     if (member == node->self) {
@@ -46,7 +39,7 @@ static void leadership_begin(struct node *node, struct request *request)
         return;
     }
     if (!member->is_up) {
-        fail_with_atom(node, request, "not_up");
+        request_refuse(node, request, "not_up");
         return;
     }
     leadership_turn(node); /* an earlier caller may still be waiting */
@@ -88,7 +81,7 @@ void leadership_turn(struct node *node)
     if (leader == transfer.to) {
         succeed(node, request, now);
     } else {
-        fail_with_atom(node, request, "not_taken_over");
+        request_refuse(node, request, "not_taken_over");
     }
 }
 

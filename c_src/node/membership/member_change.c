@@ -88,8 +88,7 @@ static void fail_with_atom(struct node *node, const char *atom)
     struct request *request = finish(node, atom);
 
     if (request != NULL) {
-        results_put_error(result_begin(node), atom);
-        request_finish(node, request);
+        request_refuse(node, request, atom);
     }
 }
 
@@ -361,8 +360,7 @@ static void member_change_add(struct node *node, struct request *request)
         return;
     }
     if ((roles & ROLES_VOTING) != 0) {
-        results_put_error(result_begin(node), "already_member");
-        request_finish(node, request);
+        request_refuse(node, request, "already_member");
         return;
     }
     if (now->voter_count == MEMBERSHIP_VOTERS_MAX) {
@@ -401,8 +399,7 @@ static void member_change_remove(struct node *node, struct request *request)
         return;
     }
     if ((roles & ROLE_VOTER) != 0 && now->voter_count == 1) {
-        results_put_error(result_begin(node), "last_member");
-        request_finish(node, request);
+        request_refuse(node, request, "last_member");
         return;
     }
     members_entry(member, &entry);

@@ -11,7 +11,6 @@
  * file names that entry, and a later release in the log deletes the file. */
 #include "api/results.h"
 #include "base/err.h"
-#include "etf/build.h"
 #include "node/membership/internal.h"
 
 #include <errno.h>
@@ -275,8 +274,7 @@ static void check_call(const struct node *node, bool is_hold,
         /* A raise, or the opposite call, is under way. */
         results_put_error_code(result, ERR_BUSY);
     } else if (!is_hold && holder != NULL) {
-        TERM_PUT_TUPLE(result, OF_ATOM("error"),
-                       OF_TUPLE(OF_ATOM("held_by"), OF_NEXT));
+        results_begin_error(result, "held_by");
         results_put_node(result, holder->name);
     }
 }

@@ -218,7 +218,7 @@ static void apart(struct node *node, const struct api_request *api,
     struct fields fields;
 
     buf_init(&packed, MERGE_ENTRIES_SIZE_MAX);
-    merge_pack_merged(api->merged, &packed);
+    merge_pack_merged(api->merge.merged, &packed);
     fields = fields_of(buf_bytes(&packed));
     merging->apart_ms = node->now_ms;
     merging->apart_count = 0;

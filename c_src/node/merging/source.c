@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The source cluster of a merge. It has one voter, unless an operator has
  * agreed. */
-#include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
 #include "node/membership/membership.h"
@@ -71,7 +70,7 @@ static void agree(struct node *node, struct request *request)
 
 static void depart(struct node *node, struct request *request)
 {
-    int rv = target_file_save(node, request->api.identity);
+    int rv = target_file_save(node, request->api.merge.identity);
 
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -181,7 +180,7 @@ static bool has_joined(const struct node *node, const struct descriptor *of)
 static void join(struct node *node, struct request *request)
 {
     struct descriptor of;
-    int rv = descriptor_parse(request->api.identity, &of);
+    int rv = descriptor_parse(request->api.merge.identity, &of);
 
     if (rv == 0 && has_joined(node, &of)) {
         merging_answer(node, request, 0);
@@ -195,8 +194,7 @@ static void join(struct node *node, struct request *request)
         request_fail(node, request, rv);
         return;
     }
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
+    request_ok(node, request);
     log_line(LOG_INFO, "cluster_gone_over", "into=%s members=%u", of.name,
              of.directory.count);
     restart_as_new_member(node);
@@ -205,7 +203,7 @@ static void join(struct node *node, struct request *request)
 static void introduce(struct node *node, struct request *request)
 {
     struct descriptor of;
-    int rv = descriptor_parse(request->api.identity, &of);
+    int rv = descriptor_parse(request->api.merge.identity, &of);
 
     if (rv == 0) {
         membership_learn(node, &of);

@@ -3,7 +3,6 @@
  * with its replicas, under separate keys, until its log has answered the
  * source. */
 #include "api/merge.h"
-#include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
 #include "etf/build.h"
@@ -21,11 +20,9 @@ enum {
 void merging_answer(struct node *node, struct request *request, int rv)
 {
     if (rv == 0) {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_ok(node, request);
     } else if (rv == ERR_CLOSED) {
-        results_put_error(result_begin(node), "refused");
-        request_finish(node, request);
+        request_refuse(node, request, "refused");
     } else {
         request_fail(node, request, rv);
     }
@@ -154,7 +151,7 @@ static void receive_sandbox(struct node *node, struct request *request)
     command.merge.need = api->resources;
     command.merge.priority = api->priority;
     command.merge.size = api->state.size;
-    command.merge.has_run = api->has_run;
+    command.merge.has_run = api->merge.has_run;
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);
     request_propose(node, request, &command, received);
@@ -207,14 +204,14 @@ static void admit(struct node *node, struct request *request)
         return;
     }
     buf_init(&merged, MERGE_ENTRIES_SIZE_MAX);
-    merge_pack_merged(request->api.merged, &merged);
+    merge_pack_merged(request->api.merge.merged, &merged);
     if (buf_error(&merged) != 0) {
         buf_close(&merged);
         request_fail(node, request, ERR_NOMEM);
         return;
     }
     command.merge.merged = buf_bytes(&merged);
-    command.merge.count = request->api.count;
+    command.merge.count = request->api.merge.count;
     command.merge.last_epoch = request->api.epoch;
     request_propose(node, request, &command, admitted);
     buf_close(&merged);

@@ -50,18 +50,8 @@ static void tell(struct node *node)
     term = result_begin(node);
     add_own(node, &lists);
     heaviest_put_term(&lists, term);
-    for (uint32_t i = 0; buf_error(term) == 0 && i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-        struct link *link =
-            member == node->self ? NULL : links_member(node, member->id);
-
-        /* A lost message is replaced by the next one. */
-        if (link != NULL && links_send(node, link, "heaviest",
-                                       &(struct chunks_message){
-                                           .body = buf_bytes(term)}) != 0) {
-            node->counters.dropped_messages++;
-        }
-    }
+    /* A lost message is replaced by the next one. */
+    links_tell_members(node, "heaviest", term);
 }
 
 void heaviest_tick(struct node *node)

@@ -27,25 +27,26 @@ static void put_levels(struct buf *result)
 static void set_level(struct node *node, const struct api_request *api,
                       struct buf *result)
 {
-    bool is_default = bytes_is(api->level, "default");
-    int level = log_level_of(api->level);
+    bool is_default = bytes_is(api->log.level, "default");
+    int level = log_level_of(api->log.level);
 
     if (!is_default && level == LOG_LEVEL_UNKNOWN) {
         results_put_badarg_atom(result, "level");
         return;
     }
-    if (bytes_is(api->part, "all")) {
+    if (bytes_is(api->log.part, "all")) {
         log_set_level(is_default ? (enum log_level)NODE_SETTING(node, log_level)
                                  : (enum log_level)level);
-    } else if (log_levels_set_part(api->part, level) != 0) {
+    } else if (log_levels_set_part(api->log.part, level) != 0) {
         results_put_badarg_atom(result, "part");
         return;
     }
     if (!is_default) {
         log_note_level_chosen();
     }
-    log_line(LOG_INFO, "log_level", "part=%.*s to=%.*s", (int)api->part.size,
-             api->part.data, (int)api->level.size, api->level.data);
+    log_line(LOG_INFO, "log_level", "part=%.*s to=%.*s",
+             (int)api->log.part.size, api->log.part.data,
+             (int)api->log.level.size, api->log.level.data);
     put_levels(result);
 }
 

@@ -190,7 +190,7 @@ void subscribers_add(struct node *node, const struct api_request *api,
         results_put_error_code(result, ERR_NOMEM);
         return;
     }
-    subscriber->topic = api->topic;
+    subscriber->topic = api->subscription.topic;
     memcpy(subscriber->pid, api->pid.data, api->pid.size);
     subscriber->pid_size = api->pid.size;
     memcpy(subscriber->node, api->worker.data, api->worker.size);
@@ -210,7 +210,7 @@ void subscribers_add(struct node *node, const struct api_request *api,
 void subscribers_remove(struct node *node, const struct api_request *api,
                         struct buf *result)
 {
-    struct subscriber *subscriber = find(node, api->reference);
+    struct subscriber *subscriber = find(node, api->subscription.reference);
 
     if (subscriber == NULL) {
         results_put_error_code(result, ERR_NOT_FOUND);

@@ -7,7 +7,6 @@
  * The log says that an adoption is under way, and whoever leads carries it
  * out. A new leader begins with the first row again. A row that can't be
  * adopted is set aside before the end, since a scan then deletes it. */
-#include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/backup_record.h"
@@ -308,8 +307,7 @@ static void begun(struct node *node, struct request *request,
     if (result->rv == 0) {
         answer_progress(node, request);
     } else if (result->rv == ERR_EXISTS) {
-        results_put_error(result_begin(node), "not_empty");
-        request_finish(node, request);
+        request_refuse(node, request, "not_empty");
     } else {
         request_fail(node, request, result->rv);
     }
@@ -382,10 +380,9 @@ static void adopt(struct node *node, struct request *request)
     if (TERM_MATCH(term_get(request->api.meta, "cluster"), AS_BINARY(&name)) !=
             0 ||
         node->postgres->store == NULL) {
-        results_put_badarg_atom(result_begin(node),
-                                node->postgres->store == NULL ? "no_postgres"
-                                                              : "options");
-        request_finish(node, request);
+        request_badarg(node, request,
+                       node->postgres->store == NULL ? "no_postgres"
+                                                     : "options");
         return;
     }
     if (has_begun(node, name) && !watch_is_down(node)) {
@@ -406,8 +403,7 @@ static void adopt(struct node *node, struct request *request)
         refusal = "still_active";
     }
     if (refusal != NULL) {
-        results_put_error(result_begin(node), refusal);
-        request_finish(node, request);
+        request_refuse(node, request, refusal);
     } else {
         const struct command command = adopt_beginning(node, row);
 

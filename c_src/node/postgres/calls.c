@@ -116,27 +116,22 @@ static void migrate(struct node *node, struct request *request)
         watch_step(node, is_in ? DATABASE_TO_POSTGRES : DATABASE_TO_MEMBERS);
 
     if (!is_in && !term_is(request->api.meta, "members")) {
-        results_put_badarg_atom(result_begin(node), "store");
+        request_badarg(node, request, "store");
     } else if (node->postgres->store == NULL) {
-        results_put_badarg_atom(result_begin(node), "no_postgres");
+        request_badarg(node, request, "no_postgres");
     } else if (!postgres_is_available(node)) {
-        results_put_error_code(result_begin(node),
-                               watch_is_down(node) ? ERR_STORE : ERR_BUSY);
+        request_fail(node, request, watch_is_down(node) ? ERR_STORE : ERR_BUSY);
     } else if (member == NULL && node->machine.database.target ==
                                      (is_in ? STORE_POSTGRES : STORE_MEMBERS)) {
         answer_progress(node, request);
-        return;
     } else if (member != NULL) {
-        struct buf *result = result_begin(node);
-
-        TERM_PUT_TUPLE(result, OF_ATOM("error"),
-                       OF_TUPLE(OF_ATOM("not_connected"), OF_NEXT));
-        results_put_node(result, member->name);
+        results_put_node(
+            results_begin_error(result_begin(node), "not_connected"),
+            member->name);
+        request_finish(node, request);
     } else {
         request_propose(node, request, &command, migration_begun);
-        return;
     }
-    request_finish(node, request);
 }
 
 /* --- After lost commits --------------------------------------------------- */
@@ -173,8 +168,7 @@ static void accept_server(struct node *node, struct request *request)
         list_append(&node->postgres->accepting, &request->queue);
     } else if (!node->machine.database.is_suspect &&
                watch->status != POSTGRES_SUSPECT && !is_former) {
-        results_put_error(result_begin(node), "not_suspect");
-        request_finish(node, request);
+        request_refuse(node, request, "not_suspect");
     } else if (!watch->has_look) {
         request_fail(node, request, ERR_STORE);
     } else {

@@ -3,7 +3,6 @@
  * the target of the last migration. Without either, a state stays where it is,
  * and a new one follows the leader's setting. A conflict copy goes with its
  * sandbox. */
-#include "api/results.h"
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
@@ -72,8 +71,7 @@ bool postgres_holds_creation(struct node *node, struct request *request)
         return false;
     }
     if (node->postgres->store == NULL && node->machine.database.key == 0) {
-        results_put_badarg_atom(result_begin(node), "no_postgres");
-        request_finish(node, request);
+        request_badarg(node, request, "no_postgres");
     } else if (postgres_is_held(node)) {
         request_fail(node, request, ERR_BUSY);
     } else if (watch_is_down(node)) {

@@ -2,7 +2,6 @@
  * store_manager: start_empty and dismiss. Both record in the database that the
  * states of other clusters hold no cluster of this name, and delete nothing.
  * The calls wait in a list, and the next probe acts for the first of them. */
-#include "api/results.h"
 #include "base/err.h"
 #include "node/postgres/internal.h"
 
@@ -47,8 +46,7 @@ void dismiss_plan(struct node *node, struct pg_probe *probe)
         }
     } else if ((refusal = find_key(node, &request->api, &probe->dismissed)) !=
                NULL) {
-        results_put_error(result_begin(node), refusal);
-        request_finish(node, request);
+        request_refuse(node, request, refusal);
     } else {
         probe->action = PG_ACTION_DISMISS;
         postgres->dismissal = request->number;
@@ -67,16 +65,14 @@ void dismiss_probed(struct node *node, const struct pg_probe *probe)
     log_line(LOG_WARN, "postgres_dismissed", "key=%016llx",
              (unsigned long long)probe->dismissed);
     if (request != NULL) {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_ok(node, request);
     }
 }
 
 static void dismiss(struct node *node, struct request *request)
 {
     if (node->postgres->store == NULL) {
-        results_put_badarg_atom(result_begin(node), "no_postgres");
-        request_finish(node, request);
+        request_badarg(node, request, "no_postgres");
     } else {
         list_append(&node->postgres->dismissing, &request->queue);
         node->postgres->watch.wait_ticks = 0;

@@ -14,19 +14,10 @@
 
 enum { DIGEST_PREFIX_MIN = 4 };
 
-static void refuse(struct node *node, struct request *request, const char *atom)
-{
-    results_put_error(result_begin(node), atom);
-    request_finish(node, request);
-}
-
 /* Begins {error, {Atom, ...}}. */
 static struct buf *begin_refusal(struct node *node, const char *atom)
 {
-    struct buf *result = result_begin(node);
-
-    TERM_PUT_TUPLE(result, OF_ATOM("error"), OF_TUPLE(OF_ATOM(atom), OF_NEXT));
-    return result;
+    return results_begin_error(result_begin(node), atom);
 }
 
 static void refuse_active(struct node *node, struct request *request,
@@ -41,10 +32,8 @@ static void answer_counted(struct node *node, struct request *request,
                            const struct deployment *deployment,
                            const struct census *census)
 {
-    struct buf *result = result_begin(node);
-
-    results_put_ok_tuple(result, 2);
-    report_status(node, deployment, census, result);
+    report_status(node, deployment, census,
+                  term_tagged(result_begin(node), "ok"));
     request_finish(node, request);
 }
 
@@ -100,10 +89,11 @@ static const struct deployment *find(struct node *node, struct request *request)
                 ? releases_deployment(registry, number)
                 : latest_for(registry, &request->api);
     if (found == NULL) {
-        refuse(node, request,
-               number == 0 && releases_app(registry, request->api.id) == NULL
-                   ? "unknown_app"
-                   : "not_found");
+        request_refuse(node, request,
+                       number == 0 &&
+                               releases_app(registry, request->api.id) == NULL
+                           ? "unknown_app"
+                           : "not_found");
     }
     return found;
 }
@@ -159,7 +149,7 @@ static const struct app *prepare(struct node *node, struct request *request,
     const char *problem;
 
     if (app == NULL) {
-        refuse(node, request, "unknown_app");
+        request_refuse(node, request, "unknown_app");
         return NULL;
     }
     if (latest != NULL && deployment_is_active(latest)) {
@@ -173,7 +163,7 @@ static const struct app *prepare(struct node *node, struct request *request,
         return NULL;
     }
     if (release_compare(&app->current, ret_to) == SCHEMA_LOWERED) {
-        refuse(node, request, "schema_goes_down");
+        request_refuse(node, request, "schema_goes_down");
         return NULL;
     }
     return app;
@@ -182,29 +172,26 @@ static const struct app *prepare(struct node *node, struct request *request,
 static void plan_counted(struct node *node, struct request *request,
                          const struct tally *tally)
 {
-    results_put_ok_tuple(result_begin(node), 2);
-    report_plan(node, tally, &node->result.term);
+    report_plan(node, tally, term_tagged(result_begin(node), "ok"));
     request_finish(node, request);
 }
 
 static void plan(struct node *node, struct request *request)
 {
-    struct deployment_options options;
+    const struct deployment_options *options = &request->api.deployment;
     struct deployment planned = {.number = 0};
     struct release to = {.server_count = 0};
-    const struct app *app;
+    const struct app *app = prepare(node, request, options->to, &to);
 
-    deployment_options_of(&request->api, &options);
-    app = prepare(node, request, options.to, &to);
     if (app == NULL) {
         return;
     }
     memcpy(planned.app, app->name, sizeof(planned.app));
     planned.from = app->current.id;
     planned.to = to.id;
-    planned.share = options.share;
+    planned.share = options->share;
     planned.changes_schema = release_compare(&app->current, &to) != SCHEMA_SAME;
-    tallies_begin(node, request, &planned, options.limit, plan_counted);
+    tallies_begin(node, request, &planned, options->limit, plan_counted);
 }
 
 static void started(struct node *node, struct request *request,
@@ -220,19 +207,19 @@ static void started(struct node *node, struct request *request,
                       releases_latest(registry, request->api.id));
         return;
     case ERR_NOT_FOUND:
-        refuse(node, request, "unknown_app");
+        request_refuse(node, request, "unknown_app");
         return;
     case ERR_EXISTS: /* another deployment of it has just finished */
         request_fail(node, request, ERR_BUSY);
         return;
     case ERR_STALE_VERSION:
-        refuse(node, request, "schema_goes_down");
+        request_refuse(node, request, "schema_goes_down");
         return;
     case ERR_REFUSED:
-        refuse(node, request, "drop_writes_not_confirmed");
+        request_refuse(node, request, "drop_writes_not_confirmed");
         return;
     case ERR_LIMIT:
-        refuse(node, request, "too_many_deployments");
+        request_refuse(node, request, "too_many_deployments");
         return;
     default:
         break;
@@ -248,13 +235,12 @@ static void started(struct node *node, struct request *request,
 static void start(struct node *node, struct request *request)
 {
     struct command command = {.type = COMMAND_DEPLOY, .request = request->id};
-    struct deployment_options options;
+    const struct deployment_options *options = &request->api.deployment;
     struct release to = {.server_count = 0};
     const struct app *app;
     struct buf release;
 
-    deployment_options_of(&request->api, &options);
-    app = prepare(node, request, options.to, &to);
+    app = prepare(node, request, options->to, &to);
     if (app == NULL) {
         return;
     }
@@ -262,8 +248,8 @@ static void start(struct node *node, struct request *request)
     release_encode(&release, app->name, &to);
     command.deployment =
         (struct command_deployment){.releases = buf_bytes(&release),
-                                    .share = options.share,
-                                    .rules = options.rules,
+                                    .share = options->share,
+                                    .rules = options->rules,
                                     .time_ms = sys_wall_ms()};
     if (buf_error(&release) != 0) {
         request_fail(node, request, ERR_NOMEM);
@@ -289,14 +275,11 @@ static void status(struct node *node, struct request *request)
 static bool is_rollback_done(const struct api_request *api,
                              const struct deployment *deployment)
 {
-    struct deployment_options options;
-
     if (api->type != API_DEPLOY_ROLLBACK || deployment == NULL ||
         strcmp(deployment->reason, ROLLOUT_NO_WORKER) != 0) {
         return false;
     }
-    deployment_options_of(api, &options);
-    return options.reverts_state == 0 ||
+    return api->deployment.reverts_state == 0 ||
            deployment->phase == DEPLOYMENT_REVERTED;
 }
 
@@ -313,7 +296,7 @@ static void stepped(struct node *node, struct request *request,
                           ? deployment
                           : releases_latest(registry, request->api.id));
     } else if (result->rv == ERR_BADARG) {
-        refuse(node, request, "share_shrinks");
+        request_refuse(node, request, "share_shrinks");
     } else if ((result->rv == 0 && deployment != NULL) ||
                (result->rv == ERR_CLOSED &&
                 is_rollback_done(&request->api, deployment))) {
@@ -324,13 +307,8 @@ static void stepped(struct node *node, struct request *request,
                                              : "not_open"),
                      report_status_name(node, deployment));
         request_finish(node, request);
-    } else if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
     } else {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_acknowledge(node, request, result);
     }
 }
 
@@ -365,28 +343,28 @@ static void step(struct node *node, struct request *request)
 {
     const struct deployment *deployment = find(node, request);
     struct command command = {.type = COMMAND_DEPLOY_STEP};
-    struct deployment_options options;
+    const struct deployment_options *options = &request->api.deployment;
     const struct rollout *rollout;
     const char *problem = NULL;
 
     if (deployment == NULL) {
         return;
     }
-    deployment_options_of(&request->api, &options);
     if (deployment->phase == DEPLOYMENT_OPEN) {
         problem = check_step(node, request->api.type, deployment,
-                             options.is_forced != 0);
+                             options->is_forced != 0);
     }
     if (problem != NULL) {
-        refuse(node, request, problem);
+        request_refuse(node, request, problem);
         return;
     }
     rollout = rollout_of(node, deployment->number);
     command.request = request->id;
     command.epoch = deployment->number;
     command.deployment = (struct command_deployment){
-        .step = (uint8_t)step_of(request->api.type, options.reverts_state != 0),
-        .share = options.share,
+        .step =
+            (uint8_t)step_of(request->api.type, options->reverts_state != 0),
+        .share = options->share,
         .time_ms = sys_wall_ms(),
         .writes = rollout == NULL ? 0 : rollout->evidence.writes};
     if (request->api.type == API_DEPLOY_PROMOTE ||
@@ -406,7 +384,7 @@ static void finish_counted(struct node *node, struct request *request,
     }
     if (tally->census.left > 0 ||
         deployment->number != tally->deployment.number) {
-        refuse(node, request, "not_complete");
+        request_refuse(node, request, "not_complete");
     } else {
         step(node, request);
     }
@@ -436,7 +414,7 @@ static void forget(struct node *node, struct request *request)
                                                    .text = request->api.id}};
 
     if (releases_app(&node->machine.registry, request->api.id) == NULL) {
-        refuse(node, request, "unknown_app");
+        request_refuse(node, request, "unknown_app");
     } else {
         request_propose(node, request, &command, stepped);
     }

@@ -4,7 +4,6 @@
  * them run the user's check. The workers keep the counts
  * (quorate_deployment_table), so a new leader gets them, too. */
 #include "base/err.h"
-#include "etf/build.h"
 #include "etf/match.h"
 #include "node/releases/internal.h"
 #include "node/workers/surveys.h"
@@ -13,7 +12,6 @@
 enum {
     PERIOD_MS = 500,
     SURVEY_MS = 4000, /* a check may take 3 s */
-    QUESTION_SIZE_MAX = 256,
 };
 
 const char *failure_name(enum failure_kind kind)
@@ -125,7 +123,6 @@ void evidence_turn(struct node *node, struct rollout *rollout)
                                    .answered = answered,
                                    .done = done,
                                    .user = poll};
-    struct buf question;
 
     if (poll == NULL || node->now_ms < rollout->survey_ms + PERIOD_MS) {
         return;
@@ -133,12 +130,10 @@ void evidence_turn(struct node *node, struct rollout *rollout)
     rollout->survey_ms = node->now_ms;
     *poll = (struct poll){.number = rollout->number,
                           .overruled = rollout->overruled};
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("deployment"), OF_STRING(deployment->app),
-                   OF_U64(deployment->number), OF_U64(poll->overruled));
-    config.question = buf_bytes(&question);
-    if (buf_error(&question) != 0 || surveys_start(node, &config) != 0) {
+    config.question = (struct term_value)OF_TUPLE(
+        OF_ATOM("deployment"), OF_STRING(deployment->app),
+        OF_U64(deployment->number), OF_U64(poll->overruled));
+    if (surveys_start(node, &config) != 0) {
         poll->number = 0;
     }
-    buf_close(&question);
 }

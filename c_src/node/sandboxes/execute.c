@@ -57,17 +57,8 @@ static void forget_request(struct node *node, struct request *request)
 static void fail_node(struct node *node, struct request *request,
                       const char *what, struct bytes name)
 {
-    struct buf atom;
-
-    buf_init(&atom, 4 * (size_t)REGISTRY_NODE_SIZE_MAX);
-    etf_put_atom_bytes(&atom, name);
-    if (buf_error(&atom) == 0) {
-        results_put_error_raw(result_begin(node), what, buf_bytes(&atom));
-        request_finish(node, request);
-    } else {
-        request_fail(node, request, buf_error(&atom));
-    }
-    buf_close(&atom);
+    etf_put_atom_bytes(results_begin_error(result_begin(node), what), name);
+    request_finish(node, request);
 }
 
 /* Starts the function, and adds `execution` to the table. On error nothing was

@@ -12,13 +12,6 @@
 #include "registry/isolation.h"
 #include "registry/options.h"
 
-static void fail_with_atom(struct node *node, struct request *request,
-                           const char *atom)
-{
-    results_put_error(result_begin(node), atom);
-    request_finish(node, request);
-}
-
 void moving_answer(struct node *node, struct request *request,
                    struct sandbox *sandbox)
 {
@@ -33,7 +26,7 @@ void moving_answer(struct node *node, struct request *request,
                               sandbox->reason);
         request_finish(node, request);
     } else if (sandbox->status == SANDBOX_SLEEPING) {
-        fail_with_atom(node, request, "sleeping");
+        request_refuse(node, request, "sleeping");
     } else {
         request_fail(node, request, ERR_NOT_FOUND); /* about to be removed */
     }
@@ -51,16 +44,13 @@ void moving_applied(struct node *node, struct request *request,
         }
         return;
     case ERR_IN_USE:
-        fail_with_atom(node, request, "moving");
+        request_refuse(node, request, "moving");
         return;
     case ERR_REFUSED:
-        fail_with_atom(node, request, "wrong_release");
+        request_refuse(node, request, "wrong_release");
         return;
     case ERR_CLOSED:
-        fail_with_atom(node, request, "worker_not_ready");
-        return;
-    case ERR_STALE_REQUEST:
-        request_fail(node, request, ERR_TIMEOUT);
+        request_refuse(node, request, "worker_not_ready");
         return;
     case ERR_STALE_EPOCH: /* it has just got another owner */
     case ERR_LIMIT:
@@ -84,9 +74,9 @@ static void begin(struct node *node, struct request *request)
     if (sandbox == NULL) {
         request_fail(node, request, ERR_NOT_FOUND);
     } else if (target == NULL) {
-        fail_with_atom(node, request, "unknown_worker");
+        request_refuse(node, request, "unknown_worker");
     } else if (target->lease == 0 || target->serves != SERVES_ALL) {
-        fail_with_atom(node, request, "worker_not_ready");
+        request_refuse(node, request, "worker_not_ready");
     } else if (sandbox->status == SANDBOX_UNPLACED) {
         request_fail(node, request,
                      ERR_BUSY); /* no worker has capacity for it */
@@ -126,7 +116,7 @@ void moving_stays(struct node *node, const struct sandbox *sandbox)
 
         next = item->next;
         if (request->api.type == API_MOVE_SANDBOX) {
-            fail_with_atom(node, request, "not_moved");
+            request_refuse(node, request, "not_moved");
         } else if (request->api.type == API_WAKE) {
             results_put_ok_sandbox(result_begin(node), sandbox);
             request_finish(node, request);
@@ -153,10 +143,9 @@ static void moving_changed(struct node *node, struct request *request,
                     term_has(request->api.options, "isolation");
 
     if (isolates && result->rv == ERR_EXISTS) {
-        fail_with_atom(node, request, "already_isolated");
+        request_refuse(node, request, "already_isolated");
     } else if (isolates && result->rv == ERR_BADARG) { /* it is available */
-        results_put_badarg_atom(result_begin(node), "isolation");
-        request_finish(node, request);
+        request_badarg(node, request, "isolation");
     } else {
         sandboxes_changed(node, request, result);
     }
@@ -178,13 +167,11 @@ static void moving_change(struct node *node, struct request *request)
     if (request->api.sleeps && sandbox != NULL &&
         !term_has(sandbox->options, "checkpoint") &&
         !term_has(request->api.options, "checkpoint")) {
-        results_put_badarg_atom(result_begin(node), "no_checkpoint");
-        request_finish(node, request);
+        request_badarg(node, request, "no_checkpoint");
         return;
     }
     if (postgres_is_lacking(node, request->api.options)) {
-        results_put_badarg_atom(result_begin(node), "no_postgres");
-        request_finish(node, request);
+        request_badarg(node, request, "no_postgres");
         return;
     }
     if (request->api.spec.size > 0 &&

@@ -10,36 +10,19 @@
 static void names_registered(struct node *node, struct request *request,
                              const struct command_result *result)
 {
-    struct buf *out = result_begin(node);
-
     if (result->rv == 0) {
-        etf_put_u64(term_tagged(out, "ok"), result->epoch);
-    } else if (result->rv == ERR_EXISTS && result->name == NULL) {
-        results_put_error_code(out, ERR_BUSY);
-    } else if (result->rv == ERR_STALE_REQUEST) {
-        results_put_error_code(out, ERR_TIMEOUT);
-    } else if (result->rv == ERR_EXISTS) {
-        results_put_name_exists(out, result->name);
+        etf_put_u64(term_tagged(result_begin(node), "ok"), result->epoch);
+        request_finish(node, request);
+    } else if (result->rv == ERR_EXISTS && result->name != NULL) {
+        results_put_name_exists(result_begin(node), result->name);
+        request_finish(node, request);
+    } else if (result->rv == ERR_EXISTS || result->rv == ERR_LIMIT) {
+        request_fail(node, request, ERR_BUSY);
     } else if (result->rv == ERR_CLOSED || result->rv == ERR_NOT_FOUND) {
-        results_put_badarg_atom(out, "not_a_worker");
+        request_badarg(node, request, "not_a_worker");
     } else {
-        results_put_error_code(out,
-                               result->rv == ERR_LIMIT ? ERR_BUSY : result->rv);
+        request_fail(node, request, result->rv);
     }
-    request_finish(node, request);
-}
-
-static void names_unregistered(struct node *node, struct request *request,
-                               const struct command_result *result)
-{
-    if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
-        return;
-    }
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
 }
 
 static void names_register(struct node *node, struct request *request)
@@ -61,7 +44,7 @@ static void names_unregister(struct node *node, struct request *request)
                                     .name.key = request->api.name,
                                     .name.pid = request->api.pid};
 
-    request_propose(node, request, &command, names_unregistered);
+    request_propose(node, request, &command, request_acknowledge);
 }
 
 const struct handler names_handlers[] = {
@@ -74,6 +57,6 @@ const struct handler names_handlers[] = {
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_UNREGISTER,
      .lead = names_unregister,
-     .applied = names_unregistered},
+     .applied = request_acknowledge},
     {0},
 };

@@ -40,14 +40,12 @@ static void imported(struct node *node, struct request *request,
                      const struct command_result *result)
 {
     if (result->rv == ERR_IN_USE) {
-        results_put_error(result_begin(node), "not_isolated");
+        request_refuse(node, request, "not_isolated");
     } else if (result->rv == ERR_BADARG) {
-        results_put_badarg_atom(result_begin(node), "bytes");
+        request_badarg(node, request, "bytes");
     } else {
         sandboxes_changed(node, request, result);
-        return;
     }
-    request_finish(node, request);
 }
 
 static void import_table(struct node *node, struct request *request)

@@ -289,13 +289,8 @@ static void sandboxes_create_at_read(struct node *node, struct request *request)
 static void sandboxes_stopped(struct node *node, struct request *request,
                               const struct command_result *result)
 {
-    if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
-    } else if (result->sandbox == NULL) {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+    if (result->rv != 0 || result->sandbox == NULL) {
+        request_acknowledge(node, request, result);
     } else {
         sandboxes_wait(node, request, result->sandbox);
     }
@@ -324,18 +319,12 @@ void sandboxes_changed(struct node *node, struct request *request,
                        const struct command_result *result)
 {
     if (result->rv == ERR_REFUSED) {
-        results_put_error(result_begin(node), "wrong_release");
+        request_refuse(node, request, "wrong_release");
     } else if (result->rv == ERR_NO_SPACE) {
-        results_put_error(result_begin(node), "too_many_policies");
-    } else if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
-        return;
+        request_refuse(node, request, "too_many_policies");
     } else {
-        results_put_ok(result_begin(node));
+        request_acknowledge(node, request, result);
     }
-    request_finish(node, request);
 }
 
 /* A running sandbox usually needs no local record, and there may be a million.
@@ -423,8 +412,7 @@ static void answer_existing(struct node *node, struct request *request,
         request_fail(node, request, ERR_BUSY);
     } else if (term_has(request->api.options, "isolation") &&
                !term_has(sandbox->options, "isolation")) {
-        results_put_error(result_begin(node), "not_isolated");
-        request_finish(node, request);
+        request_refuse(node, request, "not_isolated");
     } else if (sandbox->status == SANDBOX_SLEEPING) {
         sleeping_wake(node, request, sandbox);
     } else if (is_settled(sandbox)) {
@@ -444,17 +432,13 @@ static void sandboxes_claimed(struct node *node, struct request *request,
     if (result->rv == ERR_EXISTS && sandbox != NULL) {
         answer_existing(node, request, sandbox);
     } else if (result->rv == ERR_LIMIT) {
-        results_put_error(result_begin(node), "too_many_sandboxes");
-        request_finish(node, request);
+        request_refuse(node, request, "too_many_sandboxes");
     } else if (result->rv == ERR_BADARG) { /* under its enforced policy */
-        results_put_badarg_atom(result_begin(node), "isolation");
-        request_finish(node, request);
+        request_badarg(node, request, "isolation");
     } else if (result->rv == ERR_EXISTS) {
         request_fail(node, request, ERR_BUSY);
     } else if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
+        request_fail(node, request, result->rv);
     } else if (sandbox == NULL) {
         /* It was removed since, whether it ran or not. */
         request_fail(node, request, ERR_NOT_FOUND);

@@ -4,7 +4,6 @@
  * uses, by the same function as people. */
 #include "registry/sleeping.h"
 
-#include "api/results.h"
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/sandboxes/internal.h"
@@ -31,8 +30,7 @@ static void begins_to_sleep(struct node *node, struct request *request,
     int rv = result->rv;
 
     if (rv == 0) {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_ok(node, request);
     } else if (rv == ERR_LIMIT) {
         await_turn(node, request);
     } else {
@@ -49,11 +47,9 @@ static void sleep_at_read(struct node *node, struct request *request)
     if (sandbox == NULL) {
         request_fail(node, request, ERR_NOT_FOUND);
     } else if (!term_has(sandbox->options, "checkpoint")) {
-        results_put_badarg_atom(result_begin(node), "no_checkpoint");
-        request_finish(node, request);
+        request_badarg(node, request, "no_checkpoint");
     } else if (sandbox->is_pinned) {
-        results_put_error(result_begin(node), "pinned");
-        request_finish(node, request);
+        request_refuse(node, request, "pinned");
     } else {
         command.epoch = sandbox->epoch;
         request_propose(node, request, &command, begins_to_sleep);

@@ -6,7 +6,6 @@
  *
  * A plan names each sandbox's destination, so after a leader change the same
  * call is repeated, and the next leader continues. */
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
@@ -295,21 +294,15 @@ void plans_leave(struct node *node)
 
 /* --- Calls ---------------------------------------------------------------- */
 
-static void refuse(struct node *node, struct request *request)
-{
-    results_put_badarg_atom(result_begin(node), "plan");
-    request_finish(node, request);
-}
-
 static void execute(struct node *node, struct request *request)
 {
     struct plan *plan;
     uint64_t number;
     uint32_t count;
 
-    if (find_number(request->api.plan, "plan", &number) != 0 ||
-        read_moves(request->api.plan, NULL, &count) != 0) {
-        refuse(node, request);
+    if (find_number(request->api.moves.plan, "plan", &number) != 0 ||
+        read_moves(request->api.moves.plan, NULL, &count) != 0) {
+        request_badarg(node, request, "plan");
         return;
     }
     plan = mem_alloc(sizeof(*plan) + count * sizeof(struct planned_move));
@@ -318,9 +311,9 @@ static void execute(struct node *node, struct request *request)
         return;
     }
     *plan = (struct plan){.request = request, .number = number};
-    if (read_moves(request->api.plan, plan->moves, &plan->count) != 0) {
+    if (read_moves(request->api.moves.plan, plan->moves, &plan->count) != 0) {
         mem_free(plan);
-        refuse(node, request);
+        request_badarg(node, request, "plan");
         return;
     }
     list_append(&node->scheduling->plans, &plan->link);
@@ -335,8 +328,8 @@ static void abort_plan(struct node *node, struct request *request)
     uint64_t number;
     bool is_known = false;
 
-    if (find_number(request->api.plan, "plan", &number) != 0) {
-        refuse(node, request);
+    if (find_number(request->api.moves.plan, "plan", &number) != 0) {
+        request_badarg(node, request, "plan");
         return;
     }
     LIST_FOREACH (link, &node->scheduling->plans) {
@@ -348,8 +341,7 @@ static void abort_plan(struct node *node, struct request *request)
         }
     }
     if (is_known) {
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_ok(node, request);
     } else {
         request_fail(node, request, ERR_NOT_FOUND);
     }
@@ -359,17 +351,14 @@ static void paused(struct node *node, struct request *request,
                    const struct command_result *result)
 {
     if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
+        request_fail(node, request, result->rv);
         return;
     }
     log_line(LOG_INFO,
              request->api.type == API_PAUSE_MOVES ? "moves_paused"
                                                   : "moves_resumed",
-             "ms=%u", (unsigned)request->api.period_ms);
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
+             "ms=%u", (unsigned)request->api.moves.period_ms);
+    request_ok(node, request);
 }
 
 static void pause_moves(struct node *node, struct request *request)
@@ -378,7 +367,7 @@ static void pause_moves(struct node *node, struct request *request)
 
     if (request->api.type == API_PAUSE_MOVES) {
         command.cluster.paused_until =
-            controller_wall_s(node) + request->api.period_ms / 1000 + 1;
+            controller_wall_s(node) + request->api.moves.period_ms / 1000 + 1;
     }
     request_propose(node, request, &command, paused);
 }

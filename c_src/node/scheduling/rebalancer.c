@@ -8,7 +8,6 @@
  * No move starts while workers are joining, leaving, draining or failing over,
  * since their sandboxes come first. Neither does one start during a pause or a
  * plan (plans.c). Automatic moves also wait while a voter is unreachable. */
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/term.h"
@@ -472,8 +471,7 @@ static void rebalance(struct node *node, struct request *request)
     rebalancer->calm_ms = node->now_ms;
     rebalancer->due_ms = node->now_ms;
     planner_joined(&rebalancer->planner);
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
+    request_ok(node, request);
 }
 
 const struct handler rebalancer_handlers[] = {

@@ -12,7 +12,6 @@
 enum {
     LEFT_MAX = 100,  /* ids in an answer */
     ANSWER_MS = 150, /* before the deadline of a call */
-    LEFT_SIZE_MAX = LEFT_MAX * (REGISTRY_ID_SIZE_MAX + 8) + 16,
 };
 
 /* --- Drains --------------------------------------------------------------- */
@@ -21,26 +20,18 @@ enum {
 static void answer_left(struct node *node, struct request *request,
                         const struct worker *worker)
 {
-    uint32_t count =
-        worker->sandbox_count < LEFT_MAX ? worker->sandbox_count : LEFT_MAX;
-    struct buf ids;
+    struct term_list ids =
+        term_list_begin(results_begin_error(result_begin(node), "left"));
 
-    buf_init(&ids, LEFT_SIZE_MAX);
-    etf_put_list(&ids, count);
     LIST_FOREACH (link, &worker->sandboxes) {
-        if (count-- == 0) {
+        if (ids.count == LEFT_MAX) {
             break;
         }
-        etf_put_binary(&ids, LIST_ENTRY(link, struct sandbox, worker_link)->id);
+        etf_put_binary(term_list_add(&ids),
+                       LIST_ENTRY(link, struct sandbox, worker_link)->id);
     }
-    etf_put_nil(&ids);
-    if (buf_error(&ids) == 0) {
-        results_put_error_raw(result_begin(node), "left", buf_bytes(&ids));
-        request_finish(node, request);
-    } else {
-        request_fail(node, request, buf_error(&ids));
-    }
-    buf_close(&ids);
+    term_list_end(&ids);
+    request_finish(node, request);
 }
 
 /* Answers the caller of a finished drain. */
@@ -52,8 +43,7 @@ static void look_at(struct node *node, struct request *request)
     if (worker == NULL || worker->sandbox_count == 0) {
         log_line(LOG_INFO, "drain_ended", "worker=%.*s left=0",
                  (int)request->api.worker.size, request->api.worker.data);
-        results_put_ok(result_begin(node));
-        request_finish(node, request);
+        request_ok(node, request);
     } else if (worker->standing != WORKER_DRAINING ||
                request->deadline.key <= node->now_ms + ANSWER_MS) {
         answer_left(node, request, worker);
@@ -79,22 +69,15 @@ static void standing_applied(struct node *node, struct request *request,
     const struct worker *worker = result->worker;
 
     if (result->rv == ERR_NOT_FOUND || (result->rv == 0 && worker == NULL)) {
-        results_put_error(result_begin(node), "unknown_worker");
-    } else if (result->rv != 0) {
-        request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                                                     : result->rv);
-        return;
-    } else if (request->api.type == API_DRAIN) {
+        request_refuse(node, request, "unknown_worker");
+    } else if (result->rv == 0 && request->api.type == API_DRAIN) {
         log_line(LOG_INFO, "drain_begins", "worker=%.*s sandboxes=%u",
                  (int)worker->name.size, worker->name.data,
                  (unsigned)worker->sandbox_count);
         list_append(&node->scheduling->drains, &request->queue);
-        return;
     } else {
-        results_put_ok(result_begin(node));
+        request_acknowledge(node, request, result);
     }
-    request_finish(node, request);
 }
 
 static void standing_change(struct node *node, struct request *request)
@@ -149,8 +132,7 @@ static void standing_label(struct node *node, struct request *request)
         command.standing.labels = buf_bytes(&labels);
         request_propose(node, request, &command, standing_applied);
     } else {
-        results_put_badarg_atom(result_begin(node), "labels");
-        request_finish(node, request);
+        request_badarg(node, request, "labels");
     }
     buf_close(&labels);
 }

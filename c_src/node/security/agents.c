@@ -108,12 +108,12 @@ void security_event(struct node *node, const struct command_event *event)
 
 /* Answers [{Worker, Ids | no_answer}]. */
 static void pass_ids(struct node *node, struct request *request,
-                     const struct inquiry *inquiry)
+                     const struct survey *survey)
 {
     struct buf *result = result_begin(node);
-    struct inquiry_row row;
+    struct survey_row row;
 
-    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
         term_cons(result);
         etf_put_tuple(result, 2);
         results_put_node(result, row.name);

@@ -63,7 +63,7 @@ void certificates_put(const struct node *node, struct bytes wanted,
 /* Appends the links in a node's answer, or else the valid certificates. Peers
  * are binaries, since a worker can make up any number of names. */
 static void put_entries(const struct node *node, struct buf *result,
-                        const struct inquiry_row *row, bool are_links)
+                        const struct survey_row *row, bool are_links)
 {
     struct term_map map;
 
@@ -85,21 +85,21 @@ static void put_entries(const struct node *node, struct buf *result,
 }
 
 static void report(struct node *node, struct request *request,
-                   const struct inquiry *inquiry)
+                   const struct survey *survey)
 {
     struct buf *result = result_begin(node);
-    struct inquiry_row row;
+    struct survey_row row;
     struct term_map map = term_map_begin(result);
 
     for (int links = 1; links >= 0; links--) {
         pair_key(&map, links == 1 ? "links" : "valid");
-        for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+        for (size_t position = 0; survey_next(survey, &position, &row);) {
             put_entries(node, result, &row, links == 1);
         }
         etf_put_nil(result);
     }
     pair_key(&map, "unchecked");
-    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
         if (term_elements(row.term).error != 0) {
             results_put_node(term_cons(result), row.name);
         }

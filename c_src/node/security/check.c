@@ -15,7 +15,7 @@ struct examined {
     const struct node *node;
     struct bytes authorities[AUTHORITIES_MAX]; /* of the certificates in use */
     size_t authority_count;
-    struct inquiry_row row;
+    struct survey_row row;
 };
 
 /* --- Rules ---------------------------------------------------------------- */
@@ -193,11 +193,11 @@ static const struct weakness {
 
 /* --- The report ----------------------------------------------------------- */
 
-static void collect_authorities(const struct inquiry *inquiry,
+static void collect_authorities(const struct survey *survey,
                                 struct examined *it)
 {
     for (size_t position = 0; it->authority_count < AUTHORITIES_MAX &&
-                              inquiry_next(inquiry, &position, &it->row);) {
+                              survey_next(survey, &position, &it->row);) {
         struct bytes authority = facts_text(it->row.term, "authority");
         bool is_new = authority.size > 0;
 
@@ -224,11 +224,11 @@ static void begin_finding(struct buf *result, const struct weakness *weakness)
 
 /* Returns whether a node has the weakness. */
 static bool put_finding(struct buf *result, const struct weakness *weakness,
-                        const struct inquiry *inquiry, struct examined *it)
+                        const struct survey *survey, struct examined *it)
 {
     bool is_found = false;
 
-    for (size_t position = 0; inquiry_next(inquiry, &position, &it->row);) {
+    for (size_t position = 0; survey_next(survey, &position, &it->row);) {
         if (weakness->applies != NULL
                 ? !weakness->applies(it)
                 : !facts_are(it->row.term, weakness->fact)) {
@@ -247,7 +247,7 @@ static bool put_finding(struct buf *result, const struct weakness *weakness,
 }
 
 static void report(struct node *node, struct request *request,
-                   const struct inquiry *inquiry)
+                   const struct survey *survey)
 {
     static const char *const verdicts[] = {"ok", "warning", "critical"};
     struct buf *result = result_begin(node);
@@ -255,11 +255,11 @@ static void report(struct node *node, struct request *request,
     enum severity worst = SEVERITY_INFO;
     struct term_map map;
 
-    collect_authorities(inquiry, &it);
+    collect_authorities(survey, &it);
     map = term_map_begin(result);
     pair_key(&map, "findings");
     for (size_t i = 0; i < sizeof(weaknesses) / sizeof(weaknesses[0]); i++) {
-        if (put_finding(result, &weaknesses[i], inquiry, &it) &&
+        if (put_finding(result, &weaknesses[i], survey, &it) &&
             weaknesses[i].severity > worst) {
             worst = weaknesses[i].severity;
         }

@@ -2,7 +2,6 @@
  * The facts of members; quorate_credentials.erl has those of workers.
  * security:credentials lists them. */
 #include "api/arguments.h"
-#include "api/results.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "io/tls.h"
@@ -135,7 +134,7 @@ bool facts_are_revoked(struct bytes facts, const struct revocations *revoked)
            revocations_have(revoked, &serial);
 }
 
-static bool has_cookie(const struct inquiry_row *row, struct bytes cookie)
+static bool has_cookie(const struct survey_row *row, struct bytes cookie)
 {
     char room[ID_TEXT_SIZE];
     struct bytes id = id_of(cookie, room);
@@ -147,8 +146,7 @@ static bool has_cookie(const struct inquiry_row *row, struct bytes cookie)
              bytes_equal(id, facts_text(row->term, "alternate_cookie"))));
 }
 
-bool facts_cookie_differs(const struct node *node,
-                          const struct inquiry_row *row)
+bool facts_cookie_differs(const struct node *node, const struct survey_row *row)
 {
     const struct cookies *cookies = secrets_cookies(node);
 
@@ -158,7 +156,7 @@ bool facts_cookie_differs(const struct node *node,
 
 /* --- security:credentials ------------------------------------------------- */
 
-static void put_row(struct buf *result, const struct inquiry_row *row)
+static void put_row(struct buf *result, const struct survey_row *row)
 {
     static const char *const texts[] = {"cookie", "alternate_cookie", "serial",
                                         "authority", "reload_error"};
@@ -190,13 +188,13 @@ static void put_row(struct buf *result, const struct inquiry_row *row)
 }
 
 static void list_credentials(struct node *node, struct request *request,
-                             const struct inquiry *inquiry)
+                             const struct survey *survey)
 {
     struct buf *result = result_begin(node);
-    struct inquiry_row row;
+    struct survey_row row;
 
     for (int members = 1; members >= 0; members--) {
-        for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+        for (size_t position = 0; survey_next(survey, &position, &row);) {
             if (row.is_member == (members == 1)) {
                 put_row(term_cons(result), &row);
             }

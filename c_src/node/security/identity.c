@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * security:verify_node_identity: each member describes its link to the node.
  * The node has proved what holds on all of these links. */
-#include "api/results.h"
 #include "base/err.h"
 #include "etf/build.h"
 #include "etf/match.h"
@@ -82,14 +81,14 @@ void proofs_put(const struct node *node, struct bytes name, struct buf *term)
 }
 
 /* Appends the list of links. Returns their number. */
-static size_t put_links(struct buf *result, const struct inquiry *inquiry,
+static size_t put_links(struct buf *result, const struct survey *survey,
                         uint64_t *ret_proofs)
 {
-    struct inquiry_row row;
+    struct survey_row row;
     size_t count = 0;
 
     *ret_proofs = UINT64_MAX;
-    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
         struct bytes link;
         uint64_t proofs;
 
@@ -105,7 +104,7 @@ static size_t put_links(struct buf *result, const struct inquiry *inquiry,
 }
 
 static void report(struct node *node, struct request *request,
-                   const struct inquiry *inquiry)
+                   const struct survey *survey)
 {
     static const char *const names[PROOFS] = {"cookie", "certificate", "host",
                                               "name"};
@@ -115,9 +114,8 @@ static void report(struct node *node, struct request *request,
 
     pair_optional_atom(&map, "node", request->api.node);
     pair_key(&map, "links");
-    if (put_links(result, inquiry, &proofs) == 0) {
-        results_put_error(result_begin(node), "not_connected");
-        request_finish(node, request);
+    if (put_links(result, survey, &proofs) == 0) {
+        request_refuse(node, request, "not_connected");
         return;
     }
     pair_key(&map, "proved");

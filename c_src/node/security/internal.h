@@ -5,11 +5,11 @@
 
 #include "etf/term.h"
 #include "node/calls/requests.h"
+#include "node/workers/surveys.h"
 #include "security/revocations.h"
 
 struct security_part {
-    struct list inquiries;
-    uint32_t inquiry_count;
+    size_t inquiry_count;
     uint32_t logged_sum; /* of the log's revocations, as last enforced */
     uint32_t logged_count;
     /* The last revocation that this member has proposed. */
@@ -23,25 +23,16 @@ struct security_part {
 
 /* --- inquiry.c ------------------------------------------------------------ */
 
-/* The answer of one node. */
-struct inquiry_row {
-    bool is_member;
-    struct bytes name;
-    struct bytes term; /* raw and untrusted; empty: no answer */
-};
-
-struct inquiry;
-
 struct inquiry_kind {
     const char *question;
     bool asks_members;
     bool asks_workers;
     /* Returns whether the answers so far are enough; may be NULL. */
     bool (*is_enough)(struct node *node, const struct request *request,
-                      const struct inquiry *inquiry);
+                      const struct survey *survey);
     /* Called once, unless the request has ended. */
     void (*done)(struct node *node, struct request *request,
-                 const struct inquiry *inquiry);
+                 const struct survey *survey);
 };
 
 /* Asks {Question, Argument}; the argument is a raw term, or empty. Fails the
@@ -49,14 +40,6 @@ struct inquiry_kind {
 void inquiry_start(struct node *node, struct request *request,
                    const struct inquiry_kind *kind, struct bytes argument);
 
-/* Iterates over the answers; `position` begins with 0. */
-bool inquiry_next(const struct inquiry *inquiry, size_t *position,
-                  struct inquiry_row *ret_row);
-/* Returns this member's Raft term at the start. */
-uint64_t inquiry_term(const struct inquiry *inquiry);
-
-void inquiries_tick(struct node *node);
-void inquiries_close(struct node *node);
 extern const struct member_message inquiry_messages[];
 
 /* --- facts.c -------------------------------------------------------------- */
@@ -76,7 +59,7 @@ bool facts_trust(struct bytes facts, struct bytes authority);
 bool facts_are_revoked(struct bytes facts, const struct revocations *revoked);
 /* Returns whether the node has no cookie that this member accepts from it. */
 bool facts_cookie_differs(const struct node *node,
-                          const struct inquiry_row *row);
+                          const struct survey_row *row);
 
 extern const struct handler facts_handlers[];
 

@@ -2,16 +2,10 @@
 #include "node/security/internal.h"
 #include "node/security/security.h"
 
-static void open_security(struct node *node)
-{
-    list_init(&node->security->inquiries);
-}
-
 static void tick(struct node *node)
 {
     revoke_enforce(node);
     security_tell_agents(node);
-    inquiries_tick(node);
 }
 
 const struct part security_part = {
@@ -22,7 +16,5 @@ const struct part security_part = {
                               proofs_handlers, certificates_handlers,
                               revoke_handlers, security_agent_handlers),
     .messages = inquiry_messages,
-    .open = open_security,
-    .close = inquiries_close,
     .tick = tick,
     .event = security_event};

@@ -18,7 +18,7 @@ enum { DISCONNECT_DELAY_MS = 1000 };
 /* --- The majority --------------------------------------------------------- */
 
 /* Returns whether a member could not link to this member again. */
-static bool is_shut_out(const struct node *node, const struct inquiry_row *row,
+static bool is_shut_out(const struct node *node, const struct survey_row *row,
                         const struct revocations *revoked)
 {
     const struct tls *tls = links_tls(node);
@@ -47,14 +47,14 @@ struct tally {
 
 /* `lost` gets the other voters as the elements of a list; it may be NULL. */
 static struct tally count_voters(const struct node *node,
-                                 const struct inquiry *inquiry,
+                                 const struct survey *survey,
                                  const struct revocations *revoked,
                                  struct buf *lost)
 {
     struct tally tally = {0};
-    struct inquiry_row row;
+    struct survey_row row;
 
-    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
         const struct member *member = members_by_name(&node->members, row.name);
         uint32_t roles =
             member == NULL || !row.is_member
@@ -88,10 +88,10 @@ static bool is_majority(const struct node *node, struct tally tally)
 
 /* Answers the request, unless a majority remains. */
 static bool refuses(struct node *node, struct request *request,
-                    const struct inquiry *inquiry,
+                    const struct survey *survey,
                     const struct revocations *revoked)
 {
-    struct tally tally = count_voters(node, inquiry, revoked, NULL);
+    struct tally tally = count_voters(node, survey, revoked, NULL);
     struct buf *result;
 
     if (is_majority(node, tally)) {
@@ -102,9 +102,8 @@ static bool refuses(struct node *node, struct request *request,
         return true;
     }
     result = result_begin(node);
-    TERM_PUT_TUPLE(result, OF_ATOM("error"),
-                   OF_TUPLE(OF_ATOM("would_lose_majority"), OF_NEXT));
-    (void)count_voters(node, inquiry, revoked, result);
+    results_begin_error(result, "would_lose_majority");
+    (void)count_voters(node, survey, revoked, result);
     etf_put_nil(result);
     request_finish(node, request);
     return true;
@@ -139,32 +138,21 @@ static int plan(const struct node *node, const struct request *request,
 
 /* A frozen member must not delay a revocation. */
 static bool keeps_majority(struct node *node, const struct request *request,
-                           const struct inquiry *inquiry)
+                           const struct survey *survey)
 {
     struct revocations next;
     struct buf entries;
     uint64_t time_s;
     bool keeps = plan(node, request, &entries, &next, &time_s) == 0 &&
-                 is_majority(node, count_voters(node, inquiry, &next, NULL));
+                 is_majority(node, count_voters(node, survey, &next, NULL));
 
     revocations_close(&next);
     buf_close(&entries);
     return keeps;
 }
 
-static void revoked(struct node *node, struct request *request,
-                    const struct command_result *result)
-{
-    if (result->rv != 0) {
-        request_fail(node, request, result->rv);
-        return;
-    }
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
-}
-
 static void propose(struct node *node, struct request *request,
-                    const struct inquiry *inquiry)
+                    const struct survey *survey)
 {
     struct security_part *part = node->security;
     struct revocations next;
@@ -174,7 +162,7 @@ static void propose(struct node *node, struct request *request,
 
     /* Two revocations may each leave a majority, and none together. */
     if (!consensus_is_leader(node) ||
-        inquiry_term(inquiry) != consensus_term(node) ||
+        survey_term(survey) != consensus_term(node) ||
         (part->proposed_term == consensus_term(node) &&
          part->proposed_index > node->machine.applied_index)) {
         request_again(node, request);
@@ -183,13 +171,13 @@ static void propose(struct node *node, struct request *request,
     rv = plan(node, request, &entries, &next, &time_s);
     if (rv != 0) {
         request_fail(node, request, rv);
-    } else if (!refuses(node, request, inquiry, &next)) {
+    } else if (!refuses(node, request, survey, &next)) {
         request_propose(
             node, request,
             &(struct command){.type = COMMAND_REVOKE,
                               .revocation = {.time_s = time_s,
                                              .entries = buf_bytes(&entries)}},
-            revoked);
+            request_acknowledge);
         part->proposed_term = consensus_term(node);
         part->proposed_index = consensus_settle(node);
     }
@@ -255,15 +243,15 @@ void revoke_plan_disconnect(struct node *node, struct buf *term)
 }
 
 static void report_cuts(struct node *node, struct request *request,
-                        const struct inquiry *inquiry)
+                        const struct survey *survey)
 {
     struct buf *result = result_begin(node);
-    struct inquiry_row row;
+    struct survey_row row;
     uint64_t total = 0;
     struct term_map map = term_map_begin(result);
 
     pair_key(&map, "unchecked");
-    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
         uint64_t count;
 
         if (row.term.size > 0 && TERM_MATCH(row.term, AS_U64(&count)) == 0) {
@@ -278,14 +266,14 @@ static void report_cuts(struct node *node, struct request *request,
 }
 
 static void disconnect(struct node *node, struct request *request,
-                       const struct inquiry *inquiry)
+                       const struct survey *survey)
 {
     static const struct inquiry_kind kind = {.question = "disconnect",
                                              .asks_members = true,
                                              .asks_workers = true,
                                              .done = report_cuts};
 
-    if (!refuses(node, request, inquiry, trust_revoked(node))) {
+    if (!refuses(node, request, survey, trust_revoked(node))) {
         inquiry_start(node, request, &kind, bytes_of(NULL, 0));
     }
 }

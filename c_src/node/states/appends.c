@@ -11,7 +11,6 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/build.h"
 #include "node/journal/recorder.h"
 #include "node/states/internal.h"
 #include "state/message.h"
@@ -124,8 +123,7 @@ static void written(struct node *node, struct request *request,
         etf_put_u64(result, request->crc);
         etf_put_u64(result, sandbox == NULL ? 0 : sandbox->replica_count);
     } else if (done->rv == ERR_REFUSED) {
-        TERM_PUT_TUPLE(result, OF_ATOM("error"),
-                       OF_TUPLE(OF_ATOM("behind"), OF_NEXT));
+        results_begin_error(result, "behind");
     } else {
         states_fail_write(node, request, done);
         return;
@@ -160,8 +158,7 @@ static void write_chain(struct node *node, struct request *request)
 
     if (stored_read_base(api->meta, &write.base) != 0 || !api->has_seq ||
         (write.base.seq == 0 && !chain_is(api->state))) {
-        results_put_badarg_atom(result_begin(node), "base");
-        request_finish(node, request);
+        request_badarg(node, request, "base");
         return;
     }
     if (!request->has_crc || write.base.seq != 0) {

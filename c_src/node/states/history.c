@@ -11,13 +11,6 @@
 #include "registry/options.h"
 #include "state/timers.h"
 
-static void fail_badarg(struct node *node, struct request *request,
-                        const char *what)
-{
-    results_put_badarg_atom(result_begin(node), what);
-    request_finish(node, request);
-}
-
 void states_read_history(struct node *node, struct request *request)
 {
     const struct api_request *api = &request->api;
@@ -26,11 +19,11 @@ void states_read_history(struct node *node, struct request *request)
     struct chain_at at = {.by = CHAIN_PREVIOUS};
 
     if (api->meta.size > 0 && stored_read_at(api->meta, &at) != 0) {
-        fail_badarg(node, request, "at");
+        request_badarg(node, request, "at");
     } else if (sandbox != NULL && !sandbox->has_app &&
                !options_have_history(sandbox->options) &&
                (at.by != CHAIN_LATEST || api->type != API_STATE_AT)) {
-        fail_badarg(node, request, "no_history");
+        request_badarg(node, request, "no_history");
     } else {
         states_recover(node, request);
     }

@@ -180,9 +180,8 @@ static bool is_overtaken(const struct node *node, const struct request *request,
  * of the chain recognizes it by its number, if the caller knows that. */
 static void answer_overtaken(struct node *node, struct request *request)
 {
-    results_put_error(result_begin(node),
-                      request->api.has_seq ? "not_owner" : "timeout");
-    request_finish(node, request);
+    request_refuse(node, request,
+                   request->api.has_seq ? "not_owner" : "timeout");
 }
 
 static void completed(struct node *node, const struct state_completion *done)
@@ -445,9 +444,7 @@ void states_write(struct node *node, struct request *request,
     if (sandbox->is_chained != api->is_chain) {
         /* A plain write would drop the history and the timers. A chain may come
          * before this member has applied the change of the options. */
-        results_put_error(result_begin(node),
-                          api->is_chain ? "busy" : "not_owner");
-        request_finish(node, request);
+        request_refuse(node, request, api->is_chain ? "busy" : "not_owner");
         return;
     }
     write->type = STATE_WRITE;

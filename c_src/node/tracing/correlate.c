@@ -27,82 +27,78 @@ enum {
 
 enum step { STEP_WORKERS, STEP_ID, STEP_TRACES };
 
-struct asked {
-    uint64_t member;
-    bool is_open;    /* no answer in this step yet */
-    bool is_missing; /* not asked again */
-};
-
+/* Owned by the survey of its current step. */
 struct search {
-    struct list link;
     uint64_t request; /* its number; it may end first */
     enum step step;
-    uint64_t number; /* of this step's messages */
     uint64_t step_ms;
-    uint64_t deadline_ms;
-    uint64_t asked_us; /* wall clock */
-    size_t asked_count;
-    struct asked asked[MEMBERS_MAX];
+    uint64_t asked_us;             /* wall clock */
+    uint64_t missing[MEMBERS_MAX]; /* ids of members; not asked again */
+    size_t missing_count;
     uint8_t id[REGISTRY_ID_SIZE_MAX];
     struct spans_query query;
     struct span_collection collection;
 };
 
-static void free_search(struct node *node, struct search *search)
+static void discard(void *user)
 {
-    list_remove(&search->link);
-    node->tracing->search_count--;
+    struct search *search = user;
+
     collection_close(&search->collection);
     mem_free(search);
 }
 
-static void finish(struct node *node, struct search *search)
+static void finish(struct node *node, struct search *search, int rv)
 {
     struct request *request = requests_find(node, search->request);
 
-    if (request != NULL) {
-        struct buf *result = result_begin(node);
-
-        results_put_ok_tuple(result, 2);
-        collection_put(&search->collection, result);
+    if (request != NULL && rv != 0) {
+        request_fail(node, request, rv);
+    } else if (request != NULL) {
+        collection_put(&search->collection,
+                       term_tagged(result_begin(node), "ok"));
         request_finish(node, request);
     }
-    free_search(node, search);
+    node->tracing->search_count--;
+    discard(search);
 }
 
 /* --- Members -------------------------------------------------------------- */
 
-/* {Number, Id, [TraceId]} */
-static void put_find(const struct search *search, struct buf *body)
+/* Takes an answer that correlate_receive_found() has checked. */
+static void member_answered(struct node *node, void *user, struct bytes name,
+                            struct bytes answer)
 {
-    TERM_PUT_TUPLE(body, OF_U64(search->number), OF_BINARY(search->query.id),
-                   OF_NEXT);
-    etf_put_list(body, (uint32_t)search->query.trace_count);
-    for (size_t i = 0; i < search->query.trace_count; i++) {
-        const struct trace_text trace = trace_id_text(search->query.traces[i]);
+    const struct member *member = members_by_name(&node->members, name);
+    struct search *search = user;
 
-        etf_put_string_binary(body, trace.text);
+    if (answer.size == 0) {
+        collection_add_missing(&search->collection, name);
+        if (member != NULL && search->missing_count < MEMBERS_MAX) {
+            search->missing[search->missing_count++] = member->id;
+        }
+        return;
     }
-    etf_put_nil(body);
-}
-
-static void give_up(const struct node *node, struct search *search,
-                    struct asked *asked)
-{
-    const struct member *member = members_by_id(&node->members, asked->member);
-
-    asked->is_open = false;
-    asked->is_missing = true;
-    if (member != NULL) {
-        collection_add_missing(&search->collection, member->name);
+    collection_add_clock(&search->collection, name,
+                         term_u64(term_at(answer, 1)), search->asked_us,
+                         sys_wall_us());
+    if (collection_add_list(&search->collection, term_at(answer, 2)) != 0 ||
+        !term_is(term_at(answer, 3), "true")) {
+        search->collection.is_truncated = true;
     }
 }
 
-static struct link *reachable(const struct node *node, uint64_t id)
+static struct link *link_to(const struct node *node,
+                            const struct member *member, void *user)
 {
-    const struct member *member = members_by_id(&node->members, id);
+    const struct search *search = user;
 
-    return member != NULL && partitions_reaches(node, member)
+    for (size_t i = 0; i < search->missing_count; i++) {
+        if (search->missing[i] == member->id) {
+            return NULL;
+        }
+    }
+    return member->is_expected && partitions_reaches(node, member)
                ? tracing_link(node, member)
                : NULL;
 }
@@ -122,82 +118,79 @@ static void add_own(struct node *node, struct search *search)
     buf_close(&found);
 }
 
+static const struct survey_members members = {"find_spans", link_to};
+
+static void advance(struct node *node, void *user);
+
+/* Asks {Number, Id, [TraceId]}. */
 static void ask_members(struct node *node, struct search *search,
                         enum step step)
 {
-    struct buf body;
+    struct survey_config survey = {.omits_workers = true,
+                                   .members = &members,
+                                   .deadline_ms =
+                                       node->now_ms + search->step_ms,
+                                   .answered = member_answered,
+                                   .done = advance,
+                                   .discard = discard,
+                                   .user = search};
+    struct buf traces;
+    int rv;
 
     search->step = step;
-    search->number = rng_next(&node->rng) >> 1;
-    search->deadline_ms = node->now_ms + search->step_ms;
     add_own(node, search);
     search->asked_us = sys_wall_us();
-    buf_init(&body, FIND_SIZE_MAX);
-    put_find(search, &body);
-    for (size_t i = 0; i < search->asked_count; i++) {
-        struct asked *asked = &search->asked[i];
-        struct link *link =
-            asked->is_missing ? NULL : reachable(node, asked->member);
+    buf_init(&traces, FIND_SIZE_MAX);
+    etf_put_list(&traces, (uint32_t)search->query.trace_count);
+    for (size_t i = 0; i < search->query.trace_count; i++) {
+        const struct trace_text trace = trace_id_text(search->query.traces[i]);
 
-        asked->is_open =
-            link != NULL && buf_error(&body) == 0 &&
-            links_send(node, link, "find_spans",
-                       &(struct chunks_message){.body = buf_bytes(&body)}) == 0;
-        if (!asked->is_open) {
-            give_up(node, search, asked);
-        }
+        etf_put_string_binary(&traces, trace.text);
     }
-    buf_close(&body);
+    etf_put_nil(&traces);
+    survey.member_question = (struct term_value)OF_TUPLE(
+        OF_BINARY(search->query.id), OF_RAW(buf_bytes(&traces)));
+    rv = buf_error(&traces);
+    rv = rv == 0 ? surveys_start(node, &survey) : rv;
+    buf_close(&traces);
+    if (rv != 0) {
+        finish(node, search, rv);
+    }
 }
 
-static bool waits(const struct search *search)
+/* Takes the next step. */
+static void advance(struct node *node, void *user)
 {
-    for (size_t i = 0; i < search->asked_count; i++) {
-        if (search->asked[i].is_open) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Takes the next steps, as far as nobody has to be waited for. */
-static void advance(struct node *node, struct search *search)
-{
+    struct search *search = user;
     struct spans_query *query = &search->query;
 
-    if (search->step == STEP_ID && !waits(search) &&
+    if (search->step == STEP_ID &&
         !trace_id_is_set(spans_trace_of(query->id))) {
         query->trace_count = collection_traces(&search->collection,
                                                query->traces, SPANS_TRACES_MAX);
-        if (query->trace_count > 0) {
-            ask_members(node, search, STEP_TRACES);
-        }
     }
-    if (!waits(search)) {
-        finish(node, search);
+    if (search->step == STEP_WORKERS) {
+        ask_members(node, search, STEP_ID);
+    } else if (search->step == STEP_ID && query->trace_count > 0) {
+        ask_members(node, search, STEP_TRACES);
+    } else {
+        finish(node, search, 0);
     }
 }
 
-static int read_find(struct bytes body, uint64_t *ret_number,
-                     struct spans_query *query)
+static int read_traces(struct bytes raw, void *arg)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    struct bytes text;
-    bool has_more = false;
-    int rv = etf_read_tuple_of(&reader, 3);
+    struct term_iterator ids = term_elements(raw);
+    struct spans_query *query = arg;
 
-    rv = rv == 0 ? etf_read_u64(&reader, ret_number) : rv;
-    rv = rv == 0 ? etf_read_binary(&reader, &query->id) : rv;
-    rv = rv == 0 ? etf_list_begin(&reader, &list) : rv;
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+    while (term_next(&ids)) {
         if (query->trace_count == SPANS_TRACES_MAX ||
-            etf_read_binary(&list.element, &text) != 0 ||
-            !trace_id_read(text, &query->traces[query->trace_count++])) {
-            rv = ERR_MALFORMED;
+            !trace_id_read(term_binary(ids.value),
+                           &query->traces[query->trace_count++])) {
+            return ERR_MALFORMED;
         }
     }
-    return rv;
+    return ids.error;
 }
 
 /* Answers {Number, Clock, [Span], IsComplete}. */
@@ -210,7 +203,8 @@ int correlate_receive_find(struct node *node, struct link *link,
     bool is_complete;
 
     (void)shared;
-    if (read_find(body, &number, &query) != 0) {
+    if (TERM_MATCH_TUPLE(body, AS_U64(&number), AS_BINARY(&query.id),
+                         AS_CALL(read_traces, &query)) != 0) {
         return ERR_MALFORMED;
     }
     buf_init(&found, FOUND_SIZE_MAX);
@@ -219,65 +213,27 @@ int correlate_receive_find(struct node *node, struct link *link,
     etf_put_u64(&found, sys_wall_us());
     is_complete = spans_put_found(node, &query, &found);
     etf_put_bool(&found, is_complete);
-    if (buf_error(&found) != 0 ||
-        links_send(node, link, "found_spans",
-                   &(struct chunks_message){.body = buf_bytes(&found)}) != 0) {
-        node->counters.dropped_messages++;
-    }
+    links_tell(node, link, "found_spans", &found);
     buf_close(&found);
     return 0;
-}
-
-static struct asked *find_asked(const struct node *node, uint64_t number,
-                                uint64_t member, struct search **ret_search)
-{
-    LIST_FOREACH (item, &node->tracing->searches) {
-        struct search *search = LIST_ENTRY(item, struct search, link);
-
-        for (size_t i = 0; search->number == number && i < search->asked_count;
-             i++) {
-            if (search->asked[i].is_open && search->asked[i].member == member) {
-                *ret_search = search;
-                return &search->asked[i];
-            }
-        }
-    }
-    return NULL;
 }
 
 int correlate_receive_found(struct node *node, struct link *link,
                             struct bytes body, struct blob *shared)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    struct search *search = NULL;
-    struct asked *asked;
-    struct bytes spans;
     uint64_t number;
     uint64_t clock_us;
     bool is_complete;
-    int rv =
-        body.size > FOUND_SIZE_MAX ? ERR_LIMIT : etf_read_tuple_of(&reader, 4);
+    int rv = body.size > FOUND_SIZE_MAX
+                 ? ERR_LIMIT
+                 : TERM_MATCH_TUPLE(body, AS_U64(&number), AS_U64(&clock_us),
+                                    AS_ANY, AS_BOOL(&is_complete));
 
     (void)shared;
-    rv = rv == 0 ? etf_read_u64(&reader, &number) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &clock_us) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &spans) : rv;
-    rv = rv == 0 ? etf_read_bool(&reader, &is_complete) : rv;
-    if (rv != 0) {
-        return rv;
+    if (rv == 0) {
+        surveys_member_answer(node, &members, link, number, body);
     }
-    asked = find_asked(node, number, link->member->id, &search);
-    if (asked == NULL) {
-        return 0;
-    }
-    asked->is_open = false;
-    collection_add_clock(&search->collection, link->member->name, clock_us,
-                         search->asked_us, sys_wall_us());
-    if (collection_add_list(&search->collection, spans) != 0 || !is_complete) {
-        search->collection.is_truncated = true;
-    }
-    advance(node, search);
-    return 0;
+    return rv;
 }
 
 /* --- Workers -------------------------------------------------------------- */
@@ -297,31 +253,15 @@ static void worker_answered(struct node *node, void *user, struct bytes worker,
     }
 }
 
-static void workers_answered(struct node *node, void *user)
-{
-    struct search *search = (struct search *)user;
-
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-
-        if (member != node->self && member->is_expected) {
-            search->asked[search->asked_count++].member = member->id;
-        }
-    }
-    ask_members(node, search, STEP_ID);
-    advance(node, search);
-}
-
 void correlate_start(struct node *node, struct request *request)
 {
-    static const char question[] = "w\014report_spans";
     struct search *search = node->tracing->search_count < SEARCHES_MAX
                                 ? mem_alloc(sizeof(*search))
                                 : NULL;
-    struct survey_config survey = {.question =
-                                       bytes_of(question, sizeof(question) - 1),
+    struct survey_config survey = {.question = OF_ATOM("report_spans"),
                                    .answered = worker_answered,
-                                   .done = workers_answered,
+                                   .done = advance,
+                                   .discard = discard,
                                    .user = search};
     uint8_t *id;
     int rv;
@@ -336,46 +276,10 @@ void correlate_start(struct node *node, struct request *request)
     search->step_ms = request->api.timeout_ms / STEPS_IN_TIMEOUT;
     search->asked_us = sys_wall_us();
     collection_init(&search->collection, rng_next(&node->rng));
-    list_append(&node->tracing->searches, &search->link);
     node->tracing->search_count++;
     survey.deadline_ms = node->now_ms + search->step_ms;
     rv = surveys_start(node, &survey);
     if (rv != 0) {
-        free_search(node, search);
-        request_fail(node, request, rv);
-    }
-}
-
-void correlate_tick(struct node *node)
-{
-    struct list *searches = &node->tracing->searches;
-    struct list *next;
-
-    for (struct list *item = searches->next; item != searches; item = next) {
-        struct search *search = LIST_ENTRY(item, struct search, link);
-
-        next = item->next;
-        if (search->step == STEP_WORKERS) {
-            continue;
-        }
-        for (size_t i = 0; i < search->asked_count; i++) {
-            struct asked *asked = &search->asked[i];
-
-            if (asked->is_open && (node->now_ms >= search->deadline_ms ||
-                                   reachable(node, asked->member) == NULL)) {
-                give_up(node, search, asked);
-            }
-        }
-        advance(node, search);
-    }
-}
-
-/* Their surveys are discarded afterwards, without a callback. */
-void correlate_close(struct node *node)
-{
-    struct list *first;
-
-    while ((first = list_take_first(&node->tracing->searches)) != NULL) {
-        free_search(node, LIST_ENTRY(first, struct search, link));
+        finish(node, search, rv);
     }
 }

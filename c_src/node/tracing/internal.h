@@ -42,8 +42,7 @@ struct exporter {
 };
 
 struct tracing {
-    struct list searches; /* correlate.c */
-    size_t search_count;
+    size_t search_count;    /* correlate.c */
     struct span_cursor own; /* for this member's subscribers */
     uint64_t follow_due_ms;
     struct follower followers[MEMBERS_MAX];
@@ -58,8 +57,6 @@ struct link *tracing_link(const struct node *node, const struct member *member);
 
 /* correlate.c */
 void correlate_start(struct node *node, struct request *request);
-void correlate_tick(struct node *node);
-void correlate_close(struct node *node);
 int correlate_receive_find(struct node *node, struct link *link,
                            struct bytes body, struct blob *shared) MUST_USE;
 int correlate_receive_found(struct node *node, struct link *link,

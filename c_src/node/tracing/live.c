@@ -155,10 +155,8 @@ static void send_new(struct node *node, struct follower *follower)
         etf_put_raw(term_list_add(&spans), span_slot_term(slot));
     }
     term_list_end(&spans);
-    if (spans.count > 0 && buf_error(&body) == 0) {
-        node->counters.dropped_messages +=
-            links_send(node, link, "new_spans",
-                       &(struct chunks_message){.body = buf_bytes(&body)}) != 0;
+    if (spans.count > 0) {
+        links_tell(node, link, "new_spans", &body);
     }
     buf_close(&body);
 }

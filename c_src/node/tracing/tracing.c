@@ -111,14 +111,8 @@ static const struct member_message messages[] = {
     {.kind = NULL},
 };
 
-static void open_tracing(struct node *node)
-{
-    list_init(&node->tracing->searches);
-}
-
 static void close_tracing(struct node *node)
 {
-    correlate_close(node);
     export_close(node);
 }
 
@@ -130,7 +124,6 @@ static void set_cluster(struct node *node)
 static void tick(struct node *node)
 {
     set_cluster(node);
-    correlate_tick(node);
     live_tick(node);
     export_tick(node);
 }
@@ -149,7 +142,6 @@ const struct part tracing_part = {.name = "tracing",
                                   .handlers = PART_HANDLERS(handlers),
                                   .messages = messages,
                                   .metrics = export_metrics,
-                                  .open = open_tracing,
                                   .close = close_tracing,
                                   .tick = tick,
                                   .event = on_event};

@@ -160,20 +160,6 @@ void violations_receive_report(struct node *node, struct link *link,
 
 /* --- Among members -------------------------------------------------------- */
 
-static void send_rows(struct node *node, const struct member *member,
-                      const struct buf *rows)
-{
-    struct link *link =
-        member == node->self ? NULL : links_member(node, member->id);
-
-    if (link != NULL &&
-        (buf_error(rows) != 0 ||
-         links_send(node, link, "violations",
-                    &(struct chunks_message){.body = buf_bytes(rows)}) != 0)) {
-        node->counters.dropped_messages++;
-    }
-}
-
 static void tick(struct node *node)
 {
     struct violation_table *table = &node->violations->table;
@@ -189,9 +175,7 @@ static void tick(struct node *node)
         put_row(term_list_add(&list), row);
     }
     term_list_end(&list);
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        send_rows(node, members_at(&node->members, i), &rows);
-    }
+    links_tell_members(node, "violations", &rows);
     buf_close(&rows);
 }
 
@@ -207,7 +191,7 @@ static void member_up(struct node *node, struct member *member)
     etf_put_list(&rows, (uint32_t)table->count);
     violation_table_each(table, bytes_of(NULL, 0), put_row, &rows);
     etf_put_nil(&rows);
-    send_rows(node, member, &rows);
+    links_tell(node, links_member(node, member->id), "violations", &rows);
     buf_close(&rows);
 }
 

@@ -160,9 +160,7 @@ static bool is_over(struct node *node, const struct worker *worker,
 static void refuse(struct node *node, struct link *link, struct bytes pid,
                    const char *why)
 {
-    struct buf *body = result_begin(node);
-
-    etf_put_atom(body, why);
+    etf_put_atom(result_begin(node), why);
     links_send_pid(node, link, pid, "refused");
 }
 

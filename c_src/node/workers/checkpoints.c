@@ -2,68 +2,43 @@
  * What a member has to do with checkpoints, which workers take: checkpoint_now,
  * the checkpoints before the majority ends, and the problems that the health
  * checks report. */
-#include "api/results.h"
 #include "base/err.h"
-#include "base/mem.h"
-#include "etf/build.h"
 #include "etf/match.h"
 #include "node/workers/internal.h"
 
 enum {
-    QUESTION_SIZE_MAX = REGISTRY_ID_SIZE_MAX + REGISTRY_NODE_SIZE_MAX + 128,
     /* How long a missing final checkpoint is reported. */
     MISSING_S = 3600,
 };
 
 /* --- checkpoint_now ------------------------------------------------------- */
 
-/* `user` is the number of the request, which may be gone. */
-static void checkpoint_answered(struct node *node, void *user,
-                                struct bytes worker, struct bytes answer)
+static void pass_answer(struct node *node, struct request *request,
+                        const struct survey *survey)
 {
-    struct request *request = requests_find(node, *(const uint64_t *)user);
+    struct survey_row row;
+    size_t position = 0;
 
-    (void)worker;
-    if (request != NULL && answer.size == 0) {
-        request_fail(node, request, ERR_TIMEOUT);
-    } else if (request != NULL) {
-        etf_put_raw(result_begin(node), answer);
+    if (survey_next(survey, &position, &row) && row.term.size > 0) {
+        etf_put_raw(result_begin(node), row.term);
         request_finish(node, request);
+    } else {
+        request_fail(node, request, ERR_TIMEOUT);
     }
-}
-
-static void checkpoint_done(struct node *node, void *user)
-{
-    (void)node;
-    mem_free(user);
 }
 
 static void ask_owner(struct node *node, struct request *request,
                       const struct sandbox *sandbox)
 {
-    uint64_t *number = mem_copy(&request->number, sizeof(*number));
-    struct buf question;
-    int rv;
+    const struct survey_config survey = {
+        .question =
+            OF_TUPLE(OF_ATOM("checkpoint"), OF_BINARY(sandbox->id),
+                     OF_U64(sandbox->epoch), OF_U64(request->api.timeout_ms)),
+        .worker = sandbox->worker,
+        .deadline_ms = request->deadline.key,
+        .report = pass_answer};
 
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("checkpoint"), OF_BINARY(sandbox->id),
-                   OF_U64(sandbox->epoch), OF_U64(request->api.timeout_ms));
-    rv = number == NULL ? ERR_NOMEM : buf_error(&question);
-    if (rv == 0) {
-        rv = surveys_start(
-            node, &(struct survey_config){.worker = sandbox->worker,
-                                          .question = buf_bytes(&question),
-                                          .deadline_ms = request->deadline.key,
-                                          .answered = checkpoint_answered,
-                                          .done = checkpoint_done,
-                                          .discard = mem_free,
-                                          .user = number});
-    }
-    buf_close(&question);
-    if (rv != 0) {
-        mem_free(number);
-        request_fail(node, request, rv);
-    }
+    surveys_answer(node, request, &survey);
 }
 
 static void checkpoint_at_read(struct node *node, struct request *request)
@@ -74,8 +49,7 @@ static void checkpoint_at_read(struct node *node, struct request *request)
     if (sandbox == NULL) {
         request_fail(node, request, ERR_NOT_FOUND);
     } else if (sandbox->status == SANDBOX_SLEEPING) {
-        results_put_ok(result_begin(node)); /* it has saved everything */
-        request_finish(node, request);
+        request_ok(node, request); /* it has saved everything */
     } else if (sandbox->status != SANDBOX_RUNNING) {
         request_fail(node, request, ERR_BUSY);
     } else {
@@ -95,12 +69,11 @@ const struct handler checkpoints_handlers[] = {
 static void save_answered(struct node *node, void *user, struct bytes worker,
                           struct bytes answer)
 {
-    uint64_t failed;
+    uint64_t failed = term_u64(answer);
 
     (void)node;
     (void)user;
-    if (answer.size > 0 && TERM_MATCH(answer, AS_U64(&failed)) == 0 &&
-        failed > 0) {
+    if (failed > 0) {
         log_line(LOG_ERROR, "final_checkpoints_failed",
                  "worker=%.*s sandboxes=%llu why=\"they lose their changes "
                  "since the last checkpoint if the majority ends; the log of "
@@ -119,24 +92,20 @@ bool workers_have_saved(struct node *node, uint64_t deadline_ms)
 {
     uint64_t left_ms =
         deadline_ms > node->now_ms ? deadline_ms - node->now_ms : 0;
-    struct buf question;
+    const struct survey_config survey = {
+        .question = OF_TUPLE(OF_ATOM("save"), OF_ATOM_BYTES(node->self->name),
+                             OF_U64(left_ms)),
+        .deadline_ms = deadline_ms,
+        .answered = save_answered,
+        .done = save_done};
 
     if (node->workers->saving != SAVING_NOT_BEGUN || left_ms == 0) {
         return node->workers->saving == SAVING_DONE || left_ms == 0;
     }
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("save"), OF_ATOM_BYTES(node->self->name),
-                   OF_U64(left_ms));
     node->workers->saving = SAVING_BEGUN;
-    if (buf_error(&question) != 0 ||
-        surveys_start(
-            node, &(struct survey_config){.question = buf_bytes(&question),
-                                          .deadline_ms = node->now_ms + left_ms,
-                                          .answered = save_answered,
-                                          .done = save_done}) != 0) {
+    if (surveys_start(node, &survey) != 0) {
         node->workers->saving = SAVING_DONE;
     }
-    buf_close(&question);
     return node->workers->saving == SAVING_DONE;
 }
 

@@ -15,11 +15,6 @@ enum {
     COPY_SEQ = 1, /* a copy is written once */
 };
 
-static void fail_as_told(struct node *node, struct request *request, int rv)
-{
-    request_fail(node, request, rv == ERR_STALE_REQUEST ? ERR_TIMEOUT : rv);
-}
-
 /* Fills in an operation on the state of a copy. `key` is a buffer of the
  * caller, needed until states_start() returns. */
 static void fill(struct state_request *state, const struct request *request,
@@ -75,7 +70,7 @@ static void conflicts_kept(struct node *node, struct request *request,
     copy =
         rv == 0 ? registry_copy(&node->machine.registry, result->epoch) : NULL;
     if (copy == NULL) {
-        fail_as_told(node, request, rv != 0 ? rv : ERR_NOT_FOUND);
+        request_fail(node, request, rv != 0 ? rv : ERR_NOT_FOUND);
         return;
     }
     conflicts_write(node, request, copy, &write);
@@ -139,7 +134,7 @@ static void conflicts_changed(struct node *node, struct request *request,
     if (result->rv == ERR_STALE_EPOCH && sandbox != NULL) {
         results_put_stale_epoch(result_begin(node), sandbox->epoch);
     } else if (result->rv != 0) {
-        fail_as_told(node, request, result->rv);
+        request_fail(node, request, result->rv);
         return;
     } else if (request->api.type != API_RESTORE_COPY) {
         results_put_ok(result_begin(node));
@@ -226,8 +221,7 @@ static void conflicts_look(struct node *node, struct request *request)
         }
     }
     conflicts_ask_agents(node, api->id);
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
+    request_ok(node, request);
 }
 
 /* --- Events and ticks ----------------------------------------------------- */

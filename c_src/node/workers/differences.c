@@ -2,116 +2,44 @@
  * resolve_registry_conflicts: each worker compares what it runs with the
  * registry, and resolves the differences (quorate_registry_check). This member
  * joins their lists. */
-#include "api/results.h"
-#include "base/err.h"
-#include "base/mem.h"
 #include "etf/build.h"
+#include "etf/term.h"
 #include "node/workers/internal.h"
 
-enum {
-    ROWS_SIZE_MAX = 16 * 1024 * 1024, /* bytes */
-    QUESTION_SIZE_MAX = 64,
-    /* Of the caller's time, this part is left for the answer. */
-    RESERVE_SHARE = 10,
-};
+/* Of the caller's time, this part is left for the answer. */
+enum { RESERVE_SHARE = 10 };
 
-struct differences {
-    uint64_t request; /* its number; it may be gone */
-    uint32_t count;
-    struct buf rows;
-};
-
-static void add_unchecked(struct differences *all, struct bytes worker)
+static void report(struct node *node, struct request *request,
+                   const struct survey *survey)
 {
-    struct term_map map = term_map_begin(&all->rows);
+    struct term_list all =
+        term_list_begin(term_tagged(result_begin(node), "ok"));
+    struct survey_row row;
 
-    pair_atom(&map, "kind", "unchecked");
-    pair_atom_bytes(&map, "worker", worker);
-    all->count++;
-}
+    for (size_t position = 0; survey_next(survey, &position, &row);) {
+        TERM_FOREACH (difference, row.term) {
+            etf_put_raw(term_list_add(&all), difference);
+        }
+        if (!term_is_list(row.term)) {
+            struct term_map map = term_map_begin(term_list_add(&all));
 
-static void answered(struct node *node, void *user, struct bytes worker,
-                     struct bytes answer)
-{
-    struct differences *all = user;
-    struct etf_reader reader = etf_reader_of(answer);
-    struct etf_list list;
-    struct bytes row;
-    bool more = false;
-    int rv = answer.size == 0 ? ERR_TIMEOUT : etf_list_begin(&reader, &list);
-
-    (void)node;
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
-        rv = etf_read_raw(&list.element, &row);
-        if (rv == 0) {
-            etf_put_raw(&all->rows, row);
-            all->count++;
+            pair_atom(&map, "kind", "unchecked");
+            pair_atom_bytes(&map, "worker", row.name);
         }
     }
-    if (rv != 0) {
-        add_unchecked(all, worker);
-    }
-}
-
-static void discard(void *user)
-{
-    struct differences *all = user;
-
-    buf_close(&all->rows);
-    mem_free(all);
-}
-
-static void done(struct node *node, void *user)
-{
-    const struct differences *all = user;
-    struct request *request = requests_find(node, all->request);
-
-    if (request != NULL && buf_error(&all->rows) != 0) {
-        request_fail(node, request, buf_error(&all->rows));
-    } else if (request != NULL) {
-        struct buf *result = result_begin(node);
-
-        results_put_ok_tuple(result, 2);
-        etf_put_list(result, all->count);
-        buf_put_bytes(result, buf_bytes(&all->rows));
-        etf_put_nil(result);
-        request_finish(node, request);
-    }
-    discard(user);
+    term_list_end(&all);
+    request_finish(node, request);
 }
 
 static void differences_at_read(struct node *node, struct request *request)
 {
-    uint64_t deadline_ms =
-        request->deadline.key - request->api.timeout_ms / RESERVE_SHARE;
-    struct differences *all = mem_alloc(sizeof(*all));
-    struct buf question;
-    int rv;
+    uint32_t timeout_ms = request->api.timeout_ms;
+    const struct survey_config survey = {
+        .question = OF_TUPLE(OF_ATOM("compare"), OF_U64(timeout_ms)),
+        .deadline_ms = request->deadline.key - timeout_ms / RESERVE_SHARE,
+        .report = report};
 
-    if (all == NULL) {
-        request_fail(node, request, ERR_NOMEM);
-        return;
-    }
-    *all = (struct differences){.request = request->number};
-    buf_init(&all->rows, ROWS_SIZE_MAX);
-    buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("compare"),
-                   OF_U64(request->api.timeout_ms));
-    rv = buf_error(&question);
-    if (rv == 0) {
-        rv = surveys_start(
-            node, &(struct survey_config){.question = buf_bytes(&question),
-                                          .deadline_ms = deadline_ms,
-                                          .answered = answered,
-                                          .done = done,
-                                          .discard = discard,
-                                          .user = all});
-    }
-    buf_close(&question);
-    if (rv != 0) {
-        discard(all);
-        request_fail(node, request, rv);
-    }
+    surveys_answer(node, request, &survey);
 }
 
 const struct handler differences_handlers[] = {

@@ -149,8 +149,6 @@ int loads_receive(struct node *node, struct link *link, struct bytes body,
 void loads_tick(struct node *node);
 void loads_member_up(struct node *node, struct member *member);
 void loads_event(struct node *node, const struct command_event *event);
-void loads_send_to_members(struct node *node, const char *kind,
-                           struct bytes body);
 
 /* round_trips.c */
 /* Takes the round trips in a keep-alive, if it has any, and passes them on. */

@@ -136,22 +136,6 @@ static void put_row(struct node *node, struct buf *body, struct agent *agent)
     }
 }
 
-void loads_send_to_members(struct node *node, const char *kind,
-                           struct bytes body)
-{
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        struct link *link =
-            links_member(node, members_at(&node->members, i)->id);
-
-        /* If it is lost, the next period repeats it. */
-        if (link != NULL &&
-            links_send(node, link, kind,
-                       &(struct chunks_message){.body = body}) != 0) {
-            node->counters.dropped_messages++;
-        }
-    }
-}
-
 static void pass_on(struct node *node)
 {
     struct term_list rows = term_list_begin(result_begin(node));
@@ -164,8 +148,9 @@ static void pass_on(struct node *node)
         }
     }
     term_list_end(&rows);
-    if (rows.count > 0 && buf_error(rows.buf) == 0) {
-        loads_send_to_members(node, "load", buf_bytes(rows.buf));
+    if (rows.count > 0) {
+        /* If it is lost, the next period repeats it. */
+        links_tell_members(node, "load", rows.buf);
     }
 }
 

@@ -62,9 +62,7 @@ static void restored(struct node *node, struct request *request,
 
     if (result->rv != 0 || sandbox == NULL) {
         request_fail(node, request,
-                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
-                     : result->rv != 0               ? result->rv
-                                                     : ERR_NOT_FOUND);
+                     result->rv != 0 ? result->rv : ERR_NOT_FOUND);
         return;
     }
     node->workers->reverted += !result->is_repeated;
@@ -128,15 +126,13 @@ static void keep(struct node *node, struct request *request,
     if (!folded->is_exact && folded->at.by == CHAIN_VERSION) {
         struct buf *result = result_begin(node);
 
-        TERM_PUT_TUPLE(result, OF_ATOM("error"),
-                       OF_TUPLE(OF_ATOM("thinned"), OF_NEXT));
+        results_begin_error(result, "thinned");
         stored_put_version(result, folded->record.version);
         request_finish(node, request);
         return;
     }
     if (is_too_new(node, request->api.id, &folded->record)) {
-        results_put_error(result_begin(node), "newer_schema");
-        request_finish(node, request);
+        request_refuse(node, request, "newer_schema");
         return;
     }
     buf_init(&about, ABOUT_SIZE_MAX);
@@ -190,8 +186,7 @@ static void begin(struct node *node, struct request *request)
 
     forget(node, request); /* of an earlier attempt */
     if (is_in_future(&request->api)) {
-        results_put_badarg_atom(result_begin(node), "future_time");
-        request_finish(node, request);
+        request_badarg(node, request, "future_time");
         return;
     }
     /* Its history is in a copy that the revert would replace. */

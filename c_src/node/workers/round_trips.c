@@ -55,9 +55,7 @@ void round_trips_report(struct node *node, const struct agent *agent,
     }
     body = result_begin(node);
     TERM_PUT_TUPLE(body, OF_BINARY(agent->worker), OF_RAW(raw));
-    if (buf_error(body) == 0) {
-        loads_send_to_members(node, "round_trips", buf_bytes(body));
-    }
+    links_tell_members(node, "round_trips", body);
 }
 
 int round_trips_receive(struct node *node, struct link *link, struct bytes body,

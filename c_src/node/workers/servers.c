@@ -3,10 +3,9 @@
  * problems for the health checks, and asks workers to put idle servers to sleep
  * when a sandbox lacks their resources. */
 #include "etf/match.h"
-#include "etf/writer.h"
 #include "node/workers/internal.h"
 
-enum { QUESTION_SIZE_MAX = 32, ANSWER_MS = 1000 };
+enum { ANSWER_MS = 1000 };
 
 /* --- Problems ------------------------------------------------------------- */
 
@@ -61,15 +60,6 @@ int servers_read_problem(struct bytes raw, void *problem)
 
 /* --- Resources ------------------------------------------------------------ */
 
-static void answered(struct node *node, void *user, struct bytes worker,
-                     struct bytes answer)
-{
-    (void)node;
-    (void)user;
-    (void)worker;
-    (void)answer;
-}
-
 static void done(struct node *node, void *user)
 {
     (void)user;
@@ -78,21 +68,16 @@ static void done(struct node *node, void *user)
 
 static void ask_to_free(struct node *node, const struct worker *worker)
 {
-    struct buf question;
+    const struct survey_config survey = {.question = OF_ATOM("free_resources"),
+                                         .worker = worker,
+                                         .deadline_ms =
+                                             node->now_ms + ANSWER_MS,
+                                         .done = done};
 
-    buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_atom(&question, "free_resources");
     node->workers->shortages_asked++;
-    if (buf_error(&question) != 0 ||
-        surveys_start(node, &(struct survey_config){
-                                .worker = worker,
-                                .question = buf_bytes(&question),
-                                .deadline_ms = node->now_ms + ANSWER_MS,
-                                .answered = answered,
-                                .done = done}) != 0) {
+    if (surveys_start(node, &survey) != 0) {
         node->workers->shortages_asked--; /* the next attempt notes it again */
     }
-    buf_close(&question);
 }
 
 void servers_tick(struct node *node)

@@ -1,34 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Puts a question to one worker or to all, and collects their answers. The
- * member that a worker is attached to relays both:
+ * Members are asked directly. The member that a worker is attached to relays
+ * the question and the answer:
  *
  *   origin ── ask ──> worker's member ── ask ──> agent
  *          <─ answer ─                <─ answer ─
  *
  * A question is repeated when its worker attaches again. Otherwise a lost
  * message counts as no answer at the deadline. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
+#include "etf/match.h"
 #include "node/workers/internal.h"
 
 enum {
     SURVEYS_MAX = 4096,
     ANSWER_SIZE_MAX = 1024 * 1024, /* bytes */
     MESSAGE_SIZE_MAX = ANSWER_SIZE_MAX + 1024,
+    ROWS_SIZE_MAX = 16 * 1024 * 1024,
 };
 
 struct asked {
     uint8_t name[REGISTRY_NODE_SIZE_MAX];
     size_t size;
-    bool is_open; /* no answer yet */
+    uint64_t member; /* its id; 0: a worker */
+    bool is_open;    /* no answer yet */
 };
 
 struct survey {
     struct list link; /* in node->workers->surveys */
     uint64_t number;
     struct survey_config config;
-    struct bytes question; /* a copy, behind `asked` */
+    uint64_t request; /* its number; it may be gone */
+    uint64_t term;
+    struct buf question;
+    struct buf rows; /* is_member:8, then the name and the term as blocks */
     uint32_t count;
     uint32_t open;
     struct asked asked[];
@@ -60,17 +67,14 @@ static void put_message(struct buf *body, const struct message *message)
 
 static int read_message(struct bytes body, struct message *message)
 {
-    struct etf_reader reader = etf_reader_of(body);
-    int rv = body.size > MESSAGE_SIZE_MAX ? ERR_LIMIT
-                                          : etf_read_tuple_of(&reader, 4);
+    int rv = body.size > MESSAGE_SIZE_MAX
+                 ? ERR_LIMIT
+                 : TERM_MATCH_TUPLE(
+                       body, AS_U64(&message->origin), AS_U64(&message->number),
+                       AS_BINARY(&message->worker), AS_RAW(&message->term));
 
-    rv = rv == 0 ? etf_read_u64(&reader, &message->origin) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &message->number) : rv;
-    rv = rv == 0 ? etf_read_binary(&reader, &message->worker) : rv;
-    rv = rv == 0 ? etf_read_raw(&reader, &message->term) : rv;
-    if (rv == 0) {
-        reader = etf_reader_of(message->term);
-        message->term.size *= !etf_take_atom(&reader, "no_answer");
+    if (rv == 0 && term_is(message->term, "no_answer")) {
+        message->term.size = 0;
     }
     return rv;
 }
@@ -78,16 +82,12 @@ static int read_message(struct bytes body, struct message *message)
 static bool send_to_member(struct node *node, uint64_t member, const char *kind,
                            const struct message *message)
 {
-    struct link *link = links_member(node, member);
     struct buf body;
     bool is_sent;
 
     buf_init(&body, MESSAGE_SIZE_MAX);
     put_message(&body, message);
-    is_sent =
-        link != NULL && buf_error(&body) == 0 &&
-        links_send(node, link, kind,
-                   &(struct chunks_message){.body = buf_bytes(&body)}) == 0;
+    is_sent = links_send_term(node, links_member(node, member), kind, &body);
     buf_close(&body);
     return is_sent;
 }
@@ -110,46 +110,125 @@ static bool send_to_agent(struct node *node, const struct message *message)
 static void close_asked(struct node *node, struct survey *survey,
                         struct asked *asked, struct bytes answer)
 {
+    const struct survey_config *config = &survey->config;
+
     asked->is_open = false;
     survey->open--;
-    survey->config.answered(node, survey->config.user, name_of(asked), answer);
+    if (config->answer_size_max > 0 && answer.size > config->answer_size_max) {
+        answer.size = 0;
+    }
+    if (config->report != NULL) {
+        buf_put_u8(&survey->rows, asked->member != 0);
+        buf_put_block(&survey->rows, name_of(asked));
+        buf_put_block(&survey->rows, answer);
+    } else if (config->answered != NULL) {
+        config->answered(node, config->user, name_of(asked), answer);
+    }
 }
 
-static void finish(struct node *node, struct survey *survey)
+bool survey_next(const struct survey *survey, size_t *position,
+                 struct survey_row *ret_row)
 {
-    const struct survey_config config = survey->config;
+    struct cursor cursor = cursor_of(buf_bytes(&survey->rows));
+    struct bytes skipped;
+    uint8_t is_member;
 
-    for (uint32_t i = 0; i < survey->count; i++) {
-        if (survey->asked[i].is_open) {
-            close_asked(node, survey, &survey->asked[i], bytes_of(NULL, 0));
-        }
+    if (*position >= survey->rows.size ||
+        cursor_take(&cursor, *position, &skipped) != 0 ||
+        cursor_u8(&cursor, &is_member) != 0 ||
+        cursor_block(&cursor, &ret_row->name) != 0 ||
+        cursor_block(&cursor, &ret_row->term) != 0) {
+        return false;
+    }
+    ret_row->is_member = is_member != 0;
+    *position = survey->rows.size - cursor_left(&cursor);
+    return true;
+}
+
+uint64_t survey_term(const struct survey *survey)
+{
+    return survey->term;
+}
+
+static void free_survey(struct survey *survey)
+{
+    buf_close(&survey->question);
+    buf_close(&survey->rows);
+    mem_free(survey);
+}
+
+/* Ends the survey if nothing is left to wait for. */
+static void settle(struct node *node, struct survey *survey)
+{
+    const struct survey_config *config = &survey->config;
+    struct request *request =
+        config->report == NULL ? NULL : requests_find(node, survey->request);
+    bool is_over = request == NULL
+                       ? config->report != NULL
+                       : config->is_enough != NULL &&
+                             config->is_enough(node, request, survey);
+
+    if (survey->open > 0 && !is_over) {
+        return;
     }
     list_remove(&survey->link);
-    node->workers->survey_count--;
-    mem_free(survey);
-    config.done(node, config.user);
+    --*config->count;
+    if (config->report == NULL) {
+        config->done(node, config->user);
+    } else if (request != NULL && buf_error(&survey->rows) != 0) {
+        request_fail(node, request, buf_error(&survey->rows));
+    } else if (request != NULL) {
+        config->report(node, request, survey);
+    }
+    free_survey(survey);
 }
 
-static void take_answer(struct node *node, const struct message *message)
+static struct survey *find(const struct node *node, uint64_t number)
 {
     LIST_FOREACH (item, &node->workers->surveys) {
         struct survey *survey = LIST_ENTRY(item, struct survey, link);
 
-        if (survey->number != message->number) {
-            continue;
+        if (survey->number == number) {
+            return survey;
         }
-        for (uint32_t i = 0; i < survey->count; i++) {
-            struct asked *asked = &survey->asked[i];
+    }
+    return NULL;
+}
 
-            if (asked->is_open &&
-                bytes_equal(name_of(asked), message->worker)) {
-                close_asked(node, survey, asked, message->term);
-            }
+static bool awaits_worker(const struct asked *asked, struct bytes name)
+{
+    return asked->is_open && asked->member == 0 &&
+           bytes_equal(name_of(asked), name);
+}
+
+static void take_answer(struct node *node, const struct message *message)
+{
+    struct survey *survey = find(node, message->number);
+
+    for (uint32_t i = 0; survey != NULL && i < survey->count; i++) {
+        if (awaits_worker(&survey->asked[i], message->worker)) {
+            close_asked(node, survey, &survey->asked[i], message->term);
+            settle(node, survey);
+            return;
         }
-        if (survey->open == 0) {
-            finish(node, survey);
+    }
+}
+
+void surveys_member_answer(struct node *node, const struct survey_members *kind,
+                           const struct link *link, uint64_t number,
+                           struct bytes answer)
+{
+    struct survey *survey = find(node, number);
+
+    for (uint32_t i = 0; survey != NULL && i < survey->count; i++) {
+        struct asked *asked = &survey->asked[i];
+
+        if (asked->is_open && asked->member == link->member->id &&
+            survey->config.members == kind) {
+            close_asked(node, survey, asked, answer);
+            settle(node, survey);
+            return;
         }
-        return;
     }
 }
 
@@ -159,7 +238,7 @@ static bool send_question(struct node *node, const struct survey *survey,
     const struct message message = {.origin = node->self->id,
                                     .number = survey->number,
                                     .worker = worker->name,
-                                    .term = survey->question};
+                                    .term = buf_bytes(&survey->question)};
 
     return send_to_agent(node, &message) ||
            (node->machine.version >= COMMAND_VERSION_4 &&
@@ -167,15 +246,58 @@ static bool send_question(struct node *node, const struct survey *survey,
             send_to_member(node, worker->member, "ask", &message));
 }
 
+static struct asked *add_asked(struct survey *survey, struct bytes name,
+                               uint64_t member)
+{
+    struct asked *asked = &survey->asked[survey->count++];
+    uint8_t *room = asked->name;
+
+    ensure(name.size <= sizeof(asked->name));
+    asked->size = bytes_copy_to(&room, name).size;
+    asked->member = member;
+    asked->is_open = true;
+    survey->open++;
+    return asked;
+}
+
+static void ask_members(struct node *node, struct survey *survey)
+{
+    const struct survey_config *config = &survey->config;
+    const struct buf *own = config->own_answer;
+    struct buf body;
+
+    if (own != NULL) {
+        close_asked(node, survey,
+                    add_asked(survey, node->self->name, node->self->id),
+                    buf_error(own) == 0 ? buf_bytes(own) : bytes_of(NULL, 0));
+    }
+    buf_init(&body, MESSAGE_SIZE_MAX);
+    etf_put_tuple(&body, 1 + config->member_question.arity);
+    etf_put_u64(&body, survey->number);
+    for (uint32_t i = 0; i < config->member_question.arity; i++) {
+        term_put(&body, &config->member_question.elements[i]);
+    }
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+        struct link *link =
+            config->members->link_to(node, member, config->user);
+
+        if (member != node->self && (link != NULL || member->is_expected)) {
+            struct asked *asked = add_asked(survey, member->name, member->id);
+
+            if (!links_send_term(node, link, config->members->kind, &body)) {
+                close_asked(node, survey, asked, bytes_of(NULL, 0));
+            }
+        }
+    }
+    buf_close(&body);
+}
+
 static void ask(struct node *node, struct survey *survey,
                 const struct worker *worker)
 {
-    struct asked *asked = &survey->asked[survey->count++];
+    struct asked *asked = add_asked(survey, worker->name, 0);
 
-    asked->size = worker->name.size;
-    memcpy(asked->name, worker->name.data, asked->size);
-    asked->is_open = true;
-    survey->open++;
     if (!send_question(node, survey, worker)) {
         close_asked(node, survey, asked, bytes_of(NULL, 0));
     }
@@ -191,67 +313,96 @@ void surveys_event(struct node *node, const struct command_event *event)
         const struct survey *survey = LIST_ENTRY(item, struct survey, link);
 
         for (uint32_t i = 0; i < survey->count; i++) {
-            if (survey->asked[i].is_open &&
-                bytes_equal(name_of(&survey->asked[i]), event->worker->name)) {
+            if (awaits_worker(&survey->asked[i], event->worker->name)) {
                 (void)send_question(node, survey, event->worker);
             }
         }
     }
 }
 
-int surveys_start(struct node *node, const struct survey_config *config)
+static int start(struct node *node, uint64_t request,
+                 const struct survey_config *config)
 {
     const struct map *workers = &node->machine.registry.workers;
-    size_t count = config->worker != NULL ? 1 : workers->count;
+    bool asks_all = config->worker == NULL && !config->omits_workers;
+    size_t count = 1 + (asks_all ? workers->count : 0) +
+                   (config->members != NULL ? node->members.count : 0);
     const struct worker *worker;
     struct survey *survey;
     size_t position = 0;
+    int rv;
 
-    if (node->workers->survey_count >= SURVEYS_MAX) {
+    if (config->count == NULL && node->workers->survey_count >= SURVEYS_MAX) {
         return ERR_BUSY;
     }
-    survey = mem_alloc(sizeof(*survey) + count * sizeof(struct asked) +
-                       config->question.size);
+    survey = mem_alloc(sizeof(*survey) + count * sizeof(struct asked));
     if (survey == NULL) {
         return ERR_NOMEM;
     }
-    memcpy(&survey->asked[count], config->question.data, config->question.size);
-    survey->question = bytes_of(&survey->asked[count], config->question.size);
+    buf_init(&survey->rows, ROWS_SIZE_MAX);
+    buf_init(&survey->question, ROWS_SIZE_MAX);
+    term_put(&survey->question, &config->question);
+    rv = buf_error(&survey->question);
+    if (rv != 0) {
+        free_survey(survey);
+        return rv;
+    }
     /* Random, so that a late answer for an earlier run of this member fits no
      * survey. */
     survey->number = rng_next(&node->rng) >> 1;
+    survey->request = request;
+    survey->term = consensus_term(node);
     survey->config = *config;
-    survey->count = 0;
-    survey->open = 0;
+    if (config->count == NULL) {
+        survey->config.count = &node->workers->survey_count;
+    }
+    ++*survey->config.count;
     list_append(&node->workers->surveys, &survey->link);
-    node->workers->survey_count++;
+    if (config->members != NULL) {
+        ask_members(node, survey);
+    }
     if (config->worker != NULL) {
         ask(node, survey, config->worker);
     }
-    while (config->worker == NULL &&
-           (worker = map_next(workers, &position)) != NULL) {
+    while (asks_all && (worker = map_next(workers, &position)) != NULL) {
         if (worker->lease != 0) {
             ask(node, survey, worker);
         }
     }
-    if (survey->open == 0) {
-        finish(node, survey);
-    }
+    settle(node, survey);
     return 0;
 }
 
-/* A worker without a lease has nothing to report any more. */
-static void drop_lost_workers(struct node *node, struct survey *survey)
+int surveys_start(struct node *node, const struct survey_config *config)
 {
-    for (uint32_t i = 0; i < survey->count; i++) {
-        struct asked *asked = &survey->asked[i];
-        const struct worker *worker =
-            registry_worker(&node->machine.registry, name_of(asked));
+    return start(node, 0, config);
+}
 
-        if (asked->is_open && (worker == NULL || worker->lease == 0)) {
-            close_asked(node, survey, asked, bytes_of(NULL, 0));
-        }
+void surveys_answer(struct node *node, struct request *request,
+                    const struct survey_config *config)
+{
+    int rv = start(node, request->number, config);
+
+    if (rv != 0) {
+        request_fail(node, request, rv);
     }
+}
+
+/* A worker without a lease has nothing to report any more. */
+static bool may_answer(const struct node *node,
+                       const struct survey_config *config,
+                       const struct asked *asked)
+{
+    const struct member *member;
+    const struct worker *worker;
+
+    if (asked->member == 0) {
+        worker = registry_worker(&node->machine.registry, name_of(asked));
+        return worker != NULL && worker->lease != 0;
+    }
+    member = members_by_id(&node->members, asked->member);
+    return member != NULL &&
+           config->members->link_to(node, member, config->user) != NULL;
 }
 
 void surveys_tick(struct node *node)
@@ -263,10 +414,15 @@ void surveys_tick(struct node *node)
         struct survey *survey = LIST_ENTRY(item, struct survey, link);
 
         next = item->next;
-        drop_lost_workers(node, survey);
-        if (survey->open == 0 || node->now_ms >= survey->config.deadline_ms) {
-            finish(node, survey);
+        for (uint32_t i = 0; i < survey->count; i++) {
+            struct asked *asked = &survey->asked[i];
+
+            if (asked->is_open && (node->now_ms >= survey->config.deadline_ms ||
+                                   !may_answer(node, &survey->config, asked))) {
+                close_asked(node, survey, asked, bytes_of(NULL, 0));
+            }
         }
+        settle(node, survey);
     }
 }
 
@@ -280,7 +436,7 @@ void surveys_close(struct node *node)
         if (survey->config.discard != NULL) {
             survey->config.discard(survey->config.user);
         }
-        mem_free(survey);
+        free_survey(survey);
     }
 }
 

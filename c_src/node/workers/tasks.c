@@ -2,7 +2,6 @@
  * Asks the workers which of their servers have tasks, when the rebalancer is
  * about to choose moves. Workers of earlier releases give no answer. */
 #include "etf/match.h"
-#include "etf/writer.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
 
@@ -34,19 +33,13 @@ static void done(struct node *node, void *user)
 
 void tasks_tick(struct node *node)
 {
-    struct survey_config config = {.deadline_ms = node->now_ms + ANSWER_MS,
-                                   .answered = answered,
-                                   .done = done};
-    struct buf question;
+    const struct survey_config survey = {.question = OF_ATOM("tasks"),
+                                         .deadline_ms =
+                                             node->now_ms + ANSWER_MS,
+                                         .answered = answered,
+                                         .done = done};
 
-    if (!rebalancer_asks_for_tasks(node)) {
-        return;
-    }
-    buf_init(&question, 16);
-    etf_put_atom(&question, "tasks");
-    config.question = buf_bytes(&question);
-    if (buf_error(&question) != 0 || surveys_start(node, &config) != 0) {
+    if (rebalancer_asks_for_tasks(node) && surveys_start(node, &survey) != 0) {
         rebalancer_tasks_known(node);
     }
-    buf_close(&question);
 }

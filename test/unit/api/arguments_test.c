@@ -57,17 +57,17 @@ static void lists_of_nodes_are_bounded_and_have_no_twins(void **state)
     };
     struct buf reason;
     struct buf many;
-    struct bytes nodes;
+    struct api_request request;
 
     (void)state;
     buf_init(&reason, 1000);
     buf_init(&many, 100000);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         if (rows[i].is_good) {
-            assert_ok(arguments_nodes(rows[i].raw, &nodes, &reason));
-            assert_bytes(nodes, rows[i].raw.data, rows[i].raw.size);
+            assert_ok(arguments_nodes(rows[i].raw, &request, &reason));
+            assert_bytes(request.nodes, rows[i].raw.data, rows[i].raw.size);
         } else {
-            assert_err(arguments_nodes(rows[i].raw, &nodes, &reason),
+            assert_err(arguments_nodes(rows[i].raw, &request, &reason),
                        ERR_BADARG);
             assert_bytes(buf_bytes(&reason), "w\5nodes", 7);
         }
@@ -83,7 +83,7 @@ static void lists_of_nodes_are_bounded_and_have_no_twins(void **state)
             etf_put_atom_bytes(&many, bytes_of(name, sizeof(name)));
         }
         etf_put_nil(&many);
-        assert_err(arguments_nodes(buf_bytes(&many), &nodes, &reason),
+        assert_err(arguments_nodes(buf_bytes(&many), &request, &reason),
                    count == API_NODES_MAX ? 0 : ERR_BADARG);
     }
     buf_close(&reason);
