@@ -7,7 +7,6 @@
 #include "etf/match.h"
 #include "etf/utf8.h"
 #include "registry/custom.h"
-#include "registry/options.h"
 #include "settings/value.h"
 
 #include <inttypes.h>

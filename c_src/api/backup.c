@@ -2,7 +2,6 @@
 #include "api/backup.h"
 
 #include "api/arguments.h"
-#include "base/err.h"
 #include "registry/backups.h"
 
 /* The name is shown in `status` and in health findings. */

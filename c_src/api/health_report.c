@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/health_report.h"
 
-#include "api/results.h"
 #include "etf/build.h"
 
 static void put_finding(struct buf *buf, const struct health_finding *finding)

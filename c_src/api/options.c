@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Decodes option maps by a table of the keys. */
-#include "registry/options.h"
 
 #include "api/arguments.h"
 #include "base/err.h"

@@ -56,22 +56,19 @@ struct buf *results_begin_error(struct buf *buf, const char *atom)
 
 void results_put_error_raw(struct buf *buf, const char *atom, struct bytes raw)
 {
-    results_begin_error(buf, atom);
-    put_raw_or_undefined(buf, raw);
+    put_raw_or_undefined(results_begin_error(buf, atom), raw);
 }
 
 void results_put_error_number(struct buf *buf, const char *atom,
                               uint64_t number)
 {
-    results_begin_error(buf, atom);
-    etf_put_u64(buf, number);
+    etf_put_u64(results_begin_error(buf, atom), number);
 }
 
 void results_put_error_atoms(struct buf *buf, const char *atom,
                              const char *detail)
 {
-    results_begin_error(buf, atom);
-    etf_put_atom(buf, detail);
+    etf_put_atom(results_begin_error(buf, atom), detail);
 }
 
 void results_put_badarg(struct buf *buf, struct bytes what)
@@ -81,14 +78,12 @@ void results_put_badarg(struct buf *buf, struct bytes what)
 
 void results_put_badarg_atom(struct buf *buf, const char *what)
 {
-    results_begin_error(buf, "badarg");
-    etf_put_atom(buf, what);
+    etf_put_atom(results_begin_error(buf, "badarg"), what);
 }
 
 void results_put_sandbox_exists(struct buf *buf, const struct sandbox *sandbox)
 {
-    results_begin_error(buf, "already_exists");
-    results_put_sandbox(buf, sandbox);
+    results_put_sandbox(results_begin_error(buf, "already_exists"), sandbox);
 }
 
 void results_put_name_exists(struct buf *buf,
@@ -104,8 +99,8 @@ void results_put_stale_epoch(struct buf *buf, uint64_t current)
 
 void results_put_stale_version(struct buf *buf, uint64_t epoch, uint64_t seq)
 {
-    results_begin_error(buf, "stale_version");
-    TERM_PUT_TUPLE(buf, OF_U64(epoch), OF_U64(seq));
+    TERM_PUT_TUPLE(results_begin_error(buf, "stale_version"), OF_U64(epoch),
+                   OF_U64(seq));
 }
 
 /* --- Sandboxes ------------------------------------------------------------ */
@@ -362,8 +357,7 @@ void results_put_no_capacity(struct buf *buf,
         ensure(candidates[i].verdict < PLACEMENT_VERDICTS);
         counts[candidates[i].verdict]++;
     }
-    results_begin_error(buf, "no_capacity");
-    map = term_map_begin(buf);
+    map = term_map_begin(results_begin_error(buf, "no_capacity"));
     for (int verdict = 0; verdict < PLACEMENT_VERDICTS; verdict++) {
         if (counts[verdict] > 0) {
             pair_u64(&map,

@@ -2,7 +2,6 @@
  * The map of quorate:status(). Its numbers are those metrics that have a key
  * for it (metrics/metrics.h): a new one needs nothing here. */
 #include "api/results.h"
-#include "base/ensure.h"
 #include "etf/build.h"
 #include "metrics/metrics.h"
 

@@ -4,10 +4,10 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "capacity/internal.h"
+#include "etf/term.h"
 #include "placement/demands.h"
 #include "registry/custom.h"
 #include "registry/groups.h"
-#include "registry/options.h"
 
 #include <stdlib.h>
 

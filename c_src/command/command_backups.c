@@ -16,7 +16,6 @@
 #include "etf/term.h"
 #include "registry/alarms.h"
 #include "registry/iterator.h"
-#include "registry/options.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"

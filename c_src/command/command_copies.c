@@ -8,13 +8,11 @@
  *
  * Until RESTORED each new owner repeats this. After it the copy's state is an
  * acknowledged state of the sandbox. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "etf/term.h"
 #include "registry/conflict_copies.h"
-#include "registry/options.h"
 #include "registry/tables.h"
 
 enum { REVERT_AGE_MAX_S = 24 * 3600 }; /* far above the timeout of any call */

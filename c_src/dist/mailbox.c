@@ -5,8 +5,8 @@
 #include "dist/frame.h"
 #include "dist/message.h"
 #include "dist/signal.h"
+#include "etf/build.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 
 enum { REFUSAL_SIZE_MAX = 128 /* bytes */ };
 
@@ -38,7 +38,7 @@ void mailbox_reply_bad_apply(struct delivery *delivery, const struct call *call,
     struct buf stack;
 
     buf_init(&stack, terms.size + REFUSAL_SIZE_MAX);
-    etf_put_list(&stack, 1);
+    term_cons(&stack);
     etf_put_tuple(&stack, 4);
     etf_put_atom(&stack, "erlang");
     etf_put_atom(&stack, "apply");
@@ -62,16 +62,13 @@ void mailbox_reply_bad(struct delivery *delivery, const struct call *call)
     struct buf value;
 
     buf_init(&value, REFUSAL_SIZE_MAX);
-    etf_put_tuple(&value, 2);
-    etf_put_atom(&value, "error");
-    etf_put_tuple(&value, 2);
-    etf_put_atom(&value, "badarg");
+    TERM_PUT_TUPLE(&value, OF_ATOM("error"),
+                   OF_TUPLE(OF_ATOM("badarg"), OF_NEXT));
     if (delivery->control->excess == NULL) {
         etf_put_atom(&value, "request");
     } else {
-        etf_put_tuple(&value, 2);
-        etf_put_atom(&value, "limit");
-        etf_put_atom(&value, delivery->control->excess);
+        TERM_PUT_TUPLE(&value, OF_ATOM("limit"),
+                       OF_ATOM(delivery->control->excess));
     }
     reply_now(delivery, call,
               buf_error(&value) == 0 ? buf_bytes(&value) : SIGNAL_SYSTEM_LIMIT);
@@ -160,11 +157,9 @@ static void reply_features(struct delivery *delivery, struct bytes to)
     size_t begin =
         signal_begin_send(delivery->inbox, delivery->peer, to, delivery->out);
 
-    etf_put_tuple(delivery->out, 3);
-    etf_put_atom(delivery->out, "features_reply");
-    etf_put_atom_bytes(delivery->out, delivery->inbox->node);
-    etf_put_list(delivery->out, 1);
-    etf_put_atom(delivery->out, "erpc");
+    TERM_PUT_TUPLE(delivery->out, OF_ATOM("features_reply"),
+                   OF_ATOM_BYTES(delivery->inbox->node), OF_NEXT);
+    etf_put_atom(term_cons(delivery->out), "erpc");
     etf_put_nil(delivery->out);
     frame_end(delivery->out, begin);
 }
@@ -267,15 +262,13 @@ static void answer_broadcast(const struct delivery *delivery, struct bytes to,
     size_t begin =
         signal_begin_send(delivery->inbox, delivery->peer, to, delivery->out);
 
-    etf_put_tuple(delivery->out, 3);
-    etf_put_atom(delivery->out, "rex");
-    etf_put_atom_bytes(delivery->out, delivery->inbox->node);
+    TERM_PUT_TUPLE(delivery->out, OF_ATOM("rex"),
+                   OF_ATOM_BYTES(delivery->inbox->node), OF_NEXT);
     if (mailbox_has_name(name)) {
         etf_put_atom_bytes(delivery->out, delivery->inbox->node);
     } else {
-        etf_put_tuple(delivery->out, 2);
-        etf_put_atom(delivery->out, "nonexisting_name");
-        etf_put_atom_bytes(delivery->out, name);
+        TERM_PUT_TUPLE(delivery->out, OF_ATOM("nonexisting_name"),
+                       OF_ATOM_BYTES(name));
     }
     frame_end(delivery->out, begin);
 }
@@ -358,16 +351,13 @@ static bool take_io_request(struct delivery *delivery)
     }
     begin =
         signal_begin_send(delivery->inbox, delivery->peer, from, delivery->out);
-    etf_put_tuple(delivery->out, 3);
-    etf_put_atom(delivery->out, "io_reply");
-    etf_put_raw(delivery->out, reply_as);
+    TERM_PUT_TUPLE(delivery->out, OF_ATOM("io_reply"), OF_RAW(reply_as),
+                   OF_NEXT);
     if (etf_read_tuple(&reader, &arity) == 0 &&
         etf_take_atom(&reader, "put_chars")) {
         etf_put_atom(delivery->out, "ok");
     } else {
-        etf_put_tuple(delivery->out, 2);
-        etf_put_atom(delivery->out, "error");
-        etf_put_atom(delivery->out, "enotsup");
+        TERM_PUT_TUPLE(delivery->out, OF_ATOM("error"), OF_ATOM("enotsup"));
     }
     frame_end(delivery->out, begin);
     return true;

@@ -9,8 +9,8 @@
 #include "dist/delivery.h"
 #include "dist/message.h"
 #include "dist/signal.h"
+#include "etf/build.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 
 enum { STATUS_SIZE_MAX = 4096 /* bytes */ };
 
@@ -23,17 +23,13 @@ static void put_status(const struct delivery *delivery, struct buf *out)
     etf_put_tuple(out, 4);
     etf_put_atom(out, "status");
     signal_put_self(delivery->inbox, out);
-    etf_put_tuple(out, 2);
-    etf_put_atom(out, "module");
-    etf_put_atom(out, "quorate");
+    TERM_PUT_TUPLE(out, OF_ATOM("module"), OF_ATOM("quorate"));
     etf_put_list(out, 5);
     etf_put_nil(out);
     etf_put_atom(out, "running");
     signal_put_self(delivery->inbox, out);
     etf_put_nil(out);
-    etf_put_list(out, 1);
-    etf_put_tuple(out, 2);
-    etf_put_atom(out, "header");
+    term_tagged(term_cons(out), "header");
     etf_put_list(out, sizeof(header) - 1);
     for (size_t i = 0; i < sizeof(header) - 1; i++) {
         etf_put_u64(out, (uint8_t)header[i]);
@@ -59,9 +55,7 @@ bool system_receive(struct delivery *delivery)
     if (etf_take_atom(&reader, "get_status")) {
         put_status(delivery, &value);
     } else {
-        etf_put_tuple(&value, 2);
-        etf_put_atom(&value, "error");
-        etf_put_atom(&value, "notsup");
+        TERM_PUT_TUPLE(&value, OF_ATOM("error"), OF_ATOM("notsup"));
     }
     result.value =
         buf_error(&value) == 0 ? buf_bytes(&value) : SIGNAL_SYSTEM_LIMIT;

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/limits.h"
+#include "etf/term.h"
 #include "etf/utf8.h"
 #include "settings/text.h"
 
@@ -189,19 +190,6 @@ static int put_scalar(struct buf *text, struct etf_reader *reader)
 
 /* --- Containers ----------------------------------------------------------- */
 
-static bool is_proper(struct bytes raw)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
-
-    do {
-        rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
-    } while (rv == 0 && has_more);
-    return rv == 0;
-}
-
 /* Begins the container in `raw`. ERR_UNSUPPORTED: an improper list. */
 static int begin(struct level *level, enum etf_type type, struct bytes raw,
                  struct buf *text)
@@ -219,8 +207,8 @@ static int begin(struct level *level, enum etf_type type, struct bytes raw,
         level->left = count * 2;
     } else {
         level->kind = LEVEL_LIST;
-        rv = is_proper(raw) ? etf_list_begin(&level->reader, &level->list)
-                            : ERR_UNSUPPORTED;
+        rv = term_is_list(raw) ? etf_list_begin(&level->reader, &level->list)
+                               : ERR_UNSUPPORTED;
     }
     if (rv == 0) {
         buf_put_u8(text, level->kind == LEVEL_OBJECT ? '{' : '[');

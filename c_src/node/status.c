@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The status of this member, from all of its parts. */
 #include "api/results.h"
-#include "base/ensure.h"
-#include "base/err.h"
 #include "base/version.h"
 #include "etf/build.h"
 #include "node/calls/requests.h"

@@ -7,7 +7,6 @@
 #include "base/numbers.h"
 #include "etf/term.h"
 #include "registry/iterator.h"
-#include "registry/options.h"
 
 #define KEY_PREFIX "\0copy\0"
 

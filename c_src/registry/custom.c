@@ -4,7 +4,6 @@
 #include "base/err.h"
 #include "etf/match.h"
 #include "registry/groups.h"
-#include "registry/options.h"
 
 int custom_read(struct bytes raw, struct custom_needs *ret_needs)
 {

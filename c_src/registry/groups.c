@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "etf/term.h"
 #include "registry/custom.h"
-#include "registry/options.h"
 #include "registry/relocations.h"
 
 enum {

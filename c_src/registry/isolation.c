@@ -2,8 +2,7 @@
 #include "registry/isolation.h"
 
 #include "etf/build.h"
-#include "etf/reader.h"
-#include "registry/options.h"
+#include "etf/term.h"
 
 void isolation_wrap(struct buf *wrapped, struct bytes spec)
 {

@@ -3,15 +3,15 @@
 #include "registry/policy.h"
 
 #include "base/err.h"
+#include "etf/build.h"
 #include "etf/match.h"
 #include "etf/utf8.h"
-#include "etf/writer.h"
 #include "registry/policy_keys.h"
 
 #include <inttypes.h>
 
 struct parser {
-    struct policy_items policy;
+    struct term_map policy;
     struct buf text; /* of the present value */
     struct buf path;
 };
@@ -172,25 +172,24 @@ static bool put_entry(struct parser *parser, enum policy_kind kind,
 {
     buf_truncate(&parser->text, 0);
     buf_truncate(&parser->path, 0);
-    entries->count++;
     if (kind == POLICY_SEND) {
         bool is_word = take_word(raw, &parser->text);
         struct bytes module = trimmed(buf_bytes(&parser->text));
 
-        etf_put_binary(entries->out, module);
+        etf_put_binary(policy_add_entry(entries), module);
         return is_word && module.size > 0 && module.size <= UINT8_MAX;
     }
     if (kind == POLICY_NETWORK) {
         bool is_text = take_destination(raw, &parser->text);
 
-        etf_put_binary(entries->out, lowered(&parser->text));
+        etf_put_binary(policy_add_entry(entries), lowered(&parser->text));
         return is_text && policy_is_destination(lowered(&parser->text));
     }
     if (!take_text(raw, &parser->text) ||
         !clean_path(trimmed(buf_bytes(&parser->text)), &parser->path)) {
         return false;
     }
-    etf_put_binary(entries->out, buf_bytes(&parser->path));
+    etf_put_binary(policy_add_entry(entries), buf_bytes(&parser->path));
     return true;
 }
 
@@ -204,7 +203,8 @@ static bool put_list(struct parser *parser, enum policy_kind kind,
         return put_entry(parser, kind, raw, entries);
     }
     while (term_next(&list)) {
-        if (term_has_type(list.value, ETF_INTEGER) && entries->count == 0) {
+        if (term_has_type(list.value, ETF_INTEGER) &&
+            entries->list.count == 0) {
             return put_entry(parser, kind, raw, entries);
         }
         if (!put_entry(parser, kind, list.value, entries)) {
@@ -254,9 +254,8 @@ static bool put_functions(struct bytes raw, struct policy_items *entries)
         }
         if (term_has_type(raw, ETF_MAP) ||
             value_of(raw, name).data == pairs.value.data) {
-            etf_put_atom_bytes(entries->out, name);
-            etf_put_raw(entries->out, pairs.value);
-            entries->count++;
+            etf_put_atom_bytes(policy_add_entry(entries), name);
+            etf_put_raw(entries->policy->buf, pairs.value);
         }
     }
     return pairs.error == 0;
@@ -318,7 +317,7 @@ static bool put_level(struct parser *parser, enum policy_kind kind,
 static bool put_value(struct parser *parser, enum policy_kind kind,
                       struct bytes raw)
 {
-    struct policy_items entries;
+    struct policy_items entries = {.policy = &parser->policy, .kind = kind};
     bool is_valid;
 
     if (raw.size == 0 || term_is(raw, "nil")) {
@@ -327,10 +326,9 @@ static bool put_value(struct parser *parser, enum policy_kind kind,
     if (kind >= POLICY_MEMORY) {
         return put_level(parser, kind, raw);
     }
-    entries = policy_begin_entries(&parser->policy, kind);
     is_valid = kind == POLICY_FUNCTIONS ? put_functions(raw, &entries)
                                         : put_list(parser, kind, raw, &entries);
-    policy_end_entries(&parser->policy, kind, &entries);
+    policy_end_entries(&entries);
     return is_valid;
 }
 
@@ -372,7 +370,7 @@ int policy_normalize(struct bytes given, struct buf *ret_normal,
     /* No text of the given term reaches this limit. */
     buf_init(&parser.text, 4 * given.size + 64);
     buf_init(&parser.path, 4 * given.size + 64);
-    parser.policy = policy_begin(ret_normal);
+    parser.policy = term_map_begin(ret_normal);
     for (int kind = 0; is_valid && kind < POLICY_KINDS; kind++) {
         is_valid = put_value(&parser, (enum policy_kind)kind, values[kind]);
         if (!is_valid) {
@@ -380,7 +378,6 @@ int policy_normalize(struct bytes given, struct buf *ret_normal,
                                           .why = policy_keys[kind].expected};
         }
     }
-    policy_end(&parser.policy);
     rv = is_valid && buf_error(ret_normal) == 0 ? 0 : ERR_BADARG;
     if (buf_error(ret_normal) == ERR_NOMEM ||
         buf_error(&parser.text) == ERR_NOMEM ||

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Compares normal policies. */
+#include "etf/build.h"
 #include "etf/match.h"
-#include "etf/writer.h"
-#include "registry/options.h"
 #include "registry/policy.h"
 #include "registry/policy_keys.h"
 
@@ -59,10 +58,9 @@ static enum cover cover_of(struct bytes policy, enum policy_kind kind,
                            struct bytes text)
 {
     enum cover cover = COVER_NONE;
-    struct term_iterator entries;
+    struct term_iterator entries = entries_of(policy, kind);
     struct entry entry;
 
-    entries = entries_of(policy, kind);
     while (entries_next(&entries, &entry)) {
         if (bytes_equal(text, entry.text)) {
             return COVER_SAME;
@@ -118,36 +116,34 @@ bool policy_is_within(struct bytes inner, struct bytes outer)
 static void put_covered(struct policy_items *items, enum policy_kind kind,
                         struct bytes own, struct bytes other, enum cover most)
 {
-    struct term_iterator entries;
+    struct term_iterator entries = entries_of(own, kind);
     struct entry entry;
 
-    entries = entries_of(own, kind);
     while (entries_next(&entries, &entry)) {
         enum cover cover = cover_of(other, kind, entry.text);
 
         if (cover != COVER_NONE && cover <= most) {
-            etf_put_raw(items->out, entry.raw);
-            items->count++;
+            etf_put_raw(policy_add_entry(items), entry.raw);
         }
     }
 }
 
 void policy_intersect(struct bytes first, struct bytes second, struct buf *out)
 {
-    struct policy_items policy;
+    struct term_map policy;
 
     if (policy_is_within(first, second)) {
         buf_put_bytes(out, first);
         return;
     }
-    policy = policy_begin(out);
+    policy = term_map_begin(out);
     for (int i = 0; i < POLICY_MEMORY; i++) {
         enum policy_kind kind = (enum policy_kind)i;
-        struct policy_items items = policy_begin_entries(&policy, kind);
+        struct policy_items items = {.policy = &policy, .kind = kind};
 
         put_covered(&items, kind, first, second, COVER_SAME);
         put_covered(&items, kind, second, first, COVER_WIDER);
-        policy_end_entries(&policy, kind, &items);
+        policy_end_entries(&items);
     }
     for (int i = POLICY_MEMORY; i < POLICY_KINDS; i++) {
         enum policy_kind kind = (enum policy_kind)i;
@@ -156,5 +152,4 @@ void policy_intersect(struct bytes first, struct bytes second, struct buf *out)
 
         policy_put_level(&policy, kind, a < b ? a : b);
     }
-    policy_end(&policy);
 }

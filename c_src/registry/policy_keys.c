@@ -35,58 +35,30 @@ const struct policy_key policy_keys[POLICY_KINDS] = {
                              .words = {"stop", "report"}},
 };
 
-/* The count follows the tag, in maps as in lists. */
-static void put_count(const struct policy_items *items)
+struct buf *policy_add_entry(struct policy_items *entries)
 {
-    if (buf_error(items->out) == 0) {
-        buf_patch_u32(items->out, items->head + 1, items->count);
+    const char *key = policy_keys[entries->kind].name;
+
+    if (entries->kind == POLICY_FUNCTIONS) {
+        if (entries->functions.count == 0) {
+            entries->functions = pair_map(entries->policy, key);
+        }
+        return pair_begin(&entries->functions);
+    }
+    if (entries->list.count == 0) {
+        entries->list = pair_list(entries->policy, key);
+    }
+    return term_list_add(&entries->list);
+}
+
+void policy_end_entries(const struct policy_items *entries)
+{
+    if (entries->list.count > 0) {
+        term_list_end(&entries->list);
     }
 }
 
-struct policy_items policy_begin(struct buf *out)
-{
-    const struct policy_items policy = {.out = out, .head = out->size};
-
-    term_map_begin(out);
-    return policy;
-}
-
-void policy_end(const struct policy_items *policy)
-{
-    put_count(policy);
-}
-
-struct policy_items policy_begin_entries(const struct policy_items *policy,
-                                         enum policy_kind kind)
-{
-    struct policy_items entries = {.out = policy->out,
-                                   .start = policy->out->size};
-
-    etf_put_atom(entries.out, policy_keys[kind].name);
-    entries.head = entries.out->size;
-    if (kind == POLICY_FUNCTIONS) {
-        term_map_begin(entries.out);
-    } else {
-        term_cons(entries.out);
-    }
-    return entries;
-}
-
-void policy_end_entries(struct policy_items *policy, enum policy_kind kind,
-                        const struct policy_items *entries)
-{
-    if (entries->count == 0 && buf_error(entries->out) == 0) {
-        buf_truncate(entries->out, entries->start);
-        return;
-    }
-    put_count(entries);
-    if (kind != POLICY_FUNCTIONS) {
-        etf_put_nil(entries->out);
-    }
-    policy->count++;
-}
-
-void policy_put_level(struct policy_items *policy, enum policy_kind kind,
+void policy_put_level(struct term_map *policy, enum policy_kind kind,
                       uint64_t level)
 {
     const struct policy_key *key = &policy_keys[kind];
@@ -94,11 +66,9 @@ void policy_put_level(struct policy_items *policy, enum policy_kind kind,
     if (level == key->level) {
         return;
     }
-    etf_put_atom(policy->out, key->name);
     if (key->words[0] == NULL) {
-        etf_put_u64(policy->out, level);
+        pair_u64(policy, key->name, level);
     } else {
-        etf_put_atom(policy->out, key->words[level != 0]);
+        pair_atom(policy, key->name, key->words[level != 0]);
     }
-    policy->count++;
 }

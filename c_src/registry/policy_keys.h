@@ -3,7 +3,7 @@
 #ifndef QUORATE_REGISTRY_POLICY_KEYS_H
 #define QUORATE_REGISTRY_POLICY_KEYS_H
 
-#include "base/buf.h"
+#include "etf/build.h"
 
 #include <stdbool.h>
 
@@ -32,26 +32,21 @@ struct policy_key {
 
 extern const struct policy_key policy_keys[POLICY_KINDS];
 
-/* A map or a list whose elements are counted while they are appended. */
+/* The value of a key that is a list, or of `functions`. */
 struct policy_items {
-    struct buf *out;
-    size_t start; /* of its key */
-    size_t head;
-    uint32_t count;
+    struct term_map *policy;
+    enum policy_kind kind;
+    struct term_map functions;
+    struct term_list list;
 };
 
-struct policy_items policy_begin(struct buf *out);
-void policy_end(const struct policy_items *policy);
-
-/* Append the key and the value of a list, or of `functions`; nothing if it
- * stays empty. */
-struct policy_items policy_begin_entries(const struct policy_items *policy,
-                                         enum policy_kind kind);
-void policy_end_entries(struct policy_items *policy, enum policy_kind kind,
-                        const struct policy_items *entries);
+/* Returns the buffer for an element, or for a pair of `functions`. The key is
+ * written with the first entry, so an empty value leaves nothing. */
+struct buf *policy_add_entry(struct policy_items *entries);
+void policy_end_entries(const struct policy_items *entries);
 
 /* Appends a key with its level, unless that is the default. */
-void policy_put_level(struct policy_items *policy, enum policy_kind kind,
+void policy_put_level(struct term_map *policy, enum policy_kind kind,
                       uint64_t level);
 
 /* policy_destination.c: checks an entry of `network`, in lower case. */

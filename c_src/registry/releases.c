@@ -5,7 +5,6 @@
 #include "base/ensure.h"
 #include "base/fields.h"
 #include "etf/term.h"
-#include "registry/options.h"
 
 enum { SERVER_SIZE = 4 + 4, SERVER_VSN_DEFAULT = 1 };
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Lists the records of sandboxes and of conflict copies, a page at a time. A
  * page is {ok, Records}, one binary of blocks; the last page is empty. */
-#include "api/results.h"
 #include "command/backup_record.h"
 #include "etf/build.h"
 #include "node/backups/internal.h"

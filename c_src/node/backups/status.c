@@ -2,7 +2,6 @@
  * The part `backups`: its status and metrics, and the calls that are one log
  * command. */
 #include "api/merge.h"
-#include "base/err.h"
 #include "etf/build.h"
 #include "node/backups/internal.h"
 #include "node/postgres/postgres.h"

@@ -4,7 +4,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "etf/build.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/calls/internal.h"
 
 static size_t put_splice(const struct call_splice *splice, struct buf *out)
@@ -28,25 +28,21 @@ static bool is_failure(struct bytes result)
                                    ERR_NO_SPACE, ERR_NO_CAPACITY, ERR_IO,
                                    ERR_NOMEM,    ERR_CORRUPT,     ERR_STORE};
     const size_t head_size = sizeof(head) - 1;
-    struct etf_reader reader;
     struct bytes reason;
+    struct bytes name;
 
     if (result.size <= head_size || memcmp(result.data, head, head_size) != 0) {
         return false;
     }
-    reader = etf_reader_of(
-        bytes_of(result.data + head_size, result.size - head_size));
-    if (etf_read_atom(&reader, &reason) != 0) {
-        /* {no_capacity, Counts} */
-        return etf_read_tuple_of(&reader, 2) == 0 &&
-               etf_take_atom(&reader, err_atom(ERR_NO_CAPACITY));
-    }
+    reason = term_untag(result, "error");
+    name = term_atom(reason);
     for (size_t i = 0; i < sizeof(failures) / sizeof(failures[0]); i++) {
-        if (bytes_is(reason, err_atom(failures[i]))) {
+        if (bytes_is(name, err_atom(failures[i]))) {
             return true;
         }
     }
-    return false;
+    /* {no_capacity, Counts} */
+    return term_untag(reason, err_atom(ERR_NO_CAPACITY)).size > 0;
 }
 
 void answer_reply(struct node *node, struct link *link, const struct call *call,

@@ -2,8 +2,7 @@
  * The spans of calls. A call is recorded at its answer if it is sampled, slow
  * or has failed: one span, and a child for each phase. So every request notes
  * its phases, but only a sampled one reads the clock for that. */
-#include "base/err.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "node/calls/internal.h"
 #include "node/spans/spans.h"
 
@@ -72,21 +71,19 @@ int traces_remove_option(struct node *node, struct request **request,
     const struct api_request *api = &(*request)->api;
     struct bytes args = (*request)->args;
     struct request_source source = {.function = api->function};
-    struct etf_reader reader = etf_reader_of(api->options);
     size_t before = (size_t)(api->traceparent.data - args.data);
     size_t after = before + api->traceparent.size;
     struct request *plain = NULL;
     struct buf copy;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    int rv;
 
     buf_init(&copy, args.size);
     buf_put(&copy, args.data, before);
     buf_put(&copy, args.data + after, args.size - after);
-    rv = rv == 0 ? buf_error(&copy) : rv;
+    rv = buf_error(&copy);
     if (rv == 0) {
         buf_patch_u32(&copy, (size_t)(api->options.data - args.data) + 1,
-                      pairs - 1);
+                      term_count(api->options) - 1);
         source.args = buf_bytes(&copy);
         rv = request_new(node, &source, why, &plain);
     }
@@ -179,17 +176,11 @@ struct trace_context traces_forwarded(const struct request *request)
  * and for errors that are ordinary answers. */
 static struct bytes failure_of(struct bytes answer)
 {
-    struct etf_reader reader = etf_reader_of(answer);
-    struct bytes reason = bytes_of_string("error");
-    uint32_t arity;
+    struct bytes term = term_untag(answer, "error");
+    struct bytes reason =
+        term_atom(term_has_type(term, ETF_TUPLE) ? term_at(term, 0) : term);
 
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "error")) {
-        return bytes_of(NULL, 0);
-    }
-    if (etf_read_atom(&reader, &reason) != 0 &&
-        (etf_read_tuple(&reader, &arity) != 0 ||
-         etf_read_atom(&reader, &reason) != 0)) {
+    if (term.size > 0 && reason.size == 0) {
         return bytes_of_string("error");
     }
     return bytes_is(reason, "not_found") ||

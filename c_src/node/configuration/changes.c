@@ -107,8 +107,6 @@ static void propose(struct node *node, struct request *request,
 static void validated(struct node *node, struct request *request,
                       const struct config_inquiry *inquiry)
 {
-    struct buf *answer;
-
     if (request->call == NULL && request->link == NULL) {
         request_drop(node, request); /* see request_at_read() */
         return;
@@ -124,9 +122,8 @@ static void validated(struct node *node, struct request *request,
         return;
     }
     node->configuration->refused++;
-    answer = result_begin(node);
-    results_begin_error(answer, "refused");
-    config_put_reasons(answer, inquiry);
+    config_put_reasons(results_begin_error(result_begin(node), "refused"),
+                       inquiry);
     request_finish(node, request);
 }
 

@@ -102,12 +102,10 @@ int config_input_label(struct bytes raw, struct config_text *ret_label,
 int config_input_revision(const struct node *node, struct bytes raw,
                           struct buf *ret_table, struct buf *answer)
 {
-    struct etf_reader reader = etf_reader_of(raw);
     uint64_t revision = node->machine.config.revision;
     int rv;
 
-    if (!etf_take_atom(&reader, "current") &&
-        etf_read_u64(&reader, &revision) != 0) {
+    if (TERM_MATCH(raw, IS_ATOM_OR("current", AS_U64(&revision))) != 0) {
         buf_init(ret_table, 0);
         return refuse(answer, "revision");
     }

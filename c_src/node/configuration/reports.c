@@ -52,8 +52,8 @@ static void put_sync(struct buf *answer, const struct config_inquiry *inquiry)
         results_put_ok(answer);
         return;
     }
-    results_begin_error(answer, "sync_failed");
-    put_workers(answer, inquiry, CONFIG_REFUSED, CONFIG_SILENT);
+    put_workers(results_begin_error(answer, "sync_failed"), inquiry,
+                CONFIG_REFUSED, CONFIG_SILENT);
 }
 
 static void put_row(struct buf *answer, const struct config_reply *reply)

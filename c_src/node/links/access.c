@@ -7,7 +7,6 @@
 #include "etf/term.h"
 #include "node/links/links.h"
 #include "node/shared/parts.h"
-#include "registry/options.h"
 #include "security/pattern.h"
 
 static enum security_role role_of_setting(enum settings_role role)

@@ -2,7 +2,6 @@
  * Handles peers that connect and disconnect, decodes their frames, and passes
  * calls, messages of members and messages of agents to the parts that answer
  * them. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "dist/control_scan.h"

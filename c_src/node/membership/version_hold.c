@@ -274,8 +274,7 @@ static void check_call(const struct node *node, bool is_hold,
         /* A raise, or the opposite call, is under way. */
         results_put_error_code(result, ERR_BUSY);
     } else if (!is_hold && holder != NULL) {
-        results_begin_error(result, "held_by");
-        results_put_node(result, holder->name);
+        results_put_node(results_begin_error(result, "held_by"), holder->name);
     }
 }
 

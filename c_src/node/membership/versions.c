@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/results.h"
-#include "base/err.h"
 #include "cluster/version_message.h"
 #include "etf/build.h"
 #include "node/membership/internal.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The calls and metrics of alerts. */
-#include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
 #include "etf/build.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Capacity as users see it: quorate:capacity(), findings and metrics. */
-#include "api/results.h"
 #include "etf/build.h"
 #include "node/monitoring/internal.h"
 

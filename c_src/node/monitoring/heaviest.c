@@ -4,7 +4,6 @@
  * these lists, so each of them can answer at once. */
 #include "metrics/heaviest.h"
 
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"

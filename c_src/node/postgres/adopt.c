@@ -13,7 +13,6 @@
 #include "etf/build.h"
 #include "etf/match.h"
 #include "node/postgres/internal.h"
-#include "registry/options.h"
 
 #include <inttypes.h>
 #include <stdio.h>

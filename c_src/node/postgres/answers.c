@@ -5,7 +5,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "etf/writer.h"
 #include "node/postgres/internal.h"
 
@@ -19,11 +19,9 @@ struct deferred {
 
 static bool is_error(struct bytes answer, int err)
 {
-    struct etf_reader reader = etf_reader_of(answer);
+    struct bytes reason = term_untag(answer, "error");
 
-    return etf_read_tuple_of(&reader, 2) == 0 &&
-           etf_take_atom(&reader, "error") &&
-           (err == 0 || etf_take_atom(&reader, err_atom(err)));
+    return err == 0 ? reason.size > 0 : term_is(reason, err_atom(err));
 }
 
 static bool discards_copies(enum api_type type)

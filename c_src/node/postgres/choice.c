@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
-#include "registry/options.h"
 
 uint64_t postgres_count(const struct node *node)
 {

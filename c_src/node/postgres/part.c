@@ -3,7 +3,6 @@
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
-#include "registry/options.h"
 #include "store/postgres/pg_url.h"
 
 int postgres_check(const struct settings *settings, struct buf *error)

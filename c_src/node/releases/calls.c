@@ -201,34 +201,24 @@ static void started(struct node *node, struct request *request,
     const struct deployment *deployment =
         releases_deployment(registry, result->epoch);
 
-    switch (result->rv) {
-    case ERR_IN_USE:
+    if (result->rv == ERR_IN_USE) {
         refuse_active(node, request,
                       releases_latest(registry, request->api.id));
-        return;
-    case ERR_NOT_FOUND:
+    } else if (result->rv == ERR_NOT_FOUND) {
         request_refuse(node, request, "unknown_app");
-        return;
-    case ERR_EXISTS: /* another deployment of it has just finished */
+    } else if (result->rv == ERR_EXISTS || result->rv == ERR_BUSY) {
+        /* Another deployment of it may have just finished. */
         request_fail(node, request, ERR_BUSY);
-        return;
-    case ERR_STALE_VERSION:
+    } else if (result->rv == ERR_STALE_VERSION) {
         request_refuse(node, request, "schema_goes_down");
-        return;
-    case ERR_REFUSED:
+    } else if (result->rv == ERR_REFUSED) {
         request_refuse(node, request, "drop_writes_not_confirmed");
-        return;
-    case ERR_LIMIT:
+    } else if (result->rv == ERR_LIMIT) {
         request_refuse(node, request, "too_many_deployments");
-        return;
-    default:
-        break;
-    }
-    if (result->rv == 0 && deployment != NULL) {
+    } else if (result->rv == 0 && deployment != NULL) {
         answer_status(node, request, deployment);
     } else {
-        request_fail(node, request,
-                     result->rv == ERR_BUSY ? ERR_BUSY : ERR_TIMEOUT);
+        request_fail(node, request, ERR_TIMEOUT);
     }
 }
 

@@ -5,7 +5,6 @@
 #include "etf/term.h"
 #include "node/releases/internal.h"
 #include "registry/database.h"
-#include "registry/options.h"
 
 enum {
     EXAMINED_MAX = 10000, /* per turn */

@@ -3,11 +3,9 @@
  * deployment began, or since an operator last overruled a verdict, and lets
  * them run the user's check. The workers keep the counts
  * (quorate_deployment_table), so a new leader gets them, too. */
-#include "base/err.h"
 #include "etf/match.h"
 #include "node/releases/internal.h"
 #include "node/workers/surveys.h"
-#include "registry/options.h"
 
 enum {
     PERIOD_MS = 500,

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The calls about the table of enforced isolation policies. moving.c has those
  * that set a policy. */
-#include "api/results.h"
 #include "base/err.h"
 #include "etf/build.h"
 #include "node/sandboxes/internal.h"

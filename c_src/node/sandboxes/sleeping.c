@@ -8,7 +8,6 @@
 #include "etf/term.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
-#include "registry/options.h"
 
 /* --- Sleep ---------------------------------------------------------------- */
 

@@ -5,7 +5,6 @@
 #include "etf/term.h"
 #include "node/scheduling/internal.h"
 #include "registry/conflict_copies.h"
-#include "registry/options.h"
 
 enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
 

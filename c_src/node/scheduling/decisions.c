@@ -2,16 +2,15 @@
  * Explains placements. The leader keeps its recent choices as records
  * (placement/record.h), from which each choice can be recomputed. For an
  * unplaced sandbox it explains why placement fails now. */
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/members.h"
 #include "etf/build.h"
+#include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
 #include "placement/record.h"
-#include "registry/options.h"
 
 enum {
     SIZE_MAX_ALL = 4 * 1024 * 1024, /* bytes of all records */

@@ -6,14 +6,12 @@
  * It uses the same planner as the rebalancer, and applies each chosen move to
  * the copies. The work is spread over several loop iterations, and restarts if
  * the workers change. */
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
-#include "registry/options.h"
 
 enum {
     MOVES_MAX = 1000,         /* in a plan */

@@ -157,15 +157,16 @@ static enum outcome look_at(struct node *node, const struct plan *plan,
 /* --- Plans ---------------------------------------------------------------- */
 
 static void put_ids(struct buf *buf, const struct plan *plan,
-                    enum outcome outcome, uint32_t count)
+                    enum outcome outcome)
 {
-    etf_put_list(buf, count);
+    struct term_list ids = term_list_begin(buf);
+
     for (uint32_t i = 0; i < plan->count; i++) {
         if (plan->moves[i].outcome == outcome) {
-            etf_put_binary(buf, plan->moves[i].id);
+            etf_put_binary(term_list_add(&ids), plan->moves[i].id);
         }
     }
-    etf_put_nil(buf);
+    term_list_end(&ids);
 }
 
 /* `how`: done, aborted or timeout. */
@@ -189,8 +190,8 @@ static void answer(struct node *node, struct plan *plan, const char *how)
     map = term_map_begin(term_tagged(buf, "ok"));
     pair_atom(&map, "end", how);
     pair_u64(&map, "moved", counts[MOVED]);
-    put_ids(pair_key(&map, "outdated"), plan, OUTDATED, counts[OUTDATED]);
-    put_ids(pair_key(&map, "left"), plan, LEFT, counts[LEFT]);
+    put_ids(pair_key(&map, "outdated"), plan, OUTDATED);
+    put_ids(pair_key(&map, "left"), plan, LEFT);
     request_finish(node, request); /* and forgets the plan */
 }
 

@@ -14,7 +14,6 @@
 #include "etf/writer.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
-#include "registry/options.h"
 #include "registry/releases.h"
 
 enum {

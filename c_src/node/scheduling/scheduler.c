@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Places sandboxes that have no worker: chooses one, and reserves its resources
  * until the command is applied. restart_limit.c limits how many at once. */
-#include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The facts of members; quorate_credentials.erl has those of workers.
  * security:credentials lists them. */
-#include "api/arguments.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "io/tls.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * security:verify_node_identity: each member describes its link to the node.
  * The node has proved what holds on all of these links. */
-#include "base/err.h"
 #include "etf/build.h"
 #include "etf/match.h"
 #include "io/tls.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/shared/missing_code.h"
 
-#include "base/err.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/numbers.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Which members may store states, and which states have all of their replicas:
  * the same on every member, by the log. */
-#include "api/results.h"
 #include "etf/build.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"

@@ -8,7 +8,6 @@
  * Each step waits for a quarter of the call's time. Nodes that haven't answered
  * by then are named as missing. Each answer has a reading of the node's
  * clock. */
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/violations/violations.h"
 
-#include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
@@ -96,8 +95,7 @@ static void put_map(struct buf *term, const struct violation *row)
 {
     struct term_map map = term_map_begin(term);
 
-    put_binary_if(pair_key(&map, "sandbox"), row->sandbox.size > 0,
-                  row->sandbox);
+    pair_optional_binary(&map, "sandbox", row->sandbox);
     pair_atom_bytes(&map, "kind", row->kind);
     put_binary_if(pair_key(&map, "object"), row->has_object, row->object);
     pair_u64(&map, "count", row->count);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Messages of agents (docs/internals/protocol.md): attach, keep-alives,
  * reports. */
-#include "base/err.h"
 #include "base/mem.h"
 #include "etf/match.h"
 #include "node/links/access.h"

@@ -133,20 +133,17 @@ static void conflicts_changed(struct node *node, struct request *request,
 
     if (result->rv == ERR_STALE_EPOCH && sandbox != NULL) {
         results_put_stale_epoch(result_begin(node), sandbox->epoch);
-    } else if (result->rv != 0) {
-        request_fail(node, request, result->rv);
-        return;
-    } else if (request->api.type != API_RESTORE_COPY) {
-        results_put_ok(result_begin(node));
+        request_finish(node, request);
+    } else if (result->rv != 0 || request->api.type != API_RESTORE_COPY) {
+        request_acknowledge(node, request, result);
     } else if (sandbox == NULL) {
-        results_put_error_code(result_begin(node), ERR_NOT_FOUND);
+        request_fail(node, request, ERR_NOT_FOUND);
     } else if (sandbox->is_restoring) {
         sandboxes_wait(node, request, sandbox);
-        return;
     } else {
         results_put_ok_sandbox(result_begin(node), sandbox);
+        request_finish(node, request);
     }
-    request_finish(node, request);
 }
 
 static void conflicts_change(struct node *node, struct request *request)

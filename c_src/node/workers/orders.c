@@ -2,8 +2,6 @@
  * Start and stop orders to the attached agents. Each order follows from an
  * applied log entry, and is repeated until the log has its effect. */
 #include "base/ensure.h"
-#include "base/err.h"
-#include "base/mem.h"
 #include "etf/build.h"
 #include "node/links/access.h"
 #include "node/postgres/postgres.h"
@@ -156,12 +154,10 @@ static void put_target(const struct node *node, struct term_map *map,
         registry_relocation(&node->machine.registry, sandbox);
 
     pair_bool(map, "moves", true);
-    pair_key(map, "to");
-    if (relocation == NULL || relocation->target == NULL) {
-        etf_put_atom(map->buf, "undefined");
-    } else {
-        etf_put_atom_bytes(map->buf, relocation->target->name);
-    }
+    pair_optional_atom(map, "to",
+                       relocation == NULL || relocation->target == NULL
+                           ? bytes_of(NULL, 0)
+                           : relocation->target->name);
 }
 
 /* `moves`: it continues elsewhere, or later. Older agents know only the reason,

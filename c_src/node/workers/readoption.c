@@ -11,7 +11,6 @@
  *
  * The process of the sandbox got its old epoch at its start. quorate:epoch/0
  * and quorate:replicate_state/1 use the new one at once. */
-#include "base/ensure.h"
 #include "base/mem.h"
 #include "etf/build.h"
 #include "node/workers/internal.h"

@@ -9,7 +9,6 @@
  *                                     sent                 sent
  *
  * This is correct if no entry before the renewal can end the lease. */
-#include "base/err.h"
 #include "etf/build.h"
 #include "node/workers/internal.h"
 

@@ -124,10 +124,8 @@ static void keep(struct node *node, struct request *request,
     struct term_map map;
 
     if (!folded->is_exact && folded->at.by == CHAIN_VERSION) {
-        struct buf *result = result_begin(node);
-
-        results_begin_error(result, "thinned");
-        stored_put_version(result, folded->record.version);
+        stored_put_version(results_begin_error(result_begin(node), "thinned"),
+                           folded->record.version);
         request_finish(node, request);
         return;
     }
