@@ -3,13 +3,11 @@
 
 #include "base/err.h"
 #include "settings/text.h"
+#include "settings/timestamp.h"
 #include "settings/value.h"
 
 #include "json/json.h"
 #include <inttypes.h>
-#include <time.h>
-
-enum { TIME_SIZE = 32 };
 
 /* --- Labels --------------------------------------------------------------- */
 
@@ -145,15 +143,8 @@ static void put_field(struct buf *json, const char *key, const char *text)
 /* RFC 3339. */
 static void put_time(struct buf *json, const char *key, uint64_t wall_ms)
 {
-    time_t seconds = (time_t)(wall_ms / 1000);
-    char text[TIME_SIZE] = "";
-    struct tm parts;
-
-    if (gmtime_r(&seconds, &parts) != NULL) {
-        (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &parts);
-    }
-    buf_printf(json, ",\"%s\":\"%s.%03uZ\"", key, text,
-               (unsigned)(wall_ms % 1000));
+    buf_printf(json, ",\"%s\":\"%s\"", key,
+               timestamp_text((int64_t)wall_ms, TIMESTAMP_MS).text);
 }
 
 /* Appends a text that was built in `text` as a string, and closes `text`. */

@@ -60,16 +60,6 @@ struct digest crypto_derive(const struct backup_key *key, const char *purpose,
                        bytes_of(purpose, strlen(purpose) + 1), bytes);
 }
 
-void crypto_put_hex(struct buf *text, struct bytes bytes)
-{
-    static const char digits[] = "0123456789abcdef";
-
-    for (size_t i = 0; i < bytes.size; i++) {
-        buf_put_u8(text, (uint8_t)digits[bytes.data[i] >> 4]);
-        buf_put_u8(text, (uint8_t)digits[bytes.data[i] & 0xf]);
-    }
-}
-
 /* --- Encryption ----------------------------------------------------------- */
 
 /* Transforms the data. The caller finishes and frees the context. NULL: no

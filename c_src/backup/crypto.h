@@ -40,8 +40,6 @@ struct digest crypto_hmac(struct bytes key, struct bytes first,
 struct digest crypto_derive(const struct backup_key *key, const char *purpose,
                             struct bytes bytes);
 
-void crypto_put_hex(struct buf *text, struct bytes bytes);
-
 /* Encrypts or decrypts `size` bytes in place with AES-256-GCM. The nonce is
  * zero, so `key` must be used for one message only. Decryption fails with
  * ERR_CORRUPT if the tag doesn't match; ERR_NOMEM. */

@@ -5,8 +5,10 @@
 #include "backup/object.h"
 #include "backup/s3.h"
 #include "base/err.h"
+#include "base/hex.h"
 #include "io/sys.h"
 #include "settings/text.h"
+#include "settings/timestamp.h"
 #include "settings/value.h"
 
 #include <ctype.h>
@@ -41,7 +43,7 @@ static void put_signed(struct buf *out, const struct s3_config *config,
 {
     buf_printf(out, "host:%s%c", config->host, end);
     buf_printf(out, "x-amz-content-sha256:");
-    crypto_put_hex(out, digest_bytes(body));
+    hex_put(out, digest_bytes(body));
     buf_printf(out, "%cx-amz-date:%s%c", end, time, end);
     if (config->credentials.token[0] != '\0') {
         buf_printf(out, "x-amz-security-token:%s%c", config->credentials.token,
@@ -101,28 +103,25 @@ void s3_put_headers(struct buf *out, const struct s3_config *config,
                     const struct s3_request *request)
 {
     const struct digest body = crypto_sha256(request->body, NOTHING);
-    const time_t now = (time_t)request->time_s;
-    char time[sizeof("20260101T000000Z")] = "";
+    const struct timestamp now =
+        timestamp_text((int64_t)request->time_s, TIMESTAMP_BASIC);
+    const char *time = now.text;
     struct digest digest;
     struct buf text;
-    struct tm utc;
 
-    if (gmtime_r(&now, &utc) != NULL) {
-        (void)strftime(time, sizeof(time), "%Y%m%dT%H%M%SZ", &utc);
-    }
     buf_init(&text, TEXT_SIZE_MAX);
     buf_printf(&text, "%s\n%s\n%s\n", request->method, request->path,
                request->query);
     put_signed(&text, config, &body, time, '\n');
     buf_printf(&text, "\n%s\n", signed_names(config));
-    crypto_put_hex(&text, digest_bytes(&body));
+    hex_put(&text, digest_bytes(&body));
     digest = crypto_sha256(buf_bytes(&text), NOTHING);
 
     buf_truncate(&text, 0);
     buf_printf(&text, "AWS4-HMAC-SHA256\n%s\n", time);
     put_scope(&text, config, time);
     buf_put_u8(&text, '\n');
-    crypto_put_hex(&text, digest_bytes(&digest));
+    hex_put(&text, digest_bytes(&digest));
     digest = sign(config, time, buf_bytes(&text));
     out->error = out->error != 0 ? out->error : buf_error(&text);
     buf_close(&text);
@@ -132,7 +131,7 @@ void s3_put_headers(struct buf *out, const struct s3_config *config,
                config->credentials.access_key);
     put_scope(out, config, time);
     buf_printf(out, ", SignedHeaders=%s, Signature=", signed_names(config));
-    crypto_put_hex(out, digest_bytes(&digest));
+    hex_put(out, digest_bytes(&digest));
     buf_put_u8(out, '\0');
     if (request->body.size > 0) {
         put_md5(out, request->body);

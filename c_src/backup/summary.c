@@ -3,26 +3,23 @@
 
 #include "backup/object.h"
 #include "base/fields.h"
+#include "settings/timestamp.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
 
-#define TIME_FORMAT "%Y%m%dT%H%M%SZ"
-
 enum { TIME_SIZE = 16 };
 
 struct backup_name backup_name_make(uint64_t time_s, uint32_t random)
 {
-    const time_t time = (time_t)time_s;
-    struct backup_name name = {"99991231T235959Z"};
-    struct tm utc;
+    const struct timestamp time = timestamp_text(
+        (int64_t)(time_s < INT64_MAX ? time_s : INT64_MAX), TIMESTAMP_BASIC);
+    struct backup_name name = {""};
 
-    if (gmtime_r(&time, &utc) != NULL && utc.tm_year <= 9999 - 1900) {
-        (void)strftime(name.text, sizeof(name.text), TIME_FORMAT, &utc);
-    }
-    (void)snprintf(name.text + TIME_SIZE, sizeof(name.text) - TIME_SIZE,
-                   "-%08" PRIx32, random);
+    (void)snprintf(
+        name.text, sizeof(name.text), "%.*s-%08" PRIx32, (int)TIME_SIZE,
+        time.text[0] != '\0' ? time.text : "99991231T235959Z", random);
     return name;
 }
 

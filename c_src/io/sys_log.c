@@ -7,6 +7,7 @@
 #include "io/log_recent.h"
 #include "settings/settings.h"
 #include "settings/text.h"
+#include "settings/timestamp.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -24,7 +25,6 @@ enum {
     SUPPRESSED_ROOM =
         48,            /* " suppressed=N\n", or as JSON with what closes it */
     KEY_SIZE_MAX = 64, /* bytes */
-    TIME_SIZE = 72,    /* what snprintf() may think that a time takes */
 };
 
 struct event {
@@ -125,24 +125,11 @@ static size_t written(int size, size_t room)
 
 /* What each line begins with. */
 struct head {
-    char time[TIME_SIZE];
+    struct timestamp time;
     enum log_level level;
     const char *event;
     uint64_t suppressed; /* lines of this event that were dropped before it */
 };
-
-/* "2026-11-23T13:59:25.265552Z" */
-static void format_time(const struct timespec *now, char ret_text[TIME_SIZE])
-{
-    struct tm utc;
-
-    if (gmtime_r(&now->tv_sec, &utc) == NULL) {
-        utc = (struct tm){0};
-    }
-    (void)snprintf(ret_text, TIME_SIZE, "%04d-%02d-%02dT%02d:%02d:%02d.%06ldZ",
-                   utc.tm_year + 1900, utc.tm_mon + 1, utc.tm_mday, utc.tm_hour,
-                   utc.tm_min, utc.tm_sec, now->tv_nsec / 1000);
-}
 
 /* --- Text ----------------------------------------------------------------- */
 
@@ -163,10 +150,10 @@ static size_t put_text(char line[LINE_MAX_SIZE], const struct head *head,
                        const char *format, va_list args)
 {
     const size_t room = LINE_MAX_SIZE - SUPPRESSED_ROOM;
-    size_t size =
-        written(snprintf(line, room, "ts=%s level=%s event=%s ", head->time,
-                         log_level_name(head->level), head->event),
-                room);
+    size_t size = written(snprintf(line, room, "ts=%s level=%s event=%s ",
+                                   head->time.text, log_level_name(head->level),
+                                   head->event),
+                          room);
 
     size +=
         written(vsnprintf(line + size, room - size, format, args), room - size);
@@ -410,11 +397,11 @@ static size_t put_json(char line[LINE_MAX_SIZE], const struct head *head,
     struct object object = {.line = line,
                             .size_max = LINE_MAX_SIZE - SUPPRESSED_ROOM};
 
-    object.size =
-        written(snprintf(line, LINE_MAX_SIZE,
-                         "{\"ts\":\"%s\",\"level\":\"%s\",\"event\":\"%s\"",
-                         head->time, log_level_name(head->level), head->event),
-                LINE_MAX_SIZE);
+    object.size = written(
+        snprintf(line, LINE_MAX_SIZE,
+                 "{\"ts\":\"%s\",\"level\":\"%s\",\"event\":\"%s\"",
+                 head->time.text, log_level_name(head->level), head->event),
+        LINE_MAX_SIZE);
     put_members(&object, format, arguments);
     if (head->suppressed > 0) {
         object.size +=
@@ -506,7 +493,8 @@ void log_write(const char *file, enum log_level level, const char *event,
     if (!is_due || !is_written) {
         return;
     }
-    format_time(&now, head.time);
+    head.time = timestamp_text(
+        (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000, TIMESTAMP_US);
     va_start(arguments.list, format);
     size = form == SETTINGS_LOG_JSON
                ? put_json(line, &head, format, &arguments)

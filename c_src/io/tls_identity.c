@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Copies what identifies a certificate, for rules, logs and reports. */
+#include "base/hex.h"
 #include "io/tls_internal.h"
 #include "io/tls_names.h"
 
@@ -14,11 +15,8 @@ static void put_fingerprint(const X509 *certificate, char *ret_text,
     unsigned count = 0;
 
     ret_text[0] = '\0';
-    if (X509_digest(certificate, EVP_sha256(), digest, &count) != 1) {
-        return;
-    }
-    for (size_t i = 0; i < count && 2 * i + 2 < size; i++) {
-        (void)snprintf(ret_text + 2 * i, 3, "%02x", digest[i]);
+    if (X509_digest(certificate, EVP_sha256(), digest, &count) == 1) {
+        hex_format(ret_text, size, bytes_of(digest, count));
     }
 }
 

@@ -65,11 +65,6 @@ static void unlock(void)
     ensure(pthread_mutex_unlock(&shared.lock) == 0);
 }
 
-static uint64_t now_ms(void)
-{
-    return clock_now_us() / 1000;
-}
-
 static void wake(void)
 {
     /* It fails only if its pipe is full, and then the thread wakes anyway. */
@@ -251,7 +246,7 @@ static void end_attempt(struct sender *sender, CURLcode code, uint32_t status)
 {
     struct sender_state *state = &sender->state;
     struct request *request;
-    uint64_t now = now_ms();
+    uint64_t now = clock_now_ms();
 
     if (!state->is_failing) {
         sender->failing_since_ms = now;
@@ -286,7 +281,7 @@ static void begin_attempt(struct sender *sender)
         LIST_ENTRY(sender->queue.next, struct request, link);
 
     sender->attempts++;
-    sender->began_ms = now_ms();
+    sender->began_ms = clock_now_ms();
     buf_clear(&sender->answer);
     if (sender->is_post) {
         /* Both only store their value. */
@@ -315,7 +310,7 @@ static void deactivate(struct sender *sender)
  * thread may sleep, or -1 if no sender is left. */
 static int serve_senders(void)
 {
-    uint64_t now = now_ms();
+    uint64_t now = clock_now_ms();
     size_t sleep_ms = IDLE_MS;
     struct list freed;
     struct list *node;
@@ -500,20 +495,19 @@ void sender_get_state(const struct sender *sender,
     lock();
     *ret_state = sender->state;
     if (sender->state.is_failing) {
-        ret_state->failing_ms = now_ms() - sender->failing_since_ms;
+        ret_state->failing_ms = clock_now_ms() - sender->failing_since_ms;
     }
     unlock();
 }
 
 void sender_flush(const struct sender *sender, uint32_t wait_ms)
 {
-    const struct timespec step = {.tv_nsec = 2000000};
     uint64_t until_us = clock_now_us() + (uint64_t)wait_ms * 1000;
     struct sender_state state;
 
     sender_get_state(sender, &state);
     while (state.queued > 0 && !state.is_failing && clock_now_us() < until_us) {
-        (void)nanosleep(&step, NULL); /* a signal may end it */
+        clock_sleep_ms(2);
         sender_get_state(sender, &state);
     }
 }

@@ -3,6 +3,7 @@
  * display, and not trusted. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/hex.h"
 #include "base/mem.h"
 #include "io/tls.h"
 #include "pki/pki_internal.h"
@@ -40,18 +41,6 @@ enum pki_validity pki_validity_at(const struct pki_certificate *certificate,
 }
 
 /* --- One certificate ------------------------------------------------------ */
-
-static void put_hex(char *text, size_t size, const uint8_t *data, size_t count)
-{
-    static const char digits[] = "0123456789abcdef";
-    size_t end = 0;
-
-    for (size_t i = 0; i < count && end + 2 < size; i++) {
-        text[end++] = digits[data[i] >> 4];
-        text[end++] = digits[data[i] & 15];
-    }
-    text[end] = '\0';
-}
 
 static void take_name(const X509_NAME *name, char ret_text[PKI_TEXT_SIZE_MAX])
 {
@@ -172,10 +161,11 @@ static int take_certificate(struct pki_certificate *certificate, X509 *from)
     if (X509_digest(from, EVP_sha256(), digest, &size) != 1) {
         return ERR_NOMEM;
     }
-    put_hex(certificate->fingerprint, sizeof(certificate->fingerprint), digest,
-            size);
-    put_hex(certificate->serial, sizeof(certificate->serial),
-            ASN1_STRING_get0_data(serial), (size_t)ASN1_STRING_length(serial));
+    hex_format(certificate->fingerprint, sizeof(certificate->fingerprint),
+               bytes_of(digest, size));
+    hex_format(certificate->serial, sizeof(certificate->serial),
+               bytes_of(ASN1_STRING_get0_data(serial),
+                        (size_t)ASN1_STRING_length(serial)));
     take_name(X509_get_subject_name(from), certificate->subject);
     take_name(X509_get_issuer_name(from), certificate->issuer);
     certificate->is_authority = X509_check_ca(from) == 1;

@@ -4,6 +4,7 @@
 #include "base/ascii.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/hex.h"
 #include "base/mem.h"
 
 static const char digits[] = "0123456789abcdef";
@@ -68,15 +69,13 @@ bool serial_parse(struct bytes text, struct serial *ret_serial)
 
 void serial_format(const struct serial *serial, char ret_text[SERIAL_TEXT_SIZE])
 {
-    size_t size = 0;
+    size_t zeros = 0;
 
-    for (size_t i = 0; i < SERIAL_NUMBER_SIZE; i++) {
-        if (size > 0 || serial->bytes[i] != 0 || i == SERIAL_NUMBER_SIZE - 1) {
-            ret_text[size++] = digits[serial->bytes[i] >> 4];
-            ret_text[size++] = digits[serial->bytes[i] & 15];
-        }
+    while (zeros + 1 < SERIAL_NUMBER_SIZE && serial->bytes[zeros] == 0) {
+        zeros++;
     }
-    ret_text[size] = '\0';
+    hex_format(ret_text, SERIAL_TEXT_SIZE,
+               bytes_of(serial->bytes + zeros, SERIAL_NUMBER_SIZE - zeros));
 }
 
 /* --- Entries -------------------------------------------------------------- */

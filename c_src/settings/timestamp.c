@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "settings/timestamp.h"
 
+#include "base/ensure.h"
 #include "settings/text.h"
+
+#include <stdio.h>
 
 enum { FIRST_YEAR = 1970 };
 
@@ -121,4 +124,57 @@ bool timestamp_read(struct bytes text, uint64_t *ret_ms)
     ms += (days * 24 * 60 - east_minutes) * 60000;
     *ret_ms = (uint64_t)ms;
     return ms >= 0;
+}
+
+/* --- Printing ------------------------------------------------------------- */
+
+#define YEAR_0_S     INT64_C(-62167219200)
+#define YEAR_10000_S INT64_C(253402300800)
+
+/* Returns YYYYMMDD for the days since the year 0. Years are counted from March
+ * of the year -400, so that a leap day is the last day of its period. */
+static size_t date_of(size_t days)
+{
+    static const struct {
+        size_t days, years, count_max;
+    } periods[] = {
+        {146097, 400, 26}, {36524, 100, 3}, {1461, 4, 24}, {365, 1, 3}};
+    size_t year = 0;
+    size_t month;
+
+    days += periods[0].days - (31 + 29);
+    for (size_t i = 0; i < sizeof(periods) / sizeof(periods[0]); i++) {
+        size_t count = size_min(days / periods[i].days, periods[i].count_max);
+
+        year += count * periods[i].years;
+        days -= count * periods[i].days;
+    }
+    month = (5 * days + 2) / 153; /* five months have 153 days */
+    days -= (153 * month + 2) / 5;
+    return (year + (month >= 10) - 400) * 10000 + ((month + 2) % 12 + 1) * 100 +
+           days + 1;
+}
+
+struct timestamp timestamp_text(int64_t time, enum timestamp_form form)
+{
+    int digits = form == TIMESTAMP_US ? 6 : form == TIMESTAMP_MS ? 3 : 0;
+    int64_t per_s = digits == 6 ? 1000000 : digits == 3 ? 1000 : 1;
+    const char *dash = form == TIMESTAMP_BASIC ? "" : "-";
+    const char *colon = form == TIMESTAMP_BASIC ? "" : ":";
+    struct timestamp stamp = {""};
+
+    if (time >= YEAR_0_S * per_s && time < YEAR_10000_S * per_s) {
+        int64_t since = time - YEAR_0_S * per_s;
+        size_t date = date_of((size_t)(since / per_s / 86400));
+        unsigned second = (unsigned)(since / per_s % 86400);
+        int size =
+            snprintf(stamp.text, sizeof(stamp.text),
+                     "%04zu%s%02zu%s%02zuT%02u%s%02u%s%02u%s%.*uZ",
+                     date / 10000, dash, date / 100 % 100, dash, date % 100,
+                     second / 3600, colon, second / 60 % 60, colon, second % 60,
+                     digits > 0 ? "." : "", digits, (unsigned)(since % per_s));
+
+        ensure(size < (int)sizeof(stamp.text));
+    }
+    return stamp;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * How long the disk takes: of a clock that only differences can be taken of. */
+ * The monotonic clock of threads and commands that have no event loop. */
 #ifndef QUORATE_STORE_CLOCK_H
 #define QUORATE_STORE_CLOCK_H
 
@@ -12,6 +12,20 @@ static inline uint64_t clock_now_us(void)
 
     (void)clock_gettime(CLOCK_MONOTONIC, &now); /* cannot fail */
     return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+static inline uint64_t clock_now_ms(void)
+{
+    return clock_now_us() / 1000;
+}
+
+/* A signal only makes it shorter. */
+static inline void clock_sleep_ms(uint32_t ms)
+{
+    const struct timespec pause = {.tv_sec = ms / 1000,
+                                   .tv_nsec = (long)(ms % 1000) * 1000000};
+
+    (void)nanosleep(&pause, NULL);
 }
 
 #endif

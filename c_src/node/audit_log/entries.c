@@ -9,9 +9,9 @@
 #include "node/audit_log/internal.h"
 #include "node/links/access.h"
 #include "node/links/links.h"
+#include "settings/timestamp.h"
 
 #include <stdio.h>
-#include <time.h>
 
 enum {
     TALLY_MS = 60000,
@@ -57,29 +57,14 @@ static void put_caller(struct buf *caller, const struct audit_call *call)
     put_text(caller, AUDIT_FUNCTION, name);
 }
 
-static void put_time(struct buf *line)
-{
-    uint64_t us = sys_wall_us();
-    time_t seconds = (time_t)(us / 1000000);
-    char text[48] = "";
-    struct tm utc;
-
-    if (gmtime_r(&seconds, &utc) != NULL) {
-        size_t size = strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &utc);
-
-        (void)snprintf(text + size, sizeof(text) - size, ".%06uZ",
-                       (unsigned)(us % 1000000));
-    }
-    put_text(line, AUDIT_TIME, text);
-}
-
 static void record(struct node *node, const struct audit_entry *entry,
                    const char *result, uint64_t count)
 {
     struct buf line;
 
     buf_init(&line, AUDIT_LINE_SIZE_MAX);
-    put_time(&line);
+    put_text(&line, AUDIT_TIME,
+             timestamp_text((int64_t)sys_wall_us(), TIMESTAMP_US).text);
     put_text(&line, AUDIT_MEMBER, node->settings->name);
     put_text(&line, AUDIT_CALL, entry->call);
     buf_put_bytes(&line, buf_bytes(&entry->caller));

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "state/coordinator.h"
 #include "state/message.h"
+#include "store/clock.h"
 #include "store/state/state_batch.h"
 #include "store/state/state_db_item.h"
 #include "store/state/state_db_txn.h"
@@ -142,7 +143,7 @@ static void range_done(void *arg, size_t begin, size_t end)
 static void wait_for_work(struct state_db *db)
 {
     bool is_dirty = state_writer_is_dirty(&db->writer);
-    uint64_t until_ms = state_writer_now_ms() + IDLE_MS;
+    uint64_t until_ms = clock_now_ms() + IDLE_MS;
     struct timespec until = {.tv_sec = (time_t)(until_ms / 1000),
                              .tv_nsec = (long)(until_ms % 1000) * 1000000};
     int status = 0;
@@ -183,9 +184,9 @@ static bool is_to_settle(const struct state_writer *writer, bool is_idle,
         return false;
     }
     if (writer->failure != 0 && !is_closing) {
-        return state_writer_now_ms() >= writer->settle_ms;
+        return clock_now_ms() >= writer->settle_ms;
     }
-    return is_idle || state_writer_now_ms() - settled_ms >= DIRTY_MS;
+    return is_idle || clock_now_ms() - settled_ms >= DIRTY_MS;
 }
 
 static void settled(struct state_db *db)
@@ -211,7 +212,7 @@ static void tell_trouble(struct state_db *db)
 static void *write_loop(void *arg)
 {
     struct state_db *db = (struct state_db *)arg;
-    uint64_t settled_ms = state_writer_now_ms();
+    uint64_t settled_ms = clock_now_ms();
     bool is_closing = false;
     size_t count;
 
@@ -224,7 +225,7 @@ static void *write_loop(void *arg)
         if (is_to_settle(&db->writer, count == 0, is_closing, settled_ms)) {
             /* After a failure it is tried again after a pause. */
             (void)!state_writer_settle(&db->writer);
-            settled_ms = state_writer_now_ms();
+            settled_ms = clock_now_ms();
         }
         if (!state_writer_is_dirty(&db->writer)) {
             settled(db);

@@ -3,6 +3,7 @@
  * The values get more room when the places that are free after a commit are
  * few; what they have got is no longer there for the table. */
 #include "base/err.h"
+#include "store/clock.h"
 #include "store/state/state_places.h"
 #include "store/state/state_writer.h"
 
@@ -105,10 +106,10 @@ void state_writer_make_room(struct state_writer *writer,
     if (needed == 0 || writer->failure != 0 || writer->is_slow ||
         (writer->is_mapped && writer->env.has_places && values->missed == 0 &&
          values->space.free_count >= needed) ||
-        state_writer_now_ms() < writer->room_ms) {
+        clock_now_ms() < writer->room_ms) {
         return;
     }
     if (find_room(writer, needed) != 0) {
-        writer->room_ms = state_writer_now_ms() + AGAIN_MS;
+        writer->room_ms = clock_now_ms() + AGAIN_MS;
     }
 }

@@ -3,11 +3,11 @@
  * store. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/clock.h"
 #include "store/state/state_replay.h"
 #include "store/state/state_writer.h"
 
 #include <sys/mman.h>
-#include <time.h>
 
 enum {
     /* After a failure at most a tenth of the time is spent on new attempts. */
@@ -17,14 +17,6 @@ enum {
     MAPPED_MIN = 64 * 1024 * 1024,       /* bytes */
     DISK_FOR_RESERVE = 64 * 1024 * 1024, /* bytes left on the disk */
 };
-
-uint64_t state_writer_now_ms(void)
-{
-    struct timespec now;
-
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
 
 uint64_t state_writer_used_size(struct state_writer *writer)
 {
@@ -109,7 +101,7 @@ void state_writer_undo(struct state_writer *writer)
  * shows whether the log works again, and hides remains of the failed write. */
 static void try_journal(struct state_writer *writer)
 {
-    uint64_t now_ms = state_writer_now_ms();
+    uint64_t now_ms = clock_now_ms();
 
     if (!writer->is_slow || now_ms < writer->journal_ms) {
         return;
@@ -122,7 +114,7 @@ static void try_journal(struct state_writer *writer)
 void state_writer_note_failure(struct state_writer *writer, int failure,
                                uint64_t begin_ms)
 {
-    uint64_t end_ms = state_writer_now_ms();
+    uint64_t end_ms = clock_now_ms();
 
     writer->failure = failure;
     writer->settle_ms =
@@ -170,7 +162,7 @@ void state_writer_committed(struct state_writer *writer)
 
 int state_writer_settle(struct state_writer *writer)
 {
-    uint64_t begin_ms = state_writer_now_ms();
+    uint64_t begin_ms = clock_now_ms();
     int rv = 0;
 
     /* Tries twice, because LMDB gives up after some errors and must be

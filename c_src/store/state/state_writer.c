@@ -205,7 +205,7 @@ static int journal_range(struct state_writer *writer, struct state_item **batch,
     if (rv != 0) {
         if (rv != ERR_LIMIT) {
             writer->is_slow = true;
-            writer->journal_ms = state_writer_now_ms() + JOURNAL_PAUSE_MS;
+            writer->journal_ms = clock_now_ms() + JOURNAL_PAUSE_MS;
         }
         return rv;
     }
@@ -308,7 +308,7 @@ void state_writer_run(struct state_writer *writer, struct state_item **batch,
     is_due = writer->failure == 0 ? writer->is_behind || !is_quick ||
                                         !state_wal_has_room(&writer->journal,
                                                             size + JOURNAL_KEPT)
-                                  : state_writer_now_ms() >= writer->settle_ms;
+                                  : clock_now_ms() >= writer->settle_ms;
     rv = is_due ? state_writer_settle(writer) : writer->failure;
 
     if (rv == 0 && is_quick) {
@@ -324,8 +324,7 @@ void state_writer_run(struct state_writer *writer, struct state_item **batch,
         }
         if (begin < count) {
             /* The disk is full. The write-ahead log has its own room. */
-            state_writer_note_failure(writer, ERR_NO_SPACE,
-                                      state_writer_now_ms());
+            state_writer_note_failure(writer, ERR_NO_SPACE, clock_now_ms());
         }
     }
     run_without_commit(writer, batch, begin, count, done, arg);

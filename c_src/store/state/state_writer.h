@@ -121,7 +121,4 @@ static inline int state_writer_trouble(const struct state_writer *writer)
     return writer->failure == 0 && writer->is_slow ? ERR_IO : writer->failure;
 }
 
-/* The clock of `settle_ms`. */
-uint64_t state_writer_now_ms(void);
-
 #endif
