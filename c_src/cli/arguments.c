@@ -4,7 +4,7 @@
 #include "cli/arguments.h"
 
 #include "base/err.h"
-#include "cli/ask.h"
+#include "cli/question.h"
 #include "settings/suggest.h"
 #include "settings/value.h"
 

@@ -2,37 +2,28 @@
  * `quorate audit`: the newest management calls, from a member's audit log. */
 #include "api/request.h"
 #include "cli/commands.h"
-#include "etf/writer.h"
 
 #include <stdio.h>
 
 enum { ROWS_DEFAULT = 100 };
 
-static const struct ask_column columns[] = {
-    {"TIME", "time", NULL, NULL},
-    {"PEER", "peer", NULL, NULL},
-    {"CERTIFICATE", "serial", NULL, NULL},
-    {"FUNCTION", "function", NULL, NULL},
-    {"ARGUMENTS", "arguments", NULL, NULL},
-    {"RESULT", "result", NULL, NULL},
-    {"COUNT", "count", NULL, NULL},
+static const struct column columns[] = {
+    {"TIME", "time", cell_value},
+    {"PEER", "peer", cell_value},
+    {"CERTIFICATE", "serial", cell_value},
+    {"FUNCTION", "function", cell_value},
+    {"ARGUMENTS", "arguments", cell_value},
+    {"RESULT", "result", cell_value},
+    {"COUNT", "count", cell_value},
+    {0},
 };
 
-static void put_call(struct buf *out, const struct options *options)
+static void put_call(struct member_call *call, const struct options *options)
 {
-    uint32_t limit =
-        options->local.limit == 0 ? ROWS_DEFAULT : options->local.limit;
+    struct term_map map = call_options(call, options->timeout_ms);
 
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorate");
-    etf_put_atom(out, "audit_log");
-    etf_put_list(out, 1);
-    etf_put_map(out, 2);
-    etf_put_atom(out, "limit");
-    etf_put_u64(out, limit);
-    etf_put_atom(out, "timeout");
-    etf_put_u64(out, options->timeout_ms);
-    etf_put_nil(out);
+    pair_u64(&map, "limit",
+             options->local.limit == 0 ? ROWS_DEFAULT : options->local.limit);
 }
 
 int audit_log_run(const struct options *options)
@@ -47,8 +38,9 @@ int audit_log_run(const struct options *options)
 }
 
 const struct question audit_log_question = {
+    .module = "quorate",
+    .function = "audit_log",
     .put_call = put_call,
     .name = "audit",
     .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
 };

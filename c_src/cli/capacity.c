@@ -1,49 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate capacity`: when resources will be full, and whether the sandboxes
  * would fit without a worker or a zone. */
-#include "base/err.h"
 #include "capacity/trends.h"
-#include "cli/columns.h"
 #include "cli/commands.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
 
-#include "json/json.h"
 #include <math.h>
-
-typedef int row_fn(struct columns *columns, struct bytes row);
-
-/* A reader that has nothing if the key is missing. */
-static struct etf_reader field_of(struct bytes row, const char *key)
-{
-    struct bytes value;
-
-    return etf_reader_of(
-        fields_find(row, key, &value) == 0 ? value : bytes_of(NULL, 0));
-}
-
-static bool field_is(struct bytes row, const char *key, const char *atom)
-{
-    struct etf_reader reader = field_of(row, key);
-
-    return etf_take_atom(&reader, atom);
-}
-
-static int put_plain(struct columns *columns, struct bytes row, const char *key)
-{
-    struct etf_reader reader = field_of(row, key);
-    int rv = 0;
-
-    if (etf_take_atom(&reader, "undefined")) {
-        buf_put_u8(&columns->text, '-');
-    } else {
-        rv = json_put_plain(&columns->text, &reader);
-    }
-    columns_end_cell(columns);
-    return rv;
-}
-
-/* --- Resources ------------------------------------------------------------ */
 
 static void put_size(struct buf *text, double bytes)
 {
@@ -57,117 +18,70 @@ static void put_size(struct buf *text, double bytes)
                units[unit]);
 }
 
-static void put_amount(struct columns *columns, struct bytes row,
-                       const char *key)
+static void cell_amount(struct buf *text, struct bytes row, const char *path)
 {
-    struct etf_reader reader = field_of(row, key);
-    struct buf *text = &columns->text;
-    int64_t amount;
+    struct bytes resource = term_get(row, "resource");
+    struct bytes amount = cell_get(row, path);
 
-    if (etf_read_i64(&reader, &amount) != 0) {
+    if (!term_has_type(amount, ETF_INTEGER)) {
         buf_put_u8(text, '-');
-    } else if (field_is(row, "resource", "disk") ||
-               field_is(row, "resource", "states")) {
-        put_size(text, (double)amount);
-    } else if (field_is(row, "resource", "memory")) {
-        put_size(text, (double)amount * 1024 * 1024);
-    } else if (field_is(row, "resource", "cpu")) {
-        buf_printf(text, "%.1f cores", (double)amount / 1000);
+    } else if (term_is(resource, "disk") || term_is(resource, "states")) {
+        put_size(text, term_double(amount));
+    } else if (term_is(resource, "memory")) {
+        put_size(text, term_double(amount) * 1024 * 1024);
+    } else if (term_is(resource, "cpu")) {
+        buf_printf(text, "%.1f cores", term_double(amount) / 1000);
     } else {
-        buf_printf(text, "%lld", (long long)amount);
+        cell_plain(text, row, path);
     }
-    columns_end_cell(columns);
 }
 
-static int put_resource(struct columns *columns, struct bytes row)
+static void cell_forecast(struct buf *text, struct bytes row, const char *path)
 {
-    int rv = put_plain(columns, row, "resource");
-
-    rv = rv != 0 ? rv : put_plain(columns, row, "member");
-    put_amount(columns, row, "used");
-    put_amount(columns, row, "limit");
-    put_amount(columns, row, "growth_per_day");
-    if (field_is(row, "limit", "undefined")) {
-        buf_printf(&columns->text, "no limit");
-    } else if (field_is(row, "trend", "unknown")) {
-        buf_printf(&columns->text, "too little data");
-    } else if (field_is(row, "trend", "steady")) {
-        buf_printf(&columns->text, "not growing");
-    } else if (field_is(row, "full_in_ms", "undefined")) {
-        buf_printf(&columns->text, "over a year");
+    if (term_is(term_get(row, "limit"), "undefined")) {
+        buf_printf(text, "no limit");
+    } else if (term_is(term_get(row, "trend"), "unknown")) {
+        buf_printf(text, "too little data");
+    } else if (term_is(term_get(row, "trend"), "steady")) {
+        buf_printf(text, "not growing");
+    } else if (term_is(cell_get(row, path), "undefined")) {
+        buf_printf(text, "over a year");
     } else {
-        trends_put_time(&columns->text,
-                        fields_number(row, "full_in_ms") / 1000);
+        trends_put_time(text, term_u64(cell_get(row, path)) / 1000);
     }
-    columns_end_cell(columns);
-    return rv;
 }
 
-/* --- Failovers ------------------------------------------------------------ */
+static const struct column resources[] = {
+    {"RESOURCE", "resource", cell_value},
+    {"MEMBER", "member", cell_value},
+    {"USED", "used", cell_amount},
+    {"LIMIT", "limit", cell_amount},
+    {"PER_DAY", "growth_per_day", cell_amount},
+    {"FULL_IN", "full_in_ms", cell_forecast},
+    {0},
+};
 
-static int put_outcome(struct columns *columns, struct bytes row)
+static const struct column failovers[] = {
+    {"WITHOUT", "without", cell_value},
+    {"NAME", "name", cell_value},
+    {"FITS", "fits", cell_value},
+    {"SANDBOXES", "sandboxes", cell_value},
+    {"NO_CAPACITY", "no_capacity", cell_value},
+    {"NO_WORKER", "no_worker", cell_value},
+    {"UNCHECKED", "unchecked", cell_value},
+    {0},
+};
+
+/* An empty table is left out. */
+static void describe(struct buf *text, struct bytes answer)
 {
-    static const char *const counts[] = {"sandboxes", "no_capacity",
-                                         "no_worker", "unchecked"};
-    int rv = put_plain(columns, row, "without");
-
-    rv = rv != 0 ? rv : put_plain(columns, row, "name");
-    columns_put(columns, fields_is_true(row, "fits") ? "yes" : "no");
-    for (size_t i = 0; rv == 0 && i < sizeof(counts) / sizeof(counts[0]); i++) {
-        rv = put_plain(columns, row, counts[i]);
+    if (!term_has_type(term_get(answer, "resources"), ETF_NIL)) {
+        render_table(text, resources, term_get(answer, "resources"));
     }
-    return rv;
-}
-
-/* Appends the list under a key as a table, unless it is empty. `titles` ends
- * with NULL. */
-static int put_table(struct buf *text, struct bytes answer, const char *key,
-                     const char *const *titles, row_fn *put_row)
-{
-    struct etf_reader reader = field_of(answer, key);
-    struct columns columns;
-    struct etf_list list;
-    bool has_more = false;
-    size_t count = 0;
-    int rv = etf_list_begin(&reader, &list);
-
-    rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
-    if (rv != 0 || !has_more) {
-        return rv;
-    }
-    while (titles[count] != NULL) {
-        count++;
-    }
-    columns_init(&columns, count);
-    for (size_t i = 0; i < count; i++) {
-        columns_put(&columns, titles[i]);
-    }
-    while (rv == 0 && has_more) {
-        struct bytes row = bytes_of(NULL, 0);
-
-        rv = etf_read_raw(&list.element, &row);
-        rv = rv != 0 ? rv : put_row(&columns, row);
-        rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
-    }
-    if (rv == 0) {
+    if (!term_has_type(term_get(answer, "failover"), ETF_NIL)) {
         buf_printf(text, "%s", text->size > 0 ? "\n" : "");
-        columns_print(&columns, text);
+        render_table(text, failovers, term_get(answer, "failover"));
     }
-    columns_close(&columns);
-    return rv != 0 ? rv : buf_error(text);
-}
-
-static int describe(struct buf *text, struct bytes answer)
-{
-    static const char *const resources[] = {
-        "RESOURCE", "MEMBER", "USED", "LIMIT", "PER_DAY", "FULL_IN", NULL};
-    static const char *const outcomes[] = {
-        "WITHOUT",     "NAME",      "FITS",      "SANDBOXES",
-        "NO_CAPACITY", "NO_WORKER", "UNCHECKED", NULL};
-    int rv = put_table(text, answer, "resources", resources, put_resource);
-
-    return rv != 0 ? rv
-                   : put_table(text, answer, "failover", outcomes, put_outcome);
 }
 
 const struct question capacity_question = {

@@ -1,22 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Errors of asking a member. Private to cli/. */
+ * Prints what a member has answered, or why it has not. Private to cli/. */
 #ifndef QUORATE_CLI_CLIENT_H
 #define QUORATE_CLI_CLIENT_H
 
-#include "cli/options.h"
+#include "cli/ask.h"
 
-/* Prints what went wrong, why, and what to do, in one line. */
-void client_tell_failure(const struct options *options, enum cli_exit code,
-                         struct bytes why);
+/* Takes the result of ask(), and returns it. Unless it is CLI_EXIT_OK, prints
+ * what went wrong, why, and what to do, in one line. */
+enum cli_exit client_tell_failure(const struct client *client,
+                                  enum cli_exit code);
 
-/* Prints the answer {error, Reason} with advice, and returns the exit code. */
-enum cli_exit client_tell_error(const struct options *options,
-                                struct bytes result);
+/* As client_tell_failure(), but the answer {error, Reason} is a failure, too.
+ */
+enum cli_exit client_check(const struct client *client, enum cli_exit code);
 
-/* Prints an answer as the command's question says. */
-enum cli_exit client_print(const struct options *options, struct bytes result);
-
-/* Returns whether the member refused the link because of the cookie. */
-bool client_is_about_cookie(struct bytes why);
+/* Prints and judges an answer as the command's question says. */
+enum cli_exit client_print(const struct options *options, struct bytes answer);
 
 #endif

@@ -2,21 +2,19 @@
  * `quorate cluster version`: shows, holds or releases the version of the
  * cluster. */
 #include "cli/commands.h"
-#include "etf/writer.h"
 
-static void put_call(struct buf *out, const struct options *options)
+static void put_call(struct member_call *call, const struct options *options)
 {
-    const struct options_local *local = &options->local;
-
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorum_manager");
-    etf_put_atom(out, local->hold > local->release   ? "hold_cluster_version"
-                      : local->release > local->hold ? "release_cluster_version"
-                                                     : "cluster_version");
-    etf_put_nil(out);
+    if (options->local.hold > options->local.release) {
+        call->function = "hold_cluster_version";
+    } else if (options->local.release > options->local.hold) {
+        call->function = "release_cluster_version";
+    }
 }
 
 const struct question cluster_version_question = {
+    .module = "quorum_manager",
+    .function = "cluster_version",
     .put_call = put_call,
     .name = "cluster_version",
 };

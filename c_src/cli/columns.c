@@ -5,12 +5,15 @@
 #include "base/ensure.h"
 #include "settings/text.h"
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
 enum {
-    GAP = 2,       /* blanks between two columns */
-    WIDTH_MIN = 8, /* narrower columns are not truncated */
+    GAP = 2,               /* blanks between two columns */
+    VALUE_SIZE_MAX = 8192, /* of columns_pair(): enough for a path */
+    WIDTH_MIN = 8,         /* narrower columns are not truncated */
 };
 
 static size_t width_of_terminal(void)
@@ -49,6 +52,19 @@ void columns_put(struct columns *columns, const char *cell)
 {
     buf_put_bytes(&columns->text, bytes_of_string(cell));
     columns_end_cell(columns);
+}
+
+void columns_pair(struct columns *columns, const char *name, const char *format,
+                  ...)
+{
+    char value[VALUE_SIZE_MAX];
+    va_list args;
+
+    va_start(args, format);
+    (void)vsnprintf(value, sizeof(value), format, args);
+    va_end(args);
+    columns_put(columns, name);
+    columns_put(columns, value);
 }
 
 static size_t width_of(struct bytes cell)

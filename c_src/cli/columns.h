@@ -32,6 +32,10 @@ void columns_close(struct columns *columns);
 void columns_end_cell(struct columns *columns);
 void columns_put(struct columns *columns, const char *cell);
 
+/* Adds two cells: a name, and its formatted value. */
+void columns_pair(struct columns *columns, const char *name, const char *format,
+                  ...) PRINTF_LIKE(3, 4);
+
 /* Appends the lines. If they are too long, the widest columns are truncated
  * first; such a cell ends with "..". Errors are those of the buffers. */
 void columns_print(struct columns *columns, struct buf *text);

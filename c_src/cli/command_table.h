@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The commands and options of the command line, one row each. The parser, the
- * help, the manual page, the completion for shells and the lists in
- * docs/reference/cli.md all come from this table (`make docs` writes the last
- * ones).
+ * The commands of the command line, one row each; option_table.h has their
+ * options. The parser, the help, the manual page, the completion for shells and
+ * the lists in docs/reference/cli.md all come from these tables (`make docs`
+ * writes the last ones).
  *
  * A new command needs a row, and a file with its function, or with its question
- * to a member (cli/ask.h).
+ * to a member (cli/question.h).
  *
  *   RUN  constant; name; function; its words for the help (NULL: none); most
  *        words; options; help (one line); example
@@ -96,7 +96,7 @@
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "stop a sandbox and delete its state",                                 \
         "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
-    ASK(SANDBOX_ERASE, "sandbox erase", sandbox_erase_run,                     \
+    ASK(SANDBOX_ERASE, "sandbox erase", backup_job_run,                        \
         sandbox_erase_question, "ID", 1,                                       \
         ASKS TAKES(REPOSITORY) TAKES(KEY_FILE),                                \
         "delete a sandbox with all its data",                                  \
@@ -131,10 +131,10 @@
         "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT),                           \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
-    ASK(CONFLICT_LIST, "conflict list", conflict_list_run,                     \
+    ASK(CONFLICT_LIST, "conflict list", backup_job_run,                        \
         conflict_list_question, "[ID]", 1, ASKS TAKES(PREFIX) TAKES(BACKUP),   \
         "list the conflict copies", "quorate conflict list -t q1@10.0.0.1")    \
-    ASK(CONFLICT_DISCARD, "conflict discard", conflict_discard_run,            \
+    ASK(CONFLICT_DISCARD, "conflict discard", backup_job_run,                  \
         conflict_discard_question, "[ID [COPY]]", 2,                           \
         ASKS TAKES(PREFIX) TAKES(BACKUP), "delete conflict copies",            \
         "quorate conflict discard user-42 -t q1@10.0.0.1")                     \
@@ -229,14 +229,14 @@
     ASK(STORE_STATUS, "store status", client_run, store_status_question, NULL, \
         0, ASKS, "show where the states are, and the database",                \
         "quorate store status -t q1@10.0.0.1")                                 \
-    ASK(STORE_MIGRATE, "store migrate", store_migrate_run,                     \
+    ASK(STORE_MIGRATE, "store migrate", backup_job_run,                        \
         store_migrate_question, "postgres|members", 1, ASKS,                   \
         "move all states to the other store",                                  \
         "quorate store migrate postgres -t q1@10.0.0.1")                       \
     ASK(STORE_ACCEPT, "store accept", client_run, store_accept_question, NULL, \
         0, ASKS, "continue with a database that may lack commits",             \
         "quorate store accept -t q1@10.0.0.1")                                 \
-    ASK(STORE_ADOPT, "store adopt", store_adopt_run, store_adopt_question,     \
+    ASK(STORE_ADOPT, "store adopt", backup_job_run, store_adopt_question,      \
         NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE),                             \
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
@@ -282,47 +282,47 @@
     ASK(CONFIG_SYNC, "config sync", config_run, config_sync_question, NULL, 0, \
         ASKS, "retry callbacks, and wait for all workers",                     \
         "quorate config sync -t q1@10.0.0.1")                                  \
-    ASK(BACKUP_CREATE, "backup create", backup_create_run,                     \
+    ASK(BACKUP_CREATE, "backup create", backup_job_run,                        \
         backup_create_question, "URL", 1,                                      \
         ASKS TAKES(KEY_FILE) TAKES(FULL) TAKES(FINAL) TAKES(FORCE),            \
         "back up a running cluster",                                           \
         "quorate backup create s3://bucket/app --key-file key -t q1@10.0.0.1") \
-    ASK(BACKUP_LIST, "backup list", backup_list_run, backup_list_question,     \
+    ASK(BACKUP_LIST, "backup list", backup_job_run, backup_list_question,      \
         "URL", 1, OPENS, "list the backups in a repository",                   \
         "quorate backup list /backups")                                        \
-    ASK(BACKUP_VERIFY, "backup verify", backup_verify_run,                     \
+    ASK(BACKUP_VERIFY, "backup verify", backup_job_run,                        \
         backup_verify_question, "URL", 1, OPENS TAKES(BACKUP),                 \
         "read and check all backups", "quorate backup verify /backups")        \
-    ASK(BACKUP_RESTORE, "backup restore", backup_restore_run,                  \
+    ASK(BACKUP_RESTORE, "backup restore", backup_job_run,                      \
         backup_restore_question, "URL", 1,                                     \
         ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) TAKES(NO_TIMERS)              \
             TAKES(CLUSTER) TAKES(FORCE),                                       \
         "restore a cluster, a copy or sandboxes",                              \
         "quorate backup restore /backups --cluster 0123456789abcdef "          \
         "-t q1@10.0.0.1")                                                      \
-    ASK(BACKUP_FIND, "backup find", backup_find_run, backup_find_question,     \
+    ASK(BACKUP_FIND, "backup find", backup_job_run, backup_find_question,      \
         "URL ID", 2, OPENS, "list the backups that have a sandbox",            \
         "quorate backup find /backups user-42")                                \
-    ASK(BACKUP_SHOW, "backup show", backup_show_run, backup_show_question,     \
+    ASK(BACKUP_SHOW, "backup show", backup_job_run, backup_show_question,      \
         "URL ID", 2, OPENS TAKES(BACKUP) TAKES(ETF),                           \
         "print a state from a backup", "quorate backup show /backups user-42") \
-    ASK(BACKUP_EXPORT, "backup export", backup_export_run,                     \
+    ASK(BACKUP_EXPORT, "backup export", backup_job_run,                        \
         backup_export_question, "URL", 1,                                      \
         SELECTS TAKES(KEY_FILE) TAKES(TIMEOUT) TAKES(ETF),                     \
         "print all states as lines of JSON",                                   \
         "quorate backup export /backups --prefix Shop.Cart/")                  \
-    ASK(BACKUP_LOAD, "backup load", backup_load_run, backup_load_question,     \
+    ASK(BACKUP_LOAD, "backup load", backup_job_run, backup_load_question,      \
         "URL", 1, OPENS SELECTS NEEDS(DIR) TAKES(NO_TIMERS),                   \
         "make a data directory for local mode",                                \
         "quorate backup load /backups --dir tmp/quorate --no-timers")          \
-    ASK(BACKUP_DRILL, "backup drill", backup_drill_run, backup_drill_question, \
+    ASK(BACKUP_DRILL, "backup drill", backup_job_run, backup_drill_question,   \
         "URL", 1, ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(DIR),               \
         "restore a backup into a scratch member",                              \
         "quorate backup drill /backups -t q1@10.0.0.1")                        \
-    ASK(BACKUP_PRUNE, "backup prune", backup_prune_run, backup_prune_question, \
+    ASK(BACKUP_PRUNE, "backup prune", backup_job_run, backup_prune_question,   \
         "URL", 1, OPENS TAKES(KEEP), "delete old series of backups",           \
         "quorate backup prune /backups --keep 4")                              \
-    ASK(BACKUP_RESUME, "backup resume", backup_resume_run,                     \
+    ASK(BACKUP_RESUME, "backup resume", backup_job_run,                        \
         backup_resume_question, "URL", 1,                                      \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(KEY_FILE)             \
             TAKES(FORCE),                                                      \
@@ -420,230 +420,5 @@
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "recover from the permanent loss of a majority") \
     GROUP("log", "inspect the replicated log; set the log level")
-
-/* The options that are not settings. An option can have the name of a setting:
- * after a command that takes the option, the option is meant.
- *
- *   constant; name, also of its field in struct options_local; letter (0:
- *   none); type (cli/options.h); its value for the help (NULL: none);
- *   environment variable or NULL; highest number; help (one line); text of the
- *   manual */
-#define CLI_OPTIONS(OPTION)                                                    \
-    OPTION(                                                                    \
-        DIR, dir, 0, PATH, "DIR", NULL, 0,                                     \
-        "the directory of the CA, a drill or local mode",                      \
-        "`pki`: the directory of the CA. `backup drill`: where the scratch "   \
-        "member keeps its data. `backup load`: the `data_dir` for local mode") \
-    OPTION(NAME, name, 0, NODE, "NAME@HOST", NULL, 0,                          \
-           "a node; can be repeated",                                          \
-           "`pki issue`: a node, NAME@HOST; can be repeated; `--name` can be " \
-           "left out")                                                         \
-    OPTION(ROLE, role, 0, WORD, "member|worker|client", NULL, 0,               \
-           "the role of the nodes (default client)",                           \
-           "`pki issue`: the role of the nodes, `member`, `worker` or "        \
-           "`client` (default)")                                               \
-    OPTION(SAN, san, 0, SAN, "DNS:X|IP:X", NULL, 0,                            \
-           "more names of the host, separated by commas",                      \
-           "`pki issue`: more names of the host, `DNS:NAME` or `IP:ADDRESS`, " \
-           "separated by commas; can be repeated")                             \
-    OPTION(                                                                    \
-        CLUSTER, cluster, 0, TEXT, "NAME", NULL, 0,                            \
-        "a name; for recover and restore, an id",                              \
-        "`pki init`: a name to recognize the cluster by; default `cluster`. "  \
-        "`recover apply`: the cluster that `recover plan` shows. "             \
-        "`backup restore`, `store adopt`: confirms that the cluster of this "  \
-        "id is gone")                                                          \
-    OPTION(DAYS, days, 0, NUMBER, "N", NULL, PKI_DAYS_MAX,                     \
-           "days until expiry (default: init 3650, else 365)",                 \
-           "`pki`: days until the certificate expires, 1 to 36500; default "   \
-           "3650 for the authority, 365 for a node")                           \
-    OPTION(OUT, out, 0, PATH, "DIR", NULL, 0,                                  \
-           "where to write the nodes' files (default --dir)",                  \
-           "`pki issue`: where to create the directories of the nodes; "       \
-           "default `--dir`")                                                  \
-    OPTION(FORCE, force, 0, FLAG, NULL, NULL, 0,                               \
-           "renew a certificate; override a refusal",                          \
-           "`pki issue`: replace an existing key and certificate. "            \
-           "`config`: skip the validation on the workers. "                    \
-           "`backup create`: use a repository of another cluster, or replace " \
-           "a lost repository. "                                               \
-           "`backup restore`: accept a partial backup, the loss of conflict "  \
-           "copies, or the database of the source of a copy. "                 \
-           "`store adopt`: the old cluster still reaches the database. "       \
-           "`backup resume`: the repository is lost. "                         \
-           "`deploy rollback`: no worker has the old release")                 \
-    OPTION(FILE, file, 0, PATH, "PATH", NULL, 0,                               \
-           "the new cookie file; or the file of values",                       \
-           "`cookie new`: write the cookie to a new file, whose directory is " \
-           "created if needed; default: print it. `config set`: read the "     \
-           "values from this file; `-` is standard input")                     \
-    OPTION(                                                                    \
-        FROM, from, 0, INDEX, "INDEX", NULL, INT64_MAX,                        \
-        "the first entry to show (default: all)",                              \
-        "`log inspect`: the first entry to show; default: all entries, and "   \
-        "the records that shorten the log, reset it, or only have a vote")     \
-    OPTION(LIMIT, limit, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,              \
-           "the most rows to show (default 100)",                              \
-           "`log inspect`, `config history`: the most rows to show, 1 to "     \
-           "100000; `audit`: up to 10000; default 100. `deploy plan`: the "    \
-           "most ids to show; default 10")                                     \
-    OPTION(POSITION, position, 0, TEXT, "TERM:INDEX", NULL, 0,                 \
-           "the most advanced position of all survivors",                      \
-           "`recover apply`: the most advanced position of all survivors, as " \
-           "the plans show it")                                                \
-    OPTION(BEHIND, behind, 0, FLAG, NULL, NULL, 0,                             \
-           "accept losing entries of other survivors",                         \
-           "`recover apply`: proceed even if another survivor has more log "   \
-           "entries, which are then lost")                                     \
-    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas", NULL, 0,                    \
-        "what to wait for (default ready)",                                    \
-        "`wait`: `quorum`: a majority is reachable; `ready` (default): also, " \
-        "the member has applied all committed entries; `replicas`: also, all " \
-        "states are fully replicated")                                         \
-    OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
-           "hold the version, to allow a rollback",                            \
-           "`cluster version`: hold the version, to allow a "                  \
-           "[rollback](upgrading.md)")                                         \
-    OPTION(RELEASE, release, 0, FLAG, NULL, NULL, 0,                           \
-           "let the cluster version be raised",                                \
-           "`cluster version`: let the version be raised again")               \
-    OPTION(ONCE, once, 0, FLAG, NULL, NULL, 0, "print one page and exit",      \
-           "`top`: print one page and exit")                                   \
-    OPTION(SORT, sort, 0, WORD, "memory|reductions|messages|state|cpu", NULL,  \
-           0, "which sandboxes come first (default memory)",                   \
-           "`top`: which sandboxes come first: by `memory` (default), "        \
-           "`reductions`, `messages`, `state` or `cpu`")                       \
-    OPTION(PART, part, 0, TEXT, "PART", NULL, 0,                               \
-           "only this subsystem, such as links",                               \
-           "`log level`: only this [subsystem](log-events.md)")                \
-    OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
-           "only ids or keys that begin with this text",                       \
-           "`sandboxes`, `config list`, `backup`, `conflict`: only ids or "    \
-           "keys that begin with "                                             \
-           "this text")                                                        \
-    OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \
-           "the key of an encrypted repository",                               \
-           "`backup`, `sandbox erase`: the key of an encrypted "               \
-           "[repository](backups.md)")                                         \
-    OPTION(FULL, full, 0, FLAG, NULL, NULL, 0,                                 \
-           "store all states, and begin a new series",                         \
-           "`backup create`: store all states, and begin a new series")        \
-    OPTION(FINAL, final, 0, FLAG, NULL, NULL, 0,                               \
-           "stop the cluster first; it stays stopped",                         \
-           "`backup create`: stop the cluster first, until `backup resume`")   \
-    OPTION(BACKUP, backup, 0, TEXT, "NAME", NULL, 0,                           \
-           "this backup, as `backup list` names it",                           \
-           "`backup`: this backup instead of the newest; "                     \
-           "`backup verify`: only this backup; `conflict`: only the states "   \
-           "that a restore of this backup has replaced")                       \
-    OPTION(SANDBOX, sandbox, 0, IDS, "ID", NULL, 0,                            \
-           "only this sandbox; can be repeated",                               \
-           "`backup restore`, `export`, `load`: only this sandbox; can be "    \
-           "repeated")                                                         \
-    OPTION(COPY, copy, 0, FLAG, NULL, NULL, 0,                                 \
-           "as a copy, while its source keeps running",                        \
-           "`backup restore`: as a copy for staging, while its source keeps "  \
-           "running")                                                          \
-    OPTION(NO_TIMERS, no_timers, 0, FLAG, NULL, NULL, 0,                       \
-           "leave out the durable timers",                                     \
-           "`backup restore`, `load`: leave out the durable timers")           \
-    OPTION(ETF, etf, 0, FLAG, NULL, NULL, 0, "exact Erlang terms, in Base64",  \
-           "`backup show`, `export`: print each state in the External Term "   \
-           "Format, in Base64")                                                \
-    OPTION(                                                                    \
-        EXACT, exact, 0, FLAG, NULL, NULL, 0,                                  \
-        "refuse a time whose version was dropped",                             \
-        "`state revert`: refuse a time whose version may have been dropped")   \
-    OPTION(KEEP, keep, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,                \
-           "series to keep (default 4, at least 2)",                           \
-           "`backup prune`: the number of series to keep; default 4, at "      \
-           "least 2")                                                          \
-    OPTION(REPOSITORY, repository, 0, TEXT, "URL", NULL, 0,                    \
-           "also keep it out of restores from there",                          \
-           "`sandbox erase`: also keep the sandbox out of restores from this " \
-           "repository")                                                       \
-    OPTION(EXPECT, expect, 0, TEXT, "REVISION", NULL, 0,                       \
-           "only if this is the present revision",                             \
-           "`config set`, `delete`, `revert`: change nothing unless this is "  \
-           "the present revision")                                             \
-    OPTION(LABEL, label, 0, TEXT, "NAME=VALUE", NULL, 0,                       \
-           "the value for workers with this label",                            \
-           "`config`: the value for workers with this label, in place of the " \
-           "general value")                                                    \
-    OPTION(HIDDEN, hidden, 0, FLAG, NULL, NULL, 0,                             \
-           "keep the values out of lists",                                     \
-           "`config set`: keep the values out of lists, diffs and logs; they " \
-           "are not encrypted")                                                \
-    OPTION(TO, to, 0, TEXT, "RELEASE", NULL, 0,                                \
-           "its version or digest, if there are several",                      \
-           "`deploy plan`, `start`: the version or digest of the new "         \
-           "release, if workers have several")                                 \
-    OPTION(CANARY, canary, 0, TEXT, "PERCENT", NULL, 0,                        \
-           "the share of the sandboxes, such as 5%",                           \
-           "`deploy plan`, `start`: the share of the sandboxes, default "      \
-           "5%; `deploy promote`: default 100%")                               \
-    OPTION(BLUE_GREEN, blue_green, 0, FLAG, NULL, NULL, 0,                     \
-           "all sandboxes at once",                                            \
-           "`deploy plan`, `start`: the same as `--canary 100%`")              \
-    OPTION(MAX_PARALLEL, max_parallel, 0, NUMBER, "N", NULL,                   \
-           RELEASE_PARALLEL_MAX, "moves at a time (default 128)",              \
-           "`deploy start`: moves at a time; default 128")                     \
-    OPTION(MIN_HEALTHY_TIME, min_healthy_time, 0, TEXT, "TIME", NULL, 0,       \
-           "how long to observe (default 10s)",                                \
-           "`deploy start`: how long the sandboxes must be healthy; "          \
-           "default `10s`")                                                    \
-    OPTION(HEALTHY_DEADLINE, healthy_deadline, 0, TEXT, "TIME", NULL, 0,       \
-           "how long a start may take (default 5m)",                           \
-           "`deploy start`: how long sandboxes may wait to run; default "      \
-           "`5m`")                                                             \
-    OPTION(PROGRESS_DEADLINE, progress_deadline, 0, TEXT, "TIME", NULL, 0,     \
-           "time without progress (default 10m)",                              \
-           "`deploy start`: the deployment fails after this time without "     \
-           "progress; default `10m`")                                          \
-    OPTION(TOLERANCE, tolerance, 0, TEXT, "PERCENT", NULL, 0,                  \
-           "of the canary that may fail (default 1%)",                         \
-           "`deploy start`: the share of the canary that may fail, beyond "    \
-           "the rate of the other sandboxes; default 1%")                      \
-    OPTION(AUTO_PROMOTE, auto_promote, 0, FLAG, NULL, NULL, 0,                 \
-           "promote and finish it when it is healthy",                         \
-           "`deploy start`: promote and finish the deployment when it is "     \
-           "healthy")                                                          \
-    OPTION(NO_AUTO_REVERT, no_auto_revert, 0, FLAG, NULL, NULL, 0,             \
-           "pause an unhealthy deployment instead",                            \
-           "`deploy start`: pause an unhealthy deployment, instead of "        \
-           "rolling it back")                                                  \
-    OPTION(DROP_WRITES, drop_writes, 0, FLAG, NULL, NULL, 0,                   \
-           "an automatic rollback may drop writes",                            \
-           "`deploy start`: confirm that an automatic rollback may drop "      \
-           "the writes of a new schema")                                       \
-    OPTION(REVERT_STATE, revert_state, 0, FLAG, NULL, NULL, 0,                 \
-           "drop its writes, also with equal schemas",                         \
-           "`deploy rollback`: drop the writes of the new release, also "      \
-           "with equal schemas")                                               \
-    OPTION(WAIT, wait, 0, FLAG, NULL, NULL, 0,                                 \
-           "wait for the result, for --timeout",                               \
-           "`deploy`: wait for the result; the [exit "                         \
-           "code](../guides/releases.md#in-a-pipeline) tells it")              \
-    OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
-           "QUORATE_TARGET", 0, "the member to ask",                           \
-           "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \
-           "NAME@HOST=ADDR:PORT; default: the member of the settings, "        \
-           "or the embedded member of `RELEASE_NODE`")                         \
-    OPTION(OUTPUT, output, 'o', OUTPUT, "table|json", "QUORATE_OUTPUT", 0,     \
-           "the output format (default table)", "`table` (default) or `json`") \
-    OPTION(TIMEOUT, timeout, 0, TIMEOUT, "TIME", "QUORATE_TIMEOUT", 0,         \
-           "time limit",                                                       \
-           "time limit of the whole command, such as `30s`; at most `1h`. "    \
-           "Default `5s`; `60s` for `wait`, `member` and `worker drain`. A "   \
-           "number without a unit is milliseconds, but seconds in "            \
-           "`wait --timeout`. For `backup` and `sandbox erase` it limits the " \
-           "time without progress; default `60s`")                             \
-    OPTION(CONFIG, config, 'c', CONFIG, "FILE", "QUORATE_CONFIG", 0,           \
-           "a file with settings, `name = value` per line",                    \
-           "a file with settings")                                             \
-    OPTION(HELP, help, 'h', NONE, NULL, NULL, 0, "this text",                  \
-           "the options of a command")                                         \
-    OPTION(VERSION, version, 'V', NONE, NULL, NULL, 0,                         \
-           "the same as `quorate version`", "the same as `quorate version`")
 
 #endif

@@ -5,9 +5,8 @@
 #ifndef QUORATE_CLI_COMMANDS_H
 #define QUORATE_CLI_COMMANDS_H
 
-#include "cli/ask.h"
 #include "cli/command_table.h"
-#include "cli/options.h"
+#include "cli/render.h"
 
 #define RUN(id, words, function, ...) \
     int function(const struct options *options);
@@ -17,10 +16,6 @@
 CLI_COMMANDS(RUN, ASK)
 #undef RUN
 #undef ASK
-
-/* Shows the map in the answer {ok, Sandbox}. */
-int sandbox_render(struct buf *text, enum options_output output,
-                   struct bytes answer);
 
 /* Returns the exit code for the `verdict` of a map. */
 enum cli_exit health_judge(const struct options *options, struct bytes answer);

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate config ...`: makes the call of config_sync from the command line.
- * config_values.c reads the values, and config_show.c prints the answer. */
+ * config_values.c reads the values, and config_show.c has the questions. */
 #include "base/err.h"
 #include "cli/client.h"
 #include "cli/commands.h"
-#include "cli/config_show.h"
 #include "cli/config_values.h"
-#include "cli/fields.h"
+#include "cli/refusal.h"
 #include "cli/tables.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "registry/config_store.h"
 #include "settings/cluster_settings.h"
 #include "settings/text.h"
@@ -19,9 +16,6 @@
 #include <stdio.h>
 
 enum {
-    ARGUMENTS_SIZE_MAX = 2 * CONFIG_SIZE_MAX,
-    /* Of the timeout, this part is left for the connection and the answer. */
-    RESERVE_SHARE = 10,
     READ_SIZE = 64 * 1024,
     WATCH_PAUSE_MS = 200, /* after an error */
 };
@@ -29,17 +23,20 @@ enum {
 struct config_call {
     const struct options *options;
     struct config_values input;
-    struct buf arguments; /* raw terms; the options follow them */
-    uint32_t arity;
+    struct client client;
     bool has_revision;
     uint64_t revision; /* --expect; for `watch` the last one */
     struct buf shown;  /* `watch`: the last value, raw */
-    enum cli_exit code;
 };
 
 static struct bytes word(const struct config_call *call, size_t i)
 {
     return text_trimmed(bytes_of_string(call->options->local.words[i]));
+}
+
+static struct buf *argument(struct config_call *call)
+{
+    return call_argument(&call->client.call);
 }
 
 /* --- Values --------------------------------------------------------------- */
@@ -146,8 +143,8 @@ static enum cli_exit put_values(struct config_call *call)
         return CLI_EXIT_USAGE;
     }
     config_values_each_key(&call->input, note_local_setting);
-    buf_put_bytes(&call->arguments, buf_bytes(&call->input.pairs));
-    etf_put_nil(&call->arguments);
+    buf_put_bytes(argument(call), buf_bytes(&call->input.pairs));
+    etf_put_nil(&call->client.call.arguments);
     return CLI_EXIT_OK;
 }
 
@@ -169,15 +166,17 @@ static int check_keys(struct config_call *call)
 
 static int put_revisions(struct config_call *call)
 {
-    for (size_t i = 0; i < call->arity; i++) {
+    size_t count = call->options->command == OPTIONS_CONFIG_DIFF ? 2 : 1;
+
+    for (size_t i = 0; i < count; i++) {
         uint64_t revision;
 
         if (i >= call->options->local.word_count ||
             text_is(word(call, i), "current")) {
-            etf_put_atom(&call->arguments, "current");
+            etf_put_atom(argument(call), "current");
         } else if (value_number(word(call, i), 0, INT64_MAX, &revision,
                                 &call->input.error) == 0) {
-            etf_put_u64(&call->arguments, revision);
+            etf_put_u64(argument(call), revision);
         } else {
             return ERR_BADARG;
         }
@@ -208,10 +207,8 @@ static enum cli_exit put_arguments(struct config_call *call)
 {
     enum options_command command = call->options->command;
 
-    call->arity = command == OPTIONS_CONFIG_DIFF ? 2 : 1;
-    if (check_options(call) != 0) {
-        return CLI_EXIT_USAGE;
-    }
+    call_of_question(&call->client.call, cli_command(command)->question,
+                     call->options);
     if (command == OPTIONS_CONFIG_SET) {
         return put_values(call);
     }
@@ -219,16 +216,15 @@ static enum cli_exit put_arguments(struct config_call *call)
         return put_revisions(call) == 0 ? CLI_EXIT_OK : CLI_EXIT_USAGE;
     }
     if (command == OPTIONS_CONFIG_DELETE) {
+        struct buf *keys = argument(call);
+
         for (size_t i = 0; i < call->options->local.word_count; i++) {
-            etf_put_list(&call->arguments, 1);
-            etf_put_binary(&call->arguments, word(call, i));
+            etf_put_binary(term_cons(keys), word(call, i));
         }
-        etf_put_nil(&call->arguments);
+        etf_put_nil(keys);
     } else if (command == OPTIONS_CONFIG_GET ||
                command == OPTIONS_CONFIG_WATCH) {
-        etf_put_binary(&call->arguments, word(call, 0));
-    } else {
-        call->arity = 0;
+        etf_put_binary(argument(call), word(call, 0));
     }
     return check_keys(call) == 0 ? CLI_EXIT_OK : CLI_EXIT_USAGE;
 }
@@ -238,10 +234,7 @@ static enum cli_exit put_arguments(struct config_call *call)
 /* Begins an element of a list of options; its value follows. */
 static struct buf *option(struct buf *out, const char *name)
 {
-    etf_put_list(out, 1);
-    etf_put_tuple(out, 2);
-    etf_put_atom(out, name);
-    return out;
+    return term_tagged(term_cons(out), name);
 }
 
 static void put_options(struct buf *out, const struct config_call *call)
@@ -250,8 +243,7 @@ static void put_options(struct buf *out, const struct config_call *call)
     const struct options_local *local = &options->local;
     bool is_watch = options->command == OPTIONS_CONFIG_WATCH;
 
-    etf_put_u64(option(out, "timeout"),
-                options->timeout_ms - options->timeout_ms / RESERVE_SHARE);
+    etf_put_u64(option(out, "timeout"), call_shorter_timeout_ms(options));
     if (call->has_revision) {
         etf_put_u64(option(out, is_watch ? "after" : "expect"), call->revision);
     }
@@ -277,74 +269,46 @@ static void put_options(struct buf *out, const struct config_call *call)
     etf_put_nil(out);
 }
 
-static void put_call(void *arg, struct buf *out)
+/* Asks with the arguments of put_arguments(), and the options. */
+static enum cli_exit ask_member(struct config_call *call)
 {
-    const struct config_call *call = (const struct config_call *)arg;
-    bool has_options = call->options->command != OPTIONS_CONFIG_DIFF;
-
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "config_sync");
-    etf_put_atom(out, cli_command(call->options->command)->question->function);
-    etf_put_list(out, call->arity + has_options);
-    buf_put_bytes(out, buf_bytes(&call->arguments));
-    if (has_options) {
-        put_options(out, call);
+    if (call->options->command != OPTIONS_CONFIG_DIFF) {
+        put_options(argument(call), call);
     }
-    etf_put_nil(out);
+    return ask_call(&call->client);
 }
 
-static uint32_t take_answer(void *arg, struct bytes answer)
+static enum cli_exit ask_once(struct config_call *call)
 {
-    struct config_call *call = (struct config_call *)arg;
+    enum cli_exit code = client_check(&call->client, ask_member(call));
 
-    call->code = config_show(call->options, answer);
-    return ASK_TALK_ENDS;
+    return code != CLI_EXIT_OK
+               ? code
+               : client_print(call->options, buf_bytes(&call->client.answer));
 }
 
 /* The member answers at each revision, and otherwise with `timeout`. */
-static uint32_t take_watched(void *arg, struct bytes answer)
+static enum cli_exit watch_once(struct config_call *call)
 {
-    struct config_call *call = (struct config_call *)arg;
-    struct etf_reader reader = etf_reader_of(answer);
-    struct bytes value;
+    struct client *client = &call->client;
+    enum cli_exit code = ask_member(call);
+    struct bytes answer = buf_bytes(&client->answer);
+    struct bytes value = term_get(answer, "value");
 
-    if (etf_read_tuple_of(&reader, 2) == 0) {
-        return call->has_revision && etf_take_atom(&reader, "error") &&
-                       (etf_take_atom(&reader, "timeout") ||
-                        etf_take_atom(&reader, "no_quorum"))
-                   ? WATCH_PAUSE_MS
-                   : take_answer(arg, answer);
+    if (call->has_revision && (bytes_is(refusal_reason(answer), "timeout") ||
+                               bytes_is(refusal_reason(answer), "no_quorum"))) {
+        return client_tell_failure(client, ask_pause(client, WATCH_PAUSE_MS));
     }
-    if (fields_find(answer, "value", &value) != 0) {
-        value = bytes_of(NULL, 0);
-    }
-    if (!call->has_revision || !bytes_equal(value, buf_bytes(&call->shown))) {
-        call->code = config_show(call->options, answer);
+    code = client_check(client, code);
+    if (code == CLI_EXIT_OK &&
+        (!call->has_revision || !bytes_equal(value, buf_bytes(&call->shown)))) {
+        code = client_print(call->options, answer);
         buf_clear(&call->shown);
         buf_put_bytes(&call->shown, value);
     }
     call->has_revision = true;
-    call->revision = fields_number(answer, "revision");
-    return call->code == CLI_EXIT_OK ? 0 : ASK_TALK_ENDS;
-}
-
-static enum cli_exit talk(struct config_call *call)
-{
-    const struct ask_talk steps = {
-        .put_call = put_call,
-        .take = call->options->command == OPTIONS_CONFIG_WATCH ? take_watched
-                                                               : take_answer,
-        .arg = call};
-    struct ask_reply reply;
-    enum cli_exit code;
-
-    ask_reply_init(&reply);
-    code = ask_talk(call->options, &steps, &reply);
-    if (code != CLI_EXIT_OK) {
-        client_tell_failure(call->options, code, buf_bytes(&reply.why));
-    }
-    ask_reply_close(&reply);
-    return code != CLI_EXIT_OK ? code : call->code;
+    call->revision = term_get_u64(answer, "revision");
+    return code;
 }
 
 int config_run(const struct options *options)
@@ -353,48 +317,20 @@ int config_run(const struct options *options)
     enum cli_exit code;
 
     config_values_init(&call.input);
-    buf_init(&call.arguments, ARGUMENTS_SIZE_MAX);
+    ask_init(&call.client, options);
     buf_init(&call.shown, CONFIG_VALUE_SIZE_MAX);
-    code = put_arguments(&call);
+    code = check_options(&call) == 0 ? put_arguments(&call) : CLI_EXIT_USAGE;
     if (code != CLI_EXIT_OK) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)call.input.error.size,
-                      (const char *)call.input.error.data);
+        print_sentence(&call.input.error);
+    } else if (options->command != OPTIONS_CONFIG_WATCH) {
+        code = ask_once(&call);
     } else {
-        code =
-            buf_error(&call.arguments) != 0 ? CLI_EXIT_SOFTWARE : talk(&call);
+        while ((code = watch_once(&call)) == CLI_EXIT_OK) {
+            (void)put_arguments(&call); /* they were valid before */
+        }
     }
     config_values_close(&call.input);
-    buf_close(&call.arguments);
+    ask_close(&call.client);
     buf_close(&call.shown);
     return (int)code;
 }
-
-/* With columns, render() expects a list. */
-static const struct ask_column rows[] = {{"KEY", "key", NULL, NULL}};
-
-const struct question config_get_question = {.function = "get",
-                                             .name = "config_value"};
-const struct question config_watch_question = {.function = "watch",
-                                               .name = "config_value"};
-const struct question config_list_question = {.function = "list",
-                                              .name = "config"};
-const struct question config_set_question = {.function = "set",
-                                             .name = "config_change",
-                                             .may_lack_words = true,
-                                             .is_slow = true};
-const struct question config_delete_question = {
-    .function = "delete", .name = "config_change", .is_slow = true};
-const struct question config_revert_question = {
-    .function = "revert", .name = "config_change", .is_slow = true};
-const struct question config_history_question = {.function = "history",
-                                                 .name = "config_history",
-                                                 .may_lack_words = true,
-                                                 .columns = rows};
-const struct question config_diff_question = {
-    .function = "diff", .name = "config_diff", .columns = rows};
-const struct question config_status_question = {.function = "status",
-                                                .name = "config_status"};
-const struct question config_sync_question = {
-    .function = "sync_configuration_across_cluster",
-    .name = "config_sync",
-    .is_slow = true};

@@ -3,9 +3,9 @@
 
 #include "base/err.h"
 #include "cli/config_formats.h"
+#include "etf/build.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/term.h"
 #include "registry/config_items.h"
 #include "settings/text.h"
 #include "settings/value.h"
@@ -67,34 +67,18 @@ static size_t find_invalid(struct bytes text)
 
 /* --- Pairs ---------------------------------------------------------------- */
 
-/* Each pair is a cell of a list: a tag and a count, then the tuple. */
-static bool next_key(struct etf_reader *pairs, struct bytes *ret_key)
-{
-    struct bytes head;
-
-    return cursor_take(&pairs->cursor, 1 + 4, &head) == 0 &&
-           etf_read_tuple_of(pairs, 2) == 0 &&
-           etf_read_binary(pairs, ret_key) == 0 && etf_skip(pairs) == 0;
-}
-
 void config_values_each_key(const struct config_values *input,
                             void (*visit)(struct bytes key))
 {
-    struct etf_reader pairs = etf_reader_of(buf_bytes(&input->pairs));
-    struct bytes key;
-
-    while (next_key(&pairs, &key)) {
-        visit(key);
+    TERM_FOREACH (pair, buf_bytes(&input->pairs)) {
+        visit(term_binary(term_at(pair, 0)));
     }
 }
 
 static bool has_key(const struct config_values *input, struct bytes key)
 {
-    struct etf_reader pairs = etf_reader_of(buf_bytes(&input->pairs));
-    struct bytes present;
-
-    while (next_key(&pairs, &present)) {
-        if (bytes_equal(present, key)) {
+    TERM_FOREACH (pair, buf_bytes(&input->pairs)) {
+        if (bytes_equal(term_binary(term_at(pair, 0)), key)) {
             return true;
         }
     }
@@ -117,10 +101,7 @@ static int add_term(struct config_values *input, struct bytes key,
     if (etf_keys_differ(term, 1) != 0) {
         return fail(input, key, "an object in the value has a key twice");
     }
-    etf_put_list(&input->pairs, 1);
-    etf_put_tuple(&input->pairs, 2);
-    etf_put_binary(&input->pairs, key);
-    etf_put_raw(&input->pairs, term);
+    TERM_PUT_TUPLE(term_cons(&input->pairs), OF_BINARY(key), OF_RAW(term));
     return buf_error(&input->pairs) == 0 && ++input->count <= CONFIG_KEYS_MAX
                ? 0
                : fail(input, key, "the values exceed 512 KiB or 4,096 keys");
@@ -414,19 +395,12 @@ static int add_lines(struct config_values *input, struct source *source)
 
 static int add_members(struct config_values *input, struct bytes map)
 {
-    struct etf_reader reader = etf_reader_of(map);
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    struct term_iterator pairs = term_pairs(map);
 
-    for (; rv == 0 && pairs > 0; pairs--) {
-        struct bytes key;
-        struct bytes term;
-
-        rv = etf_read_binary(&reader, &key);
-        rv = rv != 0 ? rv : etf_read_raw(&reader, &term);
-        rv = rv != 0 ? rv : add_term(input, key, term);
+    while (term_next(&pairs)) {
+        pairs.error = add_term(input, term_binary(pairs.key), pairs.value);
     }
-    return rv;
+    return pairs.error;
 }
 
 static int add_object(struct config_values *input, const struct source *source)

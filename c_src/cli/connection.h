@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A command as a temporary hidden node, which doesn't listen and isn't
- * registered: its name, cookie and certificate. Private to cli/. */
+ * The link of a command to a member. The command is a temporary hidden node,
+ * which doesn't listen and isn't registered. Private to cli/.
+ *
+ *   dial ──up──▶ {'$gen_call', {Self, Tag}, {Module, Function, Args}}
+ *                          ◀── {Tag, Result} */
 #ifndef QUORATE_CLI_CONNECTION_H
 #define QUORATE_CLI_CONNECTION_H
 
@@ -10,26 +13,37 @@
 #include "io/peers.h"
 
 struct connection {
+    /* Set by the caller, who zeroes the rest. */
+    void (*answered)(void *arg, uint64_t tag, struct bytes answer);
+    void (*lost)(void *arg); /* also after a failed dial */
+    void *arg;
+
+    struct peer *peer; /* NULL: no link */
+    bool is_dialling;
+    bool was_up;
+    char reason[512]; /* of the last lost link or failed dial; "": it is up */
+    struct loop *loop;
     struct peers *peers;
     struct tls *tls; /* NULL: no encryption */
     struct inbox inbox;
     char name[CLIENT_NAME_SIZE];
 };
 
-/* Uses the callbacks and `arg` of `config`. Returns CLI_EXIT_OK,
- * CLI_EXIT_SOFTWARE, or CLI_EXIT_CONFIG with a sentence in `why`. The caller
- * closes it, also after an error. */
-enum cli_exit connection_open(struct connection *connection,
-                              const struct options *options, struct loop *loop,
-                              struct peers_config config,
-                              struct buf *why) MUST_USE;
+/* Reads the cookie and the certificate. ERR_NOMEM, or ERR_REFUSED with a
+ * sentence in `why`. The caller closes it, also after an error. */
+int connection_open(struct connection *connection,
+                    const struct options *options, struct buf *why) MUST_USE;
 void connection_close(struct connection *connection);
 
-int connection_dial(struct connection *connection,
-                    const struct options_target *target) MUST_USE;
+/* Does nothing while it has a link, or is dialling. */
+void connection_dial(struct connection *connection,
+                     const struct options_target *target);
 
-/* Begins the frame {'$gen_call', {Self, Tag}, ...}, which frame_end() ends. */
-size_t connection_begin_call(const struct connection *connection,
-                             struct bytes tag, struct buf *out);
+/* Sends the raw term {Module, Function, Args}. The link must be up. */
+void connection_call(struct connection *connection, uint64_t tag,
+                     struct bytes call);
+
+/* Runs the event loop until something happens, for at most `ms`. */
+void connection_wait(struct connection *connection, uint32_t ms);
 
 #endif

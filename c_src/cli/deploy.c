@@ -7,40 +7,23 @@
 #include "cli/commands.h"
 #include "cli/deploy_show.h"
 #include "cli/durations.h"
-#include "cli/fields.h"
-#include "cli/render.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
-#include "io/loop.h"
+#include "cli/refusal.h"
+#include "cli/tables.h"
 #include "registry/release_limits.h"
 #include "settings/text.h"
 #include "settings/value.h"
+#include "store/clock.h"
 
 #include <stdio.h>
-#include <time.h>
 
 enum {
     PAUSE_MS = 250,
     QUESTION_MS = 5000,
-    CALL_SIZE_MAX = 4096,
     LINE_SIZE_MAX = 256,
     PLAN_IDS_MAX = 10000,
 };
 
 /* --- The call ------------------------------------------------------------- */
-
-/* The pairs of a map, and their number. */
-struct pairs {
-    struct buf terms;
-    uint32_t count;
-};
-
-static struct buf *put_key(struct pairs *pairs, const char *key)
-{
-    pairs->count++;
-    etf_put_atom(&pairs->terms, key);
-    return &pairs->terms;
-}
 
 /* Parses "5", "5%" or "0.25 %" into hundredths of a percent. */
 static bool read_percent(struct bytes text, uint32_t *ret_share)
@@ -71,8 +54,8 @@ static bool read_percent(struct bytes text, uint32_t *ret_share)
     return digits > 0 && share <= RELEASE_SHARE_ALL;
 }
 
-static int put_percent(struct pairs *pairs, const char *key, const char *text,
-                       uint32_t min, struct buf *error)
+static int put_percent(struct term_map *pairs, const char *key,
+                       const char *text, uint32_t min, struct buf *error)
 {
     uint32_t share = 0;
 
@@ -86,11 +69,11 @@ static int put_percent(struct pairs *pairs, const char *key, const char *text,
                    min == 0 ? "0" : "0.01");
         return ERR_BADARG;
     }
-    etf_put_double(put_key(pairs, key), share / 100.0);
+    pair_double(pairs, key, share / 100.0);
     return 0;
 }
 
-static int put_time(struct pairs *pairs, const char *key, const char *text,
+static int put_time(struct term_map *pairs, const char *key, const char *text,
                     uint64_t min_ms, struct buf *error)
 {
     size_t error_size = error->size;
@@ -109,21 +92,21 @@ static int put_time(struct pairs *pairs, const char *key, const char *text,
         return ERR_BADARG;
     }
     error->size = error_size;
-    etf_put_u64(put_key(pairs, key), ms);
+    pair_u64(pairs, key, ms);
     return 0;
 }
 
-static void put_flag(struct pairs *pairs, const char *key, uint32_t flag,
+static void put_flag(struct term_map *pairs, const char *key, uint32_t flag,
                      bool value)
 {
     if (flag != 0) {
-        etf_put_bool(put_key(pairs, key), value);
+        pair_bool(pairs, key, value);
     }
 }
 
 /* The command table has refused the options of other commands. */
-static int put_options(const struct options_local *local, struct pairs *pairs,
-                       struct buf *error)
+static int put_options(const struct options_local *local,
+                       struct term_map *pairs, struct buf *error)
 {
     int rv =
         put_percent(pairs, "canary",
@@ -141,14 +124,13 @@ static int put_options(const struct options_local *local, struct pairs *pairs,
                  : put_time(pairs, "progress_deadline",
                             local->progress_deadline, 1, error);
     if (local->to != NULL) {
-        etf_put_string_binary(put_key(pairs, "to"), local->to);
+        pair_string(pairs, "to", local->to);
     }
     if (local->max_parallel != 0) {
-        etf_put_u64(put_key(pairs, "max_parallel"), local->max_parallel);
+        pair_u64(pairs, "max_parallel", local->max_parallel);
     }
     if (local->limit != 0) {
-        etf_put_u64(put_key(pairs, "limit"),
-                    size_min(local->limit, PLAN_IDS_MAX));
+        pair_u64(pairs, "limit", size_min(local->limit, PLAN_IDS_MAX));
     }
     put_flag(pairs, "auto_promote", local->auto_promote, true);
     put_flag(pairs, "auto_revert", local->no_auto_revert, false);
@@ -160,106 +142,76 @@ static int put_options(const struct options_local *local, struct pairs *pairs,
 
 static int read_words(struct options *options, struct buf *error)
 {
-    struct pairs pairs = {.count = 0};
-    int rv;
+    struct buf nowhere = {.size_max = 0};
+    struct term_map pairs = term_map_begin(&nowhere);
 
     if (options->local.blue_green != 0 && options->local.canary != NULL) {
         buf_printf(error, "give --blue-green or --canary, not both");
         return ERR_BADARG;
     }
-    buf_init(&pairs.terms, 0);
-    rv = put_options(&options->local, &pairs, error);
-    buf_close(&pairs.terms);
-    return rv;
+    return put_options(&options->local, &pairs, error);
 }
 
-static void put_call(struct buf *out, const struct options *options)
+static void put_call(struct member_call *call, const struct options *options)
 {
-    struct pairs pairs = {.count = 0};
+    struct term_map pairs;
     struct buf no_text;
 
     buf_init(&no_text, 0);
-    buf_init(&pairs.terms, CALL_SIZE_MAX);
-    if (options->command != OPTIONS_DEPLOY_STATUS) {
-        (void)put_options(&options->local, &pairs, &no_text); /* checked */
-    }
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "deployment");
-    etf_put_atom(out,
-                 options_command_name(options->command) + sizeof("deploy"));
-    etf_put_list(out, 2);
-    etf_put_binary(out, deploy_target(options));
-    etf_put_map(out, pairs.count);
-    buf_put_bytes(out, buf_bytes(&pairs.terms));
-    etf_put_nil(out);
-    out->error = out->error != 0 ? out->error : buf_error(&pairs.terms);
-    buf_close(&pairs.terms);
+    etf_put_binary(call_argument(call), deploy_target(options));
+    pairs = term_map_begin(call_argument(call));
+    (void)put_options(&options->local, &pairs, &no_text); /* checked */
 }
 
 /* --- Errors --------------------------------------------------------------- */
 
-static const struct {
-    const char *atom;
-    const char *text;
-} refusals[] = {
-    {"unknown_app", "no worker has reported this application; name it in the "
-                    "setting `releases` of the workers"},
-    {"not_found", "there is no such deployment; see `quorate deploy list`"},
-    {"no_new_release", "no worker has the new release; start workers with it, "
-                       "and see `quorate deploy list`"},
-    {"ambiguous_release", "the workers have several new releases; choose a "
-                          "digest of `quorate deploy list` with --to"},
-    {"in_progress", "a deployment of this application, or its rollback, is in "
-                    "progress; see `quorate deploy status`. To deploy another "
-                    "release, run `quorate deploy rollback --wait` first"},
-    {"schema_goes_down", "the new release has a lower schema, or a server with "
-                         "a lower vsn, so it can't read the stored states"},
-    {"drop_writes_not_confirmed",
+static const struct advice refusals[] = {
+    {"unknown_app", "*", CLI_EXIT_USAGE,
+     "no worker has reported this application; name it in the setting "
+     "`releases` of the workers"},
+    {"not_found", "*", CLI_EXIT_USAGE,
+     "there is no such deployment; see `quorate deploy list`"},
+    {"no_new_release", "*", CLI_EXIT_USAGE,
+     "no worker has the new release; start workers with it, and see `quorate "
+     "deploy list`"},
+    {"ambiguous_release", "*", CLI_EXIT_USAGE,
+     "the workers have several new releases; choose a digest of `quorate "
+     "deploy list` with --to"},
+    {"in_progress", "*", CLI_EXIT_USAGE,
+     "a deployment of this application, or its rollback, is in progress; see "
+     "`quorate deploy status`. To deploy another release, run `quorate deploy "
+     "rollback --wait` first"},
+    {"schema_goes_down", "*", CLI_EXIT_USAGE,
+     "the new release has a lower schema, or a server with a lower vsn, so it "
+     "can't read the stored states"},
+    {"drop_writes_not_confirmed", "*", CLI_EXIT_USAGE,
      "the schemas differ, so an automatic rollback would drop the writes of "
      "the new release; confirm that with --drop-writes, or give "
      "--no-auto-revert"},
-    {"too_many_deployments", "too many rollbacks still keep dropped states; "
-                             "run `quorate deploy discard`"},
-    {"not_open", "the deployment has already ended; to change the release "
-                 "again, start a new deployment"},
-    {"share_shrinks", "the share can only grow; roll the deployment back "
-                      "instead"},
-    {"not_complete", "sandboxes are still on the old release; promote the "
-                     "deployment to 100%, and wait for it"},
-    {"no_old_worker", "no worker has the old release; start such workers "
-                      "first, or give --force"},
-    {"nothing_dropped", "this deployment has dropped no writes"},
+    {"too_many_deployments", "*", CLI_EXIT_USAGE,
+     "too many rollbacks still keep dropped states; run `quorate deploy "
+     "discard`"},
+    {"not_open", "*", CLI_EXIT_USAGE,
+     "the deployment has already ended; to change the release again, start a "
+     "new deployment"},
+    {"share_shrinks", "*", CLI_EXIT_USAGE,
+     "the share can only grow; roll the deployment back instead"},
+    {"not_complete", "*", CLI_EXIT_USAGE,
+     "sandboxes are still on the old release; promote the deployment to 100%, "
+     "and wait for it"},
+    {"no_old_worker", "*", CLI_EXIT_USAGE,
+     "no worker has the old release; start such workers first, or give "
+     "--force"},
+    {"nothing_dropped", "*", CLI_EXIT_USAGE,
+     "this deployment has dropped no writes"},
+    {0},
 };
 
-/* Returns the atom of {error, Atom} or {error, {Atom, _}}; or nothing. */
-static struct bytes error_of(struct bytes answer)
+static void put_advice(struct buf *text, const struct advice *advice,
+                       struct bytes detail)
 {
-    struct etf_reader reader = etf_reader_of(answer);
-    struct etf_reader inner;
-    struct bytes atom;
-
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "error")) {
-        return bytes_of(NULL, 0);
-    }
-    inner = reader;
-    if (etf_read_tuple_of(&inner, 2) == 0) {
-        reader = inner;
-    }
-    return etf_read_atom(&reader, &atom) == 0 ? atom : bytes_of_string("error");
-}
-
-static enum cli_exit tell_error(const struct options *options,
-                                struct bytes answer)
-{
-    for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++) {
-        if (bytes_is(error_of(answer), refusals[i].atom)) {
-            (void)fprintf(stderr, "quorate: %s: %s\n", refusals[i].atom,
-                          refusals[i].text);
-            return CLI_EXIT_USAGE;
-        }
-    }
-    return client_tell_error(options, answer);
+    (void)detail;
+    buf_printf(text, "%s: %s", advice->reason, advice->text);
 }
 
 /* --- Waiting -------------------------------------------------------------- */
@@ -267,18 +219,17 @@ static enum cli_exit tell_error(const struct options *options,
 /* Returns the exit code for a status; CLI_EXIT_TEMPFAIL: it has no result. */
 static enum cli_exit result_of(struct bytes status, bool wants_rollback)
 {
-    struct bytes rules;
+    struct bytes phase = term_get(status, "status");
 
-    if (deploy_has(status, "status", "rolled_back")) {
+    if (term_is(phase, "rolled_back")) {
         return wants_rollback ? CLI_EXIT_OK : CLI_EXIT_ROLLED_BACK;
     }
-    if (deploy_has(status, "status", "paused")) {
+    if (term_is(phase, "paused")) {
         return CLI_EXIT_PAUSED;
     }
-    return deploy_has(status, "status", "finished") ||
-                   (deploy_has(status, "status", "healthy") &&
-                    fields_find(status, "options", &rules) == 0 &&
-                    !fields_is_true(rules, "auto_promote"))
+    return term_is(phase, "finished") ||
+                   (term_is(phase, "healthy") &&
+                    term_is(cell_get(status, "options.auto_promote"), "false"))
                ? CLI_EXIT_OK
                : CLI_EXIT_TEMPFAIL;
 }
@@ -294,56 +245,46 @@ static void tell_progress(struct bytes status, char last[LINE_SIZE_MAX])
     }
 }
 
-/* Replaces the reply by newer ones. A member or its leader may be lost during a
- * deployment, so failed questions are repeated. */
-static enum cli_exit await_result(const struct options *options,
-                                  struct ask_reply *reply)
+/* Replaces the status by newer ones. A member or its leader may be lost during
+ * a deployment, so failed questions are repeated. */
+static enum cli_exit await_result(struct client *client, struct buf *status)
 {
-    const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
-    uint64_t end_ms = loop_clock_us() / 1000 + options->timeout_ms;
+    const struct options *options = client->options;
+    uint64_t end_ms = clock_now_ms() + options->timeout_ms;
     bool wants_rollback = options->command == OPTIONS_DEPLOY_ROLLBACK;
-    struct bytes status = deploy_value(buf_bytes(&reply->result));
-    struct options asked = *options;
     char last[LINE_SIZE_MAX] = "";
     char number[24];
 
-    (void)snprintf(number, sizeof(number), "%llu",
-                   (unsigned long long)fields_number(status, "deployment"));
-    asked.command = OPTIONS_DEPLOY_STATUS;
-    asked.local.words[0] = number;
-    while (result_of(status, wants_rollback) == CLI_EXIT_TEMPFAIL) {
-        struct ask_reply next;
-
-        if (loop_clock_us() / 1000 >= end_ms) {
+    (void)snprintf(
+        number, sizeof(number), "%llu",
+        (unsigned long long)term_get_u64(buf_bytes(status), "deployment"));
+    client->timeout_ms = QUESTION_MS;
+    call_begin(&client->call, "deployment", "status");
+    etf_put_string_binary(call_argument(&client->call), number);
+    (void)term_map_begin(call_argument(&client->call));
+    while (result_of(buf_bytes(status), wants_rollback) == CLI_EXIT_TEMPFAIL) {
+        if (clock_now_ms() >= end_ms) {
             (void)fprintf(stderr,
                           "quorate: gave up waiting; the deployment "
                           "continues. Give a longer --timeout than %s\n",
                           duration_text(options->timeout_ms).text);
             break;
         }
-        tell_progress(status, last);
-        (void)nanosleep(&pause, NULL); /* a signal only makes it shorter */
-        ask_reply_init(&next);
-        if (ask(&asked, QUESTION_MS, &next) == CLI_EXIT_OK &&
-            deploy_value(buf_bytes(&next.result)).size > 0) {
-            ask_reply_close(reply);
-            *reply = next;
-            status = deploy_value(buf_bytes(&reply->result));
-        } else {
-            ask_reply_close(&next);
+        tell_progress(buf_bytes(status), last);
+        clock_sleep_ms(PAUSE_MS);
+        if (ask_call(client) == CLI_EXIT_OK &&
+            term_untag(buf_bytes(&client->answer), "ok").size > 0) {
+            buf_clear(status);
+            buf_put_bytes(status, render_unwrap(buf_bytes(&client->answer)));
         }
     }
-    return result_of(status, wants_rollback);
+    return result_of(buf_bytes(status), wants_rollback);
 }
 
 /* Pipelines look only at the exit code and at standard error. */
 static void tell_untested(struct bytes status)
 {
-    struct etf_reader reader = etf_reader_of(deploy_field(status, "warning"));
-    struct bytes warning;
-
-    if (etf_read_binary(&reader, &warning) == 0 &&
-        bytes_is(warning, RELEASE_UNTESTED)) {
+    if (bytes_is(term_get_binary(status, "warning"), RELEASE_UNTESTED)) {
         (void)fprintf(stderr,
                       "quorate: warning: nothing was tested: no sandbox has "
                       "written its state on the new release. Send it traffic, "
@@ -353,46 +294,54 @@ static void tell_untested(struct bytes status)
 
 int deploy_run(const struct options *options)
 {
-    struct ask_reply reply;
+    struct client client;
+    struct buf status;
     enum cli_exit code;
 
-    ask_reply_init(&reply);
-    code = ask(options, options->timeout_ms, &reply);
-    if (code != CLI_EXIT_OK) {
-        client_tell_failure(options, code, buf_bytes(&reply.why));
-    } else if (error_of(buf_bytes(&reply.result)).size > 0) {
-        code = tell_error(options, buf_bytes(&reply.result));
-    } else {
+    ask_init(&client, options);
+    buf_init(&status, ASK_RESULT_SIZE_MAX);
+    code = ask(&client, cli_command(options->command)->question);
+    code = client_check(&client, code);
+    buf_put_bytes(&status, render_unwrap(buf_bytes(&client.answer)));
+    if (code == CLI_EXIT_OK) {
         enum cli_exit result = options->local.wait != 0
-                                   ? await_result(options, &reply)
+                                   ? await_result(&client, &status)
                                    : CLI_EXIT_OK;
 
-        tell_untested(deploy_value(buf_bytes(&reply.result)));
-        code = client_print(options, buf_bytes(&reply.result));
+        tell_untested(buf_bytes(&status));
+        code = client_print(options, buf_bytes(&status));
         code = code != CLI_EXIT_OK ? code : result;
     }
-    ask_reply_close(&reply);
+    buf_close(&status);
+    ask_close(&client);
     return (int)code;
 }
 
-#define QUESTION(word, shown, waits)                                        \
-    const struct question deploy_##word##_question = {.put_call = put_call, \
-                                                      .read_words =         \
-                                                          read_words,       \
-                                                      .render = (shown),    \
-                                                      .is_slow = (waits)}
+#define QUESTION(word, answer, shown, waits)           \
+    const struct question deploy_##word##_question = { \
+        .module = "deployment",                        \
+        .function = #word,                             \
+        .put_call = put_call,                          \
+        .read_words = read_words,                      \
+        .name = (answer),                              \
+        .describe = (shown),                           \
+        .is_slow = (waits),                            \
+        .advice = refusals,                            \
+        .put_advice = put_advice}
 
-QUESTION(plan, deploy_render_plan, false);
-QUESTION(start, deploy_render_status, true);
-QUESTION(status, deploy_render_status, true);
-QUESTION(promote, deploy_render_status, true);
-QUESTION(pause, deploy_render_status, false);
-QUESTION(rollback, deploy_render_status, true);
-QUESTION(finish, deploy_render_status, false);
-QUESTION(discard, deploy_render_status, false);
-QUESTION(forget, render_nothing, false);
+QUESTION(plan, "deployment_plan", deploy_describe_plan, false);
+QUESTION(start, "deployment", deploy_describe_status, true);
+QUESTION(status, "deployment", deploy_describe_status, true);
+QUESTION(promote, "deployment", deploy_describe_status, true);
+QUESTION(pause, "deployment", deploy_describe_status, false);
+QUESTION(rollback, "deployment", deploy_describe_status, true);
+QUESTION(finish, "deployment", deploy_describe_status, false);
+QUESTION(discard, "deployment", deploy_describe_status, false);
+QUESTION(forget, NULL, NULL, false);
 
 const struct question deploy_list_question = {.module = "deployment",
                                               .function = "list",
                                               .name = "deployments",
-                                              .describe = deploy_describe_list};
+                                              .describe = deploy_describe_list,
+                                              .advice = refusals,
+                                              .put_advice = put_advice};

@@ -6,17 +6,14 @@
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/deploy_show.h"
-#include "cli/fields.h"
 #include "cli/session.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "cli/state_at.h"
 #include "registry/releases.h"
 #include "settings/value.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
-enum { ERROR_SIZE_MAX = 1024, VERSION_SIZE_MAX = 48, ROWS_SIZE_MAX = 16384 };
+enum { ERROR_SIZE_MAX = 1024, ROWS_SIZE_MAX = 16384 };
 
 struct search {
     const struct options *options;
@@ -31,46 +28,20 @@ struct search {
     struct buf result; /* a list, still without its end */
 };
 
-/* Takes the next element of a list; false at its end. */
-static bool next_row(struct etf_list *list, struct bytes *ret_row)
-{
-    bool has_more = false;
-
-    return etf_list_next(list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list->element, ret_row) == 0;
-}
-
-static struct bytes text_of(struct bytes map, const char *key)
-{
-    struct etf_reader reader = etf_reader_of(deploy_field(map, key));
-    struct bytes text;
-
-    return etf_read_binary(&reader, &text) == 0 ? text : bytes_of(NULL, 0);
-}
-
 /* --- The deployments ------------------------------------------------------ */
 
 /* Returns at least the share of a deployment. */
 static uint32_t share_of(struct bytes deployment)
 {
-    struct etf_reader reader =
-        etf_reader_of(deploy_field(deployment, "canary"));
-    double percent;
+    double percent = term_double(term_get(deployment, "canary"));
 
-    return etf_read_double(&reader, &percent) == 0 && percent >= 0 &&
-                   percent <= 100
-               ? (uint32_t)(percent * 100) + 1
-               : (uint32_t)fields_number(deployment, "canary") * 100;
+    return percent >= 0 && percent <= 100 ? (uint32_t)(percent * 100) + 1 : 0;
 }
 
 /* Returns whether the command names any deployment of the list. */
 static bool find_deployments(struct search *search, struct bytes answer)
 {
-    struct etf_reader reader =
-        etf_reader_of(deploy_field(answer, "deployments"));
     struct bytes target = deploy_target(search->options);
-    struct etf_list list;
-    struct bytes row;
     struct buf no_text;
     uint64_t wanted = 0;
     bool is_known = false;
@@ -79,17 +50,15 @@ static bool find_deployments(struct search *search, struct bytes answer)
     if (value_number(target, 1, INT64_MAX, &wanted, &no_text) != 0) {
         wanted = 0;
     }
-    if (etf_list_begin(&reader, &list) != 0) {
-        return false;
-    }
-    while (search->number_count < RELEASE_DEPLOYMENTS_MAX &&
-           next_row(&list, &row)) {
-        uint64_t number = fields_number(row, "deployment");
-        bool is_named = wanted != 0 ? number == wanted
-                                    : bytes_equal(text_of(row, "app"), target);
+    TERM_FOREACH (row, term_get(answer, "deployments")) {
+        uint64_t number = term_get_u64(row, "deployment");
+        bool is_named = wanted != 0
+                            ? number == wanted
+                            : bytes_equal(term_get_binary(row, "app"), target);
 
         is_known |= is_named;
-        if (is_named && fields_is_true(deploy_field(row, "dropped"), "kept")) {
+        if (is_named && search->number_count < RELEASE_DEPLOYMENTS_MAX &&
+            term_get_bool(term_get(row, "dropped"), "kept")) {
             search->numbers[search->number_count++] = number;
             search->share =
                 share_of(row) > search->share ? share_of(row) : search->share;
@@ -103,25 +72,13 @@ static bool find_deployments(struct search *search, struct bytes answer)
 /* The version is the text that `quorate state show` takes. */
 static void put_row(struct buf *rows, struct bytes id, struct bytes record)
 {
-    struct etf_reader reader = etf_reader_of(deploy_field(record, "version"));
-    char version[VERSION_SIZE_MAX];
-    uint64_t epoch = 0;
-    uint64_t seq = 0;
+    struct term_map row = term_map_begin(term_cons(rows));
 
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        etf_read_u64(&reader, &epoch) != 0 ||
-        etf_read_u64(&reader, &seq) != 0) {
-        rows->error = ERR_MALFORMED;
-        return;
-    }
-    (void)snprintf(version, sizeof(version), "%" PRIu64 ".%" PRIu64, epoch,
-                   seq);
-    etf_put_list(rows, 1);
-    etf_put_map(rows, 4);
-    session_put_binary(rows, "id", id);
-    session_put_number(rows, "deployment", fields_number(record, "deployment"));
-    session_put_binary(rows, "version", bytes_of_string(version));
-    session_put_number(rows, "size", fields_number(record, "size"));
+    pair_binary(&row, "id", id);
+    pair_u64(&row, "deployment", term_get_u64(record, "deployment"));
+    pair_string(&row, "version",
+                state_version_text(term_get(record, "version")).text);
+    pair_u64(&row, "size", term_get_u64(record, "size"));
 }
 
 /* Adds the newest record of each deployment. */
@@ -129,15 +86,10 @@ static void take_history(struct search *search, size_t slot,
                          struct bytes records)
 {
     for (size_t i = 0; i < search->number_count; i++) {
-        struct etf_reader reader = etf_reader_of(records);
-        struct etf_list list;
-        struct bytes record;
-        bool is_open = etf_list_begin(&reader, &list) == 0;
-
-        while (is_open && next_row(&list, &record)) {
-            if (fields_number(record, "deployment") == search->numbers[i]) {
+        TERM_FOREACH (record, records) {
+            if (term_get_u64(record, "deployment") == search->numbers[i]) {
                 put_row(&search->rows[slot], search->ids[slot], record);
-                is_open = false;
+                break;
             }
         }
     }
@@ -152,7 +104,7 @@ static int take_answers(struct search *search)
     while (rv == 0 && session_pending(search->session) > 0 &&
            (rv = session_take(search->session, &answer)) == 0) {
         if (answer.error.size == 0) {
-            take_history(search, answer.user, deploy_value(answer.term));
+            take_history(search, answer.user, render_unwrap(answer.term));
         } else if (!bytes_is(answer.error, "not_found") &&
                    !bytes_is(answer.error, "badarg")) {
             rv = session_unexpected(search->session, &answer);
@@ -169,13 +121,11 @@ static int take_answers(struct search *search)
 
 static int read_histories(struct search *search, struct bytes sandboxes)
 {
-    struct etf_reader reader = etf_reader_of(sandboxes);
-    struct etf_list list;
-    struct bytes row;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator rows = term_elements(sandboxes);
+    int rv = rows.error;
 
-    while (rv == 0 && next_row(&list, &row)) {
-        struct bytes id = text_of(row, "id");
+    while (rv == 0 && term_next(&rows)) {
+        struct bytes id = term_get_binary(rows.value, "id");
 
         if (!releases_choose(search->share, id)) {
             continue;
@@ -194,43 +144,20 @@ static int read_histories(struct search *search, struct bytes sandboxes)
 
 /* --- The command ---------------------------------------------------------- */
 
-/* Asks the question of another command, and reports a failure. */
-static enum cli_exit ask_as(const struct options *options,
-                            enum options_command command,
-                            struct ask_reply *reply)
-{
-    struct options asked = *options;
-    struct etf_reader reader;
-    enum cli_exit code;
-
-    asked.command = command;
-    code = ask(&asked, options->timeout_ms, reply);
-    if (code != CLI_EXIT_OK) {
-        client_tell_failure(options, code, buf_bytes(&reply->why));
-        return code;
-    }
-    reader = etf_reader_of(buf_bytes(&reply->result));
-    return etf_read_tuple_of(&reader, 2) == 0
-               ? client_tell_error(options, buf_bytes(&reply->result))
-               : CLI_EXIT_OK;
-}
-
-static enum cli_exit search_sandboxes(struct search *search)
+static enum cli_exit search_sandboxes(struct search *search,
+                                      struct client *client)
 {
     const struct options *options = search->options;
-    struct ask_reply sandboxes;
-    enum cli_exit code;
+    enum cli_exit code = client_check(client, ask(client, &sandboxes_question));
     struct buf error;
     int rv = 0;
 
-    ask_reply_init(&sandboxes);
+    ask_disconnect(client);
     buf_init(&error, ERROR_SIZE_MAX);
-    code = ask_as(options, OPTIONS_SANDBOXES, &sandboxes);
     if (code == CLI_EXIT_OK) {
         rv = session_new(options, &options->target, options->timeout_ms, &error,
                          &search->session);
-        rv =
-            rv != 0 ? rv : read_histories(search, buf_bytes(&sandboxes.result));
+        rv = rv != 0 ? rv : read_histories(search, buf_bytes(&client->answer));
     }
     if (rv != 0) {
         (void)fprintf(stderr, "quorate: can't read all histories (%s): %.*s\n",
@@ -240,30 +167,29 @@ static enum cli_exit search_sandboxes(struct search *search)
     }
     session_free(search->session);
     buf_close(&error);
-    ask_reply_close(&sandboxes);
     return code;
 }
 
 int deploy_dropped_run(const struct options *options)
 {
     struct search search = {.options = options};
-    struct ask_reply list;
+    struct client client;
     enum cli_exit code;
 
-    ask_reply_init(&list);
+    ask_init(&client, options);
     buf_init(&search.result, ASK_RESULT_SIZE_MAX);
     for (size_t i = 0; i < SESSION_CALLS_MAX; i++) {
         buf_init(&search.rows[i], ROWS_SIZE_MAX);
     }
-    code = ask_as(options, OPTIONS_DEPLOY_LIST, &list);
+    code = client_check(&client, ask(&client, &deploy_list_question));
     if (code == CLI_EXIT_OK &&
-        !find_deployments(&search, buf_bytes(&list.result))) {
+        !find_deployments(&search, buf_bytes(&client.answer))) {
         (void)fprintf(stderr, "quorate: not_found: there is no such "
                               "deployment; see `quorate deploy list`\n");
         code = CLI_EXIT_USAGE;
     }
     if (code == CLI_EXIT_OK && search.number_count > 0) {
-        code = search_sandboxes(&search);
+        code = search_sandboxes(&search, &client);
     }
     etf_put_nil(&search.result);
     if (code == CLI_EXIT_OK) {
@@ -273,19 +199,19 @@ int deploy_dropped_run(const struct options *options)
         buf_close(&search.rows[i]);
     }
     buf_close(&search.result);
-    ask_reply_close(&list);
+    ask_close(&client);
     return (int)code;
 }
 
-static const struct ask_column columns[] = {
-    {"ID", "id", NULL, NULL},
-    {"DEPLOYMENT", "deployment", NULL, NULL},
-    {"VERSION", "version", NULL, NULL},
-    {"BYTES", "size", NULL, NULL},
+static const struct column columns[] = {
+    {"ID", "id", cell_value},
+    {"DEPLOYMENT", "deployment", cell_value},
+    {"VERSION", "version", cell_value},
+    {"BYTES", "size", cell_value},
+    {0},
 };
 
 const struct question deploy_dropped_question = {
     .name = "dropped_states",
     .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
 };

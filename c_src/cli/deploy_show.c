@@ -1,38 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/deploy_show.h"
 
-#include "base/err.h"
 #include "cli/durations.h"
-#include "cli/fields.h"
 #include "cli/render.h"
-#include "etf/reader.h"
 #include "settings/text.h"
 
-#include "json/json.h"
 #include <inttypes.h>
 #include <stdio.h>
 
-#define LABEL "%-11s"
-
 /* --- Values --------------------------------------------------------------- */
-
-struct bytes deploy_field(struct bytes map, const char *key)
-{
-    struct bytes value;
-
-    return fields_find(map, key, &value) == 0 ? value : bytes_of(NULL, 0);
-}
-
-struct bytes deploy_value(struct bytes answer)
-{
-    struct etf_reader reader = etf_reader_of(answer);
-    struct bytes value;
-
-    return etf_read_tuple_of(&reader, 2) == 0 && etf_take_atom(&reader, "ok") &&
-                   etf_read_raw(&reader, &value) == 0
-               ? value
-               : bytes_of(NULL, 0);
-}
 
 struct bytes deploy_target(const struct options *options)
 {
@@ -43,60 +19,23 @@ struct bytes deploy_target(const struct options *options)
                : app;
 }
 
-bool deploy_has(struct bytes map, const char *key, const char *atom)
-{
-    struct etf_reader reader = etf_reader_of(deploy_field(map, key));
-
-    return etf_take_atom(&reader, atom);
-}
-
-static void put_plain(struct buf *text, struct bytes raw)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    double number;
-
-    if (etf_read_double(&reader, &number) == 0) {
-        buf_printf(text, "%g", number);
-    } else if (etf_take_atom(&reader, "undefined") ||
-               json_put_plain(text, &reader) != 0) {
-        buf_printf(text, "-");
-    }
-}
-
-/* Calls `put` with each element of a list. */
-static void each(struct buf *text, struct bytes raw,
-                 void (*put)(struct buf *text, struct bytes element))
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    struct bytes element;
-    struct etf_list list;
-    bool has_more = etf_list_begin(&reader, &list) == 0;
-
-    while (has_more && etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list.element, &element) == 0) {
-        put(text, element);
-    }
-}
-
 void deploy_progress(struct bytes status, char *ret_line, size_t room)
 {
-    struct etf_reader reader = etf_reader_of(deploy_field(status, "status"));
-    struct bytes counts = deploy_field(status, "sandboxes");
-    struct bytes name;
+    struct bytes name = term_atom(term_get(status, "status"));
+    struct bytes counts = term_get(status, "sandboxes");
     int size;
 
-    if (etf_read_atom(&reader, &name) != 0) {
+    if (name.size == 0) {
         name = bytes_of_string("unknown");
     }
     size = snprintf(ret_line, room, "%.*s", (int)name.size,
                     (const char *)name.data);
     if (counts.size > 0 && size > 0 && (size_t)size < room) {
-        (void)snprintf(ret_line + size, room - (size_t)size,
-                       ": %" PRIu64 " of %" PRIu64
-                       " awake sandboxes run the new release",
-                       fields_number(counts, "running"),
-                       fields_number(counts, "chosen") -
-                           fields_number(counts, "sleeping"));
+        (void)snprintf(
+            ret_line + size, room - (size_t)size,
+            ": %" PRIu64 " of %" PRIu64 " awake sandboxes run the new release",
+            term_get_u64(counts, "running"),
+            term_get_u64(counts, "chosen") - term_get_u64(counts, "sleeping"));
     }
 }
 
@@ -105,124 +44,88 @@ void deploy_progress(struct bytes status, char *ret_line, size_t room)
 static void put_release(struct buf *text, const char *label,
                         struct bytes release)
 {
-    buf_printf(text, LABEL, label);
-    put_plain(text, deploy_field(release, "vsn"));
-    buf_printf(text, " (");
-    if (deploy_has(release, "digest", "undefined")) {
-        buf_printf(text, "modules are missing");
-    } else {
-        put_plain(text, deploy_field(release, "digest"));
-    }
-    buf_printf(text, "), schema %" PRIu64 ", workers: %" PRIu64 "\n",
-               fields_number(release, "schema"),
-               fields_number(release, "workers"));
+    buf_printf(text, "%-11s", label);
+    cells_fill(text, release,
+               term_is(term_get(release, "digest"), "undefined")
+                   ? "{vsn} (modules are missing)"
+                   : "{vsn} ({digest})");
+    cells_fill(text, release, ", schema {#schema}, workers: {#workers}\n");
 }
 
 static void put_subject(struct buf *text, struct bytes map)
 {
-    struct bytes counts = deploy_field(map, "sandboxes");
-
-    buf_printf(text, LABEL, "app");
-    put_plain(text, deploy_field(map, "app"));
-    buf_printf(text, "\n");
-    put_release(text, "from", deploy_field(map, "from"));
-    put_release(text, "to", deploy_field(map, "to"));
-    buf_printf(text, LABEL, "canary");
-    put_plain(text, deploy_field(map, "canary"));
-    buf_printf(text, "%%");
-    if (counts.size > 0) {
-        buf_printf(text, ": %" PRIu64 " of %" PRIu64 " sandboxes",
-                   fields_number(counts, "chosen"),
-                   fields_number(counts, "total"));
+    cells_fill(text, map, "app        {app}\n");
+    put_release(text, "from", term_get(map, "from"));
+    put_release(text, "to", term_get(map, "to"));
+    cells_fill(text, map, "canary     {canary}%");
+    if (term_has(map, "sandboxes")) {
+        cells_fill(text, term_get(map, "sandboxes"),
+                   ": {#chosen} of {#total} sandboxes");
     }
     buf_printf(text, "\n");
 }
 
 static void put_notes(struct buf *text, struct bytes map)
 {
-    uint64_t unsaved =
-        fields_number(deploy_field(map, "sandboxes"), "without_checkpoint");
-    uint64_t voters = fields_number(map, "old_voters");
+    struct bytes counts = term_get(map, "sandboxes");
+    struct bytes status = term_get(map, "status");
 
-    if (unsaved > 0) {
-        buf_printf(text,
-                   LABEL "%" PRIu64 " sandboxes have no checkpoints, and lose "
-                         "unsaved changes\n",
-                   "note", unsaved);
+    if (term_get_u64(counts, "without_checkpoint") > 0) {
+        cells_fill(text, counts,
+                   "note       {#without_checkpoint} sandboxes have no "
+                   "checkpoints, and lose unsaved changes\n");
     }
-    if (voters > 0 && !deploy_has(map, "status", "rolled_back") &&
-        !deploy_has(map, "status", "rolling_back")) {
-        buf_printf(text,
-                   LABEL "%" PRIu64 " old workers are voters: stop one at a "
-                         "time, and run\n" LABEL
-                         "`quorate wait --for replicas` after each\n",
-                   "note", voters, "");
+    if (term_get_u64(map, "old_voters") > 0 &&
+        !term_is(status, "rolled_back") && !term_is(status, "rolling_back")) {
+        cells_fill(text, map,
+                   "note       {#old_voters} old workers are voters: stop one "
+                   "at a time, and run\n"
+                   "           `quorate wait --for replicas` after each\n");
     }
 }
 
 static void put_rollback(struct buf *text, struct bytes map)
 {
-    buf_printf(text, LABEL "%s", "rollback",
-               deploy_has(map, "rollback", "drops_writes")
+    buf_printf(text, "rollback   %s",
+               term_is(term_get(map, "rollback"), "drops_writes")
                    ? "would drop all writes made on the new release"
                    : "would keep all writes");
-    if (deploy_field(map, "writes").size > 0) {
-        buf_printf(text, ": %" PRIu64 " so far", fields_number(map, "writes"));
-    }
-    buf_printf(text, "\n");
+    cells_fill(text, map,
+               term_has(map, "writes") ? ": {#writes} so far\n" : "\n");
 }
 
-static void put_id(struct buf *text, struct bytes id)
-{
-    buf_printf(text, LABEL, "chosen");
-    put_plain(text, id);
-    buf_printf(text, "\n");
-}
-
-static int describe_plan(struct buf *text, struct bytes plan)
+void deploy_describe_plan(struct buf *text, struct bytes plan)
 {
     put_subject(text, plan);
-    buf_printf(text, LABEL "%" PRIu64 " sandboxes; %" PRIu64 " sleep\n",
-               "moves", fields_number(deploy_field(plan, "sandboxes"), "left"),
-               fields_number(deploy_field(plan, "sandboxes"), "sleeping"));
+    cells_fill(text, term_get(plan, "sandboxes"),
+               "moves      {#left} sandboxes; {#sleeping} sleep\n");
     put_rollback(text, plan);
     put_notes(text, plan);
-    each(text, deploy_field(plan, "ids"), put_id);
-    return buf_error(text);
+    TERM_FOREACH (id, term_get(plan, "ids")) {
+        cells_fill(text, id, "chosen     {}\n");
+    }
 }
 
 static void put_failures(struct buf *text, struct bytes failures)
 {
-    struct etf_reader reader = etf_reader_of(failures);
-    struct bytes kind;
-    struct bytes sides;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
-
-    for (; rv == 0 && pairs > 0; pairs--) {
-        rv = etf_read_raw(&reader, &kind);
-        rv = rv == 0 ? etf_read_raw(&reader, &sides) : rv;
-        if (rv == 0 &&
-            fields_number(sides, "new") + fields_number(sides, "old") > 0) {
-            buf_printf(text, LABEL, "failures");
-            put_plain(text, kind);
-            buf_printf(text,
-                       ": %" PRIu64 " on the new release, %" PRIu64
-                       " on the old release\n",
-                       fields_number(sides, "new"),
-                       fields_number(sides, "old"));
+    TERM_FOREACH_PAIR (kind, failures) {
+        if (term_get_u64(kind.value, "new") > 0 ||
+            term_get_u64(kind.value, "old") > 0) {
+            cells_fill(text, kind.key, "failures   {}: ");
+            cells_fill(
+                text, kind.value,
+                "{#new} on the new release, {#old} on the old release\n");
         }
     }
 }
 
 static void put_dropped(struct buf *text, struct bytes dropped)
 {
-    buf_printf(text,
-               LABEL "the writes of %" PRIu64 " sandboxes on the new release, "
-                     "at least %" PRIu64 "\n" LABEL "%s\n",
-               "dropped", fields_number(dropped, "sandboxes"),
-               fields_number(dropped, "writes"), "",
-               fields_is_true(dropped, "kept")
+    cells_fill(text, dropped,
+               "dropped    the writes of {#sandboxes} sandboxes on the new "
+               "release, at least {#writes}\n");
+    buf_printf(text, "           %s\n",
+               term_get_bool(dropped, "kept")
                    ? "`quorate deploy dropped` lists their last states, until "
                      "`quorate deploy discard`"
                    : "their last states are discarded");
@@ -230,105 +133,59 @@ static void put_dropped(struct buf *text, struct bytes dropped)
 
 static void put_times(struct buf *text, struct bytes rules)
 {
-    if (deploy_field(rules, "progress_deadline").size > 0) {
+    if (term_has(rules, "progress_deadline")) {
         buf_printf(
             text,
-            LABEL "--min-healthy-time %s --healthy-deadline %s "
-                  "--progress-deadline %s\n",
-            "times",
-            duration_text(fields_number(rules, "min_healthy_time")).text,
-            duration_text(fields_number(rules, "healthy_deadline")).text,
-            duration_text(fields_number(rules, "progress_deadline")).text);
+            "times      --min-healthy-time %s --healthy-deadline %s "
+            "--progress-deadline %s\n",
+            duration_text(term_get_u64(rules, "min_healthy_time")).text,
+            duration_text(term_get_u64(rules, "healthy_deadline")).text,
+            duration_text(term_get_u64(rules, "progress_deadline")).text);
     }
 }
 
-static int describe_status(struct buf *text, struct bytes status)
+void deploy_describe_status(struct buf *text, struct bytes status)
 {
-    struct bytes counts = deploy_field(status, "sandboxes");
-
-    buf_printf(text, LABEL "%" PRIu64 "\n" LABEL, "deployment",
-               fields_number(status, "deployment"), "status");
-    put_plain(text, deploy_field(status, "status"));
-    buf_printf(text, "\n");
-    if (!deploy_has(status, "reason", "undefined")) {
-        buf_printf(text, LABEL, "reason");
-        put_plain(text, deploy_field(status, "reason"));
-        buf_printf(text, "\n");
+    cells_fill(text, status, "deployment {#deployment}\nstatus     {status}\n");
+    if (!term_is(term_get(status, "reason"), "undefined")) {
+        cells_fill(text, status, "reason     {reason}\n");
     }
     put_subject(text, status);
-    put_times(text, deploy_field(status, "options"));
-    if (counts.size > 0) {
-        buf_printf(text,
-                   LABEL "%" PRIu64 " run, %" PRIu64 " are left, %" PRIu64
-                         " wait, %" PRIu64 " sleep\n",
-                   "progress", fields_number(counts, "running"),
-                   fields_number(counts, "left"),
-                   fields_number(counts, "waiting"),
-                   fields_number(counts, "sleeping"));
-        put_failures(text, deploy_field(status, "failures"));
+    put_times(text, term_get(status, "options"));
+    if (term_has(status, "sandboxes")) {
+        cells_fill(text, term_get(status, "sandboxes"),
+                   "progress   {#running} run, {#left} are left, {#waiting} "
+                   "wait, {#sleeping} sleep\n");
+        put_failures(text, term_get(status, "failures"));
         put_rollback(text, status);
     }
-    if (!deploy_has(status, "dropped", "undefined")) {
-        put_dropped(text, deploy_field(status, "dropped"));
+    if (!term_is(term_get(status, "dropped"), "undefined")) {
+        put_dropped(text, term_get(status, "dropped"));
     }
     put_notes(text, status);
-    return buf_error(text);
-}
-
-int deploy_render_plan(struct buf *text, enum options_output output,
-                       struct bytes answer)
-{
-    static const struct question plan = {.name = "deployment_plan",
-                                         .describe = describe_plan};
-
-    return deploy_value(answer).size == 0
-               ? ERR_MALFORMED
-               : render(text, &plan, output, deploy_value(answer));
-}
-
-int deploy_render_status(struct buf *text, enum options_output output,
-                         struct bytes answer)
-{
-    static const struct question status = {.name = "deployment",
-                                           .describe = describe_status};
-
-    return deploy_value(answer).size == 0
-               ? ERR_MALFORMED
-               : render(text, &status, output, deploy_value(answer));
 }
 
 /* --- The list ------------------------------------------------------------- */
 
-static void put_offered(struct buf *text, struct bytes release)
-{
-    put_release(text, "  offered", release);
-}
+static const struct column columns[] = {
+    {"DEPLOYMENT", "deployment", cell_value},
+    {"APP", "app", cell_value},
+    {"FROM", "from.vsn", cell_value},
+    {"TO", "to.vsn", cell_value},
+    {"PERCENT", "canary", cell_value},
+    {"STATUS", "status", cell_value},
+    {0},
+};
 
-static void put_app(struct buf *text, struct bytes app)
+void deploy_describe_list(struct buf *text, struct bytes answer)
 {
-    put_plain(text, deploy_field(app, "app"));
-    buf_printf(text, "\n");
-    put_release(text, "  current", deploy_field(app, "current"));
-    each(text, deploy_field(app, "offered"), put_offered);
-    buf_printf(text, "\n");
-}
-
-int deploy_describe_list(struct buf *text, struct bytes answer)
-{
-    static const struct ask_column columns[] = {
-        {"DEPLOYMENT", "deployment", NULL, NULL},
-        {"APP", "app", NULL, NULL},
-        {"FROM", "from", "vsn", NULL},
-        {"TO", "to", "vsn", NULL},
-        {"PERCENT", "canary", NULL, NULL},
-        {"STATUS", "status", NULL, NULL},
-    };
-    static const struct question table = {.name = "deployments",
-                                          .columns = columns,
-                                          .column_count = sizeof(columns) /
-                                                          sizeof(columns[0])};
-
-    each(text, deploy_field(answer, "apps"), put_app);
-    return render(text, &table, OPTIONS_TABLE,
-                  deploy_field(answer, "deployments"));
+    TERM_FOREACH (app, term_get(answer, "apps")) {
+        cells_fill(text, app, "{app}\n");
+        put_release(text, "  current", term_get(app, "current"));
+        TERM_FOREACH (release, term_get(app, "offered")) {
+            put_release(text, "  offered", release);
+        }
+        buf_printf(text, "\n");
+    }
+    render_table(text, columns, term_get(answer, "deployments"));
 }

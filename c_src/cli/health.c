@@ -1,27 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate health`: prints the problems of the cluster and their remedies. */
-#include "base/err.h"
 #include "cli/columns.h"
 #include "cli/commands.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
-
-#include "json/json.h"
 
 enum { INDENT = 4, MINUTE_S = 60, HOUR_S = 60 * 60, DAY_S = 24 * 60 * 60 };
-
-/* --- Texts ---------------------------------------------------------------- */
-
-/* Appends the value under a key in readable form. */
-static int put_field(struct buf *text, struct bytes map, const char *key)
-{
-    struct bytes value = bytes_of(NULL, 0);
-    struct etf_reader reader;
-    int rv = fields_find(map, key, &value);
-
-    reader = etf_reader_of(value);
-    return rv != 0 ? rv : json_put_plain(text, &reader);
-}
 
 static void put_time(struct buf *text, uint64_t ms)
 {
@@ -38,109 +20,60 @@ static void put_time(struct buf *text, uint64_t ms)
     }
 }
 
-/* --- Findings ------------------------------------------------------------- */
-
-static int put_head(struct buf *line, struct bytes finding)
+static void put_head(struct buf *line, struct bytes finding)
 {
-    struct bytes about;
-    struct bytes detail;
-    int rv = put_field(line, finding, "severity");
-
-    buf_put_u8(line, ' ');
-    rv = rv != 0 ? rv : put_field(line, finding, "name");
-    rv = rv != 0 ? rv : fields_find(finding, "about", &about);
-    if (rv == 0) {
-        struct etf_reader reader = etf_reader_of(about);
-
-        if (!etf_take_atom(&reader, "undefined")) {
-            buf_put_u8(line, ' ');
-            rv = json_put_plain(line, &reader);
-        }
+    cells_fill(line, finding,
+               term_is(term_get(finding, "about"), "undefined")
+                   ? "{severity} {name} for "
+                   : "{severity} {name} {about} for ");
+    put_time(line, term_get_u64(finding, "since"));
+    if (term_get_binary(finding, "detail").size > 0) {
+        cells_fill(line, finding, ": {detail}");
     }
-    buf_printf(line, " for ");
-    put_time(line, fields_number(finding, "since"));
-    if (rv == 0 && fields_find(finding, "detail", &detail) == 0) {
-        struct etf_reader reader = etf_reader_of(detail);
-        size_t begin;
-
-        buf_printf(line, ": ");
-        begin = line->size;
-        rv = json_put_plain(line, &reader);
-        if (line->size == begin) {
-            buf_truncate(line, begin - 2);
-        }
-    }
-    return rv;
 }
 
-static int put_finding(struct buf *text, struct bytes finding)
+static void put_finding(struct buf *text, struct bytes finding)
 {
-    static const struct {
-        const char *key;
-        const char *label;
-    } parts[] = {{"meaning", ""}, {"action", "Quorate: "}, {"advice", "You: "}};
+    static const char *const parts[] = {"{meaning}", "Quorate: {action}",
+                                        "You: {advice}"};
     struct buf line;
-    int rv;
 
     buf_init(&line, text->size_max);
-    rv = put_head(&line, finding);
+    put_head(&line, finding);
     columns_wrap(text, buf_bytes(&line), 0);
-    for (size_t i = 0; rv == 0 && i < sizeof(parts) / sizeof(parts[0]); i++) {
-        buf_clear(&line);
-        buf_printf(&line, "%s", parts[i].label);
-        rv = put_field(&line, finding, parts[i].key);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        buf_truncate(&line, 0);
+        cells_fill(&line, finding, parts[i]);
         columns_wrap(text, buf_bytes(&line), INDENT);
     }
-    rv = rv != 0 ? rv : buf_error(&line);
+    cells_fail(text, buf_error(&line));
     buf_close(&line);
-    return rv;
 }
 
-static int describe(struct buf *text, struct bytes answer)
+static void describe(struct buf *text, struct bytes answer)
 {
-    struct bytes findings = bytes_of(NULL, 0);
-    uint64_t more = fields_number(answer, "more");
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    int rv = put_field(text, answer, "verdict");
-
-    buf_printf(text, ", as ");
-    rv = rv != 0 ? rv : put_field(text, answer, "member");
-    buf_printf(text, " sees it\n");
-    rv = rv != 0 ? rv : fields_find(answer, "findings", &findings);
-    reader = etf_reader_of(findings);
-    rv = rv != 0 ? rv : etf_list_begin(&reader, &list);
-    rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
-    while (rv == 0 && has_more) {
-        struct bytes finding = bytes_of(NULL, 0);
-
+    cells_fill(text, answer, "{verdict}, as {member} sees it\n");
+    TERM_FOREACH (finding, term_get(answer, "findings")) {
         buf_put_u8(text, '\n');
-        rv = etf_read_raw(&list.element, &finding);
-        rv = rv != 0 ? rv : put_finding(text, finding);
-        rv = rv != 0 ? rv : etf_list_next(&list, &has_more);
+        put_finding(text, finding);
     }
-    if (more > 0) {
-        buf_printf(text, "\nand %llu more\n", (unsigned long long)more);
+    if (term_get_u64(answer, "more") > 0) {
+        cells_fill(text, answer, "\nand {more} more\n");
     }
-    return rv != 0 ? rv : buf_error(text);
 }
 
 enum cli_exit health_judge(const struct options *options, struct bytes answer)
 {
-    struct bytes verdict = bytes_of(NULL, 0);
-    struct etf_reader reader;
+    struct bytes verdict = term_get(answer, "verdict");
 
     (void)options;
-    if (fields_find(answer, "verdict", &verdict) != 0) {
+    if (verdict.size == 0) {
         return CLI_EXIT_SOFTWARE;
     }
-    reader = etf_reader_of(verdict);
-    if (etf_take_atom(&reader, "ok")) {
+    if (term_is(verdict, "ok")) {
         return CLI_EXIT_OK;
     }
-    return etf_take_atom(&reader, "warning") ? CLI_EXIT_WARNING
-                                             : CLI_EXIT_CRITICAL;
+    return term_is(verdict, "warning") ? CLI_EXIT_WARNING : CLI_EXIT_CRITICAL;
 }
 
 const struct question health_question = {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate help`: creates the texts from the tables. */
-#include "cli/ask.h"
 #include "cli/commands.h"
+#include "cli/question.h"
 #include "cli/tables.h"
 
 #include <stdio.h>

@@ -2,22 +2,20 @@
  * `quorate isolation`: the policies that operators have enforced. */
 #include "base/err.h"
 #include "cli/commands.h"
-#include "cli/render.h"
-#include "etf/writer.h"
 #include "registry/registry.h"
 
-static const struct ask_column columns[] = {
-    {.title = "ID", .key = "id"},
-    {.title = "EXISTS", .key = "exists"},
-    {.title = "POLICY", .key = "isolation"},
+static const struct column columns[] = {
+    {"ID", "id", cell_value},
+    {"EXISTS", "exists", cell_value},
+    {"POLICY", "isolation", cell_value},
+    {0},
 };
 
-const struct question isolation_list_question = {
-    .module = "isolation_enforcer",
-    .function = "enforced_policies",
-    .name = "policies",
-    .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0])};
+const struct question isolation_list_question = {.module = "isolation_enforcer",
+                                                 .function =
+                                                     "enforced_policies",
+                                                 .name = "policies",
+                                                 .columns = columns};
 
 static int read_id(struct options *options, struct buf *error)
 {
@@ -30,15 +28,8 @@ static int read_id(struct options *options, struct buf *error)
     return 0;
 }
 
-static void put_remove(struct buf *out, const struct options *options)
-{
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "isolation_enforcer");
-    etf_put_atom(out, "remove_enforced_policy");
-    etf_put_list(out, 1);
-    etf_put_string_binary(out, options->local.words[0]);
-    etf_put_nil(out);
-}
-
 const struct question isolation_remove_question = {
-    .put_call = put_remove, .read_words = read_id, .render = render_nothing};
+    .module = "isolation_enforcer",
+    .function = "remove_enforced_policy",
+    .put_call = call_put_words,
+    .read_words = read_id};

@@ -2,11 +2,9 @@
 #include "cli/job.h"
 
 #include "base/err.h"
-#include "cli/render.h"
 #include "cli/tables.h"
-#include "etf/writer.h"
-#include "io/loop.h"
 #include "settings/value.h"
+#include "store/clock.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -16,7 +14,6 @@
 
 enum {
     ERROR_SIZE_MAX = 16 * 1024,
-    OUTPUT_SIZE_MAX = 256 * 1024 * 1024,
     TERMINAL_PROGRESS_MS = 200,
     LOG_PROGRESS_MS = 2000,
     NOTE_TIMEOUT_MS = 10000,
@@ -71,7 +68,7 @@ void backup_tell_error(struct backup_job *job, const char *consequence)
 void backup_progress(struct backup_job *job, const char *what, uint64_t done,
                      uint64_t total)
 {
-    uint64_t now_us = loop_clock_us();
+    uint64_t now_us = clock_now_us();
     uint64_t since_ms = (now_us - job->told_us) / 1000;
     bool is_terminal;
 
@@ -104,53 +101,24 @@ struct backup_label backup_label(struct bytes id)
 
 /* --- Results -------------------------------------------------------------- */
 
-struct buf *backup_put_key(struct backup_job *job, const char *key)
-{
-    job->pair_count++;
-    etf_put_atom(&job->pairs, key);
-    return &job->pairs;
-}
-
-void backup_put_number(struct backup_job *job, const char *key, uint64_t number)
-{
-    etf_put_u64(backup_put_key(job, key), number);
-}
-
-void backup_put_text(struct backup_job *job, const char *key, const char *text)
-{
-    etf_put_string_binary(backup_put_key(job, key), text);
-}
-
-int backup_print(struct backup_job *job, struct bytes term)
+static int print(struct backup_job *job, const struct buf *term)
 {
     const struct options *options = job->options;
-    struct buf text;
-    int rv;
+    int rv = buf_error(term);
 
     end_progress(job);
-    buf_init(&text, OUTPUT_SIZE_MAX);
-    rv = render(&text, cli_command(options->command)->question, options->output,
-                term);
-    if (rv == 0 && (fwrite(text_of(&text), 1, text.size, stdout) != text.size ||
-                    fflush(stdout) != 0)) {
-        rv = backup_fail(job, ERR_IO, "cannot write to standard output");
-    }
-    buf_close(&text);
-    return rv;
+    rv = rv != 0 ? rv
+                 : print_answer(cli_command(options->command)->question,
+                                options->output, buf_bytes(term));
+    return rv == ERR_IO
+               ? backup_fail(job, rv, "cannot write to standard output")
+               : rv;
 }
 
-static int print_pairs(struct backup_job *job)
+int backup_print_rows(struct backup_job *job)
 {
-    struct buf map;
-    int rv;
-
-    buf_init(&map, OUTPUT_SIZE_MAX);
-    etf_put_map(&map, job->pair_count);
-    etf_put_raw(&map, buf_bytes(&job->pairs));
-    rv = buf_error(&job->pairs) != 0 ? buf_error(&job->pairs) : buf_error(&map);
-    rv = rv != 0 ? rv : backup_print(job, buf_bytes(&map));
-    buf_close(&map);
-    return rv;
+    etf_put_nil(&job->rows);
+    return print(job, &job->rows);
 }
 
 /* By a session of its own, since the job's session may have failed. */
@@ -169,14 +137,14 @@ void backup_note(struct backup_job *job, bool is_drill,
                      (uint32_t)size_min(options->timeout_ms, NOTE_TIMEOUT_MS),
                      &why, &session);
     if (rv == 0) {
-        struct buf *call = session_begin_backup(session, "note", 1, 6);
+        struct term_map *call = session_begin_backup(session, "note", 1);
 
-        session_put_bool(call, "drill", is_drill);
-        session_put_bool(call, "failed", summary == NULL);
-        session_put_binary(call, "name", bytes_of_string(noted->name.text));
-        session_put_number(call, "sandboxes", noted->sandboxes);
-        session_put_number(call, "size", noted->states_size);
-        session_put_number(call, "duration_ms", backup_job_ms(job));
+        pair_bool(call, "drill", is_drill);
+        pair_bool(call, "failed", summary == NULL);
+        pair_string(call, "name", noted->name.text);
+        pair_u64(call, "sandboxes", noted->sandboxes);
+        pair_u64(call, "size", noted->states_size);
+        pair_u64(call, "duration_ms", backup_job_ms(job));
         rv = session_call_ok(session);
     }
     if (rv != 0 && summary != NULL) {
@@ -235,7 +203,7 @@ bool backup_has_prefix(const struct backup_job *job, struct bytes id)
 
 uint64_t backup_job_ms(const struct backup_job *job)
 {
-    return (loop_clock_us() - job->began_us) / 1000;
+    return (clock_now_us() - job->began_us) / 1000;
 }
 
 static enum cli_exit exit_code_of(int rv)
@@ -262,10 +230,11 @@ static enum cli_exit exit_code_of(int rv)
     }
 }
 
-int backup_job_run(const struct options *options,
-                   int (*work)(struct backup_job *job))
+/* Runs the `work` of the command's question, and prints its result or error. */
+int backup_job_run(const struct options *options)
 {
-    struct backup_job job = {.options = options, .began_us = loop_clock_us()};
+    struct backup_job job = {.options = options, .began_us = clock_now_us()};
+    struct buf result;
     int rv;
 
     /* A closed pipe and a limit on file sizes are errors to report. */
@@ -273,10 +242,12 @@ int backup_job_run(const struct options *options,
     (void)signal(SIGXFSZ, SIG_IGN);
     job.told_us = job.began_us;
     buf_init(&job.error, ERROR_SIZE_MAX);
-    buf_init(&job.pairs, OUTPUT_SIZE_MAX);
-    rv = work(&job);
-    if (job.pair_count > 0) {
-        int printed = print_pairs(&job);
+    buf_init(&job.rows, RENDER_SIZE_MAX);
+    buf_init(&result, RENDER_SIZE_MAX);
+    job.result = term_map_begin(&result);
+    rv = cli_command(options->command)->question->work(&job);
+    if (job.result.count > 0) {
+        int printed = print(&job, &result);
 
         rv = rv != 0 ? rv : printed;
     }
@@ -287,7 +258,8 @@ int backup_job_run(const struct options *options,
     session_free(job.session);
     repository_close(&job.repository);
     buf_close(&job.error);
-    buf_close(&job.pairs);
+    buf_close(&job.rows);
+    buf_close(&result);
     if (rv != 0) {
         return (int)exit_code_of(rv);
     }

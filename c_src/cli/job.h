@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the commands `quorate backup ...` and `quorate sandbox erase` share:
+ * What commands with many calls or a repository share, such as backups:
  * their repository, their session, errors, progress and output. Private to
  * cli/.
  *
@@ -17,16 +17,12 @@ struct backup_job {
     struct repository repository;
     struct member_session *session; /* with the target; NULL: none */
     uint64_t began_us;
-    uint64_t told_us;  /* the last progress */
-    bool has_progress; /* a terminal shows it in an unfinished line */
-    struct buf pairs;  /* of the map that is printed at the end */
-    uint32_t pair_count;
-    bool has_warning; /* the exit code is 1 */
+    uint64_t told_us;       /* the last progress */
+    bool has_progress;      /* a terminal shows it in an unfinished line */
+    struct term_map result; /* printed at the end, unless it is empty */
+    struct buf rows;        /* of a list, still without its end */
+    bool has_warning;       /* the exit code is 1 */
 };
-
-/* Runs a command, prints its result or its error, and returns the exit code. */
-int backup_job_run(const struct options *options,
-                   int (*work)(struct backup_job *job));
 
 int backup_job_open(struct backup_job *job, const char *url,
                     bool may_be_new) MUST_USE;
@@ -64,14 +60,8 @@ struct backup_label {
 };
 struct backup_label backup_label(struct bytes id);
 
-/* Add a key to the result. After backup_put_key() the caller appends a term. */
-struct buf *backup_put_key(struct backup_job *job, const char *key);
-void backup_put_number(struct backup_job *job, const char *key,
-                       uint64_t number);
-void backup_put_text(struct backup_job *job, const char *key, const char *text);
-
-/* Prints a raw term by the question of the command. */
-int backup_print(struct backup_job *job, struct bytes term) MUST_USE;
+/* Prints the rows by the question of the command. */
+int backup_print_rows(struct backup_job *job) MUST_USE;
 
 /* Records the outcome of a backup or a drill in the target's log. `summary`
  * NULL: it has failed. A failure of this call is only a warning. */

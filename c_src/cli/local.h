@@ -11,4 +11,12 @@ int pki_show_at(const struct options *options, int64_t now_s);
 /* Returns the exit code for an error in such a command. */
 int local_exit_code(int err);
 
+/* Ends a command that reads stored data: prints the error if `rv` is one,
+ * closes it, and returns the exit code. */
+int local_end(int rv, struct buf *error);
+
+/* Adds the id of a cluster or a member as 16 digits, since some readers of JSON
+ * round such numbers. */
+void pair_hex_id(struct term_map *map, const char *key, uint64_t id);
+
 #endif

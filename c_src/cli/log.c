@@ -15,15 +15,9 @@
 #include <unistd.h>
 
 enum {
-    OUTPUT_SIZE_MAX = 256 * 1024 * 1024, /* bytes */
+
     ROWS_DEFAULT = 100
 };
-
-static int exit_code(int rv)
-{
-    return rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? CLI_EXIT_DATAERR
-                                                      : local_exit_code(rv);
-}
 
 /* Finds the snapshot that the log continues, if any. `is_deep`: checks all of
  * it. */
@@ -93,33 +87,6 @@ static int walk_log(struct log_show *show, struct wal_walk *walk)
     return rv;
 }
 
-static bool print(const struct buf *text)
-{
-    return fwrite(text->data, 1, text->size, stdout) == text->size &&
-           fflush(stdout) == 0;
-}
-
-/* Prints what was read. Returns 0, or an error. */
-static int show_result(struct log_show *show, const struct wal_walk *walk,
-                       const struct buf *error)
-{
-    struct buf text;
-    int rv;
-
-    buf_init(&text, OUTPUT_SIZE_MAX);
-    rv = log_show_print(show, walk, buf_bytes(error), &text);
-    if (rv == 0 && !print(&text)) {
-        rv = ERR_IO; /* closed pipe: nobody reads the output */
-    } else if (rv != 0) {
-        (void)fprintf(stderr,
-                      "quorate: cannot show the log: %s; give a "
-                      "smaller --limit\n",
-                      err_text(rv));
-    }
-    buf_close(&text);
-    return rv;
-}
-
 static int run_locked(const struct options *options, bool is_verify,
                       struct buf *error)
 {
@@ -134,7 +101,11 @@ static int run_locked(const struct options *options, bool is_verify,
                   is_verify ? 0 : limit);
     rv = walk_log(&show, &walk);
     if (rv == 0 || rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED) {
-        shown = show_result(&show, &walk, error);
+        shown = log_show_print(&show, &walk, buf_bytes(error));
+    }
+    if (rv == 0 && shown != 0 && shown != ERR_IO) {
+        buf_printf(error, "cannot show the log: %s; give a smaller --limit",
+                   err_text(shown));
     }
     if (rv == 0 && shown == 0 && is_verify &&
         options->output == OPTIONS_TABLE) {
@@ -157,12 +128,7 @@ static int run(const struct options *options, bool is_verify)
         rv = run_locked(options, is_verify, &error);
         sys_unlock_dir(&lock);
     }
-    if (rv != 0 && error.size > 0) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
-    }
-    buf_close(&error);
-    return exit_code(rv);
+    return local_end(rv, &error);
 }
 
 int log_inspect_run(const struct options *options)

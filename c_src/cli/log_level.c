@@ -3,7 +3,6 @@
 #include "base/err.h"
 #include "cli/arguments.h"
 #include "cli/commands.h"
-#include "etf/writer.h"
 #include "io/log_levels.h"
 
 static int read_words(struct options *options, struct buf *error)
@@ -35,25 +34,21 @@ static int read_words(struct options *options, struct buf *error)
     return 0;
 }
 
-static void put_call(struct buf *out, const struct options *options)
+static void put_call(struct member_call *call, const struct options *options)
 {
     const struct options_local *local = &options->local;
 
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorate");
-    if (local->word_count == 0) {
-        etf_put_atom(out, "log_level");
-        etf_put_nil(out);
-        return;
+    if (local->word_count > 0) {
+        call->function = "set_log_level";
+        etf_put_atom(call_argument(call),
+                     local->part == NULL ? "all" : local->part);
+        etf_put_atom(call_argument(call), local->words[0]);
     }
-    etf_put_atom(out, "set_log_level");
-    etf_put_list(out, 2);
-    etf_put_atom(out, local->part == NULL ? "all" : local->part);
-    etf_put_atom(out, local->words[0]);
-    etf_put_nil(out);
 }
 
 const struct question log_level_question = {
+    .module = "quorate",
+    .function = "log_level",
     .put_call = put_call,
     .read_words = read_words,
     .may_lack_words = true,

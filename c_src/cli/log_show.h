@@ -5,7 +5,6 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "cli/columns.h"
 #include "cli/options.h"
 #include "store/wal/wal_walk.h"
 
@@ -24,17 +23,13 @@ struct log_show_file {
 
 struct log_show {
     enum options_output form;
-    uint64_t from;         /* first entry to show; 0: all rows */
-    uint64_t limit;        /* most rows to show */
-    struct columns files;  /* table, for people */
-    struct columns rows;   /* table, for people */
-    struct buf file_texts; /* JSON, for programs */
-    struct buf row_texts;  /* JSON, for programs */
+    uint64_t from;    /* first entry to show; 0: all rows */
+    uint64_t limit;   /* most rows to show */
+    struct buf files; /* lists of maps, still without their ends */
+    struct buf rows;
     struct log_show_file file;
     bool has_file;
-    uint64_t file_count;
     uint64_t record_count;
-    uint64_t entry_count;
     uint64_t row_count;      /* shown */
     uint64_t row_count_more; /* not shown */
     uint64_t bad_index;      /* first entry of unknown form; 0: none */
@@ -49,9 +44,9 @@ void log_show_close(struct log_show *show);
 int log_show_file(void *arg, const struct wal_walk_file *file) MUST_USE;
 int log_show_record(void *arg, const struct wal_walk_record *record) MUST_USE;
 
-/* Appends the complete output. `problem` describes an error in the log, or is
+/* Prints the complete output. `problem` describes an error in the log, or is
  * empty. */
 int log_show_print(struct log_show *show, const struct wal_walk *walk,
-                   struct bytes problem, struct buf *text) MUST_USE;
+                   struct bytes problem) MUST_USE;
 
 #endif

@@ -2,6 +2,7 @@
  * The program `quorate`: a member, or a command that asks one. */
 #include "cli/durations.h"
 #include "cli/options.h"
+#include "cli/render.h"
 #include "cli/tables.h"
 #include "cli/variables.h"
 
@@ -20,8 +21,7 @@ static void warn_of_variables(const struct options *options)
     }
     buf_init(&text, SETTINGS_ERROR_SIZE_MAX);
     if (variables_misspelt((const char *const *)environ, &text)) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)text.size,
-                      (const char *)text.data);
+        print_sentence(&text);
     }
     buf_close(&text);
 }
@@ -37,8 +37,7 @@ int main(int argc, char *argv[])
     code = options_read(&options, (const char *const *)argv,
                         (const char *const *)environ, &error);
     if (code != CLI_EXIT_OK) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
+        print_sentence(&error);
     }
     buf_close(&error);
     if (code != CLI_EXIT_OK) {

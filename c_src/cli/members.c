@@ -2,10 +2,14 @@
  * `quorate members`: the members, their roles, and their standing. */
 #include "cli/commands.h"
 
-static const struct ask_column columns[] = {
-    {"NAME", "name", NULL, NULL},       {"UP", "up", NULL, NULL},
-    {"ROLE", "role", NULL, NULL},       {"STANDING", "standing", NULL, NULL},
-    {"ADDRESS", "address", NULL, NULL}, {"SILENT", "silent_ms", NULL, NULL},
+static const struct column columns[] = {
+    {"NAME", "name", cell_value},
+    {"UP", "up", cell_value},
+    {"ROLE", "role", cell_value},
+    {"STANDING", "standing", cell_value},
+    {"ADDRESS", "address", cell_value},
+    {"SILENT", "silent_ms", cell_silence},
+    {0},
 };
 
 const struct question members_question = {
@@ -13,5 +17,4 @@ const struct question members_question = {
     .function = "members",
     .name = "members",
     .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
 };

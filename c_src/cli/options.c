@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "cli/arguments.h"
-#include "cli/ask.h"
+#include "cli/question.h"
 #include "cli/tables.h"
 #include "cli/variables.h"
 #include "settings/value.h"

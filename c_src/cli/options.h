@@ -11,6 +11,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "cli/command_table.h"
+#include "cli/option_table.h"
 #include "settings/settings.h"
 
 #include <stdbool.h>

@@ -21,8 +21,8 @@ struct pages {
 void pages_init(struct pages *pages);
 void pages_close(struct pages *pages);
 
-/* Appends {quorate, sandboxes, [Options]}, which asks for the next rows. */
-void pages_put_call(const struct pages *pages, struct buf *out);
+/* Appends the options that ask for the next rows. */
+void pages_put_options(const struct pages *pages, struct buf *out);
 
 /* Adds the rows of an answer. *ret_has_more: there may be further ones.
  * ERR_MALFORMED: not a list of sandboxes; or errors of the buffer. */

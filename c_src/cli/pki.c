@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate pki init` and `quorate pki issue`, and the exit codes of commands
- * that ask no member. */
+ * `quorate pki init` and `quorate pki issue`. */
 #include "pki/pki.h"
 
-#include "base/err.h"
 #include "cli/local.h"
 
 #include <stdio.h>
@@ -11,32 +9,11 @@
 static const char role_default[] = "client";
 static const char cluster_default[] = "cluster";
 
-int local_exit_code(int err)
-{
-    switch (err) {
-    case 0:
-        return CLI_EXIT_OK;
-    case ERR_BADARG:
-        return CLI_EXIT_USAGE;
-    case ERR_EXISTS:
-    case ERR_NOT_FOUND:
-    case ERR_FORBIDDEN:
-        return CLI_EXIT_CONFIG;
-    case ERR_IN_USE:
-        return CLI_EXIT_TEMPFAIL;
-    case ERR_NOMEM:
-        return CLI_EXIT_SOFTWARE;
-    default:
-        return CLI_EXIT_IOERR;
-    }
-}
-
 /* Prints an error in one line, and returns the exit code. */
 static int tell(int rv, const struct buf *error)
 {
     if (rv != 0) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error->size,
-                      (const char *)error->data);
+        print_sentence(error);
     }
     return local_exit_code(rv);
 }

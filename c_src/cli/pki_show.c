@@ -6,198 +6,125 @@
 #include "cli/columns.h"
 #include "cli/local.h"
 #include "pki/pki.h"
+#include "settings/timestamp.h"
 
-#include "json/json.h"
-#include <stdio.h>
 #include <time.h>
 
-enum {
-    OUTPUT_SIZE_MAX = 64 * 1024 * 1024, /* bytes */
-    TIME_SIZE = 32,                     /* bytes */
-    DAY_S = 24 * 60 * 60,
-    PAIR = 2, /* columns: name and value */
-};
+enum { DAY_S = 24 * 60 * 60 };
 
 struct output {
-    struct buf text;
-    enum options_output form;
+    struct buf rows; /* a list, still without its end */
     int64_t now_s;
-    size_t count;
 };
-
-static const char *validity_text(enum pki_validity validity)
-{
-    switch (validity) {
-    case PKI_VALID:
-        return "valid";
-    case PKI_NOT_YET:
-        return "not_yet_valid";
-    case PKI_EXPIRED:
-        return "expired";
-    }
-    return "";
-}
-
-static void format_time(int64_t time_s, char ret_text[TIME_SIZE])
-{
-    const time_t time = (time_t)time_s;
-    struct tm fields;
-
-    if (gmtime_r(&time, &fields) == NULL ||
-        strftime(ret_text, TIME_SIZE, "%Y-%m-%dT%H:%M:%SZ", &fields) == 0) {
-        (void)snprintf(ret_text, TIME_SIZE, "%lld", (long long)time_s);
-    }
-}
-
-/* Returns the full days until a certificate expires; negative after that. */
-static int64_t days_left(const struct output *output,
-                         const struct pki_certificate *certificate)
-{
-    return (certificate->not_after_s - output->now_s) / DAY_S;
-}
-
-/* --- For people ----------------------------------------------------------- */
-
-static void put_pair(struct columns *columns, const char *key,
-                     const char *value)
-{
-    columns_put(columns, key);
-    columns_put(columns, value);
-}
-
-static void put_table(struct output *output,
-                      const struct pki_certificate *certificate)
-{
-    enum pki_validity validity = pki_validity_at(certificate, output->now_s);
-    struct cursor sans = cursor_of(buf_bytes(&certificate->sans));
-    struct columns columns;
-    struct bytes san;
-    char text[TIME_SIZE];
-
-    columns_init(&columns, PAIR);
-    put_pair(&columns, "file", certificate->path);
-    put_pair(&columns, "subject", certificate->subject);
-    put_pair(&columns, "issuer", certificate->issuer);
-    if (certificate->is_authority) {
-        put_pair(&columns, "authority", "yes");
-    } else {
-        put_pair(&columns, "role",
-                 certificate->role[0] == '\0' ? "-" : certificate->role);
-    }
-    while (cursor_left(&sans) > 0 && cursor_block(&sans, &san) == 0) {
-        columns_put(&columns, "name");
-        buf_put_bytes(&columns.text, san);
-        columns_end_cell(&columns);
-    }
-    format_time(certificate->not_before_s, text);
-    put_pair(&columns, "not_before", text);
-    format_time(certificate->not_after_s, text);
-    put_pair(&columns, "not_after", text);
-    columns_put(&columns, "validity");
-    buf_printf(&columns.text,
-               validity == PKI_EXPIRED ? "EXPIRED" : "%s, %lld days left",
-               validity == PKI_VALID ? "valid" : "NOT YET VALID",
-               (long long)days_left(output, certificate));
-    columns_end_cell(&columns);
-    put_pair(&columns, "serial", certificate->serial);
-    put_pair(&columns, "sha256", certificate->fingerprint);
-    if (output->count > 0) {
-        buf_put_u8(&output->text, '\n');
-    }
-    columns_print(&columns, &output->text);
-    columns_close(&columns);
-}
-
-/* --- For programs --------------------------------------------------------- */
-
-static void put_member(struct buf *text, const char *key, const char *value)
-{
-    buf_printf(text, ",\"%s\":", key);
-    json_put_string(text, bytes_of_string(value));
-}
-
-static void put_json(struct output *output,
-                     const struct pki_certificate *certificate)
-{
-    struct buf *text = &output->text;
-    struct cursor sans = cursor_of(buf_bytes(&certificate->sans));
-    bool is_first = true;
-    struct bytes san;
-    char time_text[TIME_SIZE];
-
-    buf_printf(text, "%s{\"file\":", output->count > 0 ? "," : "");
-    json_put_string(text, bytes_of_string(certificate->path));
-    put_member(text, "subject", certificate->subject);
-    put_member(text, "issuer", certificate->issuer);
-    buf_printf(text, ",\"authority\":%s,\"names\":[",
-               certificate->is_authority ? "true" : "false");
-    while (cursor_left(&sans) > 0 && cursor_block(&sans, &san) == 0) {
-        buf_printf(text, "%s", is_first ? "" : ",");
-        json_put_string(text, san);
-        is_first = false;
-    }
-    buf_put_u8(text, ']');
-    if (certificate->role[0] == '\0') {
-        buf_printf(text, ",\"role\":null");
-    } else {
-        put_member(text, "role", certificate->role);
-    }
-    format_time(certificate->not_before_s, time_text);
-    put_member(text, "not_before", time_text);
-    format_time(certificate->not_after_s, time_text);
-    put_member(text, "not_after", time_text);
-    put_member(text, "validity",
-               validity_text(pki_validity_at(certificate, output->now_s)));
-    buf_printf(text, ",\"days_left\":%lld",
-               (long long)days_left(output, certificate));
-    put_member(text, "serial", certificate->serial);
-    put_member(text, "sha256", certificate->fingerprint);
-    buf_put_u8(text, '}');
-}
 
 static void put(void *arg, const struct pki_certificate *certificate)
 {
+    static const char *const validities[] = {[PKI_VALID] = "valid",
+                                             [PKI_NOT_YET] = "not_yet_valid",
+                                             [PKI_EXPIRED] = "expired"};
     struct output *output = (struct output *)arg;
+    struct term_map row = term_map_begin(term_cons(&output->rows));
+    struct cursor sans = cursor_of(buf_bytes(&certificate->sans));
+    struct term_list names;
+    struct bytes san;
 
-    if (output->form == OPTIONS_JSON) {
-        put_json(output, certificate);
-    } else {
-        put_table(output, certificate);
+    pair_string(&row, "file", certificate->path);
+    pair_string(&row, "subject", certificate->subject);
+    pair_string(&row, "issuer", certificate->issuer);
+    pair_bool(&row, "authority", certificate->is_authority);
+    names = pair_list(&row, "names");
+    while (cursor_block(&sans, &san) == 0) {
+        etf_put_binary(term_list_add(&names), san);
     }
-    output->count++;
+    term_list_end(&names);
+    pair_optional_string(&row, "role", certificate->role);
+    pair_string(&row, "not_before",
+                timestamp_text(certificate->not_before_s, TIMESTAMP_S).text);
+    pair_string(&row, "not_after",
+                timestamp_text(certificate->not_after_s, TIMESTAMP_S).text);
+    pair_atom(&row, "validity",
+              validities[pki_validity_at(certificate, output->now_s)]);
+    /* Full days; negative once it has expired. */
+    pair_i64(&row, "days_left",
+             (certificate->not_after_s - output->now_s) / DAY_S);
+    pair_string(&row, "serial", certificate->serial);
+    pair_string(&row, "sha256", certificate->fingerprint);
+}
+
+static void put_line(struct columns *columns, struct bytes row,
+                     const char *name, const char *form)
+{
+    columns_put(columns, name);
+    cells_fill(&columns->text, row, form);
+    columns_end_cell(columns);
+}
+
+static void describe(struct buf *text, struct bytes row)
+{
+    struct bytes validity = term_get(row, "validity");
+    struct columns columns;
+
+    columns_init(&columns, 2);
+    put_line(&columns, row, "file", "{file}");
+    put_line(&columns, row, "subject", "{subject}");
+    put_line(&columns, row, "issuer", "{issuer}");
+    if (term_get_bool(row, "authority")) {
+        put_line(&columns, row, "authority", "yes");
+    } else {
+        put_line(&columns, row, "role", "{role}");
+    }
+    TERM_FOREACH (name, term_get(row, "names")) {
+        put_line(&columns, name, "name", "{}");
+    }
+    put_line(&columns, row, "not_before", "{not_before}");
+    put_line(&columns, row, "not_after", "{not_after}");
+    put_line(&columns, row, "validity",
+             term_is(validity, "expired") ? "EXPIRED"
+             : term_is(validity, "valid")
+                 ? "valid, {days_left} days left"
+                 : "NOT YET VALID, {days_left} days left");
+    put_line(&columns, row, "serial", "{serial}");
+    put_line(&columns, row, "sha256", "{sha256}");
+    columns_print(&columns, text);
+    columns_close(&columns);
+}
+
+static void render_rows(struct buf *text, enum options_output output,
+                        struct bytes answer)
+{
+    if (output == OPTIONS_JSON) {
+        render_json(text, "pki", "certificates", answer);
+        return;
+    }
+    TERM_FOREACH (row, answer) {
+        buf_printf(text, "%s", text->size > 0 ? "\n" : "");
+        describe(text, row);
+    }
 }
 
 int pki_show_at(const struct options *options, int64_t now_s)
 {
+    static const struct question shown = {.render = render_rows};
     const char *path = options->local.words[0];
-    struct output output = {.form = options->output, .now_s = now_s};
+    struct output output = {.now_s = now_s};
     struct buf error;
     int rv;
 
     ensure(path != NULL);
-    buf_init(&output.text, OUTPUT_SIZE_MAX);
+    buf_init(&output.rows, RENDER_SIZE_MAX);
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
-    if (output.form == OPTIONS_JSON) {
-        buf_printf(&output.text,
-                   "{\"schema\":\"quorate.pki/1\",\"certificates\":[");
-    }
     rv = pki_show(path, &error, &output, put);
-    if (output.form == OPTIONS_JSON) {
-        buf_printf(&output.text, "]}\n");
-    }
-    if (rv == 0 && buf_error(&output.text) != 0) {
-        rv = buf_error(&output.text);
+    etf_put_nil(&output.rows);
+    if (rv == 0 && buf_error(&output.rows) != 0) {
+        rv = buf_error(&output.rows);
         buf_printf(&error, "cannot show %s: %s", path, err_text(rv));
     }
     if (rv != 0) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
-    } else if (fwrite(output.text.data, 1, output.text.size, stdout) !=
-                   output.text.size ||
-               fflush(stdout) != 0) {
-        rv = ERR_IO; /* closed pipe: nobody reads the output */
+        print_sentence(&error);
+    } else {
+        rv = print_answer(&shown, options->output, buf_bytes(&output.rows));
     }
-    buf_close(&output.text);
+    buf_close(&output.rows);
     buf_close(&error);
     return local_exit_code(rv);
 }

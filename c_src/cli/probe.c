@@ -4,8 +4,6 @@
 #include "base/err.h"
 #include "cli/client.h"
 #include "cli/commands.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -31,11 +29,8 @@ static const char *key_of(const struct options *options)
 
 static int read_words(struct options *options, struct buf *error)
 {
-    if (key_of(options) == NULL) {
-        buf_printf(error, "that is no probe; give startup, ready or live");
-        return ERR_BADARG;
-    }
-    return 0;
+    return question_check(key_of(options) != NULL, error,
+                          "that is no probe; give startup, ready or live");
 }
 
 const struct question probe_question = {
@@ -47,18 +42,13 @@ const struct question probe_question = {
 
 static enum cli_exit judge(const struct options *options, struct bytes answer)
 {
-    struct bytes why = bytes_of_string("its answer can't be read");
-    struct bytes value;
+    struct bytes value = term_get(answer, key_of(options));
+    struct bytes why = term_has_type(value, ETF_BINARY)
+                           ? term_binary(value)
+                           : bytes_of_string("its answer can't be read");
 
-    if (fields_find(answer, key_of(options), &value) == 0) {
-        struct etf_reader reader = etf_reader_of(value);
-
-        if (etf_take_atom(&reader, "ok")) {
-            return CLI_EXIT_OK;
-        }
-        if (etf_read_binary(&reader, &value) == 0) {
-            why = value;
-        }
+    if (term_is(value, "ok")) {
+        return CLI_EXIT_OK;
     }
     (void)fprintf(stderr, "quorate: the probe `%s` fails at %s: %.*s\n",
                   key_of(options), options->target.name, (int)why.size,
@@ -68,16 +58,14 @@ static enum cli_exit judge(const struct options *options, struct bytes answer)
 
 int probe_run(const struct options *options)
 {
-    struct ask_reply reply;
+    struct client client;
     enum cli_exit code;
 
-    ask_reply_init(&reply);
-    code = ask(options, options->timeout_ms, &reply);
+    ask_init(&client, options);
+    code = client_tell_failure(&client, ask(&client, &probe_question));
     if (code == CLI_EXIT_OK) {
-        code = judge(options, buf_bytes(&reply.result));
-    } else {
-        client_tell_failure(options, code, buf_bytes(&reply.why));
+        code = judge(options, buf_bytes(&client.answer));
     }
-    ask_reply_close(&reply);
+    ask_close(&client);
     return (int)code;
 }

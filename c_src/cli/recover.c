@@ -77,16 +77,7 @@ static int run(const struct options *options, work_cb *work)
     rv = open_and(recover, options, work, &error);
     recover_close(recover);
     mem_free(recover);
-    if (rv != 0 && error.size == 0) {
-        buf_printf(&error, "%s", err_text(rv));
-    }
-    if (rv != 0) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
-    }
-    buf_close(&error);
-    return rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? CLI_EXIT_DATAERR
-                                                      : local_exit_code(rv);
+    return local_end(rv, &error);
 }
 
 int recover_plan_run(const struct options *options)

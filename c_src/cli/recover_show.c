@@ -4,29 +4,20 @@
 #include "cli/recover_show.h"
 
 #include "base/err.h"
-#include "cli/columns.h"
+#include "cli/local.h"
 #include "consensus/membership.h"
 
-#include "json/json.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-enum {
-    SURVIVOR_COLUMNS = 5,
-    LOST_SHOWN_MAX = 1000,
-    LOST_SIZE_MAX = 16 * 1024 * 1024, /* bytes */
-    TEXT_SIZE_MAX = 32 * 1024 * 1024, /* bytes */
-    CELL_SIZE_MAX = 4200,             /* bytes */
-};
+enum { LOST_SHOWN_MAX = 1000 };
 
 struct plan {
     struct recover *recover;
     const struct survivor *newest;
     uint64_t counts[RECOVER_FINDS];
-    uint64_t lost_shown;
-    struct buf lost; /* their ids: JSON strings with commas, or lines */
-    bool is_json;
+    struct buf lost; /* a list of their ids */
 };
 
 static int look_at_states(struct plan *plan)
@@ -46,17 +37,11 @@ static int look_at_states(struct plan *plan)
         }
         buf_close(&state.bytes);
         plan->counts[find]++;
-        if (find != RECOVER_LOST || plan->lost_shown == LOST_SHOWN_MAX) {
-            continue;
+        if (find == RECOVER_LOST && plan->counts[find] <= LOST_SHOWN_MAX) {
+            etf_put_binary(term_cons(&plan->lost), sandbox->id);
         }
-        if (plan->is_json && plan->lost_shown > 0) {
-            buf_put_u8(&plan->lost, ',');
-        }
-        plan->lost_shown++;
-        buf_printf(&plan->lost, plan->is_json ? "" : "  ");
-        json_put_string(&plan->lost, sandbox->id);
-        buf_printf(&plan->lost, plan->is_json ? "" : "\n");
     }
+    etf_put_nil(&plan->lost);
     return buf_error(&plan->lost);
 }
 
@@ -86,79 +71,96 @@ static bool is_here(const struct plan *plan, uint64_t id)
     return false;
 }
 
-/* --- For people ----------------------------------------------------------- */
-
-static void put_voters(const struct plan *plan, struct buf *text)
+static void put_survivor(struct buf *out, const struct survivor *survivor)
 {
-    const struct membership *membership = &plan->newest->membership;
+    struct term_map row = term_map_begin(out);
+    char position[48];
 
-    buf_printf(text, "cluster  %016" PRIx64 "\nvoters   %" PRIu32 "%s\n",
-               plan->newest->descriptor.cluster, membership->voter_count,
-               membership_is_joint(membership) ? ", in the middle of a change"
-                                               : "");
-    for (uint32_t i = 0; i < membership->voter_count; i++) {
-        struct bytes name = name_of(plan, membership->voters[i]);
-
-        buf_printf(text, "  %.*s%s\n", (int)name.size, (const char *)name.data,
-                   is_here(plan, membership->voters[i]) ? "" : "  not here");
-    }
+    (void)snprintf(position, sizeof(position), "%" PRIu64 ":%" PRIu64,
+                   survivor->last_term, survivor->last_index);
+    pair_string(&row, "directory", survivor->dir);
+    pair_string(&row, "member", survivor->descriptor.name);
+    pair_string(&row, "position", position);
+    pair_u64(&row, "last_term", survivor->last_term);
+    pair_u64(&row, "last_index", survivor->last_index);
+    pair_u64(&row, "term", survivor->term);
+    pair_u64(&row, "committed", survivor->snapshot_index);
 }
 
-static void put_survivors(const struct plan *plan, struct buf *text)
-{
-    struct columns columns;
-    char cell[CELL_SIZE_MAX];
-
-    columns_init(&columns, SURVIVOR_COLUMNS);
-    columns_put(&columns, "DIRECTORY");
-    columns_put(&columns, "MEMBER");
-    columns_put(&columns, "POSITION");
-    columns_put(&columns, "TERM");
-    columns_put(&columns, "COMMITTED");
-    for (size_t i = 0; i < plan->recover->count; i++) {
-        const struct survivor *survivor = &plan->recover->survivors[i];
-
-        columns_put(&columns, survivor->dir);
-        columns_put(&columns, survivor->descriptor.name);
-        (void)snprintf(cell, sizeof(cell), "%" PRIu64 ":%" PRIu64,
-                       survivor->last_term, survivor->last_index);
-        columns_put(&columns, cell);
-        (void)snprintf(cell, sizeof(cell), "%" PRIu64, survivor->term);
-        columns_put(&columns, cell);
-        (void)snprintf(cell, sizeof(cell), "%" PRIu64,
-                       survivor->snapshot_index);
-        columns_put(&columns, survivor->snapshot_index == 0 ? "-" : cell);
-    }
-    columns_print(&columns, text);
-    columns_close(&columns);
-}
-
-static void put_losses(const struct plan *plan, struct buf *text)
+static void put_plan(const struct plan *plan, struct buf *out)
 {
     const struct survivor *newest = plan->newest;
+    struct term_map map = term_map_begin(out);
+    struct term_list list;
 
+    pair_hex_id(&map, "cluster", newest->descriptor.cluster);
+    list = pair_list(&map, "voters");
+    for (uint32_t i = 0; i < newest->membership.voter_count; i++) {
+        struct term_map row = term_map_begin(term_list_add(&list));
+
+        pair_binary(&row, "name", name_of(plan, newest->membership.voters[i]));
+        pair_bool(&row, "here", is_here(plan, newest->membership.voters[i]));
+    }
+    term_list_end(&list);
+    list = pair_list(&map, "survivors");
+    for (size_t i = 0; i < plan->recover->count; i++) {
+        put_survivor(term_list_add(&list), &plan->recover->survivors[i]);
+    }
+    term_list_end(&list);
+    pair_string(&map, "most_advanced", newest->dir);
+    pair_u64(&map, "sandboxes", newest->machine.registry.sandboxes.count);
+    pair_u64(&map, "kept", plan->counts[RECOVER_KEPT]);
+    pair_u64(&map, "maybe_older", plan->counts[RECOVER_BEHIND]);
+    pair_u64(&map, "nothing_saved", plan->counts[RECOVER_NONE]);
+    pair_u64(&map, "lost", plan->counts[RECOVER_LOST]);
+    pair_raw(&map, "lost_ids", buf_bytes(&plan->lost));
+}
+
+/* --- For people ----------------------------------------------------------- */
+
+static const struct column columns[] = {
+    {"DIRECTORY", "directory", cell_value},   {"MEMBER", "member", cell_value},
+    {"POSITION", "position", cell_value},     {"TERM", "term", cell_value},
+    {"COMMITTED", "committed", cell_nonzero}, {0},
+};
+
+static void describe(struct buf *text, const struct survivor *newest,
+                     struct bytes plan)
+{
+    cells_fill(text, plan, "cluster  {cluster}\n");
+    buf_printf(text, "voters   %" PRIu32 "%s\n", newest->membership.voter_count,
+               membership_is_joint(&newest->membership)
+                   ? ", in the middle of a change"
+                   : "");
+    TERM_FOREACH (voter, term_get(plan, "voters")) {
+        cells_fill(text, voter,
+                   term_get_bool(voter, "here") ? "  {name}\n"
+                                                : "  {name}  not here\n");
+    }
+    buf_put_u8(text, '\n');
+    render_table(text, columns, term_get(plan, "survivors"));
     buf_printf(text,
-               "\n"
-               "The most advanced here is %s. Entries after %" PRIu64
-               ":%" PRIu64 " that only\n"
+               "\nThe most advanced here is %s. Entries after %" PRIu64
+               ":%" PRIu64 " that only\n",
+               newest->dir, newest->last_term, newest->last_index);
+    cells_fill(text, plan,
                "the lost members had are lost. All entries up to that position "
                "become\n"
                "committed, including any that were never acknowledged.\n"
                "\n"
-               "sandboxes                    %" PRIu32
-               "\n  state here                 %" PRIu64
-               "\n  state here, maybe older    %" PRIu64
-               "\n  nothing saved here         %" PRIu64
-               "\n  state lost                 %" PRIu64 "\n",
-               newest->dir, newest->last_term, newest->last_index,
-               (uint32_t)newest->machine.registry.sandboxes.count,
-               plan->counts[RECOVER_KEPT], plan->counts[RECOVER_BEHIND],
-               plan->counts[RECOVER_NONE], plan->counts[RECOVER_LOST]);
-    if (plan->lost_shown > 0) {
-        buf_printf(text, "\n"
-                         "without any state (they will fail with "
-                         "`state_lost`):\n");
-        buf_put_bytes(text, buf_bytes(&plan->lost));
+               "sandboxes                    {sandboxes}\n"
+               "  state here                 {kept}\n"
+               "  state here, maybe older    {maybe_older}\n"
+               "  nothing saved here         {nothing_saved}\n"
+               "  state lost                 {lost}\n");
+    if (term_get_u64(plan, "lost") > 0) {
+        buf_printf(text,
+                   "\nwithout any state (they will fail with `state_lost`):\n");
+    }
+    TERM_FOREACH (id, term_get(plan, "lost_ids")) {
+        buf_printf(text, "  ");
+        cell_json(text, id, "");
+        buf_put_u8(text, '\n');
     }
     buf_printf(
         text,
@@ -175,79 +177,29 @@ static void put_losses(const struct plan *plan, struct buf *text)
         newest->last_index);
 }
 
-/* --- For programs --------------------------------------------------------- */
-
-static void put_json(const struct plan *plan, struct buf *text)
-{
-    const struct survivor *newest = plan->newest;
-    const struct membership *membership = &newest->membership;
-
-    buf_printf(text,
-               "{\"schema\":\"quorate.recover/1\",\"cluster\":\"%016" PRIx64
-               "\",\"voters\":[",
-               newest->descriptor.cluster);
-    for (uint32_t i = 0; i < membership->voter_count; i++) {
-        buf_printf(text, "%s{\"name\":", i > 0 ? "," : "");
-        json_put_string(text, name_of(plan, membership->voters[i]));
-        buf_printf(text, ",\"here\":%s}",
-                   is_here(plan, membership->voters[i]) ? "true" : "false");
-    }
-    buf_printf(text, "],\"survivors\":[");
-    for (size_t i = 0; i < plan->recover->count; i++) {
-        const struct survivor *survivor = &plan->recover->survivors[i];
-
-        buf_printf(text, "%s{\"directory\":", i > 0 ? "," : "");
-        json_put_string(text, bytes_of_string(survivor->dir));
-        buf_printf(text, ",\"member\":");
-        json_put_string(text, bytes_of_string(survivor->descriptor.name));
-        buf_printf(text,
-                   ",\"position\":\"%" PRIu64 ":%" PRIu64
-                   "\",\"last_term\":%" PRIu64 ",\"last_index\":%" PRIu64
-                   ",\"term\":%" PRIu64 ",\"committed\":%" PRIu64 "}",
-                   survivor->last_term, survivor->last_index,
-                   survivor->last_term, survivor->last_index, survivor->term,
-                   survivor->snapshot_index);
-    }
-    buf_printf(text, "],\"most_advanced\":");
-    json_put_string(text, bytes_of_string(newest->dir));
-    buf_printf(text,
-               ",\"sandboxes\":%" PRIu32 ",\"kept\":%" PRIu64
-               ",\"maybe_older\":%" PRIu64 ",\"nothing_saved\":%" PRIu64
-               ",\"lost\":%" PRIu64 ",\"lost_ids\":[%.*s]}\n",
-               (uint32_t)newest->machine.registry.sandboxes.count,
-               plan->counts[RECOVER_KEPT], plan->counts[RECOVER_BEHIND],
-               plan->counts[RECOVER_NONE], plan->counts[RECOVER_LOST],
-               (int)plan->lost.size, (const char *)plan->lost.data);
-}
-
 int recover_show(struct recover *recover, enum options_output form,
                  struct buf *error)
 {
     struct plan plan = {.recover = recover,
-                        .newest = &recover->survivors[recover->newest],
-                        .is_json = form == OPTIONS_JSON};
+                        .newest = &recover->survivors[recover->newest]};
+    struct buf term;
     struct buf text;
     int rv;
 
-    buf_init(&plan.lost, LOST_SIZE_MAX);
-    buf_init(&text, TEXT_SIZE_MAX);
+    buf_init(&plan.lost, RENDER_SIZE_MAX);
+    buf_init(&term, RENDER_SIZE_MAX);
+    buf_init(&text, RENDER_SIZE_MAX);
     rv = look_at_states(&plan);
+    put_plan(&plan, &term);
+    cells_fail(&text, rv != 0 ? rv : buf_error(&term));
     if (rv != 0) {
         buf_printf(error, "the states cannot be read: %s", err_text(rv));
-    } else if (plan.is_json) {
-        put_json(&plan, &text);
+    } else if (form == OPTIONS_JSON) {
+        render_json(&text, "recover", NULL, buf_bytes(&term));
     } else {
-        put_voters(&plan, &text);
-        buf_put_u8(&text, '\n');
-        put_survivors(&plan, &text);
-        put_losses(&plan, &text);
-    }
-    rv = rv != 0 ? rv : buf_error(&text);
-    if (rv == 0 && (fwrite(text.data, 1, text.size, stdout) != text.size ||
-                    fflush(stdout) != 0)) {
-        rv = ERR_IO;
+        describe(&text, plan.newest, buf_bytes(&term));
     }
     buf_close(&plan.lost);
-    buf_close(&text);
-    return rv;
+    buf_close(&term);
+    return print_and_close(&text);
 }

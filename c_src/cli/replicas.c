@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate replicas`: which states have all of their replicas, by member. */
 #include "cli/commands.h"
-#include "etf/writer.h"
 #include "settings/value.h"
 
-static const struct ask_column columns[] = {
-    {"NAME", "name", NULL, NULL},
-    {"UP", "up", NULL, NULL},
-    {"STORES", "stores", NULL, NULL},
-    {"STATES", "states", NULL, NULL},
-    {"MOVING", "moving", NULL, NULL},
-    {"COMPLETE", "complete", NULL, NULL},
-    {"WAITING", "waiting", NULL, NULL},
-    {"UNREACHABLE", "unreachable", NULL, NULL},
+static const struct column columns[] = {
+    {"NAME", "name", cell_value},
+    {"UP", "up", cell_value},
+    {"STORES", "stores", cell_value},
+    {"STATES", "states", cell_value},
+    {"MOVING", "moving", cell_value},
+    {"COMPLETE", "complete", cell_value},
+    {"WAITING", "waiting", cell_value},
+    {"UNREACHABLE", "unreachable", cell_value},
+    {0},
 };
 
 const struct question replicas_question = {
@@ -20,7 +20,6 @@ const struct question replicas_question = {
     .function = "replicas",
     .name = "replicas",
     .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
 };
 
 /* `quorate recover states`: node/states/survivors.c. */
@@ -36,23 +35,19 @@ static int read_lost(struct options *options, struct buf *error)
     return rv;
 }
 
-static void put_accept(struct buf *out, const struct options *options)
+static void put_accept(struct member_call *call, const struct options *options)
 {
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorum_manager");
-    etf_put_atom(out, "accept_surviving_replicas");
-    etf_put_list(out, 1);
-    if (options->local.word_count > 0) {
-        etf_put_list(out, (uint32_t)options->local.word_count);
-    }
+    struct term_list lost = term_list_begin(call_argument(call));
+
     for (size_t i = 0; i < options->local.word_count; i++) {
-        etf_put_atom(out, options->local.words[i]);
+        etf_put_atom(term_list_add(&lost), options->local.words[i]);
     }
-    etf_put_nil(out);
-    etf_put_nil(out);
+    term_list_end(&lost);
 }
 
 const struct question recover_states_question = {
+    .module = "quorum_manager",
+    .function = "accept_surviving_replicas",
     .put_call = put_accept,
     .read_words = read_lost,
     .may_lack_words = true,

@@ -3,9 +3,6 @@
 
 #include "cli/client.h"
 #include "cli/commands.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "security/revocations.h"
 #include "store/clock.h"
 
@@ -24,60 +21,31 @@ struct report {
     struct buf credentials; /* the answers, as raw terms */
     struct buf before;
     struct buf after;
-    uint32_t survey_ms;
-    uint64_t deadline_us; /* for the links to close */
 };
 
 /* --- Reading answers ------------------------------------------------------ */
 
-struct rows {
-    struct etf_reader reader;
-    struct etf_list list;
-    bool is_list;
-    struct bytes row;
-};
-
-/* Begins the list under a key, or the whole answer if the key is NULL. */
-static bool rows_begin(struct rows *rows, const struct buf *answer,
-                       const char *key)
+/* Returns the list under a key, or the whole answer if the key is "". */
+static struct bytes rows_of(const struct buf *answer, const char *key)
 {
-    struct bytes list = buf_bytes(answer);
-
-    rows->is_list =
-        list.size > 0 && (key == NULL || fields_find(list, key, &list) == 0);
-    rows->reader = etf_reader_of(list);
-    rows->is_list =
-        rows->is_list && etf_list_begin(&rows->reader, &rows->list) == 0;
-    return rows->is_list;
-}
-
-static bool rows_next(struct rows *rows)
-{
-    bool has_more = false;
-
-    return rows->is_list && etf_list_next(&rows->list, &has_more) == 0 &&
-           has_more && etf_read_raw(&rows->list.element, &rows->row) == 0;
+    return cell_get(buf_bytes(answer), key);
 }
 
 struct name {
     char text[NAME_SIZE];
 };
 
-/* Returns the binary or atom under a key, or the row if the key is NULL, made
+/* Returns the binary or atom under a key, or the row if the key is "", made
  * safe for a terminal. */
 static struct name name_of(struct bytes row, const char *key)
 {
+    struct bytes text = term_text(cell_get(row, key));
     struct name name = {""};
-    bool is_found = key == NULL || fields_find(row, key, &row) == 0;
-    struct etf_reader reader = etf_reader_of(row);
 
-    if (is_found && (etf_read_binary(&reader, &row) == 0 ||
-                     etf_read_atom(&reader, &row) == 0)) {
-        for (size_t i = 0; i < row.size && i + 1 < NAME_SIZE; i++) {
-            uint8_t byte = row.data[i];
+    for (size_t i = 0; i < text.size && i + 1 < NAME_SIZE; i++) {
+        uint8_t byte = text.data[i];
 
-            name.text[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-        }
+        name.text[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
     }
     return name;
 }
@@ -93,11 +61,9 @@ static bool has_name(struct bytes row, const char *key, const char *text)
 static struct bytes find_row(const struct buf *answer, const char *list,
                              const char *key, const char *text)
 {
-    struct rows rows;
-
-    for (rows_begin(&rows, answer, list); rows_next(&rows);) {
-        if (has_name(rows.row, key, text)) {
-            return rows.row;
+    TERM_FOREACH (row, rows_of(answer, list)) {
+        if (has_name(row, key, text)) {
+            return row;
         }
     }
     return bytes_of(NULL, 0);
@@ -129,8 +95,7 @@ static bool is_revoked(const struct report *report, struct bytes row)
 
 static bool is_holder(const struct report *report, const char *node)
 {
-    return is_revoked(report,
-                      find_row(&report->credentials, NULL, "node", node));
+    return is_revoked(report, find_row(&report->credentials, "", "node", node));
 }
 
 enum outcome { CLOSED, OPEN, UNKNOWN };
@@ -138,14 +103,13 @@ enum outcome { CLOSED, OPEN, UNKNOWN };
 static enum outcome outcome_of(const struct report *report, struct bytes link)
 {
     struct name node = name_of(link, "node");
-    struct rows rows;
 
-    if (!rows_begin(&rows, &report->after, "links") ||
-        find_row(&report->after, "unchecked", NULL, node.text).size > 0) {
+    if (!term_is_list(rows_of(&report->after, "links")) ||
+        find_row(&report->after, "unchecked", "", node.text).size > 0) {
         return UNKNOWN;
     }
-    while (rows_next(&rows)) {
-        if (bytes_equal(rows.row, link)) {
+    TERM_FOREACH (row, rows_of(&report->after, "links")) {
+        if (bytes_equal(row, link)) {
             return OPEN;
         }
     }
@@ -159,67 +123,62 @@ static void put_wanted(const struct report *report, struct buf *out)
 {
     struct cursor entries = cursor_of(report->entries);
     char serial[SERIAL_TEXT_SIZE];
-    struct rows rows;
 
     while (next_serial(&entries, serial)) {
-        etf_put_list(out, 1);
-        etf_put_string_binary(out, serial);
+        etf_put_string_binary(term_cons(out), serial);
     }
-    for (rows_begin(&rows, &report->credentials, NULL); rows_next(&rows);) {
-        struct name node = name_of(rows.row, "node");
+    TERM_FOREACH (row, rows_of(&report->credentials, "")) {
+        struct name node = name_of(row, "node");
 
-        if (is_revoked(report, rows.row)) {
-            etf_put_list(out, 1);
-            etf_put_string_binary(out, node.text);
+        if (is_revoked(report, row)) {
+            etf_put_string_binary(term_cons(out), node.text);
         }
     }
     etf_put_nil(out);
 }
 
-static void put_survey(void *arg, struct buf *out)
+/* Asks for the credentials first, and for the links from then on. */
+static enum cli_exit survey(struct client *client, const struct report *report,
+                            struct buf *answer)
 {
-    const struct report *report = arg;
-    bool is_first = report->credentials.size == 0;
+    bool is_first = answer == &report->credentials;
+    enum cli_exit code;
 
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "security");
-    etf_put_atom(out, is_first ? "credentials" : "links");
-    etf_put_list(out, is_first ? 1 : 2);
+    call_begin(&client->call, "security", is_first ? "credentials" : "links");
     if (!is_first) {
-        put_wanted(report, out);
+        put_wanted(report, call_argument(&client->call));
     }
-    etf_put_map(out, 1);
-    etf_put_atom(out, "timeout");
-    etf_put_u64(out, report->survey_ms);
-    etf_put_nil(out);
+    /* A silent node must not delay the revocation for long. */
+    (void)call_options(&client->call, client->timeout_ms / 5 + 1);
+    code = ask_call(client);
+    buf_clear(answer);
+    buf_put_bytes(answer, buf_bytes(&client->answer));
+    return code;
 }
 
-static uint32_t take_before(void *arg, struct bytes answer)
+static bool awaits_link(const struct report *report)
 {
-    struct report *report = arg;
-    bool is_first = report->credentials.size == 0;
+    TERM_FOREACH (link, rows_of(&report->before, "links")) {
+        struct name node = name_of(link, "node");
 
-    buf_put_bytes(is_first ? &report->credentials : &report->before, answer);
-    return is_first && report->credentials.size > 0 ? 0 : ASK_TALK_ENDS;
-}
-
-static uint32_t take_after(void *arg, struct bytes answer)
-{
-    struct report *report = arg;
-    struct rows rows;
-
-    buf_clear(&report->after);
-    buf_put_bytes(&report->after, answer);
-    for (rows_begin(&rows, &report->before, "links"); rows_next(&rows);) {
-        struct name node = name_of(rows.row, "node");
-
-        if (outcome_of(report, rows.row) != CLOSED &&
+        if (outcome_of(report, link) != CLOSED &&
             !is_holder(report, node.text)) {
-            return clock_now_us() < report->deadline_us ? CHECK_PAUSE_MS
-                                                        : ASK_TALK_ENDS;
+            return true;
         }
     }
-    return ASK_TALK_ENDS;
+    return false;
+}
+
+/* This may fail: the certificate may be the target's, or that of this command.
+ */
+static void await_closing(struct client *client, struct report *report)
+{
+    uint64_t until_ms = clock_now_ms() + CLOSING_MS;
+
+    while (survey(client, report, &report->after) == CLI_EXIT_OK &&
+           awaits_link(report) && clock_now_ms() < until_ms) {
+        clock_sleep_ms(CHECK_PAUSE_MS);
+    }
 }
 
 /* --- Reporting ------------------------------------------------------------ */
@@ -227,13 +186,12 @@ static uint32_t take_after(void *arg, struct bytes answer)
 /* Any number can be revoked, so it says whose certificate a number was. */
 static void tell_holders(const struct report *report, const char *serial)
 {
-    struct rows rows;
     bool is_found = false;
 
-    for (rows_begin(&rows, &report->credentials, NULL); rows_next(&rows);) {
-        struct name node = name_of(rows.row, "node");
+    TERM_FOREACH (row, rows_of(&report->credentials, "")) {
+        struct name node = name_of(row, "node");
 
-        if (has_name(rows.row, "serial", serial)) {
+        if (has_name(row, "serial", serial)) {
             (void)fprintf(stderr, "quorate: revoked %s of %s\n", serial,
                           node.text);
             is_found = true;
@@ -256,18 +214,17 @@ static bool tell_links(const struct report *report)
         [OPEN] = "is still open; stop that node, or revoke that certificate",
         [UNKNOWN] = "could not be checked; repeat this command at a member "
                     "with a valid certificate"};
-    struct rows rows;
     bool is_open = false;
 
-    if (!rows_begin(&rows, &report->before, "links")) {
+    if (!term_is_list(rows_of(&report->before, "links"))) {
         (void)fprintf(stderr, "quorate: the links could not be listed; check "
                               "them with `quorate security identity`\n");
     }
-    while (rows_next(&rows)) {
-        enum outcome outcome = outcome_of(report, rows.row);
-        struct name node = name_of(rows.row, "node");
-        struct name peer = name_of(rows.row, "peer");
-        struct name serial = name_of(rows.row, "serial");
+    TERM_FOREACH (row, rows_of(&report->before, "links")) {
+        enum outcome outcome = outcome_of(report, row);
+        struct name node = name_of(row, "node");
+        struct name peer = name_of(row, "peer");
+        struct name serial = name_of(row, "serial");
 
         (void)fprintf(stderr,
                       "quorate: the link from %s to %s (certificate %s) %s\n",
@@ -279,13 +236,11 @@ static bool tell_links(const struct report *report)
 
 static void tell_unreached(const struct report *report)
 {
-    struct rows rows;
+    TERM_FOREACH (row, rows_of(&report->credentials, "")) {
+        struct name node = name_of(row, "node");
 
-    for (rows_begin(&rows, &report->credentials, NULL); rows_next(&rows);) {
-        struct name node = name_of(rows.row, "node");
-
-        if (has_name(rows.row, "tls", "unknown") ||
-            find_row(&report->before, "unchecked", NULL, node.text).size > 0) {
+        if (has_name(row, "tls", "unknown") ||
+            find_row(&report->before, "unchecked", "", node.text).size > 0) {
             (void)fprintf(stderr,
                           "quorate: could not reach %s, or it is too old to "
                           "list its links; it applies the revocation when a "
@@ -297,15 +252,13 @@ static void tell_unreached(const struct report *report)
 
 static void tell_earlier(const struct report *report)
 {
-    struct rows rows;
-
-    for (rows_begin(&rows, &report->before, "valid"); rows_next(&rows);) {
-        struct name peer = name_of(rows.row, "peer");
-        struct name serial = name_of(rows.row, "serial");
+    TERM_FOREACH (row, rows_of(&report->before, "valid")) {
+        struct name peer = name_of(row, "peer");
+        struct name serial = name_of(row, "serial");
         struct bytes first =
             find_row(&report->before, "valid", "serial", serial.text);
 
-        if (first.data == rows.row.data && !is_revoked(report, rows.row)) {
+        if (first.data == row.data && !is_revoked(report, row)) {
             (void)fprintf(stderr,
                           "quorate: an earlier certificate of %s is still "
                           "valid; after a leak, also run `quorate security "
@@ -333,36 +286,28 @@ static enum cli_exit tell(const struct report *report)
 enum cli_exit revoke_with_report(const struct options *options,
                                  struct bytes entries)
 {
-    /* A silent node must not delay the revocation for long. */
-    struct report report = {.entries = entries,
-                            .survey_ms = options->timeout_ms / 5 + 1};
-    struct ask_talk talk = {
-        .put_call = put_survey, .take = take_before, .arg = &report};
-    struct ask_reply reply;
+    struct report report = {.entries = entries};
+    struct client client;
     enum cli_exit code;
 
-    ask_reply_init(&reply);
+    ask_init(&client, options);
     buf_init(&report.credentials, ANSWER_SIZE_MAX);
     buf_init(&report.before, ANSWER_SIZE_MAX);
     buf_init(&report.after, ANSWER_SIZE_MAX);
-    code = ask_talk(options, &talk, &reply);
-    if (code == CLI_EXIT_OK) {
+    code = survey(&client, &report, &report.credentials);
+    code =
+        code != CLI_EXIT_OK ? code : survey(&client, &report, &report.before);
+    ask_disconnect(&client);
+    if (client_tell_failure(&client, code) == CLI_EXIT_OK) {
         code = (enum cli_exit)client_run(options);
-    } else {
-        client_tell_failure(options, code, buf_bytes(&reply.why));
     }
     if (code == CLI_EXIT_OK) {
-        report.deadline_us = clock_now_us() + CLOSING_MS * UINT64_C(1000);
-        /* The certificate may be the target's, or that of this command. */
-        talk.take = take_after;
-        if (ask_talk(options, &talk, &reply) != CLI_EXIT_OK) {
-            buf_clear(&report.after);
-        }
+        await_closing(&client, &report);
         code = tell(&report);
     }
     buf_close(&report.credentials);
     buf_close(&report.before);
     buf_close(&report.after);
-    ask_reply_close(&reply);
+    ask_close(&client);
     return code;
 }

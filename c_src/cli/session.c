@@ -10,16 +10,12 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "cli/client.h"
+#include "base/numbers.h"
 #include "cli/connection.h"
-#include "cli/member.h"
-#include "dist/control.h"
+#include "cli/refusal.h"
 #include "dist/frame.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
-#include "io/loop.h"
+#include "store/clock.h"
 
-#include "json/json.h"
 #include <signal.h>
 
 enum {
@@ -27,8 +23,6 @@ enum {
     REDIAL_MS = 250,
     GRACE_MS = 2000,            /* for the member's own timeout to arrive */
     KEPT_SIZE_MAX = 256 * 1024, /* of the buffer of a free call */
-    TAG_SIZE_MAX = 1024,
-    REASON_SIZE_MAX = 512,
 };
 
 struct session_call {
@@ -42,16 +36,13 @@ struct member_session {
     struct options_target target;
     uint32_t timeout_ms;
     struct buf *error;
-    struct loop *loop;
     struct connection connection;
-    struct peer *peer; /* NULL: no link */
-    bool is_dialling;
-    bool was_up;
-    bool skips_unreachable; /* states were unreachable for a whole timeout */
-    int failure;            /* ends all waits; 0: none */
-    struct buf reason;      /* of the last lost link or failed dial */
-    struct buf tag;
-    uint32_t number; /* of the last call that was sent */
+    bool tries_once;
+    bool has_lost_link;
+    bool skips_unreachable;  /* states were unreachable for a whole timeout */
+    int failure;             /* ends all waits; 0: none */
+    struct term_map options; /* of the call that was begun */
+    uint32_t number;         /* of the last call that was sent */
     uint64_t waited_us;
     uint64_t progress_us; /* `waited_us` at the last final answer */
     uint64_t repeat_us;   /* when `paused` becomes due, and a dial is allowed */
@@ -101,24 +92,6 @@ static void release(struct member_session *session, struct session_call *call)
 
 /* --- Answers -------------------------------------------------------------- */
 
-static struct bytes error_of(struct bytes term)
-{
-    struct etf_reader reader = etf_reader_of(term);
-    struct bytes atom = bytes_of_string("other");
-    uint32_t arity;
-
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "error")) {
-        return bytes_of(NULL, 0);
-    }
-    if (etf_read_atom(&reader, &atom) != 0 &&
-        (etf_read_tuple(&reader, &arity) != 0 ||
-         etf_read_atom(&reader, &atom) != 0)) {
-        return bytes_of_string("other");
-    }
-    return atom;
-}
-
 static bool is_overdue(const struct member_session *session, uint32_t more_ms)
 {
     return session->waited_us - session->progress_us >=
@@ -138,148 +111,85 @@ static bool is_repeated(struct member_session *session, struct bytes error)
            !is_overdue(session, 0);
 }
 
-/* A tag ends with the position of its call, and the call's number. */
-static struct session_call *call_of(struct member_session *session,
-                                    struct bytes tag)
+/* A tag has the position of its call, and the call's number. */
+static void on_answered(void *arg, uint64_t tag, struct bytes term)
 {
-    struct cursor words = cursor_of(bytes_of(
-        tag.data + tag.size - size_min(tag.size, 8), size_min(tag.size, 8)));
-    uint32_t position = 0;
-    uint32_t number = 0;
-
-    if (cursor_u32(&words, &position) != 0 ||
-        cursor_u32(&words, &number) != 0 || position >= SESSION_CALLS_MAX + 2 ||
-        number == 0 || session->calls[position].number != number) {
-        return NULL;
-    }
-    return &session->calls[position];
-}
-
-static void take_reply(struct member_session *session, struct bytes message)
-{
-    struct etf_reader reader = etf_reader_of(message);
+    struct member_session *session = (struct member_session *)arg;
     struct session_call *call;
-    struct bytes term;
-    struct bytes tag;
 
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        etf_read_raw(&reader, &tag) != 0 ||
-        etf_read_rest(&reader, &term) != 0 ||
-        (call = call_of(session, tag)) == NULL) {
+    if (tag >> 32 >= SESSION_CALLS_MAX + 2 || (uint32_t)tag == 0 ||
+        session->calls[tag >> 32].number != (uint32_t)tag) {
         return;
     }
+    call = &session->calls[tag >> 32];
     call->number = 0;
-    if (is_repeated(session, error_of(term))) {
+    if (!session->tries_once && is_repeated(session, refusal_reason(term))) {
         move_to(&session->paused, call);
         return;
     }
     buf_clear(&call->bytes);
     buf_put_bytes(&call->bytes, term);
     move_to(&session->answered, call);
-    loop_stop(session->loop);
 }
 
 /* --- The link ------------------------------------------------------------- */
 
-static void lose_link(struct member_session *session, const char *reason)
+static void on_lost(void *arg)
 {
-    session->peer = NULL;
-    session->is_dialling = false;
+    struct member_session *session = (struct member_session *)arg;
+
+    session->has_lost_link = true;
     session->repeat_us = session->waited_us + (uint64_t)REDIAL_MS * 1000;
-    buf_clear(&session->reason);
-    buf_printf(&session->reason, "%.*s", (int)REASON_SIZE_MAX - 1, reason);
     while (!list_is_empty(&session->sent)) {
         call_at(session->sent.next)->number = 0;
         move_to(&session->due, call_at(session->sent.next));
     }
-    loop_stop(session->loop);
-}
-
-static void on_up(void *arg, struct peer *peer)
-{
-    struct member_session *session = (struct member_session *)arg;
-
-    session->peer = peer;
-    session->is_dialling = false;
-    session->was_up = true;
-    buf_clear(&session->reason);
-    loop_stop(session->loop);
-}
-
-static void on_frame(void *arg, struct peer *peer, struct bytes frame)
-{
-    struct control control;
-    const char *cause = "malformed frame";
-
-    if (control_decode(frame, peer_flags(peer), &control, &cause) != 0) {
-        peer_cut(peer, cause);
-    } else if (control.op == CONTROL_SEND) {
-        take_reply((struct member_session *)arg, control.payload);
-    }
-}
-
-static void on_down(void *arg, struct peer *peer, const char *reason)
-{
-    (void)peer;
-    lose_link((struct member_session *)arg, reason);
-}
-
-static void on_dial_failed(void *arg, struct bytes name, const char *reason)
-{
-    (void)name;
-    lose_link((struct member_session *)arg, reason);
-}
-
-static void on_tick(void *arg)
-{
-    loop_stop(((struct member_session *)arg)->loop);
 }
 
 static void transmit(struct member_session *session, struct session_call *call)
 {
-    struct connection *connection = &session->connection;
-    struct buf *out = peer_out(session->peer);
-    uint32_t words[3] = {0, (uint32_t)(call - session->calls)};
-    size_t begin;
+    uint64_t position = (uint64_t)(call - session->calls);
 
     session->number = session->number % UINT32_MAX + 1;
-    words[2] = call->number = session->number;
-    buf_clear(&session->tag);
-    etf_put_reference(&session->tag, bytes_of_string(connection->name),
-                      connection->inbox.creation, words, 3);
-    begin = connection_begin_call(connection, buf_bytes(&session->tag), out);
-    etf_put_raw(out, buf_bytes(&call->bytes));
-    frame_end(out, begin);
+    call->number = session->number;
+    connection_call(&session->connection, position << 32 | call->number,
+                    buf_bytes(&call->bytes));
     move_to(&session->sent, call);
 }
 
 static int give_up(struct member_session *session)
 {
-    struct bytes reason = buf_bytes(&session->reason);
-    const struct options_target *target = &session->target;
-    bool is_lost = session->peer == NULL && reason.size > 0;
+    const struct connection *connection = &session->connection;
+    bool is_lost = connection->reason[0] != '\0';
+    struct bytes cause = bytes_of_string(
+        is_lost                    ? connection->reason
+        : connection->peer == NULL ? "timed out connecting"
+                                   : "timed out waiting for the reply");
 
-    if (!is_lost) {
-        reason = bytes_of_string(session->peer == NULL
-                                     ? "timed out connecting"
-                                     : "timed out waiting for the reply");
+    if (session->tries_once) {
+        buf_put_bytes(session->error, cause);
+    } else {
+        refusal_put_silence(session->error, &session->target, cause,
+                            is_lost ? "is it running?"
+                                    : "try again, or with a longer --timeout");
     }
-    buf_printf(session->error, "no answer from %s%s%s: %.*s; %s", target->name,
-               target->has_address ? " at " : "",
-               target->has_address ? target->address.text : "",
-               (int)reason.size, (const char *)reason.data,
-               !is_lost ? "try again, or with a longer --timeout"
-               : client_is_about_cookie(reason)
-                   ? "give the member's cookie with --cookie-file"
-                   : "is it running?");
     session->failure = is_lost ? ERR_CLOSED : ERR_TIMEOUT;
     return session->failure;
 }
 
-/* Sends what is due, and runs the loop until something happens. */
-static int run(struct member_session *session)
+/* The member may have the same timeout, so ours must not end a tick late. */
+static uint32_t wait_ms(const struct member_session *session)
 {
-    uint64_t began_us = loop_clock_us();
+    uint64_t left_ms =
+        u64_minus(session->timeout_ms,
+                  (session->waited_us - session->progress_us) / 1000);
+
+    return left_ms > 0 && left_ms < TICK_MS ? (uint32_t)left_ms : TICK_MS;
+}
+
+int session_poll(struct member_session *session)
+{
+    uint64_t began_us = clock_now_us();
     bool is_due = session->waited_us >= session->repeat_us;
 
     if (session->failure != 0) {
@@ -290,28 +200,21 @@ static int run(struct member_session *session)
         session->failure = ERR_TIMEOUT;
         return session->failure;
     }
-    if (is_overdue(session, GRACE_MS) ||
-        (!session->was_up && session->reason.size > 0)) {
+    if (is_overdue(session, session->tries_once ? 0 : GRACE_MS) ||
+        (session->has_lost_link &&
+         (session->tries_once || !session->connection.was_up))) {
         return give_up(session);
     }
     if (is_due) {
         list_append_all(&session->due, &session->paused);
         session->repeat_us = session->waited_us + (uint64_t)TICK_MS * 1000;
+        connection_dial(&session->connection, &session->target);
     }
-    if (session->peer == NULL && !session->is_dialling && is_due) {
-        int rv = connection_dial(&session->connection, &session->target);
-
-        session->is_dialling = true;
-        if (rv != 0) {
-            lose_link(session, err_text(rv));
-        }
-    }
-    while (session->peer != NULL && !list_is_empty(&session->due)) {
+    while (session->connection.peer != NULL && !list_is_empty(&session->due)) {
         transmit(session, call_at(session->due.next));
     }
-    loop_set_deadline(session->loop, loop_now_ms(session->loop) + TICK_MS);
-    ensure(loop_run(session->loop) == 0);
-    session->waited_us += loop_clock_us() - began_us;
+    connection_wait(&session->connection, wait_ms(session));
+    session->waited_us += clock_now_us() - began_us;
     return 0;
 }
 
@@ -328,43 +231,20 @@ struct buf *session_begin(struct member_session *session, const char *module,
     list_remove(&session->begun->link);
     call = &session->begun->bytes;
     buf_clear(call);
-    etf_put_tuple(call, 3);
-    etf_put_atom(call, module);
-    etf_put_atom(call, function);
+    TERM_PUT_TUPLE(call, OF_ATOM(module), OF_ATOM(function), OF_NEXT);
     if (arity > 0) {
         etf_put_list(call, arity);
     }
     return call;
 }
 
-struct buf *session_begin_backup(struct member_session *session,
-                                 const char *function, uint32_t arity,
-                                 uint32_t pairs)
+struct term_map *session_begin_backup(struct member_session *session,
+                                      const char *function, uint32_t arity)
 {
-    struct buf *call =
-        session_begin(session, "backup_manager", function, arity);
-
-    etf_put_map(call, pairs + 1);
-    session_put_number(call, "timeout", session->timeout_ms);
-    return call;
-}
-
-void session_put_number(struct buf *call, const char *key, uint64_t number)
-{
-    etf_put_atom(call, key);
-    etf_put_u64(call, number);
-}
-
-void session_put_binary(struct buf *call, const char *key, struct bytes bytes)
-{
-    etf_put_atom(call, key);
-    etf_put_binary(call, bytes);
-}
-
-void session_put_bool(struct buf *call, const char *key, bool value)
-{
-    etf_put_atom(call, key);
-    etf_put_bool(call, value);
+    session->options = term_map_begin(
+        session_begin(session, "backup_manager", function, arity));
+    pair_u64(&session->options, "timeout", session->timeout_ms);
+    return &session->options;
 }
 
 int session_send(struct member_session *session, uint64_t user)
@@ -390,6 +270,11 @@ size_t session_pending(const struct member_session *session)
     return session->pending;
 }
 
+bool session_has_answer(const struct member_session *session)
+{
+    return !list_is_empty(&session->answered);
+}
+
 int session_take(struct member_session *session,
                  struct session_answer *ret_answer)
 {
@@ -397,12 +282,13 @@ int session_take(struct member_session *session,
     int rv = 0;
 
     ensure(session->pending > 0);
+    *ret_answer = (struct session_answer){0};
     if (session->taken != NULL) {
         release(session, session->taken);
         session->taken = NULL;
     }
     while (rv == 0 && list_is_empty(&session->answered)) {
-        rv = run(session);
+        rv = session_poll(session);
     }
     if (rv != 0) {
         return rv;
@@ -411,11 +297,13 @@ int session_take(struct member_session *session,
     list_remove(&call->link);
     session->taken = call;
     session->pending--;
-    session->progress_us = session->waited_us;
-    *ret_answer =
-        (struct session_answer){.user = call->user,
-                                .term = buf_bytes(&call->bytes),
-                                .error = error_of(buf_bytes(&call->bytes))};
+    if (!session->tries_once) {
+        session->progress_us = session->waited_us;
+    }
+    *ret_answer = (struct session_answer){
+        .user = call->user,
+        .term = buf_bytes(&call->bytes),
+        .error = refusal_reason(buf_bytes(&call->bytes))};
     return buf_error(&call->bytes);
 }
 
@@ -432,6 +320,7 @@ int session_call(struct member_session *session,
         }
     }
     session->pending = 0;
+    *ret_answer = (struct session_answer){0};
     rv = session_send(session, 0);
     return rv != 0 ? rv : session_take(session, ret_answer);
 }
@@ -439,8 +328,17 @@ int session_call(struct member_session *session,
 int session_unexpected(struct member_session *session,
                        const struct session_answer *answer)
 {
-    enum cli_exit code = CLI_EXIT_CONFIG;
-    const char *advice = member_advice(answer->term, &code);
+    static const char upgrade[] =
+        "this needs a newer cluster version; finish the upgrade, and see "
+        "`quorate cluster version`";
+    static const struct advice own[] = {
+        {"undef", "*", CLI_EXIT_CONFIG, upgrade},
+        {"unsupported", "*", CLI_EXIT_CONFIG, upgrade},
+        {"no_space", "*", CLI_EXIT_IOERR,
+         "free space on the members' disks, or raise state_map_size"},
+        {0},
+    };
+    enum cli_exit code;
 
     if (answer->error.size == 0) {
         buf_printf(session->error,
@@ -449,36 +347,37 @@ int session_unexpected(struct member_session *session,
                    session->target.name);
         return ERR_MALFORMED;
     }
-    if (bytes_is(answer->error, "undef") ||
-        bytes_is(answer->error, "unsupported")) {
-        code = CLI_EXIT_CONFIG;
-        advice =
-            "this needs a newer cluster version; finish the upgrade, and see "
-            "`quorate cluster version`";
-    } else if (bytes_is(answer->error, "no_space")) {
-        advice = "free space on the members' disks, or raise state_map_size";
-    }
-    buf_printf(session->error, "%s answered ", session->target.name);
-    if (json_put_term(session->error, answer->term) == 0) {
-        buf_printf(session->error, "; %s", advice);
-    }
-    return bytes_is(answer->error, "no_space") ? ERR_NO_SPACE
-           : code == CLI_EXIT_TEMPFAIL         ? ERR_TIMEOUT
-                                               : ERR_REFUSED;
+    code = refusal_put(session->error, session->target.name, own, answer->term);
+    return code == CLI_EXIT_IOERR      ? ERR_NO_SPACE
+           : code == CLI_EXIT_TEMPFAIL ? ERR_TIMEOUT
+                                       : ERR_REFUSED;
+}
+
+int session_call_allowing(struct member_session *session, const char *allowed,
+                          struct session_answer *ret_answer)
+{
+    int rv = session_call(session, ret_answer);
+
+    return ret_answer->error.size == 0 || bytes_is(ret_answer->error, allowed)
+               ? rv
+               : session_unexpected(session, ret_answer);
+}
+
+int session_ask(struct member_session *session, const char *module,
+                const char *function, struct session_answer *ret_answer)
+{
+    (void)session_begin(session, module, function, 0);
+    return session_call(session, ret_answer);
 }
 
 int session_call_ok(struct member_session *session)
 {
     struct session_answer answer;
-    struct etf_reader reader;
     int rv = session_call(session, &answer);
 
-    if (rv != 0) {
-        return rv;
-    }
-    reader = etf_reader_of(answer.term);
-    return etf_take_atom(&reader, "ok") ? 0
-                                        : session_unexpected(session, &answer);
+    return rv != 0 || term_is(answer.term, "ok")
+               ? rv
+               : session_unexpected(session, &answer);
 }
 
 int session_pause(struct member_session *session, uint32_t ms)
@@ -487,7 +386,7 @@ int session_pause(struct member_session *session, uint32_t ms)
     int rv = 0;
 
     while (rv == 0 && session->waited_us < until_us) {
-        rv = run(session);
+        rv = session_poll(session);
         session->progress_us = session->waited_us;
     }
     return rv;
@@ -502,8 +401,8 @@ static void init(struct member_session *session)
     list_init(&session->paused);
     list_init(&session->sent);
     list_init(&session->answered);
-    buf_init(&session->reason, REASON_SIZE_MAX);
-    buf_init(&session->tag, TAG_SIZE_MAX);
+    session->connection = (struct connection){
+        .answered = on_answered, .lost = on_lost, .arg = session};
     for (size_t i = 0; i < SESSION_CALLS_MAX + 2; i++) {
         buf_init(&session->calls[i].bytes, FRAME_SIZE_MAX);
         list_init(&session->calls[i].link);
@@ -516,14 +415,7 @@ int session_new(const struct options *options,
                 struct buf *error, struct member_session **ret_session)
 {
     struct member_session *session = mem_alloc(sizeof(*session));
-    const struct loop_config loop = {.timer = on_tick, .arg = session};
-    const struct peers_config peers = {
-        .callbacks = {.up = on_up,
-                      .frame = on_frame,
-                      .down = on_down,
-                      .dial_failed = on_dial_failed},
-        .arg = session};
-    enum cli_exit code = CLI_EXIT_SOFTWARE;
+    int rv;
 
     if (session == NULL) {
         return ERR_NOMEM;
@@ -532,16 +424,20 @@ int session_new(const struct options *options,
     session->target = *target;
     session->timeout_ms = timeout_ms;
     session->error = error;
-    if (loop_new(&loop, &session->loop) == 0) {
-        code = connection_open(&session->connection, options, session->loop,
-                               peers, error);
-    }
-    if (code != CLI_EXIT_OK) {
+    rv = connection_open(&session->connection, options, error);
+    if (rv != 0) {
         session_free(session);
-        return code == CLI_EXIT_CONFIG ? ERR_REFUSED : ERR_NOMEM;
+        return rv;
     }
     *ret_session = session;
     return 0;
+}
+
+void session_try_once(struct member_session *session, uint32_t timeout_ms)
+{
+    session->tries_once = true;
+    session->timeout_ms = timeout_ms;
+    session->progress_us = session->waited_us;
 }
 
 void session_free(struct member_session *session)
@@ -550,11 +446,8 @@ void session_free(struct member_session *session)
         return;
     }
     connection_close(&session->connection);
-    loop_free(session->loop);
     for (size_t i = 0; i < SESSION_CALLS_MAX + 2; i++) {
         buf_close(&session->calls[i].bytes);
     }
-    buf_close(&session->reason);
-    buf_close(&session->tag);
     mem_free(session);
 }

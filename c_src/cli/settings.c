@@ -2,7 +2,7 @@
  * `quorate settings`: shows the settings that a member would have with the same
  * options, and the origin of each. Of cookies and keys it only shows the file
  * names. */
-#include "cli/columns.h"
+#include "base/err.h"
 #include "cli/commands.h"
 #include "cli/own_address.h"
 #include "io/sys.h"
@@ -11,7 +11,6 @@
 #include "node/postgres/postgres.h"
 #include "node/tracing/tracing.h"
 
-#include "json/json.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -111,20 +110,7 @@ static const char *origin_of(const struct setting *setting, uint8_t origin,
                : names[origin];
 }
 
-static void put_json(struct buf *text, const char *name, struct bytes value,
-                     const char *origin)
-{
-    buf_printf(text, "{\"name\":\"%s\",\"value\":", name);
-    if (value.size == 0) {
-        buf_printf(text, "null");
-    } else {
-        json_put_string(text, value);
-    }
-    buf_printf(text, ",\"from\":\"%s\"}", origin);
-}
-
-static void put_settings(struct buf *text, struct columns *columns,
-                         const struct options *options)
+static void put_settings(struct buf *rows, const struct settings *settings)
 {
     size_t count;
     const struct setting *schema = settings_schema(&count);
@@ -132,23 +118,17 @@ static void put_settings(struct buf *text, struct columns *columns,
 
     buf_init(&value, OUTPUT_SIZE_MAX);
     for (size_t i = 0; i < count; i++) {
-        const char *origin;
+        struct term_map row = term_map_begin(term_cons(rows));
 
         buf_clear(&value);
-        put_value(&value, &options->settings, &schema[i]);
-        origin = origin_of(&schema[i], options->settings.origins[i],
-                           buf_bytes(&value));
-        if (options->output == OPTIONS_JSON) {
-            buf_printf(text, i == 0 ? "" : ",");
-            put_json(text, schema[i].name, buf_bytes(&value), origin);
-        } else {
-            columns_put(columns, schema[i].name);
-            columns_put(columns, origin);
-            buf_put_bytes(&columns->text, value.size == 0 ? bytes_of_string("-")
-                                                          : buf_bytes(&value));
-            columns_end_cell(columns);
-        }
+        put_value(&value, settings, &schema[i]);
+        pair_string(&row, "name", schema[i].name);
+        pair_optional_binary(&row, "value", buf_bytes(&value));
+        pair_string(
+            &row, "from",
+            origin_of(&schema[i], settings->origins[i], buf_bytes(&value)));
     }
+    etf_put_nil(rows);
     buf_close(&value);
 }
 
@@ -199,8 +179,7 @@ static int check(const struct options *options)
         code = CLI_EXIT_CONFIG;
     }
     if (code != CLI_EXIT_OK) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
+        print_sentence(&error);
     }
     buf_close(&error);
     return (int)code;
@@ -208,30 +187,23 @@ static int check(const struct options *options)
 
 int settings_run(const struct options *options)
 {
-    struct columns columns;
-    struct buf text;
-    int code = CLI_EXIT_OK;
+    static const struct column columns[] = {
+        {"NAME", "name", cell_value},
+        {"FROM", "from", cell_value},
+        {"VALUE", "value", cell_value},
+        {0},
+    };
+    static const struct question shown = {.name = "settings",
+                                          .columns = columns};
+    struct buf rows;
+    int rv;
 
-    buf_init(&text, OUTPUT_SIZE_MAX);
-    columns_init(&columns, 3);
-    if (options->output == OPTIONS_JSON) {
-        buf_printf(&text, "{\"schema\":\"quorate.settings/1\",\"settings\":[");
-        put_settings(&text, &columns, options);
-        buf_printf(&text, "]}\n");
-    } else {
-        columns_put(&columns, "NAME");
-        columns_put(&columns, "FROM");
-        columns_put(&columns, "VALUE");
-        put_settings(&text, &columns, options);
-        columns_print(&columns, &text);
+    buf_init(&rows, OUTPUT_SIZE_MAX);
+    put_settings(&rows, &options->settings);
+    rv = print_answer(&shown, options->output, buf_bytes(&rows));
+    buf_close(&rows);
+    if (rv != 0) {
+        return rv == ERR_IO ? CLI_EXIT_IOERR : CLI_EXIT_SOFTWARE;
     }
-    if (buf_error(&text) != 0) {
-        code = CLI_EXIT_SOFTWARE;
-    } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
-               fflush(stdout) != 0) {
-        code = CLI_EXIT_IOERR; /* closed pipe: nobody reads the output */
-    }
-    columns_close(&columns);
-    buf_close(&text);
-    return code != CLI_EXIT_OK ? code : check(options);
+    return check(options);
 }

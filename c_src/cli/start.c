@@ -6,7 +6,6 @@
 #include "io/sys.h"
 #include "node/member.h"
 
-#include <stdio.h>
 #include <unistd.h>
 
 /* Logs a warning of a misspelt variable, since it has no effect. */
@@ -32,8 +31,7 @@ int start_run(const struct options *options)
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     code = own_address_find(&settings, &error);
     if (code != CLI_EXIT_OK) {
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
+        print_sentence(&error);
         buf_close(&error);
         return (int)code;
     }

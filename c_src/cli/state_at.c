@@ -2,12 +2,15 @@
 #include "cli/state_at.h"
 
 #include "base/err.h"
-#include "etf/writer.h"
+#include "etf/build.h"
+#include "etf/match.h"
 #include "settings/text.h"
 #include "settings/timestamp.h"
 #include "settings/value.h"
 
 #include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 /* Reads EPOCH.SEQ. */
 static bool read_version(struct bytes word, uint64_t *ret_epoch,
@@ -62,14 +65,10 @@ int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
     if (text_is(word, "latest") || text_is(word, "previous")) {
         etf_put_atom(out, text_is(word, "latest") ? "latest" : "previous");
     } else if (read_version(word, &epoch, &number)) {
-        etf_put_tuple(out, 2);
-        etf_put_u64(out, epoch);
-        etf_put_u64(out, number);
+        TERM_PUT_TUPLE(out, OF_U64(epoch), OF_U64(number));
     } else if (timestamp_read(word, &number) || read_unix_ms(word, &number) ||
                read_age(word, now_ms, &number)) {
-        etf_put_tuple(out, 2);
-        etf_put_atom(out, "time");
-        etf_put_u64(out, number);
+        etf_put_u64(term_tagged(out, "time"), number);
     } else {
         buf_printf(error, "give a version as `quorate state history` shows it, "
                           "`previous`, an age such as 10m, or a time with its "
@@ -77,4 +76,17 @@ int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
         return ERR_BADARG;
     }
     return 0;
+}
+
+struct version_text state_version_text(struct bytes version)
+{
+    struct version_text word = {""};
+    uint64_t epoch = 0;
+    uint64_t seq = 0;
+
+    if (TERM_MATCH_TUPLE(version, AS_U64(&epoch), AS_U64(&seq)) == 0) {
+        (void)snprintf(word.text, sizeof(word.text), "%" PRIu64 ".%" PRIu64,
+                       epoch, seq);
+    }
+    return word;
 }

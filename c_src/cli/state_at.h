@@ -14,4 +14,10 @@
 int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
                  struct buf *error) MUST_USE;
 
+/* EPOCH.SEQ for the raw term {Epoch, Seq}; empty for any other term. */
+struct version_text {
+    char text[48];
+};
+struct version_text state_version_text(struct bytes version);
+
 #endif

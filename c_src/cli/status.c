@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate status`: the state of a member, with or without a quorum. */
 #include "cli/commands.h"
-#include "cli/fields.h"
 
 #include <stdio.h>
 
 static enum cli_exit judge(const struct options *options, struct bytes answer)
 {
-    if (fields_is_true(answer, "quorum")) {
+    if (term_get_bool(answer, "quorum")) {
         return CLI_EXIT_OK;
     }
     (void)fprintf(stderr,

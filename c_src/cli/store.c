@@ -3,10 +3,7 @@
  * work of a migration and of an adoption; these commands only repeat their call
  * until it says that it is done, so they can be interrupted and repeated. */
 #include "base/err.h"
-#include "cli/fields.h"
 #include "cli/job.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "settings/text.h"
 
 #include <inttypes.h>
@@ -21,17 +18,12 @@ enum {
 static enum cli_exit judge_status(const struct options *options,
                                   struct bytes answer)
 {
-    struct etf_reader reader;
-    struct bytes status;
+    struct bytes status = term_get(answer, "postgres");
 
     (void)options;
-    if (fields_find(answer, "postgres", &status) != 0) {
-        return CLI_EXIT_OK;
-    }
-    reader = etf_reader_of(status);
-    return etf_take_atom(&reader, "ready") ||
-                   (etf_take_atom(&reader, "not_configured") &&
-                    fields_number(answer, "in_postgres") == 0)
+    return status.size == 0 || term_is(status, "ready") ||
+                   (term_is(status, "not_configured") &&
+                    term_get_u64(answer, "in_postgres") == 0)
                ? CLI_EXIT_OK
                : CLI_EXIT_WARNING;
 }
@@ -41,16 +33,9 @@ const struct question store_status_question = {.module = "store_manager",
                                                .name = "store",
                                                .judge = judge_status};
 
-static int render_accepted(struct buf *text, enum options_output output,
-                           struct bytes answer)
+static void render_accepted(struct buf *text, enum options_output output,
+                            struct bytes answer)
 {
-    struct etf_reader reader = etf_reader_of(answer);
-    struct bytes map = answer;
-
-    if (etf_read_tuple_of(&reader, 2) == 0 &&
-        (!etf_take_atom(&reader, "ok") || etf_read_raw(&reader, &map) != 0)) {
-        return ERR_MALFORMED;
-    }
     /* A string, since many readers of JSON round such a number. */
     buf_printf(text,
                output == OPTIONS_JSON
@@ -60,9 +45,8 @@ static int render_accepted(struct buf *text, enum options_output output,
                    : "The server with the system identifier %" PRIu64
                      " and timeline %" PRIu64 " is accepted as it is. Writes "
                      "and starts continue.\n",
-               fields_number(map, "system_identifier"),
-               fields_number(map, "timeline"));
-    return buf_error(text);
+               term_get_u64(answer, "system_identifier"),
+               term_get_u64(answer, "timeline"));
 }
 
 const struct question store_accept_question = {
@@ -70,8 +54,8 @@ const struct question store_accept_question = {
 
 /* --- start-empty and dismiss ---------------------------------------------- */
 
-static int render_dismissed(struct buf *text, enum options_output output,
-                            struct bytes answer)
+static void render_dismissed(struct buf *text, enum options_output output,
+                             struct bytes answer)
 {
     (void)answer;
     buf_printf(
@@ -80,24 +64,15 @@ static int render_dismissed(struct buf *text, enum options_output output,
             ? "{\"schema\":\"quorate.store_dismiss/1\",\"dismissed\":true}"
             : "The earlier states stay in the database, and hold no cluster of "
               "this name unless their own cluster runs.");
-    return buf_error(text);
-}
-
-static void put_dismissal(struct buf *out, const struct options *options)
-{
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "store_manager");
-    etf_put_atom(out, "dismiss");
-    etf_put_list(out, 1);
-    etf_put_string_binary(out, options->local.words[0]);
-    etf_put_nil(out);
 }
 
 const struct question store_start_empty_question = {.module = "store_manager",
                                                     .function = "start_empty",
                                                     .render = render_dismissed};
 
-const struct question store_dismiss_question = {.put_call = put_dismissal,
+const struct question store_dismiss_question = {.module = "store_manager",
+                                                .function = "dismiss",
+                                                .put_call = call_put_words,
                                                 .render = render_dismissed};
 
 /* --- Calls that are repeated until they are done -------------------------- */
@@ -108,7 +83,6 @@ static int call(struct backup_job *job, const char *passing, uint64_t since_ms,
                 struct bytes *ret_map)
 {
     struct session_answer answer;
-    struct etf_reader reader;
     int rv = session_call(job->session, &answer);
 
     if (rv != 0) {
@@ -118,19 +92,14 @@ static int call(struct backup_job *job, const char *passing, uint64_t since_ms,
         backup_job_ms(job) < since_ms + PATIENCE_MS) {
         return ERR_BUSY;
     }
-    reader = etf_reader_of(answer.term);
-    return etf_read_tuple_of(&reader, 2) == 0 && etf_take_atom(&reader, "ok") &&
-                   etf_read_raw(&reader, ret_map) == 0
-               ? 0
-               : session_unexpected(job->session, &answer);
+    *ret_map = term_untag(answer.term, "ok");
+    return ret_map->size > 0 ? 0 : session_unexpected(job->session, &answer);
 }
 
 static void copy_key(struct backup_job *job, struct bytes map, const char *key)
 {
-    struct bytes value;
-
-    if (fields_find(map, key, &value) == 0) {
-        etf_put_raw(backup_put_key(job, key), value);
+    if (term_has(map, key)) {
+        pair_raw(&job->result, key, term_get(map, key));
     }
 }
 
@@ -140,11 +109,9 @@ static int read_store(struct options *options, struct buf *error)
 {
     const struct bytes word = bytes_of_string(options->local.words[0]);
 
-    if (text_is(word, "postgres") || text_is(word, "members")) {
-        return 0;
-    }
-    buf_printf(error, "give the store to migrate to: `postgres` or `members`");
-    return ERR_BADARG;
+    return question_check(
+        text_is(word, "postgres") || text_is(word, "members"), error,
+        "give the store to migrate to: `postgres` or `members`");
 }
 
 static int migrate(struct backup_job *job)
@@ -167,12 +134,12 @@ static int migrate(struct backup_job *job)
             rv = rv == ERR_BUSY ? session_pause(job->session, POLL_MS) : rv;
             continue;
         }
-        there = fields_number(map, is_in ? "in_postgres" : "on_members");
-        left = fields_number(map, is_in ? "on_members" : "in_postgres");
-        if (fields_is_true(map, "done")) {
+        there = term_get_u64(map, is_in ? "in_postgres" : "on_members");
+        left = term_get_u64(map, is_in ? "on_members" : "in_postgres");
+        if (term_get_bool(map, "done")) {
             copy_key(job, map, "in_postgres");
             copy_key(job, map, "on_members");
-            backup_put_number(job, "duration_ms", backup_job_ms(job));
+            pair_u64(&job->result, "duration_ms", backup_job_ms(job));
             return 0;
         }
         if (left < least) {
@@ -191,59 +158,32 @@ static int migrate(struct backup_job *job)
     return rv;
 }
 
-int store_migrate_run(const struct options *options)
-{
-    return backup_job_run(options, migrate);
-}
-
-const struct question store_migrate_question = {
-    .read_words = read_store, .name = "migration", .is_slow = true};
+const struct question store_migrate_question = {.work = migrate,
+                                                .read_words = read_store,
+                                                .name = "migration",
+                                                .is_slow = true};
 
 /* --- adopt ---------------------------------------------------------------- */
 
 static void describe_cluster(struct backup_job *job, struct bytes row)
 {
-    struct bytes texts[3] = {{NULL, 0}};
-    static const char *const keys[] = {"cluster", "key", "name"};
-
-    for (size_t i = 0; i < 3; i++) {
-        struct bytes raw = bytes_of(NULL, 0);
-        struct etf_reader reader;
-
-        (void)(fields_find(row, keys[i], &raw) == 0);
-        reader = etf_reader_of(raw);
-        if (etf_read_binary(&reader, &texts[i]) != 0) {
-            texts[i] = bytes_of_string("-");
-        }
-    }
-    buf_printf(&job->error,
-               "\n  %.*s (key %.*s): %" PRIu64 " states, silent for %" PRIu64
-               " s, name %.*s",
-               (int)texts[0].size, (const char *)texts[0].data,
-               (int)texts[1].size, (const char *)texts[1].data,
-               fields_number(row, "states"),
-               fields_number(row, "silent_ms") / 1000, (int)texts[2].size,
-               (const char *)texts[2].data);
+    cells_fill(&job->error, row, "\n  {cluster} (key {key}): {#states} states");
+    buf_printf(&job->error, ", silent for %" PRIu64 " s",
+               term_get_u64(row, "silent_ms") / 1000);
+    cells_fill(&job->error, row, ", name {name}");
 }
 
 /* Without --cluster: lists the clusters that the database has. */
 static int refuse_unconfirmed(struct backup_job *job)
 {
     struct session_answer answer;
-    struct etf_reader reader;
-    struct etf_list list;
-    struct bytes raw;
-    bool has_more = false;
-    int rv;
+    int rv = session_ask(job->session, "store_manager", "status", &answer);
+    struct bytes others = term_get(answer.term, "other_clusters");
 
-    (void)session_begin(job->session, "store_manager", "status", 0);
-    rv = session_call(job->session, &answer);
-    if (rv != 0 || fields_find(answer.term, "other_clusters", &raw) != 0) {
+    if (others.size == 0) {
         return rv != 0 ? rv : session_unexpected(job->session, &answer);
     }
-    reader = etf_reader_of(raw);
-    if (etf_list_begin(&reader, &list) != 0 ||
-        etf_list_next(&list, &has_more) != 0 || !has_more) {
+    if (term_count(others) == 0) {
         return backup_fail(job, ERR_REFUSED,
                            "this member sees no other cluster in the "
                            "database; see `quorate store status`");
@@ -252,18 +192,10 @@ static int refuse_unconfirmed(struct backup_job *job)
                "the old cluster may still run where nobody reaches it. Make "
                "sure that all its members and workers are gone, and confirm "
                "that with --cluster ID. The database has:");
-    while (has_more && etf_read_raw(&list.element, &raw) == 0) {
-        describe_cluster(job, raw);
-        has_more &= etf_list_next(&list, &has_more) == 0;
+    TERM_FOREACH (row, others) {
+        describe_cluster(job, row);
     }
     return ERR_REFUSED;
-}
-
-static bool has_elements(struct bytes map, const char *key)
-{
-    struct bytes value;
-
-    return fields_find(map, key, &value) == 0 && value.size > 1;
 }
 
 static void put_adoption(struct backup_job *job, struct bytes map)
@@ -276,11 +208,11 @@ static void put_adoption(struct backup_job *job, struct bytes map)
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         copy_key(job, map, keys[i]);
     }
-    backup_put_number(job, "duration_ms", backup_job_ms(job));
-    job->has_warning = has_elements(map, "in_doubt") ||
-                       fields_is_true(map, "server_changed") ||
-                       fields_number(map, "lost_in_postgres") > 0 ||
-                       fields_number(map, "lost_on_members") > 0;
+    pair_u64(&job->result, "duration_ms", backup_job_ms(job));
+    job->has_warning = term_count(term_get(map, "in_doubt")) > 0 ||
+                       term_get_bool(map, "server_changed") ||
+                       term_get_u64(map, "lost_in_postgres") > 0 ||
+                       term_get_u64(map, "lost_on_members") > 0;
 }
 
 static int adopt(struct backup_job *job)
@@ -293,21 +225,20 @@ static int adopt(struct backup_job *job)
         return refuse_unconfirmed(job);
     }
     while (rv == 0) {
-        struct buf *args =
-            session_begin(job->session, "store_manager", "adopt", 1);
+        struct term_map args = term_map_begin(
+            session_begin(job->session, "store_manager", "adopt", 1));
 
-        etf_put_map(args, 2);
-        session_put_binary(args, "cluster", bytes_of_string(local->cluster));
-        session_put_bool(args, "force", local->force != 0);
+        pair_string(&args, "cluster", local->cluster);
+        pair_bool(&args, "force", local->force != 0);
         rv = call(job, "still_active", 0, &map);
-        if (rv == 0 && fields_is_true(map, "done")) {
+        if (rv == 0 && term_get_bool(map, "done")) {
             put_adoption(job, map);
             return 0;
         }
         if (rv == 0) {
             backup_progress(job, "sandboxes adopted",
-                            fields_number(map, "sandboxes"),
-                            fields_number(map, "expected"));
+                            term_get_u64(map, "sandboxes"),
+                            term_get_u64(map, "expected"));
         }
         rv = rv == 0 || rv == ERR_BUSY ? session_pause(job->session, POLL_MS)
                                        : rv;
@@ -315,10 +246,5 @@ static int adopt(struct backup_job *job)
     return rv;
 }
 
-int store_adopt_run(const struct options *options)
-{
-    return backup_job_run(options, adopt);
-}
-
-const struct question store_adopt_question = {.name = "adoption",
-                                              .is_slow = true};
+const struct question store_adopt_question = {
+    .work = adopt, .name = "adoption", .is_slow = true};

@@ -2,11 +2,11 @@
  * `quorate top`: prints a page every second, or once. */
 #include "cli/top.h"
 
+#include "base/ascii.h"
 #include "base/err.h"
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/terminal.h"
-#include "etf/writer.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,7 +26,7 @@ struct top {
     bool is_once;
     enum heaviest_kind order;
     struct buf answers[TOP_ANSWERS];
-    enum top_answer next;       /* requested calls */
+    bool has_quit;
     bool has_page;              /* every call was answered once */
     char trouble[TROUBLE_SIZE]; /* error since the last page; "": none */
 };
@@ -91,17 +91,15 @@ static enum cli_exit print_once(const struct top *top)
                       "quorate: the answers of %s are not understood (%s); "
                       "does it run the same release?\n",
                       page.target, err_text(rv));
-    } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
-               fflush(stdout) != 0) {
-        rv = ERR_IO; /* a closed pipe can't be reported */
     }
-    buf_close(&text);
+    cells_fail(&text, rv);
+    rv = print_and_close(&text); /* a closed pipe can't be reported */
     return rv == 0 ? CLI_EXIT_OK : CLI_EXIT_SOFTWARE;
 }
 
 /* --- The member ----------------------------------------------------------- */
 
-static void put_call(void *arg, struct buf *out)
+static void put_call(struct member_call *call, int answer)
 {
     static const char *const functions[] = {
         [TOP_STATUS] = "status",
@@ -109,93 +107,88 @@ static void put_call(void *arg, struct buf *out)
         [TOP_HEAVIEST] = "heaviest",
         [TOP_HISTORY] = "history",
     };
-    const struct top *top = (const struct top *)arg;
 
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorate");
-    etf_put_atom(out, functions[top->next]);
-    if (top->next == TOP_STATUS) {
+    call_begin(call, "quorate", functions[answer]);
+    if (answer == TOP_STATUS) {
+        struct term_map options = term_map_begin(call_argument(call));
+
         /* Answered at once, also without a majority. */
-        etf_put_list(out, 1);
-        etf_put_map(out, 1);
-        etf_put_atom(out, "consistency");
-        etf_put_atom(out, "local");
+        pair_atom(&options, "consistency", "local");
     }
-    etf_put_nil(out);
 }
 
-static uint32_t take(void *arg, struct bytes answer)
-{
-    struct top *top = (struct top *)arg;
-
-    buf_clear(&top->answers[top->next]);
-    buf_put_bytes(&top->answers[top->next], answer);
-    top->next = (enum top_answer)((top->next + 1) % TOP_ANSWERS);
-    if (top->next != TOP_STATUS) {
-        return 0;
-    }
-    top->has_page = true;
-    top->trouble[0] = '\0';
-    if (top->is_once) {
-        return ASK_TALK_ENDS;
-    }
-    draw(top);
-    return REFRESH_MS;
-}
-
-static bool typed(void *arg, struct bytes keys)
+/* Waits for keys, and returns whether the user has quit. */
+static bool read_keys(struct top *top, int timeout_ms)
 {
     static const char letters[] = {
         [HEAVIEST_MEMORY] = 'm',   [HEAVIEST_REDUCTIONS] = 'r',
         [HEAVIEST_MESSAGES] = 'l', [HEAVIEST_STATE] = 's',
         [HEAVIEST_CPU] = 'c',
     };
-    struct top *top = (struct top *)arg;
+    uint8_t keys[16];
+    size_t count = terminal_wait(timeout_ms, keys, sizeof(keys));
 
-    for (size_t i = 0; i < keys.size; i++) {
-        if (keys.data[i] == 'q') {
-            return true;
-        }
+    for (size_t i = 0; i < count; i++) {
+        top->has_quit |= keys[i] == 'q';
         for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
-            if (keys.data[i] == (uint8_t)letters[kind]) {
+            if (keys[i] == (uint8_t)letters[kind]) {
                 top->order = (enum heaviest_kind)kind;
             }
         }
     }
-    if (top->has_page) {
+    if (count > 0 && top->has_page && !top->has_quit) {
         draw(top);
     }
-    return false;
+    return top->has_quit;
+}
+
+static bool is_cancelled(void *arg)
+{
+    return read_keys((struct top *)arg, 0);
+}
+
+static enum cli_exit ask_page(struct top *top, struct client *client)
+{
+    for (int i = 0; i < TOP_ANSWERS; i++) {
+        enum cli_exit code;
+
+        put_call(&client->call, i);
+        code = ask_call(client);
+        if (code != CLI_EXIT_OK || top->has_quit) {
+            return code;
+        }
+        buf_clear(&top->answers[i]);
+        buf_put_bytes(&top->answers[i], buf_bytes(&client->answer));
+    }
+    top->has_page = true;
+    top->trouble[0] = '\0';
+    return CLI_EXIT_OK;
 }
 
 /* Runs until the user quits. A member that stops answering may come back,
  * but one that never answered is an error. */
-static enum cli_exit watch(struct top *top, struct ask_reply *reply)
+static enum cli_exit watch(struct top *top, struct client *client)
 {
-    const struct ask_talk talk = {
-        .put_call = put_call,
-        .take = take,
-        .typed = top->is_once || !terminal_has_keys() ? NULL : typed,
-        .arg = top};
-    enum cli_exit code;
+    client->is_cancelled = is_cancelled;
+    client->arg = top;
+    while (!top->has_quit) {
+        enum cli_exit code = ask_page(top, client);
 
-    for (;;) {
-        uint8_t keys[16];
-
-        top->next = TOP_STATUS;
-        buf_clear(&reply->why);
-        code = ask_talk(top->options, &talk, reply);
-        if (code == CLI_EXIT_OK || !top->has_page || top->is_once) {
+        if (!top->has_page || top->has_quit) {
             return code;
         }
-        (void)snprintf(top->trouble, sizeof(top->trouble), "%.*s",
-                       (int)reply->why.size, (const char *)reply->why.data);
-        draw(top);
-        if (typed(top, bytes_of(keys, terminal_wait(REFRESH_MS, keys,
-                                                    sizeof(keys))))) {
-            return CLI_EXIT_OK;
+        if (code == CLI_EXIT_OK) {
+            draw(top);
+            code = ask_pause(client, REFRESH_MS);
+        }
+        if (code != CLI_EXIT_OK) {
+            ascii_copy(top->trouble, sizeof(top->trouble),
+                       buf_bytes(&client->why));
+            draw(top);
+            (void)read_keys(top, REFRESH_MS);
         }
     }
+    return CLI_EXIT_OK;
 }
 
 /* The calls have the order of put_call(). */
@@ -205,7 +198,7 @@ int top_run(const struct options *options)
 {
     struct top top = {.options = options,
                       .order = order_of(options->local.sort)};
-    struct ask_reply reply;
+    struct client client;
     enum cli_exit code;
 
     top.is_once = options->local.once != 0 || options->output == OPTIONS_JSON ||
@@ -213,20 +206,18 @@ int top_run(const struct options *options)
     for (int i = 0; i < TOP_ANSWERS; i++) {
         buf_init(&top.answers[i], ANSWER_SIZE_MAX);
     }
-    ask_reply_init(&reply);
-    if (!top.is_once) {
+    ask_init(&client, options);
+    if (top.is_once) {
+        code = ask_page(&top, &client);
+    } else {
         terminal_begin();
-    }
-    code = watch(&top, &reply);
-    if (!top.is_once) {
+        code = watch(&top, &client);
         terminal_end();
     }
-    if (code != CLI_EXIT_OK) {
-        client_tell_failure(options, code, buf_bytes(&reply.why));
-    } else if (top.is_once) {
+    if (client_tell_failure(&client, code) == CLI_EXIT_OK && top.is_once) {
         code = print_once(&top);
     }
-    ask_reply_close(&reply);
+    ask_close(&client);
     for (int i = 0; i < TOP_ANSWERS; i++) {
         buf_close(&top.answers[i]);
     }

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Current metrics of a member, and graphs of the last 15 minutes. */
-#include "base/err.h"
-#include "cli/fields.h"
 #include "cli/top.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "metrics/history.h"
 
 #include <math.h>
@@ -43,109 +41,57 @@ enum { LINES = sizeof(lines) / sizeof(lines[0]) };
 
 /* Columns of the history. A histogram has two: the sum and the count. */
 struct series {
-    size_t columns[2];
     double figures[HISTORY_POINTS][2];
     double ages_s[HISTORY_POINTS]; /* the newest first */
     size_t count;
 };
 
-/* Finds the columns of a metric. ERR_NOT_FOUND. */
-static int find_column(struct bytes names, const char *name, size_t *ret_column)
+/* Returns the column of a metric; UINT32_MAX: there is none. */
+static uint32_t find_column(struct bytes history, const char *metric,
+                            const char *suffix)
 {
-    struct etf_reader reader = etf_reader_of(names);
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator names = term_elements(term_get(history, "names"));
+    char name[NAME_SIZE_MAX];
 
-    for (size_t i = 0; rv == 0; i++) {
-        struct bytes other;
-
-        rv = etf_list_next(&list, &has_more);
-        if (rv != 0 || !has_more) {
-            return rv != 0 ? rv : ERR_NOT_FOUND;
-        }
-        rv = etf_read_binary(&list.element, &other);
-        if (rv == 0 && bytes_is(other, name)) {
-            *ret_column = i;
-            return 0;
+    (void)snprintf(name, sizeof(name), "%s%s", metric, suffix);
+    while (term_next(&names)) {
+        if (bytes_is(term_binary(names.value), name)) {
+            return names.index;
         }
     }
-    return rv;
+    return UINT32_MAX;
 }
 
-static int find_columns(struct bytes names, const struct line *line,
+/* A point is {AgeMs, [Figure]}. */
+static double figure_of(struct bytes point, uint32_t column)
+{
+    struct term_iterator figures = term_elements(term_at(point, 1));
+
+    while (term_next(&figures)) {
+        if (figures.index == column) {
+            return term_double(figures.value);
+        }
+    }
+    return 0;
+}
+
+static void read_series(struct bytes history, const struct line *line,
                         struct series *series)
 {
-    char name[NAME_SIZE_MAX];
-    int rv;
-
-    if (line->how != HOW_MEAN) {
-        rv = find_column(names, line->metric, &series->columns[0]);
-        series->columns[1] = series->columns[0];
-        return rv;
-    }
-    (void)snprintf(name, sizeof(name), "%s_sum", line->metric);
-    rv = find_column(names, name, &series->columns[0]);
-    (void)snprintf(name, sizeof(name), "%s_count", line->metric);
-    return rv != 0 ? rv : find_column(names, name, &series->columns[1]);
-}
-
-/* {AgeMs, [Figure]} */
-static int read_point(struct etf_reader *reader, struct series *series)
-{
-    double *figures = series->figures[series->count];
-    struct etf_list list;
-    bool has_more = false;
-    uint64_t age_ms = 0;
-    int rv = etf_read_tuple_of(reader, 2);
-
-    rv = rv != 0 ? rv : etf_read_u64(reader, &age_ms);
-    rv = rv != 0 ? rv : etf_list_begin(reader, &list);
-    for (size_t i = 0; rv == 0; i++) {
-        double figure = 0;
-
-        rv = etf_list_next(&list, &has_more);
-        if (rv != 0 || !has_more) {
-            break;
-        }
-        rv = etf_read_double(&list.element, &figure);
-        for (size_t k = 0; k < 2; k++) {
-            if (series->columns[k] == i) {
-                figures[k] = figure;
-            }
-        }
-    }
-    series->ages_s[series->count] = (double)age_ms / 1000;
-    series->count += rv == 0;
-    return rv;
-}
-
-static int read_series(struct bytes history, const struct line *line,
-                       struct series *series)
-{
-    struct bytes names;
-    struct bytes points;
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    int rv = fields_find(history, "names", &names);
+    bool is_mean = line->how == HOW_MEAN;
+    uint32_t sum = find_column(history, line->metric, is_mean ? "_sum" : "");
+    uint32_t count = is_mean ? find_column(history, line->metric, "_count") : 0;
 
     series->count = 0;
-    rv = rv != 0 ? rv : fields_find(history, "points", &points);
-    rv = rv != 0 ? rv : find_columns(names, line, series);
-    if (rv != 0) {
-        return rv;
-    }
-    reader = etf_reader_of(points);
-    rv = etf_list_begin(&reader, &list);
-    while (rv == 0 && series->count < HISTORY_POINTS) {
-        rv = etf_list_next(&list, &has_more);
-        if (rv != 0 || !has_more) {
-            return rv;
+    TERM_FOREACH (point, term_get(history, "points")) {
+        if (sum == UINT32_MAX || count == UINT32_MAX ||
+            series->count == HISTORY_POINTS) {
+            break;
         }
-        rv = read_point(&list.element, series);
+        series->figures[series->count][0] = figure_of(point, sum);
+        series->figures[series->count][1] = figure_of(point, count);
+        series->ages_s[series->count++] = term_double(term_at(point, 0)) / 1000;
     }
-    return rv;
 }
 
 /* Returns the value for the time between two points; NAN: unknown. */
@@ -221,9 +167,7 @@ void top_put_curves(const struct top_page *page, struct buf *text)
     buf_printf(text, "%*s  last 15 minutes\n", TITLE_WIDTH + VALUE_WIDTH,
                "now");
     for (size_t i = 0; i < LINES; i++) {
-        if (read_series(page->answers[TOP_HISTORY], &lines[i], &series) != 0) {
-            series.count = 0;
-        }
+        read_series(page->answers[TOP_HISTORY], &lines[i], &series);
         buf_printf(text, "%-*s", (int)TITLE_WIDTH, lines[i].title);
         put_value(text, value_between(&series, &lines[i], 0, 1));
         buf_printf(text, "  ");

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * One page of `quorate top`: the cluster, graphs, and the heaviest sandboxes.
  */
-#include "base/err.h"
+#include "cli/cells.h"
 #include "cli/columns.h"
-#include "cli/fields.h"
 #include "cli/top.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "settings/text.h"
 
 #include "json/json.h"
@@ -37,22 +36,6 @@ static const char *const keys[] = {
 
 /* --- The cluster ---------------------------------------------------------- */
 
-/* A value without quotes, or a dash. */
-static void put_plain(struct buf *text, struct bytes map, const char *key)
-{
-    struct bytes value;
-    struct etf_reader reader;
-
-    if (fields_find(map, key, &value) == 0) {
-        reader = etf_reader_of(value);
-        if (!etf_take_atom(&reader, "undefined") &&
-            json_put_plain(text, &reader) == 0) {
-            return;
-        }
-    }
-    buf_put_u8(text, '-');
-}
-
 static void put_uptime(struct buf *text, uint64_t minutes)
 {
     if (minutes / DAY_MINUTES >= 2) {
@@ -66,20 +49,12 @@ static void put_uptime(struct buf *text, uint64_t minutes)
 /* Names of members that the answering one can't reach. */
 static void put_lost(struct buf *text, struct bytes members)
 {
-    struct etf_reader reader = etf_reader_of(members);
-    struct etf_list list;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
-    const char *before = " without ";
+    size_t count = 0;
 
-    while (rv == 0 && etf_list_next(&list, &has_more) == 0 && has_more) {
-        struct bytes member;
-
-        rv = etf_read_raw(&list.element, &member);
-        if (rv == 0 && !fields_is_true(member, "up")) {
-            buf_printf(text, "%s", before);
-            put_plain(text, member, "name");
-            before = " ";
+    TERM_FOREACH (member, members) {
+        if (!term_get_bool(member, "up")) {
+            cells_fill(text, member,
+                       count++ == 0 ? " without {name}" : " {name}");
         }
     }
 }
@@ -93,32 +68,20 @@ static void put_cluster(const struct top_page *page, struct buf *text)
         buf_printf(text, "no answer: %s\n", page->trouble);
     } else {
         buf_printf(text, "quorum %s   leader ",
-                   fields_is_true(status, "quorum") ? "yes" : "NO");
-        put_plain(text, status, "leader");
-        buf_printf(text, "   up ");
-        put_uptime(text, fields_number(status, "uptime_ms") / 60000);
+                   term_get_bool(status, "quorum") ? "yes" : "NO");
+        cells_fill(text, status, "{leader}   up ");
+        put_uptime(text, term_get_u64(status, "uptime_ms") / 60000);
         buf_put_u8(text, '\n');
     }
-    buf_printf(text, "members ");
-    put_plain(text, status, "members_up");
-    buf_put_u8(text, '/');
-    put_plain(text, status, "members");
+    cells_fill(text, status, "members {members_up}/{members}");
     put_lost(text, page->answers[TOP_MEMBERS]);
-    buf_printf(text, "   workers ");
-    put_plain(text, status, "workers");
-    buf_printf(text, "   sandboxes ");
-    put_plain(text, status, "sandboxes");
-    buf_printf(text, " (");
-    put_plain(text, status, "sandboxes_failed");
-    buf_printf(text, " failed");
-    if (fields_number(status, "sandboxes_sleeping") > 0) {
-        buf_printf(text, ", ");
-        put_plain(text, status, "sandboxes_sleeping");
-        buf_printf(text, " asleep");
+    cells_fill(text, status,
+               "   workers {workers}   sandboxes {sandboxes} "
+               "({sandboxes_failed} failed");
+    if (term_get_u64(status, "sandboxes_sleeping") > 0) {
+        cells_fill(text, status, ", {sandboxes_sleeping} asleep");
     }
-    buf_printf(text, ")   states ");
-    put_plain(text, status, "store");
-    buf_put_u8(text, '\n');
+    cells_fill(text, status, ")   states {store}\n");
 }
 
 /* --- Sandboxes ------------------------------------------------------------ */
@@ -127,21 +90,9 @@ static void put_cluster(const struct top_page *page, struct buf *text)
 static bool find_value(struct bytes heaviest, const char *kind, struct bytes id,
                        uint64_t *ret_value)
 {
-    struct bytes rows;
-    struct bytes row;
-    struct bytes other;
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    int rv = fields_find(heaviest, kind, &rows);
-
-    reader = etf_reader_of(rv == 0 ? rows : bytes_of(NULL, 0));
-    rv = rv != 0 ? rv : etf_list_begin(&reader, &list);
-    while (rv == 0 && etf_list_next(&list, &has_more) == 0 && has_more) {
-        rv = etf_read_raw(&list.element, &row);
-        if (rv == 0 && fields_find(row, "id", &other) == 0 &&
-            bytes_equal(id, other)) {
-            *ret_value = fields_number(row, "value");
+    TERM_FOREACH (row, term_get(heaviest, kind)) {
+        if (bytes_equal(id, term_get(row, "id"))) {
+            *ret_value = term_get_u64(row, "value");
             return true;
         }
     }
@@ -172,14 +123,11 @@ static void put_value(struct buf *text, enum heaviest_kind kind, uint64_t value)
 static void put_row(struct columns *columns, struct bytes heaviest,
                     struct bytes row)
 {
-    struct bytes id;
+    struct bytes id = term_get(row, "id");
 
-    if (fields_find(row, "id", &id) != 0) {
-        return;
-    }
-    put_plain(&columns->text, row, "id");
+    cell_plain(&columns->text, row, "id");
     columns_end_cell(columns);
-    put_plain(&columns->text, row, "worker");
+    cell_plain(&columns->text, row, "worker");
     columns_end_cell(columns);
     for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
         const char *name = heaviest_kind_name((enum heaviest_kind)kind);
@@ -198,12 +146,9 @@ static void put_sandboxes(const struct top_page *page, size_t count_max,
                           struct buf *text)
 {
     struct bytes heaviest = page->answers[TOP_HEAVIEST];
-    struct bytes rows = bytes_of(NULL, 0);
+    struct term_iterator rows =
+        term_elements(term_get(heaviest, heaviest_kind_name(page->order)));
     struct columns columns;
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    int rv = fields_find(heaviest, heaviest_kind_name(page->order), &rows);
 
     columns_init(&columns, COLUMNS);
     columns.line_width = page->width;
@@ -212,19 +157,8 @@ static void put_sandboxes(const struct top_page *page, size_t count_max,
     for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
         columns_put(&columns, titles[kind]);
     }
-    reader = etf_reader_of(rows);
-    rv = rv != 0 ? rv : etf_list_begin(&reader, &list);
-    for (; rv == 0 && count_max > 0; count_max--) {
-        struct bytes row;
-
-        rv = etf_list_next(&list, &has_more);
-        if (rv != 0 || !has_more) {
-            break;
-        }
-        rv = etf_read_raw(&list.element, &row);
-        if (rv == 0) {
-            put_row(&columns, heaviest, row);
-        }
+    while (term_next(&rows) && rows.index < count_max) {
+        put_row(&columns, heaviest, rows.value);
     }
     columns_print(&columns, text);
     columns_close(&columns);
@@ -233,25 +167,9 @@ static void put_sandboxes(const struct top_page *page, size_t count_max,
 /* Members whose workers are missing in the list. */
 static void put_missing(const struct top_page *page, struct buf *text)
 {
-    struct bytes missing;
-    struct etf_reader reader;
-    struct etf_list list;
-    bool has_more = false;
-    const char *before = "not known: the workers of ";
-
-    if (fields_find(page->answers[TOP_HEAVIEST], "missing", &missing) != 0) {
-        return;
-    }
-    reader = etf_reader_of(missing);
-    if (etf_list_begin(&reader, &list) != 0) {
-        return;
-    }
-    while (etf_list_next(&list, &has_more) == 0 && has_more) {
-        buf_printf(text, "%s", before);
-        if (json_put_plain(text, &list.element) != 0) {
-            return;
-        }
-        before = " ";
+    if (term_count(term_get(page->answers[TOP_HEAVIEST], "missing")) > 0) {
+        buf_printf(text, "not known: the workers of ");
+        cell_names(text, page->answers[TOP_HEAVIEST], "missing");
     }
 }
 
@@ -334,10 +252,8 @@ void top_put_page(const struct top_page *page, struct buf *text)
     copy_lines(page, buf_bytes(&lines),
                page->height == 0 ? SIZE_MAX : page->height - 1, text);
     copy_lines(page, buf_bytes(&foot), SIZE_MAX, text);
-    if (buf_error(&lines) != 0 || buf_error(&foot) != 0) {
-        text->error =
-            buf_error(&lines) != 0 ? buf_error(&lines) : buf_error(&foot);
-    }
+    cells_fail(text, buf_error(&lines));
+    cells_fail(text, buf_error(&foot));
     buf_close(&lines);
     buf_close(&foot);
 }
@@ -345,10 +261,7 @@ void top_put_page(const struct top_page *page, struct buf *text)
 /* Returns whether the answer is a result, not an error. */
 static bool is_known(struct bytes answer)
 {
-    enum etf_type type;
-
-    return etf_type_of(answer, &type) == 0 &&
-           (type == ETF_MAP || type == ETF_LIST || type == ETF_NIL);
+    return term_has_type(answer, ETF_MAP) || term_is_list(answer);
 }
 
 int top_put_json(const struct top_page *page, struct buf *text)

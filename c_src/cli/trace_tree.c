@@ -6,22 +6,21 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cli/cells.h"
 #include "cli/columns.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
+#include "etf/term.h"
 #include "settings/text.h"
+#include "settings/timestamp.h"
 #include "trace/collection.h"
 #include "trace/span.h"
 
 #include "json/json.h"
 #include <stdlib.h>
-#include <time.h>
 
 enum {
     TRACES_SHOWN = 10,
     INDENT_MAX = 32,
     CLOCK_SHOWN_US = 1000, /* smaller differences are not worth a line */
-    TIME_SIZE = 32,
 };
 
 struct row {
@@ -63,66 +62,38 @@ static void put_text(struct buf *text, struct bytes bytes)
 
 /* --- Clocks --------------------------------------------------------------- */
 
-struct clock {
-    struct bytes node;
-    int64_t ahead_us; /* 0 if it is within the uncertainty */
-    uint64_t uncertainty_us;
-};
-
-static bool read_clock(struct etf_reader *reader, struct clock *ret_clock)
+/* Returns how far a clock is ahead; 0 if that is within the uncertainty. */
+static int64_t ahead_us(struct bytes clock)
 {
-    struct etf_reader number;
-    struct bytes map;
-    struct bytes ahead;
+    int64_t us = term_i64(term_get(clock, "ahead"));
 
-    if (etf_read_atom(reader, &ret_clock->node) != 0 ||
-        etf_read_raw(reader, &map) != 0 ||
-        fields_find(map, "ahead", &ahead) != 0) {
-        return false;
-    }
-    number = etf_reader_of(ahead);
-    ret_clock->uncertainty_us = fields_number(map, "uncertainty");
-    if (etf_read_i64(&number, &ret_clock->ahead_us) != 0 ||
-        ret_clock->ahead_us < INT64_MIN / 4 ||
-        ret_clock->ahead_us > INT64_MAX / 4 ||
-        (uint64_t)llabs(ret_clock->ahead_us) <= ret_clock->uncertainty_us) {
-        ret_clock->ahead_us = 0;
-    }
-    return true;
+    return us < INT64_MIN / 4 || us > INT64_MAX / 4 ||
+                   (uint64_t)llabs(us) <= term_get_u64(clock, "uncertainty")
+               ? 0
+               : us;
 }
 
 static int64_t corrected_us(const struct tree *tree, const struct span *span)
 {
-    struct etf_reader reader = etf_reader_of(tree->clocks);
-    struct clock clock;
-    uint32_t pairs = 0;
+    struct bytes clock;
 
-    (void)(etf_read_map(&reader, &pairs) == 0);
-    for (; pairs > 0 && read_clock(&reader, &clock); pairs--) {
-        if (bytes_equal(clock.node, span->node)) {
-            return (int64_t)span->start_us - clock.ahead_us;
-        }
-    }
-    return (int64_t)span->start_us;
+    return (int64_t)span->start_us -
+           (term_find_named(tree->clocks, span->node, &clock) ? ahead_us(clock)
+                                                              : 0);
 }
 
 static void put_clocks(const struct tree *tree, struct buf *text)
 {
-    struct etf_reader reader = etf_reader_of(tree->clocks);
-    struct clock clock;
-    uint32_t pairs = 0;
-
-    (void)(etf_read_map(&reader, &pairs) == 0);
-    for (; pairs > 0 && read_clock(&reader, &clock); pairs--) {
-        if (llabs(clock.ahead_us) >= CLOCK_SHOWN_US) {
+    TERM_FOREACH_PAIR (clock, tree->clocks) {
+        if (llabs(ahead_us(clock.value)) >= CLOCK_SHOWN_US) {
             buf_printf(text, "clock: ");
-            put_text(text, clock.node);
+            put_text(text, term_atom(clock.key));
             buf_printf(text, " is ");
-            put_ms(text, (uint64_t)llabs(clock.ahead_us));
+            put_ms(text, (uint64_t)llabs(ahead_us(clock.value)));
             buf_printf(text, " ms (+/- ");
-            put_ms(text, clock.uncertainty_us);
+            put_ms(text, term_get_u64(clock.value, "uncertainty"));
             buf_printf(text, ") %s the member that was asked\n",
-                       clock.ahead_us > 0 ? "ahead of" : "behind");
+                       ahead_us(clock.value) > 0 ? "ahead of" : "behind");
         }
     }
 }
@@ -279,15 +250,11 @@ static bool has_parent(const struct tree *tree, const struct span *span)
 static void put_title(struct buf *text, const struct span *first)
 {
     const struct trace_text id = trace_id_text(first->trace);
-    time_t seconds = (time_t)(first->start_us / 1000000);
-    char time[TIME_SIZE] = "";
-    struct tm utc;
+    const struct timestamp time =
+        timestamp_text((int64_t)(first->start_us / 1000), TIMESTAMP_MS);
 
-    if (gmtime_r(&seconds, &utc) != NULL) {
-        (void)strftime(time, sizeof(time), "%Y-%m-%d %H:%M:%S", &utc);
-    }
-    buf_printf(text, "trace %s  %s.%03u UTC\n", id.text, time,
-               (unsigned)(first->start_us / 1000 % 1000));
+    buf_printf(text, "trace %s  %.10s %.12s UTC\n", id.text, time.text,
+               time.text + strlen("2026-03-01T"));
 }
 
 static void put_links(struct buf *text, const struct span *span)
@@ -390,67 +357,41 @@ static void put_traces(struct tree *tree, struct buf *text)
     }
 }
 
-static int put_missing(struct buf *text, struct bytes nodes)
-{
-    struct etf_reader reader = etf_reader_of(nodes);
-    struct etf_list list;
-    struct bytes name;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
-
-    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
-        rv = etf_read_atom(&list.element, &name);
-        if (rv == 0) {
-            buf_printf(text, "missing: ");
-            put_text(text, name);
-            buf_printf(text, " did not answer\n");
-        }
-    }
-    return rv;
-}
-
 static int read_rows(struct tree *tree, struct bytes spans)
 {
-    struct etf_reader reader = etf_reader_of(spans);
-    struct etf_list list;
-    struct bytes raw;
-    bool has_more = false;
-    int rv = etf_list_begin(&reader, &list);
+    struct term_iterator list = term_elements(spans);
 
-    if (rv != 0 || list.left > COLLECTION_SPANS_MAX) {
+    if (term_count(spans) > COLLECTION_SPANS_MAX) {
         return ERR_MALFORMED;
     }
-    tree->rows = mem_alloc_array(list.left, sizeof(*tree->rows));
+    tree->rows = mem_alloc_array(term_count(spans), sizeof(*tree->rows));
     if (tree->rows == NULL) {
         return ERR_NOMEM;
     }
-    for (uint32_t left = list.left; rv == 0 && left > 0; left--) {
-        rv = etf_list_next(&list, &has_more);
-        rv = rv != 0 ? rv : etf_read_raw(&list.element, &raw);
-        rv = rv != 0 ? rv
-                     : span_read_term(raw, 1, &tree->rows[tree->count++].span);
+    while (term_next(&list)) {
+        list.error =
+            span_read_term(list.value, 1, &tree->rows[tree->count++].span);
     }
-    return rv;
+    return list.error;
 }
 
-int trace_tree_put(struct buf *text, struct bytes answer)
+void trace_tree_put(struct buf *text, struct bytes answer)
 {
-    struct tree tree = {.rows = NULL};
-    struct bytes spans;
-    struct bytes missing;
-    int rv = fields_find(answer, "spans", &spans);
+    struct tree tree = {.clocks = term_get(answer, "clocks")};
+    int rv = read_rows(&tree, term_get(answer, "spans"));
 
-    rv = rv != 0 ? rv : fields_find(answer, "clocks", &tree.clocks);
-    rv = rv != 0 ? rv : fields_find(answer, "missing", &missing);
-    rv = rv != 0 ? rv : read_rows(&tree, spans);
     if (rv == 0) {
         put_traces(&tree, text);
         put_clocks(&tree, text);
-        rv = put_missing(text, missing);
     }
-    if (rv == 0 && fields_is_true(answer, "truncated")) {
+    TERM_FOREACH (node, term_get(answer, "missing")) {
+        buf_printf(text, "missing: ");
+        put_text(text, term_atom(node));
+        buf_printf(text, " did not answer\n");
+    }
+    if (term_get_bool(answer, "truncated")) {
         buf_printf(text, "truncated: only the newest spans were collected\n");
     }
     mem_free(tree.rows);
-    return rv != 0 ? rv : buf_error(text);
+    cells_fail(text, rv);
 }

@@ -3,13 +3,12 @@
 #ifndef QUORATE_CLI_TRACE_TREE_H
 #define QUORATE_CLI_TRACE_TREE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
 
 /* Appends the newest traces in the map that tracing:correlate_traces returns,
- * the differences of the clocks, and the missing nodes. ERR_MALFORMED,
- * ERR_NOMEM, or an error of the buffer. */
-int trace_tree_put(struct buf *text, struct bytes answer) MUST_USE;
+ * the differences of the clocks, and the missing nodes. Errors stay in the
+ * buffer. */
+void trace_tree_put(struct buf *text, struct bytes answer);
 
 #endif

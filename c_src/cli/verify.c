@@ -370,15 +370,6 @@ int verify_run(const struct options *options)
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     rv = run(options, &verify, &code);
     close_files(&verify);
-    if (rv != 0) {
-        if (error.size == 0) {
-            buf_printf(&error, "%s", err_text(rv));
-        }
-        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
-                      (const char *)error.data);
-        code = rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? CLI_EXIT_DATAERR
-                                                          : local_exit_code(rv);
-    }
-    buf_close(&error);
-    return code;
+    rv = local_end(rv, &error);
+    return rv != CLI_EXIT_OK ? rv : code;
 }

@@ -36,7 +36,7 @@ struct verify_show {
     enum options_output form;
     const struct verify_file *files; /* in the order of the proof */
     size_t file_count;
-    struct buf findings; /* text or JSON of the findings */
+    struct buf findings; /* a list of maps, still without its end */
     uint64_t shown[PROOF_KINDS];
 };
 

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Prints the result of a proof. The records of findings are read again from
  * their files, to show all of their fields. */
-#include "base/err.h"
+#include "base/hex.h"
+#include "cli/local.h"
 #include "cli/verify.h"
 
-#include "json/json.h"
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <unistd.h>
 
 enum {
-    OUTPUT_SIZE_MAX = 64 * 1024 * 1024, /* bytes */
+    FIRST_FIELD =
+        5, /* in the map of a record, after its place, type and clock */
     RECORD_SIZE_MAX = JOURNAL_RECORD_HEAD_SIZE + JOURNAL_FIELDS_SIZE_MAX,
 };
 
@@ -23,87 +23,42 @@ enum field {
 
 /* --- Records -------------------------------------------------------------- */
 
-/* Appends text in one line, with unprintable characters escaped. */
-static void put_plain(struct buf *text, struct bytes bytes)
+/* A value that has a name is shown by it. */
+static void put_number(struct term_map *map,
+                       const struct journal_record *record, const char *name,
+                       uint64_t value)
 {
-    for (size_t i = 0; i < bytes.size; i++) {
-        uint8_t byte = bytes.data[i];
+    const char *word = NULL;
 
-        if (byte < ' ' || byte == 0x7f || byte == '\\') {
-            buf_printf(text, "\\x%02x", byte);
-        } else {
-            buf_put_u8(text, byte);
-        }
-    }
-}
-
-static void put_hex(struct buf *text, struct bytes bytes)
-{
-    for (size_t i = 0; i < bytes.size; i++) {
-        buf_printf(text, "%02x", bytes.data[i]);
-    }
-}
-
-/* Returns the name of a value; NULL: it is a number. */
-static const char *word_of(const struct journal_record *record,
-                           const char *name, uint64_t value,
-                           const char **ret_key)
-{
-    *ret_key = name;
     if (strcmp(name, "code") == 0 && record->type != JOURNAL_OPEN) {
-        *ret_key = "cause";
-        return journal_cause_name((uint8_t)value);
+        name = "cause";
+        word = journal_cause_name((uint8_t)value);
+    } else if (strcmp(name, "mode") == 0) {
+        word = journal_mode_name((uint8_t)value);
     }
-    return strcmp(name, "mode") == 0 ? journal_mode_name((uint8_t)value) : NULL;
-}
-
-static void put_number(struct buf *text, const struct journal_record *record,
-                       const char *name, uint64_t value, bool is_json)
-{
-    const char *key;
-    const char *word = word_of(record, name, value, &key);
-
     if (strcmp(name, "cluster") == 0 || strcmp(name, "other") == 0) {
-        /* As everywhere else; some readers of JSON round such numbers. */
-        buf_printf(text,
-                   is_json ? ",\"%s\":\"%016" PRIx64 "\"" : " %s=%016" PRIx64,
-                   key, value);
+        pair_hex_id(map, name, value);
     } else if (word == NULL) {
-        buf_printf(text, is_json ? ",\"%s\":%" PRIu64 : " %s=%" PRIu64, key,
-                   value);
+        pair_u64(map, name, value);
     } else {
-        buf_printf(text, is_json ? ",\"%s\":\"%s\"" : " %s=%s", key, word);
+        pair_string(map, name, word);
     }
 }
 
-static void put_text(struct buf *text, const char *name, struct bytes value,
-                     bool is_json)
+static void put_run(struct term_map *map, const char *name, struct bytes value)
 {
-    if (is_json) {
-        buf_printf(text, ",\"%s\":", name);
-        json_put_string(text, value);
-    } else {
-        buf_printf(text, " %s=", name);
-        put_plain(text, value);
-    }
+    etf_put_binary_head(pair_key(map, name), 2 * value.size);
+    hex_put(map->buf, value);
 }
 
-static void put_run(struct buf *text, const char *name, struct bytes value,
-                    bool is_json)
+static void put_fields(struct term_map *map,
+                       const struct journal_record *record)
 {
-    buf_printf(text, is_json ? ",\"%s\":\"" : " %s=", name);
-    put_hex(text, value);
-    buf_printf(text, "%s", is_json ? "\"" : "");
-}
-
-static void put_fields(struct buf *text, const struct journal_record *record,
-                       bool is_json)
-{
-#define PUT_u8(name)   put_number(text, record, #name, record->name, is_json)
-#define PUT_u32(name)  put_number(text, record, #name, record->name, is_json)
-#define PUT_u64(name)  put_number(text, record, #name, record->name, is_json)
-#define PUT_text(name) put_text(text, #name, record->name, is_json)
-#define PUT_run(name)  put_run(text, #name, record->name, is_json)
+#define PUT_u8(name)   put_number(map, record, #name, record->name)
+#define PUT_u32(name)  put_number(map, record, #name, record->name)
+#define PUT_u64(name)  put_number(map, record, #name, record->name)
+#define PUT_text(name) pair_binary(map, #name, record->name)
+#define PUT_run(name)  put_run(map, #name, record->name)
 #define X(kind, name)                                    \
     if (journal_has_field(record->type, FIELD_##name)) { \
         PUT_##kind(name);                                \
@@ -129,35 +84,22 @@ static bool read_record(const struct verify_file *file, uint64_t offset,
                                ret_record, &record_size) == 0;
 }
 
-static void put_record(const struct verify_show *show, struct buf *text,
+static void put_record(const struct verify_show *show, struct buf *out,
                        struct proof_place place)
 {
     const struct verify_file *file = &show->files[place.file];
+    struct term_map map = term_map_begin(out);
     uint8_t bytes[RECORD_SIZE_MAX];
     struct journal_record record;
-    bool is_there = read_record(file, place.offset, bytes, &record);
 
-    if (show->form == OPTIONS_JSON) {
-        buf_printf(text, "{\"file\":");
-        json_put_string(text, bytes_of_string(file->path));
-        buf_printf(text, ",\"offset\":%" PRIu64 ",\"of\":", place.offset);
-        json_put_string(text, bytes_of_string(file->name));
-        if (is_there) {
-            buf_printf(text, ",\"type\":\"%s\",\"clock\":%" PRIu64,
-                       journal_type_name(record.type), record.clock);
-            put_fields(text, &record, true);
-        }
-        buf_put_u8(text, '}');
-        return;
+    pair_string(&map, "file", file->path);
+    pair_u64(&map, "offset", place.offset);
+    pair_string(&map, "of", file->name);
+    if (read_record(file, place.offset, bytes, &record)) {
+        pair_string(&map, "type", journal_type_name(record.type));
+        pair_u64(&map, "clock", record.clock);
+        put_fields(&map, &record);
     }
-    buf_printf(text, "  %s:%" PRIu64 "\n    ", file->path, place.offset);
-    put_plain(text, bytes_of_string(file->name));
-    if (is_there) {
-        buf_printf(text, " %" PRIu64 " %s", record.clock,
-                   journal_type_name(record.type));
-        put_fields(text, &record, false);
-    }
-    buf_put_u8(text, '\n');
 }
 
 /* --- Findings ------------------------------------------------------------- */
@@ -165,9 +107,8 @@ static void put_record(const struct verify_show *show, struct buf *text,
 void verify_show_finding(void *arg, const struct proof_finding *finding)
 {
     struct verify_show *show = arg;
-    struct buf *text = &show->findings;
-    size_t size = text->size;
-    bool is_json = show->form == OPTIONS_JSON;
+    struct term_list records;
+    struct term_map map;
     bool is_one = finding->first.file == finding->second.file &&
                   finding->first.offset == finding->second.offset;
 
@@ -175,33 +116,19 @@ void verify_show_finding(void *arg, const struct proof_finding *finding)
         return;
     }
     show->shown[finding->kind]++;
-    if (is_json) {
-        buf_printf(text, "%s{\"kind\":\"%s\",\"rule\":\"%s\",\"sandbox\":",
-                   size > 0 ? "," : "", proof_kind_name(finding->kind),
-                   finding->rule);
-        if (finding->sandbox.size == 0) {
-            buf_printf(text, "null");
-        } else {
-            json_put_string(text, finding->sandbox);
-        }
-        buf_printf(text, ",\"reason\":");
-        json_put_string(text, bytes_of_string(finding->reason));
-        buf_printf(text, ",\"records\":[");
-    } else {
-        buf_printf(text, "\n%s (%s)%s", proof_kind_name(finding->kind),
-                   finding->rule, finding->sandbox.size > 0 ? " " : "");
-        put_plain(text, finding->sandbox);
-        buf_printf(text, ": %s\n", finding->reason);
-    }
+    map = term_map_begin(term_cons(&show->findings));
+    pair_string(&map, "kind", proof_kind_name(finding->kind));
+    pair_string(&map, "rule", finding->rule);
+    pair_optional_binary(&map, "sandbox", finding->sandbox);
+    pair_string(&map, "reason", finding->reason);
+    records = pair_list(&map, "records");
     if (finding->first.offset != 0) {
-        put_record(show, text, finding->first);
+        put_record(show, term_list_add(&records), finding->first);
     }
     if (finding->second.offset != 0 && !is_one) {
-        buf_printf(text, "%s",
-                   is_json && finding->first.offset != 0 ? "," : "");
-        put_record(show, text, finding->second);
+        put_record(show, term_list_add(&records), finding->second);
     }
-    buf_printf(text, "%s", is_json ? "]}" : "");
+    term_list_end(&records);
 }
 
 /* --- Complete output ------------------------------------------------------ */
@@ -229,51 +156,107 @@ static uint64_t successions(const struct proof_counts *counts)
     return sum;
 }
 
-static void put_json(const struct verify_show *show,
-                     const struct proof_counts *counts, struct buf *text)
+static void put_file(struct buf *out, const struct verify_file *file)
 {
-    buf_printf(
-        text,
-        "{\"schema\":\"quorate.verify/1\",\"verdict\":\"%s\","
-        "\"records\":%" PRIu64 ",\"runs\":%" PRIu64 ",\"unclosed\":%" PRIu64
-        ",\"sandboxes\":%" PRIu64 ",\"claims\":%" PRIu64
-        ",\"intervals\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"unseen\":%" PRIu64
-        ",\"kept\":%" PRIu64 ",\"unread\":%" PRIu64 ",\"together\":%" PRIu64
-        ",\"maybe_together\":%" PRIu64 ",\"provisional\":%" PRIu64
-        ",\"clusters\":%" PRIu64 ",\"taken_over\":%" PRIu64 ",\"proven\":{",
-        verify_verdict(counts), counts->records, counts->runs, counts->unclosed,
-        counts->sandboxes, counts->claims, counts->intervals, counts->writes,
-        counts->unseen, counts->kept, counts->unread, counts->together,
-        counts->maybe_together, counts->provisional, counts->clusters,
-        counts->taken_over);
-    for (int i = 0; i < PROOF_BASES; i++) {
-        buf_printf(text, "%s\"%s\":%" PRIu64, i > 0 ? "," : "",
-                   proof_basis_name((enum proof_basis)i), counts->bases[i]);
-    }
-    buf_printf(text, "},\"found\":{");
-    for (int i = 0; i < PROOF_KINDS; i++) {
-        buf_printf(text, "%s\"%s\":%" PRIu64, i > 0 ? "," : "",
-                   proof_kind_name((enum proof_kind)i), counts->findings[i]);
-    }
-    buf_printf(text, "},\"files\":[");
-    for (size_t i = 0; i < show->file_count; i++) {
-        const struct verify_file *file = &show->files[i];
+    struct term_map map = term_map_begin(out);
 
-        buf_printf(text, "%s{\"file\":", i > 0 ? "," : "");
-        json_put_string(text, bytes_of_string(file->path));
-        buf_printf(text, ",\"of\":");
-        json_put_string(text, bytes_of_string(file->name));
-        buf_printf(text,
-                   ",\"role\":\"%s\",\"first\":%" PRIu64 ",\"records\":%" PRIu64
-                   ",\"first_clock\":%" PRIu64 ",\"last_clock\":%" PRIu64
-                   ",\"torn_bytes\":%zu}",
-                   file->role == JOURNAL_MEMBER ? "member" : "worker",
-                   file->first, file->records, file->first_clock,
-                   file->last_clock, file->torn);
+    pair_string(&map, "file", file->path);
+    pair_string(&map, "of", file->name);
+    pair_atom(&map, "role", file->role == JOURNAL_MEMBER ? "member" : "worker");
+    pair_u64(&map, "first", file->first);
+    pair_u64(&map, "records", file->records);
+    pair_u64(&map, "first_clock", file->first_clock);
+    pair_u64(&map, "last_clock", file->last_clock);
+    pair_u64(&map, "torn_bytes", file->torn);
+}
+
+static void put_result(const struct verify_show *show,
+                       const struct proof_counts *counts, struct buf *out)
+{
+    struct term_map map = term_map_begin(out);
+    struct term_list files;
+    struct term_map inner;
+
+    pair_string(&map, "verdict", verify_verdict(counts));
+    pair_u64(&map, "records", counts->records);
+    pair_u64(&map, "runs", counts->runs);
+    pair_u64(&map, "unclosed", counts->unclosed);
+    pair_u64(&map, "sandboxes", counts->sandboxes);
+    pair_u64(&map, "claims", counts->claims);
+    pair_u64(&map, "intervals", counts->intervals);
+    pair_u64(&map, "writes", counts->writes);
+    pair_u64(&map, "unseen", counts->unseen);
+    pair_u64(&map, "kept", counts->kept);
+    pair_u64(&map, "unread", counts->unread);
+    pair_u64(&map, "together", counts->together);
+    pair_u64(&map, "maybe_together", counts->maybe_together);
+    pair_u64(&map, "provisional", counts->provisional);
+    pair_u64(&map, "clusters", counts->clusters);
+    pair_u64(&map, "taken_over", counts->taken_over);
+    inner = pair_map(&map, "proven");
+    for (int i = 0; i < PROOF_BASES; i++) {
+        pair_u64(&inner, proof_basis_name((enum proof_basis)i),
+                 counts->bases[i]);
     }
-    buf_printf(text, "],\"findings\":[");
-    buf_put_bytes(text, buf_bytes(&show->findings));
-    buf_printf(text, "]}\n");
+    inner = pair_map(&map, "found");
+    for (int i = 0; i < PROOF_KINDS; i++) {
+        pair_u64(&inner, proof_kind_name((enum proof_kind)i),
+                 counts->findings[i]);
+    }
+    files = pair_list(&map, "files");
+    for (size_t i = 0; i < show->file_count; i++) {
+        put_file(term_list_add(&files), &show->files[i]);
+    }
+    term_list_end(&files);
+    pair_raw(&map, "findings", buf_bytes(&show->findings));
+}
+
+/* --- For people ----------------------------------------------------------- */
+
+/* Appends text in one line, with unprintable characters escaped. */
+static void put_plain(struct buf *text, struct bytes bytes)
+{
+    for (size_t i = 0; i < bytes.size; i++) {
+        uint8_t byte = bytes.data[i];
+
+        if (byte < ' ' || byte == 0x7f || byte == '\\') {
+            buf_printf(text, "\\x%02x", byte);
+        } else {
+            buf_put_u8(text, byte);
+        }
+    }
+}
+
+static void describe_record(struct buf *text, struct bytes record)
+{
+    cells_fill(text, record, "  {file}:{offset}\n    ");
+    put_plain(text, term_get_binary(record, "of"));
+    cells_fill(text, record, term_has(record, "type") ? " {clock} {type}" : "");
+    TERM_FOREACH_PAIR (field, record) {
+        if (field.index < FIRST_FIELD) {
+            continue;
+        }
+        cells_fill(text, field.key, " {}=");
+        if (term_has_type(field.value, ETF_BINARY)) {
+            put_plain(text, term_binary(field.value));
+        } else {
+            cell_count(text, field.value, "");
+        }
+    }
+    buf_put_u8(text, '\n');
+}
+
+static void describe_finding(struct buf *text, struct bytes finding)
+{
+    struct bytes sandbox = term_get_binary(finding, "sandbox");
+
+    cells_fill(text, finding, "\n{kind} ({rule})");
+    buf_printf(text, "%s", sandbox.size > 0 ? " " : "");
+    put_plain(text, sandbox);
+    cells_fill(text, finding, ": {reason}\n");
+    TERM_FOREACH (record, term_get(finding, "records")) {
+        describe_record(text, record);
+    }
 }
 
 static void put_people(const struct verify_show *show,
@@ -331,7 +314,9 @@ static void put_people(const struct verify_show *show,
                    " grants from before those of members\n",
                    counts->unseen, counts->unread);
     }
-    buf_put_bytes(text, buf_bytes(&show->findings));
+    TERM_FOREACH (finding, buf_bytes(&show->findings)) {
+        describe_finding(text, finding);
+    }
     for (int i = 0; i < PROOF_KINDS; i++) {
         if (counts->findings[i] > show->shown[i]) {
             buf_printf(text, "\n%" PRIu64 " more of %s are not shown\n",
@@ -345,21 +330,20 @@ static void put_people(const struct verify_show *show,
 int verify_show_print(struct verify_show *show,
                       const struct proof_counts *counts)
 {
+    struct buf term;
     struct buf text;
-    int rv;
 
-    buf_init(&text, OUTPUT_SIZE_MAX);
+    buf_init(&term, RENDER_SIZE_MAX);
+    buf_init(&text, RENDER_SIZE_MAX);
+    etf_put_nil(&show->findings);
+    cells_fail(&text, buf_error(&show->findings));
     if (show->form == OPTIONS_JSON) {
-        put_json(show, counts, &text);
+        put_result(show, counts, &term);
+        cells_fail(&text, buf_error(&term));
+        render_json(&text, "verify", NULL, buf_bytes(&term));
     } else {
         put_people(show, counts, &text);
     }
-    rv = buf_error(&show->findings);
-    rv = rv != 0 ? rv : buf_error(&text);
-    if (rv == 0 && (fwrite(text.data, 1, text.size, stdout) != text.size ||
-                    fflush(stdout) != 0)) {
-        rv = ERR_IO;
-    }
-    buf_close(&text);
-    return rv;
+    buf_close(&term);
+    return print_and_close(&text);
 }

@@ -2,13 +2,12 @@
  * `quorate violations`: what sandboxes were denied, and exceeded budgets. */
 #include "base/err.h"
 #include "cli/commands.h"
-#include "etf/writer.h"
 #include "registry/registry.h"
 
-static const struct ask_column columns[] = {
-    {"LAST", "last", NULL, NULL},     {"SANDBOX", "sandbox", NULL, NULL},
-    {"KIND", "kind", NULL, NULL},     {"COUNT", "count", NULL, NULL},
-    {"OBJECT", "object", NULL, NULL},
+static const struct column columns[] = {
+    {"LAST", "last", cell_time_ms},   {"SANDBOX", "sandbox", cell_value},
+    {"KIND", "kind", cell_value},     {"COUNT", "count", cell_value},
+    {"OBJECT", "object", cell_value}, {0},
 };
 
 static int read_words(struct options *options, struct buf *error)
@@ -24,23 +23,12 @@ static int read_words(struct options *options, struct buf *error)
     return 0;
 }
 
-static void put_call(struct buf *out, const struct options *options)
-{
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "isolation_enforcer");
-    etf_put_atom(out, "violations");
-    if (options->local.word_count > 0) {
-        etf_put_list(out, 1);
-        etf_put_string_binary(out, options->local.words[0]);
-    }
-    etf_put_nil(out);
-}
-
 const struct question violations_question = {
-    .put_call = put_call,
+    .module = "isolation_enforcer",
+    .function = "violations",
+    .put_call = call_put_words,
     .read_words = read_words,
     .may_lack_words = true,
     .name = "violations",
     .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
 };

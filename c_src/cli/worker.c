@@ -4,10 +4,6 @@
 #include "base/err.h"
 #include "cli/arguments.h"
 #include "cli/commands.h"
-#include "cli/fields.h"
-#include "cli/render.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
 #include "registry/registry.h"
 #include "settings/text.h"
 #include "settings/value.h"
@@ -17,83 +13,33 @@
 
 enum { MARGIN_MAX_MS = 1000 };
 
-/* Begins {quorate, Function, [Worker, ...]}. */
-static void begin_call(struct buf *out, const struct options *options,
-                       const char *function, uint32_t arity)
-{
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "quorate");
-    etf_put_atom(out, function);
-    etf_put_list(out, arity);
-    etf_put_string_binary(out, options->local.words[0]);
-}
-
-static void put_cordon(struct buf *out, const struct options *options)
-{
-    begin_call(out, options, "cordon", 1);
-    etf_put_nil(out);
-}
-
-static void put_uncordon(struct buf *out, const struct options *options)
-{
-    begin_call(out, options, "uncordon", 1);
-    etf_put_nil(out);
-}
-
-static void put_drain(struct buf *out, const struct options *options)
+static void put_drain(struct member_call *call, const struct options *options)
 {
     /* The member's time ends first, so that its answer names what is left. */
     uint32_t margin_ms = options->timeout_ms / 10;
 
     margin_ms = margin_ms < MARGIN_MAX_MS ? margin_ms : MARGIN_MAX_MS;
-    begin_call(out, options, "drain", 2);
-    etf_put_map(out, 1);
-    etf_put_atom(out, "timeout");
-    etf_put_u64(out, options->timeout_ms - margin_ms);
-    etf_put_nil(out);
+    call_put_words(call, options);
+    (void)call_options(call, options->timeout_ms - margin_ms);
 }
 
-static bool is_row_of(struct bytes row, const char *worker)
+static void tell_left(const struct options *options, struct bytes workers,
+                      uint64_t *left)
 {
-    struct bytes name;
-    struct etf_reader reader;
+    TERM_FOREACH (row, workers) {
+        uint64_t count = term_get_u64(row, "sandboxes");
 
-    if (fields_find(row, "name", &name) != 0) {
-        return false;
-    }
-    reader = etf_reader_of(name);
-    return etf_take_atom(&reader, worker);
-}
-
-static uint64_t count_left(const struct options *options, struct bytes workers)
-{
-    struct etf_reader reader = etf_reader_of(workers);
-    struct etf_list rows;
-    struct bytes row;
-    bool has_more = false;
-
-    if (etf_list_begin(&reader, &rows) != 0) {
-        return 0;
-    }
-    while (etf_list_next(&rows, &has_more) == 0 && has_more &&
-           etf_read_raw(&rows.element, &row) == 0) {
-        if (is_row_of(row, options->local.words[0])) {
-            return fields_number(row, "sandboxes");
+        if (term_is(term_get(row, "name"), options->local.words[0]) &&
+            count > 0 && count != *left) {
+            *left = count;
+            (void)fprintf(stderr, "quorate: sandboxes left on %s: %llu\n",
+                          options->local.words[0], (unsigned long long)count);
         }
     }
-    return 0;
 }
 
-static void tell_left(const struct options *options, uint64_t left)
-{
-    (void)fprintf(stderr, "quorate: sandboxes left on %s: %llu\n",
-                  options->local.words[0], (unsigned long long)left);
-}
-
-static const struct ask_progress drain_progress = {.module = "quorate",
-                                                   .function = "workers",
-                                                   .count = count_left,
-                                                   .tell = tell_left};
+static const struct question_progress drain_progress = {
+    .module = "quorate", .function = "workers", .tell = tell_left};
 
 static int refuse_label(struct bytes label, const char *why, struct buf *error)
 {
@@ -177,12 +123,13 @@ static int add_labels(struct options_local *local, struct bytes rest,
 
 static void put_labels(struct buf *out, const struct options_local *local)
 {
-    etf_put_map(out, (uint32_t)local->word_count - 1);
+    struct term_map map = term_map_begin(out);
+
     for (size_t i = 1; i < local->word_count; i++) {
         const char *key = local->words[i];
         size_t key_size = strcspn(key, "=");
 
-        etf_put_binary(out, bytes_of(key, key_size));
+        etf_put_binary(pair_begin(&map), bytes_of(key, key_size));
         etf_put_string_binary(out, key + key_size + 1);
     }
 }
@@ -215,20 +162,22 @@ static int read_labels(struct options *options, struct buf *error)
     return rv;
 }
 
-static void put_label(struct buf *out, const struct options *options)
+static void put_label(struct member_call *call, const struct options *options)
 {
-    begin_call(out, options, "label_worker", 2);
-    put_labels(out, &options->local);
-    etf_put_nil(out);
+    etf_put_string_binary(call_argument(call), options->local.words[0]);
+    put_labels(call_argument(call), &options->local);
 }
 
-const struct question worker_cordon_question = {.put_call = put_cordon,
-                                                .render = render_nothing};
-const struct question worker_uncordon_question = {.put_call = put_uncordon,
-                                                  .render = render_nothing};
-const struct question worker_drain_question = {.put_call = put_drain,
+const struct question worker_cordon_question = {
+    .module = "quorate", .function = "cordon", .put_call = call_put_words};
+const struct question worker_uncordon_question = {
+    .module = "quorate", .function = "uncordon", .put_call = call_put_words};
+const struct question worker_drain_question = {.module = "quorate",
+                                               .function = "drain",
+                                               .put_call = put_drain,
                                                .is_slow = true,
-                                               .progress = &drain_progress,
-                                               .render = render_nothing};
-const struct question worker_label_question = {
-    .put_call = put_label, .read_words = read_labels, .render = render_nothing};
+                                               .progress = &drain_progress};
+const struct question worker_label_question = {.module = "quorate",
+                                               .function = "label_worker",
+                                               .put_call = put_label,
+                                               .read_words = read_labels};

@@ -365,7 +365,7 @@ check_wording() {
         !/^\|/ { listed = 0 }
         FILENAME ~ /\.erl$/ && !/^ *%/ { next }
         !listed { text = text " " tolower($0) }
-        END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/command_table.h \
+        END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/*_table.h \
         c_src/settings/setting_table.h $(files_in ex erl) \
         $(awk 'FNR == 2 && $2 != "@private" { print FILENAME }' "${erlang_sources[@]}"))
 }

@@ -2,6 +2,7 @@
  * Prints what stands in the documents of the tables in the sources, as
  * Markdown: `tables settings`. tables.sh compiles and runs it. */
 #include "cli/command_table.h"
+#include "cli/option_table.h"
 #include "node/monitoring/check_table.h"
 #include "settings/setting_table.h"
 

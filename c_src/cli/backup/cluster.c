@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/backup/cluster.h"
 
+#include "base/ascii.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "cli/backup/tables.h"
-#include "cli/fields.h"
 #include "command/command.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,59 +22,25 @@ struct cluster_text cluster_text(uint64_t id)
     return text;
 }
 
-/* Returns a reader for the value of a key, which is empty if there is none. */
-static struct etf_reader reader_of(struct bytes map, const char *key)
-{
-    struct bytes raw;
-
-    return etf_reader_of(fields_find(map, key, &raw) == 0 ? raw
-                                                          : bytes_of(NULL, 0));
-}
-
-static bool is_atom(struct bytes map, const char *key, const char *atom)
-{
-    struct etf_reader reader = reader_of(map, key);
-
-    return etf_take_atom(&reader, atom);
-}
-
-/* Empty if it is no binary. */
-static struct bytes binary_of(struct etf_reader reader)
-{
-    struct bytes binary;
-
-    return etf_read_binary(&reader, &binary) == 0 ? binary : bytes_of("", 0);
-}
-
 /* 0 if it is no cluster. */
-static uint64_t cluster_of(struct etf_reader reader)
+static uint64_t cluster_of(struct bytes term)
 {
-    struct bytes binary = binary_of(reader);
-    struct cluster_text text;
+    struct cluster_text id;
 
-    (void)snprintf(text.text, sizeof(text.text), "%.*s", (int)binary.size,
-                   binary.data);
-    return strtoull(text.text, NULL, 16);
+    ascii_copy(id.text, sizeof(id.text), term_binary(term));
+    return strtoull(id.text, NULL, 16);
 }
 
 /* Reads a list of clusters, or of tuples that begin with one. */
-static size_t read_clusters(struct etf_reader reader, uint64_t *ids,
-                            size_t count_max)
+static size_t read_clusters(struct bytes list, uint64_t *ids, size_t count_max)
 {
-    struct etf_list list;
-    struct bytes raw;
-    bool has_more = false;
     size_t count = 0;
 
-    if (etf_list_begin(&reader, &list) != 0) {
-        return 0;
-    }
-    while (count < count_max && etf_list_next(&list, &has_more) == 0 &&
-           has_more && etf_read_raw(&list.element, &raw) == 0) {
-        struct etf_reader inner = etf_reader_of(raw);
-
-        ids[count++] = cluster_of(
-            etf_read_tuple_of(&inner, 2) == 0 ? inner : etf_reader_of(raw));
+    TERM_FOREACH (raw, list) {
+        if (count < count_max) {
+            ids[count++] = cluster_of(
+                term_has_type(raw, ETF_TUPLE) ? term_at(raw, 0) : raw);
+        }
     }
     return count;
 }
@@ -83,90 +49,78 @@ static int ask_look(struct member_session *session, struct cluster_view *view)
 {
     struct session_answer answer;
     struct bytes map;
-    int rv;
+    int rv = session_ask(session, "cluster_merger", "look", &answer);
 
-    (void)session_begin(session, "cluster_merger", "look", 0);
-    rv = session_call(session, &answer);
     if (rv != 0) {
         return rv;
     }
     map = answer.term;
-    if (descriptor_parse(binary_of(reader_of(map, "identity")),
-                         &view->member) != 0) {
+    if (descriptor_parse(term_get_binary(map, "identity"), &view->member) !=
+        0) {
         return session_unexpected(session, &answer);
     }
-    view->cluster.id = cluster_of(reader_of(map, "cluster"));
-    view->cluster.born = fields_number(map, "born");
+    view->cluster.id = cluster_of(term_get(map, "cluster"));
+    view->cluster.born = term_get_u64(map, "born");
     view->cluster.ancestor_count =
-        (uint8_t)read_clusters(reader_of(map, "ancestors"),
+        (uint8_t)read_clusters(term_get(map, "ancestors"),
                                view->cluster.ancestors, BACKUPS_ANCESTORS_MAX);
     view->merged_count =
-        read_clusters(reader_of(map, "wards"), view->merged, MERGE_SOURCES_MAX);
-    view->version = (uint32_t)fields_number(map, "version");
-    view->is_merging = !is_atom(map, "phase", "works");
-    view->applied_epoch = fields_number(map, "epoch");
-    view->leases = fields_number(map, "leases");
+        read_clusters(term_get(map, "wards"), view->merged, MERGE_SOURCES_MAX);
+    view->version = (uint32_t)term_get_u64(map, "version");
+    view->is_merging = !term_is(term_get(map, "phase"), "works");
+    view->applied_epoch = term_get_u64(map, "epoch");
+    view->leases = term_get_u64(map, "leases");
     return 0;
 }
 
 static void take_text(struct bytes map, const char *key, char *text,
                       size_t size)
 {
-    struct bytes value = fields_bytes(map, key);
-
-    (void)snprintf(text, size, "%.*s", (int)value.size, value.data);
+    ascii_copy(text, size, term_get_binary(map, key));
 }
 
-static int take_repository(void *arg, struct bytes row)
+static void take_repository(struct backups_repositories *used, struct bytes row)
 {
-    struct backups_repositories *used = (struct backups_repositories *)arg;
-
     if (used->count < BACKUPS_REPOSITORIES_MAX) {
         struct backups_repository *entry = &used->entries[used->count++];
 
-        entry->id = fields_number(row, "id");
-        entry->place = fields_number(row, "place");
+        entry->id = term_get_u64(row, "id");
+        entry->place = term_get_u64(row, "place");
         take_text(row, "location", entry->location, sizeof(entry->location));
         take_text(row, "name", entry->name, sizeof(entry->name));
     }
-    return 0;
 }
 
 static void take_status(struct bytes map, struct cluster_view *view)
 {
-    struct bytes value;
-
-    view->phase = is_atom(map, "phase", "stopped")     ? BACKUPS_STOPPED
-                  : is_atom(map, "phase", "restoring") ? BACKUPS_RESTORING
-                                                       : BACKUPS_RUNNING;
-    view->awaits_restore = fields_is_true(map, "awaits_restore");
-    view->since = fields_number(map, "since");
-    view->repository = fields_number(map, "repository");
-    view->epoch = fields_number(map, "epoch");
-    view->sandboxes = fields_number(map, "sandboxes");
-    view->copies = fields_number(map, "copies");
-    if (fields_find(map, "restore", &value) == 0) {
-        take_text(value, "name", view->restored_name,
-                  sizeof(view->restored_name));
-    }
-    if (fields_find(map, "last_backup", &value) == 0) {
-        take_text(value, "name", view->last_name, sizeof(view->last_name));
-    }
-    if (fields_find(map, "repositories", &value) != 0 ||
-        fields_each(value, take_repository, &view->used) != 0) {
-        view->used.count = 0; /* a member of an earlier release */
+    view->phase = term_is(term_get(map, "phase"), "stopped") ? BACKUPS_STOPPED
+                  : term_is(term_get(map, "phase"), "restoring")
+                      ? BACKUPS_RESTORING
+                      : BACKUPS_RUNNING;
+    view->awaits_restore = term_get_bool(map, "awaits_restore");
+    view->since = term_get_u64(map, "since");
+    view->repository = term_get_u64(map, "repository");
+    view->epoch = term_get_u64(map, "epoch");
+    view->sandboxes = term_get_u64(map, "sandboxes");
+    view->copies = term_get_u64(map, "copies");
+    take_text(term_get(map, "restore"), "name", view->restored_name,
+              sizeof(view->restored_name));
+    take_text(term_get(map, "last_backup"), "name", view->last_name,
+              sizeof(view->last_name));
+    /* A member of an earlier release lists none. */
+    TERM_FOREACH (row, term_get(map, "repositories")) {
+        take_repository(&view->used, row);
     }
 }
 
 static int ask_once(struct member_session *session,
                     struct cluster_view *ret_view)
 {
-    struct buf *call = session_begin_backup(session, "status", 1, 1);
+    struct term_map *call = session_begin_backup(session, "status", 1);
     struct session_answer answer;
     int rv;
 
-    etf_put_atom(call, "consistency");
-    etf_put_atom(call, "linearizable");
+    pair_atom(call, "consistency", "linearizable");
     memset(ret_view, 0, sizeof(*ret_view));
     rv = session_call(session, &answer);
     if (rv != 0) {
@@ -192,17 +146,12 @@ int cluster_view_ask(struct member_session *session,
 /* Returns false if the version is held, or a member is too old for backups. */
 static bool may_rise(struct bytes versions)
 {
-    struct etf_reader members = reader_of(versions, "members");
-    uint32_t count = 0;
-    uint64_t known;
-    bool may = !fields_is_true(versions, "held") &&
-               etf_read_map(&members, &count) == 0;
+    bool may =
+        !term_get_bool(versions, "held") && term_has(versions, "members");
 
-    for (; may && count > 0; count--) {
-        may =
-            etf_skip(&members) == 0 && (etf_take_atom(&members, "undefined") ||
-                                        (etf_read_u64(&members, &known) == 0 &&
-                                         known >= COMMAND_VERSION_4));
+    TERM_FOREACH_PAIR (known, term_get(versions, "members")) {
+        may = may && (term_is(known.value, "undefined") ||
+                      term_u64(known.value) >= COMMAND_VERSION_4);
     }
     return may;
 }
@@ -217,8 +166,7 @@ int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
     for (uint32_t ms = 0; rv == 0 && ret_view->version < COMMAND_VERSION_4 &&
                           ms < timeout_ms && refused_ms < SETTLE_MS;
          ms += POLL_MS) {
-        (void)session_begin(session, "quorum_manager", "cluster_version", 0);
-        rv = session_call(session, &answer);
+        rv = session_ask(session, "quorum_manager", "cluster_version", &answer);
         refused_ms =
             rv == 0 && may_rise(answer.term) ? 0 : refused_ms + POLL_MS;
         rv = rv != 0 ? rv : session_pause(session, POLL_MS);
@@ -240,11 +188,9 @@ int cluster_view_ask_local(struct member_session *session,
                            struct cluster_view *ret_view)
 {
     struct session_answer answer;
-    int rv;
+    int rv = session_ask(session, "backup_manager", "status", &answer);
 
-    (void)session_begin(session, "backup_manager", "status", 0);
     memset(ret_view, 0, sizeof(*ret_view));
-    rv = session_call(session, &answer);
     if (rv != 0) {
         return rv;
     }
@@ -268,15 +214,10 @@ bool cluster_view_contains(const struct cluster_view *view,
 static void put_labels(struct bytes worker, struct buf *manifest,
                        struct buf *item)
 {
-    struct etf_reader name_reader = reader_of(worker, "name");
-    struct etf_reader map_reader = reader_of(worker, "labels");
-    struct bytes labels;
-    struct bytes name;
-    uint32_t pairs = 0;
+    struct bytes name = term_atom(term_get(worker, "name"));
+    struct bytes labels = term_get(worker, "labels");
 
-    if (etf_read_atom(&name_reader, &name) == 0 &&
-        etf_read_map(&map_reader, &pairs) == 0 && pairs > 0 &&
-        fields_find(worker, "labels", &labels) == 0) {
+    if (name.size > 0 && term_count(labels) > 0) {
         buf_truncate(item, 0);
         buf_put_block(item, name);
         buf_put_block(item, labels);
@@ -288,27 +229,19 @@ int cluster_save(struct member_session *session,
                  const struct cluster_view *view, struct buf *manifest)
 {
     struct session_answer answer;
-    struct etf_reader reader;
-    struct etf_list list;
-    struct bytes worker;
-    bool has_more = false;
     struct buf item;
-    int rv;
+    int rv = session_ask(session, "quorate", "workers", &answer);
 
-    (void)session_begin(session, "quorate", "workers", 0);
-    rv = session_call(session, &answer);
     if (rv != 0) {
         return rv;
     }
-    reader = etf_reader_of(answer.term);
-    if (etf_list_begin(&reader, &list) != 0) {
+    if (!term_is_list(answer.term)) {
         return session_unexpected(session, &answer);
     }
     buf_init(&item, DESCRIPTOR_SIZE_MAX);
     descriptor_print(&item, &view->member);
     manifest_put_item(manifest, MANIFEST_MEMBERS, buf_bytes(&item));
-    while (etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list.element, &worker) == 0) {
+    TERM_FOREACH (worker, answer.term) {
         put_labels(worker, manifest, &item);
     }
     rv = buf_error(&item);
@@ -328,26 +261,21 @@ int cluster_restore_labels(struct member_session *session,
     while (rv == 0 &&
            manifest_next(manifest, MANIFEST_LABELS, &position, &item)) {
         const struct etf_limits limits = etf_limits_default(item.size);
-        struct cursor cursor = cursor_of(item);
-        struct bytes labels;
-        struct bytes name;
+        struct fields fields = fields_of(item);
+        struct bytes name = take_block(&fields, 0, item.size);
+        struct bytes labels = take_block(&fields, 0, item.size);
         struct buf *call;
         size_t size = 0;
 
-        if (cursor_block(&cursor, &name) != 0 ||
-            cursor_block(&cursor, &labels) != 0 ||
-            etf_validate(labels, &limits, &size) != 0) {
+        /* A damaged item has no labels. */
+        if (labels.size == 0 || etf_validate(labels, &limits, &size) != 0) {
             return ERR_CORRUPT;
         }
         call = session_begin(session, "quorate", "label_worker", 2);
         etf_put_binary(call, name);
         etf_put_raw(call, bytes_of(labels.data, size));
-        rv = session_call(session, &answer);
-        if (rv == 0 && bytes_is(answer.error, "unknown_worker")) {
-            ++*ret_skipped;
-        } else if (rv == 0 && answer.error.size > 0) {
-            rv = session_unexpected(session, &answer);
-        }
+        rv = session_call_allowing(session, "unknown_worker", &answer);
+        *ret_skipped += bytes_is(answer.error, "unknown_worker");
     }
     return rv;
 }

@@ -2,35 +2,30 @@
 #include "cli/backup/copy.h"
 
 #include "base/err.h"
-#include "cli/fields.h"
-#include "etf/reader.h"
 
 enum { POLL_MS = 100 };
 
 static bool has_read_database(struct bytes status)
 {
-    struct etf_reader reader;
-    struct bytes raw;
+    struct bytes link = term_get(status, "postgres");
 
-    if (fields_find(status, "postgres", &raw) != 0) {
-        return false;
-    }
-    reader = etf_reader_of(raw);
-    return !etf_take_atom(&reader, "starting") &&
-           !etf_take_atom(&reader, "unavailable");
+    return link.size > 0 && !term_is(link, "starting") &&
+           !term_is(link, "unavailable");
 }
 
-static int refuse_source(void *arg, struct bytes row)
+static bool has_cluster(struct bytes status, const char *id)
 {
-    return bytes_is(fields_bytes(row, "cluster"), (const char *)arg)
-               ? ERR_EXISTS
-               : 0;
+    TERM_FOREACH (row, term_get(status, "other_clusters")) {
+        if (bytes_is(term_get_binary(row, "cluster"), id)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static int ask_store(struct backup_job *job, struct session_answer *ret_answer)
 {
-    (void)session_begin(job->session, "store_manager", "status", 0);
-    return session_call(job->session, ret_answer);
+    return session_ask(job->session, "store_manager", "status", ret_answer);
 }
 
 static int check_database(struct backup_job *job,
@@ -39,7 +34,6 @@ static int check_database(struct backup_job *job,
     uint64_t until_ms = backup_job_ms(job) + job->options->timeout_ms;
     struct cluster_text id = cluster_text(source->id);
     struct session_answer answer;
-    struct bytes rows;
     int rv = ask_store(job, &answer);
 
     while (rv == 0 && answer.error.size == 0 &&
@@ -55,8 +49,7 @@ static int check_database(struct backup_job *job,
     if (rv != 0 || answer.error.size > 0) {
         return rv != 0 ? rv : session_unexpected(job->session, &answer);
     }
-    if (fields_find(answer.term, "other_clusters", &rows) == 0 &&
-        fields_each(rows, refuse_source, id.text) == ERR_EXISTS) {
+    if (has_cluster(answer.term, id.text)) {
         return backup_fail(job, ERR_REFUSED,
                            "this cluster uses the database of the backup's "
                            "cluster, %s. Give it "

@@ -10,7 +10,6 @@
 #include "cli/backup/location.h"
 #include "cli/job.h"
 #include "command/command.h"
-#include "etf/writer.h"
 #include "io/sys.h"
 
 #include <inttypes.h>
@@ -124,18 +123,15 @@ static int stop_cluster(struct creation *creation)
     struct session_answer answer;
     int rv;
 
-    session_put_number(session_begin_backup(job->session, "stop_cluster", 1, 1),
-                       "run", job->repository.id);
+    pair_u64(session_begin_backup(job->session, "stop_cluster", 1), "run",
+             job->repository.id);
     creation->has_stopped = true;
-    rv = session_call(job->session, &answer);
-    if (rv == 0 && bytes_is(answer.error, "in_use")) {
+    rv = session_call_allowing(job->session, "in_use", &answer);
+    if (bytes_is(answer.error, "in_use")) {
         creation->has_stopped = false;
         return backup_fail(job, ERR_REFUSED,
                            "the cluster is stopped for a final backup in "
                            "another repository; leave out --final");
-    }
-    if (rv == 0 && answer.error.size > 0) {
-        return session_unexpected(job->session, &answer);
     }
     return rv != 0 ? rv : await_no_leases(creation);
 }
@@ -159,8 +155,7 @@ static int add_unreadable(struct creation *creation,
                     backup_label(record->id).text, (int)exported->error.size,
                     exported->error.data);
     }
-    etf_put_list(&creation->unreadable, 1);
-    etf_put_binary(&creation->unreadable, record->id);
+    etf_put_binary(term_cons(&creation->unreadable), record->id);
     return backup_writer_add_unreadable(&creation->writer,
                                         exported->listed.bytes);
 }
@@ -224,24 +219,24 @@ static void put_result(struct creation *creation)
     struct backup_job *job = creation->job;
     const struct backup_summary *summary = &creation->writer.summary;
 
-    backup_put_text(job, "backup", summary->name.text);
-    backup_put_text(job, "cluster", cluster_text(summary->cluster.id).text);
-    backup_put_text(job, "kind",
-                    strcmp(summary->name.text, summary->series.text) == 0
-                        ? "full"
-                        : "incremental");
-    etf_put_bool(backup_put_key(job, "final"), creation->is_final);
-    etf_put_bool(backup_put_key(job, "encrypted"), job->repository.key.is_set);
-    backup_put_number(job, "sandboxes", summary->sandboxes);
-    backup_put_number(job, "copies", summary->copies);
-    backup_put_number(job, "changed", creation->writer.changed);
-    backup_put_number(job, "states_bytes", summary->states_size);
-    backup_put_number(job, "written_bytes", summary->written_size);
-    backup_put_number(job, "duration_ms", backup_job_ms(job));
+    pair_string(&job->result, "backup", summary->name.text);
+    pair_string(&job->result, "cluster",
+                cluster_text(summary->cluster.id).text);
+    pair_string(&job->result, "kind",
+                strcmp(summary->name.text, summary->series.text) == 0
+                    ? "full"
+                    : "incremental");
+    pair_bool(&job->result, "final", creation->is_final);
+    pair_bool(&job->result, "encrypted", job->repository.key.is_set);
+    pair_u64(&job->result, "sandboxes", summary->sandboxes);
+    pair_u64(&job->result, "copies", summary->copies);
+    pair_u64(&job->result, "changed", creation->writer.changed);
+    pair_u64(&job->result, "states_bytes", summary->states_size);
+    pair_u64(&job->result, "written_bytes", summary->written_size);
+    pair_u64(&job->result, "duration_ms", backup_job_ms(job));
     if (summary->unreadable > 0) {
         etf_put_nil(&creation->unreadable);
-        etf_put_raw(backup_put_key(job, "unreadable"),
-                    buf_bytes(&creation->unreadable));
+        pair_raw(&job->result, "unreadable", buf_bytes(&creation->unreadable));
         backup_tell(job,
                     "the backup is partial: %" PRIu64 " states could not be "
                     "read; see `quorate health`",
@@ -328,13 +323,8 @@ static int create(struct backup_job *job)
     return rv;
 }
 
-int backup_create_run(const struct options *options)
-{
-    return backup_job_run(options, create);
-}
-
-const struct question backup_create_question = {.name = "backup",
-                                                .is_slow = true};
+const struct question backup_create_question = {
+    .work = create, .name = "backup", .is_slow = true};
 
 /* --- Resuming ------------------------------------------------------------- */
 
@@ -412,16 +402,10 @@ static int resume(struct backup_job *job)
     if (rv != 0) {
         return rv;
     }
-    session_put_number(
-        session_begin_backup(job->session, "resume_cluster", 1, 1), "epoch",
-        view.since);
+    pair_u64(session_begin_backup(job->session, "resume_cluster", 1), "epoch",
+             view.since);
     return session_call_ok(job->session);
 }
 
-int backup_resume_run(const struct options *options)
-{
-    return backup_job_run(options, resume);
-}
-
-const struct question backup_resume_question = {.name = "resume",
-                                                .is_slow = true};
+const struct question backup_resume_question = {
+    .work = resume, .name = "resume", .is_slow = true};

@@ -139,13 +139,13 @@ static int run_drill(struct backup_job *job)
     int rv = run(&drill);
 
     if (rv == 0) {
-        backup_put_text(job, "backup", drill.summary.name.text);
-        backup_put_number(job, "sandboxes", drill.import.sandboxes);
-        backup_put_number(job, "copies", drill.import.copies);
-        backup_put_number(job, "erased", drill.import.erased);
-        backup_put_number(job, "states_bytes", drill.summary.states_size);
-        backup_put_number(job, "restore_ms", drill.restore_ms);
-        backup_put_number(job, "duration_ms", backup_job_ms(job));
+        pair_string(&job->result, "backup", drill.summary.name.text);
+        pair_u64(&job->result, "sandboxes", drill.import.sandboxes);
+        pair_u64(&job->result, "copies", drill.import.copies);
+        pair_u64(&job->result, "erased", drill.import.erased);
+        pair_u64(&job->result, "states_bytes", drill.summary.states_size);
+        pair_u64(&job->result, "restore_ms", drill.restore_ms);
+        pair_u64(&job->result, "duration_ms", backup_job_ms(job));
     }
     if (job->options->target.name[0] != '\0' && rv != ERR_BADARG &&
         job->options->local.backup == NULL) {
@@ -155,10 +155,7 @@ static int run_drill(struct backup_job *job)
     return rv;
 }
 
-int backup_drill_run(const struct options *options)
-{
-    return backup_job_run(options, run_drill);
-}
-
-const struct question backup_drill_question = {
-    .name = "drill", .is_slow = true, .may_lack_target = true};
+const struct question backup_drill_question = {.work = run_drill,
+                                               .name = "drill",
+                                               .is_slow = true,
+                                               .may_lack_target = true};

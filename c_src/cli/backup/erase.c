@@ -9,10 +9,8 @@
 #include "cli/backup/cluster.h"
 #include "cli/backup/copy.h"
 #include "cli/dropped_work.h"
-#include "cli/fields.h"
 #include "cli/job.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "etf/match.h"
 
 enum {
     CONFIRM_MS = 5000, /* for all members to delete their replicas */
@@ -38,35 +36,24 @@ static int call_with_id(struct erasure *erasure, const char *module,
                         const char *function, struct session_answer *ret_answer)
 {
     struct member_session *session = erasure->job->session;
-    int rv;
 
     etf_put_binary(session_begin(session, module, function, 1), erasure->id);
-    rv = session_call(session, ret_answer);
-    return rv == 0 && ret_answer->error.size > 0 &&
-                   !bytes_is(ret_answer->error, "not_found")
-               ? session_unexpected(session, ret_answer)
-               : rv;
+    return session_call_allowing(session, "not_found", ret_answer);
 }
 
 static int list_copies(struct erasure *erasure)
 {
     struct session_answer answer;
-    struct etf_reader reader;
-    struct etf_list list;
-    struct bytes row;
-    bool has_more = false;
     int rv = call_with_id(erasure, "conflict_resolver", "copies", &answer);
 
     if (rv != 0) {
         return rv;
     }
-    reader = etf_reader_of(answer.term);
-    if (etf_list_begin(&reader, &list) != 0) {
+    if (!term_is_list(answer.term)) {
         return session_unexpected(erasure->job->session, &answer);
     }
-    while (etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list.element, &row) == 0) {
-        buf_put_u64(&erasure->copies, fields_number(row, "copy"));
+    TERM_FOREACH (row, answer.term) {
+        buf_put_u64(&erasure->copies, term_get_u64(row, "copy"));
     }
     return buf_error(&erasure->copies);
 }
@@ -112,20 +99,17 @@ static int ask_member(struct erasure *erasure, const char *member,
     int rv;
 
     do {
-        struct buf *call = session_begin_backup(session, "stored", 1, 3);
+        struct term_map *call = session_begin_backup(session, "stored", 1);
         struct session_answer answer;
-        struct etf_reader reader;
         uint64_t epoch = 0;
 
-        session_put_binary(call, "node", bytes_of_string(member));
-        session_put_binary(call, "id", erasure->id);
-        session_put_number(call, "copy", copy);
+        pair_string(call, "node", member);
+        pair_binary(call, "id", erasure->id);
+        pair_u64(call, "copy", copy);
         rv = session_call(session, &answer);
-        reader = etf_reader_of(rv == 0 ? answer.term : bytes_of(NULL, 0));
         *ret_is_clean =
-            etf_read_tuple_of(&reader, 2) == 0 &&
-            etf_take_atom(&reader, "ok") &&
-            etf_read_u64(&reader, &epoch) == 0 &&
+            rv == 0 &&
+            TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"), AS_U64(&epoch)) == 0 &&
             (epoch == 0 || (copy == 0 && epoch > erasure->view.epoch));
     } while (*ret_is_clean && cursor_u64(&copies, &copy) == 0);
     return rv;
@@ -138,7 +122,7 @@ static int put_members(struct erasure *erasure)
     const struct descriptor *asked = &erasure->view.member;
     uint64_t until_ms = backup_job_ms(job) + CONFIRM_MS;
     uint32_t count = asked->directory.count > 0 ? asked->directory.count : 1;
-    struct buf *names = backup_put_key(job, "unconfirmed_members");
+    struct buf *names = pair_key(&job->result, "unconfirmed_members");
     int rv;
 
     session_free(job->session);
@@ -158,8 +142,7 @@ static int put_members(struct erasure *erasure)
             rv = rv != 0 ? rv : ask_member(erasure, name, &is_clean);
         }
         if (!is_clean) {
-            etf_put_list(names, 1);
-            etf_put_string_binary(names, name);
+            etf_put_string_binary(term_cons(names), name);
             job->has_warning = true;
         }
     }
@@ -199,7 +182,7 @@ static int put_series(struct erasure *erasure)
 {
     struct repository *repository = &erasure->job->repository;
     const struct listing *listing = &repository->backups;
-    struct buf *names = backup_put_key(erasure->job, "series_with_data");
+    struct buf *names = pair_key(&erasure->job->result, "series_with_data");
     struct backup_name last = {""};
     int rv = repository_list(repository, "backups/", &repository->backups);
 
@@ -218,8 +201,7 @@ static int put_series(struct erasure *erasure)
         }
         if (has) {
             last = backup.series;
-            etf_put_list(names, 1);
-            etf_put_string_binary(names, last.text);
+            etf_put_string_binary(term_cons(names), last.text);
         }
         backup_progress(erasure->job, "objects searched", i, listing->count);
     }
@@ -257,21 +239,22 @@ static int run(struct erasure *erasure)
     if (rv != 0) {
         return rv;
     }
-    etf_put_binary(backup_put_key(job, "sandbox"), erasure->id);
-    etf_put_bool(backup_put_key(job, "existed"), erasure->has_existed);
-    backup_put_number(job, "copies_discarded",
-                      erasure->copies.size / sizeof(uint64_t));
-    etf_put_bool(backup_put_key(job, "kept_out_of_restores"), url != NULL);
+    pair_binary(&job->result, "sandbox", erasure->id);
+    pair_bool(&job->result, "existed", erasure->has_existed);
+    pair_u64(&job->result, "copies_discarded",
+             erasure->copies.size / sizeof(uint64_t));
+    pair_bool(&job->result, "kept_out_of_restores", url != NULL);
     if (erasure->had_work) {
-        dropped_work_put(backup_put_key(job, "dropped_work"), &erasure->work);
+        dropped_work_put(pair_key(&job->result, "dropped_work"),
+                         &erasure->work);
     }
     rv = put_members(erasure);
     rv = rv == 0 && url != NULL ? put_series(erasure) : rv;
-    backup_put_text(job, "remains",
-                    url != NULL ? "freed disk blocks; the id in logs; those "
-                                  "series, until pruned"
-                                : "freed disk blocks; the id in logs; backups, "
-                                  "which can restore it");
+    pair_string(&job->result, "remains",
+                url != NULL ? "freed disk blocks; the id in logs; those "
+                              "series, until pruned"
+                            : "freed disk blocks; the id in logs; backups, "
+                              "which can restore it");
     return rv;
 }
 
@@ -287,10 +270,5 @@ static int erase(struct backup_job *job)
     return rv;
 }
 
-int sandbox_erase_run(const struct options *options)
-{
-    return backup_job_run(options, erase);
-}
-
-const struct question sandbox_erase_question = {.name = "erasure",
-                                                .is_slow = true};
+const struct question sandbox_erase_question = {
+    .work = erase, .name = "erasure", .is_slow = true};

@@ -2,9 +2,8 @@
 #include "cli/backup/export.h"
 
 #include "base/ensure.h"
-#include "base/err.h"
 #include "dist/frame.h"
-#include "etf/reader.h"
+#include "etf/match.h"
 
 /* Reads at a time. More would gain little, and delay the calls of users. */
 enum { WINDOW = 16 };
@@ -37,26 +36,24 @@ static bool take_record(struct bytes page, size_t *offset,
 static int ask_page(struct member_session *session, enum backup_kind kind,
                     struct listed_record *last, struct buf *page)
 {
-    struct buf *call = session_begin_backup(
-        session, kind == BACKUP_COPY ? "list_copies" : "list_sandboxes", 1, 1);
+    struct term_map *call = session_begin_backup(
+        session, kind == BACKUP_COPY ? "list_copies" : "list_sandboxes", 1);
     struct session_answer answer;
-    struct etf_reader reader;
-    struct bytes records;
+    struct bytes records = {0};
     size_t offset = 0;
     int rv;
 
     if (kind == BACKUP_COPY) {
-        session_put_number(call, "copy", last->record.created_epoch);
+        pair_u64(call, "copy", last->record.created_epoch);
     } else {
-        session_put_binary(call, "after", last->record.id);
+        pair_binary(call, "after", last->record.id);
     }
     rv = session_call(session, &answer);
     if (rv != 0) {
         return rv;
     }
-    reader = etf_reader_of(answer.term);
-    if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, "ok") ||
-        etf_read_binary(&reader, &records) != 0) {
+    if (TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"), AS_BINARY(&records)) !=
+        0) {
         return session_unexpected(session, &answer);
     }
     buf_clear(page);
@@ -122,17 +119,17 @@ static int ask_state(struct member_session *session,
 {
     const struct backup_record *record = &listed->record;
     struct state_version known = {0};
-    struct buf *call = session_begin_backup(session, "export", 1, 5);
+    struct term_map *call = session_begin_backup(session, "export", 1);
 
     if (exporter->known != NULL) {
         known = exporter->known(exporter->arg, listed->bytes);
     }
-    session_put_binary(call, "id", record->id);
-    session_put_number(call, record->kind == BACKUP_COPY ? "copy" : "birth",
-                       record->created_epoch);
-    session_put_number(call, "epoch", known.epoch);
-    session_put_number(call, "seq", known.seq);
-    session_put_bool(call, "seal", exporter->seals);
+    pair_binary(call, "id", record->id);
+    pair_u64(call, record->kind == BACKUP_COPY ? "copy" : "birth",
+             record->created_epoch);
+    pair_u64(call, "epoch", known.epoch);
+    pair_u64(call, "seq", known.seq);
+    pair_bool(call, "seal", exporter->seals);
     return session_send(session, offset);
 }
 
@@ -140,11 +137,10 @@ static int ask_state(struct member_session *session,
 static bool read_answer(const struct session_answer *answer,
                         struct exported *exported)
 {
-    struct etf_reader reader = etf_reader_of(answer->term);
     struct bytes error = answer->error;
     struct listed_record *listed = &exported->listed;
 
-    if (etf_take_atom(&reader, "unchanged")) {
+    if (term_is(answer->term, "unchanged")) {
         exported->outcome = EXPORT_UNCHANGED;
         return true;
     }
@@ -159,12 +155,11 @@ static bool read_answer(const struct session_answer *answer,
         return true;
     }
     exported->outcome = EXPORT_READ;
-    return etf_read_tuple_of(&reader, 5) == 0 && etf_take_atom(&reader, "ok") &&
-           etf_read_u64(&reader, &exported->version.epoch) == 0 &&
-           etf_read_u64(&reader, &exported->version.seq) == 0 &&
-           etf_read_binary(&reader, &listed->bytes) == 0 &&
-           backup_record_decode(listed->bytes, &listed->record) == 0 &&
-           etf_read_binary(&reader, &exported->state) == 0;
+    return TERM_MATCH_TUPLE(
+               answer->term, IS_ATOM("ok"), AS_U64(&exported->version.epoch),
+               AS_U64(&exported->version.seq), AS_BINARY(&listed->bytes),
+               AS_BINARY(&exported->state)) == 0 &&
+           backup_record_decode(listed->bytes, &listed->record) == 0;
 }
 
 static int take_state(struct member_session *session,

@@ -8,7 +8,6 @@
 #include "cli/backup/export.h"
 #include "cli/backup/tables.h"
 #include "cli/backup/transfer.h"
-#include "etf/writer.h"
 #include "io/sys.h"
 #include "registry/outbox.h"
 #include "state/timers.h"
@@ -263,37 +262,34 @@ static int compare(void *arg, const struct listed_record *listed)
 static int begin_restore(struct import *import, struct member_session *session,
                          uint64_t epoch, struct bytes ancestors)
 {
-    struct buf *call = session_begin_backup(session, "begin_restore", 1, 4);
+    struct term_map *call = session_begin_backup(session, "begin_restore", 1);
     struct session_answer answer;
     int rv;
 
     sys_random(&import->run, sizeof(import->run));
     import->run |= 1;
-    session_put_number(call, "run", import->run);
-    session_put_number(call, "epoch", epoch);
-    session_put_binary(call, "name",
-                       bytes_of_string(import->reader.summary.name.text));
-    session_put_binary(call, "ancestors", ancestors);
-    rv = session_call(session, &answer);
-    if (rv == 0 && bytes_is(answer.error, "already_exists")) {
+    pair_u64(call, "run", import->run);
+    pair_u64(call, "epoch", epoch);
+    pair_string(call, "name", import->reader.summary.name.text);
+    pair_binary(call, "ancestors", ancestors);
+    rv = session_call_allowing(session, "already_exists", &answer);
+    if (bytes_is(answer.error, "already_exists")) {
         return backup_fail(import->job, ERR_REFUSED,
                            "the cluster is not empty any more; start its "
                            "members with `await_restore`");
     }
-    return rv == 0 && answer.error.size > 0
-               ? session_unexpected(session, &answer)
-               : rv;
+    return rv;
 }
 
 static int end_restore(struct import *import, struct member_session *session)
 {
-    struct buf *call = session_begin_backup(session, "end_restore", 1, 3);
+    struct term_map *call = session_begin_backup(session, "end_restore", 1);
     struct session_answer answer;
     int rv;
 
-    session_put_number(call, "run", import->run);
-    session_put_number(call, "sandboxes", import->sandboxes);
-    session_put_number(call, "copies", import->copies);
+    pair_u64(call, "run", import->run);
+    pair_u64(call, "sandboxes", import->sandboxes);
+    pair_u64(call, "copies", import->copies);
     rv = session_call(session, &answer);
     if (rv == 0 && (bytes_is(answer.error, "not_found") ||
                     bytes_is(answer.error, "in_use"))) {

@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "cli/backup/policies.h"
 #include "cli/backup/states.h"
-#include "etf/writer.h"
 #include "io/sys.h"
 #include "registry/config_items.h"
 #include "registry/options.h"
@@ -114,20 +113,17 @@ static int write_record(struct loading *loading, size_t number,
                         const struct backup_record *record, uint64_t alarm_ms)
 {
     bool has_alarm = alarm_ms != 0 && record->sandbox.status == BACKUP_SLEEPING;
-    struct buf *file = begin_file(loading);
+    struct term_map map = term_map_begin(begin_file(loading));
     char name[32];
 
-    etf_put_map(file, has_alarm ? 7 : 6);
-    session_put_binary(file, "id", record->id);
-    etf_put_atom(file, "spec");
-    put_external(file, record->sandbox.spec);
-    etf_put_atom(file, "options");
-    etf_put_raw(file, record->sandbox.options);
-    session_put_number(file, "epoch", loading->epoch);
-    session_put_bool(file, "pinned", record->sandbox.is_pinned);
-    session_put_bool(file, "sleeps", record->sandbox.status != BACKUP_ACTIVE);
+    pair_binary(&map, "id", record->id);
+    put_external(pair_key(&map, "spec"), record->sandbox.spec);
+    pair_raw(&map, "options", record->sandbox.options);
+    pair_u64(&map, "epoch", loading->epoch);
+    pair_bool(&map, "pinned", record->sandbox.is_pinned);
+    pair_bool(&map, "sleeps", record->sandbox.status != BACKUP_ACTIVE);
     if (has_alarm) {
-        session_put_number(file, "alarm", alarm_ms);
+        pair_u64(&map, "alarm", alarm_ms);
     }
     (void)snprintf(name, sizeof(name), "%zu.sandbox", number);
     return end_file(loading, name);
@@ -138,10 +134,7 @@ static int write_value(struct loading *loading, size_t number)
     struct buf *file = begin_file(loading);
     char name[32];
 
-    etf_put_tuple(file, 2);
-    etf_put_tuple(file, 2);
-    etf_put_u64(file, loading->epoch);
-    etf_put_u64(file, 0);
+    TERM_PUT_TUPLE(file, OF_TUPLE(OF_U64(loading->epoch), OF_U64(0)), OF_NEXT);
     put_external(file, buf_bytes(&loading->value));
     (void)snprintf(name, sizeof(name), "%zu.state", number);
     return end_file(loading, name);
@@ -186,6 +179,8 @@ static int write_sandbox(struct loading *loading, size_t index)
 static int write_config(struct loading *loading)
 {
     struct buf *file = begin_file(loading);
+    struct term_map map = term_map_begin(file);
+    struct term_map values;
     struct config_item item;
     struct cursor items;
     struct bytes table = manifest_table(&loading->states.import.reader.manifest,
@@ -198,20 +193,14 @@ static int write_config(struct loading *loading)
         return backup_fail(loading->job, ERR_CORRUPT,
                            "the configuration in the backup is damaged");
     }
-    etf_put_map(file, 3);
-    session_put_number(file, "revision", loading->epoch);
-    etf_put_atom(file, "changes");
-    etf_put_nil(file);
-    etf_put_atom(file, "items");
-    etf_put_map(file, config_items_count(table));
+    pair_u64(&map, "revision", loading->epoch);
+    etf_put_nil(pair_key(&map, "changes"));
+    values = pair_map(&map, "items");
     for (items = cursor_of(table); config_item_next(&items, &item);) {
-        etf_put_tuple(file, 2);
-        etf_put_binary(file, item.key);
-        etf_put_binary(file, item.label);
-        etf_put_tuple(file, 3);
-        etf_put_binary(file, item.value);
-        etf_put_bool(file, item.is_hidden);
-        etf_put_u64(file, loading->epoch);
+        TERM_PUT_TUPLE(pair_begin(&values), OF_BINARY(item.key),
+                       OF_BINARY(item.label));
+        TERM_PUT_TUPLE(file, OF_BINARY(item.value), OF_BOOL(item.is_hidden),
+                       OF_U64(loading->epoch));
     }
     return end_file(loading, "config");
 }
@@ -294,11 +283,11 @@ static int load(struct backup_job *job)
                  : policies_read(&import->reader.manifest, &loading.policies);
     rv = rv != 0 ? rv : write_directory(&loading, job->options->local.dir);
     if (rv == 0) {
-        backup_put_text(job, "backup", import->reader.summary.name.text);
-        backup_put_text(job, "data_dir", job->options->local.dir);
-        backup_put_number(job, "sandboxes", import->sandboxes);
-        backup_put_number(job, "erased", import->erased);
-        backup_put_number(job, "left_out", import->skipped);
+        pair_string(&job->result, "backup", import->reader.summary.name.text);
+        pair_string(&job->result, "data_dir", job->options->local.dir);
+        pair_u64(&job->result, "sandboxes", import->sandboxes);
+        pair_u64(&job->result, "erased", import->erased);
+        pair_u64(&job->result, "left_out", import->skipped);
     }
     buf_close(&loading.file);
     buf_close(&loading.value);
@@ -307,9 +296,5 @@ static int load(struct backup_job *job)
     return rv;
 }
 
-int backup_load_run(const struct options *options)
-{
-    return backup_job_run(options, load);
-}
-
-const struct question backup_load_question = {.name = "load", .is_slow = true};
+const struct question backup_load_question = {
+    .work = load, .name = "load", .is_slow = true};

@@ -209,17 +209,17 @@ void location_note(struct backup_job *job, const struct cluster_view *view,
                    const struct backup_name *name)
 {
     struct backups_repository here;
-    struct buf *call;
+    struct term_map *call;
 
     if (view->version < COMMAND_VERSION_5) {
         return;
     }
     locate(job, &here);
-    call = session_begin_backup(job->session, "note_repository", 1, 4);
-    session_put_number(call, "run", job->repository.id);
-    session_put_number(call, "place", here.place);
-    session_put_binary(call, "location", bytes_of_string(here.location));
-    session_put_binary(call, "name", bytes_of_string(name->text));
+    call = session_begin_backup(job->session, "note_repository", 1);
+    pair_u64(call, "run", job->repository.id);
+    pair_u64(call, "place", here.place);
+    pair_string(call, "location", here.location);
+    pair_string(call, "name", name->text);
     if (session_call_ok(job->session) != 0) {
         backup_tell_error(job,
                           "; the cluster has not recorded this repository");

@@ -36,9 +36,8 @@ int policies_restore(struct member_session *session,
                            &selected);
     }
     if (rv == 0 && count > 0) {
-        session_put_binary(
-            session_begin_backup(session, "import_policies", 1, 1), "bytes",
-            buf_bytes(&selected.table));
+        pair_binary(session_begin_backup(session, "import_policies", 1),
+                    "bytes", buf_bytes(&selected.table));
         rv = session_call_ok(session);
     }
     enforced_close(&selected);

@@ -4,7 +4,6 @@
 #include "base/err.h"
 #include "cli/backup/states.h"
 #include "cli/state_value.h"
-#include "etf/writer.h"
 
 #include "json/json.h"
 #include <inttypes.h>
@@ -12,11 +11,8 @@
 
 static int need_id(struct options *options, struct buf *error)
 {
-    if (options->local.word_count != 2) {
-        buf_printf(error, "give the repository, and the id of the sandbox");
-        return ERR_BADARG;
-    }
-    return 0;
+    return question_check(options->local.word_count == 2, error,
+                          "give the repository, and the id of the sandbox");
 }
 
 static const char *status_of(const struct backup_record *record)
@@ -35,23 +31,21 @@ static const char *status_of(const struct backup_record *record)
 static void put_found(struct buf *rows, const struct backup_summary *backup,
                       const struct manifest_entry *entry, const char *status)
 {
+    struct term_map row = term_map_begin(term_cons(rows));
     char version[48];
 
     (void)snprintf(version, sizeof(version), "%" PRIu64 ".%" PRIu64,
                    entry->version.epoch, entry->version.seq);
-    etf_put_list(rows, 1);
-    etf_put_map(rows, 5);
-    session_put_binary(rows, "name", bytes_of_string(backup->name.text));
-    session_put_number(rows, "began_ms", backup->began_ms);
-    session_put_binary(
-        rows, "status",
-        bytes_of_string(entry->is_unreadable ? "unreadable" : status));
-    session_put_binary(rows, "version", bytes_of_string(version));
-    session_put_number(rows, "size", entry->size);
+    pair_string(&row, "name", backup->name.text);
+    pair_u64(&row, "began_ms", backup->began_ms);
+    pair_binary(&row, "status",
+                bytes_of_string(entry->is_unreadable ? "unreadable" : status));
+    pair_string(&row, "version", version);
+    pair_u64(&row, "size", entry->size);
 }
 
 static int search(struct backup_job *job, struct backup_summary *backup,
-                  const struct listing *erasures, struct buf *rows)
+                  const struct listing *erasures)
 {
     struct backup_reader reader = {.repository = NULL};
     int rv = repository_read_summary(&job->repository, backup);
@@ -64,7 +58,7 @@ static int search(struct backup_job *job, struct backup_summary *backup,
 
         if (record.kind == BACKUP_SANDBOX &&
             bytes_is(record.id, job->options->local.words[1])) {
-            put_found(rows, backup, &entry,
+            put_found(&job->rows, backup, &entry,
                       notes_is_erased(&job->repository, erasures, &record)
                           ? "erased"
                           : status_of(&record));
@@ -84,46 +78,36 @@ static int find(struct backup_job *job)
     struct backup_summary backup = {.epoch = 0};
     const struct backup_name *before = NULL;
     struct listing erasures = {0};
-    struct buf rows;
     int rv = backup_job_open(job, words[0], false);
 
-    buf_init(&rows, ASK_RESULT_SIZE_MAX);
     rv = rv != 0 ? rv
                  : repository_list(&job->repository, NOTES_ERASURES, &erasures);
     for (; rv == 0 && repository_find_before(&job->repository, before, &backup);
          before = &backup.name) {
-        rv = search(job, &backup, &erasures, &rows);
+        rv = search(job, &backup, &erasures);
     }
-    if (rv == 0 && rows.size == 0) {
+    if (rv == 0 && job->rows.size == 0) {
         rv = backup_fail(job, ERR_NOT_FOUND, "no backup has the sandbox %s",
                          backup_label(bytes_of_string(words[1])).text);
     }
-    etf_put_nil(&rows);
-    rv = rv != 0 ? rv : buf_error(&rows);
-    rv = rv != 0 ? rv : backup_print(job, buf_bytes(&rows));
-    buf_close(&rows);
+    rv = rv != 0 ? rv : backup_print_rows(job);
     listing_close(&erasures);
     return rv;
 }
 
-int backup_find_run(const struct options *options)
-{
-    return backup_job_run(options, find);
-}
-
-static const struct ask_column columns[] = {
-    {.title = "NAME", .key = "name"},
-    {.title = "STATUS", .key = "status"},
-    {.title = "VERSION", .key = "version"},
-    {.title = "BYTES", .key = "size"},
+static const struct column columns[] = {
+    {"NAME", "name", cell_value},
+    {"STATUS", "status", cell_value},
+    {"VERSION", "version", cell_value},
+    {"BYTES", "size", cell_value},
+    {0},
 };
 
-const struct question backup_find_question = {
-    .name = "found",
-    .read_words = need_id,
-    .is_slow = true,
-    .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0])};
+const struct question backup_find_question = {.work = find,
+                                              .name = "found",
+                                              .read_words = need_id,
+                                              .is_slow = true,
+                                              .columns = columns};
 
 /* --- show and export ------------------------------------------------------ */
 
@@ -152,36 +136,36 @@ static void put_base64(struct buf *text, struct bytes raw)
 }
 
 /* Appends nothing for an empty term. */
-static int put_term(struct buf *text, const char *before, struct bytes raw,
-                    bool is_exact)
+static void put_term(struct buf *text, const char *before, struct bytes raw,
+                     bool is_exact)
 {
     if (raw.size == 0) {
-        return 0;
+        return;
     }
     buf_printf(text, "%s", before);
-    if (!is_exact) {
-        return json_put_data(text, raw);
+    if (is_exact) {
+        put_base64(text, raw);
+    } else {
+        cells_fail(text, json_put_data(text, raw));
     }
-    put_base64(text, raw);
-    return 0;
 }
 
-static int put_state(struct buf *text, const struct import *import,
-                     const struct backup_state *state,
-                     enum options_output output)
+static void put_state(struct buf *text, const struct import *import,
+                      const struct backup_state *state,
+                      enum options_output output)
 {
     const char *name = import->reader.summary.name.text;
     bool is_exact = import->job->options->local.etf != 0;
     struct bytes term = state->term;
     struct bytes vsn = state_unwrap_server(&term);
-    int rv;
 
     term = state_unwrap_isolated(term);
     if (output != OPTIONS_JSON) {
         buf_printf(text, "version %" PRIu64 ".%" PRIu64 " in backup %s\n%s",
                    state->version.epoch, state->version.seq, name,
                    term.size == 0 ? "no saved state" : "");
-        return put_term(text, "", term, is_exact);
+        put_term(text, "", term, is_exact);
+        return;
     }
     buf_printf(text, "{\"schema\":\"quorate.backup_state/1\",\"id\":");
     json_put_string(text, state->record.id);
@@ -193,11 +177,10 @@ static int put_state(struct buf *text, const struct import *import,
     if (state->time_ms != 0) {
         buf_printf(text, ",\"time_ms\":%" PRIu64, state->time_ms);
     }
-    rv = put_term(text, ",\"vsn\":", vsn, false);
-    rv = rv != 0 ? rv : put_term(text, ",\"timers\":", state->timers, is_exact);
-    rv = rv != 0 ? rv : put_term(text, ",\"state\":", term, is_exact);
+    put_term(text, ",\"vsn\":", vsn, false);
+    put_term(text, ",\"timers\":", state->timers, is_exact);
+    put_term(text, ",\"state\":", term, is_exact);
     buf_put_u8(text, '}');
-    return rv;
 }
 
 static int print_state(struct backup_states *states, size_t index,
@@ -210,20 +193,19 @@ static int print_state(struct backup_states *states, size_t index,
     if (rv != 0) {
         return rv;
     }
-    buf_init(&text, ASK_RESULT_SIZE_MAX);
-    rv = put_state(&text, &states->import, &state, output);
+    buf_init(&text, RENDER_SIZE_MAX);
+    put_state(&text, &states->import, &state, output);
     buf_put_u8(&text, '\n');
-    if (rv != 0 || buf_error(&text) != 0) {
+    rv = print_and_close(&text);
+    if (rv == ERR_IO) {
+        return backup_fail(states->import.job, rv,
+                           "cannot write to standard output");
+    }
+    if (rv != 0) {
         import_skip(&states->import, index,
                     "its state is too deep or too large for JSON; give --etf");
-        rv = 0;
-    } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
-               fflush(stdout) != 0) {
-        rv = backup_fail(states->import.job, ERR_IO,
-                         "cannot write to standard output");
     }
-    buf_close(&text);
-    return rv;
+    return 0;
 }
 
 static int show(struct backup_job *job)
@@ -242,13 +224,10 @@ static int show(struct backup_job *job)
     return rv;
 }
 
-int backup_show_run(const struct options *options)
-{
-    return backup_job_run(options, show);
-}
-
-const struct question backup_show_question = {
-    .name = "backup_state", .read_words = need_id, .is_slow = true};
+const struct question backup_show_question = {.work = show,
+                                              .name = "backup_state",
+                                              .read_words = need_id,
+                                              .is_slow = true};
 
 static int export_states(struct backup_job *job)
 {
@@ -267,10 +246,5 @@ static int export_states(struct backup_job *job)
     return rv;
 }
 
-int backup_export_run(const struct options *options)
-{
-    return backup_job_run(options, export_states);
-}
-
-const struct question backup_export_question = {.name = "backup_state",
-                                                .is_slow = true};
+const struct question backup_export_question = {
+    .work = export_states, .name = "backup_state", .is_slow = true};

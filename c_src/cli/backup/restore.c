@@ -11,12 +11,10 @@
 #include "cli/backup/location.h"
 #include "cli/backup/sandboxes.h"
 #include "command/command.h"
-#include "etf/writer.h"
 #include "io/sys.h"
 #include "settings/value.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <strings.h>
 
 enum { PROBE_TIMEOUT_MS = 1000, WHY_SIZE_MAX = 4096 };
@@ -379,14 +377,14 @@ static void put_result(struct restoration *restoration, uint64_t epoch)
     struct backup_job *job = restoration->job;
     const struct import *import = &restoration->import;
 
-    backup_put_text(job, "backup", restoration->summary->name.text);
-    backup_put_number(job, "sandboxes", import->sandboxes);
-    backup_put_number(job, "copies", import->copies);
-    backup_put_number(job, "erased", import->erased);
-    backup_put_number(job, "states_lost", restoration->summary->unreadable);
-    backup_put_number(job, "restored_earlier", import->earlier);
-    backup_put_number(job, "epochs_above", epoch);
-    backup_put_number(job, "duration_ms", backup_job_ms(job));
+    pair_string(&job->result, "backup", restoration->summary->name.text);
+    pair_u64(&job->result, "sandboxes", import->sandboxes);
+    pair_u64(&job->result, "copies", import->copies);
+    pair_u64(&job->result, "erased", import->erased);
+    pair_u64(&job->result, "states_lost", restoration->summary->unreadable);
+    pair_u64(&job->result, "restored_earlier", import->earlier);
+    pair_u64(&job->result, "epochs_above", epoch);
+    pair_u64(&job->result, "duration_ms", backup_job_ms(job));
     if (import->labels_skipped > 0) {
         backup_tell(job,
                     "the labels of %" PRIu64 " workers were not restored, "
@@ -474,10 +472,7 @@ static int restore(struct backup_job *job)
     return rv;
 }
 
-int backup_restore_run(const struct options *options)
-{
-    return backup_job_run(options, restore);
-}
-
-const struct question backup_restore_question = {
-    .name = "restore", .read_words = check_options, .is_slow = true};
+const struct question backup_restore_question = {.work = restore,
+                                                 .name = "restore",
+                                                 .read_words = check_options,
+                                                 .is_slow = true};

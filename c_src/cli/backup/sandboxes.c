@@ -5,8 +5,6 @@
 #include "cli/backup/export.h"
 #include "cli/backup/policies.h"
 #include "cli/backup/transfer.h"
-#include "cli/fields.h"
-#include "etf/writer.h"
 
 #include <inttypes.h>
 
@@ -92,8 +90,9 @@ static int call(const struct replacement *replacement, const char *function,
         etf_put_u64(out, replacement->copy);
     }
     if (arity > 2) {
-        etf_put_map(out, 1);
-        session_put_number(out, "timeout", job->options->timeout_ms);
+        struct term_map options = term_map_begin(out);
+
+        pair_u64(&options, "timeout", job->options->timeout_ms);
     }
     rv = session_call(job->session, &answer);
     if (rv != 0) {
@@ -108,22 +107,25 @@ static int call(const struct replacement *replacement, const char *function,
 }
 
 /* An owner keeps its state if its release can't read the state of the copy. */
-static int check_outcome(void *arg, struct bytes row)
+static int check_outcome(const struct replacement *replacement,
+                         struct bytes copies)
 {
-    const struct replacement *replacement = (const struct replacement *)arg;
-    struct bytes outcome;
+    struct term_iterator rows = term_elements(copies);
+    struct bytes why = {0};
 
-    if (fields_number(row, "copy") != replacement->copy ||
-        fields_find(row, "outcome", &outcome) != 0 ||
-        fields_bytes(outcome, "why").size == 0) {
-        return 0;
+    while (term_next(&rows)) {
+        if (term_get_u64(rows.value, "copy") == replacement->copy) {
+            why = term_binary(cell_get(rows.value, "outcome.why"));
+        }
+    }
+    if (why.size == 0) {
+        return rows.error == 0 ? 0 : ERR_MALFORMED;
     }
     return backup_fail(
         replacement->job, ERR_REFUSED,
         "%s has kept its state, because of %s; deploy the release that wrote "
         "the backup, or choose another backup",
-        backup_label(replacement->id).text,
-        backup_label(fields_bytes(outcome, "why")).text);
+        backup_label(replacement->id).text, backup_label(why).text);
 }
 
 /* Restarts the sandbox with the state, by way of a conflict copy. Its next
@@ -138,6 +140,7 @@ static int replace_state(struct import *import, size_t index)
     struct replacement replacement = {.job = job, .id = record.id};
     struct bytes answer = {0};
     struct bytes state;
+    struct term_map map;
     struct buf about;
     int rv;
 
@@ -147,9 +150,8 @@ static int replace_state(struct import *import, size_t index)
                            backup_label(record.id).text);
     }
     buf_init(&about, ABOUT_SIZE_MAX);
-    etf_put_map(&about, 1);
-    session_put_binary(&about, "backup",
-                       bytes_of_string(import->reader.summary.name.text));
+    map = term_map_begin(&about);
+    pair_string(&map, "backup", import->reader.summary.name.text);
     copy.copy.about = buf_bytes(&about);
     rv = buf_error(&about);
     rv = rv != 0 ? rv : backup_reader_state(&import->reader, &entry, &state);
@@ -157,7 +159,7 @@ static int replace_state(struct import *import, size_t index)
     buf_close(&about);
     rv = rv != 0 ? rv : call(&replacement, "restore_copy", 3, &answer);
     rv = rv != 0 ? rv : call(&replacement, "copies", 1, &answer);
-    rv = rv != 0 ? rv : fields_each(answer, check_outcome, &replacement);
+    rv = rv != 0 ? rv : check_outcome(&replacement, answer);
     if (rv == 0 && call(&replacement, "discard_copy", 2, &answer) != 0) {
         backup_tell_error(job, "; the restored state stays as a conflict copy");
     }
@@ -194,15 +196,16 @@ static int restore_selected(struct import *import)
     if (rv != 0 && is_single) {
         return rv;
     }
-    backup_put_text(job, "backup", import->reader.summary.name.text);
+    pair_string(&job->result, "backup", import->reader.summary.name.text);
     if (is_single) {
-        backup_put_text(job, "sandbox", local->sandbox_ids[0]);
-        backup_put_text(job, "outcome", replaced > 0 ? "replaced" : "created");
+        pair_string(&job->result, "sandbox", local->sandbox_ids[0]);
+        pair_string(&job->result, "outcome",
+                    replaced > 0 ? "replaced" : "created");
     }
-    backup_put_number(job, "created", created);
-    backup_put_number(job, "replaced", replaced);
-    backup_put_number(job, "erased", import->erased);
-    backup_put_number(job, "not_restored", selected - created - replaced);
+    pair_u64(&job->result, "created", created);
+    pair_u64(&job->result, "replaced", replaced);
+    pair_u64(&job->result, "erased", import->erased);
+    pair_u64(&job->result, "not_restored", selected - created - replaced);
     return rv;
 }
 

@@ -2,6 +2,7 @@
 #include "cli/backup/scratch.h"
 
 #include "base/err.h"
+#include "base/hex.h"
 #include "base/mem.h"
 #include "io/sys.h"
 #include "settings/value.h"
@@ -226,9 +227,8 @@ int scratch_open(struct scratch *scratch, struct backup_job *job,
         return ERR_NOMEM;
     }
     sys_random(random, sizeof(random));
-    (void)snprintf(scratch->cookie, sizeof(scratch->cookie),
-                   "%016" PRIx64 "%016" PRIx64 "%016" PRIx64 "%016" PRIx64,
-                   random[0], random[1], random[2], random[3]);
+    hex_format(scratch->cookie, sizeof(scratch->cookie),
+               bytes_of(random, sizeof(random)));
     settings_init(&scratch->options->settings);
     scratch->options->cookie = scratch->cookie;
     rv = make_dir(scratch, job, parent, states_size);

@@ -4,8 +4,7 @@
 #include "cli/backup/tables.h"
 
 #include "api/serials.h"
-#include "etf/reader.h"
-#include "etf/writer.h"
+#include "cli/render.h"
 
 static bool is(const struct cluster_table *table, const char *name)
 {
@@ -22,18 +21,13 @@ static const char *module_of(const struct cluster_table *table)
 static bool read_table(const struct cluster_table *table, struct bytes answer,
                        struct buf *content)
 {
-    struct etf_reader reader = etf_reader_of(answer);
-    struct bytes bytes;
+    struct bytes value = render_unwrap(answer);
 
     if (is(table, "revocations")) {
         return serials_read(answer, content) == 0;
     }
-    if ((etf_read_tuple_of(&reader, 2) == 0 && !etf_take_atom(&reader, "ok")) ||
-        etf_read_binary(&reader, &bytes) != 0) {
-        return false;
-    }
-    buf_put_bytes(content, bytes);
-    return true;
+    buf_put_bytes(content, term_binary(value));
+    return term_has_type(value, ETF_BINARY);
 }
 
 static int save(struct member_session *session,
@@ -46,8 +40,8 @@ static int save(struct member_session *session,
     if (table->export_call != NULL) {
         (void)session_begin(session, module_of(table), table->export_call, 0);
     } else {
-        session_put_binary(session_begin_backup(session, "table", 1, 1), "name",
-                           bytes_of_string(table->name));
+        pair_binary(session_begin_backup(session, "table", 1), "name",
+                    bytes_of_string(table->name));
     }
     rv = session_call(session, &answer);
     /* A table is empty while a member of an earlier release doesn't know it. */
@@ -84,7 +78,6 @@ static int restore(struct member_session *session,
     const char *function =
         table->import_call != NULL ? table->import_call : "import_table";
     struct session_answer answer;
-    int rv;
 
     if (is(table, "revocations")) {
         serials_put(session_begin(session, module_of(table), function, 1),
@@ -93,16 +86,13 @@ static int restore(struct member_session *session,
         etf_put_binary(session_begin(session, module_of(table), function, 1),
                        bytes);
     } else {
-        struct buf *call = session_begin_backup(session, function, 1, 3);
+        struct term_map *call = session_begin_backup(session, function, 1);
 
-        session_put_binary(call, "name", bytes_of_string(table->name));
-        session_put_number(call, "run", run);
-        session_put_binary(call, "bytes", bytes);
+        pair_string(call, "name", table->name);
+        pair_u64(call, "run", run);
+        pair_binary(call, "bytes", bytes);
     }
-    rv = session_call(session, &answer);
-    return rv == 0 && answer.error.size > 0
-               ? session_unexpected(session, &answer)
-               : rv;
+    return session_call_allowing(session, "", &answer);
 }
 
 int backup_tables_restore(struct member_session *session,

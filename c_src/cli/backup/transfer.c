@@ -5,8 +5,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "etf/match.h"
 #include "etf/reader.h"
-#include "etf/writer.h"
 #include "io/sys.h"
 #include "state/coordinator.h"
 #include "state/timers.h"
@@ -37,18 +37,19 @@ struct pipeline {
     struct buf record;
 };
 
-static struct buf *begin_call(struct pipeline *pipeline, const char *function,
-                              const struct backup_record *record,
-                              uint32_t arity, uint32_t pairs)
+static struct term_map *begin_call(struct pipeline *pipeline,
+                                   const char *function,
+                                   const struct backup_record *record,
+                                   uint32_t arity)
 {
-    struct buf *call =
-        session_begin_backup(pipeline->session, function, arity, 2 + pairs);
+    struct term_map *call =
+        session_begin_backup(pipeline->session, function, arity);
 
     buf_clear(&pipeline->record);
     backup_record_encode(&pipeline->record, record);
-    call->error = call->error != 0 ? call->error : buf_error(&pipeline->record);
-    session_put_number(call, "run", pipeline->import->run);
-    session_put_binary(call, "record", buf_bytes(&pipeline->record));
+    cells_fail(call->buf, buf_error(&pipeline->record));
+    pair_u64(call, "run", pipeline->import->run);
+    pair_binary(call, "record", buf_bytes(&pipeline->record));
     return call;
 }
 
@@ -84,7 +85,7 @@ static int send_record(struct pipeline *pipeline,
                           pipeline->import->job->options->local.copy != 0,
                           &transfer->record, &options);
     if (rv == 0) {
-        (void)begin_call(pipeline, "import", &transfer->record, 1, 0);
+        (void)begin_call(pipeline, "import", &transfer->record, 1);
         rv = session_send(pipeline->session, position);
     }
     transfer->record.sandbox.options = record->sandbox.options;
@@ -104,12 +105,11 @@ static int send_state(struct pipeline *pipeline, uint32_t position)
     transfer->record.sandbox.options = bytes_of(NULL, 0);
     if (etf_type_of(state, &type) == 0) {
         etf_put_raw(
-            begin_call(pipeline, "import_state", &transfer->record, 2, 0),
+            begin_call(pipeline, "import_state", &transfer->record, 2)->buf,
             state);
     } else {
-        session_put_binary(
-            begin_call(pipeline, "import_bytes", &transfer->record, 1, 1),
-            "bytes", state);
+        pair_binary(begin_call(pipeline, "import_bytes", &transfer->record, 1),
+                    "bytes", state);
     }
     return session_send(pipeline->session, position);
 }
@@ -137,17 +137,15 @@ static int take_answer(struct pipeline *pipeline)
 {
     struct session_answer answer;
     struct transfer *transfer;
-    struct etf_reader reader;
     int rv = session_take(pipeline->session, &answer);
 
     if (rv != 0) {
         return rv;
     }
     transfer = &pipeline->transfers[answer.user];
-    reader = etf_reader_of(answer.term);
-    if (!transfer->has_created_epoch && etf_read_tuple_of(&reader, 2) == 0 &&
-        etf_take_atom(&reader, "ok") &&
-        etf_read_u64(&reader, &transfer->record.created_epoch) == 0) {
+    if (!transfer->has_created_epoch &&
+        TERM_MATCH_TUPLE(answer.term, IS_ATOM("ok"),
+                         AS_U64(&transfer->record.created_epoch)) == 0) {
         pipeline->created_epoch = transfer->record.created_epoch;
         return send_state(pipeline, (uint32_t)answer.user);
     }
@@ -156,7 +154,7 @@ static int take_answer(struct pipeline *pipeline)
     if (transfer->state.capacity > KEPT_SIZE_MAX) {
         buf_close(&transfer->state);
     }
-    if (!transfer->has_created_epoch || !etf_take_atom(&reader, "ok")) {
+    if (!transfer->has_created_epoch || !term_is(answer.term, "ok")) {
         return tell_refusal(pipeline, transfer, &answer);
     }
     pipeline->done++;

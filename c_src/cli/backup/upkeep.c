@@ -5,18 +5,12 @@
 #include "base/err.h"
 #include "cli/backup/cluster.h"
 #include "cli/job.h"
-#include "etf/writer.h"
 
 #include <inttypes.h>
 
-enum { KEEP_DEFAULT = 4, LIST_SIZE_MAX = 256 * 1024 * 1024 };
+enum { KEEP_DEFAULT = 4 };
 
 /* --- list ----------------------------------------------------------------- */
-
-static void put_text(struct buf *row, const char *key, const char *text)
-{
-    session_put_binary(row, key, bytes_of_string(text));
-}
 
 /* `backup` has only its names unless it is readable. */
 static void put_row(struct buf *rows, const struct backup_summary *backup,
@@ -26,25 +20,24 @@ static void put_row(struct buf *rows, const struct backup_summary *backup,
                          : backup->unreadable > 0  ? "partial"
                          : backup->stop_epoch != 0 ? "final"
                                                    : "complete";
+    struct term_map row = term_map_begin(term_cons(rows));
 
-    etf_put_list(rows, 1);
-    etf_put_map(rows, is_readable ? 12 : 4);
-    put_text(rows, "name", backup->name.text);
-    put_text(rows, "series", backup->series.text);
-    put_text(rows, "kind",
-             strcmp(backup->name.text, backup->series.text) == 0
-                 ? "full"
-                 : "incremental");
-    put_text(rows, "status", status);
+    pair_string(&row, "name", backup->name.text);
+    pair_string(&row, "series", backup->series.text);
+    pair_string(&row, "kind",
+                strcmp(backup->name.text, backup->series.text) == 0
+                    ? "full"
+                    : "incremental");
+    pair_string(&row, "status", status);
     if (is_readable) {
-        put_text(rows, "cluster", cluster_text(backup->cluster.id).text);
-        session_put_number(rows, "began_ms", backup->began_ms);
-        session_put_number(rows, "duration_ms", backup->duration_ms);
-        session_put_number(rows, "sandboxes", backup->sandboxes);
-        session_put_number(rows, "copies", backup->copies);
-        session_put_number(rows, "unreadable", backup->unreadable);
-        session_put_number(rows, "states_bytes", backup->states_size);
-        session_put_number(rows, "written_bytes", backup->written_size);
+        pair_string(&row, "cluster", cluster_text(backup->cluster.id).text);
+        pair_u64(&row, "began_ms", backup->began_ms);
+        pair_u64(&row, "duration_ms", backup->duration_ms);
+        pair_u64(&row, "sandboxes", backup->sandboxes);
+        pair_u64(&row, "copies", backup->copies);
+        pair_u64(&row, "unreadable", backup->unreadable);
+        pair_u64(&row, "states_bytes", backup->states_size);
+        pair_u64(&row, "written_bytes", backup->written_size);
     }
 }
 
@@ -54,48 +47,33 @@ static int list(struct backup_job *job)
     struct backup_summary backup = {.epoch = 0};
     const struct backup_name *before = NULL;
     uint64_t damaged = 0;
-    struct buf rows;
     int rv = backup_job_open(job, job->options->local.words[0], false);
 
-    buf_init(&rows, LIST_SIZE_MAX);
     for (; rv == 0 && repository_find_before(repository, before, &backup);
          before = &backup.name) {
         rv = repository_read_summary(repository, &backup);
-        put_row(&rows, &backup, rv == 0);
+        put_row(&job->rows, &backup, rv == 0);
         if (rv == ERR_CORRUPT) {
             backup_tell_error(job, "");
             damaged++;
             rv = 0;
         }
     }
-    etf_put_nil(&rows);
-    rv = rv != 0 ? rv : buf_error(&rows);
-    rv = rv != 0 ? rv : backup_print(job, buf_bytes(&rows));
-    buf_close(&rows);
+    rv = rv != 0 ? rv : backup_print_rows(job);
     return rv == 0 && damaged > 0
                ? backup_fail(job, ERR_CORRUPT,
                              "%" PRIu64 " backups can't be read", damaged)
                : rv;
 }
 
-int backup_list_run(const struct options *options)
-{
-    return backup_job_run(options, list);
-}
-
-static const struct ask_column columns[] = {
-    {.title = "NAME", .key = "name"},
-    {.title = "KIND", .key = "kind"},
-    {.title = "STATUS", .key = "status"},
-    {.title = "CLUSTER", .key = "cluster"},
-    {.title = "SANDBOXES", .key = "sandboxes"},
+static const struct column columns[] = {
+    {"NAME", "name", cell_value},           {"KIND", "kind", cell_value},
+    {"STATUS", "status", cell_value},       {"CLUSTER", "cluster", cell_value},
+    {"SANDBOXES", "sandboxes", cell_value}, {0},
 };
 
 const struct question backup_list_question = {
-    .name = "backups",
-    .is_slow = true,
-    .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0])};
+    .work = list, .name = "backups", .is_slow = true, .columns = columns};
 
 /* --- verify --------------------------------------------------------------- */
 
@@ -123,12 +101,12 @@ static int verify(struct backup_job *job)
     if (rv != 0) {
         return rv;
     }
-    backup_put_number(job, "backups", found.backups);
-    backup_put_number(job, "damaged", found.damaged);
-    backup_put_number(job, "partial", found.partial);
-    backup_put_number(job, "states", found.states);
-    backup_put_number(job, "bytes", found.size);
-    backup_put_number(job, "unfinished_objects", found.unfinished);
+    pair_u64(&job->result, "backups", found.backups);
+    pair_u64(&job->result, "damaged", found.damaged);
+    pair_u64(&job->result, "partial", found.partial);
+    pair_u64(&job->result, "states", found.states);
+    pair_u64(&job->result, "bytes", found.size);
+    pair_u64(&job->result, "unfinished_objects", found.unfinished);
     if (found.problems > 0) {
         return backup_fail(job, ERR_CORRUPT,
                            "the repository is damaged; `quorate backup create "
@@ -141,13 +119,8 @@ static int verify(struct backup_job *job)
                              job->repository.url);
 }
 
-int backup_verify_run(const struct options *options)
-{
-    return backup_job_run(options, verify);
-}
-
-const struct question backup_verify_question = {.name = "verification",
-                                                .is_slow = true};
+const struct question backup_verify_question = {
+    .work = verify, .name = "verification", .is_slow = true};
 
 /* --- prune ---------------------------------------------------------------- */
 
@@ -171,11 +144,11 @@ static int prune(struct backup_job *job)
         uint64_t retained =
             job->repository.storage->keeps_removed ? pruning.size : 0;
 
-        backup_put_number(job, "series_kept", pruning.series_kept);
-        backup_put_number(job, "backups_deleted", pruning.backups);
-        backup_put_number(job, "objects_deleted", pruning.objects);
-        backup_put_number(job, "bytes_deleted", pruning.size - retained);
-        backup_put_number(job, "bytes_retained", retained);
+        pair_u64(&job->result, "series_kept", pruning.series_kept);
+        pair_u64(&job->result, "backups_deleted", pruning.backups);
+        pair_u64(&job->result, "objects_deleted", pruning.objects);
+        pair_u64(&job->result, "bytes_deleted", pruning.size - retained);
+        pair_u64(&job->result, "bytes_retained", retained);
         if (retained > 0) {
             backup_tell(job, "warning: the bucket has versioning, so it keeps "
                              "the deleted objects until a lifecycle rule "
@@ -185,10 +158,5 @@ static int prune(struct backup_job *job)
     return rv;
 }
 
-int backup_prune_run(const struct options *options)
-{
-    return backup_job_run(options, prune);
-}
-
-const struct question backup_prune_question = {.name = "pruning",
-                                               .is_slow = true};
+const struct question backup_prune_question = {
+    .work = prune, .name = "pruning", .is_slow = true};

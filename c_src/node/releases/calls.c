@@ -5,6 +5,7 @@
 #include "api/deployment.h"
 #include "api/results.h"
 #include "base/err.h"
+#include "base/hex.h"
 #include "command/releases_record.h"
 #include "etf/build.h"
 #include "node/releases/internal.h"
@@ -104,9 +105,8 @@ static bool is_named(const struct release_id *release, struct bytes name)
 {
     char digest[2 * RELEASE_DIGEST_SIZE + 1];
 
-    for (size_t i = 0; i < RELEASE_DIGEST_SIZE; i++) {
-        (void)snprintf(digest + 2 * i, 3, "%02x", release->digest[i]);
-    }
+    hex_format(digest, sizeof(digest),
+               bytes_of(release->digest, RELEASE_DIGEST_SIZE));
     return name.size == 0 || bytes_is(name, release->vsn) ||
            (name.size >= DIGEST_PREFIX_MIN && name.size < sizeof(digest) &&
             memcmp(name.data, digest, name.size) == 0);

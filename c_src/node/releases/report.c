@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The answers of the module `deployment` (docs/reference/deployments.md). */
 #include "api/deployment.h"
+#include "base/hex.h"
 #include "etf/build.h"
 #include "node/releases/internal.h"
 
@@ -29,8 +30,9 @@ static void put_release(const struct node *node, const char *app,
     char digest[2 * DIGEST_SHOWN + 1] = "";
     struct term_map map;
 
-    for (size_t i = 0; release_is_complete(release) && i < DIGEST_SHOWN; i++) {
-        (void)snprintf(digest + 2 * i, 3, "%02x", release->digest[i]);
+    if (release_is_complete(release)) {
+        hex_format(digest, sizeof(digest),
+                   bytes_of(release->digest, DIGEST_SHOWN));
     }
     map = term_map_begin(result);
     pair_optional_string(&map, "vsn", release->vsn);

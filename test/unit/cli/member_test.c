@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate member`: what is asked, and what people are told. */
+#include "base/ascii.h"
 #include "base/buf.h"
 #include "cli/ask.h"
-#include "cli/member.h"
+#include "cli/refusal.h"
+#include "cli/render.h"
 #include "cli/tables.h"
 #include "etf/writer.h"
 #include "lib/test.h"
@@ -51,28 +53,27 @@ static void the_call_is_that_of_the_table(void **state)
 {
     static struct options options = {.command = OPTIONS_MEMBER_ADD,
                                      .timeout_ms = 1000};
-    struct buf call;
+    struct member_call call;
     struct buf want;
 
     (void)state;
-    buf_init(&call, TEXT_SIZE_MAX);
+    buf_init(&call.arguments, TEXT_SIZE_MAX);
     buf_init(&want, TEXT_SIZE_MAX);
     memcpy(options.subject.name, "m2@h", 5);
     memcpy(options.subject.address.text, "h:2", 4);
-    cli_command(OPTIONS_MEMBER_ADD)->question->put_call(&call, &options);
-    etf_put_tuple(&want, 3);
-    etf_put_atom(&want, "quorum_manager");
-    etf_put_atom(&want, "add_member");
-    etf_put_list(&want, 2);
+    call_of_question(&call, cli_command(OPTIONS_MEMBER_ADD)->question,
+                     &options);
+    assert_string_equal(call.module, "quorum_manager");
+    assert_string_equal(call.function, "add_member");
+    assert_int_equal(call.arity, 2);
     etf_put_string_binary(&want, "m2@h");
     etf_put_map(&want, 2);
     etf_put_atom(&want, "timeout");
     etf_put_u64(&want, 900);
     etf_put_atom(&want, "address");
     etf_put_string_binary(&want, "h:2");
-    etf_put_nil(&want);
-    assert_bytes(buf_bytes(&call), want.data, want.size);
-    buf_close(&call);
+    assert_bytes(buf_bytes(&call.arguments), want.data, want.size);
+    buf_close(&call.arguments);
     buf_close(&want);
 }
 
@@ -82,8 +83,8 @@ static void assert_rendered(const struct buf *term, enum options_output output,
     struct buf text;
 
     buf_init(&text, TEXT_SIZE_MAX);
-    assert_ok(cli_command(OPTIONS_MEMBER_ADD)
-                  ->question->render(&text, output, buf_bytes(term)));
+    assert_ok(render(&text, cli_command(OPTIONS_MEMBER_ADD)->question, output,
+                     buf_bytes(term)));
     assert_bytes(buf_bytes(&text), expected, strlen(expected));
     buf_close(&text);
 }
@@ -115,11 +116,24 @@ static void voters_and_leader_are_printed(void **state)
                     "{\"schema\":\"quorate.member/1\",\"leader\":\"m2@h\"}\n");
     buf_clear(&term);
     etf_put_atom(&term, "ok");
-    assert_err(cli_command(OPTIONS_MEMBER_ADD)
-                   ->question->render(&text, OPTIONS_TABLE, buf_bytes(&term)),
+    assert_err(render(&text, cli_command(OPTIONS_MEMBER_ADD)->question,
+                      OPTIONS_TABLE, buf_bytes(&term)),
                ERR_MALFORMED);
     buf_close(&term);
     buf_close(&text);
+}
+
+/* Returns what follows the answer in the message. */
+static const char *member_advice(struct bytes answer, enum cli_exit *ret_code)
+{
+    static char line[TEXT_SIZE_MAX];
+    struct buf text;
+
+    buf_init(&text, sizeof(line));
+    *ret_code = refusal_put(&text, "m1@h", NULL, answer);
+    ascii_copy(line, sizeof(line), buf_bytes(&text));
+    buf_close(&text);
+    return line + strcspn(line, ";") + strlen("; ");
 }
 
 /* {undef, {Module, Function, Arity}} */

@@ -37,11 +37,7 @@ static void assert_after(const struct pages *pages, const char *expected)
 
     buf_init(&call, TERM_SIZE_MAX);
     buf_init(&awaited, TERM_SIZE_MAX);
-    pages_put_call(pages, &call);
-    etf_put_tuple(&awaited, 3);
-    etf_put_atom(&awaited, "quorate");
-    etf_put_atom(&awaited, "sandboxes");
-    etf_put_list(&awaited, 1);
+    pages_put_options(pages, &call);
     etf_put_map(&awaited, expected[0] == '\0' ? 1 : 2);
     etf_put_atom(&awaited, "limit");
     etf_put_u64(&awaited, API_LIMIT_MAX);
@@ -49,7 +45,6 @@ static void assert_after(const struct pages *pages, const char *expected)
         etf_put_atom(&awaited, "after");
         etf_put_string_binary(&awaited, expected);
     }
-    etf_put_nil(&awaited);
     assert_bytes(buf_bytes(&call), awaited.data, awaited.size);
     buf_close(&call);
     buf_close(&awaited);
