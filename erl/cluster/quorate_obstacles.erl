@@ -26,9 +26,7 @@ data_dir(Dir) ->
 %% @doc Says why a program exits with 127. It is run again, for the message of the loader.
 -spec program(file:filename_all()) -> unicode:chardata().
 program(Program) ->
-    Port = open_port({spawn_executable, Program},
-                     [binary, exit_status, stderr_to_stdout, in, hide, {args, ["--version"]}]),
-    Output = output(Port, <<>>),
+    {_, Output} = quorate_program:run(Program, ["--version"], ?OUTPUT_MS),
     case re:run(Output, "\\b(lib[a-z]+)\\.so[.0-9]*", [{capture, all, list}]) of
         {match, [File, Name]} ->
             ["needs the library ", File, "; install it", packages(Name), " (exit code 127)"];
@@ -52,16 +50,6 @@ writable(Path) ->
             writable(filename:dirname(Path));
         {error, Reason} -> {error, Path, file:format_error(Reason)}
     end.
-
-output(Port, Output) when byte_size(Output) < ?OUTPUT_SIZE_MAX ->
-    receive
-        {Port, {data, More}} -> output(Port, <<Output/binary, More/binary>>);
-        {Port, {exit_status, _}} -> Output
-    after ?OUTPUT_MS ->
-        Output
-    end;
-output(_, Output) ->
-    Output.
 
 packages("libuv") -> packages("libuv1", "libuv", "libuv");
 packages("liblmdb") -> packages("liblmdb0", "lmdb-libs", "lmdb");

@@ -268,21 +268,14 @@ bubblewrap(Keeper, Settings) ->
 probe(false, _) ->
     {error, "bwrap is not on the PATH"};
 probe(Program, Keeper) ->
-    Port = open_port({spawn_executable, Program},
-                     [{args, ["--unshare-all", "--die-with-parent", "--ro-bind", "/", "/", Keeper,
-                              "--help"]}, exit_status, stderr_to_stdout, binary]),
-    await_probe(Port, Program, <<>>).
-
-await_probe(Port, Program, Output) ->
-    receive
-        {Port, {data, More}} ->
-            await_probe(Port, Program, <<Output/binary, More/binary>>);
-        {Port, {exit_status, 0}} ->
+    Args = ["--unshare-all", "--die-with-parent", "--ro-bind", "/", "/", Keeper, "--help"],
+    case quorate_program:run(Program, Args, ?PROBE_MS) of
+        {0, _} ->
             {ok, Program};
-        {Port, {exit_status, _}} ->
+        {timeout, _} ->
+            cannot("~ts doesn't exit", [Program]);
+        {_, Output} ->
             Why = ["it fails here: ", string:trim(quorate_untrusted:text(Output, 300))],
             logger:notice("quorate: isolated sandboxes run without bubblewrap, since ~ts", [Why]),
             {error, Why}
-    after ?PROBE_MS ->
-        cannot("~ts doesn't exit", [Program])
     end.

@@ -32,16 +32,15 @@ of_node() ->
 -spec of_member({file:filename_all(), [file:filename_all()]}) ->
           {ok, [file:filename_all()]} | error.
 of_member({Program, ["start" | Options]}) ->
-    Port = open_port({spawn_executable, Program},
-                     [binary, exit_status, stderr_to_stdout, in, hide,
-                      {args, ["settings", "--output", "json" | Options]}]),
+    {Status, Output} = quorate_program:run(Program, ["settings", "--output", "json" | Options],
+                                           ?OUTPUT_MS),
     Row = "{\"name\":\"(\\w+)\",\"value\":\"((?:[^\"\\\\]|\\\\.)*)\"",
-    case re:run(output(Port, <<>>), Row, [global, {capture, all_but_first, binary}]) of
-        {match, Rows} ->
+    case re:run(Output, Row, [global, {capture, all_but_first, binary}]) of
+        {match, Rows} when Status =:= 0; Status =:= 78 ->
             {ok, [File || {"--config", File} <- lists:zip(["start" | Options], Options ++ [""])]
                  ++ [Path || [Name, Value] <- Rows,
                              Path <- paths(binary_to_list(Name), unescape(Value))]};
-        nomatch ->
+        _ ->
             error
     end.
 
@@ -73,11 +72,3 @@ unescape(<<>>) ->
     <<>>.
 
 %% Exit code 78 follows the whole list, if a file is unusable at the moment.
-output(Port, Output) ->
-    receive
-        {Port, {data, More}} -> output(Port, <<Output/binary, More/binary>>);
-        {Port, {exit_status, Status}} when Status =:= 0; Status =:= 78 -> Output;
-        {Port, {exit_status, _}} -> <<>>
-    after ?OUTPUT_MS ->
-        <<>>
-    end.

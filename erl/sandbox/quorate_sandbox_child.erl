@@ -1,0 +1,287 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Starts and restarts the child of a {@link quorate_sandbox}, and applies its options.
+%% {@link quorate_checkpoint_scheduler} takes its checkpoints.
+-module(quorate_sandbox_child).
+
+-include("quorate_sandbox.hrl").
+
+-export([read/2, start/4, over_budget/3, failed/2, ended/2, finish/2, restart/1, changed/2,
+         note_unsaved/1, running/1, request_checkpoint/2, checkpoint_step/2, stale/1,
+         without_saver/1, complain/2]).
+
+-define(RECOVER_MAX_MS, 128000).
+-define(RECOVER_RETRY_MS, 500).
+%% The period for the limit on restarts by a budget, which are seconds apart at least.
+-define(BUDGET_RESTARTS_MS, 60000).
+
+%% Starts and restarts
+
+-spec read(quorate_sandbox:order(), #state{}) -> {term(), map(), term(), term()}.
+read(#{spec := Spec, options := Bytes} = Order, #state{id = Id, epoch = Epoch}) ->
+    Options = quorate_etf:decode(Bytes),
+    ok = quorate_deployment_table:grant(Id, Options, maps:get(deployment, Order, none)),
+    {quorate_etf:decode(Spec), Options, quorate_start_state:open(Id, Epoch, Options, Order),
+     maps:get(restore, Order, none)}.
+
+-spec start(term(), map(), {term(), term()}, #state{}) -> result().
+start(Spec, Options, From, State) ->
+    start(quorate_spec:parse(Spec), quorate_spec:checkpoint(Options),
+          quorate_spec:restarts(Options), From, State#state{options = Options}).
+
+start({ok, Child}, {ok, Checkpoint}, {ok, Limit}, From, State) ->
+    start_from(From, configure(Checkpoint, State#state{child = Child, limit = Limit}));
+start(Child, Checkpoint, Limit, _, State) ->
+    [Reason | _] = [Reason || {error, Reason} <- [Child, Checkpoint, Limit]],
+    {stop, {shutdown, {failed, Reason}}, State}.
+
+start_from({none, Recovered}, State) ->
+    start_child(Recovered, State);
+start_from({{Copy, How}, Start}, State) ->
+    #state{id = Id, epoch = Epoch, options = Options} = State,
+    {Value, _} = Recovered = quorate_start_state:value(Start),
+    Beginning = maps:merge(maps:from_list([Start || element(1, Start) =:= chain]),
+                           #{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
+                             recovered => Recovered}),
+    case quorate_conflict:begin_with(Beginning, Value) of
+        {ok, Begun} -> start_child(Begun, State);
+        {error, Reason} -> {stop, {shutdown, {failed, {restore, Reason}}}, State}
+    end.
+
+start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Child} = State) ->
+    try quorate_start_state:hand_out({Id, Epoch}, Options, Child, Start) of
+        Context -> call_start(Context, State)
+    catch
+        error:badarg -> failed(unreadable, State)
+    end.
+
+call_start(_, #state{child = #{needs_isolation := true}, options = Options} = State)
+  when not is_map_key(isolation, Options) ->
+    failed(not_isolated, State);
+call_start(#{version := Version} = Context, #state{child = Child, options = Options} = State) ->
+    {M, F, Args} = case Options of
+                       #{isolation := _} -> {quorate_isolated, start_link, [Child, Options]};
+                       #{} -> map_get(start, Child)
+                   end,
+    Since = quorate_telemetry:now(),
+    ok = watch_budget(starting, State),
+    try apply(M, F, Args ++ [Context]) of
+        {ok, Pid} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
+        {ok, Pid, _} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
+        {error, Reason} -> failed(Reason, State);
+        ignore -> failed(ignore, State);
+        Other -> failed({bad_return, Other}, State)
+    catch
+        exit:Reason -> failed(Reason, State);
+        Class:Reason:Stack -> failed({Class, Reason, Stack}, State)
+    end.
+
+%% Usually linked already; linking again changes nothing.
+started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
+    true = link(Pid),
+    ok = quorate_origin:pass_on(Id, Pid),
+    Child = quorate_spec:adapt(State#state.child, Pid),
+    Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
+    State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
+    Agent ! {sandbox, self(), {started, Pid}},
+    ok = quorate_start_state:started(Id, State#state.options, Pid),
+    ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
+    {noreply, watch(State1), hibernate}.
+
+%% The members have checked the option.
+watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
+    _ = is_pid(Pid) andalso watch_budget(Pid, State),
+    ok = quorate_server_table:put_options(Id, State#state.child, Options),
+    After = maps:get(sleep_after, Options, infinity),
+    put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
+
+put_watch(Watch, Checkpoints, State) ->
+    State#state{idleness = Watch,
+                checkpoints = quorate_checkpoint_scheduler:follow(Watch, Checkpoints)}.
+
+watch_budget(Child, #state{id = Id, leader = Leader, options = Options}) ->
+    quorate_budget:watch({Id, Leader}, Options, Child).
+
+%% Another worker would be no help, so a sandbox that restarts too often is halted.
+-spec over_budget(atom(), term(), #state{}) -> result().
+over_budget(Action, Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
+    Now = quorate_deadline:now_ms(),
+    Recent = [At || At <- State#state.overruns, Now - At < max(Period, ?BUDGET_RESTARTS_MS)],
+    case Action =:= restart andalso Restart =/= temporary andalso length(Recent) < Max of
+        true ->
+            ok = quorate_telemetry:crashed(State#state.id, State#state.epoch, Reason, restart),
+            restart(State#state{pid = undefined, overruns = [Now | Recent]});
+        false ->
+            failed({quorate_halt, Reason}, State)
+    end.
+
+-spec failed(term(), #state{}) -> result().
+failed({shutdown, {quorate_halt, _} = Reason}, State) ->
+    failed(Reason, State);
+failed(Reason, State) ->
+    receive
+        {over_budget, starting, _, Why} -> finish({failed, {quorate_halt, Why}}, State)
+    after 0 ->
+        finish({failed, Reason}, State)
+    end.
+
+%% A server that has no state any more (quorate_server.hrl).
+-spec ended(term(), #state{}) -> result().
+ended({shutdown, quorate_delete} = Reason, State) ->
+    finish({stopped, Reason}, State);
+ended({shutdown, {quorate_halt, _}} = Reason, State) ->
+    failed(Reason, State);
+ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
+    #state{id = Id, epoch = Epoch} = State,
+    Now = quorate_deadline:now_ms(),
+    Recent = [At || At <- State#state.restarts, Now - At < Period],
+    Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
+    ok = quorate_deployment_table:count(Id, case Restarts of true -> crashes; false -> exits end),
+    Kind = case State#state.options of #{isolation := _} -> isolated; #{} -> plain end,
+    Next = quorate_crash_loop:crashed(Now, Kind, {Max, Period}, State#state.loop),
+    case {Restarts, length(Recent) < Max andalso Next} of
+        {false, _} ->
+            ok = log_deletion(Reason, State),
+            finish({stopped, final(Restart, Reason)}, State);
+        {true, {restart, Loop}} ->
+            ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),
+            restart(State#state{restarts = [Now | Recent], loop = Loop});
+        {true, _} ->
+            ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
+            failed(Reason, State)
+    end.
+
+%% Sandboxes that are handed over send `shutdown' to all processes that are linked to them.
+during_stop(Restart) ->
+    case Restart =:= transient andalso quorate_leaving:is_announced() of
+        true -> unless_stopped;
+        false -> Restart
+    end.
+
+log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart}}) ->
+    logger:notice("quorate: sandbox ~ts, epoch ~b, is deleted with its state: its child exited "
+                  "with reason ~0tP, and has restart => ~ts", [Id, Epoch, Reason, 30, Restart]).
+
+%% The agent waits for processes that have not ended after this.
+-spec finish(quorate_sandbox:ending(), #state{}) -> result().
+finish(End, State) ->
+    case sweep(State) of
+        ok -> {stop, {shutdown, End}, State};
+        left -> {stop, {shutdown, {left, End}}, State}
+    end.
+
+%% Kills the processes that an ended child was not linked with.
+sweep(#state{id = Id, epoch = Epoch, leader = Leader, last = Last}) ->
+    ok = quorate_start_state:close(Id, Epoch),
+    quorate_cleanup:sweep(Leader, Last).
+
+%% A temporary child is never restarted after its end, so a failure counts as a shutdown.
+final(temporary, normal) -> normal;
+final(temporary, Reason) -> {shutdown, Reason};
+final(_, Reason) -> Reason.
+
+%% Restarts the child once the last process of the previous one has ended, so that there are
+%% never two.
+-spec restart(#state{}) -> result().
+restart(State) ->
+    State1 = note_unsaved(without_saver(State)),
+    case sweep(State1) of
+        ok ->
+            recover(State1);
+        left ->
+            _ = erlang:send_after(?RECOVER_RETRY_MS, self(), restart),
+            {noreply, complain({restart, processes_left}, State1)}
+    end.
+
+recover(#state{id = Id, epoch = Epoch, options = Options, recover_ms = Ms} = State) ->
+    case quorate_start_state:recover(Id, Epoch, Options, Ms) of
+        {ok, Start} ->
+            start_child(Start, State#state{recover_ms = ?RECOVER_MS});
+        {error, Reason} ->
+            _ = erlang:send_after(?RECOVER_RETRY_MS, self(), restart),
+            {noreply, complain({recovery, Reason}, State#state{recover_ms = longer(Reason, Ms)})}
+    end.
+
+longer(timeout, Ms) -> min(2 * Ms, ?RECOVER_MAX_MS);
+longer(_, _) -> ?RECOVER_MS.
+
+%% Options and checkpoints
+
+%% Options that can't be read leave the earlier ones in force; the next start fails with them.
+-spec changed(map(), #state{}) -> #state{}.
+changed(Options, State) ->
+    case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options)} of
+        {{ok, Checkpoint}, {ok, Limit}} ->
+            ok = quorate_start_state:changed(State#state.id, State#state.epoch, Options,
+                                         State#state.pid),
+            _ = [Pid ! {quorate_isolated, {options, Options}}
+                 || is_map_key(isolation, Options), Pid <- [State#state.pid], is_pid(Pid)],
+            configure(Checkpoint, watch(State#state{options = Options, limit = Limit}));
+        {Checkpoint, Limit} ->
+            complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
+    end.
+
+configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) ->
+    Checkpoint = case {Given, Options} of
+                     {#{}, #{isolation := _}} -> Given#{callback := {quorate_isolated, take}};
+                     _ -> Given
+                 end,
+    note_unsaved(State#state{checkpoints = quorate_checkpoint_scheduler:configure(Checkpoint,
+                                                                                  Checkpoints)}).
+
+%% The agent reports a sandbox that is handed over while this is set.
+-spec note_unsaved(#state{}) -> #state{}.
+note_unsaved(#state{id = Id, checkpoints = Checkpoints} = State) ->
+    ok = quorate_node_table:put_unsaved(
+           Id, is_pid(running(State))
+               andalso quorate_checkpoint_scheduler:is_automatic(Checkpoints)),
+    State.
+
+%% The child, if a checkpoint can be taken of it now.
+-spec running(#state{}) -> pid() | undefined.
+running(#state{held = none, pid = Pid}) -> Pid;
+running(_) -> undefined.
+
+-spec request_checkpoint({gen_server:from(), integer()}, #state{}) -> result().
+request_checkpoint(Caller, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
+    checkpoint_step(quorate_checkpoint_scheduler:request(Caller, running(State), Watch,
+                                                         Checkpoints), State).
+
+-spec checkpoint_step({ok | stale, quorate_idleness:watch(),
+                       quorate_checkpoint_scheduler:checkpoints()}, #state{}) -> result().
+checkpoint_step({ok, Watch, Checkpoints}, State) ->
+    {noreply, put_watch(Watch, Checkpoints, State), hibernate};
+checkpoint_step({stale, Watch, Checkpoints}, State) ->
+    stale(put_watch(Watch, Checkpoints, State)).
+
+-spec stale(#state{}) -> result().
+stale(#state{mode = available, agent = Agent} = State) ->
+    Agent ! {sandbox, self(), stale},
+    {noreply, State};
+stale(#state{pid = undefined} = State) ->
+    {noreply, State};
+stale(State) ->
+    finish({stopped, stale_epoch}, State).
+
+-spec without_saver(#state{}) -> #state{}.
+without_saver(#state{idleness = Watch, checkpoints = Checkpoints} = State) ->
+    {Watch1, Checkpoints1} = quorate_checkpoint_scheduler:cancel(Watch, Checkpoints),
+    put_watch(quorate_idleness:unpark(Watch1), Checkpoints1, State).
+
+%% Logs a complaint only when it changes.
+-spec complain({atom(), term()}, #state{}) -> #state{}.
+complain(Complaint, #state{complaint = Complaint} = State) ->
+    State;
+complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
+    logger:warning("quorate: sandbox ~ts, epoch ~b: ~ts: ~0tP",
+                   [Id, Epoch, explain(What), Reason, 30]),
+    State#state{complaint = Complaint}.
+
+explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
+explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
+explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
+explain(hold) -> "no final checkpoint, although its node or the majority is about to stop";
+explain(allow_move) -> "not moved, because its allow_move callback failed";
+explain(options) -> "keeps its options, because the new options are invalid";
+explain(recovery) -> "its restart waits until its state can be read";
+explain(restart) -> "its restart waits until the processes of the crashed child have exited".

@@ -1,0 +1,149 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Stops or suspends the child of a {@link quorate_sandbox}: for a handover, a move, a sleep, a
+%% new policy, or because it is a duplicate. {@link quorate_handover} prepares a graceful stop.
+-module(quorate_sandbox_stop).
+
+-include("quorate_sandbox.hrl").
+
+-export([stop_gracefully/4, move_now/3, stop_settled/3, save_and_hold/4, release/1, stay/2,
+         give_up/3, isolate/2, stop_child/1]).
+
+-import(quorate_sandbox_child, [finish/2, restart/1, changed/2, note_unsaved/1, stale/1,
+                                without_saver/1, complain/2]).
+
+%% Limits the shutdown time of a specification, because a caller waits for the stop.
+-define(SHUTDOWN_MAX_MS, 30000).
+
+%% Graceful stops
+
+%% From now on callers of this node wait for the next owner.
+-spec stop_gracefully(leave | quiesced, integer(), atom(), #state{}) -> result().
+stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    State1 = without_saver(State),
+    case settle(Purpose, Until, State1) of
+        {ok, Freeze} ->
+            stop_settled(Freeze, End, State1);
+        {error, Reason} ->
+            State2 = complain({not_settled, Reason}, State1),
+            _ = End =:= rollback orelse stop_child(State2), % a hung release is killed
+            finish({stopped, End}, State2)
+    end.
+
+-spec move_now(move | sleep, atom(), #state{}) -> result().
+move_now(Purpose, End, #state{id = Id, leader = Leader} = State) ->
+    _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id),
+    ok = quorate_node_table:delete_child(Id, Leader),
+    State1 = without_saver(State),
+    case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of
+        {ok, Freeze} ->
+            stop_settled(Freeze, End, State1);
+        {error, {stale_epoch, _}} ->
+            {noreply, _} = stay(not_saved, State1),
+            stale(State1);
+        {error, Reason} ->
+            stay(not_saved, complain({Purpose, Reason}, State1))
+    end.
+
+settle(_, _, #state{pid = undefined}) ->
+    {ok, quorate_freeze:new()};
+settle(Purpose, Until, #state{id = Id, pid = Pid, checkpoints = Checkpoints}) ->
+    quorate_handover:settle(Pid, #{id => Id, purpose => Purpose, until => Until,
+                                   checkpoints => Checkpoints}).
+
+-spec stop_settled(quorate_freeze:freeze(), atom(), #state{}) -> result().
+stop_settled(Freeze, End, #state{id = Id} = State) ->
+    ok = quorate_node_table:put_unsaved(Id, false),
+    ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
+    ok = stop_child(Freeze, State),
+    finish({stopped, End}, State).
+
+-spec save_and_hold(pid(), leave | quiesced, integer(), #state{}) -> {boolean(), #state{}}.
+save_and_hold(Holder, Purpose, Until, #state{mode = Mode, checkpoints = Checkpoints} = State) ->
+    case quorate_checkpoint_scheduler:is_automatic(Checkpoints)
+        andalso settle(Purpose, Until, State) of
+        false ->
+            {true, State};
+        {ok, Freeze} when Mode =:= strong ->
+            Ref = erlang:monitor(process, Holder, [{tag, released}]),
+            {true, State#state{held = {Freeze, Ref}}};
+        {ok, Freeze} ->
+            ok = quorate_freeze:thaw(Freeze),
+            {true, State};
+        {error, Reason} ->
+            {false, complain({hold, Reason}, State)}
+    end.
+
+-spec release(#state{}) -> #state{}.
+release(#state{held = none} = State) ->
+    State;
+release(#state{held = {Freeze, Ref}} = State) ->
+    true = erlang:demonitor(Ref),
+    State1 = note_unsaved(State#state{held = none}),
+    ok = quorate_freeze:thaw(Freeze),
+    State1.
+
+-spec stay(atom(), #state{}) -> result().
+stay(Why, #state{agent = Agent} = State) ->
+    Agent ! {sandbox, self(), {stays, Why}},
+    {noreply, State}.
+
+%% Giving up
+
+-spec give_up(quorate:epoch(), quorate_sandbox_table:mode(), #state{}) -> result().
+give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
+    Given = quorate_checkpoint_scheduler:take(State#state.pid, State#state.checkpoints),
+    Finished = finish({stopped, not_owner}, State),
+    {group_leader, Leader} = process_info(Agent, group_leader),
+    ok = quorate_conflict:surrender(
+           maps:merge(#{id => Id, epoch => Epoch, owner_epoch => OwnerEpoch,
+                        origin => quorate_deployment_table:origin(Id),
+                        policy => policy(OwnerMode, State)}, Given), Leader),
+    Finished.
+
+%% The options of a provisional sandbox don't decide about a strong owner: the two have the
+%% same id, but need not be the same sandbox.
+policy(strong, #state{epoch = 0}) -> registered;
+policy(_, #state{options = Options}) -> quorate_conflict:policy(Options).
+
+%% A new isolation policy
+
+%% Restarts the child under a new policy, which applies even if other options are invalid.
+-spec isolate(map(), #state{}) -> result().
+isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Leader} = Before) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    Running = without_saver(release(Before)),
+    Stopped = case settle(leave, quorate_deadline:in(?MOVE_MS), Running) of
+                  {ok, Freeze} ->
+                      ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
+                      ok = stop_child(Freeze, Running),
+                      Running;
+                  {error, Reason} ->
+                      ok = stop_child(Running),
+                      complain({not_settled, Reason}, Running)
+              end,
+    State = changed(Options, Stopped#state{pid = undefined,
+                                           options = (Before#state.options)#{isolation => Policy}}),
+    case Pid of
+        undefined -> {noreply, State}; % a restart is under way
+        _ -> restart(State)
+    end.
+
+%% The exit of the child
+
+-spec stop_child(#state{}) -> ok.
+stop_child(State) ->
+    stop_child(quorate_freeze:new(), State).
+
+%% Without automatic checkpoints nothing is lost if the servers keep running while they terminate.
+stop_child(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoints = Checkpoints})
+  when is_pid(Pid), Shutdown =/= brutal_kill ->
+    true = exit(Pid, shutdown),
+    Held = case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
+               true -> Freeze;
+               false -> ok = quorate_freeze:thaw(Freeze), quorate_freeze:new()
+           end,
+    quorate_handover:await_exit(Pid, Held, quorate_deadline:in(min(Shutdown, ?SHUTDOWN_MAX_MS)));
+stop_child(_, _) ->
+    ok.
