@@ -4,7 +4,6 @@
 #include "base/fields.h"
 #include "base/mem.h"
 #include "io/sys.h"
-#include "settings/text.h"
 #include "settings/value.h"
 
 #include <inttypes.h>

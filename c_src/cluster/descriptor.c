@@ -3,7 +3,6 @@
  * descriptor has only one form. */
 #include "cluster/descriptor.h"
 
-#include "base/ensure.h"
 #include "base/err.h"
 
 #include <inttypes.h>

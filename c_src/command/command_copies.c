@@ -13,7 +13,6 @@
 #include "command/backup_record.h"
 #include "etf/term.h"
 #include "registry/conflict_copies.h"
-#include "registry/tables.h"
 
 enum { REVERT_AGE_MAX_S = 24 * 3600 }; /* far above the timeout of any call */
 

@@ -8,11 +8,9 @@
  * late or repeated changes nothing. An adoption counts as a restore: nothing is
  * created or placed until it ends. */
 #include "base/ascii.h"
-#include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
-#include "registry/tables.h"
 
 static void bind(struct apply *apply)
 {

@@ -15,7 +15,6 @@
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/replica_sets.h"
-#include "registry/tables.h"
 
 /* --- The target -------------------------------------------------------------
  */

@@ -4,7 +4,6 @@
 #include "command/command_snapshot.h"
 
 #include "base/ensure.h"
-#include "base/err.h"
 #include "command/cluster_tables.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
@@ -85,7 +84,7 @@ static void put_header(struct command_snapshot *snapshot)
     buf_put_u32(bytes, snapshot->version);
     buf_put_u64(bytes, machine->applied_index);
     buf_put_u64(bytes, machine->burnt_index);
-    buf_put_u64(bytes, registry->ring_order_last);
+    buf_put_u64(bytes, registry->list_order_last);
     buf_put_u64(bytes, registry->copy_number_last);
     buf_put_u64(bytes, machine->directory.index);
     buf_put_u32(bytes, machine->directory.count);
@@ -204,7 +203,7 @@ static void put_sandbox(struct command_snapshot *snapshot,
     put_worker_number(bytes, sandbox->worker);
     buf_put_u64(bytes, sandbox->created_epoch);
     buf_put_u64(bytes, sandbox->epoch);
-    buf_put_u64(bytes, sandbox->ring_order);
+    buf_put_u64(bytes, sandbox->list_order);
     buf_put_u32(bytes, sandbox->need.cpu);
     buf_put_u32(bytes, sandbox->need.memory);
     buf_put_u8(bytes, (uint8_t)sandbox->status);
@@ -241,7 +240,7 @@ static void put_name(struct command_snapshot *snapshot,
     buf_put_block(bytes, name->meta);
     put_worker_number(bytes, name->worker);
     buf_put_u64(bytes, name->epoch);
-    buf_put_u64(bytes, name->ring_order);
+    buf_put_u64(bytes, name->list_order);
     close_record(snapshot, start);
 }
 

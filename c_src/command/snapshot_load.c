@@ -12,8 +12,8 @@
 #include "command/snapshot_load_replicas.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
+#include "registry/lists.h"
 #include "registry/relocations.h"
-#include "registry/rings.h"
 #include "registry/tables.h"
 
 /* Returns the greatest epoch that the snapshot may have. */
@@ -45,7 +45,7 @@ static int load_header(struct snapshot_load *load, struct fields *fields)
     }
     machine->applied_index = take_u64(fields);
     machine->burnt_index = take_u64(fields);
-    machine->registry.ring_order_last = take_u64(fields);
+    machine->registry.list_order_last = take_u64(fields);
     machine->registry.copy_number_last = take_u64(fields);
     machine->directory.index = take_u64(fields);
     load->member_total = take_u32(fields);
@@ -240,7 +240,7 @@ static bool sandbox_is_valid(const struct snapshot_load *load,
            (sandbox->worker != NULL) ==
                registry_status_has_owner(sandbox->status) &&
            (sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING) &&
-           (sandbox->ring_order == 0) ==
+           (sandbox->list_order == 0) ==
                registry_status_is_idle(sandbox->status) &&
            !(sandbox->is_restoring &&
              registry_status_is_idle(sandbox->status)) &&
@@ -296,7 +296,7 @@ static int load_sandbox(struct snapshot_load *load, struct fields *fields)
     values.worker = take_owner(load, fields);
     values.created_epoch = take_u64(fields);
     values.epoch = take_u64(fields);
-    values.ring_order = take_u64(fields);
+    values.list_order = take_u64(fields);
     values.need.cpu = take_u32(fields);
     values.need.memory = take_u32(fields);
     values.status = (enum sandbox_status)take_u8(fields);
@@ -353,9 +353,9 @@ static int load_name(struct snapshot_load *load, struct fields *fields)
     values.meta = take_block(fields, 0, REGISTRY_META_SIZE_MAX);
     values.worker = take_owner(load, fields);
     values.epoch = take_u64(fields);
-    values.ring_order = take_u64(fields);
+    values.list_order = take_u64(fields);
     if (!fields_end(fields) || values.worker == NULL || values.epoch == 0 ||
-        values.epoch > last_epoch(load) || values.ring_order == 0) {
+        values.epoch > last_epoch(load) || values.list_order == 0) {
         return ERR_MALFORMED;
     }
     return registry_restore_name(&load->machine->registry, &values);
@@ -514,7 +514,7 @@ int snapshot_load_finish(struct snapshot_load *load)
     if (!load->is_whole || load->record.size > 0) {
         return ERR_TRUNCATED;
     }
-    return registry_join_rings(&load->machine->registry);
+    return registry_join_lists(&load->machine->registry);
 }
 
 void snapshot_load_close(struct snapshot_load *load)

@@ -22,7 +22,7 @@ enum {
 };
 
 enum snapshot_record {
-    /* version:32; applied_index, burnt_index, ring_order_last, copy_number_last
+    /* version:32; applied_index, burnt_index, list_order_last, copy_number_last
      * and the directory's index, 64 bits each; the numbers of members, workers,
      * sandboxes, names and copies, 32 bits each. */
     SNAPSHOT_HEADER = 1,
@@ -34,13 +34,13 @@ enum snapshot_record {
      * labels */
     SNAPSHOT_WORKER = 3,
     /* id spec options pid reason worker:32 created_epoch:64 epoch:64
-     * ring_order:64 need.cpu:32 need.memory:32 status:8 failures:8 priority:8
+     * list_order:64 need.cpu:32 need.memory:32 status:8 failures:8 priority:8
      * replica_count:8, then as many ids of 64 bits; is_restoring:8
      * | enum snapshot_past:8
      * || replica set:64 next_count:8, and if that isn't 0 next:64 and as many
      * ids of 64 bits; is_moving:8 target:32, a worker */
     SNAPSHOT_SANDBOX = 4,
-    /* name pid meta worker:32 epoch:64 ring_order:64 */
+    /* name pid meta worker:32 epoch:64 list_order:64 */
     SNAPSHOT_NAME = 5,
     /* number of records before it: 64 bits */
     SNAPSHOT_END = 6,

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Answers calls. Each kind of caller expects its own form. */
 #include "base/ensure.h"
-#include "base/err.h"
 #include "base/mem.h"
 #include "dist/exits.h"
 #include "dist/flags.h"

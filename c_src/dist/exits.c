@@ -3,7 +3,6 @@
  * end another process becomes an event. */
 #include "dist/exits.h"
 
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "dist/frame.h"

@@ -4,14 +4,12 @@
 #include "dist/inbox.h"
 
 #include "base/ensure.h"
-#include "base/err.h"
 #include "dist/control_scan.h"
 #include "dist/delivery.h"
 #include "dist/exits.h"
 #include "dist/message.h"
 #include "dist/relations.h"
 #include "dist/signal.h"
-#include "etf/reader.h"
 
 void inbox_init(struct inbox *inbox, struct bytes node, uint32_t creation)
 {

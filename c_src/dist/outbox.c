@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Sends messages, links, monitors, exit signals and calls of this member, all
  * as process 1. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "dist/control.h"
 #include "dist/flags.h"
@@ -9,7 +8,6 @@
 #include "dist/inbox.h"
 #include "dist/relations.h"
 #include "dist/signal.h"
-#include "etf/reader.h"
 #include "etf/writer.h"
 
 /* The monitored name of pings. No node registers it, and a reader of a trace

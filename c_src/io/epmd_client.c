@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A connection to epmd for one request and its answer. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "dist/epmd.h"

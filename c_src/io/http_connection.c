@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * One HTTP client. It has at most one request and one answer in memory, since
  * nothing is read while an answer is written. The body is not copied. */
-#include "base/ensure.h"
-#include "base/err.h"
 #include "base/mem.h"
 #include "io/http_internal.h"
 #include "io/tls_link.h"

@@ -7,7 +7,6 @@
  * share of a turn, a peer is not read until the next turn, and the others get
  * theirs. */
 #include "base/ensure.h"
-#include "base/err.h"
 #include "io/peers_internal.h"
 
 static bool has_long_frame(const struct peer *peer)

@@ -3,7 +3,6 @@
  * itself and not for a number that another one may get. The start time is
  * compared after the pidfd was opened: if it is right then, the pidfd is that
  * of the right process. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/loop_internal.h"

@@ -120,7 +120,7 @@ static bool report_violation(enum violation kind, const char *object,
     int size = snprintf((char *)body + 4, sizeof(body) - 4, "%s%c%s",
                         kinds[kind], '\0', object);
 
-    report_put_u32(body, count);
+    big_endian_put(body, count, 4);
     return report(REPORT_VIOLATION, body, 4 + (size_t)size);
 }
 

@@ -110,7 +110,7 @@ static void seal(struct keeper *keeper)
                        (uint8_t)keeper->launch.groups.limits};
 
     keeper->denials.phase = PHASE_PROVING;
-    report_put_u32(body + 2, (uint32_t)machine);
+    big_endian_put(body + 2, (uint32_t)machine, 4);
     if (!report(REPORT_SEALED, body, sizeof(body))) {
         keeper->end_reason = "failed";
     }
@@ -125,8 +125,8 @@ static void end_proof(struct keeper *keeper)
     keeper->denials.phase = PHASE_RUNNING;
     keeper->must_lower = keeper->plan.is_low_priority;
     keeper->has_work = true;
-    report_put_u32(body, keeper->denials.totals[VIOLATION_READ]);
-    report_put_u32(body + 4, keeper->denials.totals[VIOLATION_SOCKET]);
+    big_endian_put(body, keeper->denials.totals[VIOLATION_READ], 4);
+    big_endian_put(body + 4, keeper->denials.totals[VIOLATION_SOCKET], 4);
     if ((keeper->must_lower && !launch_lower_threads(keeper->denials.machine) &&
          !report_failure("lower the priority", "")) ||
         !report(REPORT_PROOF, body, sizeof(body))) {
@@ -138,11 +138,8 @@ static void obey(struct keeper *keeper)
 {
     uint8_t type = keeper->command[4];
     enum phase phase = keeper->denials.phase;
-    uint64_t value = 0;
+    uint64_t value = big_endian_get(keeper->command + 5, COMMAND_SIZE - 5);
 
-    for (size_t i = 5; i < COMMAND_SIZE; i++) {
-        value = value << 8 | keeper->command[i];
-    }
     if (type == 'D') {
         set_deadline(keeper, value);
     } else if (type == 'S' && phase == PHASE_BOOTING) {

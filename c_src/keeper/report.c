@@ -10,19 +10,12 @@
 
 enum { HEAD_SIZE = 5 };
 
-void report_put_u32(uint8_t *bytes, uint32_t value)
-{
-    for (int i = 0; i < 4; i++) {
-        bytes[i] = (uint8_t)(value >> (24 - 8 * i));
-    }
-}
-
 bool report(enum report_type type, const void *body, size_t size)
 {
     uint8_t frame[HEAD_SIZE + REPORT_SIZE_MAX];
 
     size = size < REPORT_SIZE_MAX ? size : REPORT_SIZE_MAX;
-    report_put_u32(frame, (uint32_t)size + 1);
+    big_endian_put(frame, (uint32_t)size + 1, 4);
     frame[HEAD_SIZE - 1] = (uint8_t)type;
     memcpy(frame + HEAD_SIZE, body, size);
     return write(STDOUT_FILENO, frame, HEAD_SIZE + size) > 0;

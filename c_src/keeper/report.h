@@ -4,6 +4,8 @@
 #ifndef QUORATE_KEEPER_REPORT_H
 #define QUORATE_KEEPER_REPORT_H
 
+#include "base/numbers.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -26,8 +28,6 @@ bool report(enum report_type type, const void *body, size_t size);
 
 /* Reports a step with the text of errno. Returns false. */
 bool report_failure(const char *step, const char *object);
-
-void report_put_u32(uint8_t *bytes, uint32_t value);
 
 /* Writes a text to a file of the kernel. False: see errno. */
 bool write_setting(const char *directory, const char *name, const char *text);

@@ -3,7 +3,6 @@
  * v3 by RFC 5280. These calls of OpenSSL only fail without memory. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "dist/node_name.h"
 #include "io/sys.h"
 #include "pki/pki_internal.h"
 

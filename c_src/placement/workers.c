@@ -4,7 +4,6 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/numbers.h"
 #include "placement/judge.h"
 #include "placement/load.h"
 #include "placement/scores.h"
@@ -166,89 +165,4 @@ void placement_workers_put_custom(struct placement_workers *workers,
     workers->rows[index].custom_free[column] = left;
     workers->blocks[index / PLACEMENT_BLOCK]
         .custom_free[column][index % PLACEMENT_BLOCK] = left;
-}
-
-static uint32_t sum(uint32_t a, uint32_t b)
-{
-    return a <= UINT32_MAX - b ? a + b : UINT32_MAX;
-}
-
-void placement_workers_report(struct placement_workers *workers, size_t index,
-                              uint16_t cpu_permille, uint16_t memory_permille)
-{
-    struct placement_candidate row = workers->rows[index];
-
-    row.cpu_load_permille = cpu_permille;
-    row.memory_load_permille = memory_permille;
-    row.age_ms = 0;
-    if (row.condition == PLACEMENT_IS_SUSPECT) {
-        row.condition = PLACEMENT_NORMAL;
-    }
-    placement_workers_set(workers, index, &row);
-}
-
-void placement_workers_age(struct placement_workers *workers, uint32_t ms,
-                           uint32_t period_ms)
-{
-    for (size_t i = 0; i < workers->count; i++) {
-        struct placement_candidate row = workers->rows[i];
-        uint32_t age_ms = sum(row.age_ms, ms);
-
-        workers->rows[i].age_ms = age_ms;
-        if (age_ms / period_ms >= LOAD_SUSPECT_PERIODS && row.is_ready) {
-            load_put_age(&row, age_ms, period_ms);
-            placement_workers_set(workers, i, &row);
-        }
-    }
-}
-
-/* Returns the part of a capacity in thousandths. */
-static uint32_t permille_of(uint32_t need, uint32_t capacity)
-{
-    uint64_t permille = capacity == 0 ? 0 : (uint64_t)need * 1000 / capacity;
-
-    return permille < UINT16_MAX ? (uint32_t)permille : UINT16_MAX;
-}
-
-static uint16_t at_most_16_bits(uint32_t value)
-{
-    return value < UINT16_MAX ? (uint16_t)value : UINT16_MAX;
-}
-
-void placement_workers_reserve(struct placement_workers *workers, size_t index,
-                               const struct placement_request *request)
-{
-    struct placement_candidate row = workers->rows[index];
-
-    row.cpu_committed = sum(row.cpu_committed, request->cpu);
-    row.memory_committed = sum(row.memory_committed, request->memory);
-    row.sandboxes = sum(row.sandboxes, 1);
-    row.cpu_load_permille = at_most_16_bits(
-        row.cpu_load_permille + permille_of(request->cpu, row.cpu_capacity));
-    row.memory_load_permille =
-        at_most_16_bits(row.memory_load_permille +
-                        permille_of(request->memory, row.memory_capacity));
-    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
-        row.custom_free[i] = u32_minus(row.custom_free[i], request->custom[i]);
-    }
-    placement_workers_set(workers, index, &row);
-}
-
-void placement_workers_release(struct placement_workers *workers, size_t index,
-                               const struct placement_request *request)
-{
-    struct placement_candidate row = workers->rows[index];
-
-    row.cpu_committed = u32_minus(row.cpu_committed, request->cpu);
-    row.memory_committed = u32_minus(row.memory_committed, request->memory);
-    row.sandboxes = u32_minus(row.sandboxes, 1);
-    row.cpu_load_permille = (uint16_t)u32_minus(
-        row.cpu_load_permille, permille_of(request->cpu, row.cpu_capacity));
-    row.memory_load_permille =
-        (uint16_t)u32_minus(row.memory_load_permille,
-                            permille_of(request->memory, row.memory_capacity));
-    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
-        row.custom_free[i] = sum(row.custom_free[i], request->custom[i]);
-    }
-    placement_workers_set(workers, index, &row);
 }

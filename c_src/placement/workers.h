@@ -82,22 +82,4 @@ void placement_workers_put_domain(struct placement_workers *workers,
 void placement_workers_put_custom(struct placement_workers *workers,
                                   size_t index, size_t column, uint32_t left);
 
-/* Sets the measured load of a worker, as it reports it. */
-void placement_workers_report(struct placement_workers *workers, size_t index,
-                              uint16_t cpu_permille, uint16_t memory_permille);
-
-/* Lets all reports grow older, `period_ms` being the longest time between two
- * of a worker. After three periods it is suspect, after ten its measured load
- * isn't used any more. */
-void placement_workers_age(struct placement_workers *workers, uint32_t ms,
-                           uint32_t period_ms);
-
-/* Adds the needs of a sandbox that is about to start, or subtracts those of one
- * that has ended, to what is committed and to the measured load. So both are
- * right before the next report comes. */
-void placement_workers_reserve(struct placement_workers *workers, size_t index,
-                               const struct placement_request *request);
-void placement_workers_release(struct placement_workers *workers, size_t index,
-                               const struct placement_request *request);
-
 #endif

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Creates a core from its settings and the log on disk. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "raft/internal.h"

@@ -126,8 +126,8 @@ static void put_priority(struct registry *registry, struct sandbox *sandbox,
     ensure(priority <= REGISTRY_PRIORITY_MAX);
     if (sandbox->status == SANDBOX_UNPLACED && sandbox->priority != priority) {
         list_remove(&sandbox->worker_link);
-        registry->ring_order_last++;
-        sandbox->ring_order = registry->ring_order_last;
+        registry->list_order_last++;
+        sandbox->list_order = registry->list_order_last;
         list_append(&registry->unplaced[priority], &sandbox->worker_link);
     }
     sandbox->priority = priority;

@@ -216,7 +216,7 @@ static void check_sandbox(const struct sandbox *sandbox)
     ensure((sandbox->worker != NULL) ==
            registry_status_has_owner(sandbox->status));
     ensure((sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING));
-    ensure((sandbox->ring_order == 0) ==
+    ensure((sandbox->list_order == 0) ==
            registry_status_is_idle(sandbox->status));
     ensure(!sandbox->falls_asleep || sandbox->is_moving);
     if (registry_status_is_idle(sandbox->status)) {
@@ -238,8 +238,8 @@ static size_t check_owned(const struct worker *worker)
             LIST_ENTRY(node, struct sandbox, worker_link);
 
         ensure(sandbox->worker == worker);
-        ensure(sandbox->ring_order > order);
-        order = sandbox->ring_order;
+        ensure(sandbox->list_order > order);
+        order = sandbox->list_order;
         cpu += sandbox->need.cpu;
         memory += sandbox->need.memory;
         count++;
@@ -260,8 +260,8 @@ static size_t check_names(const struct worker *worker)
             LIST_ENTRY(node, struct registered_name, worker_link);
 
         ensure(name->worker == worker);
-        ensure(name->ring_order > order);
-        order = name->ring_order;
+        ensure(name->list_order > order);
+        order = name->list_order;
         ensure(name->epoch > 0);
         count++;
     }
@@ -302,11 +302,11 @@ static size_t check_unplaced(const struct registry *registry, size_t priority)
 
         ensure(sandbox->status == SANDBOX_UNPLACED);
         ensure(sandbox->priority == priority);
-        ensure(sandbox->ring_order > order);
-        order = sandbox->ring_order;
+        ensure(sandbox->list_order > order);
+        order = sandbox->list_order;
         count++;
     }
-    ensure(order <= registry->ring_order_last);
+    ensure(order <= registry->list_order_last);
     return count;
 }
 

@@ -139,7 +139,7 @@ struct sandbox {
     struct next_set *next;    /* owned; NULL: its state doesn't move */
     struct worker *worker;    /* owner, NULL if none */
     struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
-    uint64_t ring_order;      /* grows along each of these lists; 0: in none */
+    uint64_t list_order;      /* grows along each of these lists; 0: in none */
     struct registry_item item;
     struct tree_node by_id;
     struct resources need;
@@ -177,7 +177,7 @@ struct registered_name {
     uint64_t epoch;
     struct worker *worker;
     struct list worker_link;
-    uint64_t ring_order; /* as in struct sandbox */
+    uint64_t list_order; /* as in struct sandbox */
     struct registry_item item;
     struct tree_node by_name;
 };
@@ -204,7 +204,7 @@ struct registry {
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
     uint32_t unplaced_count;     /* in all of them */
     uint32_t sleeping_count;     /* sandboxes that sleep; in no list */
-    uint64_t ring_order_last;    /* the last one used */
+    uint64_t list_order_last;    /* the last one used */
     struct list copies;          /* of struct copy, the oldest first */
     struct map copies_by_key;    /* all of them */
     struct map copies_restoring; /* by id: those with a restore_epoch */

@@ -104,12 +104,12 @@ void registry_free_worker(struct worker *worker)
 }
 
 /* Appends an item to a list, with the next order number. */
-static void join_ring(struct registry *registry, struct list *ring,
+static void join_list(struct registry *registry, struct list *list,
                       struct sandbox *sandbox)
 {
-    registry->ring_order_last++;
-    sandbox->ring_order = registry->ring_order_last;
-    list_append(ring, &sandbox->worker_link);
+    registry->list_order_last++;
+    sandbox->list_order = registry->list_order_last;
+    list_append(list, &sandbox->worker_link);
 }
 
 static void join_owner(struct registry *registry, struct sandbox *sandbox,
@@ -118,7 +118,7 @@ static void join_owner(struct registry *registry, struct sandbox *sandbox,
     ensure(sandbox->worker == NULL);
     releases_note_grant(registry, sandbox);
     sandbox->worker = owner;
-    join_ring(registry, &owner->sandboxes, sandbox);
+    join_list(registry, &owner->sandboxes, sandbox);
     owners_add(registry, sandbox);
     troubles_follow_owner(registry, sandbox);
 }
@@ -146,7 +146,7 @@ static void leave_unplaced(struct registry *registry, struct sandbox *sandbox)
 static void join_unplaced(struct registry *registry, struct sandbox *sandbox)
 {
     sandbox->status = SANDBOX_UNPLACED;
-    join_ring(registry, &registry->unplaced[sandbox->priority], sandbox);
+    join_list(registry, &registry->unplaced[sandbox->priority], sandbox);
     registry->unplaced_count++;
 }
 
@@ -269,7 +269,7 @@ void registry_fail_sandbox(struct registry *registry, struct sandbox *sandbox)
     } else {
         leave_unplaced(registry, sandbox);
     }
-    sandbox->ring_order = 0;
+    sandbox->list_order = 0;
     drop_bytes(&sandbox->pid);
     sandbox->status = SANDBOX_FAILED;
 }
@@ -450,8 +450,8 @@ int registry_add_name(struct registry *registry,
     ensure(registry_name(registry, values->name) == NULL);
     rv = new_name(registry, values, ret_name);
     if (rv == 0) {
-        registry->ring_order_last++;
-        (*ret_name)->ring_order = registry->ring_order_last;
+        registry->list_order_last++;
+        (*ret_name)->list_order = registry->list_order_last;
         (*ret_name)->worker = owner;
         list_append(&owner->names, &(*ret_name)->worker_link);
     }
@@ -495,7 +495,7 @@ int registry_restore_sandbox(struct registry *registry,
     sandbox->reason = reason;
     sandbox->status = values->status;
     sandbox->failures = values->failures;
-    sandbox->ring_order = values->ring_order;
+    sandbox->list_order = values->list_order;
     sandbox->worker = values->worker;
     sandbox->is_restoring = values->is_restoring;
     sandbox->has_run = values->has_run;
@@ -516,7 +516,7 @@ int registry_restore_name(struct registry *registry,
     }
     rv = new_name(registry, values, &name);
     if (rv == 0) {
-        name->ring_order = values->ring_order;
+        name->list_order = values->list_order;
         name->worker = values->worker;
     }
     return rv;

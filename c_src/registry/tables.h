@@ -86,7 +86,7 @@ void registry_free_sandbox(struct sandbox *sandbox); /* NULL is allowed */
 
 /* Adds a sandbox from a snapshot, in no list yet. Takes all of `values`; the
  * owner is a worker of this registry, or NULL. Only further calls of these two
- * functions may follow, then registry_join_rings(), or registry_close().
+ * functions may follow, then registry_join_lists(), or registry_close().
  * ERR_EXISTS, ERR_LIMIT, ERR_NOMEM. */
 int registry_restore_sandbox(struct registry *registry,
                              const struct sandbox *values) MUST_USE;

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/hex.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 static const char digits[] = "0123456789abcdef";
 
@@ -88,13 +89,15 @@ void revocation_put(struct buf *entries, const struct revocation *revocation)
 
 bool revocation_next(struct cursor *entries, struct revocation *ret_revocation)
 {
-    struct bytes number;
+    struct bytes entry;
 
-    if (cursor_take(entries, SERIAL_NUMBER_SIZE, &number) != 0 ||
-        cursor_u64(entries, &ret_revocation->expiry_s) != 0) {
+    if (cursor_take(entries, REVOCATION_SIZE, &entry) != 0) {
         return false;
     }
-    ret_revocation->serial = serial_of(number);
+    ret_revocation->serial =
+        serial_of(bytes_of(entry.data, SERIAL_NUMBER_SIZE));
+    ret_revocation->expiry_s =
+        big_endian_get(entry.data + SERIAL_NUMBER_SIZE, 8);
     return true;
 }
 

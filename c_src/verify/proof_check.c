@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks the rules for each sandbox. */
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"

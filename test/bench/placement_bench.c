@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "bench/measure.h"
 #include "etf/writer.h"
+#include "lib/placement_steps.h"
 #include "node/scheduling/internal.h"
 #include "placement/planner.h"
 #include "registry/tables.h"

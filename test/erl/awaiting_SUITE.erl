@@ -12,7 +12,7 @@ suite() ->
 all() ->
     [each_kind_of_missing_node_is_named, lines_are_steady_and_repeated, who_only_joins_says_so,
      what_keeps_two_clusters_apart_is_named, the_first_disk_is_lost,
-     the_application_waits_for_the_members_name, one_is_no_size].
+     the_application_waits_for_the_members_name, a_port_table_needs_no_name, one_is_no_size].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(awaiting)} | Config].
@@ -83,13 +83,9 @@ the_first_disk_is_lost(Config) ->
 
 %% As while the member of a killed node is still stopping.
 the_application_waits_for_the_members_name(Config) ->
-    #{epmd_port := Port} = Context = ?config(context, Config),
+    Context = ?config(context, Config),
     Node = ct_nodes:boot(Context, "late"),
-    Name = <<"quorate-late">>,
-    {ok, Epmd} = gen_tcp:connect({127, 0, 0, 1}, Port, [binary, {active, false}]),
-    Alive = <<$x, 1:16, $H, 0, 6:16, 5:16, (byte_size(Name)):16, Name/binary, 0:16>>,
-    ok = gen_tcp:send(Epmd, <<(byte_size(Alive)):16, Alive/binary>>),
-    {ok, <<_, 0, _/binary>>} = gen_tcp:recv(Epmd, 0),
+    Epmd = take_name(<<"quorate-late">>, Context),
     Test = self(),
     _ = spawn_link(fun() -> Test ! {started, ct_nodes:run_application(Node, [])} end),
     says(Config, Node, "event=ready"),
@@ -97,6 +93,21 @@ the_application_waits_for_the_members_name(Config) ->
     ?assertEqual(undefined, quorate_ct:call(Node, erlang, whereis, [quorate_agent])),
     ok = gen_tcp:close(Epmd),
     receive {started, _} -> kept(Node, create(Node, box)) end.
+
+a_port_table_needs_no_name(Config) ->
+    Context = ?config(context, Config),
+    Node = ct_nodes:boot(Context, "table", #{args => ["-epmd_module", "quorate_epmd"]}),
+    Epmd = take_name(<<"quorate-table">>, Context),
+    _ = ct_nodes:run_application(Node, []),
+    kept(Node, create(Node, box)),
+    ok = gen_tcp:close(Epmd).
+
+take_name(Name, #{epmd_port := Port}) ->
+    {ok, Epmd} = gen_tcp:connect({127, 0, 0, 1}, Port, [binary, {active, false}]),
+    Alive = <<$x, 1:16, $H, 0, 6:16, 5:16, (byte_size(Name)):16, Name/binary, 0:16>>,
+    ok = gen_tcp:send(Epmd, <<(byte_size(Alive)):16, Alive/binary>>),
+    {ok, <<_, 0, _/binary>>} = gen_tcp:recv(Epmd, 0),
+    Epmd.
 
 %% Such clusters never had several voters, so they become one.
 one_is_no_size(Config) ->

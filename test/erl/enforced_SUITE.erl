@@ -258,6 +258,19 @@ records_are_listed_and_removed(Config) ->
         quorate:create_sandbox(Id, {ct_inmate, start_link, []},
                                #{mode => available, timeout => ?WAIT_MS})
     end)),
+    Backup = fun(Function, Args) ->
+        Member = ct_nodes:own_member(map_get(node, Row#row.node)),
+        on(Row#row.node, fun() ->
+            quorate_call:at(Member, backup_manager, Function, Args, ?WAIT_MS)
+        end)
+    end,
+    [{Name, import_policies, Table}] = Backup(tables, []),
+    ?assertEqual({ok, Table}, Backup(table, [#{name => Name}])),
+    ?assertEqual({error, not_found}, Backup(table, [#{name => <<"configuration">>}])),
+    ?assertEqual({error, unsupported}, Backup(import_table, [#{name => <<"revocations">>}])),
+    _ = cli(Row, ["isolation", "remove", Id]),
+    ok = Backup(import_table, [#{name => Name, bytes => Table}]),
+    ?assertMatch([#{exists := false}], records(Row)),
     _ = cli(Row, ["isolation", "remove", Id]),
     ?assertEqual([], records(Row)),
     ?assertMatch({78, _, _}, run_cli(Row, ["isolation", "remove", Id])),

@@ -120,11 +120,7 @@ await_verdict(Config, Names) ->
         end
     end).
 
-verify(Config, Files) ->
-    {Status, Json, Errors} = quorate_ct:run(?config(context, Config), quorate,
-                                            ["verify", "-o", "json" | Files]),
-    ct:pal("~b ~ts~ts", [Status, Json, Errors]),
-    {Status, ct_json:decode(Json)}.
+verify(Config, Files) -> verify_SUITE:verify(Config, Files).
 
 files(Config, Names) ->
     #{work := Work} = ?config(context, Config),

@@ -3,6 +3,7 @@
  * node/scheduling uses them. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "lib/placement_steps.h"
 #include "replay/world.h"
 
 enum { COMMIT_MS = 5, AGAIN_MS = 1000, RECENT_MS = 120000 };

@@ -3,6 +3,7 @@
  * them out. A target refuses what does not fit, and then the sandbox continues
  * at its source. */
 #include "base/ensure.h"
+#include "lib/placement_steps.h"
 #include "replay/world.h"
 
 enum { MOVE_MS = 50 };

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/mem.h"
+#include "lib/placement_steps.h"
 #include "replay/world.h"
 
 #include <stdlib.h>

@@ -16,7 +16,7 @@ program=$build/raft_mutations
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
     c_src/{base,consensus,raft,registry,cluster,state,command,etf,security}/*.c \
-    c_src/store/wal/wal_*.c test/sim/*.c test/sim/*/*.c -o "$program" -lei
+    c_src/store/{file,wal/wal_*}.c test/sim/*.c test/sim/*/*.c -o "$program" -lei
 
 # In the order of enum raft_mutation.
 names=(none commit_old_term ack_last vote_twice send_early learner_counts
@@ -69,7 +69,7 @@ done
 program=$build/state_mutations
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
-    c_src/{base,state}/*.c c_src/store/{state/*,thread,unreadable}.c \
+    c_src/{base,state}/*.c c_src/store/{state/*,file,thread,unreadable}.c \
     test/unit/store/state/state_power_test.c -o "$program" -llmdb -lcmocka -lpthread
 names=(store reused_early unflushed unchecked repeated record_unflushed)
 for number in "${!names[@]}"; do

@@ -9,6 +9,7 @@
  * adopted is set aside before the end, since a scan then deletes it. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "command/backup_record.h"
 #include "etf/build.h"
 #include "etf/match.h"
@@ -254,20 +255,19 @@ static void put_in_doubt(const struct node *node, struct term_map *map)
 
 static void put_losses(const struct pg_job *losses, struct term_map *map)
 {
-    struct cursor cursor = cursor_of(buf_bytes(&losses->answer));
-    uint64_t count = 0;
-    uint64_t elsewhere = 0;
-    uint8_t has_changed = 0;
-    struct bytes id;
+    struct fields fields = fields_of(buf_bytes(&losses->answer));
+    uint64_t count = take_u64(&fields);
+    uint64_t elsewhere = take_u64(&fields);
+    uint8_t has_changed = take_u8(&fields);
 
-    ensure(cursor_u64(&cursor, &count) == 0 &&
-           cursor_u64(&cursor, &elsewhere) == 0 &&
-           cursor_u8(&cursor, &has_changed) == 0);
+    ensure(fields.rv == 0);
     pair_u64(map, "lost_in_postgres", count);
     pair_u64(map, "lost_on_members", elsewhere);
     pair_bool(map, "server_changed", has_changed != 0);
     pair_key(map, "unreadable");
-    while (cursor_block(&cursor, &id) == 0) {
+    while (fields_more(&fields)) {
+        struct bytes id = take_block(&fields, 0, SIZE_MAX);
+
         etf_put_binary(term_cons(map->buf),
                        tables_name(id).size > 0 ? tables_name(id) : id);
     }

@@ -45,7 +45,7 @@ static void count_chosen(const struct census_subject *subject,
         census->waiting += is_deployed;
     } else {
         census->waiting +=
-            sandbox->failures > 0 || sandbox->ring_order <= slow_order;
+            sandbox->failures > 0 || sandbox->list_order <= slow_order;
     }
 }
 
@@ -73,7 +73,7 @@ static void begin_pass(struct node *node)
 
     part->pass.began_ms = node->now_ms;
     part->pass.order_before = part->pass.order;
-    part->pass.order = registry->ring_order_last;
+    part->pass.order = registry->list_order_last;
     part->pass.clean_count++;
     for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
         if (part->rollouts[i] != NULL) {

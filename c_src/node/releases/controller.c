@@ -172,7 +172,7 @@ void rollout_counted(struct node *node, struct rollout *rollout)
     stage->has_census = true;
     stage->least = open < stage->least ? open : stage->least;
     if (census->left == 0 && stage->placed_order == 0) {
-        stage->placed_order = node->machine.registry.ring_order_last;
+        stage->placed_order = node->machine.registry.list_order_last;
     }
     if (census->old > rollout->old_most) {
         rollout->old_most = census->old;

@@ -24,7 +24,7 @@ struct census {
 };
 
 /* What is counted. A start is slow if it began up to `placed_order`, or has
- * waited for a worker since `unplaced_order`; see sandbox->ring_order. */
+ * waited for a worker since `unplaced_order`; see sandbox->list_order. */
 struct census_subject {
     const struct deployment *deployment;
     uint64_t placed_order;

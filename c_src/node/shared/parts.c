@@ -16,6 +16,18 @@
         }                                                                 \
     }
 
+/* Returns the first answer of a part that is not the default, or else that. */
+#define RETURN_ANSWER(TYPE, DEFAULT, FUNCTION, ...)                \
+    for (size_t i = 0; node->parts[i] != NULL; i++) {              \
+        TYPE answer = node->parts[i]->FUNCTION == NULL             \
+                          ? (DEFAULT)                              \
+                          : node->parts[i]->FUNCTION(__VA_ARGS__); \
+        if (answer != (DEFAULT)) {                                 \
+            return answer;                                         \
+        }                                                          \
+    }                                                              \
+    return DEFAULT
+
 static size_t count_of(const struct node *node)
 {
     size_t count = 0;
@@ -137,14 +149,7 @@ void parts_state_restored(struct node *node)
 
 int parts_sandbox_replaced(struct node *node, const struct sandbox *was)
 {
-    int rv = 0;
-
-    for (size_t i = 0; rv == 0 && node->parts[i] != NULL; i++) {
-        if (node->parts[i]->sandbox_replaced != NULL) {
-            rv = node->parts[i]->sandbox_replaced(node, was);
-        }
-    }
-    return rv;
+    RETURN_ANSWER(int, 0, sandbox_replaced, node, was);
 }
 
 void parts_members_changed(struct node *node)
@@ -159,99 +164,46 @@ void parts_expelled(struct node *node)
 
 bool parts_may_be_member(const struct node *node, const struct link *link)
 {
-    bool may = false;
-
-    for (size_t i = 0; !may && node->parts[i] != NULL; i++) {
-        may = node->parts[i]->may_be_member != NULL &&
-              node->parts[i]->may_be_member(node, link);
-    }
-    return may;
+    RETURN_ANSWER(bool, false, may_be_member, node, link);
 }
 
 bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation)
 {
-    bool keep = false;
-
-    for (size_t i = 0; !keep && node->parts[i] != NULL; i++) {
-        keep = node->parts[i]->keeps_link != NULL &&
-               node->parts[i]->keeps_link(node, name, creation);
-    }
-    return keep;
+    RETURN_ANSWER(bool, false, keeps_link, node, name, creation);
 }
 
 enum majority parts_majority(const struct node *node)
 {
-    enum majority majority = MAJORITY_THERE;
-
-    for (size_t i = 0; node->parts[i] != NULL; i++) {
-        if (node->parts[i]->majority != NULL) {
-            majority = node->parts[i]->majority(node);
-        }
-    }
-    return majority;
+    RETURN_ANSWER(enum majority, MAJORITY_THERE, majority, node);
 }
 
 bool parts_expect_version(const struct node *node, uint32_t version)
 {
-    for (size_t i = 0; node->parts[i] != NULL; i++) {
-        if (node->parts[i]->expects_version != NULL) {
-            return node->parts[i]->expects_version(node, version);
-        }
-    }
-    return false;
+    RETURN_ANSWER(bool, false, expects_version, node, version);
 }
 
 bool parts_continue(const struct node *node, uint64_t cluster)
 {
-    for (size_t i = 0; node->parts[i] != NULL; i++) {
-        if (node->parts[i]->continues != NULL) {
-            return node->parts[i]->continues(node, cluster);
-        }
-    }
-    return true;
+    RETURN_ANSWER(bool, true, continues, node, cluster);
 }
 
 bool parts_are_hearing(const struct node *node, uint64_t id)
 {
-    bool is_heard = false;
-
-    for (size_t i = 0; !is_heard && node->parts[i] != NULL; i++) {
-        is_heard = node->parts[i]->is_heard != NULL &&
-                   node->parts[i]->is_heard(node, id);
-    }
-    return is_heard;
+    RETURN_ANSWER(bool, false, is_heard, node, id);
 }
 
 bool parts_without_quorum(struct node *node, struct request *request)
 {
-    bool is_begun = false;
-
-    for (size_t i = 0; !is_begun && node->parts[i] != NULL; i++) {
-        is_begun = node->parts[i]->without_quorum != NULL &&
-                   node->parts[i]->without_quorum(node, request);
-    }
-    return is_begun;
+    RETURN_ANSWER(bool, false, without_quorum, node, request);
 }
 
 bool parts_are_bound(struct node *node)
 {
-    bool are_bound = true;
-
-    for (size_t i = 0; are_bound && node->parts[i] != NULL; i++) {
-        are_bound =
-            node->parts[i]->is_bound == NULL || node->parts[i]->is_bound(node);
-    }
-    return are_bound;
+    RETURN_ANSWER(bool, true, is_bound, node);
 }
 
 bool parts_defer_answer(struct node *node, struct request *request)
 {
-    bool is_deferred = false;
-
-    for (size_t i = 0; !is_deferred && node->parts[i] != NULL; i++) {
-        is_deferred = node->parts[i]->defers_answer != NULL &&
-                      node->parts[i]->defers_answer(node, request);
-    }
-    return is_deferred;
+    RETURN_ANSWER(bool, false, defers_answer, node, request);
 }

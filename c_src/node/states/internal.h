@@ -168,6 +168,9 @@ void appends_refused(struct node *node, struct bytes message);
 
 void folding_close(struct node *node);
 
+/* Answers the request of a read or a write that has ended. */
+void states_completed(struct node *node, const struct state_completion *done);
+
 /* The state_replica_set_cb of this member. */
 bool states_find_replica_set(void *arg, struct state_request *request);
 

@@ -2,6 +2,7 @@
  * The replicated states of sandboxes.
  *
  *   states.c        reads and writes states through their replicas
+ *   messages.c      carries messages between coordinators and replicas
  *   appends.c       writes of chains, and replicas that have missed an append
  *   history.c       calls about earlier versions and timers
  *   merged.c        reads of states that are still in the copy of a merge

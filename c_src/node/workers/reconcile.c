@@ -154,7 +154,7 @@ static void go_on(struct node *node, struct agent *agent, uint32_t *work)
         struct sandbox *sandbox =
             LIST_ENTRY(of->next, struct sandbox, worker_link);
 
-        if (sandbox->ring_order > of->order_last) {
+        if (sandbox->list_order > of->order_last) {
             break;
         }
         if (*work == 0) {
@@ -178,7 +178,7 @@ void reconcile_begin(struct node *node, struct agent *agent)
     of->list = term_elements(agent->running);
     of->is_list_done = false;
     of->number = ++node->workers->reconcile_number;
-    of->order_last = node->machine.registry.ring_order_last;
+    of->order_last = node->machine.registry.list_order_last;
     of->next = NULL;
     list_append(&node->workers->reconciling, &of->link);
     go_on(node, agent, &work);

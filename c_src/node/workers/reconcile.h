@@ -21,7 +21,7 @@ struct reconciliation {
     struct term_iterator list; /* of agent->running */
     bool is_list_done;
     uint64_t number;     /* marks the notes of sandboxes in the list */
-    uint64_t order_last; /* ring_order of the last sandbox to compare */
+    uint64_t order_last; /* list_order of the last sandbox to compare */
     struct list *next;   /* next sandbox to compare; NULL: the first */
 };
 

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/file.h"
 #include "store/journal/journal.h"
 
 #include <dirent.h>
@@ -174,23 +175,12 @@ static int error_of(int number)
 
 int journal_files_write(struct journal_files *files, struct bytes records)
 {
-    size_t done = 0;
+    if (!file_write_at(files->fd, records, files->size)) {
+        int rv = error_of(errno);
 
-    while (done < records.size) {
-        ssize_t size = pwrite(files->fd, records.data + done,
-                              records.size - done, (off_t)(files->size + done));
-
-        if (size <= 0 && errno == EINTR) {
-            continue;
-        }
-        if (size <= 0) {
-            int rv = error_of(errno);
-
-            /* If an incomplete record stays, it is overwritten, or found to be
-             * torn. */
-            return ftruncate(files->fd, (off_t)files->size) == 0 ? rv : ERR_IO;
-        }
-        done += (size_t)size;
+        /* If an incomplete record stays, it is overwritten, or found to be
+         * torn. */
+        return ftruncate(files->fd, (off_t)files->size) == 0 ? rv : ERR_IO;
     }
     files->size += records.size;
     return 0;

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/file.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -51,33 +52,13 @@ void snapshot_reader_close(struct snapshot_reader *reader)
     snapshot_reader_init(reader);
 }
 
-/* Reads `size` bytes. 0, ERR_IO, or ERR_TRUNCATED: the file ends before. */
-static int read_all(int fd, uint8_t *data, size_t size, uint64_t offset)
-{
-    size_t done = 0;
-
-    while (done < size) {
-        ssize_t count =
-            pread(fd, data + done, size - done, (off_t)(offset + done));
-
-        if (count < 0 && errno == EINTR) {
-            continue;
-        }
-        if (count <= 0) {
-            return count < 0 ? ERR_IO : ERR_TRUNCATED;
-        }
-        done += (size_t)count;
-    }
-    return 0;
-}
-
 /* --- Opening ------------------------------------------------------------- */
 
 static int read_header(struct snapshot_reader *reader, const char *dir,
                        uint64_t index, struct buf *error)
 {
     uint8_t bytes[SNAPSHOT_HEADER_SIZE];
-    int rv = read_all(reader->fd, bytes, sizeof(bytes), 0);
+    int rv = file_read_at(reader->fd, bytes, sizeof(bytes), 0);
 
     if (rv == 0) {
         rv = snapshot_header_decode(bytes_of(bytes, sizeof(bytes)),
@@ -124,7 +105,8 @@ static int read_footer(struct snapshot_reader *reader, const char *dir,
         return ERR_CORRUPT;
     }
     reader->written_s = (uint64_t)status.st_mtim.tv_sec;
-    rv = read_all(reader->fd, bytes, sizeof(bytes), expected - sizeof(bytes));
+    rv = file_read_at(reader->fd, bytes, sizeof(bytes),
+                      expected - sizeof(bytes));
     if (rv == 0 && snapshot_footer_check(bytes_of(bytes, sizeof(bytes)),
                                          &reader->meta) != 0) {
         tell(dir, reader->meta.index, error,
@@ -173,8 +155,8 @@ static int read_chunk(struct snapshot_reader *reader, uint64_t number,
     if (room == NULL) {
         return ERR_NOMEM;
     }
-    rv = read_all(reader->fd, room, SNAPSHOT_CHUNK_HEADER_SIZE + size,
-                  snapshot_chunk_offset(number));
+    rv = file_read_at(reader->fd, room, SNAPSHOT_CHUNK_HEADER_SIZE + size,
+                      snapshot_chunk_offset(number));
     if (rv != 0) {
         return rv == ERR_TRUNCATED ? ERR_CORRUPT : rv;
     }

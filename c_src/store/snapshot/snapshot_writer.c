@@ -6,6 +6,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/numbers.h"
+#include "store/file.h"
 #include "store/wal/wal_segment.h"
 
 #include <errno.h>
@@ -43,21 +44,7 @@ void snapshot_writer_abort(struct snapshot_writer *writer)
 
 static int write_all(int fd, struct bytes bytes, uint64_t offset)
 {
-    size_t done = 0;
-
-    while (done < bytes.size) {
-        ssize_t count = pwrite(fd, bytes.data + done, bytes.size - done,
-                               (off_t)(offset + done));
-
-        if (count < 0 && errno == EINTR) {
-            continue;
-        }
-        if (count <= 0) {
-            return wal_segment_status(count < 0 ? errno : EIO);
-        }
-        done += (size_t)count;
-    }
-    return 0;
+    return file_write_at(fd, bytes, offset) ? 0 : wal_segment_status(errno);
 }
 
 static int write_header(const struct snapshot_writer *writer,

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "state/message.h"
+#include "store/file.h"
 #include "store/state/state_values_mutation.h"
 #include "store/state/state_wal.h"
 #include "store/unreadable.h"
@@ -267,23 +268,13 @@ int state_values_get(const struct state_values *values, uint64_t place,
                      size_t size, struct buf *ret_value)
 {
     uint8_t *room = buf_reserve(ret_value, size);
-    size_t got = 0;
 
     if (room == NULL) {
         return buf_error(ret_value);
     }
-    while (got < size) {
-        ssize_t part =
-            pread(values->fd, room + got, size - got, (off_t)(place + got));
-
-        if (part < 0 && errno == EINTR) {
-            continue;
-        }
-        if (part <= 0) {
-            unreadable_note();
-            return ERR_CORRUPT;
-        }
-        got += (size_t)part;
+    if (file_read_at(values->fd, room, size, place) != 0) {
+        unreadable_note();
+        return ERR_CORRUPT;
     }
     buf_commit(ret_value, size);
     return 0;

@@ -2,9 +2,9 @@
 #include "store/state/state_wal.h"
 
 #include "base/crc32c.h"
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/file.h"
 #include "store/state/state_values_mutation.h"
 
 #include <errno.h>
@@ -39,38 +39,13 @@ static int error_of_errno(void)
 
 static int write_all(int fd, const uint8_t *data, size_t size, uint64_t offset)
 {
-    while (size > 0) {
-        ssize_t written = pwrite(fd, data, size, (off_t)offset);
-
-        if (written < 0 && errno == EINTR) {
-            continue;
-        }
-        if (written <= 0) {
-            return error_of_errno();
-        }
-        data += written;
-        size -= (size_t)written;
-        offset += (uint64_t)written;
-    }
-    return 0;
+    return file_write_at(fd, bytes_of(data, size), offset) ? 0
+                                                           : error_of_errno();
 }
 
 static int read_all(int fd, uint8_t *data, size_t size, uint64_t offset)
 {
-    while (size > 0) {
-        ssize_t got = pread(fd, data, size, (off_t)offset);
-
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            return ERR_IO;
-        }
-        data += got;
-        size -= (size_t)got;
-        offset += (uint64_t)got;
-    }
-    return 0;
+    return file_read_at(fd, data, size, offset) == 0 ? 0 : ERR_IO;
 }
 
 /* Writes real zeros, and not a hole or an unwritten extent, so that later

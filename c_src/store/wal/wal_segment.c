@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/file.h"
 #include "store/wal/wal_mutation.h"
 
 #include <errno.h>
@@ -265,42 +266,16 @@ int wal_segment_header_decode(struct bytes bytes,
 int wal_segment_write(const struct wal_segment *segment, struct bytes bytes,
                       size_t offset)
 {
-    size_t done = 0;
-
     ensure(bytes.size <= segment->size);
     ensure(offset <= segment->size - bytes.size);
-    while (done < bytes.size) {
-        ssize_t written = pwrite(segment->fd, bytes.data + done,
-                                 bytes.size - done, (off_t)(offset + done));
-
-        if (written < 0 && errno == EINTR) {
-            continue;
-        }
-        if (written <= 0) {
-            return wal_segment_status(written < 0 ? errno : EIO);
-        }
-        done += (size_t)written;
-    }
-    return 0;
+    return file_write_at(segment->fd, bytes, offset)
+               ? 0
+               : wal_segment_status(errno);
 }
 
 int wal_segment_read(int fd, uint8_t *data, size_t size, size_t offset)
 {
-    size_t done = 0;
-
-    while (done < size) {
-        ssize_t count =
-            pread(fd, data + done, size - done, (off_t)(offset + done));
-
-        if (count < 0 && errno == EINTR) {
-            continue;
-        }
-        if (count <= 0) {
-            return ERR_IO;
-        }
-        done += (size_t)count;
-    }
-    return 0;
+    return file_read_at(fd, data, size, offset) == 0 ? 0 : ERR_IO;
 }
 
 int wal_segment_flush(const struct wal_segment *segment)

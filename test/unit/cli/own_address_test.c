@@ -3,31 +3,9 @@
  * addresses that a listener takes, and the C library knows what it means. */
 #include "cli/own_address.h"
 #include "lib/test.h"
+#include "unit/settings/fixture.h"
 
 #include <string.h>
-
-struct fixture {
-    struct settings settings;
-    struct buf error;
-};
-
-static int setup(void **state)
-{
-    static struct fixture fixture;
-
-    settings_init(&fixture.settings);
-    buf_init(&fixture.error, SETTINGS_ERROR_SIZE_MAX);
-    *state = &fixture;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *fixture = *state;
-
-    buf_close(&fixture->error);
-    return 0;
-}
 
 static void set(struct fixture *fixture, const char *name, const char *value)
 {

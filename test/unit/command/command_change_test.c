@@ -11,20 +11,6 @@
 #define MAP(count, pairs) \
     bytes_of("t\0\0\0" count pairs, sizeof("t\0\0\0" count pairs) - 1)
 
-static int set_up(void **state)
-{
-    int rv = set_up_machine(state);
-    struct fixture *f = *state;
-
-    for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
-         version++) {
-        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                            .cluster.version = version}));
-    }
-    buf_clear(&f->trace);
-    return rv;
-}
-
 static struct command change_of(const char *id, struct bytes options)
 {
     return (struct command){
@@ -166,7 +152,7 @@ static void what_is_refused(void **state)
 }
 
 #define TEST(name) \
-    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+    cmocka_unit_test_setup_teardown(name, set_up_version_3, tear_down_machine)
 
 int main(void)
 {

@@ -16,28 +16,11 @@ struct values {
     uint8_t of[KEYS];
 };
 
-static void through_a_snapshot(struct fixture *f)
-{
-    struct command_machine restored;
-    struct snapshot_load restore;
-    struct command_snapshot snapshot = {0};
-
-    assert_ok(command_snapshot_begin(&snapshot, &f->machine, SNAPSHOT_MAX));
-    assert_ok(command_snapshot_make(&snapshot, SNAPSHOT_MAX));
-    snapshot_load_begin(&restore, &restored, 5);
-    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(snapshot_load_finish(&restore));
-    snapshot_load_close(&restore);
-    command_snapshot_close(&snapshot);
-    command_machine_close(&f->machine);
-    command_machine_move(&f->machine, &restored, NULL, NULL);
-}
-
 static int step(struct fixture *f, struct command command)
 {
     assert_ok(command_validate(&command));
     assert_ok(command_apply(&f->machine, ++f->index, &command, &f->result));
-    through_a_snapshot(f);
+    through_a_snapshot(f, NULL);
     return f->result.rv;
 }
 

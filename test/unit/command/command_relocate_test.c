@@ -9,20 +9,6 @@
 static const uint8_t normal[] = "w\6normal";
 static const uint8_t restore[] = "w\7restore";
 
-static int set_up(void **state)
-{
-    int rv = set_up_machine(state);
-    struct fixture *f = *state;
-
-    for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
-         version++) {
-        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                            .cluster.version = version}));
-    }
-    buf_clear(&f->trace);
-    return rv;
-}
-
 static struct command returned_of(const char *id, uint64_t epoch)
 {
     struct command command = failed_of(id, epoch, "reason");
@@ -203,7 +189,7 @@ static void snapshots_have_moves(void **state)
 }
 
 #define TEST(name) \
-    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+    cmocka_unit_test_setup_teardown(name, set_up_version_3, tear_down_machine)
 
 int main(void)
 {

@@ -11,20 +11,6 @@
 static const uint8_t handed_over[] = "w\10shutdown";
 static const uint8_t killed[] = "w\6killed";
 
-static int set_up(void **state)
-{
-    int rv = set_up_machine(state);
-    struct fixture *f = *state;
-
-    for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
-         version++) {
-        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                            .cluster.version = version}));
-    }
-    buf_clear(&f->trace);
-    return rv;
-}
-
 static struct command sleep_of(const char *id, uint64_t epoch)
 {
     return (struct command){
@@ -262,7 +248,7 @@ static void snapshots_have_it(void **state)
 }
 
 #define TEST(name) \
-    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+    cmocka_unit_test_setup_teardown(name, set_up_version_3, tear_down_machine)
 
 /* --- Timers --------------------------------------------------------------- */
 

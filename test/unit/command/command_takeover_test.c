@@ -53,7 +53,7 @@ static void all_replicas_change_in_short_steps(void **state)
     given_sandboxes(f);
     assert_ok(apply(f, keep_of("x", sandbox_of(f, "x")->epoch)));
     command = step_of(TAKEOVER_FINISH, begun(f));
-    through_a_snapshot(f);
+    through_a_snapshot(f, NULL);
     f->index++;
     while (command_apply_some(&f->machine, f->index, &command, &work,
                               &result) == ERR_BUSY) {
@@ -63,7 +63,7 @@ static void all_replicas_change_in_short_steps(void **state)
     assert_int_equal(registry_states_at(&f->machine.registry, 7), 0);
     assert_int_equal(registry_states_at(&f->machine.registry, 9), 4);
     assert_int_equal(sandbox_of(f, "x")->replica_set, 0);
-    through_a_snapshot(f);
+    through_a_snapshot(f, NULL);
     assert_err(apply(f, command), ERR_STALE_EPOCH);
     command.takeover = (struct command_takeover){8, 7, TAKEOVER_BEGIN};
     assert_err(apply(f, command), ERR_REFUSED);
@@ -96,7 +96,7 @@ static void a_cancelled_takeover_never_finishes(void **state)
     number = begun(f);
     assert_err(apply(f, step_of(TAKEOVER_BEGIN, 0)), ERR_BUSY);
     assert_ok(apply(f, step_of(TAKEOVER_CANCEL, number)));
-    through_a_snapshot(f);
+    through_a_snapshot(f, NULL);
     assert_err(apply(f, step_of(TAKEOVER_FINISH, number)), ERR_STALE_EPOCH);
     assert_err(apply(f, step_of(TAKEOVER_FINISH, 0)), ERR_STALE_EPOCH);
     assert_err(apply(f, step_of(TAKEOVER_BEGIN, 0)), ERR_REFUSED);

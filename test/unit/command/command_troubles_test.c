@@ -206,25 +206,6 @@ static void crashes_count_until_it_has_run_for_a_while(void **state)
     assert_int_equal(f->machine.registry.troubles.count, 0);
 }
 
-/* Replaces the machine by one that is restored from its snapshot. */
-static void through_a_snapshot(struct fixture *f)
-{
-    struct command_snapshot snapshot;
-    struct snapshot_load restore;
-    struct command_machine restored;
-
-    command_snapshot_init(&snapshot);
-    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
-    assert_ok(command_snapshot_make(&snapshot, 1 << 20));
-    snapshot_load_begin(&restore, &restored, 5);
-    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(snapshot_load_finish(&restore));
-    snapshot_load_close(&restore);
-    command_snapshot_close(&snapshot);
-    command_machine_close(&f->machine);
-    command_machine_move(&f->machine, &restored, trace_event, f);
-}
-
 /* "x" and "y" lose three nodes together, the last one as a batch. */
 static void given_a_batch(struct fixture *f)
 {
@@ -245,7 +226,7 @@ static bool dies_alone(struct fixture *f, const char *id)
     attach(f, false);
     start(f, id);
     release(f);
-    through_a_snapshot(f);
+    through_a_snapshot(f, trace_event);
     return quarantine(f, id) == 0;
 }
 
@@ -289,12 +270,12 @@ static void snapshots_keep_the_evidence_and_the_specification(void **state)
             attach(f, false);
             start(f, "x");
         }
-        through_a_snapshot(f);
+        through_a_snapshot(f, trace_event);
         release(f);
-        through_a_snapshot(f);
+        through_a_snapshot(f, trace_event);
     }
     assert_ok(quarantine(f, "x"));
-    through_a_snapshot(f);
+    through_a_snapshot(f, trace_event);
     assert_int_equal(f->machine.registry.quarantined_count, 1);
     assert_bytes(sandbox_of(f, "x")->spec, "new", 3);
 }
@@ -324,7 +305,7 @@ static void lose(struct fixture *f, const char *name)
     assert_ok(
         apply(f, lease_of(COMMAND_RELEASE, name, worker_of(f, name)->lease)));
     buf_clear(&f->trace);
-    through_a_snapshot(f);
+    through_a_snapshot(f, trace_event);
 }
 
 static void run_and_lose(struct fixture *f, const char *name)
@@ -342,7 +323,7 @@ static void a_first_lost_lease_does_not_count(void **state)
     given(f, COMMAND_VERSION_5, true);
     lose(f, "a");
     attach(f, true);
-    through_a_snapshot(f);
+    through_a_snapshot(f, trace_event);
     start(f, "x");
     assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
 }
@@ -422,7 +403,7 @@ static void a_start_that_kills_its_node_counts(void **state)
         ordered = lease_of(COMMAND_ORDERED, "a", worker_of(f, "a")->lease);
         ordered.epoch = sandbox_of(f, "x")->epoch;
         assert_ok(apply(f, ordered));
-        through_a_snapshot(f);
+        through_a_snapshot(f, trace_event);
         lose(f, "a");
     }
     assert_ok(quarantine(f, "x"));
@@ -436,7 +417,7 @@ static void a_halted_sandbox_waits_for_a_retry(void **state)
 
     given(f, COMMAND_VERSION_4, true);
     assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, HALT)));
-    through_a_snapshot(f);
+    through_a_snapshot(f, trace_event);
     assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_FAILED);
     assert_bytes(sandbox_of(f, "x")->reason, HALT, sizeof(HALT) - 1);
     assert_ok(

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A registry, or a whole machine, as text, the same for the same content:
- * tables by key, rings in their order. */
+ * tables by key, lists in their order. */
 #ifndef QUORATE_TEST_COMMAND_DUMP_H
 #define QUORATE_TEST_COMMAND_DUMP_H
 
@@ -99,7 +99,7 @@ static inline void dump_sandbox(struct buf *out, const struct sandbox *sandbox)
     buf_printf(out,
                " birth=%" PRIu64 " epoch=%" PRIu64 " order=%" PRIu64
                " need=%u/%u status=%d failures=%u priority=%u replicas=%u",
-               sandbox->created_epoch, sandbox->epoch, sandbox->ring_order,
+               sandbox->created_epoch, sandbox->epoch, sandbox->list_order,
                sandbox->need.cpu, sandbox->need.memory, (int)sandbox->status,
                sandbox->failures, sandbox->priority, sandbox->replica_count);
     for (size_t i = 0; i < sandbox->replica_count; i++) {
@@ -226,7 +226,7 @@ static inline void dump_machine(struct buf *out,
                " directory=%" PRIu64 " version=%u raised=%" PRIu64
                " paused=%" PRIu64 "\n",
                machine->applied_index, machine->burnt_index,
-               machine->registry.ring_order_last, directory->index,
+               machine->registry.list_order_last, directory->index,
                machine->version, machine->raised_epoch, machine->paused_until);
     for (uint32_t i = 0; i < directory->count; i++) {
         buf_printf(out, "member %" PRIu64 " %" PRIu64 " %s %s\n",

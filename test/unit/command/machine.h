@@ -8,6 +8,8 @@
 #include "base/ensure.h"
 #include "base/mem.h"
 #include "command/command.h"
+#include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "lib/test.h"
 #include "registry/conflict_copies.h"
 
@@ -121,6 +123,39 @@ static inline int apply(struct fixture *f, struct command command)
 {
     f->index++;
     return apply_same_entry(f, command);
+}
+
+static inline int set_up_version_3(void **state)
+{
+    int rv = set_up_machine(state);
+    struct fixture *f = *state;
+
+    for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
+         version++) {
+        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                            .cluster.version = version}));
+    }
+    buf_clear(&f->trace);
+    return rv;
+}
+
+/* Replaces the machine by one that is restored from its snapshot. */
+static inline void through_a_snapshot(struct fixture *f,
+                                      command_event_cb *event_cb)
+{
+    struct command_machine restored;
+    struct snapshot_load restore;
+    struct command_snapshot snapshot = {0};
+
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 24));
+    assert_ok(command_snapshot_make(&snapshot, 1 << 24));
+    snapshot_load_begin(&restore, &restored, 5);
+    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
+    command_snapshot_close(&snapshot);
+    command_machine_close(&f->machine);
+    command_machine_move(&f->machine, &restored, event_cb, f);
 }
 
 /* The events since the last call are these. */

@@ -73,7 +73,7 @@ static struct chunks right_parts(void)
                     .pid = text("pid"),
                     .created_epoch = 7,
                     .epoch = 8,
-                    .ring_order = 2,
+                    .list_order = 2,
                     .need = {.cpu = 5, .memory = 6},
                     .status = SANDBOX_RUNNING,
                     .replica_count = 3,
@@ -82,7 +82,7 @@ static struct chunks right_parts(void)
         .name = {.name = text("n"),
                  .pid = text("p"),
                  .epoch = 9,
-                 .ring_order = 1},
+                 .list_order = 1},
         .name_worker = 1,
         .record_count = 6,
     };
@@ -143,7 +143,7 @@ static void put_sandbox(struct buf *out, const struct chunks *p)
     buf_put_u32(out, p->sandbox_worker);
     buf_put_u64(out, x->created_epoch);
     buf_put_u64(out, x->epoch);
-    buf_put_u64(out, x->ring_order);
+    buf_put_u64(out, x->list_order);
     buf_put_u32(out, x->need.cpu);
     buf_put_u32(out, x->need.memory);
     buf_put_u8(out, (uint8_t)x->status);
@@ -185,7 +185,7 @@ static void put_name(struct buf *out, const struct chunks *p)
     buf_put_block(out, p->name.meta);
     buf_put_u32(out, p->name_worker);
     buf_put_u64(out, p->name.epoch);
-    buf_put_u64(out, p->name.ring_order);
+    buf_put_u64(out, p->name.list_order);
 }
 
 static void put_version(struct buf *out, const struct chunks *p)
@@ -402,9 +402,9 @@ static void sandboxes_are_valid(void **state)
     REFUSED(p.sandbox_worker = 0);
     REFUSED(p.sandbox_worker = 2);
     REFUSED(p.sandbox_worker = UINT32_MAX);
-    REFUSED(p.sandbox.ring_order = 0);
-    REFUSED(p.sandbox.ring_order = 1); /* the name has it */
-    REFUSED(p.sandbox.ring_order = 3);
+    REFUSED(p.sandbox.list_order = 0);
+    REFUSED(p.sandbox.list_order = 1); /* the name has it */
+    REFUSED(p.sandbox.list_order = 3);
     REFUSED(p.sandbox.failures = COMMAND_START_FAILURES_MAX + 1);
     REFUSED(p.sandbox.priority = REGISTRY_PRIORITY_MAX + 1);
     REFUSED(p.sandbox.replica_count = 8);
@@ -450,7 +450,7 @@ static void copies_are_valid(void **state)
             p.record_count = 5);
     REFUSED(p = restoring_parts(); p.sandbox.status = SANDBOX_FAILED;
             p.sandbox_worker = 0; p.sandbox.pid.size = 0;
-            p.sandbox.ring_order = 0);
+            p.sandbox.list_order = 0);
 }
 
 static void names_are_valid(void **state)
@@ -465,7 +465,7 @@ static void names_are_valid(void **state)
     REFUSED(p.name.meta = bytes_of(big, REGISTRY_META_SIZE_MAX + 1));
     REFUSED(p.name.epoch = 0);
     REFUSED(p.name.epoch = 10);
-    REFUSED(p.name.ring_order = 0);
+    REFUSED(p.name.list_order = 0);
     REFUSED(p.name_worker = 0);
     REFUSED(p.name_worker = 2);
 }
@@ -487,7 +487,7 @@ static void sums_do_not_overflow(void **state)
         put_record(&out, kind, &p);
         if (kind == SNAPSHOT_SANDBOX) {
             p.sandbox.id = text("y");
-            p.sandbox.ring_order = 3;
+            p.sandbox.list_order = 3;
             p.sandbox.need.memory = 1;
             put_record(&out, kind, &p);
         }

@@ -11,6 +11,7 @@
 #include <ftw.h>
 #include <limits.h>
 #include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -91,9 +92,10 @@ static inline void certificates_close(const struct certificates *all)
 }
 
 /* Signs a node's certificate of `ours` again, valid from and to so many seconds
- * from now. */
-static inline void certificates_redate(const struct certificates *all,
-                                       const char *node, long from, long to)
+ * from now, and unless `usage` is NULL only for that usage. */
+static inline void certificates_sign_again(const struct certificates *all,
+                                           const char *node, long from, long to,
+                                           const char *usage)
 {
     FILE *file = fopen(certificates_path(all, "ours", node, "cert.pem"), "r+e");
     FILE *key_file =
@@ -105,6 +107,16 @@ static inline void certificates_redate(const struct certificates *all,
     assert_non_null(key);
     assert_non_null(X509_gmtime_adj(X509_getm_notBefore(certificate), from));
     assert_non_null(X509_gmtime_adj(X509_getm_notAfter(certificate), to));
+    if (usage != NULL) {
+        X509_EXTENSION *only =
+            X509V3_EXT_conf_nid(NULL, NULL, NID_ext_key_usage, usage);
+
+        X509_EXTENSION_free(X509_delete_ext(
+            certificate,
+            X509_get_ext_by_NID(certificate, NID_ext_key_usage, -1)));
+        assert_int_equal(X509_add_ext(certificate, only, -1), 1);
+        X509_EXTENSION_free(only);
+    }
     assert_true(X509_sign(certificate, key, EVP_sha256()) > 0);
     rewind(file);
     assert_int_equal(PEM_write_X509(file, certificate), 1);

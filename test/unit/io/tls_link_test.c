@@ -214,7 +214,7 @@ static void a_certificate_that_has_expired_is_refused(void **state)
     struct tls_config a = certificates_config(all, "ours", "a@127.0.0.1");
     struct tls_config b = certificates_config(all, "ours", "b@127.0.0.1");
 
-    certificates_redate(all, "a@127.0.0.1", -100, -10);
+    certificates_sign_again(all, "a@127.0.0.1", -100, -10, NULL);
     refused(fixture, &a, &b, 1, "the peer's certificate has expired");
     assert_string_equal(tls_link_failure(fixture->ends[0].link),
                         "the peer says that our certificate has expired");
@@ -227,7 +227,7 @@ static void a_certificate_of_tomorrow_is_refused(void **state)
     struct tls_config a = certificates_config(all, "ours", "a@127.0.0.1");
     struct tls_config b = certificates_config(all, "ours", "b@127.0.0.1");
 
-    certificates_redate(all, "b@127.0.0.1", 86400, 186400);
+    certificates_sign_again(all, "b@127.0.0.1", 86400, 186400, NULL);
     refused(fixture, &a, &b, 0,
             "the peer's certificate is not valid yet: check the clocks");
 }

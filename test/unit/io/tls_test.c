@@ -115,7 +115,8 @@ static void the_end_of_its_certificate_is_known(void **state)
     uint64_t now_s = (uint64_t)time(NULL);
     uint64_t until_s;
 
-    certificates_redate(&fixture->certificates, "a@127.0.0.1", -10, 100000);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", -10, 100000,
+                            NULL);
     assert_ok(tls_reload(fixture->tls, &fixture->error));
     until_s = tls_valid_until_s(fixture->tls);
     assert_true(until_s >= now_s + 100000);
@@ -127,15 +128,18 @@ static void a_certificate_that_is_over_changes_nothing(void **state)
     struct fixture *fixture = (struct fixture *)*state;
     const SSL_CTX *before = fixture->tls->context;
 
-    certificates_redate(&fixture->certificates, "a@127.0.0.1", -100, -10);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", -100, -10,
+                            NULL);
     assert_err(tls_reload(fixture->tls, &fixture->error), ERR_BADARG);
     assert_ptr_equal(fixture->tls->context, before);
     buf_put_u8(&fixture->error, 0);
     assert_non_null(strstr((const char *)fixture->error.data, "has expired"));
-    certificates_redate(&fixture->certificates, "a@127.0.0.1", 1000, 2000);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", 1000, 2000,
+                            NULL);
     assert_err(tls_reload(fixture->tls, &fixture->error), ERR_BADARG);
     assert_ptr_equal(fixture->tls->context, before);
-    certificates_redate(&fixture->certificates, "a@127.0.0.1", -10, 1000);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", -10, 1000,
+                            NULL);
     assert_ok(tls_reload(fixture->tls, &fixture->error));
 }
 
@@ -162,37 +166,13 @@ static void a_member_is_verified_as_by_its_peers(void **state)
     }
 }
 
-static void keep_only_server_usage(const struct fixture *fixture)
-{
-    FILE *file = fopen(fixture->config.cert_file, "r+e");
-    FILE *key_file = fopen(
-        certificates_path(&fixture->certificates, "ours", "", "ca-key.pem"),
-        "re");
-    X509 *certificate = PEM_read_X509(file, NULL, NULL, NULL);
-    EVP_PKEY *key = PEM_read_PrivateKey(key_file, NULL, NULL, NULL);
-    X509_EXTENSION *usage =
-        X509V3_EXT_conf_nid(NULL, NULL, NID_ext_key_usage, "serverAuth");
-
-    X509_EXTENSION_free(X509_delete_ext(
-        certificate, X509_get_ext_by_NID(certificate, NID_ext_key_usage, -1)));
-    assert_int_equal(X509_add_ext(certificate, usage, -1), 1);
-    assert_true(X509_sign(certificate, key, EVP_sha256()) > 0);
-    rewind(file);
-    assert_int_equal(PEM_write_X509(file, certificate), 1);
-    assert_int_equal(ftruncate(fileno(file), ftell(file)), 0);
-    (void)fclose(file);
-    (void)fclose(key_file);
-    X509_EXTENSION_free(usage);
-    X509_free(certificate);
-    EVP_PKEY_free(key);
-}
-
 static void a_renewal_must_still_allow_connecting(void **state)
 {
     struct fixture *fixture = *state;
 
     fixture->tls->config.member = "a@127.0.0.1";
-    keep_only_server_usage(fixture);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", -3600, 3600,
+                            "serverAuth");
     assert_err(tls_reload(fixture->tls, &fixture->error), ERR_BADARG);
     buf_put_u8(&fixture->error, 0);
     assert_non_null(strstr((const char *)fixture->error.data, "clientAuth"));
@@ -203,8 +183,8 @@ static void the_earliest_expiry_of_the_chain_counts(void **state)
 {
     struct fixture *fixture = *state;
 
-    certificates_redate(&fixture->certificates, "a@127.0.0.1", -10,
-                        100L * 86400);
+    certificates_sign_again(&fixture->certificates, "a@127.0.0.1", -10,
+                            100L * 86400, NULL);
     assert_ok(tls_reload(fixture->tls, &fixture->error));
     assert_in_range(tls_valid_until_s(fixture->tls) - (uint64_t)time(NULL),
                     19 * 86400, 20 * 86400);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Labels, affinity, groups and failure domains. */
+#include "lib/placement_steps.h"
 #include "lib/test.h"
 #include "placement/constraints.h"
 #include "placement/explain.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The planner: which sandboxes move, how many at once, and which ones never. */
 #include "base/mem.h"
+#include "lib/placement_steps.h"
 #include "lib/test.h"
 #include "placement/planner.h"
 

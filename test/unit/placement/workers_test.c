@@ -2,6 +2,7 @@
  * The table of workers: what a search finds after any changes is what it finds
  * in a new table. */
 #include "base/mem.h"
+#include "lib/placement_steps.h"
 #include "lib/test.h"
 #include "placement/explain.h"
 #include "placement/workers.h"

@@ -89,7 +89,7 @@ static void break_owner(struct fixture *f)
     f->running->worker = NULL;
 }
 
-static void break_ring(struct fixture *f)
+static void break_list(struct fixture *f)
 {
     list_remove(&f->unplaced->worker_link);
     f->registry.unplaced_count--;
@@ -124,7 +124,7 @@ static const struct {
     {"unplaced_count", break_unplaced_count},
     {"status", break_status},
     {"owner", break_owner},
-    {"ring", break_ring},
+    {"list", break_list},
     {"pid", break_pid},
     {"epoch", break_epoch},
     {"lease", break_lease},

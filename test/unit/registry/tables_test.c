@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The tables: counters, rings, memory, limits, and what a sandbox costs. */
+ * The tables: counters, lists, memory, limits, and what a sandbox costs. */
 #include "base/mem.h"
 #include "lib/test.h"
 #include "registry/tables.h"
@@ -114,7 +114,7 @@ static void mode_is_read_from_the_options(void **state)
     assert_ok(registry_add_sandbox(registry, &values, worker, &sandbox));
     assert_int_equal(sandbox->mode, SANDBOX_AVAILABLE);
     values.id = text("y");
-    values.ring_order = 0;
+    values.list_order = 0;
     values.status = SANDBOX_FAILED;
     values.pid = bytes_of(NULL, 0);
     assert_ok(registry_restore_sandbox(registry, &values));
@@ -154,7 +154,7 @@ static void sandbox_is_counted_by_its_owner(void **state)
     registry_free_sandbox(NULL);
 }
 
-static void sandbox_moves_between_owner_and_ring(void **state)
+static void sandbox_moves_between_owner_and_list(void **state)
 {
     struct registry *registry = *state;
     struct worker *a = given_worker(registry, "a");
@@ -183,7 +183,7 @@ static void sandbox_moves_between_owner_and_ring(void **state)
     registry_free_sandbox(sandbox);
 }
 
-static void failed_sandbox_is_in_no_ring(void **state)
+static void failed_sandbox_is_in_no_list(void **state)
 {
     struct registry *registry = *state;
     struct worker *worker = given_worker(registry, "a");
@@ -348,8 +348,8 @@ int main(void)
         TABLES_TEST(worker_begins_without_anything),
         TABLES_TEST(mode_is_read_from_the_options),
         TABLES_TEST(sandbox_is_counted_by_its_owner),
-        TABLES_TEST(sandbox_moves_between_owner_and_ring),
-        TABLES_TEST(failed_sandbox_is_in_no_ring),
+        TABLES_TEST(sandbox_moves_between_owner_and_list),
+        TABLES_TEST(failed_sandbox_is_in_no_list),
         TABLES_TEST(pid_and_reason_are_replaced),
         TABLES_TEST(names_belong_to_workers),
         TABLES_TEST(without_memory_nothing_is_added),

@@ -2,31 +2,9 @@
  * The configuration file: what it may look like, and where an error is. */
 #include "lib/test.h"
 #include "settings/settings.h"
+#include "unit/settings/fixture.h"
 
 #include <string.h>
-
-struct fixture {
-    struct settings settings;
-    struct buf error;
-};
-
-static int setup(void **state)
-{
-    static struct fixture fixture;
-
-    settings_init(&fixture.settings);
-    buf_init(&fixture.error, SETTINGS_ERROR_SIZE_MAX);
-    *state = &fixture;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *fixture = *state;
-
-    buf_close(&fixture->error);
-    return 0;
-}
 
 static int parse(struct fixture *fixture, const char *text)
 {

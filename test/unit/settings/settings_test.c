@@ -2,32 +2,10 @@
  * The table, setting one value, and which origin wins. */
 #include "lib/test.h"
 #include "settings/settings.h"
+#include "unit/settings/fixture.h"
 
 #include <stdio.h>
 #include <string.h>
-
-struct fixture {
-    struct settings settings;
-    struct buf error;
-};
-
-static int setup(void **state)
-{
-    static struct fixture fixture;
-
-    settings_init(&fixture.settings);
-    buf_init(&fixture.error, SETTINGS_ERROR_SIZE_MAX);
-    *state = &fixture;
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *fixture = *state;
-
-    buf_close(&fixture->error);
-    return 0;
-}
 
 static int set(struct fixture *fixture, enum settings_origin origin,
                const char *name, const char *value)

@@ -156,6 +156,28 @@ static void all_members_must_know_it(void **state)
     assert_int_equal(saved_version(f), COMMAND_VERSION_MAX);
 }
 
+static void a_call_waits_for_a_slow_raise(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *admin;
+    uint32_t call;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+        f->members[i].node->membership->versions.is_raising = true;
+    }
+    (void)fixture_leader(f);
+    admin = fixture_connect(f, 0, "admin@127.0.0.1", 0);
+    await(f, versions_expect(f->node, COMMAND_VERSION_MAX));
+    call = remote_ask(admin, "backup_manager", "import_policies", "[#{}]");
+    fixture_pass(f, 1200);
+    assert_null(remote_answer(admin, call));
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        f->members[i].node->membership->versions.is_raising = false;
+    }
+    assert_has(fixture_await_answer(f, admin, call), "badarg");
+}
+
 int main(void)
 {
 #define TEST(name, set_up) \
@@ -165,6 +187,7 @@ int main(void)
         TEST(a_leader_that_is_lost_raises_nothing, puppet_set_up),
         TEST(who_holds_it_does_not_get_ready, puppet_set_up),
         TEST(all_members_must_know_it, fixture_three),
+        TEST(a_call_waits_for_a_slow_raise, fixture_three),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "registry/rings.h"
+#include "registry/lists.h"
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -71,8 +71,8 @@ static size_t collect(struct registry *registry, struct place *places)
             LIST_ENTRY(link, struct registry_item, link);
         uint64_t order =
             item->is_name
-                ? LIST_ENTRY(item, struct registered_name, item)->ring_order
-                : LIST_ENTRY(item, struct sandbox, item)->ring_order;
+                ? LIST_ENTRY(item, struct registered_name, item)->list_order
+                : LIST_ENTRY(item, struct sandbox, item)->list_order;
 
         registry->sleeping_count += sleeps(item);
         if (order != 0) {
@@ -82,7 +82,7 @@ static size_t collect(struct registry *registry, struct place *places)
     return count;
 }
 
-int registry_join_rings(struct registry *registry)
+int registry_join_lists(struct registry *registry)
 {
     size_t count = registry->sandboxes.count + registry->names.count;
     struct place *places = mem_alloc_array(count, sizeof(*places));
@@ -96,7 +96,7 @@ int registry_join_rings(struct registry *registry)
     qsort(places, count, sizeof(*places), compare_places);
     for (size_t i = 0; i < count && rv == 0; i++) {
         if (places[i].order == order ||
-            places[i].order > registry->ring_order_last) {
+            places[i].order > registry->list_order_last) {
             rv = ERR_MALFORMED;
         } else {
             order = places[i].order;

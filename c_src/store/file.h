@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Reads and writes whole ranges of a file, also after short transfers. */
+#ifndef QUORATE_STORE_FILE_H
+#define QUORATE_STORE_FILE_H
+
+#include "base/bytes.h"
+
+/* 0, ERR_IO, or ERR_TRUNCATED: the file ends before. */
+int file_read_at(int fd, uint8_t *data, size_t size, uint64_t offset) MUST_USE;
+
+/* False: see errno. */
+bool file_write_at(int fd, struct bytes bytes, uint64_t offset) MUST_USE;
+
+#endif
