@@ -37,7 +37,14 @@ check({postgres, Dump}, Title, [{Name, Number, Dir}] = Members, Facts) ->
     true = compat:await(accepted, fun() ->
         case ask(Name, store_manager, status, []) of
             #{postgres := ready} -> true;
-            #{postgres := suspect} -> ask(Name, store_manager, accept, []);
+            #{postgres := suspect} -> element(1, ask(Name, store_manager, accept, [])) =:= ok;
+            Other -> Other
+        end
+    end),
+    %% It stays suspect until the next probe, whose result a further `accept' would discard.
+    true = compat:await(ready, fun() ->
+        case ask(Name, store_manager, status, []) of
+            #{postgres := ready} -> true;
             Other -> Other
         end
     end),
