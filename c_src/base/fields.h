@@ -112,6 +112,7 @@ struct field {
 #define FIELD_RAW(type, at)   FIELD_ROW(RAW, type, at, 0, 0, NULL)
 
 /* All items of an array; or the member `count` in 8 bits, and as many items. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): `at` names a member. */
 #define FIELD_CAPACITY(type, at) \
     (FIELD_SIZE(type, at) / FIELD_SIZE(type, at[0]))
 #define FIELD_ARRAY(type, at, item) \
@@ -119,6 +120,7 @@ struct field {
 #define FIELD_LIST(type, at, count, count_min, item)               \
     FIELD_U8_IN(type, count, count_min, FIELD_CAPACITY(type, at)), \
         FIELD_ROW(LIST, type, at[0], 0, 0, item)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* The item of an array of uint64_t. */
 extern const struct field u64_item[];

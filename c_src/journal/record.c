@@ -11,7 +11,7 @@ static const uint8_t magic[JOURNAL_MAGIC_SIZE] = {'Q', 'U', 'O', 'R',
                                                   'A', 'T', 'E', 'J'};
 
 enum {
-#define X(kind, name) FIELD_##name,
+#define X(kind, name) BIT_##name,
     JOURNAL_FIELDS(X)
 #undef X
         FIELD_COUNT
@@ -19,7 +19,7 @@ enum {
 
 _Static_assert(FIELD_COUNT <= 32, "a set of fields is one number");
 
-#define F(name) (UINT32_C(1) << FIELD_##name)
+#define F(name) (UINT32_C(1) << BIT_##name)
 
 struct form {
     const char *name; /* NULL: there is no such type */

@@ -115,8 +115,8 @@ int snapshot_header_decode(struct bytes header, struct snapshot_meta *ret_meta)
     if (!is_intact(header, HEADER_COVERED_SIZE) || take_u64(&fields) != MAGIC) {
         return ERR_MALFORMED;
     }
-    if (take_u32(&fields) != SNAPSHOT_VERSION ||
-        take_u32(&fields) != 0 /* reserved */) {
+    /* The version, and 32 reserved bits. */
+    if (take_u64(&fields) != (uint64_t)SNAPSHOT_VERSION << 32) {
         return ERR_UNSUPPORTED;
     }
     meta.index = take_u64(&fields);
