@@ -121,8 +121,15 @@ defmodule Quorate.MixProject do
   # ExDoc sorts the modules of a group by name.
   defp groups_for_modules do
     [
-      Servers: [Quorate.Server, Quorate.Projection],
-      "Working with servers": [Quorate.Case, Quorate.Dashboard, Quorate.Error, Quorate.History],
+      Servers: [Quorate.Server],
+      "Working with servers": [
+        Quorate.Case,
+        Quorate.Dashboard,
+        Quorate.Error,
+        Quorate.History,
+        Quorate.Projection,
+        Quorate.View
+      ],
       Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor],
       Operations: [
         Quorate.ConfigSync,

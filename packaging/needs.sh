@@ -55,6 +55,9 @@ quorate: the member's program cannot be compiled: there is no ${missing[*]}
     Alpine           apk add$(packages 4)
     Homebrew         brew install$(packages 5)
 END
+if [[ " ${missing[*]} " == *" llhttp.h "* ]]; then
+    echo "From Debian 13 on, install libllhttp-dev in place of node-llhttp" >&2
+fi
 if [[ " ${missing[*]} " == *" ei.h "* ]]; then
     echo "ei.h is to be in the Erlang that runs, ${ERL_ROOT:-?}" >&2
 fi

@@ -49,7 +49,8 @@
 -type notice() :: {quorate_server, {module(), Key :: binary()},
                    {changed, View :: term()} | {event, term()} | deleted}.
 %% What a subscriber receives.
--type stream() :: quorate_server_stream:stream().
+-type stream() :: term().
+%% Only for {@link next/1}.
 -type server() :: {module(), key()}.
 -type key() :: binary() | string() | integer().
 %% `42' and `<<"42">>' are the same key. Callbacks and {@link keys/1} get a binary.

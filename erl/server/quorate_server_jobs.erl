@@ -51,8 +51,10 @@ start({{job, Name} = Key, Number} = Job, Meta, #server{id = Id} = Server) ->
             About = #{id => quorate_outbox:job_id(Id, Number), attempt => Attempt},
             {Module, Function, Args} = quorate_server_loader:update(quorate_etf:decode(Call),
                                                                     Server),
-            Run = fun() -> _ = put(?JOB, About), apply(Module, Function, Args) end,
-            quorate_server_tasks:start(quorate_etf:decode(Name), Run, Meta#{job => Job}, Server);
+            Given = quorate_etf:decode(Name),
+            Apply = fun() -> _ = put(?JOB, About), apply(Module, Function, Args) end,
+            Run = fun() -> quorate_server_telemetry:task(job, About#{name => Given}, Apply) end,
+            quorate_server_tasks:start(Given, Run, Meta#{job => Job}, Server);
         _ ->
             Server
     end.

@@ -98,8 +98,9 @@ check_settings() {
     while IFS= read -r flag; do
         finding "flags: the sources do not have: $flag"
     done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
-        # Those are flags of iex, mix quorate, rebar3 and docker.
-        grep -v -x -e '--node' -e '--cookie' \
+        # Those are flags of iex, Mix tasks, rebar3, apt and docker.
+        grep -v -x -e '--node' -e '--cookie' -e '--no-ecto' -e '--docker' \
+            -e '--no-install-recommends' \
             -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' || true)
 }
 

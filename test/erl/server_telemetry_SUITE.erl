@@ -12,7 +12,7 @@ suite() ->
     [{timetrap, {seconds, 120}}].
 
 all() ->
-    [a_call_its_callbacks_and_its_write, exceptions_and_errors, timers, tasks,
+    [a_call_its_callbacks_and_its_write, exceptions_and_errors, timers, tasks, jobs,
      every_kind_of_write, handlers_are_noticed_at_once, the_sdk_gets_a_complete_tree].
 
 init_per_suite(Config) ->
@@ -37,7 +37,7 @@ a_call_its_callbacks_and_its_write(Config) ->
         ?assertMatch({stop, #{callback := init}}, span(callback, "7")),
         ?assertMatch({stop, #{callback := handle_call}}, span(callback, "7")),
         ?assertMatch({stop, #{size := Size}} when Size > 0, span(write, "7")),
-        ok = change(7, one, []),
+        ok = change(7, one, []), % no write
         {stop, _} = span(call, "7"),
         {stop, _} = span(callback, "7"),
         ?assertEqual({messages, []}, process_info(self(), messages)),
@@ -81,6 +81,16 @@ tasks(Config) ->
         ok = change("task", 1, [{async, bad, fun() -> exit(no) end}]),
         ?assertMatch({exception, #{name := bad, kind := exit, reason := no}}, span(task, "task"))
     end).
+
+jobs(Config) ->
+    attached([quorate, server, job], Config, fun() ->
+        ok = change("job", 1, [{job, mail, {?MODULE, second_attempt, []}}]),
+        {exception, #{id := Id} = First} = span(job, "job"),
+        ?assertMatch(#{name := mail, attempt := 1, reason := {badmatch, #{id := Id}}}, First),
+        ?assertMatch({stop, #{name := mail, attempt := 2, id := Id}}, span(job, "job"))
+    end).
+
+second_attempt() -> #{attempt := 2} = quorate_server:job().
 
 %% Chains: a first state, a large state, a patch, only a timer; and a sandbox with a history.
 every_kind_of_write(Config) ->

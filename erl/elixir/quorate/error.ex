@@ -79,7 +79,8 @@ defmodule Quorate.Error do
   def bad_argument(:options), do: "options are a keyword list"
   def bad_argument(what), do: "invalid value for #{inspect(what)}"
 
-  @permanent ~w(exception deadlock older_state unsafe_reply expired reply_lost badarg forbidden)a
+  @permanent ~w(exception deadlock older_state unsafe_reply expired reply_lost)a ++
+               ~w(badarg forbidden isolated)a
 
   defp status(:not_found), do: 404
   defp status({:not_saved, {:limit, _}}), do: 500
