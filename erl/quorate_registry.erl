@@ -20,6 +20,7 @@
 
 -export([child_spec/1, start_link/1]).
 -export([register/3, unregister/2, lookup/1, lookup/2, whereis/2, keys/2, values/3, count/1]).
+-export([update_value/3, dispatch/3]).
 -export([match/3, match/4, count_match/3, count_match/4, unregister_match/3, unregister_match/4,
          select/2, count_select/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
@@ -73,6 +74,38 @@ unregister(Registry, Key) ->
     case quorate_keys:registry_name(Registry, Key) of
         {ok, Name} -> unregistered(quorate:unregister(Name, self()));
         {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Changes the value of a key of the calling process, and returns the new and the old value;
+%% `error' if the process doesn't have the key. The key keeps its epoch. Needs cluster version 5.
+-spec update_value(registry(), key(), fun((term()) -> term())) ->
+          {New :: term(), Old :: term()} | error | {error, reason()}.
+update_value(Registry, Key, Update) when is_function(Update, 1) ->
+    case entry(Registry, Key) of
+        {ok, #{name := Name, pid := Pid} = Entry} when Pid =:= self() ->
+            New = Update(value(Entry)),
+            case quorate_client:once(consistency_manager, update_meta, [Name, Pid, #{value => New}],
+                                     quorate_client:timeout(#{})) of
+                ok -> {New, value(Entry)};
+                {error, not_found} -> error;
+                {error, {undef, _}} -> {error, unsupported};
+                {error, Reason} -> registered({error, Reason})
+            end;
+        {error, Reason} when Reason =/= not_found -> {error, Reason};
+        _ -> error
+    end.
+
+%% @doc Calls a function with the result of {@link lookup/2}, unless no process has the key.
+-spec dispatch(registry(), key(),
+               fun(([{pid(), term()}]) -> term()) | {module(), atom(), [term()]}) ->
+          ok | {error, reason()}.
+dispatch(Registry, Key, {Module, Function, Args}) ->
+    dispatch(Registry, Key, fun(Entries) -> apply(Module, Function, [Entries | Args]) end);
+dispatch(Registry, Key, Fun) when is_function(Fun, 1) ->
+    case lookup(Registry, Key) of
+        {error, Reason} -> {error, Reason};
+        [] -> ok;
+        Entries -> _ = Fun(Entries), ok
     end.
 
 %% @doc Returns `[{Pid, Value}]', or `[]' if no process has the key.

@@ -140,6 +140,8 @@
         A(PART, LEVEL), 0)                                                     \
     ONE(REGISTER, 1, CONSISTENT, "register", 3, LEADER, NAME,                  \
         A(TERM, PID, META), 0)                                                 \
+    ONE(UPDATE_META, 5, CONSISTENT, "update_meta", 3, LEADER, NAME,            \
+        A(TERM, PID, META), 0)                                                 \
     ONE(UNREGISTER, 1, CONSISTENT, "unregister", 2, LEADER, NAME,              \
         A(TERM, PID), 0)                                                       \
     BOTH(WHEREIS, 1, CONSISTENT, "whereis", 1, READ, READ, A(TERM),            \

@@ -46,6 +46,18 @@ int apply_register(struct apply *apply)
     return 0;
 }
 
+int apply_update_meta(struct apply *apply)
+{
+    const struct command *command = apply->command;
+    struct registry *registry = &apply->machine->registry;
+    struct registered_name *name = registry_name(registry, command->name.key);
+
+    if (name == NULL || !bytes_equal(name->pid, command->name.pid)) {
+        return ERR_NOT_FOUND;
+    }
+    return registry_set_meta(registry, name, command->name.meta);
+}
+
 int apply_unregister(struct apply *apply)
 {
     const struct command *command = apply->command;

@@ -186,6 +186,9 @@
     ROW(NOTE_REPOSITORY, 75, 5, note_repository,                               \
         (BACKUP_NAME, REPOSITORY_USED), NOTHING, ENDS)                         \
     /* A step of the takeover EPOCH of a leaver's replicas. */                 \
-    ROW(TAKE_OVER, 76, 5, take_over, (EPOCH, TAKEOVER), NOTHING, ENDS)
+    ROW(TAKE_OVER, 76, 5, take_over, (EPOCH, TAKEOVER), NOTHING, ENDS)         \
+    /* Replaces the metadata of a name, if this process has the name. */       \
+    ROW(UPDATE_META, 77, 5, update_meta, (NAME_PID, NAME, META), NOTHING,      \
+        CHANGES)
 
 #endif

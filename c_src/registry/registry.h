@@ -171,9 +171,10 @@ struct sandbox {
 };
 
 struct registered_name {
-    struct bytes name; /* raw term, owned, the map's key */
-    struct bytes pid;  /* raw term, owned */
-    struct bytes meta; /* raw term, owned */
+    struct bytes name;  /* raw term, owned, the map's key */
+    struct bytes pid;   /* raw term, owned */
+    struct bytes meta;  /* raw term, owned */
+    bool is_meta_apart; /* it was replaced, and has its own allocation */
     uint64_t epoch;
     struct worker *worker;
     struct list worker_link;

@@ -458,6 +458,21 @@ int registry_add_name(struct registry *registry,
     return rv;
 }
 
+int registry_set_meta(struct registry *registry, struct registered_name *name,
+                      struct bytes meta)
+{
+    struct bytes own = name->is_meta_apart ? name->meta : bytes_of(NULL, 0);
+    int rv;
+
+    registry_iterator_before_change(registry, &name->item);
+    rv = replace_bytes(&own, meta);
+    if (rv == 0) {
+        name->meta = own;
+        name->is_meta_apart = true;
+    }
+    return rv;
+}
+
 void registry_take_name(struct registry *registry, struct registered_name *name)
 {
     registry_iterator_before_end(registry, &name->item);
@@ -469,6 +484,9 @@ void registry_take_name(struct registry *registry, struct registered_name *name)
 
 void registry_free_name(struct registered_name *name)
 {
+    if (name != NULL && name->is_meta_apart) {
+        drop_bytes(&name->meta);
+    }
     mem_free(name);
 }
 

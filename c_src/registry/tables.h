@@ -102,6 +102,10 @@ int registry_add_name(struct registry *registry,
                       struct worker *owner,
                       struct registered_name **ret_name) MUST_USE;
 
+/* Replaces the metadata of a name by a copy of `meta`. */
+int registry_set_meta(struct registry *registry, struct registered_name *name,
+                      struct bytes meta) MUST_USE;
+
 /* Removes a name from the table and from its owner. `worker` is NULL then. */
 void registry_take_name(struct registry *registry,
                         struct registered_name *name);

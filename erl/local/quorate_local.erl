@@ -187,6 +187,9 @@ change(register, [Name, Pid, Meta], _, #state{sandboxes = Before, names = Names}
     {Epoch, Sandboxes} = quorate_local_sandboxes:next_epoch(Before),
     {Answer, Next} = quorate_local_names:register(Name, Pid, Meta, Epoch, Names),
     {Answer, State#state{sandboxes = Sandboxes, names = Next}};
+change(update_meta, [Name, Pid, Meta], _, #state{names = Names} = State) ->
+    {Answer, Next} = quorate_local_names:update(Name, Pid, Meta, Names),
+    {Answer, State#state{names = Next}};
 change(unregister, [Name, Pid], _, #state{names = Names} = State) ->
     {Answer, Next} = quorate_local_names:unregister(Name, Pid, Names),
     {Answer, State#state{names = Next}};

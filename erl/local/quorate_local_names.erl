@@ -3,7 +3,7 @@
 %% @doc The names of local mode. They live in memory, like their processes. Pure.
 -module(quorate_local_names).
 
--export([new/0, count/1, register/5, unregister/3, lookup/2, list/2]).
+-export([new/0, count/1, register/5, update/4, unregister/3, lookup/2, list/2]).
 
 -export_type([names/0]).
 
@@ -30,6 +30,16 @@ register(Name, Pid, Meta, Epoch, Names) ->
         {error, not_found} ->
             Entry = #{name => Name, pid => Pid, epoch => Epoch, meta => Meta},
             {{ok, Epoch}, gb_trees:insert(quorate_local_input:name(Name), Entry, Names)}
+    end.
+
+-spec update(term(), pid(), term(), names()) -> {ok | {error, not_found}, names()}.
+update(Name, Pid, Meta, Names) ->
+    _ = quorate_local_input:bytes(Meta, ?META_MAX, meta),
+    case lookup(Name, Names) of
+        {ok, #{pid := Pid} = Entry} ->
+            {ok, gb_trees:update(quorate_local_input:name(Name), Entry#{meta := Meta}, Names)};
+        _ ->
+            {{error, not_found}, Names}
     end.
 
 -spec unregister(term(), pid(), names()) -> {ok | {error, not_found}, names()}.

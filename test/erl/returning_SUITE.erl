@@ -20,7 +20,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [a_delete_drops_the_history, an_isolated_delete_drops_the_history, a_revert_to_a_time,
-     the_state_is_shown, a_rollback, a_delete_keeps_only_the_base, one_expired_server,
+     the_state_is_shown, a_rollback, subscribers_of_a_sleeper,
+     a_delete_keeps_only_the_base, one_expired_server,
      timers_for_a_server_without_them, a_periodic_timer_for_an_empty_server, a_merge, an_adoption,
      a_restored_cluster].
 
@@ -155,6 +156,46 @@ a_rollback(Config) ->
         {ok, Returned} = quorate_server:timers({ct_reminder, 1}),
         ?assertEqual([Timer || #{key := later} = Timer <- Timers],
                      [Timer || #{key := Key} = Timer <- Returned, Key =/= ?DELETE])
+    end).
+
+subscribers_of_a_sleeper(Config) ->
+    #{node := New} = ?config(new, Config),
+    Server = {ct_reminder, 1},
+    {Id, Page} = with(#{name => "watched", app => watched}, Config, fun() ->
+        {ok, ok} = add(1, kept, []),
+        Subscriber = page(Server),
+        ok = deploy(watched, 1, New),
+        {ok, ok} = add(1, dropped, []),
+        ok = sleep_and_wait(ct_reminder:id(1)),
+        await_page(Subscriber, [dropped, kept]),
+        ok = roll_back(watched),
+        await_page(Subscriber, [kept]),
+        ?assertEqual({ok, [kept]}, quorate_server:peek(Server, ?SLOW)),
+        {ct_reminder:id(1), Subscriber}
+    end),
+    _ = backup(["create"], Config),
+    on(?config(old, Config), fun() -> ok = quorate:stop_sandbox(Id), await_page(Page, deleted) end),
+    #{<<"outcome">> := <<"created">>} = backup(["restore", "--sandbox", Id], Config),
+    on(?config(old, Config), fun() ->
+        await_page(Page, [kept]),
+        true = exit(Page, kill),
+        ok = quorate:stop_sandbox(Id)
+    end).
+
+%% A subscriber that leaves its notices in its mailbox.
+page(Server) ->
+    Self = self(),
+    Pid = spawn(fun() ->
+        Self ! {self(), quorate_server:subscribe(Server, ?SLOW)},
+        timer:sleep(infinity)
+    end),
+    receive {Pid, Result} -> {ok, _} = Result, Pid end.
+
+await_page(Page, Shown) ->
+    true = await({shown, Shown}, fun() ->
+        {messages, Messages} = process_info(Page, messages),
+        lists:member(lists:last([none | [Notice || {quorate_server, _, Notice} <- Messages]]),
+                     [Shown, {changed, Shown}])
     end).
 
 a_delete_keeps_only_the_base(Config) ->
@@ -299,8 +340,15 @@ a_merge(Config) ->
     end),
     ?assertMatch({[[second, first], [first]], [_], _}, Before),
     Now = now_ms(),
+    Sleeper = {?MODULE, "sleeper"},
+    Pages = [{Node, on(Node, fun() -> page(Sleeper) end)} || Node <- Nodes],
+    Add = fun(Item) -> {ok, ok} = quorate_server:call(Sleeper, {add, Item, []}, ?SLOW) end,
+    ok = on(Source, fun() -> Add(apart), sleep_and_wait(quorate_server:id(Sleeper)) end),
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
+    [on(Node, fun() -> await_page(Page, [apart]) end) || {Node, Page} <- Pages],
+    on(Target, fun() -> Add(merged) end),
+    [on(Node, fun() -> await_page(Page, [merged, apart]) end) || {Node, Page} <- Pages],
     on(Target, fun() ->
         Both = {?MODULE, "both"},
         await(resolved, fun() -> saved(Both) =:= [saved] end),
@@ -449,7 +497,8 @@ member(Name, Args, Config) ->
 worker(Name, Vsn, Member, Config) ->
     Node = quorate_ct:node(?config(context, Config), Name),
     Release = #{vsn => integer_to_list(Vsn), schema => Vsn, modules => [ct_reminder]},
-    ok = quorate_ct:call(Node, test_release, install, [#{rolled => Release, based => Release}]),
+    ok = quorate_ct:call(Node, test_release, install,
+                         [maps:from_keys([rolled, based, watched], Release)]),
     ok = quorate_ct:call(Node, ct_reminder, configure, [short()]),
     Worker = quorate_ct:attach(Node, [Member], #{sandboxes => 1000}),
     _ = quorate_ct:await_worker(?config(client, Config), Member, Worker),

@@ -19,10 +19,12 @@ all() -> [{group, local}, {group, cluster}].
 groups() ->
     Both = [changes_and_events, the_end_of_a_subscription, a_crash_before_the_notice,
             subscribers_let_it_sleep, a_revert_and_a_removal, late_notices, a_slow_subscriber,
-            a_failing_view, reads_wake_nothing, invalid_arguments, quorate_restarts],
+            a_failing_view, reads_wake_nothing, invalid_arguments, quorate_restarts,
+            values_of_a_registry],
     [{local, [], Both},
      {cluster, [], Both ++ [in_order_through_moves, a_state_of_newer_code, an_isolated_server,
-                            an_enforced_policy, cut_off_from_the_owner, the_owner_dies]}].
+                            an_enforced_policy, a_test_moves_its_server,
+                            cut_off_from_the_owner, the_owner_dies]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(subscriptions),
@@ -221,6 +223,37 @@ quorate_restarts(Config) ->
         ok = application:start(quorate),
         _ = spawn_link(fun() -> set(1, 2) end),
         ?assertEqual({changed, 2}, next(1))
+    end).
+
+values_of_a_registry(Config) ->
+    with(#{}, Config, fun() ->
+        Update = fun(Value) -> quorate_registry:update_value(names, key, fun(_) -> Value end) end,
+        ?assertEqual(ok, quorate_registry:dispatch(names, key, {erlang, error, []})),
+        {ok, Self} = quorate_registry:register(names, key, 1),
+        Before = quorate_registry:whereis(names, key),
+        ?assertEqual({2, 1}, Update(2)),
+        ?assertEqual(error, erpc:call(other(Config), fun() -> Update(3) end, 30000)),
+        ?assertEqual({error, {badarg, value}}, Update(<<0:200000>>)),
+        ?assertEqual(Before, quorate_registry:whereis(names, key)),
+        ?assertThrow([{Self, 2}], quorate_registry:dispatch(names, key, {erlang, throw, []}))
+    end).
+
+%% Quorate.Case, whose own tests have only one node.
+a_test_moves_its_server(Config) ->
+    Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null"),
+    Case = 'Elixir.Quorate.Case',
+    with(#{delete_after => 1000}, Config, fun() ->
+        true = code:add_pathz(filename:join(Elixir, "ebin")),
+        CleanUp = Case:'__isolate__'(manual),
+        ok = Case:advance(5000),
+        {ok, empty} = subscribe(1),
+        Nodes = [begin set(1, N), Case:'move!'(ct_board, 1) end || N <- [1, 2]],
+        ?assertEqual([node(), other(Config)], lists:sort(Nodes)),
+        ok = Case:advance(999),
+        ?assertEqual({ok, 2}, quorate_server:peek(?BOARD)),
+        ok = Case:advance(1),
+        ?assertEqual([{changed, 1}, {changed, 2}, deleted], until(deleted)),
+        CleanUp()
     end).
 
 in_order_through_moves(Config) ->

@@ -54,11 +54,11 @@ static void refuse(struct node *node, const struct link *link, const char *what,
              (unsigned long long)node->counters.forbidden);
 }
 
-/* A node may only register names for its own processes. As with `global`, any
- * node may unregister a name. */
+/* A node may only register and change names of its own processes. As with
+ * `global`, any node may unregister a name. */
 static bool is_own_name(const struct link *link, const struct api_request *api)
 {
-    return api->type != API_REGISTER ||
+    return (api->type != API_REGISTER && api->type != API_UPDATE_META) ||
            bytes_equal(api->worker, link->inbox_peer.name);
 }
 

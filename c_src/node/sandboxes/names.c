@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Calls that register and unregister names, on the leader. */
+ * Calls that register, change and unregister names, on the leader. */
 #include "api/results.h"
 #include "base/err.h"
 #include "etf/build.h"
@@ -47,12 +47,28 @@ static void names_unregister(struct node *node, struct request *request)
     request_propose(node, request, &command, request_acknowledge);
 }
 
+static void names_update(struct node *node, struct request *request)
+{
+    const struct command command = {.type = COMMAND_UPDATE_META,
+                                    .request = request->id,
+                                    .name.key = request->api.name,
+                                    .name.pid = request->api.pid,
+                                    .name.meta = request->api.meta};
+
+    request_propose(node, request, &command, request_acknowledge);
+}
+
 const struct handler names_handlers[] = {
     {.type = API_REGISTER,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_REGISTER,
      .lead = names_register,
      .applied = names_registered},
+    {.type = API_UPDATE_META,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_UPDATE_META,
+     .lead = names_update,
+     .applied = request_acknowledge},
     {.type = API_UNREGISTER,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_UNREGISTER,

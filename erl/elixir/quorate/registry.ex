@@ -30,8 +30,10 @@ defmodule Quorate.Registry do
     * A registry is only a name, and need not be started. `start_link/1` exists for
       supervision trees.
     * A key is any term without funs, with some 220 bytes of external form (255 with the
-      name of the registry). A value has at most 16 KiB and does not change.
-    * There are no duplicate keys, no listeners and no `dispatch`: use `:pg` for these.
+      name of the registry). A value has at most 16 KiB.
+    * There are no duplicate keys (use `:pg`), no listeners and no `meta`.
+    * `send/2` returns the pid, and exits without a receiver. `select/2` returns
+      `{:error, {:badarg, :match_spec}}` for an invalid specification, and doesn't raise.
 
   See [Migrating from Horde](migrating.md).
   """
@@ -85,6 +87,34 @@ defmodule Quorate.Registry do
   @doc "Frees a key of the calling process."
   @spec unregister(registry(), key()) :: :ok | {:error, reason()}
   defdelegate unregister(registry, key), to: :quorate_registry
+
+  @doc """
+  Changes the value of a key of the calling process, and returns the new and the old value.
+
+      iex> {:ok, _} = Quorate.Registry.register(MyApp.Registry, "dave", 1)
+      iex> Quorate.Registry.update_value(MyApp.Registry, "dave", &(&1 + 1))
+      {2, 1}
+      iex> Quorate.Registry.update_value(MyApp.Registry, "nobody", &(&1 + 1))
+      :error
+  """
+  @spec update_value(registry(), key(), (value() -> value())) ::
+          {value(), value()} | :error | {:error, reason()}
+  defdelegate update_value(registry, key, update), to: :quorate_registry
+
+  @doc """
+  Calls a function with the result of `lookup/2`, unless no process has the key. The options are
+  ignored, since a key has one process.
+
+      iex> {:ok, _} = Quorate.Registry.register(MyApp.Registry, "erin", :hello)
+      iex> Quorate.Registry.dispatch(MyApp.Registry, "erin", fn [{pid, v}] -> send(pid, v) end)
+      :ok
+      iex> receive do: (message -> message)
+      :hello
+  """
+  @spec dispatch(registry(), key(), (list() -> term()) | {module(), atom(), list()}, keyword()) ::
+          :ok | {:error, reason()}
+  def dispatch(registry, key, function, _options \\ []),
+    do: :quorate_registry.dispatch(registry, key, function)
 
   @doc "Returns `[{pid, value}]` for the process that has the key, else `[]`."
   @spec lookup(registry(), key()) :: [{pid(), value()}] | {:error, reason()}

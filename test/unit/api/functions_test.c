@@ -58,6 +58,7 @@ static const struct {
     {"tracing", "slow_and_failed_requests", 0, API_PROBLEM_TRACES, API_STATE},
     {"tracing", "slow_and_failed_requests", 1, API_PROBLEM_TRACES, API_STATE},
     {"consistency_manager", "register", 3, API_REGISTER, API_LEADER},
+    {"consistency_manager", "update_meta", 3, API_UPDATE_META, API_LEADER},
     {"consistency_manager", "unregister", 2, API_UNREGISTER, API_LEADER},
     {"consistency_manager", "whereis", 1, API_WHEREIS, API_READ},
     {"consistency_manager", "whereis", 2, API_WHEREIS, API_READ},
@@ -307,6 +308,7 @@ static void every_documented_function_is_there(void **state)
 static void clients_only_read_and_run_sandboxes(void **state)
 {
     static const char *const denied[] = {"register",
+                                         "update_meta",
                                          "unregister",
                                          "replicate_state",
                                          "delete_state",

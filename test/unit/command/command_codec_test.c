@@ -105,7 +105,7 @@ static struct command full_command(enum command_type t)
     } else if (is_one_of(t, " started failed stopped return ")) {
         c.report = (struct command_report){.pid = text("the pid"),
                                            .reason = text("the reason")};
-    } else if (is_one_of(t, " register unregister ")) {
+    } else if (is_one_of(t, " register unregister update_meta ")) {
         c.name = (struct command_name){.key = text("the name"),
                                        .pid = text("the pid"),
                                        .meta = text("the meta")};

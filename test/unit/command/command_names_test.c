@@ -122,9 +122,37 @@ static void names_end_with_the_lease(void **state)
 #define MACHINE_TEST(test) \
     cmocka_unit_test_setup_teardown(test, set_up_machine, tear_down_machine)
 
+static void only_its_process_changes_the_metadata(void **state)
+{
+    struct fixture *f = *state;
+    const struct registered_name *name;
+    struct command update = {.type = COMMAND_UPDATE_META,
+                             .name.key = text("n"),
+                             .name.pid = text("p"),
+                             .name.meta = text("longer than before")};
+    uint64_t epoch;
+
+    (void)given_worker(f, "w");
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_5}));
+    assert_err(apply(f, update), ERR_NOT_FOUND);
+    assert_ok(apply(f, register_of("n", "w", "p")));
+    name = registry_name(&f->machine.registry, text("n"));
+    epoch = name->epoch;
+    assert_ok(apply(f, update));
+    update.name.meta = text("second");
+    assert_ok(apply(f, update));
+    update.name.pid = text("other");
+    update.name.meta = text("third");
+    assert_err(apply(f, update), ERR_NOT_FOUND);
+    assert_true(bytes_equal(name->meta, text("second")));
+    assert_int_equal(name->epoch, epoch);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(only_its_process_changes_the_metadata),
         MACHINE_TEST(register_needs_a_live_lease),
         MACHINE_TEST(register_gives_an_epoch),
         MACHINE_TEST(name_has_one_pid),

@@ -690,6 +690,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_ADOPT:
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
     case COMMAND_TAKE_OVER:
+    case COMMAND_UPDATE_META:
     case COMMAND_OFFER:
     case COMMAND_DEPLOY:
     case COMMAND_DEPLOY_STEP:
