@@ -61,15 +61,17 @@ refresh(#{id := Id} = Address, Relay, Known) ->
     #{epoch := Epoch} = Sandbox = sandbox(Id),
     Owner = owner(Sandbox, Id, Relay),
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
+    _ = will_last(Version, Owner, fun() -> owner(Sandbox, Id, Relay) end)
+        orelse throw({error, busy}),
     %% Without a version only the epoch tells which notices are older.
     _ = Version =:= none andalso is_map_key(status, Sandbox)
         andalso map_get(epoch, sandbox(Id)) =/= Epoch andalso throw({error, busy}),
     %% A rollback changes the state of a sleeping server, and not its version.
-    IsFinal = is_pid(Owner) orelse not map_get(has_app, Stored),
+    IsFinal = is_map(Owner) orelse not map_get(has_app, Stored),
     Bytes = term_to_binary(Value, [deterministic]),
     Digest = erlang:md5(Bytes),
-    #{epoch => Epoch, owner => Owner, version => Version, digest => Digest,
-      size => byte_size(Bytes),
+    #{epoch => Epoch, version => Version, digest => Digest, size => byte_size(Bytes),
+      owner => case Owner of #{sandbox := Pid} -> Pid; _ -> Owner end,
       content => case Known of
                      #{initial := false} when Value =:= undefined -> deleted;
                      #{} when Value =:= undefined -> view(initial, Address, Relay, Stored);
@@ -77,6 +79,17 @@ refresh(#{id := Id} = Address, Relay, Known) ->
                      #{digest := unknown, version := Version} when IsFinal -> same;
                      #{} -> view(changed, Address, Relay, Stored)
                  end}.
+
+%% A restart supersedes a write that it has not found. If the writer has outlived this read, any
+%% restart finds the write.
+will_last(Version, #{acknowledged := Acknowledged, server := Server}, Ask)
+  when Version > Acknowledged ->
+    case Ask() of
+        #{server := Server} -> is_pid(Server);
+        _ -> false
+    end;
+will_last(_, _, _) ->
+    true.
 
 %% If there is no sandbox after the token, all owners before the token are gone.
 sandbox(Id) ->
@@ -93,7 +106,7 @@ sandbox(Id) ->
 
 owner(#{status := running, worker := Node}, Id, Relay) ->
     case quorate_server_watchers:watch([Node], Id, Relay, ?WATCH_MS) of
-        [{ok, Sandbox}] when is_pid(Sandbox) -> Sandbox;
+        [{ok, #{} = Owner}] -> Owner;
         _ -> unknown
     end;
 owner(#{status := Status}, _, _) when is_atom(Status), Status =/= sleeping -> unknown;

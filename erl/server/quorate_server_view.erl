@@ -72,7 +72,8 @@ read(Id, Timeout) ->
 of_stored(_, _, #{is_isolated := true}) ->
     {error, isolated};
 of_stored(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, #{value := Value}) ->
-    Arguments = #{module => Module, key => Key, scope => Scope, options => #{}},
+    Arguments = #{module => Module, key => Key, scope => Scope, options => #{},
+                  former => former(Vsn, Value)},
     Renames = {Module, quorate_server_modules:former(Id, Arguments)},
     Store = quorate_server_value:new(#{id => Id, epoch => 0, state => Value}),
     guarded(fun() ->
@@ -105,6 +106,14 @@ peek({ok, Vsn}, #{id := Id} = Address, Timeout) ->
     end;
 peek({error, Reason}, _, _) ->
     {error, Reason}.
+
+%% Only the server's specification names the module from before a rename. But a state that needs no
+%% conversion can have a struct without a module for no other reason.
+former(Vsn, {ok, {quorate_server, 1, #{vsn := Vsn, state := #{'__struct__' := Struct}}}})
+  when is_atom(Struct) ->
+    [Struct || code:ensure_loaded(Struct) =/= {module, Struct}];
+former(_, _) ->
+    [].
 
 newest(Stored) ->
     case quorate_history:newest(quorate_history:open(Stored, none, 0)) of

@@ -16,6 +16,7 @@
 -export_type([content/0]).
 
 -type content() :: {changed, View :: term()} | deleted.
+-type owner() :: #{sandbox := pid(), server := pid() | none, acknowledged := quorate:version()}.
 -type relays() :: #{pid() => quorate:id()}.
 
 %% In a server's dictionary: its last notice, and the relays that got it.
@@ -33,15 +34,15 @@ relay(Id, Start) ->
     catch exit:_ -> {error, quorate_client:no_member()}
     end.
 
-%% @doc Registers a relay on these nodes. Each answers with the process of the server's sandbox, if
-%% it has one. `unsupported': the node has an earlier release, or Quorate has stopped there.
+%% @doc Registers a relay on these nodes. Each answers with the server's owner, if it has that.
+%% `unsupported': the node has an earlier release, or Quorate has stopped there.
 -spec watch([node()], quorate:id(), pid(), pos_integer()) ->
-          [{ok, pid() | none} | {error, unsupported | timeout}].
+          [{ok, owner() | none} | {error, unsupported | timeout}].
 watch(Nodes, Id, Relay, Timeout) ->
     Until = quorate_deadline:in(Timeout),
     Requests = [gen_server:send_request({?MODULE, Node}, {watch, Id, Relay}) || Node <- Nodes],
     [case gen_server:receive_response(Request, quorate_deadline:left(Until)) of
-         {reply, Sandbox} -> {ok, Sandbox};
+         {reply, Owner} -> {ok, Owner};
          {error, {noproc, _}} -> {error, unsupported};
          _ -> {error, timeout}
      end || Request <- Requests].
@@ -107,7 +108,7 @@ handle_call({relay, Id, Start}, _, Relays) ->
     end;
 handle_call({watch, Id, Relay}, _, Relays) when is_pid(Relay) ->
     Added = add(Id, Relay, Relays),
-    {reply, sandbox(Id), Added};
+    {reply, owner(Id), Added};
 handle_call(_, _, Relays) ->
     {reply, {error, unknown}, Relays}.
 
@@ -144,7 +145,7 @@ add(_, Relay, Relays) when is_map_key(Relay, Relays) ->
     Relays;
 add(Id, Relay, Relays) ->
     Added = insert(Id, Relay, Relays),
-    _ = send([Relay || sandbox(Id) =/= none], refresh),
+    _ = send([Relay || owner(Id) =/= none], refresh),
     Added.
 
 insert(Id, Relay, Relays) ->
@@ -152,10 +153,13 @@ insert(Id, Relay, Relays) ->
     true = ets:insert(?MODULE, {Id, Relay}),
     Relays#{Relay => Id}.
 
-sandbox(Id) ->
+owner(Id) ->
     case quorate_node_table:sandbox(Id) of
-        {ok, Sandbox, _} -> Sandbox;
-        error -> none
+        {ok, Sandbox, Epoch} ->
+            #{sandbox => Sandbox, server => quorate_server_table:process(Id),
+              acknowledged => version(Id, Epoch)};
+        error ->
+            none
     end.
 
 relays(Id) ->

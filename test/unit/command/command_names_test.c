@@ -152,7 +152,7 @@ static void only_its_process_changes_the_metadata(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(only_its_process_changes_the_metadata),
+        MACHINE_TEST(only_its_process_changes_the_metadata),
         MACHINE_TEST(register_needs_a_live_lease),
         MACHINE_TEST(register_gives_an_epoch),
         MACHINE_TEST(name_has_one_pid),
