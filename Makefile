@@ -40,6 +40,7 @@ make replay     places the sandboxes of recorded traces in virtual time, beside
                 other ways to choose workers; PLOT=file: and draws it as SVG
 make sim-mutations  whether the simulator detects mutations (injected bugs)
 make erl-mutations  the same for the suites: name cache, merges, checkpoints
+make chaos-mutations  the same for the bank of `make chaos`: subscriptions and the outbox
 make deploy-mutations  the same for `make chaos DEPLOY=1`, for leaving and joining
 make unit-mutations  the same for unit tests, for the state store and reads
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
@@ -400,13 +401,15 @@ $B/sim/sim: $(SIM_OBJECTS) $(SIM_CALLS) $B/libquorate_shell.a \
 	@mkdir -p $(@D)
 	$(call link)
 
-.PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations
+.PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations chaos-mutations
 sim: deps-test $B/sim/sim
 	$(Q)$B/sim/sim '$(or $(SEED),0)' '$(SEEDS)'
 sim-mutations: deps-test
 	$(Q)test/sim/mutations.sh '$B/sim'
 erl-mutations: deps-test all
 	$(Q)test/erl/mutations.sh
+chaos-mutations: deps-test all erl
+	$(Q)test/chaos/mutations.sh
 deploy-mutations: deps-test all erl
 	$(Q)test/deploy/mutations.sh
 unit-mutations: deps-test
@@ -481,7 +484,7 @@ $B/turns/turns.so: test/turns/turns.c $B/flags
 # --- Chaos ---------------------------------------------------------------------
 
 CHAOS_PROGRAMS := $B/chaos/preload.so $B/chaos/delay
-erl-mutations: $(CHAOS_PROGRAMS)
+erl-mutations chaos-mutations: $(CHAOS_PROGRAMS)
 $B/chaos/preload.so: test/chaos/preload.c $B/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CPPFLAGS) -std=c11 -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl

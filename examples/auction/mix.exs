@@ -6,7 +6,7 @@ defmodule Auction.MixProject do
     [app: :auction, version: "0.1.0", elixir: "~> 1.14", deps: deps()]
   end
 
-  def application, do: [mod: {Auction.Application, []}, extra_applications: [:logger]]
+  def application, do: [extra_applications: [:logger]]
 
   defp deps, do: [{:quorate, path: System.get_env("QUORATE_PATH", "../..")}]
 end

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% An operator who takes backups under the faults, and restores single servers of chaos_timers from
-%% them. Any of these commands may fail, except the first backup and a last restore from it.
+%% An operator who takes backups under the faults, and restores single servers of chaos_timers and
+%% chaos_bank from them. Any of these commands may fail, except the first backup and a last restore.
 -module(chaos_backup).
 
 -export([start/2, stop/1, must_restore/3]).
@@ -42,7 +42,7 @@ operate(Backups, Failed, Context) ->
             1 ->
                 operate([Name || {ok, Name} <- [create(Context)]] ++ Backups, Failed, Context);
             _ ->
-                {Id, Backup} = {one_of(chaos_timers:ids()), one_of(Backups)},
+                {Id, Backup} = {one_of(chaos_timers:ids() ++ chaos_bank:ids()), one_of(Backups)},
                 {Outcome, _} = restore(Id, Backup, Context),
                 operate(Backups, [{Id, Backup} || Outcome =:= error] ++ Failed, Context)
         end

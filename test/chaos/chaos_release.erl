@@ -57,7 +57,8 @@ install(Host) ->
             Vsn = Current + (Current + Parity) rem 2,
             persistent_term:put(?MODULE, filename:join(work(), "releases" ++ Host)),
             test_release:install(#{?APP => #{vsn => integer_to_list(Vsn), schema => Vsn,
-                                             modules => [?MODULE, chaos_timers, chaos_expiring]}})
+                                             modules => [?MODULE, chaos_timers, chaos_expiring,
+                                                         chaos_debtor]}})
     end.
 
 work() -> filename:dirname(os:getenv("CHAOS_CALLS")).

@@ -31,6 +31,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     _ = chaos_isolated:start_forwarder(Sink),
     ok = application:set_env([{quorate, Settings ++ journal(Journal)}]),
     ok = chaos_timers:install(Host),
+    ok = chaos_bank:install(Host),
     ok = chaos_release:install(Host),
     {ok, _} = application:ensure_all_started(quorate),
     chaos_gaps = ets:new(chaos_gaps, [named_table, public, ordered_set]),
@@ -41,7 +42,8 @@ main([Host, Calls, Sink, Journal | Members]) ->
     Config = spawn_link(chaos_config, client, [Host]),
     Releases = spawn_link(chaos_release, client, []),
     Timers = spawn_link(chaos_timers, client, []),
-    rest([Config, Releases, Timers, spawn_link(chaos_server, client, [Host]) | Clients]).
+    Bank = spawn_link(chaos_bank, client, []),
+    rest([Config, Releases, Timers, Bank, spawn_link(chaos_server, client, [Host]) | Clients]).
 
 rest(Clients) ->
     receive

@@ -23,18 +23,12 @@ defmodule Auction do
   @doc "Closes a lot. The highest bidder is billed in the background, exactly once."
   def close(lot), do: Lot.call!(lot, :close, request_id: true, timeout: @timeout)
 
-  @doc "Returns a lot, or `nil`."
-  def lot(lot), do: Lot.call!(lot, :get, @timeout)
-
-  @doc "Lists the lots."
-  def lots do
-    {:ok, keys} = Lot.keys()
-    keys
-  end
+  @doc "Lists the lots, without waking them."
+  def lots, do: for({_key, lot} <- Quorate.Server.stream(Lot), do: lot)
 
   @doc "Returns the prices of the lots that a bidder has won."
   def invoices(bidder), do: Account.call!(bidder, :invoices, @timeout)
 
-  @doc "Sends the calling process `{:lot, lot}` after each saved change, from any node."
-  def watch(lot), do: :pg.join(Auction.Watchers, to_string(lot), self())
+  @doc "Returns a lot, and sends the calling process its saved changes, on any node."
+  def watch(lot), do: Quorate.Server.subscribe({Lot, lot}, @timeout)
 end

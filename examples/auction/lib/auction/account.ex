@@ -6,10 +6,9 @@ defmodule Auction.Account do
   @impl true
   def init(_bidder), do: {:ok, %{}}
 
-  # A lot may bill more than once, at any later time. The key makes that harmless.
   @impl true
-  def handle_call({:bill, lot, price}, _from, invoices),
-    do: {:reply, :ok, Map.put(invoices, lot, price)}
+  def handle_cast({:bill, lot, price}, invoices), do: {:noreply, Map.put(invoices, lot, price)}
 
+  @impl true
   def handle_call(:invoices, _from, invoices), do: {:reply, invoices, invoices}
 end
