@@ -51,7 +51,7 @@ await_tasks(Scope, Before, Until) ->
     Now = [{Id, activity(Server)} || #{id := Id} = Server <- servers(Scope, Scope)],
     Changed = [Id || {Id, _} <- (Now -- Before) ++ (Before -- Now)],
     case {lists:usort([Id || {Id, busy} <- Now] ++ Changed), quorate_deadline:left(Until)} of
-        {[], _} -> ok;
+        {[], _} -> lists:foreach(fun({Id, _}) -> quorate_server_relay:catch_up(Id, Until) end, Now);
         {Busy, 0} when Before =/= [] -> {error, {busy, Busy}};
         _ -> receive after ?LOOK_MS -> await_tasks(Scope, Now, Until) end
     end.
@@ -64,7 +64,11 @@ activity(#{id := Id}) ->
         _ -> busy
     end.
 
-stored_work(Id) -> quorate:recover_state(Id).
+stored_work(Id) ->
+    case quorate_outbox_client:read(Id) of
+        {ok, Work, Version} -> hd([busy || #{status := running} <- Work] ++ [Version]);
+        {error, Reason} -> throw({error, Reason})
+    end.
 
 step(Scope, Target) ->
     Servers = servers(Scope, Scope),

@@ -7,9 +7,11 @@ defmodule Quorate.SubscriptionsTest do
     @moduledoc false
     use Quorate.Server
 
-    def init(_key), do: {:ok, %{cards: [], secret: 42}}
+    defstruct cards: [], secret: 42
+
+    def init(_key), do: {:ok, %Room{}}
     def view(%{cards: [:broken | _]}), do: raise("no view")
-    def view(room), do: room.cards
+    def view(%Room{} = room), do: room.cards
 
     def handle_call({:add, card}, _from, room), do: {:reply, :ok, add(room, card)}
     def handle_call(actions, _from, room), do: {:reply, :ok, room, actions}
@@ -38,6 +40,49 @@ defmodule Quorate.SubscriptionsTest do
     Room.call!(1, {:add, :ours})
     assert_received {:quorate_server, {Room, "1"}, {:changed, [:ours]}}
     refute_received {:quorate_server, _, _}
+  end
+
+  test "view/1 compiles without a warning, with and without @impl" do
+    for {impl, n} <- Enum.with_index(["", "@impl true", "@impl Quorate.Server"]) do
+      source = """
+      defmodule Quorate.SubscriptionsTest.View#{n} do
+        use Quorate.Server
+        #{impl}
+        def view(state), do: state
+        @impl true
+        def init(_key), do: {:ok, 0}
+        @impl true
+        def handle_call(_, _, state), do: {:reply, :ok, state}
+      end
+      """
+
+      assert ExUnit.CaptureIO.capture_io(:stderr, fn -> Code.compile_string(source) end) == ""
+    end
+  end
+
+  test "a reader converts the struct of a renamed module" do
+    put_saved(Room, 1, %{__struct__: Gone.Room, cards: [:old]})
+    assert Server.peek({Room, 1}) == {:ok, [:old]}
+  end
+
+  test "await_tasks/0 waits for jobs and their messages, and a job publishes" do
+    Server.subscribe({Room, 1})
+    Room.call!(1, [{:job, :job, {Room, :slowly, [[{:send, {Room, 2}, :sent}]]}}])
+    await_tasks()
+    assert Enum.to_list(Server.stream(Room)) == [{"1", [:job]}, {"2", [:sent]}]
+    assert_received {:quorate_server, _, {:event, :working}}
+    assert_received {:quorate_server, _, {:changed, [:job]}}
+  end
+
+  @tag :capture_log
+  test "a failed job waits for advance/1" do
+    Room.call!(1, [{:job, :job, {:erlang, :exit, [:failed]}}])
+    await_tasks()
+    assert {:ok, [%{attempts: 1, status: :waiting}]} = Server.work({Room, 1})
+    advance(1500)
+    await_tasks()
+    assert {:ok, [%{attempts: 2, status: :waiting}]} = Server.work({Room, 1})
+    Room.call!(1, [{:cancel_task, :job}])
   end
 
   test "a stream is lazy, and names the key that fails" do

@@ -154,14 +154,6 @@ defmodule Quorate.Server do
   @callback resume(state(), :quorate_server.context()) ::
               {:ok, state()} | {:ok, state(), [action()]}
 
-  @doc """
-  Returns what subscribers, `peek/2`, `stream/2` and projections get; by default the whole state.
-
-  It also runs outside of the server, so it may depend only on what `c:save/1` keeps.
-  """
-  @callback view(state()) :: term()
-  @optional_callbacks view: 1
-
   @doc "Returns what is saved of the state: leave out pids and caches."
   @callback save(state()) :: term()
 
@@ -227,6 +219,17 @@ defmodule Quorate.Server do
   @spec __on_definition__(Macro.Env.t(), atom(), atom(), [Macro.t()], term(), term()) :: :ok
   def __on_definition__(env, :def, name, [_, _], _guards, _body) when is_map_key(@unused, name) do
     IO.warn("Quorate.Server never calls #{name}/2. #{@unused[name]}", Macro.Env.stacktrace(env))
+  end
+
+  def __on_definition__(%{module: module}, :def, :view, [_], _guards, _body) do
+    if Module.get_attribute(module, :impl) in [true, __MODULE__, Quorate.View] and
+         not Enum.any?(Module.get_attribute(module, :behaviour), &has_view?/1) do
+      Module.put_attribute(module, :behaviour, Quorate.View)
+      Module.delete_attribute(module, :impl)
+      Module.put_attribute(module, :impl, Quorate.View)
+    end
+
+    :ok
   end
 
   def __on_definition__(_env, _kind, _name, _arguments, _guards, _body), do: :ok
@@ -308,8 +311,8 @@ defmodule Quorate.Server do
     do: module |> :quorate_server.keys(options) |> checked({module, options[:after]})
 
   @doc """
-  Returns the current `c:view/1` of a server, and sends the calling process its later views and
-  its events, until `unsubscribe/1` or the exit of the process. The option is `:timeout`.
+  Returns the current view (`Quorate.View`) of a server, and sends the calling process its later
+  views and events, until `unsubscribe/1` or the exit of the process. Option: `:timeout`.
 
   The messages are `{:quorate_server, {module, key}, notice}`, with the key as a string, and
   `{:changed, view}`, `{:event, event}` or `:deleted` as the notice. A subscriber sees only durable
@@ -344,7 +347,7 @@ defmodule Quorate.Server do
   @doc """
   Returns the view of the last acknowledged state, or `{:error, :not_found}`.
 
-  It doesn't wake the server or renew `:delete_after`: `c:load/2` and `c:view/1` run in the caller.
+  It doesn't wake the server or renew `:delete_after`: `c:load/2` and `view/1` run in the caller.
   So an isolated server gives `{:error, :isolated}`. The option is `:timeout`.
   """
   @spec peek(server(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
@@ -457,6 +460,12 @@ defmodule Quorate.Server do
   """
   @spec request_id() :: String.t()
   defdelegate request_id(), to: :quorate_server
+
+  defp has_view?(behaviour) do
+    match?({:module, _}, Code.ensure_compiled(behaviour)) and
+      function_exported?(behaviour, :behaviour_info, 1) and
+      {:view, 1} in behaviour.behaviour_info(:callbacks)
+  end
 
   # Options may read the configuration, which need not exist at compile time.
   defp check_options(module) do
