@@ -4,7 +4,7 @@
 %%
 %%   BEFORE       a built checkout to compare the CPU time of a write with
 %%   PARTS        some of write,subscribers,messages,stream
-%%   ROUNDS 9, WRITES 20000 (in a round), SUBSCRIBERS 1000, CHANGES 1000, ACCOUNTS 1000,
+%%   ROUNDS 61, WRITES 2000 (in a round), SUBSCRIBERS 1000, CHANGES 1000, ACCOUNTS 1000,
 %%   MESSAGES 30000, SLEEPERS 100000
 -module(quorate_live).
 -behaviour(quorate_server).
@@ -80,7 +80,7 @@ write(Context, Top) ->
     [_WarmUp | Rounds] = [case Round rem 2 of
                               0 -> [cpu(Cluster) || Cluster <- [Now, Before]];
                               1 -> lists:reverse([cpu(Cluster) || Cluster <- [Before, Now]])
-                          end || Round <- lists:seq(0, size_of("ROUNDS", 9))],
+                          end || Round <- lists:seq(0, size_of("ROUNDS", 61))],
     _ = [row("CPU of a write over the other checkout, " ++ Whose, "~.3f [~.3f..~.3f]",
              [median(Ratios), lists:min(Ratios), lists:max(Ratios)])
          || {N, Whose} <- [{1, "worker"}, {2, "worker and members"}],
@@ -91,7 +91,7 @@ cpu({[{Node, _}] = Workers, Members}) ->
     Read = fun() -> [cpu_ns(OsPid) || {_, OsPid} <- Workers ++ Members] end,
     Before = Read(),
     erpc:call(Node, fun() ->
-        Count = size_of("WRITES", 20000) div 16,
+        Count = size_of("WRITES", 2000) div 16,
         each(fun(Key) -> times(Count, fun() -> call(Key, add) end) end, lists:seq(1, 16), 16)
     end),
     Used = lists:zipwith(fun erlang:'-'/2, Read(), Before),
