@@ -38,7 +38,7 @@ await_tasks(Timeout) ->
             end
     end.
 
-%% @doc Sets the clock of a scope on this node, before a server moves here.
+%% @doc Sets the clock of a scope on this node, for a test on another node.
 -spec share(Scope :: binary(), Offset :: non_neg_integer()) -> ok.
 share(Scope, Offset) ->
     ok = quorate_server_table:adopt_scope(Scope),
@@ -77,15 +77,20 @@ step(Scope, Target) ->
     Now = quorate_server_table:now() - Offset,
     case lists:sort([{At - Now, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]) of
         [{Ahead, Id} | _] when Ahead =< Target ->
-            ok = quorate_server_table:put_offset(max(Offset, Ahead)),
+            ok = set(Scope, max(Offset, Ahead)),
             ok = tell([Id]),
             step(Scope, Target);
         _ when Offset < Target ->
-            ok = quorate_server_table:put_offset(Target),
+            ok = set(Scope, Target),
             step(Scope, Target);
         _ ->
             ok
     end.
+
+%% The test's next server may start on any node. Nodes without Quorate fail.
+set(Scope, Offset) ->
+    _ = erpc:multicall(nodes(), ?MODULE, share, [Scope, Offset], ?CALL_MS),
+    quorate_server_table:put_offset(Offset).
 
 servers(Scope, After) ->
     case quorate:sandboxes(#{prefix => Scope, 'after' => After, consistency => linearizable}) of
