@@ -30,11 +30,11 @@
 
 %% @doc Exits with `{refreshed, {ok, found()} | {error, Reason}}'.
 -spec run(quorate_server_options:address(), Relay :: pid(), known()) -> no_return().
-run(#{id := Id, module := Module, key := Key, scope := Scope} = Address, Relay, Known) ->
+run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
     exit({refreshed,
           try
               _ = whereis(quorate_server_watchers) =:= undefined andalso throw({error, no_member}),
-              ok = quorate_server_callback:become(Id, Module, Key, Scope),
+              _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
               _ = map_get(announce, Known) andalso announce(Id, Relay),
               {ok, refresh(Address, Relay, Known)}
