@@ -52,7 +52,7 @@
          discard_copies/1,
          resolve_duplicate_sandboxes/1]).
 -export([select_optimal_node/1, select/2, explain/1]).
--export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
+-export([heaviest/0, server_modules/0, history/0, history/1, log_level/0, set_log_level/2]).
 -export([violations/0, violations/1, audit_log/0, audit_log/1]).
 -export([capacity/0, alerts/0, test_alerts/0]).
 -export([enforce_sandbox_isolation/2, enforced_policies/0, remove_enforced_policy/1]).
@@ -906,6 +906,13 @@ unsubscribe(_) ->
                       missing => [node()]}
                   | {error, reason()}.
 heaviest() -> read(quorate, heaviest, []).
+
+%% @doc Returns a row for each module of servers, with the values of the dashboard's view Servers:
+%% `module', `awake', `asleep', `calls_per_second', `timers_failing' and `waiting_work'; and of the
+%% last minute `calls', `errors', `raised', `exceptions', `p99_us' and `keeps_raising'. Local mode
+%% returns `unsupported'.
+-spec server_modules() -> [#{module := binary(), atom() => term()}] | {error, reason()}.
+server_modules() -> read(quorate, server_modules, []).
 
 %% @doc Isolates an existing sandbox by a restart with its state, and returns once it runs under the
 %% policy, or sleeps. The policy is recorded for the id, and also limits each later sandbox of that

@@ -98,6 +98,9 @@
     ONE(UNSUBSCRIBE, 1, QUORATE, "unsubscribe", 1, LOCAL, READ, A(REFERENCE),  \
         0)                                                                     \
     ONE(HEAVIEST, 1, QUORATE, "heaviest", 0, LOCAL, READ, A(0), 0)             \
+    ONE(SERVER_MODULES, 1, QUORATE, "server_modules", 0, LOCAL, READ, A(0), 0) \
+    /* A path of the HTTP API, for Quorate.Dashboard. */                       \
+    ONE(DASHBOARD, 1, QUORATE, "dashboard", 1, LOCAL, READ, A(META), 0)        \
     BOTH(HISTORY, 1, QUORATE, "history", 0, LOCAL, READ, A(0),                 \
          API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
     ONE(VIOLATIONS, 1, ISOLATION, "violations", 0, LOCAL, READ, A(0), 0)       \

@@ -102,9 +102,8 @@ static enum cli_exit print_once(const struct top *top)
 static void put_call(struct member_call *call, int answer)
 {
     static const char *const functions[] = {
-        [TOP_STATUS] = "status",
-        [TOP_MEMBERS] = "members",
-        [TOP_HEAVIEST] = "heaviest",
+        [TOP_STATUS] = "status",     [TOP_MEMBERS] = "members",
+        [TOP_HEAVIEST] = "heaviest", [TOP_SERVERS] = "server_modules",
         [TOP_HISTORY] = "history",
     };
 

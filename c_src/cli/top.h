@@ -17,6 +17,7 @@ enum top_answer {
     TOP_MEMBERS,
     TOP_HEAVIEST,
     TOP_HISTORY,
+    TOP_SERVERS,
     TOP_ANSWERS
 };
 
@@ -41,5 +42,10 @@ int top_put_json(const struct top_page *page, struct buf *text) MUST_USE;
 
 /* top_curves.c: current load and graphs of the last 15 minutes. */
 void top_put_curves(const struct top_page *page, struct buf *text);
+
+/* top_servers.c: the failing and the busiest modules of servers, in at most
+ * this many lines. */
+void top_put_servers(const struct top_page *page, size_t lines_max,
+                     struct buf *text);
 
 #endif

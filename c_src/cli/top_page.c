@@ -16,9 +16,8 @@ enum {
 };
 
 static const char *const answer_names[] = {
-    [TOP_STATUS] = "status",
-    [TOP_MEMBERS] = "members",
-    [TOP_HEAVIEST] = "heaviest",
+    [TOP_STATUS] = "status",     [TOP_MEMBERS] = "members",
+    [TOP_HEAVIEST] = "heaviest", [TOP_SERVERS] = "servers",
     [TOP_HISTORY] = "history",
 };
 
@@ -241,6 +240,12 @@ void top_put_page(const struct top_page *page, struct buf *text)
     buf_put_u8(&lines, '\n');
     top_put_curves(page, &lines);
     buf_put_u8(&lines, '\n');
+    taken = count_lines(&lines);
+    top_put_servers(page,
+                    page->height == 0      ? SIZE_MAX
+                    : page->height > taken ? (page->height - taken) / 2
+                                           : 0,
+                    &lines);
     put_foot(page, &foot);
     /* The footer and the column titles take one line each. */
     taken = count_lines(&lines) + 2;

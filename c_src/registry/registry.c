@@ -12,6 +12,7 @@
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
+#include "registry/servers.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
 
@@ -29,6 +30,7 @@ static void init_trees(struct registry *registry)
     tree_init(&registry->sandboxes_by_id, offsetof(struct sandbox, by_id));
     tree_init(&registry->names_by_name,
               offsetof(struct registered_name, by_name));
+    registry_init_servers(registry);
 }
 
 void registry_init(struct registry *registry, uint64_t seed)
@@ -79,6 +81,7 @@ void registry_close(struct registry *registry)
     registry_free_copies(registry);
     registry_free_relocations(registry);
     groups_close(registry);
+    registry_free_servers(registry);
     replica_sets_close(&registry->replica_sets);
     map_close(&registry->names);
     map_close(&registry->sandboxes);

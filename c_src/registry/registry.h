@@ -195,12 +195,19 @@ struct registry_iterator {
     void *arg;
 };
 
+struct server_counts {
+    uint32_t awake; /* all that don't sleep */
+    uint32_t asleep;
+};
+
 struct registry {
     struct map workers;
     struct map sandboxes;
     struct map names;
     struct tree sandboxes_by_id; /* the same records, for listings */
     struct tree names_by_name;
+    struct tree server_modules;   /* of struct server_module: servers.h */
+    struct server_counts servers; /* of all modules */
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
     uint32_t unplaced_count;     /* in all of them */

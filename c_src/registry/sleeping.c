@@ -6,6 +6,7 @@
 #include "registry/alarms.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
+#include "registry/servers.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
 
@@ -33,6 +34,7 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
     troubles_forget(registry, sandbox); /* it has ended gracefully */
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
+    registry_recount_server(registry, sandbox);
 }
 
 void registry_sleep_imported(struct registry *registry, struct sandbox *sandbox)
@@ -41,6 +43,7 @@ void registry_sleep_imported(struct registry *registry, struct sandbox *sandbox)
     registry_iterator_before_change(registry, &sandbox->item);
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
+    registry_recount_server(registry, sandbox);
 }
 
 void registry_wake(struct registry *registry, struct sandbox *sandbox)
@@ -50,5 +53,6 @@ void registry_wake(struct registry *registry, struct sandbox *sandbox)
     alarms_forget(registry, sandbox);
     registry->sleeping_count--;
     sandbox->status = SANDBOX_FAILED;
+    registry_recount_server(registry, sandbox);
     registry_revive_sandbox(registry, sandbox);
 }

@@ -14,6 +14,7 @@
 #include "registry/owners.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
+#include "registry/servers.h"
 #include "registry/troubles.h"
 
 /* Frees owned bytes, although struct bytes has a pointer to const. */
@@ -205,6 +206,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
         return rv;
     }
     tree_add(&registry->sandboxes_by_id, sandbox);
+    registry_count_server(registry, sandbox);
     registry_iterator_born(registry, &sandbox->item, false);
     *ret_sandbox = sandbox;
     return 0;
@@ -367,11 +369,13 @@ void registry_put_spec(struct registry *registry, struct sandbox *sandbox,
                        struct bytes owned)
 {
     registry_iterator_before_change(registry, &sandbox->item);
+    registry_uncount_server(registry, sandbox);
     if (sandbox->owns_spec) {
         drop_bytes(&sandbox->spec);
     }
     sandbox->spec = owned;
     sandbox->owns_spec = true;
+    registry_count_server(registry, sandbox);
 }
 
 void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
@@ -391,6 +395,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     groups_leave(registry, sandbox);
     replica_sets_drop(&registry->replica_sets, &replica_set);
     sandbox->next = NULL;
+    registry_uncount_server(registry, sandbox);
     tree_remove(&registry->sandboxes_by_id, sandbox);
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
 }
@@ -512,6 +517,9 @@ int registry_restore_sandbox(struct registry *registry,
     sandbox->pid = pid;
     sandbox->reason = reason;
     sandbox->status = values->status;
+    if (sandbox->status == SANDBOX_SLEEPING) {
+        registry_recount_server(registry, sandbox);
+    }
     sandbox->failures = values->failures;
     sandbox->list_order = values->list_order;
     sandbox->worker = values->worker;

@@ -36,6 +36,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 Answer(quorate_eviction:lacks(resources));
             tasks ->
                 spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
+            {server, Id} ->
+                gen_server:cast(quorate_server_reporter, {details, Id, Answer});
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->

@@ -25,6 +25,7 @@
                  | {suspended, boolean()} | state | {no_state, atom()} | active | receiver | sleep
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
                  | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
+                 | {exception, quorate_exception:summary()}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | publish
@@ -125,6 +126,9 @@ is_message(Word, _) when is_atom(Word) ->
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
+%% Names the keys, so that their atoms exist before such a frame is decoded.
+is_message({exception, #{callback := _, kind := _, frames := _, message := _} = Summary}, _) ->
+    quorate_exception:is_summary(Summary);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);

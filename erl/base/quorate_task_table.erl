@@ -6,6 +6,7 @@
 -compile({no_auto_import, [put/2]}).
 
 -export([new/0, put/2, has_tasks/1, ids/0, mark/1, is_running/1, running/1, grant/1, granted/1]).
+-export([put_names/2, names/1]).
 
 -export_type([tasks/0, mark/0]).
 
@@ -17,9 +18,11 @@
               pid :: pid(), % the server, or its proxy
               oldest :: non_neg_integer(),
               newest :: non_neg_integer(),
+              names = [] :: [{Number :: pos_integer(), Name :: term(), UnixMs :: integer()}],
               grant = none :: {mark(), Until :: integer()} | none}).
 
 -define(TABLE, ?MODULE).
+-define(NAMES_MAX, 100).
 
 %% @doc Creates the table. The calling process owns it.
 -spec new() -> ok.
@@ -39,6 +42,29 @@ put(Id, {Oldest, Newest}) ->
     %% A killed server leaves its row behind. On average each change checks one row.
     _ = erlang:phash2(make_ref(), max(1, ets:info(?TABLE, size))) =:= 0 andalso ids(),
     ok.
+
+%% @doc Names the tasks of {@link put/2}, for the dashboard.
+-spec put_names(quorate:id(), [{Number :: pos_integer(), Name :: term()}]) -> ok.
+put_names(Id, Tasks) ->
+    Now = os:system_time(millisecond),
+    Entry = fun({Number, Name}, Known) ->
+                    case lists:keyfind(Number, 1, Known) of
+                        false -> {Number, Name, Now};
+                        Found -> Found
+                    end
+            end,
+    Oldest = lists:sublist(lists:keysort(1, Tasks), ?NAMES_MAX),
+    _ = [ets:update_element(?TABLE, Id, {#row.names, [Entry(Task, Known) || Task <- Oldest]})
+         || #row{names = Known} <- rows(Id)],
+    ok.
+
+%% @doc Returns the oldest tasks. Of an isolated server it is only known that it has some.
+-spec names(quorate:id()) -> [{Name :: term(), UnixMs :: integer() | undefined}].
+names(Id) ->
+    case rows(Id) of
+        [#row{names = []}] -> [{<<>>, undefined}];
+        Rows -> [{Name, Since} || #row{names = Names} <- Rows, {_, Name, Since} <- Names]
+    end.
 
 -spec has_tasks(quorate:id()) -> boolean().
 has_tasks(Id) -> rows(Id) =/= [].

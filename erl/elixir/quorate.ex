@@ -649,6 +649,13 @@ defmodule Quorate do
   defdelegate heaviest(), to: :quorate
 
   @doc """
+  Returns the counts, calls, errors and latency of each module of servers; see
+  `:quorate.server_modules/0`.
+  """
+  @spec server_modules() :: [map()] | {:error, reason()}
+  defdelegate server_modules(), to: :quorate
+
+  @doc """
   Returns what the cluster knows of its backups: the `:phase`, and `:last_backup` and `:last_drill`,
   which are `:undefined` or maps with `:name`, `:time_ms`, `:duration_ms`, `:sandboxes` and `:size`.
 

@@ -8,7 +8,7 @@
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
 -export([state/1, restore/1, begin_timer/3]).
--export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 -export([address/2, deliver/1, removed/2, receipt/1]).
 -export([report/3, clear/2]).
@@ -101,6 +101,10 @@ begin_timer(_, Name, _) -> quorate_inside:request({firing, quorate_untrusted:key
 
 -spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 count_failure(Kind) -> quorate_inside:tell({failed, Kind}).
+
+-spec count_exception(atom(), quorate_server_callback:exception()) -> ok.
+count_exception(Callback, Exception) ->
+    quorate_inside:tell({exception, quorate_exception:summary(Callback, Exception)}).
 
 -spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 put_tasks(_, Tasks) -> quorate_inside:tell({tasks, Tasks}).

@@ -408,6 +408,9 @@ message(receiver, _, _, Proxy) ->
 message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_deployment_table:count(Id, Kind),
     Proxy;
+message({exception, Summary}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
+    _ = [quorate_server_metrics:exception(Id, Summary) || #{scope := <<>>} <- Args],
+    Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;

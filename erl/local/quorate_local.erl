@@ -315,6 +315,7 @@ read(version, [], _) ->
     {ok, Version} = application:get_key(quorate, vsn),
     list_to_binary(Version);
 read(violations, Args, #state{violations = All}) -> quorate_local_violations:list(Args, All);
+read(servers, [], #state{sandboxes = All}) -> quorate_local_sandboxes:servers(All);
 read(has_quorum, [], _) -> true;
 read(detect_partition, [], _) -> no_partition;
 read(needs_rebalancing, [], _) -> false;

@@ -8,7 +8,7 @@
 -module(quorate_local_sandboxes).
 -compile({no_auto_import, [put/2]}).
 
--export([new/2, store/1, next_epoch/1, counts/1]).
+-export([new/2, store/1, next_epoch/1, counts/1, servers/1]).
 -export([create/6, stop/3, sleep/2, wake/3, retry/2, change/3, pin/3, get/2, list/2]).
 -export([write/5, write_chain/5, stored/2, delete_state/3, revert/4]).
 -export([attached/2, lost/1, report/4, timeout/3]).
@@ -78,6 +78,13 @@ counts(#sandboxes{entries = Entries}) ->
     #{sandboxes => length(Statuses),
       sandboxes_sleeping => length([sleeping || sleeping <- Statuses]),
       sandboxes_failed => length([failed || {failed, _} <- Statuses])}.
+
+%% @doc Returns the servers outside the scopes of tests, in the order of their ids.
+-spec servers(sandboxes()) -> [quorate:sandbox()].
+servers(#sandboxes{entries = Entries}) ->
+    [row(Entry) || #entry{spec = Spec} = Entry <- gb_trees:values(Entries),
+                   #{start := {quorate_server, _, [#{scope := <<>>}]}}
+                       <- [quorate_etf:decode(Spec)]].
 
 %% Calls about sandboxes
 

@@ -10,15 +10,16 @@
 -behaviour(gen_server).
 
 -export([new/0, start_link/0, report/3, clear/2, summary/0]).
+-export([put_waiting/3, list/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([kind/0]).
 
--type kind() :: timer | load | work | held | projection.
+-type kind() :: timer | load | work | held | projection | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load, work, held, projection]).
+-define(KINDS, [timer, load, work, held, projection, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -55,6 +56,20 @@ report(Id, Kind, Text) ->
 clear(Id, Kind) ->
     true = ets:delete(table(Kind), Id),
     ok.
+
+%% @doc Notes how much work is in the saved outbox of a server. That is no finding, but it outlives
+%% the process in the same way.
+-spec put_waiting(quorate:id(), quorate:epoch(), non_neg_integer()) -> ok.
+put_waiting(Id, _, 0) ->
+    clear(Id, waiting);
+put_waiting(Id, Epoch, Count) ->
+    IsNew = not ets:member(table(waiting), Id),
+    true = ets:insert(table(waiting), {Id, Count, Epoch, quorate_deadline:now_ms()}),
+    _ = IsNew andalso gen_server:cast(?MODULE, reported),
+    ok.
+
+-spec list(kind()) -> [{quorate:id(), binary() | pos_integer()}].
+list(Kind) -> ets:select(table(Kind), [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}]).
 
 %% @doc Returns the keys for a keep-alive: for each problem the number of servers, and the first
 %% ids with their reasons.
@@ -93,6 +108,7 @@ table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;
 table(projection) -> quorate_projections_lagging;
+table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.
 
 check_later(Positions) ->

@@ -88,8 +88,9 @@ answer(Caller, Result, Ran, #server{data = Data} = Before) ->
 %% @doc Replies at once. Only for replies that say nothing of the state.
 -spec send(caller(), term()) -> ok.
 send({From, wrapped}, Result) -> gen_server:reply(From, Result);
-send({From, plain}, {ok, Reply}) -> gen_server:reply(From, Reply);
-send({From, plain}, {_, Reason}) -> gen_server:reply(From, {error, Reason}).
+send({From, plain}, Result) ->
+    ok = quorate_server_metrics:plain_call(Result),
+    gen_server:reply(From, case Result of {ok, Reply} -> Reply; {_, Why} -> {error, Why} end).
 
 %% @doc Writes, and sends the replies. Leaves the effects, since it may run inside a callback.
 -spec commit(#server{}) -> {ok, #server{}} | {{error, term()}, #server{} | unknown}.

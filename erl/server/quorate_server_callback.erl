@@ -44,6 +44,7 @@ run(What, Context, Fun) ->
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
             ok = log(What, Exception),
+            ok = quorate_server_code:count_exception(What, Exception),
             ok = quorate_server_code:count_failure(failed_calls),
             {error, Exception}
     after

@@ -85,7 +85,9 @@ without_reply({error, Reason}) -> {error, Reason}.
 request(Server, Body, Options, Allowed) ->
     case prepare(Server, Body, Options, Allowed) of
         {ok, Call} when Body =:= delete -> observed(<<"delete">>, Call, fun request/1);
-        {ok, Call} -> observed(<<"call">>, Call, fun request/1);
+        {ok, #call{address = Address} = Call} ->
+            Counted = quorate_server_metrics:begin_call(Address),
+            quorate_server_metrics:end_call(Counted, observed(<<"call">>, Call, fun request/1));
         {error, Reason} -> {error, Reason}
     end.
 

@@ -5,7 +5,7 @@
 -module(quorate_server_code).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
--export([begin_timer/3]).
+-export([count_exception/2, begin_timer/3]).
 
 -define(ASK_MS, 1000).
 
@@ -57,6 +57,14 @@ may_run(_, _, _, _) ->
 count_failure(Kind) ->
     _ = [quorate_deployment_table:count(Id, Kind)
          || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
+    ok.
+
+%% @doc Counts an exception for the module of the calling process's server.
+-spec count_exception(atom(), quorate_server_callback:exception()) -> ok.
+count_exception(Callback, Exception) ->
+    _ = [quorate_server_metrics:exception(Id, quorate_exception:summary(Callback, Exception))
+         || quorate_server_table:scope() =:= <<>>,
+            {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
     ok.
 
 %% @doc Publishes the tasks of the calling server on its worker.

@@ -71,4 +71,5 @@ publish(Tasks, #server{id = Id} = Server) ->
                                                [] -> none;
                                                Numbers -> {lists:min(Numbers), lists:max(Numbers)}
                                            end),
+    ok = quorate_task_table:put_names(Id, [{N, Name} || {Name, _, N} <- maps:values(Tasks)]),
     Server#server{tasks = Tasks}.

@@ -70,6 +70,7 @@ save(State, #code{module = Module, vsn = Vsn} = Code) ->
     Result = try {ok, {Vsn, Module:save(State)}}
              catch Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
              end,
+    _ = [quorate_server_code:count_exception(save, Exception) || {error, Exception} <- [Result]],
     case is_same_vsn(Code) of
         true -> Result;
         false -> {error, code_changed}

@@ -18,6 +18,7 @@
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   change = #{} :: #{deleted => true},                    % of the next write
+                  waiting = 0 :: non_neg_integer(),                      % items in the outbox
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
 
 -opaque storage() :: #storage{}.
@@ -34,8 +35,8 @@
 
 -spec new(map()) -> storage().
 new(#{id := Id, epoch := Epoch} = Context) ->
-    #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
-             may_repeat = is_map_key(periodic_timers, Context)}.
+    count_work(#storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
+                        may_repeat = is_map_key(periodic_timers, Context)}).
 
 %% @doc Returns the stored value. An isolated server has to decode it first.
 -spec state(map()) -> undefined | {ok, term()}.
@@ -94,6 +95,14 @@ write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
     end.
 
 %% Internals
+
+%% For the dashboard. An isolated server chooses its counts.
+count_work(#storage{id = Id, epoch = Epoch, waiting = Before} = Storage) ->
+    Count = lists:sum([N || #{'$outbox' := {_, #{} = Counts, _}} <- [timers(Storage)],
+                            N <- maps:values(maps:with([jobs, messages, projections], Counts)),
+                            is_integer(N), N > 0, N < 1 bsl 16]),
+    _ = Count =:= Before orelse quorate_server_findings:put_waiting(Id, Epoch, Count),
+    Storage#storage{waiting = Count}.
 
 at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 
@@ -168,7 +177,7 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
 
 flush(Until, #storage{chain = Chain} = Storage) ->
     case quorate_chain_store:flush(quorate_deadline:timeout(Until), Chain) of
-        {ok, Written} -> {ok, Storage#storage{chain = Written}};
+        {ok, Written} -> {ok, count_work(Storage#storage{chain = Written})};
         {{error, store_unavailable}, Pending} ->
             flush(outwait(Until), Storage#storage{chain = Pending});
         {{error, Reason}, _} -> {unknown, Reason}

@@ -4,7 +4,7 @@
 %% too, because it saves the removal of finished work only with its next write.
 -module(quorate_outbox_client).
 
--export([request/2, read/1, counts/1, is_removed/3]).
+-export([request/2, read/1, read_saved/1, counts/1, is_removed/3]).
 
 -define(READ_MS, 5000).
 -define(SAVE_MS, 1000).
@@ -18,10 +18,17 @@ request(Operation, Meta) -> {'$quorate_server', {call, Operation}, Meta#{id => {
 %% @doc Lists the work of a server, the oldest first, with the version of its stored value.
 -spec read(quorate:id()) ->
           {ok, [quorate_server:work()], quorate:version() | undefined} | {error, quorate:reason()}.
-read(Id) ->
+read(Id) -> read_after(fun() -> save(Id, ?SAVE_MS) =:= {ok, ok} end, Id).
+
+%% @doc As {@link read/1} without asking the server, so it may list work that has just finished.
+-spec read_saved(quorate:id()) ->
+          {ok, [quorate_server:work()], quorate:version() | undefined} | {error, quorate:reason()}.
+read_saved(Id) -> read_after(fun() -> false end, Id).
+
+read_after(Save, Id) ->
     case read(Id, none) of
         {ok, [_ | _], _} ->
-            case save(Id, ?SAVE_MS) =:= {ok, ok} orelse quorate_chain_store:read(Id, 0, ?READ_MS) of
+            case Save() orelse quorate_chain_store:read(Id, 0, ?READ_MS) of
                 true -> read(Id, none);
                 {ok, _, Options} -> read(Id, quorate_chain_store:restore_in(Options));
                 {error, not_found} -> {ok, [], undefined};

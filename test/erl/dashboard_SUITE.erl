@@ -125,13 +125,13 @@ every_view_is_a_click_away(Config) ->
     Size = lists:sum([byte_size(element(3, {200, _, _} = get(Config, ["/", File], [])))
                       || File <- filelib:wildcard("*", www())]),
     ct:pal("the files have ~b bytes", [Size]),
-    ?assert(Size > 0 andalso Size =< 100000).
+    ?assert(Size > 0 andalso Size =< 125000).
 
 the_keyboard_is_enough(Config) ->
     B = open(Config, ""),
-    _ = [begin ct_browser:press(B, integer_to_list(N)), await_view(B, Title) end
+    _ = [begin ct_browser:press(B, integer_to_list(N rem 10)), await_view(B, Title) end
          || {N, {_, Title}} <- lists:enumerate(tabs())],
-    ct_browser:press(B, "5"),
+    ct_browser:press(B, "6"),
     await_view(B, "Sandboxes"),
     ct_browser:press(B, "/R-042"),
     true = await(B, "texts('.rows .id:not(.muted)').join() === 'Shop.Cart/user-042'"),
@@ -533,7 +533,8 @@ screenshot(B, Name) ->
 %% Helpers
 
 tabs() ->
-    [{"", "Overview"}, {"findings", "Findings"}, {"network", "Network"}, {"workers", "Workers"},
+    [{"", "Overview"}, {"servers", "Servers"}, {"findings", "Findings"},
+     {"network", "Network"}, {"workers", "Workers"},
      {"sandboxes", "Sandboxes"}, {"events", "Events"}, {"capacity", "Capacity"},
      {"operations", "Operations"}, {"config", "Config"}].
 

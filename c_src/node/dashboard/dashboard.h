@@ -6,10 +6,12 @@
  *   www/           the files for the browser; the Makefile embeds them
  *   api.c          the paths of the API, and the fields of each
  *   sandboxes.c    the search for sandboxes, and one sandbox
+ *   servers.c      the modules of servers, and their keys
+ *   server.c       one server, as a worker has described it
  *   past_owners.h  the earlier owners of sandboxes
  *   traces.c       the spans of a sandbox
  *   events.c       recent log events
- *   part.c         feeds the earlier owners from the log */
+ *   part.c         feeds the earlier owners from the log; the API as a call */
 #ifndef QUORATE_NODE_DASHBOARD_DASHBOARD_H
 #define QUORATE_NODE_DASHBOARD_DASHBOARD_H
 

@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Records the ends of ownerships as the log is applied. */
+ * Records the ends of ownerships as the log is applied, and answers the API
+ * for Quorate.Dashboard. */
+#include "api/results.h"
+#include "etf/build.h"
+#include "etf/term.h"
+#include "node/calls/handlers.h"
 #include "node/dashboard/internal.h"
 
 enum cause {
@@ -69,12 +74,11 @@ static void note_gap(struct node *node)
     node->dashboard->owners.since_ms = sys_wall_ms();
 }
 
-static void open_dashboard(struct node *node)
+static void keep_owners(struct node *node)
 {
-    if (node->settings->http_listen.text[0] == '\0') {
+    if (node->dashboard->owners.capacity > 0) {
         return;
     }
-    dashboard_keep_events();
     if (past_owners_init(&node->dashboard->owners, DASHBOARD_OWNERS_MAX,
                          rng_next(&node->rng)) != 0) {
         log_line(LOG_WARN, "history_off", "why=\"out of memory\"");
@@ -82,14 +86,59 @@ static void open_dashboard(struct node *node)
     note_gap(node);
 }
 
+static void open_dashboard(struct node *node)
+{
+    dashboard_keep_events();
+    if (node->settings->http_listen.text[0] != '\0') {
+        keep_owners(node);
+    }
+}
+
+/* Answers with {Status, Json}. The argument is what follows HTTP_API_PATH. */
+static void put_page(struct node *node, const struct api_request *api,
+                     struct buf *result)
+{
+    const size_t skipped = strlen(HTTP_API_PATH);
+    struct bytes target = term_binary(api->meta);
+    struct http_request request = {.target = HTTP_API_PATH};
+    struct http_answer answer = {.status = 200};
+
+    keep_owners(node);
+    buf_init(&answer.body, HTTP_BODY_SIZE_MAX);
+    if (target.size > sizeof(request.target) - skipped) {
+        dashboard_refuse(&answer, 400, "the address is too long");
+    } else {
+        memcpy(request.target + skipped, target.data, target.size);
+        request.target_size = (uint16_t)(skipped + target.size);
+        dashboard_api(node, &request, &answer);
+    }
+    buf_clear(result); /* the page has used it */
+    if (buf_error(&answer.body) == 0) {
+        TERM_PUT_TUPLE(result, OF_U64(answer.status),
+                       OF_BINARY(buf_bytes(&answer.body)));
+    } else {
+        results_put_error_code(result, buf_error(&answer.body));
+    }
+    buf_close(&answer.body);
+}
+
+static const struct handler handlers[] = {
+    {.type = API_DASHBOARD, .answer = put_page},
+    {0},
+};
+
 static void close_dashboard(struct node *node)
 {
     past_owners_close(&node->dashboard->owners);
+    for (size_t i = 0; i < DASHBOARD_DETAILS_MAX; i++) {
+        buf_close(&node->dashboard->details[i].term);
+    }
 }
 
 const struct part dashboard_part = {.name = "dashboard",
                                     .size = sizeof(struct dashboard),
                                     .place = offsetof(struct node, dashboard),
+                                    .handlers = PART_HANDLERS(handlers),
                                     .open = open_dashboard,
                                     .close = close_dashboard,
                                     .event = on_event,

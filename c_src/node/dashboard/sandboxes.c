@@ -26,9 +26,7 @@ static const char *name_of(bool value)
     return value ? "true" : "false";
 }
 
-/* Appends an id as a query has it. Unlike a JSON string, that is exact also for
- * ids that are not UTF-8. */
-static void put_key(struct buf *body, struct bytes id)
+void dashboard_put_key(struct buf *body, struct bytes id)
 {
     for (size_t i = 0; i < id.size; i++) {
         uint8_t byte = id.data[i];
@@ -43,13 +41,12 @@ static void put_key(struct buf *body, struct bytes id)
     }
 }
 
-/* Appends the object of a sandbox, without its closing brace. */
-static void begin_sandbox(struct buf *body, const struct sandbox *sandbox)
+void dashboard_begin_sandbox(struct buf *body, const struct sandbox *sandbox)
 {
     buf_printf(body, "{\"id\":");
     json_put_string(body, sandbox->id);
     buf_printf(body, ",\"key\":\"");
-    put_key(body, sandbox->id);
+    dashboard_put_key(body, sandbox->id);
     buf_printf(body,
                "\",\"status\":\"%s\",\"epoch\":%llu,\"moving\":%s,"
                "\"pinned\":%s,\"worker\":",
@@ -169,7 +166,7 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
     smallest_sort(&found);
     buf_printf(body, "{\"sandboxes\":[");
     for (size_t i = 0; i < found.count; i++) {
-        begin_sandbox(body, found.entries[i].value);
+        dashboard_begin_sandbox(body, found.entries[i].value);
         buf_printf(body, "}%s", i + 1 < found.count ? "," : "");
     }
     smallest_close(&found);
@@ -209,7 +206,7 @@ static void put_details(struct node *node, const struct sandbox *sandbox,
     struct trouble_facts facts =
         registry_facts(&node->machine.registry, sandbox);
 
-    begin_sandbox(body, sandbox);
+    dashboard_begin_sandbox(body, sandbox);
     put_history(&node->machine.registry, sandbox, body);
     buf_printf(body, ",\"pid\":");
     if (sandbox->pid.size == 0) {

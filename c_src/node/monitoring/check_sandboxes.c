@@ -4,6 +4,7 @@
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
+#include "node/server_modules/server_modules.h"
 #include "node/shared/locals.h"
 #include "node/violations/violations.h"
 #include "node/workers/agents.h"
@@ -259,6 +260,21 @@ void check_servers_not_loading(const struct node *node,
 
     while ((agent = agents_next(node, &position)) != NULL) {
         add_servers(findings, agent, &agent->not_loading);
+    }
+}
+
+void check_server_calls_raising(const struct node *node,
+                                struct findings *findings)
+{
+    struct raising_module found;
+    size_t position = 0;
+
+    while (server_modules_next_raising(node, &position, &found)) {
+        findings_add(findings, bytes_of(NULL, 0),
+                     "%llu of %llu calls in the last minute, to the module %s",
+                     (unsigned long long)found.raised,
+                     (unsigned long long)found.calls,
+                     sandboxes_label(&(struct sandbox){.id = found.name}).text);
     }
 }
 

@@ -303,6 +303,13 @@
           "saved state stays as it is.",                                       \
           "The log of the worker has the whole error. Deploy code that "       \
           "loads this state, or revert or delete the server.")                 \
+    CHECK(server_calls_raising, CLUSTER, WARNING, 0,                           \
+          "At least 5 % of the calls to the servers of a module keep raising " \
+          "exceptions.",                                                       \
+          "The callers get the exceptions, and the states stay unchanged.",    \
+          "The view Servers of the dashboard has the latest exceptions, and "  \
+          "the logs of the workers have their messages. Fix the callback, or " \
+          "roll the release back.")                                            \
     CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
           "A timer of a server has failed three times in a row.",              \
           "The timer is repeated, after pauses of up to an hour.",             \

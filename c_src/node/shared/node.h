@@ -49,6 +49,7 @@ struct spans;
 struct states;
 struct tracing;
 struct audit_log;
+struct server_modules;
 struct violations;
 struct workers;
 
@@ -137,6 +138,7 @@ struct node {
     struct states *states;
     struct tracing *tracing;
     struct audit_log *audit_log;
+    struct server_modules *server_modules;
     struct violations *violations;
     struct workers *workers;
 };

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "etf/match.h"
 #include "node/links/access.h"
+#include "node/server_modules/server_modules.h"
 #include "node/violations/violations.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
@@ -62,6 +63,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
     struct bytes load = bytes_of(NULL, 0);
     struct bytes calls = bytes_of(NULL, 0);
     struct bytes config = bytes_of(NULL, 0);
+    struct bytes servers = bytes_of(NULL, 0);
     uint64_t clock = 0;
     uint64_t extension_ms = UINT64_MAX;
     const struct term_key keys[] = {
@@ -72,6 +74,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
         {"calls", AS_RAW(&calls)},
         {"heaviest", AS_CALL(read_heaviest, agent)},
         {"config", AS_RAW(&config)},
+        {"servers", AS_RAW(&servers)},
         {"round_trips", AS_RAW(&round_trips)},
         {"names", AS_NOTED(&agent->asks_names, AS_U64(&agent->names_index))},
         {"checkpoints_failing",
@@ -111,6 +114,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
         agent->sign_ms = node->now_ms;
         agent->is_renew_due = true;
         round_trips_report(node, agent, round_trips);
+        server_modules_report(node, agent->worker, servers);
     }
 }
 

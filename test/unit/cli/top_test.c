@@ -2,7 +2,7 @@
  * cli/top: the page fits the terminal, and ids stay text. */
 #include "base/mem.h"
 #include "cli/top.h"
-#include "etf/writer.h"
+#include "etf/build.h"
 #include "lib/test.h"
 #include "settings/text.h"
 
@@ -51,6 +51,19 @@ static void put_heaviest(struct buf *term)
     etf_put_nil(term);
 }
 
+/* The last module has the fewest calls, but they keep raising. */
+static void put_servers(struct buf *term)
+{
+    for (int i = 0; i < 30; i++) {
+        struct term_map row = term_map_begin(term_cons(term));
+
+        pair_string(&row, "module", i == 29 ? "Raising" : "\x1b[2JBusy");
+        pair_double(&row, "calls_per_second", 30 - i);
+        pair_bool(&row, "keeps_raising", i == 29);
+    }
+    etf_put_nil(term);
+}
+
 /* No calls at first, later 100 a second, and 300 in the last one. */
 static void put_history(struct buf *term)
 {
@@ -76,7 +89,7 @@ static void put_history(struct buf *term)
 static void with_page(void (*check)(struct top_page *page, struct buf *text))
 {
     void (*const puts[])(struct buf *) = {put_status, put_members, put_heaviest,
-                                          put_history};
+                                          put_history, put_servers};
     struct top_page page = {.target = "m@host", .width = 79, .height = 24};
     struct buf terms[TOP_ANSWERS];
     struct buf text;
@@ -160,13 +173,14 @@ static void check_unknown(struct top_page *page, struct buf *text)
     etf_put_atom(&error, "undef");
     page->answers[TOP_HEAVIEST] = buf_bytes(&error);
     page->answers[TOP_HISTORY] = buf_bytes(&error);
+    page->answers[TOP_SERVERS] = buf_bytes(&error);
     top_put_page(page, text);
     assert_fits(page, text);
     assert_has(text, "calls/s                        -");
     buf_clear(text);
     assert_ok(top_put_json(page, text));
     assert_has(text, "{\"schema\":\"quorate.top/1\",\"status\":{");
-    assert_has(text, ",\"heaviest\":null,\"history\":null}\n");
+    assert_has(text, ",\"heaviest\":null,\"history\":null,\"servers\":null}\n");
     buf_close(&error);
 }
 
@@ -176,11 +190,28 @@ static void what_a_member_does_not_know_is_a_dash(void **state)
     with_page(check_unknown);
 }
 
+static void check_servers(struct top_page *page, struct buf *text)
+{
+    page->width = 100;
+    top_put_servers(page, 4, text);
+    assert_has(text, "WORK\nRaising ");
+    assert_has(text, "\n?[2JBusy ");
+    assert_has(text, " 30.0 ");
+    assert_has(text, "\n28 more modules\n");
+}
+
+static void failing_modules_come_first(void **state)
+{
+    (void)state;
+    with_page(check_servers);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_page_is_no_larger_than_the_terminal),
         cmocka_unit_test(what_a_member_does_not_know_is_a_dash),
+        cmocka_unit_test(failing_modules_come_first),
     };
 
     return cmocka_run_group_tests_name("cli_top", tests, NULL, NULL);

@@ -4,6 +4,10 @@
 const TIMEOUT_MS = 4000;
 const RETRY_MS = 1000;
 
+// Quorate.Dashboard sets `base`, `mode` and `states`. A member sets none of them.
+export const plug = {...document.documentElement.dataset};
+export const showsStates = plug.states === 'true';
+
 // A browser that blocks cookies also blocks these, and then nothing outlives the page.
 export function storage(name) {
   try {
@@ -28,14 +32,46 @@ function headers() {
   return bytes.length > 0 ? {Authorization: `Bearer ${String.fromCharCode(...bytes)}`} : {};
 }
 
+const failure = (status, message) => Object.assign(new Error(message), {status});
+
+let batch = null;
+
+// The Plug gets the requests of one moment together, and asks the same member while it answers.
+async function send(targets) {
+  await new Promise((resume) => setTimeout(resume));
+  if (batch && batch.targets === targets) batch = null;
+  const search = new URLSearchParams([['member', plug.member || ''], ...targets.map((each) => ['get[]', each])]);
+  const response = await fetch(`${plug.base}api?${search}`,
+    {redirect: 'manual', signal: AbortSignal.timeout(3 * TIMEOUT_MS)});
+  if (response.status >= 500) throw failure(response.status, `The application answers with status ${response.status}.`);
+  if (!response.ok || !/json/.test(response.headers.get('Content-Type'))) {
+    throw failure(403, 'The application refuses the request. Reload the page to sign in.');
+  }
+  const {member, answers} = await response.json();
+  plug.member = member || plug.member;
+  return answers;
+}
+
+async function askPlug(target) {
+  if (!batch || batch.targets.length >= 16 || batch.targets.join().length > 2000) {
+    const targets = [];
+    batch = {targets, answers: send(targets)};
+  }
+  const index = batch.targets.push(target) - 1;
+  const [status, body] = (await batch.answers)[index];
+  if (status !== 200) throw failure(status, body.message);
+  return body;
+}
+
 // An error has the `status` of the answer, if there was one.
 async function request(name, params) {
+  if (plug.base) return askPlug(name + query(params));
   const response = await fetch(`api/${name}${query(params)}`,
     {headers: headers(), signal: AbortSignal.timeout(TIMEOUT_MS)});
   if (response.ok) return response.json();
   const isJson = response.headers.get('Content-Type') === 'application/json';
   const message = isJson ? (await response.json()).message : await response.text();
-  throw Object.assign(new Error(message), {status: response.status});
+  throw failure(response.status, message);
 }
 
 // Runs `task(get)` again and again; it returns the pause before its next run. The function

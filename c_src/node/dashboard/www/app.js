@@ -4,9 +4,9 @@
 // A view has a `path`, a `title`, and `render(data, cluster, params)`. `cluster` has what all
 // views need. `load(get, params, previous data)` gets the view's own data, every second or after
 // `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
-// `parent` has no tab.
+// `parent` has no tab. With `keepsPlace`, its next page doesn't scroll to the top.
 
-import {poller, session, storage} from './api.js';
+import {plug, poller, session, storage} from './api.js';
 import capacity from './capacity.js';
 import config from './config.js';
 import deployments from './deployments.js';
@@ -14,19 +14,23 @@ import {h, patch} from './dom.js';
 import events from './events.js';
 import findings from './findings.js';
 import {duration, time} from './format.js';
+import serverModule from './module.js';
 import network from './network.js';
 import operations from './operations.js';
 import overview, {verdictOf} from './overview.js';
-import sandbox from './sandbox.js';
+import sandbox, {server} from './sandbox.js';
 import sandboxes from './sandboxes.js';
+import servers from './servers.js';
 import violations from './violations.js';
 import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
-const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations,
-  config, deployments];
+const isLocal = plug.mode === 'local';
+const VIEWS = isLocal ? [servers, serverModule, server] : [overview, servers, serverModule, server, findings, network,
+  workers, sandboxes, sandbox, violations, events, capacity, operations, config, deployments];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
+const PLUG_MS = 2000; // Each request passes the application's login, and is a line in its log.
 
 const state = {
   cluster: null, // {status, health, members, partitions, loaded}
@@ -48,7 +52,7 @@ function switchTheme() {
 function tab(view, i) {
   const {health} = state.cluster;
   const current = state.route.view;
-  return h('a', {href: link(view.path), title: `Key ${i + 1}`,
+  return h('a', {href: link(view.path), title: i < 10 && `Key ${(i + 1) % 10}`,
     'aria-current': (view === current || view.path === current.parent) && 'page'},
   view.title,
   view === findings && health.findings.length > 0 &&
@@ -56,9 +60,9 @@ function tab(view, i) {
 }
 
 const topBar = (cluster) => h('header.top', h('.inner',
-  h('a.brand', {href: link('')}, h('img', {src: 'icon.svg', alt: '', width: 24, height: 24}), 'Quorate'),
+  h('a.brand', {href: link('')}, h('img', {src: `${plug.base || ''}icon.svg`, alt: '', width: 24, height: 24}), 'Quorate'),
   h('nav.tabs', {'aria-label': 'Views'}, cluster && TABS.map(tab)),
-  h('span.source', {title: 'The member that serves this page'}, cluster && [
+  isLocal ? h('span.source', h('span.label', 'Local mode')) : h('span.source', {title: 'The member that answers'}, cluster && [
     h('i.dot', {class: state.error ? 'idle' : verdictOf(cluster).tone}), nodeName(cluster.status.name)]),
   h('button.button', {type: 'button', onclick: switchTheme, title: 'Light or dark', 'aria-label': 'Light or dark'},
     icon('theme'))));
@@ -68,9 +72,9 @@ function banner() {
   const show = (tone, title, ...rest) =>
     h('.banner', {class: tone}, mark(tone), h('p', h('strong.text', title), ' ', rest));
   if (error) {
-    return show('critical', error.status ? error.message : 'This member doesn’t answer.',
+    return show('critical', error.status ? error.message : `${plug.base ? 'The application' : 'This member'} doesn’t answer.`,
       cluster && `The page shows ${time(cluster.loaded)}. `,
-      'Trying again; every other member has a dashboard too.');
+      plug.base ? 'Trying again.' : 'Trying again; every other member has a dashboard too.');
   }
   if (!cluster || !page || [overview, findings].includes(page.view)) return null;
   const {tone, title} = verdictOf(cluster);
@@ -117,7 +121,7 @@ function draw() {
       isLocked() ? signIn() : content(state)),
     h('footer.inner', cluster && [
       muted(`Quorate ${cluster.status.version} · up for ${duration(cluster.status.uptime_ms)}`),
-      muted('Read-only, from this member’s memory')]),
+      muted(plug.base ? 'Read-only' : 'Read-only, from this member’s memory')]),
   ]);
 }
 
@@ -129,25 +133,27 @@ const linksOf = ({groups, unheard, missing, quorum, one_way: oneWay}) =>
 // The links are requested often, and the rest once a second or when the links have changed.
 async function loadCluster(get) {
   const before = state.error ? null : state.cluster;
-  const partitions = await get('partitions');
-  if (!before || linksOf(before.partitions) !== linksOf(partitions) ||
+  const probed = !plug.base && await get('partitions');
+  if (!before || !probed || linksOf(before.partitions) !== linksOf(probed) ||
       Math.abs(Date.now() - before.loaded) > 1000 - PROBE_MS / 2) {
-    const [status, health, members] = await Promise.all(['status', 'health', 'members'].map((name) => get(name)));
+    const [status, health, members, partitions] =
+      await Promise.all([get('status'), get('health'), get('members'), probed || get('partitions')]);
     Object.assign(state, {cluster: {status, health, members, partitions, loaded: Date.now()}, error: null});
     draw();
   }
-  return PROBE_MS;
+  return plug.base ? PLUG_MS : PROBE_MS;
 }
 
 async function loadPage(get) {
   if (isLocked()) return 1000;
   const {route: {view, params}, page: before} = state;
   const isSameView = before && before.view === view;
-  const data = view.load && await view.load(get, params, isSameView ? before.data : undefined);
-  Object.assign(state, {page: {view, params, data}});
+  const {member} = plug;
+  const data = view.load && await view.load(get, params, isSameView && before.member === member ? before.data : undefined);
+  Object.assign(state, {page: {view, params, data, member}});
   draw();
-  if (before && (!isSameView || before.params.after !== params.after)) scrollTo(0, 0);
-  return view.pauseMs ? view.pauseMs(data) : 1000;
+  if (before && (!isSameView || (before.params.after !== params.after && !view.keepsPlace))) scrollTo(0, 0);
+  return (view.pauseMs ? view.pauseMs(data) : 1000) * (plug.base ? PLUG_MS / 1000 : 1);
 }
 
 const pollCluster = poller(loadCluster, (error) => {
@@ -170,12 +176,13 @@ function refresh() {
 function readAddress() {
   const [, path, search] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/);
   const params = Object.fromEntries(search.split('&').filter(Boolean).map((pair) => pair.split(/=(.*)/, 2)));
-  state.route = {view: VIEWS.find((view) => view.path === path) || overview, params};
+  state.route = {view: VIEWS.find((view) => view.path === path) || VIEWS[0], params};
 }
 
 function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   const field = document.querySelector('input[type=search]');
+  const numbered = TABS[event.key === '0' ? 9 : event.key - 1];
   if (event.target.localName === 'input') {
     if (event.key === 'Escape') event.target.blur();
   } else if (event.key === '/' && field) {
@@ -184,8 +191,8 @@ function onKey(event) {
   } else if (event.key === '/') {
     event.preventDefault();
     location.hash = link('sandboxes');
-  } else if (TABS[event.key - 1]) {
-    location.hash = link(TABS[event.key - 1].path);
+  } else if (numbered) {
+    location.hash = link(numbered.path);
   }
 }
 

@@ -37,6 +37,9 @@ const CHECKS = {
   sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
   sandboxes_failed: ['Sandboxes have failed', 'sandboxes?status=failed'],
   budget_exceeded: ['A sandbox exceeds its budget', 'violations', 'quorate violations'],
+  server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
+  timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],
+  servers_not_loading: ['Servers can’t load their states', 'servers'],
   calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
   sandbox_calls_failing: ['Calls to sandboxes fail', null, 'quorate trace'],
   starts_failing: ['Starts of sandboxes fail', 'events'],
@@ -66,11 +69,13 @@ function describe({name, advice}) {
   return CHECKS[name] || [words(name), null, ...(advice.match(/(?<=`)quorate [a-z]+(?=`)/g) || [])];
 }
 
+const moduleOf = (finding) => (finding.detail.match(/^\d+ of .*?, to the module (.+)$/) || [])[1];
+
 export function titleOf(finding, cluster) {
   const {about} = finding;
   const isMember = cluster.members.some((member) => member.name === about);
   const name = isMember ? shortName(about, cluster.members) : about;
-  return describe(finding)[0].replace('NODE', () => name);
+  return describe(finding)[0].replace(/NODE|MODULE/, () => moduleOf(finding) || name);
 }
 
 // The id in the detail of a finding about one sandbox. A question mark may replace a byte.
@@ -89,6 +94,8 @@ export function commandsOf(finding, cluster) {
 export function linkOf(finding) {
   const id = sandboxOf(finding);
   const view = describe(finding)[1];
+  const name = moduleOf(finding);
+  if (name && !name.includes('?')) return more(link('module', {name: encodeURIComponent(name)}), 'Open the module');
   if (id) return more(link('sandbox', {id: encodeURIComponent(id)}), 'Open the sandbox');
   return view && more(`#/${view}`, `Open ${words(view.split('?')[0])}`);
 }

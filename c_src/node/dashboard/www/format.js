@@ -8,6 +8,7 @@ const day = new Intl.DateTimeFormat('en-US', {dateStyle: 'medium'});
 
 export const count = (n) => whole.format(n);
 export const number = (n) => (n >= 100 ? whole : digits).format(n < 1 ? n.toFixed(2) : n);
+export const perSecond = (n) => `${number(n)}/s`;
 export const plural = (n, one, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
 
 export function bytes(n) {

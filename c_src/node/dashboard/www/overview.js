@@ -5,9 +5,10 @@ import {chart, loadMetrics, slotsOf, timeline} from './charts.js';
 import {h} from './dom.js';
 import {eventList, folded, loadEvents} from './events.js';
 import {commandsOf, linkOf, titleOf} from './findings.js';
-import {bytes, count, duration, latency, number, plural, shortName} from './format.js';
+import {bytes, count, duration, latency, number, perSecond, plural, shortName} from './format.js';
 import {ring} from './links.js';
-import {card, command, link, mark, more, muted, prose} from './widgets.js';
+import {callCharts} from './servers.js';
+import {card, command, link, mark, more, muted, prose, tile} from './widgets.js';
 
 const MIB = 1024 * 1024;
 
@@ -54,11 +55,6 @@ function hero(cluster, slots) {
     timeline(slots));
 }
 
-const tile = (view, title, value, total, note, tone) =>
-  h('a.card.tile', {href: link(view)}, h('h2', title),
-    h('strong', count(value), total !== null && muted(` of ${count(total)}`)),
-    h('span', {class: tone || 'muted'}, note));
-
 function tiles({status, partitions, members}, {names, points}) {
   const newest = points[points.length - 1];
   const waiting = newest ? newest.values[names.indexOf('quorate_sandboxes_unplaced')] : 0;
@@ -80,11 +76,9 @@ function tiles({status, partitions, members}, {names, points}) {
       partial > 0 ? `${count(partial)} miss a replica` : 'Fully replicated', partial > 0 && 'warning'));
 }
 
-const perSecond = (n) => `${number(n)}/s`;
-
 const charts = (slots) => h('.charts',
-  chart(slots, 'Calls', (s) => s.rate('calls_total'), perSecond),
-  chart(slots, 'Call latency', (s) => s.meanMs('call_duration_seconds'), latency),
+  chart(slots, 'Requests', (s) => s.rate('calls_total'), perSecond),
+  chart(slots, 'Request latency', (s) => s.meanMs('call_duration_seconds'), latency),
   chart(slots, 'Commits', (s) => s.rate('log_commit_index'), perSecond),
   chart(slots, 'Log fsync', (s) => s.meanMs('log_flush_duration_seconds'), latency),
   chart(slots, 'CPU', (s) => s.rate('cpu_seconds_total') * 100, (n) => `${number(n)} %`),
@@ -94,13 +88,16 @@ export default {
   path: '',
   title: 'Overview',
   async load(get, params, before = {}) {
-    const [metrics, recent] =
-      await Promise.all([loadMetrics(get, before.metrics), loadEvents(get, before.recent)]);
-    return {metrics, recent, slots: slotsOf(metrics)};
+    const [metrics, recent, servers] =
+      await Promise.all([loadMetrics(get, before.metrics), loadEvents(get, before.recent), get('servers')]);
+    return {metrics, recent, servers, slots: slotsOf(metrics)};
   },
-  render: ({metrics, recent, slots}, cluster) => [
+  render: ({metrics, recent, servers, slots}, cluster) => [
     hero(cluster, slots),
     tiles(cluster, metrics),
+    servers.modules.length > 0 && card('Calls to servers', more(link('servers'),
+      `${plural(servers.total.awake + servers.total.asleep, 'server')} in ${plural(servers.modules.length, 'module')}`),
+    callCharts(servers)),
     card('Activity', muted('of this member'), charts(slots)),
     card('Latest events', more(link('events'), 'All events'), eventList(folded(recent.events).slice(0, 5))),
   ],

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // One sandbox: its owner, its earlier owners, and the commands for it.
 
+import {plug} from './api.js';
 import {h} from './dom.js';
 import {count, textOf, time, words} from './format.js';
 import {statusOf} from './sandboxes.js';
+import {loadServer, serverCards} from './server.js';
 import {traces} from './traces.js';
 import {violationTable} from './violations.js';
 import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
@@ -47,7 +49,7 @@ function owners({sandbox, owners: earlier, owners_since: since}, {status}) {
     earlier.length === 0 && h('p.muted', 'This member has seen no earlier owner.'));
 }
 
-function details(sandbox) {
+function details(sandbox, isServer) {
   const reserved = [sandbox.cpu > 0 && `${count(sandbox.cpu)} millicores`,
     sandbox.memory > 0 && `${count(sandbox.memory)} MiB`].filter(Boolean);
   return card('Details', null, facts([
@@ -58,34 +60,41 @@ function details(sandbox) {
     ['Priority', sandbox.priority],
     ['Reserved', reserved.join(', ') || none()],
     ['Replicas', sandbox.replicas.map((name) => h('div', name ? nodeName(name) : muted('a removed member')))],
-    sandbox.history && ['History', 'Earlier states are kept'],
-    sandbox.timers && ['Timers', sandbox.next_timer ? `It wakes at ${time(sandbox.next_timer)}` : 'Enabled'],
+    !isServer && sandbox.history && ['History', 'Earlier states are kept'],
+    !isServer && sandbox.timers && ['Timers', sandbox.next_timer ? `It wakes at ${time(sandbox.next_timer)}` : 'Enabled'],
     sandbox.failures > 0 && ['Failed starts in a row', sandbox.failures],
     sandbox.crashes > 0 && ['Recent crashes', sandbox.crashes],
   ]));
 }
 
-export default {
+const view = {
   path: 'sandbox',
   parent: 'sandboxes',
   title: 'Sandbox',
-  async load(get, {id}, before) {
+  async load(get, params, before) {
+    const {id} = params;
     // A busy sandbox has many spans, so they are requested less often.
     const isFresh = before && before.id === id && Math.abs(Date.now() - before.traced) < TRACES_MS;
-    const [data, violations, spans] = await Promise.all([get('sandbox', {id}), get('violations', {id}),
-      isFresh ? before.spans : get('traces', {id})]);
-    return {...data, id, violations, spans, traced: isFresh ? before.traced : Date.now()};
+    const [data, violations, spans, server] = await Promise.all([get('sandbox', {id}), get('violations', {id}),
+      isFresh ? before.spans : get('traces', {id}), loadServer(get, params, before && before.server)]);
+    return {...data, id, violations, spans, server, traced: isFresh ? before.traced : Date.now()};
   },
-  render(data, cluster, {id}) {
+  pauseMs: ({server}) => (server.status === 'pending' ? 150 : 1000),
+  render(data, cluster, params) {
     const {sandbox} = data;
-    return [
+    const id = textOf(params.id || '');
+    const [name] = id.split('/');
+    const missing = h('section.card', empty(`No such ${this.path}`, 'It was removed, or it never existed.'));
+    const top = [
       h('header.heading', h('div',
-        h('a.back', {href: link('sandboxes')}, 'Sandboxes'),
-        h('h1', h('span.id', textOf(id)), sandbox && statusOf(sandbox, cluster)))),
-      h('.pair',
-        sandbox ? details(sandbox)
-          : h('section.card', empty('No such sandbox', 'It was stopped, or it never existed.')),
-        owners(data, cluster)),
+        this === view ? h('a.back', {href: link('sandboxes')}, 'Sandboxes')
+          : h('a.back.text', {href: link('module', {name: encodeURIComponent(name)})}, name),
+        h('h1', h('span.id', id), sandbox && statusOf(sandbox, cluster)))),
+      serverCards(data.server, params),
+    ];
+    return plug.mode === 'local' ? [top, !sandbox && missing] : [
+      top,
+      h('.pair', sandbox ? details(sandbox, data.server.status === 'ok') : missing, owners(data, cluster)),
       data.violations.length > 0 && card('Violations', null, violationTable(data.violations)),
       traces(data.spans),
       sandbox && card('Commands', null, commandsOf(sandbox).map(([what, verb]) =>
@@ -93,3 +102,6 @@ export default {
     ];
   },
 };
+
+export default view;
+export const server = {...view, path: 'server', parent: 'servers', title: 'Server'};

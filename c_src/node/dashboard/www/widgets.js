@@ -3,7 +3,7 @@
 
 import {query} from './api.js';
 import {h, redraw} from './dom.js';
-import {shellWord, textOf} from './format.js';
+import {count, shellWord, textOf} from './format.js';
 
 const ICONS = {
   ok: 'M3.5 8.5l3 3 6-7',
@@ -46,16 +46,21 @@ export const heading = (title, note, ...tools) =>
 export const card = (title, aside, ...body) =>
   h('section.card', h('header', h('h2', title), aside), body);
 
+export const tile = (view, title, value, total, note, tone) =>
+  h(view ? 'a.card.tile' : '.card.tile', {href: view && link(view)}, h('h2', title),
+    h('strong', count(value), total !== null && muted(` of ${count(total)}`)),
+    h('span', {class: tone || 'muted'}, note));
+
 export const empty = (title, ...note) => h('.empty', h('strong', title), h('p.muted', ...note));
 
 export const facts = (pairs) =>
   h('dl.facts', pairs.filter(Boolean).map(([name, value]) => h('div', h('dt', name), h('dd', value))));
 
-// A column is [title, cell of a row, class]. On a phone each row becomes a block, and the
+// A column is [title, cell of a row, class, head]. On a phone each row becomes a block, and the
 // columns of the class `optional` are hidden.
 export function table(columns, rows) {
   return h('table.rows',
-    h('thead', h('tr', columns.map(([title, , kind]) => h('th', {class: kind, scope: 'col'}, title)))),
+    h('thead', h('tr', columns.map(([title, , kind, head = title]) => h('th', {class: kind, scope: 'col'}, head)))),
     h('tbody', rows.map((row) => h('tr', columns.map(([title, cell, kind]) =>
       h('td', {class: kind, 'data-title': title}, cell(row)))))));
 }
@@ -69,8 +74,8 @@ export const meter = (share, text, {tone = shareTone(share), note} = {}) =>
 
 // A choice is [text, address, is it the current one, count].
 export const choices = (label, list) =>
-  h('nav.choices', {'aria-label': label}, list.map(([text, href, isCurrent, count]) =>
-    h('a', {href, 'aria-current': isCurrent && 'true'}, text, count !== undefined && muted(count))));
+  h('nav.choices', {'aria-label': label}, list.map(([text, href, isCurrent, n]) =>
+    h('a', {href, 'aria-current': isCurrent && 'true'}, text, n !== undefined && muted(n))));
 
 let typing;
 

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * /api/server. Timers, the outbox and versions are in the stored value, so a
+ * worker reads it, and answers with a description that has nothing of the state
+ * (quorate_server_details.erl). A request gets the last answer, and may cause
+ * the next question. */
+#include "etf/build.h"
+#include "etf/term.h"
+#include "node/dashboard/internal.h"
+#include "node/workers/surveys.h"
+#include "registry/servers.h"
+
+#include "json/json.h"
+
+enum {
+    QUESTION_SIZE_MAX = 512,
+    ANSWER_SIZE_MAX = 256 * 1024,
+    ANSWER_MS = 10000,
+    PAUSE_MS = 1500,
+    BYTES_A_MS = 200,   /* the pause is longer for a big state */
+    OUTDATED_MS = 5000, /* after the next question was due */
+};
+
+static const char fields[] =
+    "error size vsn version counts timers tasks outbox versions name at every "
+    "failures since kind status time";
+
+static void answered(struct node *node, void *user, struct bytes worker,
+                     struct bytes answer)
+{
+    struct server_details *details = user;
+
+    (void)node;
+    (void)worker;
+    buf_clear(&details->term);
+    if (term_has_type(answer, ETF_MAP)) {
+        buf_put_bytes(&details->term, answer);
+    }
+}
+
+static void done(struct node *node, void *user)
+{
+    struct server_details *details = user;
+    uint64_t size = term_get_u64(buf_bytes(&details->term), "size");
+
+    details->is_asking = false;
+    details->has_outcome = true;
+    details->answered_ms = node->now_ms;
+    details->due_ms = node->now_ms + PAUSE_MS + (uint32_t)size / BYTES_A_MS;
+}
+
+/* Any worker can describe a server without an owner. The choice is random,
+ * since workers of earlier releases can't. */
+static const struct worker *choose_worker(struct node *node,
+                                          const struct sandbox *sandbox)
+{
+    const struct worker *chosen = sandbox->worker;
+    const struct worker *worker;
+    size_t position = 0;
+    uint64_t count = 0;
+
+    while (sandbox->worker == NULL &&
+           (worker = map_next(&node->machine.registry.workers, &position)) !=
+               NULL) {
+        if (worker->lease != 0 && rng_below(&node->rng, ++count) == 0) {
+            chosen = worker;
+        }
+    }
+    return chosen;
+}
+
+static void ask(struct node *node, const struct sandbox *sandbox,
+                struct server_details *details)
+{
+    struct survey_config survey = {.worker = choose_worker(node, sandbox),
+                                   .deadline_ms = node->now_ms + ANSWER_MS,
+                                   .answered = answered,
+                                   .done = done,
+                                   .user = details};
+    struct buf question;
+
+    details->is_asking = true;
+    details->has_outcome =
+        details->has_outcome && node->now_ms < details->due_ms + OUTDATED_MS;
+    details->asked_ms = node->now_ms;
+    buf_init(&question, QUESTION_SIZE_MAX);
+    TERM_PUT_TUPLE(&question, OF_ATOM("server"), OF_BINARY(sandbox->id));
+    survey.question = buf_bytes(&question);
+    if (survey.worker == NULL || buf_error(&question) != 0 ||
+        surveys_start(node, &survey) != 0) {
+        buf_clear(&details->term);
+        done(node, details);
+    }
+    buf_close(&question);
+}
+
+/* Returns the entry of a server, which may replace the oldest entry. NULL: all
+ * of them wait for answers. */
+static struct server_details *details_of(struct node *node, struct bytes id)
+{
+    struct server_details *oldest = NULL;
+
+    for (size_t i = 0; i < DASHBOARD_DETAILS_MAX; i++) {
+        struct server_details *each = &node->dashboard->details[i];
+
+        if (bytes_equal(bytes_of(each->id, each->id_size), id)) {
+            return each;
+        }
+        if (!each->is_asking &&
+            (oldest == NULL || each->asked_ms < oldest->asked_ms)) {
+            oldest = each;
+        }
+    }
+    if (oldest != NULL) {
+        buf_close(&oldest->term);
+        *oldest = (struct server_details){.id_size = id.size};
+        memcpy(oldest->id, id.data, id.size);
+        buf_init(&oldest->term, ANSWER_SIZE_MAX);
+    }
+    return oldest;
+}
+
+void dashboard_server(struct node *node, const struct http_request *request,
+                      struct http_answer *answer)
+{
+    char text[HTTP_TARGET_SIZE_MAX];
+    struct buf *body = &answer->body;
+    struct server_details *details;
+    const struct sandbox *sandbox;
+    struct bytes id;
+
+    if (!dashboard_read_id(request, text, answer, &id)) {
+        return;
+    }
+    sandbox = registry_sandbox(&node->machine.registry, id);
+    if (sandbox == NULL || registry_module_of(sandbox).size == 0) {
+        buf_printf(body, "{\"status\":\"not_found\"}");
+        return;
+    }
+    details = details_of(node, id);
+    if (details != NULL && !details->is_asking &&
+        node->now_ms >= details->due_ms) {
+        ask(node, sandbox, details);
+    }
+    if (details == NULL || !details->has_outcome) {
+        buf_printf(body, "{\"status\":\"pending\"}");
+    } else if (details->term.size == 0) {
+        buf_printf(body, "{\"status\":\"no_answer\"}");
+    } else {
+        buf_printf(body, "{\"status\":\"ok\",\"age_ms\":%llu,\"details\":",
+                   (unsigned long long)(node->now_ms - details->answered_ms));
+        body->error = json_put_fields(body, buf_bytes(&details->term), fields);
+        buf_printf(body, "}");
+    }
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+// The modules of the application's servers.
+
+import {plug} from './api.js';
+import {chart} from './charts.js';
+import {h} from './dom.js';
+import {exceptionCard, loadMessages} from './exceptions.js';
+import {count, latency, number, perSecond, plural, textOf} from './format.js';
+import {card, empty, heading, link, mark, muted, none, pill, searchField, table, tile} from './widgets.js';
+
+const P99_MAX_US = 3276800; // the bound of the last bucket
+
+const p99 = (us) => (us === null ? '–' : `${us >= P99_MAX_US ? '> ' : ''}${latency(us / 1000)}`);
+const errorShare = ({errors, calls}) => (errors > 0 ? errors / Math.max(calls, errors) : 0);
+const percent = (share) => (share < 0.0001 ? '< 0.01 %' : `${number(share * 100)} %`);
+const errorTone = (row) => (errorShare(row) >= 0.05 ? 'critical' : 'warning');
+
+export function callCharts({history}) {
+  const slots = {slotMs: history.slot_ms, slots: history.calls.map((_, i) => ({i}))};
+  const rate = (series) => ({i}) => (series[i] * 1000) / history.slot_ms;
+  return h('.charts',
+    chart(slots, 'Calls', rate(history.calls), perSecond),
+    h('.errors', {class: history.errors.some(Boolean) && 'critical'},
+      chart(slots, 'Errors', rate(history.errors), perSecond)),
+    chart(slots, 'Latency, p99', ({i}) => (history.p99_us[i] ?? NaN) / 1000, latency));
+}
+
+export function summary(data) {
+  const {total} = data;
+  return [
+    // In a cluster this is a finding.
+    plug.mode === 'local' && data.modules.filter((row) => row.keeps_raising).map((row) =>
+      h('.banner.warning', mark('warning'), h('strong.text', `Calls to ${row.module} keep raising.`))),
+    h('.tiles',
+      tile(null, 'Awake', total.awake, total.awake + total.asleep, `${count(total.asleep)} asleep`),
+      tile(null, 'Calls in the last minute', total.calls, null, `p99 ${p99(total.p99_us)}`),
+      tile(null, 'Errors in the last minute', total.errors, null,
+        [total.errors > 0 && `${percent(errorShare(total))} of calls`, plural(total.exceptions, 'exception')]
+          .filter(Boolean).join(' · '), total.errors + total.exceptions > 0 && errorTone(total)),
+      tile(null, 'Waiting work', total.waiting_work, null,
+        total.timers_failing > 0 ? `${plural(total.timers_failing, 'server')} with a failing timer`
+          : 'Jobs, messages and projections', total.timers_failing > 0 && 'warning')),
+    h('section.card', callCharts(data)),
+  ];
+}
+
+function trend(values) {
+  const top = Math.max(1, ...values);
+  return h('svg.trend', {viewBox: `0 0 ${values.length * 4} 20`, 'aria-hidden': 'true'}, h('path',
+    {d: values.map((n, i) => `M${i * 4 + 2} 20v-${Math.max(0.6, (n / top) * 20).toFixed(1)}`).join('')}));
+}
+
+const name = (row) => h('span.labels',
+  h('a.id', {href: link('module', {name: encodeURIComponent(row.module)})}, row.module),
+  row.keeps_raising && pill('critical', 'Raising'));
+
+function errors(row) {
+  if (row.errors === 0) return row.exceptions > 0 ? h('span.warning', plural(row.exceptions, 'exception')) : none();
+  return h('span', {class: errorTone(row), title: `${count(row.errors)} of ${plural(row.calls, 'call')}`},
+    percent(errorShare(row)));
+}
+
+// The field by which it sorts, its title, and its cell.
+const COLUMNS = [
+  ['awake', 'Awake', (row) => count(row.awake)],
+  ['asleep', 'Asleep', (row) => muted(count(row.asleep))],
+  ['calls_per_second', 'Calls a second', (row) => h('.rate', trend(row.trend), h('span', number(row.calls_per_second)))],
+  ['error_share', 'Errors', errors],
+  ['p99_us', 'p99', (row) => (row.p99_us === null ? none() : p99(row.p99_us))],
+  ['timers_failing', 'Failing timers', (row) => (row.timers_failing ? pill('warning', count(row.timers_failing)) : none())],
+  ['waiting_work', 'Waiting work', (row) => (row.waiting_work ? count(row.waiting_work) : none())],
+];
+
+function modules(all, params) {
+  const text = textOf(params.search || '').toLowerCase();
+  const order = params.sort || 'keeps_raising';
+  const rows = all.filter((row) => row.module.toLowerCase().includes(text))
+    .map((row) => ({...row, error_share: errorShare(row)})).sort((a, b) => b[order] - a[order]);
+  const sorter = (sort, title) =>
+    h('a.plain', {href: link('servers', {...params, sort}), 'aria-current': sort === params.sort && 'true'}, title);
+  return h('section.card.modules',
+    h('.tools', searchField('servers', params, 'Filter modules'), muted(plural(rows.length, 'module'))),
+    rows.length === 0 ? empty('No modules', 'None matches this filter.') : table([
+      ['Module', name, null, sorter(null, 'Module')],
+      ...COLUMNS.map(([sort, title, cell]) => [title, cell, 'number', sorter(sort, title)]),
+    ], rows));
+}
+
+export async function loadServers(get, module, before) {
+  const data = await get('servers', {module});
+  return {...data, messages: await loadMessages(get, data.latest_exceptions, before && before.messages)};
+}
+
+export default {
+  path: 'servers',
+  title: 'Servers',
+  load: (get, params, before) => loadServers(get, null, before),
+  render: (data, cluster, params) => [
+    heading('Servers', 'The durable processes of your application, by module.'),
+    data.modules.length === 0
+      ? card('Modules', null, empty('No servers yet', 'A module with ', h('code', 'use Quorate.Server'),
+        ' appears here with its first call. ', h('code', 'mix quorate.gen.server'), ' creates such a module.'))
+      : [summary(data), modules(data.modules, params), exceptionCard(data.latest_exceptions, data.messages)],
+  ],
+};

@@ -1,0 +1,88 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Describes the exception of a server for the dashboard. Only `message' can contain the state,
+%% and it never goes to a member.
+-module(quorate_exception).
+
+-export([summary/2, is_summary/1]).
+
+-export_type([summary/0]).
+
+%% `kind': the class, and the module or leading atom of the reason.
+-type summary() :: #{callback := binary(), kind := binary(), frames := [binary()],
+                     message := binary()}.
+
+-define(FRAMES_MAX, 8).
+-define(TEXT_MAX, 200).
+-define(MESSAGE_MAX, 2000).
+-define(IS_TEXT(Text, Max), (is_binary(Text) andalso byte_size(Text) =< Max)).
+
+%% @doc Never raises.
+-spec summary(Callback :: atom(), {exception, error | exit | throw, term(), list()}) -> summary().
+summary(Callback, {exception, Class, Reason, Stack}) ->
+    Frames = [frame(Module, Function, Arguments, Location)
+              || {Module, Function, Arguments, Location} <- lists:sublist(Stack, ?FRAMES_MAX)],
+    #{callback => atom_to_binary(Callback),
+      kind => quorate_reason:kind({exception, Class, in_elixir(Class, Reason, Stack), []}),
+      frames => [text(Frame, ?TEXT_MAX) || Frame <- Frames],
+      message => message(Callback, Class, Reason, Stack)}.
+
+%% @doc Checks what an isolated virtual machine has sent.
+-spec is_summary(term()) -> boolean().
+is_summary(#{callback := Callback, kind := Kind, frames := Frames, message := Message} = Summary)
+  when map_size(Summary) =:= 4, length(Frames) =< ?FRAMES_MAX, ?IS_TEXT(Message, ?MESSAGE_MAX) ->
+    lists:all(fun(Text) -> ?IS_TEXT(Text, ?TEXT_MAX) end, [Callback, Kind | Frames]);
+is_summary(_) ->
+    false.
+
+%% Internals
+
+%% Elixir's users know `{badkey, _}' as KeyError.
+in_elixir(Class, Reason, Stack) ->
+    try erlang:module_loaded(elixir) andalso elixir(normalize, [Class, Reason, Stack]) of
+        #{'__struct__' := Module} = Exception when Module =/= 'Elixir.ErlangError' -> Exception;
+        _ -> Reason
+    catch
+        _:_ -> Reason
+    end.
+
+elixir(Function, Args) -> apply('Elixir.Exception', Function, Args).
+
+frame(Module, Function, Arguments, Location) ->
+    [case atom_to_binary(Module) of
+         <<"Elixir.", Name/binary>> -> [Name, $.];
+         Name -> [Name, $:]
+     end, atom_to_binary(Function), $/, arity(Arguments), place(Location)].
+
+%% erlang:raise/3 accepts any term here, and as the location.
+arity(Arguments) when length(Arguments) >= 0 -> integer_to_binary(length(Arguments));
+arity(Arity) when is_integer(Arity), Arity < 256 -> integer_to_binary(Arity);
+arity(_) -> <<"?">>.
+
+place(Location) ->
+    try
+        #{file := File, line := Line} = maps:from_list(Location),
+        <<" (", (unicode:characters_to_binary(filename:basename(File)))/binary, ":",
+          (integer_to_binary(Line))/binary, ")">>
+    catch
+        error:_ -> <<>>
+    end.
+
+%% A saved state has no structs that hide fields, and Inspect.Error shows all fields.
+message(Callback, _, _, _) when Callback =:= load; Callback =:= save ->
+    <<>>;
+message(_, Class, Reason, Stack) ->
+    try
+        Text = case erlang:module_loaded(elixir) of
+                   true -> elixir(format_banner, [Class, Reason, Stack]);
+                   false -> io_lib:format("~0tP", [Reason, 30], [{chars_limit, ?MESSAGE_MAX}])
+               end,
+        nomatch = string:find(Text, "Inspect.Error"),
+        text(Text, ?MESSAGE_MAX)
+    catch
+        _:_ -> <<>>
+    end.
+
+text(Characters, Max) ->
+    <<_/binary>> = Bytes = unicode:characters_to_binary(Characters),
+    quorate_untrusted:text(Bytes, Max).
