@@ -190,7 +190,7 @@ a_module_keeps_raising(Config) ->
     await_texts(B, ".modules .pill", [<<"Raising">>, <<"1">>]),
     await_texts(B, ".modules td:last-child", [<<"2">>, <<"–"/utf8>>]),
     check_api(Config, ["servers", "health"]),
-    {0, Top, _} = dashboard_SUITE:shell(Config, "quorate top --output text -t "
+    {0, Top, _} = dashboard_SUITE:shell(Config, "quorate top --output table -t "
                                                 "q1@10.77.1.2=10.77.1.2:4370"),
     ?assertMatch({match, _}, re:run(Top, "^Shop.Cart +\\d+ +1 +[0-9.]+ +[0-9.]+% +.*s +1 +2$",
                                     [multiline])),
@@ -311,6 +311,8 @@ local_mode(Config) ->
     check_states(Config, ?LOCAL, local),
     Fields = fun(Site) -> lists:usort(dashboard_SUITE:keys(api(Config, Site, "servers"))) end,
     true = quorate_ct:await(same_fields, fun() -> Fields(?MEMBER) =:= Fields(?LOCAL) end).
+
+measure(Config) -> dashboard_bench:run(Config, ?MEMBER, ?PLUG).
 
 the_plug_outlives_a_member(Config) ->
     Asked = fun() ->

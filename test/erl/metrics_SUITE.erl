@@ -26,6 +26,11 @@ init_per_suite(Config) ->
     Worker = quorate_ct:worker(Context, "worker", Members, #{}),
     [{ok, _} = quorate_ct:call(Worker, quorate, create_sandbox, [Id, ct_counter:spec()])
      || Id <- [a, b, c]],
+    {error, not_found} =
+        quorate_ct:call(Worker, quorate_server, call, [{ct_lodger, 1}, get, [{create, false}]]),
+    _ = [quorate_ct:await(module_known, fun() ->
+             [] =/= quorate_ct:ask(Client, M, {quorate, server_modules}, [])
+         end) || M <- Members],
     Script = filename:join(quorate_ct:top(), "test/lib/prometheus.sh"),
     {0, Tools, _} = quorate_ct:run(Context, Script, [], #{timeout => 60000}),
     [{context, Context}, {members, Members}, {ports, Ports}, {client, Client},
