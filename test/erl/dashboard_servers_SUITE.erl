@@ -42,7 +42,7 @@ start(Context, Net, Config) ->
     _ = [ct_net:start_member(Context, Net, I, ?HOSTS, ["--http-listen", "127.0.0.1:9470"])
          || I <- ?HOSTS],
     Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null") ++ "/ebin",
-    Nodes = [ct_net:node(Context, Net, "shop", I, ?HOSTS) || I <- [1, 2]],
+    Nodes = [start_node(Context, Net, I) || I <- [1, 2]],
     Local = quorate_ct:node(Context, "laptop", #{name => false, netns => test_net:ns(Net, 1)}),
     Modules = quorate_ct:call(Local, ?MODULE, compile, [Elixir, quorate_ct:top()], infinity),
     _ = [quorate_ct:call(Node, ?MODULE, load, [Elixir, Modules], infinity) || Node <- Nodes],
@@ -64,6 +64,16 @@ start(Context, Net, Config) ->
                       api(Whole, ?MEMBER, "status"))
     end, 60000),
     Whole.
+
+%% Unlike those of ct_net, these nodes find each other.
+start_node(Context, Net, I) ->
+    Entries = [[Name, "=", test_net:address(J), Port]
+               || J <- ?HOSTS, {Name, Port} <- [{ct_net:member(J), ":4370"},
+                                                {["shop@", test_net:address(J)], ":4380"}]],
+    quorate_ct:node(Context, "shop",
+                    #{netns => test_net:ns(Net, I), place => #{host => test_net:address(I)},
+                      args => ["-epmd_module", "quorate_epmd"],
+                      env => [{"QUORATE_EPMD_NODES", lists:flatten(lists:join(",", Entries))}]}).
 
 compile(Elixir, Top) ->
     [] = load(Elixir, []),
@@ -104,7 +114,7 @@ calls_are_counted(Config) ->
         {ok, 1} = quorate:call(<<"ct_lodger/1">>, get),
         {error, not_found} = quorate_server:call({ct_lodger, 7}, get, [{create, false}]),
         {ok, ok} = call("slow", {wait, 250}),
-        {error, timeout} = quorate_server:call({?CART, "slow"}, {wait, 300}, 50),
+        {error, timeout} = quorate_server:call({?CART, "slow"}, {wait, 5000}, 50),
         sleep(<<"ct_lodger/0">>)
     end),
     B = open(Config, ?MEMBER, "module?name=ct_lodger"),
