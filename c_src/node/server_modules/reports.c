@@ -191,7 +191,7 @@ void server_modules_report(struct node *node, struct bytes worker,
 static int receive(struct node *node, struct link *link, struct bytes body,
                    struct blob *shared)
 {
-    struct bytes worker = bytes_of(NULL, 0);
+    struct bytes worker = bytes_of("", 0);
     struct bytes report = bytes_of(NULL, 0);
     int rv =
         TERM_MATCH_TUPLE(body, AS_BINARY_IN(&worker, 1, REGISTRY_NODE_SIZE_MAX),

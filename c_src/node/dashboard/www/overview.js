@@ -78,7 +78,7 @@ function tiles({status, partitions, members}, {names, points}) {
 
 const charts = (slots) => h('.charts',
   chart(slots, 'Requests', (s) => s.rate('calls_total'), perSecond),
-  chart(slots, 'Request latency', (s) => s.meanMs('call_duration_seconds'), latency),
+  chart(slots, 'Latency', (s) => s.meanMs('call_duration_seconds'), latency),
   chart(slots, 'Commits', (s) => s.rate('log_commit_index'), perSecond),
   chart(slots, 'Log fsync', (s) => s.meanMs('log_flush_duration_seconds'), latency),
   chart(slots, 'CPU', (s) => s.rate('cpu_seconds_total') * 100, (n) => `${number(n)} %`),

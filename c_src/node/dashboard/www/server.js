@@ -63,7 +63,7 @@ export function serverCards(server, params) {
     ? h('a.id', {href: link('server', {id: params.id, version})}, version) : h('span.id', version));
   return [
     h('.tiles',
-      stat('Size', bytes(details.size), details.version ? `vsn ${details.vsn} · version ${details.version}` : 'No saved state'),
+      stat('Size', bytes(details.size), details.version ? `vsn ${details.vsn} · ${details.version}` : 'No saved state'),
       stat('Timers', count(counts.timers), failing('timers')),
       stat('Tasks', count(counts.tasks), 'Running now'),
       stat('Outbox', count(counts.outbox), failing('outbox'))),

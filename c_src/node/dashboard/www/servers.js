@@ -22,7 +22,7 @@ export function callCharts({history}) {
     chart(slots, 'Calls', rate(history.calls), perSecond),
     h('.errors', {class: history.errors.some(Boolean) && 'critical'},
       chart(slots, 'Errors', rate(history.errors), perSecond)),
-    chart(slots, 'Latency, p99', ({i}) => (history.p99_us[i] ?? NaN) / 1000, latency));
+    chart(slots, 'p99', ({i}) => (history.p99_us[i] ?? NaN) / 1000, latency));
 }
 
 export function summary(data) {

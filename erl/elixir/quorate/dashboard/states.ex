@@ -37,9 +37,11 @@ defmodule Quorate.Dashboard.States do
       {:DOWN, ^ref, _, _, _} -> %{hidden: :failed}
     after
       @timeout ->
-        Process.demonitor(ref, [:flush])
         Process.exit(pid, :kill)
-        %{hidden: :timeout}
+
+        receive do
+          {:DOWN, ^ref, _, _, _} -> %{hidden: :timeout}
+        end
     end
   end
 
