@@ -136,6 +136,11 @@ WARNINGS += -Wcast-align=strict $(GCC_WARNINGS)
 OPTIMIZE_plain += -flto -ffat-lto-objects
 WHOLE_plain = \
     $(if $(filter %/quorate:yes,$@:$(LTO)),-flto=auto,-fno-lto)
+# These folders are not on the path of a call, and would be compiled twice.
+ifeq ($(MODE),plain)
+$(call objects,$(call sources,cli cli/backup alerts backup capacity outbound pki verify recovery \
+    node/backups node/dashboard node/merging node/releases)): private HOT := -fno-lto
+endif
 endif
 # As a dependency the program is compiled once on each machine, while somebody
 # waits: without debug information and warnings, and only the folders on the
