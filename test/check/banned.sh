@@ -68,6 +68,8 @@ banned "allocate through base/mem.h" \
     "${not_mem[@]}"
 banned "use ensure() of base/ensure.h, which stays on in release builds" \
     "$(calls 'assert')" "${c_files[@]}"
+mapfile -t not_etf < <(printf '%s\n' "${c_files[@]}" | grep -v '^c_src/etf/')
+banned "use etf/build.h, which counts the pairs" "$(calls 'etf_put_map')" "${not_etf[@]}"
 
 banned "atoms are never freed; make no atom of what somebody sends" \
     "$(calls 'list_to_atom|binary_to_atom')" "${erl_files[@]}"

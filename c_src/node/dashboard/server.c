@@ -84,7 +84,7 @@ static void ask(struct node *node, const struct sandbox *sandbox,
     details->asked_ms = node->now_ms;
     buf_init(&question, QUESTION_SIZE_MAX);
     TERM_PUT_TUPLE(&question, OF_ATOM("server"), OF_BINARY(sandbox->id));
-    survey.question = buf_bytes(&question);
+    survey.question = (struct term_value)OF_RAW(buf_bytes(&question));
     if (survey.worker == NULL || buf_error(&question) != 0 ||
         surveys_start(node, &survey) != 0) {
         buf_clear(&details->term);

@@ -320,7 +320,7 @@ static int apply_far(struct fixture *f, struct command command)
 }
 
 /* A database may know the epochs of a cluster whose disks are lost. */
-static void epochs_begin_at_the_time_of_created_epoch(void **state)
+static void epochs_begin_at_the_bootstrap(void **state)
 {
     struct fixture *f = *state;
     const struct command begin = {.type = COMMAND_BEGIN,
@@ -512,7 +512,7 @@ int main(void)
         TEST(the_source_stops_first),
         TEST(who_had_several_voters_stays),
         TEST(a_new_cluster_waits_for_its_members),
-        TEST(epochs_begin_at_the_time_of_created_epoch),
+        TEST(epochs_begin_at_the_bootstrap),
         TEST(a_snapshot_has_all_of_it),
         TEST(the_oldest_merged_clusters_are_forgotten),
         TEST(an_empty_source_only_raises_the_epochs),
