@@ -386,7 +386,10 @@ void registry_end_move(struct registry *registry, struct bytes key)
     if (sandbox != NULL) {
         registry_put_replica_set(sandbox, next);
     } else {
-        registry_put_replica_set_of_copy(copy_of(registry, key), next);
+        struct copy *copy = copy_of(registry, key);
+
+        ensure(copy != NULL);
+        registry_put_replica_set_of_copy(copy, next);
     }
     replica_sets_free_next(next);
 }
