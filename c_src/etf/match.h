@@ -90,6 +90,14 @@
      .inner = &(const struct term_pattern)__VA_ARGS__}
 /* clang-format on */
 
+/* clang's analyzer doesn't follow pointers in a union, and would take all
+ * variables of a pattern for unwritten. */
+#ifdef __clang_analyzer__
+#define TERM_UNION struct
+#else
+#define TERM_UNION union
+#endif
+
 struct term_pattern {
     enum {
         TERM_AS_U8,
@@ -115,7 +123,8 @@ struct term_pattern {
         TERM_AS_WORD,
         TERM_IS_ATOM_OR,
     } kind;
-    union {
+    TERM_UNION
+    {
         void *variable;
         uint8_t *u8;
         uint32_t *u32;
@@ -130,7 +139,8 @@ struct term_pattern {
         const struct term_pattern *inner;
         const struct term_key *keys;
     };
-    union {
+    TERM_UNION
+    {
         uint64_t min;
         void *arg;
         const char *atom;
