@@ -2,7 +2,7 @@
  * The rows of server modules. dashboard_servers_SUITE has real workers. */
 #include "base/mem.h"
 #include "node/server_modules/internal.h"
-#include "registry/rings.h"
+#include "registry/lists.h"
 #include "registry/servers.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
@@ -54,7 +54,7 @@ static void the_registry_counts_servers(void **state)
     restore(&restored, "AB/1", SPEC(""));
     restore(&restored, "A/plain", "{m, f, []}");
     restore(&restored, "test:A/1", SPEC("test:"));
-    assert_ok(registry_join_rings(&restored));
+    assert_ok(registry_join_lists(&restored));
     registry_move(&registry, &restored);
     assert_counts(&registry, 0, 2);
     sandbox = registry_sandbox(&registry, bytes_of_string("A/1"));
