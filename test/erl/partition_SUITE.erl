@@ -53,7 +53,7 @@ init_per_testcase(_, Config) ->
     _ = cut(Config, []),
     _ = await_sight(Config, []),
     %% A member sees the other members before it has caught up with the log.
-    [?awaitMatch({0, _, _}, run(Config, I, "wait")) || I <- ?MEMBERS],
+    [?awaitMatch({0, _, _}, run(Config, I, "wait", [])) || I <- ?MEMBERS],
     Config.
 
 end_per_testcase(_, Config) ->
@@ -81,11 +81,13 @@ start(Config, I) ->
     ct_net:start_member(context(Config), net(Config), I, ?MEMBERS, []).
 
 %% In the member's own namespace, so that no cut is in the way.
-run(Config, I, Command) ->
+run(Config, I, Command) -> run(Config, I, Command, ["-o", "json"]).
+
+run(Config, I, Command, Options) ->
     #{work := Work} = context(Config),
     Args = ["netns", "exec", ns(Config, I), quorate_ct:program(), Command,
-            "-t", member(I) ++ "=" ++ address(I) ++ ":4370", "-o", "json",
-            "--cookie-file", filename:join(Work, "cookie")],
+            "-t", member(I) ++ "=" ++ address(I) ++ ":4370",
+            "--cookie-file", filename:join(Work, "cookie") | Options],
     quorate_ct:run(context(Config), os:find_executable("ip"), Args).
 
 report(Config, I) ->
