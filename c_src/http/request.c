@@ -22,7 +22,7 @@ static bool is_text(const char *data, size_t size, const char *text)
         return false;
     }
     for (size_t i = 0; i < size; i++) {
-        if (ascii_lower((uint8_t)data[i]) != text[i]) {
+        if (ascii_lower((uint8_t)data[i]) != (uint8_t)text[i]) {
             return false;
         }
     }

@@ -48,7 +48,7 @@ async function send(targets) {
     throw failure(403, 'The application refuses the request. Reload the page to sign in.');
   }
   const {member, answers} = await response.json();
-  plug.member = member || plug.member;
+  if (member) Object.assign(plug, {member});
   return answers;
 }
 

@@ -60,9 +60,11 @@ function tab(view, i) {
 }
 
 const topBar = (cluster) => h('header.top', h('.inner',
-  h('a.brand', {href: link('')}, h('img', {src: `${plug.base || ''}icon.svg`, alt: '', width: 24, height: 24}), 'Quorate'),
+  h('a.brand', {href: link('')},
+    h('img', {src: `${plug.base || ''}icon.svg`, alt: '', width: 24, height: 24}), 'Quorate'),
   h('nav.tabs', {'aria-label': 'Views'}, cluster && TABS.map(tab)),
-  isLocal ? h('span.source', h('span.label', 'Local mode')) : h('span.source', {title: 'The member that answers'}, cluster && [
+  isLocal ? h('span.source', h('span.label', 'Local mode')) :
+  h('span.source', {title: 'The member that answers'}, cluster && [
     h('i.dot', {class: state.error ? 'idle' : verdictOf(cluster).tone}), nodeName(cluster.status.name)]),
   h('button.button', {type: 'button', onclick: switchTheme, title: 'Light or dark', 'aria-label': 'Light or dark'},
     icon('theme'))));
@@ -72,7 +74,8 @@ function banner() {
   const show = (tone, title, ...rest) =>
     h('.banner', {class: tone}, mark(tone), h('p', h('strong.text', title), ' ', rest));
   if (error) {
-    return show('critical', error.status ? error.message : `${plug.base ? 'The application' : 'This member'} doesn’t answer.`,
+    return show('critical',
+      error.status ? error.message : `${plug.base ? 'The application' : 'This member'} doesn’t answer.`,
       cluster && `The page shows ${time(cluster.loaded)}. `,
       plug.base ? 'Trying again.' : 'Trying again; every other member has a dashboard too.');
   }
@@ -149,7 +152,8 @@ async function loadPage(get) {
   const {route: {view, params}, page: before} = state;
   const isSameView = before && before.view === view;
   const {member} = plug;
-  const data = view.load && await view.load(get, params, isSameView && before.member === member ? before.data : undefined);
+  const data = view.load &&
+    await view.load(get, params, isSameView && before.member === member ? before.data : undefined);
   Object.assign(state, {page: {view, params, data, member}});
   draw();
   if (before && (!isSameView || (before.params.after !== params.after && !view.keepsPlace))) scrollTo(0, 0);

@@ -61,7 +61,8 @@ function details(sandbox, isServer) {
     ['Reserved', reserved.join(', ') || none()],
     ['Replicas', sandbox.replicas.map((name) => h('div', name ? nodeName(name) : muted('a removed member')))],
     !isServer && sandbox.history && ['History', 'Earlier states are kept'],
-    !isServer && sandbox.timers && ['Timers', sandbox.next_timer ? `It wakes at ${time(sandbox.next_timer)}` : 'Enabled'],
+    !isServer && sandbox.timers &&
+      ['Timers', sandbox.next_timer ? `It wakes at ${time(sandbox.next_timer)}` : 'Enabled'],
     sandbox.failures > 0 && ['Failed starts in a row', sandbox.failures],
     sandbox.crashes > 0 && ['Recent crashes', sandbox.crashes],
   ]));

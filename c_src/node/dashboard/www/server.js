@@ -74,7 +74,8 @@ export function serverCards(server, params) {
         ['Failures', failures, 'number']]),
       list(details, 'tasks', 'No task is running.', [['Name', label], ['Running for', ago, 'number']]),
       list(details, 'outbox', 'No job, message or projection is waiting.', [
-        ['Work', (row) => [words(row.kind), row.kind === 'message' ? ' to ' : ' ', row.kind !== 'projection' && label(row)]],
+        ['Work', (row) => [words(row.kind), row.kind === 'message' ? ' to ' : ' ',
+          row.kind !== 'projection' && label(row)]],
         ['Status', (row) => (row.status === 'waiting' ? ['Retry ', due(row)]
           : pill(row.status === 'held' ? 'warning' : 'ok', words(row.status)))],
         ['Age', ago], ['Failures', failures, 'number']]),

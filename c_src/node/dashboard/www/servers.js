@@ -11,7 +11,7 @@ import {card, empty, heading, link, mark, muted, none, pill, searchField, table,
 const P99_MAX_US = 3276800; // the bound of the last bucket
 
 const p99 = (us) => (us === null ? '–' : `${us >= P99_MAX_US ? '> ' : ''}${latency(us / 1000)}`);
-const errorShare = ({errors, calls}) => (errors > 0 ? errors / Math.max(calls, errors) : 0);
+const errorShare = (row) => (row.errors > 0 ? row.errors / Math.max(row.calls, row.errors) : 0);
 const percent = (share) => (share < 0.0001 ? '< 0.01 %' : `${number(share * 100)} %`);
 const errorTone = (row) => (errorShare(row) >= 0.05 ? 'critical' : 'warning');
 
@@ -64,10 +64,12 @@ function errors(row) {
 const COLUMNS = [
   ['awake', 'Awake', (row) => count(row.awake)],
   ['asleep', 'Asleep', (row) => muted(count(row.asleep))],
-  ['calls_per_second', 'Calls a second', (row) => h('.rate', trend(row.trend), h('span', number(row.calls_per_second)))],
+  ['calls_per_second', 'Calls a second',
+    (row) => h('.rate', trend(row.trend), h('span', number(row.calls_per_second)))],
   ['error_share', 'Errors', errors],
   ['p99_us', 'p99', (row) => (row.p99_us === null ? none() : p99(row.p99_us))],
-  ['timers_failing', 'Failing timers', (row) => (row.timers_failing ? pill('warning', count(row.timers_failing)) : none())],
+  ['timers_failing', 'Failing timers',
+    (row) => (row.timers_failing ? pill('warning', count(row.timers_failing)) : none())],
   ['waiting_work', 'Waiting work', (row) => (row.waiting_work ? count(row.waiting_work) : none())],
 ];
 
