@@ -107,7 +107,7 @@ checkpoints_and_sleep(Config) ->
     end).
 
 saved(Id) ->
-    case quorate:recover_state(Id) of
+    case quorate:recover_state(Id, ?WAIT_MS) of
         {ok, ?MARKED(_) = Marked, _} -> element(2, {ok, _} = quorate:decode_isolated(Marked));
         _ -> none
     end.
