@@ -150,7 +150,7 @@ workers_reload_and_revoke(Config) ->
     [A, #{node := NameB} = B] = Nodes = [quorate_ct:node(Context, N, Options) || N <- ["v", "w"]],
     [ok = compile_there(Node, Module)
      || Node <- Nodes, Module <- [quorate_credentials, quorate_dist_tls, quorate_certificate,
-                                  quorate_revocations, quorate_cookies]],
+                                  quorate_revocations, quorate_cookies, quorate_deadline]],
     pong = call(A, net_adm, ping, [NameB]),
     [ok = start_credentials(Node) || Node <- Nodes],
     ?assertEqual(pong, relink(A, B)),
