@@ -118,7 +118,7 @@ carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
 admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
     Count = quorate_sandbox_table:size(Table),
     {Answer, Admission} = quorate_admission:check(Count, State#state.admission),
-    lists:foreach(fun quorate_eviction:lacks/1, quorate_admission:scarce(Count + 1, Admission)),
+    lists:foreach(fun quorate_reclaimer:lacks/1, quorate_admission:scarce(Count + 1, Admission)),
     case Answer of
         ok ->
             start_or_hold(Order, State#state{admission = Admission});

@@ -33,7 +33,7 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
             {deployment, App, Number, Round} ->
                 spawn(fun() -> Answer(quorate_deployment_table:report(App, Number, Round)) end);
             free_resources ->
-                Answer(quorate_eviction:lacks(resources));
+                Answer(quorate_reclaimer:lacks(resources));
             tasks ->
                 spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
             {server, Id} ->

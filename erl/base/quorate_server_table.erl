@@ -11,7 +11,7 @@
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
 -export([put_passed/2, passed/2, put_firing/2, process/1]).
--export([put_options/3, evictable/0]).
+-export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
 -export([now/0, is_manual/0, offset/0, put_offset/1]).
 
@@ -103,8 +103,8 @@ put_options(_, _, _) ->
     ok.
 
 %% @doc Returns the servers that may sleep when they are idle. Some may have exited.
--spec evictable() -> [server()].
-evictable() ->
+-spec reclaimable() -> [server()].
+reclaimable() ->
     [#{id => Id, pid => Pid, is_empty => IsEmpty, use => Use, traits => Traits}
      || #row{id = Id, pid = Pid, is_empty = IsEmpty, use = Use, traits = Traits}
             <- ets:tab2list(?TABLE), is_list(Traits)].

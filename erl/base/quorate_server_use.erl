@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Whether a server is idle, and since when. The server writes this around each message, and
-%% quorate_eviction reads it without waking the server.
+%% quorate_reclaimer reads it without waking the server.
 -module(quorate_server_use).
 
 -export([new/0, own/0, busy/0, waits/2, used/0, idle/1, postpone/2]).

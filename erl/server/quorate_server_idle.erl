@@ -1,14 +1,14 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Tells the rest of the node that a server waits for messages, and decides whether it may go
-%% when the node needs its slot (quorate_eviction). A part of the server's process.
+%% when the node needs its slot (quorate_reclaimer). A part of the server's process.
 -module(quorate_server_idle).
 
 -include("quorate_server_process.hrl").
 
 -export([waits/2, may_go/2]).
 
-%% quorate_eviction doesn't know when an isolated server has finished its last call.
+%% quorate_reclaimer doesn't know when an isolated server has finished its last call.
 -define(IDLE_MS, 100).
 
 -spec waits(IsWorking :: boolean(), #server{}) -> ok.

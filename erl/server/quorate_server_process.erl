@@ -161,7 +161,7 @@ handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm, _}} = Server) ->
     ring(Server);
 handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
     Server;
-handle({quorate_eviction, MayRemove}, Server) when is_boolean(MayRemove) ->
+handle({quorate_reclaimer, MayRemove}, Server) when is_boolean(MayRemove) ->
     case quorate_server_idle:may_go(is_working(Server), Server) of
         true ->
             Expired = expire_requests(os:system_time(millisecond), Server),

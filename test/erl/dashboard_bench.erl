@@ -48,7 +48,8 @@ measure(Config, Member, Plug) ->
     Sample("no dashboard").
 
 pictures(Config, Member) ->
-    timer:sleep(15000),
+    %% The percentiles cover a minute, which should begin after the import.
+    timer:sleep(70000),
     _ = [screenshot(show(Config, Member, View, Title), "100000-" ++ Title)
          || {View, Title} <- [{"", "Overview"}, {"module?name=Chat.Room", "Module"},
                               {"servers", "Servers"}]],

@@ -6,7 +6,7 @@
 %% It begins when the agent starts a sandbox above 90 % of the node's slots or processes, and
 %% continues down to 80 % (quorate_admission). When memory or declared resources run short, a tenth
 %% of the servers that can free them go.
--module(quorate_eviction).
+-module(quorate_reclaimer).
 -behaviour(gen_server).
 
 -export([start_link/0, lacks/1]).
@@ -79,7 +79,7 @@ handle_cast(_, State) ->
 handle_info({timeout, Timer, pass}, #state{timer = Timer} = State) ->
     {noreply, pass(pressure(), State)};
 handle_info({'DOWN', Ref, process, _, Outcome}, #state{helpers = Helpers} = State) ->
-    {noreply, evict(done(Outcome, State#state{helpers = maps:remove(Ref, Helpers)}))};
+    {noreply, stop(done(Outcome, State#state{helpers = maps:remove(Ref, Helpers)}))};
 handle_info({revisit, Id}, State) ->
     _ = try spawn(fun() -> revisit(Id) end) catch error:system_limit -> none end,
     {noreply, State};
@@ -98,14 +98,14 @@ pressure() ->
 pass({Level, Excess}, #state{candidates = [_ | _], quota = Quota} = State) when Quota > 0 ->
     %% Other sandboxes may have ended, or started.
     Wanted = Excess - map_size(State#state.helpers),
-    next(Level, evict(State#state{quota = case Level of none -> Quota; _ -> max(1, Wanted) end}));
+    next(Level, stop(State#state{quota = case Level of none -> Quota; _ -> max(1, Wanted) end}));
 pass({Level, _} = Pressure, #state{scan_at = At} = State) ->
     Now = quorate_deadline:now_ms(),
     case Now >= At of
         true ->
             Scanned = choose(Pressure, Now, State),
             Took = quorate_deadline:now_ms() - Now,
-            next(Level, evict(Scanned#state{lacks = [], scan_at = Now + ?RESTS * Took}));
+            next(Level, stop(Scanned#state{lacks = [], scan_at = Now + ?RESTS * Took}));
         false ->
             next(Level, State)
     end.
@@ -149,7 +149,7 @@ freeing_memory(Candidates) ->
 has(Trait, {_, _, #{traits := Traits}}) -> lists:member(Trait, Traits).
 
 idle(Before) ->
-    [Candidate || Server <- quorate_server_table:evictable(),
+    [Candidate || Server <- quorate_server_table:reclaimable(),
                   {_, UsedAt, _} = Candidate <- [candidate(Server)], UsedAt =< Before].
 
 %% A server that holds request ids goes last, since it has to wake once more to be removed.
@@ -163,24 +163,24 @@ candidate(#{pid := Pid, use := Use, is_empty := IsEmpty, traits := Traits} = Ser
         _ -> none
     end.
 
-%% Internals: evicting
+%% Internals: stopping servers
 
-evict(#state{candidates = [{_, _, Server} = First | Rest], quota = Quota} = State) when Quota > 0 ->
+stop(#state{candidates = [{_, _, Server} = First | Rest], quota = Quota} = State) when Quota > 0 ->
     #state{helpers = Helpers} = State,
     case map_size(Helpers) < quorate_sleeper:helpers_max() of
         true ->
             Next = State#state{candidates = Rest},
             try candidate(Server) =:= First andalso spawn_monitor(erlang, apply,
                                                                   [fun help/1, [Server]]) of
-                {_, Ref} -> evict(Next#state{quota = Quota - 1, helpers = Helpers#{Ref => true}});
-                false -> evict(Next)
+                {_, Ref} -> stop(Next#state{quota = Quota - 1, helpers = Helpers#{Ref => true}});
+                false -> stop(Next)
             catch
                 error:system_limit -> State
             end;
         false ->
             State
     end;
-evict(State) ->
+stop(State) ->
     State.
 
 done(gone, State) ->

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Servers on a worker that is too small for them. capacity_bench_SUITE has the large forms.
--module(eviction_SUITE).
+-module(full_worker_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
@@ -16,11 +16,11 @@ suite() ->
 all() ->
     [more_keys_than_slots, a_flood_of_unknown_keys, servers_without_a_state_go_first,
      servers_in_use_stay, a_full_node_of_busy_servers, due_timers_get_slots,
-     reserved_resources_are_freed, request_ids_outlive_an_eviction, an_enforced_policy_stays,
+     reserved_resources_are_freed, request_ids_outlive_the_server, an_enforced_policy_stays,
      a_refused_sleep_is_repeated, the_process_limit_in_local_mode].
 
 init_per_suite(Config) ->
-    Started = ct_cluster:start(quorate_ct:start(eviction), Config),
+    Started = ct_cluster:start(quorate_ct:start(full_worker), Config),
     ct_cluster:workers(["a"], ?CAPACITY, [], Started).
 
 end_per_suite(Config) ->
@@ -167,7 +167,7 @@ reserved_resources_are_freed(Config) ->
         ?assert(is_process_alive(Free))
     end).
 
-request_ids_outlive_an_eviction(Config) ->
+request_ids_outlive_the_server(Config) ->
     on(Config, fun() ->
         Unique = {run, fun(_, Count) -> {reply, erlang:unique_integer(), Count} end},
         First = call(0, Unique, #{request_id => once}),
