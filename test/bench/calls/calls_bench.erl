@@ -9,7 +9,8 @@
 -define(CROWD, 50000).
 
 main() ->
-    All = calls_kit:cluster(3, #{lease_profile => patient, log_level => warn}, []),
+    All = calls_kit:cluster([1, 2, 3], #{lease_profile => patient, log_level => warn},
+                            os:getenv("QUORATE_EBIN")),
     Leader = calls_kit:leader(All),
     [Own, Other] = All -- [Leader],
     Nodes = [Leader, Own, Other],

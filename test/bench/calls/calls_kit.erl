@@ -2,25 +2,23 @@
 %% Starts nodes with default settings, and reads what they and their members have used so far.
 %% The node that runs this module is not distributed, so it adds no messages.
 -module(calls_kit).
--export([start/1, start/3, cluster/1, cluster/3, connect/2, call/4, until/2, stop/1, leader/1,
+-export([cluster/3, connect/2, call/4, until/2, stop/1, leader/1,
          sample/1, minus/2, metrics/1, process/1, member_pid/1, dir/1]).
 -export([received/0]).
 
 dir(#{name := Name}) -> filename:join(os:getenv("BENCH_DIR"), Name).
 
-start(I) -> start(I, #{}, []).
-
 %% Settings: of the member, or {existing, Members} for a node without one.
-start(I, Settings, Flags) ->
+start(I, Settings, Ebin) ->
     Name = "n" ++ integer_to_list(I),
     Log = #{config => #{file => dir(#{name => Name}) ++ ".log"}},
     {ok, Peer, Node} = peer:start(
         #{name => Name, host => "127.0.0.1", longnames => true, connection => standard_io,
           wait_boot => 60000, exec => os:find_executable("erl"),
-          args => Flags ++ ["-setcookie", os:getenv("BENCH_COOKIE"), "-start_epmd", "false",
+          args => ["-setcookie", os:getenv("BENCH_COOKIE"), "-start_epmd", "false",
                    "-kernel", "logger", text([{handler, default, logger_std_h, Log}]),
                    "-pa", os:getenv("BENCH_DIR"),
-                   "-pa", os:getenv("QUORATE_EBIN")]}),
+                   "-pa", Ebin]}),
     Port = list_to_integer(os:getenv("BENCH_HTTP", "24500")) + I,
     N = #{name => Name, peer => Peer, node => Node, http => Port},
     Env = case Settings of
@@ -34,12 +32,11 @@ start(I, Settings, Flags) ->
     {ok, _} = call(N, application, ensure_all_started, [quorate]),
     N#{os_pid => call(N, os, getpid, [])}.
 
-cluster(Count) -> cluster(Count, #{}, []).
-
 %% Returns when three members vote (or the only one), and all nodes take work.
-cluster(Count, Settings, Flags) ->
-    [First | Rest] = All = [start(I, Settings#{replace_well_ms => 500}, Flags)
-                            || I <- lists:seq(1, Count)],
+cluster(Numbers, Settings, Ebin) ->
+    Count = length(Numbers),
+    [First | Rest] = All = [start(I, Settings#{replace_well_ms => 500}, Ebin)
+                            || I <- Numbers],
     [connect(N, First) || N <- Rest],
     Ready = fun(N) ->
                     length([x || #{standing := voter} <- call(N, quorate, members, [])])
@@ -123,6 +120,8 @@ sample(Nodes) ->
       beam_wakeups => Sum(wakeups, Beams), member_wakeups => Sum(wakeups, Members),
       messages => Sum(links_frames_received_total, Members)
                   + lists:sum([call(N, ?MODULE, received, []) || N <- Nodes]),
+      reductions => lists:sum([element(1, call(N, erlang, statistics, [reductions]))
+                               || N <- Nodes]),
       leader_messages => Sum(links_frames_received_total, [Leader]),
       sent => Sum(links_sent_bytes_total, Members),
       entries => Sum(log_last_index, [Leader]),
