@@ -55,7 +55,8 @@ prepare(sleep, quorate, Nodes) ->
     fun() -> sleep(Nodes, "cold", ms()) end;
 prepare({state, Bytes}, Kind, Nodes) ->
     Save = once({state, Kind, Nodes}, fun() -> start_savers(Kind, Nodes) end),
-    Op = fun(Caller) -> Save(Caller, bench_server:next_value(Bytes)) end,
+    Values = list_to_tuple([rand:bytes(Bytes) || _ <- lists:seq(1, 4)]),
+    Op = fun(Caller) -> Save(Caller, next_value(Values)) end,
     fun() -> run(Nodes, ?SAVERS, {ms, ms()}, Op) end.
 
 %% Each node calls each key several times, so that it has all routes.
@@ -93,6 +94,12 @@ start_savers(ra, [#{node := Leader} | _] = Nodes) ->
     fun(Caller, Value) ->
         {ok, ok, _} = ra:process_command({bench_ra, Leader}, {store, Caller, Value}, ?CALL_MS)
     end.
+
+%% Each value of a caller differs from the one before.
+next_value(Values) ->
+    Index = case get(value) of undefined -> 1; Last -> 1 + Last rem tuple_size(Values) end,
+    put(value, Index),
+    element(Index, Values).
 
 start_ra(Nodes) ->
     once(ra, fun() -> ok = calls_kit:call(hd(Nodes), bench_ra, start, [names(Nodes), dir()]) end).
