@@ -391,9 +391,7 @@ call(Target, Request, Timeout) ->
 stop_sandbox(Id) ->
     Counts = quorate_outbox_client:counts(id(Id)),
     Answer = once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS),
-    _ = [logger:warning("quorate: server ~ts is deleted with unfinished work: ~0tp",
-                        [id(Id), Counts])
-         || Answer =:= ok, Counts =/= none],
+    _ = Answer =:= ok andalso quorate_outbox_client:log_deleted(id(Id), Counts),
     Answer.
 
 %% @doc Stops a sandbox, and deletes it with its state, its history and its conflict copies. It is

@@ -4,11 +4,13 @@
 %% too, because it saves the removal of finished work only with its next write.
 -module(quorate_outbox_client).
 
--export([request/2, read/1, read_saved/1, counts/1, is_removed/3]).
+-export([request/2, read/1, read_saved/1, counts/1, log_deleted/2, is_removed/3]).
 
 -define(READ_MS, 5000).
 -define(SAVE_MS, 1000).
--define(COUNT_MS, 250).
+%% A deletion waits this long for the stored counts, and for a server that may hang.
+-define(COUNT_MS, 2000).
+-define(LAST_SAVE_MS, 250).
 
 %% @doc Returns the message for a server. An earlier release takes it for a call with an expired
 %% request id, and answers `expired'; it would crash on a new kind of request.
@@ -38,18 +40,27 @@ read_after(Save, Id) ->
             Other
     end.
 
-%% @doc Counts the work of a sandbox that is about to be deleted, if that takes only a moment.
--spec counts(term()) -> quorate_outbox:counts() | none.
+%% @doc Counts the work of a sandbox that is about to be deleted.
+-spec counts(term()) -> quorate_outbox:counts() | none | {unknown, quorate:reason()}.
 counts(Id) ->
     case is_binary(Id) andalso binary:match(Id, <<"/">>) =/= nomatch andalso saved_counts(Id) of
         #{} = Counts ->
-            case save(Id, ?COUNT_MS) of
+            case save(Id, ?LAST_SAVE_MS) of
                 {ok, ok} -> saved_counts(Id);
                 _ -> Counts
             end;
-        _ ->
-            none
+        false -> none;
+        Other -> Other
     end.
+
+-spec log_deleted(term(), quorate_outbox:counts() | none | {unknown, quorate:reason()}) -> ok.
+log_deleted(_, none) ->
+    ok;
+log_deleted(Id, {unknown, Reason}) ->
+    logger:warning("quorate: ~ts is deleted, but its state could not be read first (~0tp); if it "
+                   "was a server with unfinished jobs or messages, they are dropped", [Id, Reason]);
+log_deleted(Id, Counts) ->
+    logger:warning("quorate: server ~ts is deleted with unfinished work: ~0tp", [Id, Counts]).
 
 %% @doc Returns whether a sender has certainly removed its messages to a receiver, up to a number.
 %% The value of a running sender doesn't prove that: a restart may supersede its last write.
@@ -91,8 +102,10 @@ saved_counts(Id) ->
             hd([Counts || #{key := '$outbox', message := Counts} <- Timers,
                           #{jobs := Jobs, messages := Messages, projections := Marks} <- [Counts],
                           {Jobs, Messages, Marks} =/= {0, 0, 0}] ++ [none]);
-        {error, _} ->
-            none
+        {error, Reason} when Reason =:= not_found; Reason =:= unsupported; is_tuple(Reason) ->
+            none;
+        {error, Reason} ->
+            {unknown, Reason}
     end.
 
 read(Id, Restore) ->

@@ -339,7 +339,7 @@ a_reverted_receiver(Config) -> on(Config, fun() ->
     ?assertEqual([first], items(2))
 end).
 
-%% A slow read doesn't delay the stop, and reports nothing.
+%% After a slow read the warning has no counts. The suite's own node has no member to read from.
 dropped_work(Config) -> on(Config, fun() ->
     ok = logger:set_primary_config(level, warning),
     ok = logger:add_primary_filter(?MODULE, {fun(Event, Pid) -> Pid ! Event end, self()}),
@@ -352,7 +352,8 @@ dropped_work(Config) -> on(Config, fun() ->
     end),
     ok = logger:remove_primary_filter(?MODULE),
     ?assertMatch(#{jobs := 1, messages := 1}, Counts)
-end).
+end),
+    ?assertEqual({unknown, no_member}, quorate_outbox_client:counts(<<"ct_outbox/1">>)).
 
 %% Only in a cluster
 
