@@ -61,7 +61,7 @@ refresh(#{id := Id} = Address, Relay, Known) ->
     #{epoch := Epoch} = Sandbox = sandbox(Id),
     Owner = owner(Sandbox, Id, Relay),
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
-    _ = will_last(Version, Owner, fun() -> owner(Sandbox, Id, Relay) end)
+    _ = quorate_server_view:will_last(Version, Owner, fun() -> owner(Sandbox, Id, Relay) end)
         orelse throw({error, busy}),
     %% Without a version only the epoch tells which notices are older.
     _ = Version =:= none andalso is_map_key(status, Sandbox)
@@ -79,17 +79,6 @@ refresh(#{id := Id} = Address, Relay, Known) ->
                      #{digest := unknown, version := Version} when IsFinal -> same;
                      #{} -> view(changed, Address, Relay, Stored)
                  end}.
-
-%% A restart supersedes a write that it has not found. If the writer has outlived this read, any
-%% restart finds the write.
-will_last(Version, #{acknowledged := Acknowledged, server := Server}, Ask)
-  when Version > Acknowledged ->
-    case Ask() of
-        #{server := Server} -> is_pid(Server);
-        _ -> false
-    end;
-will_last(_, _, _) ->
-    true.
 
 %% If there is no sandbox after the token, all owners before the token are gone.
 sandbox(Id) ->

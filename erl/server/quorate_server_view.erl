@@ -3,7 +3,7 @@
 %% @doc Makes the view of a server from its stored value, in the calling process.
 -module(quorate_server_view).
 
--export([peek/2, prepare/2, vsn/1, read/2, of_stored/3, of_state/2, guarded/1]).
+-export([peek/2, prepare/2, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
 
 -export_type([stored/0]).
 
@@ -13,6 +13,9 @@
 
 -define(TIMEOUT_MS, 5000).
 -define(TIMEOUT_MAX_MS, 3600000).
+%% A frozen owner must not keep its state from being read.
+-define(OWNER_MS, 500).
+-define(PAUSE_MS, 20).
 
 %% @doc See {@link quorate_server:peek/2}.
 -spec peek(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
@@ -66,6 +69,20 @@ read(Id, Timeout) ->
         {error, Reason} -> {error, Reason}
     end.
 
+%% @doc Returns whether no restart can drop a version that was read after `Ask' had returned this
+%% owner. A restart supersedes a write that it has not found. If the writer has outlived the read,
+%% any restart finds the write.
+-spec will_last(quorate:version() | none, Owner, Ask :: fun(() -> Owner)) -> boolean()
+          when Owner :: quorate_server_watchers:owner() | none | unknown.
+will_last(Version, #{acknowledged := Acknowledged, server := Server}, Ask)
+  when Version > Acknowledged ->
+    case Ask() of
+        #{server := Server} -> is_pid(Server);
+        _ -> false
+    end;
+will_last(_, _, _) ->
+    true.
+
 %% @doc Without a saved state it is the view of what `init/1' returns.
 -spec of_stored(quorate_server_options:address(), Vsn :: non_neg_integer(), stored()) ->
           {ok, term()} | {error, quorate_server:reason()}.
@@ -99,13 +116,40 @@ guarded(Fun) ->
 %% Internals
 
 peek({ok, Vsn}, #{id := Id} = Address, Timeout) ->
-    case read(Id, Timeout) of
+    case read_lasting(Id, quorate_deadline:in(Timeout)) of
         {ok, #{value := undefined}} -> {error, not_found};
         {ok, Stored} -> of_stored(Address, Vsn, Stored);
         {error, Reason} -> {error, Reason}
     end;
 peek({error, Reason}, _, _) ->
     {error, Reason}.
+
+read_lasting(Id, Until) ->
+    Ask = fun() -> owner(Id, min(?OWNER_MS, 1 + quorate_deadline:left(Until) div 4)) end,
+    Owner = Ask(),
+    case read(Id, quorate_deadline:timeout(Until)) of
+        {ok, #{version := Version} = Stored} ->
+            case {will_last(Version, Owner, Ask), quorate_deadline:left(Until) > ?OWNER_MS} of
+                {true, _} -> {ok, Stored};
+                {false, true} -> receive after ?PAUSE_MS -> read_lasting(Id, Until) end;
+                {false, false} -> {error, busy}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+owner(Id, Ms) ->
+    case quorate_server_watchers:owner(Id) of
+        none -> other_owner(quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}), Ms);
+        Owner -> Owner
+    end.
+
+other_owner({ok, #{id := Id, status := running, worker := Node}}, Ms) ->
+    try erpc:call(Node, quorate_server_watchers, owner, [Id], Ms)
+    catch _:_ -> unknown % also a node of an earlier release
+    end;
+other_owner(_, _) ->
+    none.
 
 %% Only the server's specification names the module from before a rename. But a state that needs no
 %% conversion can have a struct without a module for no other reason.

@@ -9,11 +9,11 @@
 -module(quorate_server_watchers).
 -behaviour(gen_server).
 
--export([start_link/0, relay/2, watch/4, count/0]).
+-export([start_link/0, relay/2, watch/4, owner/1, count/0]).
 -export([is_watched/1, started/1, changed/3, event/3, version/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
--export_type([content/0]).
+-export_type([content/0, owner/0]).
 
 -type content() :: {changed, View :: term()} | deleted.
 -type owner() :: #{sandbox := pid(), server := pid() | none, acknowledged := quorate:version()}.
@@ -46,6 +46,17 @@ watch(Nodes, Id, Relay, Timeout) ->
          {error, {noproc, _}} -> {error, unsupported};
          _ -> {error, timeout}
      end || Request <- Requests].
+
+%% @doc Describes a server of this node. Other nodes call it.
+-spec owner(quorate:id()) -> owner() | none.
+owner(Id) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, Sandbox, Epoch} ->
+            #{sandbox => Sandbox, server => quorate_server_table:process(Id),
+              acknowledged => version(Id, Epoch)};
+        error ->
+            none
+    end.
 
 %% @doc Returns the number of relays in the cluster.
 -spec count() -> non_neg_integer().
@@ -152,15 +163,6 @@ insert(Id, Relay, Relays) ->
     _ = erlang:monitor(process, Relay),
     true = ets:insert(?MODULE, {Id, Relay}),
     Relays#{Relay => Id}.
-
-owner(Id) ->
-    case quorate_node_table:sandbox(Id) of
-        {ok, Sandbox, Epoch} ->
-            #{sandbox => Sandbox, server => quorate_server_table:process(Id),
-              acknowledged => version(Id, Epoch)};
-        error ->
-            none
-    end.
 
 relays(Id) ->
     try [Relay || {_, Relay} <- ets:lookup(?MODULE, Id)]

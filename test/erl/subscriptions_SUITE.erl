@@ -22,7 +22,8 @@ groups() ->
             a_failing_view, reads_wake_nothing, invalid_arguments, quorate_restarts,
             values_of_a_registry],
     [{local, [], Both},
-     {cluster, [], Both ++ [in_order_through_moves, a_state_of_newer_code, an_isolated_server,
+     {cluster, [], Both ++ [a_write_that_a_restart_drops,
+                            in_order_through_moves, a_state_of_newer_code, an_isolated_server,
                             an_enforced_policy, a_test_moves_its_server,
                             cut_off_from_the_owner, the_owner_dies]}].
 
@@ -117,6 +118,33 @@ a_crash_before_the_notice(Config) ->
         {ok, 1} = subscribe(1),
         ?assertEqual({error, {ended, killed}}, call(1, {set, fatal, []})),
         ?assertEqual({changed, fatal}, next(1))
+    end).
+
+%% The restart is held, and the case takes its place: the last write of the crashed server arrives
+%% after the restart has read the state, and before it writes that state again.
+a_write_that_a_restart_drops(Config) ->
+    with(#{}, Config, fun() ->
+        set(1, 1),
+        move(node()),
+        set(1, kept),
+        #{sandbox := Sandbox, server := Server, acknowledged := {Epoch, Seq}} =
+            quorate_server_watchers:owner(id(1)),
+        ok = sys:suspend(Sandbox),
+        exit(Server, kill),
+        Write = fun(Shown, N) ->
+            Args = [id(1), Epoch, quorate_server_value:wrap(1, {Shown, none}), #{seq => N}],
+            {ok, _} = quorate_client:repeatable(state_replicator, replicate_state, Args, 30000)
+        end,
+        Write(dropped, Seq + 1),
+        ?assertMatch({error, _}, quorate_server:peek(?BOARD, 300)),
+        ?assertMatch({error, _}, quorate_server:subscribe(?BOARD, 300)),
+        await(other_node_waits, fun() ->
+            erpc:call(other(Config), quorate_server, peek, [?BOARD, 400]) =:= {error, busy}
+        end),
+        Write(kept, Seq + 2),
+        ok = sys:resume(Sandbox),
+        ?assertEqual({ok, kept}, quorate_server:peek(?BOARD, ?SLOW)),
+        ?assertEqual({ok, kept}, subscribe(1))
     end).
 
 subscribers_let_it_sleep(Config) ->
