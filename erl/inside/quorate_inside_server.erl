@@ -7,7 +7,7 @@
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
--export([state/1, restore/1, begin_timer/3]).
+-export([state/1, restore/1, prepare/3, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 -export([address/2, deliver/1, removed/2, receipt/1]).
@@ -46,6 +46,9 @@ configure(_, Storage) -> Storage.
 
 -spec delete_history(inside | deleted) -> deleted.
 delete_history(_) -> deleted.
+
+-spec prepare({quorate_server, 1, map()}, term(), Storage) -> {non_neg_integer(), Storage}.
+prepare({_, _, Fields}, _, Storage) -> {erlang:external_size(Fields), Storage}.
 
 -spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside | deleted) ->
           {ok, inside} | {refused, term()}.

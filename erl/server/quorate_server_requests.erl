@@ -7,10 +7,14 @@
 %% forgotten `Keep' ms after that time or after it ran, whichever is later, and `horizon' is the
 %% newest time that was forgotten. An unknown id that is not newer than the horizon may have run,
 %% so it is refused. Wrong clocks can therefore refuse a call, and never repeat one.
+%%
+%% The ids are stored as a map, whose encoding may have its pairs in any order. They are kept
+%% encoded in groups, in the order of their arrival, so a write or an expiry changes few groups.
 -module(quorate_server_requests).
 
 -export([new_id/0, issued/2]).
 -export([new/1, stored/1, find/4, put/4, reply/3, forget_replies/1, expire/3, is_empty/1]).
+-export([parts/1]).
 
 -export_type([requests/0, stored/0, outcome/0]).
 
@@ -19,16 +23,25 @@
 -type outcome() :: {ok, Reply :: term()} | none.
 -type stored() :: {Horizon :: time(), #{term() => {time(), outcome()}}}.
 
+-record(group, {number :: pos_integer(),
+                ids :: [term(), ...], % the newest first
+                oldest :: time(),
+                bytes :: binary()}).
+
 -record(requests, {ids = #{} :: #{term() => {time(), outcome()}},
+                   groups = [] :: [#group{}], % the newest first
                    horizon = 0 :: time(),
                    bytes = 0 :: non_neg_integer(),
                    expired_at = 0 :: time()}).
 
 -opaque requests() :: #requests{}.
 
-%% Each write contains all replies.
+%% The stored value contains all replies.
 -define(BYTES_MAX, 8 * 1024 * 1024).
 -define(EXPIRE_EVERY_MS, 100).
+-define(GROUP_BYTES, 4096).
+-define(SMALL_TUPLE_EXT, 104).
+-define(MAP_EXT, 116).
 
 %% @doc Returns `qr-TIME-RANDOM'. Doesn't touch the caller's random seed, which tests repeat.
 -spec new_id() -> binary().
@@ -48,7 +61,9 @@ issued(_, Now) ->
 
 -spec new(stored() | none) -> requests().
 new(none) -> #requests{};
-new({Horizon, Ids}) -> counted(#requests{horizon = Horizon, ids = Ids}).
+new({Horizon, Ids}) ->
+    lists:foldl(fun append/2, #requests{horizon = Horizon, ids = Ids},
+                lists:keysort(2, maps:to_list(Ids))).
 
 -spec stored(requests()) -> stored() | none.
 stored(#requests{horizon = 0, ids = Ids}) when map_size(Ids) =:= 0 -> none;
@@ -67,41 +82,88 @@ find({Id, Issued}, Now, #{keep_request_ids := Keep, max_request_ids := Max}, Req
         #requests{} -> new
     end.
 
+%% @doc Adds an id that {@link find/4} has not found.
 -spec put({term(), Issued :: time()}, time(), outcome(), requests()) -> requests().
-put({Id, Issued}, Now, Outcome, #requests{ids = Ids, bytes = Bytes} = Requests) ->
-    Requests#requests{ids = Ids#{Id => {max(Issued, Now), Outcome}},
-                      bytes = Bytes + erlang:external_size({Id, Outcome})}.
+put({Id, Issued}, Now, Outcome, #requests{ids = Ids} = Requests) when not is_map_key(Id, Ids) ->
+    Entry = {max(Issued, Now), Outcome},
+    append({Id, Entry}, Requests#requests{ids = Ids#{Id => Entry}}).
 
 %% @doc Notes a reply that was given later.
 -spec reply(term(), term(), requests()) -> requests().
-reply(Id, Reply, #requests{ids = Ids} = Requests) ->
-    case Ids of
-        #{Id := {Time, none}} -> put({Id, Time}, Time, {ok, Reply}, Requests);
-        #{} -> Requests
+reply(Id, Reply, #requests{ids = Before, groups = Groups} = Requests) ->
+    case Before of
+        #{Id := {Time, none}} ->
+            Ids = Before#{Id := {Time, {ok, Reply}}},
+            {Newer, [Group | Older]} =
+                lists:splitwith(fun(#group{ids = Own}) -> not lists:member(Id, Own) end, Groups),
+            counted(Requests#requests{ids = Ids, groups = Newer ++ update(Group, Ids) ++ Older});
+        #{} ->
+            Requests
     end.
 
 %% @doc Keeps the ids without their replies, which may contain deleted data.
 -spec forget_replies(requests()) -> requests().
-forget_replies(#requests{ids = Ids} = Requests) ->
-    counted(Requests#requests{ids = maps:map(fun(_, {Time, _}) -> {Time, none} end, Ids)}).
+forget_replies(#requests{horizon = Horizon, ids = Ids}) ->
+    new({Horizon, maps:map(fun(_, {Time, _}) -> {Time, none} end, Ids)}).
 
 -spec expire(time(), quorate_server_options:options(), requests()) -> requests().
 expire(Now, _, #requests{expired_at = At} = Requests) when abs(Now - At) < ?EXPIRE_EVERY_MS ->
     Requests;
-expire(Now, #{keep_request_ids := Keep}, #requests{ids = Ids, horizon = Horizon} = Requests) ->
-    case [{Id, Time} || {Id, {Time, _}} <- maps:to_list(Ids), Time < Now - Keep] of
-        [] ->
-            Requests#requests{expired_at = Now};
-        Old ->
-            {OldIds, Times} = lists:unzip(Old),
-            counted(#requests{ids = maps:without(OldIds, Ids), expired_at = Now,
-                              horizon = lists:max([Horizon | Times])})
-    end.
+expire(Now, #{keep_request_ids := Keep}, #requests{ids = All, groups = Groups} = Requests) ->
+    Limit = Now - Keep,
+    {Old, Times} = lists:unzip([{Id, Time} || #group{oldest = Oldest, ids = Own} <- Groups,
+                                              Oldest < Limit, Id <- Own,
+                                              {Time, _} <- [map_get(Id, All)], Time < Limit]),
+    Ids = maps:without(Old, All),
+    Update = fun(#group{oldest = Oldest} = Group) when Oldest < Limit -> update(Group, Ids);
+                (Group) -> [Group]
+             end,
+    counted(#requests{ids = Ids, groups = lists:flatmap(Update, Groups), expired_at = Now,
+                      horizon = lists:max([Requests#requests.horizon | Times])}).
 
 -spec is_empty(requests()) -> boolean().
 is_empty(#requests{ids = Ids}) -> map_size(Ids) =:= 0.
 
+%% @doc Returns {@link stored/1} as an external term without the version byte, if there are enough
+%% ids for several groups.
+-spec parts(requests()) -> quorate_patch:parts() | few.
+parts(#requests{horizon = Horizon, ids = Ids, groups = [_, _ | _] = Groups}) ->
+    Head = <<?SMALL_TUPLE_EXT, 2, (encode(Horizon))/binary, ?MAP_EXT, (map_size(Ids)):32>>,
+    [{horizon, Head} | lists:reverse([{N, Bytes} || #group{number = N, bytes = Bytes} <- Groups])];
+parts(#requests{}) ->
+    few.
+
 %% Internals
 
-counted(#requests{ids = Ids} = Requests) ->
-    Requests#requests{bytes = erlang:external_size(Ids)}.
+append({Id, {Time, _}} = Pair, #requests{groups = Groups, bytes = Size} = Requests) ->
+    New = encode_pair(Pair),
+    Next = case Groups of
+               [#group{ids = Ids, oldest = Oldest, bytes = Bytes} = Last | Older]
+                 when byte_size(Bytes) < ?GROUP_BYTES ->
+                   [Last#group{ids = [Id | Ids], oldest = min(Time, Oldest),
+                               bytes = iolist_to_binary([Bytes, New])} | Older];
+               _ ->
+                   [#group{number = next(Groups), ids = [Id], oldest = Time, bytes = New} | Groups]
+           end,
+    Requests#requests{groups = Next, bytes = Size + byte_size(New)}.
+
+next([#group{number = Number} | _]) -> Number + 1;
+next([]) -> 1.
+
+%% Encodes a group again, without the ids that are gone.
+update(#group{ids = Own} = Group, Ids) ->
+    Pairs = [{Id, Entry} || Id <- Own, #{Id := Entry} <- [Ids]],
+    [Group#group{ids = [Id || {Id, _} <- Pairs], oldest = lists:min([T || {_, {T, _}} <- Pairs]),
+                 bytes = iolist_to_binary([encode_pair(Pair) || Pair <- lists:reverse(Pairs)])}
+     || Pairs =/= []].
+
+encode_pair(Pair) ->
+    <<?SMALL_TUPLE_EXT, 2, KeyAndValue/binary>> = encode(Pair),
+    KeyAndValue.
+
+encode(Term) ->
+    <<131, Bytes/binary>> = term_to_binary(Term, [{minor_version, 2}]),
+    Bytes.
+
+counted(#requests{groups = Groups} = Requests) ->
+    Requests#requests{bytes = lists:sum([byte_size(Bytes) || #group{bytes = Bytes} <- Groups])}.

@@ -187,8 +187,9 @@ write(State, Requests, How, #store{value = Before} = Store) ->
     case with_requests(quorate_server_requests:stored(Requests), Value) of
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
-            Size = erlang:external_size(Changed),
-            Write = fun() -> checked(Size, Next#store{value = Changed}) end,
+            {Size, Storage} = quorate_server_writer:prepare({quorate_server, ?FORMAT, Changed},
+                                                            Requests, Next#store.storage),
+            Write = fun() -> checked(Size, Next#store{value = Changed, storage = Storage}) end,
             quorate_server_telemetry:write(Size, Write)
     end.
 

@@ -8,7 +8,7 @@
 -module(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
--export([state/1, restore/1, write_timers/2]).
+-export([state/1, restore/1, prepare/3, write_timers/2]).
 
 -export_type([storage/0]).
 
@@ -17,7 +17,7 @@
                   chain :: quorate_chain_store:store() | none,
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
-                  change = #{} :: #{deleted => true},                    % of the next write
+                  change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
 
@@ -30,6 +30,7 @@
 -define(WRITE_MS, 10000).
 %% Patches are optional, and must leave time for a plain write.
 -define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
+-define(MAP_EXT, 116).
 -define(PAUSE_MS, 100).
 -define(OUTAGE_PAUSE_MS, 250).
 
@@ -64,6 +65,15 @@ configure(Options, Storage) ->
 -spec delete_history(storage()) -> storage().
 delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
 
+%% @doc Returns the size of the value for the next {@link write/4}, and encodes it for a chain.
+-spec prepare({quorate_server, 1, map()}, quorate_server_requests:requests(), storage()) ->
+          {Size :: non_neg_integer(), storage()}.
+prepare({_, _, Fields}, _, #storage{chain = none} = Storage) ->
+    {erlang:external_size(Fields), Storage};
+prepare(Value, Requests, #storage{change = Change} = Storage) ->
+    State = encode(Value, quorate_server_requests:parts(Requests)),
+    {quorate_patch:size(State), Storage#storage{change = Change#{state => State}}}.
+
 %% @doc `refused': nothing was written. `unknown': the write may still take effect.
 -spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
@@ -95,6 +105,16 @@ write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
     end.
 
 %% Internals
+
+encode(Value, few) ->
+    quorate_chain_store:encode(Value);
+encode({Tag, Format, Fields}, Requests) ->
+    HeadSize = byte_size(quorate_chain_store:encode({Tag, Format, #{}})) - 5,
+    <<Head:HeadSize/binary, ?MAP_EXT, Count:32, Pairs/binary>> =
+        quorate_chain_store:encode({Tag, Format, maps:remove(requests, Fields)}),
+    <<131, Key/binary>> = quorate_chain_store:encode(requests),
+    [{head, <<Head:HeadSize/binary, ?MAP_EXT, (Count + 1):32>>}, {fields, Pairs}, {key, Key}
+     | Requests].
 
 %% For the dashboard. An isolated server chooses its counts.
 count_work(#storage{id = Id, epoch = Epoch, waiting = Before} = Storage) ->
@@ -168,7 +188,10 @@ send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none}
             {unknown, Reason}
     end;
 send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) ->
-    Change = Given#{state => quorate_chain_store:encode(Value), timers => Timers},
+    Change = case Given of
+                 #{state := _} -> Given#{timers => Timers};
+                 #{} -> Given#{state => quorate_chain_store:encode(Value), timers => Timers}
+             end,
     case quorate_chain_store:put(Change, Chain) of
         {ok, Next} -> flush(Until, Storage#storage{chain = Next, change = #{}});
         {error, {badarg, state}} -> {refused, {limit, size}};

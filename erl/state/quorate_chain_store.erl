@@ -23,8 +23,8 @@
 
 %% A missing key stays as it is. `state' is from {@link encode/1}, or empty for no state.
 %% `deleted' drops all earlier versions, except the base of an open deployment.
--type change() :: #{state => binary(), timers => quorate_timers:timers(), deleted => true,
-                    reverted_to => quorate:version(), seq => pos_integer()}.
+-type change() :: #{state => quorate_patch:bytes(), timers => quorate_timers:timers(),
+                    deleted => true, reverted_to => quorate:version(), seq => pos_integer()}.
 -type base() :: {Seq :: pos_integer(), Size :: pos_integer(), Crc :: non_neg_integer()}.
 
 -record(store, {id :: quorate:id(),
@@ -189,15 +189,17 @@ put(#{deleted := true} = Change, #store{history = History, release = Release} = 
         {ok, Added} -> {ok, Added#store{history = quorate_history:forget(Added#store.history)}};
         {error, Reason} -> {error, Reason}
     end;
-put(Change, #store{timers = Before} = Store) ->
-    {OldState, OldTimers} = content(Store),
-    State = maps:get(state, Change, OldState),
+put(Change, Store) when not is_map_key(state, Change) ->
+    put(Change#{state => element(1, content(Store))}, Store);
+put(#{state := State} = Change, #store{timers = Before} = Store) ->
+    OldTimers = quorate_history:timers(Store#store.history),
+    Size = quorate_patch:size(State),
     Timers = maps:get(timers, Change, Before),
     Max = quorate_history:content_max(),
     case case Timers of Before -> {ok, OldTimers}; _ -> quorate_timers:encode(Timers) end of
-        {ok, Bytes} when byte_size(State) + byte_size(Bytes) =< Max ->
+        {ok, Bytes} when Size + byte_size(Bytes) =< Max ->
             #store{history = History, release = Release} = Store,
-            case quorate_chain_release:fit(byte_size(State) + byte_size(Bytes), History, Release) of
+            case quorate_chain_release:fit(Size + byte_size(Bytes), History, Release) of
                 {ok, Pinned, Next} ->
                     {ok, add({State, Bytes}, Change,
                              Store#store{timers = Timers, history = Pinned, release = Next})};

@@ -14,6 +14,7 @@
 
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
 -export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2, forget/1]).
+-export([timers/1]).
 
 -export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
@@ -25,7 +26,7 @@
 -type pinned() :: {quorate_chain:head(), content()}.
 
 -record(history, {limits :: limits(),
-                  newest = none :: {quorate_chain:head(), binary()} | none,
+                  newest = none :: {quorate_chain:head(), quorate_patch:bytes()} | none,
                   older = [] :: [quorate_chain:entry()], % see quorate_thinning
                   pinned = [] :: [pinned()],             % kept whatever the limits
                   parts = [] :: [binary()],              % of the stored value, the last first
@@ -112,16 +113,23 @@ newest(#history{newest = {#{version := Version} = Head, Content}}) ->
 newest(#history{newest = none}) ->
     none.
 
+%% @doc Returns the timers of the newest version, without joining the parts of its state.
+-spec timers(history()) -> binary().
+timers(#history{newest = {_, [_ | _] = Parts}}) -> element(2, lists:last(Parts));
+timers(#history{newest = {Head, Content}}) -> element(2, split(Head, Content));
+timers(#history{newest = none}) -> <<>>.
+
 %% @doc Appends a version. Its time is never before that of the previous version.
--spec add({quorate:version(), Now :: integer()}, content(), Extras :: binary(), history()) ->
-          history().
+-spec add({quorate:version(), Now :: integer()}, {State :: quorate_patch:bytes(), binary()},
+          Extras :: binary(), history()) -> history().
 add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
     Content = join(Parts),
     Time = case Newest of
                {#{time := Before}, _} -> max(Now, Before);
                none -> Now
            end,
-    Record = {head(Version, Time, Parts, Extras), body(Content, History)},
+    Head = head(Version, Time, Parts, Extras),
+    Record = {Head, body(content_size(Head), Content, History)},
     #history{parts = Stored, size = Size, appended = Appended, is_due = IsDue} = History,
     (follow(Record, Content, History))#history{
       parts = lists:reverse(quorate_chain:encode(Record), Stored),
@@ -130,17 +138,18 @@ add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
 
 %% @doc Returns whether the next write should be a compaction instead of an append.
 -spec is_to_compact(Now :: integer(), history()) -> boolean().
-is_to_compact(Now, #history{newest = {_, Content}, compacted = {Size, At}} = History) ->
+is_to_compact(Now, #history{newest = {Head, _}, compacted = {Size, At}} = History) ->
     #history{limits = Limits, appended = Appended, size = Total} = History,
     History#history.is_due
         orelse Total > min(?CHAIN_MAX, Size + max(Size, ?SIZE_DEFAULT_MIN))
         orelse Appended >= ?RECORDS_MAX
-        orelse (Appended >= ?RECORDS_MIN andalso Appended * byte_size(Content) >= ?FOLD_MAX)
+        orelse (Appended >= ?RECORDS_MIN andalso Appended * content_size(Head) >= ?FOLD_MAX)
         orelse (Limits =/= none andalso 4 * (Now - At) > map_get(max_age, Limits)).
 
 %% @doc Stores the newest version whole, and thins the earlier ones.
 -spec compact(Now :: integer(), history()) -> history().
-compact(Now, #history{limits = Limits, newest = {Head, Content}, older = All} = History) ->
+compact(Now, #history{limits = Limits, newest = {Head, Newest}, older = All} = History) ->
+    Content = quorate_patch:flatten(Newest),
     Older = lists:takewhile(fun({Each, _}) -> not quorate_chain:is_deleted(Each) end, All),
     Whole = {Head, {whole, Content}},
     Pinned = [{Each#{after_gap := true}, {whole, join(Bytes)}}
@@ -161,7 +170,7 @@ compact(Now, #history{limits = Limits, newest = {Head, Content}, older = All} = 
     Parts = [Part || Record <- Versions ++ Cut, Part <- lists:reverse(quorate_chain:encode(Record))]
         ++ [quorate_chain:magic()],
     Size = iolist_size(Parts),
-    History#history{newest = {Thinned, Content}, older = Kept, parts = Parts, size = Size,
+    History#history{newest = {Thinned, Newest}, older = Kept, parts = Parts, size = Size,
                     compacted = {Size, Now}, appended = 0, is_due = false}.
 
 %% @doc Returns the size of the stored value. There is none before the first compaction.
@@ -180,7 +189,8 @@ heads(#history{newest = {Head, _}, older = Older}) -> [Head | [Each || {Each, _}
 
 %% @doc Returns the content of a version, by its place in {@link heads/1}.
 -spec content(pos_integer(), history()) -> content().
-content(Place, #history{newest = Newest, older = Older}) ->
+content(Place, #history{newest = {First, Bytes}, older = Older}) ->
+    Newest = {First, quorate_patch:flatten(Bytes)},
     {Head, Content} = lists:foldl(fun({Each, {whole, Whole}}, _) -> {Each, Whole};
                                      ({Each, {next, Patch}}, {_, Base}) ->
                                           {Each, quorate_patch:apply(Patch, Base)}
@@ -190,15 +200,18 @@ content(Place, #history{newest = Newest, older = Older}) ->
 %% Internals
 
 head(Version, Time, {State, Timers}, Extras) ->
-    #{version => Version, time => Time, state_size => byte_size(State),
+    #{version => Version, time => Time, state_size => quorate_patch:size(State),
       timers_size => byte_size(Timers), after_gap => false, extras => Extras}.
 
+content_size(#{state_size := State, timers_size := Timers}) -> State + Timers.
+
+join({Parts, Timers}) when is_list(Parts) -> Parts ++ [{timers, Timers}];
 join({State, <<>>}) -> State;
 join({State, Timers}) -> <<State/binary, Timers/binary>>.
 
 versions(Records) -> [Version || {#{version := Version}, _} <- Records].
 
-split(#{state_size := Size}, Content) -> split_binary(Content, Size).
+split(#{state_size := Size}, Content) -> split_binary(quorate_patch:flatten(Content), Size).
 
 %% A write that wipes a large state must not push that state out of the history.
 default_size(Newest, Older) ->
@@ -226,23 +239,27 @@ follow({Head, {previous, Patch}}, Content, #history{newest = {Before, Base}} = H
 follow({Head, _}, Content, History) ->
     (step_back(History))#history{newest = {Head, Content}}.
 
+step_back(#history{limits = none} = History) ->
+    History#history{newest = none};
 step_back(#history{newest = {Head, Content}} = History) ->
-    push({Head, {whole, Content}}, History#history{newest = none});
+    push({Head, whole(Content)}, History#history{newest = none});
 step_back(History) ->
     History.
 
 push(_, #history{limits = none} = History) -> History;
 push(Record, #history{older = Older} = History) -> History#history{older = [Record | Older]}.
 
-body(Content, #history{limits = Limits, newest = {_, Base}, is_due = IsDue})
-  when Limits =/= none, byte_size(Content) >= ?PATCHED_MIN;
-       not IsDue, byte_size(Content) >= ?APPENDED_MIN ->
+body(Size, Content, #history{limits = Limits, newest = {_, Base}, is_due = IsDue})
+  when Limits =/= none, Size >= ?PATCHED_MIN;
+       not IsDue, Size >= ?APPENDED_MIN ->
     case quorate_patch:diff(Base, Content) of
         {ok, Patch} -> {previous, Patch};
-        none -> {whole, Content}
+        none -> whole(Content)
     end;
-body(Content, _) ->
-    {whole, Content}.
+body(_, Content, _) ->
+    whole(Content).
+
+whole(Content) -> {whole, quorate_patch:flatten(Content)}.
 
 %% Without a history, a whole record is as good as a compaction.
 is_large({_, {whole, _}}, #history{limits = none}) -> true;

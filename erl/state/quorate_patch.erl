@@ -10,13 +10,17 @@
 %% {@link diff/2} follows both binaries while they agree. After a difference it looks for an
 %% anchor, some bytes of the new binary that are in the base, at doubling distances.
 -module(quorate_patch).
--compile({no_auto_import, [apply/2]}).
+-compile({no_auto_import, [apply/2, size/1]}).
 
--export([diff/2, apply/2, invert/2, compose/2]).
+-export([diff/2, apply/2, invert/2, compose/2, size/1, flatten/1]).
 
--export_type([patch/0]).
+-export_type([patch/0, bytes/0, parts/0]).
 
 -type patch() :: binary().
+%% A binary in parts, each with a unique name. A part is compared only with the base's part of the
+%% same name, which takes no time if both are the same term.
+-type parts() :: [{Name :: term(), binary()}].
+-type bytes() :: binary() | parts().
 -type operation() :: {Offset :: non_neg_integer(), Size :: non_neg_integer()} | binary().
 
 -define(SKIP_FIRST, 8).
@@ -33,9 +37,26 @@
 -define(BLOCK, 2048).
 
 %% @doc Returns a patch that makes `New' of `Base', or `none' if it would not save half the bytes.
--spec diff(Base :: binary(), New :: binary()) -> {ok, patch()} | none.
+-spec diff(Base :: bytes(), New :: bytes()) -> {ok, patch()} | none.
+diff(Base, New) when is_list(Base), is_list(New) ->
+    Patch = encode(diff_parts(Base, New, 0)),
+    case 2 * byte_size(Patch) > size(New) of
+        true -> none;
+        false -> {ok, Patch}
+    end;
 diff(Base, New) ->
-    diff({Base, New}, 0, 0, {0, 0}, []).
+    case diff({flatten(Base), flatten(New)}, 0, 0, {0, 0}, []) of
+        none -> none;
+        Operations -> {ok, encode(Operations)}
+    end.
+
+-spec size(bytes()) -> non_neg_integer().
+size(Bytes) when is_binary(Bytes) -> byte_size(Bytes);
+size(Parts) -> size(Parts, 0).
+
+-spec flatten(bytes()) -> binary().
+flatten(Bytes) when is_binary(Bytes) -> Bytes;
+flatten(Parts) -> iolist_to_binary([Bytes || {_, Bytes} <- Parts]).
 
 %% @doc Raises an error if the patch doesn't fit the base.
 -spec apply(patch(), Base :: binary()) -> binary().
@@ -46,7 +67,7 @@ apply(Patch, Base) ->
                       end || Operation <- decode(Patch)]).
 
 %% @doc Returns the patch that makes `Base' of the result of `Patch'.
--spec invert(patch(), Base :: binary()) -> patch().
+-spec invert(patch(), Base :: bytes()) -> patch().
 invert(Patch, Base) ->
     Copies = [{Offset, Size, At} || {At, {Offset, Size}} <- positions(decode(Patch), 0)],
     encode(cover(lists:sort(Copies), 0, Base)).
@@ -62,6 +83,40 @@ compose(First, Second) ->
                                  [Bytes]
                          end, decode(Second))).
 
+%% Internals: parts
+
+size([{_, Bytes} | Rest], Size) -> size(Rest, Size + byte_size(Bytes));
+size([], Size) -> Size.
+
+%% `At' is the position in the base.
+diff_parts([{Name, Same} | Base], [{Name, Same} | New], At) ->
+    [{At, byte_size(Same)} | diff_parts(Base, New, At + byte_size(Same))];
+diff_parts([{Name, Old} | Base], [{Name, Bytes} | New], At) ->
+    Operations = case diff({Old, Bytes}, 0, 0, {0, 0}, []) of
+                     none -> [Bytes];
+                     Found -> [shift(Operation, At) || Operation <- Found]
+                 end,
+    Operations ++ diff_parts(Base, New, At + byte_size(Old));
+diff_parts(Base, [{Name, Bytes} | Rest] = New, At) ->
+    case lists:splitwith(fun({Each, _}) -> Each =/= Name end, Base) of
+        {_, []} -> [Bytes | diff_parts(Base, Rest, At)];
+        {Removed, Kept} -> diff_parts(Kept, New, At + size(Removed))
+    end;
+diff_parts(_, [], _) ->
+    [].
+
+shift({Offset, Size}, By) -> {Offset + By, Size};
+shift(Bytes, _) -> Bytes.
+
+%% Returns a list of binaries.
+range(Bytes, At, Size) when is_binary(Bytes) -> [binary_part(Bytes, At, Size)];
+range(_, _, 0) -> [];
+range([{_, Bytes} | Rest], At, Size) when At >= byte_size(Bytes) ->
+    range(Rest, At - byte_size(Bytes), Size);
+range([{_, Bytes} | Rest], At, Size) ->
+    Taken = min(Size, byte_size(Bytes) - At),
+    [binary_part(Bytes, At, Taken) | range(Rest, 0, Size - Taken)].
+
 %% Internals: diff. `B' and `N' are positions in the base and the new binary.
 
 diff({_, New}, _, _, {Count, Cost}, _) when Count > 0, 2 * Cost > byte_size(New) ->
@@ -69,7 +124,7 @@ diff({_, New}, _, _, {Count, Cost}, _) when Count > 0, 2 * Cost > byte_size(New)
 diff(_, _, N, {Count, Cost}, _) when Count > ?PATIENCE, 4 * Cost > 3 * N ->
     none;
 diff({_, New}, _, N, _, Operations) when N =:= byte_size(New) ->
-    {ok, encode(lists:reverse(Operations))};
+    lists:reverse(Operations);
 diff({Base, New} = Both, B, N, {Count, Cost}, Operations) ->
     Same = common_prefix(from(B, Base), from(N, New), 0),
     Begin = N + Same,
@@ -157,10 +212,10 @@ cover([{Offset, Size, _} | Rest], Done, Base) when Offset + Size =< Done ->
     cover(Rest, Done, Base);
 cover([{Offset, Size, At} | Rest], Done, Base) ->
     Begin = max(Offset, Done),
-    [binary_part(Base, Done, Begin - Done), {At + Begin - Offset, Offset + Size - Begin}
-     | cover(Rest, Offset + Size, Base)];
+    range(Base, Done, Begin - Done)
+        ++ [{At + Begin - Offset, Offset + Size - Begin} | cover(Rest, Offset + Size, Base)];
 cover([], Done, Base) ->
-    [from(Done, Base)].
+    range(Base, Done, size(Base) - Done).
 
 %% Returns the index of the last operation that begins at or before `Offset'.
 search(_, Index, Index, _) ->

@@ -8,7 +8,8 @@
 
 all() ->
     [patches, small_changes_are_small_patches, kept_versions_are_right, older_versions_are_sparser,
-     limits, a_wiped_state_is_kept, later_formats].
+     limits, a_wiped_state_is_kept, later_formats, request_ids_in_parts,
+     a_request_id_is_a_small_patch].
 
 init_per_testcase(_, Config) ->
     _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
@@ -75,6 +76,55 @@ kept_versions_are_right(_) ->
      || Size <- [50, 2000, 20000],
         Limits <- [none, #{max_age => infinity}, #{max_age => 100000, max_size => 1000000}]],
     ok.
+
+%% Ids arrive, get their replies, and expire in another order, while the state in each kept version
+%% decodes to the ids of its time.
+request_ids_in_parts(_) ->
+    [lists:foldl(fun(Seq, {Before, All, Written}) ->
+         Requests = change_requests(rand:uniform(200), Seq, Before),
+         {History, Stored} = write(Seq, Seq, requests_state(Requests), Written),
+         Versions = All#{{1, Seq} => quorate_server_requests:stored(Requests)},
+         [?assert(map_get(Version, Versions) =:= quorate_etf:decode(State))
+          || Seq rem 97 =:= 0, Each <- [History, open(Stored, Limits)],
+             {Place, #{version := Version}} <- lists:enumerate(quorate_history:heads(Each)),
+             Place rem 10 =:= 1, {State, _} <- [quorate_history:content(Place, Each)]],
+         {Requests, Versions, {History, Stored}}
+     end, {quorate_server_requests:new(none), #{}, new(Limits)}, lists:seq(1, 1500))
+     || Limits <- [none, #{max_age => infinity}]],
+    ok.
+
+change_requests(1, _, Requests) ->
+    quorate_server_requests:forget_replies(Requests);
+change_requests(2, _, Requests) ->
+    quorate_server_requests:new(quorate_server_requests:stored(Requests));
+change_requests(Dice, Seq, Requests) when Dice < 20, Seq > 200 ->
+    Expired = quorate_server_requests:expire(100 * Seq, #{keep_request_ids => 20000}, Requests),
+    {Horizon, Before} = quorate_server_requests:stored(Requests),
+    Old = maps:filter(fun(_, {Time, _}) -> Time < 100 * Seq - 20000 end, Before),
+    ?assertEqual({lists:max([Horizon | [Time || {Time, _} <- maps:values(Old)]]),
+                  maps:without(maps:keys(Old), Before)}, quorate_server_requests:stored(Expired)),
+    Expired;
+change_requests(Dice, Seq, Requests) when Dice < 50 ->
+    quorate_server_requests:reply(rand:uniform(200) - Seq, rand:bytes(300), Requests);
+change_requests(Dice, Seq, Requests) ->
+    Outcome = case Dice of 50 -> {ok, rand:bytes(9000)}; _ when Dice < 100 -> none;
+                           _ -> {ok, rand:bytes(Dice)} end,
+    quorate_server_requests:put({-Seq, 100 * (Seq + rand:uniform(50))}, 0, Outcome, Requests).
+
+requests_state(Requests) ->
+    case quorate_server_requests:parts(Requests) of
+        few -> term_to_binary(quorate_server_requests:stored(Requests));
+        Parts -> [{version, <<131>>} | Parts]
+    end.
+
+%% Of 5,000 ids one expires, and one is new.
+a_request_id_is_a_small_patch(_) ->
+    Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, N, {ok, N}, R) end,
+    Before = lists:foldl(Put, quorate_server_requests:new(none), lists:seq(1, 5000)),
+    After = Put(5002, quorate_server_requests:expire(5002, #{keep_request_ids => 5000}, Before)),
+    [Base, New] = [requests_state(Each) || Each <- [Before, After]],
+    ?assertMatch(Changed when length(Changed) =:= 3, New -- Base),
+    ?assertMatch({ok, Patch} when byte_size(Patch) < 200, quorate_patch:diff(Base, New)).
 
 check(History, Newest, Versions) ->
     [#{version := {1, Newest}} | Older] = Heads = quorate_history:heads(History),
