@@ -7,12 +7,12 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3]).
+-export([call/3, call_server/3]).
 
 -export_type([target/0]).
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [send/4]}).
+-dialyzer({no_improper_lists, [monitored/4]}).
 
 %% The first pause before a name is looked up again.
 -define(PAUSE_MIN_MS, 10).
@@ -23,18 +23,27 @@
 %% @doc See {@link quorate:call/3}.
 -spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
 call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    deliver(Target, Request, quorate_deadline:in(Timeout));
+    deliver(any, Target, Request, quorate_deadline:in(Timeout));
 call(_, _, _) ->
     {error, {badarg, timeout}}.
 
+%% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls).
+-spec call_server(quorate:id(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
+call_server(Id, Request, Timeout) -> deliver(server, Id, Request, quorate_deadline:in(Timeout)).
+
 %% Internals
 
-deliver(Target, Request, Until) ->
+deliver(Kind, Target, Request, Until) ->
     case owner(Target, Until) of
         {ok, Pid, Way} ->
-            case send(Pid, Way, Request, Until) of
-                undelivered -> deliver(Target, Request, Until);
-                Answer -> Answer
+            Ms = quorate_deadline:timeout(Until),
+            case send(Kind, Pid, Way, Request, Until) of
+                {reply, {error, {unsafe_reply, _}} = Refused} -> Refused; % by quorate_isolated
+                {reply, Reply} -> {ok, Reply};
+                {down, noconnection} -> {error, {ended, {nodedown, node(Pid)}}};
+                {down, Reason} -> {error, {ended, quorate_reason:short(Reason)}};
+                timeout -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
+                undelivered -> deliver(Kind, Target, Request, Until)
             end;
         {error, Reason} ->
             {error, Reason}
@@ -88,32 +97,28 @@ holder(Name, Until, Pause) ->
             {error, Reason}
     end.
 
-%% As gen_server:call/3.
-send(Pid, Way, _, _) when Pid =:= self() ->
+send(_, Pid, Way, _, _) when Pid =:= self() ->
     ok = quorate_gate:leave(Way),
-    {error, {ended, calling_self}};
-send(Pid, Way, Request, Until) ->
+    {down, calling_self};
+send(server, Pid, {route, Route} = Way, Request, Until) ->
+    quorate_route_calls:call(Route, Request, Until,
+                             fun() -> monitored(Pid, Way, Request, Until) end);
+send(_, Pid, Way, Request, Until) ->
+    monitored(Pid, Way, Request, Until).
+
+%% As gen_server:call/3.
+monitored(Pid, Way, Request, Until) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
-    Ms = quorate_deadline:timeout(Until),
     receive
-        {[alias | Ref], {error, {unsafe_reply, _}} = Refused} -> % by quorate_isolated
-            Refused;
         {[alias | Ref], Reply} ->
-            {ok, Reply};
-        {'DOWN', Ref, process, _, noconnection} ->
-            {error, {ended, {nodedown, node(Pid)}}};
+            {reply, Reply};
         {'DOWN', Ref, process, _, Reason} ->
             case quorate_gate:was_dead(Way, Reason, quorate_deadline:timeout(Until)) of
                 true -> undelivered;
-                false -> {error, {ended, quorate_reason:short(Reason)}}
+                false -> {down, Reason}
             end
-    after Ms ->
+    after quorate_deadline:timeout(Until) ->
         true = erlang:demonitor(Ref, [flush]),
-        receive
-            {[alias | Ref], Reply} -> {ok, Reply}
-        after 0 ->
-            ok = quorate_deployment_table:timed_out(Pid, Ms),
-            {error, timeout}
-        end
+        receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end
     end.

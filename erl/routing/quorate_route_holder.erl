@@ -34,6 +34,7 @@
                 session :: atomics:atomics_ref(),
                 renewing = false :: false | {Since :: integer(), [gen_server:from()]},
                 entries = #{} :: #{pid() => #entry{}},
+                calls :: quorate_route_calls:calls(),
                 exits = {#{}, #{}} :: {#{pid() => true}, #{pid() => true}}}).
 
 -type reply() :: {reply, term(), #state{}} | {noreply, #state{}}.
@@ -46,7 +47,7 @@ start_link(Node) ->
 init(Node) ->
     Session = atomics:new(2, [{signed, true}]),
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
-    {ok, #state{session = Session}, {continue, Node}}.
+    {ok, #state{session = Session, calls = quorate_route_calls:new(Node)}, {continue, Node}}.
 
 -spec handle_continue(node(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
 handle_continue(Node, State) ->
@@ -103,7 +104,7 @@ handle_info({renewed, SentAt, Granted}, #state{session = Session} = State) ->
     Ms = min(Granted, max(?TRUST_MS, ?TRUST_ROUND_TRIPS * (quorate_deadline:now_ms() - SentAt))),
     ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
     ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
-    {noreply, renewed(State)};
+    {noreply, renewed(State#state{calls = quorate_route_calls:sweep(State#state.calls)})};
 handle_info({granted, Id, Pid, IsGranted}, #state{entries = Entries} = State) ->
     case Entries of
         #{Pid := Entry} -> {noreply, granted(IsGranted, Pid, Entry, State)};
@@ -125,12 +126,14 @@ handle_info({drain, Route, Ref, Until} = Drain, State) ->
             false -> tell({revoked, Ref}, State)
         end,
     {noreply, State};
-handle_info({'DOWN', _, process, Pid, Reason}, #state{entries = Entries} = State)
+handle_info({'DOWN', _, process, Pid, Reason} = Down, #state{entries = Entries} = State)
   when is_map_key(Pid, Entries) ->
     ok = tell({release, (map_get(Pid, Entries))#entry.id, Pid}, State),
     %% With these two a caller's `noproc' may be the exit reason.
     WasDead = Reason =/= noproc andalso Reason =/= noconnection,
-    {noreply, remove(Pid, WasDead, State)};
+    handle_info(Down, remove(Pid, WasDead, State));
+handle_info({'DOWN', Monitor, process, _, Reason}, #state{calls = Calls} = State) ->
+    {noreply, State#state{calls = quorate_route_calls:down(Monitor, Reason, Calls)}};
 handle_info({stop, _, process, _, _}, State) ->
     {stop, normal, State};
 handle_info({nodedown, _}, State) ->
@@ -141,9 +144,9 @@ handle_info(_, State) ->
     {noreply, State}.
 
 -spec terminate(term(), #state{}) -> ok.
-terminate(_, #state{session = Session, entries = Entries}) ->
+terminate(_, #state{session = Session, entries = Entries, calls = Calls}) ->
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
-    maps:foreach(fun(_, #entry{route = Route}) -> close(Route) end, Entries).
+    quorate_route_calls:stop(lists:foldl(fun close/2, Calls, maps:values(Entries))).
 
 %% Internals
 
@@ -217,12 +220,11 @@ evict(_, _, State) ->
 
 remove(Pid, WasDead, #state{entries = Entries, exits = Exits} = State) ->
     case maps:take(Pid, Entries) of
-        {#entry{monitor = Monitor, route = Route} = Entry, Entries1} ->
-            ok = close(Route),
-            true = erlang:demonitor(Monitor),
+        {Entry, Entries1} ->
+            Calls = close(Entry, State#state.calls),
             ok = reply(Entry#entry.fetching, closed),
             ok = reply(Entry#entry.awaiting_exit, WasDead),
-            State#state{entries = Entries1, exits = note_exit(WasDead, Pid, Exits)};
+            State#state{entries = Entries1, calls = Calls, exits = note_exit(WasDead, Pid, Exits)};
         error ->
             State
     end.
@@ -230,6 +232,10 @@ remove(Pid, WasDead, #state{entries = Entries, exits = Exits} = State) ->
 note_exit(false, _, Exits) -> Exits;
 note_exit(true, Pid, {New, _}) when map_size(New) >= ?EXITS_MAX -> {#{Pid => true}, New};
 note_exit(true, Pid, {New, Old}) -> {New#{Pid => true}, Old}.
+
+close(#entry{monitor = Monitor, route = Route}, Calls) ->
+    ok = close(Route),
+    quorate_route_calls:closed(Route, Monitor, Calls).
 
 %% The table may already have the route to the next owner, which stays.
 close(undefined) ->

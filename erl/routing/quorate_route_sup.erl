@@ -33,5 +33,7 @@ start_child(Module, Peer) ->
 init([]) ->
     ?ROUTES = ets:new(?ROUTES, [named_table, public, {keypos, #route.id},
                                 {read_concurrency, true}]),
+    ?CALLS = ets:new(?CALLS, [named_table, public, ordered_set, {write_concurrency, true},
+                              {decentralized_counters, false}]),
     ?GRANTS = ets:new(?GRANTS, [named_table, public, ordered_set]),
     {ok, {#{}, []}}.

@@ -23,7 +23,7 @@
 
 -include("quorate_routes.hrl").
 
--opaque route() :: #route{}.
+-type route() :: #route{}.
 
 %% A node that takes longer to extend a session may be frozen; the members know its successor.
 -define(RENEW_MS, 100).

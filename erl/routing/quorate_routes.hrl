@@ -3,6 +3,8 @@
 
 %% On the calling node: a #route{} for each cached sandbox.
 -define(ROUTES, quorate_routes).
+%% On the calling node: {{Senders, Alias}, Caller} for each call of quorate_route_calls.
+-define(CALLS, quorate_route_calls).
 %% On the owner's node: {{Id, GrantingProcess, Pid}} for each route that another node holds.
 -define(GRANTS, quorate_route_grants).
 

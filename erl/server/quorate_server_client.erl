@@ -206,7 +206,7 @@ send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
         undefined ->
             %% The caller may be the start of an application, which a server must not wait for.
             ok = quorate_node_table:creating(Id),
-            quorate_owner_call:call(Id, Request, Ms);
+            quorate_owner_call:call_server(Id, Request, Ms);
         Pid ->
             send_here(Pid, Id, Request, Ms)
     end.

@@ -1,0 +1,165 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Calls by cached routes without a monitor of their own, which would double their messages.
+%% The route's holder monitors the process already, and notifies the callers in this module's table.
+%%
+%% A server's exit reason can say that it has answered every request that it has run. But a notice
+%% may overtake such an answer: only signals between the same two processes keep their order. So
+%% after a notice the caller monitors the process itself, and believes the reason once that monitor
+%% has reported, by the same connection.
+%%
+%% A notice doesn't tell whether a crashed process was dead before the request arrived. So callers
+%% monitor the process themselves while few calls are under way.
+-module(quorate_route_calls).
+
+-export([call/4]).
+-export([new/1, closed/3, down/3, sweep/1, stop/1]).
+
+-export_type([calls/0, result/0]).
+
+-include("quorate_routes.hrl").
+
+%% The tag of a call.
+-dialyzer({no_improper_lists, [call/4]}).
+
+-define(FEW, 4).
+-define(SWEEP_MS, 2000).
+
+%% `closed': the holder's monitors for closed routes that still have callers.
+-record(calls, {connection :: term(),
+                closed = #{} :: #{reference() => atomics:atomics_ref()},
+                sweep_at :: quorate_deadline:deadline()}).
+
+-opaque calls() :: #calls{}.
+%% The reason `unknown': the process has exited while nobody monitored it.
+-type result() :: {reply, term()} | {down, Reason :: term()} | timeout.
+
+%% In callers
+
+%% @doc Sends a request by a route that the caller has entered, and leaves the route. It may run
+%% `Monitored' for that instead.
+-spec call(#route{}, term(), quorate_deadline:deadline(), Monitored :: fun(() -> Result)) ->
+          result() | Result.
+call(#route{pid = Pid, senders = Senders}, Request, Until, Monitored) ->
+    Alias = alias(),
+    %% The holder closes a route, and then looks for callers.
+    Result = case insert({Senders, Alias}) > ?FEW andalso atomics:get(Senders, 1) > 0 of
+                 true ->
+                     _ = erlang:send(Pid, {'$gen_call', {self(), [alias | Alias]}, Request},
+                                     [noconnect]),
+                     ok = atomics:sub(Senders, 1, 1),
+                     await(Alias, Pid, Until);
+                 false ->
+                     Monitored()
+             end,
+    _ = unalias(Alias),
+    ok = delete({Senders, Alias}),
+    flush(Alias, Result).
+
+%% In the holder
+
+-spec new(node()) -> calls().
+new(Node) -> #calls{connection = connection(Node), sweep_at = quorate_deadline:in(?SWEEP_MS)}.
+
+%% @doc Takes over the monitor of a route that has been closed.
+-spec closed(#route{} | undefined, reference(), calls()) -> calls().
+closed(undefined, Monitor, Calls) ->
+    true = erlang:demonitor(Monitor),
+    Calls;
+closed(#route{senders = Senders}, Monitor, #calls{closed = Closed} = Calls) ->
+    case keep(Monitor, Senders) of
+        true -> Calls#calls{closed = Closed#{Monitor => Senders}};
+        false -> Calls
+    end.
+
+%% @doc Notifies the callers of a closed route.
+-spec down(reference(), Reason :: term(), calls()) -> calls().
+down(Monitor, noproc, Calls) ->
+    down(Monitor, unknown, Calls);
+down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) ->
+    _ = [begin Alias ! {Alias, down, Reason, Connection}, delete({Senders, Alias}) end
+         || #{Monitor := Senders} <- [Closed], [Alias] <- callers(Senders)],
+    Calls#calls{closed = maps:remove(Monitor, Closed)}.
+
+%% @doc Now and then, removes the rows of killed callers, and monitors that nobody needs.
+-spec sweep(calls()) -> calls().
+sweep(#calls{closed = Closed, sweep_at = At} = Calls) ->
+    case quorate_deadline:left(At) of
+        0 ->
+            _ = [delete(Key) || {Key, Pid} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
+            Calls#calls{closed = maps:filter(fun keep/2, Closed),
+                        sweep_at = quorate_deadline:in(?SWEEP_MS)};
+        _ ->
+            Calls
+    end.
+
+%% @doc The holder has closed all routes, and exits. Their callers continue with their own monitors.
+-spec stop(calls()) -> ok.
+stop(#calls{closed = Closed} = Calls) ->
+    maps:foreach(fun(Monitor, _) -> down(Monitor, unknown, Calls) end, Closed).
+
+%% Internals
+
+await(Alias, Pid, Until) ->
+    receive
+        {[alias | Alias], Reply} ->
+            {reply, Reply};
+        {Alias, down, Reason, Connection} ->
+            case connection(node(Pid)) =:= Connection andalso confirm(Alias, Pid, Reason, Until) of
+                false -> {down, noconnection};
+                {down, _} = Down -> if_connected(Connection, Pid, Down);
+                Result -> Result
+            end
+    after quorate_deadline:timeout(Until) ->
+        timeout
+    end.
+
+confirm(Alias, Pid, Notified, Until) ->
+    Monitor = erlang:monitor(process, Pid),
+    Result = receive
+                 {[alias | Alias], Reply} -> {reply, Reply};
+                 {'DOWN', Monitor, process, _, noproc} -> {down, Notified};
+                 {'DOWN', Monitor, process, _, Reason} -> {down, Reason}
+             after quorate_deadline:timeout(Until) ->
+                 timeout
+             end,
+    true = erlang:demonitor(Monitor, [flush]),
+    Result.
+
+%% The reply may have been lost with an earlier connection.
+if_connected(Connection, Pid, Down) ->
+    case connection(node(Pid)) of
+        Connection when Connection =/= false -> Down;
+        _ -> {down, noconnection}
+    end.
+
+connection(Node) -> lists:keyfind(Node, 1, erlang:system_info(dist_ctrl)).
+
+flush(Alias, Result) ->
+    receive
+        {[alias | Alias], Reply} when Result =:= timeout -> flush(Alias, {reply, Reply});
+        {[alias | Alias], _} -> flush(Alias, Result);
+        {Alias, down, _, _} -> flush(Alias, Result)
+    after 0 ->
+        Result
+    end.
+
+keep(Monitor, Senders) -> callers(Senders) =/= [] orelse not erlang:demonitor(Monitor).
+
+callers(Senders) -> ets:match(?CALLS, {{Senders, '$1'}, '_'}).
+
+%% Returns the number of rows. There is no table once the application has stopped.
+insert(Key) ->
+    try ets:insert(?CALLS, {Key, self()}) andalso ets:info(?CALLS, size) of
+        undefined -> 0;
+        Size -> Size
+    catch
+        error:badarg -> 0
+    end.
+
+delete(Key) ->
+    try ets:delete(?CALLS, Key) of
+        true -> ok
+    catch
+        error:badarg -> ok
+    end.

@@ -1,0 +1,144 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Many calls at a time to a server on another node, which share a monitor (quorate_route_calls).
+-module(busy_calls_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [await/2]).
+-import(ct_server, [call/2, results/1, send_calls/2]).
+
+-define(CALLS, 10).
+-define(TABLE, quorate_route_calls).
+
+suite() -> [{timetrap, {seconds, 120}}].
+
+all() ->
+    [calls_share_a_monitor, a_notice_overtakes_the_replies, calls_behind_a_delete,
+     a_crash_after_a_revocation, the_holder_exits, a_timeout, killed_callers_leave_nothing,
+     large_replies, many_ids, a_lost_connection].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(busy_calls),
+    [Member] = Members = quorate_ct:members(Context, ["q"]),
+    Workers = [quorate_ct:worker(Context, Name, Members, #{}) || Name <- ["a", "b"]],
+    _ = [quorate_ct:await_worker(Worker, Member, Worker) || Worker <- Workers],
+    true = ct_backup:await_version(hd(Workers), Members),
+    [{context, Context}, {workers, Workers} | Config].
+
+end_per_suite(Config) -> ct_cluster:stop(Config).
+
+init_per_testcase(Case, Config) ->
+    Options = maps:from_list([{name, Case}, {keep_request_ids, 600000}
+                              | [{history, #{max_size => 1 bsl 20}} || Case =:= many_ids]]),
+    [ok = quorate_ct:call(Worker, ct_server, configure, [#{options => Options}])
+     || Worker <- ?config(workers, Config)],
+    Config.
+
+end_per_testcase(_, _) -> ok.
+
+on(Config, Fun) ->
+    [A | _] = Workers = ?config(workers, Config),
+    quorate_ct:on(A, fun() -> Fun([Node || #{node := Node} <- Workers]) end).
+
+%% Runs `Fun(Server, Calls)' while the calls wait in the mailbox of a server on the other node.
+waiting(Config, Fun) ->
+    on(Config, fun([_, B]) ->
+        {ok, 1} = call(1, {add, 0}),
+        ct_busy_calls:move(B),
+        Server = erpc:call(B, ct_server, hold, [1]),
+        Fun(Server, fill(Server, []))
+    end).
+
+%% A call finds no route if the other node is slow to extend the session.
+fill(Server, Calls) ->
+    case ets:info(?TABLE, size) < ?CALLS of
+        true -> fill(Server, Calls ++ add(Server, [length(Calls) + 1]));
+        false -> Calls
+    end.
+
+add(Server, Items) -> send_calls(Server, [fun() -> call(1, {add, N}) end || N <- Items]).
+
+each_ran_once(Server, Calls) ->
+    Server ! go,
+    ?assertEqual([{ok, N + 1} || N <- lists:seq(1, length(Calls))], results(Calls)),
+    ?assertEqual({ok, lists:seq(length(Calls), 0, -1)}, call(1, items)).
+
+callers() -> [Pid || {_, Pid} <- ets:tab2list(?TABLE)].
+
+monitoring(Server, Pids) ->
+    [Pid || Pid <- Pids, {_, Monitors} <- [process_info(Pid, monitors)],
+            lists:member({process, Server}, Monitors)].
+
+holder() ->
+    hd([Pid || {{quorate_route_holder, _}, Pid, _, _}
+                   <- supervisor:which_children(quorate_route_sup)]).
+
+revoke(Server) ->
+    Id = ct_busy_calls:id(),
+    ok = erpc:call(node(Server), quorate_route_grants, revoke, [Id]),
+    await(revoked, fun() -> not ets:member(quorate_routes, Id) end).
+
+calls_share_a_monitor(Config) -> waiting(Config, fun(Server, Calls) ->
+    ?assertEqual(4, length(monitoring(Server, callers()))),
+    each_ran_once(Server, Calls),
+    ?assertEqual([], callers())
+end).
+
+%% The reason says that requests without a reply have not run.
+a_notice_overtakes_the_replies(Config) -> waiting(Config, fun(Server, Calls) ->
+    Connection = lists:keyfind(node(Server), 1, erlang:system_info(dist_ctrl)),
+    [Alias ! {Alias, down, {shutdown, quorate_handover}, Connection}
+     || {{_, Alias}, _} <- ets:tab2list(?TABLE)],
+    each_ran_once(Server, Calls)
+end).
+
+calls_behind_a_delete(Config) -> waiting(Config, fun(Server, Calls) ->
+    Delete = send_calls(Server, [fun() -> quorate_server:delete({ct_server, 1}, 30000) end]),
+    Later = add(Server, [a, b, c]),
+    Server ! go,
+    ?assertEqual([{ok, N + 1} || N <- lists:seq(1, length(Calls))], results(Calls)),
+    ?assertEqual([ok], results(Delete)),
+    ?assertEqual([{ok, 1}, {ok, 2}, {ok, 3}], lists:sort(results(Later)))
+end).
+
+a_crash_after_a_revocation(Config) -> waiting(Config, fun(Server, Calls) ->
+    revoke(Server),
+    exit(Server, kill),
+    ?assertEqual([{error, {ended, killed}}], lists:usort(results(Calls))),
+    ?assertEqual({ok, [0]}, call(1, items))
+end).
+
+the_holder_exits(Config) -> waiting(Config, fun(Server, Calls) ->
+    Callers = callers(),
+    ok = gen_server:stop(holder()),
+    await(own_monitors, fun() -> monitoring(Server, Callers) =:= Callers end),
+    each_ran_once(Server, Calls)
+end).
+
+a_timeout(Config) -> waiting(Config, fun(Server, Calls) ->
+    ?assertEqual({error, timeout}, ct_server:call(1, items, #{timeout => 100})),
+    each_ran_once(Server, Calls),
+    ?assertEqual({messages, []}, process_info(self(), messages))
+end).
+
+killed_callers_leave_nothing(Config) -> waiting(Config, fun(Server, _) ->
+    [exit(Pid, kill) || Pid <- callers()],
+    revoke(Server),
+    Server ! go,
+    await(swept, fun() ->
+        {ok, _} = call(1, items),
+        {_, Monitors} = process_info(holder(), monitors),
+        callers() =:= [] andalso [Pid || {_, Pid} <- Monitors, Pid =:= Server] =:= [Server]
+    end)
+end).
+
+large_replies(Config) -> on(Config, fun ct_busy_calls:large_replies/1).
+
+many_ids(Config) -> on(Config, fun ct_busy_calls:many_ids/1).
+
+a_lost_connection(Config) -> waiting(Config, fun(Server, Calls) ->
+    Node = node(Server),
+    true = disconnect_node(Node),
+    ?assertEqual([{error, {ended, {nodedown, Node}}}], lists:usort(results(Calls)))
+end).
