@@ -1,0 +1,127 @@
+"""One id is created, evicted, loaded, removed and created again. Three holders store its entry.
+
+  MARK    notes that the sandbox may have an entry. The leader writes that under the MARK's index.
+  EVICT   follows once a majority has the entry. It counts only for the last MARK, and only if the
+          sandbox is unchanged.
+  A removal of a marked sandbox stays in the log until a majority has a tombstone (BURY).
+  A miss  takes the newest item of a majority; a damaged holder doesn't answer. LOAD or the creation
+          carries the index at which the read began, and is refused after a later EVICT or BURY.
+  A tombstone is dropped once all holders have it. They then refuse older items.
+  A new holder merges the items of a majority, and earlier writes don't count afterwards.
+  A snapshot deletes no state that may be evicted. A state moves with its sandbox loaded.
+  After a recovery an unknown id is absent only if the entries agree with the log's digest.
+
+Writes and proposals arrive late, twice or never. Other ids keep the bucket from being empty."""
+import sys
+from collections import namedtuple
+from itertools import combinations
+
+from search import main
+
+BROKEN = ("snapshot_deletes_evicted", "move_skips_evicted", "creation_without_index",
+          "load_without_index", "read_of_a_minority", "write_to_a_minority", "no_tombstone",
+          "tombstone_only_after_evict", "bury_early", "bury_changes_nothing", "tombstone_dropped_early",
+          "no_horizon", "evict_of_a_changed_sandbox", "evict_of_an_earlier_mark",
+          "damaged_is_absent", "recovery_unchecked", "new_holder_is_empty", "no_fence")
+LOG_MAX = 6
+NONE = (0, False, 0)  # an item: version, is a tombstone, the sandbox
+
+# `sandbox` is the index of its last change; `evicted` is the item that the digest stands for.
+State = namedtuple("State", "index sandbox is_marked removal marked changed fence evicted items "
+                   "horizon writes proposed read fault has_state problem",
+                   defaults=(1, 1, False, 0, 0, 0, 0, None, (NONE,) * 3, 0, frozenset(),
+                             frozenset(), None, None, True, None))
+
+
+def stored(s, items):
+    return s._replace(items=tuple(sorted(items)))  # the holders are alike
+
+
+def sandbox_steps(s, broken):
+    yield "it runs, and sleeps again", s._replace(sandbox=s.index)
+    yield "remove", s._replace(sandbox=0, is_marked=False, removal=(
+        s.index if s.is_marked and broken != "no_tombstone" else s.removal))
+    if not s.removal:
+        yield "MARK", s._replace(is_marked=s.is_marked or broken != "tombstone_only_after_evict",
+                                 marked=s.index, writes=s.writes | {(s.index, False, s.sandbox)})
+    for item in s.proposed:
+        if (not item[1] and (item[0] == s.marked or broken == "evict_of_an_earlier_mark")
+                and (item[2] == s.sandbox or broken == "evict_of_a_changed_sandbox")):
+            yield "EVICT", s._replace(sandbox=0, is_marked=False, marked=0, changed=s.index,
+                                      evicted=(item[0], False, s.sandbox))
+
+
+def miss_steps(s, broken):
+    began, item = s.read
+    is_current = began >= max(s.changed, s.fence)
+    if item[2] and (is_current or broken == "load_without_index"):
+        is_right = item == s.evicted or s.fault == "recovered"
+        yield "LOAD", s._replace(sandbox=item[2], is_marked=True, evicted=None,
+                                 problem=None if is_right else "a removed or outdated sandbox is back")
+    if not item[2] and (is_current or broken == "creation_without_index"):
+        yield "create", s._replace(sandbox=s.index,
+                                   problem=s.evicted and "a new sandbox hides an evicted sandbox")
+
+
+def log_steps(s, broken):
+    if s.sandbox:
+        yield from sandbox_steps(s, broken)
+    elif s.removal:
+        yield "create", s._replace(sandbox=s.index)
+    elif s.read:
+        yield from miss_steps(s, broken)
+    if s.removal and (broken == "bury_early" or any(
+            item[1] and item[0] >= max(s.removal, s.fence) for item in s.proposed)):
+        yield "BURY", s._replace(removal=0,
+                                 changed=s.changed if broken == "bury_changes_nothing" else s.index)
+    if s.fault:
+        return
+    fenced = s if broken == "no_fence" else s._replace(fence=s.index, marked=0)
+    for i, item in enumerate(s.items):
+        others = s.items[:i] + s.items[i + 1:]
+        # The copy may be older than each write that is not in the log yet.
+        copy = max(others)
+        is_open = copy[0] == s.marked or (copy[1] and s.removal)
+        for new in {NONE} if broken == "new_holder_is_empty" else {copy, min(s.items) if is_open else copy}:
+            yield "a holder is replaced", stored(fenced._replace(fault="replaced"), others + (new,))
+        yield "recover", stored(s._replace(fault="recovered", fence=s.index, marked=0,
+                                           writes=frozenset()), (item,) * 3)
+
+
+def store_steps(s, broken):
+    if s.removal and not any(w[1] and w[0] >= max(s.removal, s.fence) for w in s.writes):
+        yield "the leader sends a tombstone", s._replace(writes=s.writes | {(s.index, True, 0)})
+    for write in s.writes:
+        for i, item in enumerate(s.items):
+            if write > item and write[0] > s.horizon:
+                yield f"a holder stores {write}", stored(s, s.items[:i] + (write,) + s.items[i + 1:])
+        if sum(item >= write for item in s.items) >= (1 if broken == "write_to_a_minority" else 2):
+            yield f"{write} is acknowledged", s._replace(proposed=s.proposed | {write})
+    last = s.items[-1]
+    if last[1] and (s.items[0] == last or broken == "tombstone_dropped_early"):
+        yield "the tombstone is dropped", stored(
+            s._replace(horizon=0 if broken == "no_horizon" else last[0]),
+            [NONE if item == last else item for item in s.items])
+
+
+def steps(s, broken):
+    if s.index <= LOG_MAX:
+        for name, after in log_steps(s._replace(index=s.index + 1), broken):
+            yield f"log: {name}", after
+    yield from store_steps(s, broken)
+    if not s.sandbox and not s.removal:
+        for answers in combinations(s.items, 1 if broken == "read_of_a_minority" else 2):
+            item = min(answers) if broken == "damaged_is_absent" else max(answers)
+            is_lost = s.fault == "recovered" and s.evicted not in (None, item)
+            if item[2] or not is_lost or broken == "recovery_unchecked":
+                yield f"a miss reads {item}", s._replace(read=(max(s.changed, s.fence), item))
+        if s.evicted and broken in ("snapshot_deletes_evicted", "move_skips_evicted"):
+            yield "the replicas keep only the states of the registry", s._replace(has_state=False)
+
+
+def wrong(s, _broken):
+    return s.problem or (None if s.has_state else "an evicted sandbox has no state")
+
+
+if __name__ == "__main__":
+    sys.exit(main(("eviction", State(), steps, wrong, BROKEN)))
