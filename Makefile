@@ -27,6 +27,7 @@ make demo-release  a canary, its automatic rollback with the states, and blue-gr
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them;
                 PAUSES=1 or PAUSES=short: with pauses, which find fragile tests
+                EVICT=1: members evict each sleeping sandbox at once
 make test STORE=postgres  the suites about states, with states in PostgreSQL
 make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone

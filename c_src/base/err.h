@@ -34,7 +34,9 @@
     X(AUTH, "auth", "the peer could not prove that it knows the cookie")      \
     X(REFUSED, "refused", "the other side refused")                           \
     X(UNSUPPORTED, "unsupported", "this version or feature is not supported") \
-    X(STORE, "store_unavailable", "PostgreSQL is not available")
+    X(STORE, "store_unavailable", "PostgreSQL is not available")              \
+    X(EVICTED, "evicted", "the sandbox may be evicted")                       \
+    X(STATE_LOST, "state_lost", "evicted sandboxes may have been lost")
 
 enum err {
     ERR_OK = 0,

@@ -14,6 +14,11 @@ static inline uint64_t u64_min(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+static inline uint64_t u64_max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 /* Returns a - b, or 0 if b is greater. */
 static inline uint64_t u64_minus(uint64_t a, uint64_t b)
 {

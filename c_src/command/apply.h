@@ -36,6 +36,9 @@ enum command_mutation {
     COMMAND_MUTATION_ADMIT_REMOVED = 30,  /* with more than the source has */
     COMMAND_MUTATION_SLEEP_IN_DOUBT = 42, /* without the time of its timers */
     COMMAND_MUTATION_ALARM_LOST = 43,     /* snapshots lack the alarms */
+    COMMAND_MUTATION_MISS_UNCHECKED = 60, /* an old read of an entry counts */
+    COMMAND_MUTATION_NO_TOMBSTONE = 61,
+    COMMAND_MUTATION_EVICT_CHANGED = 62, /* although its entry is outdated */
 };
 
 #ifdef RAFT_MUTATIONS
@@ -157,6 +160,21 @@ void troubles_retry(struct apply *apply, struct sandbox *sandbox);
  * ERR_NOT_FOUND: the state is lost. */
 int apply_recover_replica_set(struct apply *apply, struct bytes key) MUST_USE;
 
+/* command_evict.c */
+/* Returns whether the command's id may have been evicted since `checked`. */
+bool apply_may_be_evicted(const struct apply *apply);
+/* Asks for the tombstone of a sandbox that is removed, if it needs that. */
+void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox);
+
+/* command_evicted_sets.c: the parts of TAKE_OVER and RECOVER. ERR_NOMEM. */
+int apply_take_over_evicted(struct apply *apply) MUST_USE;
+int apply_recover_evicted(struct apply *apply) MUST_USE;
+
+/* command_recover.c: the result's sandbox was evicted during the recovery at
+ * `epoch`, and follows it now. ERR_NOMEM. */
+int apply_recover_loaded(struct apply *apply, bool is_lost,
+                         uint64_t epoch) MUST_USE;
+
 /* command_names.c */
 void apply_remove_name(struct apply *apply, struct registered_name *name);
 
@@ -228,6 +246,8 @@ void apply_emit_name(struct apply *apply, enum command_event_type type,
                      struct registered_name *name, struct worker *worker);
 void apply_emit_copy(struct apply *apply, enum command_event_type type,
                      struct copy *copy);
+void apply_emit_key(struct apply *apply, enum command_event_type type,
+                    struct bytes key, struct sandbox *evicted);
 void apply_emit_members(struct apply *apply);
 void apply_emit_raised(struct apply *apply);
 void apply_emit_cluster(struct apply *apply, enum command_event_type type,

@@ -25,6 +25,7 @@
 #include "registry/config_store.h"
 #include "registry/database.h"
 #include "registry/enforced.h"
+#include "registry/evicted.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
 #include "registry/takeover.h"
@@ -73,6 +74,9 @@ struct command {
     /* The ownership that the command is about. UNREGISTER: 0 means any. RESUME:
      * the epoch of the recovery. */
     uint64_t epoch;
+    /* An epoch at which `id` was not evicted; LOAD: at which it had this entry.
+     * 0: unknown. Only with command_needs_check(), since version 5. */
+    uint64_t checked;
     /* The members that store a state. RECOVER: the members whose states the
      * remaining member has. */
     uint8_t replica_count;
@@ -86,6 +90,7 @@ struct command {
         struct command_copy copy;
         struct command_replica_set replica_set;
         struct command_takeover takeover;
+        struct command_eviction eviction;
         struct command_member member;
         struct command_cluster cluster;
         struct command_revocation revocation;
@@ -104,6 +109,10 @@ uint32_t command_since(enum command_type type);
 /* Returns whether a command is about a worker itself, not about a sandbox or a
  * name there, so that it may change the worker's lease. */
 bool command_is_about_worker(enum command_type type);
+
+/* Returns whether a command is refused with ERR_EVICTED if its id may have been
+ * evicted since `checked`. */
+bool command_needs_check(enum command_type type);
 
 static inline bool command_is_renewal(enum command_type type)
 {
@@ -159,6 +168,9 @@ enum command_event_type {
     EVENT_CLUSTER_STOPPED, /* for a final backup */
     EVENT_MOVING,          /* key: its state is to get another replica set */
     EVENT_MOVED,           /* key: its state has got it */
+    EVENT_EVICTED,         /* evicted; key: its entry */
+    EVENT_LOADED,          /* key: the id */
+    EVENT_BURIED,          /* key: the id, which has a tombstone */
 };
 
 /* An event. It is reported while the command is being applied, so use only the
@@ -170,6 +182,7 @@ struct command_event {
     /* The owner, or the last one; NULL if there is none. */
     struct worker *worker;
     struct sandbox *sandbox;      /* NULL if none */
+    struct sandbox *evicted;      /* freed after the callback */
     struct registered_name *name; /* NULL if none */
     struct copy *copy;            /* NULL if none */
     uint64_t cluster;             /* SOURCE_...: its number */
@@ -291,7 +304,8 @@ static inline bool command_is_unfinished(const struct command_machine *machine)
  */
 static inline bool command_may_begin(const struct command_machine *machine)
 {
-    return machine->epoch_base == 0 && machine->registry.sandboxes.count == 0 &&
+    return machine->epoch_base == 0 &&
+           registry_has_no_sandbox(&machine->registry) &&
            machine->registry.names.count == 0;
 }
 
@@ -301,14 +315,18 @@ static inline bool command_is_new(const struct command_machine *machine)
     const struct registry *registry = &machine->registry;
 
     return !machine->is_bootstrapped && !machine->outgoing.has_grown &&
-           registry->workers.count == 0 && registry->sandboxes.count == 0;
+           registry->workers.count == 0 && registry_has_no_sandbox(registry);
 }
 
 /* Returns whether every ownership of this id up to `epoch` has ended
- * permanently, by the applied log: the sandbox was removed, or created again.
+ * permanently, by the applied log: the sandbox was removed, created again, or
+ * is evicted.
  */
 bool command_is_epoch_over(const struct command_machine *machine,
                            struct bytes id, uint64_t epoch);
+
+/* Returns whether sandboxes may be evicted now. */
+bool command_may_evict(const struct command_machine *machine);
 
 /* Moves everything except the callback from `from` to `to`, which is closed or
  * unused, and sets the callback. `from` is empty then. */

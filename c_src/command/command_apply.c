@@ -84,6 +84,13 @@ void apply_emit_name(struct apply *apply, enum command_event_type type,
          &(struct command_event){.type = type, .worker = worker, .name = name});
 }
 
+void apply_emit_key(struct apply *apply, enum command_event_type type,
+                    struct bytes key, struct sandbox *evicted)
+{
+    emit(apply,
+         &(struct command_event){.type = type, .key = key, .evicted = evicted});
+}
+
 void apply_emit_members(struct apply *apply)
 {
     emit(apply, &(struct command_event){.type = EVENT_MEMBERS_CHANGED});
@@ -171,6 +178,9 @@ static int dispatch(struct apply *apply)
     }
     if (!apply_is_allowed(apply)) {
         return ERR_BUSY;
+    }
+    if (apply_may_be_evicted(apply)) {
+        return ERR_EVICTED;
     }
     return functions[apply->command->type](apply);
 }

@@ -170,7 +170,7 @@ int apply_import_begin(struct apply *apply)
         return ERR_IN_USE;
     }
     if (!is_restoring &&
-        (registry->sandboxes.count > 0 || registry->copy_count > 0)) {
+        (!registry_has_no_sandbox(registry) || registry->copy_count > 0)) {
         return ERR_EXISTS;
     }
     if (!is_restoring || !bytes_is(begin->name, backups->restored_name)) {
@@ -205,7 +205,8 @@ static bool is_complete(const struct apply *apply)
             return false;
         }
     }
-    return registry->sandboxes.count == apply->command->backup.sandboxes &&
+    return registry->sandboxes.count + evicted_count(registry) ==
+               apply->command->backup.sandboxes &&
            registry->copy_count == apply->command->backup.copies;
 }
 

@@ -2,7 +2,7 @@
  * The encoding of commands. command_table.h lists the fields of each command,
  * for encoding, decoding and validation.
  *
- *   length (32 bits) | type (8) | request id | fields
+ *   length (32 bits) | type (8) | request id | fields | checked (64), unless 0
  *
  * All numbers are big-endian, bytes are blocks. The top bit of the type says
  * that there is a request id: member, session, number (64 bits each), none of
@@ -110,6 +110,9 @@ void command_encode(struct buf *batch, const struct command *command)
         fields_put(batch, request_fields, &command->request);
     }
     fields_put(batch, tables[command->type], command);
+    if (command->checked != 0 && command_needs_check(command->type)) {
+        buf_put_u64(batch, command->checked);
+    }
     if (buf_error(batch) != 0) {
         batch->size = start;
         return;
@@ -132,6 +135,10 @@ static int decode_block(struct bytes block, struct command *command)
         fields_take(&fields, request_fields, &command->request);
     }
     fields_take(&fields, tables[type], command);
+    if (fields_more(&fields) && command_needs_check(command->type)) {
+        command->checked = take_u64(&fields);
+        fields_require(&fields, command->checked != 0);
+    }
     return fields_end(&fields) && request_is_valid(command) &&
                    registry_replicas_are_valid(command->replicas,
                                                command->replica_count)

@@ -22,6 +22,7 @@ static void bind(struct apply *apply)
                                                 .timeline = step->timeline};
     database->beat = 0;
     database->is_suspect = false;
+    evicted_doubt(&apply->machine->registry, ENTRIES_DATABASE, apply->index);
 }
 
 static void end_adoption(struct apply *apply)
@@ -84,7 +85,7 @@ int apply_adopt_begin(struct apply *apply)
     struct backups *backups = &machine->backups;
     int rv;
 
-    if (machine->registry.sandboxes.count > 0 ||
+    if (!registry_has_no_sandbox(&machine->registry) ||
         machine->registry.copy_count > 0) {
         return ERR_EXISTS;
     }

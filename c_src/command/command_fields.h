@@ -79,6 +79,15 @@ static const struct field replica_item[] = {
         U64(takeover.to, 1, DATABASE_REPLICA - 1), \
         U8(takeover.step, TAKEOVER_BEGIN, TAKEOVER_CANCEL)
 
+#define ITEMS BYTES(eviction.items, 1, COMMAND_ITEMS_SIZE_MAX)
+#define EVICTED_MOVE                  \
+    U64(eviction.set, 0, UINT64_MAX), \
+        U8(eviction.step, EVICTED_MOVE_BEGIN, EVICTED_MOVE_CANCEL)
+#define BUCKET_STEP                                   \
+    U8(eviction.store, 0, ENTRY_STORES - 1),          \
+        U32(eviction.bucket, 0, EVICTED_BUCKETS - 1), \
+        U8(eviction.step, BUCKET_STEP_DOUBT, BUCKET_STEP_CLEAR)
+
 #define MEMBER_ID U64(member.id, 1, UINT64_MAX)
 #define ADDRESS                                     \
     BYTES(member.node, 1, DIRECTORY_NAME_SIZE_MAX), \

@@ -483,6 +483,9 @@ int apply_depart(struct apply *apply)
             return ERR_IN_USE;
         }
     }
+    if (evicted_count(&apply->machine->registry) > 0) {
+        return ERR_IN_USE;
+    }
     if (apply->machine->outgoing.phase == MERGE_STOPPING) {
         enter(apply, MERGE_WAITING);
     }

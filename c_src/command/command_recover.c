@@ -36,12 +36,11 @@ static struct worker *find_leased(const struct registry *registry)
     return first;
 }
 
-/* Gives the sandboxes to the remaining member. A sandbox whose state is lost
- * must not restart as if it never had one. */
-static int adopt(struct apply *apply, struct sandbox *sandbox)
+/* A sandbox whose state is lost, which `rv` says by ERR_NOT_FOUND, must not
+ * restart as if it never had one. */
+static int adopt(struct apply *apply, struct sandbox *sandbox, int rv)
 {
     struct registry *registry = &apply->machine->registry;
-    int rv = apply_recover_replica_set(apply, sandbox->id);
 
     /* The remaining replica may have other timers than the alarm says. */
     if (sandbox->status == SANDBOX_SLEEPING &&
@@ -62,15 +61,16 @@ static int adopt(struct apply *apply, struct sandbox *sandbox)
 }
 
 /* Options that are too long for the mark must not prevent the recovery. */
-static int hold_work(struct apply *apply, struct sandbox *sandbox)
+static int hold_work(struct apply *apply, struct sandbox *sandbox,
+                     uint64_t epoch)
 {
     const struct resources need = sandbox->need;
     struct buf marked;
     int rv;
 
     buf_init(&marked, REGISTRY_OPTIONS_SIZE_MAX);
-    rv = outbox_mark_restored(sandbox->options, OUTBOX_RECOVERY, apply->index,
-                              &marked);
+    rv =
+        outbox_mark_restored(sandbox->options, OUTBOX_RECOVERY, epoch, &marked);
     if (rv == 0) {
         rv = registry_change_options(&apply->machine->registry, sandbox,
                                      buf_bytes(&marked), &need,
@@ -80,6 +80,21 @@ static int hold_work(struct apply *apply, struct sandbox *sandbox)
     return rv == ERR_LIMIT ? 0 : rv;
 }
 
+int apply_recover_loaded(struct apply *apply, bool is_lost, uint64_t epoch)
+{
+    struct sandbox *sandbox = apply->result->sandbox;
+    int rv = adopt(apply, sandbox, is_lost ? ERR_NOT_FOUND : 0);
+
+    if (rv == 0 && options_have_outbox(sandbox->options)) {
+        rv = hold_work(apply, sandbox, epoch);
+    }
+    if (rv == 0 && sandbox->status == SANDBOX_UNPLACED) {
+        apply_emit_woken(apply, sandbox);
+    }
+    return rv;
+}
+
+/* Gives the sandboxes to the remaining member. */
 static int adopt_all(struct apply *apply)
 {
     const struct map *sandboxes = &apply->machine->registry.sandboxes;
@@ -88,10 +103,11 @@ static int adopt_all(struct apply *apply)
     int rv = 0;
 
     while (rv == 0 && (sandbox = map_next(sandboxes, &position)) != NULL) {
-        rv = adopt(apply, sandbox);
+        rv = adopt(apply, sandbox,
+                   apply_recover_replica_set(apply, sandbox->id));
         if (rv == 0 && apply_has_version(apply, COMMAND_VERSION_5) &&
             options_have_outbox(sandbox->options)) {
-            rv = hold_work(apply, sandbox);
+            rv = hold_work(apply, sandbox, apply->index);
         }
     }
     return rv;
@@ -132,6 +148,7 @@ int apply_recover(struct apply *apply)
     }
     rv = adopt_all(apply);
     rv = rv == 0 ? apply_recover_copies(apply) : rv;
+    rv = rv == 0 ? apply_recover_evicted(apply) : rv;
     if (rv != 0) {
         return rv;
     }

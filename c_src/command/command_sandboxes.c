@@ -38,6 +38,7 @@ static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
         apply_end_grant(apply, sandbox->next->number);
     }
     apply_forget_restore(apply, sandbox);
+    apply_remove_entry(apply, sandbox);
     registry_take_sandbox(&apply->machine->registry, sandbox);
     apply->result->sandbox = NULL;
     apply->result->worker = owner;

@@ -5,6 +5,7 @@
 
 #include "base/ensure.h"
 #include "command/cluster_tables.h"
+#include "command/evicted_record.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
@@ -420,6 +421,8 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }
     put_sources(snapshot);
+    snapshot->record_count +=
+        evicted_put_records(&snapshot->bytes, machine->registry.evicted);
     rv = buf_error(&snapshot->bytes);
     registry_iterator_begin(&machine->registry, visit, snapshot);
     if (rv != 0) {

@@ -76,6 +76,30 @@ struct command_takeover {
     uint8_t step; /* enum takeover_step */
 };
 
+enum { COMMAND_ITEMS_SIZE_MAX = 96 * 1024 };
+
+enum evicted_move_step {
+    EVICTED_MOVE_BEGIN,
+    EVICTED_MOVE_FINISH,
+    EVICTED_MOVE_CANCEL,
+};
+
+enum bucket_step {
+    BUCKET_STEP_DOUBT, /* about all buckets of the store */
+    BUCKET_STEP_SOUND,
+    BUCKET_STEP_LOST,
+    BUCKET_STEP_CLEAR, /* its loss is accepted */
+};
+
+/* MARK EVICT LOAD BURY MOVE_EVICTED BUCKET */
+struct command_eviction {
+    struct bytes items; /* see command_evict.c; LOAD: an entry */
+    uint64_t set;
+    uint32_t bucket;
+    uint8_t store; /* enum entry_store */
+    uint8_t step;
+};
+
 /* PUT_MEMBER DROP_MEMBER OPEN_SESSION */
 struct command_member {
     uint64_t id;

@@ -189,6 +189,19 @@
     ROW(TAKE_OVER, 76, 5, take_over, (EPOCH, TAKEOVER), NOTHING, ENDS)         \
     /* Replaces the metadata of a name, if this process has the name. */       \
     ROW(UPDATE_META, 77, 5, update_meta, (NAME_PID, NAME, META), NOTHING,      \
-        CHANGES)
+        CHANGES)                                                               \
+    /* The leader is about to write the entries of these sandboxes. */         \
+    ROW(MARK, 78, 5, mark, (REPLICAS, ITEMS), NOTHING, CHANGES)                \
+    /* The entries of the MARK at EPOCH are stored. */                         \
+    ROW(EVICT, 79, 5, evict, (EPOCH, ITEMS), NOTHING, CHANGES)                 \
+    /* An evicted sandbox is in the registry again, asleep. */                 \
+    ROW(LOAD, 80, 5, load, (ID, ITEMS), NOTHING, ENDS)                         \
+    /* These ids have tombstones of the version EPOCH. */                      \
+    ROW(BURY, 81, 5, bury, (EPOCH, ITEMS), NOTHING, ENDS)                      \
+    /* A step of the move EPOCH of evicted states, or of all entries. */       \
+    ROW(MOVE_EVICTED, 82, 5, move_evicted, (EPOCH, REPLICAS, EVICTED_MOVE),    \
+        NOTHING, ENDS)                                                         \
+    /* What a read at EPOCH has shown about the entries of a bucket. */        \
+    ROW(BUCKET, 83, 5, bucket, (EPOCH, BUCKET_STEP), NOTHING, ENDS)
 
 #endif

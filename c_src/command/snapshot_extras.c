@@ -359,6 +359,28 @@ static int take_alarm(struct command_machine *machine, struct fields *value,
                : registry_set_alarm(&machine->registry, sandbox, at_ms);
 }
 
+/* The store that may have its entry. */
+static void put_mark(const struct command_machine *machine, struct buf *bytes,
+                     const void *item)
+{
+    const struct sandbox *sandbox = item;
+
+    (void)machine;
+    if (sandbox->is_marked) {
+        buf_put_u8(bytes, sandbox->is_marked_in_database);
+    }
+}
+
+static int take_mark(struct command_machine *machine, struct fields *value,
+                     void *item)
+{
+    struct sandbox *sandbox = item;
+
+    sandbox->is_marked = true;
+    sandbox->is_marked_in_database = take_u8(value) != 0;
+    return machine->registry.evicted != NULL ? 0 : ERR_MALFORMED;
+}
+
 static void put_deployment(const struct command_machine *machine,
                            struct buf *bytes, const void *item)
 {
@@ -385,6 +407,7 @@ const struct extra sandbox_extras[] = {
     {31, .put = put_trouble, .take = take_trouble},
     {32, .put = put_tags, .take = take_tags},
     {40, .put = put_alarm, .take = take_alarm},
+    {45, .put = put_mark, .take = take_mark},
     {60, .put = put_deployment, .take = take_deployment},
     {0},
 };

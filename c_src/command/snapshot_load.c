@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/fields.h"
 #include "base/mem.h"
+#include "command/evicted_record.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
@@ -436,6 +437,8 @@ static int load_record(struct snapshot_load *load, struct bytes record)
     } else if (kind == SNAPSHOT_CONFIG_CHANGE &&
                load->version >= SNAPSHOT_STATE_VERSION_4) {
         rv = load_config_change(&load->machine->config, &fields);
+    } else if (kind == SNAPSHOT_EVICTED) {
+        rv = evicted_take_record(&load->machine->registry, &fields);
     } else if (kind == SNAPSHOT_SESSION) {
         rv = sessions_take_session(&load->machine->sessions, &fields,
                                    last_epoch(load));

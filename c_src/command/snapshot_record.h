@@ -75,6 +75,8 @@ enum snapshot_record {
     SNAPSHOT_PAUSE = 15,
     /* Optional fields of the cluster (snapshot_extras.h); after the WORKERs. */
     SNAPSHOT_EXTRAS = 16,
+    /* A piece of the table of evicted sandboxes: evicted_record.c. */
+    SNAPSHOT_EVICTED = 17,
     /* A block with a piece of a list (registry/config_items.h): of the last
      * CONFIG_CHANGE, or before the first one of the present configuration. */
     SNAPSHOT_CONFIG_ITEMS = 50,

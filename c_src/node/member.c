@@ -15,6 +15,7 @@
 #include "node/configuration/configuration.h"
 #include "node/consensus/consensus.h"
 #include "node/dashboard/dashboard.h"
+#include "node/eviction/eviction.h"
 #include "node/internal.h"
 #include "node/journal/recorder.h"
 #include "node/links/links.h"
@@ -63,31 +64,19 @@ static const struct part lifecycle_part = {
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &recorder_part,
-    &audit_part,
-    &spans_part,
-    &membership_part,
-    &scheduling_part,
-    &security_part,
-    &workers_part,
-    &merging_part,
-    &backups_part,
-    &postgres_part,
-    &states_part,
-    &sandboxes_part,
-    &consensus_part,
-    &links_part,
-    &partitions_part,
-    &calls_part,
-    &monitoring_part,
-    &dashboard_part,
-    &tracing_part,
-    &violations_part,
-    &configuration_part,
-    &releases_part,
-    &server_modules_part,
-    &lifecycle_part,
-    NULL,
+    &recorder_part,   &audit_part,
+    &spans_part,      &eviction_part,
+    &membership_part, &scheduling_part,
+    &security_part,   &workers_part,
+    &merging_part,    &backups_part,
+    &postgres_part,   &states_part,
+    &sandboxes_part,  &consensus_part,
+    &links_part,      &partitions_part,
+    &calls_part,      &monitoring_part,
+    &dashboard_part,  &tracing_part,
+    &violations_part, &configuration_part,
+    &releases_part,   &server_modules_part,
+    &lifecycle_part,  NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)
@@ -201,6 +190,7 @@ void member_turn(struct node *node)
     membership_turn(node);
     housekeeping(node);
     states_turn(node);
+    eviction_turn(node);
     controller_turn(node);
     releases_turn(node);
     backups_turn(node);

@@ -9,6 +9,7 @@
 #include "registry/alarms.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
+#include "registry/evicted.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
@@ -16,8 +17,9 @@
 #include "registry/tables.h"
 #include "registry/troubles.h"
 
-static void init_unplaced(struct registry *registry)
+static void init_ownerless(struct registry *registry)
 {
+    list_init(&registry->sleepers);
     for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
         list_init(&registry->unplaced[i]);
     }
@@ -40,7 +42,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->sandboxes, REGISTRY_SANDBOXES_MAX, seed + 1);
     map_init(&registry->names, REGISTRY_NAMES_MAX, seed + 2);
     init_trees(registry);
-    init_unplaced(registry);
+    init_ownerless(registry);
     registry_init_copies(registry, seed + 4);
     list_init(&registry->relocations);
     list_init(&registry->changed);
@@ -64,6 +66,7 @@ void registry_close(struct registry *registry)
     }
     troubles_close(registry);
     alarms_close(registry);
+    evicted_close(registry);
     mem_free(registry->releases);
     registry->releases = NULL;
     position = 0;
@@ -87,7 +90,7 @@ void registry_close(struct registry *registry)
     map_close(&registry->sandboxes);
     map_close(&registry->workers);
     init_trees(registry);
-    init_unplaced(registry);
+    init_ownerless(registry);
     registry->unplaced_count = 0;
     registry->sleeping_count = 0;
     registry_iterator_init(&registry->walk);
@@ -97,7 +100,7 @@ void registry_move(struct registry *to, struct registry *from)
 {
     ensure(from->walk.visit == NULL);
     *to = *from;
-    init_unplaced(to);
+    init_ownerless(to);
     list_init(&to->copies);
     list_init(&to->relocations);
     list_init(&to->changed);
@@ -107,6 +110,7 @@ void registry_move(struct registry *to, struct registry *from)
     for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
         list_append_all(&to->unplaced[i], &from->unplaced[i]);
     }
+    list_append_all(&to->sleepers, &from->sleepers);
     list_append_all(&to->copies, &from->copies);
     list_append_all(&to->relocations, &from->relocations);
     list_append_all(&to->changed, &from->changed);
@@ -223,7 +227,8 @@ static void check_sandbox(const struct sandbox *sandbox)
            registry_status_is_idle(sandbox->status));
     ensure(!sandbox->falls_asleep || sandbox->is_moving);
     if (registry_status_is_idle(sandbox->status)) {
-        ensure(list_is_empty(&sandbox->worker_link));
+        ensure(list_is_empty(&sandbox->worker_link) ==
+               (sandbox->status == SANDBOX_FAILED));
         ensure(!sandbox->is_restoring);
     }
 }
@@ -353,6 +358,7 @@ void registry_check(const struct registry *registry)
     registry_check_replica_sets(registry);
     registry_check_relocations(registry);
     registry_check_groups(registry);
+    evicted_check(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         ensure(registry_sandbox(registry, sandbox->id) == sandbox);
         ensure(tree_from(&registry->sandboxes_by_id, sandbox->id) == sandbox);

@@ -138,12 +138,12 @@ struct sandbox {
     uint64_t deployment;      /* of its last grant (releases.h); 0: none */
     struct next_set *next;    /* owned; NULL: its state doesn't move */
     struct worker *worker;    /* owner, NULL if none */
-    struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
+    struct list worker_link;  /* in worker->sandboxes, unplaced or sleepers */
     uint64_t list_order;      /* grows along each of these lists; 0: in none */
     struct registry_item item;
     struct tree_node by_id;
     struct resources need;
-    /* Eight bytes in all, since there may be a million sandboxes. */
+    /* Small fields, since there may be a million sandboxes. */
     enum sandbox_status status : 3;
     enum sandbox_mode mode : 1;   /* from `options` */
     unsigned replicas_wanted : 4; /* idem */
@@ -167,6 +167,9 @@ struct sandbox {
     bool has_timers : 1;   /* idem */
     bool has_alarm : 1;    /* alarms.h */
     bool has_app : 1;      /* releases.h; from `options` */
+    bool is_marked : 1;    /* a store may have its entry: evicted.h */
+    bool is_marked_in_database : 1;
+    uint32_t sleep_number; /* grows along `sleepers`, and wraps around */
     void *user_data;       /* the caller's own record; not used here */
 };
 
@@ -210,8 +213,10 @@ struct registry {
     struct server_counts servers; /* of all modules */
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
-    uint32_t unplaced_count;     /* in all of them */
-    uint32_t sleeping_count;     /* sandboxes that sleep; in no list */
+    uint32_t unplaced_count; /* in all of them */
+    uint32_t sleeping_count; /* sandboxes that sleep; not the evicted */
+    struct list sleepers;    /* the same; their order is not replicated */
+    uint32_t sleep_number_last;
     uint64_t list_order_last;    /* the last one used */
     struct list copies;          /* of struct copy, the oldest first */
     struct map copies_by_key;    /* all of them */
@@ -233,6 +238,7 @@ struct registry {
     struct heap alarm_queue;   /* the same records, or ... */
     struct heap unread_alarms; /* ... here, with the time ALARM_UNREAD */
     struct releases *releases; /* releases.h; owned; NULL: none was offered */
+    struct evicted *evicted;   /* evicted.h; owned; or NULL */
     struct registry_iterator walk;
 };
 
@@ -260,8 +266,8 @@ struct worker *registry_take_changed(struct registry *registry);
 /* Returns whether a sandbox with this status has an owner. */
 bool registry_status_has_owner(enum sandbox_status status);
 
-/* Returns whether a sandbox with this status is in no list: it has no owner,
- * and waits for none. */
+/* Returns whether a sandbox with this status has no owner, and waits for none.
+ */
 bool registry_status_is_idle(enum sandbox_status status);
 
 /* Returns the mode in a sandbox's options, a raw map. The default is strong,

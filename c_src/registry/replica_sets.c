@@ -7,6 +7,7 @@
 #include "base/numbers.h"
 #include "etf/term.h"
 #include "registry/conflict_copies.h"
+#include "registry/evicted.h"
 #include "registry/iterator.h"
 #include "registry/registry.h"
 #include "registry/tables.h"
@@ -135,6 +136,24 @@ int replica_sets_add(struct replica_sets *replica_sets,
     take_set(replica_sets, replica_set->replicas, replica_set->count,
              replica_set->wanted)
         ->states++;
+    return 0;
+}
+
+int replica_sets_count(struct replica_sets *replica_sets,
+                       const struct replica_set *replica_set, int64_t change)
+{
+    struct replica_group *set;
+
+    if (change == 0) {
+        return 0;
+    }
+    if (change > 0 && make_room(replica_sets) != 0) {
+        return ERR_NOMEM;
+    }
+    set = take_set(replica_sets, replica_set->replicas, replica_set->count,
+                   replica_set->wanted);
+    set->states += (uint32_t)change;
+    drop_if_empty(replica_sets, set);
     return 0;
 }
 
@@ -468,5 +487,6 @@ void registry_check_replica_sets(const struct registry *registry)
     ensure(moving == replica_sets->moving);
     ensure(moving == leaving);
     ensure(moving == coming);
-    ensure(states == registry->sandboxes.count + registry->copy_count);
+    ensure(states == registry->sandboxes.count + registry->copy_count +
+                         evicted_count(registry));
 }

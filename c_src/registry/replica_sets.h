@@ -119,5 +119,9 @@ int replica_sets_add(struct replica_sets *replica_sets,
                      const struct replica_set *replica_set) MUST_USE;
 void replica_sets_drop(struct replica_sets *replica_sets,
                        const struct replica_set *replica_set);
+/* For evicted.c: adds or subtracts states that don't move. ERR_NOMEM. */
+int replica_sets_count(struct replica_sets *replica_sets,
+                       const struct replica_set *replica_set,
+                       int64_t change) MUST_USE;
 
 #endif

@@ -47,11 +47,12 @@ static uint32_t *count_of(struct server_counts *counts, bool is_asleep)
     return is_asleep ? &counts->asleep : &counts->awake;
 }
 
-static void add(struct registry *registry, struct bytes name, bool is_asleep)
+static void add(struct registry *registry, struct bytes name, bool is_asleep,
+                uint32_t count)
 {
     struct server_module *module = find(registry, name);
 
-    ++*count_of(&registry->servers, is_asleep);
+    *count_of(&registry->servers, is_asleep) += count;
     if (module == NULL) {
         module = mem_alloc(sizeof(*module) + name.size);
         if (module == NULL) {
@@ -61,19 +62,19 @@ static void add(struct registry *registry, struct bytes name, bool is_asleep)
         module->name = bytes_of(module + 1, name.size);
         tree_add(&registry->server_modules, module);
     }
-    ++*count_of(&module->counts, is_asleep);
+    *count_of(&module->counts, is_asleep) += count;
 }
 
 static void subtract(struct registry *registry, struct bytes name,
-                     bool is_asleep)
+                     bool is_asleep, uint32_t count)
 {
     struct server_module *module = find(registry, name);
 
-    --*count_of(&registry->servers, is_asleep);
-    if (module == NULL || *count_of(&module->counts, is_asleep) == 0) {
+    *count_of(&registry->servers, is_asleep) -= count;
+    if (module == NULL || *count_of(&module->counts, is_asleep) < count) {
         return;
     }
-    --*count_of(&module->counts, is_asleep);
+    *count_of(&module->counts, is_asleep) -= count;
     if (module->counts.awake == 0 && module->counts.asleep == 0) {
         tree_remove(&registry->server_modules, module);
         mem_free(module);
@@ -86,7 +87,7 @@ void registry_count_server(struct registry *registry,
     struct bytes name = registry_module_of(sandbox);
 
     if (name.size > 0) {
-        add(registry, name, sandbox->status == SANDBOX_SLEEPING);
+        add(registry, name, sandbox->status == SANDBOX_SLEEPING, 1);
     }
 }
 
@@ -96,7 +97,7 @@ void registry_uncount_server(struct registry *registry,
     struct bytes name = registry_module_of(sandbox);
 
     if (name.size > 0) {
-        subtract(registry, name, sandbox->status == SANDBOX_SLEEPING);
+        subtract(registry, name, sandbox->status == SANDBOX_SLEEPING, 1);
     }
 }
 
@@ -106,8 +107,18 @@ void registry_recount_server(struct registry *registry,
     struct bytes name = registry_module_of(sandbox);
 
     if (name.size > 0) {
-        add(registry, name, sandbox->status == SANDBOX_SLEEPING);
-        subtract(registry, name, sandbox->status != SANDBOX_SLEEPING);
+        add(registry, name, sandbox->status == SANDBOX_SLEEPING, 1);
+        subtract(registry, name, sandbox->status != SANDBOX_SLEEPING, 1);
+    }
+}
+
+void registry_count_evicted_servers(struct registry *registry,
+                                    struct bytes module, int64_t change)
+{
+    if (change > 0) {
+        add(registry, module, true, (uint32_t)change);
+    } else {
+        subtract(registry, module, true, (uint32_t)-change);
     }
 }
 

@@ -31,5 +31,8 @@ void registry_uncount_server(struct registry *registry,
 /* After the status has changed to SANDBOX_SLEEPING, or from it. */
 void registry_recount_server(struct registry *registry,
                              const struct sandbox *sandbox);
+/* Evicted servers count as asleep. */
+void registry_count_evicted_servers(struct registry *registry,
+                                    struct bytes module, int64_t change);
 
 #endif

@@ -26,7 +26,13 @@ void registry_stay_awake(struct registry *registry, struct sandbox *sandbox)
     sandbox->falls_asleep = false;
 }
 
-/* As a failed one, it is in no list. */
+void registry_queue_sleeper(struct registry *registry, struct sandbox *sandbox)
+{
+    list_remove(&sandbox->worker_link);
+    list_append(&registry->sleepers, &sandbox->worker_link);
+    sandbox->sleep_number = ++registry->sleep_number_last;
+}
+
 void registry_sleep(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->worker != NULL);
@@ -34,6 +40,7 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
     troubles_forget(registry, sandbox); /* it has ended gracefully */
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
+    registry_queue_sleeper(registry, sandbox);
     registry_recount_server(registry, sandbox);
 }
 
@@ -43,6 +50,7 @@ void registry_sleep_imported(struct registry *registry, struct sandbox *sandbox)
     registry_iterator_before_change(registry, &sandbox->item);
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
+    registry_queue_sleeper(registry, sandbox);
     registry_recount_server(registry, sandbox);
 }
 
@@ -52,6 +60,7 @@ void registry_wake(struct registry *registry, struct sandbox *sandbox)
     registry_iterator_before_change(registry, &sandbox->item);
     alarms_forget(registry, sandbox);
     registry->sleeping_count--;
+    list_remove(&sandbox->worker_link);
     sandbox->status = SANDBOX_FAILED;
     registry_recount_server(registry, sandbox);
     registry_revive_sandbox(registry, sandbox);

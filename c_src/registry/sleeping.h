@@ -33,6 +33,9 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox);
 void registry_sleep_imported(struct registry *registry,
                              struct sandbox *sandbox);
 
+/* Moves a sleeping sandbox to the end of `sleepers`. */
+void registry_queue_sleeper(struct registry *registry, struct sandbox *sandbox);
+
 /* Moves a sleeping sandbox to the end of `unplaced`. */
 void registry_wake(struct registry *registry, struct sandbox *sandbox);
 

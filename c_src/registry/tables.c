@@ -15,6 +15,7 @@
 #include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
+#include "registry/sleeping.h"
 #include "registry/troubles.h"
 
 /* Frees owned bytes, although struct bytes has a pointer to const. */
@@ -390,6 +391,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     } else if (sandbox->status == SANDBOX_UNPLACED) {
         leave_unplaced(registry, sandbox);
     }
+    list_remove(&sandbox->worker_link);
     troubles_forget(registry, sandbox);
     alarms_forget(registry, sandbox);
     groups_leave(registry, sandbox);
@@ -518,6 +520,7 @@ int registry_restore_sandbox(struct registry *registry,
     sandbox->reason = reason;
     sandbox->status = values->status;
     if (sandbox->status == SANDBOX_SLEEPING) {
+        registry_queue_sleeper(registry, sandbox);
         registry_recount_server(registry, sandbox);
     }
     sandbox->failures = values->failures;

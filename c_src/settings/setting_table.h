@@ -237,6 +237,15 @@
           "while this member leads, an empty cluster that never had a "        \
           "backup refuses to create sandboxes until a backup is "              \
           "[restored](restoring.md)")                                          \
+    VALUE(BOOL, evict, START, "true", 0, 0,                                    \
+          "evict sleeping sandboxes from memory",                              \
+          "while this member leads, evict sleeping sandboxes from the "        \
+          "members' memory to their store; with `false`, those that are "      \
+          "evicted already return when they are used")                         \
+    VALUE(NUMBER, sleeping_max, START, "50000", 0, 900000,                     \
+          "sleeping sandboxes that stay in memory",                            \
+          "how many sleeping sandboxes stay in memory before the longest "     \
+          "sleeping are evicted; 0: evict each at once")                       \
     VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
           "quarantine sandboxes that take nodes down",                         \
           "while this member leads, find and [quarantine](crashes.md) "        \

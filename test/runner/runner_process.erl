@@ -85,6 +85,7 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
            {"JOB_LOG", Log}, {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"TERM", "dumb"},
            {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()}
            | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]]
+          ++ [{"QUORATE_SLEEPING_MAX", "0"} || os:getenv("EVICT") =:= "1"]
           ++ timeouts(Job) ++ [{"JOB_TMPFS", "1"} || #{disk := memory} <- [Job]]
           ++ pauses(Job, Host, Tmp),
     Start = erlang:monotonic_time(millisecond),

@@ -47,6 +47,9 @@ bool handler_answer(struct node *node, const struct api_request *api,
 {
     const struct handler *handler = handler_of(node, api);
 
+    if (evicted_is_asked(node, api)) {
+        return false;
+    }
     if (handler->try_answer != NULL) {
         return handler->try_answer(node, api, result);
     }

@@ -32,7 +32,9 @@ struct call_arrival {
 };
 
 struct calls {
-    uint64_t until_sample; /* calls until the next sampled one */
+    struct list waiting_entries;     /* evicted.c: until the next tick */
+    const struct sandbox *described; /* evicted.c: during an answer */
+    uint64_t until_sample;           /* calls until the next sampled one */
     struct call_arrival arrival;
     const struct handler *handlers[API_TYPES];
     struct map requests; /* struct request, by number */
@@ -173,6 +175,17 @@ static inline bool traces_may_be_error(const struct node *node)
 
     return term->size > 4 && term->data[4] == 'e' && term->data[1] == 2;
 }
+
+/* evicted.c */
+typedef void request_step_fn(struct node *node, struct request *request);
+/* Returns whether a call is about an id that may be evicted. */
+bool evicted_is_asked(const struct node *node, const struct api_request *api);
+/* Before a handler. True: the request ends, or continues with `again`. */
+bool evicted_holds(struct node *node, struct request *request,
+                   request_step_fn *again);
+/* Before an answer. True: it was a doubtful `not_found`, and is discarded. */
+bool evicted_takes_back(struct node *node, struct request *request);
+void evicted_calls_tick(struct node *node);
 
 extern const struct metric calls_metrics[];
 

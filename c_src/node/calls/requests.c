@@ -74,6 +74,9 @@ void request_finish(struct node *node, struct request *request)
     struct call_result result;
     struct link *link = request->link;
 
+    if (evicted_takes_back(node, request)) {
+        return;
+    }
     if (node->machine.database.key != 0 && parts_defer_answer(node, request)) {
         result_end(node);
         return;
@@ -425,6 +428,8 @@ static void request_applied(struct node *node, void *arg,
 
     if (request != NULL && result == NULL) {
         request_again(node, request);
+    } else if (request != NULL && result->rv == ERR_EVICTED) {
+        request_check_again(node, request);
     } else if (request != NULL) {
         proposal->applied(node, request, result);
     }
@@ -439,9 +444,12 @@ void request_propose(struct node *node, struct request *request,
 
     request_phase(node, request, PHASE_COMMIT);
     if (proposal != NULL) {
+        struct command checked = *command;
+
+        checked.checked = u64_max(command->checked, request->checked);
         proposal->number = request->number;
         proposal->applied = applied;
-        rv = consensus_propose(node, command, request_applied, proposal);
+        rv = consensus_propose(node, &checked, request_applied, proposal);
     }
     if (rv != 0) {
         mem_free(proposal);
@@ -504,6 +512,7 @@ static void tick(struct node *node)
     }
     retries_tick(node);
     routes_tick(node);
+    evicted_calls_tick(node);
 }
 
 static void open_calls(struct node *node)
@@ -516,6 +525,7 @@ static void open_calls(struct node *node)
              rng_next(&node->rng));
     heap_init(&calls->deadlines, node->settings->requests_max);
     list_init(&calls->waiting_leader);
+    list_init(&calls->waiting_entries);
     list_init(&calls->unrecorded);
     list_init(&calls->validations);
 }

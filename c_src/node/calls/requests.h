@@ -8,6 +8,7 @@
  *   validation.c  checks big states in a thread
  *   routes.c      chooses who answers: this member, the leader, or the next one
  *   forwards.c    calls that members forward to each other
+ *   evicted.c     loads an evicted sandbox before a handler needs it
  *   traces.c      records the spans of calls
  *   retries.c     repeats calls without carrying them out twice */
 #ifndef QUORATE_NODE_CALLS_REQUESTS_H
@@ -70,6 +71,8 @@ struct request {
     uint64_t epoch;             /* ownership that it waits for */
     uint64_t sealed_epoch;      /* a read of a state: sealed before it began */
     bool reads_copy;            /* ... in the copy that came with a merge */
+    uint64_t checked;           /* see struct command */
+    bool is_handled_here;       /* it is not forwarded */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */
     uint64_t passed_to;         /* id of the leader; 0: not forwarded */
@@ -102,6 +105,13 @@ void request_drop(struct node *node, struct request *request);
 /* Repeats a request whose command was lost with the leadership: sends it to the
  * next leader, or tells the member that forwarded it. */
 void request_again(struct node *node, struct request *request);
+
+/* Repeats a request whose command was refused with ERR_EVICTED. */
+void request_check_again(struct node *node, struct request *request);
+
+/* registry_sandbox() for handlers that also describe evicted sandboxes. */
+const struct sandbox *requests_sandbox(const struct node *node,
+                                       struct bytes id);
 
 /* Answers with the raw term in node->result.term, and frees the request. */
 void request_finish(struct node *node, struct request *request);

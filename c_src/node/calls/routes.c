@@ -158,6 +158,9 @@ void request_at_read(struct node *node, struct request *request)
         request_drop(node, request);
         return;
     }
+    if (evicted_holds(node, request, request_at_read)) {
+        return;
+    }
     if (request->is_unknown) {
         lead_again(node, request);
         return;
@@ -183,7 +186,9 @@ static void start_as_leader(struct node *node, struct request *request)
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_await_members(node, request);
     } else if (consensus_has_quorum(node) && !mode_is_merging(&node->machine)) {
-        handler_of(node, &request->api)->lead(node, request);
+        if (!evicted_holds(node, request, request_start)) {
+            handler_of(node, &request->api)->lead(node, request);
+        }
     } else {
         park(node, request);
     }
@@ -270,9 +275,16 @@ void request_start(struct node *node, struct request *request)
         return;
     }
     if (handler->start != NULL) {
-        handler->start(node, request);
+        if (!evicted_holds(node, request, request_start)) {
+            handler->start(node, request);
+        }
         return;
     }
+    if (request->api.route == API_LOCAL) { /* it needs evicted entries */
+        request_at_read(node, request);
+        return;
+    }
+    request->is_handled_here = false;
     retries_give_id(node, request);
     if (consensus_is_leader(node)) {
         start_as_leader(node, request);

@@ -276,6 +276,9 @@ static void recorder_event(struct node *node, const struct command_event *event)
     case EVENT_SOURCE_REFUSED:
     case EVENT_MOVING:
     case EVENT_MOVED:
+    case EVENT_EVICTED:
+    case EVENT_LOADED:
+    case EVENT_BURIED:
         return;
     }
     add_sandbox(node, event, &record);

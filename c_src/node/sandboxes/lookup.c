@@ -27,8 +27,7 @@ static void put_replicas(const struct node *node, const struct sandbox *sandbox,
 static void put_about_sandbox(struct node *node, const struct api_request *api,
                               struct buf *result)
 {
-    const struct sandbox *sandbox =
-        registry_sandbox(&node->machine.registry, api->id);
+    const struct sandbox *sandbox = requests_sandbox(node, api->id);
 
     if (sandbox == NULL) {
         results_put_error_code(result, ERR_NOT_FOUND);

@@ -103,6 +103,8 @@ static void claim_applied(struct node *node, void *arg,
     }
     if (result == NULL) {
         request_again(node, request);
+    } else if (result->rv == ERR_EVICTED) {
+        request_check_again(node, request);
     } else if (result->rv == ERR_CLOSED || result->rv == ERR_BUSY ||
                result->rv == ERR_NO_CAPACITY || result->rv == ERR_REFUSED) {
         claim_again(node, request);
@@ -182,6 +184,7 @@ static int propose_claim(struct node *node, struct request *request,
     claim->request_number = request->number;
     claim->need = api->resources;
     command.request = request->id;
+    command.checked = request->checked;
     request_phase(node, request, PHASE_COMMIT);
     scheduler_reserve(node, worker, api->resources);
     rv = propose_wrapped(node, command, claim);
@@ -484,6 +487,8 @@ static void on_event(struct node *node, const struct command_event *event)
         tell_waiters(node, sandbox, OUTCOME_FAILED);
     } else if (event->type == EVENT_START_FAILED) {
         failures_tell_waiters(node, sandbox);
+    } else if (event->type == EVENT_EVICTED) {
+        free_note(node, event->evicted);
     } else if (event->type == EVENT_STAYING) {
         moving_stays(node, sandbox);
     } else if (event->type == EVENT_UNPLACED &&

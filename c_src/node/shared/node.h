@@ -34,6 +34,7 @@ struct calls;
 struct configuration_part;
 struct consensus;
 struct dashboard;
+struct eviction;
 struct lifecycle;
 struct links;
 struct membership_part;
@@ -123,6 +124,7 @@ struct node {
     struct configuration_part *configuration;
     struct consensus *consensus;
     struct dashboard *dashboard;
+    struct eviction *eviction;
     struct lifecycle *lifecycle; /* member.c */
     struct links *links;
     struct membership_part *membership;
@@ -165,7 +167,7 @@ static inline bool node_awaits_restore(const struct node *node)
            !mode_is_stopped_or_restoring(&node->machine) &&
            node->machine.backups.restored_ms == 0 &&
            node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
-           node->machine.registry.sandboxes.count == 0;
+           registry_has_no_sandbox(&node->machine.registry);
 }
 
 /* Returns whether the search for peers is complete, and has found no other

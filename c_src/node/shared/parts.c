@@ -183,6 +183,11 @@ bool parts_expect_version(const struct node *node, uint32_t version)
     RETURN_ANSWER(bool, false, expects_version, node, version);
 }
 
+bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox)
+{
+    RETURN_ANSWER(bool, false, keeps_loaded, node, sandbox);
+}
+
 bool parts_continue(const struct node *node, uint64_t cluster)
 {
     RETURN_ANSWER(bool, true, continues, node, cluster);

@@ -22,6 +22,7 @@
 
 enum { INBOX_EVENTS = INBOX_CANCEL + 1 };
 
+struct entry_store_ops;
 struct handler;
 struct link;
 struct member;
@@ -58,7 +59,8 @@ struct part {
     /* Each list ends with a row of zeros. */
     const struct handler *const *handlers; /* PART_HANDLERS(), or NULL */
     const struct member_message *messages;
-    const struct metric *metrics; /* ends with a row of zeros */
+    const struct metric *metrics;              /* ends with a row of zeros */
+    const struct entry_store_ops *entry_store; /* or NULL */
     /* Handlers of the inbox's events, by type. */
     void (*inbox[INBOX_EVENTS])(struct node *node, struct link *link,
                                 const struct inbox_event *event);
@@ -108,6 +110,9 @@ struct part {
     bool (*may_be_member)(const struct node *node, const struct link *link);
     bool (*keeps_link)(const struct node *node, struct bytes name,
                        uint32_t creation);
+    /* Returns whether a sleeping sandbox should not be evicted now. */
+    bool (*keeps_loaded)(const struct node *node,
+                         const struct sandbox *sandbox);
     enum majority (*majority)(const struct node *node);
     /* Returns whether the cluster is about to get this version. */
     bool (*expects_version)(const struct node *node, uint32_t version);
@@ -155,6 +160,7 @@ void parts_expelled(struct node *node);
 bool parts_may_be_member(const struct node *node, const struct link *link);
 bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation);
+bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox);
 enum majority parts_majority(const struct node *node);
 bool parts_expect_version(const struct node *node, uint32_t version);
 bool parts_are_hearing(const struct node *node, uint64_t id);

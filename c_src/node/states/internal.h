@@ -4,6 +4,7 @@
 #define QUORATE_NODE_STATES_INTERNAL_H
 
 #include "base/map.h"
+#include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/locals.h"
 #include "node/states/standby.h"
@@ -118,6 +119,7 @@ struct states {
     uint64_t db_make_way_ms; /* earliest time to offer the leadership again */
     struct state_table *table;
     struct rereplication rereplication;
+    struct eviction_sweep sweep; /* evicted_sweep.c */
     struct damaged damaged;
     struct full_member full[FULL_MEMBERS_MAX]; /* that the leader was told of */
     uint64_t full_said_ms;                     /* when to say so again */
@@ -257,6 +259,11 @@ void rereplication_continue(struct node *node);
 void rereplication_applied(struct node *node);
 void rereplication_event(struct node *node, const struct command_event *event);
 void rereplication_close(struct node *node);
+
+/* evicted_sweep.c: once a tick; and the `keeps_loaded` of this part. */
+void evicted_sweep_tick(struct node *node);
+bool evicted_sweep_keeps(const struct node *node,
+                         const struct sandbox *sandbox);
 
 /* sizes.c: once a tick; and before the store is closed. */
 void sizes_tick(struct node *node);

@@ -33,6 +33,7 @@ static void tick(struct node *node)
     takeover_tick(node);
     standby_tick(node);
     rereplication_tick(node);
+    evicted_sweep_tick(node);
     catch_up_tick(node);
     readiness_tick(node);
     appends_tick(node);
@@ -47,7 +48,8 @@ static void on_applied(struct node *node)
 
 static void on_event(struct node *node, const struct command_event *event)
 {
-    node->states->catch_up.has_removed |= event->type == EVENT_REMOVED;
+    node->states->catch_up.has_removed |=
+        event->type == EVENT_REMOVED || event->type == EVENT_EVICTED;
     rereplication_event(node, event);
 }
 
@@ -77,4 +79,5 @@ const struct part states_part = {
     .members_changed = survivors_forget,
     .event = on_event,
     .applied = on_applied,
+    .keeps_loaded = evicted_sweep_keeps,
     .sandbox_replaced = states_sandbox_replaced};

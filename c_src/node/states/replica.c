@@ -168,6 +168,9 @@ bool replica_refuses(struct node *node, const struct link *link,
                                request.stamp.version.epoch)) {
         return false;
     }
-    refuse(node, link, &request, STATE_STATUS_STALE_EPOCH);
+    /* The sender may know that it was loaded, and then repeats the request. */
+    if (!evicted_may_have(&node->machine.registry, request.id)) {
+        refuse(node, link, &request, STATE_STATUS_STALE_EPOCH);
+    }
     return true;
 }

@@ -11,6 +11,7 @@
  *   store.c         the replicas on this member
  *   replica_sets.c  which states have all of their replicas
  *   rereplication.c the leader gives them other replicas
+ *   evicted_sweep.c loads evicted sandboxes for that
  *   transfer.c      makes this member's records equal to another member's
  *   standby.c       one standby keeps a copy of all states
  *   takeover.c      a new voter takes over all replicas of a leaver

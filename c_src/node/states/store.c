@@ -113,8 +113,7 @@ static bool is_replica(const struct node *node, const struct sandbox *sandbox)
 
 /* Deletes the state of a sandbox that isn't in the restored registry, or has
  * got another replica set. If its id has a new sandbox, only older states are
- * deleted.
- */
+ * deleted. A state that may be evicted stays. */
 int states_sandbox_replaced(struct node *node, const struct sandbox *was)
 {
     const struct sandbox *now =
@@ -122,7 +121,8 @@ int states_sandbox_replaced(struct node *node, const struct sandbox *was)
     uint64_t until =
         command_epoch(&node->machine, consensus_restored_index(node));
 
-    if (node->states->db == NULL || node->is_stopping) {
+    if (node->states->db == NULL || node->is_stopping ||
+        evicted_may_have(&node->machine.registry, was->id)) {
         return 0;
     }
     if (now != NULL && now->created_epoch == was->created_epoch) {

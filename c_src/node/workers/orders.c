@@ -386,6 +386,9 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_MERGE_PHASE:
     case EVENT_MOVING:
     case EVENT_MOVED:
+    case EVENT_EVICTED:
+    case EVENT_LOADED:
+    case EVENT_BURIED:
     case EVENT_IMPORTED:
     case EVENT_CLUSTER_STOPPED:
         break;

@@ -26,6 +26,7 @@
 #include "base/mem.h"
 #include "etf/build.h"
 #include "etf/match.h"
+#include "node/eviction/eviction.h"
 #include "node/links/access.h"
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
@@ -385,13 +386,41 @@ static int check_create(struct node *node, const struct agent *agent,
     return rv;
 }
 
+/* `arg` is the encoded claim. An evicted sandbox is loaded by now. */
+static void submit_checked(struct node *node, void *arg, int rv,
+                           const struct entry *entry)
+{
+    struct cursor encoded = cursor_of(buf_bytes(arg));
+    struct command command;
+
+    (void)entry;
+    if (rv == 0 && command_decode(&encoded, &command) == 0) {
+        command.checked = eviction_epoch(node);
+        consensus_submit(node, &command);
+    }
+    buf_close(arg);
+    mem_free(arg);
+}
+
 static void submit_claim(struct node *node, const struct agent *agent,
                          const struct api_request *api)
 {
     const struct command command =
         sandboxes_claim(node, api, agent->worker, agent->lease);
+    struct buf *encoded;
 
-    consensus_submit(node, &command);
+    if (!evicted_may_have(&node->machine.registry, api->id)) {
+        consensus_submit(node, &command);
+        return;
+    }
+    encoded = mem_alloc(sizeof(*encoded));
+    if (encoded != NULL) {
+        buf_init(encoded, (size_t)2 * ARGUMENTS_SIZE_MAX);
+        command_encode(encoded, &command);
+        if (eviction_load(node, api->id, submit_checked, encoded) != 0) {
+            submit_checked(node, encoded, ERR_BUSY, NULL);
+        }
+    }
 }
 
 /* Claims the offered sandbox for its worker. The agent repeats the offer until

@@ -691,6 +691,12 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
     case COMMAND_TAKE_OVER:
     case COMMAND_UPDATE_META:
+    case COMMAND_MARK:
+    case COMMAND_EVICT:
+    case COMMAND_LOAD:
+    case COMMAND_BURY:
+    case COMMAND_MOVE_EVICTED:
+    case COMMAND_BUCKET:
     case COMMAND_OFFER:
     case COMMAND_DEPLOY:
     case COMMAND_DEPLOY_STEP:

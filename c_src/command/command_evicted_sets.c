@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Evicted states and their entries get other replicas, or have lost theirs
+ * (registry/evicted.h). Nothing is added to a set while it moves. */
+#include "base/err.h"
+#include "command/apply.h"
+#include "registry/evicted.h"
+
+int apply_move_evicted(struct apply *apply)
+{
+    const struct command *command = apply->command;
+    struct registry *registry = &apply->machine->registry;
+    struct evicted_set *set = evicted_set(registry, command->eviction.set);
+
+    if (set == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    if (command->eviction.step == EVICTED_MOVE_BEGIN) {
+        if (command->replica_count == 0 ||
+            database_is_among(command->replicas, command->replica_count) ||
+            database_is_among(set->replicas, set->count)) {
+            return ERR_BADARG;
+        }
+        if (apply->index <= u64_max(set->number, set->next_number)) {
+            return ERR_BUSY;
+        }
+        set->next_number = apply->index;
+        set->next_count = command->replica_count;
+        memcpy(set->next, command->replicas, sizeof(set->next));
+        return 0;
+    }
+    if (set->next_number == 0 || set->next_number != command->epoch) {
+        return ERR_STALE_EPOCH;
+    }
+    if (command->eviction.step != EVICTED_MOVE_FINISH) {
+        set->next_number = 0;
+        set->next_count = 0;
+        return 0;
+    }
+    if (set->id == 0) {
+        evicted_fence(registry->evicted, apply->index);
+    }
+    registry->evicted->marked = 0;
+    set->number = apply->index;
+    return evicted_put_replicas(registry, set, set->next, set->next_count);
+}
+
+int apply_bucket(struct apply *apply)
+{
+    const struct command_eviction *given = &apply->command->eviction;
+    struct registry *registry = &apply->machine->registry;
+    enum entry_store store = (enum entry_store)given->store;
+    const struct bucket *bucket;
+
+    if (registry->evicted == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    if (given->step == BUCKET_STEP_DOUBT) {
+        evicted_doubt(registry, store, apply->index);
+        return 0;
+    }
+    bucket = &registry->evicted->buckets[store][given->bucket];
+    if (apply->command->epoch <
+        u64_max(bucket->changed, registry->evicted->fence)) {
+        return ERR_STALE_EPOCH;
+    }
+    if (given->step != BUCKET_STEP_CLEAR) {
+        evicted_put_condition(registry->evicted, store, given->bucket,
+                              given->step == BUCKET_STEP_SOUND ? BUCKET_SOUND
+                                                               : BUCKET_LOST);
+    } else if (bucket->condition == BUCKET_LOST) {
+        evicted_clear(registry, store, given->bucket, apply->index);
+    } else {
+        return ERR_STALE_EPOCH;
+    }
+    return 0;
+}
+
+/* As for other states, not those that are moving, or have moved since BEGIN. */
+int apply_take_over_evicted(struct apply *apply)
+{
+    const struct takeover *takeover = &apply->machine->takeover;
+    struct registry *registry = &apply->machine->registry;
+    struct evicted *evicted = registry->evicted;
+    int rv = 0;
+
+    for (uint32_t i = 0; rv == 0 && evicted != NULL && i < evicted->set_count;
+         i++) {
+        struct evicted_set *set = &evicted->sets[i];
+        uint64_t replicas[REPLICA_SET_SIZE_MAX] = {0};
+
+        if (set->next_number != 0 || set->number >= takeover->number ||
+            u64_is_among(takeover->to, set->replicas, set->count)) {
+            continue;
+        }
+        for (uint8_t j = 0; j < set->count; j++) {
+            replicas[j] = set->replicas[j] == takeover->from ? takeover->to
+                                                             : set->replicas[j];
+        }
+        rv = evicted_put_replicas(registry, set, replicas, set->count);
+    }
+    return rv;
+}
+
+static int recover_set(struct apply *apply, struct evicted_set *set)
+{
+    const struct command *command = apply->command;
+    bool is_here = false;
+
+    set->recovered = apply->index;
+    if (set->count == 0) {
+        return 0;
+    }
+    set->number = apply->index + command->recovery.jump;
+    if (database_is_among(set->replicas, set->count)) {
+        return 0;
+    }
+    for (size_t i = 0; i < command->replica_count; i++) {
+        is_here |=
+            u64_is_among(command->replicas[i], set->replicas, set->count);
+    }
+    set->is_lost |= !is_here;
+    return evicted_put_replicas(&apply->machine->registry, set,
+                                &command->recovery.member, 1);
+}
+
+/* The stores may also be ahead of the recovered log. */
+int apply_recover_evicted(struct apply *apply)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct evicted *evicted = registry->evicted;
+    uint64_t epoch = apply->index + apply->command->recovery.jump;
+    int rv;
+
+    if (evicted == NULL) {
+        return 0;
+    }
+    rv = recover_set(apply, &evicted->holders);
+    for (uint32_t i = 0; rv == 0 && i < evicted->set_count; i++) {
+        rv = recover_set(apply, &evicted->sets[i]);
+    }
+    evicted_doubt(registry, ENTRIES_MEMBERS, epoch);
+    evicted_doubt(registry, ENTRIES_DATABASE, epoch);
+    return rv;
+}

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The leader loads evicted sandboxes shortly before their alarms; they then
+ * wake like any other. It reads each store's alarms in order, once in a term,
+ * and goes back after a failure, or for an eviction behind its position. */
+#include "node/eviction/internal.h"
+
+enum {
+    PAGE_ITEMS = 512,
+    AHEAD_MS = 60000,
+    AHEAD_AT_ONCE_MS = 500, /* with sleeping_max = 0 */
+    SOON_FACTOR = 3,
+    POLL_MS = 1000,
+};
+
+static uint64_t ahead_ms(const struct node *node)
+{
+    return node->settings->sleeping_max == 0 ? AHEAD_AT_ONCE_MS : AHEAD_MS;
+}
+
+uint64_t eviction_soon_ms(const struct node *node)
+{
+    return sys_wall_ms() + SOON_FACTOR * ahead_ms(node);
+}
+
+void alarm_scans_evicted(struct node *node, struct bytes item)
+{
+    struct entry entry;
+
+    if (consensus_is_leader(node) && entry_decode(item, &entry) == 0 &&
+        entry.alarm_ms != 0) {
+        struct alarm_scan *scan = &node->eviction->alarms[entry.store];
+
+        scan->again_ms = u64_min(scan->again_ms, entry.alarm_ms);
+    }
+}
+
+static void loaded(struct node *node, void *arg, int rv,
+                   const struct entry *entry)
+{
+    struct alarm_scan *scan = arg;
+
+    (void)node;
+    (void)entry;
+    scan->pending--;
+    if (rv != 0 && rv != ERR_STATE_LOST) {
+        scan->again_ms = u64_min(scan->again_ms, scan->page_ms);
+    }
+}
+
+static void listed(struct node *node, struct entry_job *job, int rv)
+{
+    struct alarm_scan *scan = LIST_ENTRY(job, struct store_job, job)->owner;
+    struct cursor items = cursor_of(buf_bytes(&job->items));
+    struct entry entry;
+
+    scan->pending--;
+    while (rv == 0 && (rv = entry_next(&items, &entry)) == 0) {
+        uint8_t *room = scan->id;
+
+        if (entry_is_evicted(&node->machine.registry, &entry)) {
+            rv = eviction_load(node, entry.id, loaded, scan);
+            scan->pending += rv == 0;
+        }
+        if (rv == 0) {
+            job->alarm_ms = entry.alarm_ms;
+            job->id = bytes_copy_to(&room, entry.id);
+        }
+    }
+    scan->has_more = rv == ERR_NOT_FOUND && job->has_more;
+    buf_close(&job->items);
+}
+
+static void ask(struct node *node, enum entry_store store)
+{
+    struct alarm_scan *scan = &node->eviction->alarms[store];
+    uint64_t fence = node->machine.registry.evicted->fence;
+    struct entry_job *job = &scan->ask.job;
+
+    if (scan->term != consensus_term(node) || scan->fence != fence) {
+        scan->term = consensus_term(node);
+        scan->fence = fence;
+        scan->again_ms = 0;
+        scan->has_more = false;
+    }
+    if (!scan->has_more) {
+        if (scan->again_ms <= job->alarm_ms) {
+            job->alarm_ms = scan->again_ms;
+            job->id = bytes_of(scan->id, 0);
+        }
+        scan->again_ms = UINT64_MAX;
+    }
+    scan->ask.owner = scan;
+    scan->page_ms = job->alarm_ms;
+    scan->has_more = false;
+    scan->due_ms = node->now_ms + u64_min(POLL_MS, ahead_ms(node) / 2);
+    job->kind = ENTRY_ALARMS;
+    job->limit = PAGE_ITEMS;
+    job->until_ms = sys_wall_ms() + ahead_ms(node);
+    job->has_more = false;
+    job->done = listed;
+    scan->pending = eviction_start(node, store, job) == 0;
+}
+
+void alarm_scans_tick(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    if (evicted_tally_of(registry, TALLY_ALARMS, 0) == 0 ||
+        !eviction_leads(node) || !mode_may_place(&node->machine) ||
+        !eviction_has_room(node)) {
+        return;
+    }
+    for (enum entry_store store = 0; store < ENTRY_STORES; store++) {
+        const struct alarm_scan *scan = &node->eviction->alarms[store];
+
+        if (registry->evicted->counts[store] > 0 && scan->pending == 0 &&
+            (scan->has_more || node->now_ms >= scan->due_ms)) {
+            ask(node, store);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Evicted sandboxes (docs/internals/eviction.md).
+ *
+ *   reads.c    finds and lists them, in both stores
+ *   loads.c    brings one back into the registry
+ *   sweep.c    brings back all that some work needs
+ *   alarms.c   brings back those whose timers are due soon
+ *   evictor.c  the leader evicts sandboxes, and writes tombstones
+ *
+ * A callback is called once, and never before its function has returned 0; with
+ * ERR_CLOSED when the member stops, and then it may only free `arg`. */
+#ifndef QUORATE_NODE_EVICTION_EVICTION_H
+#define QUORATE_NODE_EVICTION_EVICTION_H
+
+#include "node/shared/entry_store.h"
+#include "node/shared/node.h"
+#include "node/shared/parts.h"
+
+extern const struct part eviction_part;
+
+/* Once a turn: ends the reads that the stores have answered. */
+void eviction_turn(struct node *node);
+
+/* Returns the epoch of the last entry that is wholly applied; 0 below cluster
+ * version 5. */
+uint64_t eviction_epoch(const struct node *node);
+
+/* Returns whether imports should wait for the evictor. */
+bool eviction_is_behind(const struct node *node);
+
+/* Returns the Unix time up to which an alarm prevents an eviction. */
+uint64_t eviction_soon_ms(const struct node *node);
+
+/* --- Reads, on any member. A result agrees with the registry as it is during
+ * the callback. Errors: those of a store; ERR_STATE_LOST; ERR_BUSY while a
+ * bucket is unchecked. ------------------------------------------------------
+ */
+
+/* `entry` NULL and `rv` 0: the id is in the registry, or has no sandbox. */
+typedef void eviction_found_fn(struct node *node, void *arg, int rv,
+                               const struct entry *entry);
+int eviction_find(struct node *node, struct bytes id, eviction_found_fn *found,
+                  void *arg) MUST_USE;
+
+/* As eviction_find(), but an evicted sandbox is loaded first, so `entry` is
+ * always NULL. `found` may be NULL. ERR_LIMIT: the registry is full. */
+int eviction_load(struct node *node, struct bytes id, eviction_found_fn *found,
+                  void *arg) MUST_USE;
+
+/* Bytes are copied. */
+struct eviction_query {
+    struct bytes after;
+    struct bytes prefix;
+    bool has_bucket;
+    uint32_t bucket;
+    uint32_t limit;           /* for each store; 0: as many as possible */
+    bool skips[ENTRY_STORES]; /* stores that are left out */
+    bool accepts_loss;        /* also reads buckets that aren't sound */
+};
+
+/* All evicted sandboxes of the query up to the id `last`, in order. There may
+ * be none, or more than the limit. */
+struct eviction_page {
+    const struct entry *entries;
+    size_t count;
+    struct bytes last; /* the next query's `after`; empty: this is the end */
+};
+
+/* `page` is NULL after an error. */
+typedef void eviction_page_fn(struct node *node, void *arg, int rv,
+                              const struct eviction_page *page);
+int eviction_scan(struct node *node, const struct eviction_query *query,
+                  eviction_page_fn *done, void *arg) MUST_USE;
+
+/* Returns whether a listing needs eviction_scan(). */
+bool eviction_has_any(const struct node *node);
+
+/* --- Sweeps, on the leader ------------------------------------------------ */
+
+/* In the state of a part; all but the first two fields begin as zeros. */
+struct eviction_sweep {
+    bool (*wants)(const struct node *node, const struct entry *entry);
+    bool is_unpaced; /* it doesn't wait for the evictor to make room */
+    bool has_failed;
+    uint64_t passes; /* over all entries, without an error */
+    uint64_t due_ms;
+    uint32_t pending;
+    uint8_t after_size;
+    uint8_t after[REGISTRY_ID_SIZE_MAX];
+};
+
+/* Loads the next sandboxes that the sweep wants, in passes without an end. Call
+ * it at each tick while there are any. `keeps_loaded` of the part keeps them in
+ * the registry until its work is done. */
+void eviction_sweep(struct node *node, struct eviction_sweep *sweep);
+
+#endif

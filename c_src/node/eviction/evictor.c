@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The leader evicts the sandboxes that have slept longest, and writes the
+ * tombstones of removed sandboxes. One batch of each is under way:
+ *
+ *   MARK ──> write the entries ──> EVICT        write tombstones ──> BURY
+ *
+ * A batch that fails at any step has changed nothing that matters. */
+#include "node/eviction/internal.h"
+#include "registry/sleeping.h"
+
+enum {
+    BATCH_ITEMS = 1024,
+    LOOKS_MAX = 4096, /* sleepers, for one batch */
+    ITEM_OVERHEAD = 128,
+    /* Between batches that aren't full. A sandbox also sleeps for that long
+     * first, so that the call that has loaded it can finish. */
+    PAUSE_MS = 200,
+    FAILED_MS = 2000,
+};
+
+static void evict_some(struct node *node);
+
+static bool may_write(const struct node *node, enum entry_store store)
+{
+    return node->now_ms >= node->eviction->evictor.retry_ms[store] &&
+           eviction_store(node, store) != NULL;
+}
+
+/* --- A batch -------------------------------------------------------------- */
+
+static void end(struct batch *batch)
+{
+    batch->is_busy = false;
+    buf_close(&batch->ids);
+    for (size_t i = 0; i < ENTRY_STORES; i++) {
+        buf_close(&batch->jobs[i].job.items);
+    }
+}
+
+static void committed(struct node *node, void *arg,
+                      const struct command_result *result)
+{
+    struct batch *batch = arg;
+
+    end(batch);
+    if (result != NULL && result->rv == 0 && batch->is_full) {
+        batch->due_ms = 0;
+        evict_some(node);
+    }
+}
+
+static void propose(struct node *node, struct batch *batch)
+{
+    const struct command command = {.type = batch->type,
+                                    .epoch = batch->version,
+                                    .eviction.items = buf_bytes(&batch->ids)};
+
+    if (batch->ids.size == 0 || buf_error(&batch->ids) != 0 ||
+        !eviction_leads(node) ||
+        consensus_propose(node, &command, committed, batch) != 0) {
+        end(batch);
+    }
+}
+
+static void note_outcome(struct node *node, enum entry_store store, int rv)
+{
+    struct evictor *evictor = &node->eviction->evictor;
+
+    if (rv != 0 && rv != evictor->errors[store]) {
+        log_line(LOG_WARN, "eviction_paused", "store=%s cause=%s",
+                 store == ENTRIES_MEMBERS ? "members" : "postgres",
+                 err_atom(rv));
+    }
+    evictor->errors[store] = rv;
+    evictor->retry_ms[store] = rv == 0 ? 0 : node->now_ms + FAILED_MS;
+}
+
+static void written(struct node *node, struct entry_job *job, int rv)
+{
+    struct store_job *write = LIST_ENTRY(job, struct store_job, job);
+    struct batch *batch = write->owner;
+    struct cursor items = cursor_of(buf_bytes(&job->items));
+    struct entry entry;
+
+    note_outcome(node, (enum entry_store)(write - batch->jobs), rv);
+    while (rv == 0 && entry_next(&items, &entry) == 0) {
+        const struct sandbox *sandbox =
+            registry_sandbox(&node->machine.registry, entry.id);
+
+        if (entry.is_tombstone) {
+            buf_put_block(&batch->ids, entry.id);
+        } else if (sandbox != NULL && !parts_keep_loaded(node, sandbox)) {
+            buf_put_block(&batch->ids, entry.id);
+            buf_put_u64(&batch->ids, entry_hash(entry.item));
+        }
+    }
+    if (--batch->pending == 0) {
+        propose(node, batch);
+    }
+}
+
+static void write_items(struct node *node, struct batch *batch)
+{
+    buf_clear(&batch->ids);
+    for (enum entry_store store = 0; store < ENTRY_STORES; store++) {
+        struct entry_job *job = &batch->jobs[store].job;
+        int rv = buf_error(&job->items);
+
+        if (rv == 0 && job->items.size > 0) {
+            rv = eviction_start(node, store, job);
+            batch->pending += rv == 0;
+        }
+        if (rv != 0) {
+            note_outcome(node, store, rv);
+        }
+    }
+    if (batch->pending == 0) {
+        end(batch);
+    }
+}
+
+static bool begin(struct node *node, struct batch *batch)
+{
+    if (batch->is_busy || node->now_ms < batch->due_ms ||
+        !eviction_leads(node) || node->is_leaving) {
+        return false;
+    }
+    batch->is_busy = true;
+    batch->due_ms = node->now_ms + PAUSE_MS;
+    return true;
+}
+
+/* Returns whether the command for this many items may need all of its room. */
+static bool is_full(uint32_t count, size_t id_size)
+{
+    return count >= BATCH_ITEMS ||
+           id_size + REGISTRY_ID_SIZE_MAX + (size_t)(count + 1) * (4 + 8) >
+               COMMAND_ITEMS_SIZE_MAX;
+}
+
+/* --- Entries -------------------------------------------------------------- */
+
+static void marked(struct node *node, void *arg,
+                   const struct command_result *result)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct batch *batch = arg;
+    struct fields ids = fields_of(buf_bytes(&batch->ids));
+
+    if (result == NULL || result->rv != 0) {
+        end(batch);
+        return;
+    }
+    batch->version = result->index;
+    while (fields_more(&ids)) {
+        const struct sandbox *sandbox = registry_sandbox(
+            registry, take_block(&ids, 1, REGISTRY_ID_SIZE_MAX));
+
+        /* These are the sandboxes that the command has just marked. */
+        if (sandbox != NULL && sandbox->is_marked &&
+            evicted_obstacle(registry, sandbox, 0) == OBSTACLE_NONE) {
+            const struct entry entry =
+                entry_of_sandbox(registry, sandbox, batch->version);
+            struct buf *items = &batch->jobs[entry.store].job.items;
+
+            if (entry.set != 0 && items->size < ENTRY_JOB_SIZE) {
+                entry_put(items, &entry);
+            }
+        }
+    }
+    write_items(node, batch);
+}
+
+/* Each sleeper that was looked at goes to the end of the list. */
+static void choose(struct node *node, struct batch *batch, uint64_t wanted)
+{
+    struct registry *registry = &node->machine.registry;
+    uint32_t old_number = node->eviction->evictor.old_number;
+    uint64_t soon_ms = eviction_soon_ms(node);
+    uint32_t count = 0;
+    size_t id_size = 0;
+    size_t size = 0;
+
+    batch->is_full = false;
+    for (uint32_t i = 0; i < LOOKS_MAX && count < wanted && !batch->is_full;
+         i++) {
+        struct sandbox *sandbox =
+            LIST_ENTRY(registry->sleepers.next, struct sandbox, worker_link);
+
+        if (old_number - sandbox->sleep_number > INT32_MAX) {
+            return;
+        }
+        registry_queue_sleeper(registry, sandbox);
+        if (evicted_obstacle(registry, sandbox, soon_ms) == OBSTACLE_NONE &&
+            may_write(node, evicted_store_of(sandbox)) &&
+            !parts_keep_loaded(node, sandbox)) {
+            buf_put_block(&batch->ids, sandbox->id);
+            count++;
+            id_size += sandbox->id.size;
+            size += sandbox->spec.size + sandbox->options.size + ITEM_OVERHEAD;
+            batch->is_full =
+                is_full(count, id_size) || size + id_size >= ENTRY_JOB_SIZE;
+        }
+    }
+}
+
+static void evict_some(struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    uint64_t sleeping = node->machine.registry.sleeping_count;
+    struct batch *batch = &node->eviction->evictor.entries;
+    struct command command = {.type = COMMAND_MARK};
+
+    if (!node->settings->evict || sleeping <= node->settings->sleeping_max ||
+        !command_may_evict(&node->machine) || membership_is_joint(now) ||
+        !begin(node, batch)) {
+        return;
+    }
+    choose(node, batch, sleeping - node->settings->sleeping_max);
+    command.eviction.items = buf_bytes(&batch->ids);
+    command.replica_count =
+        (uint8_t)size_min(now->voter_count, REGISTRY_REPLICAS_MAX);
+    memcpy(command.replicas, now->voters,
+           command.replica_count * sizeof(command.replicas[0]));
+    if (batch->ids.size == 0 || buf_error(&batch->ids) != 0 ||
+        consensus_propose(node, &command, marked, batch) != 0) {
+        end(batch);
+    }
+}
+
+/* --- Tombstones ----------------------------------------------------------- */
+
+static void bury_some(struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    struct batch *batch = &node->eviction->evictor.tombstones;
+    const struct removal *removal;
+    uint32_t count = 0;
+    size_t id_size = 0;
+
+    if (evicted == NULL || evicted->removal_count == 0 ||
+        evicted->holders.next_number != 0 || !begin(node, batch)) {
+        return;
+    }
+    batch->version = eviction_epoch(node);
+    batch->is_full = false;
+    removal = tree_from(&evicted->removals, bytes_of("", 0));
+    for (uint32_t i = 0; i < LOOKS_MAX && removal != NULL && !batch->is_full;
+         i++) {
+        if (removal->epoch <= batch->version &&
+            may_write(node, removal->store)) {
+            entry_put(&batch->jobs[removal->store].job.items,
+                      &(struct entry){.id = removal->id,
+                                      .version = batch->version,
+                                      .is_tombstone = true});
+            id_size += removal->id.size;
+            batch->is_full = is_full(++count, id_size);
+        }
+        removal = tree_after(&evicted->removals, removal->id);
+    }
+    write_items(node, batch);
+}
+
+void evictor_tick(struct node *node)
+{
+    struct evictor *evictor = &node->eviction->evictor;
+    uint32_t last = node->machine.registry.sleep_number_last;
+
+    /* The numbers of an installed snapshot begin again. */
+    if (last - evictor->next_number > INT32_MAX) {
+        evictor->next_number = 0;
+        evictor->aged_ms = 0;
+    }
+    if (node->now_ms >= evictor->aged_ms + PAUSE_MS) {
+        evictor->aged_ms = node->now_ms;
+        evictor->old_number = evictor->next_number;
+        evictor->next_number = last;
+    }
+    bury_some(node);
+    evict_some(node);
+}
+
+static void open_batch(struct batch *batch, enum command_type type)
+{
+    batch->type = type;
+    buf_init(&batch->ids, COMMAND_ITEMS_SIZE_MAX);
+    for (size_t i = 0; i < ENTRY_STORES; i++) {
+        batch->jobs[i] = (struct store_job){
+            .job = {.kind = ENTRY_WRITE, .done = written}, .owner = batch};
+        buf_init(&batch->jobs[i].job.items, ITEMS_SIZE_MAX);
+    }
+}
+
+void evictor_open(struct node *node)
+{
+    open_batch(&node->eviction->evictor.entries, COMMAND_EVICT);
+    open_batch(&node->eviction->evictor.tombstones, COMMAND_BURY);
+}
+
+void evictor_close(struct node *node)
+{
+    end(&node->eviction->evictor.entries);
+    end(&node->eviction->evictor.tombstones);
+}

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/eviction/. */
+#ifndef QUORATE_NODE_EVICTION_INTERNAL_H
+#define QUORATE_NODE_EVICTION_INTERNAL_H
+
+#include "base/fields.h"
+#include "node/consensus/consensus.h"
+#include "node/eviction/eviction.h"
+
+enum { ITEMS_SIZE_MAX = 16 * ENTRY_JOB_SIZE };
+
+/* A job that is a part of other work. */
+struct store_job {
+    struct entry_job job;
+    void *owner;
+};
+
+/* Items on their way to the stores, and the command that follows. */
+struct batch {
+    enum command_type type; /* EVICT, BURY */
+    bool is_busy;
+    bool is_full; /* more work waits */
+    uint32_t pending;
+    uint64_t version;
+    uint64_t due_ms;
+    struct buf ids; /* the items of its next command */
+    struct store_job jobs[ENTRY_STORES];
+};
+
+struct evictor {
+    struct batch entries;
+    struct batch tombstones;
+    uint32_t old_number; /* sleepers up to it have slept for a while */
+    uint32_t next_number;
+    uint64_t aged_ms;
+    uint64_t evicted_ms;      /* of the last eviction */
+    int errors[ENTRY_STORES]; /* of the last write */
+    uint64_t retry_ms[ENTRY_STORES];
+};
+
+/* The leader's position in the alarms of a store. */
+struct alarm_scan {
+    struct store_job ask;
+    uint32_t pending; /* the job, or its loads */
+    bool has_more;
+    uint64_t due_ms;
+    uint64_t page_ms;  /* where the current page began */
+    uint64_t again_ms; /* an earlier position to return to; UINT64_MAX: none */
+    uint64_t term;
+    uint64_t fence;
+    uint8_t id[REGISTRY_ID_SIZE_MAX];
+};
+
+struct eviction {
+    struct list finds;    /* reads.c */
+    struct list scans;    /* idem */
+    struct list answered; /* of both: those that no store works on */
+    struct list loads;    /* loads.c: those whose command is under way */
+    struct evictor evictor;
+    struct alarm_scan alarms[ENTRY_STORES];
+    bool is_closed;
+    uint64_t evictions; /* since the start */
+    uint64_t loaded;
+};
+
+/* part.c */
+bool eviction_leads(const struct node *node);
+/* NULL: this member has no such store. */
+const struct entry_store_ops *eviction_store(const struct node *node,
+                                             enum entry_store store);
+int eviction_start(struct node *node, enum entry_store store,
+                   struct entry_job *job) MUST_USE;
+/* Returns whether the registry and the workers can take more sandboxes. */
+bool eviction_has_room(const struct node *node);
+
+void reads_event(struct node *node, const struct command_event *event);
+void reads_restart(struct node *node);
+void reads_close(struct node *node);
+
+/* As eviction_load(), with an entry that is exact now. */
+int loads_begin(struct node *node, const struct entry *entry,
+                eviction_found_fn *found, void *arg) MUST_USE;
+void loads_continue(struct node *node);
+
+void evictor_open(struct node *node);
+void evictor_tick(struct node *node);
+void evictor_close(struct node *node);
+
+void alarm_scans_tick(struct node *node);
+void alarm_scans_evicted(struct node *node, struct bytes item);
+
+#endif

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Brings an evicted sandbox back into the registry. Any member finds the entry
+ * and submits LOAD, and does both again if that was refused or lost. */
+#include "base/mem.h"
+#include "node/eviction/internal.h"
+
+enum { AGAIN_MS = 500, LOAD_MS = 5000 };
+
+struct loading {
+    struct list link;
+    eviction_found_fn *found;
+    void *arg;
+    uint64_t checked;
+    uint64_t again_ms;
+    uint64_t deadline_ms;
+    struct bytes id; /* after this structure */
+};
+
+static void finish(struct node *node, struct loading *loading, int rv)
+{
+    if (loading->found != NULL) {
+        loading->found(node, loading->arg, rv, NULL);
+    }
+    mem_free(loading);
+}
+
+static int submit(struct node *node, struct loading *loading,
+                  const struct entry *entry)
+{
+    const struct command command = {.type = COMMAND_LOAD,
+                                    .id = entry->id,
+                                    .checked = eviction_epoch(node),
+                                    .eviction.items = entry->item};
+
+    if (node->machine.registry.sandboxes.count >= REGISTRY_SANDBOXES_MAX) {
+        return ERR_LIMIT;
+    }
+    if (consensus_is_full(node)) {
+        return ERR_NO_SPACE;
+    }
+    loading->checked = command.checked;
+    loading->again_ms = node->now_ms + AGAIN_MS;
+    consensus_submit(node, &command);
+    list_append(&node->eviction->loads, &loading->link);
+    return 0;
+}
+
+static void was_found(struct node *node, void *arg, int rv,
+                      const struct entry *entry)
+{
+    if (entry != NULL) {
+        rv = submit(node, arg, entry);
+    }
+    if (entry == NULL || rv != 0) {
+        finish(node, arg, rv);
+    }
+}
+
+static int begin(struct node *node, struct bytes id, const struct entry *entry,
+                 eviction_found_fn *found, void *arg)
+{
+    struct loading *loading = mem_alloc(sizeof(*loading) + id.size);
+    uint8_t *room;
+    int rv;
+
+    if (loading == NULL) {
+        return ERR_NOMEM;
+    }
+    room = (uint8_t *)(loading + 1);
+    *loading = (struct loading){.found = found,
+                                .arg = arg,
+                                .deadline_ms = node->now_ms + LOAD_MS,
+                                .id = bytes_copy_to(&room, id)};
+    rv = entry != NULL ? submit(node, loading, entry)
+                       : eviction_find(node, id, was_found, loading);
+    if (rv != 0) {
+        mem_free(loading);
+    }
+    return rv;
+}
+
+int eviction_load(struct node *node, struct bytes id, eviction_found_fn *found,
+                  void *arg)
+{
+    return begin(node, id, NULL, found, arg);
+}
+
+int loads_begin(struct node *node, const struct entry *entry,
+                eviction_found_fn *found, void *arg)
+{
+    return begin(node, entry->id, entry, found, arg);
+}
+
+static void look_at(struct node *node, struct loading *loading)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    if (node->eviction->is_closed) {
+        finish(node, loading, ERR_CLOSED);
+    } else if (!evicted_may_have(registry, loading->id)) {
+        finish(node, loading, 0);
+    } else if (node->now_ms >= loading->deadline_ms) {
+        finish(node, loading, ERR_TIMEOUT);
+    } else if (node->now_ms < loading->again_ms &&
+               evicted_is_current(registry, loading->id, loading->checked)) {
+        list_append(&node->eviction->loads, &loading->link);
+    } else {
+        int rv = eviction_find(node, loading->id, was_found, loading);
+
+        if (rv != 0) {
+            finish(node, loading, rv);
+        }
+    }
+}
+
+void loads_continue(struct node *node)
+{
+    struct list loads;
+    struct list *first;
+
+    list_init(&loads);
+    list_append_all(&loads, &node->eviction->loads);
+    while ((first = list_take_first(&loads)) != NULL) {
+        look_at(node, LIST_ENTRY(first, struct loading, link));
+    }
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/eviction/internal.h"
+#include "node/shared/metric_read.h"
+
+enum {
+    BACKLOG_MAX = 20000, /* sleepers above the setting */
+    STALLED_MS = 10000,  /* without an eviction: waiting doesn't help */
+    UNPLACED_MAX = 10000,
+};
+
+/* Below cluster version 5 no command may have the field `checked`. */
+uint64_t eviction_epoch(const struct node *node)
+{
+    uint64_t applying = consensus_applying(node);
+
+    return node->machine.version < COMMAND_VERSION_5
+               ? 0
+               : command_epoch(&node->machine,
+                               applying != 0 ? applying - 1
+                                             : node->machine.applied_index);
+}
+
+bool eviction_leads(const struct node *node)
+{
+    return !node->is_stopping && !node->eviction->is_closed &&
+           consensus_is_leader(node) && consensus_is_caught_up(node);
+}
+
+bool eviction_is_behind(const struct node *node)
+{
+    return node->settings->evict &&
+           node->machine.registry.sleeping_count >
+               node->settings->sleeping_max + BACKLOG_MAX &&
+           node->now_ms < node->eviction->evictor.evicted_ms + STALLED_MS;
+}
+
+bool eviction_has_room(const struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    return registry->sandboxes.count < REGISTRY_SANDBOXES_MAX &&
+           registry->unplaced_count < UNPLACED_MAX;
+}
+
+bool eviction_has_any(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+
+    return evicted != NULL && (evicted_count(&node->machine.registry) > 0 ||
+                               evicted->unsound[ENTRIES_MEMBERS] > 0 ||
+                               evicted->unsound[ENTRIES_DATABASE] > 0);
+}
+
+const struct entry_store_ops *eviction_store(const struct node *node,
+                                             enum entry_store store)
+{
+    for (size_t i = 0; node->parts[i] != NULL; i++) {
+        const struct entry_store_ops *ops = node->parts[i]->entry_store;
+
+        if (ops != NULL && ops->store == store) {
+            return ops;
+        }
+    }
+    return NULL;
+}
+
+int eviction_start(struct node *node, enum entry_store store,
+                   struct entry_job *job)
+{
+    const struct entry_store_ops *ops = eviction_store(node, store);
+
+    if (node->is_stopping || node->eviction->is_closed) {
+        return ERR_NO_QUORUM;
+    }
+    return ops == NULL ? ERR_UNSUPPORTED : ops->start(node, job);
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    if (event->type == EVENT_EVICTED) {
+        node->eviction->evictions++;
+        node->eviction->evictor.evicted_ms = node->now_ms;
+        alarm_scans_evicted(node, event->key);
+    }
+    if (event->type == EVENT_EVICTED || event->type == EVENT_BURIED) {
+        reads_event(node, event);
+    }
+    node->eviction->loaded += event->type == EVENT_LOADED;
+}
+
+static void tick(struct node *node)
+{
+    loads_continue(node);
+    evictor_tick(node);
+    alarm_scans_tick(node);
+}
+
+static void open_eviction(struct node *node)
+{
+    struct eviction *eviction = node->eviction;
+
+    list_init(&eviction->finds);
+    list_init(&eviction->scans);
+    list_init(&eviction->answered);
+    list_init(&eviction->loads);
+    evictor_open(node);
+    for (size_t i = 0; i < ENTRY_STORES; i++) {
+        buf_init(&eviction->alarms[i].ask.job.items, ITEMS_SIZE_MAX);
+    }
+}
+
+/* The stores are closed by now. */
+static void close_eviction(struct node *node)
+{
+    node->eviction->is_closed = true;
+    reads_close(node);
+    loads_continue(node);
+    evictor_close(node);
+    for (size_t i = 0; i < ENTRY_STORES; i++) {
+        buf_close(&node->eviction->alarms[i].ask.job.items);
+    }
+}
+
+METRIC_READ(evicted, evicted_count(&node->machine.registry))
+METRIC_READ(evictions, node->eviction->evictions)
+METRIC_READ(loaded, node->eviction->loaded)
+
+static const struct metric eviction_metrics[] = {
+    {"quorate_sandboxes_evicted", METRIC_GAUGE, METRIC_COUNT,
+     "Sleeping sandboxes that are only on disk or in the database.",
+     .read = read_evicted, .status = "sandboxes_evicted"},
+    {"quorate_sandbox_evictions_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sleeping sandboxes that were evicted from the members' memory.",
+     .read = read_evictions},
+    {"quorate_sandbox_loads_total", METRIC_COUNTER, METRIC_COUNT,
+     "Evicted sandboxes that were loaded again.", .read = read_loaded},
+    {0},
+};
+
+const struct part eviction_part = {.name = "eviction",
+                                   .size = sizeof(struct eviction),
+                                   .place = offsetof(struct node, eviction),
+                                   .metrics = eviction_metrics,
+                                   .open = open_eviction,
+                                   .close = close_eviction,
+                                   .tick = tick,
+                                   .event = on_event,
+                                   .applied = loads_continue,
+                                   .state_restored = reads_restart};

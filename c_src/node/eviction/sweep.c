@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Passes over all entries, and loads the sandboxes that some work needs. */
+#include "node/eviction/internal.h"
+
+enum {
+    PAGE_ITEMS = 1024,
+    PAUSE_MS = 500,
+    LOADED_MAX = 20000, /* sleepers above the setting */
+    CROWDED_MS = 2000,  /* between pages, with more than that */
+};
+
+static void end_step(const struct node *node, struct eviction_sweep *sweep,
+                     int rv)
+{
+    sweep->has_failed |= rv != 0;
+    if (--sweep->pending == 0 && sweep->after_size == 0) {
+        sweep->passes += !sweep->has_failed;
+        sweep->has_failed = false;
+        sweep->due_ms = u64_max(sweep->due_ms, node->now_ms + PAUSE_MS);
+    }
+}
+
+static void loaded(struct node *node, void *arg, int rv,
+                   const struct entry *entry)
+{
+    (void)entry;
+    end_step(node, arg, rv);
+}
+
+/* The sleepers may stay for another reason, so a sweep never stops for them. */
+static bool is_crowded(const struct node *node)
+{
+    return node->settings->evict &&
+           node->machine.registry.sleeping_count >
+               node->settings->sleeping_max + LOADED_MAX;
+}
+
+static void scanned(struct node *node, void *arg, int rv,
+                    const struct eviction_page *page)
+{
+    struct eviction_sweep *sweep = arg;
+
+    if (rv != 0) {
+        sweep->pending--;
+        sweep->due_ms = node->now_ms + PAUSE_MS;
+        return;
+    }
+    for (size_t i = 0; rv == 0 && i < page->count; i++) {
+        if (sweep->wants(node, &page->entries[i])) {
+            rv = loads_begin(node, &page->entries[i], loaded, sweep);
+            sweep->pending += rv == 0;
+        }
+    }
+    if (sweep->pending > 1 && !sweep->is_unpaced && is_crowded(node)) {
+        uint64_t excess = node->machine.registry.sleeping_count -
+                          node->settings->sleeping_max;
+
+        sweep->due_ms = node->now_ms + CROWDED_MS * excess / LOADED_MAX;
+    }
+    sweep->after_size = (uint8_t)page->last.size;
+    if (page->last.size > 0) {
+        memcpy(sweep->after, page->last.data, page->last.size);
+    }
+    end_step(node, sweep, rv);
+}
+
+void eviction_sweep(struct node *node, struct eviction_sweep *sweep)
+{
+    const struct eviction_query query = {
+        .after = bytes_of(sweep->after, sweep->after_size),
+        .limit = PAGE_ITEMS,
+        .accepts_loss = true};
+
+    if (sweep->pending == 0 && node->now_ms >= sweep->due_ms &&
+        eviction_leads(node) &&
+        (sweep->is_unpaced || eviction_has_room(node)) &&
+        eviction_scan(node, &query, scanned, sweep) == 0) {
+        sweep->pending = 1;
+    }
+}
