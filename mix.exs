@@ -96,7 +96,7 @@ defmodule Quorate.MixProject do
       # ExDoc resolves a link by the file's name; of the two READMEs it takes the last.
       extras:
         Enum.uniq(first ++ listed) ++ ["CHANGELOG.md", "docs/README.md": [filename: "manual"]],
-      groups_for_extras: for({title, pages} <- sections, do: {title, pages -- first}),
+      groups_for_extras: for({title, [_ | _] = pages} <- sections, do: {title, pages -- first}),
       # Pages name an image from their own folder, and the README from the top.
       assets:
         Path.wildcard("docs/**/images")

@@ -916,7 +916,7 @@ server_modules() -> read(quorate, server_modules, []).
 %% policy, or sleeps. The policy is recorded for the id, and also limits each later sandbox of that
 %% id. Replacing a policy needs the right to manage. Errors: `not_found', `too_many_policies',
 %% `{badarg, {isolation, {Key, Why}}}', `{start_failed, {cannot_isolate, Why}}', `unsupported' (its
-%% worker has an earlier release), `timeout' after a minute. See docs/guides/enforced-policies.md.
+%% worker has an earlier release), `timeout' after a minute. See docs/guides/isolation.md.
 -spec enforce_sandbox_isolation(any_id(), policy()) -> ok | {error, reason()}.
 enforce_sandbox_isolation(Id, Policy) -> quorate_isolation:enforce(id(Id), Policy).
 
@@ -954,7 +954,7 @@ call_function(Name, Argument, Timeout) ->
 decode_isolated(Stored) -> quorate_untrusted:open(Stored).
 
 %% @doc Returns what sandboxes were denied, and the budgets that they exceeded, the newest first.
-%% Needs no majority. See docs/operations/violations.md.
+%% Needs no majority. See docs/guides/budgets.md.
 -spec violations() -> [violation()] | {error, reason()}.
 violations() -> quorate_violations:list([]).
 
@@ -982,7 +982,7 @@ history(Options) -> read_with(quorate, history, [], Options).
 
 %% @doc Returns the use of disks, state stores and workers with a forecast of when they are full
 %% (`resources'), and whether all sandboxes would fit without a worker or a zone (`failover').
-%% See docs/operations/capacity.md.
+%% See docs/operations/scaling.md.
 -spec capacity() -> #{member := node(), resources := [map()], failover := [map()],
                       failover_age_ms := non_neg_integer() | undefined}
                   | {error, reason()}.

@@ -105,7 +105,7 @@
     VALUE(TEXT, zone_label, START, "zone", 0, 0,                               \
           "the label with the zone of a worker",                               \
           "the label that names the zone of a worker, for [capacity "          \
-          "planning](capacity.md)")                                            \
+          "planning](scaling.md)")                                             \
     LIST(MEMBER, member, START, "an initial voter; can be repeated",           \
          "an initial voter, NAME@HOST=ADDR:PORT; 1, 3, 5 or 7 of them, "       \
          "including this member; if not given, this member is the only one")   \
@@ -116,7 +116,7 @@
           "the target number of voters; 0: manual",                            \
           "target number of voters: 1, 3, 5 or 7. The cluster automatically "  \
           "adds members that `join`, and replaces failed voters. 0: members "  \
-          "change only by `quorate member`; see [replacing.md](replacing.md)") \
+          "change only by `quorate member`; see [members](members.md)")        \
     VALUE(NUMBER, cluster_size, START, "0", 0, 1000,                           \
           "how many members a new cluster waits for",                          \
           "how many members a new cluster must have before it creates "        \
@@ -138,7 +138,7 @@
     VALUE(BOOL, await_replicas, START, "true", 0, 0,                           \
           "a new member waits for a copy of the states",                       \
           "a member that joins with an empty disk is not ready until [the "    \
-          "states are copied](../operations/rolling-deployments.md); `false` " \
+          "states are copied](containers.md); `false` "                        \
           "is safe on persistent volumes")                                     \
     WORDS(on_stop, START, "auto", "auto|stay|leave", "is invalid",             \
           WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave")                    \
@@ -147,7 +147,7 @@
           "with `voters`, what a graceful stop does; `auto`: vote and "        \
           "replicas go to a standby, or to the other voters if the majority "  \
           "would end; `leave`: also whenever another voter is missing; "       \
-          "`stay`: nothing moves; see [replacing.md](replacing.md)")           \
+          "`stay`: nothing moves; see [members](members.md)")                  \
     VALUE(NUMBER, stop_timeout_ms, START, "25000", 100, 86400000,              \
           "the longest time from SIGTERM to the exit",                         \
           "longest time from SIGTERM to the exit; a member that is still "     \
@@ -199,7 +199,7 @@
               WORD(LEASE_PATIENT, "patient"),                                  \
           "lease timing: fast, default or patient",                            \
           "`fast`, `default` or `patient`: sets the defaults of the next "     \
-          "five settings; see [leases](leases.md)")                            \
+          "five settings; see [leases](hosts.md)")                             \
     /* When a leader dies, workers live on their last renewal, which is up to  \
      * 0.75 s old. An election takes up to twice this timeout. The sum must    \
      * stay below ttl_owner_ms, or the death of a member would end sandboxes.  \
@@ -248,14 +248,14 @@
           "sleeping are evicted; 0: evict each at once")                       \
     VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
           "quarantine sandboxes that take nodes down",                         \
-          "while this member leads, find and [quarantine](crashes.md) "        \
+          "while this member leads, find and [quarantine](lifecycle.md) "      \
           "sandboxes that take down the nodes that run them")                  \
     WORDS(on_hung_worker, START, "kill", "kill|report", "is invalid",          \
           WORD(HUNG_KILL, "kill") WORD(HUNG_REPORT, "report"),                 \
           "kill or report a hung worker on this host",                         \
           "what to do with a worker on this host that has not given up its "   \
           "lease in time: `kill` its virtual machine, or `report` it; see "    \
-          "[leases](leases.md)")                                               \
+          "[leases](hosts.md)")                                                \
     WORDS(                                                                     \
         rebalance, START, "checkpoint", "none|checkpoint|all", "is not known", \
         WORD(REBALANCE_NONE, "none") WORD(REBALANCE_CHECKPOINT, "checkpoint")  \
@@ -279,19 +279,19 @@
               WORD(DURABILITY_SERVICE, "service"),                             \
           "what keeps the commits of PostgreSQL",                              \
           "`server`: members check that PostgreSQL keeps commits; `service`: " \
-          "a [managed service](postgres-services.md) guarantees that")         \
+          "a [managed service](postgres.md) guarantees that")                  \
     VALUE(TEXT, postgres_cluster, START, "default", 0, 0,                      \
           "the cluster's name in PostgreSQL",                                  \
-          "the cluster's [name in the database](postgres-new-cluster.md); "    \
+          "the cluster's [name in the database](postgres-recovery.md); "       \
           "for an embedded member, the application's `cluster`")               \
     VALUE(BOOL, postgres_hold, START, "true", 0, 0,                            \
           "earlier states hold a new cluster",                                 \
           "whether the states of an earlier cluster [hold a new "              \
-          "cluster](postgres-new-cluster.md); false with a temporary data "    \
+          "cluster](postgres-recovery.md); false with a temporary data "       \
           "directory")                                                         \
     VALUE(NUMBER, adopt_after_ms, START, "0", 0, 86400000,                     \
           "adopt a cluster this long silent; 0: never",                        \
-          "a held cluster [adopts the states](postgres-new-cluster.md) once "  \
+          "a held cluster [adopts the states](postgres-recovery.md) once "     \
           "it has seen no heartbeat of the earlier cluster for this time; 0: " \
           "never")                                                             \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
@@ -307,11 +307,11 @@
     VALUE(SIZE, ownership_journal_size, START, "64MiB", 0,                     \
           16384 * SETTING_MIB,                                                 \
           "the size limit of the ownership journal; 0: off",                   \
-          "size limit of the [ownership journal](audit.md); 0: no "            \
+          "size limit of the [ownership journal](audit-log.md); 0: no "        \
           "journal; less than 1MiB counts as 1MiB; a multiple of 4 KiB")       \
     VALUE(PATH, ownership_journal_dir, START, NULL, 0, 0,                      \
           "its directory, if not data_dir",                                    \
-          "directory of the [ownership journal](audit.md), if not the "        \
+          "directory of the [ownership journal](audit-log.md), if not the "    \
           "data directory; created if it is missing; for only one member. On " \
           "another disk than the log, the journal continues when the log's "   \
           "disk is full")                                                      \

@@ -29,7 +29,7 @@ metadata:
   name: app
 spec:
   replicas: 3
-  # A new pod is ready when the states are copied (docs/operations/rolling-deployments.md).
+  # A new pod is ready when the states are copied (docs/operations/containers.md).
   progressDeadlineSeconds: 7200
   # One pod at a time, and no preStop hook: only one voter can leave without a full copy.
   strategy:

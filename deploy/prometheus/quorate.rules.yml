@@ -287,7 +287,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No worker of {{ $labels.job }} has the current release of {{ $labels.app }}."
-          runbook: docs/operations/runbook-releases.md#quoratereleasemissing
+          runbook: docs/operations/runbook.md#quoratereleasemissing
       - alert: QuorateDeploymentRolledBack
         expr: >-
           max by (job) (quorate_deployments_rolled_back_total)
@@ -295,7 +295,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A deployment of {{ $labels.job }} was rolled back."
-          runbook: docs/operations/runbook-releases.md#quoratedeploymentrolledback
+          runbook: docs/operations/runbook.md#quoratedeploymentrolledback
   - name: quorate-health
     rules:
       # Has the severity of the finding. Some findings also fire one of the rules above.

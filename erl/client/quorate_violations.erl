@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Collects the violations of this node's sandboxes, and passes them to the member, to
-%% telemetry and to the log (docs/operations/violations.md).
+%% telemetry and to the log (docs/guides/budgets.md).
 %%
 %% A report only adds to a counter in a table, which this process empties five times a second. In a
 %% flood, reports lose their object first, and at last their sandbox and kind too. The counts stay.

@@ -17,5 +17,8 @@ alerts=$(sed -n 's/^ *- alert: //p' "$rules")
 for alert in $alerts; do
     grep -q -x "  - name: $alert" "$tests" || finding "$tests: there is no test of $alert"
 done
+while IFS='#' read -r page anchor; do
+    grep -q "id=\"$anchor\"" "$page" || finding "$rules: $page has no anchor $anchor"
+done < <(sed -n 's/^ *runbook: \(.*#.*\)/\1/p' "$rules")
 
 conclude rules "$(wc -w <<<"$alerts") alerts"

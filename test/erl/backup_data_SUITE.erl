@@ -130,10 +130,10 @@ reading_a_repository(Config) ->
      || {Id, State} <- [{"plain", ?EXACT}, {?TENANT, secret}, {id(1), [second, first]}]],
     refused(args("show", ["erased"], Config), {78, "was erased"}, Config),
     refused(args("show", [], Config), {64, "the id"}, Config),
-    Shown = block("exporting.md", "one-state", [{"ID", "Shop.Cart/1"}], Config),
+    Shown = block("copying.md", "one-state", [{"ID", "Shop.Cart/1"}], Config),
     ?assertNotEqual(nomatch, string:find(Shown, "[\"second\",\"first\"]")),
     File = path("states.jsonl", Config),
-    _ = block("exporting.md", "all-states", [{"FILE", File}], Config),
+    _ = block("copying.md", "all-states", [{"FILE", File}], Config),
     {ok, Lines} = file:read_file(File),
     Rows = lists:sort([{Id, State} || Line <- string:lexemes(Lines, "\n"),
                                       #{<<"id">> := Id, <<"state">> := State}
@@ -149,7 +149,7 @@ local_mode(Config) ->
     Now = os:system_time(millisecond),
     refused(args("load", ["--dir", Whole], Config), {1, "'tenant/1' is left out"}, Config),
     refused(args("load", ["--dir", Whole], Config), {78, "exists"}, Config),
-    _ = block("staging.md", "local", [{"DIR", Part}], Config),
+    _ = block("copying.md", "local", [{"DIR", Part}], Config),
     Node = quorate_ct:node(?config(context, Config), "laptop", #{name => false}),
     in_local_mode(Node, Whole, fun() ->
         ?assertEqual([id(Key) || Key <- [1, 2, 3, 4]] ++ [<<"plain">>], ids()),
@@ -276,7 +276,7 @@ a_copy_without_timers(Production) ->
                                  Production)),
     refused(args("restore", ["--no-timers"], Config), {64, "needs --copy"}, Config),
     refused(args("restore", ["--copy"], Config), {78, "is not empty"}, Production),
-    _ = block("staging.md", "copy", [], Config),
+    _ = block("copying.md", "copy", [], Config),
     on(?config(worker, Config), fun() ->
         check_no_timers(),
         ?assertMatch(#{restore := #{copy := true}, repositories := []}, quorate:backups()),

@@ -175,7 +175,7 @@ calls(Ids, Made) ->
     end.
 
 %% Returns {Id, Count} for each call. A call by `via' reaches its process only within a limit of
-%% wall-clock time after the lookup (docs/operations/draining.md), so a late call is an overrun.
+%% wall-clock time after the lookup (docs/operations/members.md), so a late call is an overrun.
 answers(Made) ->
     [?assertWithin(?GRACE_MS, LateMs) || {_, late, LateMs} <- Made],
     [{Id, Count} || {Id, Count, _} <- Made, Count =/= late].

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Deployments in clusters of their own: the procedure of docs/operations/two-clusters.md; nodes
+%% Deployments in clusters of their own: the procedure of docs/operations/copying.md; nodes
 %% with default settings, beside a worker of the previous release of Quorate; and PostgreSQL.
 -module(release_clusters_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -42,7 +42,7 @@ two_clusters(Config) ->
     Env = [Blue, Green, Back, {"URL", filename:join(Work, "backups")},
            {"KEY", ct_backup:key(Context, "key")},
            {"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")}],
-    Block = fun(Name) -> ct_backup:block(Context, Env, "two-clusters.md", Name) end,
+    Block = fun(Name) -> ct_backup:block(Context, Env, "copying.md", Name) end,
     Ids = on(Old, fun() -> await_offers(1), fill(shop, 10) end),
     _ = [Block(Name) || Name <- ["stop-blue", "restore-green"]],
     on(New, fun() ->
@@ -57,7 +57,7 @@ two_clusters(Config) ->
     %% The third cluster is blue now.
     {{_, Next}, Newest} = Cluster("next", 2, ["--await-restore"]),
     Second = lists:ukeysort(1, [{"BLUE", element(2, Back)}, {"GREEN", Next} | Env]),
-    Run = fun(Name) -> ct_backup:block(Context, Second, "two-clusters.md", Name) end,
+    Run = fun(Name) -> ct_backup:block(Context, Second, "copying.md", Name) end,
     _ = [Run(Name) || Name <- ["stop-blue", "restore-green"]],
     on(Newest, fun() -> await_offers(1) end),
     _ = [Run(Name) || Name <- ["deploy-green", "finish-green"]],

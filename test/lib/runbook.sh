@@ -3,7 +3,7 @@
 # Prints the commands that the manual has for alerts, each one once.
 #   runbook.sh PAGE program    those of quorate that ask a member
 #   runbook.sh PAGE host       all others
-# An alert without a command is an error.
+# A section without a command is an error.
 set -euo pipefail
 
 awk -v which="$2" '

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Installs the package in /srv and uses its service, as docs/start/installing.md says.
+# Installs the package in /srv and uses its service, as docs/operations/standalone.md says.
 # Runs as root in a system of its own (`boot`). The last line is `service: done`.
 set -euo pipefail
 export HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What sandboxes were denied, and the budgets that they exceeded
- * (docs/operations/violations.md). A worker reports to its member, which adds
+ * (docs/guides/budgets.md). A worker reports to its member, which adds
  * the counts, and sends the changed rows to the other members. A member that
  * connects gets all rows. So each member answers from memory, and nothing goes
  * through the log. */

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Dashboard do
   @moduledoc """
-  A Plug that serves the [dashboard](dashboard.md) from your application, without a port or a token.
+  A Plug that serves the [dashboard](monitoring.md#the-dashboard) from your application, without a
+  port or a token.
 
       scope "/" do
         pipe_through [:browser, :require_admin]

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.IsolationEnforcer do
   @moduledoc """
-  [Isolates](isolation.md) sandboxes, and lists [violations](violations.md): what sandboxes were
-  denied, and the budgets that they exceeded.
+  [Isolates](isolation.md) sandboxes, and lists [violations](budgets.md#violations): what
+  sandboxes were denied, and the budgets that they exceeded.
 
   The functions of `isolation_enforcer` on a member, and those for the code on both sides of the
   boundary.
@@ -16,8 +16,8 @@ defmodule Quorate.IsolationEnforcer do
 
   @doc """
   Isolates an existing sandbox by a restart with its state, and returns once it runs under the
-  policy, or sleeps. The policy [stays with the id](enforced-policies.md). Replacing a policy
-  needs the right to manage.
+  policy, or sleeps. The policy [stays with the id](isolation.md#enforced-policies).
+  Replacing a policy needs the right to manage.
 
       iex> Quorate.IsolationEnforcer.enforce_sandbox_isolation("cart", read: ["/etc/../root"])
       {:error, {:badarg, {:isolation, {:read, "/etc/../root contains .."}}}}
