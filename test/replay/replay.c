@@ -194,9 +194,6 @@ static void handle(struct world *world, const struct event *event)
         leader_rebalance(world, event);
         break;
     case EVENT_MOVED:
-    case EVENT_EVICTED:
-    case EVENT_LOADED:
-    case EVENT_BURIED:
         leader_moved(world, event);
         break;
     }
