@@ -16,13 +16,21 @@ static void bind(struct apply *apply)
 {
     const struct command_database *step = &apply->command->database;
     struct database *database = &apply->machine->database;
+    /* The standby that was promoted has had each commit. */
+    bool is_complete = !database->is_suspect &&
+                       database->server.is_synchronous &&
+                       step->system == database->server.system &&
+                       step->timeline > database->server.timeline;
 
     database->generation = apply->index;
     database->server = (struct database_server){.system = step->system,
                                                 .timeline = step->timeline};
     database->beat = 0;
     database->is_suspect = false;
-    evicted_doubt(&apply->machine->registry, ENTRIES_DATABASE, apply->index);
+    if (!is_complete) {
+        evicted_doubt(&apply->machine->registry, ENTRIES_DATABASE,
+                      apply->index);
+    }
 }
 
 static void end_adoption(struct apply *apply)
@@ -125,7 +133,9 @@ static int adopt_sandbox(struct apply *apply,
         return 0;
     }
     if (record->created_epoch == 0 ||
-        record->created_epoch >= apply->machine->backups.since ||
+        record->created_epoch >= (apply->command->backup.run == 0
+                                      ? apply->index
+                                      : apply->machine->backups.since) ||
         record->sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
@@ -136,6 +146,25 @@ static int adopt_sandbox(struct apply *apply,
                : apply_release_imported(apply, apply->result->sandbox, record);
 }
 
+/* With run 0, a running cluster takes back a row whose entry is lost. */
+static bool may_adopt(const struct apply *apply)
+{
+    const struct command_machine *machine = apply->machine;
+    const struct evicted *evicted = machine->registry.evicted;
+    struct backup_record record;
+
+    if (machine->database.is_adopting || apply->command->backup.run != 0) {
+        return machine->database.is_adopting &&
+               apply->command->backup.run == machine->backups.run;
+    }
+    return evicted != NULL &&
+           backup_record_decode(apply->command->backup.record, &record) == 0 &&
+           record.kind == BACKUP_SANDBOX &&
+           evicted_may_have(&machine->registry, record.id) &&
+           evicted->buckets[ENTRIES_DATABASE][evicted_bucket_of(record.id)]
+                   .condition == BUCKET_LOST;
+}
+
 /* Its replica set is that of this entry, which supersedes a move of the former
  * owner. */
 int apply_adopt(struct apply *apply)
@@ -144,8 +173,7 @@ int apply_adopt(struct apply *apply)
     struct backup_record record;
     int rv;
 
-    if (!apply->machine->database.is_adopting ||
-        command->backup.run != apply->machine->backups.run) {
+    if (!may_adopt(apply)) {
         return ERR_IN_USE;
     }
     if (backup_record_decode(command->backup.record, &record) != 0 ||

@@ -103,6 +103,12 @@ uint32_t evicted_bucket_of(struct bytes id);
 
 uint64_t evicted_count(const struct registry *registry);
 
+/* Counts the sandboxes of the registry, too. */
+static inline uint64_t evicted_count_all(const struct registry *registry)
+{
+    return registry->sandboxes.count + evicted_count(registry);
+}
+
 /* Returns whether there is no sandbox, evicted or not. */
 bool registry_has_no_sandbox(const struct registry *registry);
 

@@ -6,7 +6,8 @@
  *
  * The log says that an adoption is under way, and whoever leads carries it
  * out. A new leader begins with the first row again. A row that can't be
- * adopted is set aside before the end, since a scan then deletes it. */
+ * adopted is set aside before the end, since a scan then deletes it. Sleeping
+ * sandboxes are evicted alongside, so the rows needn't fit into memory. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
@@ -45,13 +46,24 @@ static bool is_sound(struct node *node, const struct pg_listed *listed,
             backup_is_term(record->sandbox.reason, rng_next(&node->rng)));
 }
 
+static void fail_page(struct adoption *adoption)
+{
+    adoption->has_failed = true;
+    adoption->is_paused = true;
+}
+
+static bool is_registry_full(const struct node *node)
+{
+    return node->machine.registry.sandboxes.count >= REGISTRY_SANDBOXES_MAX;
+}
+
 /* Takes a job of the type PG_SET_ASIDE, or NULL. */
 static void set_aside(struct node *node, struct pg_job *job)
 {
     struct adoption *adoption = &node->postgres->adoption;
 
     if (job == NULL) {
-        adoption->has_failed = true;
+        fail_page(adoption);
         return;
     }
     adoption->lost++;
@@ -66,8 +78,18 @@ static void adopted(struct node *node, void *arg,
 
     adoption->pending--;
     if (result == NULL || result->rv == ERR_BUSY || result->rv == ERR_IN_USE ||
-        result->rv == ERR_TIMEOUT || result->rv == ERR_NOMEM) {
+        result->rv == ERR_TIMEOUT || result->rv == ERR_NOMEM ||
+        result->rv == ERR_STATE_LOST) {
+        fail_page(adoption);
+    } else if (result->rv == ERR_EVICTED) {
         adoption->has_failed = true;
+    } else if (result->rv == ERR_LIMIT && is_registry_full(node)) {
+        if (!adoption->is_full) {
+            log_line(LOG_WARN, "postgres_adoption_waits",
+                     "why=\"the registry is full; see `quorate capacity`\"");
+        }
+        adoption->is_full = true;
+        fail_page(adoption);
     } else if (result->rv != 0) {
         set_aside(node, arg);
         return;
@@ -86,7 +108,7 @@ static void propose(struct node *node, struct bytes id,
         adoption->pending++;
     } else {
         pg_job_free(if_refused);
-        adoption->has_failed = true;
+        fail_page(adoption);
     }
 }
 
@@ -103,25 +125,36 @@ static void adopt_table(struct node *node, const struct pg_listed *listed)
 }
 
 /* A state that may be outdated must not run before a person has looked. */
-static void adopt_row(struct node *node, const struct pg_listed *listed)
+bool adopt_read_row(struct node *node, const struct pg_listed *listed,
+                    struct backup_record *ret_record)
+{
+    if (backup_record_decode(listed->entry, ret_record) != 0 ||
+        !is_sound(node, listed, ret_record)) {
+        return false;
+    }
+    if (ret_record->kind == BACKUP_SANDBOX &&
+        (listed->is_in_doubt || listed->is_damaged)) {
+        ret_record->sandbox.status = BACKUP_FAILED;
+        ret_record->sandbox.reason = bytes_of_string(in_doubt);
+    }
+    return true;
+}
+
+static void adopt_row(struct node *node, const struct pg_listed *listed,
+                      uint64_t checked)
 {
     struct adoption *adoption = &node->postgres->adoption;
     struct command command = {.type = COMMAND_ADOPT,
+                              .checked = checked,
                               .replica_count = 1,
                               .replicas = {DATABASE_REPLICA},
                               .backup.run = node->machine.backups.run};
     struct backup_record record;
     struct buf encoded;
 
-    if (backup_record_decode(listed->entry, &record) != 0 ||
-        !is_sound(node, listed, &record)) {
+    if (!adopt_read_row(node, listed, &record)) {
         set_aside(node, pg_job_new(PG_SET_ASIDE, listed->id, NULL));
         return;
-    }
-    if (record.kind == BACKUP_SANDBOX &&
-        (listed->is_in_doubt || listed->is_damaged)) {
-        record.sandbox.status = BACKUP_FAILED;
-        record.sandbox.reason = bytes_of_string(in_doubt);
     }
     buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
     backup_record_encode(&encoded, &record);
@@ -129,7 +162,7 @@ static void adopt_row(struct node *node, const struct pg_listed *listed)
     if (buf_error(&encoded) == 0) {
         propose(node, listed->id, &command);
     } else {
-        adoption->has_failed = true;
+        fail_page(adoption);
     }
     buf_close(&encoded);
 }
@@ -139,9 +172,12 @@ static void take_rows(struct node *node, const struct pg_job *job)
     struct adoption *adoption = &node->postgres->adoption;
     struct cursor answer = cursor_of(buf_bytes(&job->answer));
     struct pg_listed listed;
+    struct entry entry;
 
     adoption->listing.is_asking = false;
-    if (job->rv != 0 || job->binding.owner != node->machine.database.owner) {
+    if (job->rv != 0 ||
+        job->binding.generation != node->machine.database.generation) {
+        fail_page(adoption);
         return;
     }
     adoption->is_listed = job->answer.size == 0;
@@ -149,8 +185,10 @@ static void take_rows(struct node *node, const struct pg_job *job)
            listing_next(&adoption->listing, &answer, &listed)) {
         if (tables_name(listed.id).size > 0) {
             adopt_table(node, &listed);
-        } else {
-            adopt_row(node, &listed);
+        } else if (registry_sandbox(&node->machine.registry, listed.id) ==
+                       NULL &&
+                   !listing_has_entry(node, &listed, &entry)) {
+            adopt_row(node, &listed, job->logged);
         }
     }
 }
@@ -163,7 +201,9 @@ void adopt_done(struct node *node, struct pg_job *job)
         take_rows(node, job);
     } else if (job->type == PG_SET_ASIDE) {
         postgres->adoption.pending--;
-        postgres->adoption.has_failed |= job->rv != 0;
+        if (job->rv != 0) {
+            fail_page(&postgres->adoption);
+        }
     } else {
         postgres->report.is_asking = false;
         if (job->rv == 0) {
@@ -181,8 +221,9 @@ static void ended(struct node *node, void *arg,
     (void)arg;
     node->postgres->adoption.pending--;
     if (result != NULL && result->rv == 0) {
-        log_line(LOG_WARN, "postgres_adopted", "sandboxes=%zu lost=%" PRIu64,
-                 node->machine.registry.sandboxes.count,
+        log_line(LOG_WARN, "postgres_adopted",
+                 "sandboxes=%" PRIu64 " lost=%" PRIu64,
+                 evicted_count_all(&node->machine.registry),
                  node->postgres->adoption.lost);
     }
 }
@@ -194,17 +235,25 @@ void adopt_continue(struct node *node)
 
     if (!mode_is_adopting(&node->machine) || adoption->pending > 0 ||
         adoption->listing.is_asking || !postgres_leads(node) ||
-        !postgres_is_available(node)) {
+        !postgres_is_available(node) || adoption->is_paused ||
+        eviction_is_behind(node)) {
         return;
     }
-    if (adoption->has_failed ||
-        adoption->owner != node->machine.database.owner) {
-        *adoption = (struct adoption){.owner = node->machine.database.owner};
+    if (adoption->generation != node->machine.database.generation) {
+        *adoption =
+            (struct adoption){.generation = node->machine.database.generation};
+    } else if (adoption->has_failed) {
+        adoption->has_failed = false;
+        adoption->listing = adoption->page;
+        adoption->lost = adoption->lost_before;
     }
     if (!adoption->is_listed) {
+        adoption->page = adoption->listing;
+        adoption->lost_before = adoption->lost;
         listing_ask(node, &adoption->listing);
         return;
     }
+    adoption->is_paused = true;
     command = watch_step(node, DATABASE_ADOPTED);
     command.database.number = sys_wall_ms();
     adoption->pending += consensus_propose(node, &command, ended, NULL) == 0;
@@ -290,7 +339,7 @@ static void answer_progress(struct node *node, struct request *request)
     etf_put_nil(result);
     pair_u64(&map, "expected", row == NULL ? 0 : row->states);
     pair_bool(&map, "done", losses != NULL);
-    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "sandboxes", evicted_count_all(&node->machine.registry));
     pair_u64(&map, "copies", node->machine.registry.copy_count);
     pair_u64(&map, "epochs_above", node->machine.backups.since - 1);
     if (losses != NULL) {
@@ -392,7 +441,7 @@ static void adopt(struct node *node, struct request *request)
         request_fail(node, request, watch_is_down(node) ? ERR_STORE : ERR_BUSY);
         return;
     }
-    refusal = registry->sandboxes.count + registry->copy_count > 0
+    refusal = evicted_count_all(registry) + registry->copy_count > 0
                   ? "not_empty"
                   : adopt_find_row(node, name, &row);
     if (refusal == NULL && row->merges_into != 0 && !is_forced) {

@@ -41,12 +41,8 @@ static void put_others(const struct node *node, struct term_map *map)
 
 static void put_counts(const struct node *node, struct term_map *map)
 {
-    const struct registry *registry = &node->machine.registry;
-    uint64_t count = postgres_count(node);
-
-    pair_u64(map, "in_postgres", count);
-    pair_u64(map, "on_members",
-             registry->sandboxes.count + registry->copy_count - count);
+    pair_u64(map, "in_postgres", postgres_count(node));
+    pair_u64(map, "on_members", postgres_count_others(node));
 }
 
 static void put_status(struct node *node, const struct api_request *api,
@@ -103,7 +99,7 @@ static void migration_begun(struct node *node, struct request *request,
         request_fail(node, request, ERR_BUSY);
         return;
     }
-    choice_reconsider(node);
+    choice_reconsider_all(node);
     answer_progress(node, request);
 }
 

@@ -81,7 +81,7 @@ bool postgres_holds_creation(struct node *node, struct request *request)
     return true;
 }
 
-void choice_tick(struct node *node)
+static void start_waiting(struct node *node)
 {
     struct list *first;
     struct list again;
@@ -144,6 +144,75 @@ void choice_reconsider(struct node *node)
     node->postgres->migration.is_spoilt = true;
 }
 
+/* The sweep may be in the middle of a pass. */
+void choice_reconsider_all(struct node *node)
+{
+    struct migration *migration = &node->postgres->migration;
+
+    migration->passes_needed =
+        migration->sweep.passes + 1 +
+        (migration->sweep.after_size > 0 || migration->sweep.pending > 0);
+    choice_reconsider(node);
+}
+
+bool choice_is_misplaced(const struct node *node, const struct sandbox *sandbox)
+{
+    enum state_store store;
+
+    if (node->machine.database.key == 0 || sandbox->replica_count == 0) {
+        return false;
+    }
+    store = store_in(sandbox->options);
+    store = store != STORE_ANY ? store : node->machine.database.target;
+    return store != STORE_ANY &&
+           (store == STORE_POSTGRES) != postgres_stores(sandbox);
+}
+
+static bool is_entry_misplaced(const struct node *node,
+                               const struct entry *entry)
+{
+    const struct sandbox sandbox =
+        entry_sandbox(&node->machine.registry, entry);
+
+    return choice_is_misplaced(node, &sandbox);
+}
+
+/* Returns how many evicted sandboxes are not in the target of the migration. */
+static uint64_t count_evicted_behind(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    enum state_store target = node->machine.database.target;
+
+    if (evicted == NULL || target == STORE_ANY) {
+        return 0;
+    }
+    return evicted
+        ->counts[target == STORE_POSTGRES ? ENTRIES_MEMBERS : ENTRIES_DATABASE];
+}
+
+static bool is_sweeping(const struct node *node)
+{
+    const struct migration *migration = &node->postgres->migration;
+
+    return count_evicted_behind(node) > 0 &&
+           migration->sweep.passes < migration->passes_needed;
+}
+
+/* Evicted states are loaded, moved like all others, and evicted again. */
+void choice_tick(struct node *node)
+{
+    struct migration *migration = &node->postgres->migration;
+
+    start_waiting(node);
+    if (node->postgres->is_leading && is_sweeping(node)) {
+        choice_reconsider(node);
+        migration->sweep.wants = is_entry_misplaced;
+        if (postgres_is_available(node)) {
+            eviction_sweep(node, &migration->sweep);
+        }
+    }
+}
+
 bool postgres_is_migrating(const struct node *node)
 {
     return node->postgres->migration.is_due && node->machine.database.key != 0;
@@ -167,16 +236,15 @@ void postgres_pass_state(struct node *node, struct bytes key,
 /* A pass can miss states while the table grows, which the counts show. */
 void postgres_end_pass(struct node *node)
 {
-    const struct registry *registry = &node->machine.registry;
     struct migration *migration = &node->postgres->migration;
     enum state_store target = node->machine.database.target;
-    uint64_t others = postgres_count(node);
+    uint64_t others = target == STORE_POSTGRES ? postgres_count_others(node)
+                                               : postgres_count(node);
 
-    if (target == STORE_POSTGRES) {
-        others = registry->sandboxes.count + registry->copy_count - others;
-    }
-    *migration = (struct migration){
-        .is_due = migration->is_due &&
-                  (migration->is_spoilt ||
-                   (target != STORE_ANY && others > migration->staying))};
+    migration->is_due &=
+        migration->is_spoilt || is_sweeping(node) ||
+        (target != STORE_ANY &&
+         others > migration->staying + count_evicted_behind(node));
+    migration->is_spoilt = false;
+    migration->staying = 0;
 }

@@ -5,7 +5,10 @@
  * have versions, so any member may write any of them at any time.
  *
  * Marks are lost with their leader. So a new leader compares all rows with its
- * log, and repeats that every hour. */
+ * log, and repeats that every hour.
+ *
+ * An id outside the registry may be evicted. Its row is deleted only after the
+ * stores of entries have shown that it is not. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
@@ -15,13 +18,15 @@ enum {
     MARKS_MAX = 256 * 1024,
     SENT_MAX = 512,
     SCAN_MS = 3600 * 1000,
+    SCAN_REST_FACTOR = 20, /* times as long as a scan took, if that is more */
 };
 
 struct mark {
     struct list link;
     uint64_t number;
-    bool is_sent;
-    struct bytes id; /* after this structure */
+    uint64_t checked; /* an epoch at which it was not evicted; or 0 */
+    bool is_sent;     /* or being loaded */
+    struct bytes id;  /* after this structure */
 };
 
 /* --- What the log says ---------------------------------------------------- */
@@ -132,6 +137,9 @@ bool entries_mark(struct node *node, struct bytes key)
         entries_rescan(node);
         return false;
     }
+    if (!evicted_may_have(&node->machine.registry, key)) {
+        mark->checked = eviction_epoch(node);
+    }
     mark->number = ++entries->number;
     entries->count++;
     list_append(&entries->marks, &mark->link);
@@ -205,12 +213,49 @@ static bool may_write(const struct node *node)
            !mode_is_adopting(&node->machine);
 }
 
-/* False: no memory. */
+/* After some errors the row stays as it is, until the next scan. */
+static void was_loaded(struct node *node, void *arg, int rv,
+                       const struct entry *entry)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct mark *mark = arg;
+
+    (void)entry;
+    if (rv == ERR_CLOSED) {
+        return;
+    }
+    entries->sent--;
+    mark->is_sent = false;
+    if (rv == 0) {
+        mark->checked = eviction_epoch(node);
+    } else if (rv == ERR_STATE_LOST || rv == ERR_CORRUPT || rv == ERR_LIMIT) {
+        forget(entries, mark);
+    } else {
+        entries->is_paused = true;
+    }
+}
+
+static bool may_be_evicted(const struct node *node, const struct mark *mark)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    return evicted_may_have(registry, mark->id) &&
+           (mark->checked == 0 ||
+            !evicted_is_current(registry, mark->id, mark->checked));
+}
+
+/* False: not now. */
 static bool send_mark(struct node *node, struct mark *mark)
 {
     struct entries *entries = &node->postgres->entries;
-    struct pg_job *job = pg_job_new(PG_ENTRY, mark->id, NULL);
+    struct pg_job *job;
 
+    if (may_be_evicted(node, mark)) {
+        mark->is_sent = eviction_load(node, mark->id, was_loaded, mark) == 0;
+        entries->sent += mark->is_sent;
+        return mark->is_sent;
+    }
+    job = pg_job_new(PG_ENTRY, mark->id, NULL);
     if (job == NULL) {
         return false;
     }
@@ -285,6 +330,7 @@ void listing_ask(struct node *node, struct listing *listing)
 
     if (job != NULL) {
         job->user = listing;
+        job->logged = eviction_epoch(node);
         listing->is_asking = true;
         watch_submit(node, job);
     }
@@ -301,15 +347,28 @@ bool listing_next(struct listing *listing, struct cursor *answer,
     return true;
 }
 
+bool listing_has_entry(const struct node *node, const struct pg_listed *listed,
+                       struct entry *ret_entry)
+{
+    return entry_decode(listed->item, ret_entry) == 0 &&
+           entry_is_evicted(&node->machine.registry, ret_entry);
+}
+
 /* A row that an adoption could not bring back has been set aside by now. */
 static bool differs(struct node *node, const struct pg_listed *listed)
 {
     struct pg_job job = {.id = listed->id};
-    enum entry_kind kind;
+    enum entry_kind kind = ENTRY_LOGGED;
+    struct entry entry;
     bool is_same;
 
     buf_init(&job.entry, PG_ENTRY_SIZE_MAX);
-    kind = entries_describe(node, &job);
+    if (listing_has_entry(node, listed, &entry)) {
+        entry.record.sandbox.has_run = true; /* as in put_sandbox() */
+        backup_record_encode(&job.entry, &entry.record);
+    } else {
+        kind = entries_describe(node, &job);
+    }
     is_same = bytes_equal(buf_bytes(&job.entry), listed->entry) &&
               job.is_in_doubt == listed->is_in_doubt;
     buf_close(&job.entry);
@@ -325,41 +384,71 @@ static bool is_past_copies(const struct listing *scan)
                          bytes_of(last, sizeof(last))) > 0;
 }
 
+static void continue_scan(struct node *node)
+{
+    struct entries *entries = &node->postgres->entries;
+
+    if (node->postgres->is_leading && may_write(node) &&
+        !entries->scan.is_asking && node->now_ms >= entries->scan_ms &&
+        entries->count < MARKS_MAX / 2 && entries->salvaging == 0) {
+        if (entries->scan.size == 0) {
+            entries->began_ms = node->now_ms;
+        }
+        listing_ask(node, &entries->scan);
+    }
+}
+
+/* False: the page has to be read again. */
+static bool compare_page(struct node *node, const struct pg_job *job)
+{
+    struct listing scan = node->postgres->entries.scan;
+    struct cursor answer = cursor_of(buf_bytes(&job->answer));
+    struct pg_listed listed;
+    bool is_done = true;
+
+    while (listing_next(&scan, &answer, &listed)) {
+        if (salvage_row(node, &listed, job->logged)) {
+            is_done = false;
+        } else if (differs(node, &listed) && !entries_mark(node, listed.id)) {
+            return false;
+        }
+    }
+    if (is_done) {
+        node->postgres->entries.scan = scan;
+    }
+    return is_done;
+}
+
 void entries_listed(struct node *node, const struct pg_job *job)
 {
     struct entries *entries = &node->postgres->entries;
-    struct cursor answer = cursor_of(buf_bytes(&job->answer));
-    struct pg_listed listed;
+    const struct evicted *evicted = node->machine.registry.evicted;
     bool is_spoilt = entries->is_scan_spoilt;
 
     entries->scan.is_asking = false;
     entries->is_scan_spoilt = false;
     if (job->rv != 0 || is_spoilt || mode_is_adopting(&node->machine) ||
-        job->binding.generation != node->machine.database.generation) {
+        job->binding.generation != node->machine.database.generation ||
+        !compare_page(node, job)) {
         return;
-    }
-    while (listing_next(&entries->scan, &answer, &listed)) {
-        if (differs(node, &listed) && !entries_mark(node, listed.id)) {
-            return;
-        }
     }
     entries->has_copies |=
         job->answer.size == 0 || is_past_copies(&entries->scan);
     if (job->answer.size == 0) {
+        uint64_t rest_ms =
+            SCAN_REST_FACTOR * (node->now_ms - entries->began_ms);
+
         entries->has_scanned = true;
         entries->scan.size = 0;
-        entries->scan_ms = node->now_ms + SCAN_MS;
+        entries->scan_ms =
+            node->now_ms + (rest_ms > SCAN_MS ? rest_ms : SCAN_MS);
+    } else if (evicted != NULL && evicted->unsound[ENTRIES_DATABASE] > 0) {
+        continue_scan(node); /* calls wait for its end */
     }
 }
 
 void entries_tick(struct node *node)
 {
-    struct entries *entries = &node->postgres->entries;
-
-    entries->is_paused = false;
-    if (node->postgres->is_leading && may_write(node) &&
-        !entries->scan.is_asking && node->now_ms >= entries->scan_ms &&
-        entries->count < MARKS_MAX / 2) {
-        listing_ask(node, &entries->scan);
-    }
+    node->postgres->entries.is_paused = false;
+    continue_scan(node);
 }

@@ -26,7 +26,7 @@ static bool is_new(const struct node *node)
 
     return node->postgres->store != NULL && node->settings->postgres_hold &&
            machine->database.key == 0 &&
-           machine->registry.sandboxes.count == 0 &&
+           registry_has_no_sandbox(&machine->registry) &&
            machine->registry.copy_count == 0 &&
            machine->sources.sandbox_count == 0 && !mode_is_restoring(machine);
 }

@@ -5,6 +5,7 @@
 
 #include "command/backup_record.h"
 #include "command/cluster_tables.h"
+#include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "store/postgres/pg_store.h"
 
@@ -64,20 +65,38 @@ struct entries {
     uint64_t number;   /* of the last mark */
     bool is_paused;    /* until the next tick, after an error */
     struct listing scan;
+    uint64_t began_ms;   /* that scan */
     uint64_t scan_ms;    /* when the next one begins */
     bool has_scanned;    /* since this member leads: all rows, */
     bool has_copies;     /* or those of conflict copies */
     bool is_scan_spoilt; /* a mark got lost during this scan */
+    uint32_t salvaging;  /* rows of the last page */
     uint64_t table_revisions[CLUSTER_TABLES_MAX]; /* that were marked */
 };
 
+struct evicted_queue {
+    struct list waiting; /* of tasks */
+    struct list sent;
+    uint32_t statements; /* under way */
+    bool is_paused;      /* until the next tick, after an error */
+};
+
+struct evicted_tasks {
+    struct evicted_queue reads;
+    struct evicted_queue others;
+};
+
 struct adoption {
-    uint64_t owner; /* of the adoption that all this is about */
+    uint64_t generation; /* that all this is about; 0: it begins again */
     struct listing listing;
-    uint32_t pending; /* proposals, and rows that are being set aside */
-    bool has_failed;  /* one of them; the adoption begins again */
+    struct listing page; /* the beginning of the rows that are under way */
+    uint32_t pending;    /* proposals, and rows that are being set aside */
+    bool has_failed;     /* one of them; the page is repeated */
+    bool is_paused;      /* until the next tick */
+    bool is_full;        /* the registry */
     bool is_listed;
-    uint64_t lost; /* rows */
+    uint64_t lost;        /* rows */
+    uint64_t lost_before; /* the page */
 };
 
 /* The database has the losses of an adoption, so any leader can report them. */
@@ -90,6 +109,8 @@ struct migration {
     bool is_due;      /* a state may be in the wrong store */
     bool is_spoilt;   /* this pass can't prove otherwise */
     uint64_t staying; /* states in this pass that their option keeps there */
+    struct eviction_sweep sweep;
+    uint64_t passes_needed; /* of the sweep */
 };
 
 /* A member that has said that it reaches the database. */
@@ -114,6 +135,7 @@ struct postgres {
     struct hold hold;
     struct watch watch;
     struct entries entries;
+    struct evicted_tasks evicted;
     struct adoption adoption;
     struct report report;
     uint8_t lost_size; /* postgres_has_lost() */
@@ -126,6 +148,15 @@ struct postgres {
 static inline uint64_t postgres_epoch(const struct node *node)
 {
     return command_epoch(&node->machine, node->machine.applied_index);
+}
+
+/* Returns the number of states on the members. */
+static inline uint64_t postgres_count_others(const struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    return evicted_count_all(registry) + registry->copy_count -
+           postgres_count(node);
 }
 
 static inline bool postgres_leads(const struct node *node)
@@ -191,6 +222,23 @@ void listing_ask(struct node *node, struct listing *listing);
 bool listing_next(struct listing *listing, struct cursor *answer,
                   struct pg_listed *ret_listed);
 
+/* Returns whether the sandbox of a row is evicted, and with which entry. */
+bool listing_has_entry(const struct node *node, const struct pg_listed *listed,
+                       struct entry *ret_entry);
+
+/* evicted.c */
+extern const struct entry_store_ops postgres_entry_store;
+void evicted_tasks_open(struct evicted_tasks *tasks);
+void evicted_tasks_close(struct evicted_tasks *tasks);
+void evicted_tasks_send(struct node *node);
+void evicted_tasks_done(struct node *node, const struct pg_job *statement);
+void evicted_tasks_tick(struct node *node);
+
+/* salvage.c: returns whether the scan has to look at this row again. `checked`:
+ * the epoch before it was read. */
+bool salvage_row(struct node *node, const struct pg_listed *listed,
+                 uint64_t checked);
+
 /* tables.c */
 /* Returns the name of the table under a key, or nothing. */
 struct bytes tables_name(struct bytes key);
@@ -210,7 +258,10 @@ void answers_close(struct node *node);
 /* Returns whether a new sandbox with these options asks for the database. */
 bool choice_is_wanted(const struct node *node, struct bytes options);
 void choice_tick(struct node *node);
-void choice_reconsider(struct node *node); /* states may have to move */
+void choice_reconsider(struct node *node);     /* states may have to move */
+void choice_reconsider_all(struct node *node); /* evicted states, too */
+bool choice_is_misplaced(const struct node *node,
+                         const struct sandbox *sandbox);
 
 /* adopt.c */
 extern const struct handler adopt_handlers[];
@@ -218,6 +269,9 @@ extern const struct handler adopt_handlers[];
  * NULL. */
 const char *adopt_find_row(const struct node *node, struct bytes name,
                            const struct pg_cluster **ret_row);
+/* Returns the record with which a row is adopted. False: it is damaged. */
+bool adopt_read_row(struct node *node, const struct pg_listed *listed,
+                    struct backup_record *ret_record);
 struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */

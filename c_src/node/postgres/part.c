@@ -77,6 +77,8 @@ static void take_job(struct node *node, struct pg_job *job)
     }
     if (job->type == PG_ENTRY) {
         entries_done(node, job);
+    } else if (job->type >= PG_PUT_EVICTED && job->type <= PG_SCAN_EVICTED) {
+        evicted_tasks_done(node, job);
     } else if (job->user == &node->postgres->entries.scan) {
         entries_listed(node, job);
     } else {
@@ -112,6 +114,8 @@ void postgres_release(struct node *node)
 {
     if (node->postgres->store != NULL) {
         entries_send(node);
+        adopt_continue(node);
+        evicted_tasks_send(node);
         pg_store_release(node->postgres->store);
     }
 }
@@ -123,10 +127,10 @@ static void notice_leadership(struct node *node)
 
     if (postgres->is_leading != postgres_leads(node)) {
         postgres->is_leading = !postgres->is_leading;
-        postgres->adoption.has_failed = true;
+        postgres->adoption.generation = 0;
         postgres->watch.wait_ticks = 0;
         entries_rescan(node);
-        choice_reconsider(node);
+        choice_reconsider_all(node);
     }
 }
 
@@ -142,8 +146,9 @@ static void tick(struct node *node)
     if (node->postgres->store != NULL && !is_spare) {
         watch_tick(node);
         entries_tick(node);
-        adopt_continue(node);
+        node->postgres->adoption.is_paused = false;
     }
+    evicted_tasks_tick(node);
     others_tick(node);
     choice_tick(node);
     answers_release(node);
@@ -155,6 +160,10 @@ static void on_event(struct node *node, const struct command_event *event)
         return;
     }
     entries_event(node, event);
+    if (event->type == EVENT_EVICTED &&
+        choice_is_misplaced(node, event->evicted)) {
+        choice_reconsider_all(node);
+    }
     if (event->type == EVENT_SOURCE_ADMITTED ||
         (event->type == EVENT_CHANGED &&
          term_has(event->sandbox->options, "store") &&
@@ -162,6 +171,12 @@ static void on_event(struct node *node, const struct command_event *event)
              choice_is_wanted(node, event->sandbox->options))) {
         choice_reconsider(node);
     }
+}
+
+static bool keeps_loaded(const struct node *node, const struct sandbox *sandbox)
+{
+    return entries_are_marked(node, sandbox->id) ||
+           choice_is_misplaced(node, sandbox);
 }
 
 static void open_postgres(struct node *node)
@@ -177,6 +192,7 @@ static void open_postgres(struct node *node)
     list_init(&postgres->dismissing);
     list_init(&postgres->deferred);
     list_init(&postgres->entries.marks);
+    evicted_tasks_open(&postgres->evicted);
     postgres->watch.status = POSTGRES_STARTING;
 }
 
@@ -192,6 +208,7 @@ static void close_postgres(struct node *node)
     }
     map_close(&postgres->requests);
     entries_close(node);
+    evicted_tasks_close(&postgres->evicted);
     answers_close(node);
     pg_job_free(postgres->report.losses);
     postgres->report.losses = NULL;
@@ -217,4 +234,6 @@ const struct part postgres_part = {
     .tick = tick,
     .event = on_event,
     .role_changed = notice_leadership,
+    .entry_store = &postgres_entry_store,
+    .keeps_loaded = keeps_loaded,
     .defers_answer = answers_defer};

@@ -6,6 +6,8 @@
  *   watch.c     probes the database, and decides whether it can be used
  *   requests.c  requests to that replica
  *   entries.c   keeps the database's entries equal to the log
+ *   evicted.c   stores the entries of evicted sandboxes
+ *   salvage.c   brings back sandboxes whose entries are lost
  *   answers.c   acknowledges a change once the database has it
  *   choice.c    which store a state belongs in
  *   adopt.c     takes over the rows of a lost cluster

@@ -404,7 +404,6 @@ static const struct pg_cluster *find_ended(const struct node *node)
 
 static void plan_beat(struct node *node, struct pg_probe *probe)
 {
-    const struct registry *registry = &node->machine.registry;
     const struct pg_cluster *own = watch_own_row(node);
     struct watch *watch = &node->postgres->watch;
     const struct pg_cluster *ended = find_ended(node);
@@ -419,8 +418,7 @@ static void plan_beat(struct node *node, struct pg_probe *probe)
         return;
     }
     subject->states = postgres_count(node);
-    subject->elsewhere =
-        registry->sandboxes.count + registry->copy_count - subject->states;
+    subject->elsewhere = postgres_count_others(node);
     if (mode_is_adopting(&node->machine) && own != NULL) {
         subject->states = own->states;
         subject->elsewhere = own->elsewhere;

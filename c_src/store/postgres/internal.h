@@ -62,6 +62,9 @@ int pg_batch_run(struct pg_lane *lane) MUST_USE;
 /* pg_control.c: carries out PG_PROBE or PG_LIST. */
 int pg_control_run(struct pg_link *link, struct pg_job *job) MUST_USE;
 
+/* pg_evicted.c: carries out the jobs about evicted sandboxes. */
+int pg_evicted_run(struct pg_link *link, struct pg_job *job) MUST_USE;
+
 /* pg_run() for a statement that takes locks. If a frozen member holds them, its
  * session is ended, and the statement is repeated. */
 int pg_run_locking(struct pg_link *link, const char *sql,

@@ -6,12 +6,12 @@
 
 enum {
     LOCK_ATTEMPTS_MAX = 4,
-    LIST_ROWS_MAX = 500,
+    LIST_ROWS_MAX = 400, /* of the greatest size, they fit into an answer */
     SET_ASIDE_SIZE = 64 * 1024 * 1024, /* for its time limit */
 };
 
 /* A commit that has waited for 3 s has no standby. More of them would use up
- * the server's connections. */
+ * the server's connections. A missing table starts the migration. */
 static const char look_sql[] =
     "SELECT s.system_id, s.timeline, s.synchronous,"
     " s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"
@@ -22,7 +22,7 @@ static const char look_sql[] =
     " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint,"
     " c.system_id, c.timeline, c.key <> $2 AND quorate.precedes(c, $4) AS "
     "holds,"
-    " n.name"
+    " n.name, 'quorate.evicted'::regclass"
     " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
     " LEFT JOIN quorate.names n USING (key, owner)"
     " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
@@ -67,7 +67,8 @@ static int act(struct pg_link *link, const struct pg_job *job)
         pg_add_number(&parameters, subject->epoch);
         (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
     } else if (probe->action == PG_ACTION_BEAT) {
-        sql = "SELECT quorate.beat($1, $2, $3, $4, $5, $6),"
+        sql = "SELECT quorate.prune_evicted($1),"
+              " quorate.beat($1, $2, $3, $4, $5, $6),"
               " quorate.put_name($1, $7)";
         pg_add_number(&parameters, subject->epoch);
         pg_add_number(&parameters, subject->states);
@@ -181,17 +182,17 @@ static int list(struct pg_link *link, struct pg_job *job)
     pg_add_binding(&parameters, &job->binding);
     (void)pg_add_bytes(&parameters, job->id);
     pg_add_number(&parameters, LIST_ROWS_MAX);
-    rv = pg_run(link, "SELECT * FROM quorate.list($1, $2, $3)", &parameters,
-                PG_BATCH_SIZE_MAX, &result);
+    rv = pg_run(link, "SELECT * FROM quorate.list_with_items($1, $2, $3)",
+                &parameters, PG_BATCH_SIZE_MAX, &result);
     pg_parameters_close(&parameters);
     if (rv != 0) {
         return rv;
     }
     for (int i = 0; i < libpq.rows(result); i++) {
-        for (int column = 0; column < 3; column++) {
+        for (int column = 0; column < 4; column++) {
             buf_put_block(&job->answer, pg_bytes(result, i, column));
         }
-        buf_put_u8(&job->answer, pg_number(result, i, 3) != 0);
+        buf_put_u8(&job->answer, pg_number(result, i, 4) != 0);
     }
     libpq.clear(result);
     return buf_error(&job->answer);
@@ -246,8 +247,10 @@ int pg_control_run(struct pg_link *link, struct pg_job *job)
         job->rv = list(link, job);
     } else if (job->type == PG_SET_ASIDE) {
         job->rv = set_aside(link, job);
-    } else {
+    } else if (job->type == PG_LOSSES) {
         job->rv = read_losses(link, job);
+    } else {
+        job->rv = pg_evicted_run(link, job);
     }
     return job->rv;
 }

@@ -46,7 +46,7 @@ void pg_job_free(struct pg_job *job)
     }
 }
 
-/* id entry record in_doubt:8 */
+/* id entry record item in_doubt:8 */
 bool pg_job_next(struct cursor *answer, struct pg_listed *ret_listed)
 {
     struct state_record record = {.place = 0};
@@ -57,6 +57,7 @@ bool pg_job_next(struct cursor *answer, struct pg_listed *ret_listed)
     listed.id = take_block(&fields, 0, SIZE_MAX);
     listed.entry = take_block(&fields, 0, SIZE_MAX);
     encoded = take_block(&fields, 0, SIZE_MAX);
+    listed.item = take_block(&fields, 0, SIZE_MAX);
     listed.is_in_doubt = take_u8(&fields) != 0;
     if (fields.rv != 0) {
         return false;

@@ -78,10 +78,24 @@ enum pg_job_type {
     PG_PROBE,     /* creates the schema, acts, and looks at the server */
     PG_LIST,      /* `answer` gets the next entries after `id`: pg_job_next() */
     PG_SET_ASIDE, /* keeps a copy of a row that can't be adopted */
+    /* Items of evicted sandboxes (command/entry.h), as blocks. */
+    PG_PUT_EVICTED,  /* stores those in `entry` */
+    PG_FIND_EVICTED, /* `answer` gets a block for each id in `entry` */
+    /* `answer` gets about `size` bytes after `id`, with the prefix `entry` */
+    PG_SCAN_EVICTED,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64
      * has_server_changed:8, and ids of the rows that were set aside, as blocks
      */
     PG_LOSSES,
+};
+
+enum pg_order { PG_BY_ID, PG_BY_BUCKET, PG_BY_ALARM };
+
+struct pg_range {
+    enum pg_order order;
+    uint32_t count; /* of the blocks in `entry`; the limit of a scan */
+    uint64_t from;  /* the bucket; the alarm of `id` */
+    uint64_t until; /* the latest alarm */
 };
 
 struct pg_job {
@@ -103,6 +117,7 @@ struct pg_job {
     struct state_message request; /* its blob is held */
     size_t size;                  /* of the value to write or to read */
     struct pg_probe *probe;       /* owned */
+    struct pg_range range;
     void *user;
 
     /* 0; ERR_NOT_FOUND: the request needs an entry; ERR_STALE_EPOCH: `logged`
@@ -121,6 +136,7 @@ void pg_job_free(struct pg_job *job); /* NULL is allowed */
 struct pg_listed {
     struct bytes id;
     struct bytes entry;
+    struct bytes item; /* of quorate.evicted; empty: none */
     bool is_in_doubt;
     bool is_damaged;
 };

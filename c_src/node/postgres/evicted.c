@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The database as a store of the entries of evicted sandboxes
+ * (node/shared/entry_store.h). The reads of a turn are one statement. A job is
+ * repeated until its deadline, so that calls outwait a short outage. */
+#include "base/err.h"
+#include "base/fields.h"
+#include "base/mem.h"
+#include "node/postgres/internal.h"
+
+enum {
+    READS_MAX = 256, /* in a statement */
+    STATEMENTS_MAX = 4,
+};
+
+struct task {
+    struct list link;
+    struct entry_job *job;
+    uint64_t deadline_ms;
+    const struct pg_job *statement; /* while it is sent */
+};
+
+static int start(struct node *node, struct entry_job *job)
+{
+    struct evicted_tasks *tasks = &node->postgres->evicted;
+    struct task *task;
+
+    if (watch_is_down(node)) {
+        return ERR_STORE;
+    }
+    task = mem_alloc(sizeof(*task));
+    if (task == NULL) {
+        return ERR_NOMEM;
+    }
+    task->job = job;
+    task->deadline_ms = node->now_ms + ENTRY_JOB_MS;
+    list_append(job->kind == ENTRY_READ ? &tasks->reads.waiting
+                                        : &tasks->others.waiting,
+                &task->link);
+    return 0;
+}
+
+const struct entry_store_ops postgres_entry_store = {.store = ENTRIES_DATABASE,
+                                                     .start = start};
+
+static void finish(struct node *node, struct task *task, int rv)
+{
+    struct entry_job *job = task->job;
+
+    if (rv == ERR_CORRUPT) {
+        node->postgres->entries.scan_ms = 0; /* salvage.c repairs it */
+    }
+    list_remove(&task->link);
+    mem_free(task);
+    job->done(node, job, rv);
+}
+
+static struct task *first_of(const struct list *tasks)
+{
+    return list_is_empty(tasks) ? NULL
+                                : LIST_ENTRY(tasks->next, struct task, link);
+}
+
+static uint32_t count_blocks(struct bytes blocks)
+{
+    struct fields fields = fields_of(blocks);
+    uint32_t count = 0;
+
+    for (; fields_more(&fields); count++) {
+        (void)take_block(&fields, 0, SIZE_MAX);
+    }
+    return count;
+}
+
+/* --- Statements ----------------------------------------------------------- */
+
+/* Each returns the number of tasks that the statement serves. */
+static uint32_t put_reads(const struct list *waiting, struct pg_job *statement)
+{
+    statement->type = PG_FIND_EVICTED;
+    LIST_FOREACH (link, waiting) {
+        buf_put_block(&statement->entry,
+                      LIST_ENTRY(link, struct task, link)->job->id);
+        if (++statement->range.count == READS_MAX) {
+            break;
+        }
+    }
+    return statement->range.count;
+}
+
+/* Its size sends it to the connection for big values, so no start waits. */
+static uint32_t put_other(const struct entry_job *job, struct pg_job *statement)
+{
+    statement->size = ENTRY_JOB_SIZE;
+    if (job->kind == ENTRY_WRITE) {
+        statement->type = PG_PUT_EVICTED;
+        statement->range.count = count_blocks(buf_bytes(&job->items));
+        buf_init(&statement->entry, job->items.size);
+        buf_put_bytes(&statement->entry, buf_bytes(&job->items));
+    } else if (job->kind == ENTRY_ALARMS) {
+        statement->range = (struct pg_range){
+            .order = PG_BY_ALARM,
+            .count = job->limit,
+            .from = job->alarm_ms,
+            .until = job->until_ms < INT64_MAX ? job->until_ms : INT64_MAX};
+    } else {
+        statement->range = (struct pg_range){
+            .order = job->has_bucket ? PG_BY_BUCKET : PG_BY_ID,
+            .count = job->limit,
+            .from = job->bucket};
+        buf_put_bytes(&statement->entry, job->prefix);
+    }
+    return 1;
+}
+
+static void send_queue(struct node *node, struct evicted_queue *queue)
+{
+    struct task *task;
+
+    while (queue->statements < STATEMENTS_MAX && !queue->is_paused &&
+           (task = first_of(&queue->waiting)) != NULL) {
+        struct pg_job *statement =
+            pg_job_new(PG_SCAN_EVICTED, task->job->id, NULL);
+        uint32_t count;
+
+        if (statement == NULL) {
+            return;
+        }
+        count = task->job->kind == ENTRY_READ
+                    ? put_reads(&queue->waiting, statement)
+                    : put_other(task->job, statement);
+        if (buf_error(&statement->entry) != 0) {
+            pg_job_free(statement);
+            return;
+        }
+        for (; count > 0 && (task = first_of(&queue->waiting)) != NULL;
+             count--) {
+            task->statement = statement;
+            list_remove(&task->link);
+            list_append(&queue->sent, &task->link);
+        }
+        statement->user = queue;
+        queue->statements++;
+        watch_submit(node, statement);
+    }
+}
+
+void evicted_tasks_send(struct node *node)
+{
+    if (postgres_is_available(node)) {
+        send_queue(node, &node->postgres->evicted.reads);
+        send_queue(node, &node->postgres->evicted.others);
+    }
+}
+
+/* --- Results -------------------------------------------------------------- */
+
+static int take_item(struct entry_job *job, struct fields *answer)
+{
+    struct bytes item = take_block(answer, 0, SIZE_MAX);
+    struct entry entry;
+
+    if (answer->rv != 0 || item.size == 0) {
+        return answer->rv != 0 ? ERR_STORE : 0;
+    }
+    if (entry_decode(item, &entry) != 0 || !bytes_equal(entry.id, job->id)) {
+        return ERR_CORRUPT;
+    }
+    buf_put_block(&job->items, item);
+    return buf_error(&job->items) == 0 ? 0 : ERR_NOMEM;
+}
+
+static int take_page(struct entry_job *job, struct bytes items)
+{
+    job->has_more =
+        items.size >= ENTRY_JOB_SIZE || count_blocks(items) >= job->limit;
+    buf_put_bytes(&job->items, items);
+    return buf_error(&job->items) == 0 ? 0 : ERR_NOMEM;
+}
+
+/* A connection carries out its statements in order. */
+void evicted_tasks_done(struct node *node, const struct pg_job *statement)
+{
+    struct evicted_queue *queue = statement->user;
+    struct fields answer = fields_of(buf_bytes(&statement->answer));
+    struct task *task;
+
+    if (queue == NULL) {
+        return;
+    }
+    queue->statements--;
+    while ((task = first_of(&queue->sent)) != NULL &&
+           task->statement == statement) {
+        if (statement->rv == ERR_CLOSED || statement->rv == ERR_BUSY) {
+            list_remove(&task->link);
+            list_append(&queue->waiting, &task->link);
+            queue->is_paused = true;
+        } else if (statement->rv != 0 || statement->type == PG_PUT_EVICTED) {
+            finish(node, task, statement->rv);
+        } else if (statement->type == PG_FIND_EVICTED) {
+            finish(node, task, take_item(task->job, &answer));
+        } else {
+            finish(node, task,
+                   take_page(task->job, buf_bytes(&statement->answer)));
+        }
+    }
+}
+
+static void expire(struct node *node, struct evicted_queue *queue)
+{
+    struct list *first;
+    struct list all;
+
+    queue->is_paused = false;
+    list_init(&all);
+    list_append_all(&all, &queue->waiting);
+    while ((first = list_take_first(&all)) != NULL) {
+        struct task *task = LIST_ENTRY(first, struct task, link);
+
+        if (watch_is_down(node) || node->now_ms >= task->deadline_ms) {
+            finish(node, task, ERR_STORE);
+        } else {
+            list_append(&queue->waiting, first);
+        }
+    }
+}
+
+void evicted_tasks_tick(struct node *node)
+{
+    expire(node, &node->postgres->evicted.reads);
+    expire(node, &node->postgres->evicted.others);
+}
+
+/* --- Life ----------------------------------------------------------------- */
+
+void evicted_tasks_open(struct evicted_tasks *tasks)
+{
+    list_init(&tasks->reads.waiting);
+    list_init(&tasks->reads.sent);
+    list_init(&tasks->others.waiting);
+    list_init(&tasks->others.sent);
+}
+
+void evicted_tasks_close(struct evicted_tasks *tasks)
+{
+    struct list *all = &tasks->reads.waiting;
+    struct list *first;
+
+    list_append_all(all, &tasks->reads.sent);
+    list_append_all(all, &tasks->others.waiting);
+    list_append_all(all, &tasks->others.sent);
+    while ((first = list_take_first(all)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct task, link));
+    }
+}

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A database that has lost its last commits usually still has the states of the
+ * sandboxes that were evicted last, and only lacks their entries. The leader's
+ * scan adopts such a row again while its bucket is lost. A damaged entry makes
+ * its bucket lost, and is then replaced in the same way. */
+#include "base/err.h"
+#include "node/postgres/internal.h"
+
+/* The errors show that no store has a readable entry. */
+static void was_sought(struct node *node, void *arg, int rv,
+                       const struct entry *entry)
+{
+    struct pg_job *row = arg;
+
+    (void)entry;
+    node->postgres->entries.salvaging--;
+    if (rv == ERR_STATE_LOST || (rv == ERR_CORRUPT && row->rv == ERR_CORRUPT)) {
+        consensus_submit(
+            node, &(struct command){.type = COMMAND_ADOPT,
+                                    .checked = row->logged,
+                                    .replica_count = 1,
+                                    .replicas = {DATABASE_REPLICA},
+                                    .backup.record = buf_bytes(&row->entry)});
+    } else if (rv == 0) {
+        (void)entries_mark(node, row->id);
+    }
+    pg_job_free(row);
+}
+
+/* False: the row can't be adopted. */
+static bool adopt_again(struct node *node, const struct pg_listed *listed,
+                        uint64_t checked)
+{
+    struct entry item = {.version = 0};
+    int rv = listed->item.size == 0 ? 0 : entry_decode(listed->item, &item);
+    struct backup_record record;
+    struct pg_job *row;
+
+    if (!adopt_read_row(node, listed, &record) ||
+        record.kind != BACKUP_SANDBOX || record.created_epoch == 0 ||
+        record.created_epoch > checked ||
+        (rv == 0 && item.is_tombstone &&
+         item.version >= record.created_epoch)) {
+        return false;
+    }
+    if (record.sandbox.status == BACKUP_ACTIVE) {
+        record.sandbox.status = BACKUP_SLEEPING;
+    }
+    row = pg_job_new(PG_ENTRY, listed->id, NULL);
+    if (row == NULL) {
+        return true;
+    }
+    row->rv = rv;
+    row->logged = checked;
+    backup_record_encode(&row->entry, &record);
+    if (buf_error(&row->entry) == 0 &&
+        eviction_load(node, row->id, was_sought, row) == 0) {
+        node->postgres->entries.salvaging++;
+    } else {
+        pg_job_free(row);
+    }
+    return true;
+}
+
+/* Nothing is evicted into a lost bucket, so later entries are newer. */
+static void replace_damaged(struct node *node, struct bytes id)
+{
+    const struct entry tombstone = {
+        .id = id, .version = eviction_epoch(node), .is_tombstone = true};
+    struct pg_job *job = pg_job_new(PG_PUT_EVICTED, id, NULL);
+
+    if (job != NULL) {
+        entry_put(&job->entry, &tombstone);
+        job->range.count = 1;
+        watch_submit(node, job);
+    }
+}
+
+static void report_damaged(struct node *node, uint32_t bucket)
+{
+    log_line(LOG_ERROR, "postgres_entry_damaged", "bucket=%u",
+             (unsigned)bucket);
+    consensus_submit(node,
+                     &(struct command){.type = COMMAND_BUCKET,
+                                       .epoch = eviction_epoch(node),
+                                       .eviction = {.store = ENTRIES_DATABASE,
+                                                    .bucket = bucket,
+                                                    .step = BUCKET_STEP_LOST}});
+}
+
+bool salvage_row(struct node *node, const struct pg_listed *listed,
+                 uint64_t checked)
+{
+    const struct registry *registry = &node->machine.registry;
+    uint32_t bucket = evicted_bucket_of(listed->id);
+    enum bucket_condition condition;
+    struct entry entry;
+    bool is_damaged;
+
+    if (registry->evicted == NULL || listing_has_entry(node, listed, &entry)) {
+        return false;
+    }
+    condition = registry->evicted->buckets[ENTRIES_DATABASE][bucket].condition;
+    is_damaged =
+        listed->item.size > 0 && entry_decode(listed->item, &entry) != 0;
+    if (is_damaged && condition != BUCKET_LOST) {
+        report_damaged(node, bucket);
+    } else if (condition != BUCKET_SOUND &&
+               evicted_may_have(registry, listed->id) &&
+               (condition == BUCKET_UNCHECKED ||
+                adopt_again(node, listed, checked))) {
+        return true;
+    } else if (is_damaged) {
+        replace_damaged(node, listed->id);
+    }
+    return is_damaged;
+}
