@@ -981,10 +981,11 @@ history() -> history(#{}).
 history(Options) -> read_with(quorate, history, [], Options).
 
 %% @doc Returns the use of disks, state stores and workers with a forecast of when they are full
-%% (`resources'), and whether all sandboxes would fit without a worker or a zone (`failover').
+%% (`resources'), whether all sandboxes would fit without a worker or a zone (`failover'), and
+%% how many are evicted or can't be (`eviction').
 %% See docs/operations/scaling.md.
 -spec capacity() -> #{member := node(), resources := [map()], failover := [map()],
-                      failover_age_ms := non_neg_integer() | undefined}
+                      failover_age_ms := non_neg_integer() | undefined, eviction => map()}
                   | {error, reason()}.
 capacity() -> read(quorate, capacity, []).
 

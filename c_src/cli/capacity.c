@@ -72,6 +72,30 @@ static const struct column failovers[] = {
     {0},
 };
 
+static const struct column obstacles[] = {
+    {"NOT_EVICTABLE", "reason", cell_value},
+    {"SANDBOXES", "sandboxes", cell_value},
+    {0},
+};
+
+static void describe_eviction(struct buf *text, struct bytes eviction)
+{
+    uint64_t limit = term_get_u64(eviction, "disk_limit");
+
+    buf_printf(text, "\nsandboxes: %llu, evicted: %llu, evictable: %llu\n",
+               (unsigned long long)term_get_u64(eviction, "sandboxes"),
+               (unsigned long long)term_get_u64(eviction, "evicted"),
+               (unsigned long long)term_get_u64(eviction, "evictable"));
+    if (limit > 0) {
+        buf_printf(text, "the members have space for about %llu of this size\n",
+                   (unsigned long long)limit);
+    }
+    if (!term_has_type(term_get(eviction, "not_evictable"), ETF_NIL)) {
+        buf_put_u8(text, '\n');
+        render_table(text, obstacles, term_get(eviction, "not_evictable"));
+    }
+}
+
 /* An empty table is left out. */
 static void describe(struct buf *text, struct bytes answer)
 {
@@ -81,6 +105,9 @@ static void describe(struct buf *text, struct bytes answer)
     if (!term_has_type(term_get(answer, "failover"), ETF_NIL)) {
         buf_printf(text, "%s", text->size > 0 ? "\n" : "");
         render_table(text, failovers, term_get(answer, "failover"));
+    }
+    if (term_get_u64(term_get(answer, "eviction"), "sandboxes") > 0) {
+        describe_eviction(text, term_get(answer, "eviction"));
     }
 }
 

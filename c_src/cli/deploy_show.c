@@ -62,7 +62,8 @@ static void put_subject(struct buf *text, struct bytes map)
         cells_fill(text, term_get(map, "sandboxes"),
                    ": {#chosen} of {#total} sandboxes");
     }
-    buf_printf(text, "\n");
+    buf_printf(text, "%s\n",
+               term_get_bool(map, "estimated") ? " (estimated)" : "");
 }
 
 static void put_notes(struct buf *text, struct bytes map)

@@ -75,8 +75,9 @@ int apply_offer(struct apply *apply)
 
 /* Forgets the oldest deployment that nothing depends on. Reverted deployments
  * go last, since a backup may still have their writes. */
-static bool make_room(struct releases *releases)
+static bool make_room(const struct registry *registry)
 {
+    struct releases *releases = registry->releases;
     struct deployment *all = releases->deployments;
     uint32_t count = releases->deployment_count;
     uint32_t found = count;
@@ -87,6 +88,7 @@ static bool make_room(struct releases *releases)
     for (uint32_t i = 0; i < count; i++) {
         if (!deployment_is_active(&all[i]) &&
             !deployment_keeps_dropped(&all[i]) &&
+            !releases_revert_evicted(registry, &all[i]) &&
             (found == count || (all[found].phase == DEPLOYMENT_REVERTED &&
                                 all[i].phase != DEPLOYMENT_REVERTED))) {
             found = i;
@@ -140,7 +142,7 @@ int apply_deploy(struct apply *apply)
         given->rules.may_drop_writes == 0) {
         return ERR_REFUSED;
     }
-    if (!make_room(releases)) {
+    if (!make_room(registry)) {
         return ERR_LIMIT;
     }
     releases->number_last = releases->number_last < apply->index

@@ -21,6 +21,9 @@ struct http_answer {
     unsigned status;          /* 200 unless the page sets another */
     const char *content_type; /* NULL: plain text */
     struct buf body;
+    /* The page has written nothing yet. It is asked again soon, and has to
+     * answer within seconds. */
+    bool is_pending;
 };
 
 /* Writes the body. The request is only borrowed. An error of the buffer leads

@@ -336,7 +336,13 @@ void http_connection_answer(struct http_connection *connection)
     connection->stage = HTTP_WRITING;
     set_deadline(connection, server->timing.answer_ms);
     site.is_public |= server->tls != NULL && connection->tls == NULL;
+    answer->is_pending = false;
     http_site_answer(&site, request, answer);
+    if (answer->is_pending) {
+        connection->stage = HTTP_PENDING;
+        set_deadline(connection, 0);
+        return;
+    }
     buf_clear(&connection->head);
     http_answer_put_head(answer, request->is_kept_alive, &connection->head);
     connection->sealed_from = 0;
@@ -352,6 +358,10 @@ void http_connection_answer(struct http_connection *connection)
 
 void http_connection_expire(struct http_connection *connection)
 {
+    if (connection->stage == HTTP_PENDING) {
+        http_server_queue(connection);
+        return;
+    }
     if (connection->stage != HTTP_READING ||
         http_connection_is_silent(connection)) {
         http_connection_close(connection);

@@ -45,6 +45,7 @@ struct http_server {
 enum http_stage {
     HTTP_READING,
     HTTP_WAITING,
+    HTTP_PENDING, /* its page; it is queued again at the next sweep */
     HTTP_WRITING,
     HTTP_DRAINING, /* answered; unread input would reset the connection */
     HTTP_CLOSING,

@@ -38,7 +38,7 @@ static void answer_waiting(struct http_server *server)
         uint64_t rest_us;
 
         http_connection_answer(connection);
-        server->counters.requests++;
+        server->counters.requests += !connection->answer.is_pending;
         server->counters.refused += connection->answer.status >= 400;
         now_us = loop_clock_us();
         rest_us = (now_us - began_us) * (HTTP_SHARE - 1);

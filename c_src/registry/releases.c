@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/fields.h"
 #include "etf/term.h"
+#include "registry/evicted.h"
 
 enum { SERVER_SIZE = 4 + 4, SERVER_VSN_DEFAULT = 1 };
 
@@ -102,6 +103,13 @@ bool releases_is_reverted(const struct registry *registry, uint64_t number)
     const struct deployment *deployment = releases_deployment(registry, number);
 
     return deployment != NULL && deployment->phase == DEPLOYMENT_REVERTED;
+}
+
+bool releases_revert_evicted(const struct registry *registry,
+                             const struct deployment *deployment)
+{
+    return deployment->phase == DEPLOYMENT_REVERTED &&
+           evicted_tally_of(registry, TALLY_DEPLOYMENT, deployment->number) > 0;
 }
 
 bool releases_have_active(const struct registry *registry)

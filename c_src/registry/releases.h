@@ -118,6 +118,10 @@ static inline bool deployment_keeps_dropped(const struct deployment *of)
     return of->phase == DEPLOYMENT_REVERTED && !of->is_discarded;
 }
 
+/* Returns whether evicted sandboxes have yet to follow its revert. */
+bool releases_revert_evicted(const struct registry *registry,
+                             const struct deployment *deployment);
+
 bool releases_have_active(const struct registry *registry);
 
 /* --- Releases and workers ------------------------------------------------- */

@@ -152,6 +152,7 @@ static const struct path paths[] = {
                 "name version cluster_version role leader term commit_index "
                 "applied_index quorum members members_up failure_tolerance "
                 "workers store sandboxes sandboxes_failed sandboxes_sleeping "
+                "sandboxes_evicted "
                 "provisional conflict_copies names moving states "
                 "states_complete uptime_ms memory_bytes"}},
     {"health", .source = {"health_checker", "perform_health_check",
@@ -177,7 +178,8 @@ static const struct path paths[] = {
      .source = {"quorate", "capacity",
                 "member resources resource used limit trend growth_per_day "
                 "full_in_ms hours failover without name fits sandboxes "
-                "no_capacity no_worker unchecked failover_age_ms"}},
+                "no_capacity no_worker unchecked failover_age_ms eviction "
+                "evicted evictable not_evictable reason disk_limit"}},
     {"alerts", .source = {"quorate", "alerts",
                           "member receivers kind number active sent failed "
                           "failing error last_success_ms last_failure_ms "
@@ -227,10 +229,9 @@ static void refuse_path(struct http_answer *answer)
     buf_close(&message);
 }
 
-void dashboard_api(void *arg, const struct http_request *request,
-                   struct http_answer *answer)
+void dashboard_write_page(struct node *node, const struct http_request *request,
+                          struct http_answer *answer)
 {
-    struct node *node = (struct node *)arg;
     struct bytes path = http_request_path(request);
     size_t skipped = strlen(HTTP_API_PATH);
     struct bytes name = bytes_of(path.data + skipped, path.size - skipped);
@@ -239,7 +240,6 @@ void dashboard_api(void *arg, const struct http_request *request,
     while (i < PATHS && !bytes_is(name, paths[i].name)) {
         i++;
     }
-    answer->content_type = "application/json";
     if (i == PATHS) {
         refuse_path(answer);
     } else if (paths[i].page != NULL) {
@@ -247,5 +247,16 @@ void dashboard_api(void *arg, const struct http_request *request,
     } else {
         put_answer(node, &paths[i].source, bytes_of(NULL, 0), &answer->body);
     }
-    buf_printf(&answer->body, "\n");
+}
+
+void dashboard_api(void *arg, const struct http_request *request,
+                   struct http_answer *answer)
+{
+    answer->content_type = "application/json";
+    if (!dashboard_take_page(arg, request, answer)) {
+        dashboard_write_page(arg, request, answer);
+    }
+    if (!answer->is_pending) {
+        buf_printf(&answer->body, "\n");
+    }
 }

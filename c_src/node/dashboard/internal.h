@@ -5,6 +5,7 @@
 
 #include "node/dashboard/dashboard.h"
 #include "node/dashboard/past_owners.h"
+#include "node/eviction/eviction.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
 
@@ -29,11 +30,52 @@ struct server_details {
     uint64_t due_ms; /* of the next question */
 };
 
+/* The evicted sandboxes for a page; none after an error. */
+struct dashboard_found {
+    int rv;
+    struct eviction_page page;
+};
+
 struct dashboard {
     /* Has no capacity until the dashboard is known to be used. */
     struct past_owners owners;
     struct server_details details[DASHBOARD_DETAILS_MAX];
+    struct list reads;                   /* evicted.c */
+    const struct dashboard_found *found; /* for the page being written */
+    struct list pending; /* of struct request, whose page is pending */
 };
+
+/* Writes a page of the API, unless it is pending. */
+void dashboard_write_page(struct node *node, const struct http_request *request,
+                          struct http_answer *answer);
+
+/* Finds at least `limit` evicted sandboxes, or all of the query. If that makes
+ * the answer pending, the page must write nothing. */
+struct dashboard_found dashboard_scan(struct node *node,
+                                      const struct http_request *request,
+                                      struct http_answer *answer,
+                                      const struct eviction_query *query);
+
+/* False: the answer is pending, or is the error now. */
+bool dashboard_has_found(struct http_answer *answer,
+                         const struct dashboard_found *found) MUST_USE;
+
+struct dashboard_sandbox {
+    const struct sandbox *sandbox; /* NULL: there is none */
+    struct sandbox evicted;
+    uint64_t alarm_ms;
+};
+
+/* Finds a sandbox, evicted or not. Returns as dashboard_has_found(). */
+bool dashboard_find(struct node *node, const struct http_request *request,
+                    struct http_answer *answer, struct bytes id,
+                    struct dashboard_sandbox *ret) MUST_USE;
+
+/* Answers a request whose page was pending. False: it is a new request. */
+bool dashboard_take_page(struct node *node, const struct http_request *request,
+                         struct http_answer *answer);
+void dashboard_reads_tick(struct node *node);
+void dashboard_reads_close(struct node *node);
 
 /* Answers with {"error": ..., "message": ...}. */
 void dashboard_refuse(struct http_answer *answer, unsigned status,

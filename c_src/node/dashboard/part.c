@@ -4,7 +4,7 @@
 #include "api/results.h"
 #include "etf/build.h"
 #include "etf/term.h"
-#include "node/calls/handlers.h"
+#include "node/calls/requests.h"
 #include "node/dashboard/internal.h"
 
 enum cause {
@@ -88,6 +88,8 @@ static void keep_owners(struct node *node)
 
 static void open_dashboard(struct node *node)
 {
+    list_init(&node->dashboard->reads);
+    list_init(&node->dashboard->pending);
     dashboard_keep_events();
     if (node->settings->http_listen.text[0] != '\0') {
         keep_owners(node);
@@ -95,7 +97,7 @@ static void open_dashboard(struct node *node)
 }
 
 /* Answers with {Status, Json}. The argument is what follows HTTP_API_PATH. */
-static void put_page(struct node *node, const struct api_request *api,
+static bool put_page(struct node *node, const struct api_request *api,
                      struct buf *result)
 {
     const size_t skipped = strlen(HTTP_API_PATH);
@@ -120,15 +122,39 @@ static void put_page(struct node *node, const struct api_request *api,
         results_put_error_code(result, buf_error(&answer.body));
     }
     buf_close(&answer.body);
+    return !answer.is_pending;
+}
+
+static void await_page(struct node *node, struct request *request)
+{
+    if (put_page(node, &request->api, result_begin(node))) {
+        request_finish(node, request);
+    } else {
+        list_append(&node->dashboard->pending, &request->queue);
+    }
+}
+
+static void tick(struct node *node)
+{
+    struct list *first;
+    struct list again;
+
+    list_init(&again);
+    list_append_all(&again, &node->dashboard->pending);
+    while ((first = list_take_first(&again)) != NULL) {
+        await_page(node, LIST_ENTRY(first, struct request, queue));
+    }
+    dashboard_reads_tick(node);
 }
 
 static const struct handler handlers[] = {
-    {.type = API_DASHBOARD, .answer = put_page},
+    {.type = API_DASHBOARD, .try_answer = put_page, .at_read = await_page},
     {0},
 };
 
 static void close_dashboard(struct node *node)
 {
+    dashboard_reads_close(node);
     past_owners_close(&node->dashboard->owners);
     for (size_t i = 0; i < DASHBOARD_DETAILS_MAX; i++) {
         buf_close(&node->dashboard->details[i].term);
@@ -141,5 +167,6 @@ const struct part dashboard_part = {.name = "dashboard",
                                     .handlers = PART_HANDLERS(handlers),
                                     .open = open_dashboard,
                                     .close = close_dashboard,
+                                    .tick = tick,
                                     .event = on_event,
                                     .state_restored = note_gap};

@@ -2,6 +2,7 @@
  * /api/sandboxes and /api/sandbox. A search examines a slice of the table, and
  * says where the next slice begins; the client merges the slices. */
 #include "base/ascii.h"
+#include "base/err.h"
 #include "base/smallest.h"
 #include "node/dashboard/internal.h"
 #include "registry/alarms.h"
@@ -144,6 +145,58 @@ static size_t scan(const struct map *sandboxes, const struct search *search,
     return position;
 }
 
+static bool shows_sleeping(const struct search *search)
+{
+    return search->status == STATUSES || search->status == SANDBOX_SLEEPING;
+}
+
+/* The first slice has the evicted sandboxes that begin with the text. Of these
+ * it counts only what it reads. */
+static struct dashboard_found find_evicted(struct node *node,
+                                           const struct http_request *request,
+                                           struct http_answer *answer,
+                                           const struct search *search,
+                                           uint32_t *ret_count)
+{
+    bool has_text = search->text.size > 0;
+    const struct eviction_query query = {
+        .after = search->after,
+        .prefix = search->text,
+        .limit = has_text ? DASHBOARD_ROWS_MAX : (uint32_t)search->limit};
+    struct dashboard_found found = {.rv = 0};
+
+    if (search->from > 0 || search->worker.size > 0) {
+        return found;
+    }
+    if (has_text || shows_sleeping(search)) {
+        found = dashboard_scan(node, request, answer, &query);
+    }
+    *ret_count = (uint32_t)(has_text ? found.page.count
+                                     : evicted_count(&node->machine.registry));
+    found.page.count = shows_sleeping(search) ? found.page.count : 0;
+    return found;
+}
+
+static void put_rows(const struct registry *registry,
+                     const struct smallest *found, struct buf *body)
+{
+    buf_printf(body, "{\"sandboxes\":[");
+    for (size_t i = 0; i < found->count; i++) {
+        const struct smallest_entry *row = &found->entries[i];
+
+        if (registry_sandbox(registry, row->key) != NULL) {
+            dashboard_begin_sandbox(body, row->value);
+        } else {
+            const struct sandbox evicted = entry_sandbox(registry, row->value);
+
+            dashboard_begin_sandbox(body, &evicted);
+        }
+        buf_printf(body, "}%s", i + 1 < found->count ? "," : "");
+    }
+    buf_printf(body, "]");
+}
+
+/* During an outage it shows the others, and says why it is incomplete. */
 void dashboard_sandboxes(struct node *node, const struct http_request *request,
                          struct http_answer *answer)
 {
@@ -151,6 +204,7 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
     struct search search = {.limit = ROWS_DEFAULT};
     const char *problem = read_search(request, &search);
     uint32_t counts[STATUSES] = {0};
+    struct dashboard_found evicted;
     struct smallest found;
     size_t next;
 
@@ -158,19 +212,27 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
         dashboard_refuse(answer, 400, problem);
         return;
     }
+    evicted =
+        find_evicted(node, request, answer, &search, &counts[SANDBOX_SLEEPING]);
+    if (answer->is_pending) {
+        return;
+    }
     body->error = smallest_init(&found, (size_t)search.limit);
     if (body->error != 0) {
         return;
     }
+    for (size_t i = 0; i < evicted.page.count; i++) {
+        smallest_add(&found, evicted.page.entries[i].id,
+                     &evicted.page.entries[i]);
+    }
     next = scan(&node->machine.registry.sandboxes, &search, &found, counts);
     smallest_sort(&found);
-    buf_printf(body, "{\"sandboxes\":[");
-    for (size_t i = 0; i < found.count; i++) {
-        dashboard_begin_sandbox(body, found.entries[i].value);
-        buf_printf(body, "}%s", i + 1 < found.count ? "," : "");
-    }
+    put_rows(&node->machine.registry, &found, body);
     smallest_close(&found);
-    buf_printf(body, "],\"counts\":");
+    if (evicted.rv != 0) {
+        buf_printf(body, ",\"evicted_error\":\"%s\"", err_atom(evicted.rv));
+    }
+    buf_printf(body, ",\"counts\":");
     for (size_t i = 0; i < STATUSES; i++) {
         buf_printf(body, "%s\"%s\":%u", i == 0 ? "{" : ",", statuses[i],
                    (unsigned)counts[i]);
@@ -185,11 +247,9 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
 /* --- One sandbox ---------------------------------------------------------- */
 
 /* The versions and the timers themselves are in the state. */
-static void put_history(const struct registry *registry,
-                        const struct sandbox *sandbox, struct buf *body)
+static void put_history(const struct sandbox *sandbox, uint64_t alarm_ms,
+                        struct buf *body)
 {
-    uint64_t alarm_ms = registry_alarm_ms(registry, sandbox);
-
     buf_printf(body, ",\"history\":%s,\"timers\":%s,\"next_timer\":",
                name_of(options_have_history(sandbox->options)),
                name_of(sandbox->has_timers));
@@ -201,13 +261,13 @@ static void put_history(const struct registry *registry,
 }
 
 static void put_details(struct node *node, const struct sandbox *sandbox,
-                        struct buf *body)
+                        uint64_t alarm_ms, struct buf *body)
 {
     struct trouble_facts facts =
         registry_facts(&node->machine.registry, sandbox);
 
     dashboard_begin_sandbox(body, sandbox);
-    put_history(&node->machine.registry, sandbox, body);
+    put_history(sandbox, alarm_ms, body);
     buf_printf(body, ",\"pid\":");
     if (sandbox->pid.size == 0) {
         buf_printf(body, "null");
@@ -283,17 +343,17 @@ void dashboard_sandbox(struct node *node, const struct http_request *request,
     char room[HTTP_TARGET_SIZE_MAX];
     struct bytes id;
     struct buf *body = &answer->body;
-    const struct sandbox *sandbox;
+    struct dashboard_sandbox found;
 
-    if (!dashboard_read_id(request, room, answer, &id)) {
+    if (!dashboard_read_id(request, room, answer, &id) ||
+        !dashboard_find(node, request, answer, id, &found)) {
         return;
     }
-    sandbox = registry_sandbox(&node->machine.registry, id);
     buf_printf(body, "{\"sandbox\":");
-    if (sandbox == NULL) {
+    if (found.sandbox == NULL) {
         buf_printf(body, "null");
     } else {
-        put_details(node, sandbox, body);
+        put_details(node, found.sandbox, found.alarm_ms, body);
     }
     buf_printf(body, ",");
     put_owners(&node->dashboard->owners, id, body);

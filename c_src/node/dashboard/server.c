@@ -125,21 +125,21 @@ void dashboard_server(struct node *node, const struct http_request *request,
     char text[HTTP_TARGET_SIZE_MAX];
     struct buf *body = &answer->body;
     struct server_details *details;
-    const struct sandbox *sandbox;
+    struct dashboard_sandbox found;
     struct bytes id;
 
-    if (!dashboard_read_id(request, text, answer, &id)) {
+    if (!dashboard_read_id(request, text, answer, &id) ||
+        !dashboard_find(node, request, answer, id, &found)) {
         return;
     }
-    sandbox = registry_sandbox(&node->machine.registry, id);
-    if (sandbox == NULL || registry_module_of(sandbox).size == 0) {
+    if (found.sandbox == NULL || registry_module_of(found.sandbox).size == 0) {
         buf_printf(body, "{\"status\":\"not_found\"}");
         return;
     }
     details = details_of(node, id);
     if (details != NULL && !details->is_asking &&
         node->now_ms >= details->due_ms) {
-        ask(node, sandbox, details);
+        ask(node, found.sandbox, details);
     }
     if (details == NULL || !details->has_outcome) {
         buf_printf(body, "{\"status\":\"pending\"}");

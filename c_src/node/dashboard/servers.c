@@ -4,6 +4,7 @@
 #include "registry/servers.h"
 
 #include "node/dashboard/internal.h"
+#include "node/eviction/walk.h"
 #include "node/server_modules/server_modules.h"
 
 #include "json/json.h"
@@ -25,19 +26,6 @@ void dashboard_servers(struct node *node, const struct http_request *request,
     result_end(node);
 }
 
-struct key_search {
-    struct bytes prefix;
-    struct bytes after;
-    struct bytes status;
-    uint64_t limit;
-};
-
-static bool is_in_range(const struct sandbox *sandbox, struct bytes prefix)
-{
-    return sandbox != NULL && sandbox->id.size >= prefix.size &&
-           bytes_equal(bytes_of(sandbox->id.data, prefix.size), prefix);
-}
-
 static bool matches(const struct sandbox *sandbox, struct bytes status)
 {
     return (status.size == 0 ||
@@ -46,29 +34,26 @@ static bool matches(const struct sandbox *sandbox, struct bytes status)
            registry_module_of(sandbox).size > 0;
 }
 
-static void put_keys(const struct tree *all, const struct key_search *search,
-                     struct buf *body)
+static void put_keys(struct sandbox_walk *walk, struct bytes status,
+                     uint64_t limit, struct buf *body)
 {
-    const struct sandbox *sandbox =
-        bytes_compare(search->after, search->prefix) < 0
-            ? tree_from(all, search->prefix)
-            : tree_after(all, search->after);
-    struct bytes last = search->after;
+    const struct sandbox *sandbox = sandbox_walk_next(walk);
+    struct bytes last = bytes_of(NULL, 0);
     uint64_t count = 0;
 
     buf_printf(body, "{\"servers\":[");
-    for (size_t i = 0; i < EXAMINED_MAX && count < search->limit &&
-                       is_in_range(sandbox, search->prefix);
+    for (size_t i = 0; i < EXAMINED_MAX && count < limit && sandbox != NULL;
          i++) {
-        if (matches(sandbox, search->status)) {
+        if (matches(sandbox, status)) {
             buf_printf(body, "%s", count++ == 0 ? "" : ",");
             dashboard_begin_sandbox(body, sandbox);
             buf_printf(body, "}");
         }
         last = sandbox->id;
-        sandbox = tree_after(all, last);
+        sandbox = sandbox_walk_next(walk);
     }
-    if (is_in_range(sandbox, search->prefix)) {
+    last = sandbox != NULL ? last : walk->page.last;
+    if (last.size > 0) {
         buf_printf(body, "],\"next\":\"");
         dashboard_put_key(body, last);
         buf_printf(body, "\"}");
@@ -82,20 +67,29 @@ void dashboard_server_keys(struct node *node,
                            struct http_answer *answer)
 {
     char texts[3][HTTP_TARGET_SIZE_MAX];
-    struct key_search search = {
+    struct eviction_query query = {
         .prefix = http_request_value(request, "prefix", texts[0]),
-        .after = http_request_value(request, "after", texts[1]),
-        .status = http_request_value(request, "status", texts[2]),
-        .limit = ROWS_DEFAULT};
+        .after = http_request_value(request, "after", texts[1])};
+    struct bytes status = http_request_value(request, "status", texts[2]);
+    struct dashboard_found found = {.rv = 0};
+    uint64_t limit = ROWS_DEFAULT;
+    struct sandbox_walk walk;
 
-    if (search.status.size > 0 && !bytes_is(search.status, "awake") &&
-        !bytes_is(search.status, "asleep")) {
+    if (status.size > 0 && !bytes_is(status, "awake") &&
+        !bytes_is(status, "asleep")) {
         dashboard_refuse(answer, 400, "status must be awake or asleep");
-    } else if (!http_request_number(request, "limit", 1, DASHBOARD_ROWS_MAX,
-                                    &search.limit)) {
+        return;
+    }
+    if (!http_request_number(request, "limit", 1, DASHBOARD_ROWS_MAX, &limit)) {
         dashboard_refuse(answer, 400, "limit must be a number from 1 to 1000");
-    } else {
-        put_keys(&node->machine.registry.sandboxes_by_id, &search,
-                 &answer->body);
+        return;
+    }
+    query.limit = (uint32_t)limit + 1; /* to see whether there are more */
+    if (!bytes_is(status, "awake")) {
+        found = dashboard_scan(node, request, answer, &query);
+    }
+    if (dashboard_has_found(answer, &found)) {
+        sandbox_walk_begin(&walk, &node->machine.registry, &query, &found.page);
+        put_keys(&walk, status, limit, &answer->body);
     }
 }

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/monitoring/internal.h"
 #include "node/states/states.h"
 
@@ -114,6 +115,10 @@ static void measure(struct node *node)
     for (size_t i = 0; i < CAPACITY_RESOURCES; i++) {
         used[i] = usage_of(node, (enum capacity_resource)i).used;
     }
+    /* Growth that will be evicted doesn't fill the registry. */
+    used[CAPACITY_SANDBOXES] = u64_minus(
+        used[CAPACITY_SANDBOXES],
+        u64_min(capacity_evictable(node), node->settings->sleeping_max));
     trends_add(&node->monitoring->capacity.trends, sys_wall_s(), used);
 }
 
@@ -247,6 +252,7 @@ void capacity_tick(struct node *node)
 {
     struct capacity *capacity = &node->monitoring->capacity;
 
+    capacity_count_obstacles(node);
     /* While the log is applied at the start, the registry is an old one. */
     if (node->is_ready && node->now_ms >= capacity->measure_due_ms &&
         node->monitoring->disk.size_bytes != 0) {

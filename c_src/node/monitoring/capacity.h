@@ -3,6 +3,7 @@
  * would fit without a worker or a zone. Every member computes both itself.
  *
  *   capacity.c         measures, keeps the file `capacity`, runs the analysis
+ *   capacity_eviction.c  counts the sandboxes that can't be evicted
  *   capacity_report.c  quorate:capacity(), the findings, the metrics
  *
  * Private to node/monitoring/. */
@@ -13,9 +14,20 @@
 #include "capacity/trends.h"
 #include "metrics/metrics.h"
 #include "node/calls/handlers.h"
+#include "registry/evicted.h"
+
+struct term_map;
+
+struct obstacle_counts {
+    size_t position; /* in the table of sandboxes */
+    uint64_t due_ms;
+    uint32_t counting[OBSTACLES];
+    uint32_t counted[OBSTACLES]; /* by the last complete pass */
+};
 
 struct capacity {
     struct trends trends;
+    struct obstacle_counts obstacles;
     uint64_t measure_due_ms;
     uint64_t save_due_ms;
     struct capacity_save *save; /* NULL: none is under way */
@@ -44,6 +56,13 @@ void capacity_refresh(struct node *node);
 /* Returns the present use of a resource, with its forecast. */
 struct health_forecast capacity_forecast(const struct node *node,
                                          enum capacity_resource resource);
+
+/* --- capacity_eviction.c -------------------------------------------------- */
+
+void capacity_count_obstacles(struct node *node);
+/* Returns how many sandboxes of the registry could be evicted. */
+uint64_t capacity_evictable(const struct node *node);
+void capacity_put_obstacles(struct node *node, struct term_map *map);
 
 /* --- capacity_report.c ---------------------------------------------------- */
 

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Capacity as users see it: quorate:capacity(), findings and metrics. */
+#include "base/numbers.h"
 #include "etf/build.h"
 #include "node/monitoring/internal.h"
+#include "node/postgres/postgres.h"
 
 #include <assert.h>
 
@@ -10,6 +12,7 @@ static_assert((int)CAPACITY_CPU == (int)HEALTH_FORECASTS,
 
 enum {
     ROWS_MAX = MEMBERS_MAX * HEALTH_FORECASTS + CAPACITY_RESOURCES,
+    SAMPLE_MIN = 1000, /* sandboxes, for their average size */
     TIME_SIZE_MAX = 64,
 };
 
@@ -91,6 +94,48 @@ static void put_resources(struct buf *result, const struct node *node)
     etf_put_nil(result);
 }
 
+/* Returns how many sandboxes of the present average size fill the first disk or
+ * state store; 0: unknown. Those in PostgreSQL take no space here. */
+static uint64_t find_disk_limit(const struct node *node)
+{
+    uint64_t count = u64_minus(evicted_count_all(&node->machine.registry),
+                               postgres_count(node));
+    struct row stores[MEMBERS_MAX];
+    struct row disks[MEMBERS_MAX];
+    size_t store_count = add_members(node, CAPACITY_STATES, stores);
+    size_t disk_count = add_members(node, CAPACITY_DISK, disks);
+    uint64_t more = UINT64_MAX;
+
+    for (size_t i = 0; count >= SAMPLE_MIN && i < store_count; i++) {
+        const struct health_forecast *store = &stores[i].forecast;
+        uint64_t free_size = u64_minus(store->limit, store->used);
+
+        for (size_t j = 0; j < disk_count; j++) {
+            const struct health_forecast *disk = &disks[j].forecast;
+
+            if (bytes_equal(disks[j].member, stores[i].member)) {
+                free_size =
+                    u64_min(free_size, u64_minus(disk->limit, disk->used));
+            }
+        }
+        if (store->used >= count) {
+            more = u64_min(more, free_size / (store->used / count));
+        }
+    }
+    return more == UINT64_MAX ? 0 : count + more;
+}
+
+static void put_eviction(struct node *node, struct buf *result)
+{
+    struct term_map map = term_map_begin(result);
+    uint64_t limit = find_disk_limit(node);
+
+    pair_u64(&map, "sandboxes", evicted_count_all(&node->machine.registry));
+    pair_u64(&map, "evicted", evicted_count(&node->machine.registry));
+    pair_u64_if(&map, "disk_limit", limit != 0, limit);
+    capacity_put_obstacles(node, &map);
+}
+
 static const char *lost_part(const struct failover_outcome *outcome)
 {
     return outcome->is_zone ? "zone" : "worker";
@@ -129,6 +174,7 @@ static void put_capacity(struct node *node, const struct api_request *api,
     etf_put_nil(result);
     pair_u64_if(&map, "failover_age_ms", capacity->report_ms != 0,
                 node->now_ms - capacity->report_ms);
+    put_eviction(node, pair_key(&map, "eviction"));
 }
 
 const struct handler capacity_handlers[] = {

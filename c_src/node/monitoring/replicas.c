@@ -10,19 +10,40 @@ enum {
     PAUSE_MS = 5000, /* between two iterations */
 };
 
-static bool is_out_of_reach(const struct node *node,
-                            const struct sandbox *sandbox)
+static bool is_out_of_reach(const struct node *node, const uint64_t *replicas,
+                            uint8_t count)
 {
     uint32_t there = 0;
 
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         const struct member *member =
-            members_by_id(&node->members, sandbox->replicas[i]);
+            members_by_id(&node->members, replicas[i]);
 
-        there += sandbox->replicas[i] == DATABASE_REPLICA ||
+        there += replicas[i] == DATABASE_REPLICA ||
                  (member != NULL && member->is_up);
     }
-    return sandbox->replica_count > 0 && there <= sandbox->replica_count / 2U;
+    return count > 0 && there <= count / 2U;
+}
+
+static uint64_t count_evicted(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    uint64_t count = 0;
+
+    if (evicted == NULL) {
+        return 0;
+    }
+    if (is_out_of_reach(node, evicted->holders.replicas,
+                        evicted->holders.count)) {
+        return evicted->counts[ENTRIES_MEMBERS];
+    }
+    for (uint32_t i = 0; i < evicted->set_count; i++) {
+        const struct evicted_set *set = &evicted->sets[i];
+
+        count +=
+            is_out_of_reach(node, set->replicas, set->count) ? set->states : 0;
+    }
+    return count;
 }
 
 void replicas_restart(struct node *node)
@@ -53,10 +74,12 @@ void replicas_tick(struct node *node)
 
         if (sandbox == NULL) {
             *replicas = (struct replicas){.due_ms = node->now_ms + PAUSE_MS,
-                                          .count = replicas->counted};
+                                          .count = replicas->counted +
+                                                   count_evicted(node)};
             return;
         }
-        replicas->counted += is_out_of_reach(node, sandbox);
+        replicas->counted +=
+            is_out_of_reach(node, sandbox->replicas, sandbox->replica_count);
     }
 }
 

@@ -49,7 +49,8 @@ static void answer_status(struct node *node, struct request *request,
 {
     const struct census *census = report_census(node, deployment);
 
-    if (census == NULL && deployment->phase == DEPLOYMENT_OPEN) {
+    if (deployment->phase == DEPLOYMENT_OPEN &&
+        (census == NULL || (census->is_estimated && tallies_are_exact(node)))) {
         tallies_begin(node, request, deployment, 0, status_counted);
     } else {
         answer_counted(node, request, deployment, census);

@@ -64,6 +64,62 @@ void census_count(const struct census_subject *subject,
     }
 }
 
+/* Only the ids tell which are chosen, so this takes the share of them. */
+void census_add_evicted(const struct registry *registry,
+                        const struct deployment *deployment, uint64_t counted,
+                        struct census *census)
+{
+    uint64_t count = u64_minus(
+        evicted_tally(registry, TALLY_APP, bytes_of_string(deployment->app)),
+        counted);
+    uint64_t chosen =
+        (count * deployment->share + RELEASE_SHARE_ALL - 1) / RELEASE_SHARE_ALL;
+
+    if (count > 0) {
+        census->total += count;
+        census->chosen += chosen;
+        census->sleeping += chosen;
+        census->in_database +=
+            u64_min(chosen, registry->evicted->counts[ENTRIES_DATABASE]);
+        census->is_estimated |= deployment->share < RELEASE_SHARE_ALL;
+    }
+}
+
+/* --- Evicted sandboxes of ended deployments ------------------------------- */
+
+static bool is_reverted(const struct node *node, const struct entry *entry)
+{
+    return releases_is_reverted(&node->machine.registry, entry->deployment);
+}
+
+/* Their timers go back with their states, so they have to wake. After other
+ * ends they are settled when a call loads them. */
+static void load_reverted(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    for (uint32_t i = 0; i < registry->releases->deployment_count; i++) {
+        if (releases_revert_evicted(registry,
+                                    &registry->releases->deployments[i])) {
+            node->releases->sweep.wants = is_reverted;
+            eviction_sweep(node, &node->releases->sweep);
+            return;
+        }
+    }
+}
+
+void census_event(struct node *node, const struct command_event *event)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox = event->type == EVENT_LOADED
+                                        ? registry_sandbox(registry, event->key)
+                                        : NULL;
+
+    if (sandbox != NULL && releases_to_settle(registry, sandbox) != NULL) {
+        node->releases->pass.clean_count = 0;
+    }
+}
+
 /* --- The pass ------------------------------------------------------------- */
 
 static void begin_pass(struct node *node)
@@ -85,6 +141,7 @@ static void begin_pass(struct node *node)
 
 static void end_pass(struct node *node)
 {
+    const struct registry *registry = &node->machine.registry;
     struct releases_part *part = node->releases;
 
     part->pass.position = 0;
@@ -95,6 +152,9 @@ static void end_pass(struct node *node)
 
         if (rollout != NULL && rollout->stage.is_counting) {
             rollout->census = rollout->counting;
+            census_add_evicted(registry,
+                               releases_deployment(registry, rollout->number),
+                               0, &rollout->census);
             rollout_counted(node, rollout);
         }
     }
@@ -140,6 +200,7 @@ void census_turn(struct node *node)
     struct releases_part *part = node->releases;
     uint32_t settled = 0;
 
+    load_reverted(node);
     if (part->pass.revision != registry->releases->revision) {
         part->pass.revision = registry->releases->revision;
         part->pass.clean_count = 0;

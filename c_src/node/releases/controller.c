@@ -141,6 +141,7 @@ static void follow_log(struct node *node)
  * be healthy for the whole time again. */
 void rollouts_event(struct node *node, const struct command_event *event)
 {
+    census_event(node, event);
     for (size_t i = 0; event->type == EVENT_LEASE_ENDED && i < RELEASE_APPS_MAX;
          i++) {
         struct rollout *rollout = node->releases->rollouts[i];

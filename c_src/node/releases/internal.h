@@ -4,6 +4,7 @@
 #define QUORATE_NODE_RELEASES_INTERNAL_H
 
 #include "node/calls/requests.h"
+#include "node/eviction/eviction.h"
 #include "node/releases/releases.h"
 #include "registry/releases.h"
 
@@ -21,6 +22,7 @@ struct census {
     uint64_t in_database; /* chosen, with their state in PostgreSQL */
     uint64_t old;         /* awake on the old release */
     uint64_t old_waiting; /* not chosen, and failing to start */
+    bool is_estimated;    /* how many evicted sandboxes are chosen */
 };
 
 /* What is counted. A start is slow if it began up to `placed_order`, or has
@@ -36,6 +38,13 @@ bool census_is_of(const struct deployment *deployment,
 
 void census_count(const struct census_subject *subject,
                   const struct sandbox *sandbox, struct census *census);
+
+/* Adds the evicted sandboxes of the application by their number, except those
+ * that were counted already. */
+void census_add_evicted(const struct registry *registry,
+                        const struct deployment *deployment, uint64_t counted,
+                        struct census *census);
+void census_event(struct node *node, const struct command_event *event);
 
 /* Counts some more sandboxes for all rollouts, and settles those of ended
  * deployments. */
@@ -57,6 +66,10 @@ struct tally {
     struct buf ids; /* the first `limit` chosen ids: a list without its end */
     uint32_t limit;
     tally_cb *done;
+    bool is_scanning;
+    bool has_stopped_scanning;
+    uint64_t scanned; /* evicted sandboxes */
+    uint64_t evicted; /* of these: of the application */
     size_t after_size;
     uint8_t after[REGISTRY_ID_SIZE_MAX]; /* the last id that was counted */
 };
@@ -65,6 +78,8 @@ struct tally {
 void tallies_begin(struct node *node, struct request *request,
                    const struct deployment *deployment, uint32_t limit,
                    tally_cb *done);
+/* Returns whether so few sandboxes are evicted that a tally reads them all. */
+bool tallies_are_exact(const struct node *node);
 void tallies_turn(struct node *node);
 void tallies_close(struct node *node);
 
@@ -166,6 +181,7 @@ struct releases_part {
     struct poll polls[RELEASE_APPS_MAX];
     struct list tallies; /* the first is being counted */
     uint32_t tally_count;
+    struct eviction_sweep sweep; /* of reverted deployments */
     uint64_t due_ms;
     uint64_t logged_ms; /* the latest change that was logged */
     struct {

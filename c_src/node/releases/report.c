@@ -98,6 +98,9 @@ static void put_census(const struct census *census, struct term_map *map)
     pair_u64(&inner, "waiting", census->waiting);
     pair_u64(&inner, "sleeping", census->sleeping);
     pair_u64(&inner, "without_checkpoint", census->unsaved);
+    if (census->is_estimated) {
+        pair_bool(map, "estimated", true);
+    }
 }
 
 /* Returns the rollout if its census is of the present stage. */

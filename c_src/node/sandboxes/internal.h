@@ -21,6 +21,11 @@ extern const struct handler policies_handlers[];
 extern const struct handler sandboxes_handlers[];
 extern const struct handler sleeping_handlers[];
 
+/* The handler of quorate:sandboxes(). */
+bool evicted_listing_try(struct node *node, const struct api_request *api,
+                         struct buf *result);
+void evicted_listing_start(struct node *node, struct request *request);
+
 /* Appends a list of sandboxes, names or conflict copies. */
 void listings_put(struct node *node, const struct api_request *api,
                   struct buf *result);

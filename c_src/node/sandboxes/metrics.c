@@ -2,11 +2,13 @@
 #include "node/sandboxes/internal.h"
 #include "node/shared/metric_read.h"
 #include "registry/conflict_copies.h"
+#include "registry/evicted.h"
 
-METRIC_READ(sandboxes, node->machine.registry.sandboxes.count)
+METRIC_READ(sandboxes, evicted_count_all(&node->machine.registry))
 METRIC_READ(failed, sandboxes_count_failed(node))
 METRIC_READ(quarantined, node->machine.registry.quarantined_count)
-METRIC_READ(sleeping, node->machine.registry.sleeping_count)
+METRIC_READ(sleeping, node->machine.registry.sleeping_count +
+                          evicted_count(&node->machine.registry))
 METRIC_READ(copies, node->machine.registry.copy_count)
 METRIC_READ(restore_copies,
             registry_count_restore_copies(&node->machine.registry))

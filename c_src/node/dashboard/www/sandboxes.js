@@ -25,14 +25,16 @@ async function search(get, {search: text, status, worker, after}) {
   const found = new Map();
   const counts = {};
   let slices = 0;
+  let error;
   for (let from = 0; from !== null; slices++) {
     const slice = await get('sandboxes', {search: text, status, worker, after, from, limit: PAGE + 1});
     for (const sandbox of slice.sandboxes) found.set(bytesOf(sandbox.key), sandbox);
     for (const [name, n] of Object.entries(slice.counts)) counts[name] = (counts[name] || 0) + n;
+    error = error || slice.evicted_error;
     from = slice.next;
   }
   const rows = [...found.keys()].sort().slice(0, PAGE).map((id) => found.get(id));
-  return {rows, counts, slices, hasMore: found.size > PAGE};
+  return {rows, counts, slices, error, hasMore: found.size > PAGE};
 }
 
 function filters(counts, total, params) {
@@ -51,7 +53,7 @@ export default {
   load: search,
   // The pause grows with the table, so that the member's share of work stays the same.
   pauseMs: ({slices}) => slices * 2000 - 1000,
-  render({rows, counts, hasMore}, cluster, params) {
+  render({rows, counts, error, hasMore}, cluster, params) {
     const total = Object.values(counts).reduce((sum, n) => sum + n, 0);
     return [
       heading('Sandboxes', 'Each sandbox has at most one live owner.', more(link('violations'), 'Violations')),
@@ -70,6 +72,9 @@ export default {
             ['Owner', (s) => nodeName(s.worker), 'optional'],
             ['Epoch', (s) => h('span.id.muted', s.epoch), 'number optional'],
           ], rows)),
+        error ? h('footer', pill('warning', `Evicted sandboxes are missing: ${error}`))
+          : params.search && cluster.status.sandboxes_evicted > 0 &&
+            h('footer', muted('Evicted sandboxes match only by the beginning of their id.')),
         (hasMore || params.after) && h('footer',
           muted(`${count(rows.length)} of ${count(counts[params.status] || total)}, in the order of their ids`),
           params.after && h('a', {href: link('sandboxes', {...params, after: null})}, 'First page'),
