@@ -144,13 +144,17 @@ flush(Alias, Result) ->
         Result
     end.
 
-keep(Monitor, Senders) -> callers(Senders) =/= [] orelse not erlang:demonitor(Monitor).
+keep(Monitor, Senders) ->
+    case callers(Senders) of
+        [] -> true = erlang:demonitor(Monitor), false;
+        _ -> true
+    end.
 
 callers(Senders) -> ets:match(?CALLS, {{Senders, '$1'}, '_'}).
 
 %% Returns the number of rows. There is no table once the application has stopped.
 insert(Key) ->
-    try ets:insert(?CALLS, {Key, self()}) andalso ets:info(?CALLS, size) of
+    try true = ets:insert(?CALLS, {Key, self()}), ets:info(?CALLS, size) of
         undefined -> 0;
         Size -> Size
     catch

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% What the work of durable servers costs three default nodes, beside other builds of Quorate, the
-%% floor (servers_floor) and ra. Each build has a cluster; the floor and ra use the nodes of this
-%% build. The script `run' lists the variables.
+%% floor (servers_floor) and ra. Each build has a cluster; the floor and ra share a further
+%% cluster, so that their background work counts for no build. The script `run' lists the variables.
 -module(servers_bench).
 -export([main/0]).
 -import(quorate_bench, [ms/0, rounds/0, median/1, spread/2]).
@@ -13,7 +13,8 @@
 main() ->
     Rows = rows(words("QUORATE_BENCH_ROWS", "")),
     Builds = [["quorate", os:getenv("QUORATE_EBIN")]
-              | [string:split(Word, "=") || Word <- words("QUORATE_BENCH_BUILDS", "")]],
+              | [string:split(Word, "=") || Word <- words("QUORATE_BENCH_BUILDS", "")]]
+        ++ [["peers", os:getenv("QUORATE_EBIN")] || lists:flatmap(fun peers/1, Rows) =/= []],
     Clusters = servers_load:together([fun() -> cluster(I, Name, Ebin) end
                                       || {I, [Name, Ebin]} <- lists:enumerate(Builds)]),
     io:format("~-14s~s~n", ["an operation", [io_lib:format("~9s", [T]) || {_, T} <- ?COLUMNS]]),
@@ -46,11 +47,14 @@ cluster(I, Name, Ebin) ->
 %% Work that follows the answers, such as the stores' commits, belongs to the measurement.
 settle() -> timer:sleep(min(600, ms() div 3)).
 
-row({Name, Title, Work, Peers}, [Own | _] = Clusters) ->
-    Contenders = Clusters ++ [Own#{name := atom_to_list(Peer), kind := Peer}
-                              || Peer <- Peers,
-                                 lists:member(atom_to_list(Peer),
-                                              words("QUORATE_BENCH_PEERS", "floor ra"))],
+peers({_, _, _, Peers}) ->
+    Wanted = words("QUORATE_BENCH_PEERS", "floor ra"),
+    [Peer || Peer <- Peers, lists:member(atom_to_list(Peer), Wanted)].
+
+row({Name, Title, Work, _} = Row, [Own | _] = Clusters) ->
+    Contenders = [C || #{name := Label} = C <- Clusters, Label =/= "peers"]
+        ++ [C#{name := atom_to_list(Peer), kind := Peer}
+            || #{name := "peers"} = C <- Clusters, Peer <- peers(Row)],
     Rounds = [[prepared(Work, C, fun(Run) -> measure(Run, C) end) || C <- Contenders]
               || _ <- lists:seq(1, rounds())],
     [{_, Ours} | Others] = Results = [{Label, [lists:nth(I, Round) || Round <- Rounds]}
