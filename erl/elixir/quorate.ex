@@ -3,6 +3,8 @@ defmodule Quorate do
   @moduledoc """
   Processes with at most one owner in the cluster, and durable state.
 
+  Most applications need only `Quorate.Server`, which is built on this module.
+
   A *sandbox* is a child specification with an id: the process or supervision tree
   of one user, tenant or session. Quorate runs it on one worker node, never on two
   at once. If that node fails, Quorate restarts the sandbox on another worker with
@@ -186,6 +188,9 @@ defmodule Quorate do
       `:checkpoint`.
     * `:restarts` - `[max: 3, period: 5000]`: how often a crashed child is restarted on its worker
       before it moves to another worker.
+    * `:history`, `:patches`, `:timers` - with `true` it has [earlier states, small
+      writes](history.md), or [durable timers](timers.md).
+    * `:app` - the application whose deployments it follows; see `Quorate.Deployment`.
     * `:isolation` - a policy, such as `[]` or `[network: ["api.example.com:443"]]`: the sandbox
       runs [isolated](isolation.md), in a confined virtual machine of its own.
     * `:budget` - `[memory: mib, processes: n, messages: n, reductions: per_second, action: :report]`:
@@ -371,6 +376,9 @@ defmodule Quorate do
   Accepts `:resources`, `:rf`, `:store`, `:priority`, `:conflict`, `:allow_move`, `:checkpoint`,
   `:budget`, `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
   keep their values. Errors: `:not_found`, `:no_capacity`, `{:badarg, :no_checkpoint}`.
+
+  It can also add `:history`, `:patches`, `:timers` and `:app`, and add or replace `:isolation`,
+  which restarts the sandbox.
 
   `:spec` replaces the specification from the next start or restart on. A sandbox that has failed
   or is in backoff is started at once, unless it is quarantined.

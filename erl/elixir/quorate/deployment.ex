@@ -15,7 +15,7 @@ defmodule Quorate.Deployment do
       {:ok, %{status: :finished}} = Quorate.Deployment.await(:shop, :timer.minutes(10))
 
   Where a function takes an application, it means its latest deployment; a number names a
-  deployment exactly. `docs/guides/releases.md` is the guide.
+  deployment exactly. See [the guide](releases.md).
   """
 
   alias Quorate.Options

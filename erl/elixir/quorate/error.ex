@@ -10,7 +10,7 @@ defmodule Quorate.Error do
   |---|---|---|
   | `{:exception, kind, reason, stacktrace}` | `:no_effect` | a callback failed |
   | `{:not_saved, why}` | `:no_effect` | the new state can't be stored, and was rolled back |
-  | `:busy` | `:no_effect` | the mailbox or the table of request ids is full |
+  | `:busy` | `:no_effect` | the mailbox, the table of request ids or the outbox is full |
   | `:not_found` | `:no_effect` | no saved state, and `create: false` |
   | `{:deadlock, ids}` | `:no_effect` | servers would wait for each other |
   | `{:newer_state, saved, code}` | `:no_effect` | no worker has code for the saved `:vsn` |
