@@ -6,30 +6,35 @@
 %% The weight of a sandbox is the sum over all processes with its group leader, without
 %% shared binaries. All processes are examined every 5 s at low priority, at most 5,000
 %% a second. Reading the memory of a process wakes it, which costs ten times as much as the rest.
-%% So the memory is remembered, and only read again after the process has run.
+%% So the memory is remembered, and only read again after the process has run. The rows of the
+%% last pass are a sorted list, so an idle process costs no lookup in any table.
 %%
 %% A process in native code doesn't answer. So helper processes ask, and processes that
-%% block them are left out.
+%% block them keep their last weight.
 -module(quorate_heaviest).
 -behaviour(gen_server).
 
 -export([start_link/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
--export([look/2, heaviest/2]).
+-export([look/1, heaviest/2]).
 
 -export_type([lists/0]).
 
 -type lists() :: #{memory | reductions | messages | cpu => [{quorate:id(), pos_integer()}]}.
--type weights() :: #{Leader :: pid() =>
-                         {quorate:id(), Memory :: non_neg_integer(),
-                          Reductions :: non_neg_integer(), Messages :: non_neg_integer()}}.
 
-%% {Pid, Reductions, Messages, Memory} of the last pass, and of this pass.
--type memory() :: {ets:table(), ets:table()}.
+%% `memory' is `none' outside of sandboxes. `gain': the reductions since the last pass.
+-record(row, {pid :: pid(),
+              leader :: pid() | undefined,
+              reductions = 0 :: non_neg_integer(),
+              gain = 0 :: integer(),
+              messages = 0 :: non_neg_integer(),
+              memory = none :: non_neg_integer() | none}).
 
 -define(EVERY_MS, 5000).
 -define(AT_ONCE, 250).
--define(PAUSE_MS, 50).
+%% Between two pauses. Waking a scheduler costs as much as hundreds of processes.
+-define(BATCHES, 8).
+-define(PAUSE_MS, 400).
 -define(STUCK_MS, 250).
 %% If more helpers are blocked in one pass, the node is overloaded, and the pass ends.
 -define(STUCK_MAX, 30).
@@ -38,10 +43,9 @@
 -record(state,
         {began = 0 :: integer(), % the look under way
          left = [] :: [pid()],   % to be looked at; none: the next look begins
-         weights = #{} :: weights(),
+         rows = [] :: [#row{}],  % the last pid first
          stuck = 0 :: non_neg_integer(),
-         memory :: memory(),
-         before = #{} :: weights(), % of the last look
+         before = [] :: [#row{}], % of the last look
          machines = #{} :: quorate_isolated_usage:usage(), % likewise
          before_began :: integer() | undefined}).
 
@@ -52,7 +56,7 @@ start_link() ->
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
     self() ! look,
-    {ok, #state{memory = {ets:new(?MODULE, [public]), ets:new(?MODULE, [public])}}}.
+    {ok, #state{}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call(_, _, State) ->
@@ -64,9 +68,9 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
 handle_info(look, #state{left = []} = State) ->
-    look_at_some(State#state{began = clock(), left = processes(), weights = #{}, stuck = 0});
+    look_at_some(?BATCHES, State#state{began = clock(), left = lists:sort(processes()), stuck = 0});
 handle_info(look, State) ->
-    look_at_some(State);
+    look_at_some(?BATCHES, State);
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -74,89 +78,78 @@ handle_info(_, State) ->
 
 clock() -> quorate_deadline:now_ms().
 
-look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began} = State) ->
-    {Pids, Rest} = take(?AT_ONCE, Left, []),
-    {Last, This} = Memory = State#state.memory,
-    {Weights1, Stuck1} = weigh(Pids, Memory, {Weights, Stuck}),
-    State1 = State#state{left = Rest, weights = Weights1, stuck = Stuck1},
-    case Rest of
-        [] ->
-            Machines = quorate_isolated_usage:measure(),
-            ok = publish(Machines, State1),
-            true = ets:delete_all_objects(Last),
-            again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
-            {noreply, State1#state{weights = #{}, before = Weights1, before_began = Began,
-                                   memory = {This, Last}, machines = Machines}, hibernate};
-        [_ | _] ->
-            again(?PAUSE_MS),
-            {noreply, State1}
-    end.
+look_at_some(_, #state{left = [], rows = Rows, began = Began} = State) ->
+    Machines = quorate_isolated_usage:measure(),
+    ok = publish(Machines, State),
+    again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
+    {noreply, State#state{rows = [], before = lists:reverse(Rows), before_began = Began,
+                          machines = Machines}, hibernate};
+look_at_some(0, State) ->
+    again(?PAUSE_MS),
+    {noreply, State};
+look_at_some(Batches, #state{left = Left, before = Before, rows = Rows, stuck = Stuck} = State) ->
+    {Batch, Rest, Later} = take(?AT_ONCE, Left, Before, []),
+    {Seen, Stuck1} = weigh(Batch, Stuck),
+    look_at_some(Batches - 1,
+                 State#state{left = Rest, before = Later, rows = Seen ++ Rows, stuck = Stuck1}).
 
-take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
-take(_, Rest, Taken) -> {Taken, Rest}.
+take(Count, Pids, Before, Taken) when Count =:= 0; Pids =:= [] ->
+    {Taken, Pids, Before};
+take(Count, [Pid | Pids], [#row{pid = Pid} = Row | Before], Taken) ->
+    take(Count - 1, Pids, Before, [Row | Taken]);
+take(Count, [Pid | _] = Pids, [#row{pid = Exited} | Before], Taken) when Exited < Pid ->
+    take(Count, Pids, Before, Taken);
+take(Count, [Pid | Pids], Before, Taken) ->
+    take(Count - 1, Pids, Before, [#row{pid = Pid} | Taken]).
 
 again(Ms) ->
     erlang:send_after(Ms, self(), look).
 
-weigh([], _, Sum) ->
-    Sum;
-weigh(_, _, {_, Stuck} = Sum) when Stuck > ?STUCK_MAX ->
-    Sum;
-weigh(Pids, Memory, {Weights, Stuck}) ->
-    try spawn_opt(?MODULE, look, [Pids, Memory], [monitor, {priority, low}]) of
-        Helper -> await_helper(Helper, Pids, Memory, {Weights, Stuck})
+weigh(Rows, Stuck) when Stuck > ?STUCK_MAX ->
+    {Rows, Stuck};
+weigh(Rows, Stuck) ->
+    try spawn_opt(?MODULE, look, [Rows], [monitor, {priority, low},
+                                          {min_heap_size, 40 * ?AT_ONCE}]) of
+        {Helper, Ref} ->
+            receive
+                {'DOWN', Ref, process, _, {rows, Seen}} -> {Seen, Stuck}
+            after ?STUCK_MS ->
+                true = erlang:demonitor(Ref, [flush]),
+                true = exit(Helper, kill),
+                weigh_halves(Rows, Stuck + 1)
+            end
     catch
-        error:system_limit -> {Weights, ?STUCK_MAX + 1} % ends the pass
-    end.
-
-await_helper({Helper, Ref}, Pids, Memory, {Weights, Stuck}) ->
-    receive
-        {'DOWN', Ref, process, _, {weights, More}} ->
-            {maps:merge_with(fun(_, A, B) -> add(A, B) end, Weights, More), Stuck}
-    after ?STUCK_MS ->
-        true = erlang:demonitor(Ref, [flush]),
-        true = exit(Helper, kill),
-        weigh_halves(Pids, Memory, {Weights, Stuck + 1})
+        error:system_limit -> {Rows, ?STUCK_MAX + 1} % ends the pass
     end.
 
 %% Narrows down the process that doesn't answer, so that the others are counted.
-weigh_halves([_], _, Sum) ->
-    Sum;
-weigh_halves(Pids, Memory, Sum) ->
-    {Some, Others} = lists:split(length(Pids) div 2, Pids),
-    weigh(Others, Memory, weigh(Some, Memory, Sum)).
-
-add({Id, Memory1, Reductions1, Messages1}, {_, Memory2, Reductions2, Messages2}) ->
-    {Id, Memory1 + Memory2, Reductions1 + Reductions2, Messages1 + Messages2}.
+weigh_halves([Row], Stuck) ->
+    {[Row#row{gain = 0}], Stuck};
+weigh_halves(Rows, Stuck) ->
+    {Some, Others} = lists:split(length(Rows) div 2, Rows),
+    {First, Stuck1} = weigh(Some, Stuck),
+    {Second, Stuck2} = weigh(Others, Stuck1),
+    {First ++ Second, Stuck2}.
 
 %% @private
--spec look([pid()], memory()) -> no_return().
-look(Pids, Memory) ->
-    Weigh = fun(Pid, Weights) -> weigh_one(Pid, Memory, Weights) end,
-    exit({weights, lists:foldl(Weigh, #{}, Pids)}).
-
-weigh_one(Pid, Memory, Weights) ->
-    case process_info(Pid, [group_leader, reductions, message_queue_len]) of
-        [{_, Leader}, {_, Reductions}, {_, Messages}] ->
-            case quorate_node_table:context(Leader) of
-                {ok, Id, _} ->
-                    Weight = {Id, memory(Pid, Reductions, Messages, Memory), Reductions, Messages},
-                    maps:update_with(Leader, fun(Sum) -> add(Sum, Weight) end, Weight, Weights);
-                error ->
-                    Weights
-            end;
-        undefined ->
-            Weights
-    end.
+-spec look([#row{}]) -> no_return().
+look(Rows) ->
+    exit({rows, [update(Info, Row)
+                 || #row{pid = Pid} = Row <- Rows,
+                    [_ | _] = Info <- [process_info(Pid, [group_leader, reductions,
+                                                          message_queue_len])]]}).
 
 %% Reading the memory takes one reduction of the process.
-memory(Pid, Reductions, Messages, {Last, This}) ->
-    Row = case ets:take(Last, Pid) of
-              [{_, Before, Messages, _} = Known] when Reductions - Before =< 1 -> Known;
-              _ -> {Pid, Reductions, Messages, read_memory(Pid)}
-          end,
-    true = ets:insert(This, Row),
-    element(4, Row).
+update([{_, Leader}, {_, Reductions}, {_, Messages}],
+       #row{leader = Leader, reductions = Before, messages = Messages} = Row)
+  when Reductions - Before =< 1 ->
+    Row#row{gain = 0};
+update([{_, Leader}, {_, Reductions}, {_, Messages}], #row{pid = Pid, reductions = Before}) ->
+    #row{pid = Pid, leader = Leader, reductions = Reductions, gain = Reductions - Before,
+         messages = Messages, memory = case quorate_node_table:context(Leader) of
+                                           {ok, _, _} -> read_memory(Pid);
+                                           error -> none
+                                       end}.
 
 read_memory(Pid) ->
     case process_info(Pid, memory) of
@@ -167,16 +160,28 @@ read_memory(Pid) ->
 %% A pass that was given up has no result.
 publish(_, #state{stuck = Stuck}) when Stuck > ?STUCK_MAX ->
     ok;
-publish(Machines, #state{weights = Weights} = State) ->
-    All = maps:to_list(Weights),
+publish(Machines, #state{rows = Rows} = State) ->
+    All = sums(lists:keysort(#row.leader, [Row || Row <- Rows, Row#row.memory =/= none])),
     Bytes = maps:from_list([{Leader, Size} || {Leader, Size, _} <- maps:values(Machines)]),
     Cpu = millicores(Machines, State),
-    quorate_node_table:put_heaviest(
-      #{memory => heaviest(fun({Leader, {_, Memory, _, _}}) -> Memory + maps:get(Leader, Bytes, 0)
-                           end, All),
-        reductions => heaviest(fun(Row) -> pace(Row, State) end, All),
-        messages => heaviest(fun({_, {_, _, _, Messages}}) -> Messages end, All),
-        cpu => heaviest(fun({Leader, _}) -> maps:get(Leader, Cpu, 0) end, All)}).
+    Weights = #{memory => fun({Leader, Sum}) -> Sum#row.memory + maps:get(Leader, Bytes, 0) end,
+                reductions => fun({_, #row{gain = Gain}}) -> pace(Gain, State) end,
+                messages => fun({_, #row{messages = Messages}}) -> Messages end,
+                cpu => fun({Leader, _}) -> maps:get(Leader, Cpu, 0) end},
+    quorate_node_table:put_heaviest(maps:map(fun(_, Weigh) -> with_ids(heaviest(Weigh, All)) end,
+                                             Weights)).
+
+sums([#row{leader = Leader} = A, #row{leader = Leader} = B | Rest]) ->
+    sums([A#row{gain = A#row.gain + B#row.gain, messages = A#row.messages + B#row.messages,
+                memory = A#row.memory + B#row.memory} | Rest]);
+sums([#row{leader = Leader} = Sum | Rest]) ->
+    [{Leader, Sum} | sums(Rest)];
+sums([]) ->
+    [].
+
+with_ids(Found) ->
+    [{Id, Weight}
+     || {Leader, Weight} <- Found, {ok, Id, _} <- [quorate_node_table:context(Leader)]].
 
 millicores(_, #state{before_began = undefined}) ->
     #{};
@@ -184,27 +189,19 @@ millicores(Machines, #state{machines = Before, before_began = Then, began = Now}
     maps:from_list(quorate_isolated_usage:cpu(Before, Machines, max(1, Now - Then))).
 
 %% Reductions per second since the previous pass, without those of ended processes.
-pace(_, #state{before_began = undefined}) ->
-    0;
-pace({Leader, {_, _, Reductions, _}}, #state{before = Before, before_began = Then,
-                                             began = Now}) ->
-    Last = case Before of
-               #{Leader := {_, _, Number, _}} -> Number;
-               #{} -> 0
-           end,
-    max(0, Reductions - Last) * 1000 div max(1, Now - Then).
+pace(_, #state{before_began = undefined}) -> 0;
+pace(Gain, #state{before_began = Then, began = Now}) -> max(0, Gain) * 1000 div max(1, Now - Then).
 
 %% @private
--spec heaviest(fun((Row) -> non_neg_integer()), [Row]) -> [{quorate:id(), pos_integer()}]
-              when Row :: {pid(), tuple()}.
+-spec heaviest(fun(({Key, Sum}) -> non_neg_integer()), [{Key, Sum}]) -> [{Key, pos_integer()}].
 heaviest(Weigh, Rows) ->
-    {_, Found} = lists:foldl(fun({_, Sums} = Row, Kept) ->
-                                     keep({Weigh(Row), element(1, Sums)}, Kept)
-                             end, {0, []}, Rows),
-    [{Id, Weight} || {Weight, Id} <- lists:reverse(Found)].
+    {_, Found} = lists:foldl(fun({Key, _} = Row, Kept) -> keep({Weigh(Row), Key}, Kept) end,
+                             {0, []}, Rows),
+    [{Key, Weight} || {Weight, Key} <- lists:reverse(Found)].
 
 %% The lightest first, so that most items need only one comparison.
 keep({0, _}, Kept) -> Kept;
 keep(Row, {Count, Found}) when Count < ?HEAVIEST -> {Count + 1, lists:merge([Row], Found)};
-keep(Row, {Count, [Least | Found]}) when Row > Least -> {Count, lists:merge([Row], Found)};
+keep({Weight, _} = Row, {Count, [{Least, _} | Found]}) when Weight > Least ->
+    {Count, lists:merge([Row], Found)};
 keep(_, Kept) -> Kept.

@@ -18,12 +18,11 @@ all() ->
 
 the_heaviest_come_first(_) ->
     %% 7 has no common divisor with 1000: each weight comes once.
-    Rows = [{self(), {integer_to_binary(W), W}} || N <- lists:seq(1, 1000), W <- [N * 7 rem 1000]],
-    Weigh = fun({_, {_, Weight}}) -> Weight end,
+    Rows = [{integer_to_binary(W), W} || N <- lists:seq(1, 1000), W <- [N * 7 rem 1000]],
+    Weigh = fun({_, Weight}) -> Weight end,
     ?assertEqual([{integer_to_binary(W), W} || W <- lists:seq(999, 980, -1)],
                  quorate_heaviest:heaviest(Weigh, Rows)),
-    ?assertEqual([{<<"1">>, 1}], quorate_heaviest:heaviest(Weigh, [{self(), {<<"0">>, 0}},
-                                                                  {self(), {<<"1">>, 1}}])).
+    ?assertEqual([{<<"1">>, 1}], quorate_heaviest:heaviest(Weigh, [{<<"0">>, 0}, {<<"1">>, 1}])).
 
 native_code_hides_no_other_process(_) ->
     ?assertEqual({15, runs}, on_a_node(weigh_beside_native_code, [])).
