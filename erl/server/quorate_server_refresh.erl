@@ -7,17 +7,19 @@
 
 -export([run/3]).
 
--export_type([known/0, found/0]).
+-export_type([known/0, found/0, mark/0]).
 
 %% `digest' is that of the saved state, and `unknown' after a notice. `announce': other workers
 %% don't know the relay. `initial': a new subscriber needs a view even without a saved state.
 -type known() :: #{version := quorate:version() | none, digest := binary() | unknown,
-                   announce := boolean(), initial := boolean()}.
+                   announce := boolean(), initial := boolean(), mark := mark()}.
+%% While this stays the same, so does the stored value. Checking it takes one small request.
+-type mark() :: {asleep, quorate:epoch()} | {runs, Owner :: map()} | none.
 %% No owner has an epoch below `epoch'. `owner' is the process of its sandbox, `none' if the server
 %% doesn't run, and `unknown' if it may change without a notice.
 -type found() :: #{epoch := non_neg_integer(), owner := pid() | none | unknown,
                    version := quorate:version() | none, digest := binary(),
-                   size := non_neg_integer(),
+                   size := non_neg_integer(), mark := mark(),
                    content := quorate_server_watchers:content() | {initial, term()} | same}.
 
 -define(ANNOUNCE_MS, 250).
@@ -28,7 +30,7 @@
 
 -include("quorate_server.hrl").
 
-%% @doc Exits with `{refreshed, {ok, found()} | {error, Reason}}'.
+%% @doc Exits with `{refreshed, {ok, found()} | unchanged | {error, Reason}}'.
 -spec run(quorate_server_options:address(), Relay :: pid(), known()) -> no_return().
 run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
     exit({refreshed,
@@ -37,7 +39,10 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
               _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
               _ = map_get(announce, Known) andalso announce(Id, Relay),
-              {ok, refresh(Address, Relay, Known)}
+              case is_unchanged(map_get(mark, Known), Id, Relay) of
+                  true -> unchanged;
+                  false -> {ok, refresh(Address, Relay, Known)}
+              end
           catch
               throw:{error, Reason} -> {error, Reason};
               Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
@@ -71,6 +76,7 @@ refresh(#{id := Id} = Address, Relay, Known) ->
     Bytes = term_to_binary(Value, [deterministic]),
     Digest = erlang:md5(Bytes),
     #{epoch => Epoch, version => Version, digest => Digest, size => byte_size(Bytes),
+      mark => mark(Sandbox, Owner, Stored),
       owner => case Owner of #{sandbox := Pid} -> Pid; _ -> Owner end,
       content => case Known of
                      #{initial := false} when Value =:= undefined -> deleted;
@@ -79,6 +85,17 @@ refresh(#{id := Id} = Address, Relay, Known) ->
                      #{digest := unknown, version := Version} when IsFinal -> same;
                      #{} -> view(changed, Address, Relay, Stored)
                  end}.
+
+mark(#{status := sleeping, epoch := Epoch}, _, #{has_app := false}) -> {asleep, Epoch};
+mark(_, #{server := Server} = Owner, _) when is_pid(Server) -> {runs, Owner};
+mark(_, _, _) -> none.
+
+is_unchanged({asleep, Epoch}, Id, _) ->
+    maps:with([status, epoch], sandbox(Id)) =:= #{status => sleeping, epoch => Epoch};
+is_unchanged({runs, #{server := Server} = Owner}, Id, Relay) ->
+    quorate_server_watchers:watch([node(Server)], Id, Relay, ?WATCH_MS) =:= [{ok, Owner}];
+is_unchanged(none, _, _) ->
+    false.
 
 %% If there is no sandbox after the token, all owners before the token are gone.
 sandbox(Id) ->

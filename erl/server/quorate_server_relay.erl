@@ -4,8 +4,9 @@
 %%
 %% Notices of the owner are the fast way, and their versions order them. The stored value is the
 %% truth: the relay refreshes its view from it (quorate_server_refresh) for each new subscriber,
-%% when an owner starts or is lost, and every few seconds. A read that no notice has overlapped wins
-%% whatever its version, since a rollback or a restore can lower versions.
+%% when an owner starts or is lost, and if a check every few seconds finds that the server has
+%% written or woken. A read that no notice has overlapped wins whatever its version, since a
+%% rollback or a restore can lower versions.
 %%
 %% A relay belongs to its subscribers, which are linked to it, and not to the application. So it
 %% outlives a restart of Quorate.
@@ -37,6 +38,7 @@
                 content = deleted :: quorate_server_watchers:content(),
                 version = none :: quorate:version() | none, % `none' sorts first
                 digest = unknown :: binary() | unknown,
+                mark = none :: quorate_server_refresh:mark(),
                 epoch = 0 :: non_neg_integer(),             % earlier owners are ignored
                 owner = none :: {pid(), reference()} | none,
                 watchers = none :: reference() | none,      % `none': they have to learn of it
@@ -203,6 +205,7 @@ doubt(Relay) -> refresh(Relay#relay{doubt = wanted, pause = ?PAUSE_MIN_MS}).
 
 refresh(#relay{reader = none, address = Address, waiting = Waiting, doubt = Doubt} = Relay) ->
     Known = #{version => Relay#relay.version, digest => Relay#relay.digest,
+              mark => case {Waiting, Doubt} of {[], none} -> Relay#relay.mark; _ -> none end,
               announce => Relay#relay.watchers =:= none,
               initial => lists:any(fun({_, Request}) -> Request =/= catch_up end, Waiting)},
     Reader = spawn_link(quorate_server_refresh, run, [Address, self(), Known]),
@@ -212,24 +215,26 @@ refresh(#relay{reader = none, address = Address, waiting = Waiting, doubt = Doub
 refresh(Relay) ->
     Relay.
 
+refreshed(unchanged, Relay) ->
+    verify_in(verify_ms(), Relay);
 refreshed({ok, #{owner := Owner, content := Content} = Found}, #relay{served = Served} = Before) ->
     Watchers = case Before#relay.watchers of
                    none -> erlang:monitor(process, quorate_server_watchers);
                    Ref -> Ref
                end,
     Shown = show(adopt(Found, follow(Owner, Before#relay{watchers = Watchers, served = [],
+                                                         mark = map_get(mark, Found),
                                                          logged = []}))),
     Relay = lists:foldl(fun(Waiter, R) -> serve(Waiter, Content, R) end, Shown, Served),
-    Ms = lists:max([?VERIFY_MS, ?MS_PER_RELAY * quorate_server_watchers:count(),
-                    map_get(size, Found) div ?BYTES_PER_MS]),
+    Ms = max(verify_ms(), map_get(size, Found) div ?BYTES_PER_MS),
     case Owner of
         unknown -> back_off(Ms * ?POLL_MS div ?VERIFY_MS, Relay);
-        _ -> after_ms(Ms - erlang:phash2(make_ref(), Ms div 4), Relay)
+        _ -> verify_in(Ms, Relay)
     end;
 refreshed({error, Reason}, #relay{served = Served} = Before) ->
     lists:foreach(fun({From, _}) -> gen_server:reply(From, {error, Reason}) end, Served),
-    Relay = follow(none, Before#relay{served = []}),
-    Ms = max(?VERIFY_MS, ?MS_PER_RELAY * quorate_server_watchers:count()),
+    Relay = follow(none, Before#relay{served = [], mark = none}),
+    Ms = verify_ms(),
     case quorate_deadline:is_temporary(Reason, repeatable) orelse Relay#relay.subscribers =:= #{} of
         true ->
             back_off(Ms * ?POLL_MS div ?VERIFY_MS, Relay);
@@ -263,6 +268,10 @@ follow(Sandbox, Relay) when is_pid(Sandbox) ->
     Relay#relay{owner = {Sandbox, erlang:monitor(process, Sandbox)}};
 follow(_, Relay) ->
     Relay.
+
+verify_ms() -> max(?VERIFY_MS, ?MS_PER_RELAY * quorate_server_watchers:count()).
+
+verify_in(Ms, Relay) -> after_ms(Ms - erlang:phash2(make_ref(), Ms div 4), Relay).
 
 back_off(Max, #relay{pause = Pause} = Relay) ->
     after_ms(min(Pause, Max), Relay#relay{pause = min(2 * Pause, Max)}).
