@@ -16,7 +16,7 @@
 %% '''
 -module(quorate_gate).
 
--export([known/2, look/2, send/3, leave/1, was_dead/3, close/2, await_callers/1]).
+-export([known/3, look/2, send/3, leave/1, was_dead/3, close/2, await_callers/1]).
 -export([admit/3, proxy/3]).
 
 -export_type([way/0]).
@@ -34,11 +34,11 @@
 
 %% @doc Enters for a call, if this node owns the sandbox or has a route to it. Then
 %% {@link send/3} has to follow at once.
--spec known(quorate:any_id(), pos_integer()) -> {ok, pid(), way()} | none.
-known(Id, Timeout) ->
+-spec known(quorate_routes:kind(), quorate:any_id(), pos_integer()) -> {ok, pid(), way()} | none.
+known(Kind, Id, Timeout) ->
     case quorate_lookup:own_child(Id) of
         undefined ->
-            case quorate_routes:enter(Id, Timeout) of
+            case quorate_routes:enter(Kind, Id, Timeout) of
                 {ok, Pid, Route} -> {ok, Pid, {route, Route}};
                 none -> none
             end;

@@ -9,7 +9,7 @@
 %% they are asked again until the owner changes.
 -module(quorate_locator).
 
--export([known/2, process/2, await/2, await/3, await_way/4]).
+-export([known/2, process/2, await/2, await/3, await_way/5]).
 
 %% The first pause between two questions. It is short, since most starts and moves take
 %% milliseconds.
@@ -39,7 +39,7 @@ process(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
                         Pid -> {ok, Pid, direct}
                     end
             end,
-    case await_way(Id, Timeout, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
+    case await_way(any, Id, Timeout, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
         {ok, Pid, _} -> Pid;
         {error, _} -> undefined
     end;
@@ -61,12 +61,13 @@ await(Id, Sandbox, Until) ->
 
 %% @doc As {@link await/2}, and returns the process and a way to it: the way that `Known' has
 %% without the members, or that `Look' finds; `direct' if the process's node doesn't answer.
--spec await_way(quorate:any_id(), pos_integer(), fun(() -> {ok, pid(), Way} | none), look()) ->
+-spec await_way(quorate_routes:kind(), quorate:any_id(), pos_integer(),
+                fun(() -> {ok, pid(), Way} | none), look()) ->
           {ok, pid(), Way} | {error, quorate:reason()}.
-await_way(Id, Timeout, Known, Look) ->
+await_way(Kind, Id, Timeout, Known, Look) ->
     Until = quorate_deadline:in(Timeout),
     case Known() of
-        none -> way(guess(Id, Until), Known, {Id, Until, Look});
+        none -> way(Kind, guess(Id, Until), Known, {Id, Until, Look});
         Found -> Found
     end.
 
@@ -90,8 +91,22 @@ guess(Id, Until) ->
         {ok, #{moving := true}} -> unknown;
         {ok, #{status := running, pid := Pid}} -> quorate_routes:fetch(Id, Pid, Ms);
         {error, Reason} when Reason =:= timeout; Reason =:= no_member -> {error, Reason};
+        {error, not_found} -> absent;
         _ -> unknown
     end.
+
+way({server, guess}, absent, _, _) ->
+    {error, not_found};
+way({server, _}, {sleeping, _}, Known, {_, Until, _} = Wanted) ->
+    Answer = wake(Wanted),
+    _ = [quorate_routes:adopt(Sandbox, quorate_deadline:timeout(Until))
+         || {ok, Sandbox} <- [Answer]],
+    case Known() of
+        none -> process_and_way(woken(Answer, Wanted, ?PAUSE_MIN_MS));
+        Found -> Found
+    end;
+way(_, Guess, Known, Wanted) ->
+    way(Guess, Known, Wanted).
 
 way({sleeping, Sandbox}, _, Wanted) ->
     process_and_way(consider(Sandbox, Wanted, ?PAUSE_MIN_MS));
@@ -127,16 +142,11 @@ ask({Id, Until, _} = Wanted, Pause) ->
 
 consider(#{status := {failed, Reason}}, _, _) ->
     {error, {start_failed, Reason}};
-consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate_client:wake(Id, #{timeout => quorate_deadline:timeout(Until)}) of
-        {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
-        {error, sleeping} -> again(Wanted, Pause); % it ran meanwhile
-        {error, unsupported} -> again(Wanted, Pause); % an older member that is catching up
-        {error, Reason} -> {error, Reason}
-    end;
+consider(#{status := sleeping}, Wanted, Pause) ->
+    woken(wake(Wanted), Wanted, Pause);
 %% The leader places those first that somebody waits for there. Not every cluster and role can.
-consider(#{status := unplaced}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate_client:wake(Id, #{timeout => quorate_deadline:timeout(Until)}) of
+consider(#{status := unplaced}, Wanted, Pause) ->
+    case wake(Wanted) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, {start_failed, Reason}} -> {error, {start_failed, Reason}};
         _ -> again(Wanted, Pause)
@@ -156,6 +166,13 @@ consider(#{pid := Pid} = Sandbox, {_, Until, Look} = Wanted, Pause) when is_pid(
     end;
 consider(_, Wanted, Pause) ->
     again(Wanted, Pause).
+
+wake({Id, Until, _}) -> quorate_client:wake(Id, #{timeout => quorate_deadline:timeout(Until)}).
+
+woken({ok, Sandbox}, Wanted, Pause) -> consider(Sandbox, Wanted, Pause);
+woken({error, sleeping}, Wanted, Pause) -> again(Wanted, Pause); % it ran meanwhile
+woken({error, unsupported}, Wanted, Pause) -> again(Wanted, Pause); % an older member catches up
+woken({error, Reason}, _, _) -> {error, Reason}.
 
 has_tasks(AnyId, #{pid := Pid}) when is_pid(Pid) ->
     {ok, Id} = quorate_node_table:id(AnyId),

@@ -7,7 +7,7 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3, call_server/3]).
+-export([call/3, call_server/4]).
 
 -export_type([target/0]).
 
@@ -28,13 +28,15 @@ call(_, _, _) ->
     {error, {badarg, timeout}}.
 
 %% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls).
--spec call_server(quorate:id(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
-call_server(Id, Request, Timeout) -> deliver(server, Id, Request, quorate_deadline:in(Timeout)).
+-spec call_server(quorate:id(), term(), pos_integer(), guess | check) ->
+          {ok, term()} | {error, quorate:reason()}.
+call_server(Id, Request, Timeout, Absence) ->
+    deliver({server, Absence}, Id, Request, quorate_deadline:in(Timeout)).
 
 %% Internals
 
 deliver(Kind, Target, Request, Until) ->
-    case owner(Target, Until) of
+    case owner(Kind, Target, Until) of
         {ok, Pid, Way} ->
             Ms = quorate_deadline:timeout(Until),
             case send(Kind, Pid, Way, Request, Until) of
@@ -49,14 +51,14 @@ deliver(Kind, Target, Request, Until) ->
             {error, Reason}
     end.
 
-owner({via, Module, Name}, Until) ->
+owner(Kind, {via, Module, Name}, Until) ->
     case subject(Module, Name) of
-        {sandbox, Id} -> owner_of(Id, Until);
+        {sandbox, Id} -> owner_of(Kind, Id, Until);
         {name, Own} -> holder(Own, Until, ?PAUSE_MIN_MS);
         {error, Reason} -> {error, Reason}
     end;
-owner(Id, Until) ->
-    owner_of(Id, Until).
+owner(Kind, Id, Until) ->
+    owner_of(Kind, Id, Until).
 
 %% The modules that have names of this cluster.
 subject(Module, {quorate_sandbox, Id, _}) when Module =:= quorate; Module =:= 'Elixir.Quorate' ->
@@ -74,9 +76,9 @@ subject(Module, {Supervisor, Id})
 subject(_, _) ->
     {error, {badarg, via}}.
 
-owner_of(Id, Until) ->
+owner_of(Kind, Id, Until) ->
     Timeout = quorate_deadline:timeout(Until),
-    quorate_locator:await_way(Id, Timeout, fun() -> quorate_gate:known(Id, Timeout) end,
+    quorate_locator:await_way(Kind, Id, Timeout, fun() -> quorate_gate:known(Kind, Id, Timeout) end,
                               fun(Pid) -> quorate_gate:look(Id, Pid) end).
 
 %% The name of a process that has ended is about to be freed, or taken over.
@@ -100,7 +102,7 @@ holder(Name, Until, Pause) ->
 send(_, Pid, Way, _, _) when Pid =:= self() ->
     ok = quorate_gate:leave(Way),
     {down, calling_self};
-send(server, Pid, {route, Route} = Way, Request, Until) ->
+send({server, _}, Pid, {route, Route} = Way, Request, Until) ->
     quorate_route_calls:call(Route, Request, Until,
                              fun() -> monitored(Pid, Way, Request, Until) end);
 send(_, Pid, Way, Request, Until) ->

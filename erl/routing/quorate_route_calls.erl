@@ -74,11 +74,11 @@ closed(#route{senders = Senders}, Monitor, #calls{closed = Closed} = Calls) ->
 
 %% @doc Notifies the callers of a closed route.
 -spec down(reference(), Reason :: term(), calls()) -> calls().
-down(Monitor, noproc, Calls) ->
-    down(Monitor, unknown, Calls);
 down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) ->
-    _ = [begin Alias ! {Alias, down, Reason, Connection}, delete({Senders, Alias}) end
-         || #{Monitor := Senders} <- [Closed], [Alias] <- callers(Senders)],
+    _ = [begin
+             Alias ! {Alias, down, told(Reason, Senders), Connection},
+             delete({Senders, Alias})
+         end || #{Monitor := Senders} <- [Closed], [Alias] <- callers(Senders)],
     Calls#calls{closed = maps:remove(Monitor, Closed)}.
 
 %% @doc Now and then, removes the rows of killed callers, and monitors that nobody needs.
@@ -99,6 +99,13 @@ stop(#calls{closed = Closed} = Calls) ->
     maps:foreach(fun(Monitor, _) -> down(Monitor, unknown, Calls) end, Closed).
 
 %% Internals
+
+%% A granted route had a live process, so `noproc' is its exit reason. The process of an adopted
+%% route may have been dead before the monitor, which precedes all requests on the connection.
+told(noproc, Senders) ->
+    case atomics:get(Senders, ?IS_ADOPTED) of 0 -> unknown; _ -> noproc end;
+told(Reason, _) ->
+    Reason.
 
 await(Alias, Pid, Until) ->
     receive

@@ -23,7 +23,8 @@
 -define(TRUST_MS, 50).
 -define(TRUST_ROUND_TRIPS, 4).
 
-%% `route' is undefined until it is granted. `fetching' is `false' unless a request is on its way.
+%% `route' is undefined until it is granted or adopted. `fetching' is `false' unless a request is on
+%% its way.
 -record(entry, {id :: quorate:id(),
                 monitor :: reference(),
                 route :: #route{} | undefined,
@@ -45,6 +46,7 @@ start_link(Node) ->
 
 -spec init(node()) -> {ok, #state{}, {continue, node()}}.
 init(Node) ->
+    true = ets:insert(?HOLDERS, {Node, self()}),
     Session = atomics:new(2, [{signed, true}]),
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
     {ok, #state{session = Session, calls = quorate_route_calls:new(Node)}, {continue, Node}}.
@@ -71,6 +73,11 @@ handle_call({fetch, _, _}, _, #state{grants = undefined} = State) ->
     {reply, uncached, State};
 handle_call({fetch, Id, Pid}, From, State) ->
     {noreply, fetch(Id, Pid, [From], State)};
+handle_call({adopt, Id, Pid}, _, #state{grants = Grants, entries = Entries} = State) ->
+    case Grants =:= undefined orelse is_map_key(Pid, Entries) orelse ets:member(?ROUTES, Id) of
+        true -> {reply, ok, State};
+        false -> {reply, ok, adopt(Pid, new_entry(Id, Pid), State)}
+    end;
 handle_call(renew, From, #state{renewing = {Since, Callers}} = State) ->
     case quorate_deadline:now_ms() - Since < ?SESSION_MS of
         true -> {noreply, State#state{renewing = {Since, [From | Callers]}}};
@@ -128,7 +135,8 @@ handle_info({drain, Route, Ref, Until} = Drain, State) ->
     {noreply, State};
 handle_info({'DOWN', _, process, Pid, Reason} = Down, #state{entries = Entries} = State)
   when is_map_key(Pid, Entries) ->
-    ok = tell({release, (map_get(Pid, Entries))#entry.id, Pid}, State),
+    #entry{id = Id, route = Route} = map_get(Pid, Entries),
+    _ = is_adopted(Route) orelse tell({release, Id, Pid}, State),
     %% With these two a caller's `noproc' may be the exit reason.
     WasDead = Reason =/= noproc andalso Reason =/= noconnection,
     handle_info(Down, remove(Pid, WasDead, State));
@@ -145,6 +153,7 @@ handle_info(_, State) ->
 
 -spec terminate(term(), #state{}) -> ok.
 terminate(_, #state{session = Session, entries = Entries, calls = Calls}) ->
+    true = ets:match_delete(?HOLDERS, {'_', self()}),
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
     quorate_route_calls:stop(lists:foldl(fun close/2, Calls, maps:values(Entries))).
 
@@ -170,25 +179,41 @@ fetch(Id, Pid, Callers, #state{entries = Entries} = State) ->
         #{Pid := #entry{fetching = Earlier} = Entry} ->
             put_entry(Pid, Entry#entry{fetching = Callers ++ Earlier}, State);
         #{} ->
-            Entry = #entry{id = binary:copy(Id), monitor = erlang:monitor(process, Pid)},
-            fetch(Id, Pid, Callers, put_entry(Pid, Entry, State))
+            fetch(Id, Pid, Callers, put_entry(Pid, new_entry(Id, Pid), State))
     end.
 
+new_entry(Id, Pid) -> #entry{id = binary:copy(Id), monitor = erlang:monitor(process, Pid)}.
+
+new_route(Id, Pid, #state{session = Session}) ->
+    #route{id = Id, pid = Pid, senders = atomics:new(3, [{signed, true}]), holder = self(),
+           session = Session}.
+
+adopt(Pid, #entry{id = Id} = Entry, State) ->
+    Route = new_route(Id, Pid, State),
+    ok = atomics:put(Route#route.senders, ?IS_ADOPTED, 1),
+    true = ets:insert(?ROUTES, Route),
+    ok = make_room(Id),
+    put_entry(Pid, Entry#entry{route = Route}, State).
+
+is_adopted(undefined) -> false;
+is_adopted(#route{senders = Senders}) -> atomics:get(Senders, ?IS_ADOPTED) =:= 1.
+
 granted(true, Pid, #entry{id = Id, route = undefined} = Entry, State) ->
-    Route = #route{id = Id, pid = Pid, senders = atomics:new(1, [{signed, true}]),
-                   holder = self(), session = State#state.session},
-    granted(true, Pid, Entry#entry{route = Route}, State);
+    granted(true, Pid, Entry#entry{route = new_route(Id, Pid, State)}, State);
 granted(true, Pid, #entry{id = Id, route = Route, fetching = Callers} = Entry, State) ->
+    ok = atomics:put(Route#route.senders, ?IS_ADOPTED, 0),
     true = ets:insert(?ROUTES, Route),
     ok = make_room(Id),
     ok = reply(Callers, granted),
     put_entry(Pid, Entry#entry{fetching = false}, State);
-granted(false, Pid, #entry{route = undefined}, State) ->
-    remove(Pid, false, State);
-%% The revocation of the earlier grant follows, or the exit.
-granted(false, Pid, #entry{fetching = Callers} = Entry, State) ->
-    ok = reply(Callers, closed),
-    put_entry(Pid, Entry#entry{fetching = false}, State).
+granted(false, Pid, #entry{route = Route, fetching = Callers} = Entry, State) ->
+    case Route =:= undefined orelse is_adopted(Route) of
+        true ->
+            remove(Pid, false, State);
+        false -> % the revocation of the earlier grant follows, or the exit
+            ok = reply(Callers, closed),
+            put_entry(Pid, Entry#entry{fetching = false}, State)
+    end.
 
 %% The order of the table is that of a hash, so the next route is a random one.
 make_room(Id) ->

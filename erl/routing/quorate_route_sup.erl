@@ -35,5 +35,6 @@ init([]) ->
                                 {read_concurrency, true}]),
     ?CALLS = ets:new(?CALLS, [named_table, public, ordered_set, {write_concurrency, true},
                               {decentralized_counters, false}]),
+    ?HOLDERS = ets:new(?HOLDERS, [named_table, public, {read_concurrency, true}]),
     ?GRANTS = ets:new(?GRANTS, [named_table, public, ordered_set]),
     {ok, {#{}, []}}.

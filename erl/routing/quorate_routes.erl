@@ -15,25 +15,34 @@
 %%
 %% Before a graceful move, sleep or stop the owner revokes the route. The holder closes it, waits
 %% until the callers that have entered it have sent their requests, and confirms.
+%%
+%% A server that has just started needs no grant: the holder *adopts* the process in the member's
+%% answer. A server is dead before its lease is over, so the session suffices; and its exit reason
+%% tells a late caller to try again. Other callers don't use such a route. A route that is used
+%% often gets its grant, so that a move doesn't have to serve its calls.
 -module(quorate_routes).
 
--export([find/2, enter/2, leave/1, fetch/2, fetch/3, prefetch/2, was_dead/2, clear/0]).
+-export([find/2, enter/2, enter/3, leave/1, adopt/2, fetch/2, fetch/3, prefetch/2, was_dead/2,
+         clear/0]).
 
--export_type([route/0]).
+-export_type([route/0, kind/0]).
 
 -include("quorate_routes.hrl").
 
 -type route() :: #route{}.
+%% What is called. With `guess' the result `not_found' may be outdated.
+-type kind() :: any | {server, guess | check}.
 
 %% A node that takes longer to extend a session may be frozen; the members know its successor.
 -define(RENEW_MS, 100).
 -define(FETCH_MS, 500).
+-define(ADOPTED_USES, 4).
 
 %% @doc Returns the process of a sandbox, if this node has a valid route. Takes at most a half of
 %% `Timeout' ms.
 -spec find(quorate:any_id(), pos_integer()) -> pid() | undefined.
 find(Id, Timeout) ->
-    case valid(Id, Timeout) of
+    case valid(any, Id, Timeout) of
         #route{pid = Pid, senders = Senders, holder = Holder} ->
             case has_caught_up(Holder, Timeout) andalso atomics:get(Senders, 1) >= 0 of
                 true -> Pid;
@@ -45,8 +54,12 @@ find(Id, Timeout) ->
 
 %% @doc As {@link find/2}, and makes a revocation wait for {@link leave/1}.
 -spec enter(quorate:any_id(), pos_integer()) -> {ok, pid(), route()} | none.
-enter(Id, Timeout) ->
-    case valid(Id, Timeout) of
+enter(Id, Timeout) -> enter(any, Id, Timeout).
+
+%% @doc For a request of `quorate_server' the route may be an adopted route.
+-spec enter(kind(), quorate:any_id(), pos_integer()) -> {ok, pid(), route()} | none.
+enter(Kind, Id, Timeout) ->
+    case valid(Kind, Id, Timeout) of
         #route{pid = Pid, senders = Senders} = Route ->
             case atomics:add_get(Senders, 1, 1) > 0 of
                 true -> {ok, Pid, Route};
@@ -60,6 +73,17 @@ enter(Id, Timeout) ->
 -spec leave(route()) -> ok.
 leave(#route{senders = Senders}) ->
     atomics:sub(Senders, 1, 1).
+
+%% @doc Adds a route to a server that the leader has just returned, without waiting for its node.
+-spec adopt(quorate:sandbox(), pos_integer()) -> ok.
+adopt(#{id := Id, pid := Pid} = Sandbox, Timeout)
+  when is_pid(Pid), not is_map_key(moving, Sandbox) ->
+    case holder(Id, Pid) of
+        {ok, Holder, _} -> ask(Holder, {adopt, Id, Pid}, min(?RENEW_MS, Timeout div 4), ok);
+        none -> ok
+    end;
+adopt(_, _) ->
+    ok.
 
 %% @doc Asks the node of the process that the members have named for a route. `closed': the process
 %% has exited, or is about to. `unknown': its node doesn't answer. `uncached': the cache is off,
@@ -104,15 +128,28 @@ clear() ->
 
 %% The caller looks whether the route is closed after this: a revocation comes before the answer
 %% that extends the session.
-valid(AnyId, Timeout) ->
+valid(Kind, AnyId, Timeout) ->
     case lookup(quorate_node_table:id(AnyId)) of
         [#route{pid = Pid} = Route] ->
-            case is_connected(Pid) andalso has_session(Route, Timeout) of
+            case serves(Kind, Route) andalso is_connected(Pid)
+                andalso has_session(Route, Timeout) of
                 true -> Route;
                 false -> none
             end;
         [] ->
             none
+    end.
+
+serves(Kind, #route{id = Id, pid = Pid, senders = Senders, holder = Holder}) ->
+    case {atomics:get(Senders, ?IS_ADOPTED), Kind} of
+        {0, _} ->
+            true;
+        {_, {server, _}} ->
+            _ = atomics:add_get(Senders, ?USES, 1) =:= ?ADOPTED_USES
+                andalso gen_server:cast(Holder, {fetch, Id, Pid}),
+            true;
+        {_, any} ->
+            false
     end.
 
 lookup({ok, Id}) ->
@@ -155,10 +192,17 @@ has_caught_up(Holder, Timeout) ->
 
 holder(AnyId, Pid) ->
     case node(Pid) =/= node() andalso quorate_lookup:is_in_memory() andalso is_connected(Pid)
-        andalso {quorate_node_table:id(AnyId),
-                 quorate_route_sup:start_child(quorate_route_holder, node(Pid))} of
+        andalso {quorate_node_table:id(AnyId), holder(node(Pid))} of
         {{ok, Id}, {ok, Holder}} -> {ok, Holder, Id};
         _ -> none
+    end.
+
+holder(Node) ->
+    try [Holder || {_, Holder} <- ets:lookup(?HOLDERS, Node), is_process_alive(Holder)] of
+        [Holder] -> {ok, Holder};
+        [] -> quorate_route_sup:start_child(quorate_route_holder, Node)
+    catch
+        error:badarg -> error % Quorate doesn't run here
     end.
 
 ask(Holder, Request, Timeout, Otherwise) ->

@@ -5,10 +5,13 @@
 -define(ROUTES, quorate_routes).
 %% On the calling node: {{Senders, Alias}, Caller} for each call of quorate_route_calls.
 -define(CALLS, quorate_route_calls).
+%% On the calling node: {Node, Holder}.
+-define(HOLDERS, quorate_route_holder).
 %% On the owner's node: {{Id, GrantingProcess, Pid}} for each route that another node holds.
 -define(GRANTS, quorate_route_grants).
 
-%% `senders': how many callers are about to send, plus ?CLOSED once the route is closed.
+%% `senders': how many callers are about to send, plus ?CLOSED once the route is closed. Then
+%% ?IS_ADOPTED, which is 1 until the owner has granted the route, and the ?USES until then.
 %% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node.
 -record(route, {id :: quorate:id(),
                 pid :: pid(),
@@ -17,6 +20,8 @@
                 session :: atomics:atomics_ref()}).
 
 -define(CLOSED, (-(1 bsl 32))).
+-define(IS_ADOPTED, 2).
+-define(USES, 3).
 -define(UNTIL, 1).
 -define(RENEW_AT, 2).
 %% Before and after all values of the clock.

@@ -4,7 +4,7 @@
 %% store unread.
 -module(quorate_creation).
 
--export([create/3, ensure/3, change/2]).
+-export([create/3, ensure/3, ensure_server/3, change/2]).
 
 %% @doc See {@link quorate:create_sandbox/3}.
 -spec create(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
@@ -21,6 +21,14 @@ ensure(Id, Spec, Options) ->
         {error, Reason} ->
             {error, Reason}
     end.
+
+%% @doc As {@link ensure/3}, but adds a route in place of checking that the process lives.
+-spec ensure_server(quorate:id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
+ensure_server(Id, Spec, Options) ->
+    Answer = request(ensure_sandbox, Id, Spec, Options),
+    _ = [quorate_routes:adopt(Sandbox, quorate_client:timeout(Options))
+         || {ok, Sandbox} <- [Answer]],
+    Answer.
 
 %% @doc See {@link quorate:change_sandbox/2}.
 -spec change(quorate:any_id(), map()) -> ok | {error, quorate:reason()}.

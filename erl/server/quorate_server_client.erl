@@ -29,6 +29,8 @@
                until :: integer(),
                traceparent = none :: term(),
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
+               %% `guess': the nearest member's `not_found' suffices, since the creation checks it.
+               absence = guess :: guess | check,
                pause_ms = 0 :: non_neg_integer(),
                queued = none :: {quorate_capacity_queue:place(), Ms :: pos_integer()} | none,
                %% The error of an earlier attempt that may have run.
@@ -197,7 +199,7 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
             catch error:{erpc, Reason} -> {error, {ended, Reason}}
             end
     end;
-send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
+send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
     Request = case Body of
                   {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
                   _ -> {?REQUEST, Body, Meta}
@@ -206,10 +208,14 @@ send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
         undefined ->
             %% The caller may be the start of an application, which a server must not wait for.
             ok = quorate_node_table:creating(Id),
-            quorate_owner_call:call_server(Id, Request, Ms);
+            quorate_owner_call:call_server(Id, Request, Ms, absence(Call));
         Pid ->
             send_here(Pid, Id, Request, Ms)
     end.
+
+absence(#call{body = delete}) -> check;
+absence(#call{meta = #{create := false}}) -> check;
+absence(#call{absence = Absence}) -> Absence.
 
 %% Needs none of the precautions of quorate:call/3: a server's exit reason tells whether the
 %% request has run.
@@ -261,7 +267,8 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
         {ok, Options} ->
             {Spec, Given} = quorate_server_options:sandbox(Address, Options),
             Timeout = max(1, left(Call)),
-            case quorate:ensure_sandbox(Id, Spec, (needed(Call, Given))#{timeout => Timeout}) of
+            Needed = (needed(Call, Given))#{timeout => Timeout},
+            case quorate_creation:ensure_server(Id, Spec, Needed) of
                 %% At once: a server without a state is removed when it is idle.
                 {ok, _} -> started(create, Call);
                 {error, no_capacity} -> await_capacity(create, no_capacity, Call);
@@ -275,11 +282,19 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
                 %% Earlier code has just created it. It has itself isolated before it loads.
                 {error, not_isolated} -> again(busy, Call);
                 {error, timeout} -> unless_late(not_started(Call), Call);
-                {error, Reason} -> failed(Reason, Call)
+                {error, Reason} -> not_created(Reason, Call)
             end;
         {error, Reason} ->
-            give_up(Reason, Call)
+            not_created(Reason, Call)
     end.
+
+%% A node that can't create a server can still call it, if it exists after all.
+not_created(Reason, #call{absence = guess} = Call)
+  when Reason =:= forbidden; Reason =:= unsupported; element(1, Reason) =:= badarg;
+       element(1, Reason) =:= no_code ->
+    again(Reason, Call);
+not_created(Reason, Call) ->
+    failed(Reason, Call).
 
 %% A server that a message creates has to start on a worker with outboxes.
 needed(#call{body = {outbox, _}}, Options) -> Options#{timers => true, outbox => true};
@@ -326,8 +341,9 @@ await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place
     end.
 
 again(Reason, #call{pause_ms = Pause} = Call) ->
+    Next = Call#call{pause_ms = longer(Pause), absence = check},
     case left(Call) > Pause of
-        true -> receive after Pause -> attempt(Call#call{pause_ms = longer(Pause)}) end;
+        true -> receive after Pause -> attempt(Next) end;
         false -> give_up(Reason, Call)
     end.
 

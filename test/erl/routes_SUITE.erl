@@ -304,7 +304,7 @@ cached(Id) ->
 
 entered(Id) ->
     _ = cached(Id),
-    case quorate_gate:known(Id, ?WAIT_MS) of
+    case quorate_gate:known(any, Id, ?WAIT_MS) of
         {ok, Pid, Way} -> {Pid, Way};
         none -> entered(Id)
     end.
