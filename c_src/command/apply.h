@@ -133,7 +133,10 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox);
 
 /* command_sleep.c: returns whether a sandbox is to sleep once its owner gives
  * it back; and lets it. */
-bool apply_goes_to_sleep(const struct sandbox *sandbox);
+bool apply_goes_to_sleep(const struct apply *apply,
+                         const struct sandbox *sandbox);
+/* Has a pinned server that has ended itself move to the same worker. */
+int apply_keep_pinned(struct apply *apply, struct sandbox *sandbox);
 /* Reads the reason {shutdown, {sleep, UnixMs | infinity}}; 0 for infinity. */
 bool apply_read_alarm(const struct apply *apply, uint64_t *ret_alarm_ms);
 void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);

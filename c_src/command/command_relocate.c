@@ -14,6 +14,7 @@
 #include "command/modes.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
+#include "registry/servers.h"
 #include "registry/tables.h"
 
 static int stay(struct apply *apply, struct sandbox *sandbox)
@@ -77,6 +78,11 @@ int apply_pin(struct apply *apply)
     apply->result->sandbox = sandbox;
     registry_pin_sandbox(registry, sandbox,
                          apply->command->sandbox.is_pinned != 0);
+    /* Its owner must not let it end itself any more. */
+    if (sandbox->is_pinned && sandbox->worker != NULL &&
+        registry_module_of(sandbox).size > 0) {
+        apply_emit_sandbox(apply, EVENT_CHANGED, sandbox, sandbox->worker);
+    }
     return 0;
 }
 

@@ -417,13 +417,17 @@ int apply_return(struct apply *apply)
         return 0;
     }
     /* With another reason it may lack its last state, or an answer. */
-    if (apply_goes_to_sleep(sandbox) &&
+    if (apply_goes_to_sleep(apply, sandbox) &&
         reason_is_normal(apply->command->report.reason) &&
         (!sandbox->has_timers || apply_read_alarm(apply, &alarm_ms))) {
         apply_fall_asleep(apply, sandbox);
         return alarm_ms == 0 ? 0
                              : registry_set_alarm(&apply->machine->registry,
                                                   sandbox, alarm_ms);
+    }
+    rv = apply_keep_pinned(apply, sandbox);
+    if (rv != 0) {
+        return rv;
     }
     if (sandbox->is_moving) {
         apply_pass_on(apply, sandbox);

@@ -9,10 +9,16 @@
  *
  * The RETURN of a sandbox with timers has the time of the earliest timer. An
  * owner that isn't sure what is stored names none, and the sandbox runs again.
+ *
+ * Since version 5 an idle server needs no SLEEP. It ends itself, and its RETURN
+ * says `asleep` in place of `sleep`. A move, a restore or a pin that came first
+ * has it run again.
  */
 #include "base/err.h"
 #include "command/apply.h"
 #include "etf/reader.h"
+#include "registry/releases.h"
+#include "registry/relocations.h"
 #include "registry/sleeping.h"
 
 int apply_sleep(struct apply *apply)
@@ -46,20 +52,60 @@ int apply_sleep(struct apply *apply)
     return rv;
 }
 
-bool apply_goes_to_sleep(const struct sandbox *sandbox)
+/* Reads the reason {shutdown, {Tag, Alarm}} up to the alarm. */
+static bool has_tag(const struct apply *apply, const char *tag,
+                    struct etf_reader *ret_reader)
 {
-    return sandbox->falls_asleep && !sandbox->is_restoring;
+    *ret_reader = etf_reader_of(apply->command->report.reason);
+    return etf_read_tuple_of(ret_reader, 2) == 0 &&
+           etf_take_atom(ret_reader, "shutdown") &&
+           etf_read_tuple_of(ret_reader, 2) == 0 &&
+           etf_take_atom(ret_reader, tag);
+}
+
+static bool says_asleep(const struct apply *apply,
+                        struct etf_reader *ret_reader)
+{
+    return apply_has_version(apply, COMMAND_VERSION_5) &&
+           has_tag(apply, "asleep", ret_reader);
+}
+
+/* Returns whether it has ended itself, and the log has no other plan for it.
+ * Callers may wait for a sandbox that is still starting. */
+static bool has_ended_itself(const struct apply *apply,
+                             const struct sandbox *sandbox)
+{
+    struct etf_reader reader;
+
+    return says_asleep(apply, &reader) && sandbox->status == SANDBOX_RUNNING &&
+           !sandbox->is_moving &&
+           !releases_evict(&apply->machine->registry, sandbox);
+}
+
+bool apply_goes_to_sleep(const struct apply *apply,
+                         const struct sandbox *sandbox)
+{
+    return !sandbox->is_restoring &&
+           (sandbox->falls_asleep ||
+            (has_ended_itself(apply, sandbox) && !sandbox->is_pinned));
+}
+
+int apply_keep_pinned(struct apply *apply, struct sandbox *sandbox)
+{
+    int rv = sandbox->is_pinned && has_ended_itself(apply, sandbox)
+                 ? registry_relocate(&apply->machine->registry, sandbox,
+                                     sandbox->worker)
+                 : 0;
+
+    return rv == ERR_LIMIT ? 0 : rv;
 }
 
 bool apply_read_alarm(const struct apply *apply, uint64_t *ret_alarm_ms)
 {
-    struct etf_reader reader = etf_reader_of(apply->command->report.reason);
+    struct etf_reader reader;
 
     *ret_alarm_ms = 0;
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "shutdown") ||
-        etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "sleep")) {
+    if (!has_tag(apply, "sleep", &reader) && !says_asleep(apply, &reader)) {
         return COMMAND_IS_MUTATED(SLEEP_IN_DOUBT);
     }
     return etf_take_atom(&reader, "infinity") ||

@@ -254,6 +254,8 @@ from_member(options, #{id := Id, epoch := Epoch, options := Options} = Order, St
                 it_starts_with_them
         end,
     State;
+from_member(pinned, #{id := Id, epoch := Epoch}, State) ->
+    quorate_agent_stops:pinned(Id, Epoch, State);
 from_member(running, #{incarnation := I, id := Id}, State) ->
     quorate_agent_reports:tell_running(I, Id, State);
 from_member(ask, {_, _, _, _} = Question, State) ->
@@ -297,6 +299,12 @@ from_node({timeout, Timer, turn}, #state{turn_timer = Timer} = State) ->
     quorate_agent_starts:next_turn(State);
 from_node({sandbox, Sandbox, {started, Child}}, State) ->
     quorate_agent_starts:started(Sandbox, Child, State);
+from_node({sleep, Id, Server, Otherwise}, State) ->
+    quorate_agent_stops:sleep(Id, Server, Otherwise, quorate_agent_lease:on_time(State));
+from_node({sandbox, Sandbox, {stays_awake, Otherwise}}, State) ->
+    quorate_agent_stops:stays_awake(Sandbox, Otherwise, State);
+from_node(flush_reports, State) ->
+    quorate_agent_reports:flush_all(State#state{is_flush_due = false});
 from_node({sandbox, Sandbox, stale}, State) ->
     quorate_agent_reports:stale(Sandbox, State);
 from_node({sandbox, Sandbox, {stays, Why}}, State) ->

@@ -32,7 +32,9 @@
          closing :: {non_neg_integer(), quorate_lease:clock()} | undefined,
          restarts :: quorate_restarts:restarts(),
          turn_timer :: reference() | undefined,        % runs unless `restarts' is idle
-         unsent :: {node(), [term(), ...]} | undefined, % reports of restarts, newest first
+         unsent :: {node(), [term(), ...]} | undefined, % reports of starts, newest first
+         asleep = [] :: [term()],                      % of servers that have ended themselves
+         is_flush_due = false :: boolean(),            % a timer runs for these two
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
          leave_timer :: reference() | undefined,       % runs until the rest is killed
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs

@@ -56,6 +56,8 @@ gone(#{leader := Leader} = Entry, Cause, End, State) ->
     case {Kind, Entry} of
         {handed_over, #{terms := _}} -> State1;
         {_, #{terms := _}} -> quorate_agent_reports:tell_asked(failed, Reason, Entry, State1);
+        {_, #{ends_itself := true}} when End =:= {stopped, asleep} ->
+            quorate_agent_reports:asleep(element(2, Report), State1);
         _ -> quorate_agent_reports:report(Report, State1)
     end.
 
@@ -160,6 +162,8 @@ told(End, _) ->
     End.
 
 %% The members let a sandbox with timers sleep only if they learn when to wake it.
+with_alarm(handed_over, {shutdown, sleep}, #{id := Id, ends_itself := true}) ->
+    {shutdown, {asleep, quorate_node_table:alarm(Id)}};
 with_alarm(handed_over, {shutdown, sleep} = Reason, #{id := Id}) ->
     case quorate_node_table:alarm(Id) of
         unknown -> Reason;

@@ -8,6 +8,10 @@
 
 -export([say/4, report/2, restarted/2, flush/1, confirm/3, stale/2, tell_running/3, serve/2,
          tell_serves/1, tell_asked/4, answer/2, offer/1, put_child/1]).
+-export([started_soon/2, asleep/2, flush_all/1]).
+
+%% How long a report waits for others.
+-define(SOON_MS, 1).
 
 %% @doc Sends a message to a member, after all earlier reports. Never blocks.
 -spec say(node(), atom(), term(), #state{}) -> #state{}.
@@ -25,6 +29,7 @@ say(Member, Kind, Body, State) ->
 report({Kind, Body}, #state{lease = Lease} = State) ->
     case quorate_lease:member(Lease) of
         undefined -> State;
+        Member when Kind =:= stopped -> say(Member, Kind, Body, flush_all(State)); % see asleep/2
         Member -> say(Member, Kind, Body, State)
     end.
 
@@ -45,6 +50,27 @@ flush(#state{unsent = undefined} = State) ->
     State;
 flush(#state{unsent = {Member, Bodies}} = State) ->
     say(Member, all_started, lists:reverse(Bodies), State#state{unsent = undefined}).
+
+%% @doc As {@link restarted/2}, for a start that somebody waits for.
+-spec started_soon(term(), #state{}) -> #state{}.
+started_soon(Body, State) -> flush_soon(restarted(Body, State)).
+
+%% @doc Reports a server that has ended itself. No order asks for this report again, and an attach
+%% that is under way lists the server. So the report waits for a member. It precedes the answer
+%% to a stop order that has come too late, which would restart the server.
+-spec asleep(term(), #state{}) -> #state{}.
+asleep(Body, #state{asleep = Bodies} = State) -> flush_soon(State#state{asleep = [Body | Bodies]}).
+
+-spec flush_all(#state{}) -> #state{}.
+flush_all(#state{asleep = Bodies, lease = Lease} = State) ->
+    case Bodies =/= [] andalso quorate_lease:member(Lease) =/= undefined of
+        true -> report({asleep, Bodies}, State#state{asleep = []});
+        false -> flush(State)
+    end.
+
+flush_soon(#state{is_flush_due = IsDue} = State) ->
+    _ = IsDue orelse erlang:send_after(?SOON_MS, self(), flush_reports),
+    State#state{is_flush_due = true}.
 
 %% @doc Answers whether a sandbox runs, as the log says.
 -spec confirm(quorate:id(), quorate:epoch(), #state{}) -> #state{}.

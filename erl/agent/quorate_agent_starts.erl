@@ -172,7 +172,7 @@ start(#{id := Id, epoch := Epoch} = Order, State) ->
             Sandbox = start(Order, Leader, State),
             Table = quorate_sandbox_table:add(Id, Epoch, quorate_sandbox_table:mode_of(Order),
                                               {Sandbox, Leader}, State#state.table),
-            State#state{table = Table};
+            State#state{table = note_may_sleep(Order, Table)};
         over ->
             State
     end.
@@ -190,6 +190,11 @@ start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
             has_crashed],
     ok = quorate_sandbox:start(Sandbox, maps:with(Keys, Order)),
     Sandbox.
+
+note_may_sleep(#{id := Id, may_sleep := true}, Table) ->
+    quorate_sandbox_table:update(Id, #{may_sleep => true, ends_itself => false}, Table);
+note_may_sleep(_, Table) ->
+    Table.
 
 %% Starts a group leader and tells the fence of it.
 guarded(Order, #state{fence = Fence}) ->
@@ -220,7 +225,7 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Entry, State) ->
 %% this node has a lease by now.
 started_entry(#{terms := _, child := Child} = Entry, _, State) ->
     quorate_agent_reports:offer(quorate_agent_reports:tell_asked(started, Child, Entry, State));
-started_entry(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts} = State) ->
+started_entry(#{id := Id} = Entry, {started, Body} = Report, #state{restarts = Restarts} = State) ->
     case quorate_restarts:done(Id, Restarts) of
         {restarted, Rest} ->
             restart(quorate_agent_reports:restarted(Body, State#state{restarts = Rest}));
@@ -228,7 +233,11 @@ started_entry(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts}
             State1 = without_timer(State#state{restarts = Rest}),
             restart(quorate_agent_reports:report(Report, State1));
         {other, _} ->
-            quorate_agent_reports:report(Report, State)
+            %% It goes with the report of the last start, if the member is known to take lists.
+            case is_map_key(may_sleep, Entry) andalso quorate_restarts:is_creating(Restarts) of
+                true -> quorate_agent_reports:started_soon(Body, State);
+                false -> quorate_agent_reports:report(Report, State)
+            end
     end.
 
 start_provisional(#{id := Id, spec := Spec, options := Options} = Order, Asked, State) ->

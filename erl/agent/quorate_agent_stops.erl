@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([stop/4, move/4, surrender/4, stays/3]).
+-export([stop/4, move/4, surrender/4, stays/3, sleep/4, stays_awake/3, pinned/3]).
 
 %% Longer than the orderly stop of any sandbox.
 -define(STOP_MAX_MS, 40000).
@@ -72,3 +72,44 @@ stays(Sandbox, Why, #state{table = Table} = State) ->
         error ->
             State
     end.
+
+%% @doc See {@link quorate_sleeper:end_if_idle/3}.
+-spec sleep(quorate:id(), pid(), quorate_sleeper:otherwise(), #state{}) -> #state{}.
+sleep(Id, Server, Otherwise, #state{table = Table, leave_until = LeaveUntil} = State) ->
+    case [Entry || {ok, _, Epoch} <- [quorate_node_table:sandbox(Id)],
+                   {ok, Entry} <- [quorate_sandbox_table:current(Id, Epoch, Table)]] of
+        [#{child := Server, may_sleep := true, stopping := false, sandbox := Sandbox,
+           ends_itself := false}] when LeaveUntil =:= undefined ->
+            ok = quorate_sandbox:end_if_idle(Sandbox, Server, Otherwise),
+            State#state{table = quorate_sandbox_table:update(Id, #{ends_itself => true}, Table)};
+        _ ->
+            decline(Otherwise, State)
+    end.
+
+%% @doc A server has not ended itself, since it is in use.
+-spec stays_awake(pid(), quorate_sleeper:otherwise(), #state{}) -> #state{}.
+stays_awake(Sandbox, Otherwise, #state{table = Table} = State) ->
+    case quorate_sandbox_table:find(Sandbox, Table) of
+        {ok, #{id := Id} = Entry} ->
+            ok = quorate_agent_reports:put_child(Entry),
+            Table1 = quorate_sandbox_table:update(Id, #{ends_itself => false}, Table),
+            decline(Otherwise, State#state{table = Table1});
+        error ->
+            State
+    end.
+
+%% @doc From now on a server has to ask the cluster before it sleeps.
+-spec pinned(quorate:id(), quorate:epoch(), #state{}) -> #state{}.
+pinned(Id, Epoch, #state{table = Table} = State) ->
+    case quorate_sandbox_table:current(Id, Epoch, Table) of
+        {ok, _} ->
+            State#state{table = quorate_sandbox_table:update(Id, #{may_sleep => false}, Table)};
+        error ->
+            State
+    end.
+
+%% Internals
+
+decline({To, Message}, State) ->
+    To ! Message,
+    State.

@@ -198,8 +198,7 @@ help(#{id := Id, pid := Pid, use := Use} = Server) ->
              {{ok, Pid, _}, {ok, Sandbox, _}} ->
                  Ref = erlang:monitor(process, Sandbox),
                  case ask(Server) of
-                     {error, pinned} -> quorate_server_use:postpone(Use, ?PINNED_MS);
-                     {error, _} -> quorate_server_use:postpone(Use, ?IDLE_MS);
+                     {error, Reason} -> refused(Reason, Use);
                      {Way, Patience} -> await(Ref, Patience, {Way, Hold}, Server)
                  end;
              _ ->
@@ -221,18 +220,24 @@ ask(#{id := Id, pid := Pid, is_empty := IsEmpty, traits := Traits}) ->
                     {error, Reason}
             end;
         false ->
-            case quorate_client:sleep(Id) of
-                ok -> {sleep, ?STAYED_MS};
-                {error, Reason} -> {error, Reason}
-            end
+            ok = quorate_sleeper:end_if_idle(Id, Pid, {self(), ask_cluster}),
+            {sleep, ?STAYED_MS}
     end.
+
+refused(pinned, Use) -> quorate_server_use:postpone(Use, ?PINNED_MS);
+refused(_, Use) -> quorate_server_use:postpone(Use, ?IDLE_MS).
 
 await(Ref, Ms, {Way, Hold} = Plan, #{id := Id, pid := Pid, use := Use} = Server) ->
     receive
         {'DOWN', Ref, process, _, {shutdown, {stopped, asleep}}} when Way =:= remove ->
             {revisit, Id, Hold};
         {'DOWN', Ref, process, _, _} ->
-            gone
+            gone;
+        ask_cluster ->
+            case quorate_client:sleep(Id) of
+                ok -> await(Ref, Ms, Plan, Server);
+                {error, Reason} -> refused(Reason, Use)
+            end
     after Ms ->
         case quorate_node_table:child(Id) of
             {ok, Pid, _} -> quorate_server_use:postpone(Use, 0);

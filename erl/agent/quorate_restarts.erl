@@ -16,7 +16,7 @@
 %% batches. A start that outlasts a turn waits for something of its own, and holds up no other.
 -module(quorate_restarts).
 
--export([new/1, created/3, add/2, next/2, done/2, turn/1, is_idle/1]).
+-export([new/1, created/3, add/2, next/2, done/2, turn/1, is_idle/1, is_creating/1]).
 
 -export_type([restarts/0]).
 
@@ -87,6 +87,10 @@ turn(#restarts{width = Width, length = Length, begun = Begun} = Restarts) ->
 -spec is_idle(restarts()) -> boolean().
 is_idle(#restarts{length = Length, begun = Begun}) ->
     Length =:= 0 andalso map_size(Begun) =:= 0.
+
+%% @doc Returns whether the last new sandbox has not begun to run.
+-spec is_creating(restarts()) -> boolean().
+is_creating(#restarts{created = Id}) -> Id =/= undefined.
 
 %% Internals
 

@@ -9,7 +9,7 @@
 
 -export([new/0, size/1, start/4, confirm/3, stop/3, add/5, started/3, take_over/3, stopping/2,
          staying/2, lingering/2, ended/4, refused/4, find/2, current/3, take_all/1, take_others/2,
-         running/1, running/2, forget/2, mode_of/1]).
+         running/1, running/2, forget/2, mode_of/1, update/3]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
 -export_type([table/0, entry/0, report/0, ending/0, mode/0, terms/0, asked/0]).
@@ -25,7 +25,9 @@
 -type entry() :: #{id := quorate:id(), epoch := quorate:epoch(), mode := mode(),
                  sandbox := pid(), leader := pid(), child := pid() | undefined,
                  stopping := boolean(), lingers := boolean(),
-                 terms => terms(), asked => [asked()]}.
+                 terms => terms(), asked => [asked()],
+                 may_sleep => boolean(), ends_itself => boolean()}.
+%% With `may_sleep' a server needs no order to go to sleep. `ends_itself': it is trying that.
 %% A provisional sandbox has `terms': it was started without a lease, under epoch 0, and is
 %% offered with them.
 -type terms() :: {Spec :: binary(), Options :: binary()}.
@@ -210,6 +212,11 @@ started(Sandbox, Child, #table{entries = Entries} = Table) ->
 take_over(#{id := Id, child := Child} = Entry, Epoch, #table{entries = Entries} = Table) ->
     {{started, {Id, Epoch, Child}},
      Table#table{entries = Entries#{Id := (maps:without([terms, asked], Entry))#{epoch := Epoch}}}}.
+
+%% @doc Sets fields of a sandbox.
+-spec update(quorate:id(), map(), table()) -> table().
+update(Id, Fields, #table{entries = Entries} = Table) ->
+    Table#table{entries = Entries#{Id := maps:merge(map_get(Id, Entries), Fields)}}.
 
 -spec stopping(entry(), table()) -> table().
 stopping(#{id := Id} = Entry, #table{entries = Entries} = Table) ->

@@ -10,7 +10,7 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
--export([put_passed/2, passed/2, put_firing/2, process/1]).
+-export([put_passed/2, passed/2, put_firing/2, process/1, use/2]).
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
 -export([now/0, is_manual/0, offset/0, put_offset/1]).
@@ -65,6 +65,10 @@ delete(Id) ->
 -spec process(quorate:id()) -> pid() | none.
 process(Id) ->
     hd([Pid || #row{pid = Pid} <- ets:lookup(?TABLE, Id), is_process_alive(Pid)] ++ [none]).
+
+-spec use(quorate:id(), pid() | undefined) -> quorate_server_use:use() | none.
+use(Id, Server) ->
+    hd([Use || #row{pid = Pid, use = Use} <- ets:lookup(?TABLE, Id), Pid =:= Server] ++ [none]).
 
 -spec put_empty(quorate:id(), boolean()) -> ok.
 put_empty(Id, IsEmpty) ->

@@ -1,20 +1,24 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Whether a server is idle, and since when. The server writes this around each message, and
-%% quorate_reclaimer reads it without waking the server.
+%% quorate_reclaimer and quorate_idleness read it without waking the server.
 -module(quorate_server_use).
 
--export([new/0, own/0, busy/0, waits/2, used/0, idle/1, postpone/2]).
+-export([new/0, own/0, busy/0, waits/3, used/0, idle/1, ran_at/1, postpone/2]).
+-export([offer/0, take/1]).
 
--export_type([use/0, state/0]).
+-export_type([use/0, state/0, offer/0]).
 
 -opaque use() :: atomics:atomics_ref().
+-opaque offer() :: atomics:atomics_ref().
 %% `working': it has tasks or waiting callers. `{holding, Ms}': it has no state, but may have to
 %% keep request ids for this long.
 -type state() :: idle | working | {holding, pos_integer()}.
 
 -define(STATE, 1).
 -define(USED_AT, 2).
+-define(RAN_AT, 3).
+-define(FOREVER, (1 bsl 58)).
 %% Values of the state. A positive value is that of `holding'.
 -define(IDLE, 0).
 -define(BUSY, -1).
@@ -27,7 +31,7 @@
 %% @doc Returns the record of the calling process.
 -spec new() -> use().
 new() ->
-    Use = atomics:new(2, [{signed, true}]),
+    Use = atomics:new(3, [{signed, true}]),
     ok = atomics:put(Use, ?STATE, ?STARTING),
     ok = postpone(Use, ?START_MS),
     _ = put(?MODULE, Use),
@@ -41,15 +45,17 @@ own() -> get(?MODULE).
 busy() -> atomics:put(own(), ?STATE, ?BUSY).
 
 %% @doc The calling server waits for the next message. `IsUse': the last message counts as use.
--spec waits(state(), IsUse :: boolean()) -> first | again.
-waits(State, IsUse) ->
+-spec waits(state(), IsUse :: boolean(), StaysAwake :: boolean()) -> first | again.
+waits(State, IsUse, StaysAwake) ->
     Use = own(),
     Before = atomics:get(Use, ?STATE),
+    Now = quorate_deadline:now_ms(),
     ok = case Before of
-             ?STARTING -> postpone(Use, ?START_MS);
-             ?BUSY when IsUse -> postpone(Use, 0);
+             ?STARTING -> atomics:put(Use, ?USED_AT, Now + ?START_MS);
+             ?BUSY when IsUse -> atomics:put(Use, ?USED_AT, Now);
              _ -> ok
          end,
+    ok = atomics:put(Use, ?RAN_AT, case StaysAwake of true -> ?FOREVER; false -> Now end),
     ok = atomics:put(Use, ?STATE, case State of
                                       idle -> ?IDLE;
                                       working -> ?WORKING;
@@ -76,6 +82,23 @@ idle(Use) ->
          Ms -> {holding, Ms}
      end, atomics:get(Use, ?USED_AT)}.
 
+%% @doc Returns when the server has last handled any message; now, if it has to stay awake.
+-spec ran_at(use()) -> integer().
+ran_at(Use) ->
+    Now = quorate_deadline:now_ms(),
+    case atomics:get(Use, ?STATE) >= ?IDLE of
+        true -> min(Now, atomics:get(Use, ?RAN_AT));
+        false -> Now
+    end.
+
 %% @doc Has a server count as used until `Ms' from now.
 -spec postpone(use(), non_neg_integer()) -> ok.
 postpone(Use, Ms) -> atomics:put(Use, ?USED_AT, quorate_deadline:in(Ms)).
+
+%% @doc Returns an offer to end. The server takes it to accept, and its sandbox to withdraw it.
+-spec offer() -> offer().
+offer() -> atomics:new(1, []).
+
+%% @doc Returns `true' for the first caller.
+-spec take(offer()) -> boolean().
+take(Offer) -> atomics:exchange(Offer, 1, 1) =:= 0.

@@ -92,7 +92,7 @@ carry_out(check_epoch, _, #store{id = Id, epoch = Epoch} = Store) ->
     {quorate:check_epoch(Id, Epoch), Store};
 carry_out(sleep, _, #store{id = Id, server = Server} = Store) ->
     Answer = quorate:sleep(Id),
-    _ = Answer =:= ok orelse Server =:= none orelse quorate_sleeper:sleep(Id),
+    _ = Answer =:= ok orelse Server =:= none orelse quorate_sleeper:sleep(Id, true),
     {Answer, Store};
 carry_out(_, _, _) ->
     error.

@@ -8,7 +8,7 @@
 -module(quorate_cleanup).
 -behaviour(gen_server).
 
--export([start_link/0, sweep/2, await_end/2]).
+-export([start_link/0, sweep/2, sweep/3, await_end/2]).
 -export([await_end/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
@@ -20,9 +20,13 @@
 -define(FEW, 32).
 -define(PAUSES, 2).
 -define(PAUSE_MAX_MS, 100).
+%% The same before a search for sandboxes that fall asleep, for which hardly anybody waits.
+-define(LATER_PAUSES, 20).
+-define(LATER_MAX_MS, 50).
 
 -record(state, {asked = [] :: [{gen_server:from(), quorate_process_tree:target()}],
-                due :: integer()}). % when the next search may begin
+                due :: #{soon | later => integer()}, % when the next search may begin
+                timer = none :: {At :: integer(), reference()} | none}).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
@@ -33,9 +37,13 @@ start_link() ->
 %% or has not ended, for example because it runs native code; it dies when it returns from
 %% there.
 -spec sweep(pid(), [pid()]) -> ok | left.
-sweep(Leader, Roots) ->
+sweep(Leader, Roots) -> sweep(Leader, Roots, soon).
+
+%% @doc With `later' it waits longer for others that share the search.
+-spec sweep(pid(), [pid()], soon | later) -> ok | left.
+sweep(Leader, Roots, When) ->
     try
-        gen_server:call(?MODULE, {sweep, {Roots, Leader}}, infinity)
+        gen_server:call(?MODULE, {sweep, {Roots, Leader}, When}, infinity)
     catch
         exit:_ ->
             outcome(quorate_process_tree:reap([{Roots, Leader}], #{patience => ?PATIENCE_MS}))
@@ -60,15 +68,14 @@ await_end(Caller, {Roots, Leader} = Target, Message) ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    {ok, #state{due = quorate_deadline:now_ms()}}.
+    {ok, #state{due = maps:from_keys([soon, later], quorate_deadline:now_ms())}}.
 
 %% Collects the requests that are in the mailbox before the search starts.
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {noreply, #state{}} | {reply, {error, unknown}, #state{}}.
-handle_call({sweep, Target}, From, #state{asked = Asked, due = Due} = State) ->
-    _ = Asked =:= [] andalso
-        erlang:send_after(quorate_deadline:left(Due), self(), look),
-    {noreply, State#state{asked = [{From, Target} | Asked]}};
+handle_call({sweep, Target, When}, From, #state{asked = Asked, due = Due, timer = Timer} = State) ->
+    {noreply, State#state{asked = [{From, Target} | Asked],
+                          timer = search_by(map_get(When, Due), Timer)}};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
@@ -77,19 +84,24 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
-handle_info(look, #state{asked = Asked} = State) ->
-    Begun = quorate_deadline:now_ms(),
+handle_info({timeout, Timer, look}, #state{asked = Asked, timer = {_, Timer}}) ->
+    Begun = erlang:monotonic_time(microsecond),
     ok = look(Asked),
-    Ended = quorate_deadline:now_ms(),
-    Pause = case length(Asked) < ?FEW of
-                true -> min(?PAUSES * (Ended - Begun), ?PAUSE_MAX_MS);
-                false -> 0
-            end,
-    {noreply, State#state{asked = [], due = Ended + Pause}};
+    Us = erlang:monotonic_time(microsecond) - Begun,
+    Soon = case length(Asked) < ?FEW of
+               true -> min(?PAUSES * Us div 1000, ?PAUSE_MAX_MS);
+               false -> 0
+           end,
+    Later = max(Soon, min(?LATER_PAUSES * Us div 1000, ?LATER_MAX_MS)),
+    {noreply, #state{due = #{soon => quorate_deadline:in(Soon),
+                             later => quorate_deadline:in(Later)}}};
 handle_info(_, State) ->
     {noreply, State}.
 
 %% Internals
+
+search_by(Due, {At, _} = Timer) when At =< Due -> Timer;
+search_by(Due, _) -> {Due, erlang:start_timer(quorate_deadline:left(Due), self(), look)}.
 
 %% The sandboxes whose processes hang don't delay the other sandboxes.
 look(Asked) ->

@@ -20,7 +20,7 @@
 %% mailbox is empty and its state doesn't change any more.
 -module(quorate_handover).
 
--export([settle/2, quiesce/2, freeze/2, await_current_work/2, await_exit/3]).
+-export([settle/2, await_calls/1, quiesce/2, freeze/2, await_current_work/2, await_exit/3]).
 
 -export_type([options/0]).
 
@@ -64,12 +64,17 @@
 %% to stop it. After an error they keep running.
 -spec settle(pid(), options()) -> {ok, quorate_freeze:freeze()} | {error, term()}.
 settle(Child, #{id := Id, until := Until, purpose := Purpose, checkpoints := Checkpoints}) ->
-    ok = quorate_route_grants:revoke(Id),
-    ok = let_callers_arrive(),
-    ok = quorate_gate:await_callers(Id),
+    ok = await_calls(Id),
     run(#handover{roots = [Child], purpose = Purpose, checkpoints = Checkpoints,
                   since = quorate_deadline:now_ms(), until = Until,
                   turns = case Purpose of quiesced -> 2 * ?TURNS; _ -> 0 end}).
+
+%% @doc Waits for the calls that are on their way to a child that has just been hidden.
+-spec await_calls(quorate:id()) -> ok.
+await_calls(Id) ->
+    ok = quorate_route_grants:revoke(Id),
+    ok = let_callers_arrive(),
+    quorate_gate:await_callers(Id).
 
 %% @doc Suspends the children of many sandboxes together, so that they can finish their calls to
 %% each other. After an error they keep running.

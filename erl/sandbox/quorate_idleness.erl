@@ -20,9 +20,12 @@
 %% periodic checkpoints too, if the saved state is known to be the current state. Reading the state
 %% uses reductions, among which a message could hide. So the state is read again until a read
 %% costs no more than the two or more reads before it.
+%%
+%% A server publishes when it has last run ({@link quorate_server_use}). So it needs one timer and
+%% no looks, unless it turns out to be linked with other processes of its sandbox.
 -module(quorate_idleness).
 
--export([watch/4, handle/2, start_save/3, saved/2, unpark/1, is_saved/1]).
+-export([watch/5, handle/2, start_save/3, saved/2, unpark/1, is_saved/1]).
 -export([look/1, save/3]).
 
 -export_type([watch/0, check/0]).
@@ -39,6 +42,7 @@
         {id :: quorate:id(),
          'after' :: pos_integer() | infinity, % ms
          child :: pid(),
+         use :: quorate_server_use:use() | none,
          sandbox :: pid(),                 % its own process
          since :: integer(),               % when it was last seen in use
          seen = #{} :: seen(),             % in the last look
@@ -57,18 +61,27 @@
 
 %% @doc Watches the child of a sandbox in place of an earlier one. Called by the process of the
 %% sandbox, which gets the messages for {@link handle/2}.
--spec watch(quorate:id(), pos_integer() | infinity, pid() | undefined, watch()) -> watch().
-watch(Id, After, Child, Before) when is_pid(Child) ->
+-spec watch(quorate:id(), pos_integer() | infinity, pid() | undefined,
+            quorate_server_use:use() | none, watch()) -> watch().
+watch(Id, After, Child, Use, Before) when is_pid(Child) ->
     none = stop(Before),
-    start_timer(#watch{id = Id, 'after' = After, child = Child, sandbox = self(),
+    start_timer(#watch{id = Id, 'after' = After, child = Child, use = Use, sandbox = self(),
                        since = quorate_deadline:now_ms()});
-watch(_, _, _, Before) ->
+watch(_, _, _, _, Before) ->
     stop(Before).
 
 %% @doc Handles a message to the process of the sandbox, if it is one of these.
 -spec handle(term(), watch()) -> watch().
 handle({timeout, Timer, look}, #watch{timer = Timer, saves = true} = Watch) ->
     start_timer(Watch#watch{timer = undefined});
+handle({timeout, Timer, look}, #watch{timer = Timer, use = Use} = Watch) when Use =/= none ->
+    Since = max(Watch#watch.since, quorate_server_use:ran_at(Use)),
+    start_timer(end_if_due(Watch#watch{timer = undefined, since = Since}));
+handle({?MODULE, linked, Child}, #watch{child = Child} = Watch) ->
+    restart_timer(Watch#watch{use = none});
+handle({?MODULE, ask_cluster, Child}, #watch{id = Id, child = Child} = Watch) ->
+    ok = ask_cluster(Id, [Child]),
+    Watch;
 handle({timeout, Timer, look}, #watch{timer = Timer} = Watch) ->
     start_look(Watch);
 handle({quorate_idle_monitor, changed}, #watch{parked = {looks, _}, looker = undefined} = Watch) ->
@@ -84,7 +97,7 @@ start_save(Save, _, none) ->
     {spawn_monitor(?MODULE, save, [Save, none, none]), none};
 start_save(Save, Check, Watch) ->
     {spawn_monitor(?MODULE, save, [Save, Check, Watch]),
-     start_timer((unpark(without_looker(Watch)))#watch{saves = true})}.
+     start_timer((unpark(without_looker(Watch)))#watch{saves = true, use = none})}.
 
 %% @doc Returns what the function has returned; or why it failed. `undefined': nobody waits for it
 %% any more.
@@ -207,7 +220,7 @@ start_timer(#watch{timer = undefined, 'after' = After, since = Since} = Watch)
   when is_integer(After) ->
     Left = max(1, Since + After - quorate_deadline:now_ms()),
     Ms = case Watch#watch.parked of
-             undefined -> min(Left, look_ms(Watch));
+             undefined when Watch#watch.use =:= none -> min(Left, look_ms(Watch));
              _ -> min(Left, ?PARKED_MAX_MS)
          end,
     Watch#watch{timer = erlang:start_timer(Ms, self(), look)};
@@ -222,18 +235,32 @@ looked({used, Seen}, Watch) -> Watch#watch{seen = Seen, since = quorate_deadline
 looked(_, Watch) -> Watch#watch{since = quorate_deadline:now_ms()}.
 
 %% Whatever the answer is, it asks again after a while, if the sandbox still runs and is idle.
-%% A sandbox that owes a caller a reply is in use.
 sleep_if_due(#watch{id = Id, 'after' = After, since = Since, seen = Seen} = Watch) ->
     Now = quorate_deadline:now_ms(),
     case Now - Since >= After of
         true ->
-            _ = spawn(fun() ->
-                              quorate_callers:are_waiting(maps:keys(Seen))
-                                  orelse quorate_client:sleep(Id)
-                      end),
+            ok = ask_cluster(Id, maps:keys(Seen)),
             Watch#watch{since = Now - After + min(After, ?LOOK_MAX_MS)};
         false ->
             Watch
+    end.
+
+%% A sandbox that owes a caller a reply is in use.
+ask_cluster(Id, Pids) ->
+    _ = spawn(fun() -> quorate_callers:are_waiting(Pids) orelse quorate_client:sleep(Id) end),
+    ok.
+
+end_if_due(#watch{'after' = After, since = Since} = Watch) ->
+    Now = quorate_deadline:now_ms(),
+    case Now - Since >= After of
+        true -> _ = spawn(fun() -> end_if_alone(Watch) end), Watch#watch{since = Now};
+        false -> Watch
+    end.
+
+end_if_alone(#watch{id = Id, child = Child, sandbox = Sandbox} = Watch) ->
+    case map_size(look_at_all(Watch)) of
+        1 -> quorate_sleeper:end_if_idle(Id, Child, {Sandbox, {?MODULE, ask_cluster, Child}});
+        _ -> Sandbox ! {?MODULE, linked, Child}
     end.
 
 %% Looks at the known processes first: that wakes none of them, and most sandboxes are in use.

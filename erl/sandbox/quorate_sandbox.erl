@@ -22,7 +22,7 @@
 -include("quorate_sandbox.hrl").
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/2, hold/4, halt/2]).
+         change/2, change_spec/2, checkpoint/2, hold/4, halt/2, end_if_idle/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -import(quorate_sandbox_child, [read/2, start/4, over_budget/3, failed/2, ended/2, finish/2,
@@ -78,6 +78,12 @@ hand_over(Sandbox, Purpose, Until) ->
 -spec move(pid(), node() | undefined | nowhere) -> ok.
 move(Sandbox, To) ->
     gen_server:cast(Sandbox, {move, To}).
+
+%% @doc Ends an idle server, which is to sleep. Otherwise the agent gets
+%% `{sandbox, Sandbox, {stays_awake, Tag}}'.
+-spec end_if_idle(pid(), Server :: pid(), Tag :: term()) -> ok.
+end_if_idle(Sandbox, Server, Tag) ->
+    gen_server:cast(Sandbox, {end_if_idle, Server, Tag}).
 
 %% @doc Ends a duplicate. `OwnerEpoch' and `OwnerMode' are those of the owner. The child ends
 %% at once, and its last state is kept as a conflict copy.
@@ -201,6 +207,8 @@ handle_cast({stop, Reason}, #state{id = Id, leader = Leader} = State) ->
     finish({stopped, Reason}, State);
 handle_cast({hand_over, Purpose, Until}, State) ->
     stop_gracefully(Purpose, Until, handed_over, State);
+handle_cast({end_if_idle, Server, Tag}, State) ->
+    quorate_sandbox_stop:end_if_idle(Server, Tag, State);
 handle_cast({move, nowhere}, State) ->
     move_now(sleep, asleep, State);
 handle_cast({move, To}, #state{id = Id, options = Options} = State) ->

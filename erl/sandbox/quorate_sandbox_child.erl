@@ -93,7 +93,11 @@ watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) 
     _ = is_pid(Pid) andalso watch_budget(Pid, State),
     ok = quorate_server_table:put_options(Id, State#state.child, Options),
     After = maps:get(sleep_after, Options, infinity),
-    put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
+    Use = case Options of
+              #{isolation := _} -> none;
+              #{} -> quorate_server_table:use(Id, Pid)
+          end,
+    put_watch(quorate_idleness:watch(Id, After, Pid, Use, Before), State#state.checkpoints, State).
 
 put_watch(Watch, Checkpoints, State) ->
     State#state{idleness = Watch,
@@ -165,15 +169,15 @@ log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart
 %% The agent waits for processes that have not ended after this.
 -spec finish(quorate_sandbox:ending(), #state{}) -> result().
 finish(End, State) ->
-    case sweep(State) of
+    case sweep(case End of {stopped, asleep} -> later; _ -> soon end, State) of
         ok -> {stop, {shutdown, End}, State};
         left -> {stop, {shutdown, {left, End}}, State}
     end.
 
 %% Kills the processes that an ended child was not linked with.
-sweep(#state{id = Id, epoch = Epoch, leader = Leader, last = Last}) ->
+sweep(When, #state{id = Id, epoch = Epoch, leader = Leader, last = Last}) ->
     ok = quorate_start_state:close(Id, Epoch),
-    quorate_cleanup:sweep(Leader, Last).
+    quorate_cleanup:sweep(Leader, Last, When).
 
 %% A temporary child is never restarted after its end, so a failure counts as a shutdown.
 final(temporary, normal) -> normal;
@@ -185,7 +189,7 @@ final(_, Reason) -> Reason.
 -spec restart(#state{}) -> result().
 restart(State) ->
     State1 = note_unsaved(without_saver(State)),
-    case sweep(State1) of
+    case sweep(soon, State1) of
         ok ->
             recover(State1);
         left ->

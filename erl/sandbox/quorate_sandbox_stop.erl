@@ -7,13 +7,15 @@
 -include("quorate_sandbox.hrl").
 
 -export([stop_gracefully/4, move_now/3, stop_settled/3, save_and_hold/4, release/1, stay/2,
-         give_up/3, isolate/2, stop_child/1]).
+         give_up/3, isolate/2, stop_child/1, end_if_idle/3]).
 
 -import(quorate_sandbox_child, [finish/2, restart/1, changed/2, note_unsaved/1, stale/1,
                                 without_saver/1, complain/2]).
 
 %% Limits the shutdown time of a specification, because a caller waits for the stop.
 -define(SHUTDOWN_MAX_MS, 30000).
+%% A server that takes longer to get to a message is not idle.
+-define(IDLE_MS, 1000).
 
 %% Graceful stops
 
@@ -87,6 +89,40 @@ release(#state{held = {Freeze, Ref}} = State) ->
 -spec stay(atom(), #state{}) -> result().
 stay(Why, #state{agent = Agent} = State) ->
     Agent ! {sandbox, self(), {stays, Why}},
+    {noreply, State}.
+
+%% A server that ends itself
+
+%% A server has saved all that it has answered, so it needs no handover.
+-spec end_if_idle(pid(), term(), #state{}) -> result().
+end_if_idle(Pid, Tag, #state{id = Id, pid = Pid, leader = Leader, held = none} = State)
+  when not is_map_key(isolation, State#state.options) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    ok = quorate_handover:await_calls(Id),
+    Offer = quorate_server_use:offer(),
+    Pid ! {quorate_sandbox, end_if_idle, Offer},
+    await_end(Offer, Tag, State);
+end_if_idle(_, Tag, State) ->
+    stay_awake(Tag, State).
+
+await_end(Offer, Tag, #state{pid = Pid} = State) ->
+    receive
+        {'EXIT', Pid, {shutdown, quorate_handover}} -> % quorate_server.hrl
+            finish({stopped, asleep}, State);
+        {'EXIT', Pid, Reason} ->
+            {noreply, _} = stay_awake(Tag, State),
+            quorate_sandbox_child:ended(Reason, State#state{pid = undefined});
+        {in_use, Offer} ->
+            stay_awake(Tag, State)
+    after ?IDLE_MS ->
+        case quorate_server_use:take(Offer) of
+            true -> stay_awake(Tag, State);
+            false -> ok = stop_child(State), finish({stopped, asleep}, State)
+        end
+    end.
+
+stay_awake(Tag, #state{agent = Agent} = State) ->
+    Agent ! {sandbox, self(), {stays_awake, Tag}},
     {noreply, State}.
 
 %% Giving up

@@ -1,14 +1,19 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Puts the servers to sleep that have asked for it. Only a few hundred sandboxes of a cluster
-%% fall asleep at a time, so the requests wait here, and are repeated after errors. A request that
+%% @doc Puts the servers to sleep that have asked for it. Most of them end themselves.
+%%
+%% The others need the cluster's order and a handover. Only a few hundred sandboxes of a cluster
+%% do that at a time, so the requests wait here, and are repeated after errors. A request that
 %% has waited for seconds is dropped if its server was used since, or has exited.
 -module(quorate_sleeper).
 -behaviour(gen_server).
 
--export([start_link/0, sleep/1, helpers_max/0]).
+-export([start_link/0, sleep/2, end_if_idle/3, helpers_max/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
+-export_type([otherwise/0]).
+
+-type otherwise() :: {pid(), Message :: term()}.
 -type wish() :: {quorate:id(), pid(), quorate_server_use:use(), At :: integer()}.
 
 -record(state, {waiting = queue:new() :: queue:queue(wish()),
@@ -27,13 +32,22 @@ start_link() ->
                           [{spawn_opt, [{message_queue_data, off_heap}]}]).
 
 %% @doc Puts the calling server to sleep. An isolated virtual machine has no sleeper.
--spec sleep(quorate:id()) -> ok | not_running.
-sleep(Id) ->
+-spec sleep(quorate:id(), NeedsHandover :: boolean()) -> ok | not_running.
+sleep(Id, NeedsHandover) ->
+    Wish = {sleep, {Id, self(), quorate_server_use:own(), quorate_deadline:now_ms()}},
     case whereis(?MODULE) of
         undefined -> not_running;
-        Pid -> gen_server:cast(Pid, {sleep, {Id, self(), quorate_server_use:own(),
-                                             quorate_deadline:now_ms()}})
+        Pid when NeedsHandover -> Pid ! Wish, ok;
+        Pid -> end_if_idle(Id, self(), {Pid, Wish})
     end.
+
+%% @doc Has a server of this node end itself, and tells the cluster afterwards. Sends the message
+%% instead if the server is in use, isolated or pinned, or if the cluster's version is below 5.
+-spec end_if_idle(quorate:id(), Server :: pid(), otherwise()) -> ok.
+end_if_idle(Id, Server, Otherwise) ->
+    _ = [Agent ! {sleep, Id, Server, Otherwise}
+         || Agent <- [whereis(quorate_agent)], is_pid(Agent)],
+    ok.
 
 %% @doc Returns how many processes may wait for the cluster on behalf of sleeping servers. A full
 %% node has a tenth of its process limit left.
@@ -49,13 +63,13 @@ handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
-handle_cast({sleep, {_, Pid, _, _} = Wish}, #state{known = Known} = State) ->
-    Noted = State#state{known = Known#{Pid => Wish}},
-    {noreply, case is_map_key(Pid, Known) of true -> Noted; false -> add(Wish, Noted) end};
 handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info({sleep, {_, Pid, _, _} = Wish}, #state{known = Known} = State) ->
+    Noted = State#state{known = Known#{Pid => Wish}},
+    {noreply, case is_map_key(Pid, Known) of true -> Noted; false -> add(Wish, Noted) end};
 handle_info({'DOWN', Ref, process, _, Answer}, #state{asking = Asking} = State) ->
     {Wish, Rest} = maps:take(Ref, Asking),
     {noreply, ask(answered(Answer, Wish, State#state{asking = Rest}))};

@@ -6,21 +6,27 @@
 
 -include("quorate_server_process.hrl").
 
--export([waits/2, may_go/2]).
+-export([waits/2, may_go/2, is_idle/2]).
 
 %% quorate_reclaimer doesn't know when an isolated server has finished its last call.
 -define(IDLE_MS, 100).
 
 -spec waits(IsWorking :: boolean(), #server{}) -> ok.
-waits(IsWorking, #server{is_used = IsUsed} = Server) ->
-    quorate_server_health:waits(quorate_server_use:waits(state(IsWorking, Server), IsUsed), Server).
+waits(IsWorking, #server{is_used = IsUsed, tick = Tick} = Server) ->
+    When = quorate_server_use:waits(state(IsWorking, Server), IsUsed, Tick =/= undefined),
+    quorate_server_health:waits(When, Server).
 
 -spec may_go(IsWorking :: boolean(), #server{}) -> boolean().
-may_go(false, #server{batch = none, effects = []}) ->
+may_go(IsWorking, Server) ->
     {_, UsedAt} = quorate_server_use:idle(quorate_server_use:own()),
-    quorate_deadline:now_ms() - UsedAt >= ?IDLE_MS
+    quorate_deadline:now_ms() - UsedAt >= ?IDLE_MS andalso is_idle(IsWorking, Server).
+
+%% @doc Returns whether the server could exit now without leaving anything undone.
+-spec is_idle(IsWorking :: boolean(), #server{}) -> boolean().
+is_idle(false, #server{batch = none, effects = []}) ->
+    get('$quorate_busy') =/= true % see quorate_callers
         andalso process_info(self(), message_queue_len) =:= {message_queue_len, 0};
-may_go(_, _) ->
+is_idle(_, _) ->
     false.
 
 %% Internals

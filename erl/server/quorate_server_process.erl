@@ -33,6 +33,8 @@
 -define(TIMERS_MAX, 64).
 -define(TIMERS_MS, 100).
 -define(TICK_MAX_MS, 5000).
+%% The message of the longer ticks of an unused server.
+-define(REST, '$quorate_server_rest').
 -define(HIBERNATE_MS, 5000).
 %% gen_server:call/3 doesn't say how long it waits.
 -define(PLAIN_CALL_MS, 3600000).
@@ -126,7 +128,8 @@ next_message() ->
     end.
 
 %% Hibernating counts as use, which would delay an early sleep.
-hibernate_after(SleepAfter, #server{tick = undefined}) when SleepAfter > 10 * ?HIBERNATE_MS ->
+hibernate_after(SleepAfter, #server{tick = Tick})
+  when not is_reference(Tick), SleepAfter > 10 * ?HIBERNATE_MS ->
     ?HIBERNATE_MS;
 hibernate_after(_, _) ->
     infinity.
@@ -157,6 +160,10 @@ handle({'EXIT', _, normal}, Server) ->
     Server;
 handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
     tick(Server#server{tick = undefined});
+handle({timeout, Tick, ?REST}, #server{tick = {rest, Tick}} = Server) ->
+    tick(Server#server{tick = undefined});
+handle({timeout, _, ?REST}, Server) ->
+    Server;
 handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm, _}} = Server) ->
     ring(Server);
 handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
@@ -168,6 +175,12 @@ handle({quorate_reclaimer, MayRemove}, Server) when is_boolean(MayRemove) ->
             run_effect({sleep, #{}}, remove_if(MayRemove, Expired));
         false ->
             Server
+    end;
+handle({quorate_sandbox, end_if_idle, Offer}, #server{parent = Parent} = Server) ->
+    case quorate_server_idle:is_idle(is_working(Server), Server)
+        andalso quorate_server_use:take(Offer) of
+        true -> stop(?HANDED_OVER, Server);
+        false -> Parent ! {in_use, Offer}, Server
     end;
 handle({system, From, Request}, #server{parent = Parent} = Server) ->
     Loaded = case Request =:= get_state orelse is_replace(Request) of
@@ -418,7 +431,7 @@ run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
     %% In an isolated virtual machine only the module `quorate' reaches the worker.
-    _ = quorate_sleeper:sleep(Id) =:= ok orelse spawn(quorate, sleep, [Id]),
+    _ = quorate_sleeper:sleep(Id, is_working(Server)) =:= ok orelse spawn(quorate, sleep, [Id]),
     Server;
 run_effect({deleted, _}, Server) ->
     Deleted = Server#server{is_deleted = true},
@@ -432,12 +445,31 @@ keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = S
     case is_working(Server) orelse is_removable(Server) of
         true ->
             Ms = min(SleepAfter, 4 * ?TICK_MAX_MS) div 4,
-            Server#server{tick = erlang:start_timer(Ms, self(), tick)};
+            Server#server{tick = case rest_ms(Server) of
+                                     Rest when Rest > Ms ->
+                                         {rest, erlang:start_timer(Rest, self(), ?REST)};
+                                     _ ->
+                                         erlang:start_timer(Ms, self(), tick)
+                                 end};
         false ->
             Server
     end;
+keep_awake(#server{tick = {rest, Timer}} = Server) ->
+    case is_unused(Server) of
+        true -> Server;
+        false -> _ = erlang:cancel_timer(Timer), keep_awake(Server#server{tick = undefined})
+    end;
 keep_awake(Server) ->
     Server.
+
+rest_ms(#server{options = #{sleep_after := SleepAfter}, used_at = UsedAt} = Server) ->
+    case is_unused(Server) of
+        true -> min(SleepAfter div 4, quorate_deadline:left(UsedAt + SleepAfter));
+        false -> 0
+    end.
+
+is_unused(#server{is_used = IsUsed, is_deleted = IsDeleted} = Server) ->
+    not (IsUsed orelse IsDeleted orelse is_working(Server)).
 
 is_working(#server{alarm = {paused, _, _}}) -> true;
 is_working(#server{attempts = #attempts{running = Running, paused_until = Paused}})

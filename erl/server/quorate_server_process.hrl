@@ -58,7 +58,7 @@
                  %% For durable timers. It rings at `Rings', in monotonic time.
                  alarm = none :: {UnixMs :: integer() | paused, reference(), Rings :: integer()}
                                | none,
-                 tick :: reference() | undefined,
+                 tick :: reference() | {rest, reference()} | undefined,
                  is_used = true :: boolean(),             % since the last tick
                  used_at :: integer(),
                  is_deleted = false :: boolean(),

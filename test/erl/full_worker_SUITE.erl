@@ -196,6 +196,7 @@ an_enforced_policy_stays(Config) ->
     end).
 
 %% The node has no member to ask when the server stops.
+%% Of a server that needs a handover.
 a_refused_sleep_is_repeated(Config) ->
     on(Config, fun() ->
         configure(#{sleep_after => infinity}),
@@ -205,7 +206,8 @@ a_refused_sleep_is_repeated(Config) ->
         ok = quorate_node_table:put_members([]),
         try
             1 = erlang:trace_pattern({quorate_client, sleep, 1}, true, [call_count]),
-            ok = gen_server:call(Pid, {run, fun(_, Count) -> {stop, normal, ok, Count} end}),
+            Stop = fun(_, Count) -> {reply, quorate_sleeper:sleep(id(1), true), Count} end,
+            ok = gen_server:call(Pid, {run, Stop}),
             true = quorate_ct:await(repeated, fun() ->
                 element(2, erlang:trace_info({quorate_client, sleep, 1}, call_count)) >= 2
             end)

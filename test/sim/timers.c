@@ -19,6 +19,7 @@ enum { STEPS = 80, BYTES_MAX = 1 << 16, NEVER = 1000 };
 struct report {
     uint64_t epoch; /* 0: there is none */
     bool is_sure;
+    bool is_unasked; /* the owner has ended itself */
     uint64_t at_ms;
 };
 
@@ -75,7 +76,7 @@ static void create(struct world *world)
 {
     static const uint8_t incarnation[16] = {1};
     const struct command raise = {.type = COMMAND_RAISE,
-                                  .cluster.version = COMMAND_VERSION_4};
+                                  .cluster.version = COMMAND_VERSION_5};
     struct command attach = {.type = COMMAND_ATTACH_PROCESS,
                              .worker = bytes_of_string(worker),
                              .agent.incarnation =
@@ -121,11 +122,11 @@ static void deliver_report(struct world *world)
     struct buf reason;
 
     buf_init(&reason, BYTES_MAX);
-    if (world->report.is_sure) {
+    if (world->report.is_sure || world->report.is_unasked) {
         etf_put_tuple(&reason, 2);
         etf_put_atom(&reason, "shutdown");
         etf_put_tuple(&reason, 2);
-        etf_put_atom(&reason, "sleep");
+        etf_put_atom(&reason, world->report.is_unasked ? "asleep" : "sleep");
     }
     if (!world->report.is_sure || world->report.at_ms == NEVER) {
         etf_put_atom(&reason, world->report.is_sure ? "infinity" : "shutdown");
@@ -171,12 +172,14 @@ static void advance(struct world *world)
         world->pending_ms = 0; /* by the seal */
         world->is_owner_sure = true;
         world->has_ended = false;
-    } else if (sandbox->status == SANDBOX_RUNNING && !sandbox->is_moving) {
+    } else if (sandbox->status == SANDBOX_RUNNING && !sandbox->is_moving &&
+               rng_below(&world->rng, 2) == 0) {
         command.type = COMMAND_SLEEP;
     } else if (sandbox->status == SANDBOX_RUNNING && !world->has_ended) {
         world->has_ended = true;
         world->report = (struct report){.epoch = sandbox->epoch,
                                         .is_sure = world->is_owner_sure,
+                                        .is_unasked = !sandbox->is_moving,
                                         .at_ms = world->stored_ms};
         return;
     }

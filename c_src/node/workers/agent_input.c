@@ -164,6 +164,9 @@ static void receive_report(struct node *node, const struct link *link,
         command.report.pid = term;
     } else {
         command.report.reason = term;
+        if (command.epoch == sandbox->epoch) {
+            orders_await_end(node, sandbox);
+        }
     }
     consensus_submit(node, &command);
 }
@@ -284,16 +287,28 @@ static void receive_started(struct node *node, struct link *link,
     receive_report(node, link, body, COMMAND_STARTED);
 }
 
-/* Handles [{Id, Epoch, Pid}]. */
-static void receive_all_started(struct node *node, struct link *link,
-                                struct bytes body)
+/* Handles [{Id, Epoch, Term}]. */
+static void receive_reports(struct node *node, const struct link *link,
+                            struct bytes body, enum command_type type)
 {
     struct term_iterator reports = term_elements(body);
 
     while (term_next(&reports)) {
-        receive_started(node, link, reports.value);
+        receive_report(node, link, reports.value, type);
     }
     node->counters.unknown_messages += reports.error != 0;
+}
+
+static void receive_all_started(struct node *node, struct link *link,
+                                struct bytes body)
+{
+    receive_reports(node, link, body, COMMAND_STARTED);
+}
+
+static void receive_asleep(struct node *node, struct link *link,
+                           struct bytes body)
+{
+    receive_reports(node, link, body, COMMAND_RETURN);
 }
 
 static void receive_failed(struct node *node, struct link *link,
@@ -354,6 +369,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"failed", receive_failed},
         {"stopped", receive_stopped},
         {"handed_over", receive_handed_over},
+        {"asleep", receive_asleep},
         {"stays", receive_stays},
         {"attach", attach_receive},
         {"running", receive_running},

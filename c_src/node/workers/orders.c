@@ -9,6 +9,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
+#include "registry/servers.h"
 #include "registry/troubles.h"
 
 enum {
@@ -85,6 +86,15 @@ static bool is_bulk(const struct node *node, const struct sandbox *sandbox)
            list_is_empty(&local->waiters);
 }
 
+/* Returns whether the log lets a sandbox end itself, unless it is pinned
+ * (command/command_sleep.c). */
+static bool can_end_itself(const struct node *node,
+                           const struct sandbox *sandbox)
+{
+    return node->machine.version >= COMMAND_VERSION_5 &&
+           registry_module_of(sandbox).size > 0;
+}
+
 /* If the state is lost, the agent fails the start: only it knows that an
  * earlier order has started nothing. An older agent fails for lack of a
  * specification. */
@@ -120,6 +130,9 @@ static void send_start(struct node *node, const struct agent *agent,
     }
     if (is_bulk(node, sandbox)) {
         pair_bool(&map, "bulk", true);
+    }
+    if (!sandbox->is_pinned && can_end_itself(node, sandbox)) {
+        pair_bool(&map, "may_sleep", true);
     }
     pair_binary(&map, "id", sandbox->id);
     pair_u64(&map, "epoch", sandbox->epoch);
@@ -184,14 +197,27 @@ void orders_send_stop(struct node *node, const struct agent *agent,
     agent_order(node, agent, "stop", &map);
 }
 
-/* Tells the agent the options and the specification, if they have changed since
- * the claim. The start order may have had the earlier ones, and so may a
- * sandbox that continues under a new epoch. */
+static void send_plain(struct node *node, const struct agent *agent,
+                       const char *kind, const struct sandbox *sandbox)
+{
+    struct term_map map = term_map_begin(result_begin(node));
+
+    pair_binary(&map, "id", sandbox->id);
+    pair_u64(&map, "epoch", sandbox->epoch);
+    agent_order(node, agent, kind, &map);
+}
+
+/* Tells the agent of a pin, and the options and the specification if they have
+ * changed since the claim. The start order may have had the earlier ones, and
+ * so may a sandbox that continues under a new epoch. */
 void orders_options(struct node *node, const struct sandbox *sandbox)
 {
     const struct agent *agent = orders_agent_of(node, sandbox);
     struct term_map map;
 
+    if (agent != NULL && sandbox->is_pinned && can_end_itself(node, sandbox)) {
+        send_plain(node, agent, "pinned", sandbox);
+    }
     if (agent == NULL || !sandbox->has_changed) {
         return;
     }
@@ -309,17 +335,34 @@ void orders_confirm(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
     struct sandbox_local *local = sandbox_local(sandbox);
-    struct term_map map;
 
     if (agent == NULL || local == NULL) {
         return;
     }
     local->confirm_epoch = sandbox->epoch;
     await_effect(node, local);
-    map = term_map_begin(result_begin(node));
-    pair_binary(&map, "id", sandbox->id);
-    pair_u64(&map, "epoch", sandbox->epoch);
-    agent_order(node, agent, "confirm", &map);
+    send_plain(node, agent, "confirm", sandbox);
+}
+
+void orders_await_end(struct node *node, struct sandbox *sandbox)
+{
+    struct sandbox_local *local = sandbox_local(sandbox);
+
+    if (local != NULL) {
+        local->confirm_epoch = sandbox->epoch;
+        await_effect(node, local);
+    }
+}
+
+/* It has started, or stays. The report of its end may be on its way already. */
+static void runs(struct node *node, struct sandbox *sandbox,
+                 struct sandbox_local *local)
+{
+    if (local != NULL && local->confirm_epoch == sandbox->epoch) {
+        await_effect(node, local);
+    }
+    orders_options(node, sandbox);
+    orders_yield(node, sandbox); /* if it has to */
 }
 
 void orders_confirmed(struct sandbox *sandbox, uint64_t epoch)
@@ -366,8 +409,7 @@ void orders_event(struct node *node, const struct command_event *event)
         }
         ensure(sandbox != NULL);
         if (event->type == EVENT_STARTED || event->type == EVENT_STAYING) {
-            orders_options(node, sandbox);
-            orders_yield(node, sandbox); /* if it has to */
+            runs(node, sandbox, local);
         }
         break;
     case EVENT_COPY_KEPT:

@@ -332,6 +332,76 @@ static void an_old_worker_gets_no_chain(void **state)
     assert_err(apply(f, change), ERR_UNSUPPORTED);
 }
 
+/* --- Servers that end themselves ------------------------------------------ */
+
+static const uint8_t asleep_99[] = "h\2w\10shutdownh\2w\6asleepac";
+static const uint8_t asleep_unsure[] = "h\2w\10shutdownh\2w\6asleepw\7unknown";
+
+static void raise_to_5(struct fixture *f)
+{
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_5}));
+}
+
+/* Returns its next epoch. */
+static uint64_t assert_runs_again(struct fixture *f, uint64_t epoch,
+                                  const uint8_t *reason)
+{
+    assert_ok(apply(f, returned_of("s", epoch, reason)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+    assert_ok(apply(f, place_of("s", epoch, "a", worker_of(f, "a")->lease)));
+    buf_clear(&f->trace);
+    return f->index;
+}
+
+static void a_server_sleeps_with_one_entry(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = given_timers(f);
+    uint64_t epoch;
+
+    assert_ok(apply(f, started_of("s", first, "pid")));
+    epoch = assert_runs_again(f, first, asleep_99); /* in version 4 */
+    raise_to_5(f);
+    epoch = assert_runs_again(f, epoch, asleep_99); /* still starting */
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    epoch = assert_runs_again(f, epoch, asleep_unsure);
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_ok(apply(f, wake_of("s")));
+    epoch = assert_runs_again(f, epoch, asleep_99);
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_err(apply(f, returned_of("s", first, asleep_99)), ERR_STALE_EPOCH);
+    assert_ok(apply(f, returned_of("s", epoch, asleep_99)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_SLEEPING);
+    assert_int_equal(
+        registry_alarm_ms(&f->machine.registry, sandbox_of(f, "s")), 99);
+}
+
+static void a_move_a_pin_or_a_stop_came_first(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a = given_worker(f, "a");
+    uint64_t b = given_worker(f, "b");
+    uint64_t epoch = given_running(f, "s", "a", a);
+    const struct command plans[] = {
+        relocate_of("s", epoch, "b", b),
+        {.type = COMMAND_PIN, .id = text("s"), .sandbox.is_pinned = 1}};
+
+    raise_to_5(f);
+    for (size_t i = 0; i < 2; i++) {
+        assert_ok(apply(f, plans[i]));
+        assert_ok(apply(f, returned_of("s", epoch, asleep_unsure)));
+        assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_STARTING);
+        assert_ptr_equal(sandbox_of(f, "s")->worker, worker_of(f, "b"));
+        epoch = f->index;
+        assert_ok(apply(f, started_of("s", epoch, "pid")));
+    }
+    assert_ok(apply(f, stop_of("s")));
+    assert_ok(apply(f, returned_of("s", epoch, asleep_unsure)));
+    assert_null(sandbox_of(f, "s"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -346,6 +416,8 @@ int main(void)
         TEST(with_timers_it_sleeps_only_with_their_time),
         TEST(stopping_it_removes_its_alarm),
         TEST(an_old_worker_gets_no_chain),
+        TEST(a_server_sleeps_with_one_entry),
+        TEST(a_move_a_pin_or_a_stop_came_first),
     };
 
     return cmocka_run_group_tests_name("command_sleep", tests, NULL, NULL);

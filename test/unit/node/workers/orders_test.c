@@ -196,6 +196,28 @@ static void many_restarts_are_ordered_and_reported_in_bulk(void **state)
     assert_int_equal(f->node->counters.unknown_messages, unknown + 3);
 }
 
+/* The log gets the start, and loses the end that was reported right after. */
+static void a_lost_end_is_asked_for_again(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, NAME, "[]");
+
+    (void)remote_ask(worker, "quorate", "create_sandbox",
+                     "[\"a\", {m, f, []}]");
+    await(f, remote_count(worker, "start") == 1);
+    assert_null(strstr(remote_heard(worker, "start"), "may_sleep"));
+    tell_started(worker, "a", last_epoch(worker));
+    orders_await_end(f->node, find(f, "a"));
+    await(f, find(f, "a")->status == SANDBOX_RUNNING);
+    f->node->now_ms += AGAIN_MS;
+    orders_tick(f->node);
+    await(f, remote_heard(worker, "confirm") != NULL);
+    remote_tell(worker, "quorate", "asleep",
+                "[wrong, {\"a\", %llu, {shutdown, {asleep, unknown}}}]",
+                (unsigned long long)last_epoch(worker));
+    await(f, find(f, "a")->status == SANDBOX_SLEEPING);
+}
+
 static void what_it_does_not_own_it_is_to_end(void **state)
 {
     struct fixture *f = *state;
@@ -321,6 +343,7 @@ int main(void)
         TEST(big_states_are_recovered_a_few_at_a_time),
         TEST(what_is_missing_in_the_list_is_asked_for),
         TEST(many_restarts_are_ordered_and_reported_in_bulk),
+        TEST(a_lost_end_is_asked_for_again),
         TEST(what_it_does_not_own_it_is_to_end),
         TEST(a_long_list_takes_more_than_a_turn),
         TEST(what_went_on_goes_on),
