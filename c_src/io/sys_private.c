@@ -18,14 +18,37 @@ static bool is_ours(const char *name)
 {
     static const char *const ends[] = {".wal", ".snap", ".snap.new",
                                        ".snap.part", ".ownership"};
-    static const char *const names[] = {
-        "lock",          "identity",          "identity.new",   "recovery",
-        "recovery.new",  "joining",           "joining.new",    "host",
-        "host.new",      "hold_version",      "awaits_peers",   "log",
-        "state.mdb",     "state.mdb.new",     "state.mdb-lock", "state.journal",
-        "state.awaited", "state.awaited.new", "capacity",       "capacity.new",
-        "revoked",       "revoked.new",       "audit.jsonl",    "audit.1.jsonl",
-        "refused.jsonl", "refused.1.jsonl"};
+    static const char *const names[] = {"lock",
+                                        "identity",
+                                        "identity.new",
+                                        "recovery",
+                                        "recovery.new",
+                                        "joining",
+                                        "joining.new",
+                                        "host",
+                                        "host.new",
+                                        "hold_version",
+                                        "awaits_peers",
+                                        "log",
+                                        "state.mdb",
+                                        "state.mdb.new",
+                                        "state.mdb-lock",
+                                        "state.journal",
+                                        "state.awaited",
+                                        "state.awaited.new",
+                                        "capacity",
+                                        "capacity.new",
+                                        "revoked",
+                                        "revoked.new",
+                                        "audit.jsonl",
+                                        "audit.1.jsonl",
+                                        "refused.jsonl",
+                                        "refused.1.jsonl",
+                                        "entries.mdb",
+                                        "entries.mdb.new",
+                                        "entries.mdb-lock",
+                                        "state.evicted",
+                                        "state.evicted.new"};
     size_t size = strlen(name);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {

@@ -163,7 +163,8 @@ static bool is_old(const char *name)
     return ends_with(name, ".wal") || ends_with(name, ".snap") ||
            ends_with(name, ".snap.new") || ends_with(name, ".snap.part") ||
            strcmp(name, "log") == 0 || strcmp(name, "host") == 0 ||
-           strcmp(name, DROPPED_FILE) == 0 || strncmp(name, "state.", 6) == 0;
+           strcmp(name, DROPPED_FILE) == 0 || strncmp(name, "state.", 6) == 0 ||
+           strncmp(name, "entries.", 8) == 0;
 }
 
 static int move(const char *dir, const char *to, const char *name)

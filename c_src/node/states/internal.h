@@ -7,6 +7,7 @@
 #include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/locals.h"
+#include "node/states/entries.h"
 #include "node/states/standby.h"
 #include "node/states/states.h"
 #include "store/state/state_db.h"
@@ -105,6 +106,7 @@ struct states {
     struct list folds;    /* folding.c: waiting for the thread */
     struct fold *folding; /* in the thread; NULL: none */
     struct catch_up catch_up;
+    struct holder holder;
     struct transfer transfer;
     struct standby standby;
     struct succession succession;

@@ -156,7 +156,9 @@ static int receive_replica(struct node *node, struct link *link,
         shared != NULL ? state_message_head_size(message) : message.size;
     int rv;
 
-    if (inventory_is_request(message) || inventory_is_answer(message)) {
+    if (entry_message_is(message)) {
+        rv = holder_receive(node, link->member->id, message, shared);
+    } else if (inventory_is_request(message) || inventory_is_answer(message)) {
         rv = transfer_receive(node, link->member->id, message);
     } else if (state_message_is_request(message)) {
         struct bytes head = bytes_of(message.data, head_size);
@@ -201,6 +203,8 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
     }
     if (to == TRANSFER_SENDER) {
         transfer_stored(node, send.message);
+    } else if (to == node->self->id && entry_message_is(send.message)) {
+        (void)!holder_receive(node, to, send.message, send.blob);
     } else if (to == node->self->id || to == DATABASE_REPLICA) {
         int rv = receive_answer(node, to, send.message, send.blob);
 
@@ -219,6 +223,12 @@ void states_drain(struct node *node)
 
     while (state_db_take(node->states->db, &to, &message) == 0) {
         take_answer(node, to, &message);
+    }
+    while (entry_db_take(node->states->holder.db, &to, &message)) {
+        if (buf_error(&message) == 0) {
+            take_answer(node, to, &message);
+        }
+        buf_close(&message);
     }
     postgres_drain(node);
     while (postgres_take(node, &message)) {

@@ -7,6 +7,7 @@ static void open_states(struct node *node)
     catch_up_open(node);
     appends_open(node);
     transfer_open(node);
+    holder_init(node);
     list_init(&node->states->folds);
     list_init(&node->states->waiting_applied);
     list_init(&node->states->rereplication.moves);
@@ -15,6 +16,7 @@ static void open_states(struct node *node)
 
 static void close_states(struct node *node)
 {
+    holder_close(node);
     states_close(node);
     rereplication_close(node);
     catch_up_close(node);
@@ -33,6 +35,7 @@ static void tick(struct node *node)
     takeover_tick(node);
     standby_tick(node);
     rereplication_tick(node);
+    holder_tick(node);
     evicted_sweep_tick(node);
     catch_up_tick(node);
     readiness_tick(node);
@@ -75,6 +78,8 @@ const struct part states_part = {
     .close = close_states,
     .tick = tick,
     .member_up = catch_up_member_up,
+    .member_down = holder_member_down,
+    .entry_store = &entry_jobs_ops,
     .state_restored = catch_up_again,
     .members_changed = survivors_forget,
     .event = on_event,

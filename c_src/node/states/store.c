@@ -51,6 +51,9 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
                  (unsigned long long)states_file(node).size_max);
     }
     if (rv == 0) {
+        rv = holder_open(node, error);
+    }
+    if (rv == 0) {
         rv = state_table_new(node->self->id, rng_next(&node->rng),
                              &node->states->table);
     }
@@ -72,6 +75,7 @@ void states_close(struct node *node)
 void states_release(struct node *node)
 {
     state_db_release(node->states->db);
+    entry_db_release(node->states->holder.db);
 }
 
 uint64_t states_deadline_ms(const struct node *node)

@@ -92,6 +92,16 @@ static int check_format(struct state_env *env, MDB_txn *txn)
     return state_env_error(mdb_put(txn, env->dbi, &key, &value, 0));
 }
 
+int state_env_empty(MDB_txn *txn, MDB_dbi dbi)
+{
+    MDB_val key = state_val_of(format_key, strlen(format_key));
+    MDB_val value = state_val_of(format_value, strlen(format_value));
+    int status = mdb_drop(txn, dbi, 0);
+
+    return state_env_error(status != 0 ? status
+                                       : mdb_put(txn, dbi, &key, &value, 0));
+}
+
 static int open_table(struct state_env *env)
 {
     MDB_txn *txn;
@@ -245,7 +255,7 @@ static int open_file(struct state_env *env)
     char path[PATH_SIZE_MAX];
     int rv = 0;
 
-    (void)snprintf(path, sizeof(path), "%s/state.mdb", env->dir);
+    (void)snprintf(path, sizeof(path), "%s/%s", env->dir, env->name);
     if (access(path, F_OK) != 0 && errno == ENOENT) {
         rv = create_file(env, path);
     }
@@ -260,7 +270,8 @@ static int open_file(struct state_env *env)
     return rv == 0 ? flush_dir(env->dir) : rv;
 }
 
-static void explain(struct buf *error, const char *dir, int rv)
+static void explain(struct buf *error, const char *dir, const char *name,
+                    int rv)
 {
     const char *remedy = "check the disk and the permissions";
 
@@ -273,23 +284,29 @@ static void explain(struct buf *error, const char *dir, int rv)
         remedy = "free disk space, or raise state_map_size";
     }
     if (error != NULL) {
-        buf_printf(error, "%s/state.mdb: %s; %s", dir, err_text(rv), remedy);
+        buf_printf(error, "%s/%s: %s; %s", dir, name, err_text(rv), remedy);
     }
 }
 
 int state_env_open(struct state_env *env, const char *dir, uint64_t map_size,
                    struct buf *error)
 {
+    return state_env_open_file(env, dir, "state.mdb", map_size, error);
+}
+
+int state_env_open_file(struct state_env *env, const char *dir,
+                        const char *name, uint64_t map_size, struct buf *error)
+{
     size_t page_size = (size_t)sysconf(_SC_PAGESIZE);
     size_t dir_size = strlen(dir) + 1;
     int rv;
 
     if (dir_size > sizeof(env->dir)) {
-        explain(error, dir, ERR_LIMIT);
+        explain(error, dir, name, ERR_LIMIT);
         return ERR_IO;
     }
-    *env = (struct state_env){.map_size =
-                                  (size_t)map_size / page_size * page_size};
+    *env = (struct state_env){
+        .name = name, .map_size = (size_t)map_size / page_size * page_size};
     memcpy(env->dir, dir, dir_size);
     env->reserve = env->map_size / RESERVE_SHARE / page_size * page_size;
     if (env->reserve < RESERVE_MIN) {
@@ -300,7 +317,7 @@ int state_env_open(struct state_env *env, const char *dir, uint64_t map_size,
     }
     rv = open_file(env);
     if (rv != 0) {
-        explain(error, dir, rv);
+        explain(error, dir, name, rv);
         state_env_close(env);
     }
     return rv;

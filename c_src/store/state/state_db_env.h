@@ -40,12 +40,20 @@ struct state_env {
     bool has_places; /* the format has places of values (state_values.h) */
     struct state_values *values; /* borrowed; reads get values there, too */
     pthread_rwlock_t remap; /* read lock: readers; write lock: moving the map */
+    const char *name;       /* of the file; static */
     char dir[STATE_ENV_PATH_SIZE_MAX];
 };
 
 int state_env_open(struct state_env *env, const char *dir, uint64_t map_size,
                    struct buf *error) MUST_USE;
+/* The same for another file than state.mdb: see entry_table.h. */
+int state_env_open_file(struct state_env *env, const char *dir,
+                        const char *name, uint64_t map_size,
+                        struct buf *error) MUST_USE;
 void state_env_close(struct state_env *env);
+
+/* Deletes all keys of a file that has no places. */
+int state_env_empty(MDB_txn *txn, MDB_dbi dbi) MUST_USE;
 
 /* Opens the environment again. LMDB needs this after some errors, mainly in
  * writing its first pages. The caller must have no transaction; those of other

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Stores the entries of evicted sandboxes in the LMDB file entries.mdb, which
+ * the first write creates. Reads of one id, reads of pages, and writes each
+ * have a thread, so that a wake waits for neither a listing nor an fsync. */
+#ifndef QUORATE_STORE_STATE_ENTRY_DB_H
+#define QUORATE_STORE_STATE_ENTRY_DB_H
+
+#include "command/entry_message.h"
+
+struct entry_db;
+
+/* The callbacks run on the store's threads, and may be NULL. */
+struct entry_db_config {
+    const char *dir;   /* borrowed; locked by the caller */
+    uint64_t size_max; /* bytes in use from which on entries are refused */
+    uint64_t instance; /* a random number */
+    void (*ready)(void *arg); /* an answer can be taken */
+    void (*damaged)(void *arg, struct bytes id);
+    void *arg;
+};
+
+struct entry_head {
+    uint64_t instance; /* these three as in struct entry_message */
+    uint64_t changes;
+    uint64_t digest;
+    uint64_t count; /* of entries and tombstones */
+    struct entry_progress progress;
+};
+
+/* As of the last write. */
+struct entry_db_status {
+    struct entry_head head;
+    uint64_t used_size;
+    int trouble; /* why the last items could not be stored, or 0 */
+};
+
+/* Errors as of state_db_open(); ERR_CORRUPT also if the file is gone. */
+int entry_db_open(const struct entry_db_config *config, struct buf *error,
+                  struct entry_db **ret_db) MUST_USE;
+/* Drops the waiting requests. NULL is allowed. */
+void entry_db_close(struct entry_db *db);
+
+/* Queues a copy of a request. ERR_MALFORMED, ERR_BUSY, ERR_NOMEM. */
+int entry_db_submit(struct entry_db *db, uint64_t from,
+                    struct bytes message) MUST_USE;
+/* Wakes the threads for the requests of a turn. */
+void entry_db_release(struct entry_db *db);
+/* Takes the next answer, which the caller closes. False: none is ready. */
+bool entry_db_take(struct entry_db *db, uint64_t *ret_to,
+                   struct buf *ret_message);
+
+/* Carries out a request on the calling thread, for programs that queue none.
+ * The answer borrows from `out`. Returns its error. */
+int entry_db_run(struct entry_db *db, const struct entry_message *request,
+                 struct buf *out, struct entry_message *ret_answer) MUST_USE;
+
+struct entry_db_status entry_db_status(struct entry_db *db);
+
+#endif
