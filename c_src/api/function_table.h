@@ -285,6 +285,8 @@
     ONE(BACKUP_COPIES, 4, BACKUPS, "list_copies", 1, READ, MANAGE, A(BACKUP),  \
         0)                                                                     \
     ONE(BACKUP_EXPORT, 4, BACKUPS, "export", 1, STATE, MANAGE, A(BACKUP), 0)   \
+    ONE(BACKUP_EXPORT_PAGE, 5, BACKUPS, "export_page", 1, READ, MANAGE,        \
+        A(BACKUP), 0)                                                          \
     ONE(BACKUP_STORED, 4, BACKUPS, "stored", 1, STATE, MANAGE, A(BACKUP), 0)   \
     ONE(BACKUP_NOTE, 4, BACKUPS, "note", 1, LEADER, MANAGE, A(BACKUP), 0)      \
     ONE(BACKUP_NOTE_REPOSITORY, 5, BACKUPS, "note_repository", 1, LEADER,      \
@@ -299,6 +301,8 @@
     ONE(BACKUP_IMPORT_STATE, 4, BACKUPS, "import_state", 2, LEADER, MANAGE,    \
         A(BACKUP, STATE), 0)                                                   \
     ONE(BACKUP_IMPORT_BYTES, 4, BACKUPS, "import_bytes", 1, LEADER, MANAGE,    \
+        A(BACKUP), 0)                                                          \
+    ONE(BACKUP_IMPORT_PAGE, 5, BACKUPS, "import_page", 1, LEADER, MANAGE,      \
         A(BACKUP), 0)                                                          \
     ONE(BACKUP_END_RESTORE, 4, BACKUPS, "end_restore", 1, LEADER, MANAGE,      \
         A(BACKUP), 0)                                                          \

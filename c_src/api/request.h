@@ -57,6 +57,9 @@ struct api_backup {
     uint64_t place;
     struct bytes record;
     struct bytes bytes; /* a stored value that is no term */
+    struct bytes last;  /* id */
+    uint64_t digest;
+    bool compares;
     bool seals;
     bool is_drill;
     bool has_failed;

@@ -24,7 +24,8 @@ static struct digest key_of(const struct backup_key *key, const uint8_t *object)
 }
 
 int object_seal(const struct backup_key *key, const char *name,
-                struct bytes payload, struct buf *out)
+                enum object_format format, struct bytes payload,
+                struct buf *out)
 {
     uint8_t salt[SALT_SIZE];
     uint8_t tag[CRYPTO_TAG_SIZE];
@@ -33,7 +34,7 @@ int object_seal(const struct backup_key *key, const char *name,
 
     buf_clear(out);
     buf_put(out, MAGIC, MAGIC_SIZE);
-    buf_put_u16(out, OBJECT_FORMAT);
+    buf_put_u16(out, (uint16_t)format);
     buf_put_u16(out, key->is_set);
     if (key->is_set) {
         sys_random(salt, sizeof(salt));

@@ -7,14 +7,22 @@
 
 #include "backup/crypto.h"
 
-enum { OBJECT_FORMAT = 1, OBJECT_NAME_SIZE_MAX = 95 };
+/* An object has the first format that can express it. */
+enum object_format {
+    OBJECT_FORMAT_1 = 1,
+    OBJECT_FORMAT_2, /* the manifest may have parts; since cluster version 5 */
+    OBJECT_FORMAT = OBJECT_FORMAT_2,
+};
+
+enum { OBJECT_NAME_SIZE_MAX = 95 };
 
 /* Below the 5 GiB that S3 takes in one request. */
 #define OBJECT_SIZE_MAX ((size_t)UINT32_MAX)
 
 /* Replaces the content of `out` by an object. Errors of the buffer. */
 int object_seal(const struct backup_key *key, const char *name,
-                struct bytes payload, struct buf *out) MUST_USE;
+                enum object_format format, struct bytes payload,
+                struct buf *out) MUST_USE;
 
 /* Checks an object, and decrypts it in place. The payload is borrowed from it.
  * ERR_CORRUPT; ERR_UNSUPPORTED: a newer format; ERR_AUTH: it is encrypted and

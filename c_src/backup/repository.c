@@ -19,13 +19,14 @@ enum { SMALL_SIZE_MAX = 64 * 1024, LISTING_MAX = 10 * 1000 * 1000 };
 /* --- Objects -------------------------------------------------------------- */
 
 static int put_with(struct repository *repository, const struct backup_key *key,
-                    const char *name, struct bytes payload, uint64_t *ret_size)
+                    const char *name, enum object_format format,
+                    struct bytes payload, uint64_t *ret_size)
 {
     struct buf object;
     int rv;
 
     buf_init(&object, OBJECT_SIZE_MAX);
-    rv = object_seal(key, name, payload, &object);
+    rv = object_seal(key, name, format, payload, &object);
     rv = rv != 0 ? rv
                  : repository->storage->put(repository->storage, name,
                                             buf_bytes(&object));
@@ -39,7 +40,16 @@ static int put_with(struct repository *repository, const struct backup_key *key,
 int repository_put(struct repository *repository, const char *name,
                    struct bytes payload, uint64_t *ret_size)
 {
-    return put_with(repository, &repository->key, name, payload, ret_size);
+    return repository_put_as(repository, name, OBJECT_FORMAT_1, payload,
+                             ret_size);
+}
+
+int repository_put_as(struct repository *repository, const char *name,
+                      enum object_format format, struct bytes payload,
+                      uint64_t *ret_size)
+{
+    return put_with(repository, &repository->key, name, format, payload,
+                    ret_size);
 }
 
 int repository_damaged(struct repository *repository, const char *name)
@@ -176,16 +186,30 @@ struct object_name object_name_of(const struct backup_summary *backup,
     return name;
 }
 
-struct object_name object_name_of_pack(const struct backup_name *series,
-                                       const struct backup_name *backup,
-                                       uint32_t number)
+static struct object_name numbered(const struct backup_name *series,
+                                   const struct backup_name *backup,
+                                   uint32_t number, const char *ending)
 {
     struct object_name name;
 
     (void)snprintf(name.text, sizeof(name.text),
-                   BACKUPS "%s/%s-%06" PRIu32 ".pack", series->text,
-                   backup->text, number);
+                   BACKUPS "%s/%s-%06" PRIu32 "%.5s", series->text,
+                   backup->text, number, ending);
     return name;
+}
+
+struct object_name object_name_of_pack(const struct backup_name *series,
+                                       const struct backup_name *backup,
+                                       uint32_t number)
+{
+    return numbered(series, backup, number, ".pack");
+}
+
+struct object_name object_name_of_part(const struct backup_name *series,
+                                       const struct backup_name *backup,
+                                       uint32_t number)
+{
+    return numbered(series, backup, number, ".part");
 }
 
 const char *object_name_split(const char *name,
@@ -378,7 +402,7 @@ static int write_description(struct repository *repository)
     buf_put_block(&payload, digest_bytes(&check));
     rv = buf_error(&payload);
     rv = rv != 0 ? rv
-                 : put_with(repository, &no_key, DESCRIPTION,
+                 : put_with(repository, &no_key, DESCRIPTION, OBJECT_FORMAT_1,
                             buf_bytes(&payload), NULL);
     buf_close(&payload);
     rv = rv != 0 ? rv : read_description(repository);

@@ -3,7 +3,8 @@
  *
  *   repository                       its id, and a check of the key
  *   backups/SERIES/NAME-N.pack       states
- *   backups/SERIES/NAME.manifest     all sandboxes of the backup NAME
+ *   backups/SERIES/NAME-N.part       the sandboxes of a range of ids
+ *   backups/SERIES/NAME.manifest     the parts, and all else of the backup NAME
  *   backups/SERIES/NAME.summary      written last
  *   erasures/HASH-EPOCH              a sandbox that restores leave out
  *   marks/KIND-CLUSTER-EPOCH         a restore, or a resumed cluster
@@ -69,6 +70,9 @@ int repository_create(struct repository *repository) MUST_USE;
 /* `ret_size`: of the object; may be NULL. */
 int repository_put(struct repository *repository, const char *name,
                    struct bytes payload, uint64_t *ret_size) MUST_USE;
+int repository_put_as(struct repository *repository, const char *name,
+                      enum object_format format, struct bytes payload,
+                      uint64_t *ret_size) MUST_USE;
 
 /* The payload is borrowed from `room`, whose limit is that of the object. */
 int repository_get(struct repository *repository, const char *name,
@@ -94,6 +98,9 @@ const struct listed_object *listing_find(const struct listing *listing,
 struct object_name object_name_of(const struct backup_summary *backup,
                                   const char *ending);
 struct object_name object_name_of_pack(const struct backup_name *series,
+                                       const struct backup_name *backup,
+                                       uint32_t number);
+struct object_name object_name_of_part(const struct backup_name *series,
                                        const struct backup_name *backup,
                                        uint32_t number);
 

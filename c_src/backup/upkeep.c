@@ -33,7 +33,12 @@ static bool is_summary(const struct listed_object *object,
 
 /* --- Verifying ------------------------------------------------------------ */
 
-enum verdict { PACK_UNREAD, PACK_INTACT, PACK_DAMAGED };
+enum verdict {
+    OBJECT_UNREAD,
+    OBJECT_BEGUN, /* a pack that further parts of this backup may use */
+    OBJECT_INTACT,
+    OBJECT_DAMAGED,
+};
 
 struct verifier {
     struct repository *repository;
@@ -61,21 +66,21 @@ static int note_damage(struct verifier *verifier, int rv)
 static int verify_pack(struct verifier *verifier, struct backup_reader *reader,
                        size_t *next)
 {
-    const struct manifest *manifest = &reader->manifest;
+    const struct manifest *manifest = reader->part;
     const struct listing *listing = &verifier->repository->backups;
     struct verification *results = verifier->results;
     uint32_t pack = manifest->places[*next].pack;
     const struct object_name name = backup_reader_pack_name(reader, pack);
     size_t at = listing_position(listing, name.text);
     uint8_t *verdict = &verifier->verdicts[at];
-    int rv = *verdict == PACK_DAMAGED
+    int rv = *verdict == OBJECT_DAMAGED
                  ? repository_damaged(verifier->repository, name.text)
                  : 0;
 
     for (;
          *next < manifest->entry_count && manifest->places[*next].pack == pack;
          ++*next) {
-        if (rv == 0 && *verdict == PACK_UNREAD) {
+        if (rv == 0 && *verdict != OBJECT_INTACT) {
             const struct manifest_entry entry =
                 manifest_entry(manifest, &manifest->places[*next], NULL);
             struct bytes state;
@@ -84,10 +89,51 @@ static int verify_pack(struct verifier *verifier, struct backup_reader *reader,
             results->states += entry.size > 0;
         }
     }
-    results->size += *verdict == PACK_UNREAD ? listing->objects[at].size : 0;
-    *verdict = rv == 0 ? PACK_INTACT : PACK_DAMAGED;
+    results->size += *verdict == OBJECT_UNREAD ? listing->objects[at].size : 0;
+    if (*verdict != OBJECT_INTACT) {
+        *verdict = rv == 0 ? OBJECT_BEGUN : OBJECT_DAMAGED;
+    }
     if (results->progress != NULL) {
         results->progress(results->arg, results->size, verifier->total_size);
+    }
+    return rv;
+}
+
+static int verify_part(struct verifier *verifier, struct backup_reader *reader,
+                       size_t index)
+{
+    int rv = backup_reader_seek(reader, index);
+
+    for (size_t i = 0; rv == 0 && i < reader->part->entry_count;) {
+        if (backup_reader_entry(reader, i, NULL).size == 0) {
+            i++;
+        } else {
+            rv = verify_pack(verifier, reader, &i);
+        }
+    }
+    return rv;
+}
+
+/* The listing has all objects of the backup. */
+static int verify_parts(struct verifier *verifier, struct backup_reader *reader)
+{
+    const struct listing *listing = &verifier->repository->backups;
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && i < reader->manifest.part_count; i++) {
+        const struct object_name name = backup_reader_part_name(reader, i);
+        uint8_t *verdict =
+            &verifier->verdicts[listing_position(listing, name.text)];
+
+        rv = *verdict == OBJECT_INTACT ? 0 : verify_part(verifier, reader, i);
+        *verdict = rv == 0 ? OBJECT_INTACT : OBJECT_DAMAGED;
+    }
+    rv = rv != 0 ? rv
+                 : verify_part(verifier, reader, reader->manifest.part_count);
+    for (size_t i = 0; i < listing->count; i++) {
+        if (verifier->verdicts[i] == OBJECT_BEGUN) {
+            verifier->verdicts[i] = OBJECT_INTACT;
+        }
     }
     return rv;
 }
@@ -103,14 +149,7 @@ static int verify_backup(struct verifier *verifier,
     rv = repository_read_summary(repository, backup);
     rv = rv != 0 ? rv : backup_reader_open(&reader, repository, backup);
     rv = rv != 0 ? rv : backup_reader_find_packs(&reader, &repository->backups);
-    for (size_t i = 0; rv == 0 && i < reader.manifest.entry_count;) {
-        if (manifest_entry(&reader.manifest, &reader.manifest.places[i], NULL)
-                .size == 0) {
-            i++;
-        } else {
-            rv = verify_pack(verifier, &reader, &i);
-        }
-    }
+    rv = rv != 0 ? rv : verify_parts(verifier, &reader);
     backup_reader_close(&reader);
     if (rv == 0) {
         buf_clear(repository->error);
@@ -205,6 +244,9 @@ static int check_complete(struct repository *repository,
     rv = rv == 0 && backup->unreadable > 0 ? ERR_CORRUPT : rv;
     rv = rv != 0 ? rv : backup_reader_open(&reader, repository, backup);
     rv = rv != 0 ? rv : backup_reader_find_packs(&reader, &repository->backups);
+    for (size_t i = 0; rv == 0 && i < reader.manifest.part_count; i++) {
+        rv = backup_reader_seek(&reader, i);
+    }
     backup_reader_close(&reader);
     if (rv == ERR_CORRUPT) {
         buf_clear(repository->error);
@@ -266,15 +308,22 @@ static int remove_old(struct repository *repository,
 {
     const struct listing *listing = &repository->backups;
     struct backup_summary backup;
+    struct backup_name series = {""};
+    bool is_old = false;
     int rv = 0;
 
     for (size_t i = 0; rv == 0 && i < listing->count; i++) {
         const struct listed_object *object = &listing->objects[i];
 
-        if (object_name_split(object->name.text, &backup) != NULL &&
-            is_summary(object, &backup) == summaries &&
-            (strcmp(backup.series.text, oldest->text) < 0 ||
-             is_abandoned(repository, &backup.series))) {
+        if (object_name_split(object->name.text, &backup) == NULL) {
+            continue;
+        }
+        if (strcmp(backup.series.text, series.text) != 0) {
+            series = backup.series;
+            is_old = strcmp(series.text, oldest->text) < 0 ||
+                     is_abandoned(repository, &series);
+        }
+        if (is_old && is_summary(object, &backup) == summaries) {
             rv = repository->storage->remove(repository->storage,
                                              object->name.text);
             pruning->backups += summaries;

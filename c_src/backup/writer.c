@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "backup/writer.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 #include "io/sys.h"
 
 #include <stdio.h>
 
-enum { SUMMARY_SIZE_MAX = 1024 };
+enum { SUMMARY_SIZE_MAX = 1024, PART_SIZE = 8 * 1024 * 1024 };
 
 /* A clock that was set back must not make a new backup look older. */
 static struct backup_name next_name(const struct repository *repository)
@@ -24,16 +25,18 @@ static struct backup_name next_name(const struct repository *repository)
 }
 
 void backup_writer_init(struct backup_writer *writer,
-                        struct repository *repository)
+                        struct repository *repository,
+                        enum object_format format)
 {
     uint64_t seed;
 
-    *writer = (struct backup_writer){.repository = repository};
+    *writer = (struct backup_writer){
+        .repository = repository, .format = format, .part_size = PART_SIZE};
     writer->summary.name = next_name(repository);
     writer->summary.series = writer->summary.name;
     buf_init(&writer->manifest, OBJECT_SIZE_MAX / 2);
     buf_init(&writer->pack, BACKUP_PACK_SIZE_MAX);
-    buf_init(&writer->written, OBJECT_SIZE_MAX);
+    buf_init(&writer->objects, OBJECT_SIZE_MAX / 2);
     sys_random(&seed, sizeof(seed));
     map_init(&writer->previous, UINT32_MAX, seed);
 }
@@ -47,30 +50,18 @@ int backup_writer_follow(struct backup_writer *writer,
     rv = rv != 0 ? rv
                  : backup_reader_find_packs(&writer->base,
                                             &writer->repository->backups);
-    rv = rv != 0 ? rv : map_reserve(&writer->previous, manifest->entry_count);
-    if (rv != 0) {
+    if (rv != 0 ||
+        (writer->format == OBJECT_FORMAT_1 && manifest->part_count > 0)) {
         backup_reader_close(&writer->base);
+        writer->base = (struct backup_reader){.repository = NULL};
         return rv;
     }
-    for (size_t i = 0; rv == 0 && i < manifest->entry_count; i++) {
-        struct manifest_place *place = &manifest->places[i];
-
-        rv = map_put(
-            &writer->previous,
-            backup_record_key(manifest_entry(manifest, place, NULL).record),
-            place);
-    }
     for (size_t i = 0; i < manifest->pack_count; i++) {
-        manifest_put_pack(&writer->manifest, &manifest->packs[i]);
+        manifest_put_pack(&writer->objects, &manifest->packs[i]);
     }
     writer->pack_count = (uint32_t)manifest->pack_count;
     writer->summary.series = base->series;
     return rv;
-}
-
-static size_t count_written(const struct backup_writer *writer)
-{
-    return writer->written.size / sizeof(struct manifest_pack);
 }
 
 /* The summary goes first: a request that has timed out may have stored it. */
@@ -88,9 +79,12 @@ static void remove_objects(struct backup_writer *writer)
         name = object_name_of(summary, ".manifest");
         rv = rv != 0 ? rv : storage->remove(storage, name.text);
     }
-    for (size_t i = count_written(writer); rv == 0 && i > 0; i--) {
-        name =
-            object_name_of_pack(&summary->series, &summary->name, (uint32_t)i);
+    for (uint32_t i = writer->parts_written; rv == 0 && i > 0; i--) {
+        name = object_name_of_part(&summary->series, &summary->name, i);
+        rv = storage->remove(storage, name.text);
+    }
+    for (uint32_t i = writer->packs_written; rv == 0 && i > 0; i--) {
+        name = object_name_of_pack(&summary->series, &summary->name, i);
         rv = storage->remove(storage, name.text);
     }
     buf_truncate(storage->error, error_size); /* `prune` removes the rest */
@@ -105,42 +99,40 @@ void backup_writer_close(struct backup_writer *writer)
     backup_reader_close(&writer->base);
     buf_close(&writer->manifest);
     buf_close(&writer->pack);
-    buf_close(&writer->written);
+    buf_close(&writer->objects);
 }
 
 /* --- Entries -------------------------------------------------------------- */
 
-static bool find_previous(const struct backup_writer *writer,
-                          struct bytes record, struct manifest_entry *ret_entry)
+bool backup_writer_previous(const struct backup_writer *writer,
+                            struct bytes record,
+                            struct manifest_entry *ret_entry)
 {
     const struct manifest_place *place =
         map_get(&writer->previous, backup_record_key(record));
 
-    if (place != NULL) {
-        *ret_entry = manifest_entry(&writer->base.manifest, place, NULL);
-    }
+    *ret_entry = place != NULL ? manifest_entry(writer->base.part, place, NULL)
+                               : (struct manifest_entry){.size = 0};
     return place != NULL;
 }
 
-struct state_version backup_writer_version(const struct backup_writer *writer,
-                                           struct bytes record)
-{
-    struct manifest_entry entry = {.size = 0};
-
-    (void)find_previous(writer, record, &entry);
-    return entry.version;
-}
-
-static int put_entry(struct backup_writer *writer,
-                     const struct manifest_entry *entry)
+int backup_writer_add_entry(struct backup_writer *writer,
+                            const struct manifest_entry *entry)
 {
     struct backup_summary *summary = &writer->summary;
+    struct manifest_part *part = &writer->part;
     bool is_copy = entry->record.data[0] == BACKUP_COPY;
 
     summary->sandboxes += !is_copy;
     summary->copies += is_copy;
     summary->unreadable += entry->is_unreadable;
     summary->states_size += entry->size;
+    writer->basis.stamps += entry->stamp;
+    part->sandboxes += !is_copy;
+    part->unreadable += entry->is_unreadable;
+    part->states_size += entry->size;
+    part->stamps += entry->stamp;
+    part->fingerprint += entry->stamp == 0 ? manifest_fingerprint(entry) : 0;
     manifest_put_entry(&writer->manifest, entry);
     if (buf_error(&writer->manifest) == ERR_LIMIT) {
         buf_printf(writer->repository->error,
@@ -153,7 +145,7 @@ static int put_entry(struct backup_writer *writer,
 static int flush_pack(struct backup_writer *writer)
 {
     struct manifest_pack pack = {.backup = writer->summary.name,
-                                 .number = (uint32_t)count_written(writer) + 1};
+                                 .number = writer->packs_written + 1};
     const struct object_name name =
         object_name_of_pack(&writer->summary.series, &pack.backup, pack.number);
     int rv = repository_put(writer->repository, name.text,
@@ -162,58 +154,138 @@ static int flush_pack(struct backup_writer *writer)
     if (rv != 0) {
         return rv;
     }
-    buf_put(&writer->written, &pack, sizeof(pack));
-    manifest_put_pack(&writer->manifest, &pack);
+    writer->packs_written++;
+    manifest_put_pack(&writer->objects, &pack);
     writer->pack_count++;
     writer->summary.written_size += pack.size;
     buf_clear(&writer->pack);
-    return buf_error(&writer->written);
+    return buf_error(&writer->objects);
 }
 
 /* Each start of a sandbox changes the version, but not the bytes. */
-int backup_writer_add(struct backup_writer *writer, struct bytes record,
-                      struct state_version version, struct bytes state)
+int backup_writer_add(struct backup_writer *writer,
+                      const struct manifest_entry *entry, struct bytes state)
 {
     const struct digest digest = crypto_sha256(state, bytes_of(NULL, 0));
-    struct manifest_entry entry = {.size = 0};
+    struct manifest_entry added = {.size = 0};
     int rv = 0;
 
     if (state.size > 0 &&
-        (!find_previous(writer, record, &entry) || entry.size != state.size ||
-         !bytes_equal(digest_bytes(&entry.digest), digest_bytes(&digest)))) {
-        entry = (struct manifest_entry){.size = (uint32_t)state.size,
+        (!backup_writer_previous(writer, entry->record, &added) ||
+         added.size != state.size ||
+         !bytes_equal(digest_bytes(&added.digest), digest_bytes(&digest)))) {
+        added = (struct manifest_entry){.size = (uint32_t)state.size,
                                         .pack = writer->pack_count,
                                         .offset = (uint32_t)writer->pack.size,
                                         .digest = digest};
         rv = compression_put(&writer->repository->compression, state,
                              &writer->pack);
-        entry.frame_size = (uint32_t)writer->pack.size - entry.offset;
+        added.frame_size = (uint32_t)writer->pack.size - added.offset;
         writer->changed++;
     }
-    entry.record = record;
-    entry.version = version;
-    rv = rv != 0 ? rv : put_entry(writer, &entry);
+    added.record = entry->record;
+    added.version = entry->version;
+    added.stamp = entry->stamp;
+    rv = rv != 0 ? rv : backup_writer_add_entry(writer, &added);
     return rv == 0 && writer->pack.size >= BACKUP_PACK_SIZE ? flush_pack(writer)
                                                             : rv;
 }
 
-int backup_writer_add_unchanged(struct backup_writer *writer,
-                                struct bytes record)
-{
-    struct manifest_entry entry;
+/* --- Parts ---------------------------------------------------------------- */
 
-    if (!find_previous(writer, record, &entry) || entry.version.epoch == 0) {
-        return ERR_MALFORMED; /* no version was named */
-    }
-    entry.record = record;
-    return put_entry(writer, &entry);
+/* Compresses `manifest` into an object. */
+static int write_items(struct backup_writer *writer, struct object_name name,
+                       uint64_t *ret_size)
+{
+    struct buf frame;
+    int rv = buf_error(&writer->manifest);
+
+    buf_init(&frame, OBJECT_SIZE_MAX);
+    rv = rv != 0 ? rv
+                 : compression_put(&writer->repository->compression,
+                                   buf_bytes(&writer->manifest), &frame);
+    rv = rv != 0
+             ? rv
+             : repository_put_as(writer->repository, name.text, writer->format,
+                                 buf_bytes(&frame), ret_size);
+    writer->summary.written_size += *ret_size;
+    buf_close(&frame);
+    return rv;
 }
 
-int backup_writer_add_unreadable(struct backup_writer *writer,
-                                 struct bytes record)
+static int flush_part(struct backup_writer *writer, struct bytes last)
 {
-    return put_entry(writer, &(struct manifest_entry){.record = record,
-                                                      .is_unreadable = true});
+    const struct backup_summary *summary = &writer->summary;
+    struct manifest_part part = writer->part;
+    int rv = writer->pack.size > 0 ? flush_pack(writer) : 0;
+
+    part.object.backup = summary->name;
+    part.object.number = ++writer->parts_written;
+    part.last = last;
+    part.size = (uint32_t)writer->manifest.size;
+    rv = rv != 0
+             ? rv
+             : write_items(writer,
+                           object_name_of_part(&summary->series, &summary->name,
+                                               part.object.number),
+                           &part.object.size);
+    manifest_put_part(&writer->objects, &part);
+    writer->part = (struct manifest_part){.size = 0};
+    buf_clear(&writer->manifest);
+    return rv;
+}
+
+void backup_writer_keep_part(struct backup_writer *writer, size_t index)
+{
+    const struct manifest_part *part = &writer->base.manifest.parts[index];
+
+    ensure(writer->manifest.size == 0);
+    writer->summary.sandboxes += part->sandboxes;
+    writer->summary.unreadable += part->unreadable;
+    writer->summary.states_size += part->states_size;
+    writer->basis.stamps += part->stamps;
+    manifest_put_part(&writer->objects, part);
+}
+
+int backup_writer_enter_part(struct backup_writer *writer, size_t index)
+{
+    struct backup_reader *base = &writer->base;
+    uint64_t seed;
+    int rv;
+
+    if (base->repository == NULL) {
+        return 0;
+    }
+    map_close(&writer->previous);
+    sys_random(&seed, sizeof(seed));
+    map_init(&writer->previous, UINT32_MAX, seed);
+    rv = backup_reader_seek(base, index);
+    rv = rv != 0 ? rv : map_reserve(&writer->previous, base->part->entry_count);
+    for (size_t i = 0; rv == 0 && i < base->part->entry_count; i++) {
+        rv = map_put(
+            &writer->previous,
+            backup_record_key(backup_reader_entry(base, i, NULL).record),
+            &base->part->places[i]);
+    }
+    return rv;
+}
+
+/* A part of the base may grow before it is split, or each backup would cut a
+ * tiny part off it. */
+int backup_writer_reach(struct backup_writer *writer, struct bytes id)
+{
+    const struct manifest *base = &writer->base.manifest;
+    size_t index = manifest_part_of(base, &(struct backup_record){.id = id});
+    size_t size = writer->part_size;
+
+    if (index < base->part_count && bytes_equal(id, base->parts[index].last)) {
+        size = 1;
+    } else if (index < base->part_count && base->parts[index].size < 2 * size) {
+        size *= 3;
+    }
+    return writer->format != OBJECT_FORMAT_1 && writer->manifest.size >= size
+               ? flush_part(writer, id)
+               : 0;
 }
 
 /* --- The end -------------------------------------------------------------- */
@@ -221,24 +293,20 @@ int backup_writer_add_unreadable(struct backup_writer *writer,
 static int write_manifest(struct backup_writer *writer)
 {
     struct backup_summary *summary = &writer->summary;
-    const struct object_name name = object_name_of(summary, ".manifest");
-    struct bytes bytes = buf_bytes(&writer->manifest);
     uint64_t size = 0;
-    struct buf frame;
-    int rv = buf_error(&writer->manifest);
+    int rv = buf_error(&writer->objects);
 
-    summary->manifest_size = bytes.size;
-    summary->manifest_digest = crypto_sha256(bytes, bytes_of(NULL, 0));
-    buf_init(&frame, OBJECT_SIZE_MAX);
+    buf_put_bytes(&writer->manifest, buf_bytes(&writer->objects));
+    if (writer->format != OBJECT_FORMAT_1) {
+        manifest_put_basis(&writer->manifest, &writer->basis);
+    }
+    summary->manifest_size = writer->manifest.size;
+    summary->manifest_digest =
+        crypto_sha256(buf_bytes(&writer->manifest), bytes_of(NULL, 0));
     rv = rv != 0
              ? rv
-             : compression_put(&writer->repository->compression, bytes, &frame);
+             : write_items(writer, object_name_of(summary, ".manifest"), &size);
     buf_close(&writer->manifest);
-    rv = rv != 0 ? rv
-                 : repository_put(writer->repository, name.text,
-                                  buf_bytes(&frame), &size);
-    summary->written_size += size;
-    buf_close(&frame);
     return rv;
 }
 
@@ -283,8 +351,8 @@ int backup_writer_commit(struct backup_writer *writer)
     summary_encode(&payload, &writer->summary);
     rv = buf_error(&payload);
     rv = rv != 0 ? rv
-                 : repository_put(writer->repository, name.text,
-                                  buf_bytes(&payload), NULL);
+                 : repository_put_as(writer->repository, name.text,
+                                     writer->format, buf_bytes(&payload), NULL);
     buf_close(&payload);
     writer->is_committed = rv == 0;
     return rv;

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Writes one backup: packs as they fill, then the manifest, then the summary.
- * An incremental backup refers to the packs of its base for the states that
- * have not changed. Errors as in repository.h. */
+ * Writes one backup: packs and parts as they fill, then the manifest, then the
+ * summary. An incremental backup refers to the packs of its base for the states
+ * that have not changed. Errors as in repository.h.
+ *
+ * The caller goes through the ranges of the base's parts. It keeps a part, or
+ * enters it and adds the sandboxes of its range. A pack ends with its part, so
+ * a reader of one part needs no states of other parts. */
 #ifndef QUORATE_BACKUP_WRITER_H
 #define QUORATE_BACKUP_WRITER_H
 
@@ -12,20 +16,30 @@ struct backup_writer {
     struct repository *repository;
     /* The caller sets the cluster, the epochs and the times. */
     struct backup_summary summary;
-    struct buf manifest; /* the caller may append items, except entries */
+    enum object_format format;
+    size_t part_size;            /* at which a part ends */
+    struct manifest_basis basis; /* the caller sets the epoch */
+    /* The entries since the last part. After all entries the caller may append
+     * other items. */
+    struct buf manifest;
+    struct manifest_part part; /* the sums of these entries */
+    struct buf objects;        /* the items of packs and parts */
     struct buf pack;
-    struct buf written;  /* struct manifest_pack of its own packs */
+    uint32_t packs_written;
+    uint32_t parts_written;
     uint32_t pack_count; /* in the manifest, with those of the base */
     uint64_t changed;    /* states in its own packs */
     struct backup_reader base;
-    struct map previous; /* the places in the base, by backup_record_key() */
+    struct map
+        previous; /* places in its current part, by backup_record_key() */
     bool has_begun_commit;
     bool is_committed;
 };
 
 /* Begins a full backup. The caller closes the writer. */
 void backup_writer_init(struct backup_writer *writer,
-                        struct repository *repository);
+                        struct repository *repository,
+                        enum object_format format);
 
 /* Makes it an incremental backup, before anything is added. After an error it
  * is a full backup still. */
@@ -35,19 +49,32 @@ int backup_writer_follow(struct backup_writer *writer,
 /* Deletes the objects of a backup that was not committed, if possible. */
 void backup_writer_close(struct backup_writer *writer);
 
-/* Returns the version of a record's state in the base; 0, 0: unknown. */
-struct state_version backup_writer_version(const struct backup_writer *writer,
-                                           struct bytes record);
+/* Takes over a part of the base as it is. */
+void backup_writer_keep_part(struct backup_writer *writer, size_t index);
 
-/* Add a valid record: with its state, which is empty if there is none; with the
- * state in the base; or without the state, which could not be read. */
-int backup_writer_add(struct backup_writer *writer, struct bytes record,
-                      struct state_version version,
+/* Begins the range of a part of the base, if there is a base. After ERR_CORRUPT
+ * the caller may continue, and add all states of the range. */
+int backup_writer_enter_part(struct backup_writer *writer,
+                             size_t index) MUST_USE;
+
+/* Notes that exactly the sandboxes up to this id were added. It writes a part
+ * if that is large enough, or the range ends. */
+int backup_writer_reach(struct backup_writer *writer, struct bytes id) MUST_USE;
+
+/* Finds the entry of a record in the base; zeros if there is none. */
+bool backup_writer_previous(const struct backup_writer *writer,
+                            struct bytes record,
+                            struct manifest_entry *ret_entry);
+
+/* Adds a valid record with its state, which is empty if there is none. `entry`
+ * has only the record, the version and the stamp. */
+int backup_writer_add(struct backup_writer *writer,
+                      const struct manifest_entry *entry,
                       struct bytes state) MUST_USE;
-int backup_writer_add_unchanged(struct backup_writer *writer,
-                                struct bytes record) MUST_USE;
-int backup_writer_add_unreadable(struct backup_writer *writer,
-                                 struct bytes record) MUST_USE;
+
+/* Adds an entry whose state is in the base, or is unreadable. */
+int backup_writer_add_entry(struct backup_writer *writer,
+                            const struct manifest_entry *entry) MUST_USE;
 
 /* Writes the last pack and the manifest, checks that the repository lists them,
  * and writes the summary. */

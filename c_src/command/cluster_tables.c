@@ -144,7 +144,7 @@ const struct cluster_table cluster_tables[] = {
      .encode = put_releases,
      .import = import_releases,
      .manifest_item = 7,
-     .stage = TABLE_AFTER_SANDBOXES,
+     .stage = TABLE_BEFORE_SANDBOXES,
      .export_call = "releases",
      .import_call = "import_releases"},
     /* security/revocations.h. A merge revokes them in the target. */

@@ -78,7 +78,7 @@ struct state_request {
     bool
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
-    bool has_task;  /* READ: no call waits for it; see `is_upkeep` */
+    bool has_task;  /* READ, WRITE: no call waits for it; see `is_upkeep` */
     bool is_plain;  /* WRITE: for the state_replica_set_cb; no chain
                        (state/chain.h) */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */

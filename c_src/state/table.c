@@ -212,9 +212,9 @@ void table_complete(struct state_table *table, struct operation *operation,
         .found_replica_set = operation->newest.replica_set,
         .replica_set = operation->request.replica_set,
         .is_upkeep =
-            operation->request.type == STATE_READ &&
-            (operation->request.only_version || operation->request.is_repair ||
-             operation->request.has_task),
+            operation->request.has_task ||
+            (operation->request.type == STATE_READ &&
+             (operation->request.only_version || operation->request.is_repair)),
         .record = &operation->record,
         .has_value = has_value};
     if (has_value) {

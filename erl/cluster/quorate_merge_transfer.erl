@@ -20,6 +20,8 @@
 -define(COPY_MS, 30000).
 -define(PROCESSES, 32).
 -define(PAGE, 10000).
+%% More than a target takes (c_src/registry/merges.h). A source may have millions of sandboxes.
+-define(PAGES_MAX, 4).
 
 %% @doc Adds to the plan which sandboxes there are now, and where they run. The target starts them
 %% there if it can.
@@ -113,12 +115,14 @@ staying(Rows) ->
     [Id || {_, Id} <- lists:sort(Aged)].
 
 rows(#{own := Own}) ->
-    rows(Own, #{limit => ?PAGE}).
+    rows(Own, #{limit => ?PAGE}, ?PAGES_MAX).
 
-rows(Own, Page) ->
+rows(_, _, 0) ->
+    throw(limit);
+rows(Own, Page, Left) ->
     case quorate_merge_call:rows(Own, quorate, sandboxes, [Page]) of
         Rows when length(Rows) < ?PAGE -> Rows;
-        Rows -> Rows ++ rows(Own, Page#{'after' => maps:get(id, lists:last(Rows))})
+        Rows -> Rows ++ rows(Own, Page#{'after' => maps:get(id, lists:last(Rows))}, Left - 1)
     end.
 
 %% A call in doubt ends the attempt: it could arrive after the one with the last state, and

@@ -126,11 +126,11 @@ damaged_objects(Config) ->
     refused(Config, ["backup", "verify", Url], {65, "damaged or truncated"}),
     ok = file:delete(Pack),
     refused(Config, ["backup", "verify", Url], {65, ".pack is missing"}),
-    {ok, <<"QRBACKUP", 1:16, Rest/binary>>} = file:read_file(Summary),
+    {ok, <<"QRBACKUP", 2:16, Rest/binary>>} = file:read_file(Summary),
     %% The next backup doesn't build on it.
     #{<<"kind">> := <<"full">>, <<"backup">> := Name} = json(Config, ["backup", "create", Url]),
     _ = json(Config, ["backup", "verify", Url, "--backup", Name]),
-    ok = file:write_file(Summary, <<"QRBACKUP", 2:16, Rest/binary>>),
+    ok = file:write_file(Summary, <<"QRBACKUP", 3:16, Rest/binary>>),
     refused(Config, ["backup", "list", Url], {65, "has a newer format"}),
     ?assertEqual([], filelib:wildcard("quorate-drill-*", work(Config))).
 

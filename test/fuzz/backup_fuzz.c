@@ -25,7 +25,8 @@ static struct buf frame; /* the input, compressed */
 static int get(struct storage *storage, const char *name, struct buf *content)
 {
     (void)storage;
-    return object_seal(&repository.key, name, buf_bytes(&frame), content);
+    return object_seal(&repository.key, name, OBJECT_FORMAT, buf_bytes(&frame),
+                       content);
 }
 
 static void read_entry(struct backup_reader *reader, size_t index)
@@ -59,6 +60,9 @@ static void read_backup(struct bytes input, struct buf *error)
 
     if (manifest_init(&manifest, input) == 0) {
         summary.sandboxes = manifest.entry_count;
+        for (size_t i = 0; i < manifest.part_count; i++) {
+            summary.sandboxes += manifest.parts[i].sandboxes;
+        }
         manifest_close(&manifest);
     }
     repository = (struct repository){.storage = &storage, .error = error};
@@ -71,6 +75,9 @@ static void read_backup(struct bytes input, struct buf *error)
         for (size_t i = 0; i < reader.manifest.entry_count; i++) {
             read_entry(&reader, i);
         }
+        /* The input lists a part, so it is none itself. */
+        ensure((backup_reader_seek(&reader, 0) == 0) ==
+               (reader.manifest.part_count == 0));
     }
     backup_reader_close(&reader);
     buf_close(&frame);

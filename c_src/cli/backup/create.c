@@ -18,6 +18,7 @@ enum {
     SERIES_AGE_MAX_S = 7 * 24 * 3600, /* then the next backup is a full one */
     LEASES_POLL_MS = 100,
     UNREADABLE_TOLD_MAX = 100,
+    UNREADABLE_LISTED_MAX = REGISTRY_SANDBOXES_MAX,
 };
 
 struct creation {
@@ -138,9 +139,16 @@ static int stop_cluster(struct creation *creation)
 
 /* --- The states ----------------------------------------------------------- */
 
-static struct state_version known_version(void *arg, struct bytes record)
+static bool find_known(void *arg, struct bytes record,
+                       struct manifest_entry *ret_entry)
 {
-    return backup_writer_version(&((struct creation *)arg)->writer, record);
+    return backup_writer_previous(&((struct creation *)arg)->writer, record,
+                                  ret_entry);
+}
+
+static int reach(void *arg, struct bytes id)
+{
+    return backup_writer_reach(&((struct creation *)arg)->writer, id);
 }
 
 static int add_unreadable(struct creation *creation,
@@ -155,34 +163,85 @@ static int add_unreadable(struct creation *creation,
                     backup_label(record->id).text, (int)exported->error.size,
                     exported->error.data);
     }
-    etf_put_binary(term_cons(&creation->unreadable), record->id);
-    return backup_writer_add_unreadable(&creation->writer,
-                                        exported->listed.bytes);
+    if (creation->writer.summary.unreadable < UNREADABLE_LISTED_MAX) {
+        etf_put_binary(term_cons(&creation->unreadable), record->id);
+    }
+    return backup_writer_add_entry(
+        &creation->writer,
+        &(struct manifest_entry){.record = exported->listed.bytes,
+                                 .is_unreadable = true});
 }
 
 static int take(void *arg, const struct exported *exported)
 {
     struct creation *creation = (struct creation *)arg;
-    struct bytes record = exported->listed.bytes;
+    struct manifest_entry entry = exported->known;
 
+    entry.record = exported->listed.bytes;
+    entry.stamp = exported->stamp;
     backup_progress(creation->job, "backed up", ++creation->done,
                     creation->view.sandboxes + creation->view.copies);
     switch (exported->outcome) {
     case EXPORT_READ:
+        entry.version = exported->version;
         /* A copy without a state is still being written. */
         return exported->state.size == 0 &&
                        exported->listed.record.kind == BACKUP_COPY
                    ? 0
-                   : backup_writer_add(&creation->writer, record,
-                                       exported->version, exported->state);
+                   : backup_writer_add(&creation->writer, &entry,
+                                       exported->state);
     case EXPORT_UNCHANGED:
-        return backup_writer_add_unchanged(&creation->writer, record);
+        return backup_writer_add_entry(&creation->writer, &entry);
     case EXPORT_UNREADABLE:
         return add_unreadable(creation, exported);
     case EXPORT_REMOVED:
         break;
     }
     return 0;
+}
+
+static int export_part(struct creation *creation, size_t index)
+{
+    struct backup_writer *writer = &creation->writer;
+    const struct manifest *base = &writer->base.manifest;
+    struct exporter exporter = {.known = find_known,
+                                .take = take,
+                                .reach = reach,
+                                .arg = creation,
+                                .known_epoch = base->basis.epoch,
+                                .seals = creation->is_final,
+                                .has_pages = writer->format != OBJECT_FORMAT_1};
+    int rv = backup_writer_enter_part(writer, index);
+
+    if (rv == ERR_CORRUPT) {
+        backup_tell_error(creation->job, "; this backup does not use it");
+        exporter.known_epoch = 0;
+        rv = 0;
+    }
+    return rv != 0 ? rv
+                   : backup_export(creation->job->session,
+                                   manifest_range(base, index), &exporter);
+}
+
+/* A final backup has to seal unchanged states, too. */
+static int export_parts(struct creation *creation)
+{
+    const struct manifest *base = &creation->writer.base.manifest;
+    enum export_change change = CHANGED_PART;
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && i < base->part_count; i++) {
+        if (change != CHANGED_EVICTED && !creation->is_final) {
+            rv = backup_compare_part(creation->job->session, base, i, &change);
+        }
+        if (rv == 0 && change == CHANGED_NOTHING) {
+            backup_writer_keep_part(&creation->writer, i);
+            creation->done += base->parts[i].sandboxes;
+        } else if (rv == 0) {
+            rv = export_part(creation, i);
+        }
+    }
+    return rv != 0 ? rv : export_part(creation, base->part_count);
 }
 
 /* A member that has merged into another cluster, or has lost its disk, would
@@ -248,21 +307,21 @@ static void put_result(struct creation *creation)
 static int write_backup(struct creation *creation)
 {
     struct backup_job *job = creation->job;
-    const struct exporter exporter = {.known = known_version,
-                                      .take = take,
-                                      .arg = creation,
-                                      .seals = creation->is_final};
     int rv = location_open(job, &creation->view);
 
     if (rv != 0) {
         return rv;
     }
-    backup_writer_init(&creation->writer, &job->repository);
+    backup_writer_init(&creation->writer, &job->repository,
+                       creation->view.version >= COMMAND_VERSION_5
+                           ? OBJECT_FORMAT_2
+                           : OBJECT_FORMAT_1);
+    creation->writer.basis.epoch = creation->view.epoch;
     rv = choose_base(creation);
     if (rv == 0 && creation->is_final) {
         rv = stop_cluster(creation);
     }
-    rv = rv != 0 ? rv : backup_export(job->session, &exporter);
+    rv = rv != 0 ? rv : export_parts(creation);
     return rv != 0 ? rv : commit(creation);
 }
 

@@ -48,16 +48,20 @@ static int compare(void *arg, const struct exported *exported)
 {
     struct drill *drill = (struct drill *)arg;
     const struct backup_record *found = &exported->listed.record;
-    const struct manifest_place *place = import_find(&drill->import, found);
+    size_t index = 0;
+    int rv = import_find(&drill->import, found, &index);
 
+    if (rv != 0 && rv != ERR_NOT_FOUND) {
+        return rv;
+    }
     backup_progress(drill->job, "compared", ++drill->compared,
                     drill->import.sandboxes + drill->import.copies);
-    if (place != NULL && exported->outcome == EXPORT_READ) {
+    if (rv == 0 && exported->outcome == EXPORT_READ) {
         const struct digest digest =
             crypto_sha256(exported->state, bytes_of(NULL, 0));
         struct backup_record record;
         const struct manifest_entry entry =
-            manifest_entry(&drill->import.reader.manifest, place, &record);
+            import_entry(&drill->import, index, &record);
 
         if (entry.size == exported->state.size &&
             is_same_record(&record, found) &&
@@ -74,7 +78,7 @@ static int compare(void *arg, const struct exported *exported)
 static int restore_and_compare(struct drill *drill,
                                struct member_session *session)
 {
-    const struct exporter exporter = {.take = compare, .arg = drill};
+    struct exporter exporter = {.take = compare, .arg = drill};
     struct import *import = &drill->import;
     struct cluster_view view;
     int rv =
@@ -86,7 +90,12 @@ static int restore_and_compare(struct drill *drill,
                                   drill->summary.epoch + COMMAND_EPOCH_JUMP,
                                   bytes_of("", 0));
     drill->restore_ms = backup_job_ms(drill->job);
-    rv = rv != 0 ? rv : backup_export(session, &exporter);
+    exporter.has_pages = import->has_pages;
+    for (size_t i = 0; rv == 0 && i <= import->reader.manifest.part_count;
+         i++) {
+        rv = backup_export(session, manifest_range(&import->reader.manifest, i),
+                           &exporter);
+    }
     if (rv == 0 && drill->compared != import->sandboxes + import->copies) {
         return backup_fail(drill->job, ERR_CORRUPT,
                            "only %" PRIu64 " of %" PRIu64 " states came back",
@@ -104,6 +113,17 @@ static const char *parent_dir(const struct options *options)
         return options->local.dir;
     }
     return temporary != NULL ? temporary : "/var/tmp"; /* /tmp may be memory */
+}
+
+/* Evicted sandboxes have their records in the store, too. */
+static uint64_t stored_size(const struct backup_reader *reader)
+{
+    uint64_t size = reader->summary.states_size;
+
+    for (size_t i = 0; i < reader->manifest.part_count; i++) {
+        size += reader->manifest.parts[i].size;
+    }
+    return size;
 }
 
 static int run(struct drill *drill)
@@ -127,7 +147,7 @@ static int run(struct drill *drill)
     }
     session_catch_signals();
     rv = scratch_open(&scratch, job, parent_dir(job->options),
-                      drill->summary.states_size);
+                      stored_size(&drill->import.reader));
     rv = rv != 0 ? rv : restore_and_compare(drill, scratch.session);
     scratch_close(&scratch);
     return rv;

@@ -162,12 +162,14 @@ static int has_sandbox(struct erasure *erasure, struct backup_summary *backup,
 
     rv = rv != 0 ? rv : backup_reader_open(&reader, repository, backup);
     *ret_has = rv != 0;
-    for (size_t i = 0; !*ret_has && i < reader.manifest.entry_count; i++) {
-        struct backup_record record;
+    for (int kind = BACKUP_SANDBOX; !*ret_has && kind <= BACKUP_COPY; kind++) {
+        struct backup_record record = {.kind = (enum backup_kind)kind,
+                                       .id = erasure->id};
+        struct manifest_entry entry;
 
-        (void)manifest_entry(&reader.manifest, &reader.manifest.places[i],
-                             &record);
-        *ret_has = bytes_equal(record.id, erasure->id);
+        rv = backup_reader_find(&reader, &record, &entry);
+        *ret_has = rv != ERR_NOT_FOUND;
+        rv = *ret_has ? rv : 0;
     }
     backup_reader_close(&reader);
     if (rv == ERR_CORRUPT) {

@@ -4,6 +4,7 @@
 #ifndef QUORATE_CLI_BACKUP_EXPORT_H
 #define QUORATE_CLI_BACKUP_EXPORT_H
 
+#include "backup/manifest.h"
 #include "cli/session.h"
 #include "command/backup_record.h"
 #include "state/version.h"
@@ -16,10 +17,11 @@ struct listed_record {
 
 typedef int backup_record_cb(void *arg, const struct listed_record *listed);
 
-/* Visits all sandboxes, and then all conflict copies. The callback may send
- * calls; answers that it doesn't take are awaited and dropped. */
-int backup_list_records(struct member_session *session, backup_record_cb *visit,
-                        void *arg) MUST_USE;
+/* Visits the sandboxes of a range, and if that has no end, all conflict copies.
+ * The callback may send calls; answers that it doesn't take are awaited and
+ * dropped. */
+int backup_list_records(struct member_session *session, struct id_range range,
+                        backup_record_cb *visit, void *arg) MUST_USE;
 
 enum export_outcome {
     EXPORT_READ,
@@ -34,19 +36,38 @@ struct exported {
     struct state_version version; /* READ */
     struct bytes state;           /* READ; empty: it has none */
     struct bytes error;           /* UNREADABLE: the atom */
+    uint64_t stamp;               /* backup/manifest.h */
+    struct manifest_entry known;  /* UNCHANGED */
 };
 
 struct exporter {
-    /* Returns the version of the state that the caller has; may be NULL. */
-    struct state_version (*known)(void *arg, struct bytes record);
+    /* Finds the entry that the caller has of a record; may be NULL. */
+    bool (*known)(void *arg, struct bytes record,
+                  struct manifest_entry *ret_entry);
     int (*take)(void *arg, const struct exported *exported);
+    /* Exactly the sandboxes up to this id are taken; may be NULL. */
+    int (*reach)(void *arg, struct bytes id);
     void *arg;
+    uint64_t known_epoch; /* the known states were read after it; or 0 */
     bool seals;
+    bool has_pages; /* the cluster reads many states in one call */
 };
 
-/* Reads the states of all records, except of sandboxes that are being imported.
- */
-int backup_export(struct member_session *session,
+/* Reads the states of the records of a range, as backup_list_records(), except
+ * of sandboxes that are being imported. */
+int backup_export(struct member_session *session, struct id_range range,
                   const struct exporter *exporter) MUST_USE;
+
+enum export_change {
+    CHANGED_NOTHING,
+    CHANGED_PART,
+    CHANGED_EVICTED, /* in this part or in any other */
+};
+
+/* Compares a part with the cluster, without reading the part or any evicted
+ * sandbox. Since cluster version 5. */
+int backup_compare_part(struct member_session *session,
+                        const struct manifest *manifest, size_t index,
+                        enum export_change *ret_change) MUST_USE;
 
 #endif

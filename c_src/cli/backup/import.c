@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cli/backup/cluster.h"
 #include "cli/backup/export.h"
+#include "cli/backup/import_pages.h"
 #include "cli/backup/tables.h"
 #include "cli/backup/transfer.h"
 #include "io/sys.h"
@@ -17,124 +18,241 @@
 struct manifest_entry import_entry(const struct import *import, size_t index,
                                    struct backup_record *ret_record)
 {
-    const struct manifest *manifest = &import->reader.manifest;
-
-    return manifest_entry(manifest, &manifest->places[index], ret_record);
+    return backup_reader_entry(&import->reader, index, ret_record);
 }
 
-const struct manifest_place *import_find(const struct import *import,
-                                         const struct backup_record *record)
+static void forget_part(struct import *import)
 {
-    uint8_t number[8];
+    map_close(&import->places[0]);
+    map_close(&import->places[1]);
+    mem_free(import->progress);
+    import->progress = NULL;
+    import->part = SIZE_MAX;
+}
 
-    for (size_t i = 0; i < sizeof(number); i++) {
-        number[i] = (uint8_t)(record->created_epoch >> (56 - 8 * i));
+static bool is_erased(const struct import *import,
+                      const struct backup_record *record)
+{
+    return notes_is_erased(&import->job->repository, &import->erasures, record);
+}
+
+static int index_entry(struct import *import, size_t index)
+{
+    struct backup_record record;
+    const struct manifest_entry entry = import_entry(import, index, &record);
+    bool is_copy = record.kind == BACKUP_COPY;
+    bool is_useless = import->is_of_states ? is_copy || entry.is_unreadable
+                                           : is_copy && entry.is_unreadable;
+
+    import->progress[index] = is_useless ||
+                                      !backup_selects(import->job, record.id) ||
+                                      is_erased(import, &record)
+                                  ? IMPORT_LEFT_OUT
+                                  : IMPORT_DUE;
+    /* The number of a copy follows its kind. */
+    return map_put(&import->places[is_copy],
+                   is_copy ? bytes_of(entry.record.data + 1, 8) : record.id,
+                   &import->reader.part->places[index]);
+}
+
+static int turn_to(struct import *import, size_t part)
+{
+    struct backup_reader *reader = &import->reader;
+    uint64_t seed;
+    int rv;
+
+    if (part == import->part) {
+        return 0;
     }
-    return record->kind == BACKUP_COPY
-               ? map_get(&import->places[1], bytes_of(number, sizeof(number)))
-               : map_get(&import->places[0], record->id);
+    forget_part(import);
+    sys_random(&seed, sizeof(seed));
+    map_init(&import->places[0], UINT32_MAX, seed);
+    map_init(&import->places[1], UINT32_MAX, seed);
+    rv = backup_reader_seek(reader, part);
+    rv = rv != 0 ? rv
+                 : map_reserve(&import->places[0], reader->part->entry_count);
+    import->progress = mem_alloc(reader->part->entry_count);
+    rv = rv == 0 && import->progress == NULL ? ERR_NOMEM : rv;
+    for (size_t i = 0; rv == 0 && i < reader->part->entry_count; i++) {
+        rv = index_entry(import, i);
+    }
+    import->part = rv == 0 ? part : SIZE_MAX;
+    return rv;
+}
+
+int import_find(struct import *import, const struct backup_record *record,
+                size_t *ret_index)
+{
+    const struct manifest_place *place;
+    uint8_t number[8];
+    int rv =
+        turn_to(import, manifest_part_of(&import->reader.manifest, record));
+
+    if (rv != 0) {
+        return rv;
+    }
+    big_endian_put(number, record->created_epoch, sizeof(number));
+    place = record->kind == BACKUP_COPY
+                ? map_get(&import->places[1], bytes_of(number, sizeof(number)))
+                : map_get(&import->places[0], record->id);
+    if (place == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_index = (size_t)(place - import->reader.part->places);
+    return 0;
 }
 
 int import_open(struct import *import, struct backup_job *job,
                 const struct backup_summary *summary)
 {
-    struct manifest *manifest = &import->reader.manifest;
-    uint64_t seed;
-    int rv;
-
-    *import = (struct import){.job = job};
-    sys_random(&seed, sizeof(seed));
-    map_init(&import->places[0], UINT32_MAX, seed);
-    map_init(&import->places[1], UINT32_MAX, seed);
-    rv = backup_reader_open(&import->reader, &job->repository, summary);
-    if (rv != 0) {
-        return rv;
-    }
-    import->progress = mem_alloc(manifest->entry_count);
-    rv = import->progress == NULL ? ERR_NOMEM : 0;
-    for (size_t i = 0; rv == 0 && i < manifest->entry_count; i++) {
-        struct backup_record record;
-        struct bytes bytes = import_entry(import, i, &record).record;
-        bool is_copy = record.kind == BACKUP_COPY;
-
-        /* The number of a copy follows its kind. */
-        rv = map_put(&import->places[is_copy],
-                     is_copy ? bytes_of(bytes.data + 1, 8) : record.id,
-                     &manifest->places[i]);
-    }
-    return rv;
+    *import = (struct import){.job = job, .part = SIZE_MAX};
+    return backup_reader_open(&import->reader, &job->repository, summary);
 }
 
 void import_close(struct import *import)
 {
-    map_close(&import->places[0]);
-    map_close(&import->places[1]);
-    mem_free(import->progress);
+    forget_part(import);
     listing_close(&import->erasures);
     backup_reader_close(&import->reader);
 }
 
 /* --- Selecting entries ---------------------------------------------------- */
 
-int import_find_id(struct import *import, struct bytes id, size_t *ret_index)
+/* The last part has the conflict copies of all ids. */
+static bool may_select(const struct backup_job *job, struct id_range range)
+{
+    const struct options_local *local = &job->options->local;
+    bool may = !backup_has_selection(job) || range.last.size == 0 ||
+               backup_has_prefix(job, range.after) ||
+               (local->prefix != NULL &&
+                id_range_has(range, bytes_of_string(local->prefix)));
+
+    for (size_t i = 0; !may && i < local->sandbox_count; i++) {
+        may = id_range_has(range, bytes_of_string(local->sandbox_ids[i]));
+    }
+    return may;
+}
+
+int import_each_part(struct import *import, import_visit_cb *visit, void *arg)
 {
     const struct manifest *manifest = &import->reader.manifest;
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && i <= manifest->part_count; i++) {
+        if (may_select(import->job, manifest_range(manifest, i))) {
+            rv = turn_to(import, i);
+            rv = rv != 0 ? rv : visit(arg, i);
+        }
+    }
+    return rv;
+}
+
+struct visitor {
+    struct import *import;
+    import_visit_cb *visit;
+    void *arg;
+};
+
+static int visit_due(void *arg, size_t part)
+{
+    const struct visitor *visitor = (const struct visitor *)arg;
+    const struct import *import = visitor->import;
+    int rv = 0;
+
+    (void)part;
+    for (size_t i = 0; rv == 0 && i < import->reader.part->entry_count; i++) {
+        rv = import->progress[i] == IMPORT_DUE ? visitor->visit(visitor->arg, i)
+                                               : 0;
+    }
+    return rv;
+}
+
+int import_each_due(struct import *import, import_visit_cb *visit, void *arg)
+{
+    return import_each_part(import, visit_due,
+                            &(struct visitor){import, visit, arg});
+}
+
+int import_find_id(struct import *import, struct bytes id, size_t *ret_index)
+{
     struct backup_job *job = import->job;
     struct backup_record record = {.kind = BACKUP_SANDBOX, .id = id};
-    const struct manifest_place *place = import_find(import, &record);
+    int rv = import_find(import, &record, ret_index);
 
-    if (place == NULL ||
-        manifest_entry(manifest, place, &record).is_unreadable) {
+    if (rv == ERR_NOT_FOUND ||
+        (rv == 0 && import_entry(import, *ret_index, &record).is_unreadable)) {
         return backup_fail(
             job, ERR_NOT_FOUND,
             "backup %s has no %s %s; --backup names another backup, and "
             "`quorate backup find` lists those that have it",
             import->reader.summary.name.text,
-            place == NULL ? "sandbox" : "readable state of",
-            backup_label(id).text);
+            rv != 0 ? "sandbox" : "readable state of", backup_label(id).text);
     }
-    *ret_index = (size_t)(place - manifest->places);
-    return notes_is_erased(&job->repository, &import->erasures, &record)
+    return rv == 0 && is_erased(import, &record)
                ? backup_fail(job, ERR_REFUSED,
                              "%s was erased after this backup",
                              backup_label(id).text)
-               : 0;
+               : rv;
+}
+
+int import_read_erasures(struct import *import)
+{
+    forget_part(import);
+    return repository_list(&import->job->repository, NOTES_ERASURES,
+                           &import->erasures);
+}
+
+struct selection {
+    struct import *import;
+    bool lacks_prefix;
+};
+
+static int count_part(void *arg, size_t part)
+{
+    struct selection *selection = (struct selection *)arg;
+    struct import *import = selection->import;
+
+    backup_progress(import->job, "parts read", part,
+                    import->reader.manifest.part_count + 1);
+    for (size_t i = 0; i < import->reader.part->entry_count; i++) {
+        bool is_due = import->progress[i] == IMPORT_DUE;
+        struct backup_record record;
+
+        (void)import_entry(import, i, &record);
+        if (!backup_selects(import->job, record.id)) {
+            continue;
+        }
+        if (!is_due && is_erased(import, &record)) {
+            import->erased++;
+        } else if (record.kind == BACKUP_COPY) {
+            import->copies += is_due;
+        } else {
+            import->sandboxes++;
+            selection->lacks_prefix &=
+                !backup_has_prefix(import->job, record.id);
+            if (!is_due) {
+                import_skip(import, i, "this partial backup lacks its state");
+            }
+        }
+    }
+    return 0;
 }
 
 int import_select(struct import *import)
 {
     struct backup_job *job = import->job;
     const struct options_local *local = &job->options->local;
-    bool lacks_prefix = local->prefix != NULL;
-    size_t index;
-    int rv =
-        repository_list(&job->repository, NOTES_ERASURES, &import->erasures);
+    struct selection selection = {import, local->prefix != NULL};
+    size_t index = 0;
+    int rv = import_read_erasures(import);
 
     for (size_t i = 0; rv == 0 && i < local->sandbox_count; i++) {
         rv = import_find_id(import, bytes_of_string(local->sandbox_ids[i]),
                             &index);
     }
     import->sandboxes = import->copies = import->erased = 0;
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
-        struct backup_record record;
-        const struct manifest_entry entry = import_entry(import, i, &record);
-        bool is_copy = record.kind == BACKUP_COPY;
-
-        import->progress[i] = IMPORT_LEFT_OUT;
-        if (!backup_selects(job, record.id)) {
-            continue;
-        }
-        if (notes_is_erased(&job->repository, &import->erasures, &record)) {
-            import->erased++;
-        } else if (!is_copy || !entry.is_unreadable) {
-            import->progress[i] = IMPORT_DUE;
-            import->sandboxes += !is_copy;
-            import->copies += is_copy;
-            lacks_prefix &= is_copy || !backup_has_prefix(job, record.id);
-        }
-    }
-    return rv == 0 && lacks_prefix
+    rv = rv != 0 ? rv : import_each_part(import, count_part, &selection);
+    return rv == 0 && selection.lacks_prefix
                ? backup_fail(job, ERR_NOT_FOUND,
                              "backup %s has no sandbox whose id begins with %s",
                              import->reader.summary.name.text,
@@ -157,21 +275,8 @@ void import_skip(struct import *import, size_t index, const char *why)
 
 int import_select_states(struct import *import)
 {
-    int rv = import_select(import);
-
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
-        struct backup_record record;
-        const struct manifest_entry entry = import_entry(import, i, &record);
-
-        if (record.kind == BACKUP_COPY) {
-            import->progress[i] = IMPORT_LEFT_OUT;
-        } else if (import->progress[i] == IMPORT_DUE && entry.is_unreadable) {
-            import_skip(import, i, "this partial backup lacks its state");
-        }
-    }
-    import->copies = 0;
-    return rv;
+    import->is_of_states = true;
+    return import_select(import);
 }
 
 /* The server wakes to report its work, and to project its state again. */
@@ -213,6 +318,7 @@ struct comparison {
     struct import *import;
     struct member_session *session;
     uint64_t since;
+    struct bytes after; /* the ids up to it are restored */
 };
 
 /* Keeps what an interrupted restore of this backup has completed, and removes
@@ -224,21 +330,20 @@ static int compare(void *arg, const struct listed_record *listed)
     const struct comparison *comparison = (const struct comparison *)arg;
     struct import *import = comparison->import;
     const struct backup_record *record = &listed->record;
-    const struct manifest_place *place = import_find(import, record);
-    uint8_t *progress =
-        place == NULL
-            ? NULL
-            : &import->progress[place - import->reader.manifest.places];
     bool is_copy = record->kind == BACKUP_COPY;
     struct session_answer answer;
     struct buf *call;
+    size_t index = 0;
     int rv;
 
-    if (progress != NULL && *progress != IMPORT_LEFT_OUT &&
+    /* The ids before the part's range are not selected. */
+    if (manifest_part_of(&import->reader.manifest, record) == import->part &&
+        import_find(import, record, &index) == 0 &&
+        import->progress[index] != IMPORT_LEFT_OUT &&
         (is_copy || (record->created_epoch >= comparison->since &&
                      import->job->options->local.no_timers == 0))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
-            *progress = IMPORT_DONE;
+            import->progress[index] = IMPORT_DONE;
             import->earlier++;
         }
         return 0;
@@ -257,6 +362,22 @@ static int compare(void *arg, const struct listed_record *listed)
                    session_pending(comparison->session) == SESSION_CALLS_MAX - 1
                ? session_take(comparison->session, &answer)
                : rv;
+}
+
+static int restore_part(void *arg, size_t part)
+{
+    struct comparison *comparison = (struct comparison *)arg;
+    struct import *import = comparison->import;
+    struct id_range range = manifest_range(&import->reader.manifest, part);
+    int rv;
+
+    range.after = comparison->after;
+    comparison->after = range.last;
+    rv = backup_list_records(comparison->session, range, compare, comparison);
+    if (rv == 0 && import->has_pages) {
+        rv = import_pages(import, comparison->session);
+    }
+    return rv != 0 ? rv : transfer_entries(import, comparison->session);
 }
 
 static int begin_restore(struct import *import, struct member_session *session,
@@ -322,8 +443,8 @@ int import_cluster(struct import *import, struct member_session *session,
         return rv;
     }
     comparison.since = view.since;
-    rv = backup_list_records(session, compare, &comparison);
-    rv = rv != 0 ? rv : transfer_entries(import, session);
+    import->has_pages = view.version >= COMMAND_VERSION_5;
+    rv = import_each_part(import, restore_part, &comparison);
     rv = rv != 0 ? rv
                  : cluster_restore_labels(session, manifest,
                                           &import->labels_skipped);

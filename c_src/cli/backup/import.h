@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Selects entries of a backup, and writes them into a cluster
- * (docs/internals/backup-protocol.md). Private to cli/. */
+ * (docs/internals/backup-protocol.md). It holds one part of the manifest at a
+ * time, to which all indexes refer. Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_IMPORT_H
 #define QUORATE_CLI_BACKUP_IMPORT_H
 
@@ -14,12 +15,16 @@ struct import {
     struct backup_job *job;
     struct backup_reader reader;
     struct listing erasures;
-    /* The places of the manifest: sandboxes by id, copies by number. */
+    size_t part; /* that the next two describe; SIZE_MAX: none */
+    /* Its places: sandboxes by id, copies by number. */
     struct map places[2];
     uint8_t *progress; /* owned; for each place */
     uint64_t run;      /* 0: into a running cluster */
     bool is_lossless;  /* the first restore of a final backup */
+    bool is_of_states; /* import_select_states() */
+    bool has_pages;    /* the cluster takes many sandboxes in one call */
     /* The results. */
+    uint64_t done; /* entries that were written */
     uint64_t sandboxes;
     uint64_t copies;
     uint64_t erased;  /* of both, left out */
@@ -34,13 +39,23 @@ int import_open(struct import *import, struct backup_job *job,
                 const struct backup_summary *summary) MUST_USE;
 void import_close(struct import *import);
 
-/* Finds the place of a sandbox by its id, or of a copy by its number; NULL if
- * the backup doesn't have it. */
-const struct manifest_place *import_find(const struct import *import,
-                                         const struct backup_record *record);
+/* Finds a sandbox by its id, or a copy by its number, and turns to its part.
+ * ERR_NOT_FOUND, without a sentence. */
+int import_find(struct import *import, const struct backup_record *record,
+                size_t *ret_index) MUST_USE;
+
+/* Visit the parts that may have selected entries; or the entries that are due.
+ */
+typedef int import_visit_cb(void *arg, size_t index);
+int import_each_part(struct import *import, import_visit_cb *visit,
+                     void *arg) MUST_USE;
+int import_each_due(struct import *import, import_visit_cb *visit,
+                    void *arg) MUST_USE;
 
 struct manifest_entry import_entry(const struct import *import, size_t index,
                                    struct backup_record *ret_record);
+
+int import_read_erasures(struct import *import) MUST_USE;
 
 /* Reads the erasures, and sets `progress` and the counts by them and by the
  * options --sandbox and --prefix. Fails if an option selects nothing. */
@@ -49,7 +64,8 @@ int import_select(struct import *import) MUST_USE;
 /* The same without conflict copies, and skips unreadable states. */
 int import_select_states(struct import *import) MUST_USE;
 
-/* After import_select(): finds a sandbox that is readable and not erased. */
+/* Once the erasures are read: finds a sandbox that is readable and not erased.
+ */
 int import_find_id(struct import *import, struct bytes id,
                    size_t *ret_index) MUST_USE;
 

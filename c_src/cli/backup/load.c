@@ -29,6 +29,7 @@ struct loading {
     struct backup_states states;
     struct enforced policies;
     uint64_t epoch; /* above all versions in the backup */
+    size_t count;   /* of sandboxes; it numbers their files */
     char path[PATH_SIZE];
     char temporary[PATH_SIZE];
     DIR *dir; /* that temporary directory */
@@ -140,8 +141,9 @@ static int write_value(struct loading *loading, size_t number)
     return end_file(loading, name);
 }
 
-static int write_sandbox(struct loading *loading, size_t index)
+static int write_sandbox(void *arg, size_t index)
 {
+    struct loading *loading = (struct loading *)arg;
     struct import *import = &loading->states.import;
     struct returned_timers timers = {.earliest_ms = 0};
     uint64_t now_ms = sys_wall_ms();
@@ -158,6 +160,8 @@ static int write_sandbox(struct loading *loading, size_t index)
         import_skip(import, index, "local mode can't isolate it");
         return 0;
     }
+    backup_progress(loading->job, "loaded", loading->count++,
+                    import->sandboxes);
     buf_clear(&loading->value);
     buf_put_bytes(&loading->value, state.value);
     rv = import_hold_work(import, true, &state.record, &options);
@@ -169,11 +173,12 @@ static int write_sandbox(struct loading *loading, size_t index)
         rv = rv != 0 ? rv : timers_read(state.timers, now_ms, &timers);
     }
     rv = rv != 0 ? rv
-                 : write_record(loading, index + 1, &state.record,
+                 : write_record(loading, loading->count, &state.record,
                                 timers.earliest_ms);
     buf_close(&options);
-    return rv != 0 || state.value.size == 0 ? rv
-                                            : write_value(loading, index + 1);
+    return rv != 0 || state.value.size == 0
+               ? rv
+               : write_value(loading, loading->count);
 }
 
 static int write_config(struct loading *loading)
@@ -208,21 +213,13 @@ static int write_config(struct loading *loading)
 static int write_files(struct loading *loading)
 {
     struct import *import = &loading->states.import;
-    uint64_t done = 0;
     int rv;
 
     loading->epoch = import->reader.summary.epoch + 1;
     etf_put_u64(begin_file(loading), loading->epoch + 1);
     rv = end_file(loading, "epoch");
     rv = rv != 0 ? rv : write_config(loading);
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
-        if (import->progress[i] == IMPORT_DUE) {
-            backup_progress(loading->job, "loaded", done++, import->sandboxes);
-            rv = write_sandbox(loading, i);
-        }
-    }
-    return rv;
+    return rv != 0 ? rv : import_each_due(import, write_sandbox, loading);
 }
 
 /* --- The directory -------------------------------------------------------- */

@@ -48,28 +48,26 @@ static int search(struct backup_job *job, struct backup_summary *backup,
                   const struct listing *erasures)
 {
     struct backup_reader reader = {.repository = NULL};
+    struct backup_record record = {
+        .kind = BACKUP_SANDBOX,
+        .id = bytes_of_string(job->options->local.words[1])};
+    struct manifest_entry entry;
     int rv = repository_read_summary(&job->repository, backup);
 
     rv = rv != 0 ? rv : backup_reader_open(&reader, &job->repository, backup);
-    for (size_t i = 0; rv == 0 && i < reader.manifest.entry_count; i++) {
-        struct backup_record record;
-        const struct manifest_entry entry = manifest_entry(
-            &reader.manifest, &reader.manifest.places[i], &record);
-
-        if (record.kind == BACKUP_SANDBOX &&
-            bytes_is(record.id, job->options->local.words[1])) {
-            put_found(&job->rows, backup, &entry,
-                      notes_is_erased(&job->repository, erasures, &record)
-                          ? "erased"
-                          : status_of(&record));
-        }
+    rv = rv != 0 ? rv : backup_reader_find(&reader, &record, &entry);
+    if (rv == 0) {
+        put_found(&job->rows, backup, &entry,
+                  notes_is_erased(&job->repository, erasures, &record)
+                      ? "erased"
+                      : status_of(&record));
     }
     backup_reader_close(&reader);
     if (rv == ERR_CORRUPT) {
         backup_tell_error(job, "; that backup was not searched");
         job->has_warning = true;
     }
-    return rv == ERR_CORRUPT ? 0 : rv;
+    return rv == ERR_CORRUPT || rv == ERR_NOT_FOUND ? 0 : rv;
 }
 
 static int find(struct backup_job *job)
@@ -214,7 +212,7 @@ static int show(struct backup_job *job)
     size_t index = 0;
     int rv = backup_states_open(&states, job);
 
-    rv = rv != 0 ? rv : import_select(&states.import);
+    rv = rv != 0 ? rv : import_read_erasures(&states.import);
     rv = rv != 0 ? rv
                  : import_find_id(&states.import,
                                   bytes_of_string(job->options->local.words[1]),
@@ -229,6 +227,11 @@ const struct question backup_show_question = {.work = show,
                                               .read_words = need_id,
                                               .is_slow = true};
 
+static int export_state(void *arg, size_t index)
+{
+    return print_state((struct backup_states *)arg, index, OPTIONS_JSON);
+}
+
 static int export_states(struct backup_job *job)
 {
     struct backup_states states;
@@ -236,12 +239,7 @@ static int export_states(struct backup_job *job)
     int rv = backup_states_open(&states, job);
 
     rv = rv != 0 ? rv : import_select_states(import);
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
-        rv = import->progress[i] == IMPORT_DUE
-                 ? print_state(&states, i, OPTIONS_JSON)
-                 : 0;
-    }
+    rv = rv != 0 ? rv : import_each_due(import, export_state, &states);
     backup_states_close(&states);
     return rv;
 }

@@ -14,7 +14,7 @@ enum { ABOUT_SIZE_MAX = 128 };
 
 /* The copies that the cluster would have after the restore. */
 struct forecast {
-    const struct import *import;
+    struct import *import;
     uint64_t replaced;
     uint64_t count;
     uint64_t size; /* if the states are as large as in the backup */
@@ -23,21 +23,29 @@ struct forecast {
 static int add_to_forecast(void *arg, const struct listed_record *listed)
 {
     struct forecast *forecast = (struct forecast *)arg;
-    const struct import *import = forecast->import;
-    const struct manifest *manifest = &import->reader.manifest;
+    struct import *import = forecast->import;
     const struct backup_record *record = &listed->record;
-    const struct manifest_place *place = import_find(import, record);
+    size_t index = 0;
 
     if (record->kind == BACKUP_COPY && !record->copy.lasts) {
         forecast->count++;
         forecast->size += record->copy.size;
-    } else if (place != NULL &&
-               import->progress[place - manifest->places] == IMPORT_DUE) {
+    } else if (import_find(import, record, &index) == 0 &&
+               import->progress[index] == IMPORT_DUE) {
         forecast->replaced++;
         forecast->count++;
-        forecast->size += manifest_entry(manifest, place, NULL).size;
+        forecast->size += import_entry(import, index, NULL).size;
     }
     return 0;
+}
+
+static int forecast_part(void *arg, size_t part)
+{
+    const struct import *import = ((struct forecast *)arg)->import;
+
+    return backup_list_records(import->job->session,
+                               manifest_range(&import->reader.manifest, part),
+                               add_to_forecast, arg);
 }
 
 /* Each new copy beyond the limits deletes the oldest copy. */
@@ -53,7 +61,7 @@ static int check_limits(struct import *import,
             REGISTRY_COPIES_SIZE_MAX / REGISTRY_COPY_SIZE_MAX) {
         return 0;
     }
-    rv = backup_list_records(job->session, add_to_forecast, &forecast);
+    rv = import_each_part(import, forecast_part, &forecast);
     if (rv != 0 || forecast.replaced == 0 ||
         (forecast.count < REGISTRY_COPIES_MAX &&
          forecast.size < REGISTRY_COPIES_SIZE_MAX)) {
@@ -168,31 +176,51 @@ static int replace_state(struct import *import, size_t index)
 
 /* --- The command ---------------------------------------------------------- */
 
+struct outcome {
+    struct import *import;
+    bool is_single;
+    uint64_t selected;
+    uint64_t created;
+    uint64_t replaced;
+};
+
 /* Among several sandboxes, a refusal for one doesn't stop the others. */
-static int restore_selected(struct import *import)
+static int restore_part(void *arg, size_t part)
 {
+    struct outcome *outcome = (struct outcome *)arg;
+    struct import *import = outcome->import;
     struct backup_job *job = import->job;
-    const struct options_local *local = &job->options->local;
-    bool is_single = local->sandbox_count == 1 && local->prefix == NULL;
-    uint64_t selected = import->sandboxes + import->skipped;
-    uint64_t created = 0;
-    uint64_t replaced = 0;
     int rv = transfer_entries(import, job->session);
 
-    for (size_t i = 0; i < import->reader.manifest.entry_count; i++) {
-        created += import->progress[i] == IMPORT_DONE;
+    (void)part;
+    for (size_t i = 0; i < import->reader.part->entry_count; i++) {
+        outcome->created += import->progress[i] == IMPORT_DONE;
         if (rv != 0 || import->progress[i] != IMPORT_DUE) {
             continue;
         }
-        backup_progress(job, "restored", created + replaced, selected);
+        backup_progress(job, "restored", outcome->created + outcome->replaced,
+                        outcome->selected);
         rv = replace_state(import, i);
-        replaced += rv == 0;
-        if (rv == ERR_REFUSED && !is_single) {
+        outcome->replaced += rv == 0;
+        if (rv == ERR_REFUSED && !outcome->is_single) {
             backup_tell_error(job, "");
             job->has_warning = true;
             rv = 0;
         }
     }
+    return rv;
+}
+
+static int restore_selected(struct import *import)
+{
+    struct backup_job *job = import->job;
+    const struct options_local *local = &job->options->local;
+    bool is_single = local->sandbox_count == 1 && local->prefix == NULL;
+    struct outcome outcome = {.import = import,
+                              .is_single = is_single,
+                              .selected = import->sandboxes + import->skipped};
+    int rv = import_each_part(import, restore_part, &outcome);
+
     if (rv != 0 && is_single) {
         return rv;
     }
@@ -200,12 +228,13 @@ static int restore_selected(struct import *import)
     if (is_single) {
         pair_string(&job->result, "sandbox", local->sandbox_ids[0]);
         pair_string(&job->result, "outcome",
-                    replaced > 0 ? "replaced" : "created");
+                    outcome.replaced > 0 ? "replaced" : "created");
     }
-    pair_u64(&job->result, "created", created);
-    pair_u64(&job->result, "replaced", replaced);
+    pair_u64(&job->result, "created", outcome.created);
+    pair_u64(&job->result, "replaced", outcome.replaced);
     pair_u64(&job->result, "erased", import->erased);
-    pair_u64(&job->result, "not_restored", selected - created - replaced);
+    pair_u64(&job->result, "not_restored",
+             outcome.selected - outcome.created - outcome.replaced);
     return rv;
 }
 

@@ -31,8 +31,7 @@ struct pipeline {
     struct transfer transfers[WINDOW];
     uint32_t free[WINDOW]; /* positions in `transfers` */
     size_t free_count;
-    size_t size; /* of their states */
-    uint64_t done;
+    size_t size;            /* of their states */
     uint64_t created_epoch; /* of the last entry that was created */
     struct buf record;
 };
@@ -157,7 +156,7 @@ static int take_answer(struct pipeline *pipeline)
     if (!transfer->has_created_epoch || !term_is(answer.term, "ok")) {
         return tell_refusal(pipeline, transfer, &answer);
     }
-    pipeline->done++;
+    pipeline->import->done++;
     *transfer->progress = IMPORT_DONE;
     return 0;
 }
@@ -221,8 +220,7 @@ static int send_entry(struct pipeline *pipeline, size_t index)
     while (rv == 0 &&
            (pipeline->free_count == 0 || pipeline->size > WINDOW_SIZE)) {
         rv = take_answer(pipeline);
-        backup_progress(import->job, "restored",
-                        import->earlier + pipeline->done,
+        backup_progress(import->job, "restored", import->earlier + import->done,
                         import->sandboxes + import->copies);
     }
     if (entry.is_unreadable) {
@@ -242,8 +240,7 @@ int transfer_entries(struct import *import, struct member_session *session)
     if (pipeline == NULL) {
         return ERR_NOMEM;
     }
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
+    for (size_t i = 0; rv == 0 && i < import->reader.part->entry_count; i++) {
         rv = import->progress[i] == IMPORT_DUE ? send_entry(pipeline, i) : 0;
     }
     rv = rv != 0 ? rv : drain(pipeline);

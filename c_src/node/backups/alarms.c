@@ -11,14 +11,16 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/backups/internal.h"
+#include "registry/evicted.h"
 #include "registry/releases.h"
 #include "state/timers.h"
 
 enum {
     AT_ONCE = 1, /* as the time of an alarm */
     TIMEOUT_MS = 30000,
-    AGAIN_MS = 2000, /* after a read, in case its proposal gets lost */
-    STARTS_MAX = 64, /* in a turn */
+    AGAIN_MS = 2000,   /* after a read, in case its proposal gets lost */
+    UNREAD_MAX = 2000, /* sleepers of a restore that wait for its end */
+    STARTS_MAX = 64,   /* in a turn */
     /* Bytes of the states that are read at a time, and of each at least. */
     RESERVED_MAX = 32 * 1024 * 1024,
     SIZE_MIN = 512 * 1024,
@@ -45,6 +47,16 @@ static bool may_go_back(const struct node *node,
                                   deployment->phase == DEPLOYMENT_REVERTED);
 }
 
+/* The time of a restore is its end. An alarm for `delete_after` that is read
+ * before is early by the rest of the restore; the owner knows the right time.
+ */
+static uint64_t restored_ms(const struct node *node)
+{
+    return mode_is_restoring(&node->machine)
+               ? sys_wall_ms()
+               : node->machine.backups.restored_ms;
+}
+
 /* The head of a record has the time of the earliest timer as it was stored,
  * which is too early at worst. */
 static uint64_t alarm_of_chain(const struct node *node,
@@ -61,8 +73,8 @@ static uint64_t alarm_of_chain(const struct node *node,
     }
     buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
     if (chain_work(chain, chain->count - 1) <= WORK_MAX) {
-        rv = timers_read_newest(chain, node->machine.backups.restored_ms,
-                                &single, &timers, &read);
+        rv = timers_read_newest(chain, restored_ms(node), &single, &timers,
+                                &read);
     }
     buf_close(&single);
     if (rv == 0) {
@@ -88,6 +100,21 @@ static uint64_t alarm_of(const struct node *node, struct bytes value)
     return at_ms;
 }
 
+static void propose(struct node *node, struct bytes id, uint64_t epoch,
+                    uint64_t at_ms)
+{
+    consensus_submit(node, &(struct command){.type = COMMAND_SET_ALARM,
+                                             .id = id,
+                                             .epoch = epoch,
+                                             .backup.time_ms = at_ms});
+}
+
+void alarms_set(struct node *node, struct bytes id, uint64_t epoch,
+                struct bytes value)
+{
+    propose(node, id, epoch, alarm_of(node, value));
+}
+
 static void forget(struct node *node, struct alarm_read *read)
 {
     node->backups->alarms_reserved -= read->reserved;
@@ -103,17 +130,11 @@ static void was_read(struct node *node, struct states_task *task,
     struct alarm *alarm = map_get(&registry->alarms, read->id);
 
     if (alarm != NULL && alarm->at_ms == ALARM_UNREAD) {
-        const struct command command = {
-            .type = COMMAND_SET_ALARM,
-            .id = read->id,
-            .epoch = read->epoch,
-            .backup.time_ms =
-                done->rv == 0 ? alarm_of(node, done->value) : AT_ONCE};
-
         registry_postpone_alarm(registry, alarm, node->now_ms + AGAIN_MS);
         /* During an outage of the database no owner could read the state. */
         if (done->rv != ERR_STORE) {
-            consensus_submit(node, &command);
+            propose(node, read->id, read->epoch,
+                    done->rv == 0 ? alarm_of(node, done->value) : AT_ONCE);
         }
     }
     forget(node, read);
@@ -152,8 +173,19 @@ static void start_read(struct node *node, struct alarm *alarm)
     }
 }
 
-/* The end of a restore brings its time, and the deployments. */
-void backups_turn(struct node *node)
+/* An unread alarm prevents an eviction, so a large restore can't wait for its
+ * end. It has imported the deployments by then. */
+bool alarms_are_wanted(const struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    return !mode_is_stopped_or_restoring(&node->machine) ||
+           (mode_is_restoring(&node->machine) && node->settings->evict &&
+            registry->sleeping_count + evicted_count(registry) >
+                u64_max(UNREAD_MAX, node->settings->sleeping_max));
+}
+
+void alarm_reads_turn(struct node *node)
 {
     const struct command_machine *machine = &node->machine;
 
@@ -162,8 +194,7 @@ void backups_turn(struct node *node)
 
         if (alarm == NULL || alarm->attempt.key > node->now_ms ||
             node->backups->alarms_reserved >= RESERVED_MAX ||
-            machine->version < COMMAND_VERSION_5 ||
-            mode_is_stopped_or_restoring(machine) ||
+            machine->version < COMMAND_VERSION_5 || !alarms_are_wanted(node) ||
             !consensus_is_leader(node) || !consensus_is_caught_up(node)) {
             return;
         }

@@ -6,6 +6,7 @@
  *   listing.c  the records of all sandboxes and conflict copies
  *   export.c   reads states
  *   import.c   creates sandboxes and copies, and writes their states
+ *   *_page.c   do the same for many sandboxes in one call
  *   alarms.c   reads when restored sandboxes have to wake */
 #ifndef QUORATE_NODE_BACKUPS_BACKUPS_H
 #define QUORATE_NODE_BACKUPS_BACKUPS_H

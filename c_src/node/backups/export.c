@@ -117,15 +117,20 @@ static bool find_source(const struct node *node, const struct api_request *api,
 
 /* --- Results of the replicas ---------------------------------------------- */
 
-static int keep_value(struct node *node, struct state_export *export,
-                      const struct state_completion *done)
+void exports_note_size(struct node *node, size_t size)
 {
     struct backups_part *part = node->backups;
 
     part->recent_size -= part->recent_size / RECENT_OF;
-    if (done->value.size > part->recent_size) {
-        part->recent_size = done->value.size;
+    if (size > part->recent_size) {
+        part->recent_size = size;
     }
+}
+
+static int keep_value(struct node *node, struct state_export *export,
+                      const struct state_completion *done)
+{
+    exports_note_size(node, done->value.size);
     export->step = STEP_READ;
     export->version = done->version;
     if (!done->has_value || done->value.size == 0) {

@@ -10,10 +10,9 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
+#include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
-
-enum { STATE_SEQ = 1 }; /* each creation epoch gets one write */
 
 /* Members pass the terms of a record on to other nodes. */
 static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
@@ -28,14 +27,10 @@ static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
            etf_keys_differ(raw, rng_next(&node->rng)) == 0;
 }
 
-/* False: the request has failed. */
-static bool take_record(struct node *node, struct request *request,
-                        struct backup_record *record)
+bool import_decode(struct node *node, struct bytes bytes, bool is_brief,
+                   struct backup_record *record)
 {
-    /* The record that comes with a state needs no specification. */
-    bool is_brief = request->api.type != API_BACKUP_IMPORT;
-    bool is_valid =
-        backup_record_decode(request->api.backup.record, record) == 0;
+    bool is_valid = backup_record_decode(bytes, record) == 0;
 
     if (is_valid && record->kind == BACKUP_COPY) {
         is_valid = is_term(node, record->copy.about, false) &&
@@ -45,6 +40,17 @@ static bool take_record(struct node *node, struct request *request,
                    is_term(node, record->sandbox.options, is_brief) &&
                    is_term(node, record->sandbox.reason, true);
     }
+    return is_valid;
+}
+
+/* False: the request has failed. */
+static bool take_record(struct node *node, struct request *request,
+                        struct backup_record *record)
+{
+    bool is_valid =
+        import_decode(node, request->api.backup.record,
+                      request->api.type != API_BACKUP_IMPORT, record);
+
     if (!is_valid) {
         request_badarg(node, request, "record");
     }
@@ -68,6 +74,22 @@ static void created(struct node *node, struct request *request,
     }
 }
 
+void import_choose_replicas(const struct node *node,
+                            const struct api_request *api,
+                            const struct backup_record *record,
+                            struct command *command)
+{
+    struct api_request asked = *api;
+
+    asked.id = record->id;
+    if (record->kind == BACKUP_SANDBOX) {
+        asked.rf = registry_wanted_replicas(record->sandbox.options);
+        asked.options = record->sandbox.options;
+    }
+    command->replica_count =
+        (uint8_t)sandboxes_choose_replicas(node, &asked, command->replicas);
+}
+
 /* A copy without a number is a new copy for a sandbox that exists. */
 static void import(struct node *node, struct request *request)
 {
@@ -82,6 +104,10 @@ static void import(struct node *node, struct request *request)
         request_refuse(node, request, "held");
         return;
     }
+    if (eviction_is_behind(node)) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
     if (record.kind == BACKUP_COPY && record.created_epoch == 0) {
         command.type = COMMAND_KEEP;
         command.epoch = record.copy.epoch;
@@ -94,12 +120,7 @@ static void import(struct node *node, struct request *request)
     }
     command.id = record.id;
     request->api.id = record.id;
-    if (record.kind == BACKUP_SANDBOX) {
-        request->api.rf = registry_wanted_replicas(record.sandbox.options);
-        request->api.options = record.sandbox.options;
-    }
-    command.replica_count = (uint8_t)sandboxes_choose_replicas(
-        node, &request->api, command.replicas);
+    import_choose_replicas(node, &request->api, &record, &command);
     request_propose(node, request, &command, created);
 }
 
@@ -150,7 +171,7 @@ static void write_state(struct node *node, struct request *request)
 {
     const struct api_request *api = &request->api;
     struct state_request write = {.type = STATE_WRITE,
-                                  .seq = STATE_SEQ,
+                                  .seq = IMPORT_STATE_SEQ,
                                   .value = api->type == API_BACKUP_IMPORT_STATE
                                                ? api->state
                                                : api->backup.bytes,

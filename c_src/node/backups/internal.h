@@ -4,6 +4,7 @@
 #define QUORATE_NODE_BACKUPS_INTERNAL_H
 
 #include "base/fields.h"
+#include "command/backup_record.h"
 #include "node/backups/backups.h"
 #include "node/calls/requests.h"
 #include "node/states/states.h"
@@ -15,6 +16,9 @@ struct backups_part {
     size_t recent_size;  /* the largest of the recent values */
     uint64_t exported;   /* states, since the start */
     uint64_t imported;
+    struct list export_pages;
+    struct list import_pages;
+    bool is_closed;
     struct list alarm_reads;   /* alarms.c */
     size_t alarms_reserved;    /* bytes of their states */
     uint64_t hand_back_ms;     /* next request to the workers */
@@ -24,14 +28,47 @@ struct backups_part {
 extern const struct handler backups_listing_handlers[];
 extern const struct handler backups_export_handlers[];
 extern const struct handler backups_import_handlers[];
+extern const struct handler backups_export_page_handlers[];
+extern const struct handler backups_import_page_handlers[];
 extern const struct handler backups_table_handlers[];
 
 /* alarms.c */
+void alarm_reads_turn(struct node *node);
 void alarm_reads_close(struct node *node);
+
+/* Returns whether unread alarms are to be read now. */
+bool alarms_are_wanted(const struct node *node);
+
+/* Proposes the alarm that a sandbox's stored value has. */
+void alarms_set(struct node *node, struct bytes id, uint64_t epoch,
+                struct bytes value);
 
 /* export.c */
 void exports_open(struct node *node);
 void exports_close(struct node *node);
 void exports_start_waiting(struct node *node);
+void exports_note_size(struct node *node, size_t size);
+
+/* export_page.c */
+void export_pages_turn(struct node *node);
+void export_pages_event(struct node *node, const struct command_event *event);
+void export_pages_spoil(struct node *node);
+void export_pages_close(struct node *node);
+
+/* import.c */
+enum { IMPORT_STATE_SEQ = 1 }; /* each creation epoch gets one write */
+
+/* Decodes a record, and checks its terms. A brief one needs no specification.
+ */
+bool import_decode(struct node *node, struct bytes bytes, bool is_brief,
+                   struct backup_record *record);
+void import_choose_replicas(const struct node *node,
+                            const struct api_request *api,
+                            const struct backup_record *record,
+                            struct command *command);
+
+/* import_page.c */
+void import_pages_turn(struct node *node);
+void import_pages_close(struct node *node);
 
 #endif

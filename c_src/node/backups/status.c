@@ -7,6 +7,7 @@
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 #include "node/workers/workers.h"
+#include "registry/evicted.h"
 
 enum { HAND_BACK_MS = 500 };
 
@@ -97,7 +98,9 @@ static void put_status(struct node *node, const struct api_request *api,
              backups->phase == BACKUPS_STOPPED ? backups->run : 0);
     pair_u64(&map, "epoch",
              command_epoch(&node->machine, node->machine.applied_index));
-    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "sandboxes",
+             node->machine.registry.sandboxes.count +
+                 evicted_count(&node->machine.registry));
     pair_u64(&map, "copies", node->machine.registry.copy_count);
 }
 
@@ -221,15 +224,26 @@ static void tick(struct node *node)
     }
 }
 
+void backups_turn(struct node *node)
+{
+    export_pages_turn(node);
+    import_pages_turn(node);
+    alarm_reads_turn(node);
+}
+
 static void open_part(struct node *node)
 {
     exports_open(node);
+    list_init(&node->backups->export_pages);
+    list_init(&node->backups->import_pages);
     list_init(&node->backups->alarm_reads);
 }
 
 static void close_part(struct node *node)
 {
     exports_close(node);
+    export_pages_close(node);
+    import_pages_close(node);
     alarm_reads_close(node);
 }
 
@@ -237,10 +251,13 @@ const struct part backups_part = {
     .name = "backups",
     .size = sizeof(struct backups_part),
     .place = offsetof(struct node, backups),
-    .handlers = PART_HANDLERS(status_handlers, backups_listing_handlers,
-                              backups_export_handlers, backups_import_handlers,
-                              backups_table_handlers),
+    .handlers = PART_HANDLERS(
+        status_handlers, backups_listing_handlers, backups_export_handlers,
+        backups_import_handlers, backups_export_page_handlers,
+        backups_import_page_handlers, backups_table_handlers),
     .metrics = metrics,
     .open = open_part,
     .close = close_part,
+    .event = export_pages_event,
+    .state_leaves = export_pages_spoil,
     .tick = tick};

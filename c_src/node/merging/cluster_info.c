@@ -12,6 +12,7 @@
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
+#include "registry/evicted.h"
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -134,7 +135,8 @@ static void put_info(struct node *node, const struct api_request *api,
               merging_has_grown(node) && !postgres_is_held(node));
     /* Until the log is applied after a start, every cluster looks empty. */
     pair_bool(&map, "has_data",
-              node->machine.registry.sandboxes.count > 0 || !node->is_ready);
+              !registry_has_no_sandbox(&node->machine.registry) ||
+                  !node->is_ready);
     pair_bool(&map, "may_vote", node->settings->vote);
     pair_u64(&map, "born", node->machine.first_epoch);
     pair_u64(&map, "members", node->members.count);
@@ -246,7 +248,9 @@ static void plan(struct node *node, const struct api_request *api,
     put_cluster_or_none(pair_key(&map, "cluster"),
                         membership_descriptor(node)->cluster);
     pair_u64(&map, "voters", consensus_membership(node)->voter_count);
-    pair_u64(&map, "sandboxes", node->machine.registry.sandboxes.count);
+    pair_u64(&map, "sandboxes",
+             node->machine.registry.sandboxes.count +
+                 evicted_count(&node->machine.registry));
     pair_u64(&map, "names", node->machine.registry.names.count);
     put_cluster_or_none(pair_key(&map, "goes_into"),
                         node->machine.outgoing.agreed);

@@ -7,6 +7,7 @@
 #include "node/membership/rejoin.h"
 #include "node/merging/internal.h"
 #include "node/postgres/postgres.h"
+#include "registry/evicted.h"
 
 enum {
     /* This long after the last step the merge counts as abandoned, and the
@@ -96,7 +97,7 @@ static bool is_empty_and_waiting(const struct node *node)
     const struct membership *now = consensus_membership(node);
 
     return mode_has_departed(&node->machine) &&
-           node->machine.registry.sandboxes.count == 0 &&
+           registry_has_no_sandbox(&node->machine.registry) &&
            node->machine.sources.count == 0 &&
            now->voter_count + now->learner_count == 1;
 }

@@ -2,6 +2,7 @@
  * Checks of backups, drills and restores. They begin with the first attempt of
  * a backup, or with a restore. */
 #include "node/monitoring/internal.h"
+#include "registry/evicted.h"
 
 enum { MINUTE_MS = 60 * 1000 };
 
@@ -68,7 +69,8 @@ void check_restore_incomplete(const struct node *node,
     if (mode_is_restoring(&node->machine)) {
         findings_add(findings, CLUSTER, "backup %s; sandboxes so far: %zu",
                      node->machine.backups.restored_name,
-                     node->machine.registry.sandboxes.count);
+                     (size_t)(node->machine.registry.sandboxes.count +
+                              evicted_count(&node->machine.registry)));
     } else if (node->is_ready && node_awaits_restore(node)) {
         findings_add(findings, CLUSTER, "%s", "not begun");
     }

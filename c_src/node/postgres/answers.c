@@ -4,7 +4,9 @@
  * gone. The same holds for `not_found`, which a repeated call gets. */
 #include "api/results.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
+#include "command/backup_record.h"
 #include "etf/term.h"
 #include "etf/writer.h"
 #include "node/postgres/internal.h"
@@ -111,6 +113,35 @@ static bool defer_deployment(struct node *node, struct request *request)
     return defer(node, request);
 }
 
+/* Waits for the entries of a page of restored sandboxes. */
+static bool defer_page(struct node *node, struct request *request)
+{
+    struct fields page = fields_of(request->api.backup.bytes);
+    struct backup_record record;
+    bool has_marks = false;
+
+    if (request->is_settled || !consensus_is_leader(node) ||
+        is_error(buf_bytes(&node->result.term), 0)) {
+        return false;
+    }
+    while (backup_record_decode(take_block(&page, 1, SIZE_MAX), &record) == 0) {
+        const struct sandbox *sandbox =
+            registry_sandbox(&node->machine.registry, record.id);
+
+        (void)take_block(&page, 0, SIZE_MAX);
+        if (sandbox == NULL || !postgres_stores(sandbox)) {
+            continue;
+        }
+        if (node->postgres->store == NULL || watch_is_down(node) ||
+            !entries_mark(node, record.id)) {
+            results_put_error_code(result_begin(node), ERR_STORE);
+            return false;
+        }
+        has_marks = true;
+    }
+    return has_marks && defer(node, request);
+}
+
 bool answers_defer(struct node *node, struct request *request)
 {
     const struct api_request *api = &request->api;
@@ -119,6 +150,9 @@ bool answers_defer(struct node *node, struct request *request)
 
     if (api->type >= API_DEPLOY_START && api->type <= API_DEPLOY_FORGET) {
         return defer_deployment(node, request);
+    }
+    if (api->type == API_BACKUP_IMPORT_PAGE) {
+        return defer_page(node, request);
     }
     if (api->id.size == 0) {
         return false;

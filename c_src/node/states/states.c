@@ -207,6 +207,14 @@ void states_write(struct node *node, struct request *request,
         request_finish(node, request);
         return;
     }
+    /* A final backup seals no state that is evicted at the time. */
+    if (sandbox->status == SANDBOX_SLEEPING && sandbox->is_marked &&
+        mode_is_stopped(&node->machine)) {
+        results_put_stale_epoch(result_begin(node),
+                                node->machine.backups.since);
+        request_finish(node, request);
+        return;
+    }
     if (sandbox->is_chained != api->is_chain) {
         /* A plain write would drop the history and the timers. A chain may come
          * before this member has applied the change of the options. */

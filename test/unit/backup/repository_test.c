@@ -22,6 +22,7 @@ struct fixture {
     char url[PATH_SIZE];
     char key_file[PATH_SIZE];
     bool has_key;
+    size_t part_size; /* 0: format 1 */
     struct repository repository;
     struct buf error;
 };
@@ -110,19 +111,23 @@ static int add_all(struct backup_writer *writer, int round)
     for (int i = 0; rv == 0 && i < SANDBOXES; i++) {
         const char id[] = {'u', 's', 'e', 'r', (char)('a' + i), '\0'};
         const struct backup_record values = record_of(id, 100);
+        struct manifest_entry entry;
 
         buf_clear(&record);
         buf_clear(&state);
         backup_record_encode(&record, &values);
         put_state(&state, i, round);
-        rv =
-            i % 2 == 0 &&
-                    backup_writer_version(writer, buf_bytes(&record)).epoch != 0
-                ? backup_writer_add_unchanged(writer, buf_bytes(&record))
-                : backup_writer_add(
-                      writer, buf_bytes(&record),
-                      (struct state_version){100, (uint64_t)round},
-                      buf_bytes(&state));
+        assert_ok(backup_writer_enter_part(
+            writer, manifest_part_of(&writer->base.manifest, &values)));
+        if (i % 2 == 0 &&
+            backup_writer_previous(writer, buf_bytes(&record), &entry)) {
+            rv = backup_writer_add_entry(writer, &entry);
+        } else {
+            entry = (struct manifest_entry){.record = buf_bytes(&record),
+                                            .version = {100, (uint64_t)round}};
+            rv = backup_writer_add(writer, &entry, buf_bytes(&state));
+        }
+        rv = rv != 0 ? rv : backup_writer_reach(writer, values.id);
     }
     buf_close(&record);
     buf_close(&state);
@@ -135,7 +140,9 @@ static int write_backup(struct fixture *f, bool is_full, int round)
     struct backup_summary base;
     int rv = is_full ? 0 : repository_choose(&f->repository, NULL, &base);
 
-    backup_writer_init(&writer, &f->repository);
+    backup_writer_init(&writer, &f->repository,
+                       f->part_size > 0 ? OBJECT_FORMAT_2 : OBJECT_FORMAT_1);
+    writer.part_size = f->part_size;
     rv = rv != 0 || is_full ? rv : backup_writer_follow(&writer, &base);
     rv = rv != 0 ? rv : add_all(&writer, round);
     writer.summary.epoch = 200;
@@ -162,14 +169,15 @@ static void assert_newest(struct fixture *f, int round)
 
     assert_ok(repository_choose(&f->repository, NULL, &summary));
     assert_ok(backup_reader_open(&reader, &f->repository, &summary));
-    assert_int_equal(reader.manifest.entry_count, SANDBOXES);
+    assert_int_equal(summary.sandboxes, SANDBOXES);
     buf_init(&expected, 1 << 16);
     for (size_t i = 0; i < SANDBOXES; i++) {
-        struct backup_record record;
-        const struct manifest_entry entry = manifest_entry(
-            &reader.manifest, &reader.manifest.places[i], &record);
+        const char id[] = {'u', 's', 'e', 'r', (char)('a' + i), '\0'};
+        struct backup_record record = record_of(id, 0);
+        struct manifest_entry entry;
         struct bytes state;
 
+        assert_ok(backup_reader_find(&reader, &record, &entry));
         buf_clear(&expected);
         put_state(&expected, record.id.data[4] - 'a', round);
         assert_ok(backup_reader_state(&reader, &entry, &state));
@@ -277,13 +285,13 @@ static void an_object_under_another_name_is_damaged(void **state)
     write_key(f, KEY_TEXT, strlen(KEY_TEXT));
     assert_ok(reopen(f, true));
     buf_init(&object, 1024);
-    assert_ok(object_seal(&f->repository.key, "a", bytes_of_string("secret"),
-                          &object));
+    assert_ok(object_seal(&f->repository.key, "a", OBJECT_FORMAT,
+                          bytes_of_string("secret"), &object));
     assert_null(memmem(object.data, object.size, "secret", 6));
     assert_err(object_open(&f->repository.key, "b", &object, &payload),
                ERR_CORRUPT);
     /* Nor can a plain object take the place of an encrypted object. */
-    assert_ok(object_seal(&(struct backup_key){0}, "a",
+    assert_ok(object_seal(&(struct backup_key){0}, "a", OBJECT_FORMAT,
                           payload = bytes_of("", 0), &object));
     assert_err(object_open(&f->repository.key, "a", &object, &payload),
                ERR_AUTH);
@@ -477,6 +485,98 @@ static void an_erasure_covers_what_was_born_before(void **state)
     listing_close(&erasures);
 }
 
+/* --- Parts ---------------------------------------------------------------- */
+
+enum { FOUR_ENTRIES = 400 };
+
+static size_t count_objects(const struct fixture *f, const char *ending)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < f->repository.backups.count; i++) {
+        count +=
+            strstr(f->repository.backups.objects[i].name.text, ending) != NULL;
+    }
+    return count;
+}
+
+static void a_series_of_format_1_continues_in_parts(void **state)
+{
+    struct fixture *f = *state;
+
+    given_backup(f, true, 1);
+    assert_int_equal(count_objects(f, ".part"), 0);
+    f->part_size = FOUR_ENTRIES;
+    given_backup(f, false, 2);
+    assert_int_equal(count_objects(f, ".part"), 3);
+    f->part_size = FOUR_ENTRIES * 3 / 4; /* as if they had grown a little */
+    given_backup(f, false, 3);
+    assert_int_equal(count_objects(f, ".part"), 3 + 3);
+    f->part_size = 1;
+    given_backup(f, false, 4);
+    assert_int_equal(count_objects(f, ".part"), 3 + 3 + SANDBOXES);
+    assert_newest(f, 4);
+    assert_int_equal(verify(f).problems, 0);
+    assert_int_equal(verify(f).states, SANDBOXES - 1 + 3);
+}
+
+static void verify_finds_each_damaged_part(void **state)
+{
+    struct fixture *f = *state;
+
+    f->part_size = FOUR_ENTRIES;
+    given_backup(f, true, 1);
+    given_backup(f, false, 2);
+    for (size_t i = 0; i < f->repository.backups.count; i++) {
+        int fd = open_object(f, f->repository.backups.objects[i].name.text);
+
+        flip(fd, 20, 1);
+        assert_true(verify(f).damaged > 0);
+        flip(fd, 20, 1);
+        assert_int_equal(close(fd), 0);
+    }
+    assert_int_equal(verify(f).problems, 0);
+}
+
+static void a_backup_needs_no_pack_that_it_has_replaced(void **state)
+{
+    struct fixture *f = *state;
+
+    f->part_size = 1;
+    given_backup(f, true, 1);
+    given_backup(f, false, 2);
+    assert_non_null(
+        strstr(f->repository.backups.objects[0].name.text, "-000001.pack"));
+    assert_ok(f->repository.storage->remove(
+        f->repository.storage, f->repository.backups.objects[0].name.text));
+    assert_int_equal(verify(f).damaged, 1);
+    assert_newest(f, 2);
+}
+
+static void pruning_counts_no_series_with_a_damaged_part(void **state)
+{
+    struct fixture *f = *state;
+    struct backup_summary newest;
+    struct object_name name;
+    struct pruning pruning;
+    int fd;
+
+    f->part_size = FOUR_ENTRIES;
+    for (int round = 0; round < 3; round++) {
+        given_backup(f, true, round);
+    }
+    assert_ok(repository_choose(&f->repository, NULL, &newest));
+    name = object_name_of_part(&newest.series, &newest.name, 2);
+    fd = open_object(f, name.text);
+    flip(fd, 20, 1);
+    assert_ok(upkeep_prune(&f->repository, 2, &pruning));
+    assert_int_equal(pruning.objects, 0);
+    flip(fd, 20, 1);
+    assert_int_equal(close(fd), 0);
+    assert_ok(upkeep_prune(&f->repository, 2, &pruning));
+    assert_int_equal(pruning.objects, 3 + 3 + 2);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -492,6 +592,10 @@ int main(void)
         TEST(pruning_may_end_at_any_step),
         TEST(pruning_counts_only_series_that_can_be_restored),
         TEST(an_erasure_covers_what_was_born_before),
+        TEST(a_series_of_format_1_continues_in_parts),
+        TEST(verify_finds_each_damaged_part),
+        TEST(a_backup_needs_no_pack_that_it_has_replaced),
+        TEST(pruning_counts_no_series_with_a_damaged_part),
     };
 
     return cmocka_run_group_tests_name("backup_repository", tests, NULL, NULL);
