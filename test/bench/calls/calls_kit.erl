@@ -2,7 +2,7 @@
 %% Starts nodes with default settings, and reads what they and their members have used so far.
 %% The node that runs this module is not distributed, so it adds no messages.
 -module(calls_kit).
--export([cluster/3, connect/2, call/4, until/2, stop/1, leader/1,
+-export([start/3, cluster/3, connect/2, call/4, until/2, stop/1, leader/1,
          sample/1, minus/2, metrics/1, process/1, member_pid/1, dir/1]).
 -export([received/0]).
 
