@@ -150,10 +150,12 @@ a_merge_of_evicted_sandboxes(Config) ->
     [A, B] = Nodes = [ct_nodes:start(?config(context, Config), N, Settings) || N <- ["a", "b"]],
     [begin
          _ = ct_nodes:create(Node, Name),
+         ok = quorate_ct:call(Node, quorate, change_sandbox,
+                              [ct_nodes:id(Name), #{checkpoint => #{interval => 60000}}]),
          ok = quorate_ct:call(Node, quorate, sleep, [ct_nodes:id(Name)])
      end || {Node, Own} <- [{A, a}, {B, b}], Name <- [Own, both]],
     [true = quorate_ct:await(evicted, fun() ->
-         maps:get(evicted, quorate_ct:call(Node, quorate, status, [])) =:= 2
+         maps:get(sandboxes_evicted, quorate_ct:call(Node, quorate, status, [])) =:= 2
      end) || Node <- Nodes],
     [?assertMatch(#{has_data := true}, ct_nodes:look(Node)) || Node <- Nodes],
     ok = ct_nodes:connect(Nodes),
@@ -216,7 +218,7 @@ write(N, State, Config) ->
 await_evicted(Config) ->
     true = quorate_ct:await(evicted, fun() ->
         #{sandboxes := All} = manager(status, #{consistency => linearizable}, Config),
-        All - maps:get(evicted, ask(quorate, status, [], Config)) =< ?KEPT
+        All - maps:get(sandboxes_evicted, ask(quorate, status, [], Config)) =< ?KEPT
     end, ?CALL_MS).
 
 %% As earlier releases list them.
