@@ -223,7 +223,7 @@
                 | {already_exists, sandbox() | pid()} | {stale_epoch, epoch()}
                 | {stale_version, version()} | {start_failed, term()}
                 | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
-                | store_unavailable
+                | store_unavailable | state_lost
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping

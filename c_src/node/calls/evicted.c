@@ -9,6 +9,9 @@
 #include "etf/match.h"
 #include "node/calls/internal.h"
 #include "node/eviction/eviction.h"
+#include "registry/sleeping.h"
+
+enum { KEPT_MAX = 256 }; /* calls, in a tick */
 
 enum need {
     NEEDS_NOTHING,
@@ -214,11 +217,35 @@ bool evicted_takes_back(struct node *node, struct request *request)
     return true;
 }
 
+/* With a small `sleeping_max`, a slow call might otherwise never finish. */
+static void keep_used(struct node *node)
+{
+    struct registry *registry = &node->machine.registry;
+    const struct request *request;
+    size_t position = 0;
+
+    for (size_t i = 0; i < size_min(node->calls->requests.count, KEPT_MAX) &&
+                       (request = requests_next(node, &position)) != NULL;
+         i++) {
+        struct sandbox *sandbox =
+            needs[request->api.type] > NEEDS_ENTRY
+                ? registry_sandbox(registry, request->api.id)
+                : NULL;
+
+        if (sandbox != NULL && sandbox->status == SANDBOX_SLEEPING) {
+            registry_queue_sleeper(registry, sandbox);
+        }
+    }
+}
+
 void evicted_calls_tick(struct node *node)
 {
     struct list again;
     struct list *first;
 
+    if (node->machine.registry.sleeping_count > node->settings->sleeping_max) {
+        keep_used(node);
+    }
     list_init(&again);
     list_append_all(&again, &node->calls->waiting_entries);
     while ((first = list_take_first(&again)) != NULL) {

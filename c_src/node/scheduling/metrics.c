@@ -36,7 +36,9 @@ static void read_starts(const void *source, struct metric_values *values)
         metric_histogram(values, &kind, &node->scheduling->starts[i]);
     }
 }
-METRIC_READ(alarms, node->machine.registry.alarms.count)
+METRIC_READ(alarms,
+            node->machine.registry.alarms.count +
+                evicted_tally_of(&node->machine.registry, TALLY_ALARMS, 0))
 METRIC_READ(wakeups, node->scheduling->wakeups)
 
 const struct metric scheduling_metrics[] = {

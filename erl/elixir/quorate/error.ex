@@ -146,6 +146,7 @@ defmodule Quorate.Error do
 
   defp explain(:expired), do: "the request id is older than :keep_request_ids"
   defp explain(:reply_lost), do: "the reply for this request id no longer exists"
+  defp explain(:state_lost), do: "this id may be among lost sandboxes; see `quorate health`"
   defp explain(:store_unavailable), do: "PostgreSQL is not available; see `quorate store status`"
   defp explain(:no_quorum), do: "the cluster has no majority"
 

@@ -8,6 +8,7 @@
 #include "command/apply.h"
 #include "raft/internal.h"
 #include "sim/cluster.h"
+#include "sim/evicting.h"
 #include "sim/founding.h"
 #include "sim/merging.h"
 #include "sim/owners.h"
@@ -116,6 +117,7 @@ static bool parts_fail(uint64_t seed, char *text, size_t text_size)
     } parts[] = {{"founding", founding_run},
                  {"merging", merging_run},
                  {"homes", replica_sets_run},
+                 {"evicting", evicting_run},
                  {"timers", timers_run}};
 
     name_seed(seed);

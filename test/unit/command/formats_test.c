@@ -46,6 +46,32 @@ static void commands_of_version_5(void **state)
              "0007000000022f62");
 }
 
+static void commands_of_evictions(void **state)
+{
+    const struct command commands[] = {
+        {COMMAND_MARK, .replica_count = 1, .replicas = {1},
+         .eviction.items = text("i")},
+        {COMMAND_EVICT, .epoch = 2, .eviction.items = text("i")},
+        {COMMAND_LOAD, .id = text("a"), .checked = 3,
+         .eviction.items = text("i")},
+        {COMMAND_BURY, .epoch = 4, .eviction.items = text("i")},
+        {COMMAND_MOVE_EVICTED, .epoch = 5, .eviction = {.set = 6, .step = 1}},
+        {COMMAND_BUCKET, .epoch = 7,
+         .eviction = {.bucket = 8, .store = 1, .step = 2}},
+    };
+    struct buf *out = &((struct fixture *)*state)->trace;
+
+    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+        command_encode(out, &commands[i]);
+    }
+    assert_hex(out, "0000000f4e0100000000000000010000000169"
+                    "0000000e4f00000000000000020000000169"
+                    "0000001350000000016100000001690000000000000003"
+                    "0000000e5100000000000000040000000169"
+                    "0000001352000000000000000500000000000000000601"
+                    "0000000f530000000000000007010000000802");
+}
+
 static void inventories(void **state)
 {
     struct buf *out = &((struct fixture *)*state)->trace;
@@ -197,6 +223,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
     const struct CMUnitTest tests[] = {
         TEST(commands_of_version_5),
+        TEST(commands_of_evictions),
         TEST(inventories),
         TEST(a_snapshot_of_version_5),
         TEST(each_table_survives_and_can_be_imported),

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The races of evictions are in test/sim/evicting.c. */
+#include "command/entry.h"
+#include "machine.h"
+#include "registry/alarms.h"
+
+/* Both are in bucket 0; evicted_SUITE relies on that, too. */
+#define ID        "s16480"
+#define NEIGHBOUR "s1949"
+
+enum { LEASE = 2, ALARM_MS = 5000, ITEM_SIZE_MAX = 256 };
+
+struct item {
+    uint8_t data[ITEM_SIZE_MAX];
+    size_t size;
+};
+
+/* machine.h's apply() knows no jump of the epochs. */
+static int run(struct fixture *f, struct command command)
+{
+    assert_ok(command_validate(&command));
+    assert_ok(command_apply(&f->machine, ++f->index, &command, &f->result));
+    registry_check(&f->machine.registry);
+    return f->result.rv;
+}
+
+static uint64_t now(const struct fixture *f)
+{
+    return command_epoch(&f->machine, f->index);
+}
+
+static int set_up(void **state)
+{
+    int rv = set_up_machine(state);
+    struct fixture *f = *state;
+
+    f->machine.event_cb = NULL;
+    assert_ok(run(f, (struct command){COMMAND_RAISE,
+                                      .cluster.version = COMMAND_VERSION_5}));
+    assert_ok(run(f, attach_of("a", INCARNATION_1)));
+    return rv;
+}
+
+/* With `hash` 0 the items are only the id. */
+static int run_for(struct fixture *f, enum command_type type, const char *id,
+                   uint64_t hash)
+{
+    buf_clear(&f->trace);
+    buf_put_block(&f->trace, text(id));
+    if (hash != 0) {
+        buf_put_u64(&f->trace, hash);
+    }
+    return run(f, (struct command){type, .epoch = now(f), .replica_count = 3,
+                                   .replicas = {7, 8, 9},
+                                   .eviction.items = buf_bytes(&f->trace)});
+}
+
+static struct item evict(struct fixture *f, const char *id)
+{
+    struct entry entry;
+    struct item item = {0};
+
+    assert_ok(run_for(f, COMMAND_MARK, id, 0));
+    entry = entry_of_sandbox(&f->machine.registry, sandbox_of(f, id), now(f));
+    buf_clear(&f->trace);
+    entry_encode(&f->trace, &entry);
+    item.size = f->trace.size;
+    memcpy(item.data, f->trace.data, item.size);
+    assert_ok(run_for(f, COMMAND_EVICT, id, entry_hash(buf_bytes(&f->trace))));
+    assert_null(sandbox_of(f, id));
+    through_a_snapshot(f, NULL);
+    return item;
+}
+
+/* Its replicas are 7 and 8. */
+static struct item given_evicted(struct fixture *f, const char *id)
+{
+    struct command command = claim_of(id, "a", LEASE);
+
+    command.checked = now(f);
+    assert_ok(run(f, command));
+    command = started_of(id, now(f), "pid");
+    command.report.reason = text("w\010shutdown");
+    assert_ok(run(f, command));
+    command.type = COMMAND_SLEEP;
+    assert_ok(run(f, command));
+    command.type = COMMAND_RETURN;
+    assert_ok(run(f, command));
+    assert_ok(
+        registry_set_alarm(&f->machine.registry, sandbox_of(f, id), ALARM_MS));
+    return evict(f, id);
+}
+
+static int load(struct fixture *f, const char *id, const struct item *item)
+{
+    return run(f, (struct command){
+                      COMMAND_LOAD, .id = text(id), .checked = now(f),
+                      .eviction.items = bytes_of(item->data, item->size)});
+}
+
+static void the_format_never_changes(void **state)
+{
+    const struct item item = given_evicted(*state, ID);
+
+    assert_int_equal(evicted_bucket_of(text(ID)), 0);
+    assert_int_equal(evicted_bucket_of(text(NEIGHBOUR)), 0);
+    assert_int_equal(entry_hash(bytes_of(item.data, item.size)),
+                     UINT64_C(0xed177e24f3f631a6));
+}
+
+static void it_is_counted_and_comes_back(void **state)
+{
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    const struct item item = given_evicted(f, ID);
+
+    assert_false(registry_has_no_sandbox(registry));
+    assert_int_equal(registry_states_at(registry, 8), 1);
+    assert_int_equal(evicted_tally_of(registry, TALLY_ALARMS, 0), 1);
+    assert_err(run(f, claim_of(ID, "a", LEASE)), ERR_EVICTED);
+    assert_err(run(f, stop_of(ID)), ERR_EVICTED);
+    assert_err(run(f, stop_of("in another bucket")), ERR_NOT_FOUND);
+    assert_ok(load(f, ID, &item));
+    assert_err(load(f, ID, &item), ERR_EXISTS);
+    assert_int_equal(registry_alarm_ms(registry, sandbox_of(f, ID)), ALARM_MS);
+    assert_int_equal(sandbox_of(f, ID)->created_epoch, LEASE + 1);
+    assert_int_equal(registry_states_at(registry, 8), 1);
+    assert_int_equal(registry->evicted->tally_count, 0);
+}
+
+static void a_damaged_entry_is_refused(void **state)
+{
+    struct fixture *f = *state;
+    struct item item = given_evicted(f, ID);
+    struct entry entry;
+
+    for (size_t i = 0; i < item.size; i++) {
+        assert_err(entry_decode(bytes_of(item.data, i), &entry), ERR_CORRUPT);
+        item.data[i] ^= 1;
+        assert_err(load(f, ID, &item), ERR_BADARG);
+        item.data[i] ^= 1;
+    }
+    assert_err(load(f, NEIGHBOUR, &item), ERR_BADARG);
+}
+
+static void only_one_store_has_an_entry(void **state)
+{
+    struct fixture *f = *state;
+    const struct item item = given_evicted(f, ID);
+
+    assert_ok(load(f, ID, &item));
+    assert_ok(registry_lone_replica_set(&f->machine.registry, text(ID), now(f),
+                                        DATABASE_REPLICA));
+    assert_ok(run_for(f, COMMAND_MARK, ID, 0));
+    assert_int_equal(
+        evicted_obstacle(&f->machine.registry, sandbox_of(f, ID), 0),
+        OBSTACLE_BUCKET);
+    assert_int_equal(evicted_removal(&f->machine.registry, text(ID))->store,
+                     ENTRIES_MEMBERS);
+    assert_ok(run_for(f, COMMAND_BURY, ID, 0));
+    (void)evict(f, ID);
+    assert_int_equal(f->machine.registry.evicted->counts[ENTRIES_DATABASE], 1);
+}
+
+static int judge(struct fixture *f, uint8_t step)
+{
+    return run(f, (struct command){COMMAND_BUCKET, .epoch = now(f),
+                                   .eviction.step = step});
+}
+
+static void a_loss_is_no_new_key(void **state)
+{
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    const struct item item = given_evicted(f, ID);
+
+    (void)given_evicted(f, NEIGHBOUR);
+    assert_ok(run(f, (struct command){COMMAND_RECOVER, .replica_count = 1,
+                                      .replicas = {9},
+                                      .recovery = {9, 1, COMMAND_EPOCH_JUMP}}));
+    assert_int_equal(registry->evicted->unsound[ENTRIES_MEMBERS], 1);
+    assert_ok(load(f, ID, &item));
+    assert_int_equal(sandbox_of(f, ID)->status, SANDBOX_FAILED);
+    assert_true(bytes_is(sandbox_of(f, ID)->reason, "w\012state_lost"));
+    assert_err(judge(f, BUCKET_STEP_CLEAR), ERR_STALE_EPOCH);
+    assert_ok(judge(f, BUCKET_STEP_LOST));
+    through_a_snapshot(f, NULL);
+    assert_true(evicted_may_have(registry, text(NEIGHBOUR)));
+    assert_ok(judge(f, BUCKET_STEP_CLEAR));
+    assert_false(evicted_may_have(registry, text(NEIGHBOUR)));
+    assert_int_equal(registry_states_at(registry, 9), 1);
+    assert_int_equal(registry->evicted->tally_count, 0);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+    const struct CMUnitTest tests[] = {
+        TEST(the_format_never_changes),   TEST(it_is_counted_and_comes_back),
+        TEST(a_damaged_entry_is_refused), TEST(only_one_store_has_an_entry),
+        TEST(a_loss_is_no_new_key),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
