@@ -325,6 +325,10 @@ check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
     chaos_log:say("~b calls; the slowest of each, in ms: ~0p", [Count, words(Worst)]),
     chaos_log:say("answers: ~0p", [words(lists:sublist(Results, 25))]),
     chaos_log:say("~b sandboxes in the end, ~b in all", [length(Rows), map_size(Ids)]),
+    Evicted = lists:max([0 | [N || {_, #{sandboxes_evicted := N}} <- call(Context, statuses, [])]]),
+    chaos_log:say("~b sandboxes are evicted", [Evicted]),
+    _ = Evicted > 0 orelse os:getenv("EVICT") =/= "1"
+        orelse chaos_log:violation("nothing is evicted", []),
     ok = chaos_server:check(Work, fun(Keys) ->
         peer:call(maps:get(client, Context), erpc, call,
                   [chaos_api:worker(1), chaos_server, items, [Keys]], ?CALL_MS)

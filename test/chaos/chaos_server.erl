@@ -63,8 +63,15 @@ client(File, Run, N) ->
         client(File, Run, N + 1)
     end.
 
-%% Two busy keys, and some that are called so rarely that they sleep in between.
+%% With EVICT=1, some calls go to keys that are evicted most of the time.
 key() ->
+    case os:getenv("EVICT") =:= "1" andalso rand:uniform(4) =:= 1 of
+        true -> 10 * rand:uniform(30) - rand:uniform(2) + 1;
+        false -> recent_key()
+    end.
+
+%% Two busy keys, and some that are called so rarely that they sleep in between.
+recent_key() ->
     Number = case rand:uniform(10) of
                  1 -> 2 + rand:uniform(6);
                  _ -> rand:uniform(2)
