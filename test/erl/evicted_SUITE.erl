@@ -16,7 +16,7 @@ suite() ->
 all() ->
     [each_call_finds_it, every_rf, a_removed_id_is_new, calls_at_any_moment,
      timers_and_history, delete_after, no_answer_without_a_majority,
-     a_member_that_was_away].
+     a_member_that_was_away, a_full_store_and_the_setting].
 
 init_per_suite(Config) ->
     Args = ["--sleeping-max", "0", "--snapshot-log-size", "1MiB" | ct_cluster:long_leases()],
@@ -166,6 +166,36 @@ a_member_that_was_away(Config) ->
     _ = quorate_ct:settled(?config(client, Config), [First, Away]),
     ?assertEqual({error, not_found}, ask(Config, Away, {quorate, sandbox}, [?ID])),
     _ = quorate_ct:start_member(Context, Second).
+
+%% The specifications fill the store of entries. Without evictions, evicted sandboxes still return.
+a_full_store_and_the_setting(Shared) ->
+    Context = ?config(context, Shared),
+    Args = ["--sleeping-max", "0", "--state-map-size", "16MiB" | ct_cluster:long_leases()],
+    [Member] = quorate_ct:members(Context, ["small"], Args),
+    Worker = quorate_ct:worker(Context, "small_w", [Member], #{}),
+    _ = quorate_ct:await_worker(Worker, Member, Worker),
+    Config = [{members, [Member]}, {worker, Worker} | Shared],
+    _ = evicted(Config, ?ID, #{}),
+    Ids = [integer_to_binary(N) || N <- lists:seq(1, 300)],
+    on(Config, fun() ->
+        Big = ct_counter:spec(#{save => false, padding => binary:copy(<<0>>, 60000)}),
+        [begin
+             {ok, _} = quorate:create_sandbox(Id, Big, #{checkpoint => #{interval => 3600000}}),
+             {ok, {ok, 1}} = quorate:call(Id, add, 30000),
+             ok = quorate:sleep(Id)
+         end || Id <- Ids]
+    end),
+    ?awaitMatch({match, _},
+                re:run(quorate_ct:log_of(Context, Member), "eviction_paused.*cause=no_space")),
+    ?awaitMatch(#{sandboxes_sleeping := 301}, api(Config, status, [])),
+    0 = quorate_ct:stop_member(Context, Member, "TERM"),
+    _ = quorate_ct:start_member(Context, Member#{args := ["--evict=false" | Args]}),
+    _ = quorate_ct:settled(Worker, [Member]),
+    _ = quorate_ct:await_worker(Worker, Member, Worker),
+    ?assertMatch(#{sandboxes_evicted := N} when N > 0 andalso N < 301, api(Config, status, [])),
+    [?assertMatch({ok, _, _}, api(Config, recover_state, [Id])) || Id <- [?ID | Ids]],
+    [?assertEqual(2, add(Config, Id)) || Id <- [?ID, hd(Ids), lists:last(Ids)]],
+    ?assertMatch(#{sandboxes := 301, sandboxes_evicted := 0}, api(Config, status, [])).
 
 %% Internals
 
