@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The calls that a proxy has passed inside, by their numbers. A call may never be answered, so
-%% those whose callers have stopped monitoring the proxy are forgotten.
+%% those whose callers have stopped monitoring the proxy are forgotten. The callers of another node
+%% may share a monitor (quorate_route_calls).
 -module(quorate_isolated_calls).
 
 -export([new/0, add/2, take/2, askers/1, are_awaited/1, excuse/1]).
@@ -57,5 +58,8 @@ awaited(Pending) when map_size(Pending) =:= 0 ->
     Pending;
 awaited(Pending) ->
     {monitored_by, Watchers} = process_info(self(), monitored_by),
-    Callers = maps:from_keys(Watchers, true),
-    maps:filter(fun(_, {Caller, _}) -> is_map_key(Caller, Callers) end, Pending).
+    Callers = maps:from_keys([origin(Watcher) || Watcher <- Watchers], true),
+    maps:filter(fun(_, {Caller, _}) -> is_map_key(origin(Caller), Callers) end, Pending).
+
+origin(Pid) when node(Pid) =/= node() -> node(Pid);
+origin(Local) -> Local.

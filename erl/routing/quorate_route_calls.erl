@@ -9,10 +9,13 @@
 %% has reported, by the same connection.
 %%
 %% A notice doesn't tell whether a crashed process was dead before the request arrived. So callers
-%% monitor the process themselves while few calls are under way.
+%% monitor the process themselves while few calls are under way, unless it has just started.
+%%
+%% A handover finds these callers by {@link waiting/1}. Earlier releases only look at monitors, so
+%% calls to their nodes keep them.
 -module(quorate_route_calls).
 
--export([call/4]).
+-export([call/4, waiting/1]).
 -export([new/1, closed/3, down/3, sweep/1, stop/1]).
 
 -export_type([calls/0, result/0]).
@@ -40,10 +43,11 @@
 %% `Monitored' for that instead.
 -spec call(#route{}, term(), quorate_deadline:deadline(), Monitored :: fun(() -> Result)) ->
           result() | Result.
-call(#route{pid = Pid, senders = Senders}, Request, Until, Monitored) ->
+call(#route{pid = Pid, senders = Senders} = Route, Request, Until, Monitored) ->
     Alias = alias(),
     %% The holder closes a route, and then looks for callers.
-    Result = case insert({Senders, Alias}) > ?FEW andalso atomics:get(Senders, 1) > 0 of
+    Result = case shares(insert({Senders, Alias}, Pid), Route)
+                 andalso atomics:get(Senders, 1) > 0 of
                  true ->
                      _ = erlang:send(Pid, {'$gen_call', {self(), [alias | Alias]}, Request},
                                      [noconnect]),
@@ -55,6 +59,13 @@ call(#route{pid = Pid, senders = Senders}, Request, Until, Monitored) ->
     _ = unalias(Alias),
     ok = delete({Senders, Alias}),
     flush(Alias, Result).
+
+%% @doc Returns the processes of this node that are calling these processes. Other nodes call it.
+-spec waiting([pid()]) -> [pid()].
+waiting(Pids) ->
+    Called = maps:from_keys(Pids, true),
+    [Caller || {_, Caller, Pid} <- ets:tab2list(?CALLS), is_map_key(Pid, Called),
+               is_process_alive(Caller)].
 
 %% In the holder
 
@@ -86,7 +97,7 @@ down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) 
 sweep(#calls{closed = Closed, sweep_at = At} = Calls) ->
     case quorate_deadline:left(At) of
         0 ->
-            _ = [delete(Key) || {Key, Pid} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
+            _ = [delete(Key) || {Key, Pid, _} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
             Calls#calls{closed = maps:filter(fun keep/2, Closed),
                         sweep_at = quorate_deadline:in(?SWEEP_MS)};
         _ ->
@@ -99,6 +110,13 @@ stop(#calls{closed = Closed} = Calls) ->
     maps:foreach(fun(Monitor, _) -> down(Monitor, unknown, Calls) end, Closed).
 
 %% Internals
+
+shares(Calls, #route{senders = Senders, session = Session}) ->
+    atomics:get(Session, ?SHARES_MONITORS) =:= 1
+        andalso (Calls > ?FEW orelse (Calls > 0 andalso is_first_use(Senders))).
+
+is_first_use(Senders) ->
+    {atomics:get(Senders, ?IS_ADOPTED), atomics:get(Senders, ?USES)} =:= {1, 1}.
 
 %% A granted route had a live process, so `noproc' is its exit reason. The process of an adopted
 %% route may have been dead before the monitor, which precedes all requests on the connection.
@@ -157,11 +175,11 @@ keep(Monitor, Senders) ->
         _ -> true
     end.
 
-callers(Senders) -> ets:match(?CALLS, {{Senders, '$1'}, '_'}).
+callers(Senders) -> ets:match(?CALLS, {{Senders, '$1'}, '_', '_'}).
 
 %% Returns the number of rows. There is no table once the application has stopped.
-insert(Key) ->
-    try true = ets:insert(?CALLS, {Key, self()}), ets:info(?CALLS, size) of
+insert(Key, Pid) ->
+    try true = ets:insert(?CALLS, {Key, self(), Pid}), ets:info(?CALLS, size) of
         undefined -> 0;
         Size -> Size
     catch

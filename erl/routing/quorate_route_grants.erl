@@ -7,6 +7,7 @@
 %%
 %% ```
 %%   holder                                             this process
+%%                                 <--  share_monitors (since quorate_route_calls)
 %%     {renew, SentAt}             -->
 %%                                 <--  {renewed, SentAt, Ms}
 %%     {grant, Id, Pid, SentAt}    -->
@@ -58,6 +59,7 @@ init(Holder) ->
 -spec handle_continue(monitor, #state{}) -> {noreply, #state{}}.
 handle_continue(monitor, #state{holder = Holder} = State) ->
     _ = erlang:monitor(process, Holder),
+    ok = tell(share_monitors, State),
     {noreply, State}.
 
 -spec handle_call({revoke, quorate:id(), pid()}, gen_server:from(), #state{}) ->

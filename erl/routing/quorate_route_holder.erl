@@ -47,7 +47,7 @@ start_link(Node) ->
 -spec init(node()) -> {ok, #state{}, {continue, node()}}.
 init(Node) ->
     true = ets:insert(?HOLDERS, {Node, self()}),
-    Session = atomics:new(2, [{signed, true}]),
+    Session = atomics:new(3, [{signed, true}]),
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
     {ok, #state{session = Session, calls = quorate_route_calls:new(Node)}, {continue, Node}}.
 
@@ -112,6 +112,9 @@ handle_info({renewed, SentAt, Granted}, #state{session = Session} = State) ->
     ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
     ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
     {noreply, renewed(State#state{calls = quorate_route_calls:sweep(State#state.calls)})};
+handle_info(share_monitors, #state{session = Session} = State) ->
+    ok = atomics:put(Session, ?SHARES_MONITORS, 1),
+    {noreply, State};
 handle_info({granted, Id, Pid, IsGranted}, #state{entries = Entries} = State) ->
     case Entries of
         #{Pid := Entry} -> {noreply, granted(IsGranted, Pid, Entry, State)};

@@ -3,7 +3,7 @@
 
 %% On the calling node: a #route{} for each cached sandbox.
 -define(ROUTES, quorate_routes).
-%% On the calling node: {{Senders, Alias}, Caller} for each call of quorate_route_calls.
+%% On the calling node: {{Senders, Alias}, Caller, Pid} for each call of quorate_route_calls.
 -define(CALLS, quorate_route_calls).
 %% On the calling node: {Node, Holder}.
 -define(HOLDERS, quorate_route_holder).
@@ -12,7 +12,8 @@
 
 %% `senders': how many callers are about to send, plus ?CLOSED once the route is closed. Then
 %% ?IS_ADOPTED, which is 1 until the owner has granted the route, and the ?USES until then.
-%% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node.
+%% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node. Then
+%% ?SHARES_MONITORS, which is 1 if that node finds callers that have no monitor.
 -record(route, {id :: quorate:id(),
                 pid :: pid(),
                 senders :: atomics:atomics_ref(),
@@ -24,6 +25,7 @@
 -define(USES, 3).
 -define(UNTIL, 1).
 -define(RENEW_AT, 2).
+-define(SHARES_MONITORS, 3).
 %% Before and after all values of the clock.
 -define(NEVER, (-(1 bsl 58))).
 -define(FOREVER, (1 bsl 58)).

@@ -5,7 +5,8 @@
 %%
 %% A caller monitors the process that it calls. Other processes have monitors, too, so only a
 %% process that is inside a call counts. Processes of the same sandbox don't count: a pool of
-%% workers may wait for jobs permanently.
+%% workers may wait for jobs permanently. One monitor from another node may stand for many callers
+%% of servers ({@link quorate_route_calls}).
 %%
 %% A process can also say that it has unfinished work, by `true' under the key `$quorate_busy' in
 %% its dictionary.
@@ -34,10 +35,14 @@ waiting(Pids) ->
     Watchers = [{Watcher, Leader} || {_, [{_, Monitors}, {_, Leader}, _]} <- Infos,
                                      Watcher <- Monitors, is_pid(Watcher), Watcher =/= self()],
     Asked = maps:from_list([{Watcher, ask(Watcher)} || Watcher <- lists:usort(keys(Watchers))]),
+    Sharing = [{asked, erpc:send_request(Node, quorate_route_calls, waiting, [Pids])}
+               || Node <- lists:usort([node(Pid) || Pid <- keys(Watchers)]), Node =/= node()],
     Until = quorate_deadline:in(?ASK_MS),
     Known = maps:map(fun(_, Request) -> answer(Request, Until) end, Asked),
-    lists:usort(Busy ++ [Watcher || {Watcher, Leader} <- Watchers,
-                                    is_caller(maps:get(Watcher, Known), Leader)]).
+    Shared = [Caller || Request <- Sharing, [_ | _] = Callers <- [answer(Request, Until)],
+                        Caller <- Callers],
+    lists:usort(Busy ++ Shared ++ [Watcher || {Watcher, Leader} <- Watchers,
+                                              is_caller(maps:get(Watcher, Known), Leader)]).
 
 %% Internals
 

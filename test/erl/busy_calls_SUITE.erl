@@ -16,7 +16,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [calls_share_a_monitor, a_notice_overtakes_the_replies, calls_behind_a_delete,
      a_crash_after_a_revocation, the_holder_exits, a_timeout, killed_callers_leave_nothing,
-     large_replies, many_ids, a_lost_connection].
+     deferred_replies, large_replies, many_ids, a_lost_connection].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(busy_calls),
@@ -64,7 +64,7 @@ each_ran_once(Server, Calls) ->
     ?assertEqual([{ok, N + 1} || N <- lists:seq(1, length(Calls))], results(Calls)),
     ?assertEqual({ok, lists:seq(length(Calls), 0, -1)}, call(1, items)).
 
-callers() -> [Pid || {_, Pid} <- ets:tab2list(?TABLE)].
+callers() -> [Pid || {_, Pid, _} <- ets:tab2list(?TABLE)].
 
 monitoring(Server, Pids) ->
     [Pid || Pid <- Pids, {_, Monitors} <- [process_info(Pid, monitors)],
@@ -89,7 +89,7 @@ end).
 a_notice_overtakes_the_replies(Config) -> waiting(Config, fun(Server, Calls) ->
     Connection = lists:keyfind(node(Server), 1, erlang:system_info(dist_ctrl)),
     [Alias ! {Alias, down, {shutdown, quorate_handover}, Connection}
-     || {{_, Alias}, _} <- ets:tab2list(?TABLE)],
+     || {{_, Alias}, _, _} <- ets:tab2list(?TABLE)],
     each_ran_once(Server, Calls)
 end).
 
@@ -132,6 +132,8 @@ killed_callers_leave_nothing(Config) -> waiting(Config, fun(Server, _) ->
         callers() =:= [] andalso [Pid || {_, Pid} <- Monitors, Pid =:= Server] =:= [Server]
     end)
 end).
+
+deferred_replies(Config) -> on(Config, fun ct_busy_calls:deferred_replies/1).
 
 large_replies(Config) -> on(Config, fun ct_busy_calls:large_replies/1).
 

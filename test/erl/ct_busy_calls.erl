@@ -4,7 +4,7 @@
 -module(ct_busy_calls).
 -include_lib("stdlib/include/assert.hrl").
 
--export([large_replies/1, many_ids/1, move/1, id/0]).
+-export([deferred_replies/1, large_replies/1, many_ids/1, move/1, id/0]).
 
 -define(CALLERS, 8).
 %% Several fragments of the distribution protocol.
@@ -12,6 +12,29 @@
 -define(IDS, 300).
 
 id() -> quorate_server:id({ct_server, 1}).
+
+%% A move waits for the last of ten deferred replies, whose caller may have no monitor of its own.
+deferred_replies([Here, There]) ->
+    {ok, 1} = ct_server:call(1, {add, 0}),
+    move(There),
+    Self = self(),
+    Defer = fun(From, Items) -> Self ! {deferred, From}, {noreply, Items} end,
+    Calls = [begin
+                 {_, Ref} = spawn_monitor(fun() -> exit({result, ct_server:run(1, Defer)}) end),
+                 receive {deferred, From} -> {Ref, From} end
+             end || _ <- lists:seq(1, 10)],
+    Answer = fun({Ref, From}) ->
+        gen_server:reply(From, late),
+        ?assertEqual([{ok, late}], ct_server:results([Ref]))
+    end,
+    lists:foreach(Answer, lists:droplast(Calls)),
+    {_, Move} = spawn_monitor(fun() -> exit({result, move(Here)}) end),
+    true = quorate_ct:await(hidden, fun() ->
+        erpc:call(There, quorate_node_table, child, [id()]) =:= error
+    end),
+    timer:sleep(200), % for a move that doesn't wait
+    Answer(lists:last(Calls)),
+    [true] = ct_server:results([Move]).
 
 move(To) ->
     true = quorate_ct:await({moved, To}, fun() ->

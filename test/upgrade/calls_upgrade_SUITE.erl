@@ -6,7 +6,7 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [large_replies, many_ids].
+all() -> [deferred_replies, large_replies, many_ids].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(calls_upgrade),
@@ -20,6 +20,8 @@ init_per_suite(Config) ->
     [{context, Context}, {workers, [New, Old]} | Config].
 
 end_per_suite(Config) -> ct_cluster:stop(Config).
+
+deferred_replies(Config) -> run(deferred_replies, #{}, Config).
 
 large_replies(Config) -> run(large_replies, #{}, Config).
 
