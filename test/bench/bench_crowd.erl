@@ -7,7 +7,7 @@
 -export([measure/1]).
 
 -define(WAIT_MS, 600000).
--define(ROWS, "stop idle cut majority shutdown").
+-define(ROWS, "stop idle servers cut majority shutdown").
 -define(STOPS, 200).
 -define(CROWD, 50000).
 %% The period in which idle sandboxes are polled.
@@ -24,6 +24,7 @@ measure(State) ->
 
 row("stop", State) -> with_worker(State, 1, [], [], fun stop/2);
 row("idle", State) -> with_worker(State, 1, ?UNWATCHED, ?MANY_PROCESSES, fun idle/2);
+row("servers", State) -> with_worker(State, 1, [], ?MANY_PROCESSES, fun servers/2);
 row("majority", State) -> with_worker(State, 3, [], [], fun majority/2);
 row("shutdown", State) -> with_worker(State, 3, [], [], fun shutdown/2);
 row("cut", State) -> with_worker(State, 1, ?UNWATCHED, [], fun cut/2).
@@ -51,7 +52,7 @@ spread(Format, Values) ->
                   [quorate_bench:median(Values), lists:min(Values), lists:max(Values)]).
 
 %% After the first checkpoints, which write the states. Then this worker is cut off too.
-idle(Cluster, {Node, OsPid} = Worker) ->
+idle(Cluster, {Node, _} = Worker) ->
     Count = count(100000),
     Empty = call(Node, erlang, memory, [total]),
     ok = call(Node, test_crowd, create, ["s", Count, #{checkpoint => #{}, sleep_after => 3600000}]),
@@ -59,15 +60,26 @@ idle(Cluster, {Node, OsPid} = Worker) ->
         timer:sleep(2000),
         length(call(Node, quorate_idle_monitor, saved, [])) =:= Count
     end, ?WAIT_MS),
+    ok = idle_cost("sandboxes", Count, Empty, Worker),
+    cut(Count, Cluster, Worker).
+
+%% After they have hibernated.
+servers(_, {Node, _} = Worker) ->
+    Count = count(100000),
+    Empty = call(Node, erlang, memory, [total]),
+    ok = call(Node, bench_idle_server, create, [Count]),
+    timer:sleep(?INTERVAL_MS),
+    idle_cost("servers", Count, Empty, Worker).
+
+idle_cost(What, Count, Empty, {Node, OsPid}) ->
     Percents = [begin
                     Before = cpu_us([OsPid]),
                     timer:sleep(?INTERVAL_MS),
                     (cpu_us([OsPid]) - Before) / (10 * ?INTERVAL_MS)
                 end || _ <- [1, 2, 3]],
-    io:format("~b idle sandboxes: ~s % of a core (target 3), ~b bytes each (target 8,192)~n",
-              [Count, spread("~.1f", Percents),
-               (call(Node, erlang, memory, [total]) - Empty) div Count]),
-    cut(Count, Cluster, Worker).
+    io:format("~b idle ~s: ~s % of a core (target 3), ~b bytes each (target 8,192)~n",
+              [Count, What, spread("~.1f", Percents),
+               (call(Node, erlang, memory, [total]) - Empty) div Count]).
 
 cut(Cluster, {Node, _} = Worker) ->
     Count = count(30000),

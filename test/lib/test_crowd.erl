@@ -4,7 +4,7 @@
 -behaviour(gen_server).
 
 -export([spec/0, create/3, stop/2, spawn_idle/1, cut/1, writer/1, epochs/1, overlap/1]).
--export([fill_process_table/0]).
+-export([fill_process_table/0, each/2]).
 -export([start_link/1, start_writer/2]).
 -export([init/1, handle_call/3, handle_cast/2]).
 
@@ -19,9 +19,13 @@ spec() -> #{id => counter, start => {?MODULE, start_link, []}}.
 %% Creates the sandboxes Prefix1 to PrefixCount.
 -spec create(string(), non_neg_integer(), map()) -> ok.
 create(Prefix, Count, Options) ->
-    Create = fun(N) ->
+    each(Count, fun(N) ->
         {ok, _} = quorate:create_sandbox(id(Prefix, N), spec(), Options#{timeout => ?CALL_MS})
-    end,
+    end).
+
+%% Calls the function with 1 to Count, in several processes.
+-spec each(non_neg_integer(), fun((pos_integer()) -> term())) -> ok.
+each(Count, Create) ->
     Monitors = [spawn_monitor(lists, foreach, [Create, lists:seq(First, Count, ?CREATORS)])
                 || First <- lists:seq(1, min(Count, ?CREATORS))],
     lists:foreach(fun({_, Ref}) -> receive {'DOWN', Ref, _, _, Why} -> normal = Why end end,
