@@ -85,10 +85,44 @@ static struct bytes id_of(const struct node *node,
                : api->id;
 }
 
+static void note_absence(struct node *node, struct bytes id)
+{
+    struct calls *calls = node->calls;
+
+    if (calls->absences == NULL) {
+        calls->absences = mem_alloc_array(ABSENCES, sizeof(struct absence));
+    }
+    if (calls->absences != NULL && id.size > 0 &&
+        id.size <= REGISTRY_ID_SIZE_MAX) {
+        struct absence *absence =
+            &calls->absences[evicted_bucket_of(id) % ABSENCES];
+
+        absence->epoch = eviction_epoch(node);
+        absence->size = (uint8_t)id.size;
+        memcpy(absence->id, id.data, id.size);
+    }
+}
+
+static bool may_be_evicted(const struct node *node, struct bytes id)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct absence *absence = node->calls->absences;
+
+    if (!evicted_may_have(registry, id)) {
+        return false;
+    }
+    if (absence == NULL) {
+        return true;
+    }
+    absence += evicted_bucket_of(id) % ABSENCES;
+    return !bytes_equal(id, bytes_of(absence->id, absence->size)) ||
+           !evicted_is_current(registry, id, absence->epoch);
+}
+
 bool evicted_is_asked(const struct node *node, const struct api_request *api)
 {
     return node->machine.registry.evicted != NULL &&
-           evicted_may_have(&node->machine.registry, id_of(node, api));
+           may_be_evicted(node, id_of(node, api));
 }
 
 static bool is_in_doubt(const struct node *node, const struct request *request)
@@ -147,12 +181,23 @@ static void found(struct node *node, void *arg, int rv,
         request_drop(node, request); /* the forwarding member repeats it */
     } else if (rv != 0) {
         fail(node, request, rv);
-    } else if (entry != NULL) {
-        describe(node, request, entry);
-    } else {
+    } else if (entry == NULL) {
+        note_absence(node, id_of(node, &request->api));
         request->checked = eviction_epoch(node);
         miss.again(node, request);
+    } else if (needs[request->api.type] == NEEDS_ENTRY) {
+        describe(node, request, entry);
+    } else if (!handler_of(node, &request->api)
+                    ->lead_evicted(node, request, entry)) {
+        miss.again(node, request);
     }
+}
+
+static bool wants_entry(const struct node *node, const struct request *request)
+{
+    return needs[request->api.type] == NEEDS_ENTRY ||
+           (handler_of(node, &request->api)->lead_evicted != NULL &&
+            !request->has_missed);
 }
 
 bool evicted_holds(struct node *node, struct request *request,
@@ -172,9 +217,9 @@ bool evicted_holds(struct node *node, struct request *request,
     miss = mem_alloc(sizeof(*miss));
     if (miss != NULL) {
         *miss = (struct miss){.number = request->number, .again = again};
-        rv = (needs[request->api.type] == NEEDS_ENTRY ? eviction_find
-                                                      : eviction_load)(
+        rv = (wants_entry(node, request) ? eviction_find : eviction_load)(
             node, id_of(node, &request->api), found, miss);
+        request->has_missed = true;
     }
     if (rv != 0) {
         mem_free(miss);

@@ -17,6 +17,7 @@
 #include "base/buf.h"
 #include "command/command.h"
 
+struct entry;
 struct node;
 struct request;
 struct state_completion;
@@ -41,6 +42,10 @@ struct handler {
                        struct buf *result);
     void (*start)(struct node *node, struct request *request);
     void (*lead)(struct node *node, struct request *request);
+    /* Optional, in place of lead(): proposes its commands together with the
+     * LOAD of an evicted sandbox. False: the sandbox has to be loaded first. */
+    bool (*lead_evicted)(struct node *node, struct request *request,
+                         const struct entry *entry);
     void (*at_read)(struct node *node, struct request *request);
     /* BY_COMMAND: continues when the command was applied, now or earlier. */
     void (*applied)(struct node *node, struct request *request,

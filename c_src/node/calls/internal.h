@@ -31,8 +31,18 @@ struct call_arrival {
     uint64_t us;
 };
 
+/* An id that was not evicted at an epoch. Several calls ask for a new id. */
+enum { ABSENCES = 512 };
+
+struct absence {
+    uint64_t epoch;
+    uint8_t size;
+    uint8_t id[REGISTRY_ID_SIZE_MAX];
+};
+
 struct calls {
-    struct list waiting_entries;     /* evicted.c: until the next tick */
+    struct absence *absences;    /* evicted.c: ABSENCES, by bucket; or NULL */
+    struct list waiting_entries; /* evicted.c: until the next tick */
     const struct sandbox *described; /* evicted.c: during an answer */
     uint64_t until_sample;           /* calls until the next sampled one */
     struct call_arrival arrival;

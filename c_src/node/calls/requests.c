@@ -535,6 +535,8 @@ static void close_calls(struct node *node)
     struct heap_node *first;
 
     validation_close(node);
+    mem_free(node->calls->absences);
+    node->calls->absences = NULL;
     while ((first = heap_first(&node->calls->deadlines)) != NULL) {
         request_free(node, LIST_ENTRY(first, struct request, deadline));
     }

@@ -72,6 +72,7 @@ struct request {
     uint64_t sealed_epoch;      /* a read of a state: sealed before it began */
     bool reads_copy;            /* ... in the copy that came with a merge */
     uint64_t checked;           /* see struct command */
+    bool has_missed;            /* it has looked for an entry before */
     bool is_handled_here;       /* it is not forwarded */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */

@@ -47,6 +47,10 @@ int eviction_find(struct node *node, struct bytes id, eviction_found_fn *found,
 int eviction_load(struct node *node, struct bytes id, eviction_found_fn *found,
                   void *arg) MUST_USE;
 
+/* Returns the LOAD for an entry that a callback has just got. */
+struct command eviction_load_command(const struct node *node,
+                                     const struct entry *entry);
+
 /* Bytes are copied. */
 struct eviction_query {
     struct bytes after;

@@ -24,13 +24,19 @@ static void finish(struct node *node, struct loading *loading, int rv)
     mem_free(loading);
 }
 
+struct command eviction_load_command(const struct node *node,
+                                     const struct entry *entry)
+{
+    return (struct command){.type = COMMAND_LOAD,
+                            .id = entry->id,
+                            .checked = eviction_epoch(node),
+                            .eviction.items = entry->item};
+}
+
 static int submit(struct node *node, struct loading *loading,
                   const struct entry *entry)
 {
-    const struct command command = {.type = COMMAND_LOAD,
-                                    .id = entry->id,
-                                    .checked = eviction_epoch(node),
-                                    .eviction.items = entry->item};
+    const struct command command = eviction_load_command(node, entry);
 
     if (node->machine.registry.sandboxes.count >= REGISTRY_SANDBOXES_MAX) {
         return ERR_LIMIT;

@@ -4,10 +4,13 @@
  * uses, by the same function as people. */
 #include "registry/sleeping.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 #include "etf/term.h"
+#include "node/eviction/eviction.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
+#include "registry/options.h"
 
 /* --- Sleep ---------------------------------------------------------------- */
 
@@ -168,6 +171,27 @@ static void wake_lead(struct node *node, struct request *request)
     }
 }
 
+/* LOAD, WAKE and PLACE share one entry of the log. If the first is refused, so
+ * are the others, since the request's `checked` is out of date. */
+static bool wake_evicted(struct node *node, struct request *request,
+                         const struct entry *entry)
+{
+    const struct command load = eviction_load_command(node, entry);
+    struct sandbox sandbox = entry_sandbox(&node->machine.registry, entry);
+    struct bytes policy; /* it may change what the sandbox needs */
+
+    if (!consensus_is_caught_up(node) || !mode_may_place(&node->machine) ||
+        enforced_find(&node->machine.enforced, entry->id, &policy) ||
+        options_are_demanding(sandbox.options) ||
+        consensus_propose(node, &load, NULL, NULL) != 0) {
+        return false;
+    }
+    sleeping_wake(node, request, &sandbox);
+    sandboxes_free_idle_note(&sandbox);
+    ensure(sandbox.user_data == NULL);
+    return true;
+}
+
 /* --- Retry ---------------------------------------------------------------- */
 
 static void retry(struct node *node, struct request *request)
@@ -186,6 +210,7 @@ const struct handler sleeping_handlers[] = {
     {.type = API_WAKE,
      .repeat = HANDLER_AGAIN,
      .lead = wake_lead,
+     .lead_evicted = wake_evicted,
      .at_read = wake_at_read},
     {.type = API_RETRY_SANDBOX,
      .repeat = HANDLER_BY_COMMAND,
