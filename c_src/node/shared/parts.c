@@ -188,9 +188,15 @@ bool parts_keep_loaded(const struct node *node, const struct sandbox *sandbox)
     RETURN_ANSWER(bool, false, keeps_loaded, node, sandbox);
 }
 
+/* Each call asks this, so the search ends at the one part that knows. */
 bool parts_continue(const struct node *node, uint64_t cluster)
 {
-    RETURN_ANSWER(bool, true, continues, node, cluster);
+    const struct part *const *part = node->parts;
+
+    while (*part != NULL && (*part)->continues == NULL) {
+        part++;
+    }
+    return *part == NULL || (*part)->continues(node, cluster);
 }
 
 bool parts_are_hearing(const struct node *node, uint64_t id)
