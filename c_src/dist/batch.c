@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Opens calls of which a node has sent several in one message. */
+ * Several calls, answers or other items in one message. */
+#include "dist/batch.h"
+
 #include "base/err.h"
 #include "dist/delivery.h"
+#include "dist/frame.h"
 #include "dist/message.h"
 #include "etf/reader.h"
+#include "etf/writer.h"
 
 /* Reads {M, F, Args} in external form. */
 static int read_request(struct bytes external, struct control *control,
@@ -49,4 +53,33 @@ bool inbox_open_batched(struct inbox *inbox, struct inbox_peer *peer,
     }
     *ret_event = (struct inbox_event){.type = INBOX_CALL, .call = call};
     return true;
+}
+
+/* Returns the bytes of a frame between its length and its list. */
+static struct bytes head_of(const struct buf *out, size_t frame, size_t list)
+{
+    return bytes_of(out->data + frame + FRAME_HEADER_SIZE,
+                    list - frame - FRAME_HEADER_SIZE);
+}
+
+void batch_begin_item(struct batch *batch, struct buf *out, size_t begin)
+{
+    if (buf_error(out) == 0 && batch->count > 0 && batch->end == begin &&
+        batch->count < BATCH_ITEMS_MAX &&
+        batch->end - batch->frame < BATCH_FULL_SIZE &&
+        bytes_equal(head_of(out, batch->frame, batch->list),
+                    head_of(out, begin, out->size))) {
+        buf_truncate(out, begin - 1); /* also the end of the list */
+    } else {
+        *batch = (struct batch){.frame = begin, .list = out->size};
+        etf_put_list(out, 1);
+    }
+}
+
+void batch_end_item(struct batch *batch, struct buf *out)
+{
+    etf_put_nil(out);
+    buf_patch_u32(out, batch->list + 1, ++batch->count);
+    frame_end(out, batch->frame);
+    batch->end = out->size;
 }

@@ -2,6 +2,7 @@
  * Answers calls. Each kind of caller expects its own form. */
 #include "base/ensure.h"
 #include "base/mem.h"
+#include "dist/batch.h"
 #include "dist/exits.h"
 #include "dist/flags.h"
 #include "dist/frame.h"
@@ -10,6 +11,9 @@
 #include "dist/signal.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+
+/* Bytes; the node copies a batched answer once more. */
+enum { BATCHED_ANSWER_MAX = 2048 };
 
 /* --- Copies --------------------------------------------------------------- */
 
@@ -39,7 +43,7 @@ struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
                        const struct call *call)
 {
     size_t size = call->from.size + call->leader.size + call->tag.size +
-                  call->result.size;
+                  call->result.size + call->answers_to.size;
     struct kept *kept = mem_alloc(sizeof(*kept) + size);
     uint8_t *place;
     struct call *copy;
@@ -54,6 +58,7 @@ struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
     copy->leader = bytes_copy_to(&place, call->leader);
     copy->tag = bytes_copy_to(&place, call->tag);
     copy->result = bytes_copy_to(&place, call->result);
+    copy->answers_to = bytes_copy_to(&place, call->answers_to);
     copy->module = bytes_of(NULL, 0);
     copy->function = bytes_of(NULL, 0);
     copy->args = bytes_of(NULL, 0);
@@ -294,6 +299,27 @@ static void reply_gen(const struct inbox *inbox, const struct inbox_peer *peer,
         absent = put_gen_result(call, result, out);
     }
     frame_end_without(out, begin, absent);
+}
+
+bool call_reply_batched(struct inbox *inbox, const struct inbox_peer *peer,
+                        const struct call *call,
+                        const struct call_result *result, struct batch *batch,
+                        struct buf *out)
+{
+    struct bytes alias;
+
+    if (result->insert != NULL || result->value.size > BATCHED_ANSWER_MAX ||
+        !find_alias(call->tag, &alias)) {
+        return false;
+    }
+    batch_begin_item(
+        batch, out,
+        outbox_begin_pid(inbox, peer, call->answers_to, "answers", out));
+    etf_put_tuple(out, 2);
+    etf_put_raw(out, alias);
+    (void)put_gen_result(call, result, out); /* it has no insert */
+    batch_end_item(batch, out);
+    return true;
 }
 
 static void reply_rex(const struct inbox *inbox, const struct inbox_peer *peer,

@@ -22,6 +22,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct batch;        /* dist/batch.h */
 struct control_scan; /* dist/control.h */
 struct process;      /* dist/relations.h */
 struct relation;     /* idem */
@@ -112,6 +113,7 @@ struct call {
                            the request; or empty */
     uint32_t arity;
     bool is_batched;         /* other calls are in the same frame */
+    struct bytes answers_to; /* pid that passes answers on; or empty */
     struct process *process; /* copies of spawned calls: the process */
     void *owner;             /* copies: for the caller's use */
 };
@@ -231,6 +233,13 @@ struct call_result {
 void call_reply(struct inbox *inbox, const struct inbox_peer *peer,
                 const struct call *call, const struct call_result *result,
                 struct buf *out);
+
+/* As call_reply(), by the item {Alias, Value} of a message `answers` to
+ * `call->answers_to`. False: the answer has to go alone. */
+bool call_reply_batched(struct inbox *inbox, const struct inbox_peer *peer,
+                        const struct call *call,
+                        const struct call_result *result, struct batch *batch,
+                        struct buf *out) MUST_USE;
 
 /* --- What we send of our own accord, always as the process of number 1 -----
  */

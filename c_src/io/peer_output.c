@@ -130,6 +130,7 @@ void peer_write_last(struct peer *peer)
     struct buf *ready = ready_output(peer);
     uv_buf_t last;
 
+    peer->batch = (struct batch){0};
     if (peer->is_writing || buf_error(&peer->out) != 0 ||
         (peer_is_staged(peer) && peer_stage(peer) != 0) || ready->size == 0) {
         return;
@@ -143,6 +144,7 @@ void peer_write_last(struct peer *peer)
 void peer_flush(struct peer *peer)
 {
     list_remove(&peer->dirty);
+    peer->batch = (struct batch){0};
     if (peer->stage == PEER_CUT || peer->stage == PEER_CLOSED) {
         return;
     }
@@ -219,6 +221,11 @@ struct buf *peer_out(struct peer *peer)
 {
     peer_mark_dirty(peer);
     return &peer->out;
+}
+
+struct batch *peer_batch(struct peer *peer)
+{
+    return &peer->batch;
 }
 
 bool peer_is_busy(const struct peer *peer)

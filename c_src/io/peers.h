@@ -144,6 +144,8 @@ uint32_t peer_cookie_id(const struct peer *peer);
 /* Writes the peer's IP address, or "-". */
 void peer_address(const struct peer *peer, char ret_text[PEERS_ADDRESS_SIZE]);
 struct buf *peer_out(struct peer *peer); /* append whole frames */
+/* Returns the last batch in peer_out() (dist/batch.h). */
+struct batch *peer_batch(struct peer *peer);
 /* As peer_out(), for frames that may wait. They keep their order, but those of
  * peer_out() overtake them: at most 128 KiB of this bulk output (or one frame,
  * if it is longer) go to the socket at once, after all urgent output. */

@@ -14,6 +14,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "dist/batch.h"
 #include "dist/frame.h"
 #include "dist/handshake.h"
 #include "dist/inbox.h"
@@ -89,6 +90,7 @@ struct peer {
     size_t input_need;   /* bytes that `input` must have before it is handled */
     size_t input_skip;   /* bytes of further input to be skipped */
     struct buf out;      /* collected in this turn */
+    struct batch batch;  /* its last one, until the next flush */
     size_t out_staged;   /* bytes of it that are in `staged` */
     struct list inserts; /* blobs between the bytes of `out` */
     size_t insert_bytes; /* their bytes that are not in `staged` yet */

@@ -16,6 +16,10 @@
 %% way, callers give their requests to the connection, which sends all that have come together.
 %% A single caller doesn't take that detour. Members of earlier releases don't know such
 %% messages: the connection asks with one first.
+%%
+%% The answers that are ready together come back in one message, too. The connection passes them
+%% on before it learns that the member is lost. Large answers go directly to their callers, and so
+%% do all answers of a member that ignores the item `answers_to'.
 -module(quorate_connection).
 -behaviour(gen_server).
 
@@ -32,7 +36,7 @@
 -type from() :: {pid(), Tag :: nonempty_improper_list(term(), term())}.
 
 %% The tag of calls that are answered by way of an alias.
--dialyzer({no_improper_lists, [from/2, ask_for_batches/1]}).
+-dialyzer({no_improper_lists, [from/2, ask_for_batches/1, deliver/1]}).
 
 %% Up to this many concurrent calls are not batched.
 -define(ALONE_MAX, 4).
@@ -40,6 +44,10 @@
 -define(SMALL_BYTES, 8192).
 %% Calls in a message. The member takes 256.
 -define(BATCH_MAX, 64).
+%% Runnable processes may be about to call: from an answer to a server's next write it takes this
+%% many turns of the scheduler. On an idle node they take no time; on a busy node one must do.
+-define(YIELDS, 4).
+-define(YIELDS_US, 500).
 %% After this many messages with one call the count is corrected: a caller that was killed has not
 %% counted its end.
 -define(LONE_MAX, 100).
@@ -174,9 +182,11 @@ send_together(Member, Calls) ->
 hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
     receive
         {call, Call} ->
-            %% Others that have a request ready come first.
-            true = erlang:yield(),
+            ok = let_others_run(?YIELDS, erlang:monotonic_time(microsecond) + ?YIELDS_US),
             hold_on(pass_on(gather([Call], 1), State));
+        {quorate, 1, answers, Answers} ->
+            ok = deliver(Answers),
+            hold_on(State);
         {'DOWN', Monitor, process, _, _} ->
             quorate_node_table:delete_connection(Member, self());
         {[alias | Probe], _} ->
@@ -186,6 +196,19 @@ hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
         _ ->
             hold_on(State)
     end.
+
+let_others_run(Yields, Until) ->
+    true = erlang:yield(),
+    case Yields > 1 andalso erlang:monotonic_time(microsecond) < Until of
+        true -> let_others_run(Yields - 1, Until);
+        false -> ok
+    end.
+
+deliver([{Ref, Answer} | Rest]) when is_reference(Ref) ->
+    Ref ! {[[alias | Ref]], Answer},
+    deliver(Rest);
+deliver(_) ->
+    ok.
 
 -spec gather([{from(), binary()}], pos_integer()) -> [{from(), binary()}].
 gather(Calls, ?BATCH_MAX) ->
@@ -198,7 +221,7 @@ gather(Calls, Count) ->
     end.
 
 pass_on(Calls, #hold{member = Member} = State) ->
-    case send_together(Member, lists:reverse(Calls)) of
+    case send_together(Member, [{answers_to, self()} | lists:reverse(Calls)]) of
         ok -> ok;
         noconnect ->
             lists:foreach(fun({{_, [[alias | Ref] | _]}, _}) -> Ref ! {unsent, Ref} end, Calls)

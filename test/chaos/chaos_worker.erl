@@ -36,6 +36,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     {ok, _} = application:ensure_all_started(quorate),
     chaos_gaps = ets:new(chaos_gaps, [named_table, public, ordered_set]),
     _ = spawn_link(fun() -> _ = process_flag(priority, high), pulse(now_ms()) end),
+    _ = [spawn_link(fun batch_calls/0) || list_to_integer(Host) rem 2 =:= 1],
     Clients = [spawn_link(fun() -> client(list_to_integer(Host), N, Sink) end) || N <- [1, 2]],
     ok = chaos_ledger:start_callers(),
     true = register(?MODULE, self()),
@@ -44,6 +45,13 @@ main([Host, Calls, Sink, Journal | Members]) ->
     Timers = spawn_link(chaos_timers, client, []),
     Bank = spawn_link(chaos_bank, client, []),
     rest([Config, Releases, Timers, Bank, spawn_link(chaos_server, client, [Host]) | Clients]).
+
+%% Makes quorate_connection send the calls of this node in batches, as under a high load.
+batch_calls() ->
+    _ = [atomics:put(Pending, 1, 1000)
+         || Member <- quorate_node_table:members(),
+            {_, Pending} <- [quorate_node_table:connection(Member)], Pending =/= none],
+    receive after 100 -> batch_calls() end.
 
 rest(Clients) ->
     receive

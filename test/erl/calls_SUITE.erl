@@ -103,7 +103,7 @@ many_callers_share_messages(Config) ->
                    {Name, {ok, self(), Epoch}}
                end || Name <- Here],
         [Member | _] = quorate_node_table:members(),
-        {Connection, Pending} = until_shared(Member),
+        {Connection, Pending} = ct_batches:connection(Member),
         _ = erlang:trace(Connection, true, [send]),
         Names = [{nowhere, {error, not_found}},
                  {nested(600), {error, {badarg, {limit, depth}}}} | Own],
@@ -120,21 +120,13 @@ many_callers_share_messages(Config) ->
     ?assertMatch({[], Pending, Longest} when abs(Pending) < 10 andalso Longest > 1,
                  Found).
 
-until_shared(Member) ->
-    quorate_ct:await(shared, fun() ->
-        case quorate_node_table:connection(Member) of
-            {Connection, Pending} when Pending =/= none -> {true, {Connection, Pending}};
-            _ -> false
-        end
-    end).
-
 nested(0) -> [];
 nested(Depth) -> {nested(Depth - 1)}.
 
 %% Of the messages that were sent: the most calls in one.
 longest(Most) ->
     receive
-        {trace, _, send, {quorate, 1, calls, Calls}, _} -> longest(max(Most, length(Calls)));
+        {trace, _, send, {quorate, 1, calls, [_ | Calls]}, _} -> longest(max(Most, length(Calls)));
         {trace, _, _, _, _} -> longest(Most)
     after 100 ->
         Most

@@ -13,7 +13,8 @@
 all() ->
     [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
      a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout,
-     an_older_member_lists_by_prefix, a_lost_write_may_have_happened].
+     an_older_member_lists_by_prefix, a_lost_write_may_have_happened,
+     answers_come_before_the_loss].
 
 init_per_suite(Config) ->
     Config.
@@ -56,6 +57,19 @@ a_lost_request_is_not_sent_again(Config) ->
     ?assert(length(waiting(Pid)) < ?CALLERS - 1),
     ok = quorate_member_double:stop(First),
     ?assertEqual([{error, timeout}], answers(Callers)).
+
+answers_come_before_the_loss(Config) ->
+    [#{node := Node} = First, _] = ?config(doubles, Config),
+    [{Probe, _}] = probe(First),
+    ok = gen_server:reply(Probe, <<"version">>),
+    Callers = ct_batches:send(Node, [fun() -> quorate:stop_sandbox(Id) end || Id <- [a, b, c]]),
+    [{answers_to, Connection}, {{_, [[alias | A] | _]}, _}, _, {{_, [[alias | C] | _]}, _}] =
+        receive {double, Node, {calls, Calls}} -> Calls end,
+    true = erlang:suspend_process(Connection),
+    _ = erpc:call(Node, erlang, send, [Connection, {quorate, 1, answers, [{C, third}, {A, ok}]}]),
+    ok = quorate_member_double:stop(First),
+    true = erlang:resume_process(Connection),
+    ?assertEqual([ok, {error, timeout}, third], ct_server:results(Callers)).
 
 a_lost_write_may_have_happened(Config) ->
     [First, Second] = ?config(doubles, Config),
@@ -135,4 +149,4 @@ answers(Callers) ->
 waiting(Pid) ->
     {messages, Messages} = erpc:call(node(Pid), erlang, process_info, [Pid, messages]),
     [1 || {'$gen_call', _, _} <- Messages]
-        ++ [length(Calls) || {quorate, 1, calls, Calls} <- Messages].
+        ++ [length(Calls) || {quorate, 1, calls, [{answers_to, _} | Calls]} <- Messages].

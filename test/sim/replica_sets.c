@@ -8,11 +8,16 @@
 #include "sim/replica_sets.h"
 
 #include "base/err.h"
+#include "dist/batch.h"
+#include "dist/frame.h"
+#include "etf/match.h"
+#include "etf/writer.h"
 #include "sim/replica_sets_world.h"
 
 enum {
     STEPS = 1200,
-    MEMBERS_MIN = 2, /* that may be replicas */
+    BATCH_ONE_IN = 16, /* deliveries */
+    MEMBERS_MIN = 2,   /* that may be replicas */
     MEMBERS_MAX = NETWORK_REPLICAS_MAX,
     DEADLINE_MS = 3000,
     CALM_ROUNDS = 100,
@@ -319,6 +324,54 @@ static void change_replica(struct replica_sets_world *world)
     replica->is_cut = draw(world, world->health) == 0;
 }
 
+/* Moves all messages on the link of `like` into frames without a head. */
+static void take_batches(struct network *network,
+                         const struct network_message *like, struct buf *out)
+{
+    struct batch batch = {0};
+
+    for (size_t i = network->pool_count; i-- > 0;) {
+        struct network_message *message = &network->pool[i];
+
+        if (message->from == like->from && message->to == like->to) {
+            batch_begin_item(&batch, out, frame_begin(out));
+            etf_put_binary(out, bytes_of(message->bytes, message->size));
+            batch_end_item(&batch, out);
+            *message = network->pool[--network->pool_count];
+        }
+    }
+}
+
+/* The messages of a batch are lost or doubled together. */
+static void deliver_batches(struct replica_sets_world *world,
+                            const struct network_message *like)
+{
+    struct network *network = &world->network;
+    struct bytes list;
+    struct buf out;
+    size_t used;
+
+    buf_init(&out, FRAME_SIZE_MAX);
+    take_batches(network, like, &out);
+    while (frame_next(buf_bytes(&out), FRAME_SIZE_MAX, &list, &used) == 0) {
+        bool is_lost = draw(world, 100) < world->loss_percent;
+        bool is_doubled = draw(world, 100) < world->double_percent;
+        struct term_iterator items = term_elements(list);
+
+        while (!is_lost && term_next(&items)) {
+            struct bytes message;
+
+            ensure(TERM_MATCH(items.value, AS_BINARY(&message)) == 0);
+            network_put(network, like->from, like->to, message);
+            network_deliver(network, network->pool_count - 1, is_doubled);
+        }
+        ensure(items.error == 0);
+        buf_consume(&out, used);
+    }
+    ensure(out.size == 0);
+    buf_close(&out);
+}
+
 static void deliver(struct replica_sets_world *world)
 {
     struct network *network = &world->network;
@@ -331,6 +384,10 @@ static void deliver(struct replica_sets_world *world)
     /* The last one costs the least to take out. */
     position = (size_t)draw(world, network->pool_count);
     chosen = network->pool[position];
+    if (draw(world, BATCH_ONE_IN) == 0) {
+        deliver_batches(world, &chosen);
+        return;
+    }
     network->pool[position] = network->pool[network->pool_count - 1];
     network->pool[network->pool_count - 1] = chosen;
     if (draw(world, 100) < world->loss_percent) {

@@ -49,6 +49,11 @@ void answer_reply(struct node *node, struct link *link, const struct call *call,
                   const struct call_result *result)
 {
     node->counters.failed_calls += is_failure(result->value) ? 1 : 0;
+    if (call->answers_to.size > 0 &&
+        call_reply_batched(links_inbox(node), &link->inbox_peer, call, result,
+                           peer_batch(link->peer), peer_out(link->peer))) {
+        return;
+    }
     if (result->insert != NULL) {
         node->result.splice.put = put_splice;
         node->result.splice.arg = link->peer;

@@ -4,6 +4,7 @@
  * them. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "dist/batch.h"
 #include "dist/control_scan.h"
 #include "dist/frame.h"
 #include "etf/match.h"
@@ -11,10 +12,7 @@
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
 
-enum {
-    PROTOCOL_VERSION = 1,
-    BATCH_MAX = 256, /* calls in one message */
-};
+enum { PROTOCOL_VERSION = 1 };
 
 /* A peer that belongs to the members by name, but may not be one by a setting
  * or its certificate, gets no messages, and its own are ignored. */
@@ -254,22 +252,29 @@ static void agent_message(struct node *node, struct link *link,
     }
 }
 
-/* Handles calls of several processes that their node has sent together. */
+/* Handles calls of several processes that their node has sent together. The
+ * first item may be {answers_to, Pid}. */
 static void receive_calls(struct node *node, struct link *link,
                           struct bytes body)
 {
     struct term_iterator calls = term_elements(body);
+    struct bytes answers_to = bytes_of(NULL, 0);
     struct inbox_event event;
 
     while (term_next(&calls)) {
-        if (calls.index == BATCH_MAX) {
+        if (calls.index == BATCH_ITEMS_MAX) {
             refused(node, link->peer, "too many calls in one message");
             peer_cut(link->peer, "too many calls in one message");
             return;
         }
         if (inbox_open_batched(&node->links->inbox, &link->inbox_peer,
                                calls.value, peer_out(link->peer), &event)) {
+            event.call.answers_to = answers_to;
             dispatch(node, link, &event);
+        } else if (calls.index == 0) {
+            struct bytes pid = term_untag(calls.value, "answers_to");
+
+            answers_to = term_has_type(pid, ETF_PID) ? pid : answers_to;
         }
     }
 }

@@ -145,6 +145,8 @@ extern const struct metric states_metrics[];
 
 int states_receive(struct node *node, struct link *link, struct bytes message,
                    struct blob *shared) MUST_USE;
+int states_receive_batch(struct node *node, struct link *link,
+                         struct bytes list, struct blob *shared) MUST_USE;
 void states_applied(struct node *node);
 void states_to_member(struct node *node, const struct state_send *send);
 

@@ -3,6 +3,8 @@
  * members, and in PostgreSQL. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "dist/batch.h"
+#include "etf/match.h"
 #include "etf/writer.h"
 #include "node/spans/spans.h"
 #include "node/states/internal.h"
@@ -46,6 +48,20 @@ static int send_replica(struct node *node, struct link *link,
     return rv;
 }
 
+/* The small messages of a turn share frames. */
+static void send_batched(struct node *node, struct link *link,
+                         struct bytes message)
+{
+    struct batch *batch = peer_batch(link->peer);
+    struct buf *out = peer_out(link->peer);
+
+    batch_begin_item(
+        batch, out,
+        outbox_begin(links_inbox(node), "quorate_member", "replicas", out));
+    etf_put_binary(out, message);
+    batch_end_item(batch, out);
+}
+
 /* Sends to another member. The coordinator repeats lost messages. */
 void states_to_member(struct node *node, const struct state_send *send)
 {
@@ -53,6 +69,11 @@ void states_to_member(struct node *node, const struct state_send *send)
     int rv;
 
     if (link == NULL) {
+        return;
+    }
+    if (link->version.known >= COMMAND_VERSION_5 && send->value.size == 0 &&
+        send->message.size < BATCH_FULL_SIZE) {
+        send_batched(node, link, send->message);
         return;
     }
     rv = send_replica(node, link, send);
@@ -190,6 +211,24 @@ int states_receive(struct node *node, struct link *link, struct bytes message,
 
     blob_release(frame);
     return rv;
+}
+
+int states_receive_batch(struct node *node, struct link *link,
+                         struct bytes list, struct blob *shared)
+{
+    struct term_iterator items = term_elements(list);
+
+    (void)shared;
+    while (term_next(&items)) {
+        struct bytes message;
+
+        if (items.index == BATCH_ITEMS_MAX ||
+            TERM_MATCH(items.value, AS_BINARY(&message)) != 0) {
+            return ERR_MALFORMED;
+        }
+        items.error = receive_replica(node, link, message, NULL);
+    }
+    return items.error;
 }
 
 /* Passes on an answer of the local replica, and frees it. The bytes of a big

@@ -58,6 +58,7 @@ static void on_event(struct node *node, const struct command_event *event)
 
 static const struct member_message messages[] = {
     {.kind = "replica", .is_binary = true, .receive = states_receive},
+    {.kind = "replicas", .receive = states_receive_batch},
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
     {.kind = "lag", .is_binary = true, .receive = catch_up_receive},

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Calls of which a node has sent several in one message. */
+ * Several calls, answers or other items in one message. */
+#include "dist/batch.h"
+#include "dist/control.h"
+#include "dist/frame.h"
+#include "etf/match.h"
 #include "peer.h"
 
 /* {{Pid, tag}, Request}, the request as a literal in external form. */
@@ -101,12 +105,94 @@ static void without_a_caller_nothing_happens(void **state)
     fixture_close(&fixture);
 }
 
+static void add(struct fixture *fixture, struct batch *batch, const char *kind,
+                size_t size)
+{
+    static const uint8_t zeros[BATCH_FULL_SIZE];
+    struct buf *out = &fixture->out;
+
+    batch_begin_item(
+        batch, out, outbox_begin(&fixture->inbox, "quorate_member", kind, out));
+    etf_put_binary(out, bytes_of(zeros, size));
+    batch_end_item(batch, out);
+}
+
+/* Removes the first frame of the output, and returns how many items it has. */
+static uint32_t take_items(struct fixture *fixture)
+{
+    struct control control;
+    const char *cause = NULL;
+    struct bytes frame;
+    struct bytes list;
+    uint32_t count = 0;
+    size_t used;
+
+    assert_ok(
+        frame_next(buf_bytes(&fixture->out), FRAME_SIZE_MAX, &frame, &used));
+    if (frame.size > 0) {
+        assert_ok(control_decode(frame, fixture->peer.flags, &control, &cause));
+        assert_ok(TERM_MATCH(control.payload,
+                             AS_TUPLE(AS_ANY, AS_ANY, AS_ANY, AS_RAW(&list))));
+        TERM_FOREACH (item, list) {
+            count += term_has_type(item, ETF_BINARY);
+        }
+    }
+    buf_consume(&fixture->out, used);
+    return count;
+}
+
+static void only_the_last_frame_grows(void **state)
+{
+    static const uint32_t counts[] = {2, 1, 0, 1, BATCH_ITEMS_MAX, 2, 1};
+    struct batch batch = {0};
+    struct fixture fixture;
+
+    (void)state;
+    fixture_open(&fixture);
+    add(&fixture, &batch, "a", 1);
+    add(&fixture, &batch, "a", 0);
+    add(&fixture, &batch, "b", 1);
+    buf_put_u32(&fixture.out, 0); /* a tick */
+    add(&fixture, &batch, "b", 1);
+    for (int i = 0; i <= BATCH_ITEMS_MAX; i++) {
+        add(&fixture, &batch, "c", 1);
+    }
+    add(&fixture, &batch, "c", BATCH_FULL_SIZE);
+    add(&fixture, &batch, "c", 1);
+    for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++) {
+        assert_int_equal(take_items(&fixture), counts[i]);
+    }
+    assert_out(&fixture, "");
+    fixture_close(&fixture);
+}
+
+static void a_full_output_keeps_its_error(void **state)
+{
+    struct fixture fixture;
+
+    (void)state;
+    fixture_open(&fixture);
+    for (size_t size = 0; size < 300; size++) {
+        struct batch batch = {0};
+
+        buf_close(&fixture.out);
+        buf_init(&fixture.out, size);
+        for (int i = 0; i < 4; i++) {
+            add(&fixture, &batch, "a", 100);
+        }
+        assert_int_equal(buf_error(&fixture.out), ERR_LIMIT);
+    }
+    fixture_close(&fixture);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_one_is_a_call),
         cmocka_unit_test(what_is_no_request_is_answered),
         cmocka_unit_test(without_a_caller_nothing_happens),
+        cmocka_unit_test(only_the_last_frame_grows),
+        cmocka_unit_test(a_full_output_keeps_its_error),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

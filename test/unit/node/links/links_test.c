@@ -139,6 +139,20 @@ static void a_member_is_heard_once_it_has_greeted(void **state)
     assert_int_equal(f->node->counters.refused_frames, 1);
 }
 
+static void a_malformed_batch_cuts_the_link(void **state)
+{
+    static const char *const bodies[] = {"{}", "[1]", "[a]", "[\"?\",\"?\"]"};
+    struct fixture *f = *state;
+
+    for (size_t i = 0; i < sizeof(bodies) / sizeof(bodies[0]); i++) {
+        struct remote *puppet = puppet_join(f, 0, "q2@127.0.0.1");
+
+        remote_tell(puppet, "quorate_member", "replicas", "%s", bodies[i]);
+        await(f, puppet->peer == NULL);
+        assert_true(f->node->counters.refused_frames > i);
+    }
+}
+
 int main(void)
 {
 #define TEST(name, set_up) \
@@ -150,6 +164,7 @@ int main(void)
         TEST(another_node_is_no_place_for_a_callers_function, fixture_idle),
         TEST(who_is_no_member_is_not_heard_as_one, fixture_alone),
         TEST(a_member_is_heard_once_it_has_greeted, puppet_set_up),
+        TEST(a_malformed_batch_cuts_the_link, puppet_set_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
