@@ -57,7 +57,7 @@ an_adoption(Given) ->
     #{postgres := Server} = Context = quorate_ct:with_postgres(?config(context, Given)),
     Config = [{context, Context} | Given],
     try events([adoption], start("former", #{}, Config), Config)
-    after ok = test_postgres:kill(Server)
+    after _ = [ok = test_postgres:kill(Server) || not test_postgres:is_chosen()]
     end.
 
 events(Events, Node, Config) ->
