@@ -3,9 +3,13 @@
  * the target of the last migration. Without either, a state stays where it is,
  * and a new one follows the leader's setting. A conflict copy goes with its
  * sandbox. */
+#include "base/crc32c.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
+
+#include <stdlib.h>
 
 uint64_t postgres_count(const struct node *node)
 {
@@ -166,6 +170,52 @@ bool choice_is_misplaced(const struct node *node, const struct sandbox *sandbox)
     store = store != STORE_ANY ? store : node->machine.database.target;
     return store != STORE_ANY &&
            (store == STORE_POSTGRES) != postgres_stores(sandbox);
+}
+
+static int compare_hashes(const void *left, const void *right)
+{
+    uint32_t a = *(const uint32_t *)left;
+    uint32_t b = *(const uint32_t *)right;
+
+    return (a > b) - (a < b);
+}
+
+static void find_copied(const struct registry *registry,
+                        struct copied_ids *copied)
+{
+    copied->number_last = registry->copy_number_last;
+    copied->count = 0;
+    LIST_FOREACH (link, &registry->copies) {
+        if (copied->count < REGISTRY_COPIES_ALL_MAX) {
+            copied->hashes[copied->count++] =
+                crc32c(0, LIST_ENTRY(link, struct copy, link)->id);
+        }
+    }
+    qsort(copied->hashes, copied->count, sizeof(uint32_t), compare_hashes);
+}
+
+bool choice_is_for_copy(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct postgres *postgres = node->postgres;
+    uint32_t hash;
+
+    if (registry->copy_count == 0 || store_in(sandbox->options) == STORE_ANY) {
+        return false;
+    }
+    if (postgres->copied == NULL) {
+        postgres->copied = mem_alloc(sizeof(*postgres->copied));
+    }
+    if (postgres->copied == NULL) {
+        return true;
+    }
+    if (postgres->copied->number_last != registry->copy_number_last ||
+        postgres->copied->count != registry->copy_count) {
+        find_copied(registry, postgres->copied);
+    }
+    hash = crc32c(0, sandbox->id);
+    return bsearch(&hash, postgres->copied->hashes, postgres->copied->count,
+                   sizeof(hash), compare_hashes) != NULL;
 }
 
 static bool is_entry_misplaced(const struct node *node,

@@ -113,6 +113,13 @@ struct migration {
     uint64_t passes_needed; /* of the sweep */
 };
 
+/* The ids that have conflict copies. */
+struct copied_ids {
+    uint64_t number_last; /* of the copies */
+    uint32_t count;
+    uint32_t hashes[REGISTRY_COPIES_ALL_MAX]; /* sorted */
+};
+
 /* A member that has said that it reaches the database. */
 struct connected {
     uint64_t id;
@@ -141,6 +148,7 @@ struct postgres {
     uint8_t lost_size; /* postgres_has_lost() */
     uint8_t lost_id[REGISTRY_ID_SIZE_MAX];
     struct migration migration;
+    struct copied_ids *copied; /* owned; NULL until it is needed */
     struct connected connected[MEMBERS_MAX];
     uint32_t alone_ticks; /* as a leader that alone lacks the database */
 };
@@ -260,6 +268,8 @@ bool choice_is_wanted(const struct node *node, struct bytes options);
 void choice_tick(struct node *node);
 void choice_reconsider(struct node *node);     /* states may have to move */
 void choice_reconsider_all(struct node *node); /* evicted states, too */
+/* Returns whether its option `store` may decide for a conflict copy. */
+bool choice_is_for_copy(const struct node *node, const struct sandbox *sandbox);
 bool choice_is_misplaced(const struct node *node,
                          const struct sandbox *sandbox);
 

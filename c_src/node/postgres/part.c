@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * PostgreSQL as a part of a member. */
 #include "base/err.h"
+#include "base/mem.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
 #include "store/postgres/pg_url.h"
@@ -176,7 +177,8 @@ static void on_event(struct node *node, const struct command_event *event)
 static bool keeps_loaded(const struct node *node, const struct sandbox *sandbox)
 {
     return entries_are_marked(node, sandbox->id) ||
-           choice_is_misplaced(node, sandbox);
+           choice_is_misplaced(node, sandbox) ||
+           choice_is_for_copy(node, sandbox);
 }
 
 static void open_postgres(struct node *node)
@@ -209,6 +211,8 @@ static void close_postgres(struct node *node)
     map_close(&postgres->requests);
     entries_close(node);
     evicted_tasks_close(&postgres->evicted);
+    mem_free(postgres->copied);
+    postgres->copied = NULL;
     answers_close(node);
     pg_job_free(postgres->report.losses);
     postgres->report.losses = NULL;
