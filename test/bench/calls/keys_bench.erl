@@ -4,7 +4,7 @@
 -export([main/1]).
 -import(keys_cluster, [key/1, ask/2, sleep/1, settle/1, await/1, heap/1, sum/2, members_cpu/1]).
 
--define(PHASES, [backup, calls, restart, copy, copy_busy, restore]).
+-define(PHASES, [backup, calls, restart, copy, copy_busy, adopt, restore]).
 -define(FEW, 10000).
 -define(AWAKE, 3000).
 -define(WRITES, 15000).
@@ -107,6 +107,19 @@ phase(copy_busy, #{nodes := [First, _, _], store := members} = C) ->
     row("  p99 of their writes", "~.2f (~b us, before ~b us)",
         [p99(Times) / Before, p99(Times), Before]),
     Next;
+phase(adopt, #{nodes := Nodes, store := postgres, keys := Keys} = C) ->
+    #{cluster := Old} = calls_kit:call(hd(Nodes), quorate_client, read,
+                                       [store_manager, status, []]),
+    lists:foreach(fun keys_cluster:delete_node/1, Nodes),
+    New = keys_cluster:start(31, length(Nodes), C),
+    Words = ["store", "adopt", "--force", "--cluster", Old],
+    {{Output, _, _}, Seconds, Cpu, Heap} =
+        watch(New, fun() -> keys_cluster:command(New, Words) end),
+    true = number("sandboxes", Output) >= Keys,
+    row("adoption", "~.1f s; members: cpu ~.1f s, heap ~b MB", [Seconds, Cpu, Heap]),
+    run(New, 100, fun(I) -> true = ask(key(I * Keys div 100), get) >= 1 end),
+    _ = file:del_dir_r(repository()),
+    New;
 phase(restore, #{nodes := Nodes, store := Store, keys := Keys} = C) ->
     filelib:is_dir(repository()) orelse backup("full backup", C),
     #{cluster := Old} = calls_kit:call(hd(Nodes), erlang, apply, [fun() ->

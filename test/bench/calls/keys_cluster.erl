@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A cluster with many sleeping servers, for keys_bench. It is filled as by a restore.
 -module(keys_cluster).
--export([new/3, node/2, delete/1, delete_node/1, kill/1, fill/2, key/1, ask/2, sleep/1]).
+-export([new/3, start/3, node/2, delete/1, delete_node/1, kill/1, fill/2, key/1, ask/2, sleep/1]).
 -export([cpu/1, members_cpu/1, heap/1, sum/2, settle/1, await/1, command/2, path/1]).
 
 -define(CALL_MS, 120000).
@@ -13,7 +13,9 @@ new(First, Members, Store) ->
     Database = [test_postgres:new(os:getenv("BENCH_TOP"), path(["postgres", First]),
                                   #{settings => ["shared_buffers=1GB", "max_wal_size=2GB"]})
                 || Store =:= postgres],
-    Cluster = #{database => Database, store => Store},
+    start(First, Members, #{database => Database, store => Store}).
+
+start(First, Members, Cluster) ->
     Nodes = calls_kit:cluster(lists:seq(First, First + Members - 1), settings(Cluster), ebin()),
     Leader = calls_kit:leader(Nodes),
     await(fun() -> calls_kit:call(Leader, quorate, pause_moves, [3600000]) =:= ok end),
