@@ -33,7 +33,8 @@ path(Parts) -> filename:join(os:getenv("BENCH_DIR"), lists:concat(Parts)).
 
 delete(#{nodes := Nodes, database := Database}) ->
     lists:foreach(fun delete_node/1, Nodes),
-    [{test_postgres:kill(Server), file:del_dir_r(Dir)} || #{dir := Dir} = Server <- Database],
+    lists:foreach(fun test_postgres:kill/1, Database),
+    [ok = file:del_dir_r(Dir) || #{dir := Dir} <- Database],
     ok.
 
 delete_node(Node) ->
