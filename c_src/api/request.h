@@ -60,6 +60,7 @@ struct api_backup {
     struct bytes last;  /* id */
     uint64_t digest;
     bool compares;
+    bool wakes;
     bool seals;
     bool is_drill;
     bool has_failed;

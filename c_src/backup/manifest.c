@@ -387,6 +387,15 @@ bool manifest_next(const struct manifest *manifest, enum manifest_type type,
     return false;
 }
 
+bool manifest_next_entry(const struct manifest *manifest, size_t *position,
+                         struct manifest_entry *ret_entry)
+{
+    struct bytes content;
+
+    return manifest_next(manifest, MANIFEST_ENTRY, position, &content) &&
+           take_entry(content, ret_entry);
+}
+
 struct bytes manifest_table(const struct manifest *manifest, const char *name)
 {
     const struct cluster_table *table =

@@ -118,6 +118,10 @@ struct manifest_entry manifest_entry(const struct manifest *manifest,
                                      const struct manifest_place *place,
                                      struct backup_record *ret_record);
 
+/* Finds the next entry, in the order in which they were written. */
+bool manifest_next_entry(const struct manifest *manifest, size_t *position,
+                         struct manifest_entry *ret_entry);
+
 /* Finds the next item of a type. `position` begins with 0. */
 bool manifest_next(const struct manifest *manifest, enum manifest_type type,
                    size_t *position, struct bytes *ret_content);

@@ -104,16 +104,42 @@ void backup_writer_close(struct backup_writer *writer)
 
 /* --- Entries -------------------------------------------------------------- */
 
-bool backup_writer_previous(const struct backup_writer *writer,
-                            struct bytes record,
+/* An entry that is missing for lack of memory only has its state read again. */
+static void index_previous(struct backup_writer *writer)
+{
+    const struct manifest *part = writer->base.part;
+    int rv = map_reserve(&writer->previous, part->entry_count);
+
+    for (size_t i = 0; rv == 0 && i < part->entry_count; i++) {
+        rv = map_put(&writer->previous,
+                     backup_record_key(
+                         backup_reader_entry(&writer->base, i, NULL).record),
+                     &part->places[i]);
+    }
+}
+
+/* Records mostly come in the same order as in the base. */
+bool backup_writer_previous(struct backup_writer *writer, struct bytes record,
                             struct manifest_entry *ret_entry)
 {
-    const struct manifest_place *place =
-        map_get(&writer->previous, backup_record_key(record));
+    const struct manifest *part = writer->base.part;
+    struct bytes key = backup_record_key(record);
+    const struct manifest_place *place;
+    size_t position = writer->position;
 
-    *ret_entry = place != NULL ? manifest_entry(writer->base.part, place, NULL)
-                               : (struct manifest_entry){.size = 0};
-    return place != NULL;
+    if (part != NULL && manifest_next_entry(part, &position, ret_entry) &&
+        bytes_equal(key, backup_record_key(ret_entry->record))) {
+        writer->position = position;
+        return true;
+    }
+    if (part != NULL && part->entry_count > 0 && writer->previous.count == 0) {
+        index_previous(writer);
+    }
+    *ret_entry = (struct manifest_entry){.size = 0};
+    place = map_get(&writer->previous, key);
+    writer->position = place != NULL ? place->at : SIZE_MAX;
+    return place != NULL &&
+           manifest_next_entry(part, &writer->position, ret_entry);
 }
 
 int backup_writer_add_entry(struct backup_writer *writer,
@@ -251,7 +277,6 @@ int backup_writer_enter_part(struct backup_writer *writer, size_t index)
 {
     struct backup_reader *base = &writer->base;
     uint64_t seed;
-    int rv;
 
     if (base->repository == NULL) {
         return 0;
@@ -259,15 +284,8 @@ int backup_writer_enter_part(struct backup_writer *writer, size_t index)
     map_close(&writer->previous);
     sys_random(&seed, sizeof(seed));
     map_init(&writer->previous, UINT32_MAX, seed);
-    rv = backup_reader_seek(base, index);
-    rv = rv != 0 ? rv : map_reserve(&writer->previous, base->part->entry_count);
-    for (size_t i = 0; rv == 0 && i < base->part->entry_count; i++) {
-        rv = map_put(
-            &writer->previous,
-            backup_record_key(backup_reader_entry(base, i, NULL).record),
-            &base->part->places[i]);
-    }
-    return rv;
+    writer->position = 0;
+    return backup_reader_seek(base, index);
 }
 
 /* A part of the base may grow before it is split, or each backup would cut a

@@ -31,7 +31,8 @@ struct backup_writer {
     uint64_t changed;    /* states in its own packs */
     struct backup_reader base;
     struct map
-        previous; /* places in its current part, by backup_record_key() */
+        previous;    /* places in its current part, by backup_record_key() */
+    size_t position; /* in that part, after the entry that was found last */
     bool has_begun_commit;
     bool is_committed;
 };
@@ -62,8 +63,7 @@ int backup_writer_enter_part(struct backup_writer *writer,
 int backup_writer_reach(struct backup_writer *writer, struct bytes id) MUST_USE;
 
 /* Finds the entry of a record in the base; zeros if there is none. */
-bool backup_writer_previous(const struct backup_writer *writer,
-                            struct bytes record,
+bool backup_writer_previous(struct backup_writer *writer, struct bytes record,
                             struct manifest_entry *ret_entry);
 
 /* Adds a valid record with its state, which is empty if there is none. `entry`

@@ -72,9 +72,11 @@ void backup_progress(struct backup_job *job, const char *what, uint64_t done,
     uint64_t since_ms = (now_us - job->told_us) / 1000;
     bool is_terminal;
 
-    if (since_ms < TERMINAL_PROGRESS_MS) {
+    if (since_ms < TERMINAL_PROGRESS_MS ||
+        (now_us - job->checked_us) / 1000 < TERMINAL_PROGRESS_MS) {
         return;
     }
+    job->checked_us = now_us;
     is_terminal = isatty(STDERR_FILENO) != 0;
     if (is_terminal || since_ms >= LOG_PROGRESS_MS) {
         end_progress(job);

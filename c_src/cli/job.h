@@ -18,6 +18,7 @@ struct backup_job {
     struct member_session *session; /* with the target; NULL: none */
     uint64_t began_us;
     uint64_t told_us;       /* the last progress */
+    uint64_t checked_us;    /* whether a terminal would show it */
     bool has_progress;      /* a terminal shows it in an unfinished line */
     struct term_map result; /* printed at the end, unless it is empty */
     struct buf rows;        /* of a list, still without its end */

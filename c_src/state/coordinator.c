@@ -75,6 +75,10 @@ static void finish_read_query(struct state_table *table,
         table_complete(table, operation, 0, operation->newest.version);
     } else if (operation_count(operation->holds) <
                operation_majority(operation)) {
+        if (operation->request.needs_agreement) {
+            table_complete(table, operation, ERR_BUSY, NOTHING);
+            return;
+        }
         table_begin_store(table, operation, operation->newest, operation->holds,
                           now_ms);
     } else {

@@ -75,6 +75,7 @@ struct state_request {
     /* READ: only finds the newest version of a majority, without its value, and
      * writes nothing back; since cluster version 3. */
     bool only_version;
+    bool needs_agreement; /* READ: ERR_BUSY in place of a write-back */
     bool
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */

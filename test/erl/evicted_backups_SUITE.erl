@@ -20,7 +20,7 @@ groups() ->
     [{life, [sequence],
       [a_restore_evicts, a_backup_loads_nothing, unchanged_parts_are_kept, changes_are_found,
        no_sandbox_is_missed_on_its_way, single_sandboxes, a_damaged_part, a_final_backup,
-       an_interrupted_restore]}].
+       an_interrupted_restore, due_sandboxes_are_evicted_until_the_end]}].
 
 init_per_suite(Config) ->
     #{work := Work} = Context = quorate_ct:start(evicted_backups),
@@ -43,33 +43,39 @@ a_restore_evicts(Config) ->
     [?assertEqual({error, {badarg, bytes}}, Import(Bytes))
      || Bytes <- [<<>>, <<(page([1]))/binary, 0>>, page(lists:duplicate(513, 1)),
                   iolist_to_binary([block(record(1)), block(<<104, 2, 106>>)])]],
-    [ok = Import(page(lists:seq(N, N + 47))) || N <- lists:seq(1, ?KEYS, 48)],
+    on_client(fun() -> [ok = Import(page(lists:seq(N, N + 47))) || N <- lists:seq(1, ?KEYS, 48)]
+              end, Config),
     await_evicted(Config),
     Epoch = epoch(2, Config),
     ok = Import(page([3, 2, 1, ?KEYS])),
     ?assertEqual(Epoch, epoch(2, Config)),
     ?assertEqual({error, not_found}, manager(end_restore, #{run => 1, sandboxes => ?KEPT}, Config)),
     ok = manager(end_restore, #{run => 1, sandboxes => ?KEYS}, Config),
-    ?assertEqual([id(N) || N <- lists:seq(1, ?KEYS)], listed(<<>>, Config)).
+    ?assertEqual([id(N) || N <- lists:seq(1, ?KEYS)], listed(Config)).
 
 %% The large states fill more than a page. Reading other sandboxes has them evicted again.
 a_backup_loads_nothing(Config) ->
-    [write(N, rand:bytes(1500000), Config) || N <- lists:seq(101, 104)],
+    on_client(fun() -> [write(N, rand:bytes(1500000), Config) || N <- lists:seq(101, 104)] end,
+              Config),
     [N = read(N, Config) || N <- lists:seq(1, ?KEYS, 50) -- [101]],
     await_evicted(Config),
     Before = loaded(Config),
     ?assertMatch(#{<<"sandboxes">> := ?KEYS, <<"changed">> := ?KEYS}, backup("create", [], Config)),
-    ?assertEqual(Before, loaded(Config)),
+    %% A replica may have missed one of the four writes, which then needs a write-back.
+    await_evicted(Config),
+    ?assertEqual([], (loaded(Config) -- Before) -- lists:seq(101, 104)),
     ?assertMatch([_, _], objects("*.part", Config)),
     ?assertMatch(#{<<"states">> := ?KEYS}, backup("verify", [], Config)).
 
 unchanged_parts_are_kept(Config) ->
+    _ = backup("create", [], Config),
+    Parts = objects("*.part", Config),
     ?assertMatch(#{<<"sandboxes">> := ?KEYS, <<"changed">> := 0}, backup("create", [], Config)),
-    ?assertMatch([_, _], objects("*.part", Config)),
+    ?assertEqual(Parts, objects("*.part", Config)),
     [N | _] = loaded(Config),
     write(N, -N, Config),
     ?assertMatch(#{<<"sandboxes">> := ?KEYS, <<"changed">> := 1}, backup("create", [], Config)),
-    ?assertMatch([_, _, _], objects("*.part", Config)),
+    ?assertMatch([_], objects("*.part", Config) -- Parts),
     ?assertEqual(-N, maps:get(<<"state">>, backup("show", [id(N)], Config))),
     write(N, N, Config),
     ?assertMatch(#{<<"changed">> := 1}, backup("create", [], Config)).
@@ -90,7 +96,7 @@ no_sandbox_is_missed_on_its_way(Config) ->
     Readers = [spawn_monitor(Load) || _ <- [1, 2, 3, 4]],
     [?assertMatch(#{<<"sandboxes">> := ?KEYS - 1}, backup("create", Args, Config))
      || Args <- [["--full"], [], []]],
-    ?assertEqual([Id || {Id, _} <- expected()], listed(<<>>, Config)),
+    ?assertEqual([Id || {Id, _} <- expected()], listed(Config)),
     [begin Pid ! stop, receive {'DOWN', Ref, _, _, Why} -> normal = Why end end
      || {Pid, Ref} <- Readers],
     ?assertEqual(expected(), exported([], Config)).
@@ -102,7 +108,7 @@ single_sandboxes(Config) ->
     ?assertMatch(#{<<"created">> := 2},
                  backup("restore", ["--sandbox", id(6), "--sandbox", id(1500)], Config)),
     ?assertEqual([6, 1500], [read(N, Config) || N <- [6, 1500]]),
-    ?assertMatch(#{<<"found">> := [_, _, _, _]}, backup("find", [id(5)], Config)),
+    ?assertMatch(#{<<"found">> := [_, _, _, _, _]}, backup("find", [id(5)], Config)),
     {_, Output, _} = run(["sandbox", "erase", id(9), "--repository", ?config(url, Config),
                           "-o", "json"], Config),
     ?assertMatch(#{<<"existed">> := true, <<"series_with_data">> := [_, _]},
@@ -144,6 +150,18 @@ an_interrupted_restore(Given) ->
     ?assertMatch(#{<<"kind">> := <<"full">>}, backup("create", [], Config)),
     ?assertEqual(lists:keydelete(id(9), 1, expected()), exported([], Config)).
 
+due_sandboxes_are_evicted_until_the_end(Given) ->
+    Config = cluster(["s1"], Given),
+    Page = iolist_to_binary([[block(record(N, #{timers => true, outbox => true})), term(N)]
+                             || N <- lists:seq(1, 200, 2)]),
+    ok = manager(begin_restore, #{run => 1, name => <<"fill">>, epoch => 1}, Config),
+    ok = manager(import_page, #{run => 1, bytes => Page, wake => true}, Config),
+    await_evicted(Config),
+    ok = manager(end_restore, #{run => 1, sandboxes => 100}, Config),
+    true = quorate_ct:await(awake, fun() ->
+        length([Row || #{status := unplaced} = Row <- ask(quorate, sandboxes, [], Config)]) =:= 100
+    end).
+
 %% Neither cluster looks empty, and the id that both have gets a conflict copy.
 a_merge_of_evicted_sandboxes(Config) ->
     Settings = [{settings, #{sleeping_max => 0}}],
@@ -183,8 +201,11 @@ term(Term) -> <<131, Raw/binary>> = term_to_binary(Term), block(Raw).
 page(Numbers) -> iolist_to_binary([[block(record(N)), term(N)] || N <- Numbers]).
 
 record(N) ->
+    record(N, #{}).
+
+record(N, Options) ->
     Spec = ct_counter:spec(#{padding => [<<0:(8 * 62000)>> || N rem 8 =:= 0]}),
-    [<<1, 0:64>>, block(id(N)), <<1, 1, 5, 0, 0:64>>, term(Spec), term(#{}), block([])].
+    [<<1, 0:64>>, block(id(N)), <<1, 1, 5, 0, 0:64>>, term(Spec), term(Options), block([])].
 
 cluster(Names, Config) ->
     Args = ["--await-restore", "--sleeping-max", integer_to_list(?KEPT)],
@@ -192,10 +213,16 @@ cluster(Names, Config) ->
     ct_backup:await_version(?config(client, Config), Members),
     [{members, Members} | Config].
 
+on_client(Fun, Config) ->
+    case ?config(client, Config) of
+        #{node := Node} when Node =:= node() -> Fun();
+        Client -> quorate_ct:call(Client, erlang, apply, [Fun, []], 3 * ?CALL_MS)
+    end.
+
 ask(Module, Function, Args, Config) ->
+    [#{node := Member} | _] = ?config(members, Config),
     quorate_ct:await(Function, fun() ->
-        case quorate_ct:ask(?config(client, Config), hd(?config(members, Config)),
-                            {Module, Function}, Args) of
+        case on_client(fun() -> rpc:call(Member, Module, Function, Args, ?CALL_MS) end, Config) of
             {error, Why} when Why =:= busy; Why =:= no_quorum; Why =:= timeout;
                               Why =:= store_unavailable -> false;
             Answer -> {true, Answer}
@@ -222,6 +249,9 @@ await_evicted(Config) ->
     end, ?CALL_MS).
 
 %% As earlier releases list them.
+listed(Config) ->
+    on_client(fun() -> listed(<<>>, Config) end, Config).
+
 listed(After, Config) ->
     {ok, Page} = manager(list_sandboxes, #{'after' => After}, Config),
     case [binary:part(Record, 13, 9) || <<Size:32, Record:Size/binary>> <= Page] of
@@ -231,7 +261,7 @@ listed(After, Config) ->
 
 %% The numbers of the sandboxes that are not evicted.
 loaded(Config) ->
-    loaded(<<>>, Config).
+    on_client(fun() -> loaded(<<>>, Config) end, Config).
 
 loaded(After, Config) ->
     {ok, Last, Rows} = manager(export_page, #{'after' => After, epoch => 1 bsl 62}, Config),

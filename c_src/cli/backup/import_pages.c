@@ -49,6 +49,9 @@ static int send_page(struct pager *pager)
     int rv;
 
     pair_u64(call, "run", pager->import->run);
+    pair_bool(call, "wake",
+              !pager->import->is_lossless &&
+                  pager->import->job->options->local.copy == 0);
     pair_binary(call, "bytes", buf_bytes(&pager->page));
     rv = session_send(pager->session, pager->count);
     buf_clear(&pager->page);
@@ -62,11 +65,13 @@ static int put_sandbox(struct pager *pager, struct backup_record *record,
                        struct bytes state)
 {
     struct import *import = pager->import;
+    enum backup_status status = record->sandbox.status;
     struct buf options;
     size_t start = block_begin(&pager->page);
     int rv = import_hold_work(import, import->job->options->local.copy != 0,
                               record, &options);
 
+    record->sandbox.status = status; /* the key `wake` takes its place */
     backup_record_encode(&pager->page, record);
     block_end(&pager->page, start);
     buf_close(&options);

@@ -18,9 +18,8 @@
 enum {
     AT_ONCE = 1, /* as the time of an alarm */
     TIMEOUT_MS = 30000,
-    AGAIN_MS = 2000,   /* after a read, in case its proposal gets lost */
-    UNREAD_MAX = 2000, /* sleepers of a restore that wait for its end */
-    STARTS_MAX = 64,   /* in a turn */
+    AGAIN_MS = 2000, /* after a read, in case its proposal gets lost */
+    STARTS_MAX = 64, /* in a turn */
     /* Bytes of the states that are read at a time, and of each at least. */
     RESERVED_MAX = 32 * 1024 * 1024,
     SIZE_MIN = 512 * 1024,
@@ -115,6 +114,11 @@ void alarms_set(struct node *node, struct bytes id, uint64_t epoch,
     propose(node, id, epoch, alarm_of(node, value));
 }
 
+void alarms_set_at_once(struct node *node, struct bytes id, uint64_t epoch)
+{
+    propose(node, id, epoch, AT_ONCE);
+}
+
 static void forget(struct node *node, struct alarm_read *read)
 {
     node->backups->alarms_reserved -= read->reserved;
@@ -181,8 +185,7 @@ bool alarms_are_wanted(const struct node *node)
 
     return !mode_is_stopped_or_restoring(&node->machine) ||
            (mode_is_restoring(&node->machine) && node->settings->evict &&
-            registry->sleeping_count + evicted_count(registry) >
-                u64_max(UNREAD_MAX, node->settings->sleeping_max));
+            evicted_count_all(registry) > node->settings->sleeping_max);
 }
 
 void alarm_reads_turn(struct node *node)

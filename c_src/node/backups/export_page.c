@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
-#include "node/eviction/walk.h"
+#include "node/eviction/eviction.h"
 
 #include <stdlib.h>
 
@@ -130,6 +130,7 @@ static bool is_beyond(struct bytes id, struct bytes last)
     return last.size > 0 && (id.size == 0 || bytes_compare(id, last) > 0);
 }
 
+/* Without eviction/walk.h, which would read the options of each entry. */
 static void list_rows(const struct registry *registry, struct export_page *page,
                       const struct api_request *api,
                       const struct eviction_page *evicted)
@@ -137,23 +138,28 @@ static void list_rows(const struct registry *registry, struct export_page *page,
     struct bytes last = is_beyond(evicted->last, api->backup.last)
                             ? api->backup.last
                             : evicted->last;
-    const struct entry *entry = evicted->entries;
-    const struct sandbox *sandbox;
-    struct sandbox_walk walk;
+    const struct tree *ids = &registry->sandboxes_by_id;
+    const struct sandbox *loaded = tree_after(ids, api->after);
+    size_t next = 0;
 
-    sandbox_walk_begin(&walk, registry,
-                       &(struct eviction_query){.after = api->after}, evicted);
-    for (size_t seen = 1; (sandbox = sandbox_walk_next(&walk)) != NULL &&
-                          !is_beyond(sandbox->id, last);
-         seen++) {
-        if (entry != NULL && sandbox == &walk.evicted) {
-            add_evicted(registry, page, api, entry++);
+    for (size_t seen = 1; loaded != NULL || next < evicted->count; seen++) {
+        bool is_evicted =
+            loaded == NULL ||
+            (next < evicted->count &&
+             bytes_compare(evicted->entries[next].id, loaded->id) < 0);
+        struct bytes id = is_evicted ? evicted->entries[next].id : loaded->id;
+
+        if (is_beyond(id, last)) {
+            break;
+        }
+        if (is_evicted) {
+            add_evicted(registry, page, api, &evicted->entries[next++]);
         } else {
-            add_loaded(registry, page, api, sandbox);
+            add_loaded(registry, page, api, loaded);
+            loaded = tree_after(ids, id);
         }
         if (seen == ROWS_MAX || page->records.size >= RECORDS_SIZE) {
-            last = sandbox->id;
-            break;
+            last = id;
         }
     }
     page->last = keep_id(page, last);
@@ -237,13 +243,15 @@ static void was_read(struct node *node, struct states_task *task,
     row->found.version = done->version;
 }
 
-/* Large states are faster with `export`, but that would load their sandboxes.
+/* Replicas take no write-back of an evicted state. Large states are faster with
+ * `export`, but that would load their sandboxes.
  */
 static void start_read(struct node *node, const struct request *request,
                        struct row *row)
 {
     struct state_request read = {.type = STATE_READ,
                                  .has_task = true,
+                                 .needs_agreement = true,
                                  .only_version = row->wanted == ROW_VERSION,
                                  .deadline_ms = request->deadline.key,
                                  .user = (uint64_t)(uintptr_t)&row->task};

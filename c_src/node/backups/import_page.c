@@ -12,6 +12,7 @@
 #include "node/backups/internal.h"
 #include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
+#include "registry/outbox.h"
 
 enum { PAGES_MAX = 32 };
 
@@ -29,6 +30,7 @@ struct import_page {
     uint64_t number; /* of the request, which may end first */
     uint64_t run;
     uint64_t term;
+    bool wakes; /* the sandboxes that have an outbox */
     enum { PAGE_WAITS, PAGE_CREATES, PAGE_WRITES, PAGE_RELEASES } step;
     int rv;
     uint32_t pending;   /* callbacks */
@@ -198,14 +200,24 @@ static void write_state(struct node *node, const struct request *request,
     }
 }
 
+/* A large restore wakes sandboxes by alarms, since they could not all wait for
+ * workers in the registry. */
 static void release(struct node *node, struct item *item, struct buf *encoded)
 {
     struct backup_record brief = item->record;
     struct command command = {.type = COMMAND_IMPORTED,
                               .id = brief.id,
                               .backup.run = item->page->run};
+    bool sleeps = brief.sandbox.status == BACKUP_SLEEPING;
+    bool sets_alarm = sleeps && alarms_are_wanted(node) &&
+                      term_has(brief.sandbox.options, "timers");
+    bool wakes = sleeps && item->page->wakes &&
+                 options_have_outbox(brief.sandbox.options);
     int rv;
 
+    if (wakes && !sets_alarm) {
+        brief.sandbox.status = BACKUP_ACTIVE;
+    }
     brief.sandbox.spec = brief.sandbox.options = bytes_of(NULL, 0);
     buf_clear(encoded);
     backup_record_encode(encoded, &brief);
@@ -213,9 +225,9 @@ static void release(struct node *node, struct item *item, struct buf *encoded)
     rv = buf_error(encoded);
     rv = rv != 0 ? rv : consensus_propose(node, &command, applied, item);
     note_start(item->page, rv);
-    if (rv == 0 && brief.sandbox.status == BACKUP_SLEEPING &&
-        alarms_are_wanted(node) &&
-        term_has(item->record.sandbox.options, "timers")) {
+    if (rv == 0 && sets_alarm && wakes) {
+        alarms_set_at_once(node, brief.id, brief.created_epoch);
+    } else if (rv == 0 && sets_alarm) {
         alarms_set(node, brief.id, brief.created_epoch, item->state);
     }
 }
@@ -312,6 +324,7 @@ static void lead(struct node *node, struct request *request)
         return;
     }
     page->number = request->number;
+    page->wakes = given->wakes;
     page->run = given->run;
     page->term = consensus_term(node);
     page->blob = blob_copy(given->bytes);

@@ -42,6 +42,7 @@ bool alarms_are_wanted(const struct node *node);
 /* Proposes the alarm that a sandbox's stored value has. */
 void alarms_set(struct node *node, struct bytes id, uint64_t epoch,
                 struct bytes value);
+void alarms_set_at_once(struct node *node, struct bytes id, uint64_t epoch);
 
 /* export.c */
 void exports_open(struct node *node);

@@ -98,9 +98,7 @@ static void put_status(struct node *node, const struct api_request *api,
              backups->phase == BACKUPS_STOPPED ? backups->run : 0);
     pair_u64(&map, "epoch",
              command_epoch(&node->machine, node->machine.applied_index));
-    pair_u64(&map, "sandboxes",
-             node->machine.registry.sandboxes.count +
-                 evicted_count(&node->machine.registry));
+    pair_u64(&map, "sandboxes", evicted_count_all(&node->machine.registry));
     pair_u64(&map, "copies", node->machine.registry.copy_count);
 }
 

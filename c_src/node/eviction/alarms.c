@@ -17,9 +17,12 @@ static uint64_t ahead_ms(const struct node *node)
     return node->settings->sleeping_max == 0 ? AHEAD_AT_ONCE_MS : AHEAD_MS;
 }
 
+/* Nothing wakes during a restore, and all of its timers may be overdue. */
 uint64_t eviction_soon_ms(const struct node *node)
 {
-    return sys_wall_ms() + SOON_FACTOR * ahead_ms(node);
+    return mode_is_restoring(&node->machine)
+               ? 0
+               : sys_wall_ms() + SOON_FACTOR * ahead_ms(node);
 }
 
 void alarm_scans_evicted(struct node *node, struct bytes item)

@@ -248,9 +248,7 @@ static void plan(struct node *node, const struct api_request *api,
     put_cluster_or_none(pair_key(&map, "cluster"),
                         membership_descriptor(node)->cluster);
     pair_u64(&map, "voters", consensus_membership(node)->voter_count);
-    pair_u64(&map, "sandboxes",
-             node->machine.registry.sandboxes.count +
-                 evicted_count(&node->machine.registry));
+    pair_u64(&map, "sandboxes", evicted_count_all(&node->machine.registry));
     pair_u64(&map, "names", node->machine.registry.names.count);
     put_cluster_or_none(pair_key(&map, "goes_into"),
                         node->machine.outgoing.agreed);

@@ -69,8 +69,7 @@ void check_restore_incomplete(const struct node *node,
     if (mode_is_restoring(&node->machine)) {
         findings_add(findings, CLUSTER, "backup %s; sandboxes so far: %zu",
                      node->machine.backups.restored_name,
-                     (size_t)(node->machine.registry.sandboxes.count +
-                              evicted_count(&node->machine.registry)));
+                     (size_t)(evicted_count_all(&node->machine.registry)));
     } else if (node->is_ready && node_awaits_restore(node)) {
         findings_add(findings, CLUSTER, "%s", "not begun");
     }
