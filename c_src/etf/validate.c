@@ -308,8 +308,12 @@ static int close_frames(const struct scan *scan)
     return 0;
 }
 
+/* Every frame passes such a function. Left to the compiler, the inlining in it
+ * would depend on the size of the rest of the program. */
+#define INLINES_ALL __attribute__((flatten))
+
 /* Validates elements until the end of the term or of `work`. */
-static int scan_elements(struct scan *scan, size_t work)
+INLINES_ALL static int scan_elements(struct scan *scan, size_t work)
 {
     struct etf_validator *validator = scan->validator;
 
@@ -408,7 +412,7 @@ enum { NOT_COMMON = 1 };
 
 /* Validates the most common fields of control messages: names, pids and
  * references. */
-static inline int scan_common(struct cursor *cursor)
+INLINES_ALL static inline int scan_common(struct cursor *cursor)
 {
     switch (*cursor->next++) {
     case TAG_NEW_PID:

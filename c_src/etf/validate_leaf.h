@@ -9,11 +9,7 @@
 #include "etf/utf8.h"
 #include "etf/wire.h"
 
-/* Atoms are most of a call. Left to the compiler, their inlining would depend
- * on the size of the rest of the program. */
-#define ALWAYS_INLINE static inline __attribute__((always_inline))
-
-MUST_USE ALWAYS_INLINE int scan_utf8_atom(struct cursor *cursor, size_t width)
+MUST_USE static inline int scan_utf8_atom(struct cursor *cursor, size_t width)
 {
     struct bytes name;
     size_t chars;
@@ -47,7 +43,7 @@ MUST_USE static inline int scan_latin1_atom(struct cursor *cursor, size_t width)
 }
 
 /* Validates an atom in any encoding. Any other tag is malformed. */
-MUST_USE ALWAYS_INLINE int scan_tagged_atom(struct cursor *cursor, uint8_t tag)
+MUST_USE static inline int scan_tagged_atom(struct cursor *cursor, uint8_t tag)
 {
     switch (tag) {
     case TAG_SMALL_ATOM_UTF8:
@@ -63,7 +59,7 @@ MUST_USE ALWAYS_INLINE int scan_tagged_atom(struct cursor *cursor, uint8_t tag)
     }
 }
 
-MUST_USE ALWAYS_INLINE int scan_atom(struct cursor *cursor)
+MUST_USE static inline int scan_atom(struct cursor *cursor)
 {
     uint8_t tag;
     int rv = wire_tag(cursor, &tag);
