@@ -187,8 +187,8 @@ check_calls() {
         "$(table '| Kind' 1 | cut -f 1
             table '| Kind' 3 | cut -f 1)"
     same "kinds of messages to an agent" \
-        "$(cat c_src/*/*/*.c | tr -s '\n\t ' ' ' |
-            grep -o -E '(agent_send|agent_order|links_send_pid)\([^;{]*"[a-z_]+"' |
+        "$(cat c_src/*/*/*.c c_src/dist/call.c | tr -s '\n\t ' ' ' |
+            grep -o -E '(agent_send|agent_order|links_send_pid|outbox_begin_pid|send_plain)\([^;{]*"[a-z_]+"' |
             sed 's/.*"\([a-z_]*\)"$/\1/')" \
         "$(table '| Kind' 2 | cut -f 1)"
 }
