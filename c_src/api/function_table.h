@@ -190,6 +190,8 @@
          MANAGE, A(NODE), API_OPTION_TIMEOUT, A(NODE, OPTIONS))                \
     ONE(ACCEPT_SURVIVORS, 3, MANAGER, "accept_surviving_replicas", 1, LEADER,  \
         MANAGE, A(NODES), 0)                                                   \
+    ONE(ACCEPT_LOSS, 5, MANAGER, "accept_lost_sandboxes", 0, LEADER, MANAGE,   \
+        A(0), 0)                                                               \
     ONE(CONFLICTS, 1, RESOLVER, "conflicts", 0, READ, READ, A(0), 0)           \
     ONE(COPIES, 1, RESOLVER, "copies", 1, READ, READ, A(ID), 0)                \
     BOTH(COPY, 1, RESOLVER, "copy", 2, STATE, READ, A(ID, COPY),               \

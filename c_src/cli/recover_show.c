@@ -16,33 +16,55 @@ enum { LOST_SHOWN_MAX = 1000 };
 struct plan {
     struct recover *recover;
     const struct survivor *newest;
+    uint64_t seen;
     uint64_t counts[RECOVER_FINDS];
     struct buf lost; /* a list of their ids */
 };
 
+static int look_at_state(void *arg, const struct sandbox *sandbox)
+{
+    struct plan *plan = arg;
+    struct survivor_state state;
+    const struct survivor *holder;
+    enum recover_find find;
+    int rv = recover_look(plan->recover, sandbox, &find, &state, &holder);
+
+    if (rv != 0) {
+        return rv;
+    }
+    buf_close(&state.bytes);
+    plan->seen++;
+    plan->counts[find]++;
+    if (find == RECOVER_LOST && plan->counts[find] <= LOST_SHOWN_MAX) {
+        etf_put_binary(term_cons(&plan->lost), sandbox->id);
+    }
+    return 0;
+}
+
 static int look_at_states(struct plan *plan)
 {
-    const struct map *sandboxes = &plan->newest->machine.registry.sandboxes;
+    const struct registry *registry = &plan->newest->machine.registry;
     const struct sandbox *sandbox;
     size_t position = 0;
+    int rv = recover_walk(plan->recover,
+                          (struct evicted_walk){.registry = registry,
+                                                .visit = look_at_state,
+                                                .arg = plan});
+    uint64_t found = plan->seen;
 
-    while ((sandbox = map_next(sandboxes, &position)) != NULL) {
-        struct survivor_state state;
-        const struct survivor *holder;
-        enum recover_find find;
-        int rv = recover_look(plan->recover, sandbox, &find, &state, &holder);
-
-        if (rv != 0) {
-            return rv;
-        }
-        buf_close(&state.bytes);
-        plan->counts[find]++;
-        if (find == RECOVER_LOST && plan->counts[find] <= LOST_SHOWN_MAX) {
-            etf_put_binary(term_cons(&plan->lost), sandbox->id);
-        }
+    while (rv == 0 &&
+           (sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
+        rv = look_at_state(plan, sandbox);
+    }
+    /* Of a sandbox without its entry, not even the id is known. */
+    if (registry->evicted != NULL) {
+        plan->counts[RECOVER_LOST] +=
+            u64_minus(registry->evicted->counts[ENTRIES_MEMBERS], found);
+        plan->counts[RECOVER_KEPT] +=
+            registry->evicted->counts[ENTRIES_DATABASE];
     }
     etf_put_nil(&plan->lost);
-    return buf_error(&plan->lost);
+    return rv != 0 ? rv : buf_error(&plan->lost);
 }
 
 static struct bytes name_of(const struct plan *plan, uint64_t id)
@@ -108,7 +130,9 @@ static void put_plan(const struct plan *plan, struct buf *out)
     }
     term_list_end(&list);
     pair_string(&map, "most_advanced", newest->dir);
-    pair_u64(&map, "sandboxes", newest->machine.registry.sandboxes.count);
+    pair_u64(&map, "sandboxes",
+             newest->machine.registry.sandboxes.count +
+                 evicted_count(&newest->machine.registry));
     pair_u64(&map, "kept", plan->counts[RECOVER_KEPT]);
     pair_u64(&map, "maybe_older", plan->counts[RECOVER_BEHIND]);
     pair_u64(&map, "nothing_saved", plan->counts[RECOVER_NONE]);

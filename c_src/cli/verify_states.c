@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cli/verify.h"
+#include "recovery/evicted_walk.h"
 #include "recovery/survivor.h"
 
 #include <stdio.h>
@@ -21,6 +22,7 @@ struct store {
 struct stores {
     struct store items[STORES_MAX];
     size_t count;
+    struct proof *proof;
     const struct survivor *newest; /* the most advanced log of the cluster that
                                       is checked */
 };
@@ -135,11 +137,36 @@ static int check_sandbox(struct stores *stores, const struct sandbox *sandbox,
     return proof_add_replicas(proof, &replicas);
 }
 
+static int check_evicted_sandbox(void *arg, const struct sandbox *sandbox)
+{
+    struct stores *stores = arg;
+
+    return check_sandbox(stores, sandbox, stores->proof);
+}
+
+static int check_evicted(struct stores *stores, struct proof *proof)
+{
+    struct evicted_walk walk = {.registry = &stores->newest->machine.registry,
+                                .visit = check_evicted_sandbox,
+                                .arg = stores};
+    const struct replica_group holders = evicted_holders_group(walk.registry);
+
+    stores->proof = proof;
+    for (uint32_t i = 0; i < holders.count; i++) {
+        struct store *store = find_store(stores, holders.members[i]);
+
+        if (store != NULL && store->status == 0) {
+            walk.survivors[walk.count++] = &store->survivor;
+        }
+    }
+    return evicted_walk(&walk);
+}
+
 static int check_all(struct stores *stores, struct proof *proof)
 {
     const struct sandbox *sandbox;
     size_t position = 0;
-    int rv = 0;
+    int rv = check_evicted(stores, proof);
 
     while (rv == 0 &&
            (sandbox = map_next(&stores->newest->machine.registry.sandboxes,

@@ -170,7 +170,6 @@ bool apply_may_be_evicted(const struct apply *apply);
 void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox);
 
 /* command_evicted_sets.c: the parts of TAKE_OVER and RECOVER. ERR_NOMEM. */
-int apply_take_over_evicted(struct apply *apply) MUST_USE;
 int apply_recover_evicted(struct apply *apply) MUST_USE;
 
 /* command_recover.c: the result's sandbox was evicted during the recovery at

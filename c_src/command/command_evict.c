@@ -235,6 +235,11 @@ static int add_asleep(struct apply *apply, const struct entry *entry)
         values.replica_count = is_in_database ? 1 : holders->count;
         values.replica_set = apply->index;
     }
+    /* The successor may have passed this id, so FINISH has to leave it out. */
+    if (u64_is_among(apply->machine->takeover.from, values.replicas,
+                     values.replica_count)) {
+        values.replica_set = apply->index;
+    }
     rv = apply_add_sandbox(apply, &values, NULL, &sandbox);
     if (rv != 0) {
         return rv;

@@ -14,6 +14,16 @@ int apply_move_evicted(struct apply *apply)
     if (set == NULL) {
         return ERR_NOT_FOUND;
     }
+    if (command->eviction.step == EVICTED_MOVE_FORCE) {
+        if (set->id != 0 || command->replica_count == 0 ||
+            database_is_among(command->replicas, command->replica_count)) {
+            return ERR_BADARG;
+        }
+        evicted_doubt(registry, ENTRIES_MEMBERS, apply->index);
+        set->number = apply->index;
+        return evicted_put_replicas(registry, set, command->replicas,
+                                    command->replica_count);
+    }
     if (command->eviction.step == EVICTED_MOVE_BEGIN) {
         if (command->replica_count == 0 ||
             database_is_among(command->replicas, command->replica_count) ||
@@ -73,32 +83,6 @@ int apply_bucket(struct apply *apply)
         return ERR_STALE_EPOCH;
     }
     return 0;
-}
-
-/* As for other states, not those that are moving, or have moved since BEGIN. */
-int apply_take_over_evicted(struct apply *apply)
-{
-    const struct takeover *takeover = &apply->machine->takeover;
-    struct registry *registry = &apply->machine->registry;
-    struct evicted *evicted = registry->evicted;
-    int rv = 0;
-
-    for (uint32_t i = 0; rv == 0 && evicted != NULL && i < evicted->set_count;
-         i++) {
-        struct evicted_set *set = &evicted->sets[i];
-        uint64_t replicas[REPLICA_SET_SIZE_MAX] = {0};
-
-        if (set->next_number != 0 || set->number >= takeover->number ||
-            u64_is_among(takeover->to, set->replicas, set->count)) {
-            continue;
-        }
-        for (uint8_t j = 0; j < set->count; j++) {
-            replicas[j] = set->replicas[j] == takeover->from ? takeover->to
-                                                             : set->replicas[j];
-        }
-        rv = evicted_put_replicas(registry, set, replicas, set->count);
-    }
-    return rv;
 }
 
 static int recover_set(struct apply *apply, struct evicted_set *set)

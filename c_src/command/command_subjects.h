@@ -82,6 +82,7 @@ enum evicted_move_step {
     EVICTED_MOVE_BEGIN,
     EVICTED_MOVE_FINISH,
     EVICTED_MOVE_CANCEL,
+    EVICTED_MOVE_FORCE, /* of the holders, without a copy */
 };
 
 enum bucket_step {

@@ -88,9 +88,6 @@ static int finish(struct apply *apply)
             return ERR_NOMEM;
         }
     }
-    if (apply_take_over_evicted(apply) != 0) {
-        return ERR_NOMEM;
-    }
     remember_leaver(apply->machine);
     takeover_close(takeover);
     return 0;

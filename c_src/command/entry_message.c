@@ -90,7 +90,7 @@ int entry_message_decode(struct bytes bytes, struct entry_message *ret_message)
     if (!fields_end(&fields) || !entry_message_is(bytes) ||
         status > STATUS_LAST ||
         (message.items.size > (size_t)2 * ENTRIES_PAGE_SIZE &&
-         !(message.is_answer && message.kind == ENTRIES_FETCH))) {
+         !(message.is_answer && entries_kind_is_for_states(message.kind)))) {
         return ERR_MALFORMED;
     }
     message.rv = statuses[status];

@@ -17,7 +17,7 @@ enum {
 };
 
 enum entries_kind {
-    ENTRIES_READ,   /* the item of `id` */
+    ENTRIES_READ,   /* the item of `id`; `number` 1: for its repair */
     ENTRIES_SCAN,   /* items after `id`, with `prefix` */
     ENTRIES_BUCKET, /* the same, of the bucket `number` */
     ENTRIES_ALARMS, /* entries after {`number`, `id`}, due by `until` */
@@ -27,12 +27,14 @@ enum entries_kind {
     ENTRIES_WRITE, /* new items, which also replace damaged items */
     ENTRIES_FETCH, /* for the store of states; see struct entry_fetch */
     /* Has no answer. The sender has all entries up to the epoch `number`, and
-     * its states up to the epoch `until`, except in the sets of `sets`. */
+     * its states up to the epoch `until`, except in the sets of `sets`.
+     * `has_more`: states were written since its last report. */
     ENTRIES_REPORT,
 
-    /* Only for a member's own store. The answers to the first three have the
+    /* Only for a member's own store. The answers to the first four have the
      * last id that was looked at. */
     ENTRIES_UNCHECKED, /* items after `id` whose states were not compared */
+    ENTRIES_SALVAGE,   /* items after `id`, without the damaged items */
     ENTRIES_SCRUB,     /* looks for damage after `id` */
     ENTRIES_UNCHECK,   /* makes the items after `id` unchecked */
     ENTRIES_CHECKED,   /* ends that for these items */
@@ -40,8 +42,14 @@ enum entries_kind {
     ENTRIES_MEND,      /* replaces a damaged `id` by the item, or by none */
     ENTRIES_SAVE,      /* struct entry_progress; drops some old tombstones */
     ENTRIES_WIPE,      /* deletes all items; `number` is the new horizon */
+    ENTRIES_INVENTORY, /* of states; the items are as in state/inventory.h */
     ENTRIES_KINDS
 };
+
+static inline bool entries_kind_is_for_states(enum entries_kind kind)
+{
+    return kind == ENTRIES_FETCH || kind == ENTRIES_INVENTORY;
+}
 
 /* Bytes are borrowed. */
 struct entry_message {
@@ -86,8 +94,7 @@ struct entry_progress {
 
 /* An item of ENTRIES_FETCH. For each of the first items, the answer has an enum
  * entry_fetched in 8 bits. FETCHED_NEWER is followed by a block with the answer
- * to a read (state/message.h), without the value if `number` is 0. The answer's
- * `number` grows with the member's writes. */
+ * to a read (state/message.h), without the value if `number` is 0. */
 struct entry_fetch {
     struct bytes id;
     uint64_t created_epoch;

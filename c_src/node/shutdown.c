@@ -15,6 +15,7 @@
 #include "node/membership/membership.h"
 #include "node/states/states.h"
 #include "node/workers/agents.h"
+#include "registry/evicted.h"
 
 enum {
     EXIT_TEMPFAIL = 75,
@@ -180,7 +181,9 @@ static void follow_progress(struct node *node, const struct remains *remains)
 
     /* The leader cancels a takeover that makes no progress. */
     if (remaining != stopping->remaining ||
-        (states_are_taken_over(node) && consensus_has_quorum(node))) {
+        ((states_are_taken_over(node) ||
+          evicted_is_moving(&node->machine.registry)) &&
+         consensus_has_quorum(node))) {
         stopping->remaining = remaining;
         stopping->progress_ms = node->now_ms;
     }

@@ -178,3 +178,11 @@ int recover_look(struct recover *recover, const struct sandbox *sandbox,
     *ret_state = best;
     return 0;
 }
+
+int recover_walk(struct recover *recover, struct evicted_walk walk)
+{
+    for (walk.count = 0; walk.count < recover->count; walk.count++) {
+        walk.survivors[walk.count] = &recover->survivors[walk.count];
+    }
+    return evicted_walk(&walk);
+}

@@ -6,6 +6,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "recovery/evicted_walk.h"
 #include "recovery/survivor.h"
 
 #include <stddef.h>
@@ -45,6 +46,9 @@ bool recover_has_quorum(const struct recover *recover);
 int recover_look(struct recover *recover, const struct sandbox *sandbox,
                  enum recover_find *ret_find, struct survivor_state *ret_state,
                  const struct survivor **ret_holder) MUST_USE;
+
+/* evicted_walk() with all directories. */
+int recover_walk(struct recover *recover, struct evicted_walk walk) MUST_USE;
 
 struct recover_request {
     const char *cluster;  /* its id, as a confirmation */

@@ -319,6 +319,26 @@ static int take_copies(struct recover *recover, struct buf *error)
     return 0;
 }
 
+static int take_evicted_state(void *arg, const struct sandbox *sandbox)
+{
+    return take_state(arg, sandbox);
+}
+
+static int take_evicted(struct recover *recover, struct buf *error)
+{
+    struct survivor *target = &recover->survivors[0];
+    int rv = recover_walk(
+        recover, (struct evicted_walk){.registry = &target->machine.registry,
+                                       .target = target,
+                                       .visit = take_evicted_state,
+                                       .arg = recover});
+
+    if (rv != 0) {
+        buf_printf(error, "the evicted sandboxes: %s", err_text(rv));
+    }
+    return rv;
+}
+
 static int take_states(struct recover *recover, struct buf *error)
 {
     const struct map *sandboxes =
@@ -420,6 +440,7 @@ int recover_apply(struct recover *recover,
     if (rv == 0 && !target->is_recovered) {
         recover->epoch = choose_epoch(recover);
         rv = take_states(recover, error);
+        rv = rv == 0 ? take_evicted(recover, error) : rv;
         rv = rv == 0 ? write_log(recover) : rv;
     }
     if (rv == 0) {

@@ -289,6 +289,13 @@ static int open_store(struct survivor *survivor, struct buf *error)
         config.map_size = settings.state_map_size;
         rv = state_db_open(&config, error, &survivor->db);
     }
+    if (rv == 0) {
+        struct entry_db_config entries = {.dir = survivor->dir,
+                                          .size_max = UINT64_MAX};
+
+        sys_random(&entries.instance, sizeof(entries.instance));
+        rv = entry_db_open(&entries, error, &survivor->entries);
+    }
     return rv;
 }
 
@@ -419,6 +426,7 @@ int survivor_open(struct survivor *survivor, const char *dir, struct buf *error)
 
 void survivor_close(struct survivor *survivor)
 {
+    entry_db_close(survivor->entries);
     state_db_close(survivor->db);
     wal_close(survivor->wal);
     command_machine_close(&survivor->machine);

@@ -12,6 +12,7 @@
 #include "io/sys.h"
 #include "raft/raft.h"
 #include "state/message.h"
+#include "store/state/entry_db.h"
 #include "store/state/state_db.h"
 #include "store/wal/wal.h"
 
@@ -36,6 +37,7 @@ struct survivor {
     struct command_machine machine;
     struct wal *wal;
     struct state_db *db;
+    struct entry_db *entries;
     sem_t ready; /* posted for each answer of the store, and each write of the
                     log */
     _Atomic int wal_status;

@@ -211,6 +211,31 @@ struct evicted_set *evicted_set(const struct registry *registry, uint64_t id)
     return evicted != NULL && id == 0 ? &evicted->holders : NULL;
 }
 
+bool evicted_is_moving(const struct registry *registry)
+{
+    const struct evicted *evicted = registry->evicted;
+
+    for (uint32_t i = 0; evicted != NULL && i < evicted->set_count; i++) {
+        if (evicted->sets[i].next_number != 0) {
+            return true;
+        }
+    }
+    return evicted != NULL && evicted->holders.next_number != 0;
+}
+
+struct replica_group evicted_holders_group(const struct registry *registry)
+{
+    const struct evicted *evicted = registry->evicted;
+    struct replica_group group = {0};
+
+    if (evicted != NULL && evicted->counts[ENTRIES_MEMBERS] > 0) {
+        memcpy(group.members, evicted->holders.replicas, sizeof(group.members));
+        group.count = evicted->holders.count;
+        group.states = (uint32_t)evicted->counts[ENTRIES_MEMBERS];
+    }
+    return group;
+}
+
 static bool takes(const struct evicted_set *set, const struct sandbox *sandbox)
 {
     bool is_same = set->count == sandbox->replica_count &&

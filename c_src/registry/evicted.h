@@ -9,6 +9,7 @@
 #ifndef QUORATE_REGISTRY_EVICTED_H
 #define QUORATE_REGISTRY_EVICTED_H
 
+#include "base/numbers.h"
 #include "registry/registry.h"
 
 enum {
@@ -123,6 +124,25 @@ static inline bool bucket_is_empty(const struct bucket *bucket)
 {
     return bucket->count == 0 && bucket->condition == BUCKET_SOUND;
 }
+
+static inline bool evicted_set_has(const struct evicted_set *set,
+                                   uint64_t member)
+{
+    return u64_is_among(member, set->replicas, set->count);
+}
+
+/* Also as one of its next replicas. */
+static inline bool evicted_set_names(const struct evicted_set *set,
+                                     uint64_t member)
+{
+    return evicted_set_has(set, member) ||
+           u64_is_among(member, set->next, set->next_count);
+}
+
+/* Returns whether the holders or a set are getting other replicas. */
+bool evicted_is_moving(const struct registry *registry);
+/* The holders, with one state for each evicted sandbox on the members. */
+struct replica_group evicted_holders_group(const struct registry *registry);
 
 /* These return NULL if there is none. Set 0 is the holders. */
 struct evicted_set *evicted_set(const struct registry *registry, uint64_t id);

@@ -4,11 +4,18 @@
 #include "base/fields.h"
 #include "base/map.h"
 
-enum { REQUEST = 128, ANSWER = 129, STATUS_AT = 1, HEAD_SIZE = 10 };
+enum {
+    REQUEST = 128,
+    ANSWER = 129,
+    REQUEST_IDS = 132,
+    STATUS_AT = 1,
+    HEAD_SIZE = 10
+};
 
 bool inventory_is_request(struct bytes message)
 {
-    return message.size > 0 && message.data[0] == REQUEST;
+    return message.size > 0 &&
+           (message.data[0] == REQUEST || message.data[0] == REQUEST_IDS);
 }
 
 bool inventory_is_answer(struct bytes message)
@@ -19,24 +26,27 @@ bool inventory_is_answer(struct bytes message)
 void inventory_put_request(struct buf *buf,
                            const struct inventory_request *request)
 {
-    buf_put_u8(buf, REQUEST);
+    buf_put_u8(buf, request->ids.size > 0 ? REQUEST_IDS : REQUEST);
     buf_put_u64(buf, request->ticket);
     buf_put_u64(buf, request->takeover);
     buf_put_u64(buf, request->digest);
-    buf_put_bytes(buf, request->after);
+    buf_put_bytes(buf, request->ids.size > 0 ? request->ids : request->after);
 }
 
 int inventory_decode_request(struct bytes message,
                              struct inventory_request *ret_request)
 {
     struct fields fields = fields_of(message);
+    bool has_ids = take_u8(&fields) == REQUEST_IDS;
 
     fields_require(&fields, message.size <= INVENTORY_REQUEST_SIZE_MAX &&
-                                take_u8(&fields) == REQUEST);
+                                inventory_is_request(message));
     ret_request->ticket = take_u64(&fields);
     ret_request->takeover = take_u64(&fields);
     ret_request->digest = take_u64(&fields);
+    ret_request->ids = has_ids ? take_rest(&fields) : bytes_of(NULL, 0);
     ret_request->after = take_rest(&fields);
+    fields_require(&fields, ret_request->after.size <= STATE_ID_SIZE_MAX);
     return fields.rv == 0 ? 0 : ERR_MALFORMED;
 }
 

@@ -4,6 +4,7 @@
  * state/message.h, and differ from them in the first byte.
  *
  *   request  u8 128, u64 ticket, u64 takeover, u64 digest, id
+ *            or u8 132, the same numbers, and ids as blocks
  *   answer   u8 129, u8 status, u64 ticket, entries in the order of their ids
  *   entry    u8 size of the id, id, u32 size of the value, u64 hash */
 #ifndef QUORATE_STATE_INVENTORY_H
@@ -12,7 +13,9 @@
 #include "state/replica.h"
 
 enum {
-    INVENTORY_REQUEST_SIZE_MAX = 1 + 3 * 8 + STATE_ID_SIZE_MAX,
+    INVENTORY_IDS_MAX = 2048,
+    INVENTORY_REQUEST_SIZE_MAX =
+        1 + 3 * 8 + INVENTORY_IDS_MAX * (4 + STATE_ID_SIZE_MAX),
     INVENTORY_ENTRIES_MAX = 8192,
     INVENTORY_SIZE_MAX = 10 + INVENTORY_ENTRIES_MAX * (13 + STATE_ID_SIZE_MAX),
 };
@@ -22,6 +25,9 @@ struct inventory_request {
     uint64_t takeover;  /* answered only while this one is open; 0: always */
     uint64_t digest;    /* of the sender's own answer; 0: none */
     struct bytes after; /* the last id so far; empty at first */
+    /* In place of `after`: the answer has one entry for each of these ids, also
+     * without a record, and the status MORE. */
+    struct bytes ids;
 };
 
 enum inventory_status {

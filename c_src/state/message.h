@@ -73,7 +73,8 @@ struct state_message {
      * taken whatever epoch the replica has promised. */
     bool is_move;
     /* WRITE of a member to its own store, since cluster version 5: replaces the
-     * record by another member's, which the fields describe as in an answer. */
+     * record by another member's, which the fields describe as in an answer.
+     * With a `created_epoch` it only raises the version and the promises. */
     bool is_copy;
     bool is_brief;   /* READ: the answer has the version without its value */
     uint64_t ticket; /* number of the request, repeated in the answer */

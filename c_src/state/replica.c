@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "state/mutation.h"
 
 #ifdef RAFT_MUTATIONS
@@ -144,11 +145,28 @@ struct state_replica state_replica_of(const struct state_message *message)
                                   .size = (uint32_t)message->value.size};
 }
 
+static void decide_merge(const struct state_message *request,
+                         struct state_decision *decision)
+{
+    const struct state_replica old = decision->next;
+
+    if (decision->has_version &&
+        state_stamp_compare(request->stamp, old.stamp) <= 0) {
+        return;
+    }
+    decision->next = state_replica_of(request);
+    decision->next.replica_set = u64_max(old.replica_set, request->replica_set);
+    promise(decision, old.promised, old.promised_ballot);
+    decision->has_version = request->has_version;
+    decision->is_changed = true;
+    decision->takes_value = true;
+}
+
 void state_replica_decide(const struct state_replica *replica,
                           const struct state_message *request,
                           struct state_decision *ret_decision)
 {
-    if (request->is_copy) {
+    if (request->is_copy && request->created_epoch == 0) {
         *ret_decision =
             (struct state_decision){.is_changed = true,
                                     .takes_value = true,
@@ -163,6 +181,10 @@ void state_replica_decide(const struct state_replica *replica,
      * creation epoch. */
     if (replica->replica_set <= request->created_epoch) {
         ret_decision->next.replica_set = 0;
+    }
+    if (request->is_copy) {
+        decide_merge(request, ret_decision);
+        return;
     }
     if (request->stamp.replica_set < ret_decision->next.replica_set &&
         !STATE_IS_MUTATED(OLD_HOME_SERVES)) {

@@ -6,6 +6,7 @@
  *   sweep.c    brings back all that some work needs
  *   alarms.c   brings back those whose timers are due soon
  *   evictor.c  the leader evicts sandboxes, and writes tombstones
+ *   check.c    compares buckets with the log after a possible loss
  *
  * A callback is called once, and never before its function has returned 0; with
  * ERR_CLOSED when the member stops, and then it may only free `arg`. */
@@ -78,6 +79,13 @@ int eviction_scan(struct node *node, const struct eviction_query *query,
 
 /* Returns whether a listing needs eviction_scan(). */
 bool eviction_has_any(const struct node *node);
+
+/* --- Buckets that aren't sound -------------------------------------------- */
+
+uint32_t eviction_count_buckets(const struct node *node,
+                                enum bucket_condition condition);
+/* On the leader: gives up the sandboxes that these buckets lack. */
+void eviction_accept_loss(struct node *node);
 
 /* --- Sweeps, on the leader ------------------------------------------------ */
 

@@ -26,6 +26,13 @@ static bool may_write(const struct node *node, enum entry_store store)
            eviction_store(node, store) != NULL;
 }
 
+/* A full store takes tombstones, which free its space. */
+static bool may_bury(const struct node *node, enum entry_store store)
+{
+    return may_write(node, store) ||
+           node->eviction->evictor.errors[store] == ERR_NO_SPACE;
+}
+
 /* --- A batch -------------------------------------------------------------- */
 
 static void end(struct batch *batch)
@@ -248,7 +255,7 @@ static void bury_some(struct node *node)
     for (uint32_t i = 0; i < LOOKS_MAX && removal != NULL && !batch->is_full;
          i++) {
         if (removal->epoch <= batch->version &&
-            may_write(node, removal->store)) {
+            may_bury(node, removal->store)) {
             entry_put(&batch->jobs[removal->store].job.items,
                       &(struct entry){.id = removal->id,
                                       .version = batch->version,

@@ -51,12 +51,37 @@ struct alarm_scan {
     uint8_t id[REGISTRY_ID_SIZE_MAX];
 };
 
+enum { BUCKET_CHECKS_MAX = 16 }; /* at a time, in each store */
+
+struct bucket_check {
+    struct bucket logged;
+    uint64_t epoch;
+    uint64_t due_ms;
+    uint64_t digest; /* of the entries so far, like the count */
+    uint32_t count;
+    uint32_t pending; /* loads */
+    int rv;
+    enum entry_store store;
+    uint16_t bucket;
+    bool is_busy;
+    bool is_clearing;
+    uint8_t after_size;
+    uint8_t after[REGISTRY_ID_SIZE_MAX];
+};
+
+struct bucket_checks {
+    struct bucket_check all[ENTRY_STORES][BUCKET_CHECKS_MAX];
+    uint64_t accepted_term; /* of an operator's decision; 0: none */
+    uint64_t accepted_epoch;
+};
+
 struct eviction {
     struct list finds;    /* reads.c */
     struct list scans;    /* idem */
     struct list answered; /* of both: those that no store works on */
     struct list loads;    /* loads.c: those whose command is under way */
     struct evictor evictor;
+    struct bucket_checks checks;
     struct alarm_scan alarms[ENTRY_STORES];
     bool is_closed;
     uint64_t evictions; /* since the start */
@@ -85,6 +110,8 @@ void loads_continue(struct node *node);
 void evictor_open(struct node *node);
 void evictor_tick(struct node *node);
 void evictor_close(struct node *node);
+
+void bucket_checks_turn(struct node *node);
 
 void alarm_scans_tick(struct node *node);
 void alarm_scans_evicted(struct node *node, struct bytes item);

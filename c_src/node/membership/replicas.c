@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Which members the states of sandboxes still need. */
 #include "node/membership/internal.h"
+#include "registry/evicted.h"
 
 enum { EMPTY_MS = 10000 }; /* longest time without a state that moves away */
 
@@ -26,6 +27,8 @@ uint64_t replicas_count_needing(const struct node *node, uint64_t id)
 {
     const struct replica_sets *replica_sets =
         &node->machine.registry.replica_sets;
+    const struct replica_group holders =
+        evicted_holders_group(&node->machine.registry);
     uint64_t count = 0;
 
     for (uint32_t i = 0; i < replica_sets->count; i++) {
@@ -33,7 +36,7 @@ uint64_t replicas_count_needing(const struct node *node, uint64_t id)
             count += replica_sets->sets[i].states;
         }
     }
-    return count;
+    return needs(node, &holders, id) ? u64_max(count, holders.states) : count;
 }
 
 bool replicas_may_leave(struct node *node, uint64_t count)
@@ -43,7 +46,7 @@ bool replicas_may_leave(struct node *node, uint64_t count)
     if (node->machine.version < COMMAND_VERSION_3) {
         return false;
     }
-    if (count < change->needing) {
+    if (count < change->needing || evicted_is_moving(&node->machine.registry)) {
         change->needing = count;
         change->due_ms = node->now_ms + EMPTY_MS;
     }

@@ -10,6 +10,7 @@
 #include "base/ensure.h"
 #include "node/membership/internal.h"
 #include "node/shared/parts.h"
+#include "registry/evicted.h"
 #include "registry/replica_sets.h"
 
 #include <string.h>
@@ -206,6 +207,8 @@ static struct voter_plan_member describe(const struct node *node, uint64_t id)
 static void judge(struct node *node, const struct voter_plan_settings *settings,
                   struct voter_plan_member *member)
 {
+    const struct replica_group holders =
+        evicted_holders_group(&node->machine.registry);
     struct voters *voters = &node->membership->voters;
     struct sight *sight = sight_of(voters, member->id);
     uint64_t id = member->id;
@@ -217,7 +220,8 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
     member->is_heard = member->is_stopping ? member->is_heard : sight->is_heard;
     member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
     member->has_log = consensus_has_log(node, id, voters->committed);
-    member->is_named = registry_states_at(&node->machine.registry, id) > 0;
+    member->is_named = registry_states_at(&node->machine.registry, id) > 0 ||
+                       replica_group_has(&holders, id);
     if (voter_plan_is_lost(settings, member) && is_voter && !sight->is_lost &&
         !member->is_leaving) {
         log_line(LOG_WARN, "voter_lost", "member=%s silent_ms=%u",

@@ -167,6 +167,14 @@
           "States take more than 80 % of `state_map_size`.",                   \
           "Freed space in the file is reused.",                                \
           "Raise the setting, and restart the member.")                        \
+    CHECK(entries_failing, MEMBER, WARNING, 0,                                 \
+          "This member can't store the entries of evicted sandboxes.",         \
+          "Without a majority that can, sleeping sandboxes stay in memory.",   \
+          "Free disk space, or raise `state_map_size`.")                       \
+    CHECK(entries_damaged, MEMBER, WARNING, 0,                                 \
+          "The last scrub found damaged entries of evicted sandboxes.",        \
+          "The member copies them from the other voters.",                     \
+          "If the finding stays, replace the disk, then the member.")          \
     CHECK(snapshots_failing, MEMBER, WARNING, 0,                               \
           "The last snapshot could not be written, so the log keeps "          \
           "growing.",                                                          \
@@ -247,6 +255,16 @@
           "A sandbox that stops is restarted only once its state is "          \
           "reachable.",                                                        \
           "Bring back the missing members.")                                   \
+    CHECK(evicted_unreachable, CLUSTER, CRITICAL, 0,                           \
+          "Most replicas of some evicted sandboxes are unreachable.",          \
+          "These sandboxes can't wake.",                                       \
+          "Bring back the missing members. If they are lost, run `quorate "    \
+          "recover states`.")                                                  \
+    CHECK(evicted_lost, CLUSTER, CRITICAL, 0,                                  \
+          "Evicted sandboxes are missing after a recovery or damage.",         \
+          "Unknown ids in these buckets, and listings, get `state_lost`.",     \
+          "Restore a backup, or accept the loss with `quorate recover "        \
+          "evicted`.")                                                         \
     CHECK(replicas_stale, CLUSTER, WARNING, 0,                                 \
           "This member has missed writes, so some of its replicas are stale.", \
           "The member copies the newest states from the other replicas.",      \

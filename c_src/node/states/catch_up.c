@@ -309,6 +309,7 @@ static struct states_lag own_lag(const struct node *node)
         count = stored > up->current ? stored - up->current : 1;
         count = count < up->failed_before ? count : up->failed_before;
     }
+    count = u64_max(count, entry_rounds_lag(node));
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};
 }
@@ -318,7 +319,8 @@ bool catch_up_has_passed(const struct node *node)
     const struct catch_up *up = &node->states->catch_up;
 
     return states_lag(node, node->self).count == 0 ||
-           (!up->is_due && node->states->succession.to != node->self->id &&
+           (!up->is_due && entry_rounds_lag(node) == 0 &&
+            node->states->succession.to != node->self->id &&
             (!up->is_passing || up->failed_before != UINT64_MAX));
 }
 
@@ -452,6 +454,22 @@ void catch_up_tick(struct node *node)
 void catch_up_again(struct node *node)
 {
     node->states->catch_up.is_due = true;
+    entry_rounds_again(node);
+}
+
+void catch_up_loaded(struct node *node, struct bytes id)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, id);
+    struct catch_up *up = &node->states->catch_up;
+
+    if (up->check_count >= 2 * CHECKS_MAX) {
+        up->is_due = true;
+    } else if (!up->is_passing) {
+        up->again_ms = u64_min(up->again_ms, node->now_ms + PAUSE_MS);
+    } else if (sandbox != NULL && !up->is_due) {
+        add(node, id, registry_replica_set_of(sandbox));
+    }
 }
 
 void catch_up_member_up(struct node *node, struct member *member)

@@ -6,6 +6,7 @@
  *
  * If only the value is damaged, a read from the others repairs it, and no write
  * has to wait. */
+#include "base/mem.h"
 #include "node/states/internal.h"
 
 enum {
@@ -59,15 +60,55 @@ void states_repair(struct node *node, struct bytes id)
     }
 }
 
+struct evicted_damage {
+    struct held_id id;
+    bool is_value;
+};
+
+static void loaded(struct node *node, void *arg, int rv,
+                   const struct entry *entry)
+{
+    const struct evicted_damage *damage = arg;
+
+    (void)entry;
+    if (rv == 0 && damage->is_value) {
+        states_repair(node, held_id(&damage->id));
+    } else if (rv == 0) {
+        (void)damaged_tell(node, held_id(&damage->id));
+    }
+    mem_free(arg);
+}
+
+/* An evicted state is repaired in the registry. */
+static void load(struct node *node, struct bytes id, bool is_value)
+{
+    struct evicted_damage *damage = mem_alloc(sizeof(*damage));
+
+    if (damage != NULL) {
+        held_id_set(&damage->id, id);
+        damage->is_value = is_value;
+        if (eviction_load(node, id, loaded, damage) != 0) {
+            mem_free(damage);
+        }
+    }
+}
+
 static bool handle(struct node *node, const struct damaged *damaged, size_t i)
 {
     struct bytes id = bytes_of(damaged->ids[i], damaged->sizes[i]);
 
+    if (!node->is_ready) {
+        return false;
+    }
+    if (evicted_may_have(&node->machine.registry, id)) {
+        load(node, id, damaged->is_value[i]);
+        return true;
+    }
     if (!damaged->is_value[i]) {
         return damaged_tell(node, id);
     }
     states_repair(node, id); /* after a failure the next scrub finds it */
-    return node->is_ready;
+    return true;
 }
 
 void damaged_tick(struct node *node)

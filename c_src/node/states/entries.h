@@ -2,14 +2,38 @@
  * The entries of evicted sandboxes on the members
  * (docs/internals/entry-store.md). Private to node/states/.
  *
- *   entry_calls.c   requests to the store of one member
- *   entry_jobs.c    reads and writes with a majority of the holders */
+ *   entry_calls.c      requests to the store of one member
+ *   entry_jobs.c       reads and writes with a majority of the holders
+ *   entry_rounds.c     gets the entries that this member lacks
+ *   evicted_compare.c  and their states
+ *   evicted_moves.c    the leader gives both other replicas
+ *   evicted_cleanup.c  deletes states that are left over
+ *   entry_repair.c     finds and repairs damaged entries */
 #ifndef QUORATE_NODE_STATES_ENTRIES_H
 #define QUORATE_NODE_STATES_ENTRIES_H
 
 #include "node/shared/entry_store.h"
 #include "node/states/states.h"
+#include "state/inventory.h"
 #include "store/state/entry_db.h"
+
+/* A copy of an id. */
+struct held_id {
+    uint8_t size;
+    uint8_t data[REGISTRY_ID_SIZE_MAX];
+};
+
+static inline struct bytes held_id(const struct held_id *id)
+{
+    return bytes_of(id->data, id->size);
+}
+
+static inline void held_id_set(struct held_id *id, struct bytes bytes)
+{
+    uint8_t *room = id->data;
+
+    id->size = (uint8_t)bytes_copy_to(&room, bytes).size;
+}
 
 /* --- entry_calls.c -------------------------------------------------------- */
 
@@ -24,6 +48,9 @@ struct entry_call {
     uint64_t to;
     uint64_t deadline_ms;
 };
+
+/* NULL: the members have never had an entry. */
+const struct evicted_set *entry_holders(const struct node *node);
 
 int holder_open(struct node *node, struct buf *error) MUST_USE;
 void holder_init(struct node *node);
@@ -49,6 +76,157 @@ extern const struct entry_store_ops entry_jobs_ops;
 void entry_jobs_tick(struct node *node);
 void entry_jobs_close(struct node *node);
 
+/* --- entry_rounds.c ------------------------------------------------------- */
+
+enum round_step {
+    ROUND_IDLE,
+    ROUND_UNCHECK,
+    ROUND_PROBE, /* asks the next holder for its digest */
+    ROUND_SCAN,  /* for all items, the first time */
+    ROUND_CHANGES,
+    ROUND_SAVE,
+    ROUND_COMPARE,
+};
+
+struct entry_round {
+    struct entry_call call;
+    uint64_t epoch; /* at its beginning, like the next four */
+    uint64_t began_ms;
+    uint64_t expected; /* entries, at least */
+    uint64_t synced;
+    struct evicted_set holders;
+    struct entry_progress progress;
+    struct entry_cursor goal;
+    uint64_t change;
+    struct held_id after;
+    enum round_step step;
+    uint32_t first; /* place of the holder that is asked first */
+    uint32_t next_first;
+    uint32_t asked;
+    uint32_t pulled;
+    int last_rv;       /* of the last round, like the next three */
+    uint64_t compared; /* its epoch */
+    uint64_t failed_sets;
+    uint64_t ended_ms;
+    uint64_t unchecked; /* epoch of the last round that unchecked all */
+    uint64_t buried;    /* no tombstone has a greater version */
+    uint64_t resume_ms;
+    uint64_t report_ms;
+    uint64_t callers_ms; /* until when the cluster counts as in use */
+    bool has_more;
+    bool is_due;
+    bool has_missed;  /* maybe writes, since it began */
+    bool is_current;  /* a round has succeeded since that */
+    bool has_writes;  /* of states, since the last report */
+    bool keeps_all;   /* states, as a standby */
+    bool has_all;     /* ... that belong to checked entries */
+    bool is_prepared; /* ... and a round has succeeded */
+};
+
+/* A member's last ENTRIES_REPORT. */
+struct holder_report {
+    uint64_t member;
+    uint64_t synced;
+    uint64_t applied;
+    uint64_t compared;
+    uint64_t failed_sets;
+    int rv;
+};
+
+void entry_rounds_tick(struct node *node);
+void entry_rounds_turn(struct node *node);
+void entry_rounds_event(struct node *node, const struct command_event *event);
+void entry_rounds_reported(struct node *node, uint64_t from,
+                           const struct entry_message *message);
+/* Has zeros until the member reports. */
+struct holder_report *entry_report_of(const struct node *node, uint64_t member);
+/* Called when this member may have missed writes. */
+void entry_rounds_again(struct node *node);
+/* Returns how many evicted sandboxes it has not checked since. */
+uint64_t entry_rounds_lag(const struct node *node);
+/* Returns whether this standby has all evicted sandboxes. */
+bool entry_rounds_are_prepared(const struct node *node);
+/* Between two pages: leaves most of the time to callers, if there are any. */
+void entry_round_rest(struct node *node);
+void entry_round_end(struct node *node, int rv, uint64_t failed_sets);
+
+/* --- evicted_compare.c ---------------------------------------------------- */
+
+/* Tells its writes from those of transfer.c. */
+#define COMPARE_TICKET (UINT64_C(1) << 62)
+
+struct evicted_compare {
+    struct entry_call call;
+    struct compare_page *page;
+    struct held_id after;
+    uint64_t failed_sets;
+    uint64_t stored_ms;
+    uint32_t serial; /* of the page */
+    uint32_t storing;
+    uint32_t loads;
+    int rv;
+    bool has_more;
+};
+
+void evicted_compare_begin(struct node *node);
+void evicted_compare_turn(struct node *node);
+void evicted_compare_stored(struct node *node,
+                            const struct state_message *answer);
+void evicted_compare_close(struct node *node);
+
+/* --- evicted_moves.c ------------------------------------------------------ */
+
+void evicted_moves_tick(struct node *node);
+/* Makes the connected holders the only holders; entries may get lost. */
+void evicted_moves_force(struct node *node);
+/* Counts the evicted sandboxes while the holders are not the voters. */
+uint64_t evicted_moves_awaiting_holders(const struct node *node);
+
+/* --- evicted_cleanup.c ---------------------------------------------------- */
+
+/* With zeros, a pass begins. */
+struct evicted_cleanup {
+    struct entry_call call;
+    struct buf inventory;
+    struct inventory rest; /* of it */
+    struct held_id after;
+    uint64_t named_sets;
+    uint64_t due_ms;
+    bool is_scanning;
+    bool is_due; /* another pass */
+};
+
+void evicted_cleanup_tick(struct node *node);
+
+/* --- entry_repair.c ------------------------------------------------------- */
+
+struct entry_scrub {
+    struct entry_call call;
+    struct held_id after;
+    uint64_t began_ms;
+    uint64_t due_ms;
+    uint64_t found;
+    uint64_t damaged; /* by the last scrub */
+};
+
+struct entry_repair {
+    struct entry_call call;
+    struct held_id id;
+    struct evicted_set holders;
+    struct buf newest;
+    uint64_t epoch;
+    uint64_t doubt_ms; /* when the buckets may be doubted again */
+    uint64_t repaired; /* since the start */
+    uint32_t asked;    /* holders, like the next two */
+    uint32_t whole;
+    uint32_t damaged;
+    uint32_t doubts;
+};
+
+void entry_repair_tick(struct node *node);
+/* Has the leader compare the buckets with the log. */
+void entry_repair_doubt(struct node *node);
+
 struct holder {
     struct entry_db *db;
     struct map tickets; /* of struct entry_call */
@@ -56,6 +234,15 @@ struct holder {
     uint64_t ticket;
     struct list jobs;
     uint64_t preferred; /* a holder that answered while another was slow */
+    struct entry_round round;
+    struct evicted_compare compare;
+    struct evicted_cleanup cleanup;
+    struct entry_scrub scrub;
+    struct entry_repair repair;
+    struct holder_report reports[MEMBERS_MAX];
+    uint64_t failed; /* leader: the new replica at which a move has failed */
+    uint64_t failed_ms;
+    uint32_t proposals;
 };
 
 #endif

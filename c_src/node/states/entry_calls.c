@@ -13,6 +13,37 @@ static struct bytes key_of(const uint64_t *ticket)
     return bytes_of(ticket, sizeof(*ticket));
 }
 
+const struct evicted_set *entry_holders(const struct node *node)
+{
+    const struct evicted_set *holders = evicted_set(&node->machine.registry, 0);
+
+    return holders != NULL && holders->count > 0 ? holders : NULL;
+}
+
+struct states_entries states_entries(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    const struct entry_db_status status =
+        entry_db_status(node->states->holder.db);
+    struct states_entries entries = {.count = status.head.count,
+                                     .used_size = status.used_size,
+                                     .damaged =
+                                         node->states->holder.scrub.damaged,
+                                     .trouble = status.trouble};
+
+    for (uint32_t i = 0; evicted != NULL && i < evicted->set_count; i++) {
+        const struct evicted_set *set = &evicted->sets[i];
+
+        if (set->count > 0 && !database_is_among(set->replicas, set->count) &&
+            !(replica_sets_has_majority(node, set->replicas, set->count) &&
+              replica_sets_has_majority(node, evicted->holders.replicas,
+                                        evicted->holders.count))) {
+            entries.unreachable += set->states;
+        }
+    }
+    return entries;
+}
+
 void holder_send(struct node *node, uint64_t to,
                  const struct entry_message *message)
 {
@@ -52,7 +83,7 @@ static int submit(struct node *node, uint64_t from,
     if (!may_answer(node, request)) {
         return ERR_BUSY;
     }
-    return request->kind == ENTRIES_FETCH
+    return entries_kind_is_for_states(request->kind)
                ? state_db_list(node->states->db, from, bytes)
                : entry_db_submit(node->states->holder.db, from, bytes);
 }
@@ -74,7 +105,9 @@ int holder_receive(struct node *node, uint64_t from, struct bytes bytes,
             entry_call_cancel(node, call);
             call->done(node, call, &message);
         }
-    } else if (message.kind >= ENTRIES_REPORT) {
+    } else if (message.kind == ENTRIES_REPORT) {
+        entry_rounds_reported(node, from, &message);
+    } else if (message.kind > ENTRIES_REPORT) {
         return ERR_MALFORMED;
     } else if (submit(node, from, &message, bytes) != 0) {
         holder_send(node, from,
@@ -181,11 +214,27 @@ void holder_tick(struct node *node)
 {
     expire_calls(node);
     entry_jobs_tick(node);
+    if (!node->is_ready) {
+        return;
+    }
+    if (entry_holders(node) == NULL) {
+        node->states->holder.round.is_current = true;
+        return;
+    }
+    entry_rounds_tick(node);
+    evicted_moves_tick(node);
+    evicted_cleanup_tick(node);
+    entry_repair_tick(node);
 }
 
 static void wake(void *arg)
 {
     loop_wake(((const struct node *)arg)->loop);
+}
+
+static void note_damaged(void *arg, struct bytes id)
+{
+    damaged_note(&((struct node *)arg)->states->damaged_entries, id, false);
 }
 
 void holder_init(struct node *node)
@@ -195,6 +244,8 @@ void holder_init(struct node *node)
     map_init(&holder->tickets, CALLS_MAX, 0);
     list_init(&holder->calls);
     list_init(&holder->jobs);
+    buf_init(&holder->cleanup.inventory, INVENTORY_SIZE_MAX);
+    (void)pthread_mutex_init(&node->states->damaged_entries.lock, NULL);
 }
 
 int holder_open(struct node *node, struct buf *error)
@@ -204,6 +255,7 @@ int holder_open(struct node *node, struct buf *error)
                                                node->settings->state_map_size,
                                            .instance = rng_next(&node->rng),
                                            .ready = wake,
+                                           .damaged = note_damaged,
                                            .arg = node};
 
     /* An answer may be for the process before a restart. */
@@ -218,5 +270,8 @@ void holder_close(struct node *node)
     entry_db_close(holder->db);
     holder->db = NULL;
     entry_jobs_close(node);
+    evicted_compare_close(node);
+    buf_close(&holder->cleanup.inventory);
+    buf_close(&holder->repair.newest);
     map_close(&holder->tickets);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Loads the evicted sandboxes whose states need other replicas, or have to
+ * Loads the evicted sandboxes whose states have lost a majority, or have to
  * follow a recovery. They are evicted again once that is done. */
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
@@ -33,13 +33,11 @@ static bool can_improve(const struct node *node, const struct replica_set *set)
 
 static bool is_swept(const struct node *node, const struct evicted_set *set)
 {
-    const struct replica_set replicas = {
-        .replicas = set->replicas, .count = set->count, .wanted = set->wanted};
-
     return set->states > 0 &&
            (set->recovered != 0 ||
             (set->next_number == 0 && membership_has_staying_majority(node) &&
-             !states_are_taken_over(node) && can_improve(node, &replicas)));
+             !states_are_taken_over(node) &&
+             survivors_suffice(node, set->replicas, set->count)));
 }
 
 static bool wants(const struct node *node, const struct entry *entry)

@@ -123,6 +123,7 @@ struct states {
     struct rereplication rereplication;
     struct eviction_sweep sweep; /* evicted_sweep.c */
     struct damaged damaged;
+    struct damaged damaged_entries;            /* entry_repair.c */
     struct full_member full[FULL_MEMBERS_MAX]; /* that the leader was told of */
     uint64_t full_said_ms;                     /* when to say so again */
     uint64_t full_refusals;     /* of values, when that was said last */
@@ -224,6 +225,8 @@ void catch_up_turn(struct node *node);
 bool catch_up_has_passed(const struct node *node);
 /* Called when this member may have missed writes. */
 void catch_up_again(struct node *node);
+/* Checks a sandbox that was loaded before a round had compared its state. */
+void catch_up_loaded(struct node *node, struct bytes id);
 void catch_up_member_up(struct node *node, struct member *member);
 int catch_up_receive(struct node *node, struct link *link, struct bytes message,
                      struct blob *shared) MUST_USE;

@@ -286,4 +286,5 @@ void states_turn(struct node *node)
     }
     catch_up_turn(node);
     transfer_turn(node);
+    entry_rounds_turn(node);
 }

@@ -17,6 +17,9 @@ METRIC_READ(size, state_db_figures(node->states->db)->size_max)
 METRIC_READ(is_failing, node->states->db_trouble != 0)
 METRIC_READ(unreadable, node->states->db_unreadable)
 METRIC_READ(values_lost, node->states->values_lost)
+METRIC_READ(entries, states_entries(node).count)
+METRIC_READ(entries_size, states_entries(node).used_size)
+METRIC_READ(entries_repaired, node->states->holder.repair.repaired)
 METRIC_READ(appends, node->states->appends.count)
 METRIC_READ(appended_size, node->states->appends.size)
 METRIC_READ(whole_size, node->states->appends.whole_size)
@@ -75,6 +78,15 @@ const struct metric states_metrics[] = {
      "States that the last scrub found missing or changed on this member's "
      "disk.",
      .read = read_values_lost},
+    {"quorate_entries", METRIC_GAUGE, METRIC_COUNT,
+     "Entries and tombstones of sandboxes that were evicted, on this member's "
+     "disk.",
+     .read = read_entries, .status = "entries"},
+    {"quorate_entries_used_bytes", METRIC_GAUGE, METRIC_BYTES,
+     "Bytes in use in the file of entries.", .read = read_entries_size},
+    {"quorate_entries_repaired_total", METRIC_COUNTER, METRIC_COUNT,
+     "Repairs of damaged entries on this member.",
+     .read = read_entries_repaired},
     {"quorate_state_appends_total", METRIC_COUNTER, METRIC_COUNT,
      "Writes through this member that sent only the changes of a state.",
      .read = read_appends},

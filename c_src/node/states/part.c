@@ -49,11 +49,18 @@ static void on_applied(struct node *node)
     rereplication_applied(node);
 }
 
+static void on_restored(struct node *node)
+{
+    catch_up_again(node);
+    node->states->holder.cleanup.is_due |= node->is_ready;
+}
+
 static void on_event(struct node *node, const struct command_event *event)
 {
     node->states->catch_up.has_removed |=
         event->type == EVENT_REMOVED || event->type == EVENT_EVICTED;
     rereplication_event(node, event);
+    entry_rounds_event(node, event);
 }
 
 static const struct member_message messages[] = {
@@ -81,7 +88,7 @@ const struct part states_part = {
     .member_up = catch_up_member_up,
     .member_down = holder_member_down,
     .entry_store = &entry_jobs_ops,
-    .state_restored = catch_up_again,
+    .state_restored = on_restored,
     .members_changed = survivors_forget,
     .event = on_event,
     .applied = on_applied,

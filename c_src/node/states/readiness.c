@@ -53,6 +53,8 @@ static uint64_t count_incomplete(const struct node *node, uint64_t member)
 {
     const struct replica_sets *replica_sets =
         &node->machine.registry.replica_sets;
+    const struct replica_group holders =
+        evicted_holders_group(&node->machine.registry);
     uint64_t count = 0;
 
     for (uint32_t i = 0; i < replica_sets->count; i++) {
@@ -67,7 +69,11 @@ static uint64_t count_incomplete(const struct node *node, uint64_t member)
             count += set->states;
         }
     }
-    return count;
+    return !replica_group_has(&holders, member) &&
+                   replica_sets_has_majority(node, holders.members,
+                                             holders.count)
+               ? u64_max(count, evicted_moves_awaiting_holders(node))
+               : count;
 }
 
 /* Returns a voter for which the next standby is needed, or NULL. */

@@ -155,6 +155,8 @@ struct replica_sets_held replica_sets_held(const struct node *node)
 {
     const struct replica_sets *replica_sets =
         &node->machine.registry.replica_sets;
+    const struct replica_group holders =
+        evicted_holders_group(&node->machine.registry);
     struct replica_sets_held held = {0};
 
     for (uint32_t i = 0; i < replica_sets->count; i++) {
@@ -168,6 +170,15 @@ struct replica_sets_held replica_sets_held(const struct node *node)
         }
         if (!replica_sets_keep_majority(node, set->members, set->count)) {
             held.needed += set->states;
+        }
+    }
+    if (replica_group_has(&holders, node->self->id)) {
+        if (keeps_waiting(node, holders.members, holders.count,
+                          node->self->id)) {
+            held.to_move = u64_max(held.to_move, holders.states);
+        }
+        if (!replica_sets_keep_majority(node, holders.members, holders.count)) {
+            held.needed = u64_max(held.needed, holders.states);
         }
     }
     return held;
@@ -228,6 +239,7 @@ struct replica_sets_report replica_sets_report(const struct node *node,
         &node->machine.registry.replica_sets;
     struct replica_sets_report report = {0};
     uint64_t lags[MEMBERS_MAX] = {0};
+    uint64_t awaiting = evicted_moves_awaiting_holders(node);
 
     for (uint32_t i = 0; i < node->members.count; i++) {
         lags[i] = states_lag(node, members_at(&node->members, i)).count;
@@ -258,6 +270,10 @@ struct replica_sets_report replica_sets_report(const struct node *node,
             report.waiting += still;
         }
     }
+    awaiting = u64_min(report.complete,
+                       u64_minus(awaiting, report.states - report.complete));
+    report.complete -= awaiting;
+    report.waiting += awaiting;
     return report;
 }
 

@@ -507,6 +507,13 @@ void rereplication_event(struct node *node, const struct command_event *event)
 {
     node->states->rereplication.is_awaited |=
         event->type == EVENT_CHANGED || event->type == EVENT_MOVED;
+    /* A replayed entry: since then the state may have come back with its set,
+     * which leaves its record as old as it was. */
+    if (event->left_count > 0 &&
+        event->index <=
+            entry_db_status(node->states->holder.db).head.progress.applied) {
+        return;
+    }
     for (size_t i = 0; i < event->left_count; i++) {
         if (event->left[i] == node->self->id &&
             state_db_retire(node->states->db, event->key, event->index) != 0) {

@@ -95,7 +95,8 @@ static void end_round(struct node *node, int rv)
 {
     struct standby *standby = &node->states->standby;
     uint64_t took_ms = node->now_ms - standby->began_ms;
-    bool is_quick = rv == 0 && took_ms <= round_max_ms(node);
+    bool is_quick = rv == 0 && took_ms <= round_max_ms(node) &&
+                    entry_rounds_are_prepared(node);
     bool is_passing = rv == 0 || rv == ERR_BUSY || rv == ERR_CLOSED;
 
     if (!is_passing && rv != standby->rv) {
@@ -226,10 +227,11 @@ void standby_tick(struct node *node)
 void standby_explain(const struct node *node, struct buf *why)
 {
     const struct standby *standby = &node->states->standby;
+    int evicted_rv = node->states->holder.round.last_rv;
 
-    if (standby->rv != 0) {
+    if (standby->rv != 0 || (evicted_rv != 0 && evicted_rv != ERR_BUSY)) {
         buf_printf(why, "this standby can't copy the states: %s",
-                   err_text(standby->rv));
+                   err_text(standby->rv != 0 ? standby->rv : evicted_rv));
     } else if (standby->rounds > 1 && standby->took_ms > round_max_ms(node)) {
         buf_printf(
             why,

@@ -45,6 +45,7 @@ struct transfer {
     struct transfer_side source;
     uint8_t after[STATE_ID_SIZE_MAX]; /* the last id that was compared */
     size_t after_size;
+    struct buf ids; /* of both inventories; empty: all */
     struct list fetches;
     uint32_t count; /* records that are being fetched or stored */
     uint64_t size;  /* of their values */

@@ -11,7 +11,8 @@
  *   store.c         the replicas on this member
  *   replica_sets.c  which states have all of their replicas
  *   rereplication.c the leader gives them other replicas
- *   evicted_sweep.c loads evicted sandboxes for that
+ *   evicted_sweep.c loads evicted sandboxes after a loss of replicas
+ *   entries.h       lists the other files for evicted sandboxes
  *   transfer.c      makes this member's records equal to another member's
  *   standby.c       one standby keeps a copy of all states
  *   takeover.c      a new voter takes over all replicas of a leaver
@@ -59,6 +60,17 @@ struct states_file {
     bool is_refusing;    /* all recent values found no capacity */
 };
 struct states_file states_file(const struct node *node);
+
+/* The entries of evicted sandboxes here. */
+struct states_entries {
+    uint64_t count; /* with tombstones, and those of loaded sandboxes */
+    uint64_t used_size;
+    uint64_t damaged;
+    uint64_t unreachable; /* evicted sandboxes without a majority */
+    int trouble;
+};
+
+struct states_entries states_entries(const struct node *node);
 
 /* Sets the id, the creation epoch and the replicas of an operation. */
 void states_address(struct state_request *request, struct bytes key,

@@ -168,8 +168,11 @@ static void name_lost(struct node *node, struct bytes nodes)
 static void accept_survivors(struct node *node, const struct api_request *api,
                              struct buf *result)
 {
+    const struct replica_group holders =
+        evicted_holders_group(&node->machine.registry);
     uint64_t counts[FATES] = {0};
     struct term_map map;
+    enum fate fate;
 
     name_lost(node, api->nodes);
     count_fates(node, counts);
@@ -179,13 +182,34 @@ static void accept_survivors(struct node *node, const struct api_request *api,
         log_line(LOG_WARN, "survivors_accepted", "states=%llu",
                  (unsigned long long)counts[FATE_SURVIVES]);
     }
+    fate = fate_of(node, holders.members, holders.count);
+    if (fate == FATE_SURVIVES || fate == FATE_LOST) {
+        evicted_moves_force(node);
+    }
+    counts[fate] = u64_max(counts[fate], holders.states);
     map = term_map_begin(result);
     pair_u64(&map, "accepted", counts[FATE_SURVIVES]);
     pair_u64(&map, "awaiting_members", counts[FATE_AWAITED]);
     pair_u64(&map, "without_copy", counts[FATE_LOST]);
 }
 
+static void accept_loss(struct node *node, const struct api_request *api,
+                        struct buf *result)
+{
+    struct term_map map = term_map_begin(result);
+
+    (void)api;
+    eviction_accept_loss(node);
+    pair_u64(&map, "lost_buckets", eviction_count_buckets(node, BUCKET_LOST));
+    pair_u64(&map, "unchecked_buckets",
+             eviction_count_buckets(node, BUCKET_UNCHECKED));
+}
+
 const struct handler survivors_handlers[] = {
+    {.type = API_ACCEPT_LOSS,
+     .repeat = HANDLER_AGAIN,
+     .lead = request_read,
+     .answer = accept_loss},
     {.type = API_ACCEPT_SURVIVORS,
      .repeat = HANDLER_AGAIN,
      .lead = request_read,

@@ -25,6 +25,7 @@ static bool lacks_most(const struct node *node, uint64_t from, uint64_t to)
 {
     const struct replica_sets *replica_sets =
         &node->machine.registry.replica_sets;
+    const struct evicted *evicted = node->machine.registry.evicted;
     uint64_t lacking = 0;
     uint64_t all = 0;
 
@@ -35,6 +36,15 @@ static bool lacks_most(const struct node *node, uint64_t from, uint64_t to)
             all += set->states;
             lacking +=
                 replica_group_has(set, to) ? 0 : set->states - set->moving;
+        }
+    }
+    /* Evicted states move by their sets. */
+    for (uint32_t i = 0; evicted != NULL && i < evicted->set_count; i++) {
+        const struct evicted_set *set = &evicted->sets[i];
+
+        if (evicted_set_has(set, from)) {
+            all -= set->states;
+            lacking -= evicted_set_has(set, to) ? 0 : set->states;
         }
     }
     return lacking > all / 2;

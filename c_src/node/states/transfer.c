@@ -216,6 +216,7 @@ static void ask(struct node *node)
         .ticket = transfer->ticket,
         .takeover = transfer->job.takeover,
         .digest = is_own ? 0 : inventory_digest(&transfer->own.rest),
+        .ids = buf_bytes(&transfer->ids),
         .after = bytes_of(transfer->after, transfer->after_size)};
     struct buf message;
 
@@ -236,10 +237,39 @@ static void ask(struct node *node)
     buf_close(&message);
 }
 
+/* Names the next sandboxes of the registry, if most records are of evicted
+ * sandboxes. The keys of conflict copies begin with a zero byte. */
+static enum transfer_phase choose_ids(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct transfer *transfer = &node->states->transfer;
+    struct bytes after = bytes_of(transfer->after, transfer->after_size);
+
+    buf_clear(&transfer->ids);
+    if (evicted_count(registry) <= registry->sandboxes.count ||
+        (!list_is_empty(&registry->copies) &&
+         (after.size == 0 || after.data[0] == 0))) {
+        return TRANSFER_OWN;
+    }
+    for (uint32_t i = 0; i < INVENTORY_IDS_MAX; i++) {
+        const struct sandbox *sandbox =
+            tree_after(&registry->sandboxes_by_id, after);
+
+        if (sandbox == NULL) {
+            break;
+        }
+        after = sandbox->id;
+        buf_put_block(&transfer->ids, after);
+    }
+    fail(transfer, buf_error(&transfer->ids));
+    return transfer->ids.size > 0 ? TRANSFER_OWN : TRANSFER_DRAIN;
+}
+
 static void enter(struct node *node, enum transfer_phase phase)
 {
     struct transfer *transfer = &node->states->transfer;
 
+    phase = phase == TRANSFER_OWN ? choose_ids(node) : phase;
     transfer->phase = phase;
     transfer->progress_ms = node->now_ms;
     if (phase == TRANSFER_OWN) {
@@ -363,8 +393,14 @@ void transfer_stored(struct node *node, struct bytes message)
         fail(transfer, take_inventory(node, message, true));
         return;
     }
-    if (state_message_decode(message, &answer) != 0 ||
-        answer.ticket >> 32 != transfer->run) {
+    if (state_message_decode(message, &answer) != 0) {
+        return;
+    }
+    if ((answer.ticket & COMPARE_TICKET) != 0) {
+        evicted_compare_stored(node, &answer);
+        return;
+    }
+    if (answer.ticket >> 32 != transfer->run) {
         return;
     }
     if (answer.status == STATE_STATUS_OK) {
@@ -406,6 +442,7 @@ void transfer_begin(struct node *node, struct transfer_job job)
     transfer->rv = 0;
     transfer->after_size = 0;
     transfer->has_copies = true;
+    buf_init(&transfer->ids, INVENTORY_REQUEST_SIZE_MAX);
     buf_init(&transfer->own.message, INVENTORY_SIZE_MAX);
     buf_init(&transfer->source.message, INVENTORY_SIZE_MAX);
     transfer->source.rest = (struct inventory){.status = INVENTORY_END};
@@ -420,6 +457,7 @@ void transfer_stop(struct node *node)
     transfer->run++;
     transfer->count = 0;
     transfer->size = 0;
+    buf_close(&transfer->ids);
     buf_close(&transfer->own.message);
     buf_close(&transfer->source.message);
 }

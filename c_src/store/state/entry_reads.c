@@ -140,6 +140,8 @@ void entry_txn_read(struct entry_txn *txn, const struct entry_message *request)
 
         if (rv == 0) {
             buf_put_block(&txn->items, entry.item);
+        } else if (rv == ERR_CORRUPT && request->number != 0) {
+            entry_fail(txn, rv);
         } else if (rv == ERR_CORRUPT) {
             note_damage(txn, request->id);
         }

@@ -137,7 +137,6 @@ static void uncheck(struct entry_txn *txn, const struct entry_message *request)
     }
 }
 
-/* An unchecked tombstone still has to delete its state. */
 static void drop_tombstones(struct entry_txn *txn)
 {
     struct entry_walk walk = {.key.table = BY_TOMBSTONE};
@@ -146,12 +145,7 @@ static void drop_tombstones(struct entry_txn *txn)
                          walk.key.number < horizon_of(txn);
          i++) {
         struct entry entry;
-        struct bytes value;
 
-        if (entry_key_get(txn, (struct entry_key){BY_UNCHECKED, 0, walk.key.id},
-                          &value)) {
-            return;
-        }
         if (entry_item_get(txn, walk.key.id, &entry) == 0 &&
             entry.is_tombstone && entry.version == walk.key.number) {
             remove_item(txn, walk.key.id);

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "state/message.h"
 #include "state/replica.h"
+#include "store/state/state_fetch.h"
 #include "store/state/state_list.h"
 
 enum { ANSWER_BYTES_MAX = 8 * 1024 * 1024 }; /* of one range */
@@ -55,8 +56,13 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
 
         buf_clear(&item->answer);
         if (item->is_inventory) {
-            state_list(txn, bytes_of(item->data, item->data_size),
-                       &item->answer);
+            struct bytes message = bytes_of(item->data, item->data_size);
+
+            if (!state_fetch(txn, message, &item->answer)) {
+                state_list(txn, message, &item->answer);
+            }
+            answer_bytes += item->answer.size;
+            *end = answer_bytes > ANSWER_BYTES_MAX ? i + 1 : *end;
             continue;
         }
         txn->is_changed = false;

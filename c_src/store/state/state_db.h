@@ -85,7 +85,8 @@ int state_db_submit_shared(struct state_db *db, uint64_t from,
                            struct bytes head, struct bytes value,
                            struct blob *blob, struct state_db_log log) MUST_USE;
 
-/* Queues a request for an inventory (state/inventory.h): ERR_BUSY, ERR_NOMEM.
+/* Queues a request for an inventory (state/inventory.h), or for many states
+ * (state_fetch.h): ERR_BUSY, ERR_NOMEM.
  */
 int state_db_list(struct state_db *db, uint64_t from,
                   struct bytes message) MUST_USE;

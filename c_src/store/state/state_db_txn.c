@@ -93,6 +93,12 @@ static int get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
     return state_record_decode(state_bytes_of_val(&value), id, ret_record);
 }
 
+int state_txn_record(const struct state_txn *txn, struct bytes id,
+                     struct state_record *ret_record)
+{
+    return get_record(txn->txn, txn->env->dbi, id, ret_record);
+}
+
 /* Finds the bytes of a value without its pieces in the table, borrowed until
  * the next change; or appends them to `room`, if they have a place. */
 static int find_value(const struct state_env *env, MDB_txn *txn,

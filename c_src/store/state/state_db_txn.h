@@ -52,6 +52,10 @@ void state_txn_abort(struct state_txn *txn);
 int state_txn_request(struct state_txn *txn,
                       const struct state_message *request,
                       struct buf *answer) MUST_USE;
+/* Reads the record of an id; an empty record if there is none. */
+int state_txn_record(const struct state_txn *txn, struct bytes id,
+                     struct state_record *ret_record) MUST_USE;
+
 /* Carry out state_replica_forget() and state_replica_retire(). */
 int state_txn_forget(struct state_txn *txn, struct bytes id,
                      uint64_t epoch) MUST_USE;

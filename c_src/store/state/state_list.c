@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/state/state_list.h"
 
+#include "base/fields.h"
 #include "state/inventory.h"
 
 #include <string.h>
@@ -45,6 +46,25 @@ static enum inventory_status put_entries(MDB_cursor *cursor, struct bytes after,
     return status == MDB_NOTFOUND ? INVENTORY_END : INVENTORY_FAILED;
 }
 
+static enum inventory_status put_named(const struct state_txn *txn,
+                                       struct bytes ids, struct buf *answer)
+{
+    struct fields fields = fields_of(ids);
+
+    for (uint32_t i = 0; i < INVENTORY_IDS_MAX && fields_more(&fields); i++) {
+        struct bytes id = take_block(&fields, 1, STATE_ID_SIZE_MAX);
+        struct state_record record;
+
+        if (id.size > 0) {
+            inventory_put(answer, id,
+                          state_txn_record(txn, id, &record) == 0
+                              ? &record.replica
+                              : NULL);
+        }
+    }
+    return fields_end(&fields) ? INVENTORY_MORE : INVENTORY_FAILED;
+}
+
 void state_list(const struct state_txn *txn, struct bytes message,
                 struct buf *answer)
 {
@@ -56,7 +76,9 @@ void state_list(const struct state_txn *txn, struct bytes message,
         return;
     }
     inventory_begin(answer, request.ticket);
-    if (mdb_cursor_open(txn->txn, txn->env->dbi, &cursor) == 0) {
+    if (request.ids.size > 0) {
+        status = put_named(txn, request.ids, answer);
+    } else if (mdb_cursor_open(txn->txn, txn->env->dbi, &cursor) == 0) {
         status = put_entries(cursor, request.after, answer);
         mdb_cursor_close(cursor);
     }

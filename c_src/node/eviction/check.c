@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * After a store may have lost entries, the leader compares each bucket with its
+ * count and digest in the log:
+ *
+ *   unchecked ──same──> sound <──────────────────────────────────────┐
+ *             └─other─> lost ──accepted──> load what is left ──> CLEAR */
+#include "node/eviction/internal.h"
+
+enum { FAILED_MS = 500 };
+
+static void continue_check(struct node *node, struct bucket_check *check);
+
+static const struct bucket *bucket_of(const struct node *node,
+                                      const struct bucket_check *check)
+{
+    return &node->machine.registry.evicted
+                ->buckets[check->store][check->bucket];
+}
+
+static void end(const struct node *node, struct bucket_check *check, int rv)
+{
+    check->is_busy = false;
+    check->due_ms = rv == 0 ? 0 : node->now_ms + FAILED_MS;
+}
+
+static void committed(struct node *node, void *arg,
+                      const struct command_result *result)
+{
+    end(node, arg, result == NULL ? ERR_NOT_LEADER : result->rv);
+}
+
+static void decide(struct node *node, struct bucket_check *check)
+{
+    struct command command = {.type = COMMAND_BUCKET,
+                              .epoch = check->epoch,
+                              .eviction = {.store = (uint8_t)check->store,
+                                           .bucket = check->bucket,
+                                           .step = BUCKET_STEP_SOUND}};
+
+    if (check->is_clearing) {
+        command.eviction.step = BUCKET_STEP_CLEAR;
+    } else if (check->count != check->logged.count ||
+               check->digest != check->logged.digest) {
+        command.eviction.step = BUCKET_STEP_LOST;
+        log_line(LOG_ERROR, "bucket_lost",
+                 "store=%s bucket=%u expected=%u found=%u",
+                 check->store == ENTRIES_MEMBERS ? "members" : "postgres",
+                 (unsigned)check->bucket, (unsigned)check->logged.count,
+                 (unsigned)check->count);
+    }
+    if (!eviction_leads(node) ||
+        consensus_propose(node, &command, committed, check) != 0) {
+        end(node, check, ERR_BUSY);
+    }
+}
+
+static void loaded(struct node *node, void *arg, int rv,
+                   const struct entry *entry)
+{
+    struct bucket_check *check = arg;
+
+    (void)entry;
+    check->rv = rv != 0 ? rv : check->rv;
+    if (--check->pending > 0) {
+        return;
+    }
+    if (check->rv != 0) {
+        end(node, check, check->rv);
+    } else if (check->after_size > 0) {
+        continue_check(node, check);
+    } else {
+        decide(node, check);
+    }
+}
+
+static void scanned(struct node *node, void *arg, int rv,
+                    const struct eviction_page *page)
+{
+    struct bucket_check *check = arg;
+
+    if (rv != 0) {
+        end(node, check, rv);
+        return;
+    }
+    if (check->after_size == 0) {
+        check->logged = *bucket_of(node, check);
+    } else if (!check->is_clearing &&
+               check->logged.digest != bucket_of(node, check)->digest) {
+        end(node, check, 0); /* a sandbox was loaded between two pages */
+        return;
+    }
+    check->pending = 1;
+    for (size_t i = 0; rv == 0 && i < page->count; i++) {
+        check->count++;
+        check->digest += entry_hash(page->entries[i].item);
+        if (check->is_clearing) {
+            rv = loads_begin(node, &page->entries[i], loaded, check);
+            check->pending += rv == 0;
+        }
+    }
+    check->after_size = (uint8_t)page->last.size;
+    if (page->last.size > 0) {
+        memcpy(check->after, page->last.data, page->last.size);
+    }
+    loaded(node, check, rv, NULL);
+}
+
+static void continue_check(struct node *node, struct bucket_check *check)
+{
+    const struct eviction_query query = {
+        .after = bytes_of(check->after, check->after_size),
+        .has_bucket = true,
+        .bucket = check->bucket,
+        .limit =
+            check->is_clearing ? ENTRY_JOB_ITEMS_MAX / BUCKET_CHECKS_MAX : 0,
+        .skips = {check->store != ENTRIES_MEMBERS,
+                  check->store != ENTRIES_DATABASE},
+        .accepts_loss = true};
+    int rv = eviction_scan(node, &query, scanned, check);
+
+    if (rv != 0) {
+        end(node, check, rv);
+    }
+}
+
+/* An operator's decision ends with the leadership, and with a further loss. */
+static bool may_clear(const struct node *node)
+{
+    const struct bucket_checks *checks = &node->eviction->checks;
+
+    return checks->accepted_term == consensus_term(node) &&
+           checks->accepted_epoch >= node->machine.registry.evicted->doubted &&
+           eviction_has_room(node) && !eviction_is_behind(node);
+}
+
+/* Each check has its own share of a store's buckets, and takes them in turn. */
+static void begin(struct node *node, enum entry_store store, uint32_t share)
+{
+    struct bucket_check *check = &node->eviction->checks.all[store][share];
+    const struct bucket *all = node->machine.registry.evicted->buckets[store];
+    uint32_t bucket =
+        check->bucket / BUCKET_CHECKS_MAX * BUCKET_CHECKS_MAX + share;
+    bool clears;
+
+    if (check->is_busy || node->now_ms < check->due_ms) {
+        return;
+    }
+    clears = may_clear(node);
+    for (uint32_t i = 0; i < EVICTED_BUCKETS / BUCKET_CHECKS_MAX; i++) {
+        bucket = (bucket + BUCKET_CHECKS_MAX) % EVICTED_BUCKETS;
+        if (all[bucket].condition == BUCKET_UNCHECKED ||
+            (clears && all[bucket].condition == BUCKET_LOST)) {
+            *check = (struct bucket_check){
+                .is_busy = true,
+                .is_clearing = all[bucket].condition == BUCKET_LOST,
+                .store = store,
+                .bucket = (uint16_t)bucket,
+                .epoch = eviction_epoch(node)};
+            continue_check(node, check);
+            return;
+        }
+    }
+    check->due_ms = node->now_ms + FAILED_MS;
+}
+
+void bucket_checks_turn(struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+
+    if (evicted == NULL || evicted->unsound[ENTRIES_MEMBERS] +
+                                   evicted->unsound[ENTRIES_DATABASE] ==
+                               0) {
+        node->eviction->checks.accepted_term = 0;
+        return;
+    }
+    for (enum entry_store store = 0; store < ENTRY_STORES; store++) {
+        for (uint32_t i = 0;
+             i < BUCKET_CHECKS_MAX && evicted->unsound[store] > 0 &&
+             eviction_leads(node);
+             i++) {
+            begin(node, store, i);
+        }
+    }
+}
+
+uint32_t eviction_count_buckets(const struct node *node,
+                                enum bucket_condition condition)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    uint32_t count = 0;
+
+    for (size_t store = 0; evicted != NULL && store < ENTRY_STORES; store++) {
+        for (size_t i = 0; evicted->unsound[store] > 0 && i < EVICTED_BUCKETS;
+             i++) {
+            count += evicted->buckets[store][i].condition == condition;
+        }
+    }
+    return count;
+}
+
+void eviction_accept_loss(struct node *node)
+{
+    node->eviction->checks.accepted_term = consensus_term(node);
+    node->eviction->checks.accepted_epoch = eviction_epoch(node);
+}

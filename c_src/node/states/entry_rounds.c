@@ -1,0 +1,579 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Keeps this member's entries and evicted states complete, in rounds whose work
+ * grows with the changes, not with the keys:
+ *
+ *   [uncheck all] ──> pull the holders' changes ──> save ──> compare the states
+ *
+ * The same round serves a holder that was away, a standby, and the next
+ * replicas of a move. The other members get a report of each round. */
+#include "node/membership/membership.h"
+#include "node/states/internal.h"
+
+enum {
+    SOON_MS = 100,   /* between rounds for which somebody waits */
+    PAUSE_MS = 2000, /* after changes */
+    IDLE_MS = 60000,
+    REPORT_MS = 1000,
+    REST_FACTOR = 3, /* times the duration of a step, while there are callers */
+    REST_MAX_MS = 1000,
+    REMOVALS_MAX = 4096,
+    PROGRESS_SIZE_MAX = 1024,
+};
+
+static bool joins(const struct node *node, const struct evicted_set *set)
+{
+    return u64_is_among(node->self->id, set->next, set->next_count) &&
+           !evicted_set_has(set, node->self->id);
+}
+
+static bool is_voter(const struct node *node)
+{
+    return (membership_roles(consensus_membership(node), node->self->id) &
+            ROLE_VOTER) != 0;
+}
+
+static bool takes_part(const struct node *node)
+{
+    const struct evicted_set *holders = entry_holders(node);
+
+    return holders != NULL &&
+           (evicted_set_names(holders, node->self->id) || is_voter(node) ||
+            node->states->holder.round.keeps_all);
+}
+
+/* --- Reports -------------------------------------------------------------- */
+
+struct holder_report *entry_report_of(const struct node *node, uint64_t member)
+{
+    struct holder_report *reports = node->states->holder.reports;
+    struct holder_report *spare = reports;
+
+    for (size_t i = 0; i < MEMBERS_MAX; i++) {
+        if (reports[i].member == member) {
+            return &reports[i];
+        }
+        if (members_by_id(&node->members, reports[i].member) == NULL) {
+            spare = &reports[i];
+        }
+    }
+    *spare = (struct holder_report){.member = member};
+    return spare;
+}
+
+void entry_rounds_reported(struct node *node, uint64_t from,
+                           const struct entry_message *message)
+{
+    struct holder_report *report = entry_report_of(node, from);
+
+    *report = (struct holder_report){.member = from,
+                                     .synced = message->synced,
+                                     .applied = message->number,
+                                     .compared = message->until,
+                                     .failed_sets = message->sets,
+                                     .rv = message->rv};
+    if (message->has_more) {
+        node->states->holder.round.callers_ms =
+            node->now_ms + (uint64_t)2 * REPORT_MS;
+    }
+}
+
+static void report(struct node *node)
+{
+    struct holder *holder = &node->states->holder;
+    struct entry_round *round = &holder->round;
+    const struct entry_progress saved =
+        entry_db_status(holder->db).head.progress;
+    const struct entry_message message = {.kind = ENTRIES_REPORT,
+                                          .rv = round->last_rv,
+                                          .has_more = round->has_writes,
+                                          .synced = saved.synced,
+                                          .number = saved.applied,
+                                          .until = round->compared,
+                                          .sets = round->failed_sets};
+
+    round->report_ms = node->now_ms + REPORT_MS;
+    round->has_writes = false;
+    entry_rounds_reported(node, node->self->id, &message);
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        if (members_at(&node->members, i) != node->self) {
+            holder_send(node, members_at(&node->members, i)->id, &message);
+        }
+    }
+}
+
+/* --- Steps ---------------------------------------------------------------- */
+
+void entry_round_end(struct node *node, int rv, uint64_t failed_sets)
+{
+    struct entry_round *round = &node->states->holder.round;
+    bool is_passing =
+        rv == 0 || rv == ERR_BUSY || rv == ERR_NO_QUORUM || rv == ERR_TIMEOUT;
+
+    if (!is_passing && rv != round->last_rv) {
+        log_line(LOG_WARN, "evicted_copy_failed", "cause=%s", err_atom(rv));
+    }
+    round->step = ROUND_IDLE;
+    round->last_rv = rv != 0 && is_passing ? ERR_BUSY : rv;
+    round->compared = round->epoch;
+    round->failed_sets = failed_sets;
+    round->is_current |= rv == 0 && !round->has_missed;
+    round->is_prepared =
+        round->has_all && (rv == 0 || (is_passing && round->is_prepared));
+    round->ended_ms = node->now_ms;
+    round->resume_ms = is_passing ? 0 : node->now_ms + PAUSE_MS;
+    report(node);
+}
+
+void entry_round_rest(struct node *node)
+{
+    struct entry_round *round = &node->states->holder.round;
+    uint64_t took_ms = u64_minus(node->now_ms, round->resume_ms);
+
+    round->resume_ms = node->now_ms;
+    if (node->now_ms < round->callers_ms && !replica_sets_are_urgent(node)) {
+        round->resume_ms += u64_min(REST_FACTOR * took_ms, REST_MAX_MS);
+    }
+}
+
+static void ask(struct node *node, uint64_t to, struct entry_message request,
+                void (*done)(struct node *, struct entry_call *,
+                             const struct entry_message *))
+{
+    struct entry_call *call = &node->states->holder.round.call;
+    int rv;
+
+    call->done = done;
+    rv = entry_call_start(node, call, to, request);
+    if (rv != 0) {
+        done(node, call, &(struct entry_message){.rv = rv});
+    }
+}
+
+static void unchecked(struct node *node, struct entry_call *call,
+                      const struct entry_message *answer)
+{
+    struct entry_round *round = LIST_ENTRY(call, struct entry_round, call);
+
+    held_id_set(&round->after, answer->id);
+    if (answer->rv != 0) {
+        entry_round_end(node, answer->rv, UINT64_MAX);
+    } else if (!answer->has_more) {
+        round->has_all = round->keeps_all;
+        round->unchecked = round->epoch;
+        round->step = ROUND_PROBE;
+    }
+}
+
+/* --- Pulling from one holder ---------------------------------------------- */
+
+static uint64_t source_of(const struct entry_round *round)
+{
+    return round->holders
+        .replicas[(round->first + round->asked) % round->holders.count];
+}
+
+static struct entry_cursor *cursor_for(struct entry_round *round)
+{
+    struct entry_cursor *cursors = round->progress.cursors;
+    struct entry_cursor *spare = cursors;
+
+    for (size_t i = 0; i < ENTRIES_CURSORS_MAX; i++) {
+        if (cursors[i].member == source_of(round)) {
+            return &cursors[i];
+        }
+        if (!evicted_set_has(&round->holders, cursors[i].member)) {
+            spare = &cursors[i];
+        }
+    }
+    *spare = (struct entry_cursor){.member = source_of(round)};
+    return spare;
+}
+
+/* `goal` is where the source was when it was first asked in this round. */
+static void end_source(struct node *node, int rv)
+{
+    struct entry_round *round = &node->states->holder.round;
+    bool has_majority;
+
+    if (rv != 0) {
+        round->next_first = round->first + round->asked + 1;
+    } else if (source_of(round) != node->self->id) {
+        *cursor_for(round) = round->goal;
+        round->pulled++;
+    }
+    round->asked++;
+    has_majority = round->pulled > round->holders.count / 2U;
+    if (round->asked < round->holders.count &&
+        !(has_majority && evicted_is_moving(&node->machine.registry))) {
+        round->step = ROUND_PROBE;
+    } else if (has_majority) {
+        round->step = ROUND_SAVE;
+    } else {
+        entry_round_end(node, ERR_NO_QUORUM, UINT64_MAX);
+    }
+}
+
+static void wiped(struct node *node, struct entry_call *call,
+                  const struct entry_message *answer)
+{
+    LIST_ENTRY(call, struct entry_round, call)->is_prepared = false;
+    entry_round_end(node, answer->rv != 0 ? answer->rv : ERR_BUSY, UINT64_MAX);
+}
+
+/* A member that is no holder may have entries whose tombstones are gone. It
+ * starts again, unless a move may have been finished on its report. */
+static bool accepts(struct node *node, const struct entry_message *answer)
+{
+    struct entry_round *round = &node->states->holder.round;
+    const struct evicted_set *holders = &round->holders;
+
+    if (answer->rv != 0) {
+        end_source(node, answer->rv);
+    } else if (evicted_set_has(holders, node->self->id) ||
+               answer->horizon <=
+                   u64_max(round->progress.synced, round->progress.horizon)) {
+        return true;
+    } else if (holders->number != entry_holders(node)->number ||
+               (joins(node, holders) &&
+                round->progress.applied >= holders->next_number)) {
+        end_source(node, ERR_BUSY);
+    } else {
+        ask(node, node->self->id,
+            (struct entry_message){.kind = ENTRIES_WIPE,
+                                   .number = answer->horizon},
+            wiped);
+    }
+    return false;
+}
+
+static bool is_same_store(const struct node *node,
+                          const struct entry_message *answer)
+{
+    return answer->digest ==
+           entry_db_status(node->states->holder.db).head.digest;
+}
+
+static void probed(struct node *node, struct entry_call *call,
+                   const struct entry_message *answer)
+{
+    struct entry_round *round = LIST_ENTRY(call, struct entry_round, call);
+    const struct entry_cursor cursor = *cursor_for(round);
+    bool is_known =
+        cursor.instance == answer->instance && cursor.change <= answer->changes;
+
+    if (!accepts(node, answer)) {
+        return;
+    }
+    round->goal = (struct entry_cursor){source_of(round), answer->instance,
+                                        answer->changes};
+    round->change = cursor.change;
+    round->after.size = 0;
+    round->step = is_known ? ROUND_CHANGES : ROUND_SCAN;
+    if (is_same_store(node, answer) ||
+        (is_known && cursor.change == answer->changes)) {
+        end_source(node, 0);
+    }
+}
+
+static void merged(struct node *node, struct entry_call *call,
+                   const struct entry_message *answer)
+{
+    const struct entry_round *round =
+        LIST_ENTRY(call, struct entry_round, call);
+
+    if (answer->rv != 0) {
+        entry_round_end(node, answer->rv, UINT64_MAX);
+    } else if (!round->has_more) {
+        end_source(node, 0);
+    } else if (round->step == ROUND_SCAN) {
+        entry_round_rest(node);
+    }
+}
+
+/* An item that is replaced gets a later number, so the changes are read to
+ * their very end. */
+static void pulled(struct node *node, struct entry_call *call,
+                   const struct entry_message *answer)
+{
+    struct entry_round *round = LIST_ENTRY(call, struct entry_round, call);
+    bool is_scan = round->step == ROUND_SCAN;
+
+    if (!accepts(node, answer)) {
+        return;
+    }
+    if (answer->instance != round->goal.instance ||
+        (answer->has_more &&
+         (is_scan ? bytes_compare(answer->id, held_id(&round->after)) <= 0
+                  : answer->number <= round->change))) {
+        end_source(node, ERR_BUSY);
+    } else if (is_same_store(node, answer)) {
+        round->goal.change = answer->changes;
+        end_source(node, 0);
+    } else {
+        held_id_set(&round->after, answer->id);
+        round->change = answer->number;
+        round->has_more = answer->has_more;
+        round->goal.change = is_scan ? round->goal.change : answer->changes;
+        ask(node, node->self->id,
+            (struct entry_message){.kind = ENTRIES_MERGE,
+                                   .items = answer->items},
+            merged);
+    }
+}
+
+/* --- The horizon ---------------------------------------------------------- */
+
+/* Returns the lowest version that an EVICT or a BURY can still have. A holder
+ * with many removals keeps its earlier result. */
+static uint64_t lowest_open_version(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    uint64_t version =
+        evicted->marked != 0 ? evicted->marked : eviction_epoch(node);
+
+    if (evicted->removal_count > REMOVALS_MAX &&
+        !joins(node, &evicted->holders)) {
+        return 0;
+    }
+    for (const struct removal *removal =
+             tree_from(&evicted->removals, bytes_of("", 0));
+         removal != NULL;
+         removal = tree_after(&evicted->removals, removal->id)) {
+        version = removal->store == ENTRIES_MEMBERS
+                      ? u64_min(version, removal->epoch)
+                      : version;
+    }
+    return version;
+}
+
+static uint64_t find_horizon(const struct node *node)
+{
+    const struct evicted_set *holders = entry_holders(node);
+    const struct member *standby =
+        membership_has_standbys(node) ? standby_chosen(node) : NULL;
+    uint64_t horizon = holders->next_number != 0
+                           ? 0
+                           : entry_report_of(node, node->self->id)->synced;
+
+    for (uint8_t i = 0; i < holders->count; i++) {
+        horizon = u64_min(horizon,
+                          entry_report_of(node, holders->replicas[i])->synced);
+    }
+    return standby == NULL
+               ? horizon
+               : u64_min(horizon, entry_report_of(node, standby->id)->synced);
+}
+
+static void saved(struct node *node, struct entry_call *call,
+                  const struct entry_message *answer)
+{
+    if (answer->rv != 0) {
+        entry_round_end(node, answer->rv, UINT64_MAX);
+    } else if (!answer->has_more) {
+        LIST_ENTRY(call, struct entry_round, call)->step = ROUND_COMPARE;
+        evicted_compare_begin(node);
+        report(node);
+    }
+}
+
+static void save(struct node *node, struct entry_round *round)
+{
+    struct entry_progress *progress = &round->progress;
+    struct buf items;
+
+    /* The files of a majority are older than the log. */
+    if (entry_db_status(node->states->holder.db).head.count < round->expected &&
+        evicted_set_has(&round->holders, node->self->id)) {
+        entry_repair_doubt(node);
+        entry_round_end(node, ERR_CORRUPT, UINT64_MAX);
+        return;
+    }
+    progress->applied = round->epoch;
+    progress->synced = u64_max(progress->synced, round->synced);
+    progress->horizon = u64_max(progress->horizon, find_horizon(node));
+    buf_init(&items, PROGRESS_SIZE_MAX);
+    fields_put(&items, entry_progress_fields, progress);
+    ask(node, node->self->id,
+        (struct entry_message){.kind = ENTRIES_SAVE,
+                               .items = buf_bytes(&items)},
+        saved);
+    buf_close(&items);
+}
+
+/* --- Events --------------------------------------------------------------- */
+
+static void step(struct node *node, struct entry_round *round)
+{
+    struct entry_message request = {.kind = ENTRIES_SCAN,
+                                    .id = held_id(&round->after),
+                                    .limit = ENTRIES_PAGE_MAX};
+
+    if (round->step == ROUND_SAVE) {
+        save(node, round);
+    } else if (round->step == ROUND_UNCHECK) {
+        request.kind = ENTRIES_UNCHECK;
+        ask(node, node->self->id, request, unchecked);
+    } else if (source_of(round) == node->self->id) {
+        end_source(node, 0);
+    } else {
+        request.kind =
+            round->step == ROUND_SCAN ? ENTRIES_SCAN : ENTRIES_CHANGES;
+        request.number =
+            round->step == ROUND_PROBE ? UINT64_MAX : round->change;
+        request.epoch = round->epoch;
+        ask(node, source_of(round), request,
+            round->step == ROUND_PROBE ? probed : pulled);
+    }
+}
+
+void entry_rounds_turn(struct node *node)
+{
+    struct entry_round *round = &node->states->holder.round;
+
+    while (round->step != ROUND_IDLE && round->call.ticket == 0 &&
+           node->now_ms >= round->resume_ms) {
+        if (round->step == ROUND_COMPARE) {
+            evicted_compare_turn(node);
+            return;
+        }
+        step(node, round);
+    }
+}
+
+static void begin(struct node *node, struct entry_round *round)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    bool lacks_states = round->keeps_all;
+
+    for (uint32_t i = 0; i < evicted->set_count; i++) {
+        lacks_states |= joins(node, &evicted->sets[i]) &&
+                        evicted->sets[i].next_number > round->unchecked;
+    }
+    round->step = lacks_states && !round->has_all ? ROUND_UNCHECK : ROUND_PROBE;
+    round->epoch = eviction_epoch(node);
+    round->synced = lowest_open_version(node);
+    round->holders = evicted->holders;
+    round->progress = entry_db_status(node->states->holder.db).head.progress;
+    round->first = round->next_first % evicted->holders.count;
+    round->asked = 0;
+    round->pulled = evicted_set_has(&evicted->holders, node->self->id);
+    round->after.size = 0;
+    round->is_due = false;
+    round->has_missed = false;
+    round->began_ms = node->now_ms;
+    round->expected = evicted->unsound[ENTRIES_MEMBERS] > 0
+                          ? 0
+                          : evicted->counts[ENTRIES_MEMBERS];
+    round->resume_ms = node->now_ms;
+}
+
+/* A standby that has got a vote keeps its copies until the states have moved.
+ */
+static void follow_role(struct node *node, struct entry_round *round)
+{
+    bool keeps_all =
+        membership_has_standbys(node) && standby_chosen(node) == node->self;
+
+    if (round->keeps_all && !keeps_all && is_voter(node)) {
+        keeps_all = membership_is_joint(consensus_membership(node)) ||
+                    replica_sets_are_to_move(node);
+    }
+    node->states->holder.cleanup.is_due |= round->keeps_all && !keeps_all;
+    round->keeps_all = keeps_all;
+    round->has_all &= keeps_all;
+    round->is_prepared &= keeps_all;
+}
+
+static bool is_awaited(const struct node *node, const struct entry_round *round)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+
+    for (uint32_t i = 0; i <= evicted->set_count; i++) {
+        const struct evicted_set *set =
+            i < evicted->set_count ? &evicted->sets[i] : &evicted->holders;
+
+        if (set->next_number > round->compared ||
+            (set->next_number != 0 &&
+             (round->failed_sets & entry_set_bit(set->id)) != 0)) {
+            return true;
+        }
+    }
+    return !round->is_current || (round->keeps_all && !round->is_prepared);
+}
+
+static uint64_t pause_ms(const struct node *node,
+                         const struct entry_round *round)
+{
+    if (is_awaited(node, round)) {
+        return SOON_MS;
+    }
+    /* Each round reads the entries of unreachable states again. */
+    if (round->failed_sets != 0) {
+        return u64_min(PAUSE_MS +
+                           REST_FACTOR * (round->ended_ms - round->began_ms),
+                       IDLE_MS);
+    }
+    return round->is_due || (round->progress.horizon <= round->buried &&
+                             find_horizon(node) > round->progress.horizon)
+               ? PAUSE_MS
+               : IDLE_MS;
+}
+
+void entry_rounds_tick(struct node *node)
+{
+    struct entry_round *round = &node->states->holder.round;
+
+    follow_role(node, round);
+    if (round->has_writes && node->now_ms >= round->report_ms) {
+        report(node);
+    }
+    /* A round must see whole entries of the log. */
+    if (round->step != ROUND_IDLE || round->call.ticket != 0 ||
+        node->now_ms < round->resume_ms || consensus_applying(node) != 0) {
+        return;
+    }
+    if (takes_part(node)) {
+        if (node->now_ms >= round->ended_ms + pause_ms(node, round)) {
+            begin(node, round);
+        }
+    } else if (round->ended_ms == 0) {
+        round->ended_ms = node->now_ms;
+    } else if (node->now_ms >= round->ended_ms + (uint64_t)2 * IDLE_MS &&
+               !node->is_leaving &&
+               entry_db_status(node->states->holder.db).head.count > 0) {
+        ask(node, node->self->id, (struct entry_message){.kind = ENTRIES_WIPE},
+            wiped);
+    }
+}
+
+void entry_rounds_event(struct node *node, const struct command_event *event)
+{
+    struct entry_round *round = &node->states->holder.round;
+
+    round->is_due |=
+        event->type == EVENT_EVICTED || event->type == EVENT_BURIED;
+    round->buried =
+        event->type == EVENT_BURIED ? event->index - 1 : round->buried;
+    if (event->type == EVENT_LOADED && !round->is_current && takes_part(node)) {
+        catch_up_loaded(node, event->key);
+    }
+}
+
+void entry_rounds_again(struct node *node)
+{
+    node->states->holder.round.is_current = false;
+    node->states->holder.round.has_missed = true;
+}
+
+uint64_t entry_rounds_lag(const struct node *node)
+{
+    return takes_part(node) && !node->states->holder.round.is_current
+               ? node->machine.registry.evicted->counts[ENTRIES_MEMBERS]
+               : 0;
+}
+
+bool entry_rounds_are_prepared(const struct node *node)
+{
+    return entry_holders(node) == NULL ||
+           node->states->holder.round.is_prepared;
+}

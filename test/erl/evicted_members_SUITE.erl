@@ -1,0 +1,331 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Evicted sandboxes outlast members that are away, replaced, damaged or lost, and a loss is never
+%% silent. QUORATE_EVICTED_KEYS: their number (60).
+-module(evicted_members_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(WAIT_MS, 90000).
+-define(GROUPS, 10).
+
+suite() ->
+    [{timetrap, {minutes, 5}}].
+
+all() ->
+    [one_member_becomes_another, a_member_catches_up, damage_is_repaired,
+     a_damaged_only_copy_is_reported, recovery_shows_a_loss,
+     an_old_file_shows_a_loss, survivors_are_accepted, a_full_store_stops_evictions].
+
+init_per_testcase(Case, Config) ->
+    [{context, quorate_ct:start(Case)} | Config].
+
+end_per_testcase(_, Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+%% The last voter leaves while sandboxes are woken. The other two move them without a load.
+voters_are_replaced(Config) ->
+    {T, [A, B, C], [D, E, F] = New} = cluster(Config, 3, ["--voters", "3"]),
+    Ids = fill(T, [1, 2, 3]),
+    evicted(T, [A, B, C]),
+    Replace = fun(Voter, Standby) ->
+        join(T, Standby, Voter),
+        true = quorate_ct:await(ready, fun() ->
+            timer:sleep(150),
+            element(1, cli(T, Standby, ["probe", "ready"])) =:= 0
+        end, ?WAIT_MS),
+        stop(T, Voter),
+        ok = file:del_dir_r(map_get(dir, Voter))
+    end,
+    Replace(A, D),
+    Replace(B, E),
+    ct:pal("copied by the former standby: ~b", [map_get(states_copied, status(T, D))]),
+    ?assertEqual(0, metric(C, "quorate_sandbox_loads_total")),
+    ?assertEqual(length(Ids), map_get(states_copied, status(T, E))),
+    Waker = on(T, fun() -> spawn(fun() -> wake_in_turn(Ids, #{}) end) end),
+    Replace(C, F),
+    Counts = on(T, fun() -> Waker ! {stop, self()}, receive {Waker, Found} -> Found end end),
+    complete(T, F),
+    [kill(T, M) || M <- New],
+    [join(T, M, A) || M <- New],
+    ?assertEqual([maps:get(Id, Counts, 1) || Id <- Ids], read(T, Ids)).
+
+%% A sandbox that woke without a write has a promise above its version.
+one_member_becomes_another(Config) ->
+    {#{worker := Worker} = T, [A], [B | _]} = cluster(Config, 1, []),
+    Ids = fill(T, [1, 3]),
+    evicted(T, [A]),
+    _ = each(T, fun(Id) -> {ok, 1} = quorate:call(Id, get, 30000), sleep(Id) end, Ids),
+    evicted(T, [A]),
+    add(T, B, A),
+    {ok, _} = ct_cluster:remove_member(Worker, B, A),
+    kill(T, A),
+    complete(T, B),
+    ?assertEqual([1], lists:usort(read(T, Ids))),
+    ?assertEqual([2], lists:usort(each(T, fun count/1, Ids))).
+
+%% Afterwards its directory alone has everything, and nothing of the removed sandboxes.
+a_member_catches_up(Config) ->
+    {T, [A, B, C] = Members, _} = cluster(Config, 3, []),
+    {Removed, Ids} = lists:split(10, fill(T, [3])),
+    evicted(T, Members),
+    kill(T, C),
+    settled(T, [A, B]),
+    _ = each(T, fun count/1, Ids),
+    _ = each(T, fun(Id) -> ok = quorate:stop_sandbox(Id) end, Removed),
+    evicted(T, [A, B]),
+    Count = length(Ids),
+    ?assertEqual(Count + 10, map_get(entries, status(T, A))),
+    start(T, C),
+    complete(T, C),
+    ?assertEqual(Count, metric(C, "quorate_states_repaired_total")),
+    [?awaitMatch(#{entries := Count}, status(T, M)) || M <- Members],
+    [stop(T, M) || M <- Members],
+    {_, Json, _} = run(T, ["verify", "-o", "json" | dirs(Members)]),
+    ?assertMatch(#{<<"kept">> := Count}, ct_json:decode(Json)),
+    {Next, _} = recover(T, [C]),
+    ?assertEqual([2], lists:usort(read(Next, Ids))),
+    ?assertEqual([not_found], lists:usort(read(Next, Removed))).
+
+damage_is_repaired(Config) ->
+    {T, [A, _, C] = Members, _} = cluster(Config, 3, []),
+    [Id | _] = Ids = fill(T, [3], 5),
+    evicted(T, Members),
+    ?awaitMatch(#{entries := 5}, status(T, C)),
+    complete(T, C),
+    stop(T, C),
+    File = filename:join(map_get(dir, C), "entries.mdb"),
+    ok = file:rename(File, File ++ ".away"),
+    {65, _, Error} = run(T, ["recover", "plan" | dirs([C])]),
+    ?assertMatch({_, _}, binary:match(Error, <<"entries.mdb is missing">>)),
+    ok = file:rename(File ++ ".away", File),
+    damage(C, "entries.mdb", <<"ct_counter">>),
+    damage(C, "state.mdb", <<Id/binary, 0, 1, 3>>),
+    settled(T, Members -- [C]),
+    start(T, C),
+    settled(T, Members),
+    ?awaitMatch(true, metric(C, "quorate_entries_repaired_total") >= 4),
+    ?awaitMatch(true, metric(C, "quorate_sandbox_loads_total") >= 1),
+    ?awaitMatch({ok, 1, _}, ask(T, C, {state_replicator, get_state}, [Id])),
+    ?awaitMatch(false, has_finding(T, C, entries_damaged)),
+    kill(T, A),
+    ?assertEqual([1], lists:usort(read(T, Ids))).
+
+a_damaged_only_copy_is_reported(Config) ->
+    {T, [A], _} = cluster(Config, 1, []),
+    [Id | Ids] = fill(T, [1], 5),
+    evicted(T, [A]),
+    stop(T, A),
+    damage(A, "entries.mdb", <<(byte_size(Id)):32, Id/binary>>),
+    start(T, A),
+    is_lost_until_accepted(T, A, [Id], Ids).
+
+%% The first directory has the newest log, but neither the newest entries nor their states.
+recovery_merges_directories(Config) ->
+    {T, [A, B | _], Old, New} = with_an_old_store(Config, 4),
+    {Next, Plan} = recover(T, [A, B]),
+    ?assertMatch(#{<<"sandboxes">> := 20, <<"kept">> := 20}, Plan),
+    ?assertEqual([1], lists:usort(read(Next, Old ++ New))),
+    ?assertEqual([2], lists:usort(each(Next, fun count/1, Old ++ New))).
+
+recovery_shows_a_loss(Config) ->
+    {T, [A | _], Old, New} = with_an_old_store(Config, 3),
+    {Next, Plan} = recover(T, [A]),
+    ?assertMatch(#{<<"sandboxes">> := 20, <<"lost">> := 10}, Plan),
+    is_lost_until_accepted(Next, A, New, Old).
+
+an_old_file_shows_a_loss(Config) ->
+    {T, [A], Old, New} = with_an_old_store(Config, 1),
+    start(T, A),
+    is_lost_until_accepted(T, A, New, Old).
+
+survivors_are_accepted(Config) ->
+    {T, [A, B, C] = Members, _} = cluster(Config, 3, []),
+    Ids = fill(T, [2], 20),
+    evicted(T, Members),
+    kill(T, C),
+    settled(T, [A, B]),
+    ?awaitMatch(true, has_finding(T, A, evicted_unreachable)),
+    {0, _, _} = cli(T, A, ["recover", "states", atom_to_list(map_get(node, C))]),
+    ?awaitMatch(#{states_unreachable := 0, states_moving := 0}, status(T, A)),
+    {ok, _} = ct_cluster:remove_member(map_get(worker, T), A, C),
+    complete(T, A),
+    ?assertEqual([1], lists:usort(read(T, Ids))).
+
+a_full_store_stops_evictions(Config) ->
+    {T, [A], _} = cluster(Config, 1, ["--state-map-size", "16MiB"]),
+    Spec = ct_counter:spec(#{padding => binary:copy(<<0>>, 60000)}),
+    Ids = create(T, [3], lists:seq(1, 320), Spec),
+    ?awaitMatch(true, has_finding(T, A, entries_failing)),
+    ?assertMatch(#{sandboxes := 320, sandboxes_evicted := N} when N < 320, status(T, A)),
+    _ = each(T, fun(Id) -> ok = quorate:stop_sandbox(Id) end, lists:sublist(Ids, 100)),
+    evicted(T, [A]),
+    ?assertEqual([1], lists:usort(read(T, lists:nthtail(300, Ids)))).
+
+%% Shared steps
+
+with_an_old_store(Config, Size) ->
+    {T, [A | _] = Members, _} = cluster(Config, Size, []),
+    Old = fill(T, [Size], 10),
+    evicted(T, Members),
+    ?awaitMatch(#{entries := 10}, status(T, A)),
+    stop(T, A),
+    Files = [{File, element(2, file:read_file(File))}
+             || Name <- ["entries.mdb", "state.mdb", "state.journal"],
+                File <- [filename:join(map_get(dir, A), Name)]],
+    start(T, A),
+    settled(T, Members),
+    New = create(T, [Size], lists:seq(11, 20), ct_counter:spec()),
+    evicted(T, Members),
+    [?awaitMatch(#{entries := 20}, status(T, M)) || M <- Members],
+    [kill(T, M) || M <- Members],
+    [ok = file:write_file(File, Bytes) || {File, Bytes} <- Files],
+    {T, Members, Old, New}.
+
+is_lost_until_accepted(T, Member, Lost, Kept) ->
+    settled(T, [Member]),
+    Create = fun() -> ask(T, Member, {quorate, create_sandbox}, [hd(Lost), ct_counter:spec()]) end,
+    ?awaitMatch(true, has_finding(T, Member, evicted_lost)),
+    ?assertEqual([state_lost], lists:usort(read(T, Lost))),
+    ?assertEqual({error, state_lost}, Create()),
+    ?assertEqual([1], lists:usort(read(T, Kept))),
+    {0, _, _} = cli(T, Member, ["recover", "evicted"]),
+    ?awaitMatch([not_found], lists:usort(read(T, Lost))),
+    ?awaitMatch(false, has_finding(T, Member, evicted_lost)),
+    ?assertEqual(length(Kept), map_get(sandboxes, status(T, Member))),
+    ?awaitMatch({ok, _}, Create()).
+
+recover(#{context := Context} = T, [First | _] = Members) ->
+    {0, Json, _} = run(T, ["recover", "plan", "-o", "json" | dirs(Members)]),
+    #{<<"cluster">> := Cluster} = Plan = ct_json:decode(Json),
+    {0, _, _} = run(T, ["recover", "apply", "--behind", "--cluster", binary_to_list(Cluster)
+                        | dirs(Members)]),
+    _ = quorate_ct:start_member(Context, First),
+    Worker = quorate_ct:worker(Context, "next", [First], #{}),
+    ok = quorate_ct:load(Worker, [?MODULE]),
+    settled(T#{worker := Worker}, [First]),
+    {T#{worker := Worker}, Plan}.
+
+%% Changes the last byte of each occurrence.
+damage(#{dir := Dir}, Name, Pattern) ->
+    File = filename:join(Dir, Name),
+    {ok, Bytes} = file:read_file(File),
+    Damaged = <<(binary:part(Pattern, 0, byte_size(Pattern) - 1))/binary, "?">>,
+    {_, _} = binary:match(Bytes, Pattern),
+    ok = file:write_file(File, binary:replace(Bytes, Pattern, Damaged, [global])).
+
+%% Members
+
+%% Also returns members that are not started, and that the worker knows.
+cluster(Config, Size, MoreArgs) ->
+    Context = ?config(context, Config),
+    {First, Later} = lists:split(Size, lists:zip([[N] || N <- "abcdef"], quorate_ct:free_ports(6))),
+    Args = ["--sleeping-max", "0" | MoreArgs],
+    Old = [quorate_ct:start_member(Context,
+                                   with_http(quorate_ct:member(Context, Name, First, Args)))
+           || {Name, _} <- First],
+    New = [(quorate_ct:member(Context, Name, [Pair], []))#{args := Args}
+           || {Name, _} = Pair <- Later],
+    Worker = quorate_ct:worker(Context, "w", Old ++ New, #{}),
+    ok = quorate_ct:load(Worker, [?MODULE]),
+    T = #{context => Context, worker => Worker},
+    settled(T, Old),
+    {T, Old, New}.
+
+with_http(#{args := Args} = Member) ->
+    Address = lists:concat(["127.0.0.1:" | quorate_ct:free_ports(1)]),
+    Member#{args := ["--http-listen", Address | Args], http => Address}.
+
+settled(#{worker := Worker}, Members) ->
+    _ = quorate_ct:settled(Worker, Members),
+    quorate_ct:await_worker(Worker, hd(Members), Worker).
+
+start(#{context := Context}, Member) -> quorate_ct:start_member(Context, Member).
+kill(#{context := Context}, Member) -> quorate_ct:kill_member(Context, Member).
+stop(#{context := Context}, Member) -> 0 = quorate_ct:stop_member(Context, Member, "TERM").
+
+join(T, #{args := Args} = Member, #{node := Node, port := Port}) ->
+    start(T, Member#{args := ["--join", lists:concat([Node, "=127.0.0.1:", Port]) | Args]}).
+
+add(#{worker := Worker} = T, Member, Known) ->
+    join(T, Member, Known),
+    ?awaitMatch({ok, _}, ct_cluster:add_member(Worker, Known, Member)).
+
+dirs(Members) -> [Dir || #{dir := Dir} <- Members].
+
+run(#{context := Context}, Words) -> quorate_ct:run(Context, quorate, Words).
+
+cli(#{context := #{work := Work}} = T, #{node := Node}, Words) ->
+    run(T, Words ++ ["-t", atom_to_list(Node), "--cookie-file", filename:join(Work, "cookie")]).
+
+ask(#{worker := Worker}, Member, Function, Args) -> quorate_ct:ask(Worker, Member, Function, Args).
+
+status(T, Member) -> ask(T, Member, {quorate, status}, []).
+
+metric(#{http := Address}, Name) ->
+    {ok, _} = application:ensure_all_started(inets),
+    {ok, {_, _, Text}} = httpc:request("http://" ++ Address ++ "/metrics"),
+    {match, [Value]} = re:run(Text, ["^", Name, " (\\d+)"], [multiline, {capture, [1], binary}]),
+    binary_to_integer(Value).
+
+has_finding(#{worker := Worker}, Member, Name) ->
+    lists:member(Name, ct_backup:findings(Worker, Member)).
+
+complete(T, Member) ->
+    ?assertMatch({0, _, _}, cli(T, Member, ["wait", "--for", "replicas", "--timeout", "50"])).
+
+evicted(T, Members) ->
+    %% A linearizable read waits until the member has applied all earlier commands.
+    _ = [retry(fun() -> ask(T, M, {quorate, sandbox}, [<<"none">>]) end) || M <- Members],
+    [?awaitMatch(#{sandboxes := N, sandboxes_evicted := N}, status(T, M)) || M <- Members].
+
+%% Sandboxes
+
+on(#{worker := Worker}, Fun) -> quorate_ct:call(Worker, erlang, apply, [Fun, []], infinity).
+
+each(T, Fun, Items) ->
+    Numbered = lists:enumerate(Items),
+    on(T, fun() ->
+        Runs = [erpc:send_request(node(), fun() ->
+                    [{N, Fun(Item)} || {N, Item} <- Numbered, N rem ?GROUPS =:= Group]
+                end) || Group <- lists:seq(0, ?GROUPS - 1)],
+        [Result || {_, Result} <- lists:sort(lists:flatmap(fun erpc:receive_response/1, Runs))]
+    end).
+
+fill(T, Factors) ->
+    fill(T, Factors, list_to_integer(os:getenv("QUORATE_EVICTED_KEYS", "60"))).
+
+fill(T, Factors, Count) ->
+    create(T, Factors, lists:seq(1, Count), ct_counter:spec()).
+
+create(T, Factors, Numbers, Spec) ->
+    each(T, fun(N) ->
+        Id = <<"key-", (integer_to_binary(N))/binary>>,
+        Options = #{rf => lists:nth(1 + N rem length(Factors), Factors), timeout => 30000,
+                    checkpoint => #{interval => 3600000}},
+        {ok, _} = retry(fun() -> quorate:ensure_sandbox(Id, Spec, Options) end),
+        1 = count(Id),
+        Id
+    end, Numbers).
+
+count(Id) ->
+    {ok, {ok, Count}} = quorate:call(Id, add, 30000),
+    sleep(Id),
+    Count.
+
+sleep(Id) ->
+    ok = retry(fun() -> quorate:sleep(Id) end).
+
+read(T, Ids) ->
+    each(T, fun(Id) -> element(2, retry(fun() -> quorate:recover_state(Id, 10000) end)) end, Ids).
+
+%% A write that fails during the change of a voter is repeated, and may count twice.
+wake_in_turn([Id | Ids], Counts) ->
+    {ok, {ok, Count}} = ?awaitMatch({ok, {ok, _}}, quorate:call(Id, add, 30000)),
+    sleep(Id),
+    Next = Counts#{Id => max(Count, maps:get(Id, Counts, 1) + 1)},
+    receive {stop, From} -> From ! {self(), Next} after 20 -> wake_in_turn(Ids ++ [Id], Next) end.
+
+retry(Fun) ->
+    quorate_ct:retry(answer, [no_quorum, timeout, busy, no_capacity], Fun).
