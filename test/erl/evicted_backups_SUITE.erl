@@ -61,14 +61,11 @@ a_backup_loads_nothing(Config) ->
     await_evicted(Config),
     Before = loaded(Config),
     ?assertMatch(#{<<"sandboxes">> := ?KEYS, <<"changed">> := ?KEYS}, backup("create", [], Config)),
-    %% A replica may have missed one of the four writes, which then needs a write-back.
-    await_evicted(Config),
-    ?assertEqual([], (loaded(Config) -- Before) -- lists:seq(101, 104)),
+    ?assertEqual(Before, loaded(Config)),
     ?assertMatch([_, _], objects("*.part", Config)),
     ?assertMatch(#{<<"states">> := ?KEYS}, backup("verify", [], Config)).
 
 unchanged_parts_are_kept(Config) ->
-    _ = backup("create", [], Config),
     Parts = objects("*.part", Config),
     ?assertMatch(#{<<"sandboxes">> := ?KEYS, <<"changed">> := 0}, backup("create", [], Config)),
     ?assertEqual(Parts, objects("*.part", Config)),
@@ -80,10 +77,17 @@ unchanged_parts_are_kept(Config) ->
     write(N, N, Config),
     ?assertMatch(#{<<"changed">> := 1}, backup("create", [], Config)).
 
+%% Through a member that has missed them.
 changes_are_found(Config) ->
-    [write(N, -N, Config) || N <- changed()],
-    ok = ask(quorate, stop_sandbox, [id(5)], Config),
-    await_evicted(Config),
+    [Asked | Others] = ?config(members, Config),
+    Rest = [{members, Others} | Config],
+    ok = quorate_ct:kill_member(?config(context, Config), Asked),
+    _ = quorate_ct:await_leader(?config(client, Config), Others),
+    [write(N, -N, Rest) || N <- changed()],
+    ok = ask(quorate, stop_sandbox, [id(5)], Rest),
+    await_evicted(Rest),
+    _ = quorate_ct:start_member(?config(context, Config), Asked),
+    _ = quorate_ct:await_leader(?config(client, Config), [Asked | Others]),
     Count = length(changed()),
     ?assertMatch(#{<<"changed">> := Count}, backup("create", [], Config)),
     ?assertEqual(expected(), exported([], Config)).
@@ -108,7 +112,7 @@ single_sandboxes(Config) ->
     ?assertMatch(#{<<"created">> := 2},
                  backup("restore", ["--sandbox", id(6), "--sandbox", id(1500)], Config)),
     ?assertEqual([6, 1500], [read(N, Config) || N <- [6, 1500]]),
-    ?assertMatch(#{<<"found">> := [_, _, _, _, _]}, backup("find", [id(5)], Config)),
+    ?assertMatch(#{<<"found">> := [_, _, _, _]}, backup("find", [id(5)], Config)),
     {_, Output, _} = run(["sandbox", "erase", id(9), "--repository", ?config(url, Config),
                           "-o", "json"], Config),
     ?assertMatch(#{<<"existed">> := true, <<"series_with_data">> := [_, _]},
@@ -239,7 +243,11 @@ read(N, Config) ->
     {ok, State, _} = ask(state_replicator, recover_state, [id(N)], Config),
     State.
 
+%% A replica misses the write unless it knows that the sandbox is loaded.
 write(N, State, Config) ->
+    _ = read(N, Config),
+    [#{} = manager(status, #{consistency => linearizable}, [{members, [Member]} | Config])
+     || Member <- ?config(members, Config)],
     {ok, _} = ask(state_replicator, replicate_state, [id(N), epoch(N, Config), State], Config).
 
 await_evicted(Config) ->
