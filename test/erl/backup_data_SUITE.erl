@@ -23,6 +23,11 @@ all() ->
      an_old_conflict_copy, a_backup_waits_for_the_version, more_states_than_copies,
      a_copy_and_the_database, a_copy_never_merges, writes_that_a_rollback_dropped].
 
+not_in_postgres() ->
+    maps:from_keys([a_copy_without_timers, a_copy_of_a_part, an_interrupted_copy,
+                    a_copy_and_the_database, a_copy_never_merges],
+                   "a copy refuses the database of its source").
+
 init_per_suite(Given) ->
     #{work := Work} = Context = quorate_ct:start(backup_data),
     Config = with_worker(cluster("production", [],

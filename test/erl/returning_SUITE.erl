@@ -391,7 +391,8 @@ an_adoption(Config) ->
     end),
     ok = check_filled(Now, New, Config),
     ok = quorate_ct:kill_member(Context, New),
-    ok = test_postgres:kill(Server).
+    %% With STORE=postgres it is the server of the whole suite.
+    test_postgres:is_chosen() orelse (ok = test_postgres:kill(Server)).
 
 a_restored_cluster(Config) ->
     Old = ?config(old, Config),

@@ -91,6 +91,9 @@ static void applied(struct node *node, void *arg,
     if (result != NULL && result->rv == 0) {
         item->record.created_epoch = result->epoch;
         item->is_due = true;
+        if (item->page->step == PAGE_RELEASES) {
+            postgres_note_restored(node, result->sandbox);
+        }
     }
     /* An earlier call for this page may have overtaken this call. */
     note_end(node, item->page,

@@ -4,9 +4,7 @@
  * gone. The same holds for `not_found`, which a repeated call gets. */
 #include "api/results.h"
 #include "base/err.h"
-#include "base/fields.h"
 #include "base/mem.h"
-#include "command/backup_record.h"
 #include "etf/term.h"
 #include "etf/writer.h"
 #include "node/postgres/internal.h"
@@ -113,33 +111,20 @@ static bool defer_deployment(struct node *node, struct request *request)
     return defer(node, request);
 }
 
+/* If the mark fails, a scan finds the sandbox. */
+void postgres_note_restored(struct node *node, const struct sandbox *sandbox)
+{
+    if (postgres_stores(sandbox) && postgres_leads(node)) {
+        (void)entries_mark(node, sandbox->id);
+    }
+}
+
 /* Waits for the entries of a page of restored sandboxes. */
 static bool defer_page(struct node *node, struct request *request)
 {
-    struct fields page = fields_of(request->api.backup.bytes);
-    struct backup_record record;
-    bool has_marks = false;
-
-    if (request->is_settled || !consensus_is_leader(node) ||
-        is_error(buf_bytes(&node->result.term), 0)) {
-        return false;
-    }
-    while (backup_record_decode(take_block(&page, 1, SIZE_MAX), &record) == 0) {
-        const struct sandbox *sandbox =
-            registry_sandbox(&node->machine.registry, record.id);
-
-        (void)take_block(&page, 0, SIZE_MAX);
-        if (sandbox == NULL || !postgres_stores(sandbox)) {
-            continue;
-        }
-        if (node->postgres->store == NULL || watch_is_down(node) ||
-            !entries_mark(node, record.id)) {
-            results_put_error_code(result_begin(node), ERR_STORE);
-            return false;
-        }
-        has_marks = true;
-    }
-    return has_marks && defer(node, request);
+    return !request->is_settled && postgres_leads(node) &&
+           node->postgres->entries.count > 0 &&
+           !is_error(buf_bytes(&node->result.term), 0) && defer(node, request);
 }
 
 bool answers_defer(struct node *node, struct request *request)

@@ -184,6 +184,8 @@ void entries_event(struct node *node, const struct command_event *event)
 
     if (sandbox != NULL) {
         if (changes_entry(event) && !mode_is_adopting(&node->machine) &&
+            !(event->type == EVENT_IMPORTED &&
+              mode_is_restoring(&node->machine)) &&
             is_in_database(sandbox->replicas, sandbox->replica_count,
                            sandbox->next)) {
             (void)entries_mark(node, sandbox->id);

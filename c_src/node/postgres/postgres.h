@@ -112,4 +112,7 @@ void postgres_pass_state(struct node *node, struct bytes key,
                          const struct replica_set *replica_set);
 void postgres_end_pass(struct node *node);
 
+/* Has the leader write the entry of a sandbox after its IMPORTED. */
+void postgres_note_restored(struct node *node, const struct sandbox *sandbox);
+
 #endif

@@ -3,6 +3,7 @@
  * reason that may pass is dropped, and the coordinator repeats it. Only when
  * the database is known to be down does it get a refusal. */
 #include "base/err.h"
+#include "command/backup_record.h"
 #include "node/postgres/internal.h"
 #include "state/replica.h"
 
@@ -58,6 +59,17 @@ static bool add_entry(const struct node *node, struct pg_job *job)
     return job->entry.size > 0;
 }
 
+/* The write of its state then creates the row. */
+static bool is_restored(const struct node *node, struct bytes id)
+{
+    const struct sandbox *sandbox =
+        mode_is_restoring(&node->machine)
+            ? registry_sandbox(&node->machine.registry, id)
+            : NULL;
+
+    return sandbox != NULL && backup_is_importing(sandbox);
+}
+
 static void start(struct node *node, struct pg_job *job)
 {
     struct postgres *postgres = node->postgres;
@@ -103,7 +115,8 @@ void postgres_submit(struct node *node, const struct state_send *send)
         return;
     }
     job->logged = logged_of(node, &request);
-    if (request.kind == STATE_KIND_PROMISE || request.is_move) {
+    if (request.kind == STATE_KIND_PROMISE || request.is_move ||
+        (request.kind == STATE_KIND_WRITE && is_restored(node, request.id))) {
         (void)add_entry(node, job);
     }
     start(node, job);
