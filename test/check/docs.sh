@@ -177,7 +177,7 @@ check_calls() {
                     else arity = split(args, part, ",")
                     print name "/" arity
                 }
-            }' docs/reference/calls*.md)"
+            }' docs/reference/calls.md docs/internals/internal-calls.md)"
 
     # What a member understands (of agents and of members), and what it tells an
     # agent.

@@ -283,9 +283,9 @@
           "`quorate sandbox retry` ends the backoff.")                         \
     CHECK(sandboxes_filling, CLUSTER, WARNING, 0,                              \
           "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
-          "it can have, including sleeping and failed sandboxes.",             \
+          "it can keep in memory. Evicted sandboxes don't count.",             \
           "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
-          "Stop sandboxes that are no longer needed.")                         \
+          "Let sandboxes sleep, or stop them; see `quorate capacity`.")        \
     CHECK(policies_filling, CLUSTER, WARNING, 0,                               \
           "The table of enforced isolation policies is at least 80 % full.",   \
           "At 100 %, further policies are refused with `too_many_policies`.",  \

@@ -17,8 +17,9 @@ check(Member) ->
 
 %% Tries each function that the manual names, with each arity.
 write(Member) ->
-    {ok, Page} = file:read_file(filename:join(compat:product(), "docs/reference/calls.md")),
-    {match, Named} = re:run(Page, "`([a-z_]+):([a-z_]+)\\(",
+    Pages = [begin {ok, Text} = file:read_file(Page), Text end
+             || Page <- filelib:wildcard(filename:join(compat:product(), "docs/*/*calls.md"))],
+    {match, Named} = re:run(Pages, "`([a-z_]+):([a-z_]+)\\(",
                             [global, {capture, all_but_first, binary}]),
     compat_shape:write_lines(compat:here(?RECORD), "MODULE:FUNCTION/ARITY of a member.",
                              [[Module, ":", Function, "/", integer_to_list(Arity)]
