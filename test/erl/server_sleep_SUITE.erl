@@ -14,7 +14,7 @@ all() ->
     [a_sleep_needs_no_order, a_deferred_reply_comes_first, a_pinned_server_stays,
      calls_and_casts_during_sleeps, a_start_brings_its_route, a_route_to_a_dead_server,
      an_idle_server_is_not_polled, a_linked_process_keeps_it_awake,
-     an_idle_subscription_reads_no_state, an_end_during_an_attach].
+     an_idle_subscription_reads_no_state, an_unused_key_is_removed, an_end_during_an_attach].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(server_sleep),
@@ -28,13 +28,17 @@ init_per_suite(Config) ->
 end_per_suite(Config) -> ct_cluster:stop(Config).
 
 init_per_testcase(Case, Config) ->
-    IsShort = lists:member(Case, [an_idle_server_is_not_polled, a_linked_process_keeps_it_awake]),
-    Options = maps:from_list([{name, Case} | [{sleep_after, 1000} || IsShort]]),
+    Options = #{name => Case, sleep_after => sleep_after(Case)},
     [ok = quorate_ct:call(Worker, ct_server, configure, [#{options => Options}])
      || Worker <- ?config(workers, Config)],
     Config.
 
 end_per_testcase(_, _) -> ok.
+
+sleep_after(an_idle_server_is_not_polled) -> 1000;
+sleep_after(a_linked_process_keeps_it_awake) -> 1000;
+sleep_after(an_unused_key_is_removed) -> 24000; % enough for long ticks
+sleep_after(_) -> 300000.
 
 %% All servers run on the second node.
 on_caller(Config, Fun) -> quorate_ct:on(hd(?config(workers, Config)), Fun).
@@ -199,6 +203,17 @@ reads_of_a_check(Relay) ->
                                         is_reference(Ref)],
     await(checked, fun() -> Checks() > 0 end),
     Reads().
+
+%% The second key gets a state during a long tick.
+an_unused_key_is_removed(Config) -> on_owner(Config, fun() ->
+    Ticks = counter({quorate_server_process, tick, 1}),
+    [Unused, Used] = [monitor(process, pid(Key)) || Key <- [1, 2]],
+    await(ticked, fun() -> Ticks() >= 2 end),
+    {ok, 1} = call(2, {add, a}),
+    ?assertEqual([{shutdown, quorate_delete}, {shutdown, quorate_handover}],
+                 [receive {'DOWN', Ref, _, _, Reason} -> Reason end || Ref <- [Unused, Used]]),
+    ?assertEqual({ok, [a]}, call(2, items))
+end).
 
 %% The attach lists the server, and its report finds no member.
 an_end_during_an_attach(Config) -> on_owner(Config, fun() ->
