@@ -35,6 +35,8 @@
 %% Between two pauses. Waking a scheduler costs as much as hundreds of processes.
 -define(BATCHES, 8).
 -define(PAUSE_MS, 400).
+%% If fewer of these processes have run, the pause is twice as long.
+-define(ACTIVE_MIN, 20).
 -define(STUCK_MS, 250).
 %% If more helpers are blocked in one pass, the node is overloaded, and the pass ends.
 -define(STUCK_MAX, 30).
@@ -84,8 +86,9 @@ look_at_some(_, #state{left = [], rows = Rows, began = Began} = State) ->
     again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
     {noreply, State#state{rows = [], before = lists:reverse(Rows), before_began = Began,
                           machines = Machines}, hibernate};
-look_at_some(0, State) ->
-    again(?PAUSE_MS),
+look_at_some(0, #state{rows = Rows} = State) ->
+    Active = [Row || Row <- lists:sublist(Rows, ?BATCHES * ?AT_ONCE), Row#row.gain > 0],
+    again(case length(Active) < ?ACTIVE_MIN of true -> 2 * ?PAUSE_MS; false -> ?PAUSE_MS end),
     {noreply, State};
 look_at_some(Batches, #state{left = Left, before = Before, rows = Rows, stuck = Stuck} = State) ->
     {Batch, Rest, Later} = take(?AT_ONCE, Left, Before, []),
