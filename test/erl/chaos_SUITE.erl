@@ -28,11 +28,11 @@ some_seconds_of_faults(Config) ->
     {Status, Output, Errors} =
         quorate_ct:run(?config(context, Config), filename:join(Top, "test/chaos/run"), [],
                        #{timeout => ?RUN_MS,
-                         env => [{"SHORT", "1"}, {"SEED", Seed},
+                         env => [{"SHORT", "1"}, {"EVICT", "1"}, {"SEED", Seed},
                                  {"QUORATE_EBIN", filename:dirname(code:which(quorate))}]}),
     ct:pal("~ts~ts", [Output, Errors]),
     case {Status, os:getenv("QUORATE_REQUIRE_NETNS")} of
         {0, _} -> ok;
         {?MISSING, Require} when Require =/= "1" -> {skip, unicode:characters_to_list(Errors)};
-        _ -> ct:fail("make chaos SHORT=1 SEED=" ++ Seed)
+        _ -> ct:fail("make chaos SHORT=1 EVICT=1 SEED=" ++ Seed)
     end.

@@ -36,6 +36,7 @@ it_shrinks_after_the_upgrade(Config) ->
     On = fun(Fun) -> quorate_ct:call(W, erlang, apply, [Fun, []], infinity) end,
     ok = quorate_ct:load(W, [?MODULE]),
     On(fun() -> fill(Leader, Count) end),
+    Before = memory(Context),
     On(fun() -> ct_reminder:configure(#{sleep_after => 100}) end),
     User = On(fun() -> spawn(fun() -> use(0) end) end),
     [begin
@@ -53,6 +54,7 @@ it_shrinks_after_the_upgrade(Config) ->
     true = HasShrunk(Count - Kept),
     Rounds = On(fun() -> User ! {stop, self()}, receive {User, N} -> N end end),
     true = HasShrunk(Total - Kept),
+    ct:pal("A member's heap: ~s kB before, ~s kB afterwards", [Before, memory(Context)]),
     ?assertMatch(#{sandboxes := Total, sandboxes_evicted := Evicted} when Evicted =:= Total - Kept,
                  status(W, hd(Old))),
     On(fun() ->
@@ -65,6 +67,12 @@ it_shrinks_after_the_upgrade(Config) ->
 total() -> list_to_integer(os:getenv("SLEEPERS", "1500")).
 
 status(W, Member) -> quorate_ct:ask(W, Member, {quorate, status}, []).
+
+memory(Context) ->
+    Pid = quorate_ct:os_pid(Context, "q1"),
+    {ok, Text} = file:read_file(lists:concat(["/proc/", Pid, "/status"])),
+    {match, [KB]} = re:run(Text, "RssAnon:\\s*(\\d+)", [{capture, [1], list}]),
+    KB.
 
 use(Round) ->
     each(lists:seq(1, ?SERVERS), fun(Key) -> {ok, ok} = ct_reminder:add(Key, Round, []) end),

@@ -86,6 +86,7 @@ struct eviction {
     bool is_closed;
     uint64_t evictions; /* since the start */
     uint64_t loaded;
+    size_t peak; /* sandboxes in the registry, since memory was returned */
 };
 
 /* part.c */

@@ -2,10 +2,13 @@
 #include "node/eviction/internal.h"
 #include "node/shared/metric_read.h"
 
+#include <malloc.h>
+
 enum {
     BACKLOG_MAX = 20000, /* sleepers above the setting */
     STALLED_MS = 10000,  /* without an eviction: waiting doesn't help */
     UNPLACED_MAX = 10000,
+    TRIM_STEP = 50000, /* sandboxes */
 };
 
 /* Below cluster version 5 no command may have the field `checked`. */
@@ -88,8 +91,25 @@ static void on_event(struct node *node, const struct command_event *event)
     node->eviction->loaded += event->type == EVENT_LOADED;
 }
 
+/* glibc keeps the pages of freed records unless it is told otherwise. */
+static void return_memory(struct node *node)
+{
+    size_t count = node->machine.registry.sandboxes.count;
+
+    if (count > node->eviction->peak) {
+        node->eviction->peak = count;
+    } else if (node->eviction->peak - count >= TRIM_STEP &&
+               eviction_has_any(node)) {
+        node->eviction->peak = count;
+#ifdef __GLIBC__
+        (void)malloc_trim(0);
+#endif
+    }
+}
+
 static void tick(struct node *node)
 {
+    return_memory(node);
     loads_continue(node);
     evictor_tick(node);
     alarm_scans_tick(node);
