@@ -253,6 +253,11 @@ static int add_asleep(struct apply *apply, const struct entry *entry)
     sandbox->is_marked = true;
     sandbox->is_marked_in_database = is_in_database;
     apply->result->sandbox = sandbox;
+    if (sandbox->has_timers &&
+        bucket_of(apply, entry->store, entry->id)->condition != BUCKET_SOUND) {
+        /* The entry may be older than the state. */
+        return registry_set_alarm(registry, sandbox, ALARM_UNREAD);
+    }
     return entry->alarm_ms == 0
                ? 0
                : registry_set_alarm(registry, sandbox, entry->alarm_ms);

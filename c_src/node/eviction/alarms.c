@@ -10,6 +10,7 @@ enum {
     AHEAD_AT_ONCE_MS = 500, /* with sleeping_max = 0 */
     SOON_FACTOR = 3,
     POLL_MS = 1000,
+    AHEAD_MAX = 20000, /* sleepers above the setting */
 };
 
 static uint64_t ahead_ms(const struct node *node)
@@ -78,6 +79,8 @@ static void ask(struct node *node, enum entry_store store)
     struct alarm_scan *scan = &node->eviction->alarms[store];
     uint64_t fence = node->machine.registry.evicted->fence;
     struct entry_job *job = &scan->ask.job;
+    bool is_crowded = node->machine.registry.sleeping_count >
+                      node->settings->sleeping_max + AHEAD_MAX;
 
     if (scan->term != consensus_term(node) || scan->fence != fence) {
         scan->term = consensus_term(node);
@@ -98,7 +101,7 @@ static void ask(struct node *node, enum entry_store store)
     scan->due_ms = node->now_ms + u64_min(POLL_MS, ahead_ms(node) / 2);
     job->kind = ENTRY_ALARMS;
     job->limit = PAGE_ITEMS;
-    job->until_ms = sys_wall_ms() + ahead_ms(node);
+    job->until_ms = sys_wall_ms() + (is_crowded ? 0 : ahead_ms(node));
     job->has_more = false;
     job->done = listed;
     scan->pending = eviction_start(node, store, job) == 0;

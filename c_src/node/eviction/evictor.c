@@ -235,12 +235,28 @@ static void evict_some(struct node *node)
     }
 }
 
+/* A MARK that stays open keeps the holders from dropping tombstones. */
+static void close_mark(struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    struct batch *batch = &node->eviction->evictor.entries;
+
+    if (evicted != NULL && evicted->marked != 0 &&
+        command_may_evict(&node->machine) && begin(node, batch)) {
+        batch->version = evicted->marked;
+        batch->is_full = false;
+        buf_put_u32(&batch->ids, 0); /* no id */
+        propose(node, batch);
+    }
+}
+
 /* --- Tombstones ----------------------------------------------------------- */
 
 static void bury_some(struct node *node)
 {
     const struct evicted *evicted = node->machine.registry.evicted;
-    struct batch *batch = &node->eviction->evictor.tombstones;
+    struct evictor *evictor = &node->eviction->evictor;
+    struct batch *batch = &evictor->tombstones;
     const struct removal *removal;
     uint32_t count = 0;
     size_t id_size = 0;
@@ -251,7 +267,8 @@ static void bury_some(struct node *node)
     }
     batch->version = eviction_epoch(node);
     batch->is_full = false;
-    removal = tree_from(&evicted->removals, bytes_of("", 0));
+    removal = tree_from(&evicted->removals,
+                        bytes_of(evictor->next_id, evictor->next_size));
     for (uint32_t i = 0; i < LOOKS_MAX && removal != NULL && !batch->is_full;
          i++) {
         if (removal->epoch <= batch->version &&
@@ -264,6 +281,10 @@ static void bury_some(struct node *node)
             batch->is_full = is_full(++count, id_size);
         }
         removal = tree_after(&evicted->removals, removal->id);
+    }
+    evictor->next_size = removal == NULL ? 0 : (uint8_t)removal->id.size;
+    if (removal != NULL) {
+        memcpy(evictor->next_id, removal->id.data, removal->id.size);
     }
     write_items(node, batch);
 }
@@ -284,6 +305,7 @@ void evictor_tick(struct node *node)
         evictor->next_number = last;
     }
     bury_some(node);
+    close_mark(node);
     evict_some(node);
 }
 

@@ -36,6 +36,8 @@ struct evictor {
     uint64_t evicted_ms;      /* of the last eviction */
     int errors[ENTRY_STORES]; /* of the last write */
     uint64_t retry_ms[ENTRY_STORES];
+    uint8_t next_size; /* of the removal with which the next batch begins */
+    uint8_t next_id[REGISTRY_ID_SIZE_MAX];
 };
 
 /* The leader's position in the alarms of a store. */

@@ -192,7 +192,9 @@ static bool may_start(const struct node *node, const struct request *request)
         return false;
     }
     sandbox = registry_sandbox(&node->machine.registry, request->api.id);
-    return sandbox == NULL || sandbox->mode == SANDBOX_AVAILABLE;
+    return sandbox == NULL
+               ? !evicted_may_have(&node->machine.registry, request->api.id)
+               : sandbox->mode == SANDBOX_AVAILABLE;
 }
 
 static void send_start(struct node *node, const struct stray *stray,

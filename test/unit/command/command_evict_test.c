@@ -3,6 +3,7 @@
 #include "command/entry.h"
 #include "machine.h"
 #include "registry/alarms.h"
+#include "registry/options.h"
 
 /* Both are in bucket 0; evicted_SUITE relies on that, too. */
 #define ID        "s16480"
@@ -146,7 +147,7 @@ static void a_damaged_entry_is_refused(void **state)
 static void only_one_store_has_an_entry(void **state)
 {
     struct fixture *f = *state;
-    const struct item item = given_evicted(f, ID);
+    struct item item = given_evicted(f, ID);
 
     assert_ok(load(f, ID, &item));
     assert_ok(registry_lone_replica_set(&f->machine.registry, text(ID), now(f),
@@ -166,6 +167,23 @@ static int judge(struct fixture *f, uint8_t step)
 {
     return run(f, (struct command){COMMAND_BUCKET, .epoch = now(f),
                                    .eviction.step = step});
+}
+
+static void a_doubtful_alarm_is_read_again(void **state)
+{
+    static const char timers[] = "t\0\0\0\1w\6timersw\4true";
+    struct fixture *f = *state;
+    struct item item = given_evicted(f, ID);
+
+    assert_ok(load(f, ID, &item));
+    assert_ok(registry_change_options(&f->machine.registry, sandbox_of(f, ID),
+                                      bytes_of(timers, sizeof(timers) - 1),
+                                      &(struct resources){0}, 0));
+    item = evict(f, ID);
+    assert_ok(judge(f, BUCKET_STEP_DOUBT));
+    assert_ok(load(f, ID, &item));
+    assert_int_equal(registry_alarm_ms(&f->machine.registry, sandbox_of(f, ID)),
+                     ALARM_UNREAD);
 }
 
 static void a_loss_is_no_new_key(void **state)
@@ -197,8 +215,11 @@ int main(void)
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
     const struct CMUnitTest tests[] = {
-        TEST(the_format_never_changes),   TEST(it_is_counted_and_comes_back),
-        TEST(a_damaged_entry_is_refused), TEST(only_one_store_has_an_entry),
+        TEST(the_format_never_changes),
+        TEST(it_is_counted_and_comes_back),
+        TEST(a_damaged_entry_is_refused),
+        TEST(only_one_store_has_an_entry),
+        TEST(a_doubtful_alarm_is_read_again),
         TEST(a_loss_is_no_new_key),
     };
 
