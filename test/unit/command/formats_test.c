@@ -80,7 +80,8 @@ static void inventories(void **state)
     inventory_put(out, text("a"),
                   &(struct state_replica){.promised = 2, .crc = 3, .size = 4});
     inventory_end(out, INVENTORY_END, 0);
-    inventory_put_request(out, &(struct inventory_request){5, 6, 7, text("a")});
+    inventory_put_request(
+        out, &(struct inventory_request){5, 6, 7, .after = text("a")});
     assert_hex(
         out, "8101000000000000000101610000000436a83a1db8a438238000000000000000"
              "050000000000000006000000000000000761");
