@@ -125,6 +125,9 @@ static void create(struct node *node, struct item *item,
                                          : sandbox->created_epoch;
 
         note(page, created >= node->machine.backups.since ? 0 : ERR_EXISTS);
+        if (sandbox != NULL) {
+            postgres_note_restored(node, sandbox); /* after another leader */
+        }
     } else {
         import_choose_replicas(node, &request->api, &item->record, &command);
         note_start(page, consensus_propose(node, &command, applied, item));
