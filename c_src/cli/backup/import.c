@@ -242,7 +242,7 @@ int import_select(struct import *import)
 {
     struct backup_job *job = import->job;
     const struct options_local *local = &job->options->local;
-    struct selection selection = {import, local->prefix != NULL};
+    struct selection selection = {import, true};
     size_t index = 0;
     int rv = import_read_erasures(import);
 
@@ -252,7 +252,7 @@ int import_select(struct import *import)
     }
     import->sandboxes = import->copies = import->erased = 0;
     rv = rv != 0 ? rv : import_each_part(import, count_part, &selection);
-    return rv == 0 && selection.lacks_prefix
+    return rv == 0 && local->prefix != NULL && selection.lacks_prefix
                ? backup_fail(job, ERR_NOT_FOUND,
                              "backup %s has no sandbox whose id begins with %s",
                              import->reader.summary.name.text,
