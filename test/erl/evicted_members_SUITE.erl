@@ -14,9 +14,10 @@ suite() ->
     [{timetrap, {minutes, 5}}].
 
 all() ->
-    [one_member_becomes_another, a_member_catches_up, damage_is_repaired,
-     a_damaged_only_copy_is_reported, recovery_shows_a_loss,
-     an_old_file_shows_a_loss, survivors_are_accepted, a_full_store_stops_evictions].
+    [voters_are_replaced, one_member_becomes_another, a_member_catches_up, damage_is_repaired,
+     a_damaged_only_copy_is_reported, recovery_merges_directories, recovery_shows_a_loss,
+     an_old_file_shows_a_loss, survivors_are_accepted, a_full_store_stops_evictions,
+     a_standby_forgets, all_holders_are_lost].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -31,16 +32,12 @@ voters_are_replaced(Config) ->
     evicted(T, [A, B, C]),
     Replace = fun(Voter, Standby) ->
         join(T, Standby, Voter),
-        true = quorate_ct:await(ready, fun() ->
-            timer:sleep(150),
-            element(1, cli(T, Standby, ["probe", "ready"])) =:= 0
-        end, ?WAIT_MS),
+        ready(T, Standby),
         stop(T, Voter),
         ok = file:del_dir_r(map_get(dir, Voter))
     end,
     Replace(A, D),
     Replace(B, E),
-    ct:pal("copied by the former standby: ~b", [map_get(states_copied, status(T, D))]),
     ?assertEqual(0, metric(C, "quorate_sandbox_loads_total")),
     ?assertEqual(length(Ids), map_get(states_copied, status(T, E))),
     Waker = on(T, fun() -> spawn(fun() -> wake_in_turn(Ids, #{}) end) end),
@@ -49,6 +46,7 @@ voters_are_replaced(Config) ->
     complete(T, F),
     [kill(T, M) || M <- New],
     [join(T, M, A) || M <- New],
+    settled(T, New),
     ?assertEqual([maps:get(Id, Counts, 1) || Id <- Ids], read(T, Ids)).
 
 %% A sandbox that woke without a write has a promise above its version.
@@ -76,7 +74,7 @@ a_member_catches_up(Config) ->
     _ = each(T, fun(Id) -> ok = quorate:stop_sandbox(Id) end, Removed),
     evicted(T, [A, B]),
     Count = length(Ids),
-    ?assertEqual(Count + 10, map_get(entries, status(T, A))),
+    ?awaitMatch(10, map_get(entries, status(T, A)) - Count),
     start(T, C),
     complete(T, C),
     ?assertEqual(Count, metric(C, "quorate_states_repaired_total")),
@@ -119,13 +117,14 @@ a_damaged_only_copy_is_reported(Config) ->
     stop(T, A),
     damage(A, "entries.mdb", <<(byte_size(Id)):32, Id/binary>>),
     start(T, A),
+    settled(T, [A]),
     is_lost_until_accepted(T, A, [Id], Ids).
 
 %% The first directory has the newest log, but neither the newest entries nor their states.
 recovery_merges_directories(Config) ->
-    {T, [A, B | _], Old, New} = with_an_old_store(Config, 4),
+    {T, [A, B | _], Old, New} = with_an_old_store(Config, 5),
     {Next, Plan} = recover(T, [A, B]),
-    ?assertMatch(#{<<"sandboxes">> := 20, <<"kept">> := 20}, Plan),
+    ?assertMatch(#{<<"sandboxes">> := 20, <<"maybe_older">> := 20}, Plan),
     ?assertEqual([1], lists:usort(read(Next, Old ++ New))),
     ?assertEqual([2], lists:usort(each(Next, fun count/1, Old ++ New))).
 
@@ -138,6 +137,7 @@ recovery_shows_a_loss(Config) ->
 an_old_file_shows_a_loss(Config) ->
     {T, [A], Old, New} = with_an_old_store(Config, 1),
     start(T, A),
+    settled(T, [A]),
     is_lost_until_accepted(T, A, New, Old).
 
 survivors_are_accepted(Config) ->
@@ -163,6 +163,51 @@ a_full_store_stops_evictions(Config) ->
     evicted(T, [A]),
     ?assertEqual([1], lists:usort(read(T, lists:nthtail(300, Ids)))).
 
+%% It has missed tombstones that are gone. As a voter it drops the copies that it doesn't need.
+a_standby_forgets(Config) ->
+    {T, [A, B, _] = Members, [Next | _]} =
+        cluster(Config, 3, ["--voters", "3", "--replace-after-ms", "600000"]),
+    D = with_http(Next),
+    {Removed, Ids} = lists:split(5, fill(T, [1], 25)),
+    evicted(T, Members),
+    State = rand:bytes(100000),
+    _ = each(T, fun(Id) ->
+        {ok, #{epoch := Epoch}} = retry(fun() -> quorate:sandbox(Id) end),
+        {ok, _} = retry(fun() -> quorate:replicate_state(Id, Epoch, State) end)
+    end, Ids),
+    evicted(T, Members),
+    join(T, D, B),
+    ready(T, D),
+    kill(T, D),
+    _ = each(T, fun(Id) -> ok = quorate:stop_sandbox(Id) end, Removed),
+    [?awaitMatch(#{entries := 20}, status(T, M)) || M <- Members],
+    join(T, D, B),
+    ready(T, D),
+    ?awaitMatch(#{entries := 20}, status(T, D)),
+    ?awaitMatch(true, metric(D, "quorate_states_used_bytes") > 2000000),
+    stop(T, A),
+    ?awaitMatch(true, metric(D, "quorate_states_used_bytes") < 1700000),
+    ?assertEqual([not_found], lists:usort(read(T, Removed))),
+    ?assert([State] =:= lists:usort(read(T, Ids))).
+
+%% The new voters can't create their files, so the first member stays the only holder.
+all_holders_are_lost(Config) ->
+    {#{context := Context, worker := Worker} = T, [A], [B, C | _]} = cluster(Config, 1, []),
+    Ids = fill(T, [3], 5),
+    evicted(T, [A]),
+    Obstacles = [filename:join(Dir, "entries.mdb.new") || Dir <- dirs([B, C])],
+    [join(T, M, A) || M <- [B, C]],
+    [?awaitMatch(ok, file:make_dir(Path)) || Path <- Obstacles],
+    [?awaitMatch({ok, _}, ct_cluster:add_member(Worker, A, M)) || M <- [B, C]],
+    ok = ct_fleet:await_log(Context, B, "event=evicted_copy_failed cause=io"),
+    settled(T, [A, B, C]),
+    kill(T, A),
+    settled(T, [B, C]),
+    [ok = file:del_dir(Path) || Path <- Obstacles],
+    ?awaitMatch({error, no_quorum}, ask(T, B, {quorate, sandbox}, [hd(Ids), #{timeout => 1000}])),
+    {0, _, _} = cli(T, B, ["recover", "states", atom_to_list(map_get(node, A))]),
+    is_lost_until_accepted(T, B, Ids, []).
+
 %% Shared steps
 
 with_an_old_store(Config, Size) ->
@@ -170,6 +215,7 @@ with_an_old_store(Config, Size) ->
     Old = fill(T, [Size], 10),
     evicted(T, Members),
     ?awaitMatch(#{entries := 10}, status(T, A)),
+    complete(T, A),
     stop(T, A),
     Files = [{File, element(2, file:read_file(File))}
              || Name <- ["entries.mdb", "state.mdb", "state.journal"],
@@ -179,21 +225,21 @@ with_an_old_store(Config, Size) ->
     New = create(T, [Size], lists:seq(11, 20), ct_counter:spec()),
     evicted(T, Members),
     [?awaitMatch(#{entries := 20}, status(T, M)) || M <- Members],
+    complete(T, A),
     [kill(T, M) || M <- Members],
     [ok = file:write_file(File, Bytes) || {File, Bytes} <- Files],
     {T, Members, Old, New}.
 
 is_lost_until_accepted(T, Member, Lost, Kept) ->
-    settled(T, [Member]),
     Create = fun() -> ask(T, Member, {quorate, create_sandbox}, [hd(Lost), ct_counter:spec()]) end,
     ?awaitMatch(true, has_finding(T, Member, evicted_lost)),
     ?assertEqual([state_lost], lists:usort(read(T, Lost))),
     ?assertEqual({error, state_lost}, Create()),
-    ?assertEqual([1], lists:usort(read(T, Kept))),
+    ?assertEqual([1 || _ <- Kept], read(T, Kept)),
     {0, _, _} = cli(T, Member, ["recover", "evicted"]),
     ?awaitMatch([not_found], lists:usort(read(T, Lost))),
     ?awaitMatch(false, has_finding(T, Member, evicted_lost)),
-    ?assertEqual(length(Kept), map_get(sandboxes, status(T, Member))),
+    ?awaitMatch(0, map_get(sandboxes, status(T, Member)) - length(Kept)),
     ?awaitMatch({ok, _}, Create()).
 
 recover(#{context := Context} = T, [First | _] = Members) ->
@@ -272,6 +318,12 @@ metric(#{http := Address}, Name) ->
 has_finding(#{worker := Worker}, Member, Name) ->
     lists:member(Name, ct_backup:findings(Worker, Member)).
 
+ready(T, Member) ->
+    true = quorate_ct:await(ready, fun() ->
+        timer:sleep(150),
+        element(1, cli(T, Member, ["probe", "ready"])) =:= 0
+    end, ?WAIT_MS).
+
 complete(T, Member) ->
     ?assertMatch({0, _, _}, cli(T, Member, ["wait", "--for", "replicas", "--timeout", "50"])).
 
@@ -328,4 +380,4 @@ wake_in_turn([Id | Ids], Counts) ->
     receive {stop, From} -> From ! {self(), Next} after 20 -> wake_in_turn(Ids ++ [Id], Next) end.
 
 retry(Fun) ->
-    quorate_ct:retry(answer, [no_quorum, timeout, busy, no_capacity], Fun).
+    quorate_ct:retry(answer, [no_quorum, timeout, busy, no_capacity, no_member], Fun).
