@@ -54,7 +54,8 @@ static int submit(struct node *node, struct state_message request,
     int rv;
 
     request.id = bytes_of("a", 1);
-    request.created_epoch = replica_set_of(node).created_epoch;
+    request.created_epoch =
+        request.is_copy ? 0 : replica_set_of(node).created_epoch;
     buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
     assert_ok(state_message_encode(&request, &message));
     rv = is_checked ? replica_submit(node, node->self->id, buf_bytes(&message),
