@@ -12,7 +12,7 @@ static_assert((int)CAPACITY_CPU == (int)HEALTH_FORECASTS,
 
 enum {
     ROWS_MAX = MEMBERS_MAX * HEALTH_FORECASTS + CAPACITY_RESOURCES,
-    SAMPLE_MIN = 1000, /* sandboxes, for their average size */
+    SAMPLE_MIN = 200, /* sandboxes, for their average size */
     TIME_SIZE_MAX = 64,
 };
 

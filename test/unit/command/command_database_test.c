@@ -2,6 +2,7 @@
  * The database in the log: its binding, adoption, and a recovery. */
 #include "command/backup_record.h"
 #include "command/modes.h"
+#include "registry/evicted.h"
 #include "stepping.h"
 
 enum { KEY = 3, OWNER = 5, FORMER = 7, BIRTH = 500, FLOOR = 1000000 };
@@ -30,10 +31,13 @@ static int begin(struct fixture *f)
 
 static int adopt(struct fixture *f, struct backup_record record)
 {
-    struct command command = {.type = COMMAND_ADOPT,
-                              .replica_count = 1,
-                              .replicas = {DATABASE_REPLICA},
-                              .backup.run = OWNER};
+    struct command command = {
+        .type = COMMAND_ADOPT,
+        .replica_count = 1,
+        .replicas = {DATABASE_REPLICA},
+        .checked =
+            f->machine.registry.evicted == NULL ? 0 : f->machine.applied_index,
+        .backup.run = f->machine.registry.evicted == NULL ? OWNER : 0};
     struct buf encoded;
     int rv;
 
@@ -104,6 +108,35 @@ static void adoption_keeps_births_and_raises_epochs(void **state)
     assert_true(sandbox->epoch > FLOOR && sandbox->replica_set > FLOOR);
 }
 
+static void given_a_bucket(struct fixture *f, enum bucket_condition condition)
+{
+    uint32_t bucket = evicted_bucket_of(text("a"));
+    struct registry *registry = &f->machine.registry;
+
+    if (registry->evicted == NULL) {
+        f->machine.version = COMMAND_VERSION_5;
+        assert_ok(evicted_open(registry, 1));
+    }
+    evicted_put_condition(registry->evicted, ENTRIES_DATABASE, bucket,
+                          condition);
+}
+
+static void only_a_lost_bucket_takes_back_a_row(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(act(f, DATABASE_BIND, 0));
+    given_a_bucket(f, BUCKET_SOUND);
+    assert_int_equal(adopt(f, sandbox_record(2)), ERR_IN_USE);
+    given_a_bucket(f, BUCKET_UNCHECKED);
+    assert_int_equal(adopt(f, sandbox_record(2)), ERR_IN_USE);
+    given_a_bucket(f, BUCKET_LOST);
+    assert_int_equal(adopt(f, sandbox_record(FLOOR)), ERR_BADARG);
+    assert_ok(adopt(f, sandbox_record(2)));
+    assert_int_equal(
+        registry_sandbox(&f->machine.registry, text("a"))->created_epoch, 2);
+}
+
 static void a_recovery_keeps_the_states_and_fences(void **state)
 {
     struct fixture *f = *state;
@@ -130,6 +163,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(late_steps_change_nothing, set_up,
                                         tear_down_machine),
+        cmocka_unit_test_setup_teardown(only_a_lost_bucket_takes_back_a_row,
+                                        set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(adoption_keeps_births_and_raises_epochs,
                                         set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(a_recovery_keeps_the_states_and_fences,
