@@ -20,7 +20,7 @@ suite() -> [{timetrap, {seconds, 120 + count() div 100}}].
 
 all() ->
     [listings, counts, dashboard, policies, deployments, a_new_leader_keeps_the_rows, migration,
-     a_copy_stays_with_its_sandbox, an_outage, adoption].
+     a_copy_stays_with_its_sandbox, an_outage, a_damaged_entry, lost_commits, adoption].
 
 init_per_suite(Given) ->
     Context = quorate_ct:with_postgres(quorate_ct:start(evicted_views)),
@@ -215,22 +215,25 @@ a_damaged_entry(Config) ->
     await(repaired, fun() ->
         case ask(Config, quorate, change_sandbox, [<<"user-3">>, #{priority => 9}]) of
             ok -> true;
-            {error, corrupt} -> false
+            {error, Reason} when Reason =:= corrupt; Reason =:= state_lost -> false
         end
     end),
     accept_loss(Config),
     has_states(Config, [3]),
     ?assertEqual(all_ids(), ids(Config, #{})).
 
-%% The database lacks the eviction of one sandbox, and all of a second sandbox.
+%% The database lacks the eviction of user-4, the second eviction of user-6, and all of `lost'.
 lost_commits(Config) ->
     Lost = <<"lost">>,
     sleeper(Config, Lost, #{}),
+    sql(Config, ["CREATE TABLE earlier AS SELECT * FROM quorate.evicted WHERE ",
+                 where(<<"user-6">>)]),
+    ok = ask(Config, quorate, pin, [<<"user-6">>]),
     await_evicted(Config),
     await_sql(Config, 1, "clusters WHERE beat > 3"),
     sql(Config, ["UPDATE quorate.clusters SET beat = 0; DELETE FROM quorate.states WHERE ",
                  where(Lost), "; DELETE FROM quorate.evicted WHERE ", where(Lost), " OR ",
-                 where(<<"user-4">>)]),
+                 "id IN ('user-4', 'user-6'); INSERT INTO quorate.evicted TABLE earlier"]),
     _ = await_status(Config, suspect),
     _ = json(Config, ["store", "accept"]),
     _ = await_status(Config, ready),
@@ -240,7 +243,8 @@ lost_commits(Config) ->
     ?awaitMatch({error, state_lost}, ask(Config, quorate, sandboxes, [])),
     accept_loss(Config),
     ?assertEqual(all_ids(), ids(Config, #{})),
-    has_states(Config, [4]),
+    has_states(Config, [4, 6]),
+    ?assertMatch({ok, #{pinned := true}}, ask(Config, quorate, sandbox, [<<"user-6">>])),
     ?assertMatch({ok, _}, Create()),
     postgres_SUITE:stop(Config, [Lost]).
 
@@ -307,7 +311,7 @@ has_states(Config, Numbers) ->
 unavailable({error, Reason} = Error) when Reason =:= timeout; Reason =:= store_unavailable -> Error.
 
 accept_loss(Config) ->
-    _ = json(Config, ["ACCEPT"]),
+    _ = json(Config, ["recover", "evicted"]),
     ?awaitMatch([_], ask(Config, quorate, sandboxes, [#{limit => 1}])).
 
 await_sql(Config, Count, From) ->

@@ -124,13 +124,18 @@ static void continue_check(struct node *node, struct bucket_check *check)
 }
 
 /* An operator's decision ends with the leadership, and with a further loss. */
-static bool may_clear(const struct node *node)
+static bool is_accepted(const struct node *node)
 {
     const struct bucket_checks *checks = &node->eviction->checks;
 
     return checks->accepted_term == consensus_term(node) &&
-           checks->accepted_epoch >= node->machine.registry.evicted->doubted &&
-           eviction_has_room(node) && !eviction_is_behind(node);
+           checks->accepted_epoch >= node->machine.registry.evicted->doubted;
+}
+
+static bool may_clear(const struct node *node)
+{
+    return is_accepted(node) && eviction_has_room(node) &&
+           !eviction_is_behind(node);
 }
 
 /* Each check has its own share of a store's buckets, and takes them in turn. */
@@ -145,7 +150,8 @@ static void begin(struct node *node, enum entry_store store, uint32_t share)
     if (check->is_busy || node->now_ms < check->due_ms) {
         return;
     }
-    clears = may_clear(node);
+    clears = may_clear(node) &&
+             (store == ENTRIES_MEMBERS || !eviction_awaits_salvage(node));
     for (uint32_t i = 0; i < EVICTED_BUCKETS / BUCKET_CHECKS_MAX; i++) {
         bucket = (bucket + BUCKET_CHECKS_MAX) % EVICTED_BUCKETS;
         if (all[bucket].condition == BUCKET_UNCHECKED ||
@@ -198,8 +204,26 @@ uint32_t eviction_count_buckets(const struct node *node,
     return count;
 }
 
+bool eviction_awaits_salvage(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+    const struct bucket_checks *checks = &node->eviction->checks;
+
+    return evicted != NULL && evicted->unsound[ENTRIES_DATABASE] > 0 &&
+           checks->salvaged_epoch < checks->accepted_epoch;
+}
+
+void eviction_note_salvage(struct node *node, uint64_t began_epoch)
+{
+    node->eviction->checks.salvaged_epoch = began_epoch;
+}
+
+/* A repetition must not ask for a further pass over the database. */
 void eviction_accept_loss(struct node *node)
 {
+    if (node->machine.registry.evicted == NULL || is_accepted(node)) {
+        return;
+    }
     node->eviction->checks.accepted_term = consensus_term(node);
     node->eviction->checks.accepted_epoch = eviction_epoch(node);
 }

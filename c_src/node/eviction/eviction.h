@@ -86,6 +86,10 @@ uint32_t eviction_count_buckets(const struct node *node,
                                 enum bucket_condition condition);
 /* On the leader: gives up the sandboxes that these buckets lack. */
 void eviction_accept_loss(struct node *node);
+/* The database's buckets wait for a pass over its states that has begun after
+ * that decision, and has brought back what it could. */
+bool eviction_awaits_salvage(const struct node *node);
+void eviction_note_salvage(struct node *node, uint64_t began_epoch);
 
 /* --- Sweeps, on the leader ------------------------------------------------ */
 

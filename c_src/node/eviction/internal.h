@@ -75,6 +75,7 @@ struct bucket_checks {
     struct bucket_check all[ENTRY_STORES][BUCKET_CHECKS_MAX];
     uint64_t accepted_term; /* of an operator's decision; 0: none */
     uint64_t accepted_epoch;
+    uint64_t salvaged_epoch;
 };
 
 struct eviction {

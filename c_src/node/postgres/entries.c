@@ -395,6 +395,7 @@ static void continue_scan(struct node *node)
         entries->count < MARKS_MAX / 2 && entries->salvaging == 0) {
         if (entries->scan.size == 0) {
             entries->began_ms = node->now_ms;
+            entries->began_epoch = eviction_epoch(node);
         }
         listing_ask(node, &entries->scan);
     }
@@ -424,7 +425,6 @@ static bool compare_page(struct node *node, const struct pg_job *job)
 void entries_listed(struct node *node, const struct pg_job *job)
 {
     struct entries *entries = &node->postgres->entries;
-    const struct evicted *evicted = node->machine.registry.evicted;
     bool is_spoilt = entries->is_scan_spoilt;
 
     entries->scan.is_asking = false;
@@ -440,11 +440,12 @@ void entries_listed(struct node *node, const struct pg_job *job)
         uint64_t rest_ms =
             SCAN_REST_FACTOR * (node->now_ms - entries->began_ms);
 
+        eviction_note_salvage(node, entries->began_epoch);
         entries->has_scanned = true;
         entries->scan.size = 0;
         entries->scan_ms =
             node->now_ms + (rest_ms > SCAN_MS ? rest_ms : SCAN_MS);
-    } else if (evicted != NULL && evicted->unsound[ENTRIES_DATABASE] > 0) {
+    } else if (salvage_is_due(node)) {
         continue_scan(node); /* calls wait for its end */
     }
 }
@@ -452,5 +453,8 @@ void entries_listed(struct node *node, const struct pg_job *job)
 void entries_tick(struct node *node)
 {
     node->postgres->entries.is_paused = false;
+    if (eviction_awaits_salvage(node)) {
+        node->postgres->entries.scan_ms = 0;
+    }
     continue_scan(node);
 }

@@ -138,6 +138,7 @@ static void send_queue(struct node *node, struct evicted_queue *queue)
             list_remove(&task->link);
             list_append(&queue->sent, &task->link);
         }
+        statement->is_in_doubt = salvage_is_due(node);
         statement->user = queue;
         queue->statements++;
         watch_submit(node, statement);
@@ -154,9 +155,11 @@ void evicted_tasks_send(struct node *node)
 
 /* --- Results -------------------------------------------------------------- */
 
-static int take_item(struct entry_job *job, struct fields *answer)
+static int take_item(const struct node *node, struct entry_job *job,
+                     struct fields *answer)
 {
     struct bytes item = take_block(answer, 0, SIZE_MAX);
+    struct bytes row = take_block(answer, 0, SIZE_MAX);
     struct entry entry;
 
     if (answer->rv != 0 || item.size == 0) {
@@ -165,7 +168,9 @@ static int take_item(struct entry_job *job, struct fields *answer)
     if (entry_decode(item, &entry) != 0 || !bytes_equal(entry.id, job->id)) {
         return ERR_CORRUPT;
     }
-    buf_put_block(&job->items, item);
+    if (!salvage_is_outdated(node, &entry, row)) {
+        buf_put_block(&job->items, item);
+    }
     return buf_error(&job->items) == 0 ? 0 : ERR_NOMEM;
 }
 
@@ -197,7 +202,7 @@ void evicted_tasks_done(struct node *node, const struct pg_job *statement)
         } else if (statement->rv != 0 || statement->type == PG_PUT_EVICTED) {
             finish(node, task, statement->rv);
         } else if (statement->type == PG_FIND_EVICTED) {
-            finish(node, task, take_item(task->job, &answer));
+            finish(node, task, take_item(node, task->job, &answer));
         } else {
             finish(node, task,
                    take_page(task->job, buf_bytes(&statement->answer)));

@@ -65,7 +65,8 @@ struct entries {
     uint64_t number;   /* of the last mark */
     bool is_paused;    /* until the next tick, after an error */
     struct listing scan;
-    uint64_t began_ms;   /* that scan */
+    uint64_t began_ms; /* that scan */
+    uint64_t began_epoch;
     uint64_t scan_ms;    /* when the next one begins */
     bool has_scanned;    /* since this member leads: all rows, */
     bool has_copies;     /* or those of conflict copies */
@@ -246,6 +247,12 @@ void evicted_tasks_tick(struct node *node);
  * the epoch before it was read. */
 bool salvage_row(struct node *node, const struct pg_listed *listed,
                  uint64_t checked);
+/* Returns whether a bucket of the database is unchecked or lost. */
+bool salvage_is_due(const struct node *node);
+/* Returns whether an item of such a bucket is older than the entry in the row
+ * of its state, and so counts as missing. */
+bool salvage_is_outdated(const struct node *node, const struct entry *item,
+                         struct bytes row);
 
 /* tables.c */
 /* Returns the name of the table under a key, or nothing. */

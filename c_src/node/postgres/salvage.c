@@ -1,10 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A database that has lost its last commits usually still has the states of the
- * sandboxes that were evicted last, and only lacks their entries. The leader's
- * scan adopts such a row again while its bucket is lost. A damaged entry makes
- * its bucket lost, and is then replaced in the same way. */
+ * sandboxes that were evicted last, and only lacks their newest entries. The
+ * leader's scan adopts such a row again while its bucket is lost. A damaged
+ * entry makes its bucket lost, and is then replaced in the same way. */
 #include "base/err.h"
 #include "node/postgres/internal.h"
+
+bool salvage_is_due(const struct node *node)
+{
+    const struct evicted *evicted = node->machine.registry.evicted;
+
+    return evicted != NULL && evicted->unsound[ENTRIES_DATABASE] > 0;
+}
+
+static enum bucket_condition condition_of(const struct node *node,
+                                          struct bytes id)
+{
+    return node->machine.registry.evicted
+        ->buckets[ENTRIES_DATABASE][evicted_bucket_of(id)]
+        .condition;
+}
+
+bool salvage_is_outdated(const struct node *node, const struct entry *item,
+                         struct bytes row)
+{
+    const struct backup_record *was = &item->record;
+    struct backup_record now;
+
+    return salvage_is_due(node) && !item->is_tombstone &&
+           condition_of(node, item->id) != BUCKET_SOUND &&
+           backup_record_decode(row, &now) == 0 &&
+           (now.created_epoch != was->created_epoch ||
+            now.sandbox.is_pinned != was->sandbox.is_pinned ||
+            !bytes_equal(now.sandbox.spec, was->sandbox.spec) ||
+            !bytes_equal(now.sandbox.options, was->sandbox.options));
+}
 
 /* The errors show that no store has a readable entry. */
 static void was_sought(struct node *node, void *arg, int rv,
@@ -97,10 +127,12 @@ bool salvage_row(struct node *node, const struct pg_listed *listed,
     struct entry entry;
     bool is_damaged;
 
-    if (registry->evicted == NULL || listing_has_entry(node, listed, &entry)) {
+    if (registry->evicted == NULL ||
+        (listing_has_entry(node, listed, &entry) &&
+         !salvage_is_outdated(node, &entry, listed->entry))) {
         return false;
     }
-    condition = registry->evicted->buckets[ENTRIES_DATABASE][bucket].condition;
+    condition = condition_of(node, listed->id);
     is_damaged =
         listed->item.size > 0 && entry_decode(listed->item, &entry) != 0;
     if (is_damaged && condition != BUCKET_LOST) {

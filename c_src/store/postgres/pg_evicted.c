@@ -31,7 +31,8 @@ static const char *add_ids(const struct pg_job *job,
 {
     buf_put_bytes(pg_add_byte_strings(parameters, job->range.count),
                   buf_bytes(&job->entry));
-    return "SELECT quorate.find_evicted($1, $2)";
+    pg_add_number(parameters, job->is_in_doubt);
+    return "SELECT * FROM quorate.find_evicted($1, $2, $3)";
 }
 
 /* The statement gets the least and the greatest id that may match. */
@@ -87,6 +88,9 @@ int pg_evicted_run(struct pg_link *link, struct pg_job *job)
             rv = ERR_CORRUPT;
         }
         buf_put_block(&job->answer, item);
+        if (job->type == PG_FIND_EVICTED) {
+            buf_put_block(&job->answer, pg_bytes(result, i, 1));
+        }
     }
     libpq.clear(result);
     return buf_error(&job->answer) == 0 ? rv : ERR_NOMEM;

@@ -79,8 +79,10 @@ enum pg_job_type {
     PG_LIST,      /* `answer` gets the next entries after `id`: pg_job_next() */
     PG_SET_ASIDE, /* keeps a copy of a row that can't be adopted */
     /* Items of evicted sandboxes (command/entry.h), as blocks. */
-    PG_PUT_EVICTED,  /* stores those in `entry` */
-    PG_FIND_EVICTED, /* `answer` gets a block for each id in `entry` */
+    PG_PUT_EVICTED, /* stores those in `entry` */
+    /* `answer` gets two blocks for each id in `entry`: its item, and with
+     * `is_in_doubt` the entry of its state */
+    PG_FIND_EVICTED,
     /* `answer` gets about `size` bytes after `id`, with the prefix `entry` */
     PG_SCAN_EVICTED,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64

@@ -390,13 +390,15 @@ static const char *const eviction[] = {
     "0);"
     "END $f$;"
 
-    /* One row for each id. */
-    "CREATE FUNCTION quorate.find_evicted(b bigint[], ids bytea[])"
-    " RETURNS SETOF bytea SET plan_cache_mode = force_generic_plan" FUNCTION
-    "BEGIN"
+    /* One row for each id; with `compares` also the entry of its state. */
+    "CREATE FUNCTION quorate.find_evicted(b bigint[], ids bytea[],"
+    " compares bigint) RETURNS TABLE (o_item bytea, o_entry bytea)"
+    " SET plan_cache_mode = force_generic_plan" FUNCTION "BEGIN"
     " PERFORM quorate.enter(b, false);"
     " RETURN QUERY SELECT (SELECT e.item FROM quorate.evicted e"
-    "   WHERE" OWN " AND e.id = u.i)"
+    "   WHERE" OWN " AND e.id = u.i),"
+    "  CASE WHEN compares > 0 THEN (SELECT s.entry FROM quorate.states s"
+    "   WHERE s.key = b[2] AND s.id = u.i) END"
     "  FROM unnest(ids) WITH ORDINALITY u (i, n) ORDER BY u.n;"
     "END $f$;",
 
