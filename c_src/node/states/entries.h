@@ -49,7 +49,7 @@ struct entry_call {
     uint64_t deadline_ms;
 };
 
-/* NULL: the members have never had an entry. */
+/* The set is empty if the members have never had an entry. */
 const struct evicted_set *entry_holders(const struct node *node);
 
 int holder_open(struct node *node, struct buf *error) MUST_USE;

@@ -15,9 +15,10 @@ static struct bytes key_of(const uint64_t *ticket)
 
 const struct evicted_set *entry_holders(const struct node *node)
 {
+    static const struct evicted_set none = {0};
     const struct evicted_set *holders = evicted_set(&node->machine.registry, 0);
 
-    return holders != NULL && holders->count > 0 ? holders : NULL;
+    return holders != NULL ? holders : &none;
 }
 
 struct states_entries states_entries(const struct node *node)
@@ -217,7 +218,7 @@ void holder_tick(struct node *node)
     if (!node->is_ready) {
         return;
     }
-    if (entry_holders(node) == NULL) {
+    if (entry_holders(node)->count == 0) {
         node->states->holder.round.is_current = true;
         return;
     }

@@ -36,7 +36,7 @@ static bool takes_part(const struct node *node)
 {
     const struct evicted_set *holders = entry_holders(node);
 
-    return holders != NULL &&
+    return holders->count > 0 &&
            (evicted_set_names(holders, node->self->id) || is_voter(node) ||
             node->states->holder.round.keeps_all);
 }
@@ -574,6 +574,6 @@ uint64_t entry_rounds_lag(const struct node *node)
 
 bool entry_rounds_are_prepared(const struct node *node)
 {
-    return entry_holders(node) == NULL ||
+    return entry_holders(node)->count == 0 ||
            node->states->holder.round.is_prepared;
 }

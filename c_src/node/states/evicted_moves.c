@@ -254,7 +254,7 @@ uint64_t evicted_moves_awaiting_holders(const struct node *node)
 {
     const struct evicted_set *holders = entry_holders(node);
 
-    return holders == NULL || is_complete(node, holders)
+    return holders->count == 0 || is_complete(node, holders)
                ? 0
                : node->machine.registry.evicted->counts[ENTRIES_MEMBERS];
 }
