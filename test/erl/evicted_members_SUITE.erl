@@ -158,6 +158,7 @@ a_full_store_stops_evictions(Config) ->
     Spec = ct_counter:spec(#{padding => binary:copy(<<0>>, 60000)}),
     Ids = create(T, [3], lists:seq(1, 320), Spec),
     ?awaitMatch(true, has_finding(T, A, entries_failing)),
+    ?awaitMatch(true, has_finding(T, A, states_full)),
     ?assertMatch(#{sandboxes := 320, sandboxes_evicted := N} when N < 320, status(T, A)),
     _ = each(T, fun(Id) -> ok = quorate:stop_sandbox(Id) end, lists:sublist(Ids, 100)),
     evicted(T, [A]),

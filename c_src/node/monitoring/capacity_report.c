@@ -4,6 +4,7 @@
 #include "etf/build.h"
 #include "node/monitoring/internal.h"
 #include "node/postgres/postgres.h"
+#include "node/states/states.h"
 
 #include <assert.h>
 
@@ -94,6 +95,17 @@ static void put_resources(struct buf *result, const struct node *node)
     etf_put_nil(result);
 }
 
+/* Returns how much of a disk's free space the fuller file will get, if states
+ * and entries keep the proportion that they have on this member. */
+static uint64_t share_of_disk(const struct node *node,
+                              const struct health_forecast *disk)
+{
+    struct states_file file = states_file(node);
+    uint64_t percent = 100 * (file.used_size + 1) / (file.total_size + 1);
+
+    return u64_minus(disk->limit, disk->used) / 100 * percent;
+}
+
 /* Returns how many sandboxes of the present average size fill the first disk or
  * state store; 0: unknown. Those in PostgreSQL take no space here. */
 static uint64_t find_disk_limit(const struct node *node)
@@ -114,8 +126,7 @@ static uint64_t find_disk_limit(const struct node *node)
             const struct health_forecast *disk = &disks[j].forecast;
 
             if (bytes_equal(disks[j].member, stores[i].member)) {
-                free_size =
-                    u64_min(free_size, u64_minus(disk->limit, disk->used));
+                free_size = u64_min(free_size, share_of_disk(node, disk));
             }
         }
         if (store->used >= count) {

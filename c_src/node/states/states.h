@@ -52,9 +52,10 @@ uint64_t states_deadline_ms(const struct node *node);
 /* Returns an atom: `ok`, or the problem of the store. */
 const char *states_store(const struct node *node);
 
-/* The file of the store here. */
+/* The files of states and of entries here. Each has the limit `size_max`. */
 struct states_file {
-    uint64_t used_size; /* bytes that hold states */
+    uint64_t used_size;  /* of the fuller file */
+    uint64_t total_size; /* of both files */
     uint64_t size_max;
     uint64_t unreadable; /* blocks */
     bool is_refusing;    /* all recent values found no capacity */

@@ -44,14 +44,14 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
     if (rv == 0) {
         rv = state_db_open(&config, error, &node->states->db);
     }
+    if (rv == 0) {
+        rv = holder_open(node, error);
+    }
     if (rv == 0 && states_file(node).size_max < config.map_size) {
         log_line(LOG_WARN, "states_limit_lowered",
                  "state_map_size=%llu limit=%llu",
                  (unsigned long long)config.map_size,
                  (unsigned long long)states_file(node).size_max);
-    }
-    if (rv == 0) {
-        rv = holder_open(node, error);
     }
     if (rv == 0) {
         rv = state_table_new(node->self->id, rng_next(&node->rng),
@@ -161,9 +161,12 @@ const char *states_store(const struct node *node)
 struct states_file states_file(const struct node *node)
 {
     const struct states *states = node->states;
+    uint64_t states_size = state_db_figures(states->db)->used_size;
+    uint64_t entries_size = entry_db_status(states->holder.db).used_size;
 
     return (struct states_file){
-        .used_size = state_db_figures(states->db)->used_size,
+        .used_size = u64_max(states_size, entries_size),
+        .total_size = states_size + entries_size,
         .size_max = state_db_figures(states->db)->size_max,
         .is_refusing = node->now_ms < states->refusing_until_ms,
         .unreadable = states->db_unreadable};
