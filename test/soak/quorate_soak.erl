@@ -28,8 +28,10 @@
 -spec main([string()]) -> no_return().
 main([Secs, Messages, GrowthMax]) ->
     Context = quorate_ct:start(soak),
-    Status = try run(Context, list_to_integer(Secs), list_to_integer(Messages),
-                     list_to_integer(GrowthMax))
+    Status = try
+                 Calls = run(Context, list_to_integer(Secs), list_to_integer(Messages),
+                             list_to_integer(GrowthMax)),
+                 max(Calls, soak_servers:run(Context))
              catch Class:Reason:Stack ->
                  io:format("soak: ~p~n", [{Class, Reason, Stack}]),
                  1
