@@ -96,9 +96,15 @@ clear(Config) ->
 
 can_share(Config) ->
     case maps:from_list(Config) of
-        #{tc_status := ok, shared := {_, _, Before}} -> setup(Config) =:= Before;
-        #{} -> false
+        #{tc_status := ok, shared := {_, Workers, Before}} ->
+            setup(Config) =:= Before andalso lists:all(fun has_agent/1, Workers);
+        #{} ->
+            false
     end.
+
+%% The members learn a moment later that a case has stopped the application.
+has_agent(Worker) ->
+    is_pid(catch quorate_ct:call(Worker, erlang, whereis, [quorate_agent])).
 
 %% @doc Arguments of members for cases that rely on epochs and names to stay, and are not about
 %% leases: no lease ends while the members restart or elect a leader.
