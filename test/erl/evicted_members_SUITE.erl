@@ -261,6 +261,7 @@ with_an_old_store(Config, Size) ->
     evicted(T, Members),
     [?awaitMatch(#{entries := 20}, status(T, M)) || M <- Members],
     complete(T, A),
+    witnessed(T, lists:last(Members), Members),
     [kill(T, M) || M <- Members],
     [ok = file:write_file(File, Bytes) || {File, Bytes} <- Files],
     {T, Members, Old, New}.
@@ -315,6 +316,7 @@ cluster(Config, Size, MoreArgs) ->
     ok = quorate_ct:load(Worker, [?MODULE]),
     T = #{context => Context, worker => Worker},
     settled(T, Old),
+    [?awaitMatch(#{cluster_version := ?NEWEST_VERSION}, status(T, M)) || M <- Old],
     {T, Old, New}.
 
 with_http(#{args := Args} = Member) ->
@@ -364,6 +366,15 @@ ready(T, Member) ->
 
 complete(T, Member) ->
     ?assertMatch({0, _, _}, cli(T, Member, ["wait", "--for", "replicas", "--timeout", "50"])).
+
+%% Waits until the member's file `progress' says that its peers have stored all that is committed
+%% now. A follower applies an entry before it has stored it.
+witnessed(#{worker := Worker} = T, #{dir := Dir}, [_ | Peers] = Members) ->
+    #{commit_index := Index} = status(T, quorate_ct:settled(Worker, Members)),
+    Count = length(Peers),
+    ?awaitMatch(Count, length([Stored || {ok, Bytes} <- [file:read_file(Dir ++ "/progress")],
+                                         <<_Instance:64, _Run:64, Stored:64>> <= Bytes,
+                                         Stored >= Index])).
 
 evicted(T, Members) ->
     %% A linearizable read waits until the member has applied all earlier commands.

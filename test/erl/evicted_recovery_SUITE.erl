@@ -8,7 +8,7 @@
 -import(evicted_members_SUITE,
         [ask/4, cli/3, cluster/3, complete/2, create/4, dirs/1, each/3, evicted/2, fill/3,
          has_finding/3, kill/2, metric/2, on/2, read/2, recover/2, retry/1, run/2, settled/2,
-         start/2, status/2, stop/2]).
+         start/2, status/2, stop/2, witnessed/3]).
 
 -define(LATE, {timer, late, {in, 3600000}, fired}).
 
@@ -34,6 +34,7 @@ entries_come_from_the_log(Config) ->
     ok = on(T, fun() -> quorate:stop_sandbox(Removed) end),
     evicted(T, Members),
     [?awaitMatch({ok, 1, _}, ask(T, C, {state_replicator, get_state}, [Id])) || Id <- Old ++ New],
+    witnessed(T, A, Members),
     [kill(T, M) || M <- [C, A, B]],
     ok = file:del_dir(Obstacle),
     {0, Text, _} = run(T, ["recover", "plan" | dirs([C])]),
@@ -202,6 +203,7 @@ check_wakes(#{worker := Worker} = T, Member) ->
     ok = quorate_ct:load(Worker, [?MODULE, evicted_members_SUITE]),
     ?awaitMatch({ok, [#{status := held}]},
                 on(T, fun() -> quorate_server:work(ct_dormant:server(waiting)) end)),
+    ?awaitMatch(true, lists:member(<<"waiting">>, on(T, fun ct_dormant:woken/0))),
     ?awaitMatch(#{sandboxes := N, sandboxes_evicted := N}, status(T, Member)),
     ?assertEqual([<<"waiting">>], on(T, fun ct_dormant:woken/0) -- [<<"refuser">>]),
     ?awaitMatch({ok, [#{key := late}]}, timers(T, timer)).

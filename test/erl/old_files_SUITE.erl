@@ -9,7 +9,7 @@
 
 -import(evicted_members_SUITE,
         [ask/4, cli/3, complete/2, create/4, each/3, evicted/2, fill/3, has_finding/3, kill/2,
-         read/2, recover/2, settled/2, start/2, status/2, stop/2]).
+         read/2, recover/2, retry/1, settled/2, start/2, status/2, stop/2, witnessed/3]).
 
 -define(WAIT_MS, 90000).
 -define(QUICK, ["--replace-well-ms", "500"]).
@@ -101,7 +101,7 @@ one_old_volume_without_eviction(Config) ->
     {Deleted, Kept} = lists:split(5, fill(T, [3], 10)),
     Early = snapshot(T, [C], ["*"]),
     delete(T, Deleted),
-    witnessed(T, A),
+    witnessed(T, A, Members),
     [kill(T, M) || M <- Members],
     [start(T, M) || M <- [A, B]],
     rejoins(T, Members, C, Early, {Deleted, Kept}).
@@ -114,7 +114,7 @@ three_volumes_of_different_times(Config) ->
     Early = snapshot(T, [A, B], ["*"]),
     delete(T, Deleted),
     forgotten(T, Members, Kept),
-    witnessed(T, C),
+    witnessed(T, C, Members),
     [kill(T, M) || M <- Members],
     put_back(Early),
     [start(T, M) || M <- [A, B]],
@@ -155,9 +155,10 @@ bad_blocks(Config) ->
     Ids = fill(T, [1], 200),
     evicted(T, [A]),
     stop(T, A),
-    Whole = files(A, ["*"]),
+    Whole = files([A], ["*"]),
     lists:foreach(fun({Name, Key, Message}) ->
-        [{File, Bytes}] = files(A, [Name]),
+        File = filename:join(Dir, Name),
+        {ok, Bytes} = file:read_file(File),
         ok = file:write_file(File, damaged(Bytes, Key, zeros)),
         {74, Output} = quorate_ct:failed_start(Context, A),
         ?assertMatch({{match, _}, _}, {re:run(Output, Message), Output}),
@@ -172,12 +173,22 @@ bad_blocks(Config) ->
     settled(T, [A]),
     ?assertEqual([1], lists:usort(read(T, Ids))).
 
+%% Damages the leaf of a key, and its free copies. In some runs the same bytes are also in a branch
+%% page or in a value, where damage would end the start before any scan.
 damaged(Bytes, Key, Fill) ->
-    [case binary:match(Page, Key) of
-         nomatch -> Page;
-         _ when Fill =:= zeros -> <<0:4096/unit:8>>;
-         _ -> [binary:part(Page, 0, 16), binary:copy(<<16#70, 16#0e>>, 2040)]
+    [case lists:member(Key, leaf_keys(Page)) of
+         false -> Page;
+         true when Fill =:= zeros -> <<0:4096/unit:8>>;
+         true -> [binary:part(Page, 0, 16), binary:copy(<<16#70, 16#0e>>, 2040)]
      end || <<Page:4096/binary>> <= Bytes].
+
+%% A page has its number, flags (2: a leaf) and the end of its offsets. Each offset leads to a node,
+%% which has the size of its value, flags, and its key.
+leaf_keys(<<_:80, 2:16/native, End:16/native, _:16, Offsets:(End - 16)/binary, _/binary>> = Page) ->
+    [Key || <<At:16/native>> <= Offsets,
+            <<_:At/binary, _:48, Size:16/native, Key:Size/binary, _/binary>> <- [Page]];
+leaf_keys(_) ->
+    [].
 
 %% Shared steps
 
@@ -198,7 +209,7 @@ lose_states(T, A, Settle) ->
     ?assertMatch({true, {_, _}}, {Code =/= 0, binary:match(Error, <<"state_lost">>)}),
     ?assertEqual({ok, 0}, get(T, Stateless)),
     ?assertMatch({error, _}, get(T, Lost)),
-    ?assertMatch({ok, #{status := {failed, state_lost}}}, ask(T, A, {quorate, sandbox}, [Lost])),
+    ?awaitMatch({ok, #{status := {failed, state_lost}}}, ask(T, A, {quorate, sandbox}, [Lost])),
     ?awaitMatch(true, has_finding(T, A, sandboxes_failed)),
     {0, _, _} = cli(T, A, ["sandbox", "retry", binary_to_list(Lost)]),
     ?awaitMatch({ok, 0}, get(T, Lost)).
@@ -221,7 +232,11 @@ rejoins(T, Members, Old, Early, {Deleted, Kept}) ->
     ok = await_log(T, Old, "event=outdated"),
     ?awaitMatch([_], set_aside(Old)),
     Voters = lists:sort([{Node, voter} || #{node := Node} <- Members]),
-    ?awaitMatch(true, Voters =:= standings(T, hd(Others))),
+    %% Until it is replaced, the outdated member is a voter under the same name.
+    ok = await_log(T, hd(Others), "event=member_outdated"),
+    ?awaitMatch(#{members_outdated := 0}, status(T, hd(Others))),
+    [?awaitMatch(Voters, standings(T, M)) || M <- Others],
+    settled(T, Members),
     complete(T, Old),
     ?awaitMatch(false, has_finding(T, hd(Others), member_outdated)),
     kill(T, hd(Others)),
@@ -232,16 +247,6 @@ rejoins(T, Members, Old, Early, {Deleted, Kept}) ->
 %% Waits until the tombstones are dropped.
 forgotten(T, Members, Kept) ->
     [?awaitMatch(0, map_get(entries, status(T, M)) - length(Kept)) || M <- Members].
-
-%% Waits until the member's file has what its peers had stored a moment ago.
-witnessed(T, #{dir := Dir} = Member) ->
-    lists:foreach(fun(N) ->
-        Before = file:read_file(filename:join(Dir, "progress")),
-        ?awaitMatch(false, begin
-            _ = ask(T, Member, {quorate, stop_sandbox}, [<<"none", N>>]),
-            Before =:= file:read_file(filename:join(Dir, "progress"))
-        end)
-    end, "123").
 
 standings(T, Member) ->
     Members = ask(T, Member, {quorate, members}, []),
@@ -256,7 +261,7 @@ cluster(Config, Size, Args) ->
 
 more(T, First, Last) -> create(T, [1], lists:seq(First, Last), ct_counter:spec()).
 
-delete(T, Ids) -> [ok] = lists:usort(each(T, fun quorate:stop_sandbox/1, Ids)).
+delete(T, Ids) -> each(T, fun(Id) -> ok = retry(fun() -> quorate:stop_sandbox(Id) end) end, Ids).
 
 get(T, Id) -> hd(each(T, fun(One) -> quorate:call(One, get, 20000) end, [Id])).
 
@@ -264,16 +269,22 @@ await_log(#{context := Context}, Member, Text) -> ct_fleet:await_log(Context, Me
 
 %% Files
 
-files(#{dir := Dir}, Patterns) ->
-    [{File, Bytes} || Pattern <- Patterns, File <- filelib:wildcard(filename:join(Dir, Pattern)),
-                      {ok, Bytes} <- [file:read_file(File)]].
+files(Members, Patterns) ->
+    Paths = [filename:join(Dir, Pattern) || #{dir := Dir} <- Members, Pattern <- Patterns],
+    {Paths, [{File, Bytes} || File <- matching(Paths), {ok, Bytes} <- [file:read_file(File)]]}.
 
-put_back(Files) -> [ok = file:write_file(File, Bytes) || {File, Bytes} <- Files].
+%% Also deletes later files: `progress', for example, appears up to a second after the start.
+put_back({Paths, Files}) ->
+    [ok = file:delete(File) || File <- matching(Paths), not lists:keymember(File, 1, Files)],
+    [ok = file:write_file(File, Bytes) || {File, Bytes} <- Files].
+
+matching(Paths) ->
+    lists:filter(fun filelib:is_regular/1, lists:flatmap(fun filelib:wildcard/1, Paths)).
 
 %% After a stop the table has all states.
 copy(T, Member, Patterns) ->
     stop(T, Member),
-    Files = files(Member, Patterns),
+    Files = files([Member], Patterns),
     start(T, Member),
     settled(T, [Member]),
     Files.
@@ -281,7 +292,7 @@ copy(T, Member, Patterns) ->
 %% Of one moment, like the snapshot of a volume.
 snapshot(#{context := Context}, Members, Patterns) ->
     [signal(Context, M, "STOP") || M <- Members],
-    Files = lists:append([files(M, Patterns) || M <- Members]),
+    Files = files(Members, Patterns),
     [signal(Context, M, "CONT") || M <- Members],
     Files.
 

@@ -29,6 +29,7 @@ init_per_suite(Given) ->
 end_per_suite(Config) -> ct_database:close(Config).
 
 init_per_testcase(Case, Config) ->
+    disconnect(Config),
     sql(Config, "SET client_min_messages = warning; DROP SCHEMA IF EXISTS quorate CASCADE"),
     [{members, [member(Config, atom_to_list(Case))]} | Config].
 
@@ -51,7 +52,7 @@ a_restored_volume(Config) ->
     put_back(Config, "earlier"),
     is_fenced(0, Config),
     {error, _} = ask(Config, quorate, create_sandbox, [id(30), ct_notebook:spec(true)]),
-    _ = refused(Config, ["backup", "create", path(Config, "none"), "--timeout", "1s"],
+    _ = refused(Config, ["backup", "create", path(Config, "none"), "--timeout", "3s"],
                 {75, "PostgreSQL"}),
     _ = refused(Config, ["store", "accept"], {78, "nothing to accept"}),
     %% The verdict stays when the log has passed the database.
@@ -82,7 +83,7 @@ a_volume_without_the_last_second(Config) ->
     start(?ALL, Config),
     fill(1, 20, ?ALL, Config),
     kill(Config),
-    ct_database:disconnect(Config),
+    disconnect(Config),
     sql(Config, ["UPDATE quorate.clusters SET epoch = ", Epoch]),
     put_back(Config, "empty"),
     is_fenced(?ALL, Config),
@@ -107,7 +108,10 @@ three_volumes(Config) ->
     _ = await_status(Others, ready),
     fill(21, 41, 0, Others),
     ok = ask(Others, quorate, stop_sandbox, [id(41)]),
-    _ = [kill(One) || One <- Each],
+    %% Both others get all that is committed, so the old volume's vote can't elect a shorter log.
+    kill(First),
+    _ = quorate_ct:settled(?config(client, Config), tl(Members)),
+    _ = [kill(One) || One <- tl(Each)],
     put_back(First, Copy(First)),
     spawn_member(0, First),
     Start(tl(Members)),
@@ -151,13 +155,13 @@ the_last_evictions(Config) ->
     start(20, Config),
     fill(1, 40, 20, Config),
     kill(Config),
-    ct_database:disconnect(Config),
+    disconnect(Config),
     sql(Config, "CREATE TABLE public.items AS TABLE quorate.evicted;"
                 "CREATE TABLE public.beats AS TABLE quorate.clusters"),
     start(0, Config),
     evicted_database_SUITE:await_loaded(0, Config),
     kill(Config),
-    ct_database:disconnect(Config),
+    disconnect(Config),
     sql(Config, "DELETE FROM quorate.evicted; INSERT INTO quorate.evicted TABLE public.items;"
                 "UPDATE quorate.clusters SET beat = (SELECT beat FROM public.beats)"),
     launch(0, Config),
@@ -178,7 +182,9 @@ lost_deletions(Config) ->
                  "CREATE TABLE public.all_items AS TABLE quorate.evicted"]),
     _ = [ok = ask(Config, quorate, stop_sandbox, [id(N)]) || N <- Gone],
     await_sql(Config, 300, "evicted WHERE alarm >= 0"),
-    sql(Config, "UPDATE quorate.clusters SET beat = 0; TRUNCATE quorate.states, quorate.evicted;"
+    %% TRUNCATE could end in a deadlock with a statement of the member.
+    sql(Config, "UPDATE quorate.clusters SET beat = 0;"
+                "DELETE FROM quorate.states; DELETE FROM quorate.evicted;"
                 "INSERT INTO quorate.states TABLE public.all_states;"
                 "INSERT INTO quorate.evicted TABLE public.all_items"),
     _ = await_status(Config, suspect),
@@ -221,6 +227,7 @@ deleted_states(Config) ->
                                    ["backup", "create", path(Config, "partial"), "-o", "json"]),
     ?assertMatch(#{<<"unreadable">> := [<<"user-1">>]}, ct_json:decode(Output)),
     Worker = quorate_ct:worker(?config(context, Config), "worker", [member(Config)], #{}),
+    _ = quorate_ct:await_worker(?config(client, Config), member(Config), Worker),
     ?assertMatch({error, _}, ask(Config, quorate, wake, [id(1)])),
     postgres_SUITE:await_sandbox(Config, id(1), {failed, state_lost}),
     ok = quorate_ct:kill_node(?config(context, Config), Worker).
@@ -297,6 +304,10 @@ start(Kept, Config) ->
 fill(From, To, Kept, Config) ->
     ok = ct_backup:fill(?config(client, Config), member(Config), {From, To}, fun(N) -> N end),
     evicted_database_SUITE:await_loaded(Kept, Config).
+
+%% The last statement of a killed member may still be running.
+disconnect(Config) ->
+    ?awaitMatch(<<>>, ct_database:disconnect(Config)).
 
 %% Ends the member first.
 copy(Config, Name) ->
