@@ -8,6 +8,7 @@
 
 -define(PODS, 6).
 -define(CALLS_MAX, 20).
+-define(CALL_MS, 30000).
 
 -spec all() -> [atom()].
 all() ->
@@ -21,6 +22,8 @@ run(Level, #{states := States} = Platform) ->
     [First | _] = Pods = pods(await_whole(Rolled)),
     {SpreadUs, ok} = timer:tc(fun() -> await_spread(First, States) end),
     chaos_log:say("spread ~b ms after the deployment", [SpreadUs div 1000]),
+    %% A state that is still moving needs a majority of its former replicas.
+    _ = await_whole(Rolled),
     Place = map_get(place, deploy_platform:pick(Pods)),
     {[_, _] = Lost, [Left | _]} =
         lists:partition(fun(Pod) -> map_get(place, Pod) =:= Place end, Pods),
@@ -43,7 +46,7 @@ await_spread(Pod, States) ->
     end).
 
 write(Pod, N) ->
-    case deploy_pod:call(Pod, quorate, call, [deploy_counter:id(N), add]) of
+    case deploy_pod:call(Pod, quorate, call, [deploy_counter:id(N), add, ?CALL_MS]) of
         {ok, Count} when is_integer(Count) -> ok;
         Failure -> throw({call_failed, N, Failure})
     end.

@@ -54,10 +54,10 @@ configured(Key, Default) -> persistent_term:get({?MODULE, Key}, Default).
 
 %% Jobs
 
-%% Runs the function that the test answers with.
+%% Runs the function that the test answers with. In a callback, other messages may come first.
 ask(Test) ->
     Test ! {job, self(), quorate_server:job()},
-    receive Fun -> Fun() end.
+    receive Fun when is_function(Fun) -> Fun() end.
 
 %% Finishes on a node that has set `open'.
 gate() ->

@@ -96,6 +96,15 @@ work(Key) -> element(2, {ok, _} = quorate_server:work(ct_outbox:server(Key))).
 
 until(What, Check) -> true = quorate_ct:await(What, Check).
 
+%% Servers ask for their permits after they have replied, so not in the order of the calls.
+not_started(Keys, Started) -> Keys -- [Key || {Key, _, _} <- Started].
+
+%% Until this many jobs have their places in the queue of the limiter, which is running.
+await_places(Count) ->
+    until({places, Count}, fun() ->
+        map_get(waiting, quorate_limit_queue:usage(element(3, sys:get_state(limiter())))) =:= Count
+    end).
+
 %% Returns the pause after which the only job of a server is repeated.
 pause(Key) ->
     await(work, Key, [{job, waiting}]),
@@ -256,8 +265,9 @@ restart(Config, Dir) ->
 projections_take_turns(Config) -> on(Config, fun() ->
     [act({?MODULE, Key}, [a], []) || Key <- lists:seq(1, 12)],
     Running = started(4),
-    await(work, {?MODULE, 12}, [{projection, queued}]),
-    ?assertMatch([#{failures := 0, queued_at := _}], work({?MODULE, 12})),
+    Queued = {?MODULE, hd(not_started(lists:seq(1, 12), Running))},
+    await(work, Queued, [{projection, queued}]),
+    ?assertMatch([#{failures := 0, queued_at := _}], work(Queued)),
     lists:foreach(fun finish/1, Running),
     [lists:foreach(fun finish/1, started(4)) || _ <- [1, 2]],
     [await(work, {?MODULE, Key}, []) || Key <- lists:seq(1, 12)],
@@ -266,9 +276,11 @@ projections_take_turns(Config) -> on(Config, fun() ->
     %% Another test has its own places.
     ok = quorate_server_table:adopt_scope(<<"other-">>),
     set(options, #{project_concurrency => 1, sleep_after => 1500}),
-    [act({?MODULE, Key}, [a], []) || Key <- [1, 2]],
-    [First] = started(1),
+    act({?MODULE, 1}, [a], []),
+    {1, _, _} = First = started(),
+    act({?MODULE, 2}, [a], []),
     await(status, {?MODULE, 2}, sleeping),
+    started(0),
     finish(First),
     {2, _, _} = started()
 end).
@@ -278,7 +290,7 @@ failed_projections(Config) -> on(Config, fun() ->
     lists:foreach(fun fail/1, started(4)),
     started(2),
     [act({?MODULE, Key}, [a], []) || Key <- [5, 6, 7]],
-    ?assertMatch([{5, _, _}, {6, _, _}], lists:sort(started(2)))
+    ?assertMatch([_], not_started([5, 6, 7], started(2)))
 end).
 
 %% Limits
@@ -286,8 +298,9 @@ end).
 concurrency(Config) -> on(Config, fun() ->
     ok = set_limit(l, [{concurrency, 3}]),
     [act(Key, [], [job(Key, [{limit, l}, {max_attempts, 1}])]) || Key <- lists:seq(1, 8)],
-    [First | Others] = started(3),
-    ?assertMatch([#{status := queued, limit := <<"l">>, attempts := 0, queued_at := _}], work(8)),
+    [First | Others] = Running = started(3),
+    ?assertMatch([#{status := queued, limit := <<"l">>, attempts := 0, queued_at := _}],
+                 work(hd(not_started(lists:seq(1, 8), Running)))),
     ?assertEqual({ok, 0}, quorate_server:discard_work(ct_outbox, waiting)),
     fail(First),
     [Fourth] = started(1),
@@ -326,14 +339,18 @@ a_rate(Config) -> on(Config, fun() ->
     started(2)
 end).
 
-%% Its clock stands still, so only the limiter can wake it.
+%% Its clock stands still, so only the limiter can wake it. Server 5 falls asleep by itself, perhaps
+%% before its node has found the limiter; it then has no place, and would need its timer.
 a_sleeping_server(Config) -> on(Config, manual(<<"sleep-">>), fun() ->
-    set(options, #{sleep_after => 200}),
     ok = set_limit(l, #{concurrency => 1}),
     act(1, [], [job(1, [{limit, l}])]),
     Running = started(),
-    [begin act(Key, [], [job(Key, [{limit, l}])]), await(status, Key, sleeping) end
+    [begin act(Key, [], [job(Key, [{limit, l}])]), await_places(Key - 1), ct_outbox:sleep(Key) end
      || Key <- [2, 3, 4]],
+    set(options, #{sleep_after => 200}),
+    act(5, [], [job(5, [{limit, l}])]),
+    await(status, 5, sleeping),
+    set(options, #{}),
     ok = quorate:stop_sandbox(id(2)),
     finish(Running),
     [{3, _, #{attempt := 1}} = Third] = started(1),
@@ -346,7 +363,9 @@ cancelled_jobs(Config) -> on(Config, fun() ->
     ok = set_limit(l, #{concurrency => 1}),
     act(1, [a], [job(runs, [{limit, l}])]),
     started(1),
-    [act(Key, [a], [job(Key, [{limit, l}])]) || Key <- [2, 3, 4, 5]],
+    %% After its crash, job 5 must not ask again before its permit is passed on.
+    [act(Key, [a], [job(Key, [{limit, l}, {backoff, 600000}])]) || Key <- [2, 3, 4, 5]],
+    await_places(4),
     act(2, [], [{cancel_task, 2}]),
     ok = quorate_server:delete({ct_outbox, 3}),
     {ok, 1} = quorate_server:discard_work({ct_outbox, 4}, queued),

@@ -397,6 +397,9 @@ old_copy_of_a_directory(Config) ->
     Worker = quorate_ct:worker(Context, ?config(letter, Config) ++ "_w", [Leader, Other], #{}),
     _ = quorate_ct:await_worker(Client, Leader, Worker),
     true = quorate_ct:await(known, fun() -> all_known(Leader) end),
+    %% The raise needs all three members, and the replacement needs the raise.
+    ?awaitMatch(#{cluster_version := ?NEWEST_VERSION},
+                quorate_ct:ask(Client, Old, {quorate, status}, [])),
     ok = restart_on_copy(Config, Leader, Old),
     true = logs(Config, Leader, <<"event=member_outdated">>),
     true = logs(Config, Old, <<"event=outdated">>),
@@ -410,8 +413,8 @@ old_copy_of_a_directory(Config) ->
     [quorate_ct:kill_member(Context, M) || M <- Members],
     [quorate_ct:start_member(Context, M) || M <- [Leader, Old]],
     _ = quorate_ct:await_leader(Client, [Leader, Old]),
-    ?assertMatch(#{members_up := 2, members_outdated := 0},
-                 quorate_ct:ask(Client, Leader, {quorate, status}, [])).
+    ?awaitMatch(#{members_up := 2, members_outdated := 0},
+                quorate_ct:ask(Client, Leader, {quorate, status}, [])).
 
 %% Kills a member, and starts it on a copy of its directory that lacks something which it
 %% has acknowledged.

@@ -40,7 +40,7 @@ back_pressure_is_no_attempt(Config) -> on(Config, fun() ->
     act(1, [sent], [once(2, {act, [send(3, direct)]})]),
     Inner = fun() -> {ok, ok} = call(2, {[], [send(3, nested)]}) end,
     act(4, [sent], [once(5, {run, fun() -> {ok, _} = call(6, Inner) end})]),
-    [?assertMatch(#{reason := <<"busy">>}, await_failures(Key, 2)) || Key <- [1, 4]],
+    [await_failures(Key, 2, <<"busy">>) || Key <- [1, 4]],
     set(open, true),
     [await(work, Key, []) || Key <- [1, 4, 2]],
     ?assertEqual([direct, nested], lists:sort(lists:nthtail(999, items(3)))),
@@ -72,7 +72,7 @@ one_bad_receiver(Config) -> on(Config, fun() ->
     act(1, [], [{send, {ct_outbox, 2}, poison, [{max_attempts, 2}]} || _ <- lists:seq(1, 560)]),
     true = quorate_ct:await(given_back, fun() -> length(lists:flatten([items(1)])) > 60 end),
     %% Below half of the limit the attempts are as usual.
-    ?assertMatch(#{reason := <<"error: no_good">>}, await_failures(1, 1)),
+    await_failures(1, 1, <<"error: no_good">>),
     ?assert(length(ct_outbox:work(1)) > 400)
 end).
 
@@ -87,7 +87,11 @@ a_cycle(Config) -> on(Config, fun() ->
         ct_outbox:finding(["message: outbox_cycle at \"", id(To), "\""], From)
     end,
     await(findings, work_failing, lists:sort([Finding(1, 2), Finding(2, 1)])),
-    ?assertMatch({ok, Count} when Count > 0, quorate_server:release_work(ct_outbox, waiting)),
+    %% A queue is not `waiting' during an attempt.
+    true = quorate_ct:await(released, fun() ->
+        {ok, Count} = quorate_server:release_work(ct_outbox, waiting),
+        Count > 0
+    end),
     [await(work, Key, []) || Key <- [1, 2, 1]],
     [?assertEqual(lists:seq(1, 1000), items(Key)) || Key <- [1, 2]],
     await(findings, work_failing, [])
@@ -126,18 +130,22 @@ a_call_outlasts_an_outage(Config) -> on(Config, fun() ->
     Ref = monitor(process, Server),
     exit(Server, kill),
     receive {'DOWN', Ref, _, _, _} -> ok end,
-    Inner = fun() ->
-        Result = quorate_server:call({ct_outbox, 2}, {[second], []}, 200),
+    Call = fun(Ms) ->
+        Result = quorate_server:call({ct_outbox, 2}, {[second], []}, Ms),
         Test ! {inner, Result},
         {ok, ok} = Result
     end,
+    Inner = fun() -> Call(200) end,
     ?assertMatch({error, {exception, error, {badmatch, {error, timeout}}, _}}, call(1, Inner)),
     %% An earlier call of the callback has taken effect.
     ?assertMatch({error, {exception, _, _, _}},
                  with_id(1, fun() -> act(3, [once], []), Inner() end)),
     [receive {inner, {error, timeout}} -> ok end || _ <- [1, 2]],
-    proc_lib:spawn_link(fun() -> Test ! {outer, with_id(1, Inner)} end),
+    proc_lib:spawn_link(fun() -> Test ! {outer, with_id(1, fun() -> ct_outbox:ask(Test) end)} end),
+    receive {job, First, _} -> First ! Inner end,
     receive {inner, {error, timeout}} -> ok = sys:resume(Sandbox) end,
+    %% This call is sent, so a timeout would leave its outcome unknown.
+    receive {job, Again, _} -> Again ! fun() -> Call(30000) end end,
     receive {outer, Outer} -> ?assertEqual({ok, {ok, ok}}, Outer) end,
     ?assertEqual([[first, second], [once]], [items(2), items(3)])
 end).
@@ -161,7 +169,7 @@ a_new_policy(Config) -> on(Config, fun() ->
     set(failing, [m]),
     outbox_SUITE:isolate(1),
     act(1, [], [{send, {ct_outbox, 2}, Item, [{max_attempts, 99}]} || Item <- [taken, m, later]]),
-    _ = await_failures(1, 1),
+    await(work, 1, [{message, waiting}, {message, waiting}]),
     Functions = #{put_row => {ct_outbox, put_row, []}},
     ok = quorate:enforce_sandbox_isolation(id(1), #{priority => normal, functions => Functions}),
     await(items, 1, [plain | [{undelivered, <<"2">>, Item, forbidden} || Item <- [m, later]]]),
@@ -201,7 +209,7 @@ the_clock_is_set_back(Config) -> on(Config, fun() ->
     ok = quorate_server_table:put_offset(?DAY_MS),
     act(1, [a], [{job, j, {erlang, abs, [1]}}, {send, {ct_outbox, 2}, m, [{max_attempts, 99}]}]),
     act(3, [a], [{timer, tick, {every, 1000}, none}]),
-    act(4, [a], [{timer, once, {in, 0}, none}, {timer, date, {in, 5000}, none}]),
+    act(4, [a], [{timer, once, {in, 0}, none}, {timer, date, {in, 600000}, none}]),
     await(work, 1, [{job, waiting}, {message, waiting}, {projection, waiting}]),
     true = quorate_ct:await(failed, fun() -> timer(4, once, failures) > 0 end),
     ok = quorate_server_table:put_offset(0),
@@ -300,13 +308,14 @@ once(To, Message) -> {send, {ct_outbox, To}, Message, [{max_attempts, 1}]}.
 with_id(Key, Request) ->
     quorate_server:call({ct_outbox, Key}, Request, #{request_id => true, timeout => 30000}).
 
-await_failures(Key, Count) ->
-    quorate_ct:await(failures, fun() ->
+%% Other reasons show for a moment: `timeout', or `not_saved' before handle_undelivered/4.
+await_failures(Key, Count, Reason) ->
+    true = quorate_ct:await({failures, Key, Reason}, fun() ->
         timer:sleep(200), % listing a full outbox is costly
         {ok, Work} = quorate_server:work({ct_outbox, Key}),
         case [Item || #{kind := message, status := waiting} = Item <- Work] of
-            [#{failures := Failures} = First | _] when Failures >= Count -> {true, First};
-            _ -> false
+            [#{failures := Failures, reason := Reason} | _] when Failures >= Count -> true;
+            Others -> lists:sublist(Others, 1)
         end
     end).
 

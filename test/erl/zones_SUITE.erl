@@ -74,11 +74,14 @@ a_fixed_list_is_reported(Config) ->
         [quorate_ct:member(Context, Name, Ports, ["--zone", Zone, "--host-id", Host])
          || {{Name, _}, {Zone, Host}} <- lists:zip(Ports, Places)],
     [quorate_ct:start_member(Context, M) || M <- Members],
-    T = #{context => Context, worker => quorate_ct:worker(Context, "w1", Members, #{})},
+    Worker = quorate_ct:worker(Context, "w1", Members, #{}),
+    _ = quorate_ct:await_leader(Worker, Members),
+    _ = quorate_ct:await_worker(Worker, First, Worker),
+    T = #{context => Context, worker => Worker},
     _ = fill(T),
     ?awaitMatch([<<"zone eu-1a has 3 of 5 voters;", _/binary>>], details(T, zone_has_majority)),
     ?awaitMatch([<<"host h1 has 3 of 5 voters;", _/binary>>], details(T, host_has_majority)),
-    ?assertEqual([{zone, <<"eu-1a">>}, {host, <<"h1">>}], fatal(T)),
+    ?awaitMatch([{zone, <<"eu-1a">>}, {host, <<"h1">>}], fatal(T)),
     Tolerance = #{voters => 5, cluster_survives => 2, states_survive => 1, rf_needed => 5},
     ?assertMatch(#{tolerance := Tolerance}, call(T, capacity, [])),
     ?assertMatch(#{tolerance := Tolerance}, health(T)),
@@ -95,7 +98,8 @@ hosts_count_without_zones(Config) ->
     T = start(Context, "m", Early, Members),
     await_voters(T, 3),
     Ids = fill(T),
-    ?assertEqual([{host, <<"x">>}], fatal(T)),
+    %% A member may take a second to note the location of a new member.
+    ?awaitMatch([{host, <<"x">>}], fatal(T)),
     start_each(T, [Last]),
     await_spread(T),
     [ok = quorate_ct:kill_member(Context, M) || M <- lists:sublist(Members, 2)],
@@ -120,7 +124,7 @@ two_zones_and_an_unknown_zone(Config) ->
          start_each(T, [Unknown#{args := ["--zone", Zone | Args]}])
      end || Zone <- ["b", "c"]],
     await_spread(T),
-    ?assertEqual(1, count_events(T, Members, "voter_swapped")),
+    ?awaitMatch(1, count_events(T, Members, "voter_swapped")),
     ?assertEqual([1], lists:usort(read(T, Ids))).
 
 a_label_or_a_setting_names_the_zone(Config) ->
@@ -163,13 +167,17 @@ a_standby_makes_room_for_the_third_zone(Config) ->
                                         {settings, #{voters => 3, replace_well_ms => ?WELL_MS}}]),
     ok = ct_fleet:await_own_member(Node),
     await_voters(T, 3),
+    %% A standby that sees no other standby would copy the state, and then keep its place.
+    true = quorate_ct:await(all_up, fun() ->
+        length([M || {M, _, true} <- ct_fleet:standings(Node)]) =:= 10
+    end),
     {Id, Epoch} = ct_nodes:create(Node, kept),
     start_each(T, Last),
     await_spread(T),
-    ?assertEqual([], [M || #{name := M} <- call(T, members, []), M =:= ct_nodes:own_member(Name)]),
+    ?assertEqual([], [M || #{name := M} <- ask(T, members), M =:= ct_nodes:own_member(Name)]),
     true = quorate_ct:await(at_a_standby, fun() ->
-        [Member] = [M || #{name := W, member := M} <- call(T, workers, []), W =:= Name],
-        [learner] =:= [S || #{name := M, standing := S} <- call(T, members, []), M =:= Member]
+        [Member] = [M || #{name := W, member := M} <- ask(T, workers), W =:= Name],
+        [learner] =:= [S || #{name := M, standing := S} <- ask(T, members), M =:= Member]
     end),
     ?assertMatch({ok, #{epoch := Epoch, status := running}}, call(T, sandbox, [Id])),
     ?assertEqual(1, count_events(T, [Node], "begins_anew")).
@@ -249,7 +257,7 @@ await_spread(T) ->
             andalso lists:all(fun(Row) -> is_located(Row, Members) end, Members)
             andalso fatal(T) =:= []
             andalso lists:all(fun(#{states := All, complete := Done}) -> All =:= Done end,
-                              call(T, replicas, []))
+                              ask(T, replicas))
     end, ?WAIT_MS).
 
 is_located(#{up := true, host := <<_/binary>>, zone := Zone}, Members) ->
@@ -258,12 +266,12 @@ is_located(_, _) ->
     false.
 
 fatal(T) ->
-    #{failover := Rows} = retry(fun() -> call(T, capacity, []) end),
+    #{failover := Rows} = ask(T, capacity),
     [{Without, Name} || #{without := Without, name := Name, fits := false, majority := false}
                             <- Rows].
 
 health(T) ->
-    retry(fun() -> call(T, perform_health_check, []) end).
+    ask(T, perform_health_check).
 
 details(T, Check) ->
     [Detail || #{name := Name, detail := Detail} <- map_get(findings, health(T)), Name =:= Check].
@@ -279,6 +287,9 @@ cli(#{context := #{work := Work} = Context}, #{node := Node}, Words) ->
 %% Sandboxes
 
 call(#{worker := Worker}, Function, Args) -> quorate_ct:call(Worker, quorate, Function, Args).
+
+%% The worker may be changing its member.
+ask(T, Function) -> retry(fun() -> call(T, Function, []) end).
 
 on(#{worker := Worker}, Fun) -> quorate_ct:call(Worker, erlang, apply, [Fun, []], infinity).
 

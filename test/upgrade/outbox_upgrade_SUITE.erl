@@ -50,6 +50,7 @@ an_old_member(Config) ->
                                                 program => old("priv/quorate")}),
     New = quorate_ct:worker(Context, "new", [Member], #{}),
     quorate_ct:await_worker(New, Member, New),
+    true = ct_backup:await_version(New, [Member]),
     on(New, fun() ->
         act(1, [a], []),
         ?assertEqual({error, {not_saved, unsupported}}, call(1, {[lost], [send(2, lost)]})),

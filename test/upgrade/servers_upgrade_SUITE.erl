@@ -148,7 +148,7 @@ sleep(Caller, Key) ->
 evict(_, []) ->
     ok;
 evict(Caller, Cold) ->
-    _ = [ok = sleep(Caller, Key) || Key <- Cold],
+    _ = [true = await_asleep(Caller, Key) || Key <- Cold],
     true = quorate_ct:await(evicted, fun() ->
         case quorate_ct:call(Caller, quorate, status, []) of
             #{sandboxes_evicted := Evicted} -> Evicted >= length(Cold);
@@ -156,6 +156,16 @@ evict(Caller, Cold) ->
         end
     end, ?WAIT_MS),
     ok.
+
+%% `sleep' doesn't wait, and a move of the rebalancer may come between.
+await_asleep(Caller, Key) ->
+    Id = quorate_ct:call(Caller, quorate_server, id, [{upgrade_server, Key}]),
+    quorate_ct:await({asleep, Key}, fun() ->
+        case quorate_ct:call(Caller, quorate, sandbox, [Id]) of
+            {ok, #{status := sleeping}} -> true;
+            _ -> quorate_ct:call(Caller, quorate, sleep, [Id])
+        end
+    end, ?WAIT_MS).
 
 %% Each round leaves one more key alone, so that keys stay evicted from each step to the end.
 wake(Round, Callers, Cold) ->

@@ -24,10 +24,10 @@ an_old_owner(Config) ->
     #{node := Owner} = Old =
         quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => old("ebin")}), [Member], #{}),
     [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
+    true = ct_backup:await_version(New, [Member]),
     quorate_ct:on(New, fun() ->
         ?assertEqual({ok, empty}, subscribe(1)),
-        {ok, ok} = quorate_ct:retry(raised, [unsupported],
-                                    fun() -> ct_board:call(1, {set, 1, []}) end),
+        set(1, 1),
         {ok, _} = quorate_ct:retry(moved, [busy, worker_not_ready], fun() ->
             quorate:move_sandbox(id(1), Owner, #{timeout => 30000})
         end),
