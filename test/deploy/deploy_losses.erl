@@ -42,7 +42,7 @@ await_spread(Pod, States) ->
         lists:foreach(fun(_) -> write(Pod, rand:uniform(States)) end, lists:seq(1, ?CALLS_MAX)),
         #{failover := Rows} = deploy_pod:call(Pod, quorate, capacity, []),
         Fatal = [Name || #{majority := false, name := Name} <- Rows],
-        Fatal =:= [] orelse {not_spread, Fatal}
+        Fatal =:= [] orelse {not_spread, Fatal, deploy_pod:call(Pod, quorate, members, [])}
     end).
 
 write(Pod, N) ->

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { BIG = 100 * 1024, SOON_MS = 60 };
+enum { BIG = 100 * 1024, SOON_MS = 60, HELD_MS = 3600 * 1000 };
 
 /* A sandbox that runs; gives its epoch. */
 static unsigned long long own(struct fixture *f, struct remote *worker)
@@ -139,9 +139,13 @@ static const char *write_lagging(struct fixture *f, struct remote *worker,
     return fixture_await_answer(f, worker, number);
 }
 
+/* An open move is begun when it is applied, and also by the scan of a tick. */
 static void hold_moves(const struct fixture *f, bool are_held)
 {
-    f->node->states->rereplication.retry_ms = are_held ? UINT64_MAX : 0;
+    struct rereplication *rereplication = &f->node->states->rereplication;
+
+    rereplication->retry_ms = are_held ? f->node->now_ms + HELD_MS : 0;
+    rereplication->due_ms = rereplication->retry_ms;
 }
 
 static void no_plain_write_follows_the_read_for_a_chain(void **state)
