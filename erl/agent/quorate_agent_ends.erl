@@ -152,7 +152,7 @@ told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
             _ = Reason =:= killed orelse % log_unsaved/2 has named it
                 logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
                              "(~0tp); its changes since the last checkpoint are lost",
-                             [Id, Epoch, Reason]),
+                             [quorate_log:text(Id), Epoch, Reason]),
             %% The members make the finding `final_checkpoints_missing' of it.
             {handed_over, {not_saved, os:system_time(second)}};
         false ->
@@ -187,7 +187,7 @@ ending(End, _, _) -> End.
 await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Entry, Cause, End, State) ->
     ok = quorate_fence:bind(State#state.fence, maps:get(leader, Entry)),
     logger:warning("quorate: sandbox ~ts, epoch ~b: killed, waiting for its last processes to "
-                   "exit; look for native code that doesn't return", [Id, Epoch]),
+                   "exit; look for native code that doesn't return", [quorate_log:text(Id), Epoch]),
     _ = quorate_cleanup:await_end(target(Entry), {processes_ended, Sandbox, Cause, End}),
     State#state{table = quorate_sandbox_table:lingering(Entry, State#state.table)}.
 

@@ -221,7 +221,7 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Entry, State) ->
     {Report, Table} = quorate_sandbox_table:take_over(Entry, Epoch, State#state.table),
     ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
     logger:notice("quorate: sandbox ~ts keeps running under epoch ~b (previously "
-                  "~b)", [Id, Epoch, Before]),
+                  "~b)", [quorate_log:text(Id), Epoch, Before]),
     quorate_agent_reports:report(Report, State#state{table = Table}).
 
 %% Reports a provisional start to the members that asked for it, and offers the sandbox if

@@ -36,7 +36,8 @@ kind(Reason) ->
 %% @doc Writes the reason to the log of this node.
 -spec report(quorate:id(), quorate:epoch(), term()) -> ok.
 report(Id, Epoch, Reason) ->
-    logger:warning("quorate: sandbox ~ts, epoch ~b, failed here: ~ts", [Id, Epoch, text(Reason)]).
+    logger:warning("quorate: sandbox ~ts, epoch ~b, failed here: ~ts",
+                   [quorate_log:text(Id), Epoch, text(Reason)]).
 
 %% Internals
 

@@ -69,7 +69,7 @@ list(Args) ->
 %% `\xNN'. A longer text is cut, and ends with `...'.
 -spec escape(binary()) -> binary().
 escape(Bytes) ->
-    Pieces = pieces(Bytes),
+    Pieces = quorate_log:characters(Bytes),
     iolist_to_binary(case iolist_size(Pieces) =< ?OBJECT_SIZE_MAX of
                          true -> Pieces;
                          false -> fitting(Pieces, ?OBJECT_SIZE_MAX - 3)
@@ -123,25 +123,6 @@ flush_soon() ->
     _ = ets:insert_new(?MODULE, {is_due, true})
         andalso erlang:send_after(?FLUSH_MS, ?MODULE, flush),
     ok.
-
-pieces(<<>>) ->
-    [];
-pieces(<<Character/utf8, Rest/binary>>) ->
-    case is_printable(Character) of
-        true -> [<<Character/utf8>> | pieces(Rest)];
-        false -> [hex(Byte) || <<Byte>> <= <<Character/utf8>>] ++ pieces(Rest)
-    end;
-pieces(<<Byte, Rest/binary>>) ->
-    [hex(Byte) | pieces(Rest)].
-
-hex(Byte) -> <<"\\x", (binary:encode_hex(<<Byte>>))/binary>>.
-
-%% Not what controls a terminal, ends a line, or changes the direction of text.
-is_printable(C) when C < 16#7f -> C >= 16#20 andalso C =/= $\\;
-is_printable(C) ->
-    not (C =< 16#9f orelse C =:= 16#61c orelse C =:= 16#feff
-         orelse C >= 16#200b andalso C =< 16#200f orelse C >= 16#2028 andalso C =< 16#202e
-         orelse C >= 16#2066 andalso C =< 16#2069).
 
 fitting([Piece | Rest], Left) when byte_size(Piece) =< Left ->
     [Piece | fitting(Rest, Left - byte_size(Piece))];

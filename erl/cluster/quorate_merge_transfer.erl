@@ -210,7 +210,7 @@ send_config(Items, Target) ->
         {ok, Keys} ->
             logger:warning("quorate: this cluster merges into a cluster whose configuration has "
                            "other values for ~ts; the values of that cluster stay",
-                           [lists:join(", ", lists:usort(Keys))])
+                           [for_log(Keys)])
     catch
         throw:{too_large, _} ->
             throw(config_too_large);
@@ -219,8 +219,10 @@ send_config(Items, Target) ->
             Lost = [Key || {Key, _} <- maps:keys(quorate_config_items:decode(Items))],
             logger:warning("quorate: this cluster merges into a cluster of an earlier version, "
                            "which has no configuration; set ~ts again after the upgrade",
-                           [lists:join(", ", lists:usort(Lost))])
+                           [for_log(Lost)])
     end.
+
+for_log(Keys) -> lists:join(", ", [quorate_log:text(Key) || Key <- lists:usort(Keys)]).
 
 %% Internals: other tables
 

@@ -4,7 +4,7 @@
 %% asleep, or falls asleep as usual.
 -module(quorate_server_details).
 
--export([read/1, state/2]).
+-export([read/1, state/2, may_be_isolated/1]).
 
 -define(READ_MS, 3000).
 -define(ROWS_MAX, 100).
@@ -45,6 +45,13 @@ state(Id, At) ->
         end
     catch
         throw:{error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Returns whether a server is isolated, or the cluster can't tell.
+-spec may_be_isolated(quorate:id()) -> boolean().
+may_be_isolated(Id) ->
+    try is_isolated(Id, none)
+    catch throw:{error, Reason} -> Reason =/= not_found
     end.
 
 %% Internals

@@ -425,7 +425,9 @@ message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_deployment_table:count(Id, Kind),
     Proxy;
 message({exception, Summary}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
-    _ = [quorate_server_metrics:exception(Id, Summary) || #{scope := <<>>} <- Args],
+    %% The message may quote the state, of which the dashboard shows only the size.
+    _ = [quorate_server_metrics:exception(Id, Summary#{message := <<>>})
+         || #{scope := <<>>} <- Args],
     Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),

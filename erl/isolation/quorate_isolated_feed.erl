@@ -43,5 +43,5 @@ pass_on(Id, Epoch, Bytes, Modules) ->
 refuse(Id, Why) ->
     _ = put(?REFUSED, true) =:= true orelse
         logger:error("quorate: a view or an event of the isolated server ~ts is not published, "
-                     "because it breaks the rules for replies: ~0tp", [Id, Why]),
+                     "because it breaks the rules for replies: ~0tp", [quorate_log:text(Id), Why]),
     ok.

@@ -20,7 +20,7 @@ note({ended, out_of_memory}, Id, #{memory := Mib} = Policy) ->
     note({violation, memory, <<(integer_to_binary(Mib))/binary, " MiB">>, 1}, Id, Policy);
 note({Kind, Text}, Id, _) when Kind =:= output; Kind =:= failure ->
     Indented = string:replace(string:trim(Text, trailing), "\n", "\n  ", all),
-    logger:notice("quorate: isolated sandbox ~ts prints:~n  ~ts", [Id, Indented]);
+    logger:notice("quorate: isolated sandbox ~ts prints:~n  ~ts", [quorate_log:text(Id), Indented]);
 note(_, _, _) ->
     ok.
 

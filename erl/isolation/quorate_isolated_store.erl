@@ -151,7 +151,8 @@ crashed(Reason, #store{id = Id, server = {Storage, _}, firing = {Key, Timer}})
             Written = quorate_server_writer:write_timers(Timers#{Key := Later}, Storage),
             logger:error("quorate: the virtual machine of server ~ts has ended during a timer, "
                          "which ~ts: ~0tP",
-                         [Id, case Written of {ok, _} -> "is postponed"; _ -> "stays due" end,
+                         [quorate_log:text(Id),
+                          case Written of {ok, _} -> "is postponed"; _ -> "stays due" end,
                           Reason, 20]);
         #{} ->
             ok

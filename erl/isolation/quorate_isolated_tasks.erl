@@ -38,7 +38,8 @@ function({Module, Function, Args}, Encoded, #{id := Id} = Context, Code) ->
                 catch
                     Class:Reason ->
                         logger:error("quorate: ~tp:~tp failed for the isolated sandbox ~ts: "
-                                     "~0tP", [Module, Function, Id, {Class, Reason}, 20]),
+                                     "~0tP",
+                                     [Module, Function, quorate_log:text(Id), {Class, Reason}, 20]),
                         {answer, {error, failed}}
                 end
         end

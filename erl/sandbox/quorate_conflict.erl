@@ -129,12 +129,12 @@ keep(#{id := Id, epoch := Epoch, owner_epoch := Owner, policy := Policy} = Dupli
         {ok, Copy} ->
             logger:warning("quorate: sandbox ~ts ran here under epoch ~b, and is owned under ~b; "
                            "its last state is conflict copy ~b (~0tp: ~0tp)",
-                           [Id, Epoch, Owner, Copy, Policy, Decision]),
+                           [quorate_log:text(Id), Epoch, Owner, Copy, Policy, Decision]),
             act(Decision, Id, Copy, Until)
     catch
         throw:Reason ->
             logger:error("quorate: the last state of sandbox ~ts, epoch ~b, could not be kept: "
-                         "~0tp", [Id, Epoch, Reason])
+                         "~0tp", [quorate_log:text(Id), Epoch, Reason])
     end.
 
 act(registered, _, _, _) -> ok;
@@ -147,7 +147,7 @@ restore(Id, Copy, How, Until) ->
     catch
         throw:Reason ->
             logger:warning("quorate: sandbox ~ts starts without conflict copy ~b: ~0tp",
-                           [Id, Copy, Reason])
+                           [quorate_log:text(Id), Copy, Reason])
     end.
 
 %% The answer comes when the sandbox runs again, which may take longer than a call. A second
@@ -284,7 +284,7 @@ ask_callback(#{id := Id, options := Options}, Owner, Other) ->
             State = state_of(Wanted, Owner, Other),
             Side = side(Wanted, State),
             logger:warning("quorate: sandbox ~ts: ~ts:resolve/3 failed (~ts); ~0tp is kept",
-                           [Id, Module, Why, Side]),
+                           [quorate_log:text(Id), Module, Why, Side]),
             {chosen(Wanted, State),
              #{kept => Side, by => default(Options), failed => Module, why => Why}}
     end.

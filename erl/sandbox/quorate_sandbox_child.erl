@@ -167,7 +167,8 @@ during_stop(Restart) ->
 
 log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart}}) ->
     logger:notice("quorate: sandbox ~ts, epoch ~b, is deleted with its state: its child exited "
-                  "with reason ~0tP, and has restart => ~ts", [Id, Epoch, Reason, 30, Restart]).
+                  "with reason ~0tP, and has restart => ~ts",
+                  [quorate_log:text(Id), Epoch, Reason, 30, Restart]).
 
 %% The agent waits for processes that have not ended after this.
 -spec finish(quorate_sandbox:ending(), #state{}) -> result().
@@ -285,7 +286,7 @@ complain(Complaint, #state{complaint = Complaint} = State) ->
     State;
 complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
     logger:warning("quorate: sandbox ~ts, epoch ~b: ~ts: ~0tP",
-                   [Id, Epoch, explain(What), Reason, 30]),
+                   [quorate_log:text(Id), Epoch, explain(What), Reason, 30]),
     State#state{complaint = Complaint}.
 
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";

@@ -114,7 +114,7 @@ answered(Answer, {_, Pid, _, _}, #state{known = Known} = State)
 answered({error, Reason}, {Id, _, _, _} = Wish, State)
   when Reason =:= forbidden; element(1, Reason) =:= badarg ->
     logger:warning("quorate: server ~ts stays awake, because the cluster refuses to put it to "
-                   "sleep: ~0tp", [Id, Reason]),
+                   "sleep: ~0tp", [quorate_log:text(Id), Reason]),
     answered(ok, Wish, State);
 answered(_, Wish, State) ->
     _ = erlang:send_after(?AGAIN_MS, self(), {again, Wish}),

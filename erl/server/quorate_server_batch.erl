@@ -154,7 +154,7 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
                                data = Data#data{store = Store, must_write = false}}};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
-                         "state: ~0tP~ts", [Id, Reason, 30, explain(Reason)]),
+                         "state: ~0tP~ts", [quorate_log:text(Id), Reason, 30, explain(Reason)]),
             {{error, Reason}, roll_back(Reason, Server)};
         {unknown, Reason} ->
             {{error, Reason}, unknown}

@@ -22,7 +22,7 @@
                        | {send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}.
 -type exception() :: {exception, error | exit | throw, term(), erlang:stacktrace()}.
 
--define(LOG_CHARACTERS, 4000).
+-define(LOG_BYTES, 4000).
 -define(ATTEMPTS, 5).
 
 %% @doc Labels the calling process for Logger, Observer and crash reports. In a test, the test's
@@ -93,7 +93,7 @@ start_task(What, Fun) ->
                        Server ! {?MODULE, self(), task_result(run(What, Context, Fun))}
                end).
 
-%% @doc Returns the text for an exception, in Elixir's words where Elixir runs.
+%% @doc Returns an exception as text for the log, in Elixir's words where Elixir runs.
 -spec describe(exception()) -> unicode:chardata().
 describe({exception, Class, Reason, Stack}) ->
     Elixir = 'Elixir.Exception',
@@ -101,7 +101,7 @@ describe({exception, Class, Reason, Stack}) ->
                true -> apply(Elixir, format, [Class, Reason, Stack]);
                false -> erl_error:format_exception(Class, Reason, Stack)
            end,
-    string:slice(Text, 0, ?LOG_CHARACTERS).
+    quorate_log:lines(Text, ?LOG_BYTES).
 
 %% Internals
 
@@ -148,9 +148,9 @@ is_users(_) ->
     true.
 
 log(What, Exception) ->
+    Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<"?">>),
     logger:error("quorate: ~ts of server ~ts failed; the state is unchanged~n~ts",
-                 [What, maps:get(sandbox, metadata(logger:get_process_metadata()), "?"),
-                  describe(Exception)],
+                 [What, quorate_log:text(Id), describe(Exception)],
                  #{crash_reason => crash_reason(Exception)}).
 
 %% The form in which error trackers read the Logger metadata `crash_reason'.

@@ -89,7 +89,7 @@ begin_timer(Id, Name, Timer) ->
     case quorate_server_table:put_firing(Id, {Name, At}) of
         {Name, At} ->
             logger:error("quorate: the process of server ~ts has ended during the timer ~0tP, "
-                         "which is postponed", [Id, Name, 20]),
+                         "which is postponed", [quorate_log:text(Id), Name, 20]),
             crashed;
         _ ->
             ok
@@ -132,13 +132,14 @@ changed(Id, Changes, Answer) ->
         {error, forbidden} when is_map_key(isolation, Changes) ->
             logger:warning("quorate: server ~ts gets only what both its stored isolation policy "
                            "and that of its code allow; storing the new one with change_sandbox "
-                           "takes the right manage", [Id]),
+                           "takes the right manage", [quorate_log:text(Id)]),
             Others = maps:remove(isolation, Changes),
             _ = Others =:= #{} orelse quorate:change_sandbox(Id, Others),
             ok;
         {error, Reason} when Changes =/= #{} ->
             logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
-                           "the change to ~0tp failed: ~0tp", [Id, Changes, Reason]);
+                           "the change to ~0tp failed: ~0tp",
+                           [quorate_log:text(Id), Changes, Reason]);
         _ ->
             ok
     end.

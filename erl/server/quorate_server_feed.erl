@@ -57,7 +57,7 @@ changed(false, #server{id = Id, epoch = Epoch} = Server) ->
             _ = put(?FAILING, true) =:= true orelse
                 logger:error("quorate: view/1 of server ~ts failed; the state is saved, and "
                              "subscribers keep their last view~n~ts",
-                             [Id, quorate_server_callback:describe(Exception)]),
+                             [quorate_log:text(Id), quorate_server_callback:describe(Exception)]),
             quorate_server_code:count_failure(failed_calls)
     end.
 

@@ -63,7 +63,8 @@ outbox(Now, Outbox, Id) ->
     _ = is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined andalso
         logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which "
                        "may have been carried out before; call release_work or discard_work",
-                       [Id, quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items])]),
+                       [quorate_log:text(Id),
+                        quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items])]),
     lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
                   end, [work, held, projection]).
 

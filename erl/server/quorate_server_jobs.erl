@@ -110,7 +110,8 @@ time_out(Task, #server{id = Id, tasks = Tasks} = Server) ->
                 {quorate_server_callback, Task, Result} -> done(Job, Result, Cancelled)
             after 0 ->
                 logger:error("quorate: the job ~0tP of server ~ts has exceeded its timeout, and "
-                             "is killed; this attempt has failed", [Name, 20, Id]),
+                             "is killed; this attempt has failed",
+                             [Name, 20, quorate_log:text(Id)]),
                 done(Job, {exit, timeout}, Cancelled)
             end;
         #{} ->

@@ -182,6 +182,6 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
         end,
     IsMoving orelse Relocation =:= Last orelse
         logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp",
-                     [Id, Reason]),
+                     [quorate_log:text(Id), Reason]),
     {{case IsMoving of true -> retry; false -> error end, Reason},
      Server#server{relocation = Relocation}}.

@@ -78,7 +78,7 @@ choose(_, Stored, []) ->
     Stored;
 choose(Id, Stored, Modules) ->
     logger:warning("quorate: server ~ts can't choose its module, since ~0tp have the same name; "
-                   "give that name to only one module", [Id, Modules]),
+                   "give that name to only one module", [quorate_log:text(Id), Modules]),
     Stored.
 
 search(Name) ->

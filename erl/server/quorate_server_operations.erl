@@ -54,7 +54,7 @@ handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= d
                         _ -> quorate_outbox:count([Item || {_, Item} <- Pairs])
                     end,
             logger:notice("quorate: server ~ts ~tss ~b ~ts jobs, messages or projections",
-                          [Id, How, Count, Status]),
+                          [quorate_log:text(Id), How, Count, Status]),
             Stopped = quorate_server_outbox:kill_attempts([Key || {Key, _} <- Pairs], Server),
             {{ok, Count}, quorate_server_outbox:change(Change, Stopped)}
     end;

@@ -211,7 +211,8 @@ never_fits(Callback, Id, Limit, Wanted, Max) ->
                outbox_size -> "bytes of jobs and messages"
            end,
     logger:error("quorate: ~ts of server ~ts failed, because it returned ~b ~ts, and the limit of "
-                 "the outbox is ~b; the state is unchanged", [Callback, Id, Wanted, Unit, Max]),
+                 "the outbox is ~b; the state is unchanged",
+                 [Callback, quorate_log:text(Id), Wanted, Unit, Max]),
     {error, {not_saved, {limit, Limit}}}.
 
 %% A refused call or message is not logged: its sender gets the error, and many would flood the log.
@@ -220,5 +221,5 @@ refuse(Callback, Meta, _, _) when Callback =:= handle_call; is_map_key(message, 
 refuse(Callback, _, Id, Count) ->
     logger:error("quorate: ~ts of server ~ts failed, because its outbox with ~b jobs and "
                  "messages can't take these actions; the state is unchanged, and "
-                 "quorate_server:work/1 lists the work", [Callback, Id, Count]),
+                 "quorate_server:work/1 lists the work", [Callback, quorate_log:text(Id), Count]),
     {error, busy}.

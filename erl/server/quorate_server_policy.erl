@@ -35,7 +35,7 @@ policy(Id, #{found := Module, options := Given} = Arguments, Stored) ->
     try quorate_server_options:read(Module) of
         {ok, #{isolation := InCode}} when Before =/= {ok, InCode} ->
             logger:notice("quorate: server ~ts starts with ~tp, which has a new isolation policy",
-                          [Id, Module]),
+                          [quorate_log:text(Id), Module]),
             {ok, New} = quorate_policy:parse(InCode),
             case {quorate_policy:is_within(New, Stored), quorate_policy:is_within(Stored, New)} of
                 {true, _} -> {ok, New};

@@ -225,7 +225,8 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
             %% Logs the first, the 2nd, the 4th, and so on.
             Dropped band (Dropped + 1) =:= 0 andalso
                 logger:warning("quorate: server ~ts has dropped ~b messages because its mailbox "
-                               "was full; send fewer, or raise max_queue", [Id, Dropped + 1]),
+                               "was full; send fewer, or raise max_queue",
+                               [quorate_log:text(Id), Dropped + 1]),
             Server#server{dropped = Dropped + 1}
     end.
 
@@ -312,7 +313,8 @@ deliver(Callback, Args, Meta, Before) ->
         false ->
             logger:warning("quorate: server ~ts ignores a message because it has no ~ts/~b, or "
                            "no state: ~0tP",
-                           [Id, Callback, length(Args) + 1, lists:last(Args), 20]),
+                           [quorate_log:text(Id), Callback, length(Args) + 1,
+                            lists:last(Args), 20]),
             Server
     end.
 

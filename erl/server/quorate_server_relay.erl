@@ -353,7 +353,8 @@ after_ms(Ms, #relay{timer = Timer} = Relay) ->
 
 log(Kind, Text, #relay{address = #{id := Id}, logged = Logged} = Relay) ->
     _ = lists:member(Kind, Logged)
-        orelse logger:error("quorate: the subscribers of server ~ts ~ts", [Id, Text]),
+        orelse logger:error("quorate: the subscribers of server ~ts ~ts",
+                            [quorate_log:text(Id), Text]),
     Relay#relay{logged = lists:usort([Kind | Logged])}.
 
 %% Internals: subscribers

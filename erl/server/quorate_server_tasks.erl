@@ -58,7 +58,8 @@ cancel_all(_, #server{tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
 cancel_all(Why, #server{id = Id, tasks = Tasks} = Server) ->
     logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; use "
                    "a job for work that must happen",
-                   [Id, Why, [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
+                   [quorate_log:text(Id), Why,
+                    [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
     publish(lists:foldl(fun kill/2, Server, maps:keys(Tasks))).
 
 %% Internals

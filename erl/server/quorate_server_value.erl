@@ -315,14 +315,15 @@ warn_dropped(Id, #{returned := _} = Value) ->
         0 -> ok;
         Count -> logger:warning("quorate: server ~ts has returned to an earlier state, without ~b "
                                 "later jobs and messages that may have been unfinished",
-                                [Id, Count])
+                                [quorate_log:text(Id), Count])
     end;
 warn_dropped(_, _) ->
     ok.
 
 warn_big(Size, #store{id = Id} = Store) when Size > ?MIB ->
     warn(big, "quorate: server ~ts encodes and compares ~b KiB with each change; keep states "
-              "below 1 MiB, for example by using more keys", [Id, Size div 1024], Store);
+              "below 1 MiB, for example by using more keys",
+         [quorate_log:text(Id), Size div 1024], Store);
 warn_big(_, Store) ->
     Store.
 
@@ -337,7 +338,7 @@ warn_transient(none, Store) ->
     Store;
 warn_transient(Term, #store{id = Id} = Store) ->
     warn(transient, "quorate: the state of server ~ts contains ~0tp, which is invalid after a "
-                    "restart; leave it out in save/1", [Id, Term], Store).
+                    "restart; leave it out in save/1", [quorate_log:text(Id), Term], Store).
 
 transient(Term) when is_pid(Term); is_port(Term) -> Term;
 transient(Fun) when is_function(Fun) ->

@@ -84,7 +84,8 @@ fit(Size, History, #release{id = Id, pins = [_ | _] = Before} = Release) ->
         [Pins | _] ->
             _ = Pins =:= Needed orelse
                 logger:warning("quorate: sandbox ~ts discards the state that a rollback has "
-                               "dropped, because its own state needs the space", [Id]),
+                               "dropped, because its own state needs the space",
+                               [quorate_log:text(Id)]),
             {Pinned, Next} = with_pins(Pins, History, Release),
             {ok, Pinned, Next};
         [] ->

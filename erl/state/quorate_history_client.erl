@@ -83,7 +83,7 @@ version_at(Id, Ms, Options) ->
 warn_thinned(Id, Ms, #{version := {Epoch, Seq}, time := Time}) ->
     logger:warning("quorate: the revert of ~ts takes version ~b.~b, which is ~b ms older than the "
                    "given time, because the versions after it were dropped; the option `exact' "
-                   "refuses such a revert", [Id, Epoch, Seq, Ms - Time]).
+                   "refuses such a revert", [quorate_log:text(Id), Epoch, Seq, Ms - Time]).
 
 known({error, {undef, _}}) -> {error, unsupported};
 known(Answer) -> Answer.

@@ -64,9 +64,11 @@ log_deleted(_, none) ->
     ok;
 log_deleted(Id, {unknown, Reason}) ->
     logger:warning("quorate: ~ts is deleted, but its state could not be read first (~0tp); if it "
-                   "was a server with unfinished jobs or messages, they are dropped", [Id, Reason]);
+                   "was a server with unfinished jobs or messages, they are dropped",
+                   [quorate_log:text(Id), Reason]);
 log_deleted(Id, Counts) ->
-    logger:warning("quorate: server ~ts is deleted with unfinished work: ~0tp", [Id, Counts]).
+    logger:warning("quorate: server ~ts is deleted with unfinished work: ~0tp",
+                   [quorate_log:text(Id), Counts]).
 
 %% @doc Returns whether a sender has certainly removed its messages to a receiver, up to a number.
 %% The value of a running sender doesn't prove that: a restart may supersede its last write.

@@ -96,6 +96,24 @@ banned "atoms are never freed; make no atom of what somebody sends" \
     '(String\.to_atom|binary_to_atom|List\.to_atom)' "${ex_files[@]}"
 banned "use Logger" '(IO\.(puts|inspect))' "${ex_files[@]}"
 
+# The arguments of a call of logger end where its parentheses close.
+while IFS= read -r hit; do
+    finding "$hit: an id may contain line ends; log quorate_log:text(Id)"
+done < <([ ${#erl_files[@]} = 0 ] || awk '
+    FNR == 1 { depth = 0 }
+    {
+        code = $0
+        gsub(/"(\\.|[^"\\])*"/, "", code)
+        sub(/%.*/, "", code)
+        if (depth <= 0) {
+            if (!match(code, /logger:(error|warning|notice|info|debug|log)\(/)) next
+            code = substr(code, RSTART)
+            depth = 0
+        }
+        if (code ~ /[[ ](Id|Receiver)[],]/) print FILENAME ":" FNR
+        depth += gsub(/\(/, "", code) - gsub(/\)/, "", code)
+    }' "${erl_files[@]}")
+
 while IFS= read -r hit; do
     finding "$hit"
 done < <([ ${#all[@]} = 0 ] || grep -n -H -w -E 'TODO|FIXME|XXX|HACK' \

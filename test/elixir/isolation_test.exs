@@ -130,6 +130,28 @@ defmodule Quorate.IsolationTest do
     assert Quorate.stop_sandbox(id) == :ok
   end
 
+  test "the dashboard shows no message of an exception, which may quote the state" do
+    server = {Tenant.Cart, "private"}
+    id = Quorate.Server.id(server)
+    eval = &Quorate.Server.call(server, {:eval, &1}, 60_000)
+    assert eventually(fn -> eval.("1") == {:ok, 1} end)
+    assert {:error, {:exception, _, _, _}} = eval.(~S|Map.fetch!(%{card: "4111"}, :coupon)|)
+
+    {{group, ^id}, kept} =
+      eventually(fn ->
+        {:state, _, _, messages, _} = :sys.get_state(:quorate_server_reporter)
+        Enum.find(messages, &match?({{_, ^id}, _}, &1))
+      end)
+
+    assert kept == ""
+
+    # As a worker of an earlier release has it.
+    :sys.replace_state(:quorate_server_reporter, &put_elem(&1, 3, [{{group, id}, "4111"}]))
+    params = %{"id" => id, "worker" => "#{node()}", "group" => "#{group}"}
+    assert Quorate.Dashboard.States.get("message", params) == {:ok, %{message: ""}}
+    assert Quorate.stop_sandbox(id) == :ok
+  end
+
   test "child_spec/1 of code that is to be isolated doesn't run on the caller" do
     start_supervised!({Quorate.Supervisor, name: Tenant.Scripts, isolation: []})
 

@@ -136,8 +136,10 @@ defmodule Quorate.Error do
   defp explain(:isolated), do: "the server is isolated, so its view can't be made outside"
   defp explain(:not_found), do: "the key has no saved state"
 
-  defp explain({:deadlock, ids}),
-    do: "deadlock: #{Enum.join(ids, " calls ")}; make one of the calls in an :async action"
+  defp explain({:deadlock, ids}) do
+    cycle = Enum.map_join(ids, " calls ", &:quorate_log.text/1)
+    "deadlock: #{cycle}; make one of the calls in an :async action"
+  end
 
   defp explain({:newer_state, saved, code}),
     do:
