@@ -101,8 +101,9 @@
                 | provisional.
 -type sandbox() :: #{id := id(), epoch := epoch(), status := status(),
                      worker := node() | undefined, pid := pid() | undefined,
-                     moving => true, pinned => true}.
+                     moving => true, pinned => true, long_request_ids => true}.
 %% `moving': the sandbox is about to move to another worker. `pinned': see {@link pin/1}.
+%% `long_request_ids', only in lists: a server that may exist only for ids with `keep_for'.
 -type resources() :: #{cpu => non_neg_integer(), memory => non_neg_integer(),
                        custom => #{atom() => non_neg_integer()}}.
 %% Millicores, MiB, and up to four custom resources. A worker's capacity for a custom resource is

@@ -158,7 +158,7 @@ static int read_argument(struct bytes raw, void *arg)
 struct noted {
     bool needs_chains;
     bool needs_version_5;
-    bool has_job_options;
+    bool needs_version_6;
     uint8_t resolves;
 };
 
@@ -208,7 +208,8 @@ static int read_options(struct bytes raw, struct api_request *request,
         /* A server sets such an option before it first uses the feature. */
         {IF(CHAIN, "periodic_timers"), AS_SWITCH(&noted->needs_version_5)},
         {IF(CHAIN, "outbox"), AS_SWITCH(&noted->needs_version_5)},
-        {IF(CHAIN, "job_options"), AS_SWITCH(&noted->has_job_options)},
+        {IF(CHAIN, "job_options"), AS_SWITCH(&noted->needs_version_6)},
+        {IF(CHAIN, "long_request_ids"), AS_SWITCH(&noted->needs_version_6)},
         {IF(CHAIN, "app"), AS_CALL(read_app, request)},
         {IF(STORE, "store"),
          AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},
@@ -250,7 +251,7 @@ int arguments_options(struct bytes raw, struct api_request *request,
     arguments_need_version(request,
                            noted.needs_version_5 ? API_PERIODIC_SINCE : 0);
     arguments_need_version(
-        request, noted.has_job_options ? OUTBOX_JOB_OPTIONS_SINCE : 0);
+        request, noted.needs_version_6 ? OUTBOX_JOB_OPTIONS_SINCE : 0);
     request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
     if (request->traceparent.size > 0) {
         request->traceparent = pair_with(raw, request->traceparent);

@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/build.h"
+#include "etf/term.h"
 #include "registry/conflict_copies.h"
 
 /* --- Parts ---------------------------------------------------------------- */
@@ -176,6 +177,10 @@ void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
 {
     struct term_map map = put_sandbox_map(buf, sandbox);
 
+    /* Such a server may sleep without a state, and is then no key. */
+    if (term_has(sandbox->options, "long_request_ids")) {
+        pair_bool(&map, "long_request_ids", true);
+    }
     put_silence(&map, silent_ms);
 }
 

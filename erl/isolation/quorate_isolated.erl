@@ -255,7 +255,7 @@ is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside.
 without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
-    {Tag, Body, maps:with([module, id, timeout, create], Meta)};
+    {Tag, Body, maps:with([module, id, keep_for, idempotent, timeout, create], Meta)};
 without_caller(Request) ->
     Request.
 

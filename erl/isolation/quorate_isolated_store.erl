@@ -130,12 +130,17 @@ taken(Count, Store) -> publish(Store#store{taken = Count}).
 
 %% @doc Deletes the state and the timers of a server that doesn't answer. Returns the exit reason
 %% for the proxy. The request ids stay for a new virtual machine, which lets them expire; so a
-%% server with request ids is removed only if it had no state. Its messages stay, too.
+%% server with request ids is removed only if it had no state, and no long ids. Its messages stay,
+%% too.
 -spec delete(store()) -> {ok, Reason :: term(), store()} | {error, term()}.
 delete(#store{id = Id} = Store) ->
     case quorate:recover_state(Id) of
-        {ok, {quorate_server, 1, #{state := _, requests := Requests}} = Value, _} ->
-            delete(encoded(Requests), quorate_outbox_return:delete({ok, Value}), Store);
+        {ok, {quorate_server, 1, #{requests := Requests} = Fields} = Value, _} ->
+            Kept = case is_map_key(state, Fields) orelse may_have_long_ids(Requests) of
+                       true -> encoded(Requests);
+                       false -> <<>>
+                   end,
+            delete(Kept, quorate_outbox_return:delete({ok, Value}), Store);
         {ok, Value, _} -> delete(<<>>, quorate_outbox_return:delete({ok, Value}), Store);
         {error, Reason} when Reason =/= not_found -> {error, Reason};
         _ -> delete(<<>>, #{}, Store)
@@ -219,6 +224,14 @@ delete(Requests, Outbox, Before) ->
                  end, Store};
         {{refused, Reason}, _} ->
             {error, Reason}
+    end.
+
+may_have_long_ids(Requests) ->
+    Now = os:system_time(millisecond),
+    case quorate_untrusted:open(Requests) of
+        {ok, {_, #{} = Ids}} -> [Time || {Time, _} <- maps:values(Ids), Time > Now] =/= [];
+        {ok, _} -> false;
+        {error, _} -> true
     end.
 
 encoded({'$quorate_isolated', Bytes}) -> Bytes;

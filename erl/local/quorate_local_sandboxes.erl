@@ -359,8 +359,11 @@ take({Id, Entry, Iterator}, Left, Prefix, Options)
   when Left > 0, binary_part(Id, 0, byte_size(Prefix)) =:= Prefix ->
     #{worker := Worker} = Row = row(Entry),
     case maps:get(worker, Options, Worker) of
-        Worker -> [Row | take(gb_trees:next(Iterator), Left - 1, Prefix, Options)];
-        _ -> take(gb_trees:next(Iterator), Left, Prefix, Options)
+        Worker ->
+            [maps:merge(Row, maps:with([long_request_ids], Entry#entry.options))
+             | take(gb_trees:next(Iterator), Left - 1, Prefix, Options)];
+        _ ->
+            take(gb_trees:next(Iterator), Left, Prefix, Options)
     end;
 take(_, _, _, _) ->
     [].

@@ -7,16 +7,18 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3, call_server/4]).
+-export([call/3, call_server/4, call_watched/5]).
 
 -export_type([target/0]).
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [monitored/4]}).
+-dialyzer({no_improper_lists, [monitored/5, await/5]}).
 
 %% The first pause before a name is looked up again.
 -define(PAUSE_MIN_MS, 10).
 -define(PAUSE_MAX_MS, 200).
+%% How often a watched call asks who owns the sandbox, and how long it waits for that.
+-define(WATCH_MS, 250).
 
 -type target() :: quorate:target().
 
@@ -34,19 +36,34 @@ call(_, _, _) ->
 call_server(Id, Request, Timeout, Absence) ->
     deliver({server, Absence}, Id, Request, quorate_deadline:in(Timeout)).
 
+%% @doc As {@link call_server/4}, for a caller that wants to repeat its request after a failover,
+%% and not because the server is slow. It looks for the owner for `FindMs'. It waits for the reply
+%% until the deadline, unless the process, which may be frozen or cut off, has lost the sandbox.
+-spec call_watched(quorate:id(), term(), FindMs :: pos_integer(), quorate_deadline:deadline(),
+                   guess | check) -> {ok, term()} | {error, not_sent | quorate:reason()}.
+call_watched(Id, Request, FindMs, Until, Absence) ->
+    deliver({server, Absence}, Id, quorate_deadline:in(FindMs), Until,
+            fun(Pid, Way) -> monitored(Pid, Way, Request, Until, Id) end).
+
 %% Internals
 
 deliver(Kind, Target, Request, Until) ->
-    case owner(Kind, Target, Until) of
+    deliver(Kind, Target, Until, Until, fun(Pid, Way) -> send(Kind, Pid, Way, Request, Until) end).
+
+deliver(Kind, Target, FindUntil, Until, Send) ->
+    case owner(Kind, Target, FindUntil) of
+        {ok, Pid, Way} when Pid =:= self() ->
+            ok = quorate_gate:leave(Way),
+            {error, {ended, calling_self}};
         {ok, Pid, Way} ->
             Ms = quorate_deadline:timeout(Until),
-            case send(Kind, Pid, Way, Request, Until) of
+            case Send(Pid, Way) of
                 {reply, {error, {unsafe_reply, _}} = Refused} -> Refused; % by quorate_isolated
                 {reply, Reply} -> {ok, Reply};
                 {down, noconnection} -> {error, {ended, {nodedown, node(Pid)}}};
                 {down, Reason} -> {error, {ended, quorate_reason:short(Reason)}};
                 timeout -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
-                undelivered -> deliver(Kind, Target, Request, Until)
+                undelivered -> deliver(Kind, Target, FindUntil, Until, Send)
             end;
         {error, timeout} when Kind =/= any ->
             {error, not_sent};
@@ -102,19 +119,21 @@ holder(Name, Until, Pause) ->
             {error, Reason}
     end.
 
-send(_, Pid, Way, _, _) when Pid =:= self() ->
-    ok = quorate_gate:leave(Way),
-    {down, calling_self};
 send({server, _}, Pid, {route, Route} = Way, Request, Until) ->
     quorate_route_calls:call(Route, Request, Until,
-                             fun() -> monitored(Pid, Way, Request, Until) end);
+                             fun() -> monitored(Pid, Way, Request, Until, none) end);
 send(_, Pid, Way, Request, Until) ->
-    monitored(Pid, Way, Request, Until).
+    monitored(Pid, Way, Request, Until, none).
 
-%% As gen_server:call/3.
-monitored(Pid, Way, Request, Until) ->
+%% As gen_server:call/3. `Watched' is the id of the sandbox whose owner it checks, or `none'.
+monitored(Pid, Way, Request, Until, Watched) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
+    await(Ref, Pid, Way, Until, Watched).
+
+await(Ref, Pid, Way, Until, Watched) ->
+    Left = quorate_deadline:timeout(Until),
+    IsLast = Watched =:= none orelse Left =< ?WATCH_MS,
     receive
         {[alias | Ref], Reply} ->
             {reply, Reply};
@@ -123,7 +142,19 @@ monitored(Pid, Way, Request, Until) ->
                 true -> undelivered;
                 false -> {down, Reason}
             end
-    after quorate_deadline:timeout(Until) ->
-        true = erlang:demonitor(Ref, [flush]),
-        receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end
+    after case IsLast of true -> Left; false -> ?WATCH_MS end ->
+        case IsLast orelse is_replaced(Watched, Pid, Until) of
+            true ->
+                true = erlang:demonitor(Ref, [flush]),
+                receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
+            false ->
+                await(Ref, Pid, Way, Until, Watched)
+        end
+    end.
+
+is_replaced(Id, Pid, Until) ->
+    Ms = min(?WATCH_MS, quorate_deadline:timeout(Until)),
+    case quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}) of
+        {ok, #{worker := Worker}} -> Worker =/= node(Pid);
+        {error, Reason} -> Reason =:= not_found
     end.

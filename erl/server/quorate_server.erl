@@ -58,6 +58,7 @@
 -type options() :: #{name => atom() | binary() | string(), vsn => non_neg_integer(),
                      sleep_after => pos_integer() | infinity, max_queue => pos_integer(),
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
+                     max_long_request_ids => pos_integer(),
                      resources => quorate:resources(), rf => 1..7, priority => 0..9,
                      store => members | postgres,
                      profile => atom(), placement => quorate:placement(),
@@ -71,11 +72,15 @@
 %% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. `delete_after': the
 %% state is deleted after this many ms without a call or a cast. `project':
 %% `project(Key, {changed, View} | deleted, Version)' gets the newest view, and returns `ok'.
+%% `max_long_request_ids': how many ids of calls with `keep_for' (10,000).
 %% `project_concurrency': how many projections of the module run at a time on a node (4).
 %% The rest is as in {@link quorate:options()}.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
+                          keep_for => pos_integer(), idempotent => boolean(),
                           create => boolean(), traceparent => term()}.
-%% `request_id => true' generates an id. With `create => false' a key without a saved state
+%% `request_id => true' generates an id. `keep_for': the id is kept for at least this many ms.
+%% `idempotent': the call may run twice, so it is repeated after a failure without an id or a write.
+%% With `create => false' a key without a saved state
 %% answers `not_found'. `traceparent': see {@link quorate_tracing}.
 -type request_id() :: term().
 %% At most 255 bytes in the external term format.

@@ -59,9 +59,10 @@ has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
 
 %% @doc Notes that a call has run, if it has a request id.
 -spec remember(map(), quorate_server_requests:outcome(), #server{}) -> #server{}.
-remember(#{id := Id}, Outcome, #server{data = #data{requests = Requests}} = Server) ->
-    Now = os:system_time(millisecond),
-    put_requests(quorate_server_requests:put(Id, Now, Outcome, Requests), Server);
+remember(#{id := Id} = Meta, Outcome, #server{data = #data{requests = Requests}} = Server) ->
+    Time = os:system_time(millisecond) + maps:get(keep_for, Meta, 0),
+    Kind = quorate_server_requests:kind(Meta),
+    put_requests(quorate_server_requests:put(Id, Kind, Time, Outcome, Requests), Server);
 remember(_, _, Server) ->
     Server.
 

@@ -4,7 +4,8 @@
 %% repeats attempts until the request is answered or its time is over.
 %%
 %% Most servers exist, so it sends the request first, and creates the sandbox only after
-%% `not_found'. A request without an id is sent again only if it certainly didn't run.
+%% `not_found'. A request is sent again only if it certainly didn't run, has an id, or is
+%% `idempotent'.
 %%
 %% An attempt ends with a reply, with an error from the server (refused/2), or without an answer of
 %% the server (failed/2). These two choose the next step: create the sandbox, wait in this node's
@@ -25,6 +26,8 @@
 -define(ATTEMPT_MAX_MS, 8000).
 -define(PAUSE_MAX_MS, 200).
 -define(ID_MAX, 255).
+-define(KEEP_MAX_MS, (3650 * 24 * 3600000)).
+-define(IS_REPEATED(Meta), (is_map_key(id, Meta) orelse is_map_key(idempotent, Meta))).
 %% A caller in the queue for capacity also tries out of turn: its server may have started.
 -define(QUEUED_MS, 500).
 -define(QUEUED_MAX_MS, 8000).
@@ -49,7 +52,7 @@
 
 -spec call(term(), term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
 call(Server, Request, Options) ->
-    request(Server, {call, Request}, Options, [timeout, request_id, create]).
+    request(Server, {call, Request}, Options, [timeout, request_id, keep_for, idempotent, create]).
 
 -spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
 cast(Server, Request, Options) ->
@@ -152,11 +155,24 @@ prepare(Server, Body, Options, Allowed) ->
                                     false -> #{module => Module}
                                 end),
             Now = quorate_deadline:now_ms(),
-            options(pairs(Options), Allowed, Now,
-                    #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS});
+            Call = #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS},
+            Pairs = pairs(Options),
+            keep_longer(options(Pairs, Allowed, Now, Call), Pairs);
         {error, Reason} ->
             {error, Reason}
     end.
+
+%% Servers of all releases keep an id beyond the time that comes with it. So a later time is all
+%% that an earlier release needs to honour `keep_for'.
+keep_longer({ok, #call{meta = #{keep_for := Ms, id := {Id, Issued}} = Meta} = Call}, _) ->
+    {ok, Call#call{meta = Meta#{id := {Id, Issued + Ms}}}};
+keep_longer({ok, #call{meta = #{keep_for := _}}} = Result, Pairs) ->
+    case lists:keymember(request_id, 1, Pairs) of
+        true -> Result;
+        false -> {error, {badarg, keep_for}}
+    end;
+keep_longer(Result, _) ->
+    Result.
 
 with_context(Meta) ->
     with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Meta)).
@@ -191,6 +207,13 @@ option(timeout, Ms, Now, #call{meta = Meta} = Call)
     Call#call{until = Now + Timeout, meta = Meta#{timeout => Timeout}};
 option(create, Creates, _, #call{meta = Meta} = Call) when is_boolean(Creates) ->
     Call#call{meta = Meta#{create => Creates}};
+option(keep_for, Ms, _, #call{meta = Meta} = Call) when is_integer(Ms), Ms > 0,
+                                                        Ms =< ?KEEP_MAX_MS ->
+    Call#call{meta = Meta#{keep_for => Ms}};
+option(idempotent, true, _, #call{meta = Meta} = Call) ->
+    Call#call{meta = Meta#{idempotent => true}, attempt_ms = ?ATTEMPT_MS};
+option(idempotent, false, _, Call) ->
+    Call;
 %% An absent header or parameter must not become an id that all such requests share.
 option(request_id, None, _, Call)
   when None =:= nil; None =:= undefined; None =:= false; None =:= <<>>; None =:= [] ->
@@ -255,11 +278,19 @@ send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
                   {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
                   _ -> {?REQUEST, Body, Meta}
               end,
+    %% Without an id each copy would run, so a slow server gets no copies.
+    IsWatched = is_map_key(idempotent, Meta) andalso not is_map_key(id, Meta),
     case quorate_lookup:own_child(Id) of
         undefined ->
             %% The caller may be the start of an application, which a server must not wait for.
             ok = quorate_node_table:creating(Id),
-            quorate_owner_call:call_server(Id, Request, Ms, absence(Call));
+            case IsWatched of
+                true -> quorate_owner_call:call_watched(Id, Request, Ms, Call#call.until,
+                                                        absence(Call));
+                false -> quorate_owner_call:call_server(Id, Request, Ms, absence(Call))
+            end;
+        Pid when IsWatched ->
+            send_here(Pid, Id, Request, max(1, left(Call)));
         Pid ->
             send_here(Pid, Id, Request, Ms)
     end.
@@ -285,10 +316,13 @@ timeout_for(_, Ms) -> Ms.
 
 %% The server looks the request id up before it runs the callback, so the first four errors apply to
 %% earlier attempts, too. Other errors are final only if no earlier attempt may have run.
+refused({not_saved, _} = Reason, #call{meta = Meta} = Call) when not is_map_key(id, Meta) ->
+    give_up(Reason, Call);
 refused({exception, _, _, _} = Reason, _) -> {error, Reason};
 refused({not_saved, _} = Reason, _) -> {error, Reason};
 refused(Reason, _) when Reason =:= expired; Reason =:= reply_lost -> {error, Reason};
-refused({ended, _} = Reason, #call{meta = #{id := _}} = Call) -> failed(Reason, Call);
+refused({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
+    failed(Reason, Call);
 refused(Reason, #call{unknown = none}) -> {error, Reason};
 refused(Reason, Call) -> again(Reason, Call).
 
@@ -307,14 +341,14 @@ failed(not_sent, Call) ->
 %% The server was gone, or has exited (to sleep, move or be removed) without reading the request.
 failed({ended, Reason}, Call) when ?HAS_NOT_RUN(Reason) ->
     again(timeout, Call);
-failed(timeout, #call{meta = #{id := _}, attempt_ms = Ms} = Call) ->
+failed(timeout, #call{meta = Meta, attempt_ms = Ms} = Call) when ?IS_REPEATED(Meta) ->
     again(timeout, Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)});
-failed({ended, _} = Reason, #call{meta = #{id := _}} = Call) ->
+failed({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
     again(Reason, Call#call{unknown = Reason});
 failed(no_capacity, Call) ->
     await_capacity(wake, no_capacity, Call);
 failed(Reason, #call{meta = Meta} = Call) ->
-    case is_map_key(id, Meta) andalso quorate_deadline:is_temporary(Reason, server_call) of
+    case ?IS_REPEATED(Meta) andalso quorate_deadline:is_temporary(Reason, server_call) of
         true -> again(Reason, Call);
         false -> give_up(Reason, Call)
     end.

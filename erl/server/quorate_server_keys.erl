@@ -2,7 +2,8 @@
 %% @private
 %% @doc Lists the keys of a module's servers that have a saved state. The cluster lists the
 %% sandboxes by the prefix of their ids. A running server may have no state yet, or none any more,
-%% so its worker is asked for those, and they are left out.
+%% so its worker is asked for those, and they are left out. So is a server that sleeps only to keep
+%% long request ids; its row is marked, and its stored value tells.
 -module(quorate_server_keys).
 
 -export([list/2]).
@@ -15,7 +16,9 @@ list(Module, Options) when is_atom(Module) ->
     case {quorate_server_options:prefix(Module, quorate_server_table:scope()),
           options(Options, <<>>, infinity)} of
         {{ok, Prefix}, {ok, After, Limit}} ->
-            pages(Prefix, <<Prefix/binary, After/binary>>, Limit, []);
+            try pages(Prefix, <<Prefix/binary, After/binary>>, Limit, [])
+            catch throw:{error, Reason} -> {error, Reason}
+            end;
         {{error, Reason}, _} -> {error, Reason};
         {_, {error, What}} -> {error, {badarg, What}}
     end;
@@ -69,7 +72,16 @@ with_state(Rows) ->
     Until = quorate_deadline:in(?ASK_MS),
     Requests = [erpc:send_request(Node, quorate_server_table, empty, [Ids])
                 || {Node, Ids} <- maps:to_list(Running)],
-    [Id || #{id := Id} <- Rows] -- lists:append([empty(Request, Until) || Request <- Requests]).
+    Empty = lists:append([empty(Request, Until) || Request <- Requests]),
+    [Id || #{id := Id} = Row <- Rows, not has_only_ids(Row)] -- Empty.
+
+has_only_ids(#{long_request_ids := true, id := Id}) ->
+    case quorate_server_view:read(Id, ?ASK_MS) of
+        {ok, #{value := Value}} -> Value =:= undefined;
+        {error, Reason} -> throw({error, Reason})
+    end;
+has_only_ids(#{}) ->
+    false.
 
 empty(Request, Until) ->
     try erpc:receive_response(Request, quorate_deadline:left(Until))

@@ -111,12 +111,13 @@ cause(Reason) ->
 has_effect() -> map_get(has_effect, calls()).
 
 %% @doc Returns the answer to a call whose callback has raised. After an outage the caller sends a
-%% request with an id again, unless that could repeat an effect.
+%% request with an id again, unless that could repeat an effect, and an idempotent request always.
 -spec answer(quorate_server_callback:exception(), Meta :: map()) ->
           {error | retry, term()} | {?NESTED, {error | retry, term()}, calls()}.
 answer(Exception, Meta) ->
     Kind = case {quorate_server_errors:class(cause(Exception)), has_effect(), Meta} of
                {outage, false, #{id := _}} -> retry;
+               {outage, _, #{idempotent := true}} -> retry;
                _ -> error
            end,
     case {Meta, get(?CALLS)} of

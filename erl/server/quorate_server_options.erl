@@ -10,7 +10,8 @@
 
 -type options() :: #{vsn := non_neg_integer(), sleep_after := pos_integer() | infinity,
                      max_queue := pos_integer(), keep_request_ids := pos_integer(),
-                     max_request_ids := pos_integer(), atom() => term()}.
+                     max_request_ids := pos_integer(), max_long_request_ids := pos_integer(),
+                     atom() => term()}.
 -type address() :: #{id := quorate:id(), module := module(), key := binary(), scope := binary()}.
 %% Stored in the specification. `options' are those that the sandbox was given, and `former' the
 %% modules from before a rename.
@@ -21,6 +22,7 @@
 -define(ID_MAX, 255).
 -define(DEFAULTS, #{vsn => 1, sleep_after => 300000, max_queue => 10000,
                     keep_request_ids => 60000, max_request_ids => 10000,
+                    max_long_request_ids => 10000,
                     restarts => #{max => 10, period => 5000}}).
 %% The options that can be changed later, with the values that undo them.
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
@@ -29,7 +31,7 @@
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
                   history, timers, store, budget, isolation, app, outbox]).
 -define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after, project,
-              project_concurrency]).
+              project_concurrency, max_long_request_ids]).
 
 %% @doc Returns the options of a module, with defaults.
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.

@@ -64,6 +64,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      module = Module, options = Defaults, data = Data,
+                     is_deleted = quorate_server_value:awaits_removal(Store),
                      used_at = quorate_deadline:now_ms()},
     loop(arm(quorate_server_loader:start(Creator, Server))).
 
@@ -256,19 +257,38 @@ request({call, Request}, Caller, Meta, Server) ->
     end.
 
 %% A repeated request id gets the saved reply, or waits for the reply that is still to come.
-deduplicate(Request, Caller, #{id := {Id, _} = Tagged} = Meta, Before) ->
+deduplicate(Request, Caller, #{id := Tagged} = Meta, Before) ->
     Now = os:system_time(millisecond),
-    #server{options = Options, data = #data{requests = Requests}, waiting = Waiting} = Server =
+    #server{options = Options, data = #data{requests = Requests}} = Server =
         expire_requests(Now, Before),
-    case quorate_server_requests:find(Tagged, Now, Options, Requests) of
+    Kind = quorate_server_requests:kind(Meta),
+    case quorate_server_requests:find(Tagged, Kind, Now, Options, Requests) of
         new -> call(Request, Caller, Meta, Server);
-        {done, {ok, Reply}} -> answer(Caller, {ok, Reply}, earlier, Server);
-        {done, none} when is_map_key({id, Id}, Waiting) -> wait({id, Id}, Caller, Meta, Server);
-        {done, none} -> answer(Caller, {error, reply_lost}, earlier, Server);
+        {done, Outcome} when Kind =:= long -> prolong(Outcome, Caller, Meta, Server);
+        {done, Outcome} -> answer_again(Outcome, Caller, Meta, Server);
         {error, Reason} -> answer(Caller, {error, Reason}, Server)
     end;
 deduplicate(Request, Caller, Meta, Server) ->
     call(Request, Caller, Meta, Server).
+
+%% `keep_for' also applies to a repetition, since the first call may have come without it. If the id
+%% doesn't fit, the error must not say that the call had no effect.
+prolong(Outcome, Caller, #{id := Tagged, keep_for := Ms} = Meta, Server) ->
+    #server{options = Options, data = #data{requests = Before}} = Server,
+    Time = os:system_time(millisecond) + Ms,
+    case quorate_server_requests:prolong(Tagged, Time, Options, Before) of
+        same -> answer_again(Outcome, Caller, Meta, Server);
+        {ok, Requests} -> answer_again(Outcome, Caller, Meta, put_requests(Requests, Server));
+        {error, Reason} -> answer(Caller, {error, {ended, Reason}}, earlier, Server)
+    end.
+
+answer_again({ok, Reply}, Caller, _, Server) ->
+    answer(Caller, {ok, Reply}, earlier, Server);
+answer_again(none, Caller, #{id := {Id, _}} = Meta, #server{waiting = Waiting} = Server)
+  when is_map_key({id, Id}, Waiting) ->
+    wait({id, Id}, Caller, Meta, Server);
+answer_again(none, Caller, _, Server) ->
+    answer(Caller, {error, reply_lost}, earlier, Server).
 
 %% The `From' of the callback leads back to this process, so that gen_server:reply/2 can't
 %% overtake the write.
@@ -406,12 +426,13 @@ failed(Name, Timer, Reason, Server) ->
 %% Internals: callbacks
 
 %% A callback during which the code got another `vsn' runs again with the new code. A call without a
-%% request id must not run twice, and fails instead.
+%% request id must not run twice, and fails instead, unless it is idempotent.
 callback(Callback, Args, Meta, Before) ->
     case load(Meta, Before) of
         {ok, Loaded} ->
             case run(Callback, Args, Meta, Loaded) of
-                {outdated, Server} when Callback =:= handle_call, not is_map_key(id, Meta) ->
+                {outdated, Server} when Callback =:= handle_call, not is_map_key(id, Meta),
+                                        not is_map_key(idempotent, Meta) ->
                     {{error, {not_saved, code_changed}}, Server};
                 {outdated, Server} -> callback(Callback, Args, Meta, Server);
                 Result -> Result
@@ -525,7 +546,23 @@ tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
                  false -> Before#server.used_at
              end,
     Server = settle(expire_requests(os:system_time(millisecond), expire_waiting(Now, Before))),
-    remove_if(Now - UsedAt >= SleepAfter, Server#server{is_used = false, used_at = UsedAt}).
+    IsDue = Now - UsedAt >= SleepAfter,
+    Ticked = remove_if(IsDue, Server#server{is_used = false, used_at = UsedAt}),
+    sleep_if(IsDue orelse (Server#server.is_deleted andalso UsedAt < Now), Ticked).
+
+%% A server without a state sleeps through the time of its long request ids. The write sets the
+%% timer that wakes it for its removal, in case an earlier release has left that out.
+sleep_if(IsDue, #server{data = #data{requests = Requests}} = Before) ->
+    case IsDue andalso is_removable(Before) andalso not is_working(Before)
+        andalso quorate_server_requests:long_until(Requests) > os:system_time(millisecond) of
+        true ->
+            case commit(quorate_server_batch:open(Before)) of
+                {ok, Server} -> run_effect({sleep, #{}}, Server);
+                {_, Server} -> Server
+            end;
+        false ->
+            Before
+    end.
 
 remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDeleted, Server).
 

@@ -13,7 +13,8 @@
 %% this release must not run the server.
 %%
 %% The record `store' is the server's copy of that value, with its timers and its unsaved changes.
-%% The outbox has a durable timer of its own, which wakes a sleeping server when work is due. A
+%% The outbox has a durable timer of its own, which wakes a sleeping server when work is due. It
+%% also wakes a server without a state for its removal, once its long request ids have expired. A
 %% revert or a rollback adds the key `returned', with the outboxes of the earlier and of the
 %% replaced value; the server merges them at its start (quorate_outbox_return).
 -module(quorate_server_value).
@@ -23,7 +24,7 @@
 -export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/5, clear/1, write/4]).
 -export([configure/2, timers/1, change_timers/2, has_pins/1, keep_state/1, is_kept/1]).
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
-         has_unsaved_outbox/1]).
+         has_unsaved_outbox/1, awaits_removal/1]).
 
 -export_type([store/0]).
 
@@ -40,6 +41,8 @@
                 saved_outbox = none :: quorate_outbox:outbox() | none,
                 %% The saved time of the outbox's timer, which is not among `timers'.
                 wakes_at = infinity :: integer() | infinity,
+                %% While no state is saved: the latest time of a long request id. Otherwise 0.
+                ids_until = 0 :: integer(),
                 %% The last restore or recovery that has undone writes. If the outbox has not seen
                 %% it yet, its work is held. `unknown': the sandbox lacks the option `outbox'.
                 restore :: quorate_outbox:restore() | unknown,
@@ -119,6 +122,14 @@ has_unsaved_outbox(#store{outbox = Outbox, saved_outbox = Outbox, wakes_at = At}
     At =< quorate_server_table:now() + ?EARLY_MS andalso wakes_at(all_timers(Store)) > At;
 has_unsaved_outbox(#store{}) ->
     true.
+
+%% @doc Returns whether a starting server has no state, and has slept for its request ids.
+-spec awaits_removal(store()) -> boolean().
+awaits_removal(#store{value = #{requests := _}, wakes_at = At, outbox = Outbox} = Store) ->
+    is_empty(Store) andalso is_integer(At)
+        andalso (Outbox =:= none orelse quorate_outbox:is_empty(Outbox));
+awaits_removal(#store{}) ->
+    false.
 
 -spec timers(store()) -> quorate_timers:timers().
 timers(#store{timers = Timers}) -> Timers.
@@ -206,7 +217,7 @@ clear(Store) ->
 write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
     {ok, Store};
 write(State, Requests, How, #store{value = Before} = Store) ->
-    #store{value = Value} = Next = put_outbox(with_state(State, Store)),
+    #store{value = Value} = Next = put_outbox(with_ids_until(Requests, with_state(State, Store))),
     case with_requests(quorate_server_requests:stored(Requests), Value) of
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
@@ -285,13 +296,24 @@ put_outbox(#store{value = Value, outbox = Outbox} = Store) ->
         false -> Store
     end.
 
-all_timers(#store{outbox = none, timers = Timers}) ->
-    Timers;
-all_timers(#store{outbox = Outbox, timers = Timers}) ->
-    case quorate_outbox:timer(quorate_server_table:now(), Outbox) of
-        none -> Timers;
+with_ids_until(Requests, #store{ids_until = Before} = Store) ->
+    Until = case is_empty(Store) of
+                true -> quorate_server_requests:long_until(Requests);
+                false -> 0
+            end,
+    Store#store{ids_until = Until,
+                has_new_timers = Store#store.has_new_timers orelse Until =/= Before}.
+
+%% While the outbox has a timer, the ids need none: the write that ends its work adds theirs.
+all_timers(#store{outbox = Outbox, timers = Timers, ids_until = Until}) ->
+    case outbox_timer(Outbox) of
+        none when Until =:= 0 -> Timers;
+        none -> Timers#{?OUTBOX => quorate_timers:once(Until + ?EARLY_MS, #{})};
         Timer -> Timers#{?OUTBOX => Timer}
     end.
+
+outbox_timer(none) -> none;
+outbox_timer(Outbox) -> quorate_outbox:timer(quorate_server_table:now(), Outbox).
 
 wakes_at(#{?OUTBOX := Timer}) -> quorate_timers:at(Timer);
 wakes_at(#{}) -> infinity.

@@ -24,6 +24,7 @@
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   has_job_options :: boolean(), % idem, `job_options'
+                  has_long_ids :: boolean(), % idem, `long_request_ids'
                   change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
@@ -38,6 +39,7 @@
 -define(WRITE_MS, 10000).
 %% Patches are optional, and must leave time for a plain write.
 -define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
+-define(MARK_MS, 2000).
 -define(MAP_EXT, 116).
 -define(PAUSE_MS, 100).
 -define(OUTAGE_PAUSE_MS, 250).
@@ -46,7 +48,8 @@
 new(#{id := Id, epoch := Epoch} = Context) ->
     count_work(#storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
                         may_repeat = is_map_key(periodic_timers, Context),
-                        has_job_options = is_map_key(job_options, Context)}).
+                        has_job_options = is_map_key(job_options, Context),
+                        has_long_ids = is_map_key(long_request_ids, Context)}).
 
 %% @doc Returns the stored value. An isolated server has to decode it first.
 -spec state(map()) -> undefined | {ok, term()}.
@@ -92,7 +95,7 @@ prepare(Value, Requests, #storage{change = Change} = Storage) ->
 write(Value, Size, Timers, Storage) ->
     Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
     Needs = maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)),
-    case with_outbox(Value, with_job_options(Timers, Needs, Storage), Storage) of
+    case with_outbox(Value, Timers, with_job_options(Timers, Needs, Storage), Storage) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
         #{patches := true} = Wanted ->
@@ -154,6 +157,21 @@ outbox_counts(#{'$outbox' := Timer}) ->
 outbox_counts(#{}) ->
     #{}.
 
+%% Without counts the outbox's timer is that of a server that has only long request ids, and will
+%% sleep. The option `long_request_ids' has quorate_server_keys look for its state. Members of an
+%% earlier release refuse it, which must not fail the write.
+mark_long_ids(#storage{id = Id, has_long_ids = false} = Storage) ->
+    case timers(Storage) of
+        #{'$outbox' := {_, Counts, _}} when Counts =:= #{} ->
+            Answer = quorate_client:repeatable(quorate, change_sandbox,
+                                               [Id, #{long_request_ids => true}], ?MARK_MS),
+            Storage#storage{has_long_ids = Answer =:= ok};
+        #{} ->
+            Storage
+    end;
+mark_long_ids(Storage) ->
+    Storage.
+
 %% Gives a write its full time again, after a change of the options or an outage has used some up.
 at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 
@@ -188,15 +206,16 @@ with_job_options(#{'$outbox' := _} = Timers, Needs, #storage{has_job_options = f
 with_job_options(_, Needs, _) ->
     Needs.
 
-%% The option `outbox' keeps the sandbox away from workers that can't read an outbox; `unknown'
-%% means that the sandbox lacks it. `patches' is dropped, since write/4 would take the whole change
-%% for optional.
-with_outbox({_, _, #{outbox := _}}, Needs, Storage) ->
+%% The option `outbox' keeps the sandbox away from workers that can't read an outbox or its timer;
+%% `unknown' means that the sandbox lacks it. `patches' is dropped, since write/4 would take the
+%% whole change for optional.
+with_outbox({_, _, Fields}, Timers, Needs, Storage)
+  when is_map_key(outbox, Fields); is_map_key('$outbox', Timers) ->
     case restore(Storage) of
         unknown -> (maps:remove(patches, Needs))#{timers => true, outbox => true};
         _ -> Needs
     end;
-with_outbox(_, Needs, _) ->
+with_outbox(_, _, Needs, _) ->
     Needs.
 
 %% Has the members add the `Wanted' options, and opens the chain from the replicas' value.
@@ -247,7 +266,7 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
 %% Sends the change that was put into the chain to the replicas.
 flush(Until, #storage{chain = Chain} = Storage) ->
     case quorate_chain_store:flush(quorate_deadline:timeout(Until), Chain) of
-        {ok, Written} -> {ok, count_work(Storage#storage{chain = Written})};
+        {ok, Written} -> {ok, mark_long_ids(count_work(Storage#storage{chain = Written}))};
         {{error, store_unavailable}, Pending} ->
             flush(outwait(Until), Storage#storage{chain = Pending});
         {{error, Reason}, _} -> {unknown, Reason}

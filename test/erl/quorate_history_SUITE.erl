@@ -109,7 +109,8 @@ change_requests(Dice, Seq, Requests) when Dice < 50 ->
 change_requests(Dice, Seq, Requests) ->
     Outcome = case Dice of 50 -> {ok, rand:bytes(9000)}; _ when Dice < 100 -> none;
                            _ -> {ok, rand:bytes(Dice)} end,
-    quorate_server_requests:put({-Seq, 100 * (Seq + rand:uniform(50))}, 0, Outcome, Requests).
+    quorate_server_requests:put({-Seq, 100 * (Seq + rand:uniform(50))},
+                                element(1 + Seq rem 2, {short, long}), 0, Outcome, Requests).
 
 requests_state(Requests) ->
     case quorate_server_requests:parts(Requests) of
@@ -119,7 +120,7 @@ requests_state(Requests) ->
 
 %% Of 5,000 ids one expires, and one is new.
 a_request_id_is_a_small_patch(_) ->
-    Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, N, {ok, N}, R) end,
+    Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, short, N, {ok, N}, R) end,
     Before = lists:foldl(Put, quorate_server_requests:new(none), lists:seq(1, 5000)),
     After = Put(5002, quorate_server_requests:expire(5002, #{keep_request_ids => 5000}, Before)),
     [Base, New] = [requests_state(Each) || Each <- [Before, After]],

@@ -69,6 +69,11 @@ defmodule Quorate.Error do
   def bad_argument(:sleep_after), do: ":sleep_after is at least 100 milliseconds, or :infinity"
   def bad_argument(:request_id), do: ":request_id is true, or a term of at most 255 bytes"
 
+  def bad_argument(:idempotent), do: ":idempotent is true or false"
+
+  def bad_argument(:keep_for),
+    do: ":keep_for is a positive number of milliseconds, up to ten years, and needs a :request_id"
+
   def bad_argument(:history),
     do: ":history is a boolean, or has :max_age (ms) and :max_size (bytes)"
 
@@ -110,6 +115,11 @@ defmodule Quorate.Error do
   defp explain({:not_saved, {:limit, :outbox_size}}),
     do:
       "the callback returned larger jobs and messages than the limit of an outbox, which is 16 MiB"
+
+  defp explain({:not_saved, {:limit, :long_request_ids}}) do
+    "the server keeps :max_long_request_ids ids of calls with :keep_for, or 8 MiB of their " <>
+      "replies; raise that option, or use a shorter :keep_for, smaller replies or more keys"
+  end
 
   defp explain({:not_saved, {:limit, limit}}),
     do: "the new state can't be saved, since it exceeds the #{limit} limit"

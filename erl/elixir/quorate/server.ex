@@ -55,6 +55,8 @@ defmodule Quorate.Server do
     * `:max_queue`: with this many waiting messages, calls and casts get `:busy` (10,000)
     * `:keep_request_ids`: for how many milliseconds (60,000)
     * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
+    * `:max_long_request_ids`: the same for the ids of calls with `:keep_for`, which then get
+      `{:not_saved, {:limit, :long_request_ids}}` (10,000)
     * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
       `state_at/2` and `revert/2`
     * `:app`: the application whose deployments the servers follow; see `Quorate.Deployment`
@@ -273,6 +275,10 @@ defmodule Quorate.Server do
     * `:request_id`: `true`, an id from `request_id/0`, or an id of your own. The call is then
       retried until the timeout, and takes effect once. A later call with the same id gets the
       same reply while the id is kept.
+    * `:keep_for`: keeps the request id for at least this many milliseconds, up to ten years. Use
+      it for the id of a webhook, which may be repeated after days.
+    * `:idempotent`: with `true`, a call that is safe to run twice, such as a read, is retried
+      after a crash or a failover. It needs no request id, and so no write.
     * `:create`: with `false`, a key without a saved state answers `{:error, :not_found}`
     * `:traceparent`: continues that trace; see `Quorate.Tracing`
 
