@@ -124,7 +124,7 @@
     ASK(STATE_HISTORY, "state history", client_run, state_history_question,    \
         "ID", 1, ASKS, "list the kept versions of a state",                    \
         "quorate state history user-42 -t q1@10.0.0.1")                        \
-    ASK(STATE_SHOW, "state show", client_run, state_show_question,             \
+    ASK(STATE_SHOW, "state show", state_show_run, state_show_question,         \
         "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
         "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
     ASK(STATE_REVERT, "state revert", state_revert_run, state_revert_question, \

@@ -140,10 +140,9 @@
     OPTION(ETF, etf, 0, FLAG, NULL, NULL, 0, "exact Erlang terms, in Base64",  \
            "`backup show`, `export`: print each state in the External Term "   \
            "Format, in Base64")                                                \
-    OPTION(                                                                    \
-        EXACT, exact, 0, FLAG, NULL, NULL, 0,                                  \
-        "refuse a time whose version was dropped",                             \
-        "`state revert`: refuse a time whose version may have been dropped")   \
+    OPTION(EXACT, exact, 0, FLAG, NULL, NULL, 0,                               \
+           "refuse a version that was dropped",                                \
+           "`state revert`: refuse a version that may have been dropped")      \
     OPTION(KEEP, keep, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,                \
            "series to keep (default 4, at least 2)",                           \
            "`backup prune`: the number of series to keep; default 4, at "      \

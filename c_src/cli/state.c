@@ -4,9 +4,12 @@
 #include "base/err.h"
 #include "cli/client.h"
 #include "cli/commands.h"
+#include "cli/refusal.h"
 #include "cli/state_at.h"
+#include "cli/state_previous.h"
 #include "cli/state_value.h"
 #include "io/sys.h"
+#include "settings/text.h"
 #include "settings/timestamp.h"
 
 #include "json/json.h"
@@ -15,6 +18,7 @@
 enum {
     AHEAD_MS = 1000, /* of a time from another host */
     TEXT_SIZE_MAX = 64,
+    SENTENCE_SIZE_MAX = 256,
 };
 
 /* --- Calls ---------------------------------------------------------------- */
@@ -175,28 +179,84 @@ static void render_state(struct buf *text, enum options_output output,
     buf_printf(text, output == OPTIONS_JSON ? "}\n" : "\n");
 }
 
-/* --- A revert to a time --------------------------------------------------- */
+/* --- Finding a version ---------------------------------------------------- */
 
-/* Reverts to a row of the history, which was written `older_ms` too early. */
+static bool is_not_found(const struct client *client)
+{
+    return text_is(refusal_reason(buf_bytes(&client->answer)), "not_found");
+}
+
+/* Explains `not_found`, which may be about the sandbox or about the version. */
+static enum cli_exit tell_not_found(struct client *client)
+{
+    struct bytes oldest = bytes_of(NULL, 0);
+
+    if (ask(client, &state_history_question) == CLI_EXIT_OK &&
+        refusal_reason(buf_bytes(&client->answer)).size == 0) {
+        TERM_FOREACH (row, render_unwrap(buf_bytes(&client->answer))) {
+            oldest = row;
+        }
+    }
+    if (oldest.size == 0) {
+        buf_clear(&client->answer);
+        etf_put_atom(term_tagged(&client->answer, "error"), "not_found");
+        return client_check(client, CLI_EXIT_OK);
+    }
+    (void)fprintf(
+        stderr,
+        "quorate: the sandbox exists, but that state was not found; its "
+        "oldest version is %s of %s. `quorate state history` lists them\n",
+        state_version_text(term_get(oldest, "version")).text,
+        timestamp_text(term_i64(term_get(oldest, "time")), TIMESTAMP_MS).text);
+    return CLI_EXIT_CONFIG;
+}
+
+/* Takes the result of the command's last question. */
+static enum cli_exit finish(struct client *client, enum cli_exit code)
+{
+    if (code == CLI_EXIT_OK && is_not_found(client)) {
+        return tell_not_found(client);
+    }
+    ask_disconnect(client); /* the reader of the output may take long */
+    code = client_check(client, code);
+    return code != CLI_EXIT_OK
+               ? code
+               : client_print(client->options, buf_bytes(&client->answer));
+}
+
+int state_show_run(const struct options *options)
+{
+    struct client client;
+    enum cli_exit code;
+    bool is_server;
+
+    ask_init(&client, options);
+    code = finish(&client, text_is(word_at(options), "previous")
+                               ? state_ask_previous(&client, &is_server)
+                               : ask(&client, &state_show_question));
+    ask_close(&client);
+    return (int)code;
+}
+
+/* --- Reverting ------------------------------------------------------------ */
+
+/* Reverts to the version of a row. `inexact` says why it may be older than the
+ * user wants; NULL: it isn't. */
 static enum cli_exit revert_to(struct client *client, struct bytes row,
-                               bool is_exact, uint64_t older_ms)
+                               const char *inexact)
 {
     struct options options = *client->options;
     bool must_be_exact = options.local.exact != 0;
     const struct version_text version =
         state_version_text(term_get(row, "version"));
 
-    if (!is_exact) {
-        (void)fprintf(
-            stderr,
-            "quorate: the versions just before that time were dropped; the "
-            "nearest is %s, which is %llu ms older%s\n",
-            version.text, (unsigned long long)older_ms,
-            must_be_exact
-                ? ". Nothing was reverted; name that version to take it"
-                : ". --exact refuses such a revert");
+    if (inexact != NULL) {
+        (void)fprintf(stderr, "quorate: %s%s\n", inexact,
+                      must_be_exact ? ". Nothing was reverted; name that "
+                                      "version to take it"
+                                    : ". --exact refuses such a revert");
     }
-    if (!is_exact && must_be_exact) {
+    if (inexact != NULL && must_be_exact) {
         return CLI_EXIT_CONFIG;
     }
     options.local.words[1] = version.text;
@@ -205,21 +265,58 @@ static enum cli_exit revert_to(struct client *client, struct bytes row,
 }
 
 /* The rows of the history begin with the newest version. */
-static enum cli_exit revert_to_nearest(struct client *client, uint64_t time_ms)
+static enum cli_exit revert_to_time(struct client *client, uint64_t time_ms)
 {
+    enum cli_exit code =
+        client_check(client, ask(client, &state_history_question));
+    char inexact[SENTENCE_SIZE_MAX];
     bool is_exact = true;
 
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
     TERM_FOREACH (row, render_unwrap(buf_bytes(&client->answer))) {
         uint64_t written_ms = term_get_u64(row, "time");
 
         if (written_ms <= time_ms) {
-            return revert_to(client, row, is_exact, time_ms - written_ms);
+            (void)snprintf(inexact, sizeof(inexact),
+                           "the versions just before that time were dropped; "
+                           "the nearest is %s, which is %llu ms older",
+                           state_version_text(term_get(row, "version")).text,
+                           (unsigned long long)(time_ms - written_ms));
+            return revert_to(client, row, is_exact ? NULL : inexact);
         }
         is_exact = !term_get_bool(row, "after_gap");
     }
-    buf_clear(&client->answer);
-    etf_put_atom(term_tagged(&client->answer, "error"), "not_found");
-    return client_check(client, CLI_EXIT_OK);
+    return tell_not_found(client);
+}
+
+/* A server without a state would be removed, with its history. Other sandboxes
+ * can return to a version without a state, which state_at doesn't find. */
+static enum cli_exit revert_to_previous(struct client *client)
+{
+    bool is_server = false;
+    enum cli_exit code = state_ask_previous(client, &is_server);
+    struct bytes state = term_at(buf_bytes(&client->answer), 1);
+    struct bytes about = term_at(buf_bytes(&client->answer), 2);
+    char inexact[SENTENCE_SIZE_MAX];
+
+    if (code == CLI_EXIT_OK && is_not_found(client) && !is_server) {
+        return finish(client, ask(client, &state_revert_question));
+    }
+    if (code != CLI_EXIT_OK ||
+        refusal_reason(buf_bytes(&client->answer)).size > 0) {
+        return finish(client, code);
+    }
+    if (is_server && state_unwrap_server(&state).size == 0) {
+        return tell_not_found(client);
+    }
+    (void)snprintf(inexact, sizeof(inexact),
+                   "the versions just before the present state were dropped; "
+                   "the nearest is %s, which may undo several changes",
+                   state_version_text(term_get(about, "version")).text);
+    return revert_to(client, about,
+                     term_get_bool(about, "exact") ? NULL : inexact);
 }
 
 int state_revert_run(const struct options *options)
@@ -228,12 +325,14 @@ int state_revert_run(const struct options *options)
     enum cli_exit code;
     uint64_t time_ms;
 
-    if (!find_time(options, &time_ms)) {
-        return client_run(options);
-    }
     ask_init(&client, options);
-    code = client_check(&client, ask(&client, &state_history_question));
-    code = code != CLI_EXIT_OK ? code : revert_to_nearest(&client, time_ms);
+    if (find_time(options, &time_ms)) {
+        code = revert_to_time(&client, time_ms);
+    } else if (text_is(word_at(options), "previous")) {
+        code = revert_to_previous(&client);
+    } else {
+        code = finish(&client, ask(&client, &state_revert_question));
+    }
     ask_close(&client);
     return (int)code;
 }

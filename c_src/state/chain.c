@@ -11,6 +11,7 @@ enum {
     EXTRA_TIMERS = 1,
     EXTRA_REVERT = 2,
     EXTRA_RELEASE = 3,
+    EXTRA_SAME_STATE = 5,
     EXTRA_REQUIRED = 128, /* readers must know the tags from here on */
     EXTRA_SIZE = 12, /* of the value of EXTRA_TIMERS, and of EXTRA_RELEASE */
 };
@@ -49,6 +50,9 @@ static int read_extra(uint8_t tag, struct fields value,
         record->deployment = take_u64(&value);
         record->schema = take_u32(&value);
         record->has_schema = true;
+    } else if (tag == EXTRA_SAME_STATE) {
+        record->state_since.epoch = take_u64(&value);
+        record->state_since.seq = take_u64(&value);
     } else if (tag >= EXTRA_REQUIRED) {
         return ERR_UNSUPPORTED;
     }
@@ -90,6 +94,7 @@ static int read_record(struct fields *fields, struct chain_record *record)
         return ERR_UNSUPPORTED;
     }
     record->kind = (enum chain_kind)kind;
+    record->state_since = record->version;
     record->follows_gap = (flags & FLAG_GAP) != 0;
     if (content_size(record) > CHAIN_SIZE_MAX ||
         (kind == CHAIN_WHOLE && body_size != content_size(record))) {
@@ -153,7 +158,13 @@ int chain_find(const struct chain *chain, struct state_version stored,
         }
     }
     if (at.by == CHAIN_PREVIOUS) {
-        after--;
+        const struct state_version since = chain->records[--after].state_since;
+
+        while (after > 0 &&
+               state_version_compare(chain->records[after - 1].state_since,
+                                     since) == 0) {
+            after--;
+        }
     } else if (at.by != CHAIN_LATEST) {
         while (after > 0 && !has_begun(&chain->records[after - 1], at)) {
             after--;

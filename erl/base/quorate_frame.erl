@@ -34,11 +34,12 @@
                  | {permit, Ticket :: pos_integer(), map() | release}
                  | {finding, timer | load | work | held | projection, binary() | earlier | clear}
                  | {server_write,
-                    {Vsn :: non_neg_integer(), Size :: pos_integer()} | none | deleted,
+                    state_size() | {same_state, state_size()} | none | deleted,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
                  | {with_outbox, Size :: pos_integer(), ServerWrite :: message()}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
                  | {function, Name :: binary(), Ms :: pos_integer()}.
+-type state_size() :: {Vsn :: non_neg_integer(), Size :: pos_integer()}.
 %% The tail has the messages; the size 0 asks for a refusal.
 -type outbox_request() :: {address | {deliver, Stream :: quorate_outbox:serial(),
                                       [{quorate_outbox:serial(), Size :: non_neg_integer()}],
@@ -195,6 +196,8 @@ is_wait(Ms) -> ?IS_COUNT(Ms) andalso Ms =< ?WAIT_MAX_MS.
 
 is_time(At) -> is_integer(At) andalso At > 0 andalso At =< ?TIME_MAX.
 
+is_server_state({same_state, {Vsn, _} = State}, TailSize) when is_integer(Vsn) ->
+    is_server_state(State, TailSize);
 is_server_state({Vsn, Size}, TailSize) ->
     ?IS_COUNT(Vsn) andalso ?IS_COUNT(Size) andalso Size =< TailSize;
 is_server_state(State, _) ->

@@ -6,13 +6,16 @@
 %% ones (quorate_isolated_store, quorate_isolated_messages, quorate_isolated_permits).
 -module(quorate_inside_server).
 
--export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 -export([address/2, deliver/1, removed/2, receipt/1]).
 -export([request/2, release/1]).
 -export([report/3, clear/2]).
+
+%% What the next write has to tell the worker.
+-type storage() :: inside | deleted | same_state.
 
 -define(DELETE_AFTER, '$delete_after').
 
@@ -39,19 +42,22 @@ timers(inside) ->
 -spec restore(inside) -> quorate_outbox:restore() | unknown.
 restore(inside) -> map_get(restore, quorate_inside:about()).
 
--spec has_pins(inside | deleted) -> boolean().
+-spec has_pins(storage()) -> boolean().
 has_pins(_) -> quorate_inside:request(has_pins, <<>>).
 
 -spec configure(map(), Storage) -> Storage.
 configure(_, Storage) -> Storage.
 
--spec delete_history(inside | deleted) -> deleted.
+-spec delete_history(storage()) -> deleted.
 delete_history(_) -> deleted.
+
+-spec same_state(storage()) -> same_state.
+same_state(_) -> same_state.
 
 -spec prepare({quorate_server, 1, map()}, term(), Storage) -> {non_neg_integer(), Storage}.
 prepare({_, _, Fields}, _, Storage) -> {erlang:external_size(Fields), Storage}.
 
--spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside | deleted) ->
+-spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), storage()) ->
           {ok, inside} | {refused, term()}.
 write({quorate_server, 1, Value}, _, All, Storage) ->
     Keys = [Key || Key <- [state, requests, outbox], is_map_key(Key, Value)],
@@ -70,6 +76,8 @@ forms() ->
 send(Value, Parts, All, Storage) ->
     [Outbox, State, _] = Tail = [maps:get(Key, Parts, <<>>) || Key <- [outbox, state, requests]],
     Head = case Value of
+               #{state := _, vsn := Vsn} when Storage =:= same_state ->
+                   {same_state, {Vsn, byte_size(State)}};
                #{state := _, vsn := Vsn} -> {Vsn, byte_size(State)};
                #{} when Storage =:= deleted -> deleted;
                #{} -> none

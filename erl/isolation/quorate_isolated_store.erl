@@ -167,13 +167,12 @@ crashed(_, _) ->
 
 %% Internals
 
-write({server_write, deleted, Timers, DeleteAfter}, Bytes, Outbox,
-      #store{server = {Storage, Module}} = Store) ->
-    Deleting = Store#store{server = {quorate_server_writer:delete_history(Storage), Module}},
-    case write({server_write, none, Timers, DeleteAfter}, Bytes, Outbox, Deleting) of
-        {ok, Written} -> {ok, Written};
-        {Refused, _} -> {Refused, Store}
-    end;
+write({server_write, deleted, Timers, DeleteAfter}, Bytes, Outbox, Store) ->
+    write_after(fun quorate_server_writer:delete_history/1,
+                {server_write, none, Timers, DeleteAfter}, Bytes, Outbox, Store);
+write({server_write, {same_state, State}, Timers, DeleteAfter}, Bytes, Outbox, Store) ->
+    write_after(fun quorate_server_writer:same_state/1,
+                {server_write, State, Timers, DeleteAfter}, Bytes, Outbox, Store);
 write({server_write, State, Timers, DeleteAfter}, Bytes, Outbox,
       #store{id = Id, server = {Storage, Module}} = Store) ->
     Value = server_value(State, Bytes, Outbox),
@@ -188,6 +187,13 @@ write({server_write, State, Timers, DeleteAfter}, Bytes, Outbox,
             {ok, Store#store{server = {Written, Module}}};
         {refused, Reason} -> {{refused, Reason}, Store};
         {unknown, Reason} -> exit({not_saved, Reason})
+    end.
+
+%% What `Prepare' notes for this write must not outlast its refusal.
+write_after(Prepare, Write, Bytes, Outbox, #store{server = {Storage, Module}} = Store) ->
+    case write(Write, Bytes, Outbox, Store#store{server = {Prepare(Storage), Module}}) of
+        {ok, Written} -> {ok, Written};
+        {Refused, _} -> {Refused, Store}
     end.
 
 %% The timer of the outbox has only counts, which members and operators read.

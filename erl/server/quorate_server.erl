@@ -255,7 +255,7 @@ history(Server) -> with_id(Server, fun quorate:state_history/1).
 %% @doc Returns an earlier state, as `save/1' made it; see {@link quorate:state_at/3}.
 -spec state_at(server(), quorate:at()) -> {ok, term(), quorate:state_version()} | {error, reason()}.
 state_at(Server, At) ->
-    case with_id(Server, fun(Id) -> value_at(Id, At) end) of
+    case with_id(Server, fun(Id) -> quorate:state_at(Id, At) end) of
         {ok, Value, Version} ->
             case quorate_server_value:saved(Value) of
                 {ok, Saved} -> {ok, Saved, Version};
@@ -271,7 +271,7 @@ revert(Server, At) -> revert(Server, At, #{}).
 
 %% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
 %% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
-%% a virtual machine. `exact' refuses a time whose version may have been dropped.
+%% a virtual machine. `exact' refuses a time, or `previous', whose version may have been dropped.
 -spec revert(server(), quorate:at(),
              timeout() | quorate:opts(#{timeout => timeout(), exact => boolean()})) ->
           ok | {error, reason()}.
@@ -391,31 +391,6 @@ outcome(Reason) -> quorate_server_errors:outcome(Reason).
 start_link(Arguments, Context) -> quorate_server_process:start_link(Arguments, Context).
 
 %% Internals
-
-%% The outbox adds versions with the same state, which `previous' skips.
-value_at(Id, previous) ->
-    case {quorate:state_at(Id, latest), quorate:state_history(Id)} of
-        {{ok, {quorate_server, _, #{outbox := _}} = Value, #{version := Latest}}, {ok, Rows}} ->
-            first_other(Id, quorate_server_value:saved(Value),
-                        [Version || #{version := Version} <- Rows, Version < Latest]);
-        _ ->
-            quorate:state_at(Id, previous)
-    end;
-value_at(Id, At) ->
-    quorate:state_at(Id, At).
-
-first_other(_, _, []) ->
-    {error, not_found};
-first_other(Id, Saved, [Version | Earlier]) ->
-    case quorate:state_at(Id, Version) of
-        {ok, Value, _} = Answer ->
-            case quorate_server_value:saved(Value) of
-                Saved -> first_other(Id, Saved, Earlier);
-                _ -> Answer
-            end;
-        Error ->
-            Error
-    end.
 
 with_id(Server, Fun) ->
     case quorate_server_options:address(Server) of

@@ -222,7 +222,7 @@ write(State, Requests, How, #store{value = Before} = Store) ->
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
             {Size, Storage} = quorate_server_writer:prepare({quorate_server, ?FORMAT, Changed},
-                                                            Requests, Next#store.storage),
+                                                            Requests, note_state(Before, Next)),
             Write = fun() -> checked(Size, Next#store{value = Changed, storage = Storage}) end,
             quorate_server_telemetry:write(Size, Write)
     end.
@@ -264,6 +264,12 @@ with_state({_, Saved}, #store{baseline = {ok, Saved}} = Store) ->
 with_state({Vsn, Saved}, #store{value = Value} = Store) ->
     Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = {ok, Saved},
                 outbox = changed(Store#store.projects, Store#store.outbox)}.
+
+note_state(#{vsn := Vsn, state := Saved},
+           #store{value = #{vsn := Vsn, state := Saved}, storage = Storage}) ->
+    quorate_server_writer:same_state(Storage);
+note_state(_, #store{storage = Storage}) ->
+    Storage.
 
 %% Marks a changed state for its projection, or drops the mark if the server doesn't project.
 changed(_, none) -> none;

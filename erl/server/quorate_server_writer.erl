@@ -13,7 +13,7 @@
 %% then sends the value.
 -module(quorate_server_writer).
 
--export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, write_timers/2]).
 
 -export_type([storage/0]).
@@ -78,6 +78,11 @@ configure(Options, Storage) ->
 -spec delete_history(storage()) -> storage().
 delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
 
+%% @doc The next write leaves the user's state as it is, which the history notes.
+-spec same_state(storage()) -> storage().
+same_state(#storage{change = Change} = Storage) ->
+    Storage#storage{change = Change#{same_state => true}}.
+
 %% @doc Returns the size of the value for the next {@link write/4}, and encodes it for a chain.
 -spec prepare({quorate_server, 1, map()}, quorate_server_requests:requests(), storage()) ->
           {Size :: non_neg_integer(), storage()}.
@@ -114,7 +119,7 @@ write(Value, Size, Timers, Storage) ->
 -spec write_timers(quorate_timers:timers(), storage()) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
-    case quorate_chain_store:put(#{timers => Timers}, Chain) of
+    case quorate_chain_store:put(#{timers => Timers, same_state => true}, Chain) of
         {ok, Next} -> flush(quorate_deadline:in(?WRITE_MS), Storage#storage{chain = Next});
         {error, Reason} -> {refused, Reason}
     end.

@@ -7,6 +7,7 @@
 
 -export([magic/0, is_chained/1, encode/1, size/1, decode/1, describe/1]).
 -export([extras/2, release_extra/2, mark_deleted/1, is_deleted/1]).
+-export([same_state_extra/2, state_since/1, is_filler/1]).
 
 -export_type([head/0, body/0, entry/0]).
 
@@ -25,6 +26,7 @@
 -define(REVERT, 2).
 -define(RELEASE, 3).
 -define(DELETED, 4).
+-define(SAME_STATE, 5).
 %% Readers must know the tags of extras from here on.
 -define(REQUIRED, 128).
 
@@ -82,6 +84,29 @@ mark_deleted(#{extras := Extras} = Head) ->
 is_deleted(#{extras := Extras}) ->
     lists:member(?DELETED, [Tag || <<Tag, Size, _:Size/binary>> <= Extras]).
 
+%% @doc Returns the extra of a record in which a server has the same state as in the record before.
+-spec same_state_extra(Before :: head(), HasSameTimers :: boolean()) -> binary().
+same_state_extra(Before, HasSameTimers) ->
+    {Epoch, Seq} = state_since(Before),
+    <<?SAME_STATE, 17, Epoch:64, Seq:64, (case HasSameTimers of true -> 1; false -> 0 end)>>.
+
+%% @doc Returns the version that has first written the state of a record.
+-spec state_since(head()) -> quorate:version().
+state_since(#{version := Version} = Head) ->
+    case same_state(Head) of
+        [<<Epoch:64, Seq:64, _/binary>> | _] -> {Epoch, Seq};
+        _ -> Version
+    end.
+
+%% @doc Returns whether a record has the state and the timers of the record before it in the chain.
+%% Only a server's outbox or its request ids differ.
+-spec is_filler(head()) -> boolean().
+is_filler(#{after_gap := IsAfterGap} = Head) ->
+    case same_state(Head) of
+        [<<_:128, 1, _/binary>> | _] -> not IsAfterGap;
+        _ -> false
+    end.
+
 %% @doc Returns what {@link quorate:state_history/1} says of a record.
 -spec describe(head()) -> quorate:state_version().
 describe(#{version := Version, time := Time, state_size := Size, after_gap := IsAfterGap,
@@ -90,6 +115,9 @@ describe(#{version := Version, time := Time, state_size := Size, after_gap := Is
                           after_gap => IsAfterGap}).
 
 %% Internals
+
+same_state(#{extras := Extras}) ->
+    [Value || <<Tag, Size, Value:Size/binary>> <= Extras, Tag =:= ?SAME_STATE].
 
 records(<<Kind, Flags, Epoch:64, Seq:64, Time:64, StateSize:32, TimersSize:32, ExtrasSize:16,
           BodySize:32, Extras:ExtrasSize/binary, Body:BodySize/binary, Rest/binary>>)

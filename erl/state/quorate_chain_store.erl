@@ -22,9 +22,11 @@
 -export_type([store/0, change/0]).
 
 %% A missing key stays as it is. `state' is from {@link encode/1}, or empty for no state.
-%% `deleted' drops all earlier versions, except the base of an open deployment.
+%% `deleted' drops all earlier versions, except the base of an open deployment. `same_state': the
+%% value of a server has the user's state of the version before.
 -type change() :: #{state => quorate_patch:bytes(), timers => quorate_timers:timers(),
-                    deleted => true, reverted_to => quorate:version(), seq => pos_integer()}.
+                    deleted => true, reverted_to => quorate:version(), seq => pos_integer(),
+                    same_state => true}.
 -type base() :: {Seq :: pos_integer(), Size :: pos_integer(), Crc :: non_neg_integer()}.
 
 -record(store, {id :: quorate:id(),
@@ -208,7 +210,7 @@ put(#{state := State} = Change, #store{timers = Before} = Store) ->
             #store{history = History, release = Release} = Store,
             case quorate_chain_release:fit(Size + byte_size(Bytes), History, Release) of
                 {ok, Pinned, Next} ->
-                    {ok, add({State, Bytes}, Change,
+                    {ok, add({State, Bytes}, Change, same_state(Change, Timers, Store),
                              Store#store{timers = Timers, history = Pinned, release = Next})};
                 error ->
                     {error, {badarg, state}}
@@ -237,7 +239,7 @@ adopt(_, _) ->
 supersede(#store{epoch = Epoch, counters = Counters, version = Version} = Store) ->
     case quorate_node_table:writes(Counters, begun) of
         0 -> Store;
-        _ when Version =:= undefined -> add({<<>>, <<>>}, #{}, Store);
+        _ when Version =:= undefined -> add({<<>>, <<>>}, #{}, <<>>, Store);
         Begun when Version < {Epoch, Begun} -> renumber(Store);
         _ -> Store
     end.
@@ -295,7 +297,7 @@ publish(#store{counters = Counters}) ->
     quorate_node_table:put_alarm(Counters, unknown).
 
 return({{_, Timers} = Content, Extras}, Store) ->
-    add(Content, #{}, Extras, Store#store{timers = quorate_timers:decode(Timers)});
+    add_record(Content, #{}, Extras, Store#store{timers = quorate_timers:decode(Timers)});
 return(none, Store) ->
     Store.
 
@@ -305,11 +307,30 @@ pin(#store{epoch = Epoch, history = History, release = Release} = Store) ->
     {Pinned, Next} = quorate_chain_release:pin(Epoch, History, Release),
     Store#store{history = Pinned, release = Next}.
 
-add(Content, Change, #store{timers = Timers, release = Release} = Store) ->
-    Extras = quorate_chain:extras(Timers, maps:get(reverted_to, Change, none)),
-    add(Content, Change, iolist_to_binary([Extras, quorate_chain_release:extras(Release)]), Store).
+same_state(#{same_state := true}, Timers, #store{history = History, timers = Before}) ->
+    case quorate_history:heads(History) of
+        [Head | _] -> quorate_chain:same_state_extra(Head, as_set(Timers) =:= as_set(Before));
+        [] -> <<>>
+    end;
+same_state(_, _, _) ->
+    <<>>.
 
-add(Content, Change, Extras, #store{history = History} = Before) ->
+%% The timers as the user has set them: without the server's own, and the next times of periodic
+%% timers.
+as_set(Timers) ->
+    maps:map(fun(_, Timer) ->
+                     case quorate_timers:interval(Timer) of
+                         once -> Timer;
+                         Ms -> {Ms, quorate_timers:message(Timer)}
+                     end
+             end, maps:without(['$outbox', '$delete_after'], Timers)).
+
+add(Content, Change, SameState, #store{timers = Timers, release = Release} = Store) ->
+    Extras = [quorate_chain:extras(Timers, maps:get(reverted_to, Change, none)),
+              quorate_chain_release:extras(Release), SameState],
+    add_record(Content, Change, iolist_to_binary(Extras), Store).
+
+add_record(Content, Change, Extras, #store{history = History} = Before) ->
     #store{version = Version} = Store = next_version(Change, Before),
     Store#store{history = quorate_history:add({Version, unix_ms()}, Content, Extras, History)}.
 

@@ -15,7 +15,13 @@ versions(Id, Options) -> read(state_history, [Id], Options).
 %% @doc See {@link quorate:state_at/2}.
 -spec state_at(quorate:any_id(), quorate:at(), map()) ->
           {ok, term(), quorate:state_version()} | {error, quorate:reason()}.
-state_at(Id, At, Options) -> read(state_at, [Id, at(At)], Options).
+state_at(Id, previous, Options) ->
+    case previous(Id, Options) of
+        no_other_state -> {error, not_found};
+        Answer -> Answer
+    end;
+state_at(Id, At, Options) ->
+    read(state_at, [Id, at(At)], Options).
 
 %% @doc See {@link quorate:revert_state/2}.
 -spec revert(quorate:any_id(), quorate:at(), map()) -> quorate:result(quorate:sandbox()).
@@ -28,8 +34,8 @@ revert(Id, At, Given) ->
             {error, Reason}
     end.
 
-%% @doc Checks a revert to a time. If the version of that time may have been dropped, it warns, or
-%% refuses with the option `exact'. Returns what to revert to, and the other options.
+%% @doc Checks a revert to a time or to `previous'. If that version may have been dropped, it warns,
+%% or refuses with the option `exact'. Returns what to revert to, and the other options.
 -spec check_revert(quorate:any_id(), quorate:at(), map()) ->
           {ok, quorate:at(), map()} | {error, quorate:reason()}.
 check_revert(_, _, Given) when not is_map(Given) ->
@@ -50,6 +56,8 @@ check_revert(Id, At, Given) ->
                 {thinned, Row} -> ok = warn_thinned(Id, Ms, Row), {ok, {time, Ms}, Options};
                 {error, Reason} -> {error, Reason}
             end;
+        {previous, Exact} ->
+            check_previous(Id, Exact, Options);
         {Other, _} ->
             {ok, Other, Options}
     end.
@@ -66,6 +74,53 @@ timers(Id, Options) ->
 
 read(Function, Args, Options) ->
     known(quorate_client:read(state_replicator, Function, Args ++ [Options], Options)).
+
+%% The members skip the versions that a server has marked as having the same state. Earlier releases
+%% neither write nor read these marks, and local mode doesn't read them. So the states are compared
+%% too, as in cli/state_previous.c. The latest state is read second: after a write in between, the
+%% first answer then stands.
+previous(Id, Options) ->
+    case read(state_at, [Id, previous], Options) of
+        {ok, {quorate_server, 1, #{state := _}}, _} = Answer ->
+            case read(state_at, [Id, latest], Options) of
+                {ok, {quorate_server, 1, #{state := State}}, _} ->
+                    other_than(State, Answer, Id, Options);
+                {ok, _, _} -> Answer;
+                {error, Reason} -> {error, Reason}
+            end;
+        Other ->
+            Other
+    end.
+
+other_than(State, {ok, {quorate_server, 1, #{state := State}}, Row}, Id, Options) ->
+    case Row of
+        #{version := {Epoch, Seq}} when Seq > 0 ->
+            other_than(State, read(state_at, [Id, {Epoch, Seq - 1}], Options), Id, Options);
+        #{} ->
+            no_other_state
+    end;
+other_than(_, {error, not_found}, _, _) ->
+    no_other_state;
+other_than(_, Answer, _, _) ->
+    Answer.
+
+%% A server without a state would be removed, with its history. Other sandboxes can return to a
+%% version without a state, which state_at/3 doesn't find.
+check_previous(Id, Exact, Options) ->
+    case previous(Id, Options) of
+        no_other_state -> {error, not_found};
+        {ok, {quorate_server, 1, Fields}, _} when not is_map_key(state, Fields) ->
+            {error, not_found};
+        {ok, _, #{version := Version, exact := true}} -> {ok, Version, Options};
+        {ok, _, #{version := Version}} when Exact -> {error, {thinned, Version}};
+        {ok, _, #{version := {Epoch, Seq} = Version}} ->
+            logger:warning("quorate: the revert of ~ts takes version ~b.~b, and may undo several "
+                           "changes, because the versions after it were dropped; the option "
+                           "`exact' refuses such a revert", [quorate_log:text(Id), Epoch, Seq]),
+            {ok, Version, Options};
+        {error, not_found} -> {ok, previous, Options};
+        {error, Reason} -> {error, Reason}
+    end.
 
 version_at(Id, Ms, Options) ->
     case versions(Id, Options) of

@@ -5,14 +5,17 @@
 %% Versions are listed from the newest on. The newest one is whole, and each older one is whole or
 %% a patch against the version before it in the list. The gaps between kept versions grow with
 %% their age. A version that was current for long stays, since dropping it leaves a long gap.
+%%
+%% A server also writes for its outbox and its request ids. Such fillers go first, and leave no gap,
+%% so that they displace no version of the state.
 -module(quorate_thinning).
 
 -export([thin/3]).
 
 -export_type([limits/0]).
 
-%% `room' is a hard limit; `max_size' doesn't apply to the version before the newest. A version
-%% in `keep' is dropped only together with all older versions.
+%% `room' is a hard limit; `max_size' doesn't apply to the versions up to the previous state. A
+%% version in `keep' is dropped only together with all older versions.
 -type limits() :: #{max_age := pos_integer() | infinity, max_size := non_neg_integer(),
                     room := integer(), keep => [quorate:version()]}.
 -type versions() :: [quorate_chain:entry(), ...].
@@ -24,12 +27,41 @@
 
 -spec thin(versions(), Now :: integer(), limits()) -> versions().
 thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room} = Limits) ->
-    Keep = maps:get(keep, Limits, []),
-    Recent = reduce(expire(Versions, Now, MaxAge), Now, ?COUNT_MAX, Keep),
-    Previous = lists:sum([quorate_chain:size(Record) || Record <- lists:sublist(Recent, 2, 1)]),
-    fit(Recent, Now, min(Room, max(MaxSize, Previous)), Keep).
+    Pinned = maps:get(keep, Limits, []),
+    [{Head, _} = Newest | Older] = All = expire(Versions, Now, MaxAge),
+    States = case length(All) > ?COUNT_MAX orelse size_of(Older) > min(Room, MaxSize) of
+                 true -> without_fillers(Newest, Older, Pinned);
+                 false -> All
+             end,
+    Keep = [Version || {#{version := Version}, _} <- element(2, previous(States))] ++ Pinned,
+    Count = case quorate_chain:is_filler(Head) of
+                true -> ?COUNT_MAX + 1;
+                false -> ?COUNT_MAX
+            end,
+    Recent = reduce(States, Now, Count, Keep),
+    {Same, Previous} = previous(Recent),
+    fit(Recent, Now, min(Room, max(MaxSize, size_of(Same ++ Previous))), Keep).
 
 %% Internals
+
+without_fillers(Newer, Older, Pinned) ->
+    IsFiller = fun({#{version := Version} = Head, _}) ->
+                       quorate_chain:is_filler(Head) andalso not lists:member(Version, Pinned)
+               end,
+    case lists:splitwith(IsFiller, Older) of
+        {Fillers, [{Head, Body} | Rest]} ->
+            Dropped = lists:reverse([Each || {_, Each} <- Fillers]),
+            [Newer | without_fillers({Head, combine([Body | Dropped])}, Rest, Pinned)];
+        {_, []} ->
+            [Newer | Older]
+    end.
+
+%% Returns the earlier versions that have the newest state, and the version before them, if any.
+previous([{Newest, _} | Older]) ->
+    Since = quorate_chain:state_since(Newest),
+    {Same, Rest} = lists:splitwith(fun({Head, _}) -> quorate_chain:state_since(Head) =:= Since end,
+                                   Older),
+    {Same, lists:sublist(Rest, 1)}.
 
 %% The age of a version counts from the write that replaced it.
 expire([{#{time := Time}, _} = Newer, _ | _], Now, MaxAge)

@@ -104,7 +104,18 @@ commands(Config) ->
     0 = Says(["revert", "cli", First], "running"),
     ?assertEqual(#{n => 1}, on(W, fun() -> read(<<"cli">>) end)),
     0 = Says(["history", "cli"], ["revert to ", First]),
-    ?assertNotEqual(0, Says(["show", "cli", "1h"], "not.found")),
+    [?assertEqual(78, Says([Command, Id, "1h"], Pattern))
+     || Command <- ["show", "revert"],
+        {Id, Pattern} <- [{"cli", "not found; its oldest version is [0-9]+[.][0-9]+ of 2"},
+                          {"nobody", "not_found; no such"}]],
+    _ = on(W, fun() -> previous_SUITE:vandalize(1) end),
+    0 = Says(["show", "ct_outbox/1", "previous"], "\\[\"good\"\\]"),
+    ?assertMatch({ok, {_, 1, #{state := [good]}}, _},
+                 quorate_ct:ask(?config(client, Config), hd(?config(members, Config)),
+                                {state_replicator, state_at}, [<<"ct_outbox/1">>, previous])),
+    0 = Says(["revert", "ct_outbox/1", "previous", "--exact"], "running"),
+    ?assertEqual({ok, {view, [good]}}, on(W, fun() -> quorate_server:peek({ct_outbox, 1}) end)),
+    ok = on(W, fun() -> quorate:stop_sandbox(<<"ct_outbox/1">>) end),
     ?assertNotEqual(0, Says(["revert", "cli", "yesterday"], "give a version")),
     ?assertNotEqual(0, Says(["revert", "cli"], "previous")).
 

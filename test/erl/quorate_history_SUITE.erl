@@ -9,7 +9,7 @@
 all() ->
     [patches, small_changes_are_small_patches, kept_versions_are_right, older_versions_are_sparser,
      limits, a_wiped_state_is_kept, later_formats, request_ids_in_parts,
-     a_request_id_is_a_small_patch].
+     a_request_id_is_a_small_patch, fillers_displace_no_state].
 
 init_per_testcase(_, Config) ->
     _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
@@ -155,6 +155,33 @@ limits(_) ->
                  ages(30, ?DAY_MS, quorate_history:limits(#{history => true}))),
     ?assertEqual([0, 1000], ages(30, 1000, #{max_age => infinity, max_size => 1})),
     ?assertEqual([0], ages(30, 1000, none)).
+
+%% Each of 64 states is followed by up to 200 versions in which only its outbox changes.
+fillers_displace_no_state(_) ->
+    Limits = #{max_age => infinity, max_size => 1 bsl 20},
+    Add = fun({State, IsFiller}, {Seq, Before, All}) ->
+        Extra = [quorate_chain:same_state_extra(hd(quorate_history:heads(Before)), true)
+                 || IsFiller],
+        Content = {<<State/binary, (rand:bytes(rand:uniform(50)))/binary>>, <<>>},
+        Added = quorate_history:add({{1, Seq}, Seq}, Content, iolist_to_binary(Extra), Before),
+        {Seq + 1, case quorate_history:is_to_compact(Seq, Added) of
+                      true -> quorate_history:compact(Seq, Added);
+                      false -> Added
+                  end, [{{1, Seq}, Content} || not IsFiller] ++ All}
+    end,
+    Writes = [{State, N > 0} || _ <- lists:seq(1, 64), State <- [rand:bytes(rand:uniform(400))],
+                                N <- lists:seq(0, rand:uniform(200))],
+    {Now, Last, States} = lists:foldl(Add, {1, element(1, new(Limits)), []}, Writes),
+    History = open(quorate_history:bytes_from(0, quorate_history:compact(Now, Last)), Limits),
+    Heads = quorate_history:heads(History),
+    ?assertEqual(States, [{Version, quorate_history:content(Place, History)}
+                          || {Place, #{version := Version} = Head} <- lists:enumerate(Heads),
+                             not quorate_chain:is_filler(Head)]),
+    ?assertEqual([], [Head || #{after_gap := true} = Head <- Heads]),
+    %% The previous state stays whatever the size.
+    Small = quorate_history:compact(Now, quorate_history:configure(Limits#{max_size => 1}, Last)),
+    ?assertEqual([Version || {Version, _} <- lists:sublist(States, 2)],
+                 [Version || #{version := Version} <- tl(quorate_history:heads(Small))]).
 
 a_wiped_state_is_kept(_) ->
     Large = rand:bytes(100000),
