@@ -73,9 +73,11 @@ message(Callback, _, _, _) when Callback =:= load; Callback =:= save ->
     <<>>;
 message(_, Class, Reason, Stack) ->
     try
-        Text = case erlang:module_loaded(elixir) of
-                   true -> elixir(format_banner, [Class, Reason, Stack]);
-                   false -> io_lib:format("~0tP", [Reason, 30], [{chars_limit, ?MESSAGE_MAX}])
+        Mistake = quorate_server_mistakes:explain({exception, Class, Reason, Stack}),
+        Text = case {Mistake, erlang:module_loaded(elixir)} of
+                   {{ok, Words}, _} when is_tuple(Reason) -> Words;
+                   {_, true} -> elixir(format_banner, [Class, Reason, Stack]);
+                   {_, false} -> io_lib:format("~0tP", [Reason, 30], [{chars_limit, ?MESSAGE_MAX}])
                end,
         nomatch = string:find(Text, "Inspect.Error"),
         text(Text, ?MESSAGE_MAX)

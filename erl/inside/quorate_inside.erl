@@ -8,7 +8,7 @@
 -behaviour(gen_server).
 
 -export([boot/0, request/2, write/3, tell/1, send/1, about/0, receive_timers/1, started/1,
-         checkpointed/3, forbid/2, text/1]).
+         checkpointed/3, forbid/2, only_outside/2, text/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 %% The keeper's DESCRIPTOR_CHANNEL and DESCRIPTOR_CONNECTIONS.
@@ -76,6 +76,14 @@ forbid(Module, Function) ->
     Name = <<(atom_to_binary(Module))/binary, ":", (atom_to_binary(Function))/binary>>,
     ok = tell({denied, binary_part(Name, 0, min(255, byte_size(Name)))}),
     {error, forbidden}.
+
+%% @doc Runs a function of `quorate_server' that needs the worker's tables or the cluster.
+-spec only_outside(Function :: atom(), fun(() -> Result)) -> Result | {error, forbidden}.
+only_outside(Function, Fun) ->
+    case whereis(?MODULE) of
+        undefined -> Fun();
+        _ -> forbid(quorate_server, Function)
+    end.
 
 %% @doc Returns a term as text, for when the worker refuses the term.
 -spec text(term()) -> binary().
@@ -233,8 +241,14 @@ refusal({error, Reason}) -> Reason;
 refusal({ok, _}) -> allowed.
 
 %% The exception of a server often has pids or funs in it.
-simpler({error, {exception, Class, Reason, Stack}}) ->
-    {error, {exception, Class, text({Reason, Stack}), []}};
+simpler({error, {exception, Class, Reason, Stack} = Exception}) ->
+    Text = case quorate_server_mistakes:explain(Exception) of
+               {ok, Mistake} when is_tuple(Reason) ->
+                   <<(atom_to_binary(element(1, Reason)))/binary, ": ", Mistake/binary>>;
+               _ ->
+                   text({Reason, quorate_server_mistakes:without_state(Stack)})
+           end,
+    {error, {exception, Class, Text, []}};
 simpler({error, {not_saved, Reason}}) ->
     {error, {not_saved, text(Reason)}};
 simpler(_) ->

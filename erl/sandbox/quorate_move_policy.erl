@@ -16,9 +16,10 @@
 -define(CALLBACK_MS, 1000).
 -define(CALLBACK_HEAP_WORDS, 33554432).
 
-%% @doc Returns whether a sandbox with these options may move.
+%% @doc Returns whether a sandbox with these options may move. An option can't be removed, so
+%% `undefined' and `nil' stand for no module.
 -spec ask(map(), quorate:id(), node() | undefined) -> ok | {error, term()}.
-ask(#{allow_move := Module}, Id, To) ->
+ask(#{allow_move := Module}, Id, To) when Module =/= undefined, Module =/= nil ->
     {Pid, Ref} = spawn_opt(?MODULE, call, [Module, Id, node(), To],
                            [monitor, {max_heap_size, #{size => ?CALLBACK_HEAP_WORDS, kill => true,
                                                        error_logger => false}}]),

@@ -38,7 +38,7 @@
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1]).
 -export([snooze/1, limit/1, set_limit/2, reset_limit/1]).
--export([id/1, request_id/0, outcome/1]).
+-export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
 
 -export_type([server/0, key/0, options/0, call_options/0, request_id/0, from/0, action/0,
@@ -132,12 +132,18 @@
                 | {newer_state | older_state, Saved :: term(), Code :: term()}
                 | {no_code, module()} | quorate:reason().
 %% {@link outcome/1} tells whether the call has taken effect.
--type result(State) :: {noreply, State} | {noreply, State, [action()]} | {stop, term(), State}.
-%% `stop' saves the state, and puts the server to sleep.
+-type result(State) :: {noreply, State} | {noreply, State, [action()]}
+                     | {stop, Reason :: term(), State} | {stop, Reason :: term(), State, [action()]}
+                     | delete | {delete, [action()]}.
+%% `stop' saves the state, and puts the server to sleep once the tasks, jobs and messages among its
+%% actions have had their turn. `delete' deletes the state, and allows no job, task or timer.
 -type call_result() :: {reply, Reply :: term(), State :: term()}
                      | {reply, Reply :: term(), State :: term(), [action()]}
                      | {stop, Reason :: term(), Reply :: term(), State :: term()}
-                     | {delete, Reply :: term()} | result(term()).
+                     | {stop, Reason :: term(), Reply :: term(), State :: term(), [action()]}
+                     | {delete, Reply :: term()} | {delete, Reply :: term(), [action()]}
+                     | {noreply, State :: term()} | {noreply, State :: term(), [action()]}
+                     | {stop, Reason :: term(), State :: term()}.
 
 -callback options() -> options() | [{atom(), term()}].
 -callback view(State :: term()) -> View :: term().
@@ -147,7 +153,7 @@
 -callback handle_cast(Request :: term(), State) -> result(State).
 -callback handle_info(Message :: term(), State) -> result(State).
 -callback handle_async(Name :: term(), {ok, term()} | {exit, term()}, State) -> result(State).
--callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State) | delete.
+-callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State).
 -callback handle_undelivered(To :: {module(), binary()}, Message :: term(), Reason :: term(),
                              State) -> result(State).
 -callback save(State :: term()) -> Saved :: term().
@@ -157,6 +163,8 @@
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 -optional_callbacks([handle_undelivered/4]).
+
+-import(quorate_inside, [only_outside/2]).
 
 -define(REVERT_MS, 60000).
 
@@ -197,7 +205,7 @@ keys(Module) -> keys(Module, #{}).
 %% all of them, or at most `limit', only those after the key `after'.
 -spec keys(module(), #{limit => pos_integer(), 'after' => key()} | [{atom(), term()}]) ->
           {ok, [binary()]} | {error, reason()}.
-keys(Module, Options) -> quorate_server_keys:list(Module, Options).
+keys(Module, Options) -> only_outside(keys, fun() -> quorate_server_keys:list(Module, Options) end).
 
 %% @equiv subscribe(Server, 5000)
 -spec subscribe(server()) -> {ok, View :: term()} | {error, reason()}.
@@ -229,7 +237,7 @@ peek(Server) -> peek(Server, #{}).
 %% `isolated'.
 -spec peek(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           {ok, View :: term()} | {error, reason()}.
-peek(Server, Options) -> quorate_server_view:peek(Server, Options).
+peek(Server, Options) -> only_outside(peek, fun() -> quorate_server_view:peek(Server, Options) end).
 
 %% @equiv stream(Module, #{})
 -spec stream(module()) -> {ok, stream()} | {error, reason()}.
@@ -238,7 +246,8 @@ stream(Module) -> stream(Module, #{}).
 %% @doc Returns an iterator for {@link next/1} over the keys that have a saved state, sorted as
 %% binaries, and beginning after the key `after'. It needs no cleanup.
 -spec stream(module(), quorate:opts(#{'after' => key()})) -> {ok, stream()} | {error, reason()}.
-stream(Module, Options) -> quorate_server_stream:new(Module, Options).
+stream(Module, Options) ->
+    only_outside(stream, fun() -> quorate_server_stream:new(Module, Options) end).
 
 %% @doc Returns the next key with its result of {@link peek/1}, or an error if the keys can't be
 %% listed.
@@ -319,26 +328,27 @@ snooze(Ms) -> quorate_server_jobs:snooze(Ms).
 
 %% @doc Returns a limit for jobs as this node knows it, with periods in ms, or `unknown_limit'.
 -spec limit(limit_name()) -> {ok, limit()} | {error, unknown_limit | invalid_limit | reason()}.
-limit(Name) -> quorate_limit_config:get_limit(Name).
+limit(Name) -> only_outside(limit, fun() -> quorate_limit_config:get_limit(Name) end).
 
 %% @doc Defines a limit for the whole cluster, in place of that in the setting `limits'. The change
 %% is durable, and ends no job that is running.
 -spec set_limit(limit_name(), limit()) -> ok | {error, quorate_config_sync:reason()}.
-set_limit(Name, Limit) -> quorate_limit_config:set_limit(Name, Limit).
+set_limit(Name, Limit) ->
+    only_outside(set_limit, fun() -> quorate_limit_config:set_limit(Name, Limit) end).
 
 %% @doc Undoes {@link set_limit/2}, so that the setting `limits' applies again.
 -spec reset_limit(limit_name()) -> ok | {error, quorate_config_sync:reason()}.
-reset_limit(Name) -> quorate_limit_config:reset_limit(Name).
+reset_limit(Name) -> only_outside(reset_limit, fun() -> quorate_limit_config:reset_limit(Name) end).
 
 %% @doc Lists the unfinished jobs, messages and projection of a server, the oldest first, without
 %% waking it.
 -spec work(server() | quorate:id()) -> {ok, [work()]} | {error, reason()}.
-work(Server) -> quorate_server_work:list(Server).
+work(Server) -> only_outside(work, fun() -> quorate_server_work:list(Server) end).
 
 %% @doc Lists the ids of the servers that hold work of an earlier state. Reads each server's state,
 %% and wakes none.
 -spec held_work(servers()) -> {ok, [quorate:id()]} | {error, reason()}.
-held_work(Servers) -> quorate_server_work:held(Servers).
+held_work(Servers) -> only_outside(held_work, fun() -> quorate_server_work:held(Servers) end).
 
 %% @equiv release_work(Servers, held)
 -spec release_work(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
@@ -347,7 +357,8 @@ release_work(Servers) -> release_work(Servers, held).
 %% @doc Attempts the work with this status now, and returns its count. Held work may have been
 %% carried out before.
 -spec release_work(servers(), held | waiting) -> {ok, non_neg_integer()} | {error, reason()}.
-release_work(Servers, Status) -> quorate_server_work:change(release, Servers, Status).
+release_work(Servers, Status) ->
+    only_outside(release_work, fun() -> quorate_server_work:change(release, Servers, Status) end).
 
 %% @equiv discard_work(Servers, held)
 -spec discard_work(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
@@ -357,12 +368,13 @@ discard_work(Servers) -> discard_work(Servers, held).
 %% messages to one receiver it drops only the first.
 -spec discard_work(servers(), held | waiting | queued) ->
           {ok, non_neg_integer()} | {error, reason()}.
-discard_work(Servers, Status) -> quorate_server_work:change(discard, Servers, Status).
+discard_work(Servers, Status) ->
+    only_outside(discard_work, fun() -> quorate_server_work:change(discard, Servers, Status) end).
 
 %% @doc Has `project/3' called again for one server or all servers of a module, with a new version.
 %% Wakes each server, and returns once all have saved that request.
 -spec reproject(module() | server()) -> ok | {error, reason()}.
-reproject(Servers) -> quorate_server_work:reproject(Servers).
+reproject(Servers) -> only_outside(reproject, fun() -> quorate_server_work:reproject(Servers) end).
 
 %% @doc Returns the Unix time in ms by which timers fire. `Quorate.Case' can advance it in a test.
 -spec now() -> integer().
@@ -385,6 +397,22 @@ request_id() -> quorate_server_requests:new_id().
 %% @doc Returns whether a call that failed for this reason has changed the state.
 -spec outcome(reason()) -> no_effect | unknown | took_effect.
 outcome(Reason) -> quorate_server_errors:outcome(Reason).
+
+%% @doc Returns the text for an error. For a mistake in an option, or in what a callback has
+%% returned, it says what was expected; that text never has the state in it.
+-spec format_error(reason()) -> binary().
+format_error({exception, _, _, _} = Exception) ->
+    case quorate_server_mistakes:explain(Exception) of
+        {ok, Text} -> Text;
+        none -> quorate_server_callback:describe(Exception)
+    end;
+format_error({badarg, What} = Reason) ->
+    case quorate_server_option_help:explain(erlang, What) of
+        {ok, Text} -> Text;
+        none -> quorate_inside:text(Reason)
+    end;
+format_error(Reason) ->
+    quorate_inside:text(Reason).
 
 %% @private The start function of the sandboxes. Stored specifications contain its name.
 -spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.

@@ -40,8 +40,10 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
                     Nested -> committed(Nested)
                 end,
     case {Result, Committed} of
-        {{ok, {_, _, [_ | _] = Actions}}, {ok, Server}} ->
-            case quorate_server_outbox:admit(What, Actions, Meta, Server) of
+        {{ok, {_, Next, [_ | _] = Actions}}, {ok, Server}} ->
+            %% A deletion makes space, since it ends the jobs.
+            After = case Next of delete -> delete(Server); _ -> Server end,
+            case quorate_server_outbox:admit(What, Actions, Meta, After) of
                 ok -> {Result, Server};
                 Full -> {Full, revoke_replies(Server)}
             end;
@@ -55,10 +57,11 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
 carry_out({_, Next, Actions}, Meta, Server) ->
+    ok = quorate_server_warnings:of_cancels(Actions, Server),
     Changed = case Next of
                   {state, State} -> put_state(State, Server);
-                  {stop, State} -> effect(sleep, Meta, put_state(State, Server));
-                  delete -> delete(Server)
+                  {stop, State} -> effect(sleep(Actions), Meta, put_state(State, Server));
+                  delete -> delete(quorate_server_batch:take_replies(Server))
               end,
     ok = share_trace(Meta, Changed),
     %% ?LATER tags the `From' that this server gave to an earlier or the present callback.
@@ -79,6 +82,14 @@ commit(#server{id = Id} = Server) ->
     committed(quorate_trace:shared(save, Id, fun() -> quorate_server_batch:commit(Server) end)).
 
 %% Internals
+
+%% A server that slept at once would cancel its new task, or be woken for its job or message.
+sleep(Actions) ->
+    case lists:any(fun(Action) -> lists:member(element(1, Action), [async, job, send]) end,
+                   Actions) of
+        true -> sleep_when_done;
+        false -> sleep
+    end.
 
 %% The write of the batch will appear in the trace of each request that waits for it.
 share_trace(#{trace := Trace}, #server{batch = #batch{}}) ->

@@ -19,6 +19,7 @@
 -export([open/1, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
+-export([take_replies/1]).
 
 %% The default timeout of a call.
 -define(CALL_MS, 5000).
@@ -218,6 +219,18 @@ release(CallRef, Result, #server{waiting = Waiting} = Server) ->
     {_, Callers} = maps:get(CallRef, Waiting, {0, []}),
     lists:foldl(fun(Caller, S) -> answer(Caller, Result, earlier, S) end,
                 Server#server{waiting = maps:remove(CallRef, Waiting)}, Callers).
+
+%% @doc Adds the replies that were given with gen_server:reply/2 to the batch. A deletion ends the
+%% batch before it reads them, and would then tell their callers that no reply comes.
+-spec take_replies(#server{}) -> #server{}.
+take_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
+    Server;
+take_replies(Server) ->
+    receive
+        {{?LATER, CallRef}, Reply} -> take_replies(answer_later(CallRef, Reply, Server))
+    after 0 ->
+        Server
+    end.
 
 %% @doc Turns the replies that a failed callback has given with gen_server:reply/2 into errors. They
 %% may tell of a change that the failure has undone.

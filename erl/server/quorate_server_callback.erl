@@ -6,11 +6,12 @@
 %% the result of a callback is checked and brought into one form.
 -module(quorate_server_callback).
 
--export([become/4, run/3, result/3, start_task/2, describe/1]).
+-export([become/4, run/3, result/3, start_task/3, describe/1, next/2]).
 
 -export_type([context/0, result/0, exception/0]).
 
-%% Describes the process on whose behalf the code runs.
+%% Describes the process on whose behalf the code runs. For the log of a failure it may have the
+%% name of a `timer', or of a `task' with the `attempt' of a job, or say that it `repeats'.
 -type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
 %% The reply, if any; the new state (with `stop' the server then sleeps) or a deletion; the actions.
 -type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
@@ -23,7 +24,6 @@
 -type exception() :: {exception, error | exit | throw, term(), erlang:stacktrace()}.
 
 -define(LOG_BYTES, 4000).
--define(ATTEMPTS, 5).
 
 %% @doc Labels the calling process for Logger, Observer and crash reports. In a test, the test's
 %% processes become its `$callers', so that callbacks without a local caller find the test's mocks.
@@ -51,7 +51,7 @@ run(What, Context, Fun) ->
     catch
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
-            ok = log(What, Exception),
+            ok = log(What, Context, Exception),
             ok = quorate_server_code:count_exception(What, Exception),
             ok = quorate_server_code:count_failure(failed_calls),
             {error, Exception}
@@ -62,27 +62,24 @@ run(What, Context, Fun) ->
 %% @doc Returns the result of a callback in one form. Raises `bad_return' for an invalid one.
 -spec result(module(), atom(), term()) -> result().
 result(Module, Callback, Returned) ->
-    case parse(Callback, Returned) of
-        {_, _, []} = Result ->
-            Result;
-        {Reply, Next, Actions} ->
-            are_actions(Actions) orelse bad(Module, Callback, Returned),
+    case quorate_server_returns:parse(Callback, Returned) of
+        {ok, {_, _, Actions} = Result} ->
             lists:keymember(timer, 1, Actions)
                 andalso not erlang:function_exported(Module, handle_timer, 3)
                 andalso error({missing_callback, {Module, handle_timer, 3}}),
-            {Reply, Next, lists:map(fun with_attempts/1, Actions)};
-        error ->
-            bad(Module, Callback, Returned)
+            Result;
+        {error, _} ->
+            error({bad_return, {Module, Callback, Returned}})
     end.
 
 %% @doc Starts a linked task with the context of the calling process, which gets the message
-%% `{?MODULE, Task, {ok, Value} | {exit, Reason}}'.
--spec start_task(async | job | project, fun(() -> term())) -> pid().
-start_task(What, Fun) ->
+%% `{?MODULE, Task, {ok, Value} | {exit, Reason}}'. `About' is added to the context.
+-spec start_task(async | job | project, About :: context(), fun(() -> term())) -> pid().
+start_task(What, About, Fun) ->
     Scope = quorate_server_table:scope(),
     Context = quorate_trace:pass_on(quorate_trace:current(),
-                                    #{caller => self(), callers => callers(get('$callers')),
-                                      logger => logger:get_process_metadata()}),
+                                    About#{caller => self(), callers => callers(get('$callers')),
+                                           logger => logger:get_process_metadata()}),
     Label = get('$process_label'),
     Server = self(),
     Identity = quorate_server_telemetry:identity(),
@@ -95,13 +92,19 @@ start_task(What, Fun) ->
 
 %% @doc Returns an exception as text for the log, in Elixir's words where Elixir runs.
 -spec describe(exception()) -> unicode:chardata().
-describe({exception, Class, Reason, Stack}) ->
-    Elixir = 'Elixir.Exception',
-    Text = case erlang:module_loaded(elixir) of
-               true -> apply(Elixir, format, [Class, Reason, Stack]);
-               false -> erl_error:format_exception(Class, Reason, Stack)
+describe({exception, Class, Reason, Stack} = Exception) ->
+    Frames = quorate_server_mistakes:without_state(Stack),
+    Text = case quorate_server_mistakes:explain(Exception) of
+               none -> format(Class, Reason, Frames);
+               {ok, Mistake} when is_atom(Reason) -> [Mistake, $\n, format(Class, Reason, Frames)];
+               {ok, Mistake} -> Mistake
            end,
     quorate_log:lines(Text, ?LOG_BYTES).
+
+%% @doc Says for the log what follows the failed attempt of a job.
+-spec next(Attempt :: pos_integer(), Max :: pos_integer()) -> string().
+next(Attempt, Max) when Attempt < Max -> "it is repeated after a pause";
+next(_, _) -> "that was its last attempt, and handle_async/3 gets the error".
 
 %% Internals
 
@@ -147,11 +150,44 @@ is_users({Module, _, _, _}) ->
 is_users(_) ->
     true.
 
-log(What, Exception) ->
+format(Class, Reason, Stack) ->
+    Elixir = 'Elixir.Exception',
+    case erlang:module_loaded(elixir) of
+        true -> apply(Elixir, format, [Class, Reason, Stack]);
+        false -> erl_error:format_exception(Class, Reason, Stack)
+    end.
+
+log(What, Context, Exception) ->
     Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<"?">>),
-    logger:error("quorate: ~ts of server ~ts failed; the state is unchanged~n~ts",
-                 [What, quorate_log:text(Id), describe(Exception)],
-                 #{crash_reason => crash_reason(Exception)}).
+    logger:error("quorate: ~ts of server ~ts failed~ts~n~ts",
+                 [What, quorate_log:text(Id), sequel(What, Context), describe(Exception)],
+                 #{crash_reason => crash_reason(without_state(Exception))}).
+
+%% Says which work has failed, and what follows.
+sequel(job, #{task := Name, attempt := {Attempt, Max}}) ->
+    io_lib:format(" (~0tP, attempt ~b of ~b); ~ts", [Name, 20, Attempt, Max, next(Attempt, Max)]);
+sequel(async, #{task := Name}) ->
+    io_lib:format(" (~0tP); it is not repeated, and handle_async/3 gets the error", [Name, 20]);
+sequel(handle_timer, #{timer := Name}) ->
+    io_lib:format("; the state is unchanged, and the timer ~0tP is repeated after a pause",
+                  [Name, 20]);
+sequel(project, _) ->
+    "; the state is saved, and the projection is repeated after a pause";
+sequel(after_save, _) ->
+    "; the state is saved, and the function is not repeated";
+sequel(_, #{repeats := true}) ->
+    "; the state is unchanged, and the callback is repeated after a pause";
+sequel(_, _) ->
+    "; the state is unchanged".
+
+%% An error tracker would show the value that a callback has returned.
+without_state({exception, Class, Reason, Stack} = Exception) ->
+    case {Reason, quorate_server_mistakes:explain(Exception)} of
+        {{bad_return, {Module, Callback, _}}, {ok, Text}} ->
+            {exception, Class, {bad_return, {Module, Callback, Text}}, Stack};
+        _ ->
+            {exception, Class, Reason, quorate_server_mistakes:without_state(Stack)}
+    end.
 
 %% The form in which error trackers read the Logger metadata `crash_reason'.
 crash_reason({exception, throw, Value, Stack}) ->
@@ -166,57 +202,3 @@ crash_reason({exception, Class, Reason, Stack}) ->
 task_result({ok, Value}) -> {ok, Value};
 task_result({error, {exception, exit, Reason, _}}) -> {exit, Reason};
 task_result({error, Exception}) -> {exit, crash_reason(Exception)}.
-
-parse(resume, {ok, State}) -> {none, {state, State}, []};
-parse(resume, {ok, State, Actions}) -> {none, {state, State}, Actions};
-parse(resume, _) -> error;
-parse(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
-parse(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
-parse(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
-parse(handle_call, {delete, Reply}) -> {{ok, Reply}, delete, []};
-parse(handle_timer, delete) -> {none, delete, []};
-parse(_, {noreply, State}) -> {none, {state, State}, []};
-parse(_, {noreply, State, Actions}) -> {none, {state, State}, Actions};
-parse(_, {stop, _, State}) -> {none, {stop, State}, []};
-parse(_, _) -> error.
-
-are_actions([]) -> true;
-are_actions([{reply, {Pid, _}, _} | Rest]) when is_pid(Pid) -> are_actions(Rest);
-are_actions([{publish, _} | Rest]) -> are_actions(Rest);
-are_actions([{after_save, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
-are_actions([{async, _, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
-are_actions([{timer, _, {every, Ms}, _} | Rest]) ->
-    quorate_timers:every(Ms, none, 0) =/= error andalso are_actions(Rest);
-are_actions([{timer, _, Time, _} | Rest]) ->
-    quorate_timers:time(Time, os:system_time(millisecond)) =/= error andalso are_actions(Rest);
-are_actions([{cancel, _} | Rest]) -> are_actions(Rest);
-are_actions([{cancel_task, _} | Rest]) -> are_actions(Rest);
-are_actions([{Kind, To, What} | Rest]) when Kind =:= job; Kind =:= send ->
-    are_actions([{Kind, To, What, []} | Rest]);
-are_actions([{job, _, {M, F, Args}, Options} | Rest])
-  when is_atom(M), is_atom(F), length(Args) >= 0 ->
-    element(1, quorate_server_job_options:parse(Options)) =:= ok andalso are_actions(Rest);
-are_actions([{send, {Module, _}, _, Options} | Rest]) when is_atom(Module) ->
-    max_attempts(Options) =/= error andalso are_actions(Rest);
-are_actions(_) -> false.
-
-with_attempts({job, Name, Call}) ->
-    {job, Name, Call, #{max => ?ATTEMPTS}};
-with_attempts({job, Name, Call, Options}) ->
-    {ok, Fields} = quorate_server_job_options:parse(Options),
-    {job, Name, Call, maps:merge(#{max => ?ATTEMPTS}, Fields)};
-with_attempts({send, To, Message}) ->
-    {send, To, Message, ?ATTEMPTS};
-with_attempts({send, To, Message, Options}) ->
-    {send, To, Message, max_attempts(Options)};
-with_attempts(Action) ->
-    Action.
-
-max_attempts([]) -> ?ATTEMPTS;
-max_attempts([{max_attempts, Max}]) when is_integer(Max), Max > 0 -> Max;
-max_attempts(#{} = Options) -> max_attempts(maps:to_list(Options));
-max_attempts(_) -> error.
-
--spec bad(module(), atom(), term()) -> no_return().
-bad(Module, Callback, Returned) ->
-    error({bad_return, {Module, Callback, Returned}}).

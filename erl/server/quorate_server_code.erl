@@ -37,6 +37,7 @@ relocate(Id, Module, Vsn) ->
              quorate_server_options:options()) -> ok.
 follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
     Options = without_new_demands(quorate_deployment_table:granted(Id), Given, InCode),
+    ok = quorate_server_warnings:of_options(Module, Given, Options),
     Changes = quorate_server_options:changes(Given, Options),
     {Spec, _} = quorate_server_options:sandbox(quorate_server_options:rename(Module, Arguments),
                                                Options),

@@ -106,8 +106,8 @@ checked(Positions, Result, Server) ->
 %% Internals: messages
 
 %% Takes the messages in order, and skips those up to the position. Stops at a refused message, at a
-%% failure, or at `Until', which the first message sets. Returns the fields of the receipt that
-%% describe a failure.
+%% failure, after a deletion, or at `Until', which the first message sets. Returns the fields of the
+%% receipt that describe a failure.
 apply_all([], _, _, Server) ->
     {#{}, Server};
 apply_all([{Number, Body} | Rest], #delivery{sender = Sender, meta = Meta} = Delivery, Until,
@@ -125,6 +125,9 @@ apply_all([{Number, Body} | Rest], #delivery{sender = Sender, meta = Meta} = Del
             %% The callback may have caused a commit. If that was refused, the previous message is
             %% undone and the position has moved back, so this message must not count either.
             case {position(Sender, Server), Outcome} of
+                {Position, {ok, {_, delete, _} = Result}} ->
+                    Advanced = advance(Number, delivered, Delivery, Server),
+                    {#{}, quorate_server_actions:carry_out(Result, Meta, Advanced)};
                 {Position, {ok, Result}} ->
                     Advanced = advance(Number, delivered, Delivery, Server),
                     Done = quorate_server_actions:carry_out(Result, Meta, Advanced),

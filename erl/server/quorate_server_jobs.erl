@@ -17,7 +17,7 @@
 -include("quorate_server_process.hrl").
 
 -export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, review/1, stop/1]).
--export([current/0, snooze/1]).
+-export([exists/2, current/0, snooze/1]).
 
 -import(quorate_server_outbox, [find/2, change/2, note/2, save_now/1]).
 
@@ -56,10 +56,13 @@ add({job, Name, Call, Fields}, Meta, Before) ->
 %% @doc Removes the job with this name. The caller ends its task.
 -spec cancel(Name :: term(), #server{}) -> #server{}.
 cancel(Name, Server) ->
-    case has_job(Name, quorate_server_outbox:get(Server)) of
+    case exists(Name, Server) of
         true -> change(fun(Outbox) -> quorate_outbox:remove(key(Name), Outbox) end, Server);
         false -> Server
     end.
+
+-spec exists(Name :: term(), #server{}) -> boolean().
+exists(Name, Server) -> has_job(Name, quorate_server_outbox:get(Server)).
 
 %% @doc Has a further attempt start after the next write, unless its result would not fit.
 -spec count_attempt({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
@@ -75,7 +78,7 @@ count_attempt({Key, #{number := Number, attempts := Attempts} = Job}, Server) ->
 -spec start(job(), quorate_server_callback:context(), #server{}) -> #server{}.
 start({{job, Name} = Key, Number} = Job, Meta, #server{id = Id} = Server) ->
     case find(Key, Server) of
-        #{number := Number, call := Call, attempts := Attempt} = Item ->
+        #{number := Number, call := Call, attempts := Attempt, max := Max} = Item ->
             About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
             Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
             Given = quorate_etf:decode(Name),
@@ -84,7 +87,8 @@ start({{job, Name} = Key, Number} = Job, Meta, #server{id = Id} = Server) ->
             Apply = fun() -> attempt(Function, About, Options, Owner) end,
             Metadata = with_limit(Options, About#{name => Given}),
             Run = fun() -> quorate_server_telemetry:task(job, Metadata, Apply) end,
-            quorate_server_tasks:start(Given, Run, Meta#{job => Job}, Server);
+            quorate_server_tasks:start(Given, Run, Meta#{job => Job, attempt => {Attempt, Max}},
+                                       Server);
         _ ->
             Server
     end.
@@ -104,14 +108,15 @@ done({Key, Number}, Result, Server) ->
 -spec time_out(Task :: pid(), #server{}) -> #server{}.
 time_out(Task, #server{id = Id, tasks = Tasks} = Server) ->
     case Tasks of
-        #{Task := #task{name = Name, meta = #{job := Job}}} ->
+        #{Task := #task{name = Name, meta = #{job := Job, attempt := {Attempt, Max}}}} ->
             Cancelled = quorate_server_tasks:cancel(Name, Server),
             receive
                 {quorate_server_callback, Task, Result} -> done(Job, Result, Cancelled)
             after 0 ->
                 logger:error("quorate: the job ~0tP of server ~ts has exceeded its timeout, and "
-                             "is killed; this attempt has failed",
-                             [Name, 20, quorate_log:text(Id)]),
+                             "is killed (attempt ~b of ~b); ~ts",
+                             [Name, 20, quorate_log:text(Id), Attempt, Max,
+                              quorate_server_callback:next(Attempt, Max)]),
                 done(Job, {exit, timeout}, Cancelled)
             end;
         #{} ->

@@ -21,8 +21,14 @@
 start(Creator, #server{id = Id, arguments = Arguments} = Server) ->
     Module = quorate_server_modules:find(Id, Arguments),
     case erlang:function_exported(Module, resume, 2) of
-        true -> element(2, load(Creator, Server));
-        false -> read_options(Module, Server)
+        true ->
+            {_, Loaded} = load(Creator, Server),
+            case was_deleted(Server, Loaded) of
+                true -> read_options(Module, Server);
+                false -> Loaded
+            end;
+        false ->
+            read_options(Module, Server)
     end.
 
 %% @doc After `ok' the server has a state for the present code. An open batch is committed before a
@@ -49,6 +55,14 @@ update_call({Called, Function, Args}, #server{module = Module} = Server) ->
      quorate_server_structs:update(Renames, Args)}.
 
 %% Internals
+
+%% A deleted server starts again after a crash, for its last messages or its request ids. Its
+%% resume/2 must not bring it back. A server that was never deleted, and whose resume/2 gives it a
+%% state, has had that state since its first write.
+was_deleted(#server{data = #data{store = Store, requests = Requests}} = Before, Loaded) ->
+    not quorate_server_batch:has_state(Before) andalso quorate_server_batch:has_state(Loaded)
+        andalso not (quorate_outbox:is_empty(quorate_server_value:outbox(Store))
+                     andalso quorate_server_requests:is_empty(Requests)).
 
 %% A failure is left to the first load, which has a caller to tell.
 read_options(Module, #server{data = #data{store = Store} = Data} = Server) ->
@@ -119,24 +133,12 @@ adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Ser
     ok = quorate_server_code:follow(Id, Server#server.arguments, Module, Options),
     Renamed = quorate_server_options:rename(Module, Server#server.arguments),
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
-    ok = warn_of_unused(Module),
+    ok = quorate_server_warnings:of_module(Module, Options),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
     ok = quorate_server_telemetry:identify({Module, map_get(key, Arguments)}),
     Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
                   data = Data#data{state = {loaded, State},
                                    store = quorate_server_value:configure(Options, Store)}}.
-
-%% Warns of gen_server callbacks that a server never calls, once on each node. An Erlang behaviour
-%% can't do that at compile time.
-warn_of_unused(Module) ->
-    _ = [begin
-             ok = persistent_term:put({?MODULE, Module, Function}, warned),
-             logger:warning("quorate: servers never call ~tp:~tp/2; use resume/2, or the actions "
-                            "after_save and async", [Module, Function])
-         end || Function <- [terminate, handle_continue],
-                erlang:function_exported(Module, Function, 2),
-                persistent_term:get({?MODULE, Module, Function}, new) =:= new],
-    ok.
 
 %% Runs resume/2. If the module has got another `vsn' during the load, the load begins again.
 resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, State}}} = Before) ->
@@ -181,7 +183,16 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
             _ -> {Now, false}
         end,
     IsMoving orelse Relocation =:= Last orelse
-        logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp",
-                     [quorate_log:text(Id), Reason]),
+        logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp~ts",
+                     [quorate_log:text(Id), Reason, remedy(Module, Reason)]),
     {{case IsMoving of true -> retry; false -> error end, Reason},
      Server#server{relocation = Relocation}}.
+
+remedy(Module, {badarg, What}) ->
+    case quorate_server_option_help:explain(quorate_wording:syntax(Module), What) of
+        {ok, Text} -> ["; ", Text];
+        none -> ""
+    end;
+remedy(_, {older_state, _, _}) -> "; define load/2 for the saved vsn";
+remedy(_, {newer_state, _, _}) -> "; deploy code whose vsn is at least that of the state";
+remedy(_, _) -> "".

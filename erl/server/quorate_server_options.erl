@@ -5,6 +5,7 @@
 -module(quorate_server_options).
 
 -export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
+-export([names/0, check_for_cluster/1]).
 
 -export_type([options/0, address/0, arguments/0]).
 
@@ -26,7 +27,7 @@
                     restarts => #{max => 10, period => 5000}}).
 %% The options that can be changed later, with the values that undo them.
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
-                      history => false, budget => #{}}).
+                      history => false, budget => #{}, allow_move => undefined}).
 %% The options that are passed on to the sandbox, and those that only the server uses.
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
                   history, timers, store, budget, isolation, app, outbox]).
@@ -55,6 +56,20 @@ check(Given) ->
         _ ->
             {error, {badarg, options}}
     end.
+
+%% @doc Makes the cluster's simple checks of options in advance, and ignores the other options. Only
+%% for the compiler: an existing server keeps running with the options that it has.
+-spec check_for_cluster([{atom(), term()}]) -> ok | {error, {badarg, atom()}}.
+check_for_cluster(Given) ->
+    case [Key || {Key, Value} <- maps:to_list(quorate_input:options(Given)),
+                 not suits_cluster(Key, Value)] of
+        [] -> ok;
+        [Key | _] -> {error, {badarg, Key}}
+    end.
+
+%% @doc Returns the options that users set.
+-spec names() -> [atom()].
+names() -> (?OWN ++ ?SANDBOX) -- [timers, outbox].
 
 -spec address(term()) -> {ok, address()} | {error, {badarg, term()}}.
 address({Module, Given}) when is_atom(Module) ->
@@ -217,6 +232,15 @@ is_valid(Key, Value) ->
         true -> is_integer(Value) andalso Value > 0;
         false -> lists:member(Key, ?SANDBOX)
     end.
+
+suits_cluster(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
+suits_cluster(priority, Level) -> is_integer(Level) andalso Level >= 0 andalso Level =< 9;
+suits_cluster(store, Store) -> Store =:= members orelse Store =:= postgres;
+suits_cluster(profile, Profile) -> lists:member(Profile, [spread, balanced, pack, random]);
+suits_cluster(allow_move, Module) -> is_atom(Module);
+suits_cluster(restarts, Limit) -> element(1, quorate_spec:restarts(#{restarts => Limit})) =:= ok;
+suits_cluster(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
+suits_cluster(_, _) -> true.
 
 wrong_option(Key) ->
     case lists:member(Key, ?OWN ++ ?SANDBOX) of

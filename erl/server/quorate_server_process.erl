@@ -72,7 +72,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 -spec loop(#server{}) -> no_return().
 loop(#server{batch = none, effects = []} = Before) ->
     case quorate_server_dispatch:step(fun callback/4, Before) of
-        idle -> await_message(Before);
+        idle -> await_message(sleep_if_done(Before));
         #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));
         Server -> loop(Server)
     end;
@@ -488,11 +488,22 @@ run_effect({sleep, _}, #server{id = Id} = Server) ->
     %% In an isolated virtual machine only the module `quorate' reaches the worker.
     _ = quorate_sleeper:sleep(Id, is_working(Server)) =:= ok orelse spawn(quorate, sleep, [Id]),
     Server;
-run_effect({deleted, _}, Server) ->
-    Deleted = Server#server{is_deleted = true},
+run_effect({sleep_when_done, _}, Server) ->
+    Server#server{is_stopping = true};
+%% A callback after the deletion, such as handle_undelivered/4, may have saved a new state.
+run_effect({deleted, _}, #server{data = #data{store = Store}} = Server) ->
+    Deleted = Server#server{is_deleted = quorate_server_value:is_empty(Store), is_stopping = false},
     abandon_waiting(deleted, quorate_server_tasks:cancel_all("is deleted", Deleted)).
 
 %% Internals: sleeping and removal
+
+sleep_if_done(#server{is_stopping = true} = Server) ->
+    case is_working(Server) of
+        true -> Server;
+        false -> run_effect({sleep, #{}}, Server#server{is_stopping = false})
+    end;
+sleep_if_done(Server) ->
+    Server.
 
 %% The worker puts a server to sleep when its process has been inactive, so a tick keeps it awake. A
 %% server ticks while it has tasks, waiting callers or paused timers, and while it has no saved

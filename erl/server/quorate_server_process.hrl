@@ -94,6 +94,7 @@
                  is_used = true :: boolean(),             % since the last tick
                  used_at :: integer(),
                  is_deleted = false :: boolean(),
+                 is_stopping = false :: boolean(),        % sleeps once its work has ended
                  %% The last search for a worker that can load the state.
                  relocation :: {At :: integer(), IsMoving :: boolean()} | undefined,
                  dropped = 0 :: non_neg_integer()}).      % messages, from a full mailbox

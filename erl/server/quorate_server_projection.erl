@@ -87,7 +87,7 @@ start_deletion(Mark, #server{id = Id, arguments = Arguments} = Server) ->
 start(#{number := {Epoch, Counter} = Number}, Module, #{project := true}, State, Server) ->
     #server{arguments = #{key := Key}} = Server,
     Version = binary:encode_hex(<<Epoch:64, Counter:64>>),
-    Pid = quorate_server_callback:start_task(project, fun() ->
+    Pid = quorate_server_callback:start_task(project, #{}, fun() ->
         case Module:project(Key, change(Module, State), Version) of
             ok -> ok;
             Other -> error({bad_return, {Module, project, Other}})

@@ -48,11 +48,12 @@ is_waiting(Key, Server) ->
     end.
 
 run({job, Name}, #{result := Result}, Run, Server) ->
-    Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)], #{}, Server);
+    Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)], #{repeats => true},
+        Server);
 run(_, #{to := To, messages := [First | _], result := Reason}, Run, Server) ->
     Message = quorate_outbox:message_bytes(First),
     Args = [quorate_etf:decode(To), decode(Message, Server), quorate_etf:decode(Reason)],
-    Run(handle_undelivered, Args, #{}, Server).
+    Run(handle_undelivered, Args, #{repeats => true}, Server).
 
 decode(Bytes, Server) -> quorate_server_loader:update(quorate_etf:decode(Bytes), Server).
 

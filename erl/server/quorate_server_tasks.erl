@@ -16,7 +16,8 @@ start(Name, Fun, Meta, Server) ->
     #server{tasks = Tasks, task_names = Names, task_order = Order} = Others =
         kill_named(Name, Server),
     What = case Meta of #{job := _} -> job; #{} -> async end,
-    Start = fun() -> quorate_server_callback:start_task(What, Fun) end,
+    About = (maps:with([attempt], Meta))#{task => Name},
+    Start = fun() -> quorate_server_callback:start_task(What, About, Fun) end,
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
     Number = erlang:unique_integer([monotonic, positive]),
     publish(Others#server{tasks = Tasks#{Pid => #task{name = Name, meta = Meta, number = Number}},

@@ -59,10 +59,6 @@ defmodule Quorate.Error do
 
   @doc false
   @spec bad_argument(term()) :: String.t()
-  def bad_argument({:unknown_option, :mode}),
-    do: "unknown option :mode; a server is always strong, since its replies have to be durable"
-
-  def bad_argument({:unknown_option, key}), do: "unknown option #{inspect(key)}"
   def bad_argument({:no_module, module}), do: "module #{inspect(module)} is not available"
   def bad_argument(:name), do: ":name is a string or an atom without a slash"
   def bad_argument(:timeout), do: ":timeout is a positive number of milliseconds, or :infinity"
@@ -83,7 +79,13 @@ defmodule Quorate.Error do
   def bad_argument(:at), do: "expected a version, a DateTime, :previous or :latest"
   def bad_argument(:project), do: "a projection needs the option project: true, and project/3"
   def bad_argument(:options), do: "options are a keyword list"
-  def bad_argument(what), do: "invalid value for #{inspect(what)}"
+
+  def bad_argument(what) do
+    case :quorate_server_option_help.explain(:elixir, what) do
+      {:ok, text} -> text
+      :none -> "invalid value for #{inspect(what)}"
+    end
+  end
 
   @permanent ~w(exception deadlock older_state unsafe_reply expired reply_lost)a ++
                ~w(badarg forbidden isolated)a
@@ -100,14 +102,13 @@ defmodule Quorate.Error do
   defp outcome(:unknown), do: "and may have taken effect"
   defp outcome(:took_effect), do: "after it took effect"
 
-  defp explain({:exception, :error, {:bad_return, {_, callback, value}}, _}),
-    do: "#{callback} returned an invalid value: #{inspect(value)}"
-
-  defp explain({:exception, :error, {:cannot_send, to, why}, _}),
-    do: "the server can't send a message to #{inspect(to)}: #{inspect(why)}"
-
-  defp explain({:exception, kind, reason, stack}),
-    do: "the server raised\n" <> String.trim_trailing(Exception.format(kind, reason, stack))
+  defp explain({:exception, kind, reason, stack} = exception) do
+    case :quorate_server_mistakes.explain(exception) do
+      :none -> raised(kind, reason, stack)
+      {:ok, mistake} when is_atom(reason) -> mistake <> "; " <> raised(kind, reason, stack)
+      {:ok, mistake} -> mistake
+    end
+  end
 
   defp explain({:not_saved, {:limit, :outbox_count}}),
     do: "the callback returned more jobs and messages than the limit of an outbox, which is 1,000"
@@ -181,4 +182,9 @@ defmodule Quorate.Error do
   end
 
   defp explain(reason), do: inspect(reason)
+
+  defp raised(kind, reason, stack) do
+    text = Exception.format(kind, reason, :quorate_server_mistakes.without_state(stack))
+    "the server raised\n" <> String.trim_trailing(text)
+  end
 end

@@ -112,8 +112,17 @@ defmodule Quorate.Server do
           | {:cancel, term()}
   @type time ::
           {:in, non_neg_integer()} | {:at, DateTime.t() | integer()} | {:every, pos_integer()}
-  @typedoc "`:stop` saves the state, and puts the server to sleep."
-  @type result :: {:noreply, state()} | {:noreply, state(), [action()]} | {:stop, term(), state()}
+  @typedoc """
+  `:stop` saves the state, and puts the server to sleep once the tasks, jobs and messages among its
+  actions have had their turn. `:delete` deletes the state, and allows no job, task or timer.
+  """
+  @type result ::
+          {:noreply, state()}
+          | {:noreply, state(), [action()]}
+          | {:stop, reason :: term(), state()}
+          | {:stop, reason :: term(), state(), [action()]}
+          | :delete
+          | {:delete, [action()]}
 
   @doc """
   Returns the state of a key that has no saved state. The key is always a string.
@@ -122,13 +131,17 @@ defmodule Quorate.Server do
   """
   @callback init(key :: String.t()) :: {:ok, state()}
 
-  @doc "Handles a call. `{:delete, reply}` deletes the state."
+  @doc "Handles a call. `:stop` and `:delete` work as in `t:result/0`."
   @callback handle_call(request :: term(), from(), state()) ::
               {:reply, term(), state()}
               | {:reply, term(), state(), [action()]}
               | {:stop, reason :: term(), reply :: term(), state()}
+              | {:stop, reason :: term(), reply :: term(), state(), [action()]}
               | {:delete, reply :: term()}
-              | result()
+              | {:delete, reply :: term(), [action()]}
+              | {:noreply, state()}
+              | {:noreply, state(), [action()]}
+              | {:stop, reason :: term(), state()}
 
   @doc "Handles a cast, or a [message](messages.md) from another server."
   @callback handle_cast(request :: term(), state()) :: result()
@@ -147,10 +160,10 @@ defmodule Quorate.Server do
   @callback handle_async(name :: term(), {:ok, term()} | {:exit, term()}, state()) :: result()
 
   @doc """
-  Handles a timer, never before its time, also if the server was asleep. `:delete` deletes the
-  state. After an exception the timer is repeated, with pauses that double from a second to an hour.
+  Handles a timer, never before its time, also if the server was asleep.
+  After an exception the timer is repeated, with pauses that double from a second to an hour.
   """
-  @callback handle_timer(name :: term(), payload :: term(), state()) :: result() | :delete
+  @callback handle_timer(name :: term(), payload :: term(), state()) :: result()
 
   @doc """
   Runs whenever the state has been loaded, after `c:init/1` or `c:load/2`: the place to subscribe,
@@ -185,6 +198,8 @@ defmodule Quorate.Server do
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0]
 
   defmacro __using__(options) do
+    check_literals(options)
+
     # Other modules may have a project/3 of their own.
     projects? = is_list(options) and Keyword.get(options, :project, false) != false
 
@@ -522,6 +537,18 @@ defmodule Quorate.Server do
     match?({:module, _}, Code.ensure_compiled(behaviour)) and
       function_exported?(behaviour, :behaviour_info, 1) and
       {:view, 1} in behaviour.behaviour_info(:callbacks)
+  end
+
+  # Any other value may differ at run time.
+  defp check_literals(options) do
+    literals =
+      for {key, value} <- if(Keyword.keyword?(options), do: Map.new(options), else: []),
+          match?({:-, _, [number]} when is_number(number), value) or Macro.quoted_literal?(value),
+          not Enum.any?(Macro.prewalker(value), &match?({:__aliases__, _, _}, &1)),
+          do: {key, value |> Code.eval_quoted() |> elem(0)}
+
+    with {:error, {:badarg, what}} <- :quorate_server_options.check_for_cluster(literals),
+         do: raise(ArgumentError, "use Quorate.Server: " <> Quorate.Error.bad_argument(what))
   end
 
   # Options may read the configuration, which need not exist at compile time.

@@ -4,7 +4,7 @@
 %% outbox. Pure.
 -module(quorate_server_job_options).
 
--export([parse/1]).
+-export([parse/1, explain/1]).
 
 -export_type([fields/0]).
 
@@ -23,7 +23,33 @@
 parse(#{} = Options) -> parse(maps:to_list(Options), #{});
 parse(Options) -> parse(Options, #{}).
 
+%% @doc Says what is wrong with the option that {@link parse/1} has refused.
+-spec explain(Option :: term()) -> quorate_wording:text().
+explain({Key, Value}) ->
+    case expected(Key) of
+        none -> {"unknown option ~ts; ~ts", [{value, Key}, instead(Key)]};
+        Text -> {"~ts is " ++ Text ++ "; got ~ts", [{value, Key}, {value, Value}]}
+    end;
+explain(Other) ->
+    {"its options are pairs of a key and a value; got ~ts", [quorate_wording:kind(Other)]}.
+
 %% Internals
+
+expected(max_attempts) -> "a positive integer, such as 1000 for work that should hardly give up";
+expected(timeout) -> "a positive number of milliseconds below 49 days, or :infinity";
+expected(backoff) -> "a pause in milliseconds, or {First, Longest} with the shorter pause first";
+expected(limit) -> "the name of a limit, or {Name, Tenant}";
+expected(_) -> none.
+
+%% Options of Oban.
+instead(Key) when Key =:= queue; Key =:= priority ->
+    {"a job has no queue, but may name a :limit", []};
+instead(Key) when Key =:= unique; Key =:= replace ->
+    {"a server has one job of each name, and a new job replaces it", []};
+instead(Key) when Key =:= schedule_in; Key =:= scheduled_at ->
+    {"set a timer, and return the job from handle_timer/3", []};
+instead(Key) ->
+    quorate_wording:suggestion(Key, [max_attempts, timeout, backoff, limit]).
 
 parse([], Fields) ->
     {ok, Fields};

@@ -1,0 +1,232 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Checks what a callback of a server has returned, and brings it into one form. The same
+%% clauses that refuse a value say why, so a message can't differ from the rule. Pure.
+-module(quorate_server_returns).
+
+-export([parse/2]).
+
+-export_type([result/0]).
+
+%% The reply, if any; the new state (with `stop' the server then sleeps) or a deletion; the actions.
+-type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
+                   [tuple()]}.
+
+-import(quorate_wording, [kind/1, suggestion/2]).
+
+-define(ATTEMPTS, 5).
+%% March 1973 in Unix milliseconds. A smaller number is a delay, or a time in seconds.
+-define(TIME_MIN, 100000000000).
+%% September 2001 in Unix seconds.
+-define(SECONDS_MIN, 1000000000).
+-define(TAGS, [ok, error, reply, noreply, stop, delete, ignore]).
+-define(ACTIONS, [reply, publish, after_save, async, job, send, cancel_task, timer, cancel]).
+
+%% @doc Jobs and messages get the defaults of their options. The error never has the state in it.
+-spec parse(Callback :: atom(), term()) -> {ok, result()} | {error, quorate_wording:text()}.
+parse(Callback, Returned) ->
+    case split(Callback, Returned) of
+        {_, _, []} = Result ->
+            {ok, Result};
+        {Reply, Next, Actions} ->
+            try {ok, {Reply, Next, actions(Actions, Next)}}
+            catch throw:{?MODULE, Why} -> {error, Why}
+            end;
+        error ->
+            {error, {"it must return ~ts; got ~ts~ts",
+                     [{forms(Callback), []}, outline(Returned), advice(Callback, Returned)]}}
+    end.
+
+%% Internals: the tuple
+
+%% Their callers take the valid results of these two themselves.
+split(Callback, _) when Callback =:= init; Callback =:= project -> error;
+split(resume, {ok, State}) -> {none, {state, State}, []};
+split(resume, {ok, State, Actions}) -> {none, {state, State}, Actions};
+split(resume, _) -> error;
+split(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
+split(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
+split(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
+split(handle_call, {stop, _, Reply, State, Actions}) -> {{ok, Reply}, {stop, State}, Actions};
+split(handle_call, {delete, Reply}) -> {{ok, Reply}, delete, []};
+split(handle_call, {delete, Reply, Actions}) -> {{ok, Reply}, delete, Actions};
+split(handle_call, delete) -> error;
+split(_, {noreply, State}) -> {none, {state, State}, []};
+split(_, {noreply, State, Actions}) -> {none, {state, State}, Actions};
+split(_, {stop, _, State}) -> {none, {stop, State}, []};
+split(_, {stop, _, State, Actions}) -> {none, {stop, State}, Actions};
+split(_, delete) -> {none, delete, []};
+split(_, {delete, Actions}) -> {none, delete, Actions};
+split(_, _) -> error.
+
+forms(init) ->
+    "{:ok, State}";
+forms(project) ->
+    ":ok";
+forms(resume) ->
+    "{:ok, State} or {:ok, State, Actions}";
+forms(handle_call) ->
+    "{:reply, Reply, State}, {:noreply, State}, {:stop, Reason, Reply, State} or {:delete, Reply}, "
+        "each with a list of actions as an optional last element";
+forms(_) ->
+    "{:noreply, State}, {:noreply, State, Actions}, {:stop, Reason, State}, "
+        "{:stop, Reason, State, Actions}, :delete or {:delete, Actions}".
+
+%% An atom, or the first element of a tuple, may be a state too, unless it resembles a tag.
+outline(Returned) ->
+    case quorate_wording:near(tag(Returned), [nil | ?TAGS]) of
+        {ok, _} -> {value, Returned};
+        none -> kind(Returned)
+    end.
+
+tag(Tuple) when is_atom(element(1, Tuple)) -> element(1, Tuple);
+tag(Atom) when is_atom(Atom) -> Atom;
+tag(_) -> [].
+
+advice(Callback, Returned) ->
+    Tag = tag(Returned),
+    case {Callback, quorate_wording:near(Tag, ?TAGS)} of
+        {project, _} ->
+            {". End it with :ok once the row is written, and raise if that has failed", []};
+        {_, {ok, Meant}} when Meant =/= Tag ->
+            {"; did you mean ~ts?", [{value, Meant}]};
+        {init, {ok, ok}} when tuple_size(Returned) > 2 ->
+            {". For work at the start, return actions from resume/2", []};
+        {init, {ok, _}} when Tag =/= ok ->
+            {". To refuse a key, raise an exception", []};
+        {resume, {ok, _}} when Tag =:= stop; Tag =:= delete ->
+            {". It runs before the request that needs the state; set a timer with {:in, 0}, and "
+             "stop or delete in handle_timer/3", []};
+        {_, {ok, reply}} when Callback =/= handle_call ->
+            {". Only handle_call/3 has a caller; answer an earlier call with the action "
+             "{:reply, From, Reply}", []};
+        _ ->
+            {"", []}
+    end.
+
+%% Internals: actions
+
+actions(Actions, Next) when length(Actions) >= 0 ->
+    [beside(Next, action(Action)) || Action <- Actions];
+actions(Ms, {state, _}) when is_integer(Ms); Ms =:= infinity ->
+    refuse("a server has no timeout; in its place return a list of actions, such as "
+           "[{:timer, Name, {:in, Ms}, Payload}], or use the option :sleep_after", []);
+actions(hibernate, _) ->
+    refuse("leave out :hibernate; an idle server hibernates, and sleeps after :sleep_after", []);
+actions({continue, _}, _) ->
+    refuse("a server has no handle_continue/2; in place of {:continue, _} return a list of "
+           "actions, such as [{:async, Name, Fun}]", []);
+actions(Other, _) ->
+    case lists:member(tag(Other), ?ACTIONS) of
+        true -> refuse("actions are a list, also a single action: [~ts]", [{value, Other}]);
+        false -> refuse("its last element must be a list of actions; got ~ts", [kind(Other)])
+    end.
+
+beside(delete, Action)
+  when element(1, Action) =:= job; element(1, Action) =:= async; element(1, Action) =:= timer ->
+    refuse("the action ~ts can't go with a deletion, which ends all jobs, tasks and timers; keep "
+           "the state, and delete it in the callback that this action causes",
+           [{value, element(1, Action)}]);
+beside(_, Action) ->
+    Action.
+
+action({reply, {Pid, _}, _} = Action) when is_pid(Pid) -> Action;
+action({publish, _} = Action) -> Action;
+action({after_save, Fun} = Action) when is_function(Fun, 0) -> Action;
+action({async, _, Fun} = Action) when is_function(Fun, 0) -> Action;
+action({cancel, _} = Action) -> Action;
+action({cancel_task, _} = Action) -> Action;
+action({timer, _, Time, _} = Action) ->
+    case check_time(Time) of
+        ok -> Action;
+        Why -> invalid(Action, Why)
+    end;
+action({job, Name, Call}) ->
+    action({job, Name, Call, []});
+action({job, Name, {Module, Function, Args} = Call, Options} = Action)
+  when is_atom(Module), is_atom(Function), length(Args) >= 0 ->
+    case quorate_server_job_options:parse(Options) of
+        {ok, Fields} -> {job, Name, Call, maps:merge(#{max => ?ATTEMPTS}, Fields)};
+        {error, Option} -> invalid(Action, quorate_server_job_options:explain(Option))
+    end;
+action({send, To, Message}) ->
+    action({send, To, Message, []});
+action({send, {Module, _} = To, Message, Options} = Action) when is_atom(Module) ->
+    case max_attempts(Options) of
+        {ok, Max} -> {send, To, Message, Max};
+        {error, Why} -> invalid(Action, Why)
+    end;
+action(Action) when is_atom(element(1, Action)) ->
+    case lists:member(element(1, Action), ?ACTIONS) of
+        true -> invalid(Action, {"expected " ++ form(element(1, Action)), []});
+        false -> refuse("unknown action ~ts; ~ts", [{value, element(1, Action)}, instead(Action)])
+    end;
+action(Other) ->
+    refuse("an action is a tuple such as {:publish, Event}; got ~ts. The actions are one flat "
+           "list, and come after the state", [case Other of nil -> {value, nil}; _ -> kind(Other)
+                                              end]).
+
+form(reply) -> "{:reply, From, Reply}, with the second argument of handle_call/3";
+form(publish) -> "{:publish, Event}";
+form(after_save) -> "{:after_save, Fun}, with a function of arity 0";
+form(async) -> "{:async, Name, Fun}, with a function of arity 0";
+form(cancel) -> "{:cancel, Name}";
+form(cancel_task) -> "{:cancel_task, Name}";
+form(timer) -> "{:timer, Name, {:in, Ms}, Payload}";
+form(send) -> "{:send, {Module, Key}, Message}; to send to a process, use {:after_save, Fun}";
+form(job) ->
+    "{:job, Name, {Module, Function, Args}} with a list of arguments, and options as a fourth "
+        "element if there are any. A job is saved, so it can't be an anonymous function".
+
+instead(Action) ->
+    case element(1, Action) of
+        Tag when Tag =:= send_after; Tag =:= timeout; Tag =:= schedule ->
+            {"use " ++ form(timer), []};
+        Tag when Tag =:= continue; Tag =:= task -> {"use " ++ form(async), []};
+        Tag when Tag =:= cast; Tag =:= call -> {"use {:send, {Module, Key}, Message}", []};
+        broadcast -> {"use " ++ form(publish), []};
+        cancel_job -> {"use " ++ form(cancel_task), []};
+        cancel_timer -> {"use " ++ form(cancel), []};
+        Tag -> suggestion(Tag, ?ACTIONS)
+    end.
+
+check_time({every, Ms}) ->
+    case quorate_timers:every(Ms, none, 0) of
+        error -> {"{:every, Ms} takes a positive integer; got ~ts", [{value, Ms}]};
+        _ -> ok
+    end;
+check_time(Ms) when is_integer(Ms), Ms >= 0, Ms < ?TIME_MIN ->
+    {"a plain number is a Unix time in milliseconds, so this timer would fire at once; for a "
+     "delay write {:in, ~ts}", [{value, Ms}]};
+check_time({at, At}) when is_integer(At), At >= ?SECONDS_MIN, At < ?TIME_MIN ->
+    {"{:at, Time} takes Unix milliseconds, and ~ts looks like seconds; multiply it by 1000",
+     [{value, At}]};
+check_time(Time) ->
+    case {quorate_timers:time(Time, os:system_time(millisecond)), Time} of
+        {error, {in, Ms}} ->
+            {"{:in, Ms} takes an integer of 0 or more, and ends before the year 10000; got ~ts",
+             [{value, Ms}]};
+        {error, {at, At}} ->
+            {"{:at, Time} takes a DateTime or Unix milliseconds; got ~ts", [{value, At}]};
+        {error, _} ->
+            {"its time is {:in, Ms}, {:at, Time} or {:every, Ms}; got ~ts", [{value, Time}]};
+        _ ->
+            ok
+    end.
+
+max_attempts([]) -> {ok, ?ATTEMPTS};
+max_attempts([{max_attempts, Max}]) when is_integer(Max), Max > 0 -> {ok, Max};
+max_attempts([{max_attempts, _} = Option]) -> {error, quorate_server_job_options:explain(Option)};
+max_attempts(#{} = Options) -> max_attempts(maps:to_list(Options));
+max_attempts(_) ->
+    {error, {"its only option is :max_attempts; to send later, set a timer that sends", []}}.
+
+-spec invalid(tuple(), quorate_wording:text()) -> no_return().
+invalid(Action, Why) when tuple_size(Action) > 2, is_atom(element(2, Action)) ->
+    refuse("the action {~ts, ~ts, ...} is invalid: ~ts",
+           [{value, element(1, Action)}, {value, element(2, Action)}, Why]);
+invalid(Action, Why) ->
+    refuse("the action ~ts is invalid: ~ts", [{value, Action}, Why]).
+
+-spec refuse(string(), [quorate_wording:text() | {value, term()}]) -> no_return().
+refuse(Format, Arguments) -> throw({?MODULE, {Format, Arguments}}).
