@@ -66,8 +66,8 @@ defmodule Quorate.MixProject do
       erlc_options: [:debug_info] ++ if(strict?(), do: [:warnings_as_errors], else: []),
       elixirc_paths: ["erl/elixir"],
       elixirc_options: [warnings_as_errors: strict?()],
-      # Mix tasks run where Mix is; a release must not depend on it.
-      xref: [exclude: [Mix, Mix.Generator, Mix.Project, Mix.Task]],
+      # Mix tasks and tests run where Mix and ExUnit are; a release must not depend on them.
+      xref: [exclude: [ExUnit.Callbacks, Mix, Mix.Generator, Mix.Project, Mix.Task]],
       test_paths: ["test/elixir"],
       deps: [],
       name: "Quorate",
@@ -127,6 +127,7 @@ defmodule Quorate.MixProject do
         Quorate.Dashboard,
         Quorate.Error,
         Quorate.History,
+        Quorate.LiveView,
         Quorate.Projection,
         Quorate.View
       ],

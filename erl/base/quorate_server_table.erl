@@ -6,13 +6,14 @@
 %% A scope is a prefix of ids that gives a test keys of its own. It belongs to the test's process,
 %% to the processes that have that process in `$callers' or `$ancestors', and to the servers that
 %% they start. A scope `manual-UNIXMS-...' has a clock that stands still at that time, on all nodes.
+%% The scopes of Quorate.Case end in flags, which so reach all nodes too (has_flag/1).
 -module(quorate_server_table).
 -compile({no_auto_import, [now/0]}).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
 -export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2]).
 -export([put_options/3, reclaimable/0]).
--export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
+-export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
 -export([now/0, is_manual/0, offset/0, put_offset/1]).
 
 -export_type([wait/0, server/0]).
@@ -176,6 +177,17 @@ delete_scope(Scope) ->
     true = ets:match_delete(?SCOPES, {'_', Scope}),
     true = ets:delete(?SCOPES, {offset, Scope}),
     ok.
+
+%% @doc Returns whether the scope of the calling process is from Quorate.Case (`exunit'), or from a
+%% test with this option.
+-spec has_flag(exunit | repeat_projections | skip_pauses) -> boolean().
+has_flag(Flag) ->
+    Text = case Flag of
+               exunit -> <<"+">>;
+               repeat_projections -> <<"+repeat">>;
+               skip_pauses -> <<"+skip">>
+           end,
+    binary:match(scope(), Text) =/= nomatch.
 
 %% @doc Returns the Unix time in ms for the timers of servers. A test may have advanced it.
 -spec now() -> integer().

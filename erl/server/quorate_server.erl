@@ -36,7 +36,7 @@
 -export([stream/1, stream/2, next/1]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
-         reproject/1]).
+         reproject/1, await_work/2]).
 -export([snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
@@ -375,6 +375,12 @@ discard_work(Servers, Status) ->
 %% Wakes each server, and returns once all have saved that request.
 -spec reproject(module() | server()) -> ok | {error, reason()}.
 reproject(Servers) -> only_outside(reproject, fun() -> quorate_server_work:reproject(Servers) end).
+
+%% @doc Waits until these servers have no tasks, jobs, messages or projections left, for example at
+%% the end of a script that seeds data. It reads each server several times, and waits for as long as
+%% their states change. After the timeout it returns the ids that are `unfinished'.
+-spec await_work(servers(), timeout()) -> ok | {error, {unfinished, [quorate:id()]} | reason()}.
+await_work(Servers, Timeout) -> quorate_server_work:await(Servers, Timeout).
 
 %% @doc Returns the Unix time in ms by which timers fire. `Quorate.Case' can advance it in a test.
 -spec now() -> integer().

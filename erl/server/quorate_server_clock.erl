@@ -13,6 +13,8 @@
 
 -define(CALL_MS, 15000).
 -define(LOOK_MS, 2).
+%% With `skip_pauses', work that has failed so often in a row would be repeated for ever.
+-define(FAILURES_MAX, 25).
 
 %% @doc Returns once the effects of all timers up to the new time are saved.
 -spec advance(non_neg_integer()) -> ok | {error, quorate_server:reason()}.
@@ -28,8 +30,11 @@ advance(Ms) when is_integer(Ms), Ms >= 0 ->
             end
     end.
 
-%% @doc Returns once no server of the test is working, and all results are saved.
--spec await_tasks(pos_integer()) -> ok | {error, {busy, [quorate:id()]} | quorate_server:reason()}.
+%% @doc Returns once no server of the test is working, and all results are saved. `failing': with
+%% the test's options this work would have to succeed, and doesn't.
+-spec await_tasks(pos_integer()) ->
+          ok | {error, {busy, [quorate:id()]} | {failing, quorate:id(), quorate_server:work()}
+                       | quorate_server:reason()}.
 await_tasks(Timeout) ->
     case quorate_server_table:scope() of
         <<>> ->
@@ -74,10 +79,32 @@ activity(#{id := Id}) ->
 
 stored_work(Id) ->
     case quorate_outbox_client:read(Id) of
-        {ok, Work, Version} -> hd([busy || #{status := Status} <- Work,
-                                          Status =:= running orelse Status =:= queued]
-                                 ++ [Version]);
-        {error, Reason} -> throw({error, Reason})
+        {ok, Work, Version} ->
+            IsActive = fun(#{status := Status}) -> Status =:= running orelse Status =:= queued end,
+            case end_pauses(Id, [Item || #{status := waiting} = Item <- Work])
+                orelse lists:any(IsActive, Work) of
+                true -> busy;
+                false -> Version
+            end;
+        {error, Reason} ->
+            throw({error, Reason})
+    end.
+
+%% Returns whether the paused work of a server is attempted now. A projection that fails when it is
+%% repeated has written its row, so only an error here makes the test notice it.
+end_pauses(_, []) ->
+    false;
+end_pauses(Id, Paused) ->
+    Skips = quorate_server_table:has_flag(skip_pauses),
+    Repeats = quorate_server_table:has_flag(repeat_projections),
+    IsFailing = fun(#{failures := Failures}) when Skips -> Failures >= ?FAILURES_MAX;
+                   (#{failures := Failures, kind := Kind}) ->
+                        Repeats andalso Kind =:= projection andalso Failures > 0
+                end,
+    case lists:filter(IsFailing, Paused) of
+        [Item | _] -> throw({error, {failing, Id, Item}});
+        [] when Skips -> _ = quorate_server_work:skip_pauses(Id), true; % else the next pass does
+        [] -> false
     end.
 
 %% Moves the clock to the earliest timer, has its server fire it, and repeats that up to the offset

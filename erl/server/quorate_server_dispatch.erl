@@ -86,6 +86,8 @@ join_batch(#server{attempts = Attempts} = Before) ->
 %% @doc Ends all attempts, and saves the outbox with the time at which the server has to wake.
 -spec stop(#server{}) -> #server{}.
 stop(#server{attempts = #attempts{running = Running}} = Before) ->
+    lists:foreach(fun quorate_server_interrupt:await_projection/1,
+                  [Pid || {Pid, {project, _}} <- maps:to_list(Running)]),
     Take = fun(Pid, S) ->
         receive {quorate_server_callback, Pid, Result} -> done(Pid, Result, S) after 0 -> S end
     end,

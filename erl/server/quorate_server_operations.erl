@@ -38,6 +38,17 @@ handle(reproject, Server) ->
         true -> reproject(quorate_server_loader:load(#{}, Server));
         false -> {{ok, 0}, Server}
     end;
+%% For a test. Unlike `release' it is no operator's decision, so it logs nothing and lifts no limit.
+handle(skip_pauses, Server) ->
+    Now = quorate_server_table:now(),
+    Skip = fun(_, Item) ->
+                   case quorate_outbox:status(Now, Item) of
+                       waiting -> quorate_outbox:postpone(Now, 0, Item);
+                       _ -> Item
+                   end
+           end,
+    {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> quorate_outbox:map(Skip, Outbox) end,
+                                           Server)};
 %% Attempts now (`release') or drops (`discard') all items with a status, such as `held' or
 %% `waiting'.
 handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->

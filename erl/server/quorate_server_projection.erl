@@ -88,9 +88,11 @@ start(#{number := {Epoch, Counter} = Number}, Module, #{project := true}, State,
     #server{arguments = #{key := Key}} = Server,
     Version = binary:encode_hex(<<Epoch:64, Counter:64>>),
     Pid = quorate_server_callback:start_task(project, #{}, fun() ->
-        case Module:project(Key, change(Module, State), Version) of
-            ok -> ok;
-            Other -> error({bad_return, {Module, project, Other}})
+        Arguments = [Key, change(Module, State), Version],
+        ok = project(Module, Arguments),
+        case quorate_server_table:has_flag(repeat_projections) of
+            true -> repeat(Module, Arguments);
+            false -> ok
         end
     end),
     Timer = erlang:send_after(?TIMEOUT_MS, self(), {quorate_server_callback, Pid, {exit, timeout}}),
@@ -99,6 +101,22 @@ start(#{number := {Epoch, Counter} = Number}, Module, #{project := true}, State,
 %% The code no longer has the option `project', so the mark is dropped.
 start(_, _, _, _, Server) ->
     note(fun(Outbox) -> quorate_outbox:changed(false, 0, Outbox) end, Server).
+
+project(Module, Arguments) ->
+    case apply(Module, project, Arguments) of
+        ok -> ok;
+        Other -> error({bad_return, {Module, project, Other}})
+    end.
+
+%% In a test, as after a failover.
+repeat(Module, Arguments) ->
+    try project(Module, Arguments)
+    catch Class:Reason:Stack ->
+        logger:error("quorate: project/3 of ~0tp fails if it gets the same version again, as it "
+                     "will after a failover; return :ok then, or use Quorate.Projection.upsert/6",
+                     [Module]),
+        erlang:raise(Class, Reason, Stack)
+    end.
 
 change(_, deleted) -> deleted;
 change(Module, {loaded, State}) -> {changed, quorate_server_view:of_state(Module, State)}.

@@ -57,13 +57,19 @@ cancel(Name, #server{task_names = Names} = Server) ->
 cancel_all(_, #server{tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
     Server;
 cancel_all(Why, #server{id = Id, tasks = Tasks} = Server) ->
-    logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; use "
-                   "a job for work that must happen",
-                   [quorate_log:text(Id), Why,
-                    [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
+    _ = has_test_ended() orelse
+        logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; use "
+                       "a job for work that must happen",
+                       [quorate_log:text(Id), Why,
+                        [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
     publish(lists:foldl(fun kill/2, Server, maps:keys(Tasks))).
 
 %% Internals
+
+%% The cleanup after a test cancels tasks as a matter of course.
+has_test_ended() ->
+    quorate_server_table:has_flag(exunit)
+        andalso quorate_server_table:scope_users(quorate_server_table:scope()) =:= [].
 
 kill_named(Name, #server{task_names = Names} = Server) ->
     case Names of
@@ -73,7 +79,7 @@ kill_named(Name, #server{task_names = Names} = Server) ->
 
 kill(Pid, Server) ->
     true = unlink(Pid),
-    true = exit(Pid, kill),
+    ok = quorate_server_interrupt:kill_task(Pid),
     receive {'EXIT', Pid, _} -> ok after 0 -> ok end,
     forget(Pid, Server).
 

@@ -5,6 +5,7 @@
 -module(quorate_server_view).
 
 -export([peek/2, prepare/2, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
+-export([is_saved/2]).
 
 -export_type([stored/0]).
 
@@ -25,6 +26,19 @@ peek(Server, Options) ->
     case prepare(Server, Options) of
         {ok, #{module := Module} = Address, Timeout} -> peek(vsn(Module), Address, Timeout);
         {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Returns whether a server has a saved state. Runs none of its code.
+-spec is_saved(term(), term()) -> {ok, boolean()} | {error, quorate_server:reason()}.
+is_saved(Server, Options) ->
+    case prepare(Server, Options) of
+        {ok, #{id := Id}, Timeout} ->
+            case read_lasting(Id, quorate_deadline:in(Timeout)) of
+                {ok, #{value := Value}} -> {ok, Value =/= undefined};
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
     end.
 
 %% @doc Checks a server, and a timeout or options with a timeout.

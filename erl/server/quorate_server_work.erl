@@ -1,15 +1,18 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The operator's side of outboxes: lists, releases and discards the work of one server or of
-%% many, and has them projected again. It wakes only the servers that have something to do.
+%% many, waits for it, and has them projected again. It wakes only the servers that have something
+%% to do.
 -module(quorate_server_work).
 
--export([list/1, held/1, change/3, reproject/1]).
+-export([list/1, held/1, change/3, reproject/1, await/2, skip_pauses/1]).
 
 -type error() :: {error, quorate_server:reason()}.
 
 -define(PAGE, 32). % servers that are asked at a time
 -define(CALL_MS, 60000).
+-define(ASK_MS, 1000).
+-define(LOOK_MS, 20).
 
 -spec list(term()) -> {ok, [quorate_server:work()]} | error().
 list(Id) when is_binary(Id) ->
@@ -40,7 +43,58 @@ reproject({Module, _} = Server) when is_atom(Module) -> reproject(Module, Server
 reproject(Module) when is_atom(Module) -> reproject(Module, Module);
 reproject(_) -> {error, {badarg, server}}.
 
+-spec await(term(), term()) -> ok | {error, {unfinished, [quorate:id()]}} | error().
+await(Servers, Timeout) when is_integer(Timeout), Timeout > 0; Timeout =:= infinity ->
+    await(Servers, none, quorate_deadline:in(min(Timeout, 16#ffffffff)));
+await(_, _) ->
+    {error, {badarg, timeout}}.
+
+%% @doc For a test: attempts the waiting work of a server now.
+-spec skip_pauses(quorate:id()) -> {ok, non_neg_integer()} | error().
+skip_pauses(Id) -> ask(Id, skip_pauses).
+
 %% Internals
+
+%% A server may pass work to a server that was asked before it. So two passes have to find no work,
+%% and the same stored versions.
+await(Servers, Before, Until) ->
+    case fold(Servers, fun progress/1, fun lists:append/2, []) of
+        {ok, Now} when Before =:= none ->
+            await(Servers, Now, Until);
+        {ok, Now} ->
+            Ids = [Id || {Id, unfinished} <- Now] ++ [Id || {Id, _} <- Now -- Before],
+            case {lists:usort(Ids), quorate_deadline:left(Until)} of
+                {[], _} -> ok;
+                {Unfinished, 0} -> {error, {unfinished, Unfinished}};
+                _ -> receive after ?LOOK_MS -> await(Servers, Now, Until) end
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+progress(Id) ->
+    IsWorking = case quorate_client:sandbox(Id, #{}) of
+                    {ok, #{status := running, pid := Pid}} when is_pid(Pid) -> is_working(Id, Pid);
+                    _ -> false
+                end,
+    case quorate_outbox_client:read(Id) of
+        {ok, [], _} when IsWorking -> {ok, [{Id, unfinished}]};
+        {ok, [], Version} -> {ok, [{Id, Version}]};
+        {ok, [_ | _], _} -> {ok, [{Id, unfinished}]};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% A server answers `save' after the casts in its mailbox. The request could crash a sandbox that is
+%% no server.
+is_working(Id, Pid) ->
+    try
+        erpc:call(node(Pid), quorate_server_table, process, [Id], ?ASK_MS) =:= Pid andalso begin
+            _ = gen_server:call(Pid, quorate_outbox_client:request(save, #{}), ?ASK_MS),
+            erpc:call(node(Pid), quorate_task_table, has_tasks, [Id], ?ASK_MS)
+        end
+    catch
+        _:_ -> true % it is busy, or has just moved
+    end.
 
 reproject(Module, Servers) ->
     case quorate_server_options:read(Module) of

@@ -17,7 +17,14 @@ defmodule Quorate.Case do
   Its servers are deleted when it ends. The keys are shared with the servers that the test calls,
   with its tasks, with processes from `start_supervised/2`, and with those given to `allow/1`.
 
-  With `clock: :manual`, as an option or as a tag, only `advance/1` moves the clock of the servers.
+  These options also work as tags:
+
+    * `clock: :manual`: only `advance/1` moves the clock of the servers.
+    * `repeat_projections: true`: `project/3` gets each version twice, as it may after a failover,
+      and `await_tasks/1` raises if a projection fails.
+    * `skip_pauses: true`: `await_tasks/1` repeats failed work at once, such as a job that `crash!/2`
+      has interrupted.
+
   The other options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
   write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
 
@@ -26,11 +33,16 @@ defmodule Quorate.Case do
   """
 
   @wait_ms 15_000
+  # Their names in a scope; see :quorate_server_table.has_flag/1.
+  @flags [repeat_projections: "repeat", skip_pauses: "skip"]
 
   defmacro __using__(options) do
     is_case = Keyword.has_key?(__CALLER__.macros, ExUnit.Case)
-    clock = if Keyword.keyword?(options), do: options[:clock]
-    options = if Keyword.keyword?(options), do: Keyword.delete(options, :clock), else: options
+
+    {own, options} =
+      if Keyword.keyword?(options),
+        do: Keyword.split(options, [:clock | Keyword.keys(@flags)]),
+        else: {[], options}
 
     quote do
       unquote(unless is_case, do: quote(do: use(ExUnit.Case, unquote(options))))
@@ -39,14 +51,23 @@ defmodule Quorate.Case do
       Quorate.Generated.add_helpers(__MODULE__)
 
       setup context do
-        on_exit(Quorate.Case.__isolate__(unquote(clock), context[:clock]))
+        on_exit(Quorate.Case.__set_up__(unquote(own), context))
       end
     end
   end
 
   @doc false
-  @spec __isolate__(term(), term()) :: (() -> :ok)
-  def __isolate__(option \\ nil, tag \\ nil) do
+  @spec __set_up__(keyword(), map()) :: (() -> :ok)
+  def __set_up__(options, tags) do
+    flags = for {key, name} <- @flags, flag?(key, Map.get(tags, key, options[key])), do: name
+    clean_up = __isolate__(options[:clock], tags[:clock], flags)
+    if :erlang.module_loaded(DBConnection), do: Quorate.Case.Finisher.start()
+    clean_up
+  end
+
+  @doc false
+  @spec __isolate__(term(), term(), [String.t()]) :: (() -> :ok)
+  def __isolate__(option \\ nil, tag \\ nil, flags \\ []) do
     # Waits for the member after a Node.start/1 in test_helper.exs.
     with {:error, reason} <- Quorate.version() do
       raise "Quorate.Case needs a running Quorate, but calls answer #{inspect(reason)}; " <>
@@ -61,7 +82,7 @@ defmodule Quorate.Case do
         other -> raise ArgumentError, ":clock is :manual or :running, got: #{inspect(other)}"
       end
 
-    scope = "#{start}-#{System.unique_integer([:positive])}:"
+    scope = "#{start}-#{System.unique_integer([:positive])}+#{Enum.join(flags, "+")}:"
     :ok = :quorate_server_table.put_scope(self(), scope)
 
     fn ->
@@ -77,12 +98,17 @@ defmodule Quorate.Case do
     :quorate_server_table.put_scope(pid, :quorate_server_table.scope())
   end
 
-  @doc "Kills the process of a server, and waits until it has been restarted from its saved state."
+  @doc """
+  Kills the process of a server, and waits until it has been restarted from its saved state.
+
+  A running projection may finish first, and so may an Ecto query or transaction of a task, a job or
+  a callback, for about three seconds. Killing it would close the test's connection to the database.
+  """
   @spec crash!(module(), Quorate.Server.key()) :: :ok
   def crash!(module, key) do
     id = Quorate.Server.id({module, key})
     %{pid: pid} = running!(id)
-    Process.exit(pid, :kill)
+    :ok = :erpc.call(node(pid), :quorate_server_interrupt, :crash, [pid], 4 * @wait_ms)
     await(id, "restart", fn -> running!(id).pid != pid end)
   end
 
@@ -121,13 +147,16 @@ defmodule Quorate.Case do
   Waits until the tasks, jobs, messages and projections of this test's servers are done, with all
   that they cause, and their results are saved. Raises after `timeout` milliseconds.
 
-  It doesn't wait for held work, or for the pause after a failed attempt; `advance/1` ends that.
+  It doesn't wait for held work, or for the pause after a failed attempt; `advance/1` ends that. An
+  attempt that `crash!/2` interrupts has failed too. With the option `skip_pauses: true` it ends all
+  pauses and snoozes itself, and raises for work that has failed 25 times in a row.
   """
   @spec await_tasks(pos_integer()) :: :ok
   def await_tasks(timeout \\ @wait_ms) do
     case :quorate_server_clock.await_tasks(timeout) do
       :ok -> :ok
-      {:error, {:busy, ids}} -> raise "still working after #{timeout} ms: #{Enum.join(ids, ", ")}"
+      {:error, {:busy, ids}} -> raise still_working(ids, timeout)
+      {:error, {:failing, id, work}} -> raise failing(id, work)
       {:error, reason} -> raise "the servers could not be asked: #{inspect(reason)}"
     end
   end
@@ -172,7 +201,7 @@ defmodule Quorate.Case do
     {spec, sandbox_options} = :quorate_server_options.sandbox(address, given)
     value = :quorate_server_value.wrap(Keyword.get(options, :vsn, given.vsn), saved)
 
-    _ = Quorate.stop_sandbox(id)
+    _ = delete_quietly(id)
     # With these options only the server could write. It adds them when it needs them.
     plain = sandbox_options |> Map.drop([:history, :timers]) |> Map.put(:timeout, @wait_ms)
     ok!(:quorate.create_sandbox(id, spec, plain), id)
@@ -181,6 +210,34 @@ defmodule Quorate.Case do
     ok!(Quorate.replicate_state(id, ok!(Quorate.sandbox(id), id).epoch, value), id)
     :ok
   end
+
+  defp flag?(_key, value) when value in [nil, true, false], do: value
+
+  defp flag?(key, value),
+    do: raise(ArgumentError, "#{inspect(key)} is a boolean, got: #{inspect(value)}")
+
+  defp still_working(ids, timeout) do
+    work = for id <- ids, {:ok, work} <- [Quorate.Server.work(id)], item <- work, do: item
+    "still working after #{timeout} ms: #{Enum.join(ids, ", ")}#{advice(work)}"
+  end
+
+  defp failing(id, work) do
+    "the #{work.kind} of server #{id} fails with #{work[:reason]}; the log has the cause" <>
+      advice([work])
+  end
+
+  defp advice(work) do
+    if Enum.any?(work, &(&1.kind == :projection)) do
+      "\nproject/3 must return :ok also for a version that it has written before. Async tests " <>
+        "that write the same row block each other in PostgreSQL, or deadlock. " <>
+        "Quorate.Projection.upsert/6 takes care of both; otherwise give each test keys of its own."
+    else
+      ""
+    end
+  end
+
+  # Quorate.stop_sandbox/1 would warn of unfinished work, which a test may well leave.
+  defp delete_quietly(id), do: :quorate_client.once(:quorate, :stop_sandbox, [id], @wait_ms)
 
   defp running!(id), do: ok!(Quorate.await_sandbox(id, timeout: @wait_ms), id)
 
@@ -202,7 +259,7 @@ defmodule Quorate.Case do
     case Quorate.sandboxes(options) do
       [_ | _] = sandboxes ->
         sandboxes
-        |> Task.async_stream(&Quorate.stop_sandbox(&1.id), max_concurrency: 32, timeout: :infinity)
+        |> Task.async_stream(&delete_quietly(&1.id), max_concurrency: 32, timeout: :infinity)
         |> Stream.run()
 
         delete_all(scope, List.last(sandboxes).id)

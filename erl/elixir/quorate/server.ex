@@ -40,7 +40,9 @@ defmodule Quorate.Server do
 
   `use Quorate.Server` defines `call/2,3`, `call!/2,3`, `cast/2,3`, `delete/1,2` and `keys/0,1`.
   They are the functions of this module with a key in place of `{module, key}`, and can be
-  overridden. A key is a string or an integer; `42` and `"42"` are the same key.
+  overridden. It also defines `subscribe/1,2`, `subscribe!/1,2`, `unsubscribe/1`, `peek/1,2` and
+  `peek!/1,2`, each unless the module has its own. A key is a string or an integer; `42` and `"42"`
+  are the same key.
 
   A module that calls an imported function with one of these names, such as `cast/3` of
   `Ecto.Changeset`, doesn't get that function. It still has the others, and can call
@@ -196,6 +198,10 @@ defmodule Quorate.Server do
 
   @generated [call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3] ++
                [delete: 1, delete: 2, keys: 0, keys: 1, options: 0]
+  # Many modules have these names already, also as macros, or from another `use`. So they are only
+  # defined at the end of the module.
+  @late [subscribe: 1, subscribe: 2, subscribe!: 1, subscribe!: 2, unsubscribe: 1] ++
+          [peek: 1, peek: 2, peek!: 1, peek!: 2]
 
   defmacro __using__(options) do
     check_literals(options)
@@ -241,13 +247,17 @@ defmodule Quorate.Server do
 
   @doc false
   defmacro __before_compile__(%{module: module}) do
-    for function <- Quorate.Generated.imported(module),
+    imported = Quorate.Generated.imported(module)
+
+    for function <- imported,
         function in @generated,
         {:v1, _kind, meta, _clauses} <- [Module.get_definition(module, function)],
         meta[:context] == __MODULE__,
         do: Module.delete_definition(module, function)
 
-    nil
+    for function <- @late -- imported,
+        not Module.overridable?(module, function),
+        do: generate(function)
   end
 
   @doc false
@@ -315,12 +325,7 @@ defmodule Quorate.Server do
 
   @doc "As `call/3`, but returns the reply itself, or raises a `Quorate.Error`."
   @spec call!(server(), term(), timeout() | keyword()) :: term()
-  def call!(server, request, options \\ []) do
-    case call(server, request, options) do
-      {:ok, reply} -> reply
-      {:error, reason} -> raise Quorate.Error, reason: reason, server: server
-    end
-  end
+  def call!(server, request, options \\ []), do: server |> call(request, options) |> ok!(server)
 
   @doc """
   Puts a request for `c:handle_cast/2` into the mailbox of a server, and starts or wakes the
@@ -367,6 +372,10 @@ defmodule Quorate.Server do
   def subscribe(server, options \\ []),
     do: server |> check_key() |> :quorate_server.subscribe(options) |> checked(server)
 
+  @doc "As `subscribe/2`, but returns the view itself, or raises a `Quorate.Error`."
+  @spec subscribe!(server(), timeout() | keyword()) :: term()
+  def subscribe!(server, options \\ []), do: server |> subscribe(options) |> ok!(server)
+
   @doc "Ends a subscription of the calling process, and removes its unread messages."
   @spec unsubscribe(server()) :: :ok
   def unsubscribe(server),
@@ -392,6 +401,10 @@ defmodule Quorate.Server do
   @spec peek(server(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
   def peek(server, options \\ []),
     do: server |> check_key() |> :quorate_server.peek(options) |> checked(server)
+
+  @doc "As `peek/2`, but returns the view itself, or raises a `Quorate.Error`."
+  @spec peek!(server(), timeout() | keyword()) :: term()
+  def peek!(server, options \\ []), do: server |> peek(options) |> ok!(server)
 
   @doc """
   Returns a lazy stream of `{key, view}`, read as by `peek/2`, in the order of `keys/2`.
@@ -511,6 +524,18 @@ defmodule Quorate.Server do
   @spec reproject(module() | server()) :: :ok | {:error, reason()}
   def reproject(servers), do: for_servers(servers, &:quorate_server.reproject/1)
 
+  @doc """
+  Waits until these servers have no tasks, jobs, messages or projections left, for example at the
+  end of a script that seeds data. Takes a server, an id, a module or `:all`.
+
+  It also waits for paused and held work, and for as long as the states change. After `timeout`
+  milliseconds it returns the ids that are `:unfinished`. Tests use `Quorate.Case.await_tasks/1`.
+  """
+  @spec await_work(:quorate_server.servers(), timeout()) ::
+          :ok | {:error, {:unfinished, [String.t()]} | reason()}
+  def await_work(servers \\ :all, timeout \\ 60_000),
+    do: for_servers(servers, &:quorate_server.await_work(&1, timeout))
+
   @doc "Returns the time by which timers fire. `Quorate.Case.advance/1` moves it in a test."
   @spec now() :: DateTime.t()
   def now, do: DateTime.from_unix!(:quorate_server.now(), :millisecond)
@@ -557,6 +582,9 @@ defmodule Quorate.Server do
   rescue
     _ -> :unknown
   end
+
+  defp ok!({:ok, value}, _server), do: value
+  defp ok!({:error, reason}, server), do: raise(Quorate.Error, reason: reason, server: server)
 
   defp for_servers({_, _} = server, fun), do: server |> check_key() |> fun.() |> checked(server)
   defp for_servers(servers, fun), do: servers |> fun.() |> checked({servers, nil})

@@ -1,0 +1,174 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.LiveView do
+  @moduledoc """
+  Keeps the view of a `Quorate.Server` in an assign of a Phoenix LiveView.
+
+      def mount(%{"id" => id}, _session, socket) do
+        {:ok, Quorate.LiveView.follow(socket, :room, {Board.Room, id})}
+      end
+
+  The page needs no `handle_info/2`. Quorate doesn't depend on LiveView; only an application that
+  calls this module does. See [the guide](phoenix.md).
+  """
+  @compile {:no_warn_undefined, [Phoenix.Component, Phoenix.LiveView]}
+
+  alias Quorate.Server
+
+  @typedoc "The socket of a LiveView."
+  @type socket :: struct()
+
+  @notices [:changed, :event, :deleted]
+
+  @doc """
+  Assigns the current view of a server to `name`, and in a connected LiveView each later view, also
+  across a crash or a failover. It wakes a server only where `Quorate.Server.subscribe/2` does.
+
+  A key without a saved state has the view of what `init/1` returns, and so has a deleted key.
+  Another call with the same `name`, as from `handle_params/3`, replaces the subscription.
+
+  Options:
+
+    * `:create`: with `false`, a key without a saved state raises, and Phoenix answers 404
+    * `:forward`: the notices that also reach your `handle_info/2`, after the assign has changed: a
+      list of `:changed`, `:event` and `:deleted`. By default there are none, so events are dropped.
+    * `:timeout`: for each read, in milliseconds (5,000)
+
+  Raises a `Quorate.Error` if the view can't be read. It doesn't work in a LiveComponent, which gets
+  no messages: follow the server in the LiveView, and pass the assign on.
+  """
+  @spec follow(socket(), atom(), Server.server(), keyword()) :: socket()
+  def follow(socket, name, server, options \\ []) do
+    options = check(socket, name, options)
+    server = with_string_key(server)
+    unless options.create, do: ensure_saved(server, options.timeout)
+
+    if Phoenix.LiveView.connected?(socket),
+      do: subscribe(socket, name, Map.put(options, :server, server)),
+      else: Phoenix.Component.assign(socket, name, read(server, options.timeout))
+  end
+
+  @doc "Stops following the server of an assign, if it has one. The assign keeps its last view."
+  @spec unfollow(socket(), atom()) :: socket()
+  def unfollow(socket, name) do
+    case followed(socket) do
+      %{^name => %{server: server}} = all ->
+        socket |> put_followed(Map.delete(all, name)) |> unsubscribe_unless_followed(server)
+
+      %{} ->
+        socket
+    end
+  end
+
+  defp subscribe(socket, name, %{server: server} = entry) do
+    before = followed(socket)
+    socket = socket |> attach_hook() |> put_followed(Map.put(before, name, entry))
+
+    case before do
+      # A new read could overtake the notices in the mailbox, which would then bring older views.
+      %{^name => %{server: ^server}} -> socket
+      %{^name => old} -> socket |> assign_current(name) |> unsubscribe_unless_followed(old.server)
+      %{} -> assign_current(socket, name)
+    end
+  end
+
+  defp attach_hook(%{private: %{quorate_followed: _}} = socket), do: socket
+
+  defp attach_hook(socket),
+    do: Phoenix.LiveView.attach_hook(socket, __MODULE__, :handle_info, &handle_info/2)
+
+  defp handle_info({:quorate_server, server, notice}, socket) do
+    entries = for {_, %{server: ^server}} = pair <- followed(socket), do: pair
+    kind = with {kind, _} <- notice, do: kind
+    socket = Enum.reduce(entries, socket, fn {name, _}, socket -> show(socket, name, notice) end)
+
+    if entries == [] or Enum.any?(entries, fn {_, entry} -> kind in entry.forward end),
+      do: {:cont, socket},
+      else: {:halt, socket}
+  end
+
+  defp handle_info(_message, socket), do: {:cont, socket}
+
+  defp show(socket, name, {:changed, view}), do: Phoenix.Component.assign(socket, name, view)
+  defp show(socket, name, :deleted), do: assign_current(socket, name)
+  defp show(socket, _name, {:event, _}), do: socket
+
+  defp assign_current(socket, name) do
+    %{server: server, timeout: timeout} = Map.fetch!(followed(socket), name)
+    Phoenix.Component.assign(socket, name, Server.subscribe!(server, timeout))
+  end
+
+  defp unsubscribe_unless_followed(socket, server) do
+    unless Enum.any?(Map.values(followed(socket)), &(&1.server == server)),
+      do: Server.unsubscribe(server)
+
+    socket
+  end
+
+  defp followed(socket), do: Map.get(socket.private, :quorate_followed, %{})
+  defp put_followed(socket, all), do: Phoenix.LiveView.put_private(socket, :quorate_followed, all)
+
+  # Only a subscription has a view for an unknown key, an isolated server or a state of newer code.
+  # It also waits out the errors of a failover.
+  defp read(server, timeout) do
+    case Server.peek(server, timeout) do
+      {:ok, view} -> view
+      {:error, reason} when reason in [:timeout, :no_quorum] -> fail(server, reason)
+      {:error, _} -> subscribe_briefly(server, timeout)
+    end
+  end
+
+  # The process of a disconnected render serves further requests, or is a test that has subscribed.
+  defp subscribe_briefly(server, timeout) do
+    was_subscribed = :quorate_server_relay.is_subscribed(Server.id(server))
+    view = Server.subscribe!(server, timeout)
+    unless was_subscribed, do: Server.unsubscribe(server)
+    view
+  end
+
+  defp ensure_saved(server, timeout) do
+    case :quorate_server_view.is_saved(server, timeout) do
+      {:ok, true} -> :ok
+      {:ok, false} -> fail(server, :not_found)
+      {:error, reason} -> fail(server, reason)
+    end
+  end
+
+  defp fail(server, reason), do: raise(Quorate.Error, reason: reason, server: server)
+
+  # As in notices. Server.id/1 raises for an invalid server or key.
+  defp with_string_key(server) do
+    _ = Server.id(server)
+    {module, key} = server
+    {module, to_string(key)}
+  end
+
+  defp check(%{assigns: %{myself: _}}, _name, _options) do
+    raise ArgumentError,
+          "a LiveComponent gets no messages; call follow/4 in its LiveView, and pass the assign on"
+  end
+
+  defp check(%{private: _, assigns: _}, name, options) when is_atom(name) and is_list(options) do
+    options = Keyword.validate!(options, create: true, forward: [], timeout: 5000)
+
+    for {key, value} <- options, expected = expected(key, value) do
+      raise ArgumentError, "#{inspect(key)} is #{expected}, got: #{inspect(value)}"
+    end
+
+    Map.new(options)
+  end
+
+  defp check(_socket, _name, _options),
+    do: raise(ArgumentError, "expected follow(socket, :assign, {module, key}, options)")
+
+  defp expected(:create, value), do: unless(is_boolean(value), do: "a boolean")
+
+  defp expected(:forward, value) do
+    unless is_list(value) and Enum.all?(value, &(&1 in @notices)),
+      do: "a list of :changed, :event and :deleted"
+  end
+
+  defp expected(:timeout, value) do
+    unless value == :infinity or (is_integer(value) and value > 0),
+      do: "a positive number of milliseconds, or :infinity"
+  end
+end
