@@ -54,8 +54,12 @@ start_link(Settings) ->
 -spec start_member(quorate_app_settings:settings()) -> {ok, pid()} | {error, term()}.
 start_member(Settings) ->
     case prepare(Settings) of
-        {ok, Config} -> start_checked(Config);
-        {error, Text} -> {error, Text}
+        {ok, #{own := Own} = Config} ->
+            lists:foreach(fun(Line) -> logger:warning("~ts", [Line]) end,
+                          quorate_variables:ignored(Settings, Own, os:env())),
+            start_checked(Config);
+        {error, Text} ->
+            {error, Text}
     end.
 
 %% @doc Starts the parts of a worker in local mode.
@@ -201,6 +205,7 @@ defaults() ->
     #{data_dir => fun quorate_data_dir:default/1, host => fun host_address/1,
       temporary => fun quorate_data_dir:temporary/0, owner => fun quorate_data_dir:owner/1,
       is_runner => os:getenv("FLAME_PARENT") =/= false,
+      stop_timeout => os:getenv("QUORATE_STOP_TIMEOUT_MS", ""),
       zone => os:getenv("QUORATE_ZONE", ""), dns_query => os:getenv("DNS_CLUSTER_QUERY", "")}.
 
 prepare(Settings) ->
@@ -292,7 +297,7 @@ start_checked(Config) ->
             {error, Reason}
     end.
 
-prepare_dir(#{own := #{data_dir := Dir}}) -> quorate_data_dir:prepare(Dir);
+prepare_dir(#{own := #{data_dir := Dir, name := Name}}) -> quorate_data_dir:prepare(Dir, Name);
 prepare_dir(#{own := none}) -> ok.
 
 started({ok, Pid}) -> {ok, Pid};

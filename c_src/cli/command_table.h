@@ -382,7 +382,7 @@
         TAKES(OUTPUT), "show what a recovery would keep and lose",             \
         "quorate recover plan /var/lib/quorate")                               \
     RUN(RECOVER_APPLY, "recover apply", recover_apply_run, "DIR [OTHER...]",   \
-        7, NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND),                       \
+        7, NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND) TAKES(RENAME),         \
         "make DIR a new cluster of one member",                                \
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \

@@ -72,6 +72,10 @@
            "the most advanced position of all survivors",                      \
            "`recover apply`: the most advanced position of all survivors, as " \
            "the plans show it")                                                \
+    OPTION(RENAME, rename, 0, TEXT, "NAME@HOST", NULL, 0,                      \
+           "a new name for the recovered member",                              \
+           "`recover apply`: a new name for the member, if its host has "      \
+           "another name or address now")                                      \
     OPTION(BEHIND, behind, 0, FLAG, NULL, NULL, 0,                             \
            "accept losing entries of other survivors",                         \
            "`recover apply`: proceed even if another survivor has more log "   \

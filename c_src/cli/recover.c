@@ -6,9 +6,11 @@
 #include "base/mem.h"
 #include "cli/local.h"
 #include "cli/recover_show.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 static int plan(struct recover *recover, const struct options *options,
                 struct buf *error)
@@ -23,8 +25,14 @@ static int apply(struct recover *recover, const struct options *options,
     struct recover_request request = {.cluster = options->local.cluster,
                                       .position = options->local.position,
                                       .behind = options->local.behind};
-    int rv = recover_apply(recover, &request, error);
+    char name[SETTINGS_NAME_SIZE_MAX + 1];
+    int rv = 0;
 
+    if (options->local.rename != NULL) {
+        rv = value_name(bytes_of_string(options->local.rename), name, error);
+        request.name = name;
+    }
+    rv = rv != 0 ? rv : recover_apply(recover, &request, error);
     if (rv != 0) {
         return rv;
     }
@@ -32,14 +40,23 @@ static int apply(struct recover *recover, const struct options *options,
                  ", with %s as its only member; the replaced files are in "
                  "%s/before-%016" PRIx64 "\n"
                  "start it, then add other members, started with an empty data "
-                 "directory and --join\n",
-                 target->dir, target->next.cluster, target->descriptor.name,
+                 "directory and --join; embedded members join by themselves\n",
+                 target->dir, target->next.cluster, target->next.name,
                  target->dir, target->next.cluster);
     return 0;
 }
 
 typedef int work_cb(struct recover *recover, const struct options *options,
                     struct buf *error);
+
+/* Members whose names have changed can't start, even if they are a majority. */
+static bool is_renamed(const struct recover *recover,
+                       const struct options *options)
+{
+    return options->local.rename != NULL &&
+           strcmp(options->local.rename,
+                  recover->survivors[0].descriptor.name) != 0;
+}
 
 static int open_and(struct recover *recover, const struct options *options,
                     work_cb *work, struct buf *error)
@@ -53,12 +70,15 @@ static int open_and(struct recover *recover, const struct options *options,
     /* A recovery that has begun must be completed. A log that is older than
      * its database needs a recovery, whatever its majority. */
     if (recover->survivors[0].next.id == 0 && recover_has_quorum(recover) &&
+        !is_renamed(recover, options) &&
         recover->survivors[recover->newest].machine.database.beat !=
             DATABASE_BEAT_OUTDATED) {
         buf_printf(
             error,
             "these %" PRIu32 " of %" PRIu32
-            " voters are a majority, so no recovery is needed; start them",
+            " voters are a majority, so no recovery is needed; start them, or "
+            "if their hosts have other names now, give `recover apply` "
+            "--rename",
             recover->left,
             recover->survivors[recover->newest].membership.voter_count);
         return ERR_FORBIDDEN;

@@ -6,7 +6,10 @@
 #include "io/sys.h"
 #include "node/member.h"
 
+#include <stdio.h>
 #include <unistd.h>
+
+enum { UNUSED_SIZE_MAX = 1024 };
 
 /* Logs a warning of a misspelt variable, since it has no effect. */
 static void warn_of_variables(void)
@@ -19,6 +22,28 @@ static void warn_of_variables(void)
                  (const char *)text.data);
     }
     buf_close(&text);
+}
+
+/* Such variables may be the user's own, so this is no warning. A supervisor
+ * gets only warnings as log lines, and so has a line of its own for it. */
+static void tell_unused_variables(const struct settings *settings)
+{
+    struct buf names;
+
+    buf_init(&names, UNUSED_SIZE_MAX);
+    if (!variables_unused((const char *const *)environ, &names)) {
+        buf_close(&names);
+        return;
+    }
+    if (settings->supervised && settings->log_to == SETTINGS_LOG_SUPERVISOR) {
+        (void)printf("unused %.*s\n", (int)names.size,
+                     (const char *)names.data);
+        (void)fflush(stdout);
+    } else {
+        log_line(LOG_INFO, "variables_unused", "names=%.*s", (int)names.size,
+                 (const char *)names.data);
+    }
+    buf_close(&names);
 }
 
 int start_run(const struct options *options)
@@ -38,6 +63,7 @@ int start_run(const struct options *options)
     buf_close(&error);
     log_configure(&settings);
     warn_of_variables();
+    tell_unused_variables(&settings);
     /* The application overrides its own defaults in this way. */
     if (options->overridden[0] != '\0' && !options->settings.supervised) {
         log_line(LOG_WARN, "option_repeated", "options=\"%s\"",

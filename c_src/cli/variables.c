@@ -20,9 +20,11 @@ enum {
     PORT_MAX = 65535,
 };
 
-/* Variables that are no settings: a secret, and those of the application. */
+/* Variables that are no settings: a secret, and those of the application and
+ * of its build. */
 static const char *const application[] = {
-    "QUORATE_POSTGRES_URL", "QUORATE_EPMD_NODES", "QUORATE_EPMD_FALLBACK"};
+    "QUORATE_POSTGRES_URL", "QUORATE_EPMD_NODES", "QUORATE_EPMD_FALLBACK",
+    "QUORATE_PROGRAM"};
 
 const char *variables_find(const char *const environment[], const char *name)
 {
@@ -60,33 +62,23 @@ static void consider(struct guess *guess, const char *name)
     }
 }
 
-/* Returns the name that a variable was probably meant to have. NULL: it is
- * correct, or similar to none. All names are in lower case here. */
-static const char *guess_name(struct bytes word)
+/* Compares a word with all names, which are in lower case here. */
+static void consider_all(struct guess *guess, struct bytes word)
 {
-    struct guess guess = {.is_known = false};
     size_t count;
     const struct setting *schema = settings_schema(&count);
 
-    suggestion_init(&guess.suggestion, word);
+    suggestion_init(&guess->suggestion, word);
     for (size_t i = 0; i < count; i++) {
-        consider(&guess, schema[i].name);
+        consider(guess, schema[i].name);
     }
     for (int i = 0; i < CLI_OPTION_COUNT; i++) {
         const struct cli_option *option = cli_option((enum cli_option_id)i);
 
         if (option->variable != NULL) {
-            consider(&guess, option->name);
+            consider(guess, option->name);
         }
     }
-    if (guess.is_known) {
-        return NULL;
-    }
-    return guess.suggestion.best != NULL &&
-                   guess.suggestion.distance <=
-                       EDITS_MIN + word.size / EDITS_SHARE
-               ? guess.suggestion.best
-               : guess.begun;
 }
 
 static bool is_of_application(const char *variable, size_t size)
@@ -100,34 +92,51 @@ static bool is_of_application(const char *variable, size_t size)
     return false;
 }
 
-/* Returns the setting for a misspelt variable, such as "data_dir" for
- * "QUORATE_DATADIR"; or NULL. */
-static const char *meant_by(const char *variable, size_t size)
+/* Returns whether a variable has our prefix, and is none of ours. `ret_meant`
+ * is the setting that it resembles, such as "data_dir" for "QUORATE_DATADIR";
+ * or NULL. */
+static bool is_unknown(const char *variable, size_t size,
+                       const char **ret_meant)
 {
+    struct guess guess = {.is_known = false};
     uint8_t word[SUGGEST_WORD_SIZE_MAX];
+    size_t word_size;
 
-    if (size <= PREFIX_SIZE || size - PREFIX_SIZE > sizeof(word) ||
-        strncmp(variable, prefix, PREFIX_SIZE) != 0 ||
+    *ret_meant = NULL;
+    if (size <= PREFIX_SIZE || strncmp(variable, prefix, PREFIX_SIZE) != 0 ||
         is_of_application(variable, size)) {
-        return NULL;
+        return false;
     }
-    for (size_t i = 0; i < size - PREFIX_SIZE; i++) {
+    word_size = size - PREFIX_SIZE;
+    if (word_size > sizeof(word)) {
+        return true;
+    }
+    for (size_t i = 0; i < word_size; i++) {
         char character = variable[PREFIX_SIZE + i];
 
         word[i] = (uint8_t)(character >= 'A' && character <= 'Z'
                                 ? character - 'A' + 'a'
                                 : character);
     }
-    return guess_name(bytes_of(word, size - PREFIX_SIZE));
+    consider_all(&guess, bytes_of(word, word_size));
+    if (guess.is_known) {
+        return false;
+    }
+    *ret_meant =
+        guess.suggestion.best != NULL &&
+                guess.suggestion.distance <= EDITS_MIN + word_size / EDITS_SHARE
+            ? guess.suggestion.best
+            : guess.begun;
+    return true;
 }
 
 bool variables_misspelt(const char *const environment[], struct buf *text)
 {
     for (; *environment != NULL; environment++) {
         size_t size = strcspn(*environment, "=");
-        const char *meant = meant_by(*environment, size);
+        const char *meant;
 
-        if (meant == NULL) {
+        if (!is_unknown(*environment, size, &meant) || meant == NULL) {
             continue;
         }
         value_put_quoted(text, bytes_of(*environment, size));
@@ -142,6 +151,33 @@ bool variables_misspelt(const char *const environment[], struct buf *text)
         return true;
     }
     return false;
+}
+
+/* Kubernetes sets such variables for each service whose name begins with
+ * `quorate`. */
+static bool is_of_service(struct bytes name)
+{
+    return memmem(name.data, name.size, "_SERVICE_", strlen("_SERVICE_")) !=
+               NULL ||
+           memmem(name.data, name.size, "_PORT", strlen("_PORT")) != NULL;
+}
+
+bool variables_unused(const char *const environment[], struct buf *names)
+{
+    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+                                "abcdefghijklmnopqrstuvwxyz-.";
+
+    for (; *environment != NULL; environment++) {
+        struct bytes name = bytes_of(*environment, strspn(*environment, plain));
+        const char *meant;
+
+        if (is_unknown(*environment, name.size, &meant) &&
+            !is_of_service(name) && names->size + name.size < names->size_max) {
+            buf_printf(names, "%s", names->size == 0 ? "" : ",");
+            buf_put_bytes(names, name);
+        }
+    }
+    return names->size > 0;
 }
 
 /* --- Variables of Erlang -------------------------------------------------- */

@@ -16,9 +16,13 @@
 const char *variables_find(const char *const environment[], const char *name);
 
 /* Appends a sentence on the first variable that looks like a misspelt one of
- * Quorate. False: none. Other variables with QUORATE_ are ignored, since
- * Kubernetes sets some for a service named `quorate`. */
+ * Quorate. False: none. */
 bool variables_misspelt(const char *const environment[], struct buf *text);
+
+/* Fills an empty buffer with the names of the variables with QUORATE_ that have
+ * no effect, as far as they fit, with commas between them. Those of Kubernetes
+ * are left out. False: none. */
+bool variables_unused(const char *const environment[], struct buf *names);
 
 /* Checks that ERL_EPMD_PORT, which all Erlang nodes use for epmd, is a port.
  * ERR_BADARG, with a sentence appended to `error`. */

@@ -10,6 +10,7 @@
  *         stop           it needs the member no longer; as the end of the input
  *         cookies A\tB   its cookie, and the alternate cookie or nothing
  *   out   stops          the answer to `stop`
+ *         unused NAMES   at the start: variables without an effect
  *         serves         the worker should attach to this member */
 #include "node/internal.h"
 #include "node/links/secrets.h"

@@ -76,6 +76,7 @@ int recover_visit_without_entry(const struct evicted_walk *walk,
 struct recover_request {
     const char *cluster;  /* its id, as a confirmation */
     const char *position; /* TERM:INDEX that the log must reach, or NULL */
+    const char *name;     /* a valid new name of the member, or NULL */
     bool behind;          /* accept a log that lacks entries */
 };
 

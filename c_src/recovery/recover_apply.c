@@ -211,13 +211,19 @@ static uint64_t choose_epoch(const struct recover *recover)
                        : known + COMMAND_EPOCH_JUMP + now % COMMAND_EPOCH_JUMP;
 }
 
-static void make_descriptor(struct survivor *survivor)
+static void make_descriptor(struct survivor *survivor, const char *name)
 {
     struct descriptor *next = &survivor->next;
     struct directory_entry self;
     int rv;
 
     *next = survivor->descriptor;
+    if (name != NULL) {
+        /* The log knows the member by its id. Once the member leads, it
+         * proposes its new name (node/membership/directory.c). */
+        (void)snprintf(next->name, sizeof(next->name), "%s", name);
+        next->address[0] = '\0';
+    }
     do {
         sys_random(&next->cluster, sizeof(next->cluster));
     } while (next->cluster == 0);
@@ -233,13 +239,13 @@ static void make_descriptor(struct survivor *survivor)
     }
 }
 
-static int begin(struct survivor *survivor, struct buf *error)
+static int begin(struct survivor *survivor, const char *name, struct buf *error)
 {
     char path[PATH_SIZE_MAX];
     struct buf text;
     int rv;
 
-    make_descriptor(survivor);
+    make_descriptor(survivor, name);
     rv = keep_copies(survivor, error);
     if (rv != 0) {
         return rv;
@@ -366,7 +372,7 @@ int recover_apply(struct recover *recover,
         rv = check_position(recover, request, error);
     }
     if (rv == 0 && target->next.id == 0) {
-        rv = begin(target, error);
+        rv = begin(target, request->name, error);
     }
     if (rv == 0 && !target->is_recovered) {
         const struct recover_pass pass = {.log = target,

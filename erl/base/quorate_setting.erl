@@ -9,6 +9,15 @@
 
 -export([normalize/1, hide/1]).
 
+-define(SECOND_US, 1000000).
+-define(UNITS_US,
+        #{"us" => 1, "ms" => 1000,
+          "s" => ?SECOND_US, "sec" => ?SECOND_US, "second" => ?SECOND_US, "seconds" => ?SECOND_US,
+          "m" => 60 * ?SECOND_US, "min" => 60 * ?SECOND_US, "minute" => 60 * ?SECOND_US,
+          "minutes" => 60 * ?SECOND_US,
+          "h" => 3600 * ?SECOND_US, "hour" => 3600 * ?SECOND_US, "hours" => 3600 * ?SECOND_US,
+          "d" => 86400 * ?SECOND_US, "day" => 86400 * ?SECOND_US, "days" => 86400 * ?SECOND_US}).
+
 -type kind() :: text | path | boolean | integer | size | milliseconds | address | member
               | named_address | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
               | settings | any.
@@ -148,12 +157,10 @@ parse(_, size, Text, Given) ->
         nomatch -> Given
     end;
 parse(_, milliseconds, Text, Given) ->
-    case re:run(Text, "^([0-9]+) ?(|ms|s|m)$", [caseless, unicode, {capture, [1, 2], list}]) of
-        {match, [Digits, Unit]} ->
-            list_to_integer(Digits)
-                * maps:get(string:lowercase(Unit), #{"s" => 1000, "m" => 60000}, 1);
-        nomatch ->
-            Given
+    case {string:to_integer(Text), microseconds(string:lowercase(Text))} of
+        {{Ms, ""}, _} when Ms >= 0 -> Ms;
+        {_, {ok, Us}} when Us rem 1000 =:= 0 -> Us div 1000;
+        _ -> Given
     end;
 parse(Key, address, Text, Given) ->
     case string:split(Text, ":", trailing) of
@@ -164,6 +171,26 @@ parse(Key, named_address, Text, Given) ->
     case string:split(Text, "=") of
         [Name, Address] -> value(Key, named_address, {Name, Address});
         _ -> Given
+    end.
+
+%% One or more amounts, such as "1h30m" or "1.5 s", as a member reads them (settings/value.c).
+microseconds(Text) ->
+    case re:run(Text, "^([0-9]+)(?:\\.([0-9]+))?\\s*([a-z]+)\\s*(.*)$",
+                [unicode, {capture, [1, 2, 3, 4], list}]) of
+        {match, [Whole, Fraction, Unit, Rest]} when is_map_key(Unit, ?UNITS_US) ->
+            Us = list_to_integer(Whole ++ Fraction) * maps:get(Unit, ?UNITS_US)
+                div list_to_integer([$1 | [$0 || _ <- Fraction]]),
+            add_microseconds(Us, Rest);
+        _ ->
+            error
+    end.
+
+add_microseconds(Us, "") ->
+    {ok, Us};
+add_microseconds(Us, Text) ->
+    case microseconds(Text) of
+        {ok, More} -> {ok, Us + More};
+        error -> error
     end.
 
 shift("") -> 0;

@@ -101,7 +101,8 @@
                       temporary := fun(() -> file:filename_all()),
                       owner := fun((file:filename_all()) -> {ok, binary()} | none),
                       host := fun((string()) -> string() | inet:ip6_address()),
-                      is_runner => boolean(), dns_query => string(), zone => string()}.
+                      is_runner => boolean(), dns_query => string(), zone => string(),
+                      stop_timeout => string()}.
 
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has
 %% functions that find a data directory, its owner, and the address of a host.
@@ -118,8 +119,8 @@ check(Settings, Node, Defaults) ->
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
         Waiting = lists:foldl(fun maps:merge/2, Member,
-                              [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known),
-                               zone(Known, Defaults), limits(Known),
+                              [bootstrap_wait(Known), stop_timeout(Known, Defaults),
+                               cookie_file(Known), zone(Known, Defaults), limits(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
@@ -269,6 +270,25 @@ stops(#{on_stop := How}) when How =:= auto; How =:= leave; How =:= stay ->
     [{"--on-stop", atom_to_list(How)}];
 stops(#{on_stop := Other}) -> invalid("on_stop is auto, leave or stay, not ~0tp", [Other]);
 stops(#{}) -> [].
+
+%% In the order in which the member reads it, so that the node and its member have one time.
+stop_timeout(#{member := {supervised, #{settings := OfMember}}} = Settings, Defaults) ->
+    stop_timeout(maps:remove(member, Settings#{settings => OfMember}), Defaults);
+stop_timeout(#{settings := #{stop_timeout_ms := Given}}, _) ->
+    parse_stop_timeout("stop_timeout_ms", Given);
+stop_timeout(#{stop_timeout := _} = Settings, _) ->
+    stop_timeout(Settings);
+stop_timeout(_, Defaults) ->
+    case string:trim(maps:get(stop_timeout, Defaults, "")) of
+        "" -> #{};
+        Text -> parse_stop_timeout("QUORATE_STOP_TIMEOUT_MS", Text)
+    end.
+
+parse_stop_timeout(Source, Given) ->
+    case quorate_setting:normalize([{stop_timeout, Given}]) of
+        {ok, [{_, Ms}]} when is_integer(Ms), Ms >= 100, Ms =< 86400000 -> #{stop_timeout => Ms};
+        _ -> invalid("~s is a duration from 100ms to 1d, not ~0tp", [Source, Given])
+    end.
 
 stop_timeout(#{stop_timeout := Ms}) when is_integer(Ms), Ms >= 100, Ms =< 86400000 ->
     #{stop_timeout => Ms};

@@ -11,8 +11,8 @@
 %% run removes the directory.
 -module(quorate_data_dir).
 
--export([default/1, temporary/0, prepare/1, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
--export([local/1]).
+-export([default/1, temporary/0, prepare/2, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
+-export([local/1, check_owner/2]).
 
 %% @doc Returns the default directory: below the user's data directory, or a temporary one
 %% under `mix test'.
@@ -44,11 +44,11 @@ local(Dir) ->
 
 %% @doc Prepares the directory before the embedded member starts. Warns of unused data beside it,
 %% unless the user chose the directory.
--spec prepare(file:filename_all()) -> ok.
-prepare(Dir) ->
+-spec prepare(file:filename_all(), Member :: node()) -> ok.
+prepare(Dir, Member) ->
     try {temporary(), default(node())} of
         {Dir, _} -> remove_ended(filename:dirname(Dir));
-        {_, Dir} -> warn(Dir);
+        {_, Dir} -> warn(Dir, atom_to_binary(Member));
         _ -> ok
     catch
         error:_ -> ok % The user has no directory.
@@ -57,14 +57,18 @@ prepare(Dir) ->
 %% @doc Returns the name of the member that a directory belongs to.
 -spec owner(file:filename_all()) -> {ok, binary()} | none.
 owner(Dir) ->
-    case file:read_file(filename:join(Dir, "identity")) of
-        {ok, Text} ->
-            case re:run(Text, "^name (\\S+)$", [multiline, {capture, all_but_first, binary}]) of
-                {match, [Name]} -> {ok, Name};
-                nomatch -> none
-            end;
-        {error, _} ->
-            none
+    identity(Dir, "name").
+
+%% @doc Checks that a member can start on this directory. The text follows the member's name.
+-spec check_owner(file:filename_all(), Member :: node()) -> ok | {error, unicode:chardata()}.
+check_owner(Dir, Member) ->
+    Name = atom_to_binary(Member),
+    case owner(Dir) of
+        {ok, Owner} when Owner =/= Name ->
+            {error, io_lib:format("can't use the data of another member, ~ts. ~ts",
+                                  [Owner, advice(Dir, Owner, Name)])};
+        _ ->
+            ok
     end.
 
 %% @doc Returns whether the member of a directory is the only one of its cluster. The
@@ -160,32 +164,78 @@ is_run(Name) ->
     Run =:= run() orelse
         (OsPid =/= os:getpid() andalso quorate_os:is_alive(list_to_integer(OsPid))).
 
-%% Warns if this directory is new and one beside it has unused data.
-warn(Dir) ->
-    case owner(Dir) of
-        none -> warn_of_unused_data(Dir);
-        _ -> ok
-    end.
-
-warn_of_unused_data(Dir) ->
-    case newest(left_behind(filename:dirname(Dir))) of
-        {_, Other, Name} ->
+%% Warns if this directory is new, and one beside it may have been this node's.
+warn(Dir, Name) ->
+    case {owner(Dir), earlier(filename:dirname(Dir), Name)} of
+        {none, [{Other, Owner} | _]} ->
             logger:warning("quorate: data directory ~ts is empty, but ~ts has the data of the "
-                           "stopped member ~ts; set data_dir to that directory to use it",
-                           [Dir, Other, Name]);
+                           "stopped member ~ts. Ignore this if they are not this node's. ~ts",
+                           [Dir, Other, Owner, advice(Other, Owner, Name)]);
         _ ->
             ok
     end.
 
-left_behind(Parent) ->
+%% Returns the unused directories that may have been this node's, the likeliest first. A cluster
+%% that ran on this machine under other names is another application's.
+earlier(Parent, Name) ->
+    All = directories(Parent),
+    Owners = [Owner || {_, Owner} <- All],
+    Found = [{IsNamesake, filelib:last_modified(filename:join(Dir, "identity")), Dir, Owner}
+             || {Dir, Owner} <- All, not is_in_use(Dir),
+                IsNamesake <- [alive(Owner) =:= alive(Name)],
+                IsNamesake orelse not knows_any(Dir, Owners -- [Owner])],
+    [{Dir, Owner} || {_, _, Dir, Owner} <- lists:reverse(lists:sort(Found))].
+
+directories(Parent) ->
     case file:list_dir(Parent) of
         {ok, Names} ->
-            [{filelib:last_modified(filename:join(Dir, "identity")), Dir, Owner}
-             || Name <- Names, Dir <- [filename:join(Parent, Name)],
-                {ok, Owner} <- [owner(Dir)], not is_in_use(Dir)];
+            [{Dir, Owner} || Name <- Names, Dir <- [filename:join(Parent, Name)],
+                             {ok, Owner} <- [owner(Dir)]];
         {error, _} ->
             []
     end.
 
-newest([]) -> none;
-newest(Found) -> lists:max(Found).
+%% The file has a line `member ID INSTANCE NAME ADDRESS' for each member of the cluster.
+knows_any(Dir, Members) ->
+    case file:read_file(filename:join(Dir, "identity")) of
+        {ok, Text} ->
+            lists:any(fun(Name) -> binary:match(Text, <<" ", Name/binary, " ">>) =/= nomatch end,
+                      Members);
+        {error, _} ->
+            false
+    end.
+
+%% Nodes look for a member on the host in its name, so only a recovery can change that host.
+advice(Dir, Owner, Name) ->
+    case host(Owner) =:= host(Name) of
+        true ->
+            "To use them, set data_dir to that directory, and don't set name";
+        false ->
+            io_lib:format("A member can't move to another host name. If a majority of its cluster "
+                          "still runs, this node joins it with an empty data_dir. Otherwise give "
+                          "the nodes their old names back; or stop all nodes, run `quorate recover "
+                          "apply ~ts --rename ~ts --cluster ~ts`, set data_dir to that directory, "
+                          "and start the other nodes empty. Read docs/operations/recovery.md "
+                          "first, so that no write is lost", [Dir, Name, cluster(Dir)])
+    end.
+
+cluster(Dir) ->
+    case identity(Dir, "cluster") of
+        {ok, Cluster} -> Cluster;
+        none -> <<"CLUSTER">>
+    end.
+
+identity(Dir, Key) ->
+    case file:read_file(filename:join(Dir, "identity")) of
+        {ok, Text} ->
+            case re:run(Text, [$^, Key, " (\\S+)$"], [multiline, {capture, [1], binary}]) of
+                {match, [Value]} -> {ok, Value};
+                nomatch -> none
+            end;
+        {error, _} ->
+            none
+    end.
+
+alive(Name) -> hd(binary:split(Name, <<"@">>)).
+
+host(Name) -> lists:last(binary:split(Name, <<"@">>)).

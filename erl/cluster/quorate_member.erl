@@ -276,7 +276,8 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     Port = erlang:open_port({spawn_executable, Program},
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
                              {env, Secrets ++ maps:get(environment, Member, [])
-                                   ++ quorate_member_log:environment()},
+                                   ++ quorate_member_log:environment()
+                                   ++ quorate_variables:hidden()},
                              {args, quorate_app_settings:arguments(Member)}]),
     Cookies = quorate_cookies:get(),
     try
@@ -287,10 +288,11 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     end,
     State#state{port = Port, ready_at = undefined}.
 
-start(#state{member = #{data_dir := Dir}} = State) ->
-    case quorate_obstacles:data_dir(Dir) of
-        ok -> await_ready(open(State));
-        {error, What} -> {error, text(State, What)}
+start(#state{member = #{data_dir := Dir, name := Name}} = State) ->
+    case {quorate_obstacles:data_dir(Dir), quorate_data_dir:check_owner(Dir, Name)} of
+        {ok, ok} -> await_ready(open(State));
+        {ok, {error, What}} -> {error, text(State, What)};
+        {{error, What}, _} -> {error, text(State, What)}
     end.
 
 %% Waits for a member at the start of the application. One that exits is started again for a
@@ -305,6 +307,10 @@ await_ready(#state{port = Port} = State, Until) ->
             {ok, State#state{ready_at = quorate_deadline:now_ms()}};
         {Port, {data, {eol, <<"log ", Line/binary>>}}} ->
             ok = log(Line, State),
+            await_ready(State, Until);
+        {Port, {data, {eol, <<"unused ", Names/binary>>}}} ->
+            logger:notice("quorate: these variables are no settings, and have no effect: ~ts",
+                          [quorate_untrusted:text(Names, ?LINE_SIZE_MAX)]),
             await_ready(State, Until);
         {Port, {data, _}} ->
             await_ready(State, Until);

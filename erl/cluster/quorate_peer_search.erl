@@ -68,7 +68,7 @@ resolved({error, First}, Name) ->
     Names = [Name ++ "." ++ Domain || lists:last(Name) =/= $.,
                                       {search, Domains} <- inet:get_rc(), Domain <- Domains],
     Results = [Absolute | [Result || {_, Result} <- each(fun lookup/1, Names)]],
-    Otherwise = case lists:member(First, [nxdomain, einval, econnrefused]) of
+    Otherwise = case lists:member(First, [nxdomain, einval]) of
                     true -> {ok, []};
                     false -> {unanswered, First}
                 end,
@@ -81,10 +81,13 @@ lookup(Name) ->
         {ok, Message} ->
             {ok, [inet_dns:rr(Record, data) || Record <- inet_dns:msg(Message, anlist),
                                                inet_dns:rr(Record, type) =:= Type]};
-        {error, {servfail, _}} -> {unanswered, servfail};
-        {error, Why} when Why =:= servfail; Why =:= timeout -> {unanswered, Why};
-        {error, _} -> {ok, []}
+        {error, {Why, _}} -> failed(Why);
+        {error, Why} -> failed(Why)
     end.
+
+%% Only a server that says so shows that a name has no addresses.
+failed(nxdomain) -> {ok, []};
+failed(Why) -> {unanswered, Why}.
 
 visit(Address, Settings, Known) ->
     case {quorate_peer_probe:registered(Address), Known} of

@@ -16,6 +16,7 @@ suite() -> [{timetrap, {minutes, 2}}].
 all() ->
     [settings, any_names, another_cookie, a_cluster_of_1a699bf0,
      a_restore_beside_another_cookie, a_cluster_without_a_majority, no_peer, dns_fails,
+     a_dns_error_is_no_empty_answer,
      a_frozen_peer, wrong_answers, over_tls, an_adoption_waits_for_the_search].
 
 init_per_testcase(Case, Config) ->
@@ -139,6 +140,17 @@ dns_fails(Config) ->
     ok = test_dns:put(?QUERY, [?HERE]),
     true = ct_nodes:await_one([Old, Patient, Hasty]),
     [ok = ct_nodes:kept(Patient, Kept) || Kept <- [Box, Second]].
+
+a_dns_error_is_no_empty_answer(Config) ->
+    Node = boot(Config, "asks", #{}),
+    Search = fun() ->
+        Settings = #{own => 'q@h', name => <<"default">>},
+        element(1, call(Node, quorate_peer_search, run, [[?QUERY], Settings, #{}]))
+    end,
+    ok = test_dns:put(?QUERY, refused),
+    ?assertMatch([{unanswered, <<"DNS for ", ?QUERY>>, _}], Search()),
+    ok = test_dns:stop(),
+    ?assertMatch([{unanswered, <<"DNS for ", ?QUERY>>, _}], Search()).
 
 a_frozen_peer(Config) ->
     Old = start(Config, "old", #{}, [{peers, []}]),

@@ -207,8 +207,10 @@ resource_attributes(Config) ->
                       {"service.name", "own"}]},
                  Export("r2", "service.name=shop,service.instance.id=pod",
                         [{"OTEL_SERVICE_NAME", "own"}])),
-    {Member, [{"service.instance.id", _}, {"service.name", "quorate"}]} = Export("r3", "a=1,b", []),
-    logs(Config, Member, "event=trace_resource_invalid").
+    {Member, [{"service.instance.id", _}, {"service.name", "quorate"}]} =
+        Export("r3", "a=1,b", [{"OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"}]),
+    logs(Config, Member, "event=trace_resource_invalid"),
+    logs(Config, Member, "event=trace_protocol_ignored").
 
 partial_success(Config) ->
     Answer = ["{\"partialSuccess\": {\"errorMessage\": \"\\\"rejectedSpans\\\": 0,",

@@ -4,7 +4,7 @@
 
 -export([start/1, stop/0, put/2, prefix/2]).
 
--type answer() :: [Address :: string()] | servfail | silent.
+-type answer() :: [Address :: string()] | servfail | refused | silent.
 
 %% Other names are unknown.
 -spec start(string()) -> ok.
@@ -56,6 +56,7 @@ labels(<<Size, Label:Size/binary, Rest/binary>>, Labels) ->
 
 reply(silent, _) -> [];
 reply(servfail, _) -> [{2, []}];
+reply(refused, _) -> [{5, []}];
 reply([], _) -> [{3, []}];
 reply(Addresses, Type) ->
     [{0, [<<16#c00c:16, Type:16, 1:16, 0:32, (byte_size(Data)):16, Data/binary>>

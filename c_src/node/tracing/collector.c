@@ -164,14 +164,17 @@ static int read_variables(struct collector *collector, struct buf *error)
     struct bytes complete = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT");
     struct bytes url =
         complete.size > 0 ? complete : variable("OTEL_EXPORTER_OTLP_ENDPOINT");
+    struct bytes protocol = either("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+                                   "OTEL_EXPORTER_OTLP_PROTOCOL");
 
     if (url.size == 0 || !wants_otlp()) {
         return 0;
     }
     collector->is_from_environment = true;
-    if (text_is(either("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
-                       "OTEL_EXPORTER_OTLP_PROTOCOL"),
-                "grpc")) {
+    protocol = text_unquoted(protocol);
+    collector->is_other_protocol =
+        protocol.size > 0 && !text_is(protocol, "http/json");
+    if (text_is(protocol, "grpc")) {
         buf_printf(error, "gRPC is not supported; set trace_export_url to the "
                           "collector's HTTP port, or to off");
         return ERR_UNSUPPORTED;

@@ -15,8 +15,9 @@ enum { COLLECTOR_CA, COLLECTOR_CERT, COLLECTOR_KEY, COLLECTOR_FILES };
 
 struct collector {
     bool is_from_environment;
-    struct buf url;     /* ends with a 0; empty: there is no collector */
-    struct buf headers; /* each ends with a 0 */
+    bool is_other_protocol; /* the environment asks for another than JSON */
+    struct buf url;         /* ends with a 0; empty: there is no collector */
+    struct buf headers;     /* each ends with a 0 */
     const char *header_list[COLLECTOR_HEADERS_MAX + 1];
     char files[COLLECTOR_FILES][SETTINGS_PATH_SIZE_MAX + 1];
     struct sender_config config; /* borrows from the above and the settings */

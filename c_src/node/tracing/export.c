@@ -50,6 +50,13 @@ static int open_collector(const struct settings *settings,
     } else if (ret_sender != NULL && *ret_sender != NULL) {
         log_line(LOG_INFO, "trace_export_on", "from=%s",
                  collector.is_from_environment ? "environment" : "settings");
+        if (collector.is_other_protocol) {
+            log_line(LOG_WARN, "trace_protocol_ignored", "reason=\"%s\"",
+                     "OTEL_EXPORTER_OTLP_PROTOCOL is ignored: spans are sent "
+                     "as http/json, not as http/protobuf. If the collector "
+                     "accepts JSON, set trace_export_url to it; otherwise to "
+                     "one that does, or to off");
+        }
     }
     collector_close(&collector);
     buf_close(&problem);

@@ -45,6 +45,23 @@ static void variable_like_one_of_ours_is_misspelt(void **state)
     }
 }
 
+static void variables_without_an_effect_are_listed(void **state)
+{
+    static const char *const environment[] = {
+        "QUORATE_DATA_DIR=/d",         "QUORATE_COLOUR=red",
+        "QUORATE_TARGET=q@h",          "QUORATE_EPMD_NODES=q@h=h:1",
+        "QUORATE_PORT=tcp://h:1",      "QUORATE_DB_SERVICE_HOST=h",
+        "QUORATE_PORT_1_TCP_ADDR=h",   "HOME=/",
+        "QUORATE_A\nready q@h 1=text", NULL};
+    struct buf names;
+
+    (void)state;
+    buf_init(&names, TEXT_SIZE_MAX);
+    assert_true(variables_unused(environment, &names));
+    assert_true(bytes_is(buf_bytes(&names), "QUORATE_COLOUR,QUORATE_A"));
+    buf_close(&names);
+}
+
 /* Among them what Kubernetes makes for a service `quorate`. */
 static void all_others_are_left_alone(void **state)
 {
@@ -134,6 +151,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(variable_like_one_of_ours_is_misspelt),
+        cmocka_unit_test(variables_without_an_effect_are_listed),
         cmocka_unit_test(all_others_are_left_alone),
         cmocka_unit_test(cookie_is_looked_for_where_erlang_does),
     };
