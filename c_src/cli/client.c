@@ -6,6 +6,7 @@
 #include "cli/durations.h"
 #include "cli/refusal.h"
 #include "cli/tables.h"
+#include "cluster/members.h"
 
 #include <stdio.h>
 
@@ -13,13 +14,20 @@ enum cli_exit client_tell_failure(const struct client *client,
                                   enum cli_exit code)
 {
     const struct options *options = client->options;
-    char advice[96] = "is it running? see `quorate help start`";
+    struct bytes node = members_node_of(bytes_of_string(options->target.name));
+    char advice[96 + SETTINGS_NAME_SIZE_MAX] =
+        "is it running? see `quorate help start`";
     struct buf text;
 
     if (code == CLI_EXIT_TEMPFAIL) {
         (void)snprintf(advice, sizeof(advice),
                        "try again, or with a longer --timeout than %s",
                        duration_text(options->timeout_ms).text);
+    } else if (node.size > 0) {
+        (void)snprintf(advice, sizeof(advice),
+                       "is it running? an embedded member starts with the "
+                       "application on the node %.*s",
+                       (int)node.size, (const char *)node.data);
     }
     if (code == CLI_EXIT_CONFIG) {
         print_sentence(&client->why);

@@ -127,6 +127,16 @@ int members_add(struct members *members, const struct directory_entry *entry,
     return 0;
 }
 
+struct bytes members_node_of(struct bytes name)
+{
+    static const char prefix[] = "quorate-";
+    const size_t size = sizeof(prefix) - 1;
+
+    return name.size > size && bytes_is(bytes_of(name.data, size), prefix)
+               ? bytes_of(name.data + size, name.size - size)
+               : bytes_of(NULL, 0);
+}
+
 void members_rename(struct member *member, const char *name)
 {
     char *text = (char *)(member + 1);

@@ -120,6 +120,10 @@ int members_add(struct members *members, const struct directory_entry *entry,
                 struct member **ret_member) MUST_USE;
 void members_remove(struct members *members, struct member *member);
 
+/* Returns the node of an embedded member that has its default name, which is
+ * `quorate-` and the name of the node. Empty for other names. */
+struct bytes members_node_of(struct bytes name);
+
 /* Gives a member another name, which no other one has. */
 void members_rename(struct member *member, const char *name);
 

@@ -11,14 +11,16 @@
 
 %% Connected nodes that take part: their members, and what these tell.
 -type neighbours() :: [{node(), quorate_merge:look()}].
--type line() :: {warning | error, binary()}.
-%% The lines that are true now, and when each is to be logged.
--opaque told() :: #{line() => integer()}.
+-type line() :: {notice | warning | error, binary()}.
+%% The lines that are true now: when each is to be logged next, and with which level.
+-opaque told() :: #{line() => {At :: integer(), notice | warning | error}}.
 
 %% Most of what is true for a shorter time is a step of forming the cluster.
 -define(STEADY_MS, 1000).
 %% The same for a cluster without a majority: an election, or a member that starts again.
 -define(PATIENCE_MS, 10000).
+%% The nodes of a new cluster start within this time. A notice that lasts longer becomes a warning.
+-define(START_MS, 30000).
 -define(AGAIN_MS, 60000).
 
 -spec new() -> told().
@@ -29,9 +31,11 @@ new() -> #{}.
 next(Mine, Neighbours, Now, Told) ->
     New = [{Line, Now + ?STEADY_MS} || Line <- waiting(Mine, Neighbours) ++ sizes(Mine, Neighbours)]
         ++ [{Line, Now + ?PATIENCE_MS} || Line <- hindered(Mine, Neighbours)],
-    Times = [{Line, maps:get(Line, Told, At)} || {Line, At} <- lists:usort(New)],
-    Due = [Line || {Line, At} <- Times, At =< Now],
-    {Due, maps:from_list(Times ++ [{Line, Now + ?AGAIN_MS} || Line <- Due])}.
+    Plans = [{Line, maps:get(Line, Told, {At, Level})}
+             || {{Level, _} = Line, At} <- lists:usort(New)],
+    Due = [{Line, Level} || {Line, {At, Level}} <- Plans, At =< Now],
+    {[{Level, Text} || {{_, Text}, Level} <- Due],
+     maps:from_list(Plans ++ [{Line, again(Level, Now)} || {Line, Level} <- Due])}.
 
 %% @doc Returns whether the node waits for others.
 -spec is_waiting(quorate_merge:look() | undefined) -> boolean().
@@ -41,6 +45,9 @@ is_waiting(undefined) -> false.
 
 %% Internals
 
+again(notice, Now) -> {Now + ?START_MS, warning};
+again(Level, Now) -> {Now + ?AGAIN_MS, Level}.
+
 waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
     %% Unless our cluster was merged into the member's new cluster: then we follow.
     Restarted = [Member || {Member, Theirs} <- Neighbours, lists:member(Member, Needed),
@@ -49,12 +56,20 @@ waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
 waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neighbours) ->
     Outside = [Member || {Member, _} <- Neighbours] -- There,
     Unseen = max(0, Size - length(lists:usort(There ++ Silent ++ Outside))),
-    [{warning,
-      format("nothing is created before ~b nodes are one cluster (cluster_size); joined: ~ts; "
-             "connected, but not joined: ~ts; joined, but unreachable: ~ts; not seen yet: ~b",
-             [Size, names(There), names(Outside), names(Silent -- Outside), Unseen])}];
+    case {Outside, Silent, Unseen} of
+        {[], [], 0} ->
+            [{notice, format("~b nodes have joined (cluster_size), and the cluster starts once "
+                             "enough of them vote; a node with vote: false never does. Joined: ~ts",
+                             [length(There), names(There)])}];
+        _ ->
+            [{notice,
+              format("nothing is created before ~b nodes are one cluster (cluster_size); joined: "
+                     "~ts; connected, but not joined: ~ts; joined, but unreachable: ~ts; not seen "
+                     "yet: ~b",
+                     [Size, names(There), names(Outside), names(Silent -- Outside), Unseen])}]
+    end;
 waiting(#{stray := true, is_listed := false}, Neighbours) ->
-    [{warning,
+    [{notice,
       format("this node only joins a cluster (found is false, or it has belonged to one), and no "
              "connected node has one with a majority; connected: ~ts",
              [names([Member || {Member, _} <- Neighbours])])}];
@@ -62,8 +77,8 @@ waiting(#{}, _) ->
     [].
 
 stuck(Needed, []) ->
-    format("this node's new cluster can't bootstrap without ~ts, which is unresponsive; start that "
-           "member again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
+    format("this node's new cluster can't bootstrap without ~ts, which is unresponsive; start its "
+           "node again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
 stuck(_, Restarted) ->
     format("this node's new cluster can't bootstrap: ~ts has lost the disk that it depends on, "
            "and has restarted as a new member; restore that disk, or ~ts",

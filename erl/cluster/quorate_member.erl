@@ -46,6 +46,7 @@
 -define(TELL_MS, 1000).
 -define(TELL_SOON_MS, 100).
 -define(LINE_SIZE_MAX, 4096).
+-define(WHERE, "the cause is above, in this node's log or on its standard error").
 
 -record(state,
         {member :: quorate_app_settings:member(),
@@ -138,7 +139,7 @@ handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
                           pause = min(2 * Pause, ?PAUSE_MAX_MS)}};
 handle_info({'EXIT', Port, epipe}, #state{port = Port} = State) ->
     %% A line was written just as the member exited, and the exit status is lost.
-    handle_info({Port, {exit_status, 1}}, State);
+    handle_info({Port, {exit_status, unknown}}, State);
 handle_info(start, #state{port = undefined} = State) ->
     {noreply, open(State)};
 handle_info(_, State) ->
@@ -322,16 +323,19 @@ await_ready(#state{port = Port} = State, Until) ->
             #state{member = #{daemon_path := Program}} = State,
             {error, text(State, quorate_obstacles:program(Program))};
         {Port, {exit_status, Status}} ->
-            case rejoins(Status, State) of
-                true -> await_ready(open(after_pause(Status, State)));
-                false -> start_again(State, Status, Until)
-            end;
+            exited(Status, State, Until);
         {'EXIT', Port, epipe} ->
             %% It exited before the cookie was written, and the exit status is lost.
-            start_again(State, 1, Until)
+            exited(unknown, State, Until)
     after quorate_deadline:left(Until) ->
         ok = close(Port),
         {error, text(State, "did not become ready within 30 s")}
+    end.
+
+exited(Status, State, Until) ->
+    case rejoins(Status, State) of
+        true -> await_ready(open(after_pause(Status, State)));
+        false -> start_again(State, Status, Until)
     end.
 
 %% Tells the agent whether to keep the lease while the member is down. Nobody can end the
@@ -345,7 +349,7 @@ tell_exit(Status, Pause, #state{member = #{name := Name, data_dir := Dir}}) ->
     end.
 
 rejoins(Status, #state{member = #{data_dir := Dir}}) ->
-    Status =:= 0 andalso quorate_data_dir:begins_anew(Dir).
+    (Status =:= 0 orelse Status =:= unknown) andalso quorate_data_dir:begins_anew(Dir).
 
 log_exit(Status, Pause, State) ->
     case rejoins(Status, State) of
@@ -416,11 +420,14 @@ pause(#state{ready_at = ReadyAt, pause = Pause}) ->
     end.
 
 failed(State, ?BAD_CONFIGURATION) ->
-    text(State, "does not accept its configuration (exit code 78); see its error message");
+    text(State, "does not accept its configuration (exit code 78); check config :quorate and "
+                "the QUORATE_ variables; " ?WHERE);
+failed(State, unknown) ->
+    text(State, "has exited; " ?WHERE);
 failed(State, Status) when Status > 128 ->
     text(State, io_lib:format("was killed by signal ~b", [Status - 128]));
 failed(State, Status) ->
-    text(State, io_lib:format("stopped with exit code ~b; see its log", [Status])).
+    text(State, io_lib:format("stopped with exit code ~b; " ?WHERE, [Status])).
 
 text(#state{member = #{name := Name, data_dir := DataDir}}, What) ->
     format("the member ~ts (data in ~ts) ~ts", [Name, DataDir, What]).

@@ -21,13 +21,22 @@ log(Member, Line) ->
     case binary:split(text(Line), <<" event=">>) of
         [<<"level=", Level/binary>>, Text] ->
             [Event | _] = binary:split(Text, <<" ">>),
-            logger:log(level(Level), "quorate: member event=~ts", [Text],
+            logger:log(level(Level), "quorate: member event=~ts", [as_settings(Event, Text)],
                        with_trace(Text, #{quorate_event => Event, quorate_member => Member}));
         _ ->
             ok
     end.
 
 %% Internals
+
+%% These remedies name options of the program, which the application sets from its configuration.
+as_settings(Event, Text) when Event =:= <<"start_failed">>; Event =:= <<"member_refused">>;
+                              Event =:= <<"refused_by_member">> ->
+    lists:foldl(fun({Option, Setting}, Line) -> string:replace(Line, Option, Setting, all) end,
+                Text, [{" --data-dir", " data_dir"}, {" --member", " members"},
+                       {" --join", " join"}, {" --listen", " listen"}]);
+as_settings(_, Text) ->
+    Text.
 
 with_trace(Text, Metadata) ->
     case string:split(Text, <<" trace_id=">>, trailing) of

@@ -11,6 +11,7 @@ suite() ->
 
 all() ->
     [each_kind_of_missing_node_is_named, lines_are_steady_and_repeated, who_only_joins_says_so,
+     only_a_long_wait_is_a_warning,
      what_keeps_two_clusters_apart_is_named, the_first_disk_is_lost,
      the_application_waits_for_the_members_name, a_port_table_needs_no_name, one_is_no_size].
 
@@ -25,9 +26,9 @@ end_per_testcase(_, Config) ->
 
 each_kind_of_missing_node_is_named(_) ->
     Mine = #{awaits => 6, founders => #{there => [b, a], silent => [c, d], needed => []}},
-    ?assertEqual([{warning, <<"quorate: nothing is created before 6 nodes are one cluster "
-                              "(cluster_size); joined: a, b; connected, but not joined: d, e; "
-                              "joined, but unreachable: c; not seen yet: 1">>}],
+    ?assertEqual([{notice, <<"quorate: nothing is created before 6 nodes are one cluster "
+                             "(cluster_size); joined: a, b; connected, but not joined: d, e; "
+                             "joined, but unreachable: c; not seen yet: 1">>}],
                  lines(Mine, [{Member, #{}} || Member <- [b, d, e]])).
 
 lines_are_steady_and_repeated(_) ->
@@ -40,8 +41,16 @@ lines_are_steady_and_repeated(_) ->
                                   {61000, Differs}, {62000, Differs}]),
     ?assertEqual([0, 0, 0, 1, 0, 1], Counts).
 
+only_a_long_wait_is_a_warning(_) ->
+    Mine = #{awaits => 3, founders => #{there => [a, b, c], silent => [], needed => []}},
+    {Lines, _} = lists:mapfoldl(fun(Now, Told) ->
+        quorate_formation_log:next(Mine, [], Now, Told)
+    end, quorate_formation_log:new(), [0, 1000, 30000, 31000, 90000, 91000]),
+    ?assertMatch([[], [{notice, <<"quorate: 3 nodes have joined", _/binary>> = Text}], [],
+                  [{warning, Text}], [], [{warning, Text}]], Lines).
+
 who_only_joins_says_so(_) ->
-    ?assertMatch([{warning, <<"quorate: this node only joins", _/binary>>}],
+    ?assertMatch([{notice, <<"quorate: this node only joins", _/binary>>}],
                  lines(#{stray => true, is_listed => false}, [])).
 
 what_keeps_two_clusters_apart_is_named(_) ->
@@ -128,7 +137,7 @@ start(Config, Name, Size) ->
     Node = ct_nodes:boot(?config(context, Config), Name),
     ok = quorate_ct:on(Node, fun() ->
         ok = logger:remove_handler(default),
-        ok = logger:set_primary_config(level, warning),
+        ok = logger:set_primary_config(level, notice),
         logger:add_handler(default, logger_std_h, #{config => #{type => standard_error}})
     end),
     ct_nodes:run_application(Node, [{cluster_size, Size}]).

@@ -13,7 +13,7 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [one_stop_timeout, variables_without_an_effect, variables_take_effect_or_are_reported,
-     whose_data_are_named, all_nodes_are_renamed].
+     whose_data_are_named, all_nodes_are_renamed, commands_without_a_member].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -111,12 +111,25 @@ all_nodes_are_renamed(Config) ->
 
     _ = ct_nodes:run_application(A, [{data_dir, Newest}, {cluster_size, 3}]),
     ok = ct_nodes:kept(A, Box),
-    New = [A | [ct_nodes:run_application(boot(Config, Name, ?ELSEWHERE), [{found, false}])
+    Joins = [{found, false}, {cluster_size, 3}],
+    New = [A | [ct_nodes:run_application(boot(Config, Name, ?ELSEWHERE), Joins)
                 || Name <- ["b", "c"]]],
     ok = ct_nodes:connect(New),
     true = ct_nodes:await_one(New),
     [ok = ct_fleet:await_members(Node, New, []) || Node <- New],
     ct_nodes:kept(lists:last(New), Box).
+
+commands_without_a_member(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Script = "File.cd!(hd(System.argv())); Mix.start(); defmodule Shop do use Mix.Project; "
+             "def project, do: [app: :shop, version: ~s(1.0.0)] end; "
+             "Mix.Tasks.Quorate.run([~s(sandboxes)])",
+    Ebin = filename:dirname(filename:absname(code:which(quorate))),
+    {_, _, Advice} = quorate_ct:run(Context, os:find_executable("elixir"),
+                                    ["-pa", Ebin, "-e", Script, "--", Work]),
+    ?assertMatch({match, _}, re:run(Advice, "local mode.*Quorate.sandboxes"), Advice),
+    {69, _, Errors} = ct_fleet:cli(Context, #{node => 'shop@127.0.0.1'}, ["status"]),
+    ?assertMatch({match, _}, re:run(Errors, "application on the node shop@127.0.0.1"), Errors).
 
 %% Internals
 

@@ -12,7 +12,8 @@
 enum {
     AGAIN_MS = 1000,
     TELL_MS = 10000,
-    STUCK_MS = 3000, /* longer than a member takes to start again */
+    AWAIT_MS = 30000, /* the members of a new cluster start within this time */
+    STUCK_MS = 3000,  /* longer than a member takes to start again */
     NAMES_SIZE_MAX = MEMBERS_MAX * (DIRECTORY_NAME_SIZE_MAX + 1) + 1,
 };
 
@@ -150,12 +151,18 @@ static bool is_time_to_tell(struct node *node)
     return true;
 }
 
-static void tell_awaited(const struct node *node, uint32_t count)
+static void tell_awaited(struct node *node, uint32_t count)
 {
+    struct merging *merging = node->merging;
     char there[NAMES_SIZE_MAX];
     char silent[NAMES_SIZE_MAX];
+    bool is_late;
 
-    log_line(LOG_WARN, "members_awaited",
+    if (merging->awaited_ms == 0) {
+        merging->awaited_ms = node->now_ms;
+    }
+    is_late = node->now_ms - merging->awaited_ms >= AWAIT_MS;
+    log_line(is_late ? LOG_WARN : LOG_INFO, "members_awaited",
              "members=%u cluster_size=%u there=%s silent=%s", (unsigned)count,
              (unsigned)(node->settings->cluster_size > MEMBERSHIP_VOTERS_MAX
                             ? node->settings->cluster_size

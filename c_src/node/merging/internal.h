@@ -23,6 +23,7 @@ struct merging {
         suspended_ms; /* last step of a suspended cluster; 0: not suspended */
     uint64_t propose_ms; /* earliest time for the next AWAIT or FOUND */
     uint64_t told_ms;    /* last line about missing members */
+    uint64_t awaited_ms; /* first such line; 0: none */
     uint64_t stuck_ms;   /* since when a new cluster lacks its voters; 0: no */
     /* Clusters that stay apart, as the node has told ... */
     uint64_t apart[MERGE_OPEN_MAX];

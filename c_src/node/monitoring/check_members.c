@@ -9,6 +9,7 @@
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #define THE_CLUSTER bytes_of(NULL, 0)
@@ -150,6 +151,22 @@ static enum absence absence_of(const struct node *node,
     return neighbour != NULL && neighbour->is_host_there ? DOWN : SILENT;
 }
 
+static void add_absent(const struct node *node, struct findings *findings,
+                       const struct member *member, const char *cause)
+{
+    struct bytes own = node->settings->supervised
+                           ? members_node_of(member->name)
+                           : bytes_of(NULL, 0);
+
+    if (own.size == 0) {
+        findings_add(findings, member->name, "%s", cause);
+    } else {
+        findings_add(findings, member->name, "%s%sits node is %.*s", cause,
+                     cause[0] == '\0' ? "" : "; ", (int)own.size,
+                     (const char *)own.data);
+    }
+}
+
 static void find_absent(const struct node *node, struct findings *findings,
                         enum absence absence)
 {
@@ -159,19 +176,21 @@ static void find_absent(const struct node *node, struct findings *findings,
          i++) {
         const struct neighbour *neighbour = neighbour_of(node, member);
         uint64_t silent_ms = partitions_silence(node, member);
+        char silence[64] = "";
 
         if (absence_of(node, member) != absence) {
             continue;
         }
         if (absence != REFUSED && !member->is_up && neighbour != NULL &&
             neighbour->reason[0] != '\0') {
-            findings_add(findings, member->name, "%s", neighbour->reason);
-        } else if (absence != REFUSED && silent_ms != RESULTS_NEVER_HEARD) {
-            findings_add(findings, member->name, "no heartbeat for %llu s",
-                         (unsigned long long)silent_ms / 1000);
-        } else {
-            findings_add(findings, member->name, "%s", "");
+            add_absent(node, findings, member, neighbour->reason);
+            continue;
         }
+        if (absence != REFUSED && silent_ms != RESULTS_NEVER_HEARD) {
+            (void)snprintf(silence, sizeof(silence), "no heartbeat for %llu s",
+                           (unsigned long long)silent_ms / 1000);
+        }
+        add_absent(node, findings, member, silence);
     }
 }
 

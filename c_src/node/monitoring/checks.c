@@ -4,6 +4,7 @@
 #include "api/health_report.h"
 #include "base/ensure.h"
 #include "node/consensus/consensus.h"
+#include "node/monitoring/embedded_advice.h"
 #include "node/monitoring/internal.h"
 #include "node/monitoring/tolerance.h"
 #include "settings/text.h"
@@ -76,7 +77,18 @@ struct report {
     struct health_finding findings[REPORT_MAX];
     uint64_t origins[REPORT_MAX]; /* the member that reports it; 0: this one */
     size_t count;
+    bool is_embedded; /* this member, and so probably the others */
 };
+
+static const char *advice_of(const struct report *report,
+                             const struct check *check)
+{
+    const char *advice = report->is_embedded && check->name != NULL
+                             ? embedded_advice(check->name)
+                             : NULL;
+
+    return advice != NULL ? advice : check->advice;
+}
 
 /* Adds the findings of this member. `is_all` includes those about others. */
 static void add_own(struct report *report, const struct findings *findings,
@@ -98,7 +110,7 @@ static void add_own(struct report *report, const struct findings *findings,
             .detail = bytes_of_string(finding->detail),
             .meaning = check->meaning,
             .action = check->action,
-            .advice = check->advice};
+            .advice = advice_of(report, check)};
     }
 }
 
@@ -145,7 +157,7 @@ static void add_heard(struct report *report, const struct neighbour *neighbour)
                                     .detail = one->detail,
                                     .meaning = check->meaning,
                                     .action = check->action,
-                                    .advice = check->advice};
+                                    .advice = advice_of(report, check)};
     }
 }
 
@@ -169,7 +181,7 @@ static void add_cluster(struct report *report, const struct node *node,
 void checks_each_finding(struct node *node, const struct findings *findings,
                          checks_finding_cb *visit)
 {
-    struct report report = {.count = 0};
+    struct report report = {.is_embedded = node->settings->supervised};
 
     add_cluster(&report, node, findings);
     for (size_t i = 0; i < report.count; i++) {
@@ -216,7 +228,7 @@ static void put_cluster(struct node *node, const struct api_request *api,
                         struct buf *result)
 {
     const struct findings *findings = checks_look(node);
-    struct report report = {.count = 0};
+    struct report report = {.is_embedded = node->settings->supervised};
     const struct tolerance tolerance = tolerance_of(node);
     struct term_map map;
 
@@ -234,7 +246,7 @@ static void put_member(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     const struct findings *findings = checks_look(node);
-    struct report report = {.count = 0};
+    struct report report = {.is_embedded = node->settings->supervised};
 
     (void)api;
     add_own(&report, findings, false);

@@ -173,7 +173,8 @@ static const struct weakness {
     {"alternate_cookie", SEVERITY_WARNING, NULL, "rotates",
      "A cookie rotation is not finished: two cookies are accepted.",
      "When `quorate security credentials` shows the new cookie on all nodes, "
-     "run `rm COOKIE_FILE.alt` and `systemctl reload quorate`."},
+     "run `rm COOKIE_FILE.alt` and, for a standalone member, `systemctl reload "
+     "quorate`."},
     {"unused_authority", SEVERITY_WARNING, has_unused_authority, NULL,
      "The node trusts an authority that has signed no certificate of a member "
      "or a worker.",

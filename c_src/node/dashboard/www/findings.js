@@ -86,6 +86,8 @@ export function commandsOf(finding, cluster) {
   const values = {NODE: finding.about, ID: sandboxOf(finding)};
   return describe(finding).slice(2).flatMap((template) => {
     const [, verb, variable] = template.match(/^quorate (.*?)(?: (NODE|ID))?$/) || [];
+    // An embedded member is no service, so its advice doesn't have this command.
+    if (template.startsWith('journalctl') && !finding.advice.includes(template)) return [];
     if (!verb) return [template];
     if (!variable) return [commandLine(cluster, verb)];
     return values[variable] ? [commandLine(cluster, verb, encodeURIComponent(values[variable]))] : [];

@@ -10,6 +10,9 @@ defmodule Mix.Tasks.Quorate do
       mix quorate sandboxes --prefix Shop.Cart/
       mix quorate status --node shop@127.0.0.1 --cookie secret
 
+  A node without a name, such as that of `mix phx.server`, is in local mode. It has no member to
+  ask, and other states than a named node.
+
   ## Options
 
     * `--node NAME` - the node, as given to `--sname` or `--name`. The default is the only node on
@@ -22,6 +25,14 @@ defmodule Mix.Tasks.Quorate do
   use Mix.Task
 
   @offline ~w(help --help version --version cookie pki verify recover settings)
+
+  @no_node """
+  No named node runs here. A node without a name, such as that of `mix phx.server`, is in local \
+  mode, which the command line can't reach. To see its states, run it as `iex -S mix phx.server`, \
+  and call `Quorate.sandboxes()` there.
+  For the command line, run your application with a name instead: \
+  `iex --sname NAME -S mix phx.server`. That node doesn't have the states of local mode.\
+  """
 
   # Ends the program when this virtual machine exits, which closes descriptor 3.
   @wrapper """
@@ -100,7 +111,7 @@ defmodule Mix.Tasks.Quorate do
         with_host(name, program, env)
 
       [] ->
-        Mix.shell().error("No named node runs here; start one with: iex --sname NAME -S mix")
+        Mix.shell().error(@no_node)
         nil
 
       names ->
