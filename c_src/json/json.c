@@ -10,6 +10,8 @@
 #include "etf/utf8.h"
 #include "settings/text.h"
 
+#include "json/json_exact.h"
+
 enum level_kind { LEVEL_ARRAY, LEVEL_LIST, LEVEL_OBJECT };
 
 /* A container that is being written. */
@@ -312,18 +314,31 @@ static bool is_left_out(const struct level *level, const char *fields)
             !text_is_among(name, fields));
 }
 
-static bool put_nil(struct buf *text, struct etf_reader *reader)
+/* Writes the next term if it has another form in the data of an application. */
+static bool put_as_data(struct buf *text, struct etf_reader *reader)
 {
-    bool is_nil = etf_take_atom(reader, "nil");
-
-    if (is_nil) {
+    if (etf_take_atom(reader, "nil")) {
         buf_printf(text, "null");
+        return true;
     }
-    return is_nil;
+    return json_put_number(text, reader);
+}
+
+static int put_data_key(struct buf *text, struct etf_reader *reader)
+{
+    size_t size = text->size;
+
+    buf_put_u8(text, '"');
+    if (json_put_number(text, reader)) {
+        buf_put_u8(text, '"');
+        return 0;
+    }
+    buf_truncate(text, size);
+    return put_key(text, reader);
 }
 
 static int walk(struct buf *text, struct level *levels, size_t level_count,
-                const char *fields, bool has_nil)
+                const char *fields, bool is_data)
 {
     size_t depth = 1;
     int rv = 0;
@@ -341,10 +356,10 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
             rv = etf_skip(reader);
             rv = rv != 0 ? rv : etf_skip(reader);
         } else if (put_separator(text, level)) {
-            rv = put_key(text, reader);
+            rv = is_data ? put_data_key(text, reader) : put_key(text, reader);
         } else if (depth == level_count) {
             rv = ERR_LIMIT;
-        } else if (!has_nil || !put_nil(text, reader)) {
+        } else if (!is_data || !put_as_data(text, reader)) {
             rv = put_element(text, reader, &levels[depth], &has_begun);
             depth += has_begun ? 1 : 0;
         }
@@ -353,7 +368,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
 }
 
 static int put_term(struct buf *text, struct bytes raw, const char *fields,
-                    bool has_nil)
+                    bool is_data)
 {
     /* An answer has further levels around the deepest value. */
     const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
@@ -368,7 +383,7 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
-        rv = walk(text, levels, level_count, fields, has_nil);
+        rv = walk(text, levels, level_count, fields, is_data);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);
@@ -388,6 +403,6 @@ int json_put_data(struct buf *text, struct bytes raw)
 {
     struct etf_reader reader = etf_reader_of(raw);
 
-    return put_nil(text, &reader) ? buf_error(text)
-                                  : put_term(text, raw, NULL, true);
+    return put_as_data(text, &reader) ? buf_error(text)
+                                      : put_term(text, raw, NULL, true);
 }

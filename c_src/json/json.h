@@ -22,7 +22,8 @@ int json_put_fields(struct buf *text, struct bytes raw,
                     const char *fields) MUST_USE;
 
 /* As json_put_term(), for the data of an application: Elixir's `nil` becomes
- * null, too. */
+ * null, too, and numbers keep all their digits. json_exact.h tells whether
+ * anything is lost. */
 int json_put_data(struct buf *text, struct bytes raw) MUST_USE;
 
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters

@@ -138,13 +138,18 @@ reading_a_repository(Config) ->
     Shown = block("copying.md", "one-state", [{"ID", "Shop.Cart/1"}], Config),
     ?assertNotEqual(nomatch, string:find(Shown, "[\"second\",\"first\"]")),
     File = path("states.jsonl", Config),
-    _ = block("copying.md", "all-states", [{"FILE", File}], Config),
+    %% The state of `plain' has a binary that is no text.
+    Export = maps:get("all-states", ct_backup:blocks("copying.md")),
+    Env = [{"FILE", File}, {"URL", ?config(url, Config)}, {"KEY", ?config(key, Config)},
+           {"PATH", filename:dirname(quorate_ct:program())}],
+    {1, _, Errors} = quorate_ct:run(?config(context, Config), "/bin/sh", ["-euc", Export],
+                                    #{env => Env}),
+    ?assertNotEqual(nomatch, string:find(Errors, "'plain' is left out")),
     {ok, Lines} = file:read_file(File),
     Rows = lists:sort([{Id, State} || Line <- string:lexemes(Lines, "\n"),
                                       #{<<"id">> := Id, <<"state">> := State}
                                           <- [ct_json:decode(Line)]]),
-    ?assertMatch([_, _, _, {<<"Shop.Cart/4">>, [<<"second">>]}, {<<"plain">>, _}, {?TENANT, _}],
-                 Rows).
+    ?assertMatch([_, _, _, {<<"Shop.Cart/4">>, [<<"second">>]}, {?TENANT, _}], Rows).
 
 a_drill_with_timers(Config) ->
     ?assertMatch(#{<<"sandboxes">> := 6}, backup("drill", ["--dir", path("", Config)], Config)).

@@ -4,8 +4,11 @@
 #include "base/err.h"
 #include "cli/backup/states.h"
 #include "cli/state_value.h"
+#include "etf/utf8.h"
+#include "etf/writer.h"
 
 #include "json/json.h"
+#include "json/json_exact.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -148,6 +151,44 @@ static void put_term(struct buf *text, const char *before, struct bytes raw,
     }
 }
 
+static bool is_text(struct bytes id)
+{
+    size_t count;
+
+    return utf8_count(id, &count) == 0;
+}
+
+/* JSON has no string for an id that is not UTF-8. */
+static void put_id(struct buf *text, struct bytes id, bool is_exact)
+{
+    struct buf term;
+
+    if (!is_exact || is_text(id)) {
+        json_put_string(text, id);
+        return;
+    }
+    buf_init(&term, RENDER_SIZE_MAX);
+    etf_put_binary(&term, id);
+    cells_fail(text, buf_error(&term));
+    put_base64(text, buf_bytes(&term));
+    buf_printf(text, ",\"id_encoding\":\"etf\"");
+    buf_close(&term);
+}
+
+/* Returns what JSON would lose of a sandbox; NULL: nothing. */
+static const char *find_loss(const struct backup_state *state)
+{
+    struct bytes term = state->term;
+    const char *loss;
+
+    if (!is_text(state->record.id)) {
+        return "an id that is not UTF-8";
+    }
+    (void)state_unwrap_server(&term); /* its vsn is a number */
+    loss = json_find_loss(state_unwrap_isolated(term));
+    return loss != NULL ? loss : json_find_loss(state->timers);
+}
+
 static void put_state(struct buf *text, const struct import *import,
                       const struct backup_state *state,
                       enum options_output output)
@@ -166,7 +207,7 @@ static void put_state(struct buf *text, const struct import *import,
         return;
     }
     buf_printf(text, "{\"schema\":\"quorate.backup_state/1\",\"id\":");
-    json_put_string(text, state->record.id);
+    put_id(text, state->record.id, is_exact);
     buf_printf(text,
                ",\"backup\":\"%s\",\"status\":\"%s\",\"version\":\"%" PRIu64
                ".%" PRIu64 "\"",
@@ -181,23 +222,40 @@ static void put_state(struct buf *text, const struct import *import,
     buf_put_u8(text, '}');
 }
 
+/* `show` prints what it can, for a person. `export` prints nothing that
+ * differs from the state. */
 static int print_state(struct backup_states *states, size_t index,
-                       enum options_output output)
+                       bool is_export)
 {
+    struct backup_job *job = states->import.job;
+    enum options_output output =
+        is_export ? OPTIONS_JSON : job->options->output;
     struct backup_state state;
+    const char *loss;
+    char why[128];
     struct buf text;
     int rv = backup_states_read(states, index, &state);
 
     if (rv != 0) {
         return rv;
     }
+    loss = job->options->local.etf != 0 ? NULL : find_loss(&state);
+    if (loss != NULL) {
+        (void)snprintf(why, sizeof(why), "JSON can't hold %s; give --etf",
+                       loss);
+        if (is_export) {
+            import_skip(&states->import, index, why);
+            return 0;
+        }
+        backup_tell(job, "%s is not shown exactly: %s",
+                    backup_label(state.record.id).text, why);
+    }
     buf_init(&text, RENDER_SIZE_MAX);
     put_state(&text, &states->import, &state, output);
     buf_put_u8(&text, '\n');
     rv = print_and_close(&text);
     if (rv == ERR_IO) {
-        return backup_fail(states->import.job, rv,
-                           "cannot write to standard output");
+        return backup_fail(job, rv, "cannot write to standard output");
     }
     if (rv != 0) {
         import_skip(&states->import, index,
@@ -217,7 +275,7 @@ static int show(struct backup_job *job)
                  : import_find_id(&states.import,
                                   bytes_of_string(job->options->local.words[1]),
                                   &index);
-    rv = rv != 0 ? rv : print_state(&states, index, job->options->output);
+    rv = rv != 0 ? rv : print_state(&states, index, false);
     backup_states_close(&states);
     return rv;
 }
@@ -229,7 +287,7 @@ const struct question backup_show_question = {.work = show,
 
 static int export_state(void *arg, size_t index)
 {
-    return print_state((struct backup_states *)arg, index, OPTIONS_JSON);
+    return print_state((struct backup_states *)arg, index, true);
 }
 
 static int export_states(struct backup_job *job)
