@@ -254,3 +254,13 @@ void members_check(const struct members *members)
         ensure(members_by_name(members, member->name) == member);
     }
 }
+
+bool member_is_embedded_in(const struct member *member, struct bytes node)
+{
+    const struct bytes prefix = bytes_of_string("quorate-");
+    const struct bytes name = member->name;
+
+    return name.size == prefix.size + node.size &&
+           bytes_equal(bytes_of(name.data, prefix.size), prefix) &&
+           bytes_equal(bytes_of(name.data + prefix.size, node.size), node);
+}

@@ -102,6 +102,9 @@ enum partition_verdict partition_verdict_of(uint32_t missing,
 /* Returns the id of a first voter by its node name. */
 uint64_t members_id_of(struct bytes name);
 
+/* Returns whether a member is the embedded member of this Erlang node. */
+bool member_is_embedded_in(const struct member *member, struct bytes node);
+
 /* Returns the id of an added member. */
 uint64_t members_id_of_added(struct bytes name, uint64_t instance);
 

@@ -20,6 +20,7 @@
 #include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/sleeping.h"
+#include "registry/troubles.h"
 
 int apply_sleep(struct apply *apply)
 {
@@ -37,9 +38,11 @@ int apply_sleep(struct apply *apply)
     if (sandbox->status == SANDBOX_SLEEPING || sandbox->falls_asleep) {
         return 0;
     }
-    /* A pinned one would wake elsewhere. */
+    /* A pinned one would wake elsewhere. One on trial has to meet the calls and
+     * messages that have waited for it. */
     if (sandbox->status != SANDBOX_RUNNING || sandbox->is_moving ||
-        sandbox->is_restoring || sandbox->is_pinned) {
+        sandbox->is_restoring || sandbox->is_pinned ||
+        registry_is_on_trial(registry, sandbox)) {
         return ERR_BUSY;
     }
     rv = registry_fall_asleep(registry, sandbox);

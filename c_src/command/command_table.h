@@ -210,6 +210,8 @@
     /* Sets a label from the worker's own settings, and keeps the others. */   \
     ROW(SET_LABEL, 86, 6, set_label, (WORKER, ONE_LABEL), NOTHING, CHANGES)    \
     /* A step about states whose entries are lost. */                          \
-    ROW(KEPT_STATES, 87, 6, kept_states, (EPOCH, KEPT_STEP), NOTHING, CHANGES)
+    ROW(KEPT_STATES, 87, 6, kept_states, (EPOCH, KEPT_STEP), NOTHING, CHANGES) \
+    /* A quarantined sandbox is to run once more. */                           \
+    ROW(TRIAL, 88, 6, trial, (ID, EPOCH), SANDBOX, CHANGES)
 
 #endif

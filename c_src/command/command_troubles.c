@@ -24,7 +24,18 @@
  * A graceful stop doesn't count, and a loss is taken back when the node turns
  * out to be alive. Since version 5 that holds for each loss, also the first,
  * which leaves no record; and a node that was dead before it got a suspect
- * doesn't count either. */
+ * doesn't count either.
+ *
+ * Unrelated losses can look the same, so since version 6 a quarantined sandbox
+ * runs once more, when the leader finds it safe (node/scheduling/trials.c):
+ *
+ *   NONE ──QUARANTINE──> DUE ──TRIAL──> RUNNING ──its node dies──> FAILED
+ *                         ^──QUARANTINE──┘   └──it runs for long──> USED
+ *
+ * Any death of its node fails the trial, at any age and among any suspects, so
+ * that a poison sandbox costs exactly one more node. An operator's retry uses
+ * the trial up as well. USED is forgotten only after a day of running: a rare
+ * call that kills nodes would otherwise get a new trial each time. */
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
@@ -39,6 +50,7 @@ enum {
     QUICK_BATCH = 2,     /* quick losses, after the loss during a batch */
     MARGIN_MS = 1500,    /* the error of two ages */
     STARTING_MS = 10000, /* more probation for a start that hasn't returned */
+    TRIAL_USED_MS = 24 * 60 * 60 * 1000,
 };
 
 /* The term `quarantined`. */
@@ -72,6 +84,38 @@ static void update(struct apply *apply, struct sandbox *sandbox,
     ensure(registry_put_facts(&apply->machine->registry, sandbox, facts) == 0);
 }
 
+/* Takes back the last loss. */
+static struct trouble_facts without_last_loss(struct trouble_facts facts)
+{
+    bool is_trial = facts.trial == TRIAL_FAILED;
+
+    facts.losses = facts.losses > 2 ? one_less(facts.losses) : 0;
+    if (is_trial) {
+        facts.trial = TRIAL_RUNNING;
+    } else {
+        facts.quick = facts.losses > 0 ? one_less(facts.quick) : 0;
+        facts.alone = facts.losses > 0 ? one_less(facts.alone) : 0;
+    }
+    facts.is_on_probation =
+        facts.is_on_probation && facts.quick > 0 && !is_trial;
+    facts.process = 0;
+    memmove(facts.tags, facts.tags + 1, TROUBLE_TAGS - 1);
+    facts.tags[TROUBLE_TAGS - 1] = 0;
+    return facts;
+}
+
+/* Returns the facts of a sandbox that runs again without a verdict. If it is
+ * poison, one more loss quarantines it again. */
+static struct trouble_facts on_probation(struct trouble_facts facts,
+                                         enum trouble_trial trial)
+{
+    facts.is_quarantined = false;
+    facts.is_on_probation = true;
+    facts.batch = 0;
+    facts.trial = (uint8_t)trial;
+    return without_last_loss(facts);
+}
+
 /* --- Starts and crashes --------------------------------------------------- */
 
 void troubles_start(struct apply *apply, struct sandbox *sandbox)
@@ -95,12 +139,25 @@ int troubles_crash(struct apply *apply, struct sandbox *sandbox,
     }
     facts.restarts = is_restart ? one_more(facts.restarts) : 0;
     facts.crashes = is_restart ? facts.crashes : one_more(facts.crashes);
+    if (facts.trial == TRIAL_RUNNING && trouble_is_crash_loop(&facts)) {
+        /* It would hold up all other trials. */
+        facts = on_probation(facts, TRIAL_USED);
+    }
     rv = registry_put_facts(registry, sandbox, facts);
     if (rv == 0 && was_stable) {
         sandbox->was_lost = false;
         sandbox->loss_tag = 0;
     }
     return rv;
+}
+
+/* Returns how long a sandbox runs before the evidence is forgotten. A trial
+ * outlasts the longest pause of a waiting message, and then the age at which
+ * the nodes died. */
+static uint32_t stable_ms(const struct trouble_facts *facts)
+{
+    return TROUBLE_STABLE_MS +
+           (facts->trial == TRIAL_RUNNING ? probation_ms(facts) : 0);
 }
 
 void troubles_renewed(struct apply *apply, struct worker *worker)
@@ -116,8 +173,12 @@ void troubles_renewed(struct apply *apply, struct worker *worker)
         uint32_t age_ms = registry_age_ms(trouble->sandbox);
 
         next = item->next;
-        if (is_running && age_ms >= TROUBLE_STABLE_MS) {
-            update(apply, trouble->sandbox, (struct trouble_facts){0});
+        if (is_running && age_ms >= stable_ms(&facts)) {
+            bool is_used = facts.trial != TRIAL_NONE && age_ms < TRIAL_USED_MS;
+
+            update(apply, trouble->sandbox,
+                   (struct trouble_facts){.trial = is_used ? TRIAL_USED
+                                                           : TRIAL_NONE});
         } else if (facts.is_on_probation &&
                    age_ms >=
                        probation_ms(&facts) + (is_running ? 0 : STARTING_MS)) {
@@ -275,6 +336,22 @@ static struct trouble_facts judge(const struct command_machine *machine,
     return facts;
 }
 
+/* Returns the facts after the node of a trial has died. `quick` and `alone`
+ * stay those of the quarantine, so that a retry costs one node, as before. */
+static struct trouble_facts fail_trial(const struct command_machine *machine,
+                                       const struct sandbox *sandbox)
+{
+    struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
+    uint32_t age_ms = registry_age_ms(sandbox);
+
+    add_tag(&facts, sandbox);
+    facts.trial = TRIAL_FAILED;
+    facts.losses = facts.losses > 0 ? one_more(facts.losses) : 2;
+    facts.age_ms = age_ms < TROUBLE_STABLE_MS ? age_ms : TROUBLE_STABLE_MS;
+    facts.process = checksum_of(sandbox->worker->process);
+    return facts;
+}
+
 void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
 {
     struct command_machine *machine = apply->machine;
@@ -282,7 +359,9 @@ void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
         machine->loss.is_death && sandbox->status != SANDBOX_STOPPING;
     uint8_t tag = sandbox->worker->loss_tag;
 
-    if (is_lost && sandbox->was_lost && !has_begun(apply, sandbox)) {
+    if (is_lost && registry_is_on_trial(&machine->registry, sandbox)) {
+        update(apply, sandbox, fail_trial(machine, sandbox));
+    } else if (is_lost && sandbox->was_lost && !has_begun(apply, sandbox)) {
         tag = sandbox->loss_tag;
     } else if (is_lost && (sandbox->was_lost || sandbox->is_troubled) &&
                has_begun(apply, sandbox) &&
@@ -295,19 +374,6 @@ void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
         sandbox->was_lost = true;
         sandbox->loss_tag = tag;
     }
-}
-
-/* Takes back the last loss. */
-static struct trouble_facts without_last_loss(struct trouble_facts facts)
-{
-    facts.losses = facts.losses > 2 ? one_less(facts.losses) : 0;
-    facts.quick = facts.losses > 0 ? one_less(facts.quick) : 0;
-    facts.alone = facts.losses > 0 ? one_less(facts.alone) : 0;
-    facts.is_on_probation = facts.is_on_probation && facts.quick > 0;
-    facts.process = 0;
-    memmove(facts.tags, facts.tags + 1, TROUBLE_TAGS - 1);
-    facts.tags[TROUBLE_TAGS - 1] = 0;
-    return facts;
 }
 
 /* Returns whether the worker's loss has counted, and makes it the last loss. */
@@ -334,6 +400,24 @@ static void take_back(struct apply *apply, struct sandbox *sandbox,
     update(apply, sandbox, facts);
     if (sandbox->loss_tag == tag && tag != 0) {
         sandbox->loss_tag = facts.tags[0];
+    }
+}
+
+/* Ends a quarantine whose evidence has turned out wrong. That uses up no trial,
+ * and a trial that seemed to have failed continues. */
+static void release(struct apply *apply, struct sandbox *sandbox)
+{
+    struct trouble_facts facts =
+        registry_facts(&apply->machine->registry, sandbox);
+
+    ensure(facts.is_quarantined);
+    apply_try_again(apply, sandbox);
+    if (sandbox->status == SANDBOX_UNPLACED && sandbox->is_troubled) {
+        facts.crashes = 0;
+        update(apply, sandbox,
+               on_probation(facts, facts.trial == TRIAL_DUE
+                                       ? TRIAL_NONE
+                                       : (enum trouble_trial)facts.trial));
     }
 }
 
@@ -376,7 +460,7 @@ void troubles_attached(struct apply *apply, const struct worker *worker,
 
         ensure(find_loss(&facts, worker, checksum));
         update(apply, released, facts);
-        apply_try_again(apply, released);
+        release(apply, released);
     }
 }
 
@@ -407,10 +491,11 @@ static void acquit_batch(struct apply *apply, const struct sandbox *culprit,
         }
     }
     if (released != NULL) {
-        apply_try_again(apply, released);
+        release(apply, released);
     }
 }
 
+/* The leader also sends a sandbox back whose trial can't be placed safely. */
 int apply_quarantine(struct apply *apply)
 {
     struct registry *registry = &apply->machine->registry;
@@ -424,13 +509,18 @@ int apply_quarantine(struct apply *apply)
     apply->result->sandbox = sandbox;
     facts = registry_facts(&apply->machine->registry, sandbox);
     if (sandbox->epoch != apply->command->epoch ||
-        sandbox->status != SANDBOX_UNPLACED || !trouble_is_poison(&facts)) {
+        sandbox->status != SANDBOX_UNPLACED ||
+        (!trouble_is_poison(&facts) && facts.trial != TRIAL_RUNNING)) {
         return ERR_STALE_EPOCH;
     }
     rv = registry_put_failures(registry, sandbox, sandbox->failures,
                                bytes_of(quarantined, sizeof(quarantined)));
     if (rv != 0) {
         return rv;
+    }
+    if (apply_has_version(apply, COMMAND_VERSION_6) &&
+        (facts.trial == TRIAL_NONE || facts.trial == TRIAL_RUNNING)) {
+        facts.trial = TRIAL_DUE;
     }
     facts.is_on_probation = false;
     facts.is_quarantined = true;
@@ -444,17 +534,39 @@ int apply_quarantine(struct apply *apply)
     return 0;
 }
 
+int apply_trial(struct apply *apply)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, apply->command->id);
+
+    if (sandbox == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    apply->result->sandbox = sandbox;
+    if (sandbox->epoch != apply->command->epoch ||
+        registry_facts(registry, sandbox).trial != TRIAL_DUE) {
+        return ERR_STALE_EPOCH;
+    }
+    if (registry_runs_trial(registry)) {
+        return ERR_BUSY;
+    }
+    apply_try_again(apply, sandbox);
+    return 0;
+}
+
 void troubles_retry(struct apply *apply, struct sandbox *sandbox)
 {
     struct trouble_facts facts =
         registry_facts(&apply->machine->registry, sandbox);
 
-    if (facts.is_quarantined) {
-        /* If it is still poison, one more loss quarantines it again. */
+    if (apply->command->type == COMMAND_TRIAL) {
         facts.is_quarantined = false;
-        facts.is_on_probation = true;
+        facts.trial = TRIAL_RUNNING;
         facts.batch = 0;
-        facts = without_last_loss(facts);
+    } else if (facts.is_quarantined || facts.trial == TRIAL_RUNNING) {
+        facts = on_probation(facts, apply_has_version(apply, COMMAND_VERSION_6)
+                                        ? TRIAL_USED
+                                        : TRIAL_NONE);
     }
     facts.crashes = 0;
     update(apply, sandbox, facts);

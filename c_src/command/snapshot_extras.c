@@ -281,7 +281,7 @@ static int take_start(struct command_machine *machine, struct fields *value,
     return 0;
 }
 
-/* `batch` follows unless it is 0. */
+/* `batch` follows unless it and `trial` are 0; then `trial` unless it is 0. */
 static const struct field trouble_fields[] = {
     FIELD_U8(trouble_facts, crashes),
     FIELD_U8(trouble_facts, restarts),
@@ -304,8 +304,11 @@ static void put_trouble(const struct command_machine *machine,
     if (sandbox->is_troubled) {
         fields_put(bytes, trouble_fields, &facts);
     }
-    if (facts.batch != 0) {
+    if (facts.batch != 0 || facts.trial != TRIAL_NONE) {
         buf_put_u32(bytes, facts.batch);
+    }
+    if (facts.trial != TRIAL_NONE) {
+        buf_put_u8(bytes, facts.trial);
     }
 }
 
@@ -317,7 +320,9 @@ static int take_trouble(struct command_machine *machine, struct fields *value,
 
     fields_take(value, trouble_fields, &facts);
     facts.batch = fields_more(value) ? take_u32(value) : 0;
-    if (value->rv != 0 ||
+    facts.trial = fields_more(value) ? take_u8(value) : TRIAL_NONE;
+    if (value->rv != 0 || facts.trial > TRIAL_USED ||
+        facts.trial == (facts.is_quarantined ? TRIAL_RUNNING : TRIAL_DUE) ||
         (facts.is_quarantined && sandbox->status != SANDBOX_FAILED)) {
         return ERR_MALFORMED;
     }

@@ -129,3 +129,14 @@ uint64_t raft_match(const struct raft *raft, uint64_t id)
     }
     return 0;
 }
+
+uint64_t raft_heard_ms(const struct raft *raft, uint64_t id)
+{
+    for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->peer_count;
+         i++) {
+        if (raft->peers[i].id == id && raft->peers[i].is_heard) {
+            return raft->peers[i].heard_ms;
+        }
+    }
+    return 0;
+}

@@ -288,6 +288,9 @@ bool raft_can_write(const struct raft *raft, uint64_t now_ms);
  * leader knows; 0: unknown. */
 uint64_t raft_match(const struct raft *raft, uint64_t id);
 
+/* Returns when another member last answered this leader; 0: it has not. */
+uint64_t raft_heard_ms(const struct raft *raft, uint64_t id);
+
 /* Returns the entry at `index` (first..last), borrowed until the next step;
  * ERR_NOT_FOUND. */
 int raft_entry_get(const struct raft *raft, uint64_t index,

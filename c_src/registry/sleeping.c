@@ -37,7 +37,7 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->worker != NULL);
     registry_fail_sandbox(registry, sandbox);
-    troubles_forget(registry, sandbox); /* it has ended gracefully */
+    troubles_fall_asleep(registry, sandbox);
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
     registry_queue_sleeper(registry, sandbox);

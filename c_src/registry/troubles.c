@@ -63,13 +63,27 @@ void troubles_forget(struct registry *registry, struct sandbox *sandbox)
     }
 }
 
+/* It has ended gracefully. Only its trial is remembered: what ends its node may
+ * be the call that wakes it. */
+void troubles_fall_asleep(struct registry *registry, struct sandbox *sandbox)
+{
+    struct trouble *trouble = find(registry, sandbox);
+
+    if (trouble != NULL && trouble->facts.trial != TRIAL_NONE) {
+        count(registry, trouble, (struct trouble_facts){.trial = TRIAL_USED});
+    } else {
+        troubles_forget(registry, sandbox);
+    }
+}
+
 int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
                        struct trouble_facts facts)
 {
     struct trouble *trouble = find(registry, sandbox);
 
     registry_iterator_before_change(registry, &sandbox->item);
-    if (facts.crashes == 0 && facts.restarts == 0 && facts.losses == 0) {
+    if (facts.crashes == 0 && facts.restarts == 0 && facts.losses == 0 &&
+        facts.trial == TRIAL_NONE) {
         troubles_forget(registry, sandbox);
         return 0;
     }
@@ -128,6 +142,9 @@ uint32_t registry_age_ms(const struct sandbox *sandbox)
 
 bool trouble_is_poison(const struct trouble_facts *facts)
 {
+    if (facts->trial == TRIAL_RUNNING || facts->trial == TRIAL_FAILED) {
+        return facts->trial == TRIAL_FAILED;
+    }
     return (facts->quick >= POISON_QUICK && facts->alone > 0) ||
            facts->alone >= POISON_ALONE;
 }
@@ -135,4 +152,23 @@ bool trouble_is_poison(const struct trouble_facts *facts)
 bool trouble_is_crash_loop(const struct trouble_facts *facts)
 {
     return facts->crashes >= LOOP_CRASHES || facts->restarts >= LOOP_RESTARTS;
+}
+
+bool registry_is_on_trial(const struct registry *registry,
+                          const struct sandbox *sandbox)
+{
+    return registry_facts(registry, sandbox).trial == TRIAL_RUNNING;
+}
+
+bool registry_runs_trial(const struct registry *registry)
+{
+    LIST_FOREACH (item, &registry->troubled) {
+        const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+
+        if (trouble->facts.trial == TRIAL_RUNNING &&
+            trouble->sandbox->worker != NULL) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -17,6 +17,16 @@ enum {
 
 #define TROUBLE_TICK_MAX UINT32_C(0x7fffffff)
 
+/* The one trial after a quarantine (command/command_troubles.c). Since cluster
+ * version 6. Snapshots store these numbers. */
+enum trouble_trial {
+    TRIAL_NONE,
+    TRIAL_DUE,     /* it is quarantined, and waits for its trial */
+    TRIAL_RUNNING, /* it has an owner, or is about to get one */
+    TRIAL_FAILED,  /* its node died during the trial */
+    TRIAL_USED,    /* it was released; another quarantine gets no trial */
+};
+
 /* The counters stop at 255. */
 struct trouble_facts {
     uint8_t crashes;  /* ownerships in a row that ended with a failure */
@@ -26,6 +36,7 @@ struct trouble_facts {
     uint8_t alone;    /* the last of these on which it was the only suspect */
     bool is_on_probation; /* has yet to outlive the age of the last loss */
     bool is_quarantined;
+    uint8_t trial;    /* enum trouble_trial */
     uint32_t age_ms;  /* from its start to the last loss */
     uint32_t process; /* checksum of the process of that node; 0: unknown */
     /* The same for all suspects that lost a node in one batch; 0: none. */
@@ -46,7 +57,7 @@ struct trouble {
 struct trouble_facts registry_facts(const struct registry *registry,
                                     const struct sandbox *sandbox);
 
-/* Creates or changes the record, or removes it if nothing is counted.
+/* Creates or changes the record, or removes it if it has no count and no trial.
  * ERR_NOMEM, only when it is created. */
 int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
                        struct trouble_facts facts) MUST_USE;
@@ -62,7 +73,14 @@ uint32_t registry_age_ms(const struct sandbox *sandbox);
 bool trouble_is_poison(const struct trouble_facts *facts);
 bool trouble_is_crash_loop(const struct trouble_facts *facts);
 
+/* Returns whether a sandbox is on trial; and whether any such sandbox has an
+ * owner. */
+bool registry_is_on_trial(const struct registry *registry,
+                          const struct sandbox *sandbox);
+bool registry_runs_trial(const struct registry *registry);
+
 /* Private to registry/. */
+void troubles_fall_asleep(struct registry *registry, struct sandbox *sandbox);
 void troubles_follow_owner(const struct registry *registry,
                            struct sandbox *sandbox);
 void troubles_forget(struct registry *registry, struct sandbox *sandbox);

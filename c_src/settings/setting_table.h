@@ -258,6 +258,10 @@
           "quarantine sandboxes that take nodes down",                         \
           "while this member leads, find and [quarantine](lifecycle.md) "      \
           "sandboxes that take down the nodes that run them")                  \
+    VALUE(NUMBER, quarantine_trial_after_ms, START, "300000", 0, 604800000,    \
+          "calm time before a quarantined sandbox is tried",                   \
+          "while this member leads, how long no node must have died before a " \
+          "quarantined sandbox gets its [trial](lifecycle.md); 0: never")      \
     WORDS(on_hung_worker, START, "kill", "kill|report", "is invalid",          \
           WORD(HUNG_KILL, "kill") WORD(HUNG_REPORT, "report"),                 \
           "kill or report a hung worker on this host",                         \

@@ -144,7 +144,7 @@ poison_among(Count, Config) ->
     File = file_of(poison, Config),
     Ids = fill(W, Count, #{}),
     {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
-                              [<<"bad">>, {?MODULE, start_poison, [File]}]),
+                              [<<"bad">>, {ct_poison, start, [File]}]),
     {ok, _} = save(W, <<"bad">>, 13),
     ok = file:write_file(File, <<>>),
     Since = erlang:monotonic_time(millisecond),
@@ -169,27 +169,9 @@ poison_among(Count, Config) ->
     ok = quorate_ct:call(Last, quorate, retry_sandbox, [<<"bad">>]),
     ?assertEqual({ok, 13}, quorate_ct:call(Last, quorate, call, [<<"bad">>, get, 50000])).
 
-%% Starts a new worker for each one that dies, as a platform does.
 replace_until_quarantined(Workers, Config) ->
-    [Member | _] = Members = ?config(members, Config),
-    Next = quorate_ct:await(a_death, fun() ->
-        {ok, #{status := Status}} =
-            quorate_ct:ask(?config(client, Config), Member, {quorate, sandbox}, [<<"bad">>]),
-        %% Members learn of a death from the kernel, which may be before `peer' does.
-        case [W || #{os_pid := OsPid} = W <- Workers, not quorate_ct:is_os_process(OsPid)] of
-            [Dead | _] -> {true, Dead};
-            [] -> Status =:= {failed, quarantined} andalso {true, done}
-        end
-    end, 120000),
-    case Next of
-        done ->
-            Workers;
-        Dead ->
-            Name = lists:concat([w, erlang:unique_integer([positive])]),
-            New = quorate_ct:node(?config(context, Config), Name),
-            _ = catch quorate_ct:attach(New, Members, ?CAPACITY), % it may die at once
-            replace_until_quarantined([New | Workers -- [Dead]], Config)
-    end.
+    ct_poison:replace_until(fun(Status) -> Status =:= {failed, quarantined} end, <<"bad">>, Workers,
+                            ?CAPACITY, Config).
 
 %% Children
 
@@ -199,16 +181,6 @@ start_crashing(File, _) ->
 
 start_in_vain(_, _) ->
     {error, outdated}.
-
-%% Halts its node as soon as the file exists, and adds a byte to it.
-start_poison(File, Context) ->
-    _ = spawn(fun Wait() ->
-                  receive after 100 -> ok end,
-                  prim_file:read_file(File) =:= {error, enoent} andalso Wait(),
-                  ok = file:write_file(File, "x", [append, raw]),
-                  erlang:halt(137, [{flush, false}])
-              end),
-    ct_counter:start_link(#{}, Context).
 
 %% Helpers
 

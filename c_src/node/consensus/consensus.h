@@ -146,6 +146,10 @@ uint64_t consensus_epoch_before_term(const struct node *node);
  * only. */
 bool consensus_has_log(const struct node *node, uint64_t id, uint64_t index);
 
+/* Returns whether another member has answered after this time; leader only. */
+bool consensus_has_answered(const struct node *node, uint64_t id,
+                            uint64_t after_ms);
+
 const struct membership *consensus_membership(const struct node *node);
 bool consensus_is_membership_committed(const struct node *node);
 /* Proposes a membership; leader only. ERR_NOT_LEADER, ERR_BUSY, ERR_LIMIT,

@@ -102,6 +102,12 @@ bool consensus_has_log(const struct node *node, uint64_t id, uint64_t index)
     return raft_match(node->consensus->raft, id) >= index;
 }
 
+bool consensus_has_answered(const struct node *node, uint64_t id,
+                            uint64_t after_ms)
+{
+    return raft_heard_ms(node->consensus->raft, id) > after_ms;
+}
+
 const struct membership *consensus_membership(const struct node *node)
 {
     return raft_membership(node->consensus->raft);

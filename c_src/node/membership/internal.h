@@ -78,6 +78,9 @@ struct voters {
     bool is_due;            /* the next check is due immediately */
     uint64_t committed;     /* commit index at the last check */
     struct voter_plan plan; /* the change in progress */
+    /* The voters that the next change would make, and since when; 0: none. */
+    struct membership intended;
+    uint64_t intended_ms;
     struct sight sights[DIRECTORY_MAX];
     struct newcomer newcomers[NEWCOMERS_MAX];
     uint64_t said_ms; /* when this member last said that it waits or leaves */
@@ -137,6 +140,7 @@ struct membership_part {
     struct dropped dropped;
     struct calm calm;
     uint64_t locations_due_ms;
+    uint64_t missing_due_ms; /* when the lack of a majority is logged */
     uint64_t recovered_from[LINEAGE_RECOVERIES_MAX]; /* newest first; 0: end */
 };
 
@@ -324,6 +328,10 @@ struct spread_domains locations_of_newcomer(const struct node *node,
  */
 void locations_tick(struct node *node);
 void locations_hurry(struct node *node);
+
+/* --- missing_voters.c ----------------------------------------------------- */
+
+void missing_voters_tick(struct node *node);
 
 /* --- calm.c --------------------------------------------------------------- */
 

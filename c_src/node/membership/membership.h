@@ -8,6 +8,7 @@
  *   member_change.c  adds and removes a member, on the leader
  *   directory.c      keeps the table of members and the log's directory equal
  *   voters.c         changes the voters automatically
+ *   missing_voters.c names the voters that a majority lacks
  *   newcomers.c      members that wait to be admitted
  *   dropped.c        members that were removed while they were away
  *   leaving.c        tells the others that this member is stopping
@@ -75,6 +76,10 @@ uint64_t membership_replaces_after_ms(const struct node *node);
 
 /* Returns the number of voters that the cluster still lacks by its settings. */
 uint32_t membership_missing_voters(const struct node *node);
+
+/* Initializes a buffer with the names of the voters that are not connected,
+ * separated by commas. The caller closes it. */
+void membership_list_missing(const struct node *node, struct buf *ret_names);
 
 /* Tells the other members that this member is about to exit. By `on_stop` the
  * leader then hands over its vote and replicas; `is_graceful` is false after a

@@ -62,6 +62,7 @@ static void tick(struct node *node)
     locations_tick(node);
     calm_tick(node);
     voters_tick(node);
+    missing_voters_tick(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)

@@ -189,6 +189,7 @@ static void begin_term(struct node *node)
     struct voters *voters = &node->membership->voters;
 
     voters->term = consensus_term(node);
+    voters->intended_ms = 0;
     voters->committed = UINT64_MAX; /* nobody has the log yet */
     for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
         if (voters->sights[i].is_heard) {
@@ -375,6 +376,41 @@ static struct voter_plan find_plan(struct node *node)
     return voter_plan_next(&input);
 }
 
+/* Returns whether a majority of the next voters, with all that get a vote, has
+ * answered since the plan was made. A member that has just died still counts as
+ * reachable for a moment, and a change can't be taken back: one that needs the
+ * dead member would stop the cluster for good. */
+static bool is_confirmed(struct node *node, const struct voter_plan *plan)
+{
+    const struct membership *now = consensus_membership(node);
+    const struct membership *target = &plan->target;
+    struct voters *voters = &node->membership->voters;
+    uint32_t answered = 0;
+
+    if (voters->intended_ms == 0 ||
+        !membership_equal(&voters->intended, target)) {
+        voters->intended = *target;
+        voters->intended_ms = node->now_ms;
+    }
+    for (uint32_t i = 0; i < target->voter_count; i++) {
+        uint64_t id = target->voters[i];
+
+        if (id == node->self->id ||
+            consensus_has_answered(node, id, voters->intended_ms)) {
+            answered++;
+        } else if ((membership_roles(now, id) & ROLE_VOTER) == 0) {
+            return false;
+        }
+    }
+    return answered > target->voter_count / 2;
+}
+
+static bool changes_voters(const struct voter_plan *plan)
+{
+    return plan->type == VOTER_PLAN_GROW || plan->type == VOTER_PLAN_REPLACE ||
+           plan->type == VOTER_PLAN_LEAVE || plan->type == VOTER_PLAN_SPREAD;
+}
+
 static void carry_out(struct node *node, const struct voter_plan *plan)
 {
     const struct member *member = members_by_id(
@@ -478,8 +514,13 @@ void voters_tick(struct node *node)
     if (node->now_ms < voters->due_ms ||
         node->membership->change.phase != MEMBER_CHANGE_IDLE ||
         free_name(node)) {
+        plan.type = VOTER_PLAN_NONE;
+    }
+    if (changes_voters(&plan) && !is_confirmed(node, &plan)) {
+        voters->is_due = true;
         return;
     }
+    voters->intended_ms = 0;
     if (plan.type != VOTER_PLAN_NONE) {
         carry_out(node, &plan);
     }

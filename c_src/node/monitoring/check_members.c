@@ -44,28 +44,17 @@ static uint32_t count_voters(const struct node *node)
 void check_no_quorum(const struct node *node, struct findings *findings)
 {
     const struct membership *membership = consensus_membership(node);
-    const char *separator = "; waiting for ";
     struct buf names;
 
     if (consensus_can_write(node) || membership_is_waiting(node)) {
         return;
     }
-    buf_init(&names,
-             (size_t)MEMBERSHIP_VOTERS_MAX * 2 * DIRECTORY_NAME_SIZE_MAX);
-    for (uint32_t i = 0; i < membership->voter_count; i++) {
-        const struct member *member =
-            members_by_id(&node->members, membership->voters[i]);
-
-        if (member != NULL && !member->is_up) {
-            buf_printf(&names, "%s%s", separator,
-                       (const char *)member->name.data);
-            separator = ", ";
-        }
-    }
+    membership_list_missing(node, &names);
     findings_add(
-        findings, node->self->name, "%u of %u voters are reachable%.*s",
+        findings, node->self->name, "%u of %u voters are reachable%s%.*s",
         (unsigned)count_voters(node), (unsigned)membership->voter_count,
-        (int)names.size, names.size == 0 ? "" : (const char *)names.data);
+        names.size == 0 ? "" : "; waiting for ", (int)names.size,
+        names.size == 0 ? "" : (const char *)names.data);
     buf_close(&names);
 }
 

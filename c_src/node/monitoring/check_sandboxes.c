@@ -112,11 +112,33 @@ void check_sandbox_quarantined(const struct node *node,
         const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
 
         if (trouble->facts.is_quarantined) {
-            findings_add(findings, bytes_of(NULL, 0),
-                         "took down %u nodes: \"%s\"",
-                         (unsigned)trouble->facts.losses,
-                         sandboxes_label(trouble->sandbox).text);
+            findings_add(
+                findings, bytes_of(NULL, 0), "took down %u nodes%s: \"%s\"",
+                (unsigned)trouble->facts.losses,
+                trouble->facts.trial == TRIAL_FAILED ? ", the last in its trial"
+                                                     : "",
+                sandboxes_label(trouble->sandbox).text);
         }
+    }
+}
+
+void check_trial_blocked(const struct node *node, struct findings *findings)
+{
+    const char *obstacle;
+    unsigned count = 0;
+
+    if (!node->settings->quarantine ||
+        node->settings->quarantine_trial_after_ms == 0) {
+        return;
+    }
+    LIST_FOREACH (item, &node->machine.registry.troubled) {
+        count +=
+            LIST_ENTRY(item, struct trouble, link)->facts.trial == TRIAL_DUE;
+    }
+    obstacle = count > 0 ? trials_find_obstacle(node) : NULL;
+    if (obstacle != NULL) {
+        findings_add(findings, bytes_of(NULL, 0), "%s; waiting: %u", obstacle,
+                     count);
     }
 }
 

@@ -309,11 +309,20 @@
           "or copy this member's directory.")                                  \
     CHECK(sandbox_quarantined, CLUSTER, WARNING, 0,                            \
           "Several nodes in a row died soon after they started this sandbox.", \
-          "The sandbox is not started again, but keeps its state.",            \
+          "The sandbox keeps its state. It gets one trial after some calm "    \
+          "minutes, unless it has had a trial or a retry, or was quarantined " \
+          "before cluster version 6 or a restore.",                            \
           "Look for the cause on those nodes: memory, native code, a halt. "   \
           "After fixing it, run `quorate sandbox retry`. If `work_failing` "   \
           "names a sender whose message is the cause, first call "             \
           "`Quorate.Server.discard_work(sender, :waiting)`.")                  \
+    CHECK(trial_blocked, CLUSTER, WARNING, 60000,                              \
+          "A quarantined sandbox waits for its trial, but the cluster would "  \
+          "not survive the loss of another node.",                             \
+          "The trial waits for as long as that lasts.",                        \
+          "Start the missing members. With one voter, or states with `rf` "    \
+          "below 3, there is no trial: run `quorate sandbox retry` when you "  \
+          "can risk a node.")                                                  \
     CHECK(sandbox_crash_loop, CLUSTER, WARNING, 0,                             \
           "This sandbox keeps failing soon after its start, or during it.",    \
           "The sandbox is restarted with a backoff of up to 5 minutes, "       \

@@ -64,9 +64,12 @@ void failures_log(const struct node *node, const struct command_event *event)
 
     if (facts.is_quarantined) {
         log_line(LOG_ERROR, "sandbox_quarantined",
-                 "id=\"%s\" epoch=%llu nodes_lost=%u after_ms=%u", id.text,
-                 (unsigned long long)sandbox->epoch, (unsigned)facts.losses,
-                 facts.age_ms);
+                 "id=\"%s\" epoch=%llu nodes_lost=%u after_ms=%u trial=%s",
+                 id.text, (unsigned long long)sandbox->epoch,
+                 (unsigned)facts.losses, facts.age_ms,
+                 facts.trial == TRIAL_DUE      ? "due"
+                 : facts.trial == TRIAL_FAILED ? "failed"
+                                               : "none");
         return;
     }
     describe(sandbox->reason, reason);

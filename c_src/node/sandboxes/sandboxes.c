@@ -466,6 +466,11 @@ static void on_event(struct node *node, const struct command_event *event)
      * it. */
     if (event->type == EVENT_START_FAILED && consensus_is_leader(node)) {
         failures_log(node, event);
+    } else if (event->type == EVENT_UNPLACED && consensus_is_leader(node) &&
+               node->command->type == COMMAND_TRIAL) {
+        log_line(LOG_WARN, "sandbox_on_trial", "id=\"%s\" epoch=%llu",
+                 sandboxes_label(sandbox).text,
+                 (unsigned long long)sandbox->epoch);
     }
 
     if (event->is_woken || event->type == EVENT_STARTED) {

@@ -95,6 +95,7 @@ void controller_turn(struct node *node)
         wakeups_turn(node);
         scheduler_tick(node);
         probation_turn(node);
+        trials_turn(node);
         drains_turn(node);
         rebalancer_turn(node);
         dry_run_turn(node);

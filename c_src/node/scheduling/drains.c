@@ -19,18 +19,6 @@ enum {
     HAND_OVER_MS = 5000,   /* until the leadership is offered again */
 };
 
-#define OWN_MEMBER "quorate-" /* then the name of the node that starts it */
-
-static bool is_own(const struct node *node, const struct worker *worker)
-{
-    size_t size = sizeof(OWN_MEMBER) - 1;
-    struct bytes name = node->self->name;
-
-    return name.size > size && memcmp(name.data, OWN_MEMBER, size) == 0 &&
-           bytes_equal(bytes_of(name.data + size, name.size - size),
-                       worker->name);
-}
-
 static bool comes_before(const struct sandbox *a, const struct sandbox *b)
 {
     if (a->is_pinned != b->is_pinned) {
@@ -172,7 +160,7 @@ void drains_turn(struct node *node)
         if (worker->standing != WORKER_DRAINING) {
             continue;
         }
-        if (is_own(node, worker) &&
+        if (member_is_embedded_in(node->self, worker->name) &&
             consensus_membership(node)->voter_count > 1 &&
             node->now_ms >= scheduling->hand_over_ms) {
             scheduling->hand_over_ms = node->now_ms + HAND_OVER_MS;

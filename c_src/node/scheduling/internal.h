@@ -79,6 +79,12 @@ struct probation {
     uint32_t peaks[2];
 };
 
+/* trials.c. Leader only. */
+struct trials {
+    uint64_t due_ms;
+    uint64_t calm_ms; /* since when a trial is due, and would be safe */
+};
+
 struct scheduling {
     uint64_t resumed_epoch; /* recovery whose end is proposed */
     struct worker_table table;
@@ -93,6 +99,7 @@ struct scheduling {
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
     struct restart_limit restarts;
     struct probation probation;
+    struct trials trials;
     uint64_t node_lost_ms;  /* when a node with sandboxes last died */
     struct list drains;     /* struct request: calls that wait for the end */
     uint64_t drains_due_ms; /* time of the next scan of draining workers */
@@ -168,13 +175,17 @@ const struct placement_candidate *selector_explain(struct node *node);
 void wakeups_turn(struct node *node); /* leader only */
 
 void probation_turn(struct node *node);
-/* Returns whether a sandbox is left to probation_turn(). */
+/* Returns whether a sandbox is left to probation_turn() or trials_turn(). */
 bool probation_holds(const struct node *node, const struct sandbox *sandbox);
 /* Returns the worker for a sandbox, usually `chosen`, the result of the last
  * selection. NULL: the sandbox has to wait. */
 struct worker *probation_choose(struct node *node,
                                 const struct sandbox *sandbox,
                                 struct worker *chosen);
+
+void trials_turn(struct node *node); /* leader only */
+/* Ranks what the cluster would lose with a worker's node; 0: no vote. */
+uint32_t trials_risk_of(const struct node *node, const struct worker *worker);
 
 void scheduler_tick(struct node *node);
 /* Proposes a worker for a sandbox. ERR_NO_CAPACITY, ERR_NOT_LEADER. */

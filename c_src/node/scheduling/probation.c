@@ -30,7 +30,8 @@ bool probation_holds(const struct node *node, const struct sandbox *sandbox)
 {
     struct trouble_facts facts = facts_of(node, sandbox);
 
-    return facts.is_on_probation || trouble_is_poison(&facts);
+    return facts.is_on_probation || trouble_is_poison(&facts) ||
+           facts.trial == TRIAL_RUNNING;
 }
 
 static uint32_t *peak_of(struct node *node, const struct trouble_facts *facts)
@@ -92,11 +93,19 @@ static uint32_t load_of(const struct worker *worker)
 }
 
 /* A suspect goes to the newest worker, which has few neighbours to lose, and
- * which a rolling restart has already passed. */
-static bool is_better(const struct worker *a, const struct worker *b,
-                      bool is_suspect)
+ * which a rolling restart has already passed. A trial goes where the cluster
+ * has least to lose. */
+static bool is_better(const struct node *node, const struct worker *a,
+                      const struct worker *b, const struct trouble_facts *facts)
 {
-    return is_suspect ? a->lease > b->lease : load_of(a) < load_of(b);
+    if (facts->trial == TRIAL_RUNNING) {
+        uint32_t risk_a = trials_risk_of(node, a);
+        uint32_t risk_b = trials_risk_of(node, b);
+
+        return risk_a != risk_b ? risk_a < risk_b : load_of(a) < load_of(b);
+    }
+    return facts->is_on_probation || facts->alone > 0 ? a->lease > b->lease
+                                                      : load_of(a) < load_of(b);
 }
 
 struct worker *probation_choose(struct node *node,
@@ -105,7 +114,8 @@ struct worker *probation_choose(struct node *node,
 {
     const struct worker_table *table = &node->scheduling->table;
     struct trouble_facts facts = facts_of(node, sandbox);
-    bool is_suspect = facts.is_on_probation || facts.alone > 0;
+    bool can_wait = facts.is_on_probation || facts.trial == TRIAL_RUNNING;
+    bool is_suspect = can_wait || facts.alone > 0;
     const struct placement_candidate *rows;
     struct worker *best = NULL;
 
@@ -122,12 +132,12 @@ struct worker *probation_choose(struct node *node,
             !is_silent(node, worker) &&
             (!facts.is_on_probation ||
              has_room(worker, batch_of(node, &facts))) &&
-            (best == NULL || is_better(worker, best, is_suspect))) {
+            (best == NULL || is_better(node, worker, best, &facts))) {
             best = worker;
         }
     }
     if (best == NULL) {
-        return facts.is_on_probation ? NULL : chosen;
+        return can_wait ? NULL : chosen;
     }
     node->scheduling->selection.chosen = worker_table_row(table, best);
     if (facts.is_on_probation) {

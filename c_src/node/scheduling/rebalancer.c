@@ -15,6 +15,7 @@
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "registry/releases.h"
+#include "registry/troubles.h"
 
 enum {
     CALM_MS = 5000, /* since the last change of a worker */
@@ -224,7 +225,8 @@ static void offer(const struct node *node, struct planner *planner,
             local->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
         .is_pinned = sandbox->is_pinned,
         .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
-                        scheduler_lacks_store(node, sandbox),
+                        scheduler_lacks_store(node, sandbox) ||
+                        registry_is_on_trial(&node->machine.registry, sandbox),
         .is_moving = sandbox->is_moving || sandbox->status != SANDBOX_RUNNING ||
                      (local != NULL && scheduler_is_proposed(node, local))};
 

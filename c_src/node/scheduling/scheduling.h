@@ -4,6 +4,7 @@
  *   controller.c     compares the registry with the desired state
  *   scheduler.c      places sandboxes without a worker
  *   probation.c      places those that are suspected of taking nodes down
+ *   trials.c         starts a quarantined sandbox once more
  *   arrivals.c       keeps sandboxes of a merged cluster on their workers
  *   selector.c       chooses a worker; worker_table.h: what it searches
  *   full_workers.c   workers that refused a start
@@ -97,6 +98,10 @@ bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 /* Proposes a worker for a sleeping sandbox whose WAKE has just been proposed,
  * so that one log entry has both commands. */
 void scheduler_place_waking(struct node *node, struct sandbox *sandbox);
+
+/* Returns why no quarantined sandbox may have its trial now; NULL: the cluster
+ * would survive the loss of any node. */
+const char *trials_find_obstacle(const struct node *node);
 
 /* Forgets earlier refusals of a sandbox that runs now. */
 void scheduler_started(const struct sandbox *sandbox);

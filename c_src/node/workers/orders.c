@@ -131,7 +131,8 @@ static void send_start(struct node *node, const struct agent *agent,
     if (is_bulk(node, sandbox)) {
         pair_bool(&map, "bulk", true);
     }
-    if (!sandbox->is_pinned && can_end_itself(node, sandbox)) {
+    if (!sandbox->is_pinned && can_end_itself(node, sandbox) &&
+        !registry_is_on_trial(&node->machine.registry, sandbox)) {
         pair_bool(&map, "may_sleep", true);
     }
     pair_binary(&map, "id", sandbox->id);

@@ -409,6 +409,246 @@ static void a_start_that_kills_its_node_counts(void **state)
     assert_ok(quarantine(f, "x"));
 }
 
+/* --- Version 6: trials --------------------------------------------------- */
+
+enum { TRIAL_MS = 2 * TROUBLE_STABLE_MS, DAY_MS = 24 * 60 * 60 * 1000 };
+
+static int command_for(struct fixture *f, enum command_type type,
+                       const char *id)
+{
+    int rv = apply(f, (struct command){.type = type,
+                                       .id = text(id),
+                                       .epoch = sandbox_of(f, id)->epoch});
+
+    through_a_snapshot(f, trace_event);
+    return rv;
+}
+
+static int trial(struct fixture *f, const char *id)
+{
+    return command_for(f, COMMAND_TRIAL, id);
+}
+
+/* "x" is on trial, and runs on "a". */
+static void given_a_trial(struct fixture *f)
+{
+    given(f, COMMAND_VERSION_6, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_ok(trial(f, "x"));
+    attach(f, false);
+    start(f, "x");
+}
+
+/* Grants every trial that the log allows, and loses the node of each. Returns
+ * how many nodes that costs. */
+static unsigned losses_in_trials(struct fixture *f, uint64_t ms)
+{
+    unsigned count = 0;
+
+    while (count < 20 && trial(f, "x") == 0) {
+        attach(f, false);
+        start(f, "x");
+        count += losses_until_quarantine(f, ms, ms);
+    }
+    return count;
+}
+
+static void poison_costs_one_more_node(void **state)
+{
+    /* The ages at which it kills its nodes: at first, and in its trial. */
+    static const uint64_t ages[][2] = {{0, 0},         {500, 500},
+                                       {500, 35000},   {10000, 500},
+                                       {10000, 10000}, {58000, 90000}};
+
+    for (size_t i = 0; i < sizeof(ages) / sizeof(ages[0]); i++) {
+        unsigned losses[2];
+
+        for (uint32_t is_new = 0; is_new < 2; is_new++) {
+            struct fixture *f;
+
+            assert_ok(tear_down_machine(state));
+            assert_ok(set_up_machine(state));
+            f = *state;
+            given(f, COMMAND_VERSION_5 + is_new, true);
+            losses[is_new] = losses_until_quarantine(f, ages[i][0], ages[i][0]);
+            losses[is_new] += losses_in_trials(f, ages[i][1]);
+            assert_true(facts(f, "x").is_quarantined);
+            assert_int_equal(facts(f, "x").losses, losses[is_new]);
+        }
+        assert_int_equal(losses[1], losses[0] + 1);
+    }
+}
+
+static void a_trial_fails_also_before_the_start_is_reported(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_6, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_ok(trial(f, "x"));
+    attach(f, false);
+    place_on(f, "a");
+    lose(f, "a");
+    assert_ok(quarantine(f, "x"));
+    assert_err(trial(f, "x"), ERR_STALE_EPOCH);
+}
+
+static void a_passed_trial_is_remembered_for_a_day(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_trial(f);
+    pass(f, TROUBLE_STABLE_MS);
+    assert_int_equal(facts(f, "x").trial, TRIAL_RUNNING);
+    pass(f, TRIAL_MS);
+    through_a_snapshot(f, trace_event);
+    assert_int_equal(facts(f, "x").trial, TRIAL_USED);
+    assert_int_equal(facts(f, "x").losses, 0);
+    pass(f, DAY_MS);
+    assert_false(sandbox_of(f, "x")->is_troubled);
+}
+
+static void a_trial_keeps_it_awake_and_is_remembered_in_its_sleep(void **state)
+{
+    struct fixture *f = *state;
+    struct command returned = {.type = COMMAND_RETURN,
+                               .id = text("x"),
+                               .report.reason = text("w\6normal")};
+
+    given_a_trial(f);
+    assert_err(command_for(f, COMMAND_SLEEP, "x"), ERR_BUSY);
+    pass(f, TRIAL_MS);
+    assert_ok(command_for(f, COMMAND_SLEEP, "x"));
+    returned.epoch = sandbox_of(f, "x")->epoch;
+    assert_ok(apply(f, returned));
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_SLEEPING);
+    through_a_snapshot(f, trace_event);
+    assert_ok(command_for(f, COMMAND_WAKE, "x"));
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_int_equal(losses_in_trials(f, 500), 0);
+}
+
+static void a_retry_is_the_trial_and_costs_one_node(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_6, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_ok(command_for(f, COMMAND_RETRY, "x"));
+    attach(f, false);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+    assert_int_equal(losses_in_trials(f, 500), 0);
+}
+
+static void a_retry_after_a_failed_trial_costs_one_node(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_trial(f);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+    assert_ok(command_for(f, COMMAND_RETRY, "x"));
+    assert_err(quarantine(f, "x"), ERR_STALE_EPOCH);
+    attach(f, false);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+    assert_int_equal(losses_in_trials(f, 500), 0);
+}
+
+static void an_earlier_quarantine_gets_no_trial(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_5, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_6}));
+    assert_err(trial(f, "x"), ERR_STALE_EPOCH);
+}
+
+static void one_trial_runs_at_a_time(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_6, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    attach(f, false);
+    (void)given_running(f, "y", "a", worker_of(f, "a")->lease);
+    release(f);
+    assert_false(dies_alone(f, "y"));
+    assert_false(dies_alone(f, "y"));
+    assert_true(dies_alone(f, "y"));
+    assert_ok(trial(f, "x"));
+    attach(f, false);
+    start(f, "x");
+    assert_err(trial(f, "y"), ERR_BUSY);
+    pass(f, TRIAL_MS);
+    assert_ok(trial(f, "y"));
+}
+
+/* Before and after the leader has quarantined it again. */
+static void a_lost_lease_fails_no_trial(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_trial(f);
+    for (int is_quarantined = 0; is_quarantined < 2; is_quarantined++) {
+        lose(f, "a");
+        assert_int_equal(facts(f, "x").trial, TRIAL_FAILED);
+        if (is_quarantined) {
+            assert_ok(quarantine(f, "x"));
+        }
+        attach(f, true);
+        assert_int_equal(facts(f, "x").trial, TRIAL_RUNNING);
+        start(f, "x");
+    }
+    assert_int_equal(losses_until_quarantine(f, 30000, 30000), 1);
+    assert_int_equal(facts(f, "x").losses, 5);
+}
+
+static void a_node_that_returns_uses_up_no_trial(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_6, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    attach(f, true);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+    assert_int_equal(losses_in_trials(f, 500), 1);
+}
+
+static void a_trial_that_a_graceful_stop_interrupts_is_still_due(void **state)
+{
+    struct fixture *f = *state;
+    struct command leave;
+
+    given_a_trial(f);
+    leave = lease_of(COMMAND_SERVE, "a", worker_of(f, "a")->lease);
+    leave.agent.serves = SERVES_NONE;
+    assert_ok(apply(f, leave));
+    lose(f, "a");
+    assert_int_equal(facts(f, "x").trial, TRIAL_RUNNING);
+    assert_ok(quarantine(f, "x"));
+    assert_int_equal(losses_in_trials(f, 500), 1);
+}
+
+static void a_crash_loop_ends_a_trial(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_trial(f);
+    for (int i = 0; i < 3; i++) {
+        assert_true(registry_runs_trial(&f->machine.registry));
+        assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, "why")));
+        start(f, "x");
+    }
+    assert_false(registry_runs_trial(&f->machine.registry));
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+    assert_int_equal(losses_in_trials(f, 500), 0);
+}
+
 #define HALT "h\2w\14quorate_haltw\1x"
 
 static void a_halted_sandbox_waits_for_a_retry(void **state)
@@ -423,6 +663,19 @@ static void a_halted_sandbox_waits_for_a_retry(void **state)
     assert_ok(
         apply(f, (struct command){.type = COMMAND_RETRY, .id = text("x")}));
     assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
+}
+
+static void a_halted_sandbox_gets_no_trial(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_trial(f);
+    assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, HALT)));
+    assert_err(trial(f, "x"), ERR_STALE_EPOCH);
+    assert_err(quarantine(f, "x"), ERR_STALE_EPOCH);
+    assert_false(registry_runs_trial(&f->machine.registry));
+    assert_ok(command_for(f, COMMAND_RETRY, "x"));
+    assert_int_equal(facts(f, "x").trial, TRIAL_USED);
 }
 
 static void a_halt_ends_a_move(void **state)
@@ -473,6 +726,19 @@ int main(void)
         TEST(an_earlier_node_that_returns_ends_the_quarantine),
         TEST(nodes_that_were_dead_before_do_not_count),
         TEST(a_start_that_kills_its_node_counts),
+        TEST(poison_costs_one_more_node),
+        TEST(a_trial_fails_also_before_the_start_is_reported),
+        TEST(a_passed_trial_is_remembered_for_a_day),
+        TEST(a_trial_keeps_it_awake_and_is_remembered_in_its_sleep),
+        TEST(a_retry_is_the_trial_and_costs_one_node),
+        TEST(a_retry_after_a_failed_trial_costs_one_node),
+        TEST(an_earlier_quarantine_gets_no_trial),
+        TEST(one_trial_runs_at_a_time),
+        TEST(a_lost_lease_fails_no_trial),
+        TEST(a_node_that_returns_uses_up_no_trial),
+        TEST(a_trial_that_a_graceful_stop_interrupts_is_still_due),
+        TEST(a_crash_loop_ends_a_trial),
+        TEST(a_halted_sandbox_gets_no_trial),
     };
 
     return cmocka_run_group_tests_name("command_troubles", tests, NULL, NULL);

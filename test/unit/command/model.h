@@ -675,6 +675,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_BEGIN:
     case COMMAND_STAY:
     case COMMAND_QUARANTINE:
+    case COMMAND_TRIAL:
     case COMMAND_ORDERED:
     case COMMAND_REVOKE:
     case COMMAND_BACKUP_NOTE:

@@ -33,6 +33,8 @@ const CHECKS = {
   replicas_stale: ['NODE has stale replicas', 'network', 'quorate wait --for replicas'],
   sandbox_quarantined: ['A sandbox is quarantined', 'sandboxes?status=failed',
     'quorate sandbox show ID', 'quorate sandbox retry ID'],
+  trial_blocked: ['A quarantined sandbox waits for its trial', 'sandboxes?status=failed',
+    'quorate members', 'quorate sandbox retry ID'],
   sandbox_crash_loop: ['A sandbox keeps crashing', null,
     'quorate sandbox show ID', 'quorate sandbox retry ID'],
   sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
