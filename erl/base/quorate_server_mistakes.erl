@@ -8,7 +8,8 @@
 -export([explain/1, without_state/1]).
 
 -define(ARITIES, #{init => 1, resume => 2, handle_call => 3, handle_cast => 2, handle_info => 2,
-                   handle_async => 3, handle_timer => 3, handle_undelivered => 4, project => 3}).
+                   handle_async => 3, handle_timer => 3, handle_undelivered => 4, project => 3,
+                   load => 2, save => 1, view => 1}).
 
 %% @doc Returns `none' for any other exception. Never raises, since the term may come from an
 %% isolated server.
@@ -53,10 +54,19 @@ text({missing_callback, {Module, handle_timer, 3}}, _) ->
     {Module, {"a timer needs handle_timer/3, and never goes to handle_info/2; define it in ~ts",
               [{value, Module}]}};
 text({cannot_send, {Module, Key}, Why}, _) ->
-    {Module, {"the server can't send a message to ~ts: ~ts",
-              [{value, Module}, receiver(Why, Key)]}};
-text(function_clause, [{Module, Callback, [First | _] = Args, _} | _])
-  when map_get(Callback, ?ARITIES) =:= length(Args), Callback =/= init, Callback =/= resume,
+    {Module, {"the server can't send a message to {~ts, ~ts}: ~ts",
+              [{value, Module}, {key, Key}, receiver(Why, Key)]}};
+text(function_clause, [{Module, load, [Vsn, _], _} | _]) when is_integer(Vsn) ->
+    {Module, {"no clause of load/2 matches the state that was saved with :vsn ~ts; add one",
+              [{value, Vsn}]}};
+text(function_clause, [{Module, project, [Key, Change, _], _} | _]) when is_binary(Key) ->
+    {Module, {"no clause of project/3 matches ~ts; it gets the key as a string, {:changed, View} "
+              "or :deleted, and a version", [{value, Change}]}};
+text(function_clause, [{Module, init, [Key], _} | _]) when is_binary(Key) ->
+    {Module, {"no clause of init/1 matches ~ts; it gets the key, which is always a string",
+              [{key, Key}]}};
+text(function_clause, [{Module, Callback, [First, _ | _] = Args, _} | _])
+  when map_get(Callback, ?ARITIES) =:= length(Args), Callback =/= resume, Callback =/= load,
        Callback =/= project ->
     {Module, {"no clause of ~ts matches ~ts in the present state; add one",
               [callback(Callback), {value, First}]}};

@@ -228,5 +228,5 @@ invalid(Action, Why) when tuple_size(Action) > 2, is_atom(element(2, Action)) ->
 invalid(Action, Why) ->
     refuse("the action ~ts is invalid: ~ts", [{value, Action}, Why]).
 
--spec refuse(string(), [quorate_wording:text() | {value, term()}]) -> no_return().
+-spec refuse(string(), [quorate_wording:argument()]) -> no_return().
 refuse(Format, Arguments) -> throw({?MODULE, {Format, Arguments}}).

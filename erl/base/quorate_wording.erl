@@ -6,16 +6,24 @@
 
 -export([say/2, syntax/1, kind/1, near/2, suggestion/2]).
 
--export_type([text/0, syntax/0]).
+-export_type([text/0, argument/0, syntax/0]).
 
 %% A format with a `~ts' for each argument. It has atoms as Elixir writes them, and variables as
 %% Erlang does: "{:ok, State}". A `value' is shown if it is an atom or a number, else its outline.
--type text() :: {Format :: string(), [text() | {value, term()}]}.
+%% A `key' is also shown if it is a string.
+-type text() :: {Format :: string(), [argument()]}.
+-type argument() :: text() | {value | key, term()}.
 -type syntax() :: elixir | erlang.
 
 -define(WORD_MAX, 64).
 
--spec say(syntax(), text() | {value, term()}) -> binary().
+-spec say(syntax(), argument()) -> binary().
+say(_, {key, <<Start:?WORD_MAX/binary, _, _/binary>>}) ->
+    <<$", (quorate_log:text(Start))/binary, "...", $">>;
+say(_, {key, Key}) when is_binary(Key) ->
+    <<$", (quorate_log:text(Key))/binary, $">>;
+say(Syntax, {key, Other}) ->
+    say(Syntax, {value, Other});
 say(Syntax, {value, Atom}) when is_atom(Atom) ->
     atom(Syntax, Atom);
 say(_, {value, Number}) when is_number(Number), abs(Number) < 1 bsl 64 ->

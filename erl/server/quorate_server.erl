@@ -380,7 +380,8 @@ reproject(Servers) -> only_outside(reproject, fun() -> quorate_server_work:repro
 %% the end of a script that seeds data. It reads each server several times, and waits for as long as
 %% their states change. After the timeout it returns the ids that are `unfinished'.
 -spec await_work(servers(), timeout()) -> ok | {error, {unfinished, [quorate:id()]} | reason()}.
-await_work(Servers, Timeout) -> quorate_server_work:await(Servers, Timeout).
+await_work(Servers, Timeout) ->
+    only_outside(await_work, fun() -> quorate_server_work:await(Servers, Timeout) end).
 
 %% @doc Returns the Unix time in ms by which timers fire. `Quorate.Case' can advance it in a test.
 -spec now() -> integer().

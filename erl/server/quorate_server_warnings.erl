@@ -12,12 +12,13 @@
 %% and in Elixir a new warning there would fail a build with `--warnings-as-errors'.
 -spec of_module(module(), quorate_server_options:options()) -> ok.
 of_module(Module, Options) ->
-    Unused = [Name || Name <- [terminate, handle_continue],
-                      erlang:function_exported(Module, Name, 2)],
-    lists:foreach(fun(Name) ->
-                          once(Module, {"never call " ++ atom_to_list(Name) ++ "/2; use resume/2, "
-                                        "or the actions :after_save and :async", []})
-                  end, Unused),
+    Effects = "use resume/2, or the actions :after_save and :async",
+    Unused = [{terminate, 2, Effects}, {handle_continue, 2, Effects},
+              {code_change, 3, "raise the option :vsn, and convert the state in load/2"}],
+    lists:foreach(fun(Text) -> once(Module, {Text, []}) end,
+                  [lists:concat(["never call ", Name, "/", Arity, "; ", Remedy])
+                   || {Name, Arity, Remedy} <- Unused,
+                      erlang:function_exported(Module, Name, Arity)]),
     case erlang:function_exported(Module, project, 3) andalso not is_map_key(project, Options)
         andalso not is_map_key(project, quorate_input:map(quorate_input:server_options(Module))) of
         true -> once(Module, {"never call project/3, since the module lacks the option ~ts; with "

@@ -39,6 +39,18 @@ defmodule Quorate.MistakesTest do
     def project(_key, :deleted, _version), do: :ok
   end
 
+  defmodule Ported do
+    @moduledoc false
+    use Quorate.Server, vsn: 3, project: true
+    def init("1"), do: {:ok, %{card: "secret"}}
+    def handle_call(:get, _from, state), do: {:reply, :ok, state}
+    def handle_call(:pay, _from, _state), do: {:reply, :ok, %{total: 1}}
+    def load(2, saved), do: saved
+    def view(%{total: total}), do: total
+    def project(_key, {:changed, _view}, _version), do: :ok
+    def code_change(_old, state, _extra), do: {:ok, state}
+  end
+
   test "results of handle_call/3" do
     for {result, remedy} <- [
           {{:ok, @state}, "it must return {:reply, reply, state}, {:noreply, state}"},
@@ -87,8 +99,8 @@ defmodule Quorate.MistakesTest do
           {{:send, self(), @state}, "to send to a process, use {:after_save, fun}"},
           {{:send, {Order, 2}, @state, delay: 5}, "to send later, set a timer"},
           {{:send, {Order, :alice}, @state}, "a key is an integer or a non-empty string"},
-          {{:send, {Ordr, 2}, @state}, "to Ordr: there is no such module"},
-          {{:send, {Bare, 2}, @state}, "must be a server with handle_call/3 and handle_cast/2"}
+          {{:send, {Ordr, 2}, @state}, "to {Ordr, 2}: there is no such module"},
+          {{:send, {Bare, "a\n"}, @state}, ~S("a\x0A"}: the receiver must be a server with)}
         ] do
       explains(remedy, fn -> act(Order, [action]) end)
     end
@@ -107,6 +119,22 @@ defmodule Quorate.MistakesTest do
     end)
 
     logs("project/3 must return :ok; got {:ok, _}", fn -> Row.call!(1, @state, @ms) end)
+  end
+
+  test "missing clauses" do
+    logs("never call code_change/3; raise the option :vsn", fn -> Ported.call!(1, :get, @ms) end)
+    explains(~s(no clause of init/1 matches "2"), fn -> Ported.call!(2, :get, @ms) end)
+    put_saved(Ported, 3, @state, vsn: 1)
+
+    explains("load/2 matches the state that was saved with :vsn 1", fn ->
+      Ported.call!(3, :get, @ms)
+    end)
+
+    error = assert_raise(Quorate.Error, fn -> Ported.subscribe!(1, @ms) end)
+    assert Exception.message(error) =~ "Ported.view/1"
+    refute Exception.message(error) =~ "secret"
+    Ported.call!(1, :pay, @ms)
+    logs("no clause of project/3 matches :deleted", fn -> Ported.delete(1, @ms) end)
   end
 
   test "the wrong kind of cancellation" do

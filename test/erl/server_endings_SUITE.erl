@@ -16,7 +16,7 @@ all() -> [{group, local}, {group, cluster}].
 
 groups() ->
     Cases = [each_callback_deletes, each_callback_stops, other_actions, refused_actions,
-             later_messages, a_crash_after_the_deletion],
+             later_messages, a_crash_after_the_deletion, a_server_without_a_state],
     [{local, [], Cases ++ [a_full_outbox, in_erlang]},
      {cluster, [], Cases ++ [isolated, the_node_dies]}].
 
@@ -63,6 +63,16 @@ each_callback_stops(Config) -> on(Config, fun() ->
     {ok, ok} = call(Server, {return, {stop, normal, ok, stopped, [Task]}}),
     await(items, Server, finished),
     await(status, Server, sleeping)
+end).
+
+%% Its first write has the message and the request id, and no state.
+a_server_without_a_state(Config) -> on(Config, fun() ->
+    Request = {return, {delete, done, [send(2, last)]}},
+    [?assertEqual({ok, done}, quorate_server:call({ct_ending, 1}, Request,
+                                                  #{request_id => once, timeout => 30000}))
+     || _ <- [1, 2]],
+    await(work, {ct_ending, 1}, []),
+    ?assertEqual({[last], none}, {items(2), items({ct_ending, 1})})
 end).
 
 other_actions(Config) -> on(Config, fun() ->
@@ -181,7 +191,7 @@ isolated(Config) -> on(Config, fun() ->
                                           release_work, discard_work, reproject, delete]]
             ++ [{Name, [ct_ending]} || Name <- [keys, stream, reproject, limit, reset_limit]]
             ++ [{Name, [Server, previous]} || Name <- [state_at, revert, call, cast]]
-            ++ [{set_limit, [mail, #{concurrency => 1}]}]],
+            ++ [{set_limit, [mail, #{concurrency => 1}]}, {await_work, [all, 1000]}]],
     %% A fun can't leave the virtual machine, so this error comes as text.
     {error, Reason} = call(Server, {return, {delete, secret, [{async, a, fun erlang:node/0}]}}),
     says("can't go with a deletion", Reason),

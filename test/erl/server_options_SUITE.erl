@@ -17,7 +17,8 @@ all() -> [{group, local}, {group, cluster}].
 groups() ->
     Cases = [stored_options, store, profile, app, history],
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
-                           max_request_ids, delete_after, project, project_concurrency]},
+                           max_request_ids, max_long_request_ids, delete_after, project,
+                           project_concurrency]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
 init_per_group(Group, Config) -> outbox_SUITE:init_per_group(Group, Config).
@@ -219,6 +220,9 @@ end).
 
 max_request_ids(Config) ->
     limits_ids(Config, max_request_ids, #{}).
+
+max_long_request_ids(Config) ->
+    limits_ids(Config, max_long_request_ids, #{keep_for => ?HOUR}).
 
 limits_ids(Config, Option, CallOptions) -> on(Config, fun() ->
     Read = fun(State) -> {reply, ok, State} end,
