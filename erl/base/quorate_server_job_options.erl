@@ -27,7 +27,7 @@ parse(Options) -> parse(Options, #{}).
 -spec explain(Option :: term()) -> quorate_wording:text().
 explain({Key, Value}) ->
     case expected(Key) of
-        none -> {"unknown option ~ts; ~ts", [{value, Key}, instead(Key)]};
+        none -> {"unknown option ~ts; ~ts", [{key, Key}, instead(Key)]};
         Text -> {"~ts is " ++ Text ++ "; got ~ts", [{value, Key}, {value, Value}]}
     end;
 explain(Other) ->

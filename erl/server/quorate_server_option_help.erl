@@ -6,11 +6,13 @@
 -export([explain/2]).
 
 -define(OF_CALLS, [timeout, request_id, create, traceparent, idempotent, keep_for]).
+%% Of keys/2, stream/2 and revert/3.
+-define(OF_OTHERS, [limit, 'after', exact]).
 
 %% @doc Explains the `What' of an error `{badarg, What}'.
 -spec explain(quorate_wording:syntax(), What :: term()) -> {ok, binary()} | none.
 explain(Syntax, {unknown_option, Key}) ->
-    {ok, quorate_wording:say(Syntax, {"unknown option ~ts~ts", [{value, Key}, instead(Key)]})};
+    {ok, quorate_wording:say(Syntax, {"unknown option ~ts~ts", [{key, Key}, instead(Key)]})};
 explain(Syntax, {Key, _}) when Key =:= budget; Key =:= placement; Key =:= resources ->
     explain(Syntax, Key);
 explain(Syntax, Key) ->
@@ -25,7 +27,7 @@ explain(Syntax, Key) ->
 %% The error doesn't tell whose options were read, so each kind may stand in the other's place.
 instead(Key) ->
     OfServers = quorate_server_options:names(),
-    case {habit(Key), quorate_wording:near(Key, OfServers ++ ?OF_CALLS)} of
+    case {habit(Key), quorate_wording:near(Key, OfServers ++ ?OF_CALLS ++ ?OF_OTHERS)} of
         {none, {ok, Key}} ->
             case lists:member(Key, OfServers) of
                 true -> {"; it is an option of the server's module", []};
@@ -44,6 +46,10 @@ habit(hibernate_after) -> "an idle server hibernates; :sleep_after says when it 
 habit(max_attempts) -> "it is an option of the actions :job and :send";
 habit(queue) -> "give the action :job the option :limit";
 habit(unique) -> "a server has one job of each name, and a call may have a :request_id";
+habit(backoff) -> "it is an option of the action :job";
+habit(limit) -> "it is an option of the action :job, and of keys/2";
+habit('after') -> "it is an option of keys/2 and stream/2";
+habit(exact) -> "it is an option of revert/3";
 habit(_) -> none.
 
 expected(rf) -> "a number of replicas from 1 to 7";
@@ -63,9 +69,11 @@ expected(app) -> "the name of an application, as an atom";
 expected(delete_after) -> "a positive number of milliseconds, or :infinity";
 expected(keep_request_ids) -> "a positive number of milliseconds";
 expected(Key) when Key =:= max_queue; Key =:= max_request_ids; Key =:= max_long_request_ids;
-                   Key =:= project_concurrency ->
+                   Key =:= project_concurrency; Key =:= limit ->
     "a positive integer";
-expected(create) -> "true or false";
+expected(Key) when Key =:= create; Key =:= idempotent; Key =:= exact -> "true or false";
+expected(request_id) -> "true, or a term of at most 255 bytes";
+expected(keep_for) -> "a positive number of milliseconds, up to ten years, beside a :request_id";
 expected(sleep_after) -> "at least 100 milliseconds, or :infinity";
 expected(timeout) -> "a positive number of milliseconds, or :infinity";
 expected(name) -> "a string or an atom without a slash";

@@ -90,6 +90,7 @@ defmodule Quorate.MistakesTest do
           {job(max_attempts: :infinity),
            "{:job, :mail, ...} is invalid: :max_attempts is a posi"},
           {job(max_atempts: 3), "unknown option :max_atempts; did you mean :max_attempts?"},
+          {job(%{"timeout" => 5}), ~s(unknown option "timeout"; did you mean :timeout?)},
           {job(queue: :mailers), "may name a :limit"},
           {job(unique: [period: 60]), "one job of each name"},
           {job(schedule_in: 60), "return the job from handle_timer/3"},
@@ -182,6 +183,7 @@ defmodule Quorate.MistakesTest do
           {"hibernate_after: 1000", ":sleep_after says when"},
           {"queue: :mailers", "give the action :job the option :limit"},
           {"max_attempts: 3", "an option of the actions :job and :send"},
+          {"limit: :model", "an option of the action :job"},
           {"timeout: 1000", "it is an option of call/3"}
         ] do
       assert assert_raise(ArgumentError, fn -> compile(options) end).message =~ remedy
@@ -190,6 +192,9 @@ defmodule Quorate.MistakesTest do
     assert_raise ArgumentError, ~r/did you mean :request_id\?/, fn ->
       Order.call(1, :get, requestid: true)
     end
+
+    assert_raise ArgumentError, ~r/did you mean :limit\?/, fn -> Order.keys(limt: 1) end
+    assert_raise ArgumentError, ~r/:limit; expected a positive/, fn -> Order.keys(limit: 0) end
   end
 
   test "an option that is no literal is checked when it is used" do
