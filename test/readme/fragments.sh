@@ -31,12 +31,68 @@ END
     run_elixir alerts-settings alerts.block
 }
 
-# These blocks need Phoenix and Ecto, so they are only parsed.
+# parse NAME...: blocks that need Phoenix or Ecto are only parsed.
+parse() {
+    local name file
+    file=$(basename "$page" .md)-syntax
+    for name in "$@"; do block "elixir $name"; done >"$file.ex"
+    expect 0 "$file" elixir -e "Code.string_to_quoted!(File.read!(\"$file.ex\"))"
+}
+
 page_phoenix() {
-    local name
     check_page 5 -- 'elixir '{room,live,test,seeds,router}
-    for name in room live test seeds router; do block "elixir $name"; done >phoenix.ex
-    expect 0 phoenix-syntax elixir -e 'Code.string_to_quoted!(File.read!("phoenix.ex"))'
+    parse live test router
+    cat >board.block <<END
+# iex -S mix
+$(block 'elixir room')
+$(block 'elixir seeds')
+for _ <- 1..2, do: Board.Seeds.run()
+{Board.Room.add("lobby", " "), Board.Room.get("lobby")}
+# => {{:error, :blank}, %{cards: [%{text: "Welcome"}]}}
+Board.Room.delete("lobby")
+# => :ok
+END
+    run_elixir phoenix-room board.block
+}
+
+# The repository keeps the values of each key's last statement. test/elixir/projection_test.exs runs
+# the SQL in real databases.
+page_projections() {
+    check_page 4 -- 'elixir '{room,query,erase,fill}
+    parse query
+    cat >projections.block <<END
+# iex -S mix
+defmodule Chat.Repo do
+  def __adapter__, do: Ecto.Adapters.Postgres
+  def query!(_sql, [key | row], _options), do: Agent.update(Chat.Repo, &Map.put(&1, key, row))
+end
+$(block 'elixir room')
+defmodule Chat.Erasing do
+$(block 'elixir erase')
+end
+Agent.start(fn -> %{} end, name: Chat.Repo)
+for user <- ["ann", "bob"], do: Chat.Room.call!("lobby", {:join, user})
+$(block 'elixir fill')
+Chat.Erasing.project("gone", :deleted, String.duplicate("0", 32))
+Agent.get(Chat.Repo, & &1)
+# => %{"lobby" => ["", _, false, 2], "gone" => ["", _, true, nil]}
+END
+    run_elixir projections-room projections.block
+}
+
+# test/packages runs the tests of the cart in a project.
+page_testing-applications() {
+    check_page 3 -- 'elixir '{cart_test,payment_test,projection_test}
+    parse projection_test
+    cat >payment.block <<END
+# iex -S mix
+ExUnit.start(autorun: false)
+$(page=$top/docs/guides/jobs.md block 'elixir jobs' | sed -n '/^defmodule/,/^end/p')
+$(block 'elixir payment_test')
+ExUnit.run()
+# => %{total: 1, failures: 0}
+END
+    run_elixir testing-applications-payment payment.block
 }
 
 page_phoenix-production() {
