@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=bash
+# shellcheck disable=SC2154 # `run` sets $page
 # For `run`: the pages whose blocks are parts of a project, and need code around them.
 
 page_names() {
@@ -87,12 +88,56 @@ page_testing-applications() {
     cat >payment.block <<END
 # iex -S mix
 ExUnit.start(autorun: false)
-$(page=$top/docs/guides/jobs.md block 'elixir jobs' | sed -n '/^defmodule/,/^end/p')
+$(page=${page%/*}/jobs.md block 'elixir jobs' | sed -n '/^defmodule/,/^end/p')
 $(block 'elixir payment_test')
 ExUnit.run()
 # => %{total: 1, failures: 0}
 END
     run_elixir testing-applications-payment payment.block
+}
+
+page_changing-servers() {
+    check_page 2 -- 'elixir '{counts,cache}
+    cat >changing.block <<END
+# iex -S mix
+defmodule Shop.Before do
+  use Quorate.Server, name: "Shop.Counts"
+  def init(_user), do: {:ok, []}
+  def handle_call(item, _from, items), do: {:reply, :ok, [item | items]}
+end
+for _ <- 1..2, do: Shop.Before.call!(1, :apples)
+$(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/')
+Shop.Counts.peek!(1)
+# => %{apples: 2}
+defmodule Shop.Cached do
+  use Quorate.Server
+$(block 'elixir cache')
+  def handle_call(item, _from, _cart), do: {:reply, :ok, %{items: [item], prices: :cached}}
+end
+Shop.Cached.call!(1, :apples)
+Shop.Cached.peek!(1)
+# => %{items: [:apples], prices: %{}}
+END
+    run_elixir changing-servers-states changing.block
+}
+
+page_timers() {
+    check_page 2 'elixir timers' -- 'elixir resume'
+    blocks elixir timers
+    cat >resume.block <<END
+# iex -S mix
+defmodule Shop.Closed do
+  use Quorate.Server
+  def init(_number), do: {:ok, %{status: :closed, closed_at: ~U[2020-01-01 00:00:00Z]}}
+  def handle_call(:start, _from, order), do: {:reply, :ok, order}
+$(block 'elixir resume')
+end
+Shop.Closed.subscribe!(1)
+Shop.Closed.call!(1, :start)
+receive do: ({:quorate_server, _, {:changed, %{status: status}}} when status != :closed -> status)
+# => :archived
+END
+    run_elixir timers-resume resume.block
 }
 
 page_phoenix-production() {
