@@ -107,7 +107,7 @@ commands(Config) ->
     [?assertEqual(78, Says([Command, Id, "1h"], Pattern))
      || Command <- ["show", "revert"],
         {Id, Pattern} <- [{"cli", "not found; its oldest version is [0-9]+[.][0-9]+ of 2"},
-                          {"nobody", "not_found; no such"}]],
+                          {"nobody", "not_found.*no such member or sandbox"}]],
     _ = on(W, fun() -> previous_SUITE:vandalize(1) end),
     0 = Says(["show", "ct_outbox/1", "previous"], "\\[\"good\"\\]"),
     ?assertMatch({ok, {_, 1, #{state := [good]}}, _},
