@@ -12,12 +12,13 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [{group, member}, {group, local}].
+all() -> [{group, member}, {group, local}, {group, isolated}].
 
 groups() ->
     Cases = [all_functions_agree, writes_displace_no_state, there_is_no_other_state],
-    [{member, [], Cases ++ [an_isolated_server]}, {local, [], Cases}].
+    [{member, [], Cases}, {local, [], Cases}, {isolated, [], [an_isolated_server]}].
 
+init_per_group(isolated, Config) -> init_per_group(member, Config);
 init_per_group(Mode, Config) -> contract_SUITE:init_per_group(Mode, Config).
 
 end_per_group(Mode, Config) -> contract_SUITE:end_per_group(Mode, Config).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The options `idempotent' and `keep_for' of calls, with a member and in local mode, and while a
-%% worker is frozen.
+%% worker is frozen or killed.
 -module(repeated_calls_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -13,24 +13,38 @@
 -define(LONG(Id), #{request_id => Id, keep_for => 3 * ?DAY_MS, timeout => 60000}).
 -define(SAFE, #{idempotent => true, timeout => 60000}).
 -define(FULL, {not_saved, {limit, long_request_ids}}).
+-define(HAS_WORKERS(Case), (Case =:= a_frozen_worker orelse Case =:= a_killed_worker)).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [{group, member}, {group, local}, a_frozen_worker].
+all() -> [{group, member}, {group, local}, {group, isolated}, a_frozen_worker, a_killed_worker].
 
 groups() ->
     Cases = [an_idempotent_call_is_repeated, wrong_options, long_ids_stay, long_ids_have_a_limit,
              long_ids_keep_no_server_awake],
-    [{member, [], Cases ++ [an_isolated_server]}, {local, [], Cases}].
+    [{member, [], Cases}, {local, [], Cases}, {isolated, [], [an_isolated_server]}].
 
-init_per_group(Mode, Config) -> contract_SUITE:init_per_group(Mode, Config).
+%% keys/1 leaves out a server with only long ids since cluster version 6.
+init_per_group(local, Config) ->
+    contract_SUITE:init_per_group(local, Config);
+init_per_group(_, Given) ->
+    Config = contract_SUITE:init_per_group(member, Given),
+    quorate_ct:await(version_6, fun() ->
+        case quorate_ct:call(?config(node, Config), quorate, status, []) of
+            #{cluster_version := Version} -> Version >= 6;
+            _ -> false
+        end
+    end),
+    Config.
 
 end_per_group(Mode, Config) -> contract_SUITE:end_per_group(Mode, Config).
 
-init_per_testcase(a_frozen_worker, Config) -> [{context, quorate_ct:start(frozen)} | Config];
-init_per_testcase(Case, Config) -> [{test, Case} | Config].
+init_per_testcase(Case, Config) when ?HAS_WORKERS(Case) ->
+    [{context, quorate_ct:start(Case)} | Config];
+init_per_testcase(Case, Config) ->
+    [{test, Case} | Config].
 
-end_per_testcase(a_frozen_worker, Config) -> ct_cluster:stop(Config);
+end_per_testcase(Case, Config) when ?HAS_WORKERS(Case) -> ct_cluster:stop(Config);
 end_per_testcase(_, _) -> ok.
 
 an_idempotent_call_is_repeated(Config) -> on_node(Config, fun() ->
@@ -134,13 +148,7 @@ end).
 %% No connection breaks, so only the loss of the lease tells the caller to try again. Until then the
 %% call waits, and a slow server gets no second copy of it.
 a_frozen_worker(Config) ->
-    Context = ?config(context, Config),
-    [Member] = Members = quorate_ct:members(Context, ["q"]),
-    #{os_pid := OsPid} = Owner = quorate_ct:worker(Context, "owner", Members, #{}),
-    quorate_ct:await_worker(Owner, Member, Owner),
-    {ok, 1} = quorate_ct:call(Owner, ct_server, call, [1, {add, a}]),
-    Caller = quorate_ct:worker(Context, "caller", Members, #{}),
-    quorate_ct:await_worker(Caller, Member, Caller),
+    {#{os_pid := OsPid} = Owner, Caller} = owner_and_caller(Config),
     Slow = quorate_ct:on(Owner, fun() ->
         persistent_term:put(slow, counted(fun(_) -> timer:sleep(1500) end)),
         {run, fun(From, Items) -> (element(2, persistent_term:get(slow)))(From, Items) end}
@@ -149,3 +157,27 @@ a_frozen_worker(Config) ->
     ok = quorate_ct:signal(OsPid, "STOP"),
     ?assertEqual({ok, [a]}, quorate_ct:call(Caller, ct_server, call, [1, items, ?SAFE], infinity)),
     quorate_ct:signal(OsPid, "KILL").
+
+%% The read has reached its server when the node is killed.
+a_killed_worker(Config) ->
+    {#{node := Node}, Caller} = owner_and_caller(Config),
+    Read = {run, fun(_, Items) ->
+                         _ = node() =:= Node andalso kill_this_node(),
+                         {reply, {node(), Items}, Items}
+                 end},
+    ?assertEqual({ok, {map_get(node, Caller), [a]}},
+                 quorate_ct:call(Caller, ct_server, call, [1, Read, ?SAFE], infinity)).
+
+kill_this_node() ->
+    _ = os:cmd("kill -9 " ++ os:getpid()),
+    timer:sleep(infinity).
+
+owner_and_caller(Config) ->
+    Context = ?config(context, Config),
+    [Member] = Members = quorate_ct:members(Context, ["q"]),
+    Owner = quorate_ct:worker(Context, "owner", Members, #{}),
+    quorate_ct:await_worker(Owner, Member, Owner),
+    {ok, 1} = quorate_ct:call(Owner, ct_server, call, [1, {add, a}]),
+    Caller = quorate_ct:worker(Context, "caller", Members, #{}),
+    quorate_ct:await_worker(Caller, Member, Caller),
+    {Owner, Caller}.
