@@ -94,13 +94,17 @@ static void lose(struct fixture *f, const char *name)
 /* The first `replica_count` members store its state. */
 static void claim(struct fixture *f, const char *id, uint8_t replica_count)
 {
-    struct command command = {.type = COMMAND_CLAIM,
-                              .worker = bytes_of_string(NEAR),
-                              .lease = lease_of(f, NEAR),
-                              .id = bytes_of_string(id),
-                              .replica_count = replica_count,
-                              .sandbox = {.spec = bytes_of_string("w\4spec"),
-                                          .options = bytes_of("t\0\0\0\0", 5)}};
+    /* #{rf => 1}, or the leader would add replicas. */
+    const struct bytes options = replica_count == 1
+                                     ? bytes_of("t\0\0\0\1w\2rfa\1", 11)
+                                     : bytes_of("t\0\0\0\0", 5);
+    struct command command = {
+        .type = COMMAND_CLAIM,
+        .worker = bytes_of_string(NEAR),
+        .lease = lease_of(f, NEAR),
+        .id = bytes_of_string(id),
+        .replica_count = replica_count,
+        .sandbox = {.spec = bytes_of_string("w\4spec"), .options = options}};
 
     for (uint8_t i = 0; i < replica_count; i++) {
         command.replicas[i] = f->members[i].node->self->id;
