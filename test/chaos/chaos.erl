@@ -9,6 +9,9 @@
 -define(BASE, 10).
 %% Within this all runs again once all is mended.
 -define(RECOVER_MS, 60000).
+%% The calm time before the trial of a quarantined sandbox, and when an operator steps in.
+-define(TRIAL_AFTER_MS, 3000).
+-define(RETRY_AFTER_MS, 20000).
 -define(START_MS, 30000).
 -define(PROGRESS_MS, 10000).
 -define(CALL_MS, 60000).
@@ -173,6 +176,7 @@ command(member, Host, #{program := Program, work := Work} = Context) ->
       "--cookie-file", filename:join(Work, "cookie"), "--data-dir", Dir,
       "--epmd=false", "--listen", chaos_api:address(Host), "--snapshot-log-size", "4MiB",
       "--ownership-journal-dir", Journal, "--ownership-journal-size", "1GiB",
+      "--quarantine-trial-after-ms", integer_to_list(?TRIAL_AFTER_MS),
       "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
      [{"CHAOS_DISK", Dir} | chaos_database:env(Host)]};
 command(worker, Host, #{work := Work, sink := Sink} = Context) ->
@@ -301,8 +305,19 @@ await_well(Context, What, TimeoutMs, Begin) ->
             throw(unwell);
         _ ->
             chaos_log:event("not well after ~b ms: ~w", [Took, [element(1, W) || W <- Wrong]]),
+            ok = retry(proplists:get_value(quarantined, Wrong, []), Took, Context),
             receive after 250 -> await_well(Context, What, TimeoutMs, Begin) end
     end.
+
+%% Kills in a row can convict a harmless sandbox, and a further kill can fail its only trial. It
+%% may also wait for the trial of another sandbox, which lasts longer than a recovery may.
+retry(_, Took, _) when Took < ?RETRY_AFTER_MS ->
+    ok;
+retry(Ids, _, Context) ->
+    lists:foreach(fun(Id) ->
+        chaos_log:say("~0p is still quarantined; a retry says ~0p",
+                      [Id, call(Context, ask, [quorate, retry_sandbox, [Id]])])
+    end, Ids).
 
 progress(#{record := Record} = Context) ->
     receive after ?PROGRESS_MS -> ok end,

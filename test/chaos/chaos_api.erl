@@ -106,20 +106,29 @@ on_workers(M, F, A, TimeoutMs) ->
 %% How all stands: members, workers, sandboxes, and what runs where.
 -spec picture() -> map().
 picture() ->
-    #{statuses => statuses(),
-      workers => ask(quorate, workers, []),
-      sandboxes => sandboxes(),
+    Statuses = statuses(),
+    Workers = ask(quorate, workers, []),
+    Rows = ask(quorate, sandboxes, []),
+    #{statuses => Statuses,
+      workers => Workers,
+      sandboxes => without_servers(Rows),
+      quarantined => quarantined(Rows),
       local => on_workers(chaos_worker, local, [])}.
 
 %% Without the servers, which sleep and wake all the time.
 -spec sandboxes() -> [quorate:sandbox()] | term().
 sandboxes() ->
-    case ask(quorate, sandboxes, []) of
-        Rows when is_list(Rows) ->
-            [Row || #{id := Id} = Row <- Rows, not chaos_server:is_server(Id)];
-        Error ->
-            Error
-    end.
+    without_servers(ask(quorate, sandboxes, [])).
+
+without_servers(Rows) when is_list(Rows) ->
+    [Row || #{id := Id} = Row <- Rows, not chaos_server:is_server(Id)];
+without_servers(Error) ->
+    Error.
+
+quarantined(Rows) when is_list(Rows) ->
+    [Id || #{id := Id, status := {failed, quarantined}} <- Rows];
+quarantined(_) ->
+    [].
 
 %% All at once.
 each(Nodes, Fun) ->

@@ -203,12 +203,14 @@ fate(_, Fates) -> Fates.
 
 %% What is not yet as it should be; [] when all is well.
 -spec picture(map()) -> [term()].
-picture(#{statuses := Statuses, workers := Workers, sandboxes := Sandboxes, local := Local}) ->
+picture(#{statuses := Statuses, workers := Workers, sandboxes := Sandboxes, local := Local,
+          quarantined := Quarantined}) ->
     Members = length(chaos_plan:hosts()),
     Well = [L || {_, #{leader := L, quorum := true, members_up := Up}} <- Statuses, Up >= Members,
                  L =/= undefined],
     [{members, brief(Statuses)} || length(Well) < Members orelse length(lists:usort(Well)) > 1]
         ++ [{workers, Workers} || attached(Workers) =/= lists:sort(chaos_api:workers())]
+        ++ [{quarantined, Quarantined} || Quarantined =/= []]
         ++ sandboxes(Sandboxes, Local).
 
 brief(Statuses) ->
