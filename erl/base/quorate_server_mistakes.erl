@@ -5,7 +5,7 @@
 %% this text. Pure.
 -module(quorate_server_mistakes).
 
--export([explain/1, without_state/1]).
+-export([explain/1, hide_state/1, without_state/1]).
 
 -define(ARITIES, #{init => 1, resume => 2, handle_call => 3, handle_cast => 2, handle_info => 2,
                    handle_async => 3, handle_timer => 3, handle_undelivered => 4, project => 3,
@@ -25,6 +25,21 @@ explain({exception, error, Reason, Stack}) ->
     end;
 explain(_) ->
     none.
+
+%% @doc Returns an error for the log or an error tracker: without the value that a callback has
+%% returned, and without a callback's arguments.
+-spec hide_state(term()) -> term().
+hide_state({exception, Class, Reason, Stack} = Exception) ->
+    case {Reason, explain(Exception)} of
+        {{bad_return, {Module, Callback, _}}, {ok, Text}} ->
+            {exception, Class, {bad_return, {Module, Callback, Text}}, Stack};
+        _ ->
+            {exception, Class, Reason, without_state(Stack)}
+    end;
+hide_state({Tag, Cause}) when Tag =:= not_saved; Tag =:= start_failed ->
+    {Tag, hide_state(Cause)};
+hide_state(Reason) ->
+    Reason.
 
 %% @doc Replaces the arguments of callbacks in a stack trace by their number. A callback without a
 %% matching clause has them there, with the state.

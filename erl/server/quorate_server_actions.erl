@@ -57,7 +57,8 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
 carry_out({_, Next, Actions}, Meta, Server) ->
-    ok = quorate_server_warnings:of_cancels(Actions, Server),
+    HasJob = fun(Name) -> quorate_server_jobs:exists(Name, Server) end,
+    ok = quorate_server_warnings:of_cancels(Actions, HasJob, Server),
     Changed = case Next of
                   {state, State} -> put_state(State, Server);
                   {stop, State} -> effect(sleep(Actions), Meta, put_state(State, Server));

@@ -156,7 +156,7 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
                                data = Data#data{store = Store, must_write = false}}};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
-                         "state: ~0tP~ts", [quorate_log:text(Id), Reason, 30, explain(Reason)]),
+                         "state: ~ts", [quorate_log:text(Id), explain(Reason)]),
             {{error, Reason}, roll_back(Reason, Server)};
         {unknown, Reason} ->
             {{error, Reason}, unknown}
@@ -178,9 +178,11 @@ write(State, #server{data = Data}) ->
     quorate_server_value:write(State, Data#data.requests, How, Data#data.store).
 
 explain(unsupported) ->
-    "; its options, timers or outbox need a newer cluster version: finish the upgrade";
-explain(_) ->
-    "".
+    "unsupported; its options, timers or outbox need a newer cluster version: finish the upgrade";
+explain({exception, _, _, _} = Exception) ->
+    ["save/1 has failed\n", quorate_server_callback:describe(Exception)];
+explain(Reason) ->
+    io_lib:format("~0tP", [Reason, 30]).
 
 %% The next message loads the state from the store. A call that ran in an earlier batch has taken
 %% effect, so it gets `ended' (outcome unknown) instead of `not_saved' (no effect).

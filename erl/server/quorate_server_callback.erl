@@ -161,7 +161,7 @@ log(What, Context, Exception) ->
     Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<"?">>),
     logger:error("quorate: ~ts of server ~ts failed~ts~n~ts",
                  [What, quorate_log:text(Id), sequel(What, Context), describe(Exception)],
-                 #{crash_reason => crash_reason(without_state(Exception))}).
+                 #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}).
 
 %% Says which work has failed, and what follows.
 sequel(job, #{task := Name, attempt := {Attempt, Max}}) ->
@@ -179,15 +179,6 @@ sequel(_, #{repeats := true}) ->
     "; the state is unchanged, and the callback is repeated after a pause";
 sequel(_, _) ->
     "; the state is unchanged".
-
-%% An error tracker would show the value that a callback has returned.
-without_state({exception, Class, Reason, Stack} = Exception) ->
-    case {Reason, quorate_server_mistakes:explain(Exception)} of
-        {{bad_return, {Module, Callback, _}}, {ok, Text}} ->
-            {exception, Class, {bad_return, {Module, Callback, Text}}, Stack};
-        _ ->
-            {exception, Class, Reason, quorate_server_mistakes:without_state(Stack)}
-    end.
 
 %% The form in which error trackers read the Logger metadata `crash_reason'.
 crash_reason({exception, throw, Value, Stack}) ->

@@ -231,7 +231,8 @@ outage(Key, Reason, Server) ->
 %% The third failure in a row is logged: most outages are over before it.
 warn({send, Receiver, _}, #{failures := 2}, Reason, #server{id = Id}) ->
     logger:warning("quorate: server ~ts can't deliver its messages to ~ts, and keeps trying: ~0tP",
-                   [quorate_log:text(Id), quorate_log:text(Receiver), Reason, 20]);
+                   [quorate_log:text(Id), quorate_log:text(Receiver),
+                    quorate_server_mistakes:hide_state(Reason), 20]);
 warn(_, _, _, _) ->
     ok.
 

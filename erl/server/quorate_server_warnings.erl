@@ -6,7 +6,7 @@
 
 -include("quorate_server_process.hrl").
 
--export([of_module/2, of_options/3, of_cancels/2]).
+-export([of_module/2, of_options/3, of_cancels/3]).
 
 %% @doc Warns of callbacks that are never called. An Erlang behaviour can't do that at compile time,
 %% and in Elixir a new warning there would fail a build with `--warnings-as-errors'.
@@ -39,10 +39,11 @@ of_options(Module, Stored, Options) ->
 
 %% @doc Warns of a `cancel' that names a job or a task, and of a `cancel_task' that names a timer,
 %% unless the other action is there too. Once for each process, and before the actions take effect.
--spec of_cancels([tuple()], #server{}) -> ok.
-of_cancels(Actions, Server) ->
-    lists:foreach(fun({cancel, Name}) -> cancel(cancel, cancel_task, Name, Actions, Server);
-                     ({cancel_task, Name}) -> cancel(cancel_task, cancel, Name, Actions, Server);
+-spec of_cancels([tuple()], HasJob :: fun((Name :: term()) -> boolean()), #server{}) -> ok.
+of_cancels(Actions, HasJob, Server) ->
+    lists:foreach(fun({cancel, Name}) -> cancel(cancel, cancel_task, Name, Actions, HasJob, Server);
+                     ({cancel_task, Name}) ->
+                          cancel(cancel_task, cancel, Name, Actions, HasJob, Server);
                      (_) -> ok
                   end, Actions).
 
@@ -80,8 +81,8 @@ kept(profile, Options) ->
     {"that exist keep their :profile, since that option can't be changed; only new servers get ~ts",
      [case Options of #{profile := New} -> {value, New}; #{} -> {"the default", []} end]}.
 
-cancel(Used, Meant, Name, Actions, #server{id = Id, module = Module} = Server) ->
-    case finds(Meant, Name, Server) andalso not finds(Used, Name, Server)
+cancel(Used, Meant, Name, Actions, HasJob, #server{id = Id, module = Module} = Server) ->
+    case finds(Meant, Name, HasJob, Server) andalso not finds(Used, Name, HasJob, Server)
         andalso not lists:member({Meant, Name}, Actions)
         andalso put({?MODULE, Used}, warned) =:= undefined of
         true ->
@@ -92,10 +93,10 @@ cancel(Used, Meant, Name, Actions, #server{id = Id, module = Module} = Server) -
             ok
     end.
 
-finds(cancel, Name, #server{data = #data{store = Store}}) ->
+finds(cancel, Name, _, #server{data = #data{store = Store}}) ->
     is_map_key(Name, quorate_server_value:timers(Store));
-finds(cancel_task, Name, #server{task_names = Names} = Server) ->
-    is_map_key(Name, Names) orelse quorate_server_jobs:exists(Name, Server).
+finds(cancel_task, Name, HasJob, #server{task_names = Names}) ->
+    is_map_key(Name, Names) orelse HasJob(Name).
 
 target(cancel) -> {"timer", []};
 target(cancel_task) -> {"job or task", []}.

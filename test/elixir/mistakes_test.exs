@@ -51,6 +51,15 @@ defmodule Quorate.MistakesTest do
     def code_change(_old, state, _extra), do: {:ok, state}
   end
 
+  defmodule Saving do
+    @moduledoc false
+    use Quorate.Server
+    def init(_key), do: {:ok, []}
+    def handle_call(state, _from, _state), do: {:reply, :ok, state}
+    def save(items) when is_list(items), do: items
+    def load(1, items), do: items
+  end
+
   test "results of handle_call/3" do
     for {result, remedy} <- [
           {{:ok, @state}, "it must return {:reply, reply, state}, {:noreply, state}"},
@@ -131,6 +140,7 @@ defmodule Quorate.MistakesTest do
       Ported.call!(3, :get, @ms)
     end)
 
+    explains("Saving.save/1", fn -> Saving.call!(1, @state, @ms) end)
     error = assert_raise(Quorate.Error, fn -> Ported.subscribe!(1, @ms) end)
     assert Exception.message(error) =~ "Ported.view/1"
     refute Exception.message(error) =~ "secret"

@@ -138,8 +138,8 @@ end).
 isolation(Config) -> on(Config, fun() ->
     ct_outbox:act(1, [plain], []),
     Restart = fun(Options) ->
-        ct_outbox:sleep(1),
         ct_outbox:set(options, Options),
+        ct_outbox:sleep(1),
         true = await(isolated, fun() ->
             ct_outbox:call(1, fun erlang:node/0) =:= {ok, nonode@nohost}
         end)
@@ -200,15 +200,19 @@ max_queue(Config) -> on(Config, fun() ->
                                     {#{}, 40, 40}]]
 end).
 
-%% A call replies with a new number each time that it runs.
+%% A call replies with a new number each time that it runs. One that travels for longer than its id
+%% is kept is refused.
 keep_request_ids(Config) -> on(Config, fun() ->
     Call = fun(Id) ->
-        call(1, fun(State) -> {reply, erlang:unique_integer(), State} end, #{request_id => Id})
+        Number = fun(State) -> {reply, erlang:unique_integer(), State} end,
+        {ok, _} = quorate_ct:retry(call, [expired], fun() ->
+            call(1, Number, #{request_id => Id})
+        end)
     end,
     [begin
          change(Options),
          Id = make_ref(),
-         {ok, _} = First = Call(Id),
+         First = Call(Id),
          case IsKept of
              true -> timer:sleep(20), ?assertEqual(First, Call(Id));
              false -> true = await(forgotten, fun() -> Call(Id) =/= First end)
