@@ -157,7 +157,7 @@ void merging_node_step(struct world *w)
         ask(w);
     } else if (node->attempt == 0) {
         *node = (struct merging_node){
-            .attempt = w->source_index + 1,
+            .attempt = ++w->clock,
             .removals = node->removals,
             .ahead = node->removals < AHEAD_MAX && !is_wrong(w, 4) ? 0 : IDS};
     } else if (!node->is_received) {

@@ -31,6 +31,7 @@ struct world {
     uint64_t writes;        /* numbers the versions */
     uint64_t versions[IDS]; /* acknowledged by the source; 0: no sandbox */
     uint64_t epochs[IDS];   /* the greatest that the source has granted */
+    uint64_t clock;         /* numbers the attempts, also across a crash */
     uint64_t runs;          /* incarnations of workers */
     bool is_calm;
     struct merging_node node;
