@@ -88,7 +88,7 @@ static int read_prefix(struct bytes raw, void *arg)
 static int read_placement(struct bytes raw, struct api_request *request,
                           struct buf *reason)
 {
-    struct demands demands;
+    struct demands demands = {0};
     struct bytes wrong;
     int rv = demands_read(raw, &demands, &wrong);
 

@@ -280,7 +280,7 @@ static void add_sandbox(const struct registry *registry,
     const struct relocation *move = registry_relocation(registry, sandbox);
     const struct worker *const places[WORKERS_EACH] = {
         sandbox->worker, move == NULL ? NULL : move->target};
-    struct share shares[SHARES_MAX];
+    struct share shares[SHARES_MAX] = {0};
     size_t count = shares_in(sandbox->options, shares);
 
     ensure(sandbox->has_group == (count > 0));
