@@ -162,7 +162,8 @@
                     | {in, Ms :: non_neg_integer()}.
 %% Unix time in ms, or a delay.
 -type timer() :: #{key := term(), at := pos_integer(), message := term(),
-                   failures := non_neg_integer(), every => pos_integer()}.
+                   failures := non_neg_integer(), every => pos_integer(),
+                   cron => binary(), zone => binary()}.
 -type write_options() :: #{seq => pos_integer(), timeout => time_limit(),
                            expect => version() | undefined,
                            timers => #{Key :: term() =>

@@ -31,6 +31,7 @@
                  | publish
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
+                 | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | release}
                  | {finding, timer | load | work | held | projection, binary() | earlier | clear}
                  | {server_write,
@@ -147,6 +148,8 @@ is_message({finding, Kind, Text}, _) ->
 is_message({permit, Ticket, release}, _) -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms}}, _) ->
     ?IS_COUNT(Ticket) andalso ?IS_NAME(Tenant) andalso ?IS_COUNT(Ms) andalso is_purpose(For);
+is_message({time_zone, Zone, Seconds}, _) ->
+    ?IS_NAME(Zone) andalso is_integer(Seconds) andalso is_time(1000 * Seconds);
 is_message({denied, Name}, _) -> ?IS_NAME(Name);
 is_message({relocate, Vsn}, _) -> ?IS_COUNT(Vsn);
 is_message({write, #{} = Options, Timers, Received}, _) ->
@@ -192,6 +195,9 @@ is_purpose({job, Limit, Number}) -> ?IS_NAME(Limit) andalso are_serials([Number]
 is_purpose({project, Concurrency}) -> ?IS_COUNT(Concurrency) andalso Concurrency > 0;
 is_purpose(_) -> false.
 
+is_ascii(Text) ->
+    ?IS_NAME(Text) andalso lists:all(fun(C) -> C >= $\s andalso C =< $~ end, binary_to_list(Text)).
+
 is_wait(Ms) -> ?IS_COUNT(Ms) andalso Ms =< ?WAIT_MAX_MS.
 
 is_time(At) -> is_integer(At) andalso At > 0 andalso At =< ?TIME_MAX.
@@ -214,6 +220,9 @@ are_timers(_) -> false.
 is_timer({Key, At, Message, Failures}) ->
     is_binary(Key) andalso (At =:= cancel orelse is_time(At)) andalso is_binary(Message)
         andalso ?IS_COUNT(Failures);
+is_timer({Key, At, Message, Failures, {cron, {Expression, Zone, Since}}}) ->
+    is_timer({Key, At, Message, Failures}) andalso is_time(At) andalso is_time(Since)
+        andalso is_ascii(Expression) andalso is_ascii(Zone);
 is_timer({Key, At, Message, Failures, {Ms, Phase}}) ->
     is_timer({Key, At, Message, Failures}) andalso is_time(At) andalso ?IS_COUNT(Ms)
         andalso ?IS_COUNT(Phase) andalso Phase < Ms;

@@ -68,6 +68,8 @@ text({missing_callback, {Module, handle_async, 3}}, _) ->
 text({missing_callback, {Module, handle_timer, 3}}, _) ->
     {Module, {"a timer needs handle_timer/3, and never goes to handle_info/2; define it in ~ts",
               [{value, Module}]}};
+text({bad_time_zone, {Module, Zone, Why}}, _) ->
+    {Module, {"a cron timer has the time zone ~ts, ~ts", [{key, Zone}, time_zone(Why)]}};
 text({cannot_send, {Module, Key}, Why}, _) ->
     {Module, {"the server can't send a message to {~ts, ~ts}: ~ts",
               [{value, Module}, {key, Key}, receiver(Why, Key)]}};
@@ -91,6 +93,15 @@ text(_, _) ->
     none.
 
 callback(Name) -> {atom_to_list(Name) ++ "/~ts", [{value, map_get(Name, ?ARITIES)}]}.
+
+time_zone(not_found) ->
+    {"which is unknown; use a name such as \"Europe/Berlin\" or \"Etc/UTC\"", []};
+time_zone(no_database) ->
+    {"but the server's node knows only \"Etc/UTC\"; set :time_zone_database of :quorate or of "
+     ":elixir to a Calendar.TimeZoneDatabase", []};
+time_zone({failed, Kind}) ->
+    {"for which the database has failed with ~ts; check the module in :time_zone_database",
+     [{key, Kind}]}.
 
 receiver({badarg, {no_module, _}}, _) ->
     {"there is no such module; check its name and its alias", []};

@@ -136,6 +136,11 @@ action({after_save, Fun} = Action) when is_function(Fun, 0) -> Action;
 action({async, _, Fun} = Action) when is_function(Fun, 0) -> Action;
 action({cancel, _} = Action) -> Action;
 action({cancel_task, _} = Action) -> Action;
+action({timer, Name, {cron, Expression, Zone}, Payload} = Action) ->
+    case quorate_cron:read(Expression, Zone) of
+        {ok, Schedule} -> {timer, Name, Schedule, Payload};
+        {error, Why} -> invalid(Action, Why)
+    end;
 action({timer, _, Time, _} = Action) ->
     case check_time(Time) of
         ok -> Action;
@@ -190,6 +195,8 @@ instead(Action) ->
         Tag -> suggestion(Tag, ?ACTIONS)
     end.
 
+check_time(Time) when element(1, Time) =:= cron ->
+    {"expected {:cron, Expression, Zone}, with a time zone such as \"Etc/UTC\"", []};
 check_time({every, Ms}) ->
     case quorate_timers:every(Ms, none, 0) of
         error -> {"{:every, Ms} takes a positive integer; got ~ts", [{value, Ms}]};
@@ -209,7 +216,8 @@ check_time(Time) ->
         {error, {at, At}} ->
             {"{:at, Time} takes a DateTime or Unix milliseconds; got ~ts", [{value, At}]};
         {error, _} ->
-            {"its time is {:in, Ms}, {:at, Time} or {:every, Ms}; got ~ts", [{value, Time}]};
+            {"its time is {:in, Ms}, {:at, Time} or {:every, Ms}, or {:cron, Expression, Zone}; "
+             "got ~ts", [{value, Time}]};
         _ ->
             ok
     end.

@@ -1,13 +1,13 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The durable timers of one sandbox, as they are stored with its state: when each is due, and
-%% what becomes of it after it has fired or failed. Pure.
+%% what becomes of it after it has fired or failed. Pure, apart from the zones of cron timers.
 %%
 %% A timer is a stored tuple, so its shape can't change. Other modules use the accessors.
 -module(quorate_timers).
 
 -export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
--export([every/3, next/2, failed/2, has_periodic/1]).
+-export([every/3, cron/3, with_message/2, next/2, failed/2, has_periodic/1, has_cron/1]).
 -export([restored/2, corrections/2]).
 -export([once/2, at/1, message/1, failures/1, interval/1]).
 
@@ -19,7 +19,11 @@
                   period()}.
 %% Only servers have periodic timers. Such a timer is due at the times with `At rem Ms =:= Phase',
 %% so a late or repeated firing doesn't shift the later ones.
--type period() :: {Ms :: pos_integer(), Phase :: non_neg_integer()}.
+%%
+%% The time of a cron timer is the first of its schedule after `Since'. Its period is a pair too:
+%% 571b85b3 can list such a timer, and fails to fire it, but would cancel a timer of another shape.
+-type period() :: {Ms :: pos_integer(), Phase :: non_neg_integer()}
+                | {cron, {Expression :: binary(), Zone :: binary(), Since :: integer()}}.
 -type timers() :: #{Key :: term() => timer()}.
 -type changes() :: #{Key :: term() => timer() | cancel}.
 
@@ -31,6 +35,8 @@
 -define(RETRY_MAX_MS, 3600000).
 %% The clocks of two nodes may differ by this much.
 -define(SKEW_MS, 1000).
+%% After a smaller step back of the clock a cron timer waits, so that no time fires twice.
+-define(CRON_STEP_MS, (3 * 3600000)).
 
 %% @doc Returns a timer that fires once.
 -spec once(UnixMs :: pos_integer(), Message :: term()) -> timer().
@@ -46,9 +52,10 @@ message(Timer) -> element(2, Timer).
 -spec failures(timer()) -> non_neg_integer().
 failures(Timer) -> element(3, Timer).
 
-%% @doc Returns the ms between the firings of a periodic timer.
--spec interval(timer()) -> pos_integer() | once.
+%% @doc Returns the ms between the firings of a periodic timer, or the schedule of a cron timer.
+-spec interval(timer()) -> pos_integer() | quorate_cron:schedule() | once.
 interval({_At, _Message, _Failures}) -> once;
+interval({_At, _Message, _Failures, {cron, {Expression, Zone, _}}}) -> {cron, Expression, Zone};
 interval({_At, _Message, _Failures, {Ms, _Phase}}) -> Ms.
 
 %% @doc Reads the option `timers' of a write.
@@ -81,9 +88,24 @@ every(Ms, Message, Now) when is_integer(Ms), Ms > 0, Ms < 1 bsl 42 ->
 every(_, _, _) ->
     error.
 
+%% @doc Returns a cron timer that is due at the first time of its schedule after `Now'.
+-spec cron(quorate_cron:schedule(), Message :: term(), Now :: integer()) ->
+          {ok, timer()} | {error, quorate_time_zone:why()}.
+cron({cron, Expression, Zone} = Schedule, Message, Now) ->
+    case quorate_cron:next(Schedule, Now) of
+        {ok, At} -> {ok, {At, Message, 0, {cron, {Expression, Zone, Now}}}};
+        {error, Why} -> {error, Why}
+    end.
+
+-spec with_message(term(), timer()) -> timer().
+with_message(Message, Timer) -> setelement(2, Timer, Message).
+
 %% @doc Returns what becomes of a timer that was handled. A periodic timer skips the times that
-%% have passed.
+%% have passed. The caller has checked the zone of a cron timer.
 -spec next(Now :: integer(), timer()) -> timer() | cancel.
+next(Now, {At, Message, _, {cron, {Expression, Zone, _}}}) ->
+    {ok, Timer} = cron({cron, Expression, Zone}, Message, max(Now, At)),
+    Timer;
 next(Now, {At, Message, _, {Ms, Phase} = Period}) ->
     After = max(Now, At),
     {After + Ms - (After + Ms - Phase) rem Ms, Message, 0, Period};
@@ -99,6 +121,10 @@ failed(Now, {_, Message, Failures, Period}) ->
 
 -spec has_periodic(timers()) -> boolean().
 has_periodic(Timers) -> lists:any(fun(Timer) -> tuple_size(Timer) > 3 end, maps:values(Timers)).
+
+-spec has_cron(timers()) -> boolean().
+has_cron(Timers) ->
+    lists:any(fun({_, _, _, {cron, _}}) -> true; (_) -> false end, maps:values(Timers)).
 
 -spec change(changes(), timers()) -> timers().
 change(Changes, Timers) ->
@@ -116,7 +142,8 @@ restored(_, Timers) ->
     Timers.
 
 %% @doc After a clock was set back: returns new times for the timers that would wait for longer than
-%% their period, or than the pause after their failure. Other timers were set to a certain time.
+%% their period, their schedule, or the pause after their failure. Other timers were set to a
+%% certain time.
 -spec corrections(Now :: integer(), timers()) -> changes().
 corrections(Now, Timers) -> maps:filtermap(fun(_, Timer) -> correct(Now, Timer) end, Timers).
 
@@ -151,7 +178,12 @@ list(Timers) -> [describe(Key, Timer) || {Key, Timer} <- due(infinity, Timers)].
 
 pause(Failures) -> min(?RETRY_MS bsl min(Failures, 16), ?RETRY_MAX_MS).
 
-correct(Now, {At, Message, 0, {Ms, _} = Period}) when At > Now + Ms + ?SKEW_MS ->
+correct(Now, {_, Message, 0, {cron, {Expression, Zone, Since}}}) when Since > Now + ?CRON_STEP_MS ->
+    case cron({cron, Expression, Zone}, Message, Now) of
+        {ok, Timer} -> {true, Timer};
+        {error, _} -> false
+    end;
+correct(Now, {At, Message, 0, {Ms, _} = Period}) when is_integer(Ms), At > Now + Ms + ?SKEW_MS ->
     {true, next(Now, {Now, Message, 0, Period})};
 correct(Now, Timer) ->
     case failures(Timer) > 0 andalso at(Timer) > Now + pause(failures(Timer)) + ?SKEW_MS of
@@ -161,6 +193,8 @@ correct(Now, Timer) ->
 
 describe(Key, {At, Message, Failures}) ->
     #{key => Key, at => At, message => Message, failures => Failures};
+describe(Key, {At, Message, Failures, {cron, {Expression, Zone, _}}}) ->
+    (describe(Key, {At, Message, Failures}))#{cron => Expression, zone => Zone};
 describe(Key, {At, Message, Failures, {Ms, _}}) ->
     (describe(Key, {At, Message, Failures}))#{every => Ms}.
 

@@ -45,6 +45,7 @@
 %%   isolation    #{keeper, bubblewrap, cgroup}: how this node isolates sandboxes
 %%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
 %%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
+%%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
@@ -60,7 +61,7 @@
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cookie_file, adopt_after, postgres_durability, peers, peers_timeout,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         await_replicas, zone, limits,
+         await_replicas, zone, limits, time_zone_database,
          bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
@@ -87,7 +88,7 @@
                  optional => boolean()}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
-                    zone => binary(),
+                    zone => binary(), time_zone_database => module(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     limits => #{quorate_limit:name() => quorate_limit:limit()},
@@ -121,6 +122,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
+                               time_zone_database(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
@@ -588,6 +590,13 @@ limits(#{limits := Given}) ->
         {error, Why} -> invalid("in limits, ~ts", [Why])
     end;
 limits(#{}) ->
+    #{}.
+
+time_zone_database(#{time_zone_database := Module}) when is_atom(Module) ->
+    #{time_zone_database => Module};
+time_zone_database(#{time_zone_database := Other}) ->
+    invalid("time_zone_database is a module, not ~0tp", [Other]);
+time_zone_database(#{}) ->
     #{}.
 
 lookups(Where) when Where =:= memory; Where =:= cluster -> Where;

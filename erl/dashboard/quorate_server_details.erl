@@ -77,7 +77,7 @@ version({Epoch, Seq}) ->
     <<(integer_to_binary(Epoch))/binary, ".", (integer_to_binary(Seq))/binary>>.
 
 timers(Id) ->
-    [(maps:with([at, every, failures], Timer))#{name => label(Key)}
+    [(maps:with([at, every, cron, zone, failures], Timer))#{name => label(Key)}
      || #{key := Key} = Timer <- rows(quorate_history_client:timers(Id, #{timeout => ?READ_MS})),
         Key =/= '$outbox'].
 

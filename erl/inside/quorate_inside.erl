@@ -281,7 +281,8 @@ replace_modules() ->
                    {quorate_inside_udp, [inet_udp]},
                    {quorate_inside_server, [quorate_server_writer, quorate_server_code,
                                             quorate_server_delivery, quorate_permit,
-                                            quorate_server_client, quorate_server_findings]}]).
+                                            quorate_server_client, quorate_server_findings,
+                                            quorate_time_zone]}]).
 
 replace(Name, File, Beam) ->
     _ = code:is_sticky(Name) andalso code:unstick_mod(Name),

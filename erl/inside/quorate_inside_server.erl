@@ -2,8 +2,9 @@
 %% @private
 %% @doc The parts of a server that need the cluster, in an isolated virtual machine. quorate_inside
 %% loads this module as quorate_server_writer, quorate_server_code, quorate_server_client,
-%% quorate_server_delivery, quorate_permit and quorate_server_findings; the worker runs the real
-%% ones (quorate_isolated_store, quorate_isolated_messages, quorate_isolated_permits).
+%% quorate_server_delivery, quorate_permit, quorate_server_findings and quorate_time_zone; the
+%% worker runs the real ones (quorate_isolated_store, quorate_isolated_messages,
+%% quorate_isolated_permits).
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
@@ -13,6 +14,7 @@
 -export([address/2, deliver/1, removed/2, receipt/1]).
 -export([request/2, release/1]).
 -export([report/3, clear/2]).
+-export([offset/2]).
 
 %% What the next write has to tell the worker.
 -type storage() :: inside | deleted | same_state.
@@ -194,3 +196,8 @@ report(_, Kind, Text) -> quorate_inside:tell({finding, Kind, Text}).
 
 -spec clear(quorate:id(), quorate_server_findings:kind()) -> ok.
 clear(_, Kind) -> quorate_inside:tell({finding, Kind, clear}).
+
+%% As quorate_time_zone
+
+-spec offset(binary(), integer()) -> {ok, integer()} | {error, quorate_time_zone:why()}.
+offset(Zone, Seconds) -> quorate_inside:request({time_zone, Zone, Seconds}, <<>>).

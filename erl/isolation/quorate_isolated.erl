@@ -441,6 +441,8 @@ message({finding, Kind, Text}, _, _, #proxy{id = Id, start = {quorate_server, _,
 message(publish, _, Bytes, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
     ok = quorate_isolated_feed:publish(Id, Proxy#proxy.epoch, Bytes, modules(Proxy)),
     Proxy;
+message({time_zone, Zone, Seconds}, Number, _, Proxy) ->
+    send({answer, Number, quorate_time_zone:offset(Zone, Seconds)}, Proxy);
 message({denied, Function}, _, _, Proxy) ->
     violation(api, Function, Proxy);
 message({function, Name, Ms}, Number, Argument, Proxy) ->

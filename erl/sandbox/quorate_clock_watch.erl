@@ -71,6 +71,7 @@ wake(Id, Far) ->
 
 is_relative(#{key := '$outbox'}) -> true;
 is_relative(#{every := _}) -> true;
+is_relative(#{cron := _}) -> true;
 is_relative(#{failures := Failures}) -> Failures > 0.
 
 %% Outlasts an outage, since nobody else would wake these servers.

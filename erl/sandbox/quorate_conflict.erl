@@ -209,7 +209,8 @@ allow_timers({value, {ok, {quorate_server, _, _}} = Value}, Chain, Beginning) ->
     HasOutbox = quorate_outbox_return:has_outbox(Value),
     Needs = [{timers, HasOutbox orelse map_size(Timers) > 0},
              {outbox, HasOutbox},
-             {job_options, quorate_outbox:has_job_options(Timers)},
+             {job_options, quorate_outbox:has_job_options(Timers)
+                               orelse quorate_timers:has_cron(Timers)},
              {periodic_timers, quorate_timers:has_periodic(Timers)}],
     Needed = [Option || {Option, true} <- Needs],
     case Needed -- maps:keys(Options) of

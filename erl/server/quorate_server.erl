@@ -95,7 +95,9 @@
                 | {send, server(), Message :: term()}
                 | {send, server(), Message :: term(), attempt_options()}
                 | {cancel_task, Name :: term()}
-                | {timer, Name :: term(), quorate:timer_time() | {every, Ms :: pos_integer()},
+                | {timer, Name :: term(),
+                   quorate:timer_time() | {every, Ms :: pos_integer()}
+                   | {cron, Expression :: unicode:chardata(), Zone :: unicode:chardata()},
                    Payload :: term()}
                 | {cancel, Name :: term()}.
 %% Actions are carried out once the state is durable, at most once. `after_save' runs in the

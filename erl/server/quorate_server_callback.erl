@@ -67,7 +67,11 @@ result(Module, Callback, Returned) ->
             lists:keymember(timer, 1, Actions)
                 andalso not erlang:function_exported(Module, handle_timer, 3)
                 andalso error({missing_callback, {Module, handle_timer, 3}}),
-            Result;
+            case [Why || {timer, _, Time, _} <- Actions,
+                         {error, Why} <- [quorate_cron:check_zone(Module, Time)]] of
+                [] -> Result;
+                [Reason | _] -> error(Reason)
+            end;
         {error, _} ->
             error({bad_return, {Module, Callback, Returned}})
     end.

@@ -404,8 +404,7 @@ fire(Name, Timer, {ok, Before}) ->
         {{Name, Timer}, true} ->
             quorate_server_timers:expire(Timer, Before);
         {{Name, Timer}, false} ->
-            Payload = quorate_server_loader:update(quorate_timers:message(Timer), Before),
-            case run(handle_timer, [Name, Payload], #{timer => Name}, Before) of
+            case run_timer(Name, Timer, Before) of
                 {{ok, Result}, Server} ->
                     carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
                 {outdated, Server} ->
@@ -418,6 +417,19 @@ fire(Name, Timer, {ok, Before}) ->
     end;
 fire(Name, Timer, {{_, Reason}, Server}) ->
     failed(Name, Timer, Reason, Server).
+
+%% Without its zone a cron timer has no next time. So it fails before its callback has any effect.
+run_timer(Name, Timer, #server{id = Id, module = Module} = Server) ->
+    case quorate_cron:check_zone(Module, quorate_timers:interval(Timer)) of
+        ok ->
+            Payload = quorate_server_loader:update(quorate_timers:message(Timer), Server),
+            run(handle_timer, [Name, Payload], #{timer => Name}, Server);
+        {error, Reason} ->
+            logger:error("quorate: server ~ts repeats a timer after a pause: ~ts",
+                         [quorate_log:text(Id),
+                          quorate_server_callback:describe({exception, error, Reason, []})]),
+            {{error, Reason}, Server}
+    end.
 
 failed(Name, Timer, Reason, Server) ->
     ok = quorate_server_health:timer_failed(Reason),

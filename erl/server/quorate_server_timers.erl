@@ -34,12 +34,14 @@ action(Action, #server{data = #data{renewals = Renewals} = Data} = Server) ->
 
 %% @doc Returns the actions of resume/2 that may be carried out now. An action that would replace a
 %% due timer is held back, since that timer may be why the server was woken. It is kept in
-%% `renewals' until the timer is handled, or dropped if it only sets the same timer again.
+%% `renewals' until the timer is handled, or dropped if it only sets the same timer again. A cron
+%% timer with an unknown zone can't be handled, and is replaced at once.
 -spec resumed([quorate_server:action()], #server{}) -> {[quorate_server:action()], #server{}}.
-resumed(Actions, #server{data = Data} = Server) ->
+resumed(Actions, #server{module = Module, data = Data} = Server) ->
     Soon = unix_ms() + ?EARLY_MS,
     IsDue = fun(_, Timer) ->
-        quorate_timers:at(Timer) =< Soon orelse quorate_timers:failures(Timer) > 0
+        (quorate_timers:at(Timer) =< Soon orelse quorate_timers:failures(Timer) > 0) andalso
+            quorate_cron:check_zone(Module, quorate_timers:interval(Timer)) =:= ok
     end,
     Due = maps:filter(IsDue, timers(Server)),
     Last = maps:from_list([{name(Action), Action} || Action <- Actions, is_timer(Action)]),
@@ -176,6 +178,8 @@ sets(Action) -> element(1, Action) =:= timer.
 %% compared.
 is_same({timer, _, {every, _}, _}, _) ->
     false;
+is_same({timer, _, {cron, _, _}, _}, _) ->
+    false;
 is_same({timer, _, Time, Payload}, Timer) ->
     is_set_as(once, Payload, Timer) andalso is_same_time(Time, Timer).
 
@@ -191,6 +195,17 @@ timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->
     case Known =/= none andalso is_set_as(Ms, Payload, Known) of
         true -> Known;
         false -> quorate_timers:every(Ms, Payload, delay_start())
+    end;
+%% A cron timer that is set again with its schedule keeps its time, which may be due already. The
+%% zone was checked with the callback's result.
+timer({timer, Name, {cron, _, _} = Schedule, Payload}, #data{store = Store}) ->
+    Known = maps:get(Name, quorate_server_value:timers(Store), none),
+    case Known =/= none andalso quorate_timers:interval(Known) =:= Schedule of
+        true ->
+            quorate_timers:with_message(Payload, Known);
+        false ->
+            {ok, Timer} = quorate_timers:cron(Schedule, Payload, unix_ms()),
+            Timer
     end;
 timer({timer, _, Time, Payload}, _) ->
     quorate_timers:once(quorate_timers:time(Time, delay_start()), Payload);

@@ -202,9 +202,9 @@ needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
     end.
 
 %% The option `job_options' keeps the sandbox away from workers that would run its jobs without
-%% their limits.
-with_job_options(#{'$outbox' := _} = Timers, Needs, #storage{has_job_options = false}) ->
-    case quorate_outbox:has_job_options(Timers) of
+%% their limits. The same workers don't know cron timers.
+with_job_options(Timers, Needs, #storage{has_job_options = false}) ->
+    case quorate_outbox:has_job_options(Timers) orelse quorate_timers:has_cron(Timers) of
         true -> Needs#{job_options => true};
         false -> Needs
     end;

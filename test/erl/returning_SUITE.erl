@@ -294,12 +294,13 @@ timers_for_a_server_without_them(Config) ->
         ?assertEqual([apples], ct_server:saved(1))
     end).
 
-%% A read has created the server again. The option keeps it from workers without periodic timers.
+%% A read has created the server again. The options keep it from workers without such timers.
 a_periodic_timer_for_an_empty_server(Config) ->
     Server = {?MODULE, "empty"},
     Id = quorate_server:id(Server),
     Call = fun(Request) -> {ok, _} = quorate_server:call(Server, Request, ?SLOW) end,
-    on(?config(old, Config), fun() -> Call({add, apples, [{timer, a, {every, ?HOUR_MS}, x}]}) end),
+    Timers = [{timer, a, {every, ?HOUR_MS}, x}, {timer, b, {cron, "0 0 29 2 */7", "UTC"}, x}],
+    on(?config(old, Config), fun() -> Call({add, apples, Timers}) end),
     _ = backup(["create"], Config),
     on(?config(old, Config), fun() ->
         ok = quorate:stop_sandbox(Id),
@@ -308,7 +309,8 @@ a_periodic_timer_for_an_empty_server(Config) ->
     end),
     #{<<"outcome">> := <<"replaced">>} = backup(["restore", "--sandbox", Id], Config),
     on(?config(old, Config), fun() ->
-        ?assertMatch({ok, _, #{periodic_timers := true}}, quorate_chain_store:read(Id, 0, 30000)),
+        ?assertMatch({ok, _, #{periodic_timers := true, job_options := true}},
+                     quorate_chain_store:read(Id, 0, 30000)),
         ?assertEqual([apples], saved(Server)),
         ok = quorate:stop_sandbox(Id)
     end).

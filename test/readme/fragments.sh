@@ -122,8 +122,9 @@ END
 }
 
 page_timers() {
-    check_page 2 'elixir timers' -- 'elixir resume'
+    check_page 3 'elixir timers' 'elixir cron' -- 'elixir resume'
     blocks elixir timers
+    blocks elixir cron
     cat >resume.block <<END
 # iex -S mix
 defmodule Shop.Closed do

@@ -98,7 +98,8 @@ defmodule Quorate.Server do
     * `{:timer, name, time, payload}` sets or replaces a durable timer for `c:handle_timer/3`, in
       the same write as the state. `time` is `{:in, ms}`, or `{:at, time}` with a `DateTime` or Unix
       milliseconds. With `{:every, ms}` the timer repeats, and keeps its phase if it is set again
-      unchanged. `{:cancel, name}` removes a timer.
+      unchanged. With `{:cron, expression, zone}` it follows a [calendar](timers.md#cron).
+      `{:cancel, name}` removes a timer.
   """
   @type action ::
           {:reply, from(), term()}
@@ -113,7 +114,10 @@ defmodule Quorate.Server do
           | {:timer, term(), time(), term()}
           | {:cancel, term()}
   @type time ::
-          {:in, non_neg_integer()} | {:at, DateTime.t() | integer()} | {:every, pos_integer()}
+          {:in, non_neg_integer()}
+          | {:at, DateTime.t() | integer()}
+          | {:every, pos_integer()}
+          | {:cron, String.t(), Calendar.time_zone()}
   @typedoc """
   `:stop` saves the state, and puts the server to sleep once the tasks, jobs and messages among its
   actions have had their turn. `:delete` deletes the state, and allows no job, task or timer.

@@ -76,7 +76,8 @@ export function serverCards(server, params) {
     server.state && stateCard(server, params),
     h('.pair',
       list(details, 'timers', 'No timer is set.', [['Name', label], ['Due', due],
-        ['Every', ({every}) => (every ? (every < 1e4 ? latency : duration)(every) : none())],
+        ['Every', ({every, cron, zone}) => (cron && `${cron} (${zone})`) ||
+          (every ? (every < 1e4 ? latency : duration)(every) : none())],
         ['Failures', failures, 'number']]),
       list(details, 'tasks', 'No task is running.', [['Name', label], ['Running for', ago, 'number']]),
       list(details, 'outbox', 'No job, message or projection is waiting.', [
