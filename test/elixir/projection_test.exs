@@ -98,37 +98,15 @@ defmodule Quorate.ProjectionTest do
     {_, 0} = System.cmd(@script, ["create", data])
     File.write!(Path.join(data, "pg_hba.conf"), "local all all trust\n")
 
-    serve = [
-      "serve",
-      data,
-      "postgres",
-      "-D",
-      data,
-      "-F",
-      "-h",
-      "",
-      "-k",
-      "@#{name}",
-      "-p",
-      "5432"
-    ]
+    serve = ["serve", data, "postgres", "-D", data, "-h", ""] ++ ~w(-F -k @#{name} -p 5432)
 
-    start_supervised!({Agent, fn -> Port.open({:spawn_executable, @script}, args: serve) end})
+    # The server ends when its port is closed.
+    start_supervised!(
+      {Task,
+       fn -> Port.open({:spawn_executable, @script}, args: serve) && Process.sleep(:infinity) end}
+    )
 
-    psql = [
-      "client",
-      data,
-      "psql",
-      "-XqAt",
-      "-h",
-      "@#{name}",
-      "-p",
-      "5432",
-      "-U",
-      "admin",
-      "quorate"
-    ]
-
+    psql = ["client", data] ++ ~w(psql -XqAt -h @#{name} -p 5432 -U admin quorate)
     ready = fn -> System.cmd(@script, psql ++ ["-c", ""], stderr_to_stdout: true) end
     eventually(fn -> match?({_, 0}, ready.()) end, 3000)
 

@@ -30,7 +30,8 @@ defmodule Quorate.Projection do
 
   `table` is a name or an Ecto schema. With a name, each key of the view is a column. With a schema,
   the keys that are its fields are written, with their types, and the other keys are left out.
-  Columns that the view lacks stay as they are.
+  Columns that the view lacks stay as they are. Only a schema converts a UUID from its text, which a
+  `uuid` column of PostgreSQL needs.
 
   A deletion sets `deleted`, and keeps the other columns. To overwrite some of them, pass
   `{:deleted, values}` in place of `:deleted`.
