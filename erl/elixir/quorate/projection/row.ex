@@ -3,7 +3,7 @@ defmodule Quorate.Projection.Row do
   @moduledoc false
   # Turns the arguments of project/3 into the columns of a row, with values that the database's
   # driver takes. The messages name columns and no values, since those are a part of the state.
-  @compile {:no_warn_undefined, Ecto.Type}
+  @compile {:no_warn_undefined, [Decimal, Ecto.Type]}
 
   @type t :: %{table: [String.t()], columns: [{String.t(), term()}], unique: [String.t()]}
   @type database :: {:postgres | :sqlite, adapter :: module()}
@@ -118,7 +118,7 @@ defmodule Quorate.Projection.Row do
   defp plain(_, %module{} = time) when module in [Date, Time, NaiveDateTime, DateTime],
     do: module.to_iso8601(time)
 
-  defp plain(_, %{__struct__: Decimal} = decimal), do: to_string(decimal)
+  defp plain(_, %{__struct__: Decimal} = decimal), do: Decimal.to_string(decimal, :normal)
 
   defp plain(_, json) when is_map(json) or is_list(json),
     do: Application.get_env(:ecto_sqlite3, :json_library, Jason).encode!(json)
