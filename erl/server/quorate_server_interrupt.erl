@@ -43,18 +43,24 @@ await_exit(Pid, Looks) ->
         false -> ok
     end.
 
-%% The processes are suspended, so that none begins a query between the look and its exit.
+%% It looks before it suspends, since newer releases of OTP stop the timers of a suspended process.
+kill(Pid, 0) ->
+    true = exit(Pid, kill),
+    ok;
 kill(Pid, Looks) ->
-    Suspended = case suspend(Pid) of
-                    true -> [Pid | lists:filter(fun suspend/1, tasks(Pid))];
-                    false -> []
-                end,
-    case Looks > 0 andalso lists:any(fun is_busy/1, Suspended) of
-        true ->
-            lists:foreach(fun resume/1, Suspended),
-            receive after ?LOOK_MS -> kill(Pid, Looks - 1) end;
-        false ->
-            lists:foreach(fun(Each) -> true = exit(Each, kill) end, Suspended)
+    case not lists:any(fun is_busy/1, [Pid | tasks(Pid)]) andalso kill_unless_busy(Pid) of
+        true -> ok;
+        false -> receive after ?LOOK_MS -> kill(Pid, Looks - 1) end
+    end.
+
+%% The processes are suspended, so that none begins a query between the look and its exit.
+kill_unless_busy(Pid) ->
+    First = lists:filter(fun suspend/1, [Pid]),
+    Tasks = tasks(Pid),
+    Suspended = First ++ lists:filter(fun suspend/1, Tasks),
+    case lists:any(fun is_busy/1, [Pid | Tasks]) of
+        true -> lists:foreach(fun resume/1, Suspended), false;
+        false -> lists:foreach(fun(Each) -> true = exit(Each, kill) end, [Pid | Tasks]), true
     end.
 
 %% The plain processes that would exit with this process.
