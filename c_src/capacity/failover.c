@@ -173,7 +173,7 @@ static bool describe(struct failover *failover, const struct sandbox *sandbox,
                      uint64_t need[AMOUNTS])
 {
     struct custom_needs custom = custom_of_options(sandbox->options);
-    struct demands demands;
+    struct demands demands = {0};
     struct bytes raw;
     struct bytes wrong;
     bool is_complete = true;

@@ -307,7 +307,7 @@ static int put_demands(struct node *node, struct selection *selection,
                        struct bytes raw, const struct sandbox *sandbox)
 {
     struct worker_table *table = &node->scheduling->table;
-    struct demands demands;
+    struct demands demands = {0};
     struct bytes wrong;
     int rv = demands_read(raw, &demands, &wrong);
 
