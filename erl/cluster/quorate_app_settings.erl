@@ -273,13 +273,13 @@ stops(#{on_stop := How}) when How =:= auto; How =:= leave; How =:= stay ->
 stops(#{on_stop := Other}) -> invalid("on_stop is auto, leave or stay, not ~0tp", [Other]);
 stops(#{}) -> [].
 
-%% In the order in which the member reads it, so that the node and its member have one time.
+%% Without a time of its own, the node takes that of its member.
+stop_timeout(#{stop_timeout := _} = Settings, _) ->
+    stop_timeout(Settings);
 stop_timeout(#{member := {supervised, #{settings := OfMember}}} = Settings, Defaults) ->
     stop_timeout(maps:remove(member, Settings#{settings => OfMember}), Defaults);
 stop_timeout(#{settings := #{stop_timeout_ms := Given}}, _) ->
     parse_stop_timeout("stop_timeout_ms", Given);
-stop_timeout(#{stop_timeout := _} = Settings, _) ->
-    stop_timeout(Settings);
 stop_timeout(_, Defaults) ->
     case string:trim(maps:get(stop_timeout, Defaults, "")) of
         "" -> #{};

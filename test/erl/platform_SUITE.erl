@@ -35,7 +35,8 @@ one_stop_timeout(_) ->
              {[], "1h 30M", 5400000}, {[], "2 hours", 7200000}, {[], "soon", error},
              {[], "5", error}, {[], "1s5", error}, {[{stop_timeout, 5000}], "1m", 5000},
              {[{member, {existing, [q@h]}}], "1m", 60000},
-             {[{settings, OfMember}, {stop_timeout, 5000}], "1m", 7000},
+             {[{settings, OfMember}], "1m", 7000},
+             {[{settings, OfMember}, {stop_timeout, 9000}], "1m", 9000},
              {[{member, {supervised, #{settings => OfMember}}}], "", 7000}]].
 
 variables_without_an_effect(_) ->
