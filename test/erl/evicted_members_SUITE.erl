@@ -106,6 +106,8 @@ damage_is_repaired(Config) ->
     ?awaitMatch(true, metric(C, "quorate_entries_repaired_total") >= 4),
     ?awaitMatch(true, metric(C, "quorate_sandbox_loads_total") >= 1),
     ?awaitMatch({ok, 1, _}, ask(T, C, {state_replicator, get_state}, [Id])),
+    %% That read needs only A and B. The damaged record is replaced by a move.
+    ?awaitMatch(true, lists:sum([metric(M, "quorate_states_moved_total") || M <- Members]) >= 1),
     ?awaitMatch(false, has_finding(T, C, entries_damaged)),
     kill(T, A),
     ?assertEqual([1], lists:usort(read(T, Ids))).
