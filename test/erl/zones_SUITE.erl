@@ -58,7 +58,9 @@ lose_each_zone(Context, Prefix, Voters, Zones) ->
         start_each(T, Lost),
         await_spread(T)
     end, "abc"),
-    quorate_ct:end_all(Context).
+    quorate_ct:end_all(Context),
+    %% The directories of a hundred clusters would fill the disk.
+    lists:foreach(fun(#{dir := Dir}) -> ok = file:del_dir_r(Dir) end, Early ++ Late).
 
 %% No write may fail while votes and replicas move.
 write_until_asked(Id, Count) ->
