@@ -379,7 +379,7 @@ static struct voter_plan find_plan(struct node *node)
 /* Returns whether a majority of the next voters, with all that get a vote, has
  * answered since the plan was made. A member that has just died still counts as
  * reachable for a moment, and a change can't be taken back: one that needs the
- * dead member would stop the cluster for good. */
+ * dead member would stop the cluster permanently. */
 static bool is_confirmed(struct node *node, const struct voter_plan *plan)
 {
     const struct membership *now = consensus_membership(node);

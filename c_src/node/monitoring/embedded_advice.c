@@ -9,7 +9,7 @@
     "the node."
 #define CERTIFICATE                                                         \
     "Run `quorate pki issue --force`, and replace the files that `tls` in " \
-    "`config :quorate` names. The member loads them by itself."
+    "`config :quorate` names. The member reloads them automatically."
 
 static const struct {
     const char *check;
