@@ -33,10 +33,10 @@ defmodule Mix.Tasks.Compile.QuorateDocs do
   def run(_args) do
     app = Mix.Project.app_path()
     escript = System.find_executable("escript")
+    sources = ["docs/guides/server-api.md" | Path.wildcard("erl/**/*.erl")]
 
-    if escript &&
-         Mix.Utils.stale?(Path.wildcard("erl/**/*.erl"), [Path.join(app, "doc/written")]),
-       do: System.cmd(escript, ["packaging/doc_chunks.escript", app], into: IO.stream())
+    if escript && Mix.Utils.stale?(sources, [Path.join(app, "doc/written")]),
+      do: System.cmd(escript, ["packaging/doc_chunks.escript", app], into: IO.stream())
 
     {:ok, []}
   end

@@ -27,7 +27,9 @@
 %% <li>A call with `request_id' is retried across a failover, and takes effect once.</li>
 %% </ul>
 %%
-%% Each server is the sandbox `Name/Key'. docs/guides/servers.md is the guide.
+%% Each server is the sandbox `Name/Key'. Its options come from the optional callback `options/0'.
+%% docs/guides/servers.md is the guide. The build adds the tables of docs/guides/server-api.md to
+%% this text.
 -module(quorate_server).
 -compile({no_auto_import, [now/0]}).
 
@@ -64,24 +66,12 @@
                      profile => atom(), placement => quorate:placement(),
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
                      isolation => quorate:policy(), project => boolean(),
-                     project_concurrency => pos_integer(),
+                     project_concurrency => pos_integer(), app => atom(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
-%% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
-%% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
-%% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
-%% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. `delete_after': the
-%% state is deleted after this many ms without a call or a cast. `project':
-%% `project(Key, {changed, View} | deleted, Version)' gets the newest view, and returns `ok'.
-%% `max_long_request_ids': how many ids of calls with `keep_for' (10,000).
-%% `project_concurrency': how many projections of the module run at a time on a node (4).
-%% The rest is as in {@link quorate:options()}.
+%% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
                           keep_for => pos_integer(), idempotent => boolean(),
                           create => boolean(), traceparent => term()}.
-%% `request_id => true' generates an id. `keep_for': the id is kept for at least this many ms.
-%% `idempotent': the call may run twice, so it is repeated after a failure without an id or a write.
-%% With `create => false' a key without a saved state
-%% answers `not_found'. `traceparent': see {@link quorate_tracing}.
 -type request_id() :: term().
 %% At most 255 bytes in the external term format.
 -type from() :: gen_server:from().
@@ -100,19 +90,11 @@
                    | {cron, Expression :: unicode:chardata(), Zone :: unicode:chardata()},
                    Payload :: term()}
                 | {cancel, Name :: term()}.
-%% Actions are carried out once the state is durable, at most once. `after_save' runs in the
-%% server. `async' runs in a process of its own, and `handle_async/3' gets the result, unless
-%% `cancel_task' ends it. `timer' sets or replaces a durable timer for `handle_timer/3', in the same
-%% write as the state, and `cancel' removes it. With `every' the timer repeats.
-%% `job' and `send' are saved in that write too. A job is attempted until its result is saved, for
-%% `handle_async/3'. A message changes its receiver's state once, through `handle_cast/2'.
+%% The module's documentation has a table of the actions.
 -type attempt_options() :: [{max_attempts, pos_integer()}] | #{max_attempts => pos_integer()}.
-%% The default is 5.
 -type job_options() :: quorate:opts(#{max_attempts => pos_integer(), timeout => timeout(),
                                       backoff => pos_integer() | {pos_integer(), pos_integer()},
                                       limit => limit_name() | {limit_name(), Tenant :: term()}}).
-%% `timeout': an attempt is killed and fails after this many ms. `backoff': the first and the
-%% longest pause between attempts, or a constant pause, in ms. `limit': see {@link set_limit/2}.
 -type limit_name() :: atom() | binary() | string().
 -type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(),
                                 per_tenant => quorate:opts(#{concurrency => pos_integer(),

@@ -98,6 +98,15 @@ refuses 'errors: the documents do not have: no_capacity' \
 refuses 'errors: the sources do not have: no_luck' \
     docs/reference/errors.md 's/^| `no_space`/| `no_luck`/'
 
+export PARTS=servers
+api=docs/guides/server-api.md
+refuses 'callbacks of servers: the documents do not have: view' $api '/^| `view(/d'
+refuses 'actions of servers: the documents do not have: job' $api '/^| `{:job,/d'
+refuses 'options of servers: the sources do not have: vns' $api 's/^| `vsn`/| `vns`/'
+refuses 'options of calls: the documents do not have: create' $api '/^| `create`/d'
+refuses 'options of jobs: the documents do not have: backoff' $api '/^| `backoff`/d'
+refuses 'errors of servers: the documents do not have: deadlock' $api '/^| `{:deadlock,/d'
+
 export PARTS=limits
 refuses 'limits: workers is 4096' docs/reference/limits.md 's/4,096 | `REGISTRY/5,096 | `REGISTRY/'
 refuses 'limits: the sources do not have: ETF_DEEP_MAX' \

@@ -11,11 +11,57 @@ page_names() {
     cat >names.block <<'END'
 # iex --name names@127.0.0.1 --cookie secret -S mix
 {:ok, _} = :supervisor.start_link(:clock_sup, [])
-Enum.find(Stream.interval(50), fn _ -> GenServer.whereis({:via, :quorate, :clock}) end)
+# A moment later:
+is_pid(GenServer.whereis({:via, :quorate, :clock}))
+# => true
 :sys.get_state({:via, :quorate, :clock})
 # => :noon
 END
     run_elixir names-singleton names.block
+}
+
+page_servers() {
+    check_page 8 'elixir cart' 'elixir request_id' 'erlang call' -- 'erlang module cart' \
+        'elixir '{token,preview,checkout,webhook}
+    cat >servers.block <<END
+$(block 'elixir cart')
+$(block 'elixir request_id')
+{user, item, event_id} = {8, :plums, "event-1"}
+$(block 'elixir webhook')
+$(block 'elixir webhook')
+Shop.Cart.items(8)
+# => [:plums]
+defmodule Shop.Session do
+  use Quorate.Server
+$(block 'elixir token')
+end
+Shop.Session.call!(1, :token) == Shop.Session.peek!(1).token
+# => true
+defmodule Blog.Preview, do: def(fetch(url), do: "title of " <> url)
+defmodule Blog.Post do
+  use Quorate.Server
+  def init(_id), do: {:ok, %{url: nil, title: nil}}
+$(block 'elixir preview')
+end
+Blog.Post.call!(1, {:link, "a"})
+# A moment later:
+Blog.Post.peek!(1)
+# => %{title: "title of a"}
+defmodule Shop.Order do
+  use Quorate.Server
+  def init(_number), do: {:ok, [:figs]}
+$(block 'elixir checkout')
+  def handle_cast({:items, items}, _order), do: {:noreply, {:ordered, items}}
+end
+Shop.Order.call!(1, {:check_out, 2})
+# A moment later:
+{Shop.Order.peek(1), Shop.Order.peek(2)}
+# => {{:error, :not_found}, {:ok, {:ordered, [:figs]}}}
+END
+    run_elixir servers-elixir servers.block
+    block 'erlang module cart' >cart.erl
+    expect 0 module-cart erlc +warnings_as_errors -pa "$ebin" cart.erl
+    blocks erlang call
 }
 
 page_alerts() {

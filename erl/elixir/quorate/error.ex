@@ -3,24 +3,11 @@ defmodule Quorate.Error do
   @moduledoc """
   Raised by `Quorate.Server.call!/3`.
 
-  `:server` is `{module, key}`. `:reason` is what `Quorate.Server.call/3` returns in
-  `{:error, reason}`, and `:outcome` says whether the call has changed the state:
+  `:server` is `{module, key}`, and `:reason` and `:outcome` are those of this table.
 
-  | reason | outcome | meaning |
-  |---|---|---|
-  | `{:exception, kind, reason, stacktrace}` | `:no_effect` | a callback failed |
-  | `{:not_saved, why}` | `:no_effect` | the new state can't be stored, and was rolled back |
-  | `:busy` | `:no_effect` | the mailbox, the table of request ids or the outbox is full |
-  | `:not_found` | `:no_effect` | no saved state, and `create: false` |
-  | `{:deadlock, ids}` | `:no_effect` | servers would wait for each other |
-  | `{:newer_state, saved, code}` | `:no_effect` | no worker has code for the saved `:vsn` |
-  | `{:older_state, saved, code}` | `:no_effect` | `:vsn` was raised without a `load/2` |
-  | `{:no_code, module}` | `:no_effect` | no worker has the module |
-  | `:no_quorum`, `:no_member`, ... | `:no_effect` | see [Errors](errors.md) |
-  | `:timeout`, `{:ended, why}` | `:unknown` | the call may have run; use `:request_id` |
-  | `{:unsafe_reply, why}` | `:unknown` | the reply of an [isolated](isolation.md) server was refused |
-  | `:expired` | `:unknown` | this attempt didn't run, but an earlier one may have |
-  | `:reply_lost` | `:took_effect` | this request id has run, and its reply is gone |
+  #{Quorate.Manual.section("## Errors")}
+
+  ## In Plug and Phoenix
 
       iex> error = Quorate.Error.exception(reason: :timeout, server: {Shop.Cart, 42})
       iex> error.outcome

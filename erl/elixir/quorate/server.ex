@@ -27,8 +27,8 @@ defmodule Quorate.Server do
     * **A changed state is durable before any later reply leaves.** Waiting calls share one write.
     * An exception fails that call only, and the state stays as it was.
     * An idle server sleeps, and the next call wakes it.
-    * No exit reason deletes a state; only `delete/2`, a callback, `:delete_after`, and stopping
-      or erasing its sandbox do.
+    * No exit reason deletes a state; only `delete/2`, a callback, `:delete_after` and an operator
+      do.
     * Timers are saved with the state, wake the server, and change the state once.
     * [Jobs](jobs.md), [messages](messages.md) and [projections](projections.md) are saved with the
       state, and repeated after failures.
@@ -48,29 +48,17 @@ defmodule Quorate.Server do
   `Ecto.Changeset`, doesn't get that function. It still has the others, and can call
   `Quorate.Server.cast/3`.
 
+  ## Callbacks
+
+  #{Quorate.Manual.section("## Callbacks")}
+
+  ## Actions
+
+  #{Quorate.Manual.section("## Actions")}
+
   ## Options
 
-    * `:name`: the first part of the sandbox ids, by default the name of the module. Set it to
-      the old name when you rename the module.
-    * `:vsn`: the version of the state, by default 1; see `c:load/2`
-    * `:sleep_after`: idle milliseconds until the server sleeps, by default 300,000, or `:infinity`
-    * `:max_queue`: with this many waiting messages, calls and casts get `:busy` (10,000)
-    * `:keep_request_ids`: for how many milliseconds (60,000)
-    * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
-    * `:max_long_request_ids`: the same for the ids of calls with `:keep_for`, which then get
-      `{:not_saved, {:limit, :long_request_ids}}` (10,000)
-    * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
-      `state_at/2` and `revert/2`
-    * `:app`: the application whose deployments the servers follow; see `Quorate.Deployment`
-    * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
-    * `:project`: with `true`, `c:Quorate.Projection.project/3` gets the newest view
-    * `:project_concurrency`: how many projections of the module run at a time on a node (4)
-    * `:isolation`: a policy; each server then runs [isolated](isolation.md).
-    * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.
-      They are no security boundary.
-    * `:store`: `:members` or [`:postgres`](postgres.md), where the state is kept.
-    * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as in
-      `Quorate.create_sandbox/3`, but `:restarts` defaults to `[max: 10, period: 5000]`
+  #{Quorate.Manual.section("## Options")}
   """
 
   @type key :: String.t() | integer()
@@ -80,27 +68,7 @@ defmodule Quorate.Server do
   @type reason :: :quorate_server.reason()
   @typedoc "For the action `:reply`, or `GenServer.reply/2`. Its pid is not the caller's."
   @type from :: :quorate_server.from()
-  @typedoc """
-  Actions are carried out once the state is durable. Only timers, jobs and messages survive a crash.
-
-    * `{:reply, from, reply}` answers a call that got `:noreply` earlier.
-    * `{:publish, event}` sends an event to the subscribers; see `subscribe/2`.
-    * `{:after_save, fun}` runs `fun` in the server.
-    * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
-      the result. The task keeps the server awake. A task with the same name cancels it, and so
-      does a crash of the server. A move or a graceful stop waits a few seconds for it.
-    * `{:job, name, {module, function, args}, options}` is a task that is saved with the state, and
-      attempted until its result is saved, at most `:max_attempts` times (5). Its other options
-      are [`:timeout`, `:backoff`](jobs.md) and [`:limit`](job-limits.md).
-    * `{:send, {module, key}, message}` is saved with the state too, and changes the state of that
-      server once, through its `c:handle_cast/2`. A fourth element may have `:max_attempts` (5).
-    * `{:cancel_task, name}` cancels a task or a job. `c:handle_async/3` doesn't run for it.
-    * `{:timer, name, time, payload}` sets or replaces a durable timer for `c:handle_timer/3`, in
-      the same write as the state. `time` is `{:in, ms}`, or `{:at, time}` with a `DateTime` or Unix
-      milliseconds. With `{:every, ms}` the timer repeats, and keeps its phase if it is set again
-      unchanged. With `{:cron, expression, zone}` it follows a [calendar](timers.md#cron).
-      `{:cancel, name}` removes a timer.
-  """
+  @typedoc "See [Actions](#module-actions)."
   @type action ::
           {:reply, from(), term()}
           | {:publish, term()}
@@ -300,16 +268,7 @@ defmodule Quorate.Server do
 
   The last argument is a timeout, or these options:
 
-    * `:timeout`: milliseconds, by default 5,000; `:infinity` is one hour
-    * `:request_id`: `true`, an id from `request_id/0`, or an id of your own. The call is then
-      retried until the timeout, and takes effect once. A later call with the same id gets the
-      same reply while the id is kept.
-    * `:keep_for`: keeps the request id for at least this many milliseconds, up to ten years. Use
-      it for the id of a webhook, which may be repeated after days.
-    * `:idempotent`: with `true`, a call that is safe to run twice, such as a read, is retried
-      after a crash or a failover. It needs no request id, and so no write.
-    * `:create`: with `false`, a key without a saved state answers `{:error, :not_found}`
-    * `:traceparent`: continues that trace; see `Quorate.Tracing`
+  #{Quorate.Manual.section("### Of a call")}
 
   `Quorate.Error` lists the errors. An invalid key or option raises an `ArgumentError`.
 
@@ -544,7 +503,7 @@ defmodule Quorate.Server do
   @spec now() :: DateTime.t()
   def now, do: DateTime.from_unix!(:quorate_server.now(), :millisecond)
 
-  @doc "Returns the id of a server's sandbox, for the functions of `Quorate` and the command line."
+  @doc "Returns the id of a server, for the functions of `Quorate` and the command line."
   @spec id(server()) :: String.t()
   def id(server) do
     {:ok, %{id: id}} =
