@@ -12,13 +12,13 @@ dir(#{name := Name}) -> filename:join(os:getenv("BENCH_DIR"), Name).
 start(I, Settings, Ebin) ->
     Name = "n" ++ integer_to_list(I),
     Log = #{config => #{file => dir(#{name => Name}) ++ ".log"}},
+    Host = host(integer_to_list(I), os:getenv("BENCH_WIRE")),
     {ok, Peer, Node} = peer:start(
-        #{name => Name, host => "127.0.0.1", longnames => true, connection => standard_io,
-          wait_boot => 60000, exec => os:find_executable("erl"),
-          args => ["-setcookie", os:getenv("BENCH_COOKIE"), "-start_epmd", "false",
-                   "-kernel", "logger", text([{handler, default, logger_std_h, Log}]),
-                   "-pa", os:getenv("BENCH_DIR"),
-                   "-pa", Ebin]}),
+        Host#{name => Name, longnames => true, connection => standard_io, wait_boot => 60000,
+              args => ["-setcookie", os:getenv("BENCH_COOKIE"), "-start_epmd", "false",
+                       "-kernel", "logger", text([{handler, default, logger_std_h, Log}]),
+                       "-pa", os:getenv("BENCH_DIR"),
+                       "-pa", Ebin]}),
     Port = list_to_integer(os:getenv("BENCH_HTTP", "24500")) + I,
     N = #{name => Name, peer => Peer, node => Node, http => Port},
     Env = case Settings of
@@ -31,6 +31,15 @@ start(I, Settings, Ebin) ->
     ok = call(N, application, set_env, [[{quorate, Env}], [{persistent, true}]]),
     {ok, _} = call(N, application, ensure_all_started, [quorate]),
     N#{os_pid => call(N, os, getpid, [])}.
+
+%% The loopback, or a network namespace and a disk of ../trips.
+host(_, false) ->
+    #{host => "127.0.0.1", exec => os:find_executable("erl")};
+host(Digit, Wire) ->
+    #{host => "10.77.0." ++ Digit,
+      exec => {os:find_executable("nsenter"),
+               ["--net=/proc/" ++ Wire ++ "/fd/10" ++ Digit, os:find_executable("erl")]},
+      env => [{"LD_PRELOAD", os:getenv("BENCH_PRELOAD")}, {"BENCH_NODE", Digit}]}.
 
 %% Returns when three members vote (or the only one), and all nodes take work.
 cluster(Numbers, Settings, Ebin) ->
