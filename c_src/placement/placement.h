@@ -9,6 +9,7 @@
  *   constraints.h  labels, affinity, groups and failure domains
  *   places.h       which workers have a label, or sandboxes of a group
  *   explain.h      the verdict and the terms of the score for each worker
+ *   balance.h      whether another worker may take the place of the best
  *   record.h       a decision as bytes, from which it can be computed again
  *   planner.h      which sandboxes to move
  *

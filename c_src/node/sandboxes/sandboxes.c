@@ -227,6 +227,11 @@ static void claim_again(struct node *node, struct request *request)
             scheduler_note_shortage(node);
         }
         if (rv == 0) {
+            const struct sandbox created = {.id = sandbox.id,
+                                            .spec = sandbox.spec,
+                                            .options = sandbox.options};
+
+            scheduler_prefer_caller(node, &created, request->origin, &view);
             rv = propose_claim(node, request, view.workers[view.chosen]);
         } else if (rv == ERR_NO_CAPACITY &&
                    options_are_demanding(request->api.options)) {

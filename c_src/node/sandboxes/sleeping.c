@@ -129,6 +129,7 @@ void sleeping_wake(struct node *node, struct request *request,
                    struct sandbox *sandbox)
 {
     const struct command command = {.type = COMMAND_WAKE, .id = sandbox->id};
+    uint64_t origin = request->origin; /* the proposal may end the request */
     int rv = sandbox->status == SANDBOX_SLEEPING
                  ? find_room(node, request, sandbox)
                  : 0;
@@ -144,7 +145,7 @@ void sleeping_wake(struct node *node, struct request *request,
              sandboxes_label(sandbox).text, (unsigned long long)sandbox->epoch);
     request_propose(node, request, &command, moving_applied);
     if (sandbox->status == SANDBOX_SLEEPING) {
-        scheduler_place_waking(node, sandbox);
+        scheduler_place_waking(node, sandbox, origin);
     }
 }
 

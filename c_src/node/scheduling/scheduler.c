@@ -295,14 +295,18 @@ static bool is_due(const struct node *node, const struct sandbox *sandbox)
 }
 
 /* After a failure it is placed like any sandbox without a worker. */
-void scheduler_place_waking(struct node *node, struct sandbox *sandbox)
+void scheduler_place_waking(struct node *node, struct sandbox *sandbox,
+                            uint64_t origin)
 {
     struct sandbox_local *local = sandbox_local(sandbox);
     struct placement_view view;
 
-    if (local != NULL && !scheduler_is_proposed(node, local) &&
-        scheduler_choose(node, sandbox, local, &view) == 0 &&
-        scheduler_propose(node, sandbox, view.workers[view.chosen],
+    if (local == NULL || scheduler_is_proposed(node, local) ||
+        scheduler_choose(node, sandbox, local, &view) != 0) {
+        return;
+    }
+    scheduler_prefer_caller(node, sandbox, origin, &view);
+    if (scheduler_propose(node, sandbox, view.workers[view.chosen],
                           COMMAND_PLACE) != 0) {
         local->placing_epoch = 0;
     }

@@ -58,6 +58,11 @@ int scheduler_select(struct node *node, const struct placement_request *request,
                      const struct scheduler_sandbox *sandbox,
                      struct placement_view *ret_view) MUST_USE;
 
+/* Changes the last choice for a server to the node of its caller, `origin`, if
+ * that keeps the balance. That node's calls then need no network. */
+void scheduler_prefer_caller(struct node *node, const struct sandbox *sandbox,
+                             uint64_t origin, struct placement_view *view);
+
 /* Appends {error, {no_capacity, Counts}} for the last choice. */
 void scheduler_put_refusals(struct node *node, struct buf *result);
 
@@ -96,8 +101,9 @@ void rebalancer_tasks_known(struct node *node);
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 
 /* Proposes a worker for a sleeping sandbox whose WAKE has just been proposed,
- * so that one log entry has both commands. */
-void scheduler_place_waking(struct node *node, struct sandbox *sandbox);
+ * so that one log entry has both commands. `origin`: the calling node, or 0. */
+void scheduler_place_waking(struct node *node, struct sandbox *sandbox,
+                            uint64_t origin);
 
 /* Returns why no quarantined sandbox may have its trial now; NULL: the cluster
  * would survive the loss of any node. */

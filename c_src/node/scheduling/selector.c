@@ -5,10 +5,13 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
+#include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
+#include "placement/balance.h"
 #include "placement/explain.h"
 #include "registry/options.h"
+#include "registry/servers.h"
 
 void scheduler_reserve(struct node *node, struct worker *worker,
                        struct resources need)
@@ -97,6 +100,43 @@ bool selector_prefer(struct node *node, const struct worker *worker)
     }
     node->scheduling->selection.chosen = row;
     return true;
+}
+
+/* Returns whether nothing but the balance decides where a sandbox starts. A
+ * suspect keeps away from its callers, whose nodes it may take down in turn. */
+static bool follows_caller(const struct selection *selection,
+                           const struct sandbox *sandbox)
+{
+    return (selection->request.profile == PLACEMENT_SPREAD ||
+            selection->request.profile == PLACEMENT_BALANCED) &&
+           !sandbox->is_troubled && registry_module_of(sandbox).size > 0 &&
+           !options_are_demanding(sandbox->options) &&
+           !term_has(sandbox->options, "isolation");
+}
+
+void scheduler_prefer_caller(struct node *node, const struct sandbox *sandbox,
+                             uint64_t origin, struct placement_view *view)
+{
+    struct selection *selection = &node->scheduling->selection;
+    const struct worker_table *table = &node->scheduling->table;
+    size_t row = 0;
+
+    if (!follows_caller(selection, sandbox)) {
+        return;
+    }
+    while (row < view->count && table->rows[row].id != origin) {
+        row++;
+    }
+    /* A starting node may lack what the server needs, such as its database. */
+    if (row == view->count || row == view->chosen ||
+        table->rows[row].is_starting) {
+        return;
+    }
+    (void)selector_explain(node);
+    if (placement_keeps_balance(&table->figures, &selection->request, row)) {
+        selection->chosen = row;
+        view->chosen = row;
+    }
 }
 
 bool selector_takes_move(struct node *node, const struct sandbox *sandbox,

@@ -33,7 +33,7 @@ void wakeups_turn(struct node *node)
         if (registry->unplaced_count + node->scheduling->places_in_flight +
                 node->scheduling->restarts.moved_count <
             AT_ONCE_MAX) {
-            scheduler_place_waking(node, alarm->sandbox);
+            scheduler_place_waking(node, alarm->sandbox, 0);
         }
         alarm = registry_next_alarm(registry);
     }

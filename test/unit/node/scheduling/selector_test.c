@@ -405,6 +405,82 @@ static void what_finds_no_worker_is_counted(void **state)
     assert_int_equal(f->node->scheduling->no_capacity, 1);
 }
 
+#define SERVER "#{start => {quorate_server, start_link, [#{scope => \"\"}]}}"
+
+static struct sandbox *find(const struct fixture *f, const char *id)
+{
+    return registry_sandbox(&f->node->machine.registry, bytes_of_string(id));
+}
+
+/* Creates a server, and gives the letter of its worker. */
+static char place_server(struct fixture *f, struct remote *caller, int key,
+                         const char *options)
+{
+    char id[32];
+
+    (void)snprintf(id, sizeof(id), "m/%d", key);
+    (void)remote_ask(caller, "quorate", "ensure_sandbox",
+                     "[\"%s\", " SERVER ", %s]", id, options);
+    await(f, find(f, id) != NULL);
+    return (char)find(f, id)->worker->name.data[0];
+}
+
+static void a_server_starts_beside_its_caller(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    int key = 0;
+
+    given_workers(f, workers);
+    while (key < 10) {
+        assert_int_equal(place_server(f, workers[0], key++, "#{}"), 'a');
+    }
+    for (int i = 0; i < 5; i++) {
+        assert_int_equal(place_server(f, workers[1], key++, "#{}"), 'b');
+    }
+    for (int i = 0; i < 3; i++) {
+        assert_int_not_equal(
+            place_server(f, workers[2], key++,
+                         "#{placement => #{preferred => #{zone => x}}}"),
+            'c');
+    }
+    while (key < 30) { /* until the third one is no near tie for `pack` */
+        (void)place_server(f, workers[2], key++,
+                           "#{placement => #{required => #{zone => x}}}");
+    }
+    assert_int_not_equal(
+        place_server(f, workers[2], key++, "#{profile => pack}"), 'c');
+    assert_int_not_equal(place_server(f, workers[0], key++, "#{}"), 'a');
+    assert_string_equal(
+        ask(f, workers[2], "quorate", "cordon", "['c@127.0.0.1']"), "ok");
+    assert_int_not_equal(place_server(f, workers[2], key++, "#{}"), 'c');
+}
+
+static void a_server_wakes_beside_its_caller(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    size_t owner = 0;
+
+    given_workers(f, workers);
+    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    assert_int_equal(place_server(f, workers[owner], 1, "#{checkpoint => #{}}"),
+                     'a');
+    for (int i = 0; i < 10; i++) {
+        unsigned long long epoch = find(f, "m/1")->epoch;
+
+        remote_tell(workers[owner], "quorate", "started", "{\"m/1\", %llu, @}",
+                    epoch);
+        remote_tell(workers[owner], "quorate", "asleep",
+                    "[{\"m/1\", %llu, {shutdown, {asleep, infinity}}}]", epoch);
+        await(f, find(f, "m/1")->status == SANDBOX_SLEEPING);
+        owner = (owner + 1) % WORKERS;
+        (void)remote_ask(workers[owner], "quorate", "wake", "[\"m/1\"]");
+        await(f, find(f, "m/1")->worker != NULL);
+        assert_int_equal(find(f, "m/1")->worker->name.data[0], 'a' + owner);
+    }
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -420,6 +496,8 @@ int main(void)
         TEST(the_table_follows_the_registry),
         TEST(who_refuses_is_passed_over_for_a_moment),
         TEST(what_finds_no_worker_is_counted),
+        TEST(a_server_starts_beside_its_caller),
+        TEST(a_server_wakes_beside_its_caller),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
