@@ -4,17 +4,18 @@
 # For `run`: the pages whose blocks are parts of a project, and need code around them.
 
 page_names() {
-    check_page 1 -- erlang
-    printf '%s\n' '-module(clock_sup).' '-export([init/1]).' "$(block erlang)" >clock_sup.erl
-    printf '%s\n' '-module(my_clock).' '-export([init/1]).' 'init([]) -> {ok, noon}.' >my_clock.erl
-    expect 0 module-clock_sup erlc +warnings_as_errors clock_sup.erl my_clock.erl
-    cat >names.block <<'END'
+    check_page 1 -- elixir
+    cat >names.block <<END
 # iex --name names@127.0.0.1 --cookie secret -S mix
-{:ok, _} = :supervisor.start_link(:clock_sup, [])
+defmodule Shop.Clock do
+  use Agent
+  def start_link(options), do: Agent.start_link(fn -> :noon end, options)
+end
+$(block elixir)
 # A moment later:
-is_pid(GenServer.whereis({:via, :quorate, :clock}))
+is_pid(GenServer.whereis({:via, Quorate, :clock}))
 # => true
-:sys.get_state({:via, :quorate, :clock})
+Agent.get({:via, Quorate, :clock}, & &1)
 # => :noon
 END
     run_elixir names-singleton names.block
@@ -62,6 +63,97 @@ END
     block 'erlang module cart' >cart.erl
     expect 0 module-cart erlc +warnings_as_errors -pa "$ebin" cart.erl
     blocks erlang call
+}
+
+page_jobs() {
+    check_page 3 'elixir jobs' -- 'elixir '{answers,names}
+    cat >jobs.block <<END
+$(block 'elixir jobs')
+defmodule Shop.Moody do
+  def charge(0, _), do: {:error, :declined}
+  def charge(_, _), do: Agent.get_and_update(Shop.Moody, fn [next | rest] -> {next, rest} end)
+end
+Agent.start(fn -> [error: {:rate_limited, 1}, error: :down, ok: "receipt"] end, name: Shop.Moody)
+defmodule Shop.Careful do
+  use Quorate.Server
+  def init(_order), do: {:ok, :new}
+  def handle_call(cents, _from, :new) do
+    job = {:job, :charge, {Shop.Careful, :charge, [cents]}, max_attempts: 2, backoff: 1}
+    {:reply, :ok, :paying, [job]}
+  end
+$(block 'elixir answers' | sed 's/Shop.Provider/Shop.Moody/')
+end
+for cents <- 0..1, do: Shop.Careful.call!(cents, cents)
+# A moment later:
+{Shop.Careful.peek!(0), Shop.Careful.peek!(1)}
+# => {:declined, {:paid, "receipt"}}
+defmodule Shop.Mailer, do: def(invite(_to), do: :sent)
+defmodule Shop.Team do
+  use Quorate.Server
+  def init(_id), do: {:ok, %{}}
+$(block 'elixir names')
+end
+Shop.Team.call!(1, {:invite, ["ann", "bob"]})
+# A moment later:
+Shop.Team.peek(1)
+# => {:ok, %{"ann" => :invited, "bob" => :invited}}
+END
+    run_elixir jobs-elixir jobs.block
+}
+
+page_messages() {
+    check_page 2 'elixir messages' -- 'elixir refusal'
+    cat >messages.block <<END
+$(block 'elixir messages')
+defmodule Bank.Polite do
+  use Quorate.Server
+  def init(name), do: Bank.Account.init(name)
+  def handle_call(to, _from, 100), do: {:reply, :ok, 0, [{:send, {Bank.Polite, to}, {:credit, 100, "ann"}}]}
+$(block 'elixir refusal' | sed 's/Bank.Account/Bank.Polite/')
+end
+Bank.Polite.call!("ann", "closed")
+# A moment later:
+Bank.Polite.peek!("ann")
+# => 100
+END
+    run_elixir messages-elixir messages.block
+}
+
+page_subscriptions() {
+    check_page 3 'elixir subscriptions' -- 'elixir '{follow,page}
+    parse follow
+    cat >subscriptions.block <<END
+$(block 'elixir subscriptions')
+last_key = "4"
+$(block 'elixir page')
+# => [{"42", ["Ship it"]}]
+END
+    run_elixir subscriptions-elixir subscriptions.block
+}
+
+# The job always fails, and then pauses for at least half an hour.
+page_waiting-work() {
+    check_page 3 'elixir '{work,release,held}
+    cat >waiting.block <<END
+# iex -S mix
+defmodule Shop.Payment do
+  use Quorate.Server, history: true
+  def init(_order), do: {:ok, :new}
+  def handle_call(:pay, _from, :new),
+    do: {:reply, :ok, :paying, [{:job, :charge, {Kernel, :exit, [:down]}, backoff: 3_600_000}]}
+  def handle_call(:cancel, _from, :paying), do: {:reply, :ok, :canceled, [{:cancel_task, :charge}]}
+  def handle_async(:charge, _result, _status), do: {:noreply, :failed}
+end
+Shop.Payment.call!(7, :pay)
+# A moment later:
+$(block 'elixir work')
+$(block 'elixir release')
+Shop.Payment.call!(7, :cancel)
+:ok = Quorate.Server.revert({Shop.Payment, 7}, :previous)
+# A moment later:
+$(block 'elixir held')
+END
+    run_elixir waiting-work-elixir waiting.block
 }
 
 page_alerts() {
@@ -129,15 +221,17 @@ END
 
 # test/packages runs the tests of the cart in a project.
 page_testing-applications() {
-    check_page 3 -- 'elixir '{cart_test,payment_test,projection_test}
+    check_page 4 -- 'elixir '{cart_test,order_test,payment_test,projection_test}
     parse projection_test
     cat >payment.block <<END
 # iex -S mix
 ExUnit.start(autorun: false)
 $(page=${page%/*}/jobs.md block 'elixir jobs' | sed -n '/^defmodule/,/^end/p')
+$(page=${page%/*}/timers.md block 'elixir timers' | sed -n '/^defmodule/,/^end/p')
+$(block 'elixir order_test')
 $(block 'elixir payment_test')
 ExUnit.run()
-# => %{total: 1, failures: 0}
+# => %{total: 2, failures: 0}
 END
     run_elixir testing-applications-payment payment.block
 }
