@@ -37,7 +37,8 @@
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
                   backoff => {pos_integer(), pos_integer()},
-                  pause => non_neg_integer(),
+                  pause => non_neg_integer(), runs => non_neg_integer(),
+                  steps => #{Name :: binary() => Result :: binary()},
                   reason => binary(), result => binary(), number => serial(),
                   attempts => non_neg_integer(), call => binary(), max => pos_integer(),
                   to => binary(), error => binary(), messages => [message()],
@@ -303,7 +304,8 @@ pause_of(#{failures := Failures}) -> min(?RETRY_MS bsl min(Failures, 16), ?HOUR_
 checks(#{senders := Senders}) -> [check_at(Position) || Position <- maps:values(Senders)].
 
 note_job_options([Item | _], Counts)
-  when is_map_key(limit, Item); is_map_key(timeout, Item); is_map_key(backoff, Item) ->
+  when is_map_key(limit, Item); is_map_key(timeout, Item); is_map_key(backoff, Item);
+       is_map_key(steps, Item) ->
     Counts#{job_options => true};
 note_job_options([_ | Items], Counts) -> note_job_options(Items, Counts);
 note_job_options([], Counts) -> Counts.

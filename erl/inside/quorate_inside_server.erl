@@ -8,7 +8,7 @@
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
--export([state/1, restore/1, prepare/3, begin_timer/3]).
+-export([state/1, restore/1, prepare/3, begin_timer/3, has_job_options/1]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 -export([address/2, deliver/1, removed/2, receipt/1]).
@@ -43,6 +43,9 @@ timers(inside) ->
 
 -spec restore(inside) -> quorate_outbox:restore() | unknown.
 restore(inside) -> map_get(restore, quorate_inside:about()).
+
+-spec has_job_options(storage()) -> false.
+has_job_options(_) -> false.
 
 -spec has_pins(storage()) -> boolean().
 has_pins(_) -> quorate_inside:request(has_pins, <<>>).

@@ -39,7 +39,7 @@
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
--export([snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([step/2, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
 
@@ -100,7 +100,7 @@
                                 per_tenant => quorate:opts(#{concurrency => pos_integer(),
                                                              rate => rate()})}).
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
--type job() :: #{id := binary(), attempt := pos_integer()}.
+-type job() :: #{id := binary(), key := binary(), attempt := pos_integer(), run := pos_integer()}.
 -type work() :: #{kind := job | message | projection, status := running | waiting | queued | held,
                   limit => binary(), tenant => binary(), queued_at => integer(),
                   since := integer(), failures := non_neg_integer(), at => integer(),
@@ -301,9 +301,18 @@ revert_to_version(Server, At, Options) ->
 -spec timers(server()) -> {ok, [quorate:timer()]} | {error, reason()}.
 timers(Server) -> with_id(Server, fun quorate:timers/1).
 
-%% @doc In a job, returns its id, which is the same in each attempt, and the number of this attempt.
+%% @doc In a job and the processes that it has spawned: returns the job's `id', which is the same in
+%% each attempt, and the `key' of its server. `run' rises with each start of the function; `attempt'
+%% only after a failure.
 -spec job() -> job() | undefined.
 job() -> quorate_server_jobs:current().
+
+%% @doc In a job and the processes that it has spawned: calls the function, and saves its result
+%% under this name. Later runs of the job get that result without the call. The function may take
+%% the step's idempotency key. docs/guides/long-jobs.md has the errors that it raises.
+-spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result)) ->
+          Result.
+step(Name, Fun) -> quorate_server_in_job:step(Name, Fun).
 
 %% @doc In a job: ends this attempt without counting it, and repeats it after about this many ms.
 %% It throws, so it must not be inside a `catch'.

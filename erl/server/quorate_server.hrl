@@ -13,6 +13,8 @@
 -define(NESTED, '$quorate_nested').
 %% The tag of the messages for a server's outbox, and the key of its durable timer.
 -define(OUTBOX, '$outbox').
+%% In the dictionaries of a server's process and of its tasks.
+-define(IDENTITY, '$quorate_server_identity').
 
 %% With these reasons a server exits after it has answered every request that it has read. So a
 %% caller that sees one of them knows that its request didn't run.

@@ -7,6 +7,7 @@
 -module(quorate_server_callback).
 
 -export([become/4, run/3, result/3, start_task/3, describe/1, next/2]).
+-export([with_attempt/3, note_progress/1, attempt/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
@@ -105,6 +106,22 @@ describe({exception, Class, Reason, Stack} = Exception) ->
            end,
     quorate_log:lines(Text, ?LOG_BYTES).
 
+%% @doc Adds the attempt of a job to its context. The server and the job's process both log it, and
+%% a saved step changes it, so they share the flag `progress'.
+-spec with_attempt(Attempt :: pos_integer(), Max :: pos_integer(), context()) -> context().
+with_attempt(Attempt, Max, Context) ->
+    Context#{attempt => {Attempt, Max}, progress => atomics:new(1, [])}.
+
+-spec note_progress(context()) -> ok.
+note_progress(#{progress := Flag}) -> atomics:put(Flag, 1, 1).
+
+-spec attempt(context()) -> {Attempt :: pos_integer(), Max :: pos_integer()}.
+attempt(#{attempt := {Attempt, Max}, progress := Flag}) ->
+    case atomics:get(Flag, 1) of
+        0 -> {Attempt, Max};
+        1 -> {1, Max}
+    end.
+
 %% @doc Says for the log what follows the failed attempt of a job.
 -spec next(Attempt :: pos_integer(), Max :: pos_integer()) -> string().
 next(Attempt, Max) when Attempt < Max -> "it is repeated after a pause";
@@ -168,7 +185,8 @@ log(What, Context, Exception) ->
                  #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}).
 
 %% Says which work has failed, and what follows.
-sequel(job, #{task := Name, attempt := {Attempt, Max}}) ->
+sequel(job, #{task := Name} = Context) ->
+    {Attempt, Max} = attempt(Context),
     io_lib:format(" (~0tP, attempt ~b of ~b); ~ts", [Name, 20, Attempt, Max, next(Attempt, Max)]);
 sequel(async, #{task := Name}) ->
     io_lib:format(" (~0tP); it is not repeated, and handle_async/3 gets the error", [Name, 20]);

@@ -69,6 +69,8 @@ event({confirm, Sender, Epoch, Last}, Server) ->
     quorate_server_inbox:confirmed(Sender, Epoch, Last, Server);
 event({permit, Ticket, Event}, Server) ->
     quorate_server_permits:event(Ticket, Event, Server);
+event({step, Task, From, Request}, Server) ->
+    quorate_server_steps:handle(Task, From, Request, Server);
 event({timeout, Task}, Server) ->
     quorate_server_jobs:time_out(Task, Server);
 event(_, Server) ->
@@ -92,7 +94,8 @@ stop(#server{attempts = #attempts{running = Running}} = Before) ->
         receive {quorate_server_callback, Pid, Result} -> done(Pid, Result, S) after 0 -> S end
     end,
     Ended = quorate_server_outbox:kill_attempts(all, lists:foldl(Take, Before, maps:keys(Running))),
-    Server = join_batch(quorate_server_permits:stop(quorate_server_jobs:stop(Ended))),
+    Stopped = quorate_server_jobs:stop(quorate_server_steps:save_waiting(Ended)),
+    Server = join_batch(quorate_server_permits:stop(Stopped)),
     try quorate_server_actions:commit(Server) of
         {_, Saved} -> quorate_server_messages:confirm(Saved)
     catch

@@ -9,8 +9,9 @@
 %%
 %% In a job's item, `at' is the time of the next attempt, `running' once an attempt is counted, or
 %% `queued' while it waits for a permit. `number' tells it from an earlier job with the same name.
-%% `result' is set after a success or the last attempt. change/2 alters the outbox in the batch;
-%% note/2 only in memory, until the next write, which save_now/1 asks for.
+%% `runs' counts all starts, and is absent for the first. `result' is set after a success or the
+%% last attempt. change/2 alters the outbox in the batch; note/2 only in memory, until the next
+%% write, which save_now/1 asks for.
 -module(quorate_server_jobs).
 
 -include("quorate_server.hrl").
@@ -23,7 +24,6 @@
 
 -type job() :: {quorate_outbox:key(), quorate_outbox:serial()}.
 
--define(JOB, '$quorate_job').
 -define(SNOOZE, '$quorate_snooze').
 -define(PAUSE_MAX_MS, 3600000).
 -define(RESULT_MAX, (16 * 1024 * 1024)).
@@ -39,7 +39,8 @@ add({job, Name, Call, Fields}, Meta, Before) ->
     Key = key(Name),
     Now = quorate_server_table:now(),
     Job = case Fields of
-              #{limit := _} -> Fields#{at => queued, queued_at => Now, attempts => 0, call => Call};
+              #{limit := _} ->
+                  Fields#{at => queued, queued_at => Now, attempts => 0, runs => 0, call => Call};
               #{} -> Fields#{at => running, attempts => 1, call => Call}
           end,
     Server = change(fun(Earlier) ->
@@ -71,7 +72,8 @@ count_attempt({Key, Job}, #server{attempts = #attempts{result_bytes = Bytes}} = 
     Pause = quorate_outbox:shortened(?FULL_PAUSE_MS),
     put_job(Key, quorate_outbox:postpone(quorate_server_table:now(), Pause, Job), Server);
 count_attempt({Key, #{number := Number, attempts := Attempts} = Job}, Server) ->
-    put_job(Key, maps:remove(queued_at, Job#{at := running, attempts := Attempts + 1}),
+    Counted = Job#{at := running, attempts := Attempts + 1, runs => runs(Job) + 1},
+    put_job(Key, maps:remove(queued_at, Counted),
             quorate_server_batch:effect({job, {Key, Number}}, #{}, Server)).
 
 %% @doc Starts the attempt that was counted, unless the same batch has ended the job.
@@ -84,11 +86,12 @@ start({{job, Name} = Key, Number} = Job, Meta, #server{id = Id} = Server) ->
             Given = quorate_etf:decode(Name),
             Owner = self(),
             Options = maps:with([timeout, limit], Item),
-            Apply = fun() -> attempt(Function, About, Options, Owner) end,
+            Own = About#{run => runs(Item), key => map_get(key, Server#server.arguments)},
+            Apply = fun() -> attempt(Function, Own, Options, Owner) end,
             Metadata = with_limit(Options, About#{name => Given}),
             Run = fun() -> quorate_server_telemetry:task(job, Metadata, Apply) end,
-            quorate_server_tasks:start(Given, Run, Meta#{job => Job, attempt => {Attempt, Max}},
-                                       Server);
+            Context = quorate_server_callback:with_attempt(Attempt, Max, Meta#{job => Job}),
+            quorate_server_tasks:start(Given, Run, Context, Server);
         _ ->
             Server
     end.
@@ -108,7 +111,8 @@ done({Key, Number}, Result, Server) ->
 -spec time_out(Task :: pid(), #server{}) -> #server{}.
 time_out(Task, #server{id = Id, tasks = Tasks} = Server) ->
     case Tasks of
-        #{Task := #task{name = Name, meta = #{job := Job, attempt := {Attempt, Max}}}} ->
+        #{Task := #task{name = Name, meta = #{job := Job} = Meta}} ->
+            {Attempt, Max} = quorate_server_callback:attempt(Meta),
             Cancelled = quorate_server_tasks:cancel(Name, Server),
             receive
                 {quorate_server_callback, Task, Result} -> done(Job, Result, Cancelled)
@@ -146,14 +150,14 @@ stop(Before) ->
 
 %% @doc See {@link quorate_server:job/0}.
 -spec current() -> quorate_server:job() | undefined.
-current() -> get(?JOB).
+current() -> quorate_server_in_job:job().
 
 %% @doc See {@link quorate_server:snooze/1}.
 -spec snooze(non_neg_integer()) -> no_return().
 snooze(Ms) when is_integer(Ms), Ms >= 0, Ms < 1 bsl 32 ->
-    case current() of
-        undefined -> error(not_in_job);
-        _ -> throw({?SNOOZE, Ms})
+    case quorate_server_in_job:is_own() of
+        false -> error(not_in_job);
+        true -> throw({?SNOOZE, Ms})
     end;
 snooze(Ms) ->
     error({badarg, {snooze, Ms}}).
@@ -161,6 +165,8 @@ snooze(Ms) ->
 %% Internals
 
 key(Name) -> {job, quorate_untrusted:key(Name)}.
+
+runs(Job) -> maps:get(runs, Job, 1).
 
 has_job(_, none) -> false;
 has_job(Name, Outbox) -> quorate_outbox:find(key(Name), Outbox) =/= none.
@@ -184,7 +190,7 @@ with_limit(#{}, Metadata) -> Metadata.
 %% Internals: in the task
 
 attempt({Module, Function, Args}, About, Options, Server) ->
-    _ = put(?JOB, About),
+    ok = quorate_server_in_job:enter(About, Server),
     ok = watch(Options, Server),
     try apply(Module, Function, Args)
     catch throw:{?SNOOZE, _} = Snooze -> Snooze
@@ -244,7 +250,7 @@ store(Key, #{result := Result} = Job, #server{attempts = Attempts} = Server) ->
     case Bytes < ?RESULTS_MAX orelse byte_size(Result) =< ?SMALL_RESULT of
         true ->
             Counted = Attempts#attempts{result_bytes = Bytes + byte_size(Result)},
-            put_job(Key, Job, Server#server{attempts = Counted});
+            put_job(Key, maps:remove(steps, Job), Server#server{attempts = Counted});
         false ->
             Server#server{attempts = Attempts#attempts{unstored = Unstored#{Key => Job}}}
     end.

@@ -15,7 +15,7 @@
 -include("quorate_server_process.hrl").
 
 -export([get/1, find/2, change/2, note/2, save_now/1, fail/4, prepare/2, admit/4, is_done/1]).
--export([is_half_full/1]).
+-export([is_half_full/1, size_max/0]).
 -export([started/4, spawn_attempt/4, take_attempt/2, kill_attempts/2, module/1, encode_reason/1]).
 
 -type change() :: fun((quorate_outbox:outbox()) -> quorate_outbox:outbox()).
@@ -84,6 +84,9 @@ admit(Callback, Actions, Meta, #server{id = Id} = Server) ->
                     admit_now(Callback, Meta, Added, freed(Actions, Meta, Server), Server)
             end
     end.
+
+-spec size_max() -> pos_integer().
+size_max() -> ?SIZE_MAX.
 
 -spec is_half_full(#server{}) -> boolean().
 is_half_full(Server) ->
@@ -185,7 +188,8 @@ freed(Actions, Meta, Server) ->
     Names = [quorate_untrusted:key(element(2, Action))
              || Action <- Actions, lists:member(element(1, Action), [job, cancel_task])],
     Jobs = [{Name, find({job, Name}, Server)} || Name <- lists:usort(Names)],
-    Sizes = [byte_size(Name) + byte_size(Call) || {Name, #{call := Call}} <- Jobs],
+    Sizes = [byte_size(Name) + byte_size(Call) + iolist_size(maps:values(maps:get(steps, Job, #{})))
+             || {Name, #{call := Call} = Job} <- Jobs],
     case Meta of
         #{message := {own, Size}} -> [Size | Sizes];
         #{} -> Sizes

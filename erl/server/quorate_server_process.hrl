@@ -42,6 +42,8 @@
 %% A process that runs the function of the action `async', or one attempt of a job.
 -record(task, {name :: term(),
                meta :: quorate_server_callback:context(),
+               %% The steps that this run of a job has opened, with the process that executes each.
+               steps = #{} :: #{Name :: binary() => pid() | done},
                number :: pos_integer()}). % grows in the order of their starts
 
 %% The request of a job or a projection to its limiter.

@@ -16,7 +16,7 @@ start(Name, Fun, Meta, Server) ->
     #server{tasks = Tasks, task_names = Names, task_order = Order} = Others =
         kill_named(Name, Server),
     What = case Meta of #{job := _} -> job; #{} -> async end,
-    About = (maps:with([attempt], Meta))#{task => Name},
+    About = (maps:with([attempt, progress], Meta))#{task => Name},
     Start = fun() -> quorate_server_callback:start_task(What, About, Fun) end,
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
     Number = erlang:unique_integer([monotonic, positive]),

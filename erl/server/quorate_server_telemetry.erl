@@ -5,12 +5,12 @@
 %% `telemetry:span/3', except that a returned error can also end a span as an exception.
 -module(quorate_server_telemetry).
 
+-include("quorate_server.hrl").
+
 -export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2]).
 
 -type identity() :: {module(), Key :: binary()} | undefined.
 -type ending() :: {stop | exception, Metadata :: map()}.
-
--define(IDENTITY, '$quorate_server_identity').
 
 %% @doc Names the server for the spans of the calling process.
 -spec identify(identity()) -> ok.

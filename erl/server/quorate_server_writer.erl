@@ -14,7 +14,7 @@
 -module(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
--export([state/1, restore/1, prepare/3, write_timers/2]).
+-export([state/1, restore/1, prepare/3, write_timers/2, has_job_options/1]).
 
 -export_type([storage/0]).
 
@@ -64,6 +64,10 @@ timers(#storage{chain = Chain}) -> quorate_chain_store:timers(Chain).
 -spec restore(storage()) -> quorate_outbox:restore() | unknown.
 restore(#storage{chain = none}) -> unknown;
 restore(#storage{chain = Chain}) -> quorate_chain_store:restore(Chain).
+
+%% @doc Returns whether the sandbox is known to have the option `job_options'.
+-spec has_job_options(storage()) -> boolean().
+has_job_options(#storage{has_job_options = Has}) -> Has.
 
 -spec has_pins(storage()) -> boolean().
 has_pins(#storage{chain = none}) -> false;
@@ -202,7 +206,7 @@ needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
     end.
 
 %% The option `job_options' keeps the sandbox away from workers that would run its jobs without
-%% their limits. The same workers don't know cron timers.
+%% their limits or their saved steps. The same workers don't know cron timers.
 with_job_options(Timers, Needs, #storage{has_job_options = false}) ->
     case quorate_outbox:has_job_options(Timers) orelse quorate_timers:has_cron(Timers) of
         true -> Needs#{job_options => true};

@@ -188,14 +188,15 @@ end).
 a_snooze(Config) -> on(Config, manual(<<"snooze-">>), fun() ->
     ok = set_limit(l, #{concurrency => 1}),
     act(1, [], [job(j, [{max_attempts, 1}, {limit, l}])]),
-    {j, Pid, #{attempt := 1} = Job} = started(),
+    {j, Pid, #{attempt := 1, run := 1} = Job} = started(),
     Pid ! fun() -> quorate_server:snooze(30000) end,
     ?assertEqual(30000, pause(1)),
     ?assertMatch([#{attempts := 0, failures := 0}], work(1)),
     act(2, [], [job(other, [{limit, l}])]),
     finish({other, _, _} = started()),
     ok = quorate_server_clock:advance(30000),
-    finish({j, _, Job} = started()),
+    Again = Job#{run := 2},
+    finish({j, _, Again} = started()),
     await(items, 1, [{j, {ok, ok}}]),
     ?assertError(not_in_job, quorate_server:snooze(1))
 end).

@@ -415,9 +415,20 @@ defmodule Quorate.Server do
   @spec timers(server()) :: {:ok, [:quorate.timer()]} | {:error, reason()}
   def timers(server), do: server |> check_key() |> :quorate_server.timers() |> checked(server)
 
-  @doc "In a job, returns its `:id`, which is the same in each attempt, and the `:attempt`."
+  @doc """
+  In a job and its tasks: returns the job's `:id`, which is the same in each attempt, and the `:key`
+  of its server. `:run` rises with each start of the function; `:attempt` only after a failure.
+  """
   @spec job() :: :quorate_server.job() | nil
   def job, do: with(:undefined <- :quorate_server.job(), do: nil)
+
+  @doc """
+  In a job and its tasks: calls the function, and saves its result under this name. Later runs of
+  the job get that result without the call. The function may take the step's idempotency key. See
+  [Long jobs](long-jobs.md).
+  """
+  @spec step(term(), (() -> result) | (String.t() -> result)) :: result when result: term()
+  defdelegate step(name, fun), to: :quorate_server
 
   @doc """
   In a job: ends this attempt without counting it, and repeats it after about this many
@@ -425,7 +436,8 @@ defmodule Quorate.Server do
   """
   @spec snooze(non_neg_integer()) :: no_return()
   def snooze(ms) do
-    job() || raise ArgumentError, "snooze/1 works only in the process of a job"
+    :quorate_server_in_job.is_own() ||
+      raise ArgumentError, "snooze/1 works only in the process of a job"
 
     unless is_integer(ms) and ms in 0..0xFFFFFFFF,
       do: raise(ArgumentError, "snooze/1 takes milliseconds, got: #{inspect(ms)}")

@@ -1,0 +1,44 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% A job of ct_outbox that does what its test says.
+-module(ct_job).
+-compile([export_all, nowarn_export_all]).
+
+-define(WAIT_MS, 60000).
+
+%% The action. The test gets a message from each run.
+job(Name, Options) -> {job, Name, {?MODULE, run, [self(), Name]}, Options}.
+
+run(Test, Name) ->
+    Test ! {?MODULE, Name, self(), quorate_server:job()},
+    obey().
+
+obey() ->
+    receive
+        {do, From, Fun} -> From ! {self(), try Fun() catch error:Why -> {raised, Why} end}, obey();
+        {finish, Fun} -> Fun()
+    end.
+
+%% Returns the process of the next run, and what job/0 says there.
+next(Name) ->
+    receive {?MODULE, Name, Pid, Job} -> {Pid, Job} after ?WAIT_MS -> error({no_run, Name}) end.
+
+do(Run, Fun) ->
+    Run ! {do, self(), Fun},
+    receive {Run, Result} -> Result after ?WAIT_MS -> error(no_answer) end.
+
+step(Run, Name, Value) -> do(Run, fun() -> quorate_server:step(Name, fun() -> Value end) end).
+
+finish(Run, Fun) ->
+    Run ! {finish, Fun},
+    ok.
+
+snooze(Run) -> finish(Run, fun() -> quorate_server:snooze(0) end).
+
+%% Jobs that need no messages, for isolated servers
+
+%% Returns the runs that have executed two steps, if its first run fails between them.
+two_steps() ->
+    #{run := Run} = quorate_server:job(),
+    First = quorate_server:step(first, fun() -> Run end),
+    Run > 1 orelse exit(between_the_steps),
+    {First, quorate_server:step(second, fun() -> Run end), node()}.

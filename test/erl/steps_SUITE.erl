@@ -1,0 +1,201 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The runs and steps of jobs, in local mode and with a member.
+-module(steps_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_outbox, [act/3, await/3, id/1]).
+-import(ct_job, [job/2, next/1, do/2, step/3, finish/2, snooze/1]).
+
+-define(QUICK, [{backoff, 1}]).
+
+suite() -> [{timetrap, {seconds, 120}}].
+
+all() -> [{group, local}, {group, member}].
+
+groups() ->
+    [{local, [], [a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
+                  processes_of_a_job, an_ended_run_saves_nothing, repeated_names, bad_input,
+                  a_full_outbox, a_refused_write]},
+     {member, [], [a_saved_step_is_not_repeated, isolated]}].
+
+init_per_group(local, Config) ->
+    Context = quorate_ct:start(steps),
+    Node = quorate_ct:node(Context, "local", #{name => false}),
+    _ = ct_nodes:run_application(Node, [{member, local}]),
+    true = ct_nodes:await_one([Node]),
+    [{context, Context}, {node, Node} | Config];
+init_per_group(member, Config) ->
+    Context = quorate_ct:start(steps),
+    [Member] = Members = quorate_ct:members(Context, ["q"]),
+    Node = quorate_ct:worker(Context, "w", Members, #{}),
+    _ = quorate_ct:await_worker(Node, Member, Node),
+    true = ct_backup:await_version(Node, Members),
+    [{context, Context}, {node, Node} | Config].
+
+end_per_group(_, Config) -> ct_cluster:stop(Config).
+
+init_per_testcase(Case, Config) -> [{test, Case} | Config].
+
+end_per_testcase(_, _) -> ok.
+
+on(Config, Fun) ->
+    Scope = <<(atom_to_binary(?config(test, Config)))/binary, "-">>,
+    quorate_ct:on(?config(node, Config), fun() ->
+        ok = quorate_server_table:put_scope(self(), Scope),
+        try Fun() after [quorate:stop_sandbox(Id) || #{id := Id} <- quorate:sandboxes()] end
+    end).
+
+%% The job has no option, so its first step has to add the sandbox option.
+a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {First, #{id := Id, key := <<"1">>, attempt := 1, run := 1}} = next(j),
+    ?assertEqual(one, step(First, a, one)),
+    outbox_SUITE:kill(1),
+    {Second, #{id := Id, attempt := 2, run := 2}} = next(j),
+    ?assertEqual([two, one], [step(Second, Name, two) || Name <- [b, a]]),
+    snooze(Second),
+    {Third, #{id := Id, attempt := 1, run := 3}} = next(j),
+    ?assertEqual([one, two], [step(Third, Name, three) || Name <- [a, b]]),
+    ?assertMatch({ok, [#{message := #{job_options := true}}]}, quorate:timers(id(1))),
+    act(1, [], [job(j, [])]),
+    {Other, #{run := 1}} = next(j),
+    ?assertEqual(four, step(Other, a, four)),
+    finish(Other, fun() -> done end),
+    await(items, 1, [{j, {ok, done}}])
+end).
+
+idempotency_keys(Config) -> on(Config, fun() ->
+    Key = fun(Run, Name) ->
+        {raised, <<_:32/binary>> = Given} =
+            do(Run, fun() -> quorate_server:step(Name, fun erlang:error/1) end),
+        Given
+    end,
+    act(1, [], [job(j, []), job(k, [])]),
+    [{J, _}, {K, _}] = [next(Name) || Name <- [j, k]],
+    [First | _] = Keys = [Key(Run, Name) || Run <- [J, K], Name <- [a, {a, 1}]],
+    ?assertEqual(4, length(lists:usort(Keys))),
+    snooze(J),
+    ?assertEqual(First, Key(element(1, next(j)), a))
+end).
+
+progress_resets_the_attempts(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [{max_attempts, 2} | ?QUICK])]),
+    Attempts = [begin
+                    {Run, #{attempt := Attempt}} = next(j),
+                    Name = step(Run, Name, Name),
+                    finish(Run, fun() -> exit(failed) end),
+                    Attempt
+                end || Name <- [a, b, c, c]],
+    ?assertEqual([1, 2, 2, 2], Attempts),
+    await(items, 1, [{j, {exit, failed}}])
+end).
+
+%% A callback that a job has called also has the job among its callers.
+processes_of_a_job(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, Job} = next(j),
+    Child = do(Run, fun() -> spawn_link(fun ct_job:obey/0) end),
+    Task = spawn_link(fun() -> put('$callers', [Run]), ct_job:obey() end),
+    [?assertEqual({Job, Pid}, {do(Pid, fun quorate_server:job/0), step(Pid, Pid, Pid)})
+     || Pid <- [Child, Task]],
+    ?assertEqual({raised, not_in_job}, do(Child, fun() -> quorate_server:snooze(0) end)),
+    ?assertEqual({ok, undefined},
+                 do(Run, fun() -> ct_outbox:call(1, fun quorate_server:job/0) end)),
+    ?assertError(not_in_job, quorate_server:step(a, fun() -> a end)),
+    finish(Task, fun() -> ok end)
+end).
+
+an_ended_run_saves_nothing(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {First, _} = next(j),
+    Orphan = do(First, fun() -> spawn(fun ct_job:obey/0) end),
+    ok = begin_step(Orphan, a),
+    snooze(First),
+    {Second, _} = next(j),
+    Orphan ! late,
+    ?assertEqual({raised, not_in_job}, receive {Orphan, Result} -> Result end),
+    ?assertEqual(current, step(Second, a, current)),
+    finish(Orphan, fun() -> ok end)
+end).
+
+repeated_names(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {First, _} = next(j),
+    ?assertEqual({raised, no_good},
+                 do(First, fun() -> quorate_server:step(a, fun() -> error(no_good) end) end)),
+    ?assertEqual([1, {raised, {repeated_step, a}}], [step(First, a, N) || N <- [1, 2]]),
+    Child = do(First, fun() -> spawn(fun ct_job:obey/0) end),
+    ok = begin_step(Child, b),
+    ?assertEqual({raised, {repeated_step, b}}, step(First, b, 1)),
+    Ref = monitor(process, Child),
+    exit(Child, kill),
+    receive {'DOWN', Ref, _, _, _} -> ?assertEqual(2, step(First, b, 2)) end,
+    snooze(First),
+    {Second, _} = next(j),
+    ?assertEqual([1, {raised, {repeated_step, a}}], [step(Second, a, N) || N <- [3, 4]])
+end).
+
+bad_input(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    ?assertEqual({raised, {step_too_large, a}}, step(Run, a, <<0:(17 bsl 23)>>)),
+    ?assertEqual({raised, {badarg, step_name}}, step(Run, <<0:(1024 * 8)>>, 1)),
+    ?assertEqual({raised, {badarg, step_function}},
+                 do(Run, fun() -> quorate_server:step(a, a) end)),
+    ?assertEqual(small, step(Run, a, small)),
+    %% Steps that are only open count too.
+    Open = fun Open(N) -> quorate_server:step(N, fun() -> Open(N + 1) end) end,
+    ?assertEqual({raised, {too_many_steps, 10000}}, do(Run, fun() -> Open(1) end)),
+    Text = try quorate_server:step(a, fun() -> a end)
+           catch error:Reason:Stack -> erl_error:format_exception(error, Reason, Stack)
+           end,
+    ?assertNotEqual(nomatch, string:find(Text, "works only in a job"))
+end).
+
+a_full_outbox(Config) -> on(Config, fun() ->
+    Save = fun(Run, Name) ->
+        do(Run, fun() -> byte_size(quorate_server:step(Name, fun() -> <<0:(9 bsl 23)>> end)) end)
+    end,
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    ?assertEqual([9 bsl 20, {raised, {step_too_large, b}}], [Save(Run, Name) || Name <- [a, b]]),
+    %% The steps of a job that is replaced make space for the new job.
+    act(1, [], [{job, j, {erlang, byte_size, [<<0:(8 bsl 23)>>]}}]),
+    await(items, 1, [{j, {ok, 8 bsl 20}}])
+end).
+
+%% The result waits in the mailbox behind a call whose state can't be saved.
+a_refused_write(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, ?QUICK)]),
+    {Run, _} = next(j),
+    ok = begin_step(Run, a),
+    {ok, Server} = ct_outbox:call(1, fun erlang:self/0),
+    true = erlang:suspend_process(Server),
+    Call = gen_server:send_request(Server, {[unsavable], []}),
+    Run ! saved,
+    true = quorate_ct:await(waiting, fun() ->
+        {messages, Messages} = process_info(Server, messages),
+        [Step || {'$outbox', {step, _, _, _} = Step} <- Messages] =/= []
+    end),
+    true = erlang:resume_process(Server),
+    ?assertMatch({reply, {error, {not_saved, _}}}, gen_server:receive_response(Call, infinity)),
+    ?assertEqual(saved, receive {Run, Result} -> Result end),
+    outbox_SUITE:kill(1),
+    ?assertEqual(saved, step(element(1, next(j)), a, again))
+end).
+
+isolated(Config) -> on(Config, fun() ->
+    ct_outbox:set(table, ?config(priv_dir, Config)),
+    outbox_SUITE:isolate(1),
+    act(1, [], [{job, j, {ct_job, two_steps, []}}]),
+    await(items, 1, [plain, {j, {ok, {1, 2, nonode@nohost}}}])
+end).
+
+%% The step returns the next message of its process.
+begin_step(Pid, Name) ->
+    Test = self(),
+    Wait = fun() -> Test ! began, receive Value -> Value end end,
+    Pid ! {do, Test, fun() -> quorate_server:step(Name, Wait) end},
+    receive began -> ok end.
