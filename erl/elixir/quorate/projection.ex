@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Projection do
   @moduledoc """
-  The callback of a `Quorate.Server` with the option `project: true`, which adds this behaviour, and
-  `upsert/6`, which implements it with Ecto:
+  The callback of a `Quorate.Server` with the option `project: true`, which adds this behaviour.
+
+  `upsert/6` implements it with Ecto:
 
       @impl true
       def project(key, change, version),
