@@ -42,6 +42,7 @@ int arguments_map(struct bytes raw, struct term_pattern map, const char *what,
 
     map.wrong = &key;
     rv = term_match(raw, &map);
+    /* cppcheck-suppress knownConditionTrueFalse ; a pattern writes it */
     if (rv == 0 || rv == ERR_NOMEM || reason->size > size) {
         return rv;
     }

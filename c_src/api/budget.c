@@ -31,6 +31,7 @@ int arguments_budget(struct bytes raw, struct api_request *request,
         return ERR_BADARG;
     }
     arguments_need_version(request, BUDGET_SINCE);
+    /* cppcheck-suppress knownConditionTrueFalse ; a pattern writes it */
     return rv == 0 && (limit > 0 || term_count(raw) == 0)
                ? 0
                : arguments_fail(reason, "budget");

@@ -9,7 +9,7 @@
 static void put_set(struct buf *buf, const struct partition_report *report,
                     uint16_t set)
 {
-    struct bytes names[PARTITION_REPORT_MEMBERS_MAX];
+    struct bytes names[PARTITION_REPORT_MEMBERS_MAX] = {0};
     size_t count = 0;
 
     for (uint32_t i = 0; i < report->member_count; i++) {

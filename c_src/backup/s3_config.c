@@ -96,7 +96,7 @@ static bool split_endpoint(const char *url, struct bytes *ret_host,
     }
     rest = url + strcspn(url, "/") + 2;
     *ret_host = bytes_of(rest, strspn(rest, NAME_CHARACTERS ":[]"));
-    rest += ret_host->size;
+    rest = &rest[ret_host->size];
     *ret_path = bytes_of_string(rest);
     while (ret_path->size > 0 && rest[ret_path->size - 1] == '/') {
         ret_path->size--;

@@ -69,6 +69,7 @@ void call_window_add(struct call_window *window,
     uint64_t left_ms = CALL_SLOT_MS - now_ms % CALL_SLOT_MS;
     struct call_counts now = *counts;
 
+    /* cppcheck-suppress knownConditionTrueFalse ; it ignores the % */
     if (length_ms > left_ms) {
         const struct call_counts later = {
             .calls = counts->calls * (length_ms - left_ms) / length_ms,

@@ -39,7 +39,10 @@ struct server_counts registry_servers_of(const struct registry *registry,
 {
     const struct server_module *found = find(registry, module);
 
-    return found == NULL ? (struct server_counts){0} : found->counts;
+    if (found == NULL) {
+        return (struct server_counts){0};
+    }
+    return found->counts;
 }
 
 static uint32_t *count_of(struct server_counts *counts, bool is_asleep)

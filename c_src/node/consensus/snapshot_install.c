@@ -189,7 +189,7 @@ int consensus_snapshot_restore(struct node *node,
 
 /* --- In a thread ---------------------------------------------------------- */
 
-static void load(void *arg)
+static void load_in_thread(void *arg)
 {
     struct snapshot_job *job = (struct snapshot_job *)arg;
     int dir_fd = open(job->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -261,7 +261,7 @@ int consensus_snapshot_load(struct node *node)
     job->seed = rng_next(&node->rng);
     memcpy(job->dir, node->settings->data_dir, sizeof(job->dir));
     buf_init(&job->error, SETTINGS_ERROR_SIZE_MAX);
-    rv = loop_work(node->loop, load, loaded, job);
+    rv = loop_work(node->loop, load_in_thread, loaded, job);
     if (rv != 0) {
         mem_free(job);
         return rv;

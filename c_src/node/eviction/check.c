@@ -255,15 +255,15 @@ static bool may_have_only_copy(const struct evicted *evicted, uint64_t member)
 {
     for (uint32_t i = 0; i < evicted->set_count; i++) {
         const struct evicted_set *set = &evicted->sets[i];
-        uint32_t searched = 0;
+        uint32_t done = 0;
 
         for (uint8_t j = 0; j < set->count; j++) {
             if (has_searched(evicted, set->replicas[j])) {
-                searched++;
+                done++;
             }
         }
         if (set->states > 0 && evicted_set_has(set, member) &&
-            searched + set->count / 2U + 1 <= set->count) {
+            done + set->count / 2U + 1 <= set->count) {
             return true;
         }
     }

@@ -107,6 +107,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
     if (rv != 0) {
         node->counters.unknown_messages++;
     } else if (agent_is_incarnation(agent, incarnation)) {
+        /* cppcheck-suppress unsignedLessThanZero ; a pattern writes it */
         if (clock >= agent->clock) {
             agent->clock = clock;
             note_extension(node, agent, extension_ms);

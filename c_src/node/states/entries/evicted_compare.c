@@ -329,14 +329,14 @@ static bool take_one(struct node *node, struct compared *one,
                      struct fields *items, struct blob *blob)
 {
     struct evicted_compare *compare = &node->states->holder.compare;
-    uint8_t fetched = take_u8(items);
+    uint8_t outcome = take_u8(items);
     struct state_message read;
     int rv;
 
-    if (fetched == FETCHED_NOTHING) {
+    if (outcome == FETCHED_NOTHING) {
         return true;
     }
-    if (fetched != FETCHED_NEWER ||
+    if (outcome != FETCHED_NEWER ||
         state_message_decode(take_block(items, 1, STATE_MESSAGE_SIZE_MAX),
                              &read) != 0 ||
         read.kind != STATE_KIND_READ_ACK || read.status != STATE_STATUS_OK ||

@@ -170,9 +170,10 @@ static int examine(struct node *node, const struct entry *entry,
 static bool wants(const struct node *node, const struct entry *entry)
 {
     const struct registry *registry = &node->machine.registry;
+    const struct evicted_set *set = evicted_set(registry, entry->set);
 
-    return entry_follows_recovery(registry, entry) &&
-           !evicted_set(registry, entry->set)->is_lost &&
+    return set != NULL && !set->is_lost &&
+           entry_follows_recovery(registry, entry) &&
            entry_replica_set(registry, entry).count > 0;
 }
 
