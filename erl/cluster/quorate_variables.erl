@@ -10,7 +10,7 @@
 %% Settings of the application that no member has.
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  stop_timeout, isolation, releases]).
+                  stop_timeout, isolation, releases, time_zone_database]).
 %% The member gets the application's default as an argument, which wins over the variable.
 -define(WITH_DEFAULT, [name, data_dir, listen, voters, vote]).
 
