@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Mix.Tasks.Quorate.Gen.Release do
+  @shortdoc "Prepares the application's release and Dockerfile for a cluster"
+  @moduledoc """
+  Adds what a release needs to run as a node of a cluster. In a Phoenix application, run it after
+  Phoenix's own generator:
+
+      mix phx.gen.release --docker
+      mix quorate.gen.release
+
+  | file | what is added |
+  |---|---|
+  | `mix.exs` | the step `Quorate.Release.add_cli/1`, for the command line `bin/quorate` |
+  | `rel/env.sh.eex` | a long node name with the host's address, unless the environment has a name |
+  | `Dockerfile`, if there is one | the data directory `/data`; with Quorate from git, also the packages that compile and run its daemon |
+
+  What a file has already stays as it is, so the task can run again. If it can't change a file, it
+  changes the others, prints what to add by hand, and fails.
+  """
+  use Mix.Task
+
+  @step "&Quorate.Release.add_cli/1"
+
+  @compiling """
+  # Quorate compiles its daemon. Before Debian 13, llhttp is in node-llhttp.
+  RUN apt-get update && apt-get install -y --no-install-recommends \\
+    libuv1-dev liblmdb-dev libssl-dev libcurl4-openssl-dev libzstd-dev libseccomp-dev \\
+    $(grep -q bookworm /etc/os-release && echo node-llhttp || echo libllhttp-dev)
+
+  """
+
+  @libraries """
+  RUN apt-get update && apt-get install -y --no-install-recommends libuv1 liblmdb0
+  """
+
+  @data """
+  # Quorate keeps its states here. Mount a volume on it.
+  RUN install -d -o nobody /data
+  ENV XDG_DATA_HOME=/data
+
+  """
+
+  @impl true
+  def run([]) do
+    app = Mix.Project.config()[:app] || "NAME"
+
+    problems =
+      change("mix.exs", &add_step(&1, app)) ++
+        change("rel/env.sh.eex", &add_name/1) ++
+        if File.exists?("Dockerfile"), do: change("Dockerfile", &add_to_image/1), else: []
+
+    if problems != [], do: Mix.raise(Enum.join(problems, "\n"))
+
+    Mix.shell().info("""
+
+    Give each node these variables:
+
+        RELEASE_COOKIE          one secret for all nodes and builds
+        DNS_CLUSTER_QUERY       a name with the addresses of all nodes
+        QUORATE_CLUSTER_SIZE=3
+        QUORATE_FOUND=false     after the first deployment
+    """)
+  end
+
+  def run(_), do: Mix.raise("mix quorate.gen.release takes no arguments")
+
+  # Returns the problems. `edit` sees plain line ends, and the file keeps its own.
+  defp change(path, edit) do
+    saved = if File.exists?(path), do: File.read!(path), else: ""
+    text = String.replace(saved, "\r\n", "\n")
+
+    case edit.(text) do
+      {:ok, ^text} ->
+        Mix.shell().info([:light_black, "* unchanged ", :reset, path])
+        []
+
+      {:ok, new} ->
+        File.mkdir_p!(Path.dirname(path))
+        File.write!(path, if(saved == text, do: new, else: String.replace(new, "\n", "\r\n")))
+        Mix.shell().info([:green, "* updating ", :reset, path])
+        []
+
+      {:error, advice} ->
+        ["#{path} was not changed. #{advice}"]
+    end
+  end
+
+  defp add_step(text, app) do
+    releases = "releases: [#{app}: [steps: [:assemble, #{@step}]]],"
+    deps = ~r/\A(.*?\bdef project\b.*?[\[,](\s*))(deps: .*)\z/s
+
+    cond do
+      has?(text, @step) ->
+        {:ok, text}
+
+      Mix.Project.config()[:releases] ->
+        {:error, "Add #{@step} to the :steps of your release, after :assemble."}
+
+      Mix.Project.umbrella?() or not (text =~ deps) ->
+        {:error, "Add this to project/0:\n\n    #{releases}\n"}
+
+      true ->
+        [_, before, space, rest] = Regex.run(deps, text)
+        {:ok, before <> releases <> space <> rest}
+    end
+  end
+
+  defp add_name(text) do
+    name = """
+    # Quorate's nodes find each other by their addresses. A node with a volume must keep its name.
+    export RELEASE_DISTRIBUTION="${RELEASE_DISTRIBUTION:-name}"
+    export RELEASE_NODE="${RELEASE_NODE:-<%= @release.name %>@$(hostname -i | tr ' ' '\\n' | grep -m 1 -F .)}"
+    """
+
+    cond do
+      has?(text, "RELEASE_NODE=") -> {:ok, text}
+      text == "" -> {:ok, "#!/bin/sh\n\n" <> name}
+      true -> {:ok, String.trim_trailing(text) <> "\n\n" <> name}
+    end
+  end
+
+  defp add_to_image(text) do
+    with {:ok, text} <- insert(text, "XDG_DATA_HOME", @data, "USER nobody") do
+      if ships_programs?(), do: {:ok, text}, else: add_packages(text)
+    end
+  end
+
+  defp add_packages(text) do
+    with {:ok, text} <- insert(text, "liblmdb-dev", @compiling, "RUN mix deps.compile"),
+         do: insert(text, "liblmdb0", @libraries, "USER nobody")
+  end
+
+  defp insert(text, sign, lines, anchor) do
+    case {has?(text, sign), String.split(text, "\n" <> anchor)} do
+      {true, _} -> {:ok, text}
+      {false, [before, rest]} -> {:ok, before <> "\n" <> lines <> anchor <> rest}
+      {false, _} -> {:error, "Add this where Phoenix's Dockerfile has `#{anchor}`:\n\n#{lines}"}
+    end
+  end
+
+  # Outside of comments: `mix release.init` writes examples into them.
+  defp has?(text, sign), do: text =~ ~r/^[^#\n]*#{Regex.escape(sign)}/m
+
+  defp ships_programs? do
+    File.dir?(Path.join(Map.get(Mix.Project.deps_paths(), :quorate, "."), "programs"))
+  end
+end

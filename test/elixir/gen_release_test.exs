@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.GenReleaseTest do
+  # It changes the working directory of the node.
+  use ExUnit.Case, async: false
+
+  alias Mix.Tasks.Quorate.Gen.Release, as: Generator
+
+  @project """
+  defmodule Shop.MixProject do
+    use Mix.Project
+
+    def project do
+      [
+        app: :shop,
+        deps: deps()
+      ]
+    end
+  end
+  """
+
+  @dockerfile """
+  FROM builder AS builder
+  RUN mix deps.compile
+  FROM runner
+  # ENV XDG_DATA_HOME=/tmp
+  USER nobody
+  """
+
+  @files ~w(mix.exs rel/env.sh.eex Dockerfile)
+
+  setup do
+    directory = Path.join(System.tmp_dir!(), "quorate-gen-release-#{System.pid()}")
+    {before, shell} = {File.cwd!(), Mix.shell()}
+    File.mkdir_p!(directory)
+    File.cd!(directory)
+    Mix.shell(Mix.Shell.Quiet)
+
+    on_exit(fn ->
+      Mix.shell(shell)
+      File.cd!(before)
+      File.rm_rf!(directory)
+    end)
+
+    File.write!("mix.exs", @project)
+    File.write!("Dockerfile", @dockerfile)
+  end
+
+  test "a second run changes nothing" do
+    Generator.run([])
+    [project, _, dockerfile] = once = Enum.map(@files, &File.read!/1)
+    assert project =~ "[steps: [:assemble, &Quorate.Release.add_cli/1]]],\n      deps: deps()"
+    assert dockerfile =~ ~r/liblmdb-dev.*deps.compile.*\nENV XDG_DATA_HOME=.*liblmdb0\nUSER/s
+    Generator.run([])
+    assert Enum.map(@files, &File.read!/1) == once
+  end
+
+  test "the environment's name wins over the address of the host" do
+    Generator.run([])
+    script = EEx.eval_file("rel/env.sh.eex", assigns: [release: %{name: :shop}])
+    script = "hostname() { echo fd00::1 10.0.0.7; }\n#{script}echo $RELEASE_NODE"
+    name = &System.cmd("sh", ["-c", script], env: [{"RELEASE_NODE", &1}])
+    assert name.(nil) == {"shop@10.0.0.7\n", 0}
+    assert name.("a@b.internal") == {"a@b.internal\n", 0}
+  end
+
+  test "a name that the file sets stays, and so do line ends" do
+    File.mkdir!("rel")
+    File.write!("rel/env.sh.eex", "export RELEASE_NODE=mine@host\n")
+    File.write!("mix.exs", String.replace(@project, "\n", "\r\n"))
+    Generator.run([])
+    assert File.read!("rel/env.sh.eex") == "export RELEASE_NODE=mine@host\n"
+    assert File.read!("mix.exs") =~ "add_cli/1]]],\r\n      deps: deps()\r\n"
+  end
+
+  test "a Dockerfile of another form is named, and the other files are changed" do
+    File.write!("Dockerfile", "FROM scratch\n")
+
+    assert_raise Mix.Error, ~r/Dockerfile was not changed.*XDG_DATA_HOME/s, fn ->
+      Generator.run([])
+    end
+
+    assert File.read!("Dockerfile") == "FROM scratch\n"
+    assert File.read!("mix.exs") =~ "add_cli"
+  end
+end
