@@ -13,68 +13,85 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := all
 
 define HELP
-make            priv/quorate (member and command line), priv/quorate-keeper,
-                _build/libquorate_core.a
-make erl        the Erlang application and the Elixir wrapper
-make demo       a cluster on this machine, killed and healed before your eyes;
-                TLS=1: over TLS; EPMD=0: without the port mapper;
-                STAY=1: it keeps running, for its dashboard;
-                STORE=postgres: states in PostgreSQL, which outlive all members
-make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
-                then, and whose writes are accepted
-make demo-restore  a cluster loses all of its disks, and is restored from a backup
-make demo-release  a canary, its automatic rollback with the states, and blue-green
-make test       unit tests, Erlang and Elixir suites, the manual's examples and
-                compatibility; ONLY=, SUITE= and CASE= select some of them;
-                PAUSES=1 or PAUSES=short: with pauses, which find fragile tests
-                EVICT=1: members evict each sleeping sandbox at once
-make test STORE=postgres  the suites about states, with states in PostgreSQL
-make test-all   also packages, upgrades, other OTP releases, load and chaos
-make unit       the unit tests alone
-make packages-test  projects that depend on Quorate, its package and its service,
-                with a full build of the program
-make check      format, ranks, purity, linters, Dialyzer, sanitized tests
-make check-release  also cppcheck, gcc's analyzer and each long series once; it
-                continues after an interruption
-make models     the models of the rules that can lose data, with their mutations
-make sim        SEEDS random runs of clusters in virtual time, from SEED on;
-                SEED=n alone: that one again, and what of its faults it needs
-make sim-eviction  the same for members that evict sandboxes
-make replay     places the sandboxes of recorded traces in virtual time, beside
-                other ways to choose workers; PLOT=file: and draws it as SVG
-make sim-mutations  whether the simulator detects mutations (injected bugs)
-make erl-mutations  the same for the suites: name cache, merges, checkpoints
-make chaos-mutations  the same for the bank of `make chaos`: subscriptions and the outbox
-make deploy-mutations  the same for `make chaos DEPLOY=1`, for leaving and joining
-make unit-mutations  the same for unit tests, for the state store and reads
-make fuzz       every fuzz target for SECS seconds (T=name: one of them)
-make chaos      SECS seconds of everything that goes wrong with five hosts,
-                from SEED; takes root; SHORT=1: some seconds
-make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
-make chaos ZONES=1   clusters start in RUNS random orders, and lose each zone
-make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
-make chaos FORM=1  nodes that are started and connected at random, RUNS times
-                (100); SEED=n alone: that one again
-make soak       SECS seconds or MESSAGES messages at full speed; memory stays
-make bench      measures, side by side with plain Erlang, Mnesia, ra and etcd;
-                QUORATE_BENCH_ONLY=name: one group of docs/bench.md
-make docs       writes the tables in docs/ that come from the sources
-make interop    writes docs/reference/interop.md from what its suite sees
-make instructions  counts instructions a call, against docs/bench.md
-make install    the program, its manual page and its service below DESTDIR and
-                PREFIX (/usr/local)
-make deb        a Debian package of them, in _build/deb
-make deps       installs what is missing of Debian's packages
-make clean      removes what all of these made
+Using Quorate
+  make            priv/quorate (member and command line) and priv/quorate-keeper
+  make demo       a cluster on this machine that survives kill -9;
+                  TLS=1: over TLS; EPMD=0: without the port mapper;
+                  STAY=1: it keeps running, for its dashboard;
+                  STORE=postgres: states in PostgreSQL, which outlive all members
+  make test       unit tests, Erlang and Elixir suites, the manual's examples and
+                  compatibility; ONLY=, SUITE= and CASE= select some of them
+  make install    the program, its manual page and its service below DESTDIR and
+                  PREFIX (/usr/local)
+  make clean      removes what was built
 
-BUILD=dir       where C objects go (default _build/c)
-FOLDERS="a b"   folders of c_src whose tests `make unit` runs
-LTO=no          links quickly; the program is a fifth slower
-SAN=1           address and undefined-behaviour sanitizers, own objects
-DEBUG=1         unit test programs keep their debug information, for gdb
-DEPS=no         installs no packages
-WERROR=yes      takes warnings for errors, as tests and checks do
-V=1             shows the commands
+More demonstrations
+  make demo-freeze   owners that freeze and wake up, ROUNDS times (20): who writes
+                     then, and whose writes are accepted
+  make demo-restore  a cluster loses all of its disks, and is restored from a backup
+  make demo-release  a canary, its automatic rollback with the states, and blue-green
+
+Developing
+  make erl        the Erlang application and the Elixir wrapper
+  make deps       installs what is missing of Debian's packages
+  make compile_commands.json  for clangd and other editors' tools
+  make unit       the unit tests alone
+  make test PAUSES=1, PAUSES=short  with pauses, which find fragile tests
+  make test EVICT=1         members evict each sleeping sandbox at once
+  make test STORE=postgres  the suites about states, with states in PostgreSQL
+  make test-all   also packages, upgrades, other OTP releases, load and chaos
+  make check      format, ranks, purity, linters, Dialyzer, sanitized tests
+  make docs       writes the tables in docs/ that come from the sources
+  make interop    writes docs/reference/interop.md from what its suite sees
+
+Long series
+  make models     the models of the rules that can lose data, with their mutations
+  make sim        SEEDS random runs of clusters in virtual time, from SEED on;
+                  SEED=n alone: that one again, and what of its faults it needs
+  make sim-eviction  the same for members that evict sandboxes
+  make fuzz       every fuzz target for SECS seconds (T=name: one of them)
+  make chaos      SECS seconds of everything that goes wrong with five hosts,
+                  from SEED; takes root; SHORT=1: some seconds
+  make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
+  make chaos ZONES=1   clusters start in RUNS random orders, and lose each zone
+  make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
+  make chaos FORM=1    nodes that are started and connected at random, RUNS times
+                       (100); SEED=n alone: that one again
+  make soak       SECS seconds or MESSAGES messages at full speed; memory stays
+
+Whether the tests detect mutations (injected bugs)
+  make sim-mutations     the simulators
+  make unit-mutations    unit tests: the state store and reads
+  make erl-mutations     the suites: name cache, merges, checkpoints
+  make chaos-mutations   `make chaos`: subscriptions and the outbox
+  make deploy-mutations  `make chaos DEPLOY=1`: leaving and joining
+
+Measuring
+  make bench      side by side with plain Erlang, Mnesia, ra and etcd;
+                  QUORATE_BENCH_ONLY=name: one group of docs/bench.md
+  make instructions  counts instructions a call, against docs/bench.md
+  make replay     places the sandboxes of recorded traces in virtual time, beside
+                  other ways to choose workers; PLOT=file: and draws it as SVG
+
+Releasing
+  make check-release  `make check`, cppcheck, gcc's analyzer, each long series once,
+                  and dist-test; it continues after an interruption
+  make dist       the Hex package with programs for x86-64 and arm64, and archives
+                  for standalone members, in _build/dist/out
+  make dist-test  installs them on a Debian without a compiler; takes root
+  make deb        a Debian package, in _build/deb
+  make packages-test  projects that depend on Quorate, its package and its service,
+                  with a full build of the program
+
+Variables
+  BUILD=dir       where C objects go (default _build/c)
+  FOLDERS="a b"   folders of c_src whose tests `make unit` runs
+  LTO=no          links quickly; the program is a fifth slower
+  SAN=1           address and undefined-behaviour sanitizers, own objects
+  DEBUG=1         unit test programs keep their debug information, for gdb
+  DEPS=no         installs no packages
+  WERROR=yes      takes warnings for errors, as tests and checks do
+  V=1             shows the commands
 endef
 
 BUILD ?= _build/c
@@ -265,6 +282,12 @@ deps-test:
 $B/c_src/%.o: c_src/%.c $B/flags | deps-build
 	@mkdir -p $(@D)
 	$(progress)$(call compile)
+VERSION := $(shell sed -n 's/^ *{vsn, "\(.*\)"}.*/\1/p' erl/quorate.app.src)
+$B/commit: FORCE
+	$(call remember,"$$(packaging/commit.sh)")
+$B/c_src/base/version.o: erl/quorate.app.src $B/commit
+$B/c_src/base/version.o: private HOT = -DQUORATE_RELEASE='"$(VERSION)"' \
+    -DQUORATE_COMMIT="\"$$(cat $B/commit)\""
 # The files of the dashboard are part of the program, as arrays of bytes: without
 # indentation and lines of comments, but with the same line numbers.
 $B/www.list: FORCE
@@ -322,12 +345,16 @@ erl: all | $(if $(filter test test-% check check-% packages-test,$(MAKECMDGOALS)
 PREFIX ?= /usr/local
 TO = $(DESTDIR)$(PREFIX)
 
-.PHONY: install deb
+PROGRAMS := priv
+# The manual page is made from the help of a program that runs on this machine.
+HELP_FROM := $(PROGRAMS)/quorate
+
+.PHONY: install deb dist dist-test
 # What is there is installed as it is: root may find another Erlang, and would
 # compile all of it again.
-install: $(if $(wildcard priv/quorate),,all)
-	$(Q)install -D priv/quorate '$(TO)/bin/quorate'
-	$(Q)[ ! -e priv/quorate-keeper ] || install priv/quorate-keeper '$(TO)/bin'
+install: $(if $(wildcard $(PROGRAMS)/quorate),,all)
+	$(Q)install -D $(PROGRAMS)/quorate '$(TO)/bin/quorate'
+	$(Q)[ ! -e $(PROGRAMS)/quorate-keeper ] || install $(PROGRAMS)/quorate-keeper '$(TO)/bin'
 	$(Q)install -D -m 644 packaging/quorate.sysusers \
 	    '$(TO)/lib/sysusers.d/quorate.conf'
 	$(Q)install -D -m 644 packaging/quorate.bash \
@@ -340,9 +367,13 @@ install: $(if $(wildcard priv/quorate),,all)
 	$(Q)for unit in deploy/systemd/*; do \
 	    sed 's|^ExecStart=|&$(PREFIX)/bin/|' "$$unit" \
 	        >'$(TO)/lib/systemd/system/'"$${unit##*/}" || exit 1; done
-	$(Q)packaging/manual.sh priv/quorate >'$(TO)/share/man/man1/quorate.1'
+	$(Q)packaging/manual.sh $(HELP_FROM) >'$(TO)/share/man/man1/quorate.1'
 deb: deps-package all
 	$(Q)packaging/deb.sh
+dist: deps-test
+	+$(Q)packaging/dist.sh $(VERSION)
+dist-test: dist
+	$(Q)test/dist/run $(VERSION)
 
 # --- Unit tests --------------------------------------------------------------
 
@@ -624,9 +655,16 @@ interop: deps-test all erl $B/peer/quorate_peer
 instructions: all deps-test
 	$(Q)test/bench/instructions
 
+# With the flags of the plain build, also for the tests.
+compile_commands.json: FORCE
+	$(Q)find c_src test -name '*.c' | sort | awk -v flags='$(CPPFLAGS) -Itest -std=c11' '{ \
+	    printf "%s{\"directory\": \"$(CURDIR)\", \"file\": \"%s\", ", NR == 1 ? "[" : ",\n", $$0; \
+	    printf "\"command\": \"$(CC) %s -c %s\"}", flags, $$0 } END { print "]" }' >$@
+
 .PHONY: clean clean-c help
 clean-c:
-	$(Q)rm -rf $(BUILD) priv/quorate priv/quorate-keeper priv/*.a _build/libquorate_core.a
+	$(Q)rm -rf $(BUILD) priv/quorate priv/quorate-keeper priv/program-missing \
+	    priv/*.a _build/libquorate_core.a
 clean: clean-c
 	$(Q)rm -rf _build
 help: export HELP := $(HELP)

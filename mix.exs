@@ -8,14 +8,35 @@ defmodule Mix.Tasks.Compile.QuorateMake do
 
   @impl true
   def run(_args) do
+    if match?({:win32, _}, :os.type()), do: Mix.raise("Quorate needs Unix; on Windows use WSL")
     bash = System.find_executable("bash") || Mix.raise("bash is needed to build quorate")
     options = [into: IO.stream(), stderr_to_stdout: true]
 
-    case System.cmd(bash, ["packaging/build.sh"], options) do
+    case System.cmd(bash, ["packaging/build.sh", environment()], options) do
       {_, 0} -> {:ok, []}
       {_, code} -> Mix.raise("quorate's program was not built (exit code #{code}); why is above")
     end
   end
+
+  # Mix compiles a dependency once, but reads its project for each command.
+  def check_release do
+    with true <- releases?(System.argv()) and System.get_env("QUORATE_PROGRAM", "") == "",
+         {:ok, reason} <- File.read(Path.join(__DIR__, "priv/program-missing")) do
+      Mix.raise("#{reason}A release needs it. Then run: mix deps.compile quorate --force")
+    end
+  end
+
+  # That of the application. In a dependency Mix.env/0 is :prod.
+  defp environment do
+    cond do
+      releases?(System.argv()) -> "release"
+      System.get_env("MIX_ENV", "") != "" -> System.get_env("MIX_ENV")
+      true -> Path.basename(Mix.Project.build_path())
+    end
+  end
+
+  defp releases?(["do" | tasks]), do: Enum.join(["+" | tasks], " ") =~ ~r/[+,] release($|[ ,])/
+  defp releases?(arguments), do: List.first(arguments) == "release"
 
   @impl true
   def clean do
@@ -52,6 +73,8 @@ defmodule Quorate.MixProject do
   @properties properties
 
   def project do
+    Mix.Tasks.Compile.QuorateMake.check_release()
+
     [
       app: :quorate,
       version: to_string(@properties[:vsn]),
@@ -155,17 +178,17 @@ defmodule Quorate.MixProject do
     ]
   end
 
-  # Of priv only the folder: the program in it is made where it is to run.
+  # Of priv only the folder. The sources that `make dist` writes have programs.
   defp package do
     [
       name: "quorate",
-      licenses: Enum.map(@properties[:licenses], &to_string/1),
-      links: %{},
-      build_tools: ["rebar3", "mix"],
-      files:
-        ~w(erl c_src priv packaging Makefile .ci rebar.config mix.exs) ++
-          ~w(deploy docs README.md CHANGELOG.md usage-rules.md LICENSE),
-      exclude_patterns: ["priv/quorate", "priv/quorate-keeper"]
+      licenses: strings(:licenses),
+      links: Map.new(@properties[:links], fn {name, url} -> {"#{name}", "#{url}"} end),
+      build_tools: strings(:build_tools),
+      files: strings(:include_files) ++ Path.wildcard("programs"),
+      exclude_patterns: strings(:exclude_files)
     ]
   end
+
+  defp strings(key), do: Enum.map(@properties[key], &to_string/1)
 end

@@ -240,7 +240,7 @@
                 | {ended, term()} | {checkpoint_failed, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
-%% @doc Returns the release of the member that this node is attached to, such as `<<"0.1.0">>'.
+%% @doc Returns the release of the member that this node is attached to, as a binary.
 -spec version() -> binary() | {error, reason()}.
 version() -> read(quorate, version, []).
 

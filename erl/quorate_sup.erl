@@ -27,7 +27,10 @@ start_link(Settings) ->
     ok = quorate_mode:put_obstacle(none),
     case quorate_mode:choose(setting(member, Settings, embedded), quorate_mode:facts()) of
         member ->
-            start_member(Settings);
+            case lacks_program(Settings) of
+                true -> start_local(Settings, no_program);
+                false -> start_member(Settings)
+            end;
         {local, no_name} ->
             case start_unnamed(Settings, child(start_local, [Settings, no_name])) of
                 {error, [_ | _] = Text} ->
@@ -63,7 +66,7 @@ start_member(Settings) ->
     end.
 
 %% @doc Starts the parts of a worker in local mode.
--spec start_local(quorate_app_settings:settings(), setting | no_name | no_linux) ->
+-spec start_local(quorate_app_settings:settings(), setting | no_name | no_linux | no_program) ->
           {ok, pid()} | {error, term()}.
 start_local(Settings, Why) ->
     case prepare_local(Settings) of
@@ -248,6 +251,14 @@ local_dir(Settings) ->
         error:_ -> {error, "quorate: HOME is not set, so no data directory is known; set data_dir"}
     end.
 
+%% In development, after a build that had no program for this machine (packaging/build.sh).
+lacks_program(Settings) ->
+    #{is_development := IsDevelopment} = quorate_mode:facts(),
+    IsDevelopment andalso setting(member, Settings, embedded) =:= embedded
+        andalso setting(daemon_path, Settings, undefined) =:= undefined
+        andalso filelib:is_regular(filename:join([code:priv_dir(quorate), "program-missing"]))
+        andalso os:find_executable("quorate") =:= false.
+
 %% Tests print nothing.
 log_local(_, {temporary, _}) ->
     ok;
@@ -255,7 +266,8 @@ log_local(Why, {durable, Dir}) ->
     {Level, Text} = case Why of
                         setting -> {info, "member is local"};
                         no_name -> {notice, "this node has no name"};
-                        no_linux -> {notice, "a member runs only on Linux"}
+                        no_linux -> {notice, "a member runs only on Linux"};
+                        no_program -> {warning, "the build could not make the member's program"}
                     end,
     logger:log(Level, "quorate: local mode, because ~ts; states are not replicated, and are kept "
                       "in ~ts", [Text, Dir]).

@@ -1,14 +1,22 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Mix and rebar3 call this to have the member's program in priv. It installs
-# nothing, and ends with them.
+# nothing, and ends with them. A package has programs; else one is compiled.
+#   build.sh [ENVIRONMENT]             of Mix, or the profile of rebar3
+#   QUORATE_PROGRAM=compile            compiles it, also in a package
 #   QUORATE_PROGRAM=/path/to/quorate   takes that program and compiles none
 #   QUORATE_PROGRAM=none               leaves priv as it is
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+# While this file exists, development uses local mode, and `mix release` fails with its text.
+missing=priv/program-missing
+known=$(cat "$missing" 2>/dev/null) || true
+rm -f "$missing"
+
 program=${QUORATE_PROGRAM:-}
 case $program in
+compile) ;;
 none)
     exit 0
     ;;
@@ -27,7 +35,7 @@ none)
     exit 0
     ;;
 ?*)
-    echo "quorate: QUORATE_PROGRAM is to be an absolute path, or none:" \
+    echo "quorate: QUORATE_PROGRAM is to be an absolute path, compile or none:" \
         "$program" >&2
     exit 64
     ;;
@@ -48,15 +56,37 @@ if [ -n "${ROOTDIR:-}" ]; then
     export ERL_ROOT=$ROOTDIR
 fi
 
-if ! command -v make >/dev/null; then
-    exec packaging/needs.sh
+unfit=
+if [ -d programs ] && [ "$program" != compile ]; then
+    unfit="quorate: $(packaging/shipped.sh)"$'\n' && exit 0
+fi
+
+can_compile() {
+    if command -v make >/dev/null; then
+        make -s deps-build DEPS=no
+    else
+        packaging/needs.sh
+    fi
+}
+if [ ! -e priv/quorate ] && ! lacking=$(can_compile 2>&1 </dev/null); then
+    reason=$unfit$(grep -v '^make' <<<"$lacking" || echo "$lacking")
+    echo "$reason" >"$missing"
+    case ${1:-} in
+    dev | test | default)
+        [ "$reason" = "$known" ] || printf '%s\n' "$reason" "quorate: warning: development and \
+tests use local mode, without a cluster. A release needs the program" >&2
+        exit 0
+        ;;
+    esac
+    echo "$reason" >&2
+    exit 69
 fi
 # Two commands may build at once, such as an editor's and the user's. Where no
 # lock can be had, the build runs without.
 exec 9<packaging/build.sh
 flock 9 2>/dev/null || true
 if [ ! -e priv/quorate ]; then
-    echo "quorate: compiling the member's program; this takes a minute or so"
+    echo "${unfit}quorate: compiling the member's program; this takes a minute or so"
 fi
 
 # Each job gets a process group of its own, which can be ended as a whole:

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 top=$PWD
 stage=$top/_build/deb/quorate
-version=$(priv/quorate version | sed -n '1s/^quorate //p')
+version=$(priv/quorate version | cut -d ' ' -f 2)
 
 rm -rf "$top/_build/deb"
 mkdir -p "$stage"

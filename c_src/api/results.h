@@ -67,6 +67,7 @@ struct metric;
 struct results_status {
     struct bytes name;
     const char *version;
+    const char *commit;
     const char *role;        /* leader, follower, candidate, learner */
     struct bytes leader;     /* empty: not known */
     const char *quorum;      /* true, false */

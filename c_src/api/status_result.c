@@ -11,6 +11,7 @@
 static const char *const order[] = {
     "name",
     "version",
+    "commit",
     "cluster_version",
     "role",
     "leader",
@@ -64,6 +65,7 @@ static bool put_text(struct term_map *map, const struct results_status *status,
     } texts[] = {
         {"name", .node = &status->name},
         {"version", .text = status->version},
+        {"commit", .text = status->commit},
         {"role", .atom = status->role},
         {"leader", .node = &status->leader},
         {"quorum", .atom = status->quorum},

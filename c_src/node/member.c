@@ -334,7 +334,7 @@ int member_open(struct node *node, loop_cb *turn, struct buf *error)
     rv = links_read_cookies(node, error);
     if (rv == 0) {
         log_line(LOG_INFO, "starting", "version=%s name=%s data_dir=%s",
-                 QUORATE_VERSION, settings->name, settings->data_dir);
+                 version_release, settings->name, settings->data_dir);
         rv = links_open_tls(node, error);
     }
     return rv == 0 ? open_node(node, turn, error) : rv;

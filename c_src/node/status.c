@@ -18,7 +18,8 @@ static void put_status(struct node *node, const struct api_request *api,
         members_by_id(&node->members, consensus_leader(node));
     const struct results_status status = {
         .name = node->self->name,
-        .version = QUORATE_VERSION,
+        .version = version_release,
+        .commit = version_commit,
         .role = consensus_role(node),
         .leader = leader == NULL ? bytes_of(NULL, 0) : leader->name,
         .quorum = consensus_accepts_changes(node) ? "true" : "false",
@@ -121,7 +122,7 @@ static void put_version(struct node *node, const struct api_request *api,
 {
     (void)node;
     (void)api;
-    etf_put_string_binary(result, QUORATE_VERSION);
+    etf_put_string_binary(result, version_release);
 }
 
 static void put_has_quorum(struct node *node, const struct api_request *api,

@@ -5,6 +5,7 @@
 #include "base/version.h"
 #include "io/library.h"
 
+#include <stdio.h>
 #include <strings.h>
 
 #if HAS_LIBCURL
@@ -69,7 +70,9 @@ int libcurl_set_url(CURL *easy, const char *url, struct buf *error)
 {
     bool is_local = false;
     const char *problem = parse(url, &is_local);
+    char agent[64];
 
+    (void)snprintf(agent, sizeof(agent), "quorate/%s", version_release);
     if (problem != NULL) {
         buf_printf(error, "%s", problem);
         return ERR_BADARG;
@@ -85,8 +88,7 @@ int libcurl_set_url(CURL *easy, const char *url, struct buf *error)
         libcurl.easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) != CURLE_OK ||
         libcurl.easy_setopt(easy, CURLOPT_PROXY, is_local ? "" : NULL) ==
             CURLE_OUT_OF_MEMORY ||
-        libcurl.easy_setopt(easy, CURLOPT_USERAGENT,
-                            "quorate/" QUORATE_VERSION) != CURLE_OK) {
+        libcurl.easy_setopt(easy, CURLOPT_USERAGENT, agent) != CURLE_OK) {
         return ERR_NOMEM;
     }
     return 0;

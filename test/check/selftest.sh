@@ -198,11 +198,16 @@ for _ in {1..800}; do echo '/* line */'; done >>"$work/tree/c_src/base/one.c"
 refuses 'one.c: 807 lines' length
 fresh
 mkdir "$work/tree/c_src/node"
-append c_src/base/version.h '#define QUORATE_VERSION "1.2.3"'
+mkdir "$work/tree/c_src/command"
+append c_src/command/command.h '    COMMAND_VERSION_MAX = COMMAND_VERSION_8'
 append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.3"}]}.'
+append CHANGELOG.md '## 1.2.3 (cluster version 8)'
+append CHANGELOG.md '## 1.1 (cluster version 7)'
 accepts version
-append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.4"}]}.'
-refuses '1.2.3.*1.2.4' version
+append CHANGELOG.md '## 1.2.2 (cluster version 7)'
+refuses 'version 1.2 has the cluster versions 7 and 8' version
+echo '## 1.2.3 (cluster version 7)' >"$work/tree/CHANGELOG.md"
+refuses 'must be "## 1.2.3 .cluster version 8."' version
 # mutation_with EXPRESSION CASE: a script with this one mutation of one.erl.
 mutation_with() {
     fresh

@@ -1,15 +1,23 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The program and the Erlang application have one version.
+# The changelog begins with this version and its cluster version, and a new cluster version has a
+# new minor version: its number tells an operator that there is no way back after the upgrade.
 . "$(dirname "$0")/common.sh"
 
-program=$(sed -n 's/^#define QUORATE_VERSION "\(.*\)"$/\1/p' \
-    c_src/base/version.h)
-application=$(sed -n 's/.*{vsn, "\([^"]*\)"}.*/\1/p' erl/quorate.app.src |
-    tail -n 1)
-if [ -z "$program" ] || [ "$program" != "$application" ]; then
-    finding "c_src/base/version.h has '$program'," \
-        "erl/quorate.app.src has '$application'"
+version=$(sed -n 's/.*{vsn, "\([^"]*\)"}.*/\1/p' erl/quorate.app.src)
+cluster=$(sed -n 's/.*COMMAND_VERSION_MAX = COMMAND_VERSION_\([0-9]*\).*/\1/p' \
+    c_src/command/command.h)
+heading="## $version (cluster version $cluster)"
+if [ "$(grep -m 1 '^## ' CHANGELOG.md)" != "$heading" ]; then
+    finding "CHANGELOG.md: the first entry must be \"$heading\""
 fi
 
-conclude version "version $program"
+declare -A known
+while read -r minor cluster; do
+    if [ "${known[$minor]:=$cluster}" != "$cluster" ]; then
+        finding "CHANGELOG.md: version $minor has the cluster versions $cluster and" \
+            "${known[$minor]}; raise the minor version in erl/quorate.app.src"
+    fi
+done < <(sed -n -E 's/^## ([0-9]+\.[0-9]+)[^ ]* \(cluster version ([0-9]+)\)$/\1 \2/p' CHANGELOG.md)
+
+conclude version "version $version"

@@ -48,7 +48,7 @@ serves(Config) ->
     {Took, Answer} = quorate_ct:take_time(fun() ->
         quorate_ct:call(?config(client, Config), erpc, call, [N, quorate, version, [], 5000])
     end),
-    ?assertEqual(<<"0.1.0">>, Answer),
+    ?assertEqual(quorate_ct:version(), Answer),
     ?assertWithin(1000, Took),
     ?assertEqual(?config(os_pid, Config), quorate_ct:os_pid(Context, "q1")).
 
@@ -73,7 +73,7 @@ silent_connections(Config) ->
     Half = [begin ok = ct_raw:send(S, <<0>>), S end || S <- lists:sublist(Sockets, 100)],
     ?assert(lists:all(fun(S) -> ct_raw:closes(S, ?HANDSHAKE_MS) end, Half ++ Sockets)),
     Socket = connect(Config),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Socket, ?RAW, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(Socket, ?RAW, {quorate, version, []})),
     gen_tcp:close(Socket).
 
 wrong_name(Config) ->
@@ -166,7 +166,7 @@ one_byte_at_a_time(Config) ->
     Request = ct_raw:frame({6, ct_raw:pid(?RAW), '', rex},
                            term_to_binary({ct_raw:pid(?RAW), {call, quorate, version, [], user}})),
     [ok = ct_raw:send(Socket, <<B>>) || <<B>> <= Request],
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Socket, ?RAW, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(Socket, ?RAW, {quorate, version, []})),
     gen_tcp:close(Socket).
 
 %% Its own name.
@@ -222,7 +222,7 @@ deep_terms(Config) ->
          Control = term_to_binary({6, ct_raw:pid(?RAW), '', quorate}),
          Size = 1 + byte_size(Control) + iolist_size(Payload),
          ok = ct_raw:send(Socket, [<<Size:32, 112>>, Control, Payload]),
-         ?assertEqual({Open, <<"0.1.0">>},
+         ?assertEqual({Open, quorate_ct:version()},
                       {Open, ct_raw:call(Socket, ?RAW, {quorate, version, []})}),
          gen_tcp:close(Socket)
      end || {Open, Close} <- [{<<104, 1>>, <<>>}, {<<108, 1:32>>, <<>>}, {<<116, 1:32>>, <<>>},
@@ -238,7 +238,7 @@ deep_terms(Config) ->
     Control = term_to_binary({6, ct_raw:pid(?RAW), '', quorate}),
     Frame = [112, Control, 131, binary:copy(<<108, 0:32>>, Deep), 106],
     ok = ct_raw:send(Tails, [<<(iolist_size(Frame)):32>>, Frame]),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Tails, ?RAW, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(Tails, ?RAW, {quorate, version, []})),
     gen_tcp:close(Tails).
 
 %% What a virtual machine may send and a member does not take: the call is refused
@@ -255,7 +255,7 @@ refuses(Member) ->
                           {integer, 1 bsl (8 * 66000)},
                           {elements, lists:duplicate(8000001, [])},
                           {size, binary:copy(<<1>>, 70 bsl 20)}]],
-    ?assertEqual(<<"0.1.0">>, rpc:call(Member, quorate, version, [])),
+    ?assertEqual(quorate_ct:version(), rpc:call(Member, quorate, version, [])),
     ?assertEqual(up, receive {nodedown, Member} -> down after 0 -> up end),
     true = erlang:monitor_node(Member, false),
     ok.
@@ -389,7 +389,7 @@ member_messages_of_a_stranger(Config) ->
                                            term_to_binary({quorate, 1, Kind, Body})))
      || Kind <- [hello, raft, commands, forward, forwarded, load, replica, nothing],
         Body <- [<<>>, rand:bytes(100), {1, 5000, quorate, stop_sandbox, [<<"x">>]}, #{}, []]],
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Socket, ?RAW, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(Socket, ?RAW, {quorate, version, []})),
     gen_tcp:close(Socket).
 
 agent_messages_of_a_stranger(Config) ->

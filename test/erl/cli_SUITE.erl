@@ -48,11 +48,14 @@ ids() ->
                 <<206, 177, 206, 178>>]).
 
 version(Config) ->
-    ?assertEqual({0, <<"quorate 0.1.0\n">>, <<>>}, run(Config, ["version"])),
-    ?assertEqual({0, <<"quorate 0.1.0\n">>, <<>>}, run(Config, ["--version"])),
+    Version = quorate_ct:version(),
     {0, Json, <<>>} = run(Config, ["version", "-o", "json"]),
-    ?assertEqual(#{<<"schema">> => <<"quorate.version/1">>, <<"version">> => <<"0.1.0">>},
-                 ct_json:decode(Json)).
+    #{<<"schema">> := <<"quorate.version/1">>, <<"version">> := Version, <<"commit">> := Commit} =
+        ct_json:decode(Json),
+    ?assertMatch({match, _}, re:run(Commit, "^([0-9a-f]{8,}(-dirty)?|unknown)$")),
+    Line = <<"quorate ", Version/binary, " (commit ", Commit/binary, ")\n">>,
+    ?assertEqual({0, Line, <<>>}, run(Config, ["version"])),
+    ?assertEqual({0, Line, <<>>}, run(Config, ["--version"])).
 
 help(Config) ->
     [begin
@@ -65,9 +68,10 @@ help(Config) ->
 status_as_json(Config) ->
     [begin
          {0, Json, <<>>} = ask(Config, M, ["status", "-o", "json"]),
+         Version = quorate_ct:version(),
          #{<<"schema">> := <<"quorate.status/1">>, <<"name">> := Name, <<"quorum">> := true,
            <<"members">> := 3, <<"members_up">> := 3, <<"sandboxes">> := 4, <<"workers">> := 1,
-           <<"version">> := <<"0.1.0">>, <<"leader">> := Leader, <<"role">> := Role} =
+           <<"version">> := Version, <<"leader">> := Leader, <<"role">> := Role} =
              ct_json:decode(Json),
          ?assertEqual(atom_to_binary(N), Name),
          ?assertEqual(Name =:= Leader, Role =:= <<"leader">>)

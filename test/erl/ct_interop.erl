@@ -13,7 +13,8 @@
 -type feature() :: atom().
 -type targets() :: #{member := node(), members := [node()], peer := node()}.
 
--define(VERSION, <<"0.1.0">>).
+%% The clients of this matrix know nothing of the sources, so any version will do.
+-define(VERSION, <<_, ".", _/binary>>).
 -define(WAIT_MS, 10000).
 
 %% In the order of the page, with the words for people.
@@ -95,7 +96,7 @@ feature(multi_call, #{members := Members}) ->
     {Replies, ['nobody@nowhere.invalid']} =
         gen_server:multi_call(['nobody@nowhere.invalid' | Members], quorate,
                               {quorate, version, []}, ?WAIT_MS),
-    ?assertEqual(lists:sort([{M, ?VERSION} || M <- Members]), lists:sort(Replies));
+    ?assertEqual(lists:sort([{M, version(M)} || M <- Members]), lists:sort(Replies));
 feature(send_request, #{member := M}) ->
     Request = gen_server:send_request({quorate, M}, {quorate, version, []}),
     {reply, ?VERSION} = gen_server:wait_response(Request, ?WAIT_MS);
@@ -105,7 +106,7 @@ feature(rpc_call, #{member := M}) ->
 feature(rpc_cast, #{member := M}) ->
     created(M, fun(Args) -> true = rpc:cast(M, quorate, create_sandbox, Args) end);
 feature(rpc_multicall, #{members := Members}) ->
-    ?assertEqual({[?VERSION || _ <- Members], ['nobody@nowhere.invalid']},
+    ?assertEqual({[version(M) || M <- Members], ['nobody@nowhere.invalid']},
                  rpc:multicall(Members ++ ['nobody@nowhere.invalid'], quorate, version, [],
                                ?WAIT_MS));
 feature(rpc_block_call, #{member := M}) ->
@@ -121,7 +122,7 @@ feature(erpc_call, #{member := M}) ->
 feature(erpc_cast, #{member := M}) ->
     created(M, fun(Args) -> ok = erpc:cast(M, quorate, create_sandbox, Args) end);
 feature(erpc_multicall, #{members := Members}) ->
-    ?assertEqual([{ok, ?VERSION} || _ <- Members],
+    ?assertEqual([{ok, version(M)} || M <- Members],
                  erpc:multicall(Members, quorate, version, [], ?WAIT_MS));
 feature(erpc_send_request, #{member := M}) ->
     ?VERSION = erpc:receive_response(erpc:send_request(M, quorate, version, []));
@@ -330,3 +331,6 @@ seen(P, Events, Tries) when Tries > 0 ->
         [] -> ok;
         Missing -> receive after 25 -> seen(P, Missing, Tries - 1) end
     end.
+
+version(Member) ->
+    ?VERSION = gen_server:call({quorate, Member}, {quorate, version, []}).

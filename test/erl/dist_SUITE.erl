@@ -86,19 +86,19 @@ hidden_nodes(Config) ->
 
 rpc_call(Config) ->
     on(Config, fun(Members) ->
-        [?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, [])) || M <- Members],
+        [?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])) || M <- Members],
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, [<<"nobody">>])),
         %% A list of bytes is another kind of term on the wire.
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, ["nobody"])),
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, [nobody])),
-        ?assertEqual(<<"0.1.0">>, rpc:block_call(hd(Members), quorate, version, []))
+        ?assertEqual(quorate_ct:version(), rpc:block_call(hd(Members), quorate, version, []))
     end).
 
 rpc_call_with_timeout(Config) ->
     on(Config, fun([M | _]) ->
-        ?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, [], 5000)),
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [], 5000)),
         Key = rpc:async_call(M, quorate, version, []),
-        ?assertEqual(<<"0.1.0">>, rpc:yield(Key))
+        ?assertEqual(quorate_ct:version(), rpc:yield(Key))
     end).
 
 rpc_cast(Config) ->
@@ -106,15 +106,16 @@ rpc_cast(Config) ->
 
 rpc_multicall(Config) ->
     on(Config, fun(Members) ->
-        ?assertEqual({[<<"0.1.0">>, <<"0.1.0">>, <<"0.1.0">>], ['nobody@127.0.0.1']},
+        ?assertEqual({[quorate_ct:version() || _ <- Members], ['nobody@127.0.0.1']},
                      rpc:multicall(Members ++ ['nobody@127.0.0.1'], quorate, version, [], 5000))
     end).
 
 erpc_call(Config) ->
     on(Config, fun([M | _]) ->
-        ?assertEqual(<<"0.1.0">>, erpc:call(M, quorate, version, [])),
+        ?assertEqual(quorate_ct:version(), erpc:call(M, quorate, version, [])),
         ?assertEqual(true, erpc:call(M, quorum_manager, has_quorum, [], 5000)),
-        ?assertEqual(<<"0.1.0">>, erpc:receive_response(erpc:send_request(M, quorate, version, [])))
+        ?assertEqual(quorate_ct:version(),
+                     erpc:receive_response(erpc:send_request(M, quorate, version, [])))
     end).
 
 erpc_cast(Config) ->
@@ -122,16 +123,16 @@ erpc_cast(Config) ->
 
 erpc_multicall(Config) ->
     on(Config, fun(Members) ->
-        ?assertEqual([{ok, <<"0.1.0">>}, {ok, <<"0.1.0">>}, {ok, <<"0.1.0">>}],
+        ?assertEqual([{ok, quorate_ct:version()} || _ <- Members],
                      erpc:multicall(Members, quorate, version, [], 5000))
     end).
 
 gen_server_call(Config) ->
     on(Config, fun(Members) ->
-        [?assertEqual(<<"0.1.0">>, gen_server:call({quorate, M}, {quorate, version, []}))
+        [?assertEqual(quorate_ct:version(), gen_server:call({quorate, M}, {quorate, version, []}))
          || M <- Members],
         {Replies, []} = gen_server:multi_call(Members, quorate, {quorate, version, []}, 5000),
-        ?assertEqual(lists:sort([{M, <<"0.1.0">>} || M <- Members]), lists:sort(Replies))
+        ?assertEqual(lists:sort([{M, quorate_ct:version()} || M <- Members]), lists:sort(Replies))
     end).
 
 gen_server_cast(Config) ->
@@ -162,7 +163,8 @@ status_map(Config) ->
     on(Config, fun(Members) ->
         [begin
              Status = rpc:call(M, quorum_manager, status, []),
-             #{name := M, version := <<"0.1.0">>, role := Role, leader := Leader, term := Term,
+             Version = quorate_ct:version(),
+             #{name := M, version := Version, role := Role, leader := Leader, term := Term,
                commit_index := Commit, applied_index := Applied, quorum := true, members := 3,
                members_up := 3, workers := _, sandboxes := _, names := _, uptime_ms := Up,
                memory_bytes := Memory} = Status,
@@ -192,7 +194,7 @@ message_to_a_name(Config) ->
     on(Config, fun([M | _]) ->
         {rex, M} ! {self(), {call, quorate, version, [], group_leader()}},
         receive
-            {rex, <<"0.1.0">>} -> ok
+            {rex, Version} -> ?assertEqual(quorate_ct:version(), Version)
         after 5000 -> error(no_answer)
         end,
         %% Nonsense is no reason to hang up.
@@ -203,7 +205,7 @@ message_to_a_name(Config) ->
         {quorate, M} ! {quorate, 1, unheard_of, #{}},
         {quorate_member, M} ! {quorate, 1, hello, #{}},
         {net_kernel, M} ! {is_auth, self()},
-        ?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, [])),
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
         ?assertEqual(Before, connection(M))
     end).
 
@@ -212,7 +214,7 @@ message_to_an_unknown_name(Config) ->
         pong = net_adm:ping(M),
         Before = connection(M),
         {nobody_here, M} ! hello,
-        ?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, [])),
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
         ?assertEqual(Before, connection(M))
     end).
 
@@ -224,7 +226,7 @@ connection(Node) ->
 monitor_of_a_name(Config) ->
     on(Config, fun([M | _]) ->
         Ref = erlang:monitor(process, {quorate, M}),
-        <<"0.1.0">> = rpc:call(M, quorate, version, []),
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
         true = erlang:demonitor(Ref, [info, flush])
     end).
 
@@ -261,7 +263,7 @@ link_to_an_unknown_pid(Config) ->
         true = unlink(Pid),
         true = link(Pid),
         ?assertEqual({'EXIT', Pid, noproc}, next()),
-        ?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, []))
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, []))
     end).
 
 ended_pid(M) ->
@@ -269,7 +271,8 @@ ended_pid(M) ->
                             [{reply, yes}, monitor]),
     receive
         {spawn_reply, Request, ok, Pid} ->
-            {'DOWN', Request, process, Pid, {_, return, <<"0.1.0">>}} = next(),
+            {'DOWN', Request, process, Pid, {_, return, Version}} = next(),
+            ?assertEqual(quorate_ct:version(), Version),
             Pid
     after 5000 -> error(no_answer)
     end.
@@ -442,7 +445,8 @@ large_arguments(Config) ->
 many_callers(Config) ->
     on(Config, fun(Members) ->
         Callers = [spawn_monitor(fun() ->
-            [<<"0.1.0">> = erpc:call(M, quorate, version, []) || _ <- lists:seq(1, 25)],
+            [?assertEqual(quorate_ct:version(), erpc:call(M, quorate, version, []))
+             || _ <- lists:seq(1, 25)],
             [{error, not_found} = rpc:call(M, quorate, sandbox, [<<"nobody">>])
              || _ <- lists:seq(1, 5)]
         end) || _ <- lists:seq(1, 20), M <- Members],
@@ -457,8 +461,8 @@ traced_call(Config) ->
     on(Config, fun([M | _]) ->
         _ = seq_trace:set_token(send, true),
         _ = seq_trace:set_token(label, 17),
-        ?assertEqual(<<"0.1.0">>, gen_server:call({quorate, M}, {quorate, version, []})),
-        ?assertEqual(<<"0.1.0">>, rpc:call(M, quorate, version, [])),
+        ?assertEqual(quorate_ct:version(), gen_server:call({quorate, M}, {quorate, version, []})),
+        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
         Ref = erlang:monitor(process, {nobody_here, M}),
         ?assertMatch({'DOWN', Ref, process, _, noproc}, next()),
         _ = seq_trace:set_token([])
@@ -504,7 +508,7 @@ wrong_cookie(Config) ->
     ?assertMatch({badrpc, nodedown},
                  quorate_ct:call(Stranger, rpc, call, [M, quorate, version, []])),
     Client = ?config(client, Config),
-    ?assertEqual(<<"0.1.0">>, quorate_ct:ask(Client, Member, {quorate, version}, [])),
+    ?assertEqual(quorate_ct:version(), quorate_ct:ask(Client, Member, {quorate, version}, [])),
     quorate_ct:kill_node(Context, Stranger).
 
 %% As deep as a term may be: whichever member is asked, the leader can read it in
@@ -524,16 +528,16 @@ same_name_again(Config) ->
     [#{port := Port} | _] = ?config(members, Config),
     Name = <<"raw@127.0.0.1">>,
     First = ct_raw:connect(Port, Name, Cookie),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(First, Name, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(First, Name, {quorate, version, []})),
     Again = ct_raw:open(Port),
     ok = ct_raw:say_name(Again, Name),
     ?assertEqual(<<"salive">>, ct_raw:hear(Again)),
     ok = ct_raw:send(Again, <<6:16, "sfalse">>),
     ?assert(ct_raw:closes(Again, 5000)),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(First, Name, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(First, Name, {quorate, version, []})),
     Second = ct_raw:connect(Port, Name, Cookie),
     ?assert(ct_raw:closes(First, 5000)),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Second, Name, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(), ct_raw:call(Second, Name, {quorate, version, []})),
     gen_tcp:close(Second).
 
 restarted_member(Config) ->
@@ -549,7 +553,7 @@ restarted_member(Config) ->
         quorate_ct:call(Client, net_adm, ping, [M]) =:= pong
     end),
     _ = quorate_ct:await_leader(Client, Members),
-    ?assertEqual(<<"0.1.0">>, quorate_ct:ask(Client, Member, {quorate, version}, [])).
+    ?assertEqual(quorate_ct:version(), quorate_ct:ask(Client, Member, {quorate, version}, [])).
 
 monitor_ends_with_the_member(Config) ->
     Context = ?config(context, Config),
@@ -559,7 +563,7 @@ monitor_ends_with_the_member(Config) ->
     Watcher = spawn_link(fun() ->
         Down = quorate_ct:on(Client, fun() ->
             Ref = erlang:monitor(process, {quorate, M}),
-            <<"0.1.0">> = rpc:call(M, quorate, version, []),
+            ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
             ok = application:set_env(kernel, ct_is_watching, true),
             receive
                 {'DOWN', Ref, process, What, Reason} -> {What, Reason}
@@ -583,7 +587,7 @@ epmd_restarted(Config) ->
     true = quorate_ct:await(names_before, fun() -> has_names(Port, ["q1", "q2", "q3"]) end),
     137 = quorate_ct:kill_process(Context, "epmd", "KILL"),
     [Member | _] = ?config(members, Config),
-    ?assertEqual(<<"0.1.0">>,
+    ?assertEqual(quorate_ct:version(),
                  quorate_ct:ask(?config(client, Config), Member, {quorate, version}, [])),
     _ = quorate_ct:start_epmd(Context),
     quorate_ct:await(names_again, fun() -> has_names(Port, ["q1", "q2", "q3"]) end).
@@ -610,7 +614,7 @@ by_port_without_epmd(Config) ->
                                       "false"],
                              env => [{"ERL_EPMD_PORT", "1"}]}),
     ?assertEqual(pong, quorate_ct:call(Node, net_adm, ping, [M])),
-    ?assertEqual(<<"0.1.0">>, quorate_ct:ask(Node, Member, {quorate, version}, [])),
+    ?assertEqual(quorate_ct:version(), quorate_ct:ask(Node, Member, {quorate, version}, [])),
     quorate_ct:kill_node(?config(context, Config), Node).
 
 %% Internals

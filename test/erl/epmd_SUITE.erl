@@ -325,7 +325,7 @@ frozen_peers_are_cut(Config) ->
     ok = quorate_ct:signal(MemberPid, "CONT"),
     serves(Frozen, maps:get(node, Q1)),
     _ = quorate_ct:await_leader(Client, Members),
-    ?assertEqual(<<"0.1.0">>, quorate_ct:ask(Client, Q3, {quorate, version}, [])).
+    ?assertEqual(quorate_ct:version(), quorate_ct:ask(Client, Q3, {quorate, version}, [])).
 
 %% The member dials both of the others; one has a smaller name and one a greater
 %% one. Each dials it before it answers.
@@ -352,7 +352,8 @@ attempts_that_cross(Config) ->
     ok = ct_raw:reply_to(Taken, Challenge, Cookie),
     <<"a", _:16/binary>> = ct_raw:hear(Taken),
     ?assert(ct_raw:closes(FromMore, 5000)),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Taken, <<"zzz@127.0.0.1">>, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(),
+                 ct_raw:call(Taken, <<"zzz@127.0.0.1">>, {quorate, version, []})),
     [ok = gen_tcp:close(S) || S <- [Less, More, FromLess, Taken]].
 
 %% An attempt of either side that comes to nothing is followed by one of the
@@ -378,7 +379,8 @@ an_attempt_that_is_given_up(Config) ->
     ok = gen_tcp:close(First),
     Second = accept_name(Less),
     ok = become(Second, <<"sok_simultaneous">>, <<"aaa@127.0.0.1">>, Cookie),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(Second, <<"aaa@127.0.0.1">>, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(),
+                 ct_raw:call(Second, <<"aaa@127.0.0.1">>, {quorate, version, []})),
     [ok = gen_tcp:close(S) || S <- [Less, Refused, Second]].
 
 %% Without the cookie it takes a name that is greater than that of the member,
@@ -396,7 +398,8 @@ a_stranger_by_the_name_of_a_peer(Config) ->
                      Stranger
                  end || _ <- lists:seq(1, 3)],
     ok = become(FromMore, <<"sok">>, <<"zzz@127.0.0.1">>, Cookie),
-    ?assertEqual(<<"0.1.0">>, ct_raw:call(FromMore, <<"zzz@127.0.0.1">>, {quorate, version, []})),
+    ?assertEqual(quorate_ct:version(),
+                 ct_raw:call(FromMore, <<"zzz@127.0.0.1">>, {quorate, version, []})),
     %% They are not the peer, which has gone along with our attempt.
     [?assert(ct_raw:closes(S, 1000)) || S <- Strangers],
     [ok = gen_tcp:close(S) || S <- [More, FromMore | Strangers]].
@@ -515,7 +518,7 @@ a_peer_that_does_not_read(Config) ->
     Ask = ct_raw:frame({6, Pid, '', rex},
                        term_to_binary({Pid, {call, no, such, [binary:copy(<<"x">>, ?BIG)], Pid}})),
     Sent = send_many(Socket, Ask, 640),
-    ?assertEqual(<<"0.1.0">>,
+    ?assertEqual(quorate_ct:version(),
                  quorate_ct:call(Node, erpc, call, ['patient@127.0.0.1', quorate, version, []])),
     Kib = peak_kib(quorate_ct:os_pid(Context, Process)),
     ct:log("~b questions were taken, peak ~b KiB", [Sent, Kib]),

@@ -11,6 +11,7 @@
 -behaviour(gen_server).
 
 -export([start/1, with_postgres/1, stop/2, end_all/1, free_ports/1, top/0, program/0]).
+-export([version/0]).
 -export([members/2, members/3, member/4, start_member/2, failed_start/2, says/3,
          kill_member/2, is_running/2, stop_member/3, await_leader/2, log_of/2]).
 -export([release/2, in_release/2, root/1, test_peer/2]).
@@ -407,6 +408,12 @@ call(#{peer := Peer}, M, F, A, Timeout) ->
 -spec on(peer(), fun(() -> Result)) -> Result.
 on(Peer, Fun) ->
     call(Peer, erlang, apply, [Fun, []]).
+
+%% The version of these sources.
+-spec version() -> binary().
+version() ->
+    {ok, [{_, quorate, Keys}]} = file:consult(filename:join(top(), "erl/quorate.app.src")),
+    list_to_binary(proplists:get_value(vsn, Keys)).
 
 %% Gives modules to a node that sees other files than we do.
 -spec load(peer(), [module()]) -> ok.

@@ -45,7 +45,7 @@ calls_and_casts(Config) ->
     Node = versioned(Config, ['tlsv1.3', 'tlsv1.2'], []),
     [#{node := M} | _] = Members = members(Config),
     Nodes = [N || #{node := N} <- Members],
-    Version = <<"0.1.0">>,
+    Version = quorate_ct:version(),
     ?assertEqual(Version, quorate_ct:call(Node, rpc, call, [M, quorate, version, []])),
     ?assertEqual(Version, quorate_ct:call(Node, erpc, call, [M, quorate, version, []])),
     ?assertEqual(Version, quorate_ct:call(Node, gen_server, call,
@@ -80,7 +80,7 @@ renegotiation(Config) ->
          [#{node := M} | _] = members(Config),
          Calls = [quorate_ct:call(Node, gen_server, call, [{quorate, M}, {quorate, version, []}])
                   || _ <- lists:seq(1, 300)],
-         ?assertEqual([<<"0.1.0">>], lists:usort(Calls)),
+         ?assertEqual([quorate_ct:version()], lists:usort(Calls)),
          ?assertEqual([M], quorate_ct:call(Node, erlang, nodes, [hidden])),
          ok = quorate_ct:kill_node(?config(context, Config), Node)
      end || {Version, Option} <- [{'tlsv1.2', {renegotiate_at, 50}},

@@ -149,7 +149,8 @@ static void page_config_history(struct node *node,
 static const struct path paths[] = {
     {"status",
      .source = {"quorate", "status",
-                "name version cluster_version role leader term commit_index "
+                "name version commit cluster_version role leader term "
+                "commit_index "
                 "applied_index quorum members members_up failure_tolerance "
                 "workers store sandboxes sandboxes_failed sandboxes_sleeping "
                 "sandboxes_evicted "

@@ -73,7 +73,7 @@ static void open_journal(struct node *node)
                  .resolution = 1,
                  .boot = bytes_of_string(host_boot_id()),
                  .space = bytes_of_string(host_pid_namespace()),
-                 .text = bytes_of_string(QUORATE_VERSION),
+                 .text = bytes_of_string(version_release),
                  .cluster = recorder->cluster,
                  .other =
                      recovered_from(settings->data_dir, recorder->cluster)}};

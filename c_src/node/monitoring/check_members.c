@@ -260,10 +260,10 @@ void check_releases_differ(const struct node *node, struct findings *findings)
                                    : bytes_of_string("an older one");
 
         if (member != node->self && member->is_up &&
-            !bytes_is(release, QUORATE_VERSION)) {
+            !bytes_is(release, version_release)) {
             findings_add(findings, member->name, "%.*s there, %s here",
                          (int)release.size, (const char *)release.data,
-                         QUORATE_VERSION);
+                         version_release);
         }
     }
 }

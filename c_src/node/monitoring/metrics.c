@@ -33,7 +33,7 @@ static void read_cpu(const void *source, struct metric_values *values)
 
 static void read_build(const void *source, struct metric_values *values)
 {
-    const struct bytes version = bytes_of_string(QUORATE_VERSION);
+    const struct bytes version = bytes_of_string(version_release);
 
     (void)source;
     metric_labelled(values, &version, 1);

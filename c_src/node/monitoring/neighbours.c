@@ -108,7 +108,7 @@ static void fill(const struct findings *findings,
 void neighbours_tell(struct node *node, const struct findings *findings)
 {
     struct health_message message = {.release =
-                                         bytes_of_string(QUORATE_VERSION)};
+                                         bytes_of_string(version_release)};
     struct buf content;
 
     if (membership_is_waiting(node)) {

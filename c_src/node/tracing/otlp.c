@@ -141,7 +141,9 @@ static void begin_resource(struct buf *json, const struct otlp_batch *batch,
     buf_put_bytes(json, buf_bytes(&batch->resource));
     put_text(json, batch->node_key, node);
     put(json, "]},\"scopeSpans\":[{\"scope\":{\"name\":\"quorate\","
-              "\"version\":\"" QUORATE_VERSION "\"},\"spans\":[");
+              "\"version\":\"");
+    put(json, version_release);
+    put(json, "\"},\"spans\":[");
 }
 
 static struct bytes take_string(struct bytes *rest)

@@ -60,7 +60,7 @@ public class InteropClient {
 
     static boolean isVersion(OtpErlangObject term) {
         return term instanceof OtpErlangBinary
-            && new String(((OtpErlangBinary) term).binaryValue()).equals("0.1.0");
+            && new String(((OtpErlangBinary) term).binaryValue()).matches("\\d+\\.\\d+\\..+");
     }
 
     static void echoed(OtpErlangObject term) throws Exception {

@@ -102,7 +102,7 @@ static int is_version(const struct client *client, int index)
     long size;
 
     return ei_decode_binary(client->answer.buff, &index, text, &size) == 0 &&
-           size == 5 && memcmp(text, "0.1.0", 5) == 0;
+           size >= 5 && text[1] == '.';
 }
 
 /* Echoes a term and compares its bytes. */

@@ -2,8 +2,6 @@
 # Rows of docs/reference/interop.md for which Elixir has words of its own; for all others
 # an Elixir node does what an Erlang node does.
 defmodule InteropElixir do
-  @version "0.1.0"
-
   def feature(:ping, %{member: member}) do
     true = Node.connect(member)
     :pong = Node.ping(member)
@@ -11,8 +9,10 @@ defmodule InteropElixir do
   end
 
   def feature(:gen_call, %{member: member}) do
-    @version = GenServer.call({:quorate, member}, {:quorate, :version, []})
-    @version = GenServer.call({:quorate, member}, {:quorate, :version, []}, :infinity)
+    <<_, ".", _::binary>> = GenServer.call({:quorate, member}, {:quorate, :version, []})
+
+    <<_, ".", _::binary>> =
+      GenServer.call({:quorate, member}, {:quorate, :version, []}, :infinity)
   end
 
   def feature(:gen_call_dead_name, %{member: member}) do
@@ -21,7 +21,7 @@ defmodule InteropElixir do
 
   def feature(:multi_call, %{members: members}) do
     {replies, []} = GenServer.multi_call(members, :quorate, {:quorate, :version, []}, 10_000)
-    true = Enum.sort(replies) == Enum.sort(for m <- members, do: {m, @version})
+    true = Enum.sort(for {m, <<_, ".", _::binary>>} <- replies, do: m) == Enum.sort(members)
   end
 
   def feature(:monitors, %{peer: peer}) do
@@ -56,7 +56,7 @@ defmodule InteropElixir do
       Task.async(fn -> GenServer.call({:quorate, member}, {:quorate, :version, []}) end)
     end)
     |> Task.await_many(30_000)
-    |> Enum.each(fn @version -> :ok end)
+    |> Enum.each(fn <<_, ".", _::binary>> -> :ok end)
 
     # Tasks are linked, and their ends are none of the peer's messages.
     Enum.each(1..64, fn _ -> {:EXIT, _, :normal} = next() end)

@@ -148,6 +148,7 @@ static void members_and_workers_are_maps(void **state)
                                     .version = 2};
     const struct results_status status = {.name = bytes_of_string("q@h"),
                                           .version = "0.1.0",
+                                          .commit = "0a96b0c1",
                                           .role = "leader",
                                           .leader = bytes_of_string("q@h"),
                                           .quorum = "true",
@@ -186,7 +187,7 @@ static void members_and_workers_are_maps(void **state)
     results_put_status(&buf, &status);
     etf_put_map(&buf, 0);
     assert_term(&buf,
-                "#{name=>q@h,version=>\"0.1.0\","
+                "#{name=>q@h,version=>\"0.1.0\",commit=>\"0a96b0c1\","
                 "role=>leader,leader=>q@h,term=>1,quorum=>true,store=>ok,"
                 "consistency=>linearizable,fresh=>1,links=>#{up=>1,closed=>1},"
                 "snapshot=>#{index=>1},member_versions=>#{}}");

@@ -123,7 +123,8 @@ function draw() {
     h('main.inner', {class: cluster && state.error && 'stale', 'data-view': cluster && page && page.view.title},
       isLocked() ? signIn() : content(state)),
     h('footer.inner', cluster && [
-      muted(`Quorate ${cluster.status.version} · up for ${duration(cluster.status.uptime_ms)}`),
+      muted(`Quorate ${cluster.status.version} (${cluster.status.commit})`
+        + ` · up for ${duration(cluster.status.uptime_ms)}`),
       muted(plug.base ? 'Read-only' : 'Read-only, from this member’s memory')]),
   ]);
 }
