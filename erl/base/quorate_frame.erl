@@ -28,7 +28,8 @@
                  | {exception, quorate_exception:summary()}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
-                 | publish
+                 | publish | {keep, Run :: non_neg_integer(), Name :: binary()}
+                 | {kept, read | close, Run :: non_neg_integer()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
@@ -133,6 +134,8 @@ is_message(publish, _) -> true;
 is_message(Word, _) when is_atom(Word) ->
     lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
                         check_epoch, has_pins, idle]);
+is_message({keep, Run, Name}, _) -> ?IS_COUNT(Run) andalso is_binary(Name);
+is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?IS_COUNT(Run);
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);

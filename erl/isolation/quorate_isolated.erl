@@ -374,6 +374,7 @@ cost_us({connect, _, _, _}) -> ?COSTLY_US;
 cost_us({relocate, _}) -> ?COSTLY_US;
 cost_us({outbox, {removed, Senders}}) -> ?COSTLY_US * (1 + length(Senders) div 4);
 cost_us({outbox, {recall, _}}) -> ?COSTLY_US;
+cost_us({kept, read, _}) -> ?COSTLY_US;
 cost_us(recover) -> ?COSTLY_US;
 cost_us(_) -> ?FRAME_US.
 
@@ -441,6 +442,15 @@ message({finding, Kind, Text}, _, _, #proxy{id = Id, start = {quorate_server, _,
 message(publish, _, Bytes, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
     ok = quorate_isolated_feed:publish(Id, Proxy#proxy.epoch, Bytes, modules(Proxy)),
     Proxy;
+message({keep, Run, Name}, _, Bytes, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
+    ok = quorate_isolated_feed:keep(Id, Proxy#proxy.epoch, {Run, Name}, Bytes, modules(Proxy)),
+    Proxy;
+message({kept, close, Run}, _, _, #proxy{id = Id, epoch = Epoch} = Proxy) ->
+    ok = quorate_server_kept:close(quorate_isolated_feed:run(Id, Epoch, Run)),
+    Proxy;
+message({kept, read, Run}, Number, _, #proxy{id = Id, epoch = Epoch} = Proxy) ->
+    send({answer, Number, quorate_server_kept:read(quorate_isolated_feed:run(Id, Epoch, Run))},
+         Proxy);
 message({time_zone, Zone, Seconds}, Number, _, Proxy) ->
     send({answer, Number, quorate_time_zone:offset(Zone, Seconds)}, Proxy);
 message({denied, Function}, _, _, Proxy) ->

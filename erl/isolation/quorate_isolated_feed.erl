@@ -4,11 +4,13 @@
 %% A part of the proxy's process.
 -module(quorate_isolated_feed).
 
--export([update/2, publish/4]).
+-export([update/2, publish/4, keep/5, run/3]).
 
 %% What the inside was last told, and whether a refusal was logged.
 -define(WATCHED, '$quorate_is_watched').
 -define(REFUSED, '$quorate_notice_refused').
+%% A unique integer from before the first kept event.
+-define(BEGAN, '$quorate_kept_since').
 
 %% @doc Between a write and its answer: tells the inside whether it has to make a view.
 -spec update(quorate:id(), quorate_isolated_vm:vm()) -> ok.
@@ -27,17 +29,48 @@ publish(Id, Epoch, Bytes, Modules) ->
         false -> ok
     end.
 
+%% @doc Keeps an event of the run with this number and encoded name. A refused event leaves a gap.
+%% The store gets what this node has encoded, so that no relay decodes untrusted bytes.
+-spec keep(quorate:id(), quorate:epoch(), {non_neg_integer(), Name :: binary()}, binary(),
+           Modules :: [module()]) -> ok.
+keep(Id, Epoch, {Number, EncodedName}, Bytes, Modules) ->
+    case decode(EncodedName, Modules) of
+        {ok, Name} ->
+            Event = case decode(Bytes, Modules) of
+                        {ok, Term} -> quorate_untrusted:encode(Term);
+                        {error, Why} -> ok = refuse(Id, Why), refused
+                    end,
+            quorate_server_kept:keep((run(Id, Epoch, Number))#{name := Name}, Event,
+                                     fun() -> true end);
+        {error, Why} ->
+            refuse(Id, Why)
+    end.
+
+%% @doc Describes a run for the store, without its name.
+-spec run(quorate:id(), quorate:epoch(), non_neg_integer()) -> quorate_server_kept:run().
+run(Id, Epoch, Number) ->
+    _ = get(?BEGAN) =:= undefined andalso put(?BEGAN, erlang:unique_integer([monotonic, positive])),
+    #{id => Id, epoch => Epoch, server => self(), number => Number, name => none,
+      began => get(?BEGAN)}.
+
 pass_on(Id, Epoch, Bytes, Modules) ->
-    case quorate_untrusted:decode(Bytes) of
+    case decode(Bytes, Modules) of
         {ok, {event, Event}} -> quorate_server_watchers:event(Id, Epoch, Event);
         {ok, {changed, View}} -> quorate_server_watchers:changed(Id, Epoch, {changed, View});
         {ok, deleted} -> quorate_server_watchers:changed(Id, Epoch, deleted);
         {ok, _} -> refuse(Id, malformed);
-        {error, Why} ->
-            case is_tuple(Why) andalso quorate_untrusted:learn_atoms(Modules) of
-                true -> publish(Id, Epoch, Bytes, []);
-                false -> refuse(Id, Why)
-            end
+        {error, Why} -> refuse(Id, Why)
+    end.
+
+decode(Bytes, Modules) ->
+    case quorate_untrusted:decode(Bytes) of
+        {error, {unknown_atom, _}} = Error ->
+            case quorate_untrusted:learn_atoms(Modules) of
+                true -> quorate_untrusted:decode(Bytes);
+                false -> Error
+            end;
+        Result ->
+            Result
     end.
 
 refuse(Id, Why) ->

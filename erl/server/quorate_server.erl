@@ -34,7 +34,8 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
--export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, peek/1, peek/2]).
+-export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, publish/2, kept_events/1, peek/1,
+         peek/2]).
 -export([stream/1, stream/2, next/1]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
@@ -50,8 +51,9 @@
 -export_type([notice/0, stream/0]).
 
 -type notice() :: {quorate_server, {module(), Key :: binary()},
-                   {changed, View :: term()} | {event, term()} | deleted}.
-%% What a subscriber receives.
+                   {changed, View :: term()} | {event, term()} | deleted
+                   | {started | gap | ended, Name :: term()} | {kept, Name :: term(), [term()]}}.
+%% What a subscriber receives. Only with `replay' does it get the notices with a name.
 -type stream() :: term().
 %% Only for {@link next/1}.
 -type server() :: {module(), key()}.
@@ -199,7 +201,11 @@ subscribe(Server) -> subscribe(Server, #{}).
 %% later views and for events. The view is what `view/1' makes of the state, or else the state. A
 %% subscriber sees only durable states, in order, and in the end the newest; it may skip states. A
 %% key without a saved state has the view of what `init/1' returns.
--spec subscribe(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+%%
+%% With `replay' it also gets the kept events ({@link publish/2}) of each current and later run of a
+%% task or a job: `started', all events in order and once, and `ended'. `gap' says that some are
+%% missing, after a fault or beyond a limit. docs/guides/streams.md is the guide.
+-spec subscribe(server(), timeout() | quorate:opts(#{timeout => timeout(), replay => boolean()})) ->
           {ok, View :: term()} | {error, reason()}.
 subscribe(Server, Options) -> quorate_server_relay:subscribe(Server, Options).
 
@@ -211,6 +217,17 @@ unsubscribe(Server) -> quorate_server_relay:unsubscribe(Server).
 %% Callbacks return the action `publish', which waits for their write.
 -spec publish(term()) -> ok | {error, {badarg, not_in_server}}.
 publish(Event) -> quorate_server_feed:publish(Event).
+
+%% @doc As {@link publish/1}. With `keep' the event also stays in memory until the run of this task
+%% or job is over, for subscribers with `replay' and for {@link kept_events/1}. Beyond a limit it is
+%% sent without being kept.
+-spec publish(term(), quorate:opts(#{keep => boolean()})) -> ok | {error, {badarg, term()}}.
+publish(Event, Options) -> quorate_server_feed:publish(Event, Options).
+
+%% @doc In a callback: returns the events that the current run of a task or a job has kept so far,
+%% oldest first. `gap': they are only the first events, because of a limit.
+-spec kept_events(Name :: term()) -> {ok | gap, [term()]} | {error, {badarg, not_in_callback}}.
+kept_events(Name) -> quorate_server_runs:read(Name).
 
 %% @equiv peek(Server, 5000)
 -spec peek(server()) -> {ok, View :: term()} | {error, reason()}.

@@ -7,7 +7,7 @@
 
 -include("quorate_server_process.hrl").
 
--export([committed/2, view/1, publish/1]).
+-export([committed/2, view/1, publish/1, publish/2]).
 
 %% Set while view/1 fails, so that only the first failure is logged.
 -define(FAILING, '$quorate_view_fails').
@@ -38,6 +38,21 @@ publish(Event) ->
     catch error:not_in_sandbox -> {error, {badarg, not_in_server}}
     end.
 
+%% @doc See {@link quorate_server:publish/2}.
+-spec publish(term(), term()) -> ok | {error, {badarg, term()}}.
+publish(Event, Given) ->
+    case quorate_input:map(Given) of
+        #{} = Options ->
+            case {maps:keys(Options) -- [keep], maps:get(keep, Options, false)} of
+                {[], true} -> quorate_server_runs:keep(Event);
+                {[], false} -> publish(Event);
+                {[], _} -> {error, {badarg, keep}};
+                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        _ ->
+            {error, {badarg, options}}
+    end.
+
 %% Internals
 
 %% The first argument: the write has left no saved state.
@@ -52,13 +67,20 @@ changed(false, #server{id = Id, epoch = Epoch} = Server) ->
     case view(Server) of
         {ok, {_, View}} ->
             _ = erase(?FAILING),
-            quorate_server_watchers:changed(Id, Epoch, {changed, View});
+            quorate_server_watchers:changed(Id, Epoch, {changed, View},
+                                            fun() -> view_before(Server) end);
         {error, {exception, _, _, _} = Exception} ->
             _ = put(?FAILING, true) =:= true orelse
                 logger:error("quorate: view/1 of server ~ts failed; the state is saved, and "
                              "subscribers keep their last view~n~ts",
                              [quorate_log:text(Id), quorate_server_callback:describe(Exception)]),
             quorate_server_code:count_failure(failed_calls)
+    end.
+
+view_before(#server{batch = #batch{before = Data}} = Server) ->
+    case view(Server#server{data = Data}) of
+        {ok, {changed, _} = Content} -> Content;
+        _ -> deleted
     end.
 
 %% The effects are listed newest first. The oldest `committed' of them belong to an earlier write,

@@ -161,7 +161,7 @@ count(Server, #mailbox{pid = Pid, counters = Counters}) ->
     #{views => length([From || {_, From, _} <- Views, From =:= Server]),
       events => length([From || {_, From, _} <- Events, From =:= Server])}.
 
-is_event({event, _}) -> true;
-is_event(_) -> false.
+is_event({changed, _}) -> false;
+is_event(Notice) -> Notice =/= deleted.
 
 bytes(Messages) -> lists:sum([memory(Notice) || {_, _, Notice} <- Messages]).

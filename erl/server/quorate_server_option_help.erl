@@ -6,8 +6,8 @@
 -export([explain/2]).
 
 -define(OF_CALLS, [timeout, request_id, create, traceparent, idempotent, keep_for]).
-%% Of keys/2, stream/2 and revert/3.
--define(OF_OTHERS, [limit, 'after', exact]).
+%% Of keys/2, stream/2, revert/3, publish/2 and subscribe/2.
+-define(OF_OTHERS, [limit, 'after', exact, keep, replay]).
 
 %% @doc Explains the `What' of an error `{badarg, What}'.
 -spec explain(quorate_wording:syntax(), What :: term()) -> {ok, binary()} | none.
@@ -50,6 +50,8 @@ habit(backoff) -> "it is an option of the action :job";
 habit(limit) -> "it is an option of the action :job, and of keys/2";
 habit('after') -> "it is an option of keys/2 and stream/2";
 habit(exact) -> "it is an option of revert/3";
+habit(keep) -> "it is an option of publish/2";
+habit(replay) -> "it is an option of subscribe/2";
 habit(_) -> none.
 
 expected(rf) -> "a number of replicas from 1 to 7";
@@ -71,7 +73,9 @@ expected(keep_request_ids) -> "a positive number of milliseconds";
 expected(Key) when Key =:= max_queue; Key =:= max_request_ids; Key =:= max_long_request_ids;
                    Key =:= project_concurrency; Key =:= limit ->
     "a positive integer";
-expected(Key) when Key =:= create; Key =:= idempotent; Key =:= exact -> "true or false";
+expected(Key) when Key =:= create; Key =:= idempotent; Key =:= exact; Key =:= keep;
+                   Key =:= replay ->
+    "true or false";
 expected(request_id) -> "true, or a term of at most 255 bytes";
 expected(keep_for) -> "a positive number of milliseconds, up to ten years, beside a :request_id";
 expected(sleep_after) -> "at least 100 milliseconds, or :infinity";

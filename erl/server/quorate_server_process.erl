@@ -71,6 +71,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 %% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
 -spec loop(#server{}) -> no_return().
 loop(#server{batch = none, effects = []} = Before) ->
+    ok = quorate_server_runs:close_saved(Before),
     case quorate_server_dispatch:step(fun callback/4, Before) of
         idle -> await_message(sleep_if_done(Before));
         #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));

@@ -10,7 +10,8 @@
 %% The steps of a refresh: (1) register the relay on all workers, if they don't know it; (2) stop
 %% with `unchanged' if a cheap check shows that nothing was written since the last refresh; (3) read
 %% the stored value; (4) fail with `busy', so that the relay tries again, if that value may still be
-%% lost; (5) make the view, unless the relay already has it.
+%% lost; (5) make the view, unless the relay already has it. Kept events are fetched before step 3,
+%% so a run either reaches the relay, or has its result in the view.
 -module(quorate_server_refresh).
 
 -export([run/3]).
@@ -19,9 +20,10 @@
 
 %% What the relay has. `digest' is that of the saved state, and `unknown' after a notice.
 %% `announce': other workers don't know the relay. `initial': a new subscriber needs a view even
-%% without a saved state.
+%% without a saved state. `kept': how far it has the kept events, if a subscriber wants them.
 -type known() :: #{version := quorate:version() | none, digest := binary() | unknown,
-                   announce := boolean(), initial := boolean(), mark := mark()}.
+                   announce := boolean(), initial := boolean(), mark := mark(),
+                   kept := quorate_server_replay:offsets() | none}.
 %% A fingerprint for step 2, unrelated to the mark in an outbox: the epoch of a sleeping server, or
 %% the processes and the last acknowledged write of a running server. While it stays the same, so
 %% does the stored value. Checking it takes one small request.
@@ -38,6 +40,8 @@
 -define(ANNOUNCE_MS, 250).
 -define(WATCH_MS, 1000).
 -define(READ_MS, 5000).
+%% For the notice of a write that is acknowledged already.
+-define(NOTICE_MS, 50).
 %% An isolated server has to boot.
 -define(ASK_MS, 30000).
 
@@ -52,9 +56,14 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
               _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
               _ = map_get(announce, Known) andalso announce(Id, Relay),
-              case is_unchanged(map_get(mark, Known), Id, Relay) of
-                  true -> unchanged;
-                  false -> {ok, refresh(Address, Relay, Known)}
+              #{mark := Mark} = Known,
+              case is_unchanged(Mark, Id, Relay) of
+                  true ->
+                      ok = fetch(Id, case Mark of {runs, Owner} -> Owner; _ -> none end, Relay,
+                                 Known),
+                      unchanged;
+                  false ->
+                      {ok, refresh(Address, Relay, Known)}
               end
           catch
               throw:{error, Reason} -> {error, Reason};
@@ -79,6 +88,7 @@ announce(Id, Relay) ->
 refresh(#{id := Id} = Address, Relay, Known) ->
     #{epoch := Epoch} = Sandbox = sandbox(Id),
     Owner = owner(Sandbox, Id, Relay),
+    ok = fetch(Id, Owner, Relay, Known),
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
     %% The read may have seen a write that is not acknowledged yet, which a crash of the server
     %% could still lose. In that case will_last/3 checks that the same process still runs.
@@ -105,6 +115,17 @@ refresh(#{id := Id} = Address, Relay, Known) ->
                      #{} -> view(changed, Address, Relay, Stored)
                  end}.
 
+fetch(_, _, _, #{kept := none}) ->
+    ok;
+fetch(Id, Owner, Relay, #{kept := Offsets}) ->
+    Where = case Owner of
+                #{sandbox := Sandbox} -> {node, node(Sandbox)};
+                _ -> Owner
+            end,
+    {Lost, IsDone} = quorate_server_replay:fetch(Id, Where, Relay, Offsets),
+    Relay ! {fetch_done, Lost, IsDone},
+    ok.
+
 %% A sleeping server with `has_app' gets no fingerprint, since a rollback would not change it.
 mark(#{status := sleeping, epoch := Epoch}, _, #{has_app := false}) -> {asleep, Epoch};
 mark(_, #{server := Server} = Owner, _) when is_pid(Server) -> {runs, Owner};
@@ -113,9 +134,18 @@ mark(_, _, _) -> none.
 is_unchanged({asleep, Epoch}, Id, _) ->
     maps:with([status, epoch], sandbox(Id)) =:= #{status => sleeping, epoch => Epoch};
 is_unchanged({runs, #{server := Server} = Owner}, Id, Relay) ->
-    quorate_server_watchers:watch([node(Server)], Id, Relay, ?WATCH_MS) =:= [{ok, Owner}];
+    case quorate_server_watchers:watch([node(Server)], Id, Relay, ?WATCH_MS) of
+        [{ok, Owner}] -> true;
+        [{ok, #{server := Server, acknowledged := Version}}] -> has_notice(Relay, Version);
+        _ -> false
+    end;
 is_unchanged(none, _, _) ->
     false.
+
+%% The same process has written since the last refresh. Its notice spares the read of a whole state.
+has_notice(Relay, Version) ->
+    Ask = fun() -> gen_server:call(Relay, {has_notice, Version}, infinity) end,
+    Ask() orelse receive after ?NOTICE_MS -> Ask() end.
 
 %% Without a sandbox there is no epoch by which to ignore late notices of former owners. A new
 %% fencing token serves instead: if there is still no sandbox after it, any later owner has a higher

@@ -12,6 +12,9 @@
 %% A subscriber's own call doesn't rely on a notice: its reply has the version of the last change,
 %% and the caller waits until the relay has that version, or has read the stored value since.
 %%
+%% For subscribers with `replay' it has a copy of the kept events (quorate_server_replay). Each
+%% refresh completes that copy, and a missing part starts one.
+%%
 %% A relay belongs to its subscribers, which are linked to it, and not to the application. So it
 %% outlives a restart of Quorate.
 -module(quorate_server_relay).
@@ -33,13 +36,16 @@
 %% The pauses between looks at subscribers that are behind.
 -define(SHOW_AGAIN_MS, 50).
 -define(SHOW_AGAIN_MAX_MS, 400).
+%% The same for subscribers that lack kept events.
+-define(RESUME_MS, 100).
 %% With this many messages of its own a relay skips views, and drops events.
 -define(SKIP_AT, 256).
 -define(DROP_AT, 10000).
 %% With up to this many subscribers, hibernating costs little.
 -define(FEW, 16).
 
--type waiter() :: {gen_server:from(), {subscribe, module(), quorate_server_mailbox:mailbox()}
+-type waiter() :: {gen_server:from(), {subscribe, module(), quorate_server_mailbox:mailbox(),
+                                       Replay :: boolean()}
                                       | {catch_up, quorate:version() | unknown}}.
 
 -record(relay, {address :: quorate_server_options:address(),
@@ -53,6 +59,11 @@
                 digest = unknown :: binary() | unknown,
                 %% A fingerprint by which a refresh sees cheaply that nothing was written.
                 mark = none :: quorate_server_refresh:mark(),
+                image = none :: quorate_server_image:image() | none, % of the last large notice
+                %% `none' until a subscriber wants them. `fetching': until the first answer, since
+                %% earlier parts may be of a run that has ended before the subscription.
+                runs = none :: quorate_server_replay:runs() | none | fetching,
+                is_fetched = true :: boolean(),             % the last fetch has reached the stores
                 epoch = 0 :: non_neg_integer(),             % earlier owners are ignored
                 owner = none :: {pid(), reference()} | none,
                 %% Monitors quorate_server_watchers. `none': the relay has yet to register with the
@@ -72,16 +83,23 @@
                 %% a `show' message is on its way, because some are behind.
                 will_show = false :: boolean(),
                 show_pause = ?SHOW_AGAIN_MS :: pos_integer(),
+                will_resume = false :: boolean(),           % the same for kept events
                 logged = [] :: [refresh | events]}).
 
 %% @doc See {@link quorate_server:subscribe/2}.
 -spec subscribe(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
-subscribe(Server, Options) ->
+subscribe(Server, Given) ->
+    {Replay, Options} = case quorate_input:map(Given) of
+                            #{replay := _} = Map -> maps:take(replay, Map);
+                            _ -> {false, Given}
+                        end,
     case quorate_server_view:prepare(Server, Options) of
+        {ok, _, _} when not is_boolean(Replay) ->
+            {error, {badarg, replay}};
         {ok, Address, Timeout} ->
             Until = quorate_deadline:in(Timeout),
             ok = quorate_mode:await_member(Timeout),
-            join(Address, Until);
+            join(Address, Replay, Until);
         {error, Reason} ->
             {error, Reason}
     end.
@@ -123,14 +141,18 @@ init(#{id := Id} = Address) ->
     {ok, after_ms(?VERIFY_MS, #relay{address = Address})}.
 
 -spec handle_call(term(), gen_server:from(), #relay{}) ->
-          {reply, ok, #relay{}} | {noreply, #relay{}} | {stop, normal, #relay{}}.
+          {reply, term(), #relay{}} | {noreply, #relay{}} | {stop, normal, #relay{}}.
 handle_call({catch_up, {_, _} = Version}, {Pid, _}, #relay{watchers = Watchers} = Relay)
   when Watchers =/= none, Version =< Relay#relay.version orelse Version =< Relay#relay.covered ->
     {reply, ok, show_to(Pid, Relay)};
+handle_call({has_notice, Version}, _, #relay{version = Known, digest = Digest} = Relay) ->
+    {reply, Digest =:= unknown andalso Version =< Known, Relay};
 handle_call(unsubscribe, {Pid, _} = From, Relay) ->
     true = unlink(Pid),
     ok = gen_server:reply(From, ok),
     unless_unused(remove(Pid, Relay));
+handle_call({subscribe, _, _, true} = Request, From, #relay{runs = none} = Relay) ->
+    handle_call(Request, From, Relay#relay{runs = fetching});
 handle_call(Request, From, #relay{waiting = Waiting} = Relay) ->
     {noreply, refresh(Relay#relay{waiting = [{From, Request} | Waiting]})}.
 
@@ -139,24 +161,37 @@ handle_cast(_, Relay) -> {noreply, Relay}.
 
 -spec handle_info(term(), #relay{}) ->
           {noreply, #relay{}} | {noreply, #relay{}, hibernate} | {stop, normal, #relay{}}.
-handle_info({notice, {Epoch, _} = Version, Content}, #relay{version = Known} = Before)
-  when Version > Known, Epoch >= Before#relay.epoch ->
-    Relay = Before#relay{content = Content, version = Version, digest = unknown, epoch = Epoch,
-                         is_overlapped = true},
-    {noreply, case backlog() < ?SKIP_AT of
-                  true -> show(Relay);
-                  false -> show_later(Relay)
+handle_info({notice, Version, Content}, Relay) ->
+    {noreply, notice(Version, Content, Relay#relay{image = none})};
+handle_info({image, Node, Version, Change}, #relay{image = Last, content = Own} = Relay) ->
+    {noreply, case quorate_server_image:open(Change, Last, Own) of
+                  {ok, Content, Image} -> notice(Version, Content, Relay#relay{image = Image});
+                  error when Version =< Relay#relay.version -> Relay;
+                  error -> ok = quorate_server_watchers:resend(Node), recheck(Relay)
               end};
+handle_info({unchanged, Known, Version}, #relay{version = Known, digest = unknown} = Relay) ->
+    {noreply, Relay#relay{version = Version, is_overlapped = true}};
 handle_info({event, Epoch, Event}, #relay{epoch = Known} = Relay) when Epoch >= Known ->
-    {noreply, case backlog() < ?DROP_AT of
-                  true -> event({event, Event}, Relay#relay{epoch = Epoch});
-                  false -> log(events, "miss events, because it publishes too fast", Relay)
-              end};
+    {noreply, unless_flooded(fun() -> event(all, {event, Event}, Relay#relay{epoch = Epoch}) end,
+                             Relay)};
+handle_info({kept, #{bytes := <<>>} = Part}, Relay) ->
+    {noreply, add_part(Part, sent, Relay)};
+handle_info({kept, Part}, Relay) ->
+    {noreply, unless_flooded(fun() -> add_part(Part, sent, as_event(Part, Relay)) end, Relay)};
+handle_info({fetched, {Reader, Asked}, Parts}, Before) ->
+    Reader ! {Reader, fetched},
+    Relay = lists:foldl(fun(Part, R) -> add_part(Part, fetched, R) end, lose([], Before), Parts),
+    {noreply, lose(Asked -- [Run || #{run := Run} <- Parts], Relay)};
+handle_info({fetch_done, Lost, IsDone}, Relay) ->
+    {noreply, lose(Lost, Relay#relay{is_fetched = IsDone})};
 %% These messages would keep the relays of a subscriber that has stopped reading from hibernating.
 handle_info(show, #relay{subscribers = Subscribers} = Relay) when map_size(Subscribers) =< ?FEW ->
     {noreply, show(Relay#relay{will_show = false}), hibernate};
 handle_info(show, Relay) ->
     {noreply, show(Relay#relay{will_show = false})};
+handle_info(resume, Relay) ->
+    Send = fun(Each) -> quorate_server_subscriber:all_kept(runs(Relay), Each) end,
+    {noreply, resume_later(to_all(Send, Relay#relay{will_resume = false}))};
 handle_info(refresh, Relay) ->
     {noreply, recheck(Relay)};
 handle_info({'DOWN', Ref, process, _, _}, #relay{owner = {_, Ref}} = Relay) ->
@@ -169,10 +204,11 @@ handle_info({timeout, Timer, _}, #relay{timer = Timer, reader = Reader} = Relay)
     true = exit(Reader, kill),
     {noreply, Relay};
 handle_info({'EXIT', Reader, Reason}, #relay{reader = Reader} = Before) ->
-    Relay = refreshed(case Reason of
-                          {refreshed, Result} -> Result;
-                          _ -> {error, {ended, Reason}}
-                      end, Before#relay{reader = none}),
+    Result = case Reason of
+                 {refreshed, Found} -> Found;
+                 _ -> {error, {ended, Reason}}
+             end,
+    Relay = review_runs(Result, refreshed(Result, Before#relay{reader = none})),
     unless_unused(case Relay of
                       #relay{recheck = Recheck, waiting = []} when Recheck =/= wanted ->
                           Relay#relay{recheck = none};
@@ -201,7 +237,7 @@ relays() ->
         Relays -> Relays
     end.
 
-join(#{id := Id} = Address, Until) ->
+join(#{id := Id} = Address, Replay, Until) ->
     %% Each notice replaces the view, so an old heap would only collect earlier views.
     Options = [{hibernate_after, 1000}, {spawn_opt, [{fullsweep_after, 0}]}],
     Start = fun() -> {ok, _} = gen_server:start(?MODULE, Address, Options) end,
@@ -210,12 +246,12 @@ join(#{id := Id} = Address, Until) ->
                 #{} -> quorate_server_watchers:relay(Id, Start)
             end,
     case Found of
-        {ok, Relay} -> join(Relay, Address, Until);
+        {ok, Relay} -> join(Relay, Address, Replay, Until);
         {error, Reason} -> {error, Reason}
     end.
 
-join(Relay, #{id := Id, module := Module} = Address, Until) ->
-    Request = {subscribe, Module, quorate_server_mailbox:own()},
+join(Relay, #{id := Id, module := Module} = Address, Replay, Until) ->
+    Request = {subscribe, Module, quorate_server_mailbox:own(), Replay},
     case call(Relay, Request, quorate_deadline:timeout(Until)) of
         {ok, View} ->
             _ = put(?RELAYS, (relays())#{Id => Relay}),
@@ -225,7 +261,7 @@ join(Relay, #{id := Id, module := Module} = Address, Until) ->
                 orelse leave(Relay, Address),
             case quorate_deadline:is_temporary(Reason, repeatable) andalso Reason =/= no_quorum
                 andalso quorate_deadline:left(Until) > ?PAUSE_MIN_MS of
-                true -> receive after ?PAUSE_MIN_MS -> join(Address, Until) end;
+                true -> receive after ?PAUSE_MIN_MS -> join(Address, Replay, Until) end;
                 false -> {error, Reason}
             end
     end.
@@ -268,6 +304,11 @@ recheck(Relay) -> refresh(Relay#relay{recheck = wanted, pause = ?PAUSE_MIN_MS}).
 refresh(#relay{reader = none, address = Address, waiting = Waiting, recheck = Recheck} = Relay) ->
     Known = #{version => Relay#relay.version, digest => Relay#relay.digest,
               mark => case {Waiting, Recheck} of {[], none} -> Relay#relay.mark; _ -> none end,
+              kept => case Relay#relay.runs of
+                          none -> none;
+                          fetching -> #{};
+                          Runs -> quorate_server_replay:offsets(Runs)
+                      end,
               announce => Relay#relay.watchers =:= none,
               initial => lists:keymember(subscribe, 1, [Request || {_, Request} <- Waiting])},
     Reader = spawn_link(quorate_server_refresh, run, [Address, self(), Known]),
@@ -357,6 +398,94 @@ log(Kind, Text, #relay{address = #{id := Id}, logged = Logged} = Relay) ->
                             [quorate_log:text(Id), Text]),
     Relay#relay{logged = lists:usort([Kind | Logged])}.
 
+%% Internals: notices
+
+notice({Epoch, _} = Version, Content, #relay{version = Known} = Before)
+  when Version > Known, Epoch >= Before#relay.epoch ->
+    Relay = Before#relay{content = Content, version = Version, digest = unknown, epoch = Epoch,
+                         is_overlapped = true},
+    case backlog() < ?SKIP_AT of
+        true -> show(Relay);
+        false -> show_later(Relay)
+    end;
+notice(_, _, Relay) ->
+    Relay.
+
+unless_flooded(Pass, Relay) ->
+    case backlog() < ?DROP_AT of
+        true -> Pass();
+        false -> log(events, "miss events, because it publishes too fast", Relay)
+    end.
+
+%% Internals: kept events
+
+%% Subscribers without `replay' get a kept event as any other.
+as_event(#{run := {Epoch, _, _}, bytes := Bytes}, #relay{epoch = Known} = Relay)
+  when Epoch >= Known ->
+    [Event] = quorate_server_replay:events(Bytes),
+    event(without_replay, {event, Event}, Relay#relay{epoch = Epoch});
+as_event(_, Relay) ->
+    Relay.
+
+%% A former owner may complete a run, but begins none.
+add_part(#{run := {Epoch, _, _}, name := Name} = Part, How, #relay{runs = #{} = Runs} = Relay) ->
+    Known = maps:get(Name, Runs, none),
+    case quorate_server_replay:add(Part, How, Known) of
+        {ok, Run} when Known =/= none; Epoch >= Relay#relay.epoch -> put_run(Name, Run, Relay);
+        {replaces, Run} -> put_run(Name, Run, end_runs(#{Name => Known}, Relay));
+        _ -> Relay
+    end;
+add_part(_, _, Relay) ->
+    Relay.
+
+put_run(Name, Run, #relay{runs = Runs} = Before) ->
+    case quorate_server_replay:is_over(Run, Before#relay.version) of
+        true ->
+            end_runs(#{Name => Run}, Before);
+        false ->
+            Send = fun(Each) -> quorate_server_subscriber:kept(#{Name => Run}, Each) end,
+            Sent = resume_later(to_all(Send, Before)),
+            Relay = Sent#relay{runs = Runs#{Name => quorate_server_replay:trim(Run)}},
+            case quorate_server_replay:is_complete(Run) orelse not Relay#relay.is_fetched of
+                true -> Relay;
+                false -> refresh(Relay)
+            end
+    end.
+
+end_runs(Over, Relay) when map_size(Over) =:= 0 ->
+    Relay;
+end_runs(Over, #relay{runs = Runs} = Relay) ->
+    to_all(fun(Each) -> maps:fold(fun quorate_server_subscriber:end_run/3, Each, Over) end,
+           Relay#relay{runs = maps:without(maps:keys(Over), Runs)}).
+
+resume_later(#relay{will_resume = WillResume, subscribers = All} = Relay) ->
+    case not WillResume andalso lists:any(fun quorate_server_subscriber:lags/1, maps:values(All)) of
+        true ->
+            _ = erlang:send_after(?RESUME_MS, self(), resume),
+            Relay#relay{will_resume = true};
+        false ->
+            Relay
+    end.
+
+lose(Lost, #relay{runs = #{} = Runs} = Relay) ->
+    Relay#relay{runs = quorate_server_replay:lose(Lost, Runs)};
+lose(_, Relay) ->
+    Relay#relay{runs = #{}}.
+
+%% After a refresh: ends the runs that have waited for its view, and has another refresh follow soon
+%% if events are still missing. After an error that follows anyway.
+review_runs({error, _}, Relay) ->
+    Relay;
+review_runs(_, #relay{runs = #{} = All} = Before) ->
+    #relay{runs = Runs} = Relay = end_runs(quorate_server_replay:ended(All), Before),
+    case Relay#relay.is_fetched
+        andalso lists:all(fun quorate_server_replay:is_complete/1, maps:values(Runs)) of
+        true -> Relay;
+        false -> back_off(?POLL_MS, Relay)
+    end;
+review_runs(_, Relay) ->
+    Relay.
+
 %% Internals: subscribers
 
 %% Answers a caller that has waited for this refresh: a subscriber after its own call (`catch_up'),
@@ -369,25 +498,32 @@ serve({{Pid, _} = From, {catch_up, Version}}, _, #relay{recheck = Recheck} = Bef
         unknown -> Relay;
         _ -> Relay#relay{covered = max(Version, Relay#relay.covered)}
     end;
-serve({From, {subscribe, _, _} = Request}, _, #relay{content = {changed, _} = Content} = Relay) ->
-    add(From, Request, Content, Relay);
-serve({From, {subscribe, _, _} = Request}, {initial, _} = Initial, Relay) ->
+serve({From, {subscribe, _, _, _} = Request}, _, #relay{content = {changed, _}} = Relay) ->
+    add(From, Request, Relay#relay.content, Relay);
+serve({From, {subscribe, _, _, _} = Request}, {initial, _} = Initial, Relay) ->
     add(From, Request, Initial, Relay);
 serve({From, _}, _, Relay) -> % deleted during the refresh, or its result is in doubt
     ok = gen_server:reply(From, {error, busy}),
     Relay.
 
-add({Pid, _} = From, {subscribe, Module, Mailbox}, {_, View} = Seen,
+add({Pid, _} = From, {subscribe, Module, Mailbox, Replay}, {_, View} = Seen,
     #relay{address = #{key := Key}, subscribers = All} = Relay) ->
     true = link(Pid),
+    Known = maps:get(Pid, All, quorate_server_subscriber:new(Mailbox, {Module, Key}, Seen)),
+    Subscriber = case Replay of
+                     true -> quorate_server_subscriber:kept(
+                               runs(Relay), quorate_server_subscriber:replay(Known));
+                     false -> Known
+                 end,
     ok = gen_server:reply(From, {ok, View}),
-    case All of
-        #{Pid := _} ->
-            Relay;
-        #{} ->
-            New = quorate_server_subscriber:new(Mailbox, {Module, Key}, Seen),
-            Relay#relay{subscribers = All#{Pid => New}}
+    Added = Relay#relay{subscribers = All#{Pid => Subscriber}},
+    case quorate_server_subscriber:lags(Subscriber) of
+        true -> resume_later(Added);
+        false -> Added
     end.
+
+runs(#relay{runs = #{} = Runs}) -> Runs;
+runs(#relay{}) -> #{}.
 
 remove(Pid, #relay{subscribers = Subscribers, served = Served, waiting = Waiting} = Relay) ->
     IsOther = fun({{Other, _}, _}) -> Other =/= Pid end,
@@ -426,15 +562,22 @@ show_later(#relay{show_pause = Pause} = Relay) ->
     _ = erlang:send_after(Pause, self(), show),
     Relay#relay{will_show = true, show_pause = min(2 * Pause, ?SHOW_AGAIN_MAX_MS)}.
 
+event(Whom, Event, Relay) ->
+    Limit = quorate_server_subscriber:limit(Event),
+    to_all(fun(Each) ->
+                   case Whom =:= all orelse not quorate_server_subscriber:replays(Each) of
+                       true -> quorate_server_subscriber:event(Event, Limit, Each);
+                       false -> Each
+                   end
+           end, Relay).
+
 %% A delayed view goes out first, since an event must not overtake it.
-event(Event, #relay{will_show = WillShow} = Before) ->
+to_all(Send, #relay{will_show = WillShow} = Before) ->
     Relay = case WillShow of
                 true -> show(Before);
                 false -> Before
             end,
-    Limit = quorate_server_subscriber:limit(Event),
-    Send = fun(_, Each) -> quorate_server_subscriber:event(Event, Limit, Each) end,
-    Relay#relay{subscribers = maps:map(Send, Relay#relay.subscribers)}.
+    Relay#relay{subscribers = maps:map(fun(_, Each) -> Send(Each) end, Relay#relay.subscribers)}.
 
 backlog() ->
     {message_queue_len, Length} = process_info(self(), message_queue_len),

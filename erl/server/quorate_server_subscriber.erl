@@ -4,10 +4,12 @@
 %% mailbox from growing without limit: it then skips views, and drops events.
 %%
 %% There are limits for each subscription, and one for the process (quorate_server_mailbox). The
-%% relay counts what it has sent, and looks at the mailbox when it reaches a limit.
+%% relay counts what it has sent, and looks at the mailbox when it reaches a limit. Kept events wait
+%% in the relay instead (quorate_server_replay), and then go out together.
 -module(quorate_server_subscriber).
 
 -export([new/3, limit/1, show/3, event/3, is_behind/1, recount/1]).
+-export([replay/1, replays/1, kept/2, all_kept/2, lags/1, end_run/3]).
 
 -export_type([subscriber/0, limit/0]).
 
@@ -20,7 +22,10 @@
                      %% At most this many views and events are unread.
                      views = 0 :: non_neg_integer(),
                      events = 0 :: non_neg_integer(),
-                     has_lost = false :: boolean()}).
+                     has_lost = false :: boolean(),
+                     %% With `replay': how far it has got in each run, and whether it lacks events.
+                     offsets = none :: #{Name :: term() => non_neg_integer()} | none,
+                     lags = false :: boolean()}).
 
 %% How many notices of one kind and size may be unread, and the memory of each.
 -record(limit, {kind :: quorate_server_mailbox:kind(), count :: pos_integer(),
@@ -32,6 +37,8 @@
 -define(VIEWS_MAX, 256).
 -define(EVENTS_MAX, 4096).
 -define(BYTES_MAX, 4194304).
+%% Below ?EVENTS_MAX, so that kept events leave room for others, and for the ends of their runs.
+-define(KEPT_MAX, 1024).
 
 -spec new(quorate_server_mailbox:mailbox(), {module(), binary()}, {changed | initial, term()}) ->
           subscriber().
@@ -71,13 +78,45 @@ event(Event, Limit, Before) ->
     case admit(Limit, Before) of
         {ok, #subscriber{events = Count, is_behind = false} = Subscriber} ->
             send(Event, Limit, Subscriber#subscriber{events = Count + 1});
-        {_, #subscriber{has_lost = true} = Subscriber} ->
-            Subscriber;
-        {_, #subscriber{mailbox = Mailbox, server = Server} = Subscriber} ->
-            logger:warning("quorate: subscriber ~p of ~0tp misses events, because it doesn't read "
-                           "its messages fast enough",
-                           [quorate_server_mailbox:pid(Mailbox), Server]),
-            Subscriber#subscriber{has_lost = true}
+        {_, Subscriber} ->
+            lost(Subscriber)
+    end.
+
+%% @doc Has the subscriber follow the runs, from now until it leaves.
+-spec replay(subscriber()) -> subscriber().
+replay(#subscriber{offsets = none} = Subscriber) -> Subscriber#subscriber{offsets = #{}};
+replay(Subscriber) -> Subscriber.
+
+-spec replays(subscriber()) -> boolean().
+replays(#subscriber{offsets = Offsets}) -> Offsets =/= none.
+
+%% @doc Sends what the subscriber lacks of these runs. At a limit, or while it lacks the view, it
+%% lags instead, and the relay tries again later.
+-spec kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
+kept(_, #subscriber{offsets = none} = Subscriber) ->
+    Subscriber;
+kept(Runs, #subscriber{is_behind = true, lags = Lags} = Subscriber) ->
+    Subscriber#subscriber{lags = Lags orelse map_size(Runs) > 0};
+kept(Runs, Subscriber) ->
+    maps:fold(fun(Name, Run, Each) -> advance(Name, Run, ?KEPT_MAX, Each) end, Subscriber, Runs).
+
+%% @doc As {@link kept/2}, for all runs.
+-spec all_kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
+all_kept(Runs, Subscriber) -> kept(Runs, Subscriber#subscriber{lags = false}).
+
+-spec lags(subscriber()) -> boolean().
+lags(#subscriber{lags = Lags}) -> Lags.
+
+%% @doc Sends the rest of a run if that fits, and in any case its end to those who know the run.
+-spec end_run(Name :: term(), quorate_server_replay:run(), subscriber()) -> subscriber().
+end_run(_, _, #subscriber{offsets = none} = Subscriber) ->
+    Subscriber;
+end_run(Name, Run, Before) ->
+    #subscriber{offsets = Offsets} = Subscriber = advance(Name, Run, ?EVENTS_MAX, Before),
+    case maps:take(Name, Offsets) of
+        {At, Others} -> send_kept(quorate_server_replay:ending(Name, Run, At),
+                                  Subscriber#subscriber{offsets = Others});
+        error -> lost(Subscriber)
     end.
 
 -spec is_behind(subscriber()) -> boolean().
@@ -88,6 +127,37 @@ is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
 recount(#subscriber{mailbox = Mailbox}) -> quorate_server_mailbox:allow_search(Mailbox).
 
 %% Internals
+
+lost(#subscriber{has_lost = true} = Subscriber) ->
+    Subscriber;
+lost(#subscriber{mailbox = Mailbox, server = Server} = Subscriber) ->
+    logger:warning("quorate: subscriber ~p of ~0tp misses events, because it doesn't read its "
+                   "messages fast enough", [quorate_server_mailbox:pid(Mailbox), Server]),
+    Subscriber#subscriber{has_lost = true}.
+
+advance(Name, Run, Max, #subscriber{offsets = Offsets} = Subscriber) ->
+    From = maps:get(Name, Offsets, new),
+    case quorate_server_replay:has_news(Run, From) of
+        true -> advance(Name, Run, From, Max, Subscriber);
+        false -> Subscriber
+    end.
+
+%% The notices are made only once they may be sent, since they grow while the subscriber lags.
+advance(Name, Run, From, Max, #subscriber{offsets = Offsets} = Before) ->
+    case admit(#limit{kind = events, count = Max, bytes = 1}, Before) of
+        {ok, Subscriber} ->
+            {Notices, At} = quorate_server_replay:notices(Name, Run, From),
+            send_kept(Notices, Subscriber#subscriber{offsets = Offsets#{Name => At}});
+        {full, Subscriber} ->
+            Subscriber#subscriber{lags = true}
+    end.
+
+send_kept(Notices, Subscriber) ->
+    lists:foldl(fun(Notice, #subscriber{events = Count} = Each) ->
+                        Bytes = quorate_server_mailbox:memory(Notice),
+                        send(Notice, #limit{kind = events, count = ?KEPT_MAX, bytes = Bytes},
+                             Each#subscriber{events = Count + 1})
+                end, Subscriber, Notices).
 
 send(Notice, #limit{kind = Kind, bytes = Bytes}, #subscriber{server = Server} = Subscriber) ->
     ok = quorate_server_mailbox:send({quorate_server, Server, Notice}, Kind, Bytes,

@@ -17,7 +17,8 @@ start(Name, Fun, Meta, Server) ->
         kill_named(Name, Server),
     What = case Meta of #{job := _} -> job; #{} -> async end,
     About = (maps:with([attempt, progress], Meta))#{task => Name},
-    Start = fun() -> quorate_server_callback:start_task(What, About, Fun) end,
+    Run = quorate_server_runs:start(Name, Fun, Meta, Others),
+    Start = fun() -> quorate_server_callback:start_task(What, About, Run) end,
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
     Number = erlang:unique_integer([monotonic, positive]),
     publish(Others#server{tasks = Tasks#{Pid => #task{name = Name, meta = Meta, number = Number}},
@@ -85,6 +86,7 @@ kill(Pid, Server) ->
 
 forget(Pid, #server{tasks = Tasks, task_names = Names, task_order = Order} = Server) ->
     {#task{name = Name, number = Number}, Others} = maps:take(Pid, Tasks),
+    ok = quorate_server_runs:finished(Name),
     Server#server{tasks = Others, task_names = maps:remove(Name, Names),
                   task_order = gb_trees:delete(Number, Order)}.
 

@@ -3,13 +3,13 @@
 %% is also the server. The variables begin with QUORATE_BENCH_:
 %%
 %%   BEFORE       a built checkout to compare the CPU time of a write with
-%%   PARTS        some of write,subscribers,messages,stream
+%%   PARTS        some of write,subscribers,tokens,views,messages,stream
 %%   ROUNDS 61, WRITES 2000 (in a round), SUBSCRIBERS 1000, CHANGES 1000, ACCOUNTS 1000,
 %%   MESSAGES 30000, SLEEPERS 100000
 -module(quorate_live).
 -behaviour(quorate_server).
 
--export([main/1, init/1, handle_call/3, handle_cast/2]).
+-export([main/1, init/1, handle_call/3, handle_cast/2, handle_async/3, answer/1]).
 
 -import(test_release, [each/3]).
 
@@ -23,15 +23,27 @@ init(_) -> {ok, 0}.
 handle_call(add, _, Count) -> {reply, ok, Count + 1};
 handle_call(get, _, Count) -> {reply, Count, Count};
 handle_call(sleep, _, Count) -> {stop, normal, ok, Count + 1};
+handle_call({ask, Pid}, _, Count) -> {reply, ok, Count, [{job, answer, {?MODULE, answer, [Pid]}}]};
+handle_call({texts, Texts}, _, _) -> {reply, ok, Texts};
+handle_call({append, Text}, _, Texts) -> {reply, ok, Texts ++ [Text]};
 handle_call({pay, To}, _, Count) -> {reply, ok, Count - 1, [{send, {?MODULE, To}, credit}]}.
 
 handle_cast(credit, Count) -> {noreply, Count + 1}.
 
+handle_async(answer, {ok, ok}, Count) -> {noreply, Count + 1}.
+
+answer(Pid) ->
+    lists:foreach(fun(N) ->
+                          ok = quorate_server:publish(N, #{keep => true}),
+                          _ = N =:= 96 andalso erlang:send(Pid, middle),
+                          timer:sleep(10)
+                  end, lists:seq(1, 200)).
+
 -spec main([string()]) -> no_return().
 main([Program, Ebin, Work, Cookie]) ->
     Context = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
-    Parts = string:lexemes(os:getenv("QUORATE_BENCH_PARTS", "write,subscribers,messages,stream"),
-                           ","),
+    Parts = string:lexemes(os:getenv("QUORATE_BENCH_PARTS",
+                                     "write,subscribers,tokens,views,messages,stream"), ","),
     test_cluster:main(Work, fun() ->
         io:format("| servers | result |~n|---|---|~n"),
         _ = [part(Part, Context) || Part <- Parts],
@@ -45,6 +57,7 @@ part("write", Context) ->
     end;
 part(Part, Context) ->
     Measure = map_get(Part, #{"subscribers" => fun subscribers/1, "messages" => fun messages/1,
+                              "tokens" => fun tokens/1, "views" => fun views/1,
                               "stream" => fun stream/1}),
     {Workers, _} = Cluster = start(Context, Part, 3),
     Nodes = [Node || {Node, _} <- Workers],
@@ -145,6 +158,59 @@ subscriber(Node, Key, Notify) ->
 packets(Nodes) ->
     lists:sum([Count || From <- Nodes, To <- Nodes -- [From],
                         {ok, Count} <- [erpc:call(From, net_kernel, node_info, [To, out])]]).
+
+tokens(Nodes) ->
+    call(1, {ask, self()}),
+    receive middle -> ok end,
+    Page = fun() ->
+        {ok, _} = quorate_server:subscribe({?MODULE, 1}, #{replay => true, timeout => ?WAIT_MS}),
+        page([])
+    end,
+    Pages = [Tokens || {ok, Tokens} <- erpc:multicall(Nodes, Page, ?WAIT_MS)],
+    row("tokens of 200 that a page gets if it joins in the middle", "~w on the three nodes, ~s",
+        [[length(Tokens) || Tokens <- Pages],
+         case lists:usort(Pages) =:= [lists:seq(1, 200)] of
+             true -> "in order";
+             false -> "WRONG"
+         end]).
+
+page(Tokens) ->
+    receive
+        {quorate_server, _, {kept, answer, More}} -> page(Tokens ++ More);
+        {quorate_server, _, {ended, answer}} -> Tokens
+    end.
+
+%% The changes last for longer than the pause between a relay's checks, whose reads count too.
+views(Nodes) ->
+    call(1, {texts, [rand:bytes(1000) || _ <- lists:seq(1, 1000)]}),
+    Self = self(),
+    _ = [subscriber(Node, 1, fun() -> Self ! changed end) || Node <- Nodes],
+    Append = fun() ->
+        call(1, {append, rand:bytes(1000)}),
+        [receive changed -> ok end || _ <- Nodes]
+    end,
+    Count = 1 + size_of("CHANGES", 1000) div 25,
+    [{Workers, Members}, {First, _}, {AllWorkers, AllMembers}] =
+        [begin Step(), bytes(Nodes) end
+         || Step <- [fun() -> ok end, Append,
+                     fun() -> times(Count - 1, fun() -> timer:sleep(300), Append() end) end]],
+    row("bytes for adding 1 KB to a view of 1 MB, with a subscriber on each of three nodes",
+        "~b between workers (the first change ~b), ~b with their traffic to and from members",
+        [(AllWorkers - Workers) div Count, First - Workers,
+         (AllWorkers + AllMembers - Workers - Members) div Count]).
+
+bytes(Nodes) ->
+    Own = fun() ->
+        [{lists:member(Peer, Nodes), count(Port, send_oct), count(Port, recv_oct)}
+         || {Peer, Port} <- erlang:system_info(dist_ctrl)]
+    end,
+    All = lists:append([erpc:call(Node, Own) || Node <- Nodes]),
+    {lists:sum([Sent || {true, Sent, _} <- All]),
+     lists:sum([Sent + Received || {false, Sent, Received} <- All])}.
+
+count(Port, Key) ->
+    {ok, [{Key, Count}]} = inet:getstat(Port, [Key]),
+    Count.
 
 %% It counts until the last confirmation is saved.
 messages(Nodes) ->

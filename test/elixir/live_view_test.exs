@@ -34,7 +34,73 @@ defmodule Quorate.LiveViewTest do
     def handle_call(actions, _from, room), do: {:reply, :ok, room, actions}
   end
 
+  defmodule Chat do
+    @moduledoc false
+    use Quorate.Server
+    def init(_key), do: {:ok, []}
+
+    def handle_call({:ask, test}, _from, chat),
+      do: {:reply, :ok, chat, [{:job, :answer, {__MODULE__, :answer, [test]}}]}
+
+    def handle_async(:answer, {:ok, :done}, chat) do
+      {:ok, tokens} = Quorate.Server.kept_events(:answer)
+      {:noreply, [tokens | chat]}
+    end
+
+    def answer(test) do
+      send(test, {:job, self()})
+
+      receive do
+        :done ->
+          :done
+
+        token ->
+          Task.await(Task.async(Quorate.Server, :publish, [token, [keep: true]]), :infinity)
+          answer(test)
+      end
+    end
+  end
+
   @slow [timeout: 60_000]
+
+  test "a second assign has the kept events, from a late start to the saved answer" do
+    Chat.call!(1, {:ask, self()}, @slow)
+    tell_job("a")
+    tell_job("b")
+    assert_receive {:job, job}, 60_000
+    options = [replay: :partial, forward: [:ended]] ++ @slow
+    assert follow(socket(nil), :chat, {Chat, 1}, options).assigns == %{chat: [], partial: %{}}
+
+    socket = socket() |> follow(:chat, {Chat, 1}, @slow) |> follow(:chat, {Chat, 1}, options)
+    assert {:halt, %{assigns: %{partial: %{answer: []}}} = socket} = next(socket)
+    assert {:halt, %{assigns: %{partial: %{answer: ["a", "b"]}}} = socket} = next(socket)
+
+    assert follow(socket, :other, {Chat, 1}, [replay: :too] ++ @slow).assigns.too.answer ==
+             ~w(a b)
+
+    {:halt, cut} = hook(socket, {:quorate_server, {Chat, "1"}, {:gap, :answer}})
+    {:halt, cut} = hook(cut, {:quorate_server, {Chat, "1"}, {:kept, :answer, ["z"]}})
+    assert cut.assigns.partial == %{answer: ["a", "b"]}
+
+    send(job, "c")
+    tell_job(:done)
+    assert {:halt, %{assigns: %{partial: %{answer: ["a", "b", "c"]}}} = socket} = next(socket)
+    assert {:halt, %{assigns: %{chat: [["a", "b", "c"]]}} = socket} = next(socket)
+    assert {:cont, socket} = next(socket)
+    assert socket.assigns.partial == %{}
+  end
+
+  test "kept events outside their place raise" do
+    for {message, fun} <- [
+          {~r/only in a task or a job/, fn -> Quorate.Server.publish(1, keep: true) end},
+          {~r/did you mean :keep/, fn -> Quorate.Server.publish(1, kep: true) end},
+          {~r/only in a callback/, fn -> Quorate.Server.kept_events(:answer) end},
+          {~r/true or false/, fn -> Chat.subscribe(1, replay: :all) end},
+          {~r/name of an assign/, fn -> follow(socket(), :chat, {Chat, 1}, replay: true) end},
+          {~r/of its own/, fn -> follow(socket(), :chat, {Chat, 1}, replay: :chat) end}
+        ],
+        do: assert_raise(ArgumentError, message, fun)
+  end
 
   test "an assign follows a server from an unknown key through a crash to its deletion" do
     socket = follow(socket(), :room, {Room, 1}, @slow)
@@ -153,6 +219,11 @@ defmodule Quorate.LiveViewTest do
              ExUnit.CaptureIO.with_io(:stderr, fn -> Code.compile_string(source) end)
 
     assert module.run() == {:earlier, :macro}
+  end
+
+  defp tell_job(message) do
+    assert_receive {:job, job}, 60_000
+    send(job, message)
   end
 
   defp socket(transport \\ self()),

@@ -17,7 +17,8 @@ defmodule Quorate.LiveView do
   @typedoc "The socket of a LiveView."
   @type socket :: struct()
 
-  @notices [:changed, :event, :deleted]
+  @of_runs [:started, :kept, :gap, :ended]
+  @notices [:changed, :event, :deleted | @of_runs]
 
   @doc """
   Assigns the current view of a server to `name`, and in a connected LiveView each later view, also
@@ -30,7 +31,10 @@ defmodule Quorate.LiveView do
 
     * `:create`: with `false`, a key without a saved state raises, and Phoenix answers 404
     * `:forward`: the notices that also reach your `handle_info/2`, after the assign has changed: a
-      list of `:changed`, `:event` and `:deleted`. By default there are none, so events are dropped.
+      list of `:changed`, `:event` and `:deleted`, and with `:replay` of `:started`, `:kept`, `:gap`
+      and `:ended`. By default there are none, so events are dropped.
+    * `:replay`: a second assign, for the [kept events](streams.md): a map from the name of each
+      running task or job to the list of its events. After a gap the list stops growing.
     * `:timeout`: for each read, in milliseconds (5,000)
 
   Raises a `Quorate.Error` if the view can't be read. It doesn't work in a LiveComponent, which gets
@@ -42,9 +46,13 @@ defmodule Quorate.LiveView do
     server = with_string_key(server)
     unless options.create, do: ensure_saved(server, options.timeout)
 
-    if Phoenix.LiveView.connected?(socket),
-      do: subscribe(socket, name, Map.put(options, :server, server)),
-      else: Phoenix.Component.assign(socket, name, read(server, options.timeout))
+    entry = Map.put(options, :server, server)
+
+    if Phoenix.LiveView.connected?(socket) do
+      socket |> subscribe(name, entry) |> assign_runs(entry)
+    else
+      socket |> Phoenix.Component.assign(name, read(server, entry.timeout)) |> assign_runs(entry)
+    end
   end
 
   @doc "Stops following the server of an assign, if it has one. The assign keeps its last view."
@@ -65,10 +73,15 @@ defmodule Quorate.LiveView do
 
     case before do
       # A new read could overtake the notices in the mailbox, which would then bring older views.
-      %{^name => %{server: ^server}} -> socket
+      %{^name => %{server: ^server} = old} -> add_replay(socket, old, entry)
       %{^name => old} -> socket |> assign_current(name) |> unsubscribe_unless_followed(old.server)
       %{} -> assign_current(socket, name)
     end
+  end
+
+  defp add_replay(socket, old, entry) do
+    if entry.replay && !old.replay, do: subscribe!(entry)
+    socket
   end
 
   defp attach_hook(%{private: %{quorate_followed: _}} = socket), do: socket
@@ -78,8 +91,16 @@ defmodule Quorate.LiveView do
 
   defp handle_info({:quorate_server, server, notice}, socket) do
     entries = for {_, %{server: ^server}} = pair <- followed(socket), do: pair
-    kind = with {kind, _} <- notice, do: kind
-    socket = Enum.reduce(entries, socket, fn {name, _}, socket -> show(socket, name, notice) end)
+    kind = if is_tuple(notice), do: elem(notice, 0), else: notice
+
+    socket =
+      if kind in @of_runs and entries != [] do
+        runs = socket |> runs(server) |> update_runs(notice)
+        socket = put_runs(socket, Map.put(all_runs(socket), server, runs))
+        Enum.reduce(entries, socket, fn {_, entry}, socket -> assign_runs(socket, entry) end)
+      else
+        Enum.reduce(entries, socket, fn {name, _}, socket -> show(socket, name, notice) end)
+      end
 
     if entries == [] or Enum.any?(entries, fn {_, entry} -> kind in entry.forward end),
       do: {:cont, socket},
@@ -92,16 +113,44 @@ defmodule Quorate.LiveView do
   defp show(socket, name, :deleted), do: assign_current(socket, name)
   defp show(socket, _name, {:event, _}), do: socket
 
-  defp assign_current(socket, name) do
-    %{server: server, timeout: timeout} = Map.fetch!(followed(socket), name)
-    Phoenix.Component.assign(socket, name, Server.subscribe!(server, timeout))
+  # Events after a gap are left out, so that a page shows only the true beginning of an answer.
+  defp update_runs(runs, {:started, name}), do: Map.put(runs, name, {:ok, []})
+  defp update_runs(runs, {:ended, name}), do: Map.delete(runs, name)
+
+  defp update_runs(runs, notice) do
+    name = elem(notice, 1)
+
+    case {runs, notice} do
+      {%{^name => {:ok, events}}, {:kept, _, more}} -> %{runs | name => {:ok, events ++ more}}
+      {%{^name => {:ok, events}}, {:gap, _}} -> %{runs | name => {:gap, events}}
+      _ -> runs
+    end
   end
 
-  defp unsubscribe_unless_followed(socket, server) do
-    unless Enum.any?(Map.values(followed(socket)), &(&1.server == server)),
-      do: Server.unsubscribe(server)
+  defp assign_runs(socket, %{replay: nil}), do: socket
 
-    socket
+  defp assign_runs(socket, %{replay: assign, server: server}) do
+    lists = Map.new(runs(socket, server), fn {name, {_, events}} -> {name, events} end)
+    Phoenix.Component.assign(socket, assign, lists)
+  end
+
+  defp runs(socket, server), do: Map.get(all_runs(socket), server, %{})
+  defp all_runs(socket), do: Map.get(socket.private, :quorate_runs, %{})
+  defp put_runs(socket, all), do: Phoenix.LiveView.put_private(socket, :quorate_runs, all)
+
+  defp assign_current(socket, name),
+    do: Phoenix.Component.assign(socket, name, subscribe!(Map.fetch!(followed(socket), name)))
+
+  defp subscribe!(entry),
+    do: Server.subscribe!(entry.server, timeout: entry.timeout, replay: entry.replay != nil)
+
+  defp unsubscribe_unless_followed(socket, server) do
+    if Enum.any?(Map.values(followed(socket)), &(&1.server == server)) do
+      socket
+    else
+      Server.unsubscribe(server)
+      put_runs(socket, Map.delete(all_runs(socket), server))
+    end
   end
 
   defp followed(socket), do: Map.get(socket.private, :quorate_followed, %{})
@@ -148,7 +197,10 @@ defmodule Quorate.LiveView do
   end
 
   defp check(%{private: _, assigns: _}, name, options) when is_atom(name) and is_list(options) do
-    options = Keyword.validate!(options, create: true, forward: [], timeout: 5000)
+    options = Keyword.validate!(options, create: true, forward: [], replay: nil, timeout: 5000)
+
+    if options[:replay] == name,
+      do: raise(ArgumentError, ":replay needs an assign of its own, got: #{inspect(name)}")
 
     for {key, value} <- options, expected = expected(key, value) do
       raise ArgumentError, "#{inspect(key)} is #{expected}, got: #{inspect(value)}"
@@ -164,7 +216,11 @@ defmodule Quorate.LiveView do
 
   defp expected(:forward, value) do
     unless is_list(value) and Enum.all?(value, &(&1 in @notices)),
-      do: "a list of :changed, :event and :deleted"
+      do: "a list of :changed, :event, :deleted, :started, :kept, :gap and :ended"
+  end
+
+  defp expected(:replay, value) do
+    unless is_atom(value) and not is_boolean(value), do: "the name of an assign, such as :partial"
   end
 
   defp expected(:timeout, value) do

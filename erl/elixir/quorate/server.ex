@@ -319,7 +319,8 @@ defmodule Quorate.Server do
 
   @doc """
   Returns the current view (`Quorate.View`) of a server, and sends the calling process its later
-  views and events, until `unsubscribe/1` or the exit of the process. Option: `:timeout`.
+  views and events, until `unsubscribe/1` or the exit of the process. The options are `:timeout`,
+  and `:replay` for the [kept events](streams.md) of tasks and jobs.
 
   The messages are `{:quorate_server, {module, key}, notice}`, with the key as a string, and
   `{:changed, view}`, `{:event, event}` or `:deleted` as the notice. A subscriber sees only durable
@@ -353,6 +354,32 @@ defmodule Quorate.Server do
   def publish(event) do
     with {:error, _} <- :quorate_server.publish(event),
          do: raise(ArgumentError, "publish/1 works only in a task or a job of a server")
+  end
+
+  @doc """
+  As `publish/1`. With `keep: true` the event also stays in memory until the run of this task or
+  job is over, for subscribers with `replay: true` and for `kept_events/1`. Beyond a limit it is
+  sent without being kept; see [the guide](streams.md).
+  """
+  @spec publish(term(), keyword()) :: :ok
+  def publish(event, options) do
+    case :quorate_server.publish(event, options) do
+      {:error, {:badarg, where}} when where in [:not_in_server, :not_in_task] ->
+        raise ArgumentError, "publish/2 works only in a task or a job of a server"
+
+      result ->
+        checked(result, {__MODULE__, nil})
+    end
+  end
+
+  @doc """
+  In a callback: returns the events that the current run of a task or a job has kept so far, oldest
+  first. With `:gap` they are only the first events, because of a limit.
+  """
+  @spec kept_events(term()) :: {:ok | :gap, [term()]}
+  def kept_events(name) do
+    with {:error, _} <- :quorate_server.kept_events(name),
+         do: raise(ArgumentError, "kept_events/1 works only in a callback of a server")
   end
 
   @doc """
