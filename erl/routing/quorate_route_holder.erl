@@ -22,6 +22,10 @@
 %% of a session is used, or this many round trips.
 -define(TRUST_MS, 50).
 -define(TRUST_ROUND_TRIPS, 4).
+%% A session is kept "warm", which means renewed, for this long after a call. That takes up to 80
+%% messages a second, so a node does it for only so many other nodes.
+-define(WARM_MS, 5000).
+-define(WARM_MAX, 8).
 
 %% `route' is undefined until it is granted or adopted. `fetching' is `false' unless a request is on
 %% its way.
@@ -34,6 +38,7 @@
 -record(state, {grants :: pid() | undefined, % undefined: the node grants no routes
                 session :: atomics:atomics_ref(),
                 renewing = false :: false | {Since :: integer(), [gen_server:from()]},
+                warm = none :: {Place :: pos_integer(), Timer :: reference()} | none,
                 entries = #{} :: #{pid() => #entry{}},
                 calls :: quorate_route_calls:calls(),
                 exits = {#{}, #{}} :: {#{pid() => true}, #{pid() => true}}}).
@@ -47,8 +52,9 @@ start_link(Node) ->
 -spec init(node()) -> {ok, #state{}, {continue, node()}}.
 init(Node) ->
     true = ets:insert(?HOLDERS, {Node, self()}),
-    Session = atomics:new(3, [{signed, true}]),
+    Session = atomics:new(4, [{signed, true}]),
     ok = atomics:put(Session, ?UNTIL, ?NEVER),
+    ok = atomics:put(Session, ?USED_AT, ?NEVER),
     {ok, #state{session = Session, calls = quorate_route_calls:new(Node)}, {continue, Node}}.
 
 -spec handle_continue(node(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
@@ -111,7 +117,12 @@ handle_info({renewed, SentAt, Granted}, #state{session = Session} = State) ->
     Ms = min(Granted, max(?TRUST_MS, ?TRUST_ROUND_TRIPS * (quorate_deadline:now_ms() - SentAt))),
     ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
     ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
-    {noreply, renewed(State#state{calls = quorate_route_calls:sweep(State#state.calls)})};
+    %% A shorter session means that the node's lease is ending.
+    IsWanted = Ms >= ?TRUST_MS andalso SentAt - atomics:get(Session, ?USED_AT) < ?WARM_MS,
+    {noreply, renewed(State#state{calls = quorate_route_calls:sweep(State#state.calls),
+                                  warm = warm(IsWanted, SentAt + Ms div 2, State#state.warm)})};
+handle_info({timeout, Timer, renew}, #state{warm = {_, Timer}, renewing = false} = State) ->
+    {noreply, renew([], State)};
 handle_info(share_monitors, #state{session = Session} = State) ->
     ok = atomics:put(Session, ?SHARES_MONITORS, 1),
     {noreply, State};
@@ -173,11 +184,38 @@ renewed(#state{renewing = {_, Callers}} = State) ->
     ok = reply(Callers, true),
     State#state{renewing = false}.
 
+%% Sets the timer for the next renewal, if this holder has or finds a place among the warm ones.
+warm(true, At, {Place, Timer}) ->
+    _ = erlang:cancel_timer(Timer),
+    {Place, erlang:start_timer(quorate_deadline:left(At), self(), renew)};
+warm(true, At, none) ->
+    case lists:search(fun take_place/1, lists:seq(1, ?WARM_MAX)) of
+        {value, Place} -> {Place, erlang:start_timer(quorate_deadline:left(At), self(), renew)};
+        false -> none
+    end;
+warm(false, _, {Place, _}) ->
+    true = ets:delete(?HOLDERS, {warm, Place}),
+    none;
+warm(false, _, none) ->
+    none.
+
+%% A holder that was killed has left its row.
+take_place(Place) ->
+    case ets:lookup(?HOLDERS, {warm, Place}) of
+        [] ->
+            ets:insert_new(?HOLDERS, {{warm, Place}, self()});
+        [{_, Holder} = Row] ->
+            not is_process_alive(Holder) andalso ets:delete_object(?HOLDERS, Row)
+                andalso take_place(Place)
+    end.
+
 %% The monitor comes first, so the exit reason of a process with a route is always known.
 fetch(Id, Pid, Callers, #state{entries = Entries} = State) ->
     case Entries of
         #{Pid := #entry{fetching = false} = Entry} ->
-            ok = tell({grant, Id, Pid, quorate_deadline:now_ms()}, State),
+            Now = quorate_deadline:now_ms(),
+            ok = atomics:put(State#state.session, ?USED_AT, Now),
+            ok = tell({grant, Id, Pid, Now}, State),
             put_entry(Pid, Entry#entry{fetching = Callers}, State);
         #{Pid := #entry{fetching = Earlier} = Entry} ->
             put_entry(Pid, Entry#entry{fetching = Callers ++ Earlier}, State);

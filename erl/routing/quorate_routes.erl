@@ -10,8 +10,9 @@
 %%
 %% The members say who the owner is; the owner's node then grants the route. All routes to a node
 %% are valid during one session, which that node extends on request by at most 500 ms, and never
-%% beyond its lease. So no route leads to a former owner. A node that makes no calls sends nothing.
-%% The holder uses only the first part of a session, so that few requests go to a frozen node.
+%% beyond its lease. So no route leads to a former owner. The holder uses only the first part of a
+%% session, so that few requests go to a frozen node. It keeps renewing the session for some seconds
+%% after a call, so that the next call needn't wait. After that a node without calls sends nothing.
 %%
 %% Before a graceful move, sleep or stop the owner revokes the route. The holder closes it, waits
 %% until the callers that have entered it have sent their requests, and confirms.
@@ -167,6 +168,7 @@ is_connected(Pid) ->
 
 has_session(#route{session = Session, holder = Holder}, Timeout) ->
     Now = quorate_deadline:now_ms(),
+    _ = atomics:get(Session, ?USED_AT) =:= Now orelse atomics:put(Session, ?USED_AT, Now),
     RenewAt = atomics:get(Session, ?RENEW_AT),
     Until = atomics:get(Session, ?UNTIL),
     case Now < Until of

@@ -5,7 +5,8 @@
 -define(ROUTES, quorate_routes).
 %% On the calling node: {{Senders, Alias}, Caller, Pid} for each call of quorate_route_calls.
 -define(CALLS, quorate_route_calls).
-%% On the calling node: {Node, Holder}.
+%% On the calling node: {Node, Holder}, and {{warm, Place}, Holder} for each holder that renews its
+%% session between calls.
 -define(HOLDERS, quorate_route_holder).
 %% On the owner's node: {{Id, GrantingProcess, Pid}} for each route that another node holds.
 -define(GRANTS, quorate_route_grants).
@@ -13,7 +14,8 @@
 %% `senders': how many callers are about to send, plus ?CLOSED once the route is closed. Then
 %% ?IS_ADOPTED, which is 1 until the owner has granted the route, and the ?USES until then.
 %% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node. Then
-%% ?SHARES_MONITORS, which is 1 if that node finds callers that have no monitor.
+%% ?SHARES_MONITORS, which is 1 if that node finds callers that have no monitor, and ?USED_AT, the
+%% time of the last call.
 -record(route, {id :: quorate:id(),
                 pid :: pid(),
                 senders :: atomics:atomics_ref(),
@@ -26,6 +28,7 @@
 -define(UNTIL, 1).
 -define(RENEW_AT, 2).
 -define(SHARES_MONITORS, 3).
+-define(USED_AT, 4).
 %% Before and after all values of the clock.
 -define(NEVER, (-(1 bsl 58))).
 -define(FOREVER, (1 bsl 58)).

@@ -7,6 +7,9 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(WAIT_MS, 30000).
+%% Of a session (quorate_routes.hrl).
+-define(UNTIL, 1).
+-define(USED_AT, 4).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -14,7 +17,7 @@ suite() ->
 all() ->
     [calls_ask_no_member, an_undelivered_call_is_sent_again, exit_reason_noproc_is_no_proof,
      no_route_to_a_dead_child, a_move_waits_for_a_cached_caller, moves_and_sleep_lose_no_call,
-     via_follows_every_change,
+     via_follows_every_change, a_session_stays_warm, warm_sessions_are_limited,
      the_cache_is_bounded, listed_by_prefix_shown_and_stopped, a_wake_up_keeps_the_state,
      placed_close_to_a_node, a_frozen_caller_blocks_no_move,
      calls_reach_the_successor_of_a_frozen_owner].
@@ -161,6 +164,38 @@ via_follows_every_change(Config) ->
         ?assertEqual([], erpc:call(Other, ets, match, [quorate_route_grants, {{Id, '_', '_'}}]))
     end).
 
+%% The time of the last call is set, so that the case doesn't depend on its own speed.
+a_session_stays_warm(Config) ->
+    on_caller(Config, fun(Id, _) ->
+        Before = quorate_deadline:now_ms(),
+        {Holder, Session} = session(Id),
+        ?assert(atomics:get(Session, ?USED_AT) >= Before),
+        ok = atomics:put(Session, ?USED_AT, quorate_deadline:in(3600000)),
+        ok = await_warm(Holder),
+        Later = quorate_deadline:in(600),
+        true = quorate_ct:await(renewed, fun() -> atomics:get(Session, ?UNTIL) > Later end),
+        ok = cool(Holder, Session),
+        true = quorate_ct:await(expired, fun() ->
+            atomics:get(Session, ?UNTIL) < quorate_deadline:in(-100)
+        end)
+    end).
+
+warm_sessions_are_limited(Config) ->
+    on_caller(Config, fun(Id, _) ->
+        {Holder, Session} = session(Id),
+        [ok = cool(Pid, Other) || {route, _, _, _, Pid, Other} <- ets:tab2list(quorate_routes)],
+        true = quorate_ct:await(all_cold, fun() -> warm() =:= [] end),
+        Others = [spawn(timer, sleep, [infinity]) || _ <- lists:seq(1, 8)],
+        true = ets:insert(quorate_route_holder,
+                          [{{warm, Place}, Pid} || {Place, Pid} <- lists:enumerate(Others)]),
+        ok = atomics:put(Session, ?USED_AT, quorate_deadline:in(3600000)),
+        true = quorate_ct:await(renewed, fun() -> gen_server:call(Holder, renew, ?WAIT_MS) end),
+        ?assertEqual(lists:sort(Others), lists:sort(warm())),
+        [true = exit(Pid, kill) || Pid <- Others],
+        ok = await_warm(Holder),
+        ok = cool(Holder, Session)
+    end).
+
 the_cache_is_bounded(Config) ->
     on_caller(Config, fun(Id, [Owner, _]) ->
         {Pid, Holder} = cached(Id),
@@ -301,6 +336,24 @@ cached(Id) ->
         {[], undefined} -> cached(Id);
         {[], Pid} -> {Pid, none}
     end.
+
+session(Id) ->
+    {_, {route, {route, _, _, _, Holder, Session}} = Way} = entered(Id),
+    ok = quorate_gate:leave(Way),
+    {Holder, Session}.
+
+warm() -> [Holder || {{warm, _}, Holder} <- ets:tab2list(quorate_route_holder)].
+
+await_warm(Holder) ->
+    true = quorate_ct:await(warm, fun() ->
+        gen_server:call(Holder, renew, ?WAIT_MS) andalso lists:member(Holder, warm())
+    end),
+    ok.
+
+cool(Holder, Session) ->
+    ok = atomics:put(Session, ?USED_AT, quorate_deadline:in(-60000)),
+    true = quorate_ct:await(cold, fun() -> not lists:member(Holder, warm()) end),
+    ok.
 
 entered(Id) ->
     _ = cached(Id),

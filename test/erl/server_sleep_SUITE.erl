@@ -146,10 +146,11 @@ a_route_to_a_dead_server(Config) -> on_caller(Config, fun() ->
     [{_, Holder}] = ets:lookup(quorate_route_holder, Node),
     true = erlang:suspend_process(Holder),
     ok = quorate_routes:adopt(Dead, 1),
-    Holder ! {renewed, quorate_deadline:in(30000), 1},
     Holder ! {system, {self(), held}, suspend},
     true = erlang:resume_process(Holder),
     receive {held, ok} -> ok end,
+    [{route, _, _, _, Holder, Session}] = ets:lookup(quorate_routes, id(1)),
+    [ok = atomics:put(Session, I, quorate_deadline:in(30000)) || I <- [1, 2]],
     Calls = [element(2, spawn_monitor(fun() -> exit({result, call(1, {add, N})}) end))
              || N <- lists:seq(1, 10)],
     await(sent, fun() -> ets:info(quorate_route_calls, size) =:= 10 end),
