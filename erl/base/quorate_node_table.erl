@@ -10,6 +10,7 @@
 %%   members                 the nodes to call, best first
 %%   cluster                 the id of the cluster that this node is bound to
 %%   peer_search             what the search for other clusters has found
+%%   outboxes                whether new servers may get an outbox in advance
 %%   is_booting              whether the system is starting
 %%   {created, Id}           or called as a server, by a process of this node, meanwhile
 %%   {creator, Id}           the context of a process that is creating it (quorate_origin)
@@ -35,7 +36,7 @@
 -export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, sandbox/1]).
--export([cluster/0, put_cluster/1]).
+-export([cluster/0, put_cluster/1, has_outboxes/0, put_outboxes/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
 -export([put_creator/2, creator/2, delete_creator/1]).
@@ -95,6 +96,16 @@ cluster() ->
 -spec put_cluster(non_neg_integer() | undecided | attaching) -> ok.
 put_cluster(Cluster) ->
     insert({cluster, Cluster}).
+
+%% @doc Returns whether the member has said that the cluster and all of its workers support the
+%% sandbox options of outboxes.
+-spec has_outboxes() -> boolean().
+has_outboxes() ->
+    lookup(outboxes) =:= [{outboxes, true}].
+
+-spec put_outboxes(boolean()) -> ok.
+put_outboxes(HasOutboxes) ->
+    insert({outboxes, HasOutboxes}).
 
 %% @doc Returns a word of the line `peers' in c_src/node/supervisor.c.
 -spec peer_search() -> atom().

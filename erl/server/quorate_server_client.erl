@@ -356,7 +356,7 @@ failed(Reason, #call{meta = Meta} = Call) ->
 create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
     case quorate_server_options:read(Module) of
         {ok, Options} ->
-            {Spec, Given} = quorate_server_options:sandbox(Address, Options),
+            {Spec, Given} = quorate_server_options:new_sandbox(Address, Options),
             Timeout = max(1, left(Call)),
             Needed = (needed(Call, Given))#{timeout => Timeout},
             case quorate_creation:ensure_server(Id, Spec, Needed) of

@@ -5,7 +5,7 @@
 -module(quorate_server_options).
 
 -export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
--export([names/0, check_for_cluster/1]).
+-export([new_sandbox/2, names/0, check_for_cluster/1]).
 
 -export_type([options/0, address/0, arguments/0]).
 
@@ -109,6 +109,17 @@ sandbox(Address, Options) ->
        shutdown => 30000},
      Given#{checkpoint => manual}}.
 
+%% @doc As {@link sandbox/2}, for a creation. A server whose callbacks show that it uses jobs or
+%% messages gets their options now, since adding them later takes 20 network trips. They are not in
+%% the specification, so {@link changes/2} doesn't add them to existing servers.
+-spec new_sandbox(address(), options()) -> {quorate:spec(), map()}.
+new_sandbox(#{module := Module} = Address, Options) ->
+    {Spec, Given} = sandbox(Address, Options),
+    case quorate_node_table:has_outboxes() andalso not is_map_key(isolation, Options) of
+        true -> {Spec, maps:merge(Given, for_work(Module))};
+        false -> {Spec, Given}
+    end.
+
 %% @doc Replaces the module. Saved states may still have the structs of the former modules.
 -spec rename(module(), arguments()) -> arguments().
 rename(Module, #{module := Module} = Arguments) ->
@@ -139,8 +150,8 @@ in_app(_, Checked) ->
     Checked.
 
 %% The option `outbox' keeps a sandbox away from workers of releases without outboxes, which also
-%% don't know `project' or a policy with `send'. Other servers get it with their first job or
-%% message.
+%% don't know `project' or a policy with `send'. Other servers get it from new_sandbox/2, or with
+%% their first job or message.
 with_outbox(Module, {ok, #{project := true} = Options}) ->
     case erlang:function_exported(Module, project, 3) of
         true -> {ok, Options#{outbox => true}};
@@ -153,6 +164,14 @@ with_outbox(_, {ok, #{isolation := Policy} = Options}) ->
     end;
 with_outbox(_, Checked) ->
     Checked.
+
+for_work(Module) ->
+    Has = fun(Callback, Arity) -> erlang:function_exported(Module, Callback, Arity) end,
+    case {Has(handle_async, 3), Has(handle_cast, 2) orelse Has(handle_undelivered, 4)} of
+        {true, _} -> #{timers => true, outbox => true, job_options => true};
+        {false, true} -> #{timers => true, outbox => true};
+        {false, false} -> #{}
+    end.
 
 %% The first timer would add this option, too, but with one more round trip.
 with_timers(Module, {ok, Options}) ->

@@ -20,7 +20,8 @@ groups() ->
              undelivered, without_the_callback, late_copies, a_sender_that_is_gone, a_projection,
              a_failing_projection, projected_again, a_revert, a_reverted_receiver, dropped_work],
     [{local, [], Cases ++ [many_senders]},
-     {cluster, [], Cases ++ [moves_and_crashes, findings, isolated, isolated_and_stuck]}].
+     {cluster, [], Cases ++ [options_in_advance, moves_and_crashes, findings, isolated,
+                             isolated_and_stuck]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(outbox),
@@ -357,6 +358,26 @@ end),
     ?assertEqual({unknown, no_member}, quorate_outbox_client:counts(<<"ct_outbox/1">>)).
 
 %% Only in a cluster
+
+%% Only new servers get them, and only if their callbacks show a need.
+options_in_advance(Config) -> on(Config, fun() ->
+    true = quorate_ct:await(outboxes, fun quorate_node_table:has_outboxes/0),
+    Stored = fun(Key) ->
+        act(Key, [a], []),
+        {ok, _, Options} = quorate_chain_store:read(id(Key), 0, 30000),
+        maps:with([outbox, job_options], Options)
+    end,
+    ?assertEqual(#{outbox => true, job_options => true}, Stored(1)),
+    ?assertEqual(#{}, Stored({?MODULE, 1})),
+    {ok, Address} = quorate_server_options:address({ct_outbox, 2}),
+    {ok, InCode} = quorate_server_options:read(ct_outbox),
+    {Spec, Before} = quorate_server_options:sandbox(Address, InCode),
+    ?assertMatch({Spec, _}, quorate_server_options:new_sandbox(Address, InCode)),
+    {ok, _} = quorate:ensure_sandbox(id(2), Spec, Before#{timeout => 30000}),
+    ?assertEqual(#{}, Stored(2)),
+    act(2, [], [{job, j, {erlang, abs, [-1]}}]),
+    await(items, 2, [a, {j, {ok, 1}}])
+end).
 
 moves_and_crashes(Config) -> on(Config, fun() ->
     Workers = [Node || #{name := Node} <- quorate:workers()],

@@ -149,8 +149,13 @@ a_server_continues_the_trace(Config) ->
     ?assertMatch(#{trace_id := Trace, span_id := Callback}, Metadata),
     ?assertEqual([{<<"call">>, Caller}, {<<"handle_call">>, Owner}, {<<"added">>, Owner}],
                  path(last(<<"added">>, Spans), Spans)),
-    ?assertEqual([{<<"call">>, Caller}, {<<"save">>, Owner}, {<<"replicate_state">>, Owner},
-                  {<<"state_replicator:replicate_state">>, Q2}, {<<"replicas">>, Q2},
+    %% The server has got an outbox if the cluster had its version by then.
+    Write = case call(W1, quorate_chain_store, read, [<<"ct_server/cart">>, 0, 30000]) of
+                {ok, _, #{outbox := true}} -> <<"write_chain">>;
+                {ok, _, #{}} -> <<"replicate_state">>
+            end,
+    ?assertEqual([{<<"call">>, Caller}, {<<"save">>, Owner}, {Write, Owner},
+                  {<<"state_replicator:", Write/binary>>, Q2}, {<<"replicas">>, Q2},
                   {<<"replica">>, Q2}],
                  path(last(<<"replica">>, Spans), Spans)),
     ?assert(length(lists:usort([M || #{attributes := #{member := M}} <- Spans])) >= 2),

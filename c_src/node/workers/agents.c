@@ -256,6 +256,7 @@ static void send_attached(struct node *node, const struct agent *agent)
     pair_u64(&map, "workers", node->workers->agents.count);
     spans_put_settings(node, pair_key(&map, "tracing"));
     put_members(node, agent, &map);
+    agents_put_outboxes(node, &map);
     agent_send(node, agent, "attached");
 }
 

@@ -56,6 +56,8 @@ struct workers {
     enum saving saving;
     struct checkpoint_problem missing; /* final checkpoints */
     uint64_t missing_s;                /* Unix time of the last one */
+    bool has_old_worker;               /* renewals.c */
+    uint64_t old_worker_due_ms;        /* when that is checked again */
 };
 
 extern const struct handler checkpoints_handlers[];
@@ -186,6 +188,8 @@ void name_updates_put(struct node *node, const struct agent *agent,
 bool agents_can_extend(const struct node *node);
 /* Returns the committed extension. */
 uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
+/* Adds `outboxes => true` if new servers may get an outbox in advance. */
+void agents_put_outboxes(struct node *node, struct term_map *map);
 /* Does what agent_renewed() does, and informs the agent. `index`: the entry
  * that renews it, if all entries before are applied; else 0. */
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,

@@ -9,10 +9,14 @@
  *                                     sent                 sent
  *
  * This is correct if no entry before the renewal can end the lease. */
+#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "node/workers/internal.h"
 
-enum { LOOKED_AT_A_TURN = 64 }; /* entries */
+enum {
+    LOOKED_AT_A_TURN = 64, /* entries */
+    WORKERS_LOOK_MS = 200, /* between two passes over all workers */
+};
 
 bool agents_can_extend(const struct node *node)
 {
@@ -29,6 +33,41 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
                : 0;
 }
 
+static bool has_old_worker(const struct registry *registry)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        if (worker->lease != 0 &&
+            !worker_process_has_job_options(worker->process)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The option `outbox` must not cost a server that never uses it anything. But
+ * before version 6 a recovery would wake the server, older workers can't run
+ * it, and a cluster that has never had several voters may still have to merge
+ * into an older cluster. */
+void agents_put_outboxes(struct node *node, struct term_map *map)
+{
+    struct workers *workers = node->workers;
+
+    if (node->machine.version < COMMAND_VERSION_6 ||
+        !node->machine.outgoing.has_grown) {
+        return;
+    }
+    if (node->now_ms >= workers->old_worker_due_ms) {
+        workers->has_old_worker = has_old_worker(&node->machine.registry);
+        workers->old_worker_due_ms = node->now_ms + WORKERS_LOOK_MS;
+    }
+    if (!workers->has_old_worker) {
+        pair_bool(map, "outboxes", true);
+    }
+}
+
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index)
 {
@@ -41,6 +80,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
     if (agent->asks_names && index != 0) {
         name_updates_put(node, agent, &map, index);
     }
+    agents_put_outboxes(node, &map);
     pair_u64(&map, "lease", agent->lease);
     pair_u64(&map, "clock", clock);
     agent_send(node, agent, "renewed");

@@ -125,6 +125,35 @@ static void a_renewal_is_of_its_run(void **state)
     assert_int_equal(agent_of(f)->load.value.figures[LOAD_CPU], 500);
 }
 
+static bool is_told_of_outboxes(struct fixture *f, struct remote *worker)
+{
+    remote_forget(worker);
+    f->node->workers->old_worker_due_ms = 0;
+    remote_tell(worker, "quorate", "keepalive",
+                "#{incarnation => \"%s\", clock => %llu}", WORKER_RUN,
+                (unsigned long long)worker_of(f)->renewed_clock + 1);
+    await(f, remote_heard(worker, "renewed") != NULL);
+    return strstr(remote_heard(worker, "renewed"), "outboxes=>true") != NULL;
+}
+
+static void outboxes_need_a_grown_cluster_of_new_workers(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_connect(f, 0, NAME, 0);
+
+    fixture_keep_leases(f);
+    await(f, f->node->machine.version >= COMMAND_VERSION_6);
+    worker_attach(worker, WORKER_RUN, 1000, "[]",
+                  ", chains => true, periodic_timers => true, "
+                  "job_options => true");
+    await(f, remote_heard(worker, "attached") != NULL);
+    assert_false(is_told_of_outboxes(f, worker));
+    f->node->machine.outgoing.has_grown = true;
+    assert_true(is_told_of_outboxes(f, worker));
+    (void)fixture_worker(f, 1, "old@127.0.0.1", "[]");
+    assert_false(is_told_of_outboxes(f, worker));
+}
+
 /* The answer to the first attach has crossed the second attach. */
 static void a_keepalive_does_not_cancel_an_attach(void **state)
 {
@@ -195,6 +224,7 @@ int main(void)
         TEST(its_link_is_kept_for_the_holder),
         TEST(after_a_recovery_nobody_attaches_yet),
         TEST(a_renewal_is_of_its_run),
+        TEST(outboxes_need_a_grown_cluster_of_new_workers),
         TEST(a_keepalive_does_not_cancel_an_attach),
         TEST(who_has_left_is_forgotten),
         cmocka_unit_test_setup_teardown(the_later_of_two_attaches_is_answered,
