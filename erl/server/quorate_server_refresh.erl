@@ -55,7 +55,7 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
               _ = whereis(quorate_server_watchers) =:= undefined andalso throw({error, no_member}),
               _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
-              _ = map_get(announce, Known) andalso announce(Id, Relay),
+              Announcement = announce(map_get(announce, Known), Id, Relay),
               #{mark := Mark} = Known,
               case is_unchanged(Mark, Id, Relay) of
                   true ->
@@ -63,7 +63,7 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
                                  Known),
                       unchanged;
                   false ->
-                      {ok, refresh(Address, Relay, Known)}
+                      {ok, refresh(Address, Relay, Announcement, Known)}
               end
           catch
               throw:{error, Reason} -> {error, Reason};
@@ -76,18 +76,26 @@ ok({ok, Value}) -> Value;
 ok({error, Reason}) -> throw({error, Reason}).
 
 %% Registers the relay on all workers, since any of them may be the next owner. Another process does
-%% it, because sending over a full connection blocks.
-announce(Id, Relay) ->
+%% it, because sending over a full connection blocks. Only the read has to wait for it.
+announce(false, _, _) ->
+    none;
+announce(true, Id, Relay) ->
     Nodes = case quorate:workers() of
                 {error, Reason} -> throw({error, Reason});
                 Workers -> lists:usort([node() | [Node || #{name := Node, up := true} <- Workers]])
             end,
     {_, Ref} = spawn_monitor(quorate_server_watchers, watch, [Nodes, Id, Relay, ?WATCH_MS]),
-    receive {'DOWN', Ref, process, _, _} -> ok after ?ANNOUNCE_MS -> ok end.
+    {Ref, quorate_deadline:in(?ANNOUNCE_MS)}.
 
-refresh(#{id := Id} = Address, Relay, Known) ->
+await_announcement({Ref, Until}) ->
+    receive {'DOWN', Ref, process, _, _} -> ok after quorate_deadline:left(Until) -> ok end;
+await_announcement(none) ->
+    ok.
+
+refresh(#{id := Id} = Address, Relay, Announcement, Known) ->
     #{epoch := Epoch} = Sandbox = sandbox(Id),
     Owner = owner(Sandbox, Id, Relay),
+    ok = await_announcement(Announcement),
     ok = fetch(Id, Owner, Relay, Known),
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
     %% The read may have seen a write that is not acknowledged yet, which a crash of the server
@@ -200,8 +208,8 @@ is_enforced(Id) ->
     end.
 
 start(initial, #{id := Id, module := Module} = Address) ->
-    {Spec, Options} = quorate_server_options:sandbox(Address,
-                                                     ok(quorate_server_options:read(Module))),
+    {Spec, Options} = quorate_server_options:new_sandbox(Address,
+                                                         ok(quorate_server_options:read(Module))),
     quorate:ensure_sandbox(Id, Spec, Options#{timeout => ?ASK_MS});
 start(changed, #{id := Id}) ->
     quorate_locator:await(Id, ?ASK_MS).

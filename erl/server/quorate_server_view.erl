@@ -143,31 +143,70 @@ peek({error, Reason}, _, _) ->
     {error, Reason}.
 
 read_lasting(Id, Until) ->
-    Ask = fun() -> owner(Id, min(?OWNER_MS, 1 + quorate_deadline:left(Until) div 4)) end,
-    Owner = Ask(),
+    case quorate_server_watchers:owner(Id) of
+        none ->
+            case running(Id, owner_ms(Until)) of
+                {Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
+                none -> read_after(none, Id, Until)
+            end;
+        Owner ->
+            read_after(Owner, Id, Until)
+    end.
+
+%% Asks the owner's node during the read, which saves a round trip. That answer may be from after a
+%% restart, so it only vouches for the very version that it names. Any other version of the owner's
+%% epoch is read again.
+read_beside(Id, Node, Epoch, Until) ->
+    AnswerUntil = quorate_deadline:in(owner_ms(Until)),
+    Request = erpc:send_request(Node, quorate_server_watchers, owner, [Id]),
+    case read(Id, quorate_deadline:timeout(Until)) of
+        {ok, #{version := Version} = Stored} when Version > {Epoch, 0} ->
+            case await_owner(Request, quorate_deadline:left(AnswerUntil)) of
+                #{acknowledged := Version} -> {ok, Stored};
+                unknown -> {ok, Stored};
+                Owner -> read_after(Owner, Id, Until)
+            end;
+        Result ->
+            _ = await_owner(Request, 0),
+            Result
+    end.
+
+read_after(Owner, Id, Until) ->
     case read(Id, quorate_deadline:timeout(Until)) of
         {ok, #{version := Version} = Stored} ->
+            Ask = fun() -> owner(Id, owner_ms(Until)) end,
             case {will_last(Version, Owner, Ask), quorate_deadline:left(Until) > ?OWNER_MS} of
                 {true, _} -> {ok, Stored};
-                {false, true} -> receive after ?PAUSE_MS -> read_lasting(Id, Until) end;
+                {false, true} -> receive after ?PAUSE_MS -> read_after(Ask(), Id, Until) end;
                 {false, false} -> {error, busy}
             end;
         {error, Reason} ->
             {error, Reason}
     end.
 
+owner_ms(Until) -> min(?OWNER_MS, 1 + quorate_deadline:left(Until) div 4).
+
 owner(Id, Ms) ->
     case quorate_server_watchers:owner(Id) of
-        none -> other_owner(quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}), Ms);
+        none -> other_owner(running(Id, Ms), Id, Ms);
         Owner -> Owner
     end.
 
-other_owner({ok, #{id := Id, status := running, worker := Node}}, Ms) ->
-    try erpc:call(Node, quorate_server_watchers, owner, [Id], Ms)
-    catch _:_ -> unknown % also a node of an earlier release
-    end;
-other_owner(_, _) ->
+other_owner({Node, _}, Id, Ms) ->
+    await_owner(erpc:send_request(Node, quorate_server_watchers, owner, [Id]), Ms);
+other_owner(none, _, _) ->
     none.
+
+running(Id, Ms) ->
+    case quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}) of
+        {ok, #{status := running, worker := Node, epoch := Epoch}} -> {Node, Epoch};
+        _ -> none
+    end.
+
+await_owner(Request, Ms) ->
+    try erpc:receive_response(Request, Ms)
+    catch _:_ -> unknown % also a node of an earlier release
+    end.
 
 %% Guesses the module from before a rename, which only the server's specification names. If a state
 %% of the current version is a struct whose module is gone, that module must have been renamed.

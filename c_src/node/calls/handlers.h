@@ -9,7 +9,8 @@
  *   LOCAL    answer(), at once
  *   READ     at_read() or answer(), after a linearizable read
  *   LEADER   lead(), on the leader; if it calls request_read(), then as READ
- *   STATE    start(), on this member; without a start(), as LEADER */
+ *   STATE    start(), on this member; without a start(), as LEADER, or with
+ *            `reads_here` as READ */
 #ifndef QUORATE_NODE_CALLS_HANDLERS_H
 #define QUORATE_NODE_CALLS_HANDLERS_H
 
@@ -34,6 +35,7 @@ struct handler {
     enum api_type type;
     enum handler_repeat repeat;
     enum command_type command; /* of BY_COMMAND */
+    bool reads_here;           /* at_read() doesn't need the leader */
     /* Answers from memory. */
     void (*answer)(struct node *node, const struct api_request *api,
                    struct buf *result);

@@ -96,9 +96,18 @@ void request_await_members(struct node *node, struct request *request)
     }
 }
 
+/* Returns whether any member answers the call after a linearizable read. During
+ * a merge the states may be in use in the other cluster already. */
+static bool is_read(const struct node *node, const struct request *request)
+{
+    return request->api.route == API_READ ||
+           (handler_of(node, &request->api)->reads_here &&
+            !mode_is_merging(&node->machine));
+}
+
 static void go_on_after_read(struct node *node, struct request *request)
 {
-    if (request->api.route == API_READ && request->api.type != API_STATUS &&
+    if (is_read(node, request) && request->api.type != API_STATUS &&
         node_awaits_members(node)) {
         /* Other nodes may be another new cluster, with a majority as well. */
         request_await_members(node, request);
@@ -118,7 +127,7 @@ static void was_read(struct node *node, struct consensus_read *read, int rv)
         /* The entry was committed, but doesn't arrive here. */
         request_fail(node, request,
                      request->is_unknown ? ERR_TIMEOUT : ERR_NO_QUORUM);
-    } else if (request->api.route == API_READ) {
+    } else if (is_read(node, request)) {
         request_retry_read(node, request);
     } else if (request->id.number != 0) {
         request_again(node, request);
@@ -270,7 +279,7 @@ void request_start(struct node *node, struct request *request)
         check_version(node, request);
         return;
     }
-    if (request->api.route == API_READ) {
+    if (is_read(node, request)) {
         start_read(node, request);
         return;
     }

@@ -242,6 +242,7 @@ const struct handler chain_handlers[] = {
      .stored = read_timers},
     {.type = API_STORED_VALUE,
      .repeat = HANDLER_AGAIN,
+     .reads_here = true, /* `peek` saves the way to the leader and back */
      .lead = request_read,
      .at_read = read_value,
      .stored = answer_value},

@@ -314,6 +314,31 @@ static void the_longest_head_is_sent_with_a_big_value(void **state)
     assert_int_equal(links_member(f->node, send.to)->chunks.out_count, 1);
 }
 
+static void each_member_reads_a_stored_value_itself(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker;
+
+    fixture_keep_leases(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    (void)fixture_leader(f);
+    worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    assert_has(fixture_await_answer(f, worker,
+                                    replicate(worker, own(f, worker), "one")),
+               "{ok,");
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        struct remote *reader = fixture_connect(f, 1 + i, "r@127.0.0.1", i);
+        uint64_t before = f->members[i].node->counters.forwarded;
+
+        assert_has(fixture_await_answer(f, reader, ask_value(reader)),
+                   "{ok,{{");
+        assert_int_equal(f->members[i].node->counters.forwarded, before);
+    }
+}
+
 /* --- Replicas that have missed a write ------------------------------------ */
 
 static bool has_stale_finding(struct fixture *f, struct remote *admin)
@@ -372,6 +397,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             the_longest_head_is_sent_with_a_big_value, fixture_three,
             fixture_close),
+        cmocka_unit_test_setup_teardown(each_member_reads_a_stored_value_itself,
+                                        fixture_three, fixture_close),
         cmocka_unit_test_setup_teardown(
             a_stale_replica_is_a_finding_until_it_is_repaired, fixture_three,
             fixture_close),
