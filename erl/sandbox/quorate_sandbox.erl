@@ -48,12 +48,14 @@
 
 %% As ?MOVE_MS, before a rollback that drops the state.
 -define(ROLLBACK_MS, 2000).
+%% Enough for a start without a garbage collection. Hibernation shrinks the heap afterwards.
+-define(HEAP_WORDS, 987).
 
 %% @doc Doesn't wait for the new process: it runs after all others of this node that have work,
 %% and the agent waits for this call.
 -spec start_link(arguments()) -> {ok, pid()}.
 start_link(Arguments) ->
-    {ok, proc_lib:spawn_link(?MODULE, init, [Arguments])}.
+    {ok, proc_lib:spawn_opt(?MODULE, init, [Arguments], [link, {min_heap_size, ?HEAP_WORDS}])}.
 
 %% @doc Starts the child. This is separate from the start of the process, so that the agent
 %% monitors the process before it can end.

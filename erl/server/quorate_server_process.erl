@@ -38,12 +38,15 @@
 %% The message of the longer ticks of an unused server.
 -define(REST, '$quorate_server_rest').
 -define(HIBERNATE_MS, 5000).
+%% The first call grows the heap to this size anyway, with a garbage collection for each step.
+-define(HEAP_WORDS, 987).
 %% gen_server:call/3 doesn't say how long it waits.
 -define(PLAIN_CALL_MS, 3600000).
 
 -spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.
 start_link(Arguments, Context) ->
-    proc_lib:start_link(?MODULE, init, [self(), Arguments, Context, quorate_origin:context()]).
+    proc_lib:start_link(?MODULE, init, [self(), Arguments, Context, quorate_origin:context()],
+                        infinity, [{min_heap_size, ?HEAP_WORDS}]).
 
 -spec init(pid(), quorate_server_options:arguments(), quorate:context(),
            Creator :: quorate_server_callback:context()) -> no_return().
