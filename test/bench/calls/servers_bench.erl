@@ -18,7 +18,9 @@ main() ->
     Clusters = servers_load:together([fun() -> cluster(I, Name, Ebin) end
                                       || {I, [Name, Ebin]} <- lists:enumerate(Builds)]),
     io:format("~-14s~s~n", ["an operation", [io_lib:format("~9s", [T]) || {_, T} <- ?COLUMNS]]),
-    ids(maps:from_list([row(Row, Clusters) || Row <- Rows])),
+    Results = maps:from_list([row(Row, Clusters) || Row <- Rows]),
+    [compare(Row, Base, Results) || {Row, Base} <- [{ids_5000, ids_100}, {zipf, zipf_awake}],
+                                    is_map_key(Row, Results), is_map_key(Base, Results)],
     [calls_kit:stop(Nodes) || #{nodes := Nodes} <- Clusters].
 
 words(Variable, Default) -> string:lexemes(os:getenv(Variable, Default), " ,").
@@ -70,12 +72,10 @@ row({Name, Title, Work, _} = Row, [Own | _] = Clusters) ->
      || Dir <- [os:getenv("QUORATE_BENCH_PERF", "")], Dir =/= ""],
     {Name, Results}.
 
-ids(#{ids_100 := Few, ids_5000 := Many}) ->
-    io:format("~nids_5000 over ids_100~n"),
+compare(Row, Base, Results) ->
+    io:format("~n~s over ~s~n", [Row, Base]),
     [io:format("  ~-16scpu ~s~n", [Label, ratio(cpu, A, B)])
-     || {{Label, A}, {_, B}} <- lists:zip(Many, Few)];
-ids(#{}) ->
-    [].
+     || {{Label, A}, {_, B}} <- lists:zip(map_get(Row, Results), map_get(Base, Results))].
 
 column(Key, Rounds) -> [maps:get(Key, Round) || Round <- Rounds].
 

@@ -7,6 +7,7 @@
 
 -define(KEYS, 1000).
 -define(SAVERS, 24).
+-define(ZIPF_RATE, 600).
 -define(CALL_MS, 60000).
 
 %% {Name, title, work, contenders beside Quorate}
@@ -22,6 +23,8 @@ all() ->
      {wake, "wake and write, 64 callers", {wake, 64}, []},
      {wake_1, "wake and write, 1 caller", {wake, 1}, []},
      {sleep, "going to sleep, 512 at a time", sleep, []},
+     {zipf_awake, "600 writes a second by Zipf's law, all keys awake", {zipf, awake}, []},
+     {zipf, "the same, keys asleep after a fifth of the run", {zipf, sleeping}, []},
      {state_4k, "replicate_state of 4 KiB, 24 callers", {state, 4096}, [ra]},
      {state_64k, "replicate_state of 64 KiB, 24 callers", {state, 65536}, [ra]}].
 
@@ -53,6 +56,18 @@ prepare({wake, Callers}, quorate, Nodes) ->
 prepare(sleep, quorate, Nodes) ->
     write(Nodes, 64, "cold", ms()),
     fun() -> sleep(Nodes, "cold", ms()) end;
+prepare({zipf, awake}, quorate, Nodes) ->
+    write(Nodes, 64, "zipf", zipf_keys()),
+    {fun() -> zipf(Nodes, fun(I) -> ask(key("zipf", I), add) end) end,
+     fun() -> sleep(Nodes, "zipf", zipf_keys()) end};
+prepare({zipf, sleeping}, quorate, Nodes) ->
+    Add = fun(I) -> {ok, _} = quorate_server:call({servers_sleeper, I}, add, ?CALL_MS) end,
+    once({zipf, Nodes}, fun() ->
+        Ms = max(100, ms()),
+        everywhere(Nodes, fun() -> persistent_term:put(servers_sleeper, Ms) end),
+        until_asleep(Nodes, fun() -> run(Nodes, 64, zipf_keys(), Add) end)
+    end),
+    fun() -> until_asleep(Nodes, fun() -> zipf(Nodes, Add) end) end;
 prepare({state, Bytes}, Kind, Nodes) ->
     Save = once({state, Kind, Nodes}, fun() -> start_savers(Kind, Nodes) end),
     Values = list_to_tuple([rand:bytes(Bytes) || _ <- lists:seq(1, 4)]),
@@ -114,6 +129,29 @@ place([_, #{node := Node}, _] = Nodes, Key) ->
 
 write(Nodes, Callers, Prefix, Count) ->
     run(Nodes, Callers, Count, fun(I) -> ask(key(Prefix, I), add) end).
+
+zipf_keys() -> 3 * ms().
+
+%% As many calls as there are keys, of which key K gets about the share 1/K. The rate is fixed,
+%% since it decides how many calls find their key asleep.
+zipf(Nodes, Op) ->
+    Keys = zipf_keys(),
+    Start = os:system_time(millisecond) + 100,
+    run(Nodes, 64, Keys, fun(I) ->
+        timer:sleep(max(0, Start + I * 1000 div ?ZIPF_RATE - os:system_time(millisecond))),
+        Op(trunc(math:pow(Keys + 1, erlang:phash2({zipf, I}, 1 bsl 24) / (1 bsl 24))))
+    end).
+
+%% Returns when the keys that `Fun' has started are asleep.
+until_asleep([Leader | _], Fun) ->
+    Awake = fun() ->
+        #{sandboxes := All, sandboxes_sleeping := Sleeping} = calls_kit:metrics(Leader),
+        All - Sleeping
+    end,
+    Before = Awake(),
+    Done = Fun(),
+    ok = calls_kit:until(fun() -> Awake() =< Before end, ?CALL_MS),
+    Done.
 
 %% Returns when the leader has recorded it.
 sleep([Leader | _] = Nodes, Prefix, Count) ->
