@@ -2,5 +2,5 @@
 [
   inputs:
     ["mix.exs", ".formatter.exs", "erl/elixir/**/*.ex", "test/**/*.{ex,exs}"] ++
-      ["examples/*/mix.exs", "examples/*/{lib,test}/**/*.{ex,exs}"]
+      ["examples/*/mix.exs", "examples/*/{config,lib,test}/**/*.{ex,exs}"]
 ]

@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Assistant.Chat do
+  @moduledoc "One chat. Each turn reserves credit, runs a job for the answer, and settles the cost."
+  use Quorate.Server
+  alias Assistant.{Account, Mock}
+
+  # The most that one answer can cost.
+  @max_tokens 200
+
+  defstruct [:key, :current, turns: []]
+
+  @impl true
+  def init(key), do: {:ok, %__MODULE__{key: key}}
+
+  @impl true
+  def handle_call({:ask, tenant, prompt}, _from, %{current: nil} = chat) do
+    turn = %{number: length(chat.turns) + 1, tenant: tenant, prompt: prompt}
+    reserve = {:send, {Account, tenant}, {:reserve, chat.key, turn.number, @max_tokens}}
+    {:reply, :ok, %{chat | current: turn}, [reserve]}
+  end
+
+  def handle_call({:ask, _, _}, _from, chat), do: {:reply, {:error, :answering}, chat}
+  def handle_call(:stop, _from, %{current: nil} = chat), do: {:reply, :ok, chat}
+
+  def handle_call(:stop, _from, chat) do
+    {_complete, events} = Quorate.Server.kept_events(:answer)
+    {:noreply, chat, actions} = finish(chat, :stopped, events)
+    {:reply, :ok, chat, [{:cancel_task, :answer} | actions]}
+  end
+
+  @impl true
+  def handle_cast({:granted, number}, %{current: %{number: number} = turn} = chat) do
+    options = [limit: {:model, turn.tenant}, timeout: :timer.minutes(5)]
+    {:noreply, chat, [{:job, :answer, {__MODULE__, :answer, [turn.prompt]}, options}]}
+  end
+
+  def handle_cast({:refused, number}, %{current: %{number: number}} = chat),
+    do: finish(chat, :no_credit, [])
+
+  # That turn was stopped before the account had answered.
+  def handle_cast({_verdict, _number}, chat), do: {:noreply, chat}
+
+  @impl true
+  def handle_async(:answer, {:ok, events}, chat), do: finish(chat, :done, events)
+  def handle_async(:answer, {:exit, _reason}, chat), do: finish(chat, :failed, [])
+
+  @doc "The job. After a crash it runs again, and each finished step returns its saved result."
+  def answer(prompt) do
+    calls = Quorate.Server.step(:plan, fn -> Mock.plan(prompt) end)
+
+    results =
+      for {call, index} <- Enum.with_index(calls) do
+        result = Quorate.Server.step({:tool, index}, fn key -> Mock.run_tool(call, key) end)
+        # Outside the step, so that a later run shows the finished steps again.
+        show({:tool, call, result})
+      end
+
+    results ++ Enum.map(Mock.stream(prompt, results, @max_tokens), &show({:token, &1}))
+  end
+
+  defp show(event) do
+    Quorate.Server.publish(event, keep: true)
+    event
+  end
+
+  # The answer and its bill are saved in one write, so each answer is charged once.
+  defp finish(%{current: turn} = chat, status, events) do
+    tools = for {:tool, call, result} <- events, do: {call, result}
+    tokens = for {:token, text} <- events, do: text
+    finished = Map.merge(turn, %{status: status, tools: tools, answer: Enum.join(tokens)})
+    settle = {:send, {Account, turn.tenant}, {:settle, chat.key, length(tokens)}}
+    {:noreply, %{chat | current: nil, turns: chat.turns ++ [finished]}, [settle]}
+  end
+end
