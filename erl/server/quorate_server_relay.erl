@@ -431,9 +431,12 @@ as_event(_, Relay) ->
 add_part(#{run := {Epoch, _, _}, name := Name} = Part, How, #relay{runs = #{} = Runs} = Relay) ->
     Known = maps:get(Name, Runs, none),
     case quorate_server_replay:add(Part, How, Known) of
-        {ok, Run} when Known =/= none; Epoch >= Relay#relay.epoch -> put_run(Name, Run, Relay);
-        {replaces, Run} -> put_run(Name, Run, end_runs(#{Name => Known}, Relay));
-        _ -> Relay
+        {ok, Run} when is_map_key(Name, Runs); Epoch >= Relay#relay.epoch ->
+            put_run(Name, Run, Relay);
+        {replaces, Run} ->
+            put_run(Name, Run, end_runs(#{Name => Known}, Relay));
+        _ ->
+            Relay
     end;
 add_part(_, _, Relay) ->
     Relay.

@@ -180,24 +180,31 @@ page(Tokens) ->
         {quorate_server, _, {ended, answer}} -> Tokens
     end.
 
-%% The changes last for longer than the pause between a relay's checks, whose reads count too.
 views(Nodes) ->
-    call(1, {texts, [rand:bytes(1000) || _ <- lists:seq(1, 1000)]}),
+    _ = [call(Key, {texts, [rand:bytes(1000) || _ <- lists:seq(1, 1000)]}) || Key <- [1, 2]],
+    {_, _, Without} = appends(2, 0, Nodes),
     Self = self(),
     _ = [subscriber(Node, 1, fun() -> Self ! changed end) || Node <- Nodes],
+    timer:sleep(1000), % a new relay reads the state a second time, after its registration
+    {First, Workers, All} = appends(1, length(Nodes), Nodes),
+    row("bytes for adding 1 KB to a view of 1 MB, with a subscriber on each of three nodes",
+        "~b between workers (the first change ~b); ~b with all their traffic to and from members, "
+        "which is ~b without subscribers", [Workers, First, All, Without]).
+
+%% The changes last for longer than the pause between a relay's checks, whose reads count too.
+appends(Key, Subscribers, Nodes) ->
     Append = fun() ->
-        call(1, {append, rand:bytes(1000)}),
-        [receive changed -> ok end || _ <- Nodes]
+        call(Key, {append, rand:bytes(1000)}),
+        times(Subscribers, fun() -> receive changed -> ok end end)
     end,
     Count = 1 + size_of("CHANGES", 1000) div 25,
-    [{Workers, Members}, {First, _}, {AllWorkers, AllMembers}] =
-        [begin Step(), bytes(Nodes) end
-         || Step <- [fun() -> ok end, Append,
-                     fun() -> times(Count - 1, fun() -> timer:sleep(300), Append() end) end]],
-    row("bytes for adding 1 KB to a view of 1 MB, with a subscriber on each of three nodes",
-        "~b between workers (the first change ~b), ~b with their traffic to and from members",
-        [(AllWorkers - Workers) div Count, First - Workers,
-         (AllWorkers + AllMembers - Workers - Members) div Count]).
+    {Workers, Members} = bytes(Nodes),
+    Append(),
+    {First, _} = bytes(Nodes),
+    times(Count - 1, fun() -> timer:sleep(300), Append() end),
+    {AllWorkers, AllMembers} = bytes(Nodes),
+    {First - Workers, (AllWorkers - Workers) div Count,
+     (AllWorkers + AllMembers - Workers - Members) div Count}.
 
 bytes(Nodes) ->
     Own = fun() ->
