@@ -201,9 +201,6 @@ int proof_add_merge(struct proof *proof, const struct journal_record *record,
         return admit(proof, record, place);
     case JOURNAL_SUSPENDED:
     case JOURNAL_STOPPED:
-        if (cluster->suspended == 0 || record->index < cluster->suspended) {
-            cluster->suspended = record->index;
-        }
         return 0;
     case JOURNAL_DEPARTED:
         if (record->index > cluster->departed) {

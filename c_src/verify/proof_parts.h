@@ -23,9 +23,8 @@ struct proof_cluster {
     struct proof_cluster *former;
     bool is_seen; /* has records */
     /* Entries of its own log. 0: not read. */
-    uint64_t suspended; /* the first one after which it granted nothing */
-    uint64_t departed;  /* the last one by which all owners had ended */
-    uint64_t remained;  /* the last one after which it worked on */
+    uint64_t departed; /* the last one by which all owners had ended */
+    uint64_t remained; /* the last one after which it worked on */
     /* The one that it has merged into; NULL: none. */
     const struct proof_cluster *target;
     uint64_t admitted;      /* entry of the host's log */
@@ -137,7 +136,6 @@ struct proof_claim {
     struct proof_place started_place;
     /* Writes in this epoch: any one, and the last acknowledged one. */
     struct proof_place write_place;
-    struct proof_place copy_place;  /* a replica only took over what it had */
     struct proof_place acked_place; /* offset 0: none */
     uint64_t acked_seq;
     uint64_t acked_cluster; /* as the record names it; 0: not named */

@@ -128,7 +128,9 @@ int proof_add_state(struct proof *proof, const struct journal_record *record,
     }
     if (record->type != JOURNAL_PROMISED && record->type != JOURNAL_SEALED) {
         /* Owners number their writes from 1. */
-        *(record->seq > 0 ? &claim->write_place : &claim->copy_place) = place;
+        if (record->seq > 0) {
+            claim->write_place = place;
+        }
         proof->counts.writes++;
     }
     return 0;
@@ -148,18 +150,12 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
                                               .second = second});
 }
 
-/* Returns where a state was written without a grant; offset 0: nowhere. A
- * cluster that merges into another one, or stops for a final backup, reads its
- * states once more, under epochs that nobody has. */
-static struct proof_place stray_write(const struct proof_subject *subject,
-                                      const struct proof_claim *claim)
+/* Returns whether an epoch has only promises and copies. The seals of a wake, a
+ * merge and a final backup have such epochs, which nobody owns. */
+static bool has_no_owner(const struct proof_claim *claim)
 {
-    uint64_t suspended = subject->cluster->suspended;
-
-    return claim->write_place.offset != 0 ||
-                   (suspended != 0 && claim->epoch >= suspended)
-               ? claim->write_place
-               : claim->copy_place;
+    return claim->place.offset == 0 && !claim->is_imported &&
+           claim->write_place.offset == 0;
 }
 
 void proof_check_states(struct proof *proof,
@@ -172,11 +168,14 @@ void proof_check_states(struct proof *proof,
     for (size_t i = 0; i < count; i++) {
         const struct proof_claim *claim = claims[i];
         bool is_granted = claim->place.offset != 0;
-        struct proof_place stray = stray_write(subject, claim);
 
-        if (!is_granted && !claim->is_imported && stray.offset != 0 &&
+        if (has_no_owner(claim)) {
+            continue;
+        }
+        if (!is_granted && !claim->is_imported &&
             proof_is_covered(proof, subject->cluster, claim->epoch)) {
-            violate(proof, subject, not_granted, stray, stray);
+            violate(proof, subject, not_granted, claim->write_place,
+                    claim->write_place);
         }
         /* The first owner finds no state, and the predecessor must be known. */
         if (!is_granted || last == NULL || claim->prior != last->epoch) {

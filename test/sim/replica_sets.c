@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Two coordinators, up to seven members that may be replicas, and one sandbox.
  * Owners of several epochs write at once, the stale ones too; epochs are sealed
- * by both coordinators, also again. Leaders begin moves, also over each other;
- * each coordinator and each replica has its own part of the log. Each value
- * names its write, and may be sent as an append. replica_sets_check.c has what
- * is demanded. */
+ * by both coordinators, also again, and before their grant. Leaders begin
+ * moves, also over each other; each coordinator and each replica has its own
+ * part of the log. Each value names its write, and may be sent as an append.
+ * replica_sets_check.c has what is demanded. */
 #include "sim/replica_sets.h"
 
 #include "base/err.h"
@@ -210,6 +210,7 @@ static bool start_move(struct replica_sets_world *world)
     }
     rv = replica_set_log_move(&world->log, ++world->index, &next);
     ensure(rv == 0);
+    world->early = NULL;
     world->known[leader] = world->log.count;
     start(world, leader, STATE_MOVE,
           (struct state_version){.epoch = next.number});
@@ -267,10 +268,43 @@ static void next_epoch(struct replica_sets_world *world)
     world->epoch = (uint32_t)++world->index;
     world->epochs[world->epoch].coordinator = some_coordinator(world);
     world->epochs[world->epoch].next_seq = 1;
+    if (world->early != NULL) {
+        world->early->owner = world->epoch;
+        if (world->early->is_good) {
+            replica_sets_begin_owner(world, world->epoch, world->early);
+        }
+        world->early = NULL;
+    }
+}
+
+/* The sandbox sleeps, and a member that has applied the whole log sees a
+ * proposal to wake it (node/workers/early_seals.c). The grant may follow at any
+ * time, or a move. */
+static void start_early_seal(struct replica_sets_world *world)
+{
+    size_t coordinator = some_coordinator(world);
+
+    if (world->operation_count == OPERATIONS_MAX) {
+        return;
+    }
+    world->known[coordinator] = world->log.count;
+    world->early = &world->operations[world->operation_count];
+    start(world, coordinator, STATE_SEAL,
+          (struct state_version){.epoch = ++world->index});
+    world->early->is_early = true;
 }
 
 static void start_seal(struct replica_sets_world *world)
 {
+    if (world->early == NULL && !is_moving(world) && has_room(world) &&
+        draw(world, 6) == 0) {
+        start_early_seal(world);
+        return;
+    }
+    if (world->early != NULL && has_room(world)) {
+        next_epoch(world);
+        return;
+    }
     /* An epoch that is sealed may be sealed again; only then comes the next. */
     if (draw(world, 3) == 0 && has_room(world)) {
         next_epoch(world);

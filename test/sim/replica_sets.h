@@ -9,8 +9,9 @@
 
 struct replica_sets_seen {
     uint32_t seals;
-    uint32_t appends; /* that were acknowledged */
-    uint32_t moves;   /* that came to their end */
+    uint32_t early_seals; /* of these, begun before the owner's grant */
+    uint32_t appends;     /* that were acknowledged */
+    uint32_t moves;       /* that came to their end */
 };
 
 /* One random run. Returns what is wrong, a static text, or NULL. */

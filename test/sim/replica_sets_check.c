@@ -51,11 +51,29 @@ void replica_sets_check_write(struct replica_sets_world *world,
     show(world, version, origin);
 }
 
+void replica_sets_begin_owner(struct replica_sets_world *world, uint64_t epoch,
+                              const struct operation_seen *seal)
+{
+    struct epoch_seen *seen = &world->epochs[epoch];
+
+    if (seen->is_sealed) {
+        return;
+    }
+    /* A later owner may have written before this one starts. */
+    demand(world,
+           world->newest_origin.epoch >= epoch ||
+               origin_compare(seal->found, world->newest_origin) >= 0,
+           "an owner starts without an acknowledged write");
+    seen->is_sealed = true;
+    seen->sealed = seal->found;
+    world->seen->seals++;
+    world->seen->early_seals += seal->is_early;
+}
+
 void replica_sets_check_result(struct replica_sets_world *world,
-                               const struct operation_seen *operation,
+                               struct operation_seen *operation,
                                const struct state_completion *completion)
 {
-    struct epoch_seen *epoch = &world->epochs[operation->version.epoch];
     struct origin origin = {0};
 
     if (completion->has_value) {
@@ -63,10 +81,11 @@ void replica_sets_check_result(struct replica_sets_world *world,
     }
     demand(world, origin_compare(origin, operation->floor_origin) >= 0,
            "an acknowledged write is lost");
-    if (operation->type == STATE_SEAL && !epoch->is_sealed) {
-        epoch->is_sealed = true;
-        epoch->sealed = origin;
-        world->seen->seals++;
+    operation->found = origin;
+    if (operation->type == STATE_SEAL && !operation->is_early) {
+        replica_sets_begin_owner(world, operation->version.epoch, operation);
+    } else if (operation->owner != 0) {
+        replica_sets_begin_owner(world, operation->owner, operation);
     }
     if (completion->version.epoch == 0) {
         demand(world, !completion->has_value, "a value without a version");

@@ -34,8 +34,11 @@ struct operation_seen {
     struct state_version version; /* WRITE, SEAL: what it asks for */
     struct state_version floor;   /* newest complete when it began */
     struct origin floor_origin;   /* and which write that was */
+    bool is_early;                /* SEAL: under an epoch that nobody owns */
+    uint32_t owner;               /* then: the epoch that it serves; 0: none */
     bool is_over;
     bool is_good;
+    struct origin found; /* by a SEAL that is good */
 };
 
 struct epoch_seen {
@@ -60,6 +63,8 @@ struct replica_sets_world {
     size_t applied[NETWORK_REPLICAS_MAX]; /* by each replica's member */
     uint64_t index; /* of the log; epochs and replica sets are such */
     uint32_t epoch; /* newest */
+    /* The early seal that would serve the next owner, or NULL. */
+    struct operation_seen *early;
     struct epoch_seen epochs[EPOCHS_MAX];
     struct operation_seen operations[OPERATIONS_MAX];
     size_t operation_count;
@@ -98,9 +103,13 @@ struct origin replica_sets_origin_of(struct replica_sets_world *world,
 void replica_sets_check_write(struct replica_sets_world *world,
                               struct state_version version);
 
+/* The owner of this epoch starts with what a seal has found. */
+void replica_sets_begin_owner(struct replica_sets_world *world, uint64_t epoch,
+                              const struct operation_seen *seal);
+
 /* A seal, read or move was complete. */
 void replica_sets_check_result(struct replica_sets_world *world,
-                               const struct operation_seen *operation,
+                               struct operation_seen *operation,
                                const struct state_completion *completion);
 
 #endif

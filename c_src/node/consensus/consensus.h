@@ -81,6 +81,11 @@ uint64_t consensus_settle(struct node *node);
 bool consensus_peek(const struct node *node, uint64_t index,
                     struct bytes *ret_batch);
 
+/* Returns the commands of an entry that is not committed, and may never be.
+ * They are borrowed for this turn. False: no such entry. */
+bool consensus_peek_proposed(const struct node *node, uint64_t index,
+                             struct bytes *ret_batch);
+
 /* Returns the index of a partly applied entry; 0: none. */
 uint64_t consensus_applying(const struct node *node);
 

@@ -33,6 +33,10 @@ struct workers {
     struct list seals;         /* seals.c: under way */
     struct list seals_waiting; /* the oldest first */
     struct list seals_bulk;    /* the same, of those that nobody waits for */
+    struct list early_seals;   /* early_seals.c: under way, or waiting */
+    uint64_t early_count;      /* of these; they are in `seal_count` too */
+    uint64_t early_index;      /* the last entry that was searched for them */
+    uint64_t early_term;       /* the term of that search */
     size_t fenced_position;    /* fenced.c: of its pass over the sandboxes */
     uint64_t fenced_ms;        /* when the next pass begins */
     uint64_t seal_count;       /* under way */
@@ -263,6 +267,22 @@ void seals_close(struct node *node);
 void seals_add(struct node *node, const struct sandbox *sandbox);
 /* Begins those that there is room for; once a turn, at its end. */
 void seals_turn(struct node *node);
+/* Returns whether another recovery fits into the memory for them. */
+bool seals_have_room(const struct workers *workers);
+/* Returns how many replicas of the sandbox this member reaches. */
+uint32_t seals_count_reached(const struct node *node,
+                             const struct sandbox *sandbox);
+/* Continues the start of the sandbox's owner with the result of a seal. */
+void seals_finish(struct node *node, struct sandbox *sandbox,
+                  const struct state_completion *done, uint64_t began_ms);
+
+/* early_seals.c */
+enum { EARLY_SEALS_MAX = 256 };
+void early_seals_close(struct node *node);
+/* Call it before orders_event(), which seals unless an early seal serves. */
+void early_seals_event(struct node *node, const struct command_event *event);
+/* Passes results on, and begins further seals; before seals_turn(). */
+void early_seals_turn(struct node *node);
 
 /* fenced.c */
 void fenced_tick(struct node *node);

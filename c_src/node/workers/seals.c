@@ -79,8 +79,8 @@ static void forget(struct seal *seal, struct sandbox *sandbox)
     mem_free(seal);
 }
 
-static uint32_t count_reached(const struct node *node,
-                              const struct sandbox *sandbox)
+uint32_t seals_count_reached(const struct node *node,
+                             const struct sandbox *sandbox)
 {
     uint32_t count = 0;
 
@@ -103,7 +103,7 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
     struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
     if (rv != ERR_TIMEOUT ||
-        2 * count_reached(node, sandbox) <= sandbox->replica_count) {
+        2 * seals_count_reached(node, sandbox) <= sandbox->replica_count) {
         local->seal_timeouts = 0;
     } else if (local->seal_timeouts < DOUBLINGS_MAX) {
         local->seal_timeouts++;
@@ -137,15 +137,12 @@ static bool has_lost(struct node *node, const struct sandbox *sandbox,
            !sandbox->is_restoring;
 }
 
-static void sealed(struct node *node, struct states_task *states,
-                   const struct state_completion *done)
+/* `sandbox` is NULL if it doesn't need the result any more. */
+static void finish(struct node *node, const struct seal *seal,
+                   struct sandbox *sandbox, const struct state_completion *done)
 {
-    struct seal *seal = LIST_ENTRY(states, struct seal, states);
-    struct sandbox *sandbox = needs(node, seal);
     struct workers *workers = node->workers;
 
-    workers->seal_count--;
-    workers->seal_bulk_count -= seal->is_in_window;
     ownership_recovered(node, seal->id, seal->epoch, done->user, done->rv);
     if (done->rv == 0) {
         workers->seal_size -= workers->seal_size / MEAN_OF;
@@ -180,7 +177,29 @@ static void sealed(struct node *node, struct states_task *states,
         rest(node, seal, sandbox, done->value.size);
         orders_recovered(node, sandbox, &begun);
     }
+}
+
+static void sealed(struct node *node, struct states_task *states,
+                   const struct state_completion *done)
+{
+    struct seal *seal = LIST_ENTRY(states, struct seal, states);
+    struct sandbox *sandbox = needs(node, seal);
+
+    node->workers->seal_count--;
+    node->workers->seal_bulk_count -= seal->is_in_window;
+    finish(node, seal, sandbox, done);
     forget(seal, sandbox);
+}
+
+void seals_finish(struct node *node, struct sandbox *sandbox,
+                  const struct state_completion *done, uint64_t began_ms)
+{
+    const struct seal seal = {.epoch = sandbox->epoch,
+                              .added_ms = began_ms,
+                              .began_ms = began_ms,
+                              .id = sandbox->id};
+
+    finish(node, &seal, sandbox, done);
 }
 
 /* Returns whether the seal should try to write nothing. The replicas of a
@@ -193,7 +212,7 @@ static bool may_keep(const struct node *node, const struct sandbox *sandbox)
 
     return local->is_waking && sandbox->next == NULL &&
            node->machine.version >= COMMAND_VERSION_4 &&
-           count_reached(node, sandbox) == sandbox->replica_count;
+           seals_count_reached(node, sandbox) == sandbox->replica_count;
 }
 
 /* Recovers the newest acknowledged state, and has the replicas refuse older
@@ -250,7 +269,7 @@ void seals_add(struct node *node, const struct sandbox *sandbox)
                 &seal->link);
 }
 
-static bool has_room(const struct workers *workers)
+bool seals_have_room(const struct workers *workers)
 {
     return workers->seal_count < SEALS_MIN ||
            workers->seal_count * workers->seal_size < SEALS_BYTES;
@@ -267,8 +286,8 @@ static void start_first(struct node *node, struct list *waiting, bool is_bulk)
         return;
     }
     /* A recovery that waits for lost replicas loads nobody. */
-    seal->is_in_window =
-        is_bulk && 2 * count_reached(node, sandbox) > sandbox->replica_count;
+    seal->is_in_window = is_bulk && 2 * seals_count_reached(node, sandbox) >
+                                        sandbox->replica_count;
     if (start(node, seal, sandbox) != 0) {
         forget(seal, sandbox);
     }
@@ -279,7 +298,8 @@ void seals_turn(struct node *node)
     struct workers *workers = node->workers;
     uint64_t window;
 
-    while (!list_is_empty(&workers->seals_waiting) && has_room(workers)) {
+    while (!list_is_empty(&workers->seals_waiting) &&
+           seals_have_room(workers)) {
         start_first(node, &workers->seals_waiting, false);
     }
     if (list_is_empty(&workers->seals_bulk)) {
@@ -287,7 +307,7 @@ void seals_turn(struct node *node)
     }
     window = replica_sets_depend_on_leavers(node) ? SEALS_BULK_LEAVING_MAX
                                                   : SEALS_BULK_MAX;
-    while (!list_is_empty(&workers->seals_bulk) && has_room(workers) &&
+    while (!list_is_empty(&workers->seals_bulk) && seals_have_room(workers) &&
            workers->seal_bulk_count < window) {
         start_first(node, &workers->seals_bulk, true);
     }

@@ -18,6 +18,7 @@ void workers_turn(struct node *node)
 void workers_end_turn(struct node *node)
 {
     renewals_look_ahead(node);
+    early_seals_turn(node);
     seals_turn(node);
 }
 
@@ -26,6 +27,7 @@ static void open_workers(struct node *node)
     agents_init(node);
     orders_init(node);
     seals_init(node);
+    list_init(&node->workers->early_seals);
     readoption_init(node);
     provisional_init(node);
     list_init(&node->workers->reports);
@@ -40,6 +42,7 @@ static void close_workers(struct node *node)
     surveys_close(node);
     agents_close(node);
     seals_close(node);
+    early_seals_close(node);
     freed_names_close(&node->workers->freed_names);
 }
 
@@ -88,6 +91,7 @@ static void on_event(struct node *node, const struct command_event *event)
     zone_labels_event(node, event);
     surveys_event(node, event);
     reconcile_event(node, event);
+    early_seals_event(node, event);
     orders_event(node, event);
     readoption_event(node, event);
     conflicts_event(node, event);

@@ -12,6 +12,7 @@
  *   orders.c          start and stop orders
  *   release_updates.c releases of agents, and what they know of deployments
  *   seals.c           the states for start orders
+ *   early_seals.c     the same for a wake, while its grant is being committed
  *   reconcile.c       compares an agent's sandboxes with the log
  *   readoption.c      available sandboxes that outlived a lease
  *   provisional.c     sandboxes started without a majority

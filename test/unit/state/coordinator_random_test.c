@@ -16,6 +16,7 @@ enum {
 static void nothing_acknowledged_is_lost(void **state)
 {
     uint64_t seals = 0;
+    uint64_t early_seals = 0;
     uint64_t moves = 0;
     uint64_t appends = 0;
 
@@ -28,12 +29,14 @@ static void nothing_acknowledged_is_lost(void **state)
             fail_msg("seed %llu: %s", (unsigned long long)seed, fault);
         }
         seals += seen.seals;
+        early_seals += seen.early_seals;
         moves += seen.moves;
         appends += seen.appends;
     }
     print_message("%llu seals, %llu moves\n", (unsigned long long)seals,
                   (unsigned long long)moves);
     assert_true(seals > (uint64_t)SEEDS * 4);
+    assert_true(early_seals > (uint64_t)SEEDS / 2);
     assert_true(moves > (uint64_t)SEEDS);
     assert_true(appends > (uint64_t)SEEDS);
 }

@@ -129,6 +129,21 @@ static void acknowledged_state_that_was_lost_later(void **state_)
            "the next owner found less than what was acknowledged");
 }
 
+/* The seal of a wake has an epoch between those of the two owners. */
+static void early_seal_hides_no_loss(void **state_)
+{
+    struct world *world = *state_;
+
+    file(world, M1, "m1", "host1");
+    two_claims(world);
+    state(world, JOURNAL_ACKNOWLEDGED, 5, 4);
+    state(world, JOURNAL_PROMISED, 7, 0);
+    state(world, JOURNAL_ACCEPTED, 7, 0);
+    sealed(world, 9, 5, 3);
+    expect(world, PROOF_VIOLATION, "state",
+           "the next owner found less than what was acknowledged");
+}
+
 /* Another sandbox under the same id begins with nothing. */
 static void state_of_a_predecessor_is_not_missed(void **state_)
 {
@@ -441,6 +456,7 @@ int main(void)
         TEST(write_that_nobody_granted),
         TEST(acknowledged_state_that_was_lost),
         TEST(acknowledged_state_that_was_lost_later),
+        TEST(early_seal_hides_no_loss),
         TEST(state_of_a_predecessor_is_not_missed),
         TEST(acknowledged_state_that_is_gone_before_the_next_owner),
         TEST(state_on_replicas_that_cannot_be_read),
