@@ -18,7 +18,8 @@ all() -> [{group, local}, {group, cluster}].
 groups() ->
     Both = [a_late_subscriber, a_run_starts_again, lost_parts_are_fetched, the_limit_of_a_run],
     [{local, [], Both ++ [subscribers_at_any_time, others_get_plain_events, a_cancelled_job,
-                          a_slow_subscriber, the_limits_of_a_server_and_a_node, mistakes]},
+                          a_slow_subscriber, the_limits_of_a_server_and_a_node, mistakes,
+                          notices_spare_a_read]},
      {cluster, [], Both ++ [a_move, an_isolated_server, a_large_view, a_patch_that_does_not_fit,
                             a_new_store, the_owner_dies]}].
 
@@ -309,6 +310,24 @@ a_large_view(Config) ->
         call({add, [rand:bytes(1000) || _ <- seq(1, 1000)]}),
         View = follow(),
         ?assert(add_texts(10, View, other(Config)) < 10 * 10000)
+    end).
+
+%% The second write leaves the view as it is. A check of the relay's own may come in between, after
+%% which it needs a new view, so this is repeated.
+notices_spare_a_read(Config) ->
+    with(Config, fun() ->
+        call({add, rand:bytes(10000)}),
+        follow(),
+        {ok, Address} = quorate_server_options:address(?SERVER),
+        await(unchanged, fun() ->
+            Known = #{mark => {runs, quorate_server_watchers:owner(id())}, version => none,
+                      digest => unknown, announce => false, initial => false, kept => none},
+            call({add, more}),
+            {ok, _} = quorate_server:call(?SERVER, {read, a},
+                                          #{request_id => true, timeout => 60000}),
+            {_, Ref} = spawn_monitor(quorate_server_refresh, run, [Address, relay(), Known]),
+            receive {'DOWN', Ref, process, _, {refreshed, Result}} -> Result =:= unchanged end
+        end)
     end).
 
 a_patch_that_does_not_fit(Config) ->
