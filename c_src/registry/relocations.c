@@ -53,6 +53,7 @@ int registry_relocate(struct registry *registry, struct sandbox *sandbox,
     registry_iterator_before_change(registry, &sandbox->item);
     relocation->sandbox = sandbox;
     relocation->target = target;
+    relocation->is_requested = false;
     if (target != NULL) {
         owners_await(registry, sandbox, target);
     }

@@ -18,6 +18,9 @@ struct relocation {
     struct list link; /* in registry->relocations, in no order */
     struct sandbox *sandbox;
     struct worker *target; /* NULL: its lease has ended, and any will do */
+    /* By a call of the API. It only tells the owner whether it may decline, so
+     * snapshots omit it. */
+    bool is_requested;
 };
 
 /* Returns the relocation of a sandbox, or NULL. */

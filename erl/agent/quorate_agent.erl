@@ -244,9 +244,13 @@ from_member(stop, #{id := Id, epoch := Epoch, reason := not_owner, owner_epoch :
             State) when is_integer(Owner) ->
     quorate_agent_stops:surrender(Id, Epoch, {Owner, quorate_sandbox_table:mode_of(Order)}, State);
 from_member(stop, #{id := Id, epoch := Epoch, moves := true, sleeps := true}, State) ->
-    quorate_agent_stops:move(Id, Epoch, nowhere, State);
+    quorate_agent_stops:move(Id, Epoch, {nowhere, other}, State);
 from_member(stop, #{id := Id, epoch := Epoch, moves := true} = Order, State) ->
-    quorate_agent_stops:move(Id, Epoch, maps:get(to, Order, undefined), State);
+    Cause = case Order of
+                #{cause := Known} when Known =:= deployment; Known =:= rebalancing -> Known;
+                #{} -> other
+            end,
+    quorate_agent_stops:move(Id, Epoch, {maps:get(to, Order, undefined), Cause}, State);
 from_member(stop, #{id := Id, epoch := Epoch} = Order, State) ->
     quorate_agent_stops:stop(Id, Epoch, maps:get(reason, Order, shutdown),
                              quorate_agent_lease:on_time(State));

@@ -30,15 +30,15 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
 
 %% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). A sandbox
 %% that is still starting has to run first, and the order is repeated then.
--spec move(quorate:id(), quorate:epoch(), node() | undefined | nowhere, #state{}) -> #state{}.
-move(Id, Epoch, To, #state{table = Table} = State) ->
+-spec move(quorate:id(), quorate:epoch(), {node() | undefined | nowhere, quorate_task_wait:cause()},
+           #state{}) -> #state{}.
+move(Id, Epoch, {To, Cause}, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, Table) of
-        {stop, #{sandbox := Sandbox, leader := Leader} = Entry} ->
-            %% From now on callers of this node wait for the next owner, too. A server with tasks
-            %% still answers while they finish.
-            _ = quorate_task_table:has_tasks(Id) orelse quorate_node_table:delete_child(Id, Leader),
-            ok = quorate_sandbox:move(Sandbox, To),
-            State#state{table = quorate_sandbox_table:stopping(Entry, Table)};
+        {stop, #{epoch := Present} = Entry} ->
+            case begin_move(Id, Cause) of
+                true -> order_move(Entry, To, Cause, State);
+                false -> quorate_agent_reports:report({stays, {Id, Present, busy}}, State)
+            end;
         {report, Report, Table1} ->
             quorate_agent_reports:report(Report, State#state{table = Table1});
         _ ->
@@ -66,6 +66,7 @@ surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
 stays(Sandbox, Why, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
         {ok, #{id := Id, epoch := Epoch} = Entry} ->
+            ok = quorate_node_table:put_moving(Id, false),
             ok = quorate_agent_reports:put_child(Entry#{stopping := false}),
             State1 = State#state{table = quorate_sandbox_table:staying(Entry, Table)},
             quorate_agent_reports:report({stays, {Id, Epoch, Why}}, State1);
@@ -112,6 +113,26 @@ pinned(Id, Epoch, #state{table = Table} = State) ->
     end.
 
 %% Internals
+
+%% Rebalancing never cuts a job. The first look keeps a running job from seeing a stop that doesn't
+%% come; the second finds a job that has begun just before the mark.
+begin_move(Id, rebalancing) ->
+    not quorate_task_table:has_jobs(Id) andalso begin
+        ok = quorate_node_table:put_moving(Id, true),
+        IsFree = not quorate_task_table:has_jobs(Id),
+        ok = quorate_node_table:put_moving(Id, IsFree),
+        IsFree
+    end;
+begin_move(Id, _) ->
+    ok = quorate_node_table:put_moving(Id, true),
+    true.
+
+%% From now on callers of this node wait for the next owner, too. A server with tasks still answers
+%% while they finish.
+order_move(#{id := Id, sandbox := Sandbox, leader := Leader} = Entry, To, Cause, State) ->
+    _ = quorate_task_table:has_tasks(Id) orelse quorate_node_table:delete_child(Id, Leader),
+    ok = quorate_sandbox:move(Sandbox, To, Cause),
+    State#state{table = quorate_sandbox_table:stopping(Entry, State#state.table)}.
 
 decline({To, Message}, State) ->
     To ! Message,

@@ -12,9 +12,9 @@
 %%   4. each sandbox is handed over
 %% '''
 %%
-%% Step 1 also waits for the running tasks of servers, as long as no final checkpoint and no
-%% handover needs that time. Servers whose tasks have time left then keep running, and take steps 3
-%% and 4 after the other sandboxes.
+%% Servers whose tasks or jobs have time left keep running, and take steps 3 and 4 after the other
+%% sandboxes. On a node that stops, no job begins. If no callee would get a next owner, step 1 also
+%% waits for that work, as long as no final checkpoint and no handover needs the time.
 %%
 %% This runs in a process of its own, linked to the agent.
 -module(quorate_node_drain).
@@ -29,6 +29,9 @@
 -define(EARLY_COUNT, 32).
 -define(EARLY_MS, 500).
 -define(ASK_MS, 1000).
+%% While servers wait for their work, this many of those that have finished leave at each look.
+-define(FINISHED_MAX, 128).
+-define(LOOK_MS, 50).
 
 %% @doc Sends the agent `{drain, Pid, stop_accepting}', which the agent answers with
 %% `{accepts_none, Entries}'. The process exits normally when all these sandboxes have stopped, or
@@ -39,23 +42,64 @@ start_link(Entries, Limits) ->
 
 -spec run(pid(), [quorate_sandbox_table:entry()], quorate_pacer:limits()) -> ok.
 run(Agent, Entries, Limits) ->
+    {_, JobsUntil} = Deadlines = deadlines(Entries, Limits),
+    _ = quorate_leaving:is_announced() andalso quorate_task_table:put_wait(stop, JobsUntil, self()),
     %% Sandboxes that are held have saved everything, and must not run again.
     IsHeld = quorate_hold:await(),
     _ = IsHeld orelse await_current_work(Entries, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
                                          quorate_pacer:patience(33, Limits)),
-    Tasks = quorate_task_table:mark([Id || not IsHeld, #{id := Id} <- Entries]),
-    _ = Tasks =:= [] orelse lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end,
-                                      Entries)
-        orelse quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Entries), Limits)),
+    Marks = maps:from_list([{Id, Mark} || not IsHeld, Id <- quorate_task_table:ids(),
+                                          Mark <- quorate_task_table:mark([Id])]),
+    Rest = case map_size(Marks) > 0 andalso waits_first(Entries) of
+               true ->
+                   ok = quorate_task_wait:await(maps:values(Marks), Deadlines),
+                   quorate_pacer:rest(Limits);
+               false ->
+                   Limits
+           end,
     Agent ! {drain, self(), stop_accepting},
-    Working = maps:from_keys(quorate_task_table:running(Tasks), true),
-    {Last, First} = lists:partition(fun(#{id := Id}) -> is_map_key(Id, Working) end,
-                                    receive {accepts_none, Current} -> Current end),
-    ok = hand_over(First, Agent, IsHeld, Limits),
-    ok = quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Last), Limits)),
-    hand_over(Last, Agent, IsHeld, quorate_pacer:rest(Limits)).
+    Current = receive {accepts_none, All} -> All end,
+    {Last, First} = busy(Current, Marks, deadlines([], Limits)),
+    ok = hand_over(First, Agent, IsHeld, Rest),
+    {Left, Leaving} = await_work(Last, [], Marks, deadlines(Last, Limits), Limits),
+    ok = hand_over(Left, Agent, IsHeld, quorate_pacer:rest(Limits)),
+    _ = quorate_pacer:each(fun(_, _) -> ok end, Leaving, quorate_pacer:rest(Limits)),
+    ok.
 
 %% Internals
+
+%% A merge or a backup of the cluster waits for all nodes, so there jobs get no more than tasks.
+deadlines(Waiting, Limits) ->
+    TasksUntil = quorate_pacer:tasks_until(length(Waiting), Limits),
+    case quorate_leaving:is_announced() of
+        true -> {TasksUntil, quorate_pacer:jobs_until(length(Waiting), Limits)};
+        false -> {TasksUntil, TasksUntil}
+    end.
+
+waits_first(Entries) ->
+    not lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end, Entries)
+        andalso (not quorate_leaving:is_announced() orelse is_last_worker()).
+
+busy(Entries, Marks, Deadlines) ->
+    lists:partition(fun(#{id := Id}) ->
+                            is_map_key(Id, Marks)
+                                andalso quorate_task_table:is_busy(map_get(Id, Marks), Deadlines)
+                    end, Entries).
+
+%% A server leaves when its own work has finished, since its next jobs wait for that. A handover
+%% that hangs must not delay the others, so none is awaited here. Returns the servers that have yet
+%% to be handed over, and those whose handover has begun.
+await_work(Entries, Leaving, Marks, Deadlines, Limits) ->
+    case busy(Entries, Marks, Deadlines) of
+        {[], Finished} ->
+            {Finished, Leaving};
+        {Busy, Finished} ->
+            {Now, Later} = lists:split(min(?FINISHED_MAX, length(Finished)), Finished),
+            Until = quorate_pacer:patience(100, quorate_pacer:rest(Limits)),
+            _ = [quorate_sandbox:hand_over(Sandbox, leave, Until) || #{sandbox := Sandbox} <- Now],
+            receive after ?LOOK_MS -> ok end,
+            await_work(Later ++ Busy, Now ++ Leaving, Marks, Deadlines, Limits)
+    end.
 
 hand_over(Entries, Agent, IsHeld, Limits) ->
     Children = children(Entries),

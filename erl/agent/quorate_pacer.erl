@@ -12,7 +12,7 @@
 %% for example in a long call, leaves the window.
 -module(quorate_pacer).
 
--export([limits/1, patience/2, tasks_until/2, rest/1, each/3]).
+-export([limits/1, patience/2, tasks_until/2, jobs_until/2, rest/1, each/3]).
 
 -export_type([limits/0]).
 
@@ -64,6 +64,11 @@ patience(Percent, {Since, PatienceMs, _}) ->
 tasks_until(Count, {Since, _, Until}) ->
     Ms = Until - Since,
     min(Since + min(Ms div 2, max(?TASKS_MS, Ms div 5)), Until - ?HANDOVER_MS - Count).
+
+%% @doc As {@link tasks_until/2} for jobs, which get all that the rest of the stop doesn't need.
+-spec jobs_until(Count :: non_neg_integer(), limits()) -> integer().
+jobs_until(Count, {_, _, Until} = Limits) ->
+    max(tasks_until(Count, Limits), Until - quorate_leaving:reserve_ms() - ?HANDOVER_MS - Count).
 
 %% @doc Returns the limits for the time that is left.
 -spec rest(limits()) -> limits().

@@ -31,7 +31,7 @@
                  | publish | {keep, Run :: non_neg_integer(), Name :: binary()}
                  | {kept, read | close, Run :: non_neg_integer()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
-                 | {outbox, outbox_request()}
+                 | {outbox, outbox_request()} | {jobs, is_stopping | may_begin | was_cut}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | release}
                  | {finding, timer | load | work | held | projection, binary() | earlier | clear}
@@ -159,7 +159,9 @@ is_message({write, #{} = Options, Timers, Received}, _) ->
     lists:all(fun is_option/1, maps:to_list(Options)) andalso are_timers(Timers)
         andalso (Received =:= none orelse ?IS_COUNT(Received));
 is_message({timers, Timers}, _) -> are_timers(Timers);
-is_message({tasks, {Oldest, Newest}}, _) -> ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest);
+is_message({tasks, {Oldest, Newest, HasJobs}}, _) ->
+    ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest) andalso is_boolean(HasJobs);
+is_message({jobs, What}, _) -> lists:member(What, [is_stopping, may_begin, was_cut]);
 is_message({tasks, none}, _) -> true;
 is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->
     is_server_state(State, TailSize) andalso are_timers(Timers)

@@ -5,10 +5,12 @@
 %% replicas.
 -module(quorate_leaving).
 
--export([init/1, announce/0, is_announced/0, left_ms/0, fail/1]).
+-export([init/1, announce/0, is_announced/0, left_ms/0, reserve_ms/0, fail/1]).
 -export([halt_last/1]).
 
 -define(DEFAULT_MS, 25000).
+-define(RESERVE_SHARE, 5).
+-define(RESERVE_MAX_MS, 10000).
 
 %% @doc Sets `stop_timeout', when the application starts.
 -spec init(#{stop_timeout => pos_integer(), _ => _}) -> ok.
@@ -37,6 +39,11 @@ left_ms() ->
         {TimeoutMs, undefined} -> TimeoutMs;
         {_, Until} -> quorate_deadline:left(Until)
     end.
+
+%% @doc Returns the part of `stop_timeout' that running jobs leave to the node's other applications,
+%% which stop after the handover.
+-spec reserve_ms() -> non_neg_integer().
+reserve_ms() -> min(element(1, read()) div ?RESERVE_SHARE, ?RESERVE_MAX_MS).
 
 %% @doc Gives the node this exit code, if the whole node is stopping.
 -spec fail(1..255) -> ok.

@@ -35,7 +35,7 @@
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
 -export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
 -export([is_chained/1, put_alarm/2, alarm/1]).
--export([put_unsaved/2, is_unsaved/1, sandbox/1]).
+-export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, put_outboxes/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
@@ -60,6 +60,7 @@
 -define(ROLE, 5).
 %% 0: the sandbox is not chained. Otherwise see put_alarm/2.
 -define(ALARM, 6).
+-define(MOVING, 7).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -172,7 +173,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(6, [{signed, true}]),
+    Counters = atomics:new(7, [{signed, true}]),
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
                                {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
@@ -339,6 +340,22 @@ put_unsaved(Id, IsUnsaved) ->
 is_unsaved(Id) ->
     case counters(Id) of
         {ok, Counters} -> atomics:get(Counters, ?UNSAVED) =:= 1;
+        error -> false
+    end.
+
+%% @doc Sets whether a sandbox has been ordered to move or to sleep.
+-spec put_moving(quorate:id(), boolean()) -> ok.
+put_moving(Id, IsMoving) ->
+    case counters(Id) of
+        {ok, Counters} when IsMoving -> atomics:put(Counters, ?MOVING, 1);
+        {ok, Counters} -> atomics:put(Counters, ?MOVING, 0);
+        error -> ok
+    end.
+
+-spec is_moving(quorate:id()) -> boolean().
+is_moving(Id) ->
+    case counters(Id) of
+        {ok, Counters} -> atomics:get(Counters, ?MOVING) =:= 1;
         error -> false
     end.
 

@@ -37,7 +37,7 @@
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
                   backoff => {pos_integer(), pos_integer()},
-                  pause => non_neg_integer(), runs => non_neg_integer(),
+                  pause => non_neg_integer(), runs => non_neg_integer(), is_cut => true,
                   steps => #{Name :: binary() => Result :: binary()},
                   reason => binary(), result => binary(), number => serial(),
                   attempts => non_neg_integer(), call => binary(), max => pos_integer(),

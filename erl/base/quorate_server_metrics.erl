@@ -8,7 +8,7 @@
 %% calls is timed.
 -module(quorate_server_metrics).
 
--export([new/0, begin_call/1, end_call/2, plain_call/1, exception/2, module/1]).
+-export([new/0, begin_call/1, end_call/2, plain_call/1, exception/2, cut_job/1, module/1]).
 -export([take_counts/0, take_exceptions/0, put_report/1, has_report/0, take_report/0]).
 
 -export_type([call/0, counts/0]).
@@ -16,7 +16,7 @@
 -opaque call() :: atomics:atomics_ref() | none
                 | {atomics:atomics_ref(), Weight :: pos_integer(), BeganUs :: integer()}.
 %% `buckets' are those of HISTOGRAM_NETWORK (metrics/histogram.h).
--type counts() :: #{calls | errors | raised | exceptions | sum_us => non_neg_integer(),
+-type counts() :: #{calls | errors | raised | exceptions | cut_jobs | sum_us => non_neg_integer(),
                     buckets => [non_neg_integer()]}.
 
 -define(COUNTERS, ?MODULE).
@@ -31,9 +31,10 @@
 -define(ERRORS, 2).
 -define(RAISED, 3).
 -define(EXCEPTIONS, 4).
--define(SUM_US, 5).
--define(FIRST_BUCKET, 6).
--define(LAST_BUCKET, 22).
+-define(CUT_JOBS, 5).
+-define(SUM_US, 6).
+-define(FIRST_BUCKET, 7).
+-define(LAST_BUCKET, 23).
 -define(FIRST_BOUND_US, 100).
 
 %% @doc Creates the tables. The calling process owns them.
@@ -102,6 +103,13 @@ exception(Id, Summary) ->
                 andalso ets:update_counter(?PENDING, Group, 1,
                                            {Group, 0, Summary#{id => Id, module => Module}}),
             atomics:add(Counters, ?EXCEPTIONS, 1)
+    end.
+
+-spec cut_job(quorate:id()) -> ok.
+cut_job(Id) ->
+    case counters(module(Id)) of
+        none -> ok;
+        Counters -> atomics:add(Counters, ?CUT_JOBS, 1)
     end.
 
 %% @doc Returns the name of a server's module, as its id has it.
@@ -180,7 +188,7 @@ counters(Module) ->
 take(Counters) ->
     {Numbers, Buckets} = lists:split(?SUM_US, [atomics:exchange(Counters, Index, 0)
                                                || Index <- lists:seq(1, ?LAST_BUCKET)]),
-    Pairs = lists:zip([calls, errors, raised, exceptions, sum_us], Numbers),
+    Pairs = lists:zip([calls, errors, raised, exceptions, cut_jobs, sum_us], Numbers),
     Taken = maps:from_list([Pair || {_, Number} = Pair <- Pairs, Number > 0]),
     case lists:sum(Buckets) > 0 of
         true -> Taken#{buckets => Buckets};

@@ -5,12 +5,15 @@
 -module(quorate_task_table).
 -compile({no_auto_import, [put/2]}).
 
--export([new/0, put/2, has_tasks/1, ids/0, mark/1, is_running/1, running/1, grant/1, granted/1]).
+-export([new/0, put/2, has_tasks/1, ids/0, mark/1, grant/1, granted/1]).
 -export([put_names/2, names/1]).
+-export([expect_job/1, has_jobs/1, is_busy/2, put_wait/3, wait/1]).
 
--export_type([tasks/0, mark/0]).
+-export_type([tasks/0, mark/0, deadlines/0]).
 
--type tasks() :: {Oldest :: non_neg_integer(), Newest :: non_neg_integer()} | none.
+-type tasks() :: {Oldest :: non_neg_integer(), Newest :: non_neg_integer(), HasJobs :: boolean()}
+               | none.
+-type deadlines() :: {Tasks :: integer(), Jobs :: integer()}.
 %% The tasks that a server had at some moment.
 -opaque mark() :: {quorate:id(), pid(), Newest :: non_neg_integer()}.
 
@@ -18,16 +21,19 @@
               pid :: pid(), % the server, or its proxy
               oldest :: non_neg_integer(),
               newest :: non_neg_integer(),
+              has_jobs :: boolean(),
               names = [] :: [{Number :: pos_integer(), Name :: term(), UnixMs :: integer()}],
               grant = none :: {mark(), Until :: integer()} | none}).
 
 -define(TABLE, ?MODULE).
+-define(WAITS, quorate_task_waits).
 -define(NAMES_MAX, 100).
 
-%% @doc Creates the table. The calling process owns it.
+%% @doc Creates the tables. The calling process owns them.
 -spec new() -> ok.
 new() ->
     ?TABLE = ets:new(?TABLE, [named_table, public, {keypos, #row.id}, {write_concurrency, true}]),
+    ?WAITS = ets:new(?WAITS, [named_table, public]),
     ok.
 
 %% @doc Sets the tasks of the calling server.
@@ -35,12 +41,22 @@ new() ->
 put(Id, none) ->
     true = ets:delete(?TABLE, Id),
     ok;
-put(Id, {Oldest, Newest}) ->
-    Changes = [{#row.pid, self()}, {#row.oldest, Oldest}, {#row.newest, Newest}],
+put(Id, {Oldest, Newest, HasJobs}) ->
+    Changes = [{#row.pid, self()}, {#row.oldest, Oldest}, {#row.newest, Newest},
+               {#row.has_jobs, HasJobs}],
     true = ets:update_element(?TABLE, Id, Changes)
-        orelse ets:insert(?TABLE, #row{id = Id, pid = self(), oldest = Oldest, newest = Newest}),
+        orelse ets:insert(?TABLE, #row{id = Id, pid = self(), oldest = Oldest, newest = Newest,
+                                       has_jobs = HasJobs}),
     %% A killed server leaves its row behind. On average each change checks one row.
     _ = erlang:phash2(make_ref(), max(1, ets:info(?TABLE, size))) =:= 0 andalso ids(),
+    ok.
+
+%% @doc Has the calling server count as running a job until its next {@link put/2}.
+-spec expect_job(quorate:id()) -> ok.
+expect_job(Id) ->
+    true = ets:update_element(?TABLE, Id, [{#row.pid, self()}, {#row.has_jobs, true}])
+        orelse ets:insert(?TABLE, #row{id = Id, pid = self(), oldest = 0, newest = 0,
+                                       has_jobs = true}),
     ok.
 
 %% @doc Names the tasks of {@link put/2}, for the dashboard.
@@ -66,6 +82,9 @@ names(Id) ->
 -spec has_tasks(quorate:id()) -> boolean().
 has_tasks(Id) -> rows(Id) =/= [].
 
+-spec has_jobs(quorate:id()) -> boolean().
+has_jobs(Id) -> [Id || #row{has_jobs = true} <- rows(Id)] =/= [].
+
 %% @doc Returns the servers that have tasks.
 -spec ids() -> [quorate:id()].
 ids() ->
@@ -76,13 +95,11 @@ ids() ->
 -spec mark([quorate:id()]) -> [mark()].
 mark(Ids) -> [{Id, Pid, Newest} || Id <- Ids, #row{pid = Pid, newest = Newest} <- rows(Id)].
 
--spec is_running(mark()) -> boolean().
-is_running({Id, Pid, Newest}) ->
-    [Id || #row{pid = Own, oldest = Oldest} <- rows(Id), Own =:= Pid, Oldest =< Newest] =/= [].
-
-%% @doc Returns the servers that still have some of these tasks.
--spec running([mark()]) -> [quorate:id()].
-running(Marks) -> [Id || {Id, _, _} = Mark <- Marks, is_running(Mark)].
+%% @doc Returns whether a server has some of these tasks, or any job, with time left.
+-spec is_busy(mark(), deadlines()) -> boolean().
+is_busy({Id, _, _} = Mark, {TasksUntil, JobsUntil}) ->
+    Now = quorate_deadline:now_ms(),
+    Now < TasksUntil andalso is_running(Mark) orelse Now < JobsUntil andalso has_jobs(Id).
 
 %% @doc Gives the tasks of all servers this deadline, unless they have an earlier one.
 -spec grant(Until :: integer()) -> ok.
@@ -99,7 +116,28 @@ granted(Id) ->
         [] -> none
     end.
 
+%% @doc Notes that the whole node waits for its jobs until a deadline. That lasts while a process is
+%% alive, or until a time.
+-spec put_wait(stop | drain, Until :: integer(), Lasts :: pid() | integer()) -> ok.
+put_wait(Why, Until, Lasts) ->
+    true = ets:insert(?WAITS, {Why, Until, Lasts}),
+    ok.
+
+%% @doc Returns the deadline of {@link put_wait/3}, while that lasts.
+-spec wait(stop | drain) -> integer() | none.
+wait(Why) ->
+    case [Until || {_, Until, Lasts} <- ets:lookup(?WAITS, Why), lasts(Lasts)] of
+        [Until] -> Until;
+        [] -> none
+    end.
+
 %% Internals
+
+lasts(Pid) when is_pid(Pid) -> is_process_alive(Pid);
+lasts(Time) -> quorate_deadline:now_ms() < Time.
+
+is_running({Id, Pid, Newest}) ->
+    [Id || #row{pid = Own, oldest = Oldest} <- rows(Id), Own =:= Pid, Oldest =< Newest] =/= [].
 
 %% The known tasks keep their times. Both are in the order of their numbers.
 oldest(Next, _, Left) when Next =:= none; Left =:= 0 ->

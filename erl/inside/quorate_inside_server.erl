@@ -10,6 +10,7 @@
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, begin_timer/3, has_job_options/1]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, put_tasks/2]).
+-export([is_stopping/1, may_begin_job/1, count_cut/1]).
 -export([call/3, cast/3, delete/2]).
 -export([address/2, deliver/1, removed/2, receipt/1]).
 -export([request/2, release/1]).
@@ -125,6 +126,15 @@ count_exception(Callback, Exception) ->
 
 -spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 put_tasks(_, Tasks) -> quorate_inside:tell({tasks, Tasks}).
+
+-spec is_stopping(quorate:id()) -> boolean().
+is_stopping(_) -> quorate_inside:request({jobs, is_stopping}, <<>>).
+
+-spec may_begin_job(quorate:id()) -> boolean().
+may_begin_job(_) -> quorate_inside:request({jobs, may_begin}, <<>>).
+
+-spec count_cut(quorate:id()) -> ok.
+count_cut(_) -> quorate_inside:tell({jobs, was_cut}).
 
 %% As quorate_server_client
 

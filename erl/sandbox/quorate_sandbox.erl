@@ -21,7 +21,7 @@
 
 -include("quorate_sandbox.hrl").
 
--export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
+-export([start_link/1, start/2, stop/2, hand_over/3, move/3, surrender/3, take_over/2,
          change/2, change_spec/2, checkpoint/2, hold/4, halt/2, end_if_idle/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
@@ -29,7 +29,7 @@
                                 restart/1, changed/2, note_unsaved/1, running/1,
                                 request_checkpoint/2, checkpoint_step/2, without_saver/1,
                                 complain/2]).
--import(quorate_sandbox_stop, [stop_gracefully/4, move_now/3, stop_settled/3, save_and_hold/4,
+-import(quorate_sandbox_stop, [stop_gracefully/4, move_now/4, stop_settled/3, save_and_hold/4,
                                release/1, stay/2, give_up/3, isolate/2, stop_child/1]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -77,9 +77,9 @@ hand_over(Sandbox, Purpose, Until) ->
 %% @doc As {@link hand_over/3}. But if the `allow_move' module forbids it, or the state can't be
 %% saved, the child keeps running, and the agent gets `{sandbox, Sandbox, {stays, Why}}'.
 %% `nowhere': it sleeps until it is called.
--spec move(pid(), node() | undefined | nowhere) -> ok.
-move(Sandbox, To) ->
-    gen_server:cast(Sandbox, {move, To}).
+-spec move(pid(), node() | undefined | nowhere, quorate_task_wait:cause()) -> ok.
+move(Sandbox, To, Cause) ->
+    gen_server:cast(Sandbox, {move, To, Cause}).
 
 %% @doc Ends an idle server, which is to sleep. Otherwise the agent gets
 %% `{sandbox, Sandbox, {stays_awake, Tag}}'.
@@ -157,7 +157,7 @@ handle_cast({hold, {Caller, Holder}, Purpose, Until}, State) ->
 handle_cast({hand_over, _, _}, #state{id = Id, leader = Leader, held = {Freeze, _}} = State) ->
     ok = quorate_gate:close(Id, Leader),
     stop_settled(Freeze, handed_over, State);
-handle_cast({move, _}, #state{held = {_, _}} = State) ->
+handle_cast({move, _, _}, #state{held = {_, _}} = State) ->
     stay(not_saved, State);
 handle_cast(Request, #state{held = {_, _}} = State)
   when element(1, Request) =:= stop; element(1, Request) =:= surrender ->
@@ -211,11 +211,11 @@ handle_cast({hand_over, Purpose, Until}, State) ->
     stop_gracefully(Purpose, Until, handed_over, State);
 handle_cast({end_if_idle, Server, Tag}, State) ->
     quorate_sandbox_stop:end_if_idle(Server, Tag, State);
-handle_cast({move, nowhere}, State) ->
-    move_now(sleep, asleep, State);
-handle_cast({move, To}, #state{id = Id, options = Options} = State) ->
+handle_cast({move, nowhere, Cause}, State) ->
+    move_now(sleep, Cause, asleep, State);
+handle_cast({move, To, Cause}, #state{id = Id, options = Options} = State) ->
     case quorate_move_policy:ask(Options, Id, To) of
-        ok -> move_now(move, handed_over, State);
+        ok -> move_now(move, Cause, handed_over, State);
         {error, forbidden} -> stay(forbidden, State);
         {error, Reason} -> stay(forbidden, complain({allow_move, Reason}, State))
     end;

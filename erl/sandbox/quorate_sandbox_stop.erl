@@ -6,7 +6,7 @@
 
 -include("quorate_sandbox.hrl").
 
--export([stop_gracefully/4, move_now/3, stop_settled/3, save_and_hold/4, release/1, stay/2,
+-export([stop_gracefully/4, move_now/4, stop_settled/3, save_and_hold/4, release/1, stay/2,
          give_up/3, isolate/2, stop_child/1, end_if_idle/3]).
 
 -import(quorate_sandbox_child, [finish/2, restart/1, changed/2, note_unsaved/1, stale/1,
@@ -33,9 +33,9 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
             finish({stopped, End}, State2)
     end.
 
--spec move_now(move | sleep, atom(), #state{}) -> result().
-move_now(Purpose, End, #state{id = Id, leader = Leader} = State) ->
-    _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id),
+-spec move_now(move | sleep, quorate_task_wait:cause(), atom(), #state{}) -> result().
+move_now(Purpose, Cause, End, #state{id = Id, leader = Leader} = State) ->
+    _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id, Cause),
     ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
     case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of

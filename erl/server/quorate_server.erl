@@ -40,7 +40,7 @@
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
--export([step/2, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([step/2, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
 
@@ -330,6 +330,11 @@ job() -> quorate_server_jobs:current().
 -spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result)) ->
           Result.
 step(Name, Fun) -> quorate_server_in_job:step(Name, Fun).
+
+%% @doc In a job and the processes that it has spawned: returns whether its server is about to stop,
+%% move or sleep, and so will cut the job short if it takes too long. Elsewhere it returns `false'.
+-spec is_stopping() -> boolean().
+is_stopping() -> quorate_server_in_job:is_stopping().
 
 %% @doc In a job: ends this attempt without counting it, and repeats it after about this many ms.
 %% It throws, so it must not be inside a `catch'.

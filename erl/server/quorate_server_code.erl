@@ -8,7 +8,7 @@
 -module(quorate_server_code).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
--export([count_exception/2, begin_timer/3]).
+-export([count_exception/2, begin_timer/3, is_stopping/1, may_begin_job/1, count_cut/1]).
 
 -define(ASK_MS, 1000).
 
@@ -80,6 +80,24 @@ count_exception(Callback, Exception) ->
 %% @doc Publishes the tasks of the calling server on its worker.
 -spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 put_tasks(Id, Tasks) -> quorate_task_table:put(Id, Tasks).
+
+-spec is_stopping(quorate:id()) -> boolean().
+is_stopping(Id) -> quorate_task_wait:is_stopping(Id).
+
+%% @doc In either case the server has to publish its tasks afterwards. A server announces the job
+%% and then looks for a stop; a stop is announced and then looks for jobs. So one sees the other.
+-spec may_begin_job(quorate:id()) -> boolean().
+may_begin_job(Id) ->
+    ok = quorate_task_table:expect_job(Id),
+    not is_stopping(Id).
+
+%% @doc Counts a job that a stop has cut short, except in a test.
+-spec count_cut(quorate:id()) -> ok.
+count_cut(Id) ->
+    case quorate_server_table:scope() of
+        <<>> -> quorate_server_metrics:cut_job(Id);
+        _ -> ok
+    end.
 
 %% @doc Notes that the callback of a timer is about to run. `crashed': the previous process of this
 %% server died after it had begun the same timer, so the timer counts as failed and must not run

@@ -26,6 +26,8 @@
 -define(SAVE_MS, 5000).
 %% After a refused write.
 -define(PAUSE_MS, 5000).
+%% A server that is to stop may stay after all, so it looks this often whether its jobs may begin.
+-define(STOPPING_MS, 500).
 -define(DELIVERIES_MAX, 64).
 -define(RESULTS_MAX, 64).
 -define(LOAD_PAUSE_MAX_MS, 60000).
@@ -166,8 +168,13 @@ start_due(Run, #server{attempts = #attempts{running = Running}} = Before) ->
                    true -> Sending;
                    false -> quorate_server_inbox:check(Now, Sending)
                end,
-    {Others, Server} = quorate_server_permits:admit(Now, Due, Checking),
+    MustWait = quorate_server_jobs:must_wait(Due, Checking),
+    {Others, Server} = case MustWait of
+                           true -> quorate_server_permits:admit_no_job(Now, Due, Checking);
+                           false -> quorate_server_permits:admit(Now, Due, Checking)
+                       end,
     case {Others, quorate_server_value:is_empty((Server#server.data)#data.store)} of
+        {[], _} when MustWait -> look_again(correct_or_wait(Now, Outbox, Server));
         {[], _} -> correct_or_wait(Now, Outbox, Server);
         %% A deletion is projected without a load, whose resume/2 could bring the server back.
         {[{project, Mark}], true} -> quorate_server_projection:start(Mark, Server);
@@ -235,6 +242,13 @@ wait(Now, Outbox, #server{id = Id, attempts = Attempts, options = Options} = Ser
                 Times -> arm(lists:min(Times), Attempts)
             end,
     Server#server{attempts = Armed#attempts{seen = seen(Outbox, Server)}}.
+
+look_again(#server{attempts = #attempts{alarm = Alarm} = Attempts} = Server) ->
+    At = quorate_deadline:in(?STOPPING_MS),
+    case Alarm of
+        #alarm{rings_at = Earlier} when Earlier < At -> Server;
+        _ -> Server#server{attempts = arm(At, Attempts)}
+    end.
 
 arm(At, #attempts{alarm = #alarm{rings_at = At}} = Attempts) ->
     Attempts;

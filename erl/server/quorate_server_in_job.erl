@@ -6,8 +6,10 @@
 
 -include("quorate_server.hrl").
 
--export([enter/2, is_own/0, job/0, step/2]).
+-export([enter/3, is_own/0, job/0, is_stopping/0, step/2]).
 -export([format_error/2]).
+
+-record(run, {job :: quorate_server:job(), id :: quorate:id(), server :: pid(), task :: pid()}).
 
 -define(RUN, '$quorate_job').
 -define(NAME_MAX, 1024).
@@ -16,9 +18,9 @@
 -define(ANCESTORS_MAX, 16).
 
 %% @doc Makes the calling process that of a run.
--spec enter(quorate_server:job(), Server :: pid()) -> ok.
-enter(Job, Server) ->
-    _ = put(?RUN, {Job, Server, self()}),
+-spec enter(quorate_server:job(), quorate:id(), Server :: pid()) -> ok.
+enter(Job, Id, Server) ->
+    _ = put(?RUN, #run{job = Job, id = Id, server = Server, task = self()}),
     ok.
 
 %% @doc Returns whether the calling process is that of a run itself.
@@ -29,8 +31,16 @@ is_own() -> get(?RUN) =/= undefined.
 -spec job() -> quorate_server:job() | undefined.
 job() ->
     case find() of
-        {Job, _, _} -> Job;
+        #run{job = Job} -> Job;
         undefined -> undefined
+    end.
+
+%% @doc See {@link quorate_server:is_stopping/0}.
+-spec is_stopping() -> boolean().
+is_stopping() ->
+    case find() of
+        #run{id = Id} -> quorate_server_code:is_stopping(Id);
+        undefined -> false
     end.
 
 %% @doc See {@link quorate_server:step/2}.
@@ -84,7 +94,7 @@ find(_, _) ->
 
 %% Internals: steps
 
-execute(Name, Key, Fun, {#{id := Id}, Server, Task} = Run) ->
+execute(Name, Key, Fun, #run{job = #{id := Id}, server = Server, task = Task} = Run) ->
     try
         Value = Fun(binary:encode_hex(erlang:md5([Id, Key]))),
         erlang:external_size(Value) =< quorate_server_outbox:size_max()
@@ -106,7 +116,7 @@ save(Request, Run, Left) ->
     end.
 
 %% There is no timeout: the server answers, or exits if it can't write.
-ask(Request, {_, Server, Task}) ->
+ask(Request, #run{server = Server, task = Task}) ->
     Ref = monitor(process, Server),
     Server ! {?OUTBOX, {step, Task, {self(), Ref}, Request}},
     receive

@@ -18,7 +18,7 @@
 -include("quorate_server_process.hrl").
 
 -export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, review/1, stop/1]).
--export([exists/2, current/0, snooze/1]).
+-export([exists/2, must_wait/2, current/0, snooze/1]).
 
 -import(quorate_server_outbox, [find/2, change/2, note/2, save_now/1]).
 
@@ -76,22 +76,24 @@ count_attempt({Key, #{number := Number, attempts := Attempts} = Job}, Server) ->
     put_job(Key, maps:remove(queued_at, Counted),
             quorate_server_batch:effect({job, {Key, Number}}, #{}, Server)).
 
-%% @doc Starts the attempt that was counted, unless the same batch has ended the job.
+%% @doc Returns whether jobs are due or queued, and may not begin because the server is to stop.
+-spec must_wait(Due :: [{quorate_outbox:key(), quorate_outbox:item()}], #server{}) -> boolean().
+must_wait(Due, #server{id = Id} = Server) ->
+    Jobs = [Job || {_, #{call := _} = Job} <- Due, not is_map_key(result, Job)],
+    (Jobs =/= [] orelse quorate_outbox:queued(quorate_server_outbox:get(Server)) =/= [])
+        andalso quorate_server_code:is_stopping(Id).
+
+%% @doc Starts the attempt that was counted, unless the same batch has ended the job. A server that
+%% is to stop leaves the job to its next owner.
 -spec start(job(), quorate_server_callback:context(), #server{}) -> #server{}.
-start({{job, Name} = Key, Number} = Job, Meta, #server{id = Id} = Server) ->
+start({Key, Number} = Job, Meta, #server{id = Id} = Server) ->
     case find(Key, Server) of
-        #{number := Number, call := Call, attempts := Attempt, max := Max} = Item ->
-            About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
-            Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
-            Given = quorate_etf:decode(Name),
-            Owner = self(),
-            Options = maps:with([timeout, limit], Item),
-            Own = About#{run => runs(Item), key => map_get(key, Server#server.arguments)},
-            Apply = fun() -> attempt(Function, Own, Options, Owner) end,
-            Metadata = with_limit(Options, About#{name => Given}),
-            Run = fun() -> quorate_server_telemetry:task(job, Metadata, Apply) end,
-            Context = quorate_server_callback:with_attempt(Attempt, Max, Meta#{job => Job}),
-            quorate_server_tasks:start(Given, Run, Context, Server);
+        #{number := Number} = Item ->
+            case quorate_server_code:may_begin_job(Id) of
+                true -> run(Job, Item, Meta, Server);
+                false -> save_now(uncount(Job, #{runs => runs(Item) - 1},
+                                          quorate_server_tasks:publish(Server)))
+            end;
         _ ->
             Server
     end.
@@ -145,8 +147,10 @@ review(Before) ->
 %% @doc Ends the attempts at a graceful stop. Those without a stored result don't count.
 -spec stop(#server{}) -> #server{}.
 stop(Before) ->
-    Server = lists:foldl(fun stop/2, Before, tasks(Before)),
-    lists:foldl(fun uncount/2, Server, unstored(Server)).
+    {Unfinished, Server} = lists:foldl(fun stop/2, {[], Before}, tasks(Before)),
+    Cut = Unfinished ++ unstored(Server),
+    ok = log_cut(Cut, Server),
+    lists:foldl(fun(Job, S) -> uncount(Job, #{is_cut => true}, S) end, Server, Cut).
 
 %% @doc See {@link quorate_server:job/0}.
 -spec current() -> quorate_server:job() | undefined.
@@ -187,10 +191,31 @@ tasks(#server{tasks = Tasks}) ->
 with_limit(#{limit := {Name, Tenant}}, Metadata) -> Metadata#{limit => Name, tenant => Tenant};
 with_limit(#{}, Metadata) -> Metadata.
 
+run({{job, Name}, _} = Job, #{call := Call, attempts := Attempt, max := Max} = Item, Meta,
+    #server{id = Id, arguments = #{key := Key}} = Server) ->
+    About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
+    Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
+    Given = quorate_etf:decode(Name),
+    Owner = {Id, self()},
+    Options = maps:with([timeout, limit], Item),
+    Own = About#{run => runs(Item), key => Key},
+    Apply = fun() -> attempt(Function, Own, Options, Owner) end,
+    Metadata = with_limit(Options, About#{name => Given}),
+    Run = fun() -> quorate_server_telemetry:task(job, Metadata, Apply) end,
+    Context = quorate_server_callback:with_attempt(Attempt, Max, Meta#{job => Job}),
+    quorate_server_tasks:start(Given, Run, Context, count_cut(Job, Item, Server)).
+
+%% The node that cuts a job usually exits before its metrics are read, so the next run counts it.
+count_cut({Key, _}, #{is_cut := true} = Item, #server{id = Id} = Server) ->
+    ok = quorate_server_code:count_cut(Id),
+    put_job(Key, maps:remove(is_cut, Item), Server);
+count_cut(_, _, Server) ->
+    Server.
+
 %% Internals: in the task
 
-attempt({Module, Function, Args}, About, Options, Server) ->
-    ok = quorate_server_in_job:enter(About, Server),
+attempt({Module, Function, Args}, About, Options, {Id, Server}) ->
+    ok = quorate_server_in_job:enter(About, Id, Server),
     ok = watch(Options, Server),
     try apply(Module, Function, Args)
     catch throw:{?SNOOZE, _} = Snooze -> Snooze
@@ -271,18 +296,29 @@ store_results(Bytes, #server{attempts = #attempts{unstored = Unstored} = Attempt
 unstored(#server{attempts = #attempts{unstored = Unstored}}) ->
     [{Key, Number} || {Key, #{number := Number}} <- maps:to_list(Unstored)].
 
-stop({Pid, Name, Job}, Before) ->
+stop({Pid, Name, Job}, {Cut, Before}) ->
     Server = quorate_server_tasks:cancel(Name, Before),
     receive
-        {quorate_server_callback, Pid, Result} -> done(Job, Result, Server)
+        {quorate_server_callback, Pid, Result} -> {Cut, done(Job, Result, Server)}
     after 0 ->
-        uncount(Job, Server)
+        {[Job | Cut], Server}
     end.
 
-uncount({Key, Number}, Server) ->
+log_cut(Jobs, #server{id = Id}) ->
+    _ = Jobs =:= [] orelse quorate_server_tasks:has_test_ended() orelse
+        logger:warning("quorate: server ~ts stops, and has cut short the jobs ~0tP, which begin "
+                       "again unless it is deleted; keep their progress with steps, or raise "
+                       "stop_timeout",
+                       [quorate_log:text(Id),
+                        [quorate_etf:decode(Name) || {{job, Name}, _} <- Jobs], 30]),
+    ok.
+
+%% Makes a job due, as if its present attempt had not begun.
+uncount({Key, Number}, Fields, Server) ->
     case find(Key, Server) of
         #{number := Number, attempts := Attempts} = Item ->
-            put_job(Key, Item#{at := quorate_server_table:now(), attempts := Attempts - 1}, Server);
+            Due = Item#{at := quorate_server_table:now(), attempts := Attempts - 1},
+            put_job(Key, maps:merge(Due, Fields), Server);
         _ ->
             Server
     end.

@@ -14,7 +14,7 @@
 
 -include("quorate_server_process.hrl").
 
--export([admit/3, event/3, release/2, release_unused/1, stop/1]).
+-export([admit/3, admit_no_job/3, event/3, release/2, release_unused/1, stop/1]).
 
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
@@ -27,15 +27,14 @@
 admit(Now, Due, Before) ->
     {Limited, Free} = lists:partition(fun needs_permit/1, Due),
     Queued = lists:foldl(fun(Pair, S) -> queue(Now, Pair, S) end, Before, Limited),
-    case [Pair || {project, _} = Pair <- Limited]
-        ++ quorate_outbox:queued(quorate_server_outbox:get(Queued)) of
-        [] when map_size(Queued#server.attempts#attempts.permits) =:= 0 ->
-            {Free, Queued};
-        Waiting ->
-            Server = lists:foldl(fun(Pair, S) -> request(Now, Pair, S) end,
-                                 release_stale(Waiting, Queued), Waiting),
-            {Free ++ [Pair || {Key, _} = Pair <- Waiting, is_granted(Key, Server)], Server}
-    end.
+    admit(Now, Free, [Pair || {project, _} = Pair <- Limited]
+                         ++ quorate_outbox:queued(quorate_server_outbox:get(Queued)), Queued).
+
+%% @doc As {@link admit/3} for a server that is to stop. Its waiting jobs give their permits back.
+-spec admit_no_job(Now :: integer(), Due :: [pair()], #server{}) -> {[pair()], #server{}}.
+admit_no_job(Now, Due, Server) ->
+    admit(Now, [Pair || {_, #{result := _}} = Pair <- Due], [Pair || {project, _} = Pair <- Due],
+          Server).
 
 %% @doc Takes an event of a request. `Ticket' is the number of that request, unrelated to the
 %% tickets of messages. `waits': the wait is normal. `obstacle': why it may not end, for the health
@@ -79,6 +78,14 @@ stop(Server) ->
     Server.
 
 %% Internals
+
+admit(_, Free, [], #server{attempts = #attempts{permits = Permits}} = Server)
+  when map_size(Permits) =:= 0 ->
+    {Free, Server};
+admit(Now, Free, Waiting, Before) ->
+    Server = lists:foldl(fun(Pair, S) -> request(Now, Pair, S) end, release_stale(Waiting, Before),
+                         Waiting),
+    {Free ++ [Pair || {Key, _} = Pair <- Waiting, is_granted(Key, Server)], Server}.
 
 needs_permit({project, _}) -> true;
 needs_permit({_, Item}) -> is_map_key(limit, Item) andalso not is_map_key(result, Item).

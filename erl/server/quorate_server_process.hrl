@@ -89,6 +89,7 @@
                  tasks = #{} :: #{pid() => #task{}},
                  task_names = #{} :: #{Name :: term() => pid()},
                  task_order = gb_trees:empty() :: gb_trees:tree(pos_integer(), Name :: term()),
+                 job_count = 0 :: non_neg_integer(),      % of the tasks
                  attempts = #attempts{} :: #attempts{},
                  alarm = none :: #alarm{} | none,         % for durable timers
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.

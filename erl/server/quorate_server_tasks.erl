@@ -7,7 +7,7 @@
 
 -include("quorate_server_process.hrl").
 
--export([start/4, take/2, is_to_cancel/2, cancel/2, cancel_all/2]).
+-export([start/4, take/2, is_to_cancel/2, cancel/2, cancel_all/2, publish/1, has_test_ended/0]).
 
 %% @doc Starts a task in place of the task with the same name.
 -spec start(Name :: term(), fun(() -> term()), quorate_server_callback:context(), #server{}) ->
@@ -22,7 +22,7 @@ start(Name, Fun, Meta, Server) ->
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
     Number = erlang:unique_integer([monotonic, positive]),
     publish(Others#server{tasks = Tasks#{Pid => #task{name = Name, meta = Meta, number = Number}},
-                          task_names = Names#{Name => Pid},
+                          task_names = Names#{Name => Pid}, job_count = count_jobs(Meta, 1, Others),
                           task_order = gb_trees:insert(Number, Name, Order)}).
 
 %% @doc Forgets a task that has finished. `error': it was cancelled.
@@ -65,12 +65,28 @@ cancel_all(Why, #server{id = Id, tasks = Tasks} = Server) ->
                         [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
     publish(lists:foldl(fun kill/2, Server, maps:keys(Tasks))).
 
-%% Internals
+%% @doc Tells the worker the numbers of the oldest and the newest task. The numbers rise with each
+%% start, so a stop can wait for the tasks that run now, and ignore later tasks.
+-spec publish(#server{}) -> #server{}.
+publish(#server{id = Id, tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
+    ok = quorate_server_code:put_tasks(Id, none),
+    Server;
+publish(#server{id = Id, task_order = Order, job_count = Jobs} = Server) ->
+    {{Oldest, _}, {Newest, _}} = {gb_trees:smallest(Order), gb_trees:largest(Order)},
+    ok = quorate_server_code:put_tasks(Id, {Oldest, Newest, Jobs > 0}),
+    ok = quorate_task_table:put_names(Id, Order),
+    Server.
 
-%% The cleanup after a test cancels tasks as a matter of course.
+%% @doc The cleanup after a test cancels tasks as a matter of course.
+-spec has_test_ended() -> boolean().
 has_test_ended() ->
     quorate_server_table:has_flag(exunit)
         andalso quorate_server_table:scope_users(quorate_server_table:scope()) =:= [].
+
+%% Internals
+
+count_jobs(#{job := _}, Change, #server{job_count = Count}) -> Count + Change;
+count_jobs(#{}, _, #server{job_count = Count}) -> Count.
 
 kill_named(Name, #server{task_names = Names} = Server) ->
     case Names of
@@ -85,18 +101,8 @@ kill(Pid, Server) ->
     forget(Pid, Server).
 
 forget(Pid, #server{tasks = Tasks, task_names = Names, task_order = Order} = Server) ->
-    {#task{name = Name, number = Number}, Others} = maps:take(Pid, Tasks),
+    {#task{name = Name, meta = Meta, number = Number}, Others} = maps:take(Pid, Tasks),
     ok = quorate_server_runs:finished(Name),
     Server#server{tasks = Others, task_names = maps:remove(Name, Names),
+                  job_count = count_jobs(Meta, -1, Server),
                   task_order = gb_trees:delete(Number, Order)}.
-
-%% Tells the worker the numbers of the oldest and the newest task. The numbers rise with each start,
-%% so a stop can wait for the tasks that run now, and ignore later tasks.
-publish(#server{id = Id, tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
-    ok = quorate_server_code:put_tasks(Id, none),
-    Server;
-publish(#server{id = Id, task_order = Order} = Server) ->
-    {{Oldest, _}, {Newest, _}} = {gb_trees:smallest(Order), gb_trees:largest(Order)},
-    ok = quorate_server_code:put_tasks(Id, {Oldest, Newest}),
-    ok = quorate_task_table:put_names(Id, Order),
-    Server.

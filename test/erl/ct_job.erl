@@ -42,3 +42,9 @@ two_steps() ->
     First = quorate_server:step(first, fun() -> Run end),
     Run > 1 orelse exit(between_the_steps),
     {First, quorate_server:step(second, fun() -> Run end), node()}.
+
+until_stopping() ->
+    case quorate_server:is_stopping() of
+        true -> {map_get(run, quorate_server:job()), node()};
+        false -> receive after 50 -> until_stopping() end
+    end.

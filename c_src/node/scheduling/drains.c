@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Moves the sandboxes of drained workers to others, a few at a time: first by
- * priority, then by age; pinned ones last. The log has the state of the drain,
- * so that the next leader continues it. Sandboxes that fit nowhere stay, and
- * are retried.
+ * priority, then by age; servers with tasks later, and pinned ones last. The
+ * log has the state of the drain, so that the next leader continues it.
+ * Sandboxes that fit nowhere stay, and are retried.
  *
  * A leader that was started by a drained node first hands the leadership over,
  * since that node is about to stop. */
 #include "base/err.h"
 #include "node/scheduling/internal.h"
+#include "registry/relocations.h"
 
 enum {
     LOOK_MS = 10,
@@ -17,12 +18,41 @@ enum {
     NO_PLACE_MS = 1000,    /* until another attempt */
     STAYED_MS = 5000,      /* the same, after one that could not be saved */
     HAND_OVER_MS = 5000,   /* until the leadership is offered again */
+    TASKS_MS = 1500,       /* how long a worker's report of tasks counts */
 };
 
-static bool comes_before(const struct sandbox *a, const struct sandbox *b)
+static bool has_tasks(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
+
+    return local != NULL && local->tasks_ms != 0 &&
+           node->now_ms - local->tasks_ms < TASKS_MS;
+}
+
+/* Counts the moves from a worker that wait for the tasks of their servers. */
+static uint32_t count_waiting(const struct node *node,
+                              const struct worker *worker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &node->machine.registry.relocations) {
+        const struct sandbox *sandbox =
+            LIST_ENTRY(link, struct relocation, link)->sandbox;
+
+        count += sandbox->worker == worker && has_tasks(node, sandbox);
+    }
+    return count;
+}
+
+static bool comes_before(const struct node *node, const struct sandbox *a,
+                         const struct sandbox *b)
 {
     if (a->is_pinned != b->is_pinned) {
         return b->is_pinned;
+    }
+    if (has_tasks(node, a) != has_tasks(node, b)) {
+        return has_tasks(node, b);
     }
     return a->priority > b->priority; /* the list is in the order of age */
 }
@@ -50,7 +80,7 @@ static struct sandbox *next_to_leave(const struct node *node,
             break;
         }
         if (may_leave(node, sandbox) &&
-            (first == NULL || comes_before(sandbox, first))) {
+            (first == NULL || comes_before(node, sandbox, first))) {
             first = sandbox;
         }
     }
@@ -103,14 +133,21 @@ bool scheduler_is_moving(const struct node *node, const struct sandbox *sandbox)
             scheduler_is_proposed(node, sandbox->user_data));
 }
 
+/* A job may keep its server for many seconds, so servers without tasks pass the
+ * moves that wait. */
 static void drain(struct node *node, const struct worker *worker)
 {
     uint32_t under_way = scheduler_leaving(node, worker);
+    uint32_t max = OUT_MAX + count_waiting(node, worker);
     struct sandbox *sandbox;
 
-    for (int i = 0; i < TRIED_MAX && under_way < OUT_MAX; i++) {
+    if (under_way >= OUT_MAX) {
+        (void)rebalancer_knows_tasks(node); /* has the workers asked */
+    }
+    for (int i = 0; i < TRIED_MAX && under_way < max; i++) {
         sandbox = next_to_leave(node, worker);
-        if (sandbox == NULL) {
+        if (sandbox == NULL ||
+            (under_way >= OUT_MAX && has_tasks(node, sandbox))) {
             return;
         }
         under_way += move_away(node, worker, sandbox);

@@ -22,6 +22,7 @@ MODULE_READ(work, gauges.waiting_work)
 MODULE_READ(calls, own.calls)
 MODULE_READ(errors, own.errors)
 MODULE_READ(exceptions, own.exceptions)
+MODULE_READ(cut_jobs, cut_jobs)
 
 #define LIMIT_READ(field)                                            \
     static void read_limit_##field(const void *source,               \
@@ -62,7 +63,7 @@ static void read_durations(const void *source, struct metric_values *values)
 const struct metric server_modules_metrics[] = {
     {"quorate_servers_awake", METRIC_GAUGE, METRIC_COUNT,
      "Servers in the cluster that don't sleep. Modules beyond the first 100 "
-     "share the label `(other)`, as in the next seven.",
+     "share the label `(other)`, as in the next eight.",
      .read = read_awake, .labels = {"module"}},
     {"quorate_servers_asleep", METRIC_GAUGE, METRIC_COUNT,
      "Servers in the cluster that sleep.", .read = read_asleep,
@@ -88,6 +89,10 @@ const struct metric server_modules_metrics[] = {
     {"quorate_server_exceptions_total", METRIC_COUNTER, METRIC_COUNT,
      "Exceptions in callbacks, tasks and jobs on the workers of this member.",
      .read = read_exceptions, .labels = {"module"}},
+    {"quorate_server_cut_jobs_total", METRIC_COUNTER, METRIC_COUNT,
+     "Jobs that a stop or a move has cut short, and that began again on the "
+     "workers of this member.",
+     .read = read_cut_jobs, .labels = {"module"}},
     {"quorate_limit_running_jobs", METRIC_GAUGE, METRIC_COUNT,
      "Jobs in the cluster that run under a limit; for at most 100 limits.",
      .read = read_limit_running, .labels = {"limit"}},

@@ -22,6 +22,7 @@ enum {
 struct reported_row {
     struct bytes name;
     struct call_counts counts;
+    uint64_t cut_jobs;
     struct module_gauges gauges;
 };
 
@@ -47,6 +48,7 @@ static int read_row(struct bytes term, struct reported_row *row)
         {"errors", AS_COUNT(&row->counts.errors)},
         {"raised", AS_COUNT(&row->counts.raised)},
         {"exceptions", AS_COUNT(&row->counts.exceptions)},
+        {"cut_jobs", AS_COUNT(&row->cut_jobs)},
         {"sum_us", AS_U64(&row->counts.sum_us)},
         {"buckets", AS_CALL(read_buckets, row->counts.buckets)},
         {"timers_failing", AS_COUNT(&row->gauges.timers_failing)},
@@ -76,6 +78,7 @@ static void take_rows(struct node *node, struct bytes worker,
         }
         if (is_own) {
             call_counts_add(&row->own, &given.counts);
+            row->cut_jobs += given.cut_jobs;
         }
         if (period_ms <= PERIOD_MS_MAX) {
             call_window_add(&row->window, &given.counts, period_ms,

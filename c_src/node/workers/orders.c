@@ -160,14 +160,35 @@ static void send_start(struct node *node, const struct agent *agent,
     result_end(node);
 }
 
-/* Appends where a sandbox is to move. */
+/* Returns why the cluster moves a sandbox by itself, which decides how long the
+ * jobs of a server may run. NULL: for a call, a drain or its sleep. */
+static const char *cause_of(const struct registry *registry,
+                            const struct relocation *relocation)
+{
+    const struct sandbox *sandbox = relocation->sandbox;
+
+    if (relocation->is_requested || sandbox->falls_asleep ||
+        sandbox->worker->standing == WORKER_DRAINING) {
+        return NULL;
+    }
+    return sandbox->has_app && releases_have_active(registry) ? "deployment"
+                                                              : "rebalancing";
+}
+
+/* Appends where a sandbox is to move, and why. */
 static void put_target(const struct node *node, struct term_map *map,
                        const struct sandbox *sandbox)
 {
     const struct relocation *relocation =
         registry_relocation(&node->machine.registry, sandbox);
+    const char *cause = relocation == NULL
+                            ? NULL
+                            : cause_of(&node->machine.registry, relocation);
 
     pair_bool(map, "moves", true);
+    if (cause != NULL) {
+        pair_atom(map, "cause", cause);
+    }
     pair_optional_atom(map, "to",
                        relocation == NULL || relocation->target == NULL
                            ? bytes_of(NULL, 0)

@@ -458,6 +458,13 @@ defmodule Quorate.Server do
   defdelegate step(name, fun), to: :quorate_server
 
   @doc """
+  In a job and its tasks: returns whether its server is about to stop, move or sleep, and so will
+  cut the job short if it takes too long. Elsewhere it returns `false`.
+  """
+  @spec stopping?() :: boolean()
+  defdelegate stopping?(), to: :quorate_server, as: :is_stopping
+
+  @doc """
   In a job: ends this attempt without counting it, and repeats it after about this many
   milliseconds. It throws, so it must not be inside a `catch`.
   """
