@@ -48,7 +48,7 @@
 
 %% As ?MOVE_MS, before a rollback that drops the state.
 -define(ROLLBACK_MS, 2000).
-%% Enough for a start without a garbage collection. Hibernation shrinks the heap afterwards.
+%% Enough for a start without a garbage collection.
 -define(HEAP_WORDS, 987).
 
 %% @doc Doesn't wait for the new process: it runs after all others of this node that have work,

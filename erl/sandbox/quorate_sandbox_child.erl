@@ -89,6 +89,9 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_start_state:started(Id, State#state.options, Pid),
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
+    %% Only the start needs the large heap of quorate_sandbox:start_link/1.
+    {min_heap_size, Words} = erlang:system_info(min_heap_size),
+    _ = process_flag(min_heap_size, Words),
     {noreply, watch(State1), hibernate}.
 
 %% The members have checked the option.
