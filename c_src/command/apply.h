@@ -38,7 +38,8 @@ enum command_mutation {
     COMMAND_MUTATION_ALARM_LOST = 43,     /* snapshots lack the alarms */
     COMMAND_MUTATION_MISS_UNCHECKED = 60, /* an old read of an entry counts */
     COMMAND_MUTATION_NO_TOMBSTONE = 61,
-    COMMAND_MUTATION_EVICT_CHANGED = 62, /* although its entry is outdated */
+    COMMAND_MUTATION_EVICT_CHANGED = 62,  /* although its entry is outdated */
+    COMMAND_MUTATION_EARLY_RUN_LOST = 75, /* only STARTED proves a run */
 };
 
 #ifdef RAFT_MUTATIONS

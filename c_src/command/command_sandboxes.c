@@ -12,7 +12,9 @@
  *
  * After too many failed starts in a row: FAILED instead of UNPLACED, until a
  * RETRY. Since version 2 this applies only to a sandbox that has never run: one
- * that has run is needed, and the cause of its failure may pass. */
+ * that has run is needed, and the cause of its failure may pass. Since version
+ * 6 a server gets calls before STARTED, so it also counts as having run if it
+ * has a state, or if its first owner is lost (test/models/early_answer.py). */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "cluster/worker_process.h"
@@ -26,6 +28,7 @@
 #include "registry/options.h"
 #include "registry/outbox.h"
 #include "registry/releases.h"
+#include "registry/servers.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 
@@ -47,6 +50,16 @@ static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
     registry_free_sandbox(sandbox);
 }
 
+static void note_early_run(struct apply *apply, struct sandbox *sandbox)
+{
+    if (apply_has_version(apply, COMMAND_VERSION_6) &&
+        !COMMAND_IS_MUTATED(EARLY_RUN_LOST)) {
+        registry_iterator_before_change(&apply->machine->registry,
+                                        &sandbox->item);
+        sandbox->has_run = true;
+    }
+}
+
 void apply_lose_owner(struct apply *apply, struct sandbox *sandbox)
 {
     struct worker *owner = sandbox->worker;
@@ -54,6 +67,9 @@ void apply_lose_owner(struct apply *apply, struct sandbox *sandbox)
     if (sandbox->status == SANDBOX_STOPPING) {
         remove_sandbox(apply, sandbox);
         return;
+    }
+    if (registry_serves_early(sandbox)) {
+        note_early_run(apply, sandbox);
     }
     registry_unplace_sandbox(&apply->machine->registry, sandbox);
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, owner);
@@ -429,6 +445,9 @@ int apply_saved(struct apply *apply)
                                         &sandbox->item);
         sandbox->has_state =
             !database_is_among(sandbox->replicas, sandbox->replica_count);
+        if (sandbox->has_state && registry_module_of(sandbox).size > 0) {
+            note_early_run(apply, sandbox);
+        }
     }
     return rv;
 }

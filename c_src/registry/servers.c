@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "etf/term.h"
+#include "registry/database.h"
 
 static bool is_server(struct bytes spec)
 {
@@ -24,6 +25,14 @@ struct bytes registry_module_of(const struct sandbox *sandbox)
     return bytes_of(sandbox->id.data, slash != NULL && is_server(sandbox->spec)
                                           ? (size_t)(slash - sandbox->id.data)
                                           : 0);
+}
+
+bool registry_serves_early(const struct sandbox *sandbox)
+{
+    return sandbox->status == SANDBOX_STARTING &&
+           (sandbox->has_run || sandbox->epoch == sandbox->created_epoch) &&
+           !database_is_among(sandbox->replicas, sandbox->replica_count) &&
+           registry_module_of(sandbox).size > 0;
 }
 
 static struct server_module *find(const struct registry *registry,

@@ -18,6 +18,12 @@ struct server_module {
 /* Returns the name of a server's module; empty for any other sandbox. */
 struct bytes registry_module_of(const struct sandbox *sandbox);
 
+/* Returns whether it is a starting server that may get calls before the log has
+ * STARTED, from cluster version 6 on. If it has not run yet, only its first
+ * owner may get any: after others have failed, the next failure could give it
+ * up. A database needs `has_run` to prove that a row is missing. */
+bool registry_serves_early(const struct sandbox *sandbox);
+
 struct server_counts registry_servers_of(const struct registry *registry,
                                          struct bytes module);
 

@@ -171,8 +171,10 @@ sandbox(Id) ->
     end.
 
 %% Registers the relay on the owner's node, which answers with the processes of the sandbox and of
-%% the server, and the version of the last acknowledged write.
-owner(#{status := running, worker := Node}, Id, Relay) ->
+%% the server, and the version of the last acknowledged write. A server may write while the log
+%% still has it as `starting'.
+owner(#{status := Status, worker := Node}, Id, Relay)
+  when Status =:= running; Status =:= starting ->
     case quorate_server_watchers:watch([Node], Id, Relay, ?WATCH_MS) of
         [{ok, #{} = Owner}] -> Owner;
         _ -> unknown

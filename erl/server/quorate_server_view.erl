@@ -197,9 +197,11 @@ other_owner({Node, _}, Id, Ms) ->
 other_owner(none, _, _) ->
     none.
 
+%% A server may write while the log still has it as `starting'.
 running(Id, Ms) ->
     case quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}) of
-        {ok, #{status := running, worker := Node, epoch := Epoch}} -> {Node, Epoch};
+        {ok, #{status := Status, worker := Node, epoch := Epoch}}
+          when Status =:= running; Status =:= starting -> {Node, Epoch};
         _ -> none
     end.
 

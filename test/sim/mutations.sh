@@ -25,7 +25,7 @@ names+=([101]=dedup_lost [102]=apply_twice [103]=expire_blind
     [112]=old_home_serves [113]=home_unwritten [114]=moved_late [115]=admit_early
     [116]=home_ignored [117]=pass_early [118]=sleep_early [130]=admit_removed
     [140]=base_unchecked [141]=refusal_counts [142]=sleep_in_doubt [143]=alarm_lost
-    [160]=miss_unchecked [161]=no_tombstone [162]=evict_changed
+    [160]=miss_unchecked [161]=no_tombstone [162]=evict_changed [175]=early_run_lost
     [201]=lease_uncommitted [202]=lease_short [203]=deadline_late
     [204]=attach_proves [205]=attach_overtaken [206]=expire_once
     [301]=torn_tail [302]=flush_ignored [303]=unproven

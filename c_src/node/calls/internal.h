@@ -40,7 +40,14 @@ struct absence {
     struct id_buf id;
 };
 
+enum { START_LISTS = 1024 };
+
 struct calls {
+    /* starts.c; struct request. By a hash of the id: those that want a process,
+     * and those in `held`, which wait for STARTED. */
+    struct list about_starts[START_LISTS];
+    struct list held;
+    struct list released;
     struct absence *absences;    /* evicted.c: ABSENCES, by bucket; or NULL */
     struct list waiting_entries; /* evicted.c: until the next tick */
     const struct sandbox *described; /* evicted.c: during an answer */
@@ -185,6 +192,15 @@ static inline bool traces_may_be_error(const struct node *node)
 
     return term->size > 4 && term->data[4] == 'e' && term->data[1] == 2;
 }
+
+/* starts.c. starts_note() sees each request once. starts_hold() comes before a
+ * handler; true: the request continues later. */
+void starts_open(struct node *node);
+void starts_note(struct node *node, struct request *request);
+bool starts_hold(struct node *node, struct request *request);
+void starts_event(struct node *node, const struct command_event *event);
+void starts_continue(struct node *node);
+void starts_tick(struct node *node);
 
 /* evicted.c */
 typedef void request_step_fn(struct node *node, struct request *request);

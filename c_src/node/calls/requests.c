@@ -35,6 +35,7 @@ static void request_free(struct node *node, struct request *request)
     }
     list_remove(&request->link_node);
     list_remove(&request->queue);
+    list_remove(&request->start_link);
     list_remove(&request->read.link);
     call_free(links_inbox(node), request->call);
     ensure(calls->request_bytes >= request->args.size);
@@ -153,6 +154,7 @@ int request_new(struct node *node, const struct request_source *source,
     node->calls->request_bytes += request->args.size;
     list_init(&request->link_node);
     list_init(&request->queue);
+    list_init(&request->start_link);
     list_init(&request->read.link);
     /* Decoded at their final place, since `api` points into them. */
     rv = api_decode_args(source->function, request->args, source->spans,
@@ -178,6 +180,7 @@ int request_enter(struct node *node, struct request *request, struct link *link,
     request->deadline.key = node->now_ms + timeout_ms;
     request->trace.began_ms = node->now_ms;
     list_append(&link->requests, &request->link_node);
+    starts_note(node, request);
     rv = map_put(&calls->requests, bytes_of(request->key, sizeof(request->key)),
                  request);
     if (rv == 0) {
@@ -500,6 +503,7 @@ static void tick(struct node *node)
 {
     struct heap_node *first;
 
+    starts_tick(node);
     while ((first = heap_first(&node->calls->deadlines)) != NULL &&
            first->key <= node->now_ms) {
         struct request *request = LIST_ENTRY(first, struct request, deadline);
@@ -521,6 +525,7 @@ static void open_calls(struct node *node)
     struct calls *calls = node->calls;
 
     handlers_open(node);
+    starts_open(node);
     traces_plan_sample(node);
     map_init(&calls->requests, node->settings->requests_max,
              rng_next(&node->rng));
@@ -563,5 +568,8 @@ const struct part calls_part = {
     .open = open_calls,
     .close = close_calls,
     .tick = tick,
+    .submitted = requests_submitted,
+    .event = starts_event,
+    .applied = starts_continue,
     .link_down = link_down,
     .member_down = member_down};

@@ -10,6 +10,7 @@
  *   forwards.c    calls that members forward to each other
  *   evicted.c     loads an evicted sandbox before a handler needs it
  *   evicted_reads.c  reads its state without loading it
+ *   starts.c      answers before the log has the start of a server
  *   traces.c      records the spans of calls
  *   retries.c     repeats calls without carrying them out twice */
 #ifndef QUORATE_NODE_CALLS_REQUESTS_H
@@ -62,6 +63,7 @@ struct request {
     struct list link_node; /* in link->requests */
     struct list queue; /* in the list where it waits: for a leader, a sandbox,
                           an index */
+    struct list start_link;    /* in calls->about_starts */
     struct heap_node deadline; /* in calls->deadlines */
     struct link *link;         /* gets the answer; NULL: none */
     uint64_t began_us;         /* arrival of the call */
@@ -79,6 +81,7 @@ struct request {
     uint64_t checked;           /* see struct command */
     bool has_missed;            /* it has looked for an entry before */
     uint8_t evicted_reads;      /* how often it has got `evicted` */
+    uint8_t held_ticks;         /* for which it has waited for STARTED */
     bool is_handled_here;       /* it is not forwarded */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */
@@ -179,6 +182,10 @@ void request_at_read(struct node *node, struct request *request);
 /* Once a turn: sends calls to the current leader that wait for one, or that an
  * earlier one has. */
 void requests_turn(struct node *node);
+
+/* Called after a report of a worker was submitted to the log. If a server has
+ * started, answers the calls that wait for it. */
+void requests_submitted(struct node *node, const struct command *command);
 
 /* Iterates over the requests; `position` begins with 0. For parts that look for
  * requests waiting for them. */

@@ -174,6 +174,9 @@ void request_at_read(struct node *node, struct request *request)
         lead_again(node, request);
         return;
     }
+    if (starts_hold(node, request)) {
+        return;
+    }
     if (handler->at_read != NULL) {
         handler->at_read(node, request);
         return;
@@ -195,7 +198,8 @@ static void start_as_leader(struct node *node, struct request *request)
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_await_members(node, request);
     } else if (consensus_has_quorum(node) && !mode_is_merging(&node->machine)) {
-        if (!evicted_holds(node, request, request_start)) {
+        if (!evicted_holds(node, request, request_start) &&
+            !starts_hold(node, request)) {
             handler_of(node, &request->api)->lead(node, request);
         }
     } else {

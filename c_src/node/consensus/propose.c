@@ -118,6 +118,7 @@ int consensus_submit_batch(struct node *node, struct bytes batch)
         }
         if (consensus_is_leader(node)) {
             consensus_submit(node, &command);
+            parts_submitted(node, &command);
         }
     }
     return rv == ERR_NOT_FOUND ? 0 : rv;

@@ -111,6 +111,11 @@ void parts_dial_failed(struct node *node, struct bytes name, const char *reason)
     EACH(node, dial_failed, node, name, reason)
 }
 
+void parts_submitted(struct node *node, const struct command *command)
+{
+    EACH(node, submitted, node, command)
+}
+
 void parts_event(struct node *node, const struct command_event *event)
 {
     EACH(node, before_event, node, event)

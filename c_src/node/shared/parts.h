@@ -80,6 +80,8 @@ struct part {
     void (*dial_failed)(struct node *node, struct bytes name,
                         const char *reason);
 
+    /* On the leader: has proposed a command of another member. */
+    void (*submitted)(struct node *node, const struct command *command);
     /* Called when a command was applied. All parts get before_event() first, so
      * that their notes are up to date when orders follow from the event. */
     void (*before_event)(const struct node *node,
@@ -146,6 +148,7 @@ void parts_member_up(struct node *node, struct member *member);
 void parts_member_down(struct node *node, struct member *member);
 void parts_dial_failed(struct node *node, struct bytes name,
                        const char *reason);
+void parts_submitted(struct node *node, const struct command *command);
 void parts_event(struct node *node, const struct command_event *event);
 void parts_refused(struct node *node, const struct command *command, int rv);
 void parts_applied(struct node *node);

@@ -3,6 +3,7 @@
  * reports. */
 #include "base/mem.h"
 #include "etf/match.h"
+#include "node/calls/requests.h"
 #include "node/links/access.h"
 #include "node/postgres/postgres.h"
 #include "node/server_modules/server_modules.h"
@@ -185,6 +186,7 @@ static void receive_report(struct node *node, const struct link *link,
         }
     }
     consensus_submit(node, &command);
+    requests_submitted(node, &command);
 }
 
 static void receive_keepalive(struct node *node, struct link *link,

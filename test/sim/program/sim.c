@@ -9,6 +9,7 @@
 #include "raft/internal.h"
 #include "sim/cluster.h"
 #include "sim/evicting.h"
+#include "sim/first_start.h"
 #include "sim/founding.h"
 #include "sim/merging.h"
 #include "sim/owners.h"
@@ -114,11 +115,9 @@ static bool parts_fail(uint64_t seed, char *text, size_t text_size)
     static const struct {
         const char *name;
         const char *(*run)(uint64_t seed);
-    } parts[] = {{"founding", founding_run},
-                 {"merging", merging_run},
-                 {"homes", replica_sets_run},
-                 {"evicting", evicting_run},
-                 {"timers", timers_run}};
+    } parts[] = {{"founding", founding_run},  {"merging", merging_run},
+                 {"homes", replica_sets_run}, {"evicting", evicting_run},
+                 {"timers", timers_run},      {"first start", first_start_run}};
 
     name_seed(seed);
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
