@@ -69,8 +69,8 @@
     /* To a worker that the caller chooses. */                                 \
     BOTH(MOVE_SANDBOX, 3, QUORATE, "move_sandbox", 2, LEADER, SANDBOX,         \
          A(ID, WORKER), API_OPTION_TIMEOUT, A(ID, WORKER, OPTIONS))            \
-    BOTH(SANDBOX, 1, QUORATE, "sandbox", 1, READ, READ, A(ID), READ_OPTIONS,   \
-         A(ID, OPTIONS))                                                       \
+    BOTH(SANDBOX, 1, QUORATE, "sandbox", 1, READ, READ, A(ID),                 \
+         READ_OPTIONS | API_OPTION_IN_MEMORY, A(ID, OPTIONS))                  \
     BOTH(SANDBOXES, 1, QUORATE, "sandboxes", 0, LOCAL, READ, A(0),             \
          LIST_OPTIONS | API_OPTION_PREFIX, A(OPTIONS))                         \
     ONE(HAS_QUORUM, 1, MANAGER, "has_quorum", 0, LOCAL, READ, A(0), 0)         \

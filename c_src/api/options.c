@@ -170,6 +170,7 @@ static int read_options(struct bytes raw, struct api_request *request,
     const struct term_key keys[] = {
         {IF(TIMEOUT, "timeout"), AS_TIMEOUT(&request->timeout_ms)},
         {IF(CONSISTENCY, "consistency"), AS_CONSISTENCY(&request->route)},
+        {IF(IN_MEMORY, "in_memory"), AS_SWITCH(&request->stays_in_memory)},
         {IF(SEQ, "seq"),
          AS_NOTED(&request->has_seq, AS_U64_IN(&request->seq, 1, INT64_MAX))},
         {IF(RESOURCES, "resources"), AS_ARGUMENT(arguments_needs)},

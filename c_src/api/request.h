@@ -122,6 +122,7 @@ struct api_request {
     uint8_t rf;                     /* 1..7 */
     uint8_t priority;               /* 0..9 */
     bool sleeps; /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
+    bool stays_in_memory; /* a local SANDBOX reads no evicted entry */
 
     uint64_t epoch; /* REPLICATE_STATE, DELETE_STATE, KEEP_COPY, RESTORED */
     uint64_t seq;   /* REPLICATE_STATE, if has_seq; >= 1 */

@@ -53,7 +53,8 @@ no_member() ->
     end.
 
 %% @doc See {@link quorate:sandbox/2}.
--spec sandbox(quorate:any_id(), quorate:read_options()) -> quorate:result(quorate:sandbox()).
+-spec sandbox(quorate:any_id(), map()) ->
+          quorate:result(quorate:sandbox()) | {error, not_in_memory}.
 sandbox(Id, Options) -> read(quorate, sandbox, [Id, Options], Options).
 
 %% @doc See {@link quorate:sandboxes/1}.

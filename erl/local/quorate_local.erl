@@ -258,7 +258,7 @@ options([], _) -> #{};
 options([Options | _], Keys) -> quorate_local_input:options(Options, Keys).
 
 read(sandbox, [Id | Options], #state{sandboxes = All}) ->
-    _ = options(Options, [consistency]),
+    _ = options(Options, [consistency, in_memory]),
     {ok, quorate_local_sandboxes:get(Id, All)};
 read(sandboxes, Options, #state{sandboxes = All}) ->
     quorate_local_sandboxes:list(options(Options, [limit, 'after', prefix, worker, consistency]),

@@ -66,6 +66,7 @@ is_valid(store, Store) -> Store =:= members orelse Store =:= postgres;
 is_valid(durability, Durability) -> Durability =:= majority_disk;
 is_valid(profile, Profile) -> lists:member(Profile, [spread, balanced, pack, random]);
 is_valid(consistency, How) -> How =:= local orelse How =:= linearizable;
+is_valid(in_memory, Value) -> Value =:= true;
 is_valid(prefix, Prefix) -> is_binary(Prefix) orelse is_list(Prefix) orelse is_atom(Prefix);
 is_valid(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
 is_valid(Key, Value) when Key =:= conflict; Key =:= allow_move; Key =:= worker -> is_atom(Value);

@@ -61,13 +61,14 @@ await(Id, Sandbox, Until) ->
 
 %% @doc As {@link await/2}, and returns the process and a way to it: the way that `Known' has
 %% without the members, or that `Look' finds; `direct' if the process's node doesn't answer.
+%% `not_in_memory', only for a guess: the server is evicted or doesn't exist.
 -spec await_way(quorate_routes:kind(), quorate:any_id(), pos_integer(),
                 fun(() -> {ok, pid(), Way} | none), look()) ->
-          {ok, pid(), Way} | {error, quorate:reason()}.
+          {ok, pid(), Way} | {error, not_in_memory | quorate:reason()}.
 await_way(Kind, Id, Timeout, Known, Look) ->
     Until = quorate_deadline:in(Timeout),
     case Known() of
-        none -> way(Kind, guess(Id, Until), Known, {Id, Until, Look});
+        none -> way(Kind, guess(Kind, Id, Until), Known, {Id, Until, Look});
         Found -> Found
     end.
 
@@ -81,23 +82,33 @@ look(Pid) ->
 
 %% Asks the nearest member for its own copy, which needs no round trip to the leader. The copy
 %% may be old, but the leader checks a wake-up, and the owner a route.
-guess(Id, Until) ->
+guess(Kind, Id, Until) ->
     Ms = min(?GUESS_MS, quorate_deadline:left(Until) div 4),
     case Ms > 0 andalso quorate_lookup:is_in_memory() of
-        true -> guess(Id, Until, Ms);
+        true -> guess(Kind, Id, Until, Ms);
         false -> unknown
     end.
 
-guess(Id, Until, Ms) ->
-    case quorate_client:sandbox(Id, #{consistency => local,
-                                      timeout => quorate_deadline:timeout(Until)}) of
+guess(Kind, Id, Until, Ms) ->
+    case copy(Kind, Id, #{consistency => local, timeout => quorate_deadline:timeout(Until)}) of
         {ok, #{status := sleeping} = Sandbox} -> {sleeping, Sandbox};
         {ok, #{moving := true}} -> unknown;
         {ok, #{status := running, pid := Pid}} -> quorate_routes:fetch(Id, Pid, Ms);
         {error, Reason} when Reason =:= timeout; Reason =:= no_member -> {error, Reason};
         {error, not_found} -> absent;
+        {error, not_in_memory} -> {error, not_in_memory};
         _ -> unknown
     end.
+
+%% Whoever may create the server needs no evicted entry: the leader reads it anyway. Members of
+%% earlier releases lack the option.
+copy({server, guess}, Id, Options) ->
+    case quorate_client:sandbox(Id, Options#{in_memory => true}) of
+        {error, {badarg, {unknown_option, in_memory}}} -> quorate_client:sandbox(Id, Options);
+        Answer -> Answer
+    end;
+copy(_, Id, Options) ->
+    quorate_client:sandbox(Id, Options).
 
 way({server, guess}, absent, _, _) ->
     {error, not_found};

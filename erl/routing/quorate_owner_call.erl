@@ -30,9 +30,10 @@ call(_, _, _) ->
     {error, {badarg, timeout}}.
 
 %% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls). `not_sent': the
-%% time was over before an owner was found.
+%% time was over before an owner was found. `not_in_memory', only with `guess': the server is
+%% evicted or doesn't exist.
 -spec call_server(quorate:id(), term(), pos_integer(), guess | check) ->
-          {ok, term()} | {error, not_sent | quorate:reason()}.
+          {ok, term()} | {error, not_sent | not_in_memory | quorate:reason()}.
 call_server(Id, Request, Timeout, Absence) ->
     deliver({server, Absence}, Id, Request, quorate_deadline:in(Timeout)).
 
@@ -40,7 +41,8 @@ call_server(Id, Request, Timeout, Absence) ->
 %% and not because the server is slow. It looks for the owner for `FindMs'. It waits for the reply
 %% until the deadline, unless the process, which may be frozen or cut off, has lost the sandbox.
 -spec call_watched(quorate:id(), term(), FindMs :: pos_integer(), quorate_deadline:deadline(),
-                   guess | check) -> {ok, term()} | {error, not_sent | quorate:reason()}.
+                   guess | check) ->
+          {ok, term()} | {error, not_sent | not_in_memory | quorate:reason()}.
 call_watched(Id, Request, FindMs, Until, Absence) ->
     deliver({server, Absence}, Id, quorate_deadline:in(FindMs), Until,
             fun(Pid, Way) -> monitored(Pid, Way, Request, Until, Id) end).

@@ -43,7 +43,8 @@
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
                %% How `not_found' is established. `guess': the nearest member's answer suffices,
                %% since the creation checks it. `check': the answer has to be certain.
-               absence = guess :: guess | check,
+               %% `unread': the server may be evicted, and the creation finds that out.
+               absence = guess :: guess | check | unread,
                pause_ms = 0 :: non_neg_integer(),
                %% The place in the queue for capacity, and the longest wait before the next try.
                queued = none :: {quorate_capacity_queue:place(), Ms :: pos_integer()} | none,
@@ -245,6 +246,7 @@ attempt(#call{attempt_ms = Ms} = Call, Left) ->
         {error, Reason} -> failed(Reason, Call)
     end.
 
+noted({error, not_in_memory} = Result, _) -> Result;
 noted(Result, #call{meta = #{nested := true}}) -> quorate_server_nested:attempted(Result);
 noted(Result, _) -> Result.
 
@@ -332,6 +334,8 @@ failed(not_found, #call{meta = #{create := false}} = Call) ->
     give_up(not_found, Call);
 failed(not_found, Call) ->
     create(Call);
+failed(not_in_memory, Call) ->
+    create(Call#call{absence = unread});
 %% The stored record of the evicted sandbox was lost, and an operator has adopted its state. The
 %% creation supplies the missing specification.
 failed({start_failed, entry_lost}, Call) ->
@@ -362,6 +366,9 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
             case quorate_creation:ensure_server(Id, Spec, Needed) of
                 %% Sends without a pause, since an idle server without a state is removed again.
                 {ok, _} -> started(create, Call);
+                %% The next step depends on whether the server exists.
+                {error, Reason} when Call#call.absence =:= unread, Reason =/= timeout ->
+                    again(Reason, Call);
                 {error, no_capacity} -> await_capacity(create, no_capacity, Call);
                 {error, {no_capacity, Counts} = Reason} ->
                     %% `Counts' says why workers were ruled out. Only for these reasons does waiting
@@ -384,6 +391,8 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
     end.
 
 %% A node that can't create a server can still call it, if it exists after all.
+not_created(Reason, #call{absence = unread} = Call) ->
+    again(Reason, Call);
 not_created(Reason, #call{absence = guess} = Call)
   when Reason =:= forbidden; Reason =:= unsupported; element(1, Reason) =:= badarg;
        element(1, Reason) =:= no_code ->

@@ -10,7 +10,7 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [reads_load_nothing, a_full_disk, a_recovery].
+all() -> [reads_load_nothing, only_the_leader_reads_the_entry, a_full_disk, a_recovery].
 
 init_per_testcase(Case, Config) -> evicted_members_SUITE:init_per_testcase(Case, Config).
 
@@ -42,6 +42,28 @@ reads_load_nothing(Config) ->
                  lists:sort([element(2, ask(T, M, {state_replicator, get_state}, [Plain]))
                              || M <- Members])),
     ?assertEqual(Before, loads(T, hd(Members))).
+
+%% The caller asks its member for no entry, and the leader's `ensure_sandbox' wakes the server. A
+%% request that may not create a server finds out first whether it exists.
+only_the_leader_reads_the_entry(Config) ->
+    {T, Members, _} = cluster(Config, 3, []),
+    on(load(T), fun() ->
+        ct_reminder:configure(#{sleep_after => 100}),
+        [{ok, ok} = ct_reminder:add(Key, a, []) || Key <- [1, 2, 3]]
+    end),
+    evicted(T, Members),
+    on(T, fun() ->
+        Local = #{consistency => local, in_memory => true},
+        ?assertEqual({error, not_in_memory}, quorate:sandbox(ct_reminder:id(1), Local)),
+        Existing = #{create => false, timeout => 30000},
+        ?assertEqual([a], ct_reminder:items(1)),
+        ?assertEqual({ok, [a]}, quorate_server:call({ct_reminder, 2}, items, Existing)),
+        ?assertEqual(ok, quorate_server:delete({ct_reminder, 3}, 30000)),
+        ?assertEqual([], ct_reminder:items(3)),
+        ?assertEqual({error, not_found}, quorate_server:call({ct_reminder, 4}, items, Existing)),
+        ?assertEqual(ok, quorate_server:delete({ct_reminder, 4}, 30000)),
+        ?assertEqual({error, not_found}, quorate:sandbox(ct_reminder:id(4)))
+    end).
 
 a_full_disk(Config) ->
     {#{context := Context, worker := Worker} = T, [A], _} = cluster(Config, 1, []),

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/calls/handlers.h"
 
+#include "api/results.h"
 #include "base/ensure.h"
 #include "node/calls/internal.h"
 
@@ -48,7 +49,10 @@ bool handler_answer(struct node *node, const struct api_request *api,
     const struct handler *handler = handler_of(node, api);
 
     if (evicted_is_asked(node, api)) {
-        return false;
+        if (api->stays_in_memory) {
+            results_put_error(result, "not_in_memory");
+        }
+        return api->stays_in_memory;
     }
     if (handler->try_answer != NULL) {
         return handler->try_answer(node, api, result);

@@ -183,7 +183,7 @@ static struct bytes failure_of(struct bytes answer)
     if (term.size > 0 && reason.size == 0) {
         return bytes_of_string("error");
     }
-    return bytes_is(reason, "not_found") ||
+    return bytes_is(reason, "not_found") || bytes_is(reason, "not_in_memory") ||
                    bytes_is(reason, "already_exists") ||
                    bytes_is(reason, "other_cluster")
                ? bytes_of(NULL, 0)

@@ -50,6 +50,8 @@ void sleeping_note_waking(struct sandbox *sandbox, bool is_waking);
 void sleeping_tick(struct node *node);
 void sleeping_wake(struct node *node, struct request *request,
                    struct sandbox *sandbox);
+bool sleeping_wake_evicted(struct node *node, struct request *request,
+                           const struct entry *entry);
 /* failures.c: logs a failed start. */
 void failures_log(const struct node *node, const struct command_event *event);
 /* Answers with the reason of the last failure, if the next start comes too late

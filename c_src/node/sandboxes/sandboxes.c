@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
+#include "command/entry.h"
 #include "etf/term.h"
 #include "node/membership/membership.h"
 #include "node/postgres/postgres.h"
@@ -435,6 +436,17 @@ static void answer_existing(struct node *node, struct request *request,
     }
 }
 
+/* Anything but a plain wake is left to answer_existing(), after the LOAD. */
+static bool ensure_evicted(struct node *node, struct request *request,
+                           const struct entry *entry)
+{
+    return entry_sandbox(&node->machine.registry, entry).status ==
+               SANDBOX_SLEEPING &&
+           !term_has(request->api.options, "isolation") &&
+           !mode_is_stopped_or_restoring(&node->machine) &&
+           sleeping_wake_evicted(node, request, entry);
+}
+
 static void sandboxes_claimed(struct node *node, struct request *request,
                               const struct command_result *result)
 {
@@ -521,6 +533,7 @@ const struct handler sandboxes_handlers[] = {
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CLAIM,
      .lead = sandboxes_create,
+     .lead_evicted = ensure_evicted,
      .at_read = sandboxes_create_at_read,
      .applied = sandboxes_claimed},
     {.type = API_STOP_SANDBOX,

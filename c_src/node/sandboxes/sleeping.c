@@ -174,8 +174,8 @@ static void wake_lead(struct node *node, struct request *request)
 
 /* LOAD, WAKE and PLACE share one entry of the log. If the first is refused, so
  * are the others, since the request's `checked` is out of date. */
-static bool wake_evicted(struct node *node, struct request *request,
-                         const struct entry *entry)
+bool sleeping_wake_evicted(struct node *node, struct request *request,
+                           const struct entry *entry)
 {
     const struct command load = eviction_load_command(node, entry);
     struct sandbox sandbox = entry_sandbox(&node->machine.registry, entry);
@@ -211,7 +211,7 @@ const struct handler sleeping_handlers[] = {
     {.type = API_WAKE,
      .repeat = HANDLER_AGAIN,
      .lead = wake_lead,
-     .lead_evicted = wake_evicted,
+     .lead_evicted = sleeping_wake_evicted,
      .at_read = wake_at_read},
     {.type = API_RETRY_SANDBOX,
      .repeat = HANDLER_BY_COMMAND,
