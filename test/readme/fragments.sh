@@ -179,19 +179,51 @@ parse() {
 }
 
 page_phoenix() {
-    check_page 5 -- 'elixir '{room,live,test,seeds,router}
-    parse live test router
-    cat >board.block <<END
+    check_page 4 -- 'elixir '{model,chat,live,test}
+    parse live test
+    cat >tutorial.block <<END
 # iex -S mix
-$(block 'elixir room')
-$(block 'elixir seeds')
-for _ <- 1..2, do: Board.Seeds.run()
-{Board.Room.add("lobby", " "), Board.Room.get("lobby")}
-# => {{:error, :blank}, %{cards: [%{text: "Welcome"}]}}
-Board.Room.delete("lobby")
-# => :ok
+$(block 'elixir model')
+$(block 'elixir chat')
+Assistant.Chat.ask("first", "demo", "hello")
+Quorate.Server.await_work({Assistant.Chat, "first"})
+for turn <- Assistant.Chat.peek!("first").turns, do: {turn.status, tl(turn.events)}
+# => [{:done, [token: "You ", token: "said: ", token: "hello "]}]
+Assistant.Chat.ask("first", "demo", "hmm")
+Assistant.Chat.stop_answer("first")
+for turn <- Assistant.Chat.peek!("first").turns, do: turn.status
+# => [:done, :stopped]
 END
-    run_elixir phoenix-room board.block
+    run_elixir phoenix-chat tutorial.block
+}
+
+# The chat of the first page, with the changes of the second.
+page_phoenix-credit() {
+    check_page 7 -- 'elixir '{account,paying,limits,reports,test,seeds,router}
+    parse reports test router
+    printf '%s\n' 'import Config' "$(block 'elixir limits')" >credit.exs
+    cat >credit.block <<END
+# iex -pa _build/prod/lib/quorate/ebin
+Application.put_all_env(Config.Reader.read!("credit.exs"), persistent: true)
+Application.put_env(:quorate, :member, :local, persistent: true)
+{:ok, _} = Application.ensure_all_started(:quorate)
+defmodule Assistant.Repo do
+  def __adapter__, do: Ecto.Adapters.Postgres
+  def query!(_sql, _row, _options), do: :ok
+end
+$(page=$top/docs/start/phoenix.md block 'elixir model')
+$(page=$top/docs/start/phoenix.md block 'elixir chat' | sed '/The next page replaces both/,$d')
+$(block 'elixir paying' | sed 's/^./  &/')
+end
+$(block 'elixir account')
+$(block 'elixir seeds')
+for _ <- 1..2, do: Assistant.Seeds.run()
+for tenant <- ["demo", "poor"], do: Assistant.Chat.ask(tenant, tenant, "hello")
+# A moment later:
+{Assistant.Account.peek!("demo"), for(turn <- Assistant.Chat.peek!("poor").turns, do: turn.status)}
+# => {%{credit: 9997}, [:no_credit]}
+END
+    run_elixir phoenix-credit credit.block
 }
 
 # The repository keeps the values of each key's last statement. test/elixir/projection_test.exs runs
@@ -282,23 +314,25 @@ END
 }
 
 page_phoenix-production() {
-    cat >columns.block <<END
+    check_page 6 -- 'sh nodes' 'sh rolling' 'elixir split'
+    { block 'sh nodes' && block 'sh rolling'; } >production.sh
+    expect 0 phoenix-production-syntax bash -n production.sh
+    cat >split.block <<END
 # iex -S mix
-defmodule Board.Before do
-  use Quorate.Server, name: "Board.Room"
-  def init(_id), do: {:ok, %{cards: []}}
-  def handle_call(card, _from, room), do: {:reply, :ok, %{cards: [card | room.cards]}}
+defmodule Split.Before do
+  use Quorate.Server, name: "Split.Account"
+  def init(_tenant), do: {:ok, %{credit: 0, reserved: %{}}}
+  def handle_call(credit, _from, account), do: {:reply, :ok, %{account | credit: credit}}
 end
 
-for card <- [:first, :second], do: Board.Before.call!("lobby", card)
+Split.Before.call!("demo", 70)
 
-defmodule Board.Room do
-$(block 'elixir columns' | sed 's/^./  &/')
-  def handle_call(:get, _from, room), do: {:reply, view(room), room}
+defmodule Split.Account do
+$(block 'elixir split' | sed 's/^./  &/')
 end
 
-Quorate.Server.peek({Board.Room, "lobby"})
-# => {:ok, %{cards: [:first, :second], done: []}}
+Split.Account.peek("demo")
+# => {:ok, %{credit: 70}}
 END
-    run_elixir phoenix-production-columns columns.block
+    run_elixir phoenix-production-split split.block
 }
