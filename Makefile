@@ -401,7 +401,7 @@ $(UNIT_ARCHIVE): $(UNIT_OBJECTS) $(UNIT_ARCHIVE).list
 # replace functions of the C library or take arguments, so each is a program of its own.
 UNIT_APART := $(filter $(addprefix $B/test/unit/,$(addsuffix _test,base/mem io/peers_crossing \
     node/random store/snapshot/snapshots $(addprefix store/wal/wal_,cut direct failure) \
-    $(addprefix store/state/state_,db_disk power recent values))),$(UNIT_TESTS))
+    $(addprefix store/state/state_,db_disk pacing power recent values))),$(UNIT_TESTS))
 UNIT_LINKS := $(filter-out $(UNIT_APART),$(UNIT_TESTS))
 UNIT_SHARED := $(addsuffix tests,$(sort $(dir $(UNIT_LINKS))))
 $(UNIT_LINKS:%=%.o): private CPPFLAGS += -DUNIT_NAME='"$(basename $(@F))"'

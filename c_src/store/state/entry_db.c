@@ -22,6 +22,8 @@ enum {
     ANSWERS_SIZE_MAX = 32 * 1024 * 1024,
     READS_MAX = 64,                /* in a batch */
     MAP_SPARE = 256 * 1024 * 1024, /* more than a transaction needs */
+    PACED_KEYS_MIN = 2,            /* whose pages are written at a time */
+    PACED_STEPS_MAX = 256,         /* each waits for the disk once */
     DISK_KEPT = 16 * 1024 * 1024,  /* for the log and the states */
 };
 
@@ -139,6 +141,19 @@ static uint64_t used_size(const struct entry_txn *txn)
 
 /* --- A request ------------------------------------------------------------ */
 
+/* The write-ahead logs share the disk, and must not wait behind all pages. */
+static int commit(struct state_txn *write)
+{
+    const struct pacing *pacing = &write->env->pacing;
+    size_t step = u64_max(PACED_KEYS_MIN, pacing->count / PACED_STEPS_MAX);
+    int rv = 0;
+
+    while (rv == 0 && pacing->is_on && pacing->count > step) {
+        rv = state_txn_write_early(write, pacing->count - step);
+    }
+    return rv == 0 ? state_txn_commit(write) : rv;
+}
+
 static void run_write(struct entry_db *db, struct entry_txn *txn,
                       const struct entry_message *request)
 {
@@ -152,6 +167,7 @@ static void run_write(struct entry_db *db, struct entry_txn *txn,
     if (txn->rv == 0) {
         txn->txn = write.txn;
         txn->dbi = db->env.dbi;
+        txn->pacing = &db->env.pacing;
         txn->is_full = used_size(txn) >= db->config.size_max ||
                        state_env_is_disk_below(&db->env, DISK_KEPT);
         entry_head_get(txn);
@@ -159,7 +175,7 @@ static void run_write(struct entry_db *db, struct entry_txn *txn,
         size = used_size(txn);
     }
     if (txn->rv == 0 && txn->is_changed) {
-        txn->rv = state_txn_commit(&write);
+        txn->rv = commit(&write);
     }
     state_txn_abort(&write);
 

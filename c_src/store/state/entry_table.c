@@ -61,6 +61,16 @@ bool entry_key_get(struct entry_txn *txn, struct entry_key key,
     return is_found;
 }
 
+/* The other tables are dense, or change at their ends, so few pages do. */
+static void note_change(struct entry_txn *txn, enum entry_table table,
+                        MDB_val name)
+{
+    txn->is_changed = true;
+    if (txn->pacing != NULL && (table == BY_ID || table == BY_GROUP)) {
+        pacing_hold(txn->pacing, txn->txn, txn->dbi, name);
+    }
+}
+
 void entry_key_put(struct entry_txn *txn, struct entry_key key,
                    struct bytes value)
 {
@@ -80,7 +90,7 @@ void entry_key_put(struct entry_txn *txn, struct entry_key key,
         status = mdb_put(txn->txn, txn->dbi, &name, &data, 0);
     }
     if (succeeds(txn, status)) {
-        txn->is_changed = true;
+        note_change(txn, key.table, name);
     }
 }
 
@@ -91,7 +101,7 @@ void entry_key_delete(struct entry_txn *txn, struct entry_key key)
 
     if (txn->rv == 0 &&
         succeeds(txn, mdb_del(txn->txn, txn->dbi, &name, NULL))) {
-        txn->is_changed = true;
+        note_change(txn, key.table, name);
     }
 }
 

@@ -53,6 +53,7 @@ struct entry_row {
 struct entry_txn {
     MDB_txn *txn;
     MDB_dbi dbi;
+    struct pacing *pacing; /* of a write; borrowed */
     int rv;
     bool is_changed;
     bool is_full; /* it takes no more entries */

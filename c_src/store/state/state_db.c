@@ -29,8 +29,9 @@ enum {
     BATCH_BYTES_MAX = 8 * 1024 * 1024,
     /* Bytes of waiting answers above which no further work begins. */
     ANSWER_BYTES_MAX = 64 * 1024 * 1024,
-    IDLE_MS = 50,   /* pause without work after which changes are committed */
-    DIRTY_MS = 500, /* longest time without a commit */
+    IDLE_MS = 50,    /* pause without work after which changes are committed */
+    PACE_MS = 10,    /* the same for writing the next pages of a paced commit */
+    FEW_CHANGES = 2, /* an idle writer commits so many without pacing */
 };
 
 struct state_db {
@@ -143,7 +144,9 @@ static void range_done(void *arg, size_t begin, size_t end)
 static void wait_for_work(struct state_db *db)
 {
     bool is_dirty = state_writer_is_dirty(&db->writer);
-    uint64_t until_ms = clock_now_ms() + IDLE_MS;
+    bool is_pacing =
+        state_writer_is_paced(&db->writer) && db->writer.paced_count > 0;
+    uint64_t until_ms = clock_now_ms() + (is_pacing ? PACE_MS : IDLE_MS);
     struct timespec until = {.tv_sec = (time_t)(until_ms / 1000),
                              .tv_nsec = (long)(until_ms % 1000) * 1000000};
     int status = 0;
@@ -177,8 +180,9 @@ static size_t take_batch(struct state_db *db, bool *ret_is_closing)
     return count;
 }
 
-static bool is_to_settle(const struct state_writer *writer, bool is_idle,
-                         bool is_closing, uint64_t settled_ms)
+/* Writes the pages that are due. Returns whether it is time for the commit. */
+static bool prepare_commit(struct state_writer *writer, bool is_idle,
+                           bool is_closing, uint64_t age_ms)
 {
     if (!state_writer_is_dirty(writer)) {
         return false;
@@ -186,7 +190,11 @@ static bool is_to_settle(const struct state_writer *writer, bool is_idle,
     if (writer->failure != 0 && !is_closing) {
         return clock_now_ms() >= writer->settle_ms;
     }
-    return is_idle || clock_now_ms() - settled_ms >= DIRTY_MS;
+    if (state_writer_is_paced(writer) && !is_closing &&
+        (!is_idle || writer->env.pacing.count > FEW_CHANGES)) {
+        return state_writer_pace(writer, age_ms);
+    }
+    return is_idle || age_ms >= STATE_DIRTY_MS;
 }
 
 static void settled(struct state_db *db)
@@ -212,7 +220,7 @@ static void tell_trouble(struct state_db *db)
 static void *write_loop(void *arg)
 {
     struct state_db *db = (struct state_db *)arg;
-    uint64_t settled_ms = clock_now_ms();
+    uint64_t changed_ms = clock_now_ms(); /* first, since the last commit */
     bool is_closing = false;
     size_t count;
 
@@ -220,12 +228,18 @@ static void *write_loop(void *arg)
     do {
         count = take_batch(db, &is_closing);
         if (count > 0) {
+            uint64_t generation = db->writer.journal.generation;
+            bool was_dirty = state_writer_is_dirty(&db->writer);
+
             state_writer_run(&db->writer, db->batch, count, range_done, db);
+            if (!was_dirty || db->writer.journal.generation != generation) {
+                changed_ms = clock_now_ms();
+            }
         }
-        if (is_to_settle(&db->writer, count == 0, is_closing, settled_ms)) {
+        if (prepare_commit(&db->writer, count == 0, is_closing,
+                           clock_now_ms() - changed_ms)) {
             /* After a failure it is tried again after a pause. */
             (void)!state_writer_settle(&db->writer);
-            settled_ms = clock_now_ms();
         }
         if (!state_writer_is_dirty(&db->writer)) {
             settled(db);

@@ -18,6 +18,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "store/state/pacing.h"
 
 #include <lmdb.h>
 #include <pthread.h>
@@ -40,6 +41,7 @@ struct state_env {
     bool has_places; /* the format has places of values (state_values.h) */
     struct state_values *values; /* borrowed; reads get values there, too */
     pthread_rwlock_t remap; /* read lock: readers; write lock: moving the map */
+    struct pacing pacing;   /* of the write transactions */
     char dir[STATE_ENV_PATH_SIZE_MAX];
     char path[STATE_ENV_PATH_SIZE_MAX + 16]; /* of the file */
 };

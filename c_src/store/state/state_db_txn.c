@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/clock.h"
 #include "store/state/state_db_key.h"
 #include "store/state/state_pieces.h"
 #include "store/state/state_places.h"
@@ -28,25 +29,48 @@ int state_txn_begin(struct state_env *env, bool is_small,
         }
         status = mdb_txn_begin(env->env, NULL, 0, &ret_txn->txn);
     }
+    if (status == 0) {
+        pacing_begin(&env->pacing, clock_now_us());
+    }
     unreadable_use_file(status == 0 ? env->path : NULL);
     return state_env_error(status);
 }
 
-int state_txn_commit(struct state_txn *txn)
+/* LMDB reports a short write, which is how a disk fills up, as EIO. */
+static int error_of_write(const struct state_env *env, int status)
 {
-    int status = mdb_txn_commit(txn->txn);
     int rv = state_env_error(status);
 
+    return rv == ERR_IO && state_env_is_disk_full(env) ? ERR_NO_SPACE : rv;
+}
+
+int state_txn_write_early(struct state_txn *txn, size_t keep)
+{
+    int status = pacing_write(&txn->env->pacing, txn->txn, txn->env->dbi, keep);
+
+    if (status != 0) {
+        state_txn_abort(txn);
+    }
+    return error_of_write(txn->env, status);
+}
+
+int state_txn_commit(struct state_txn *txn)
+{
+    uint64_t began_us = clock_now_us();
+    int status = mdb_txn_commit(txn->txn);
+    uint64_t now_us = clock_now_us();
+
+    pacing_end(&txn->env->pacing, status == 0 ? now_us - began_us : 0, now_us);
     txn->txn = NULL;
     unreadable_use_file(NULL);
-    /* LMDB reports a short write, which is how a disk fills up, as EIO. */
-    return rv == ERR_IO && state_env_is_disk_full(txn->env) ? ERR_NO_SPACE : rv;
+    return error_of_write(txn->env, status);
 }
 
 void state_txn_abort(struct state_txn *txn)
 {
     if (txn->txn != NULL) {
         mdb_txn_abort(txn->txn);
+        pacing_end(&txn->env->pacing, 0, 0);
         txn->txn = NULL;
         unreadable_use_file(NULL);
     }

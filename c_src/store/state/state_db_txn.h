@@ -42,6 +42,8 @@ struct state_txn {
  * up. */
 int state_txn_begin(struct state_env *env, bool is_small,
                     struct state_txn *ret_txn) MUST_USE;
+/* As pacing_write(), but an error ends the transaction. */
+int state_txn_write_early(struct state_txn *txn, size_t keep) MUST_USE;
 /* Both end the transaction. After a failed commit nothing of it is stored. */
 int state_txn_commit(struct state_txn *txn) MUST_USE;
 void state_txn_abort(struct state_txn *txn);

@@ -3,6 +3,7 @@
  * store. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/numbers.h"
 #include "store/clock.h"
 #include "store/state/state_replay.h"
 #include "store/state/state_writer.h"
@@ -14,6 +15,8 @@ enum {
     PAUSE_MIN_MS = 100,
     PAUSE_FACTOR = 10,
     JOURNAL_PAUSE_MS = 1000,
+    /* Bytes of the write-ahead log by which all pages are written. */
+    JOURNAL_PACED = STATE_WAL_SIZE / 4 * 3,
     MAPPED_MIN = 64 * 1024 * 1024,       /* bytes */
     DISK_FOR_RESERVE = 64 * 1024 * 1024, /* bytes left on the disk */
 };
@@ -83,6 +86,7 @@ int state_writer_begin(struct state_writer *writer)
         return rv;
     }
     writer->is_open = true;
+    writer->paced_count = 0;
     writer->is_behind = false;
     return 0;
 }
@@ -166,6 +170,30 @@ void state_writer_committed(struct state_writer *writer)
     if (writer->is_mapped && state_env_is_quiet(&writer->env)) {
         state_values_reuse(&writer->values);
     }
+}
+
+bool state_writer_pace(struct state_writer *writer, uint64_t age_ms)
+{
+    size_t keep = writer->env.pacing.count;
+
+    ensure(state_writer_is_paced(writer));
+    ensure(writer->is_open);
+    age_ms = u64_max(age_ms,
+                     writer->journal.offset * STATE_PACED_MS / JOURNAL_PACED);
+    if (age_ms >= STATE_DIRTY_MS) {
+        /* New changes are held too, and push out as many old ones. */
+        writer->paced_count =
+            writer->paced_count == 0 ? keep : writer->paced_count;
+        keep =
+            (size_t)(writer->paced_count * u64_minus(STATE_PACED_MS, age_ms) /
+                     (STATE_PACED_MS - STATE_DIRTY_MS));
+    }
+    if (keep > 0 && state_txn_write_early(&writer->txn, keep) != 0) {
+        /* The commit starts over from the log, and reports what remains. */
+        state_writer_undo(writer);
+        return true;
+    }
+    return keep == 0;
 }
 
 int state_writer_settle(struct state_writer *writer)

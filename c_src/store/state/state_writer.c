@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "store/clock.h"
 #include "store/state/state_batch.h"
+#include "store/state/state_db_key.h"
 #include "store/state/state_replay.h"
 #include "store/state/state_values_mutation.h"
 
@@ -27,7 +28,10 @@ enum {
 static void count_flush(struct state_writer *writer, uint64_t began_us,
                         size_t requests)
 {
-    histogram_count(&writer->figures.flushes, clock_now_us() - began_us);
+    uint64_t duration_us = clock_now_us() - began_us;
+
+    pacing_flushed(&writer->env.pacing, duration_us);
+    histogram_count(&writer->figures.flushes, duration_us);
     histogram_raise(&writer->figures.requests, requests);
 }
 
@@ -204,7 +208,12 @@ static int journal_range(struct state_writer *writer, struct state_item **batch,
     state_wal_begin(&writer->journal);
     for (size_t i = begin; i < end; i++) {
         if (batch[i]->is_changed) {
+            struct state_db_key key;
+
             state_replay_put(&writer->journal.record, batch[i]);
+            pacing_hold(
+                &writer->env.pacing, writer->txn.txn, writer->env.dbi,
+                state_db_key(&key, batch[i]->request.id, STATE_DB_KEY_RECORD));
         }
     }
     began_us = clock_now_us();

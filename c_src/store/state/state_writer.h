@@ -11,6 +11,9 @@
  * once. After a crash the write-ahead log has the lost changes. LMDB still
  * flushes each commit (no MDB_NOSYNC), because the log then starts over.
  *
+ * No batch is answered during a commit. So if commits are slow, their pages are
+ * written a few at a time between the batches before (pacing.h).
+ *
  * Some batches take the slow path, one flushed transaction for each range that
  * fits: those too big for the log, all after an error, and all while the
  * table's file is nearly full.
@@ -54,6 +57,7 @@ struct state_writer {
     int failure;          /* why LMDB could not commit; 0: it did */
     uint64_t settle_ms;   /* then: when to try again */
     uint64_t journal_ms;  /* is_slow: when to try the journal again */
+    size_t paced_count;   /* keys held when their release began; 0: it hasn't */
     struct state_db_figures figures;
 };
 
@@ -77,6 +81,19 @@ static inline bool state_writer_is_dirty(const struct state_writer *writer)
     return writer->is_open || writer->is_behind || writer->failure != 0;
 }
 int state_writer_settle(struct state_writer *writer) MUST_USE;
+
+/* Returns whether the open transaction has changes whose pages are paced. */
+static inline bool state_writer_is_paced(const struct state_writer *writer)
+{
+    return writer->failure == 0 && writer->env.pacing.is_on &&
+           writer->env.pacing.count > 0;
+}
+
+/* Writes the pages that are due `age_ms` after the first change: none that are
+ * held until STATE_DIRTY_MS, and all by STATE_PACED_MS, or sooner if the
+ * write-ahead log fills up. Returns whether it is time to settle. */
+enum { STATE_DIRTY_MS = 500, STATE_PACED_MS = 2500 };
+bool state_writer_pace(struct state_writer *writer, uint64_t age_ms) MUST_USE;
 
 /* Opens the transaction with all acknowledged changes, unless it is open. */
 int state_writer_begin(struct state_writer *writer) MUST_USE;

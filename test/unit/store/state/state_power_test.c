@@ -53,6 +53,7 @@ struct fixture {
     struct state_writer writer;
     uint8_t *value;
     struct rng rng;
+    bool is_paced; /* pages are written before their commit */
 };
 
 static struct bytes content(const struct fixture *fixture,
@@ -92,13 +93,16 @@ static void make_id(char id[8], size_t number)
 
 static struct state_item *write_item(struct fixture *fixture, size_t number)
 {
-    static const uint32_t sizes[] = {100, 16384, 65541, 65541, 300000, 900000};
+    static const uint32_t large[] = {100, 16384, 65541, 65541, 300000, 900000};
+    /* These give the table many pages. */
+    static const uint32_t small[] = {100, 1500, 1900, 1900, 5000, 16384};
+    const uint32_t *sizes = fixture->is_paced ? small : large;
     const struct known *old = &fixture->model->acknowledged[number];
     struct known *next = &fixture->model->asked[number];
     struct state_message request = {
         .kind = STATE_KIND_WRITE, .has_version = true, .has_value = true};
     /* More than the log takes: its batch is committed to the table. */
-    bool is_huge = rng_below(&fixture->rng, 25) == 0;
+    bool is_huge = rng_below(&fixture->rng, 25) == 0 && !fixture->is_paced;
     struct state_item *item;
     char id[8];
 
@@ -215,6 +219,8 @@ static void open_store(struct fixture *fixture)
         fail_msg("%.*s", (int)error.size, (const char *)error.data);
     }
     buf_close(&error);
+    fixture->writer.env.pacing.until_us = fixture->is_paced ? UINT64_MAX : 0;
+    fixture->writer.env.pacing.slow_us = UINT64_MAX;
 }
 
 static void run_batch(struct fixture *fixture)
@@ -257,7 +263,11 @@ static void work_until_the_power_fails(struct fixture *fixture, uint64_t seed)
     open_store(fixture);
     for (;;) {
         run_batch(fixture);
-        if (rng_below(&fixture->rng, 3) == 0) {
+        if (fixture->is_paced && state_writer_is_paced(&fixture->writer)) {
+            (void)!state_writer_pace(&fixture->writer,
+                                     rng_below(&fixture->rng, STATE_PACED_MS));
+        }
+        if (rng_below(&fixture->rng, fixture->is_paced ? 6 : 3) == 0) {
             assert_ok(state_writer_settle(&fixture->writer));
         }
         if (rng_below(&fixture->rng, 5) == 0) {
@@ -305,6 +315,12 @@ static void what_was_acknowledged_survives_each_power_cut(void **state)
     assert_true(fixture->model->batches > rounds);
     /* Large values have had places of their own. */
     assert_true(fixture->writer.env.has_places);
+}
+
+static void it_survives_cuts_between_early_writes_too(void **state)
+{
+    ((struct fixture *)*state)->is_paced = true;
+    what_was_acknowledged_survives_each_power_cut(state);
 }
 
 static void empty(const struct fixture *fixture)
@@ -386,6 +402,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(
             what_was_acknowledged_survives_each_power_cut, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(
+            it_survives_cuts_between_early_writes_too, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_cut_while_it_is_created_does_no_harm,
                                         set_up, tear_down),
     };
