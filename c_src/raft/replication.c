@@ -39,8 +39,15 @@ static void send_probe(struct raft *raft, struct peer *peer)
     (void)send_append(raft, peer, PROBE_SIZE_MAX, &message, &size);
 }
 
+/* Returns whether the others have committed entries that the peer has been
+ * sent. It can apply them without waiting for its own disk. */
+static bool is_overtaken(const struct raft *raft, const struct peer *peer)
+{
+    return peer->match < raft->commit && peer->next > log_last(&raft->log);
+}
+
 /* Sends the entries that the peer lacks, as far as its window allows. Otherwise
- * sends a new commit index, unless messages in flight will lead to another
+ * sends a new commit index, unless messages in flight will soon lead to another
  * append anyway. */
 static void send_to(struct raft *raft, struct peer *peer)
 {
@@ -70,7 +77,8 @@ static void send_to(struct raft *raft, struct peer *peer)
         }
         peer_sent(peer, message.index + message.entry_count, size);
     }
-    if (peer->flight_count == 0 && peer->commit_sent < raft->commit) {
+    if (peer->commit_sent < raft->commit &&
+        (peer->flight_count == 0 || is_overtaken(raft, peer))) {
         outbox_put_empty(raft, peer);
     }
 }

@@ -26,6 +26,7 @@ static void keep_or_store(struct state_table *table,
         table_begin_store(table, operation, seal, 0, now_ms);
     } else if (operation_count(operation->holds) ==
                operation->request.replica_count) {
+        table->has_waited_in_vain = false;
         table_complete(table, operation, 0, operation->newest.version);
     } else {
         table_await_all(table, operation, now_ms);
@@ -497,6 +498,7 @@ int state_tick(struct state_table *table, uint64_t now_ms,
         } else if (operation->lacks_base && !operation->is_away) {
             table_complete(table, operation, ERR_REFUSED, NOTHING);
         } else if (operation->awaits_all) {
+            table->has_waited_in_vain = true;
             operation->awaits_all = false;
             operation->request.may_keep = false;
             if (operation->phase == OPERATION_QUERY) {

@@ -52,7 +52,7 @@ enum {
     /* Bytes of values in memory, then ERR_BUSY. */
     STATE_OPERATION_BYTES_MAX = 512 * 1024 * 1024,
     STATE_SHARED_MIN = 64 * 1024, /* bytes: smaller values are always copied */
-    STATE_KEEP_WAIT_MS = 25, /* a seal with `may_keep` waits for the minority */
+    STATE_KEEP_WAIT_MS = 25, /* longest wait of `may_keep` for the minority */
     STATE_BASE_WAIT_MS = 50, /* for other replicas, after one lacked the base */
     STATE_RETRY_MS = 250, /* pause before silent replicas are asked again; 1 ms
                              more for each 16 KiB of a big value */

@@ -34,6 +34,7 @@ struct operation {
     uint8_t id[STATE_ID_SIZE_MAX]; /* the id's bytes */
     enum operation_phase phase;    /* current phase */
     uint64_t ticket;               /* of this phase; the key in the table */
+    uint64_t asked_ms;             /* QUERY: when it began */
     uint32_t retries;              /* of this phase */
     unsigned answered;             /* replicas that succeeded, one bit each */
     unsigned refused;              /* replicas with a higher ballot */

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 enum {
     IDLE_MAX = 64,         /* operations kept for the next requests */
@@ -291,6 +292,7 @@ void table_begin_query(struct state_table *table, struct operation *operation,
     }
     renew_ticket(table, operation, table->next_ticket++);
     operation_begin_query(operation, operation->ticket);
+    operation->asked_ms = now_ms;
     table_send(table, operation, now_ms);
 }
 
@@ -318,9 +320,15 @@ void table_begin_backoff(struct state_table *table, struct operation *operation,
 void table_await_all(struct state_table *table, struct operation *operation,
                      uint64_t now_ms)
 {
+    /* Writing the state instead takes about as long as the majority took. */
+    uint64_t wait_ms = table->has_waited_in_vain
+                           ? u64_minus(now_ms, operation->asked_ms) / 2 + 1
+                           : STATE_KEEP_WAIT_MS;
+
     if (!operation->awaits_all) {
         operation->awaits_all = true;
-        set_timer(table, operation, now_ms + STATE_KEEP_WAIT_MS);
+        set_timer(table, operation,
+                  now_ms + u64_min(wait_ms, STATE_KEEP_WAIT_MS));
     }
 }
 

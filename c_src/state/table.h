@@ -32,6 +32,7 @@ struct state_table {
     struct list idle;        /* ready for use */
     size_t idle_count;       /* operations in `idle` */
     size_t bytes_held;       /* in WRITE messages */
+    bool has_waited_in_vain; /* in the last table_await_all() */
     size_t send_count;       /* in `sends` */
     size_t completion_count; /* in `completions` */
     struct state_send sends[TABLE_SENDS_MAX]; /* effects of this call */
@@ -74,7 +75,8 @@ void table_begin_store(struct state_table *table, struct operation *operation,
 void table_begin_backoff(struct state_table *table, struct operation *operation,
                          uint64_t now_ms);
 
-/* Gives the replicas that have not answered a seal's query a little time. */
+/* Gives the replicas that have not answered a seal's query a little time;
+ * less if the last seal has waited for them in vain. */
 void table_await_all(struct state_table *table, struct operation *operation,
                      uint64_t now_ms);
 

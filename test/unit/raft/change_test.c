@@ -361,7 +361,7 @@ static void remove_3(struct fixture *fixture)
     assert_ok(persisted(fixture));
     assert_ok(receive_ack(fixture, 2, 2, 0));
     assert_phase(fixture, MEMBERSHIP_CHANGE_FINAL);
-    assert_int_equal(sends_to(fixture, 3), 1);
+    assert_int_equal(sends_to(fixture, 3), 2); /* the commit, and the entry */
     assert_ok(persisted(fixture));
     assert_ok(receive_ack(fixture, 3, 3, 0));
     assert_int_equal(raft_commit_index(fixture->raft), 2);

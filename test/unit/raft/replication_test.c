@@ -60,6 +60,26 @@ static void followers_hear_of_a_commit_at_once(void **state)
     assert_int_equal(fixture->effects.send_count, 0);
 }
 
+static void a_slow_disk_does_not_delay_the_news_of_a_commit(void **state)
+{
+    struct fixture *fixture = *state;
+
+    start(fixture, 3);
+    lead(fixture, 3);
+    assert_ok(persisted(fixture));
+    assert_ok(receive_ack(fixture, 2, 1, 0));
+    assert_ok(receive_ack(fixture, 3, 1, 0));
+    assert_ok(propose(fixture, "x"));
+    assert_ok(persisted(fixture));
+    assert_ok(receive_ack(fixture, 2, 2, 0));
+    assert_int_equal(fixture->effects.send_count, 2);
+    assert_int_equal(fixture->effects.sends[1].to, 3);
+    assert_int_equal(fixture->sent[1].index, 2);
+    assert_int_equal(fixture->sent[1].commit, 2);
+    assert_ok(receive_ack(fixture, 3, 2, 0));
+    assert_int_equal(fixture->effects.send_count, 0);
+}
+
 static void entries_leave_ahead_of_their_answers_up_to_the_window(void **state)
 {
     struct fixture *fixture = *state;
@@ -203,6 +223,7 @@ int main(void)
         TEST(s1_copies_of_an_old_terms_entry_do_not_commit_it),
         TEST(the_leaders_own_copy_counts_when_it_is_on_disk),
         TEST(followers_hear_of_a_commit_at_once),
+        TEST(a_slow_disk_does_not_delay_the_news_of_a_commit),
         TEST(entries_leave_ahead_of_their_answers_up_to_the_window),
         TEST(messages_and_window_are_bounded_in_bytes),
         TEST(too_big_and_too_much_is_refused),

@@ -382,6 +382,33 @@ static void a_seal_writes_if_a_replica_is_silent_or_differs(void **state)
     assert_completed(fixture, 0, 7, 0);
 }
 
+static void seals_wait_less_while_a_replica_is_slow(void **state)
+{
+    struct fixture *fixture = *state;
+    size_t count;
+
+    write_now(fixture, 1, 1, "one");
+    cut(fixture, 3, true);
+    start_keeping_seal(fixture, 5);
+    pass(fixture, STATE_KEEP_WAIT_MS);
+    assert_completed(fixture, 0, 5, 0);
+    start_keeping_seal(fixture, 7);
+    pass(fixture, 1);
+    assert_completed(fixture, 0, 7, 0);
+
+    cut(fixture, 3, false);
+    write_now(fixture, 7, 1, "two");
+    start_keeping_seal(fixture, 9);
+    assert_completed(fixture, 0, 7, 1);
+    cut(fixture, 3, true);
+    count = fixture->count;
+    start_keeping_seal(fixture, 11);
+    pass(fixture, STATE_KEEP_WAIT_MS - 1);
+    assert_int_equal(fixture->count, count);
+    pass(fixture, 1);
+    assert_completed(fixture, 0, 11, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -396,6 +423,7 @@ int main(void)
         TEST(a_seal_done_again_finds_what_the_owner_wrote_since),
         TEST(a_seal_keeps_what_all_replicas_have),
         TEST(a_seal_writes_if_a_replica_is_silent_or_differs),
+        TEST(seals_wait_less_while_a_replica_is_slow),
         TEST(a_read_agreed_on_needs_no_write),
         TEST(a_read_writes_back_what_a_minority_has),
         TEST(a_read_waits_for_a_seal_that_is_ahead),
