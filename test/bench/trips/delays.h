@@ -16,14 +16,16 @@ struct delays {
     uint32_t link_us[NODES * NODES]; /* one way; by sender, then by receiver */
     uint32_t disk_us[NODES];         /* until a write is durable */
     uint32_t operation_us;           /* 1 / IOPS; 0: no limit */
+    _Atomic uint32_t operations[NODES]; /* so far; counted by disk.c */
 };
 
 /* Maps the file that BENCH_DELAYS names, or returns NULL. */
-static inline const volatile struct delays *delays_map(void)
+static inline volatile struct delays *delays_map(void)
 {
     const char *path = getenv("BENCH_DELAYS");
-    int fd = path == NULL ? -1 : open(path, O_RDONLY | O_CLOEXEC);
-    void *map = mmap(NULL, sizeof(struct delays), PROT_READ, MAP_SHARED, fd, 0);
+    int fd = path == NULL ? -1 : open(path, O_RDWR | O_CLOEXEC);
+    void *map = mmap(NULL, sizeof(struct delays), PROT_READ | PROT_WRITE,
+                     MAP_SHARED, fd, 0);
 
     return map == MAP_FAILED ? NULL : map;
 }

@@ -29,7 +29,7 @@ struct file {
     int64_t start_us;  /* of its last operation */
 };
 
-static const volatile struct delays *delays;
+static volatile struct delays *delays;
 static long node;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the rest */
 static struct file files[FILES];
@@ -75,6 +75,7 @@ static int64_t submit(int fd, bool is_writing)
         if (run % OPERATION_PAGES == 1) {
             file->start_us = free_us > now ? free_us : now;
             free_us = file->start_us + delays->operation_us;
+            delays->operations[node]++;
         }
     }
     file->end = is_writing ? 0 : file->end;

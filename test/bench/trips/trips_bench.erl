@@ -19,7 +19,7 @@ settings(evicted) -> #{sleeping_max => 0};
 settings(evicting) -> #{sleeping_max => 0};
 settings(_) -> #{}.
 
-part(iops, Nodes) -> scattered("Quorate", Nodes, fill(Nodes), fun() -> ok end);
+part(iops, Nodes) -> scattered("Quorate", 300, Nodes, fill(Nodes), fun() -> ok end);
 part(evicting, Nodes) -> evicting(Nodes);
 part(ra_iops, Nodes) -> ra_scattered(Nodes);
 part(slow, Nodes) -> slow(Nodes);
@@ -48,50 +48,56 @@ ra_scattered([_, F, _] = Nodes) ->
                     {ok, ok, _} = ra:process_command(Leader, {store, Key, rand:bytes(256)}, 30000)
             end,
     each(F, Write, lists:seq(1, keys())),
-    scattered("ra", Nodes, Write, fun() -> ok end).
+    scattered("ra", 300, Nodes, Write, fun() -> ok end).
 
-%% Each second, a tenth as many keys as are written go to sleep, and are evicted.
+%% Beside the writes, other keys go to sleep, and are evicted.
 evicting([_, F, _] = Nodes) ->
     Write = fill(Nodes),
     each(F, fun(Key) -> ask(Key, add), ask(Key, sleep) end,
          [new_key() || _ <- lists:seq(1, keys())]),
+    Rate = setting("EVICTIONS", 100),
+    Sleep = fun(Key) -> timer:sleep(1000 div Rate), spawn(fun() -> ask(Key, sleep) end) end,
     Beside = fun() ->
-                     Keys = [new_key() || _ <- lists:seq(1, (duration_ms() * rate()) div 10000)],
+                     Keys = [new_key() || _ <- lists:seq(1, duration_ms() * Rate div 1000)],
                      each(F, fun(Key) -> ask(Key, add) end, Keys),
-                     Sleep = fun(Key) -> timer:sleep(10000 div rate()), ask(Key, sleep) end,
                      calls_kit:call(F, erlang, spawn, [lists, foreach, [Sleep, Keys]])
              end,
-    scattered("Quorate, with evictions", Nodes, Write, Beside).
+    scattered("Quorate, with evictions", 1200, Nodes, Write, Beside).
 
 rate() -> setting("RATE", 100).
 
 duration_ms() -> ?WARM_UP_MS + setting("QUORATE_BENCH_MS", 5000).
 
-scattered(Title, [_, _, Third] = Nodes, Write, Beside) ->
-    io:format("~n~-48s|~9s~9s~9s| p90 over no limit~n",
-              [io_lib:format("~s: ~b writes a second, ms", [Title, rate()]), "p50", "p90", "p99"]),
-    is_wanted(up) andalso compare("", Nodes, Write, Beside),
+scattered(Title, Iops, [_, _, Third] = Nodes, Write, Beside) ->
+    io:format("~n~-48s|~9s~9s~9s~10s| p90 over no limit~n",
+              [io_lib:format("~s: ~b writes a second", [Title, rate()]),
+               "p50 ms", "p90 ms", "p99 ms", "IOPS used"]),
+    is_wanted(up) andalso compare("", setting("IOPS", Iops), Nodes, Write, Beside),
     calls_kit:stop([Third]),
-    is_wanted(down) andalso compare(", a member down", Nodes, Write, Beside).
+    is_wanted(down) andalso
+        compare(", a member down", setting("IOPS", Iops), Nodes, Write, Beside).
 
-compare(Text, Nodes, Write, Beside) ->
-    Iops = setting("IOPS", 300),
-    [[_, Free, _] = Unlimited, [_, P90, _] = Limited] =
+compare(Text, Iops, Nodes, Write, Beside) ->
+    [[_, Free | _] = Unlimited, [_, P90 | _] = Limited] =
         [begin Beside(), latencies(Nodes, Write, Delays) end
          || Delays <- [?ZONES, maps:put(iops, Iops, ?ZONES)]],
-    io:format("~-48s|~9.1f~9.1f~9.1f|~n", ["no limit" ++ Text | Unlimited]),
-    io:format("~-48s|~9.1f~9.1f~9.1f|~9.2f~n",
+    io:format("~-48s|~9.1f~9.1f~9.1f~10b|~n", ["no limit" ++ Text | Unlimited]),
+    io:format("~-48s|~9.1f~9.1f~9.1f~10b|~9.2f~n",
               [[integer_to_list(Iops), " IOPS", Text] | Limited] ++ [P90 / Free]).
 
-%% Writes start at a fixed rate, whether or not earlier ones have been answered.
+%% Writes start at a fixed rate, whether or not earlier ones have been answered. Returns their
+%% percentiles, and the operations a second of the busiest disk.
 latencies([_, F, _] = Nodes, Write, Delays) ->
     Keys = keys(),
     Starts = [I * 1000 div rate() || I <- lists:seq(1, duration_ms() * rate() div 1000)],
     One = fun(Ms) -> timer:sleep(Ms), {Ms, element(1, timer:tc(Write, [rand:uniform(Keys)]))} end,
     delays(Nodes, Delays),
+    Before = trips_cluster:operations(),
     Times = on(F, fun() -> together([fun() -> One(Ms) end || Ms <- Starts]) end),
+    Used = lists:max(lists:zipwith(fun erlang:'-'/2, trips_cluster:operations(), Before)),
     delays(Nodes, #{}),
-    percentiles([50, 90, 99], [Us || {Ms, Us} <- Times, Ms > ?WARM_UP_MS]).
+    percentiles([50, 90, 99], [Us || {Ms, Us} <- Times, Ms > ?WARM_UP_MS])
+        ++ [Used * 1000 div duration_ms()].
 
 percentiles(Percents, Times) ->
     [lists:nth(1 + Percent * length(Times) div 100, lists:sort(Times)) / 1000

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Three default nodes whose links (wire.c) and disks (disk.c) have delays, and their keys.
 -module(trips_cluster).
--export([start/1, start_ra/1, delays/2, on/2, ask/2, ask/3, new_key/0, key_on/1, asleep/3,
-         setting/2, is_wanted/1]).
+-export([start/1, start_ra/1, delays/2, operations/0, on/2, ask/2, ask/3, new_key/0, key_on/1,
+         asleep/3, setting/2, is_wanted/1]).
 -import(servers_load, [together/1]).
 
 %% Returns the nodes, the leader's first.
@@ -38,6 +38,12 @@ delays(Nodes, Delays) ->
     {ok, File} = file:open(os:getenv("BENCH_DELAYS"), [read, write, raw]),
     ok = file:write(File, << <<Us:32/native>> || Us <- Numbers >>),
     ok = file:close(File).
+
+%% The operations of each disk so far.
+operations() ->
+    {ok, <<_:13/binary-unit:32, Counts:3/binary-unit:32, _/binary>>} =
+        file:read_file(os:getenv("BENCH_DELAYS")),
+    [Count || <<Count:32/native>> <= Counts].
 
 on(N, Fun) -> calls_kit:call(N, erlang, apply, [Fun, []]).
 
