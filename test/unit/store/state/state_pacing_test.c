@@ -199,6 +199,9 @@ static void pages_are_written_evenly_before_the_commit(void **state)
     struct state_replica committed;
     size_t unheld; /* values on the page after their record's */
 
+    if (sysconf(_SC_PAGESIZE) != 4096) {
+        skip();
+    }
     change_scattered(fixture);
     assert_false(state_writer_pace(&writer, STATE_DIRTY_MS));
     unheld = count_written(fixture);
