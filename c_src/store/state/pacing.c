@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 
 enum {
     /* The disk is measured again after so many times the slow commit, so slow
@@ -18,16 +19,33 @@ enum {
     NODE_IS_TABLE = 2, /* LMDB's F_SUBDATA */
 };
 
-/* spill() depends on the order of two checks in mdb_cursor_put(). */
-static bool can_spill(void)
+/* The beginning of MDB_txn in LMDB 0.9.24. */
+struct leaking_txn {
+    void *relatives[2];
+    size_t next_page;
+    size_t id;
+    MDB_env *env;
+    void *page_lists[2];
+    int loose_count;
+    size_t *spilled; /* from malloc(), after a word for its capacity */
+};
+
+static int lmdb_version(void)
 {
     int major = 0;
     int minor = 0;
     int patch = 0;
 
     (void)mdb_version(&major, &minor, &patch);
-    return MDB_VERINT(major, minor, patch) >= MDB_VERINT(0, 9, 24) &&
-           MDB_VERINT(major, minor, patch) < MDB_VERINT(0, 9, 70);
+    return MDB_VERINT(major, minor, patch);
+}
+
+/* spill() depends on the order of two checks in mdb_cursor_put(). Numbers from
+ * 0.9.70 on are those of development branches. */
+static bool can_spill(void)
+{
+    return lmdb_version() >= MDB_VERINT(0, 9, 24) &&
+           lmdb_version() < MDB_VERINT(0, 9, 70);
 }
 
 static void stop(struct pacing *pacing)
@@ -130,6 +148,22 @@ void pacing_flushed(struct pacing *pacing, uint64_t duration_us)
         pacing->flush_sum_us / pacing->flush_count - pacing->flush_min_us >
             pacing->slow_us / DELAY_PART) {
         stop(pacing);
+    }
+}
+
+/* LMDB 0.9.24, which Debian 12 and Ubuntu 22.04 have, never frees a
+ * transaction's list of spilled pages, of 1 MiB (ITS#9155). Without the list it
+ * takes them for pages of an earlier commit: it copies one that it changes, and
+ * frees the old one. */
+void pacing_before_end(const struct pacing *pacing, MDB_txn *txn)
+{
+    struct leaking_txn *inside = (struct leaking_txn *)txn;
+
+    if (pacing->was_on && lmdb_version() == MDB_VERINT(0, 9, 24) &&
+        inside->id == mdb_txn_id(txn) && inside->env == mdb_txn_env(txn) &&
+        inside->spilled != NULL) {
+        free(inside->spilled - 1); /* allowed: it is LMDB's */
+        inside->spilled = NULL;
     }
 }
 

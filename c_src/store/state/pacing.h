@@ -63,6 +63,9 @@ int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi,
  * can't keep up with it. */
 void pacing_flushed(struct pacing *pacing, uint64_t duration_us);
 
+/* To be called just before the commit or the abort. */
+void pacing_before_end(const struct pacing *pacing, MDB_txn *txn);
+
 /* To be called when the transaction is over. A slow commit starts the pacing;
  * `commit_us` is 0 if it was aborted. */
 void pacing_end(struct pacing *pacing, uint64_t commit_us, uint64_t now_us);

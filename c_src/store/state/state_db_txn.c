@@ -57,9 +57,12 @@ int state_txn_write_early(struct state_txn *txn, size_t keep)
 int state_txn_commit(struct state_txn *txn)
 {
     uint64_t began_us = clock_now_us();
-    int status = mdb_txn_commit(txn->txn);
-    uint64_t now_us = clock_now_us();
+    uint64_t now_us;
+    int status;
 
+    pacing_before_end(&txn->env->pacing, txn->txn);
+    status = mdb_txn_commit(txn->txn);
+    now_us = clock_now_us();
     pacing_end(&txn->env->pacing, status == 0 ? now_us - began_us : 0, now_us);
     txn->txn = NULL;
     unreadable_use_file(NULL);
@@ -69,6 +72,7 @@ int state_txn_commit(struct state_txn *txn)
 void state_txn_abort(struct state_txn *txn)
 {
     if (txn->txn != NULL) {
+        pacing_before_end(&txn->env->pacing, txn->txn);
         mdb_txn_abort(txn->txn);
         pacing_end(&txn->env->pacing, 0, 0);
         txn->txn = NULL;

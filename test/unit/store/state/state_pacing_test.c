@@ -234,6 +234,38 @@ static void the_pages_are_written_before_the_log_is_full(void **state)
     assert_all_after_a_start(fixture);
 }
 
+/* Each page is in the table, or free, once. */
+static void assert_no_page_is_lost(void)
+{
+    MDB_stat table;
+    MDB_stat free_list;
+    MDB_envinfo info;
+    MDB_cursor *cursor;
+    MDB_txn *txn;
+    MDB_val key;
+    MDB_val pages;
+    size_t count = 2; /* LMDB's own */
+
+    assert_ok(mdb_txn_begin(writer.env.env, NULL, MDB_RDONLY, &txn));
+    assert_ok(mdb_cursor_open(txn, 0, &cursor));
+    while (mdb_cursor_get(cursor, &key, &pages, MDB_NEXT) == 0) {
+        size_t free_count;
+
+        memcpy(&free_count, pages.mv_data, sizeof(free_count));
+        count += free_count;
+    }
+    mdb_cursor_close(cursor);
+    assert_ok(mdb_stat(txn, 0, &free_list));
+    assert_ok(mdb_stat(txn, writer.env.dbi, &table));
+    mdb_txn_abort(txn);
+    assert_ok(mdb_env_info(writer.env.env, &info));
+    count += free_list.ms_branch_pages + free_list.ms_leaf_pages +
+             free_list.ms_overflow_pages;
+    count +=
+        table.ms_branch_pages + table.ms_leaf_pages + table.ms_overflow_pages;
+    assert_int_equal(count, info.me_last_pgno + 1);
+}
+
 /* Pages split, merge, overflow and change again after they were written. */
 static void random_changes_are_all_stored(void **state)
 {
@@ -258,6 +290,7 @@ static void random_changes_are_all_stored(void **state)
         }
         assert_all(fixture);
         assert_ok(state_writer_settle(&writer));
+        assert_no_page_is_lost();
     }
     assert_all_after_a_start(fixture);
 }
