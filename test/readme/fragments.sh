@@ -101,6 +101,58 @@ END
     run_elixir jobs-elixir jobs.block
 }
 
+# The model fails once, after the first step.
+page_long-jobs() {
+    check_page 2 -- 'elixir '{steps,stopping}
+    cat >long-jobs.block <<END
+# iex -S mix
+defmodule Research.Model do
+  def ask!(prompt) do
+    run = Quorate.Server.job().run
+    if run == 1 and prompt =~ "Write", do: exit(:provider_is_down), else: "#{prompt} (#{run})"
+  end
+end
+$(block 'elixir steps')
+Research.call!(1, {:research, "bees"})
+# A moment later:
+Research.peek!(1)
+# => {:done, "Write: Plan: bees (1) (2)"}
+defmodule Translation do
+  use Quorate.Server
+  alias Quorate.Server
+  def init(_key), do: {:ok, :new}
+  def handle_call(pages, _, :new), do: {:reply, :ok, [], [{:job, 1, {Translation, :translate, [pages]}}]}
+  def handle_async(1, {:ok, pages}, []), do: {:noreply, pages}
+$(block 'elixir stopping')
+end
+Translation.call!(1, ["a", "b"])
+# A moment later:
+Translation.peek!(1)
+# => ["Translate: a (1)", "Translate: b (1)"]
+END
+    run_elixir long-jobs-elixir long-jobs.block
+}
+
+# The model hangs after two tokens. A further call tells when the server has them.
+page_streams() {
+    check_page 3 'elixir late' -- 'elixir '{chat,follow}
+    parse follow
+    local so_far='def handle_call(:so_far, _, s), do: {:reply, Quorate.Server.kept_events(:answer), s}'
+    cat >streams.block <<END
+# iex -S mix
+defmodule Talk.Model do
+  def stream(_prompt), do: Stream.concat(["Once", " upon"], Stream.timer(600_000))
+end
+$(block 'elixir chat' | sed "/def init/a $so_far")
+Talk.Chat.call!(1, {:ask, "Tell a story"})
+# A moment later:
+Talk.Chat.call!(1, :so_far)
+# => {:ok, ["Once", " upon"]}
+$(block 'elixir late')
+END
+    run_elixir streams-elixir streams.block
+}
+
 page_messages() {
     check_page 2 'elixir messages' -- 'elixir refusal'
     cat >messages.block <<END

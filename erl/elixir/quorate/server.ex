@@ -453,6 +453,8 @@ defmodule Quorate.Server do
   In a job and its tasks: calls the function, and saves its result under this name. Later runs of
   the job get that result without the call. The function may take the step's idempotency key. See
   [Long jobs](long-jobs.md).
+
+  #{Quorate.Manual.section("## Errors of steps")}
   """
   @spec step(term(), (() -> result) | (String.t() -> result)) :: result when result: term()
   defdelegate step(name, fun), to: :quorate_server
