@@ -59,8 +59,10 @@ int apply_relocate(struct apply *apply)
     rv = apply_worker_takes(apply, target, sandbox);
     rv = rv == 0 ? registry_relocate(registry, sandbox, target) : rv;
     if (rv == 0) {
-        registry_relocation(registry, sandbox)->is_requested =
-            command->request.number != 0;
+        struct relocation *added = registry_relocation(registry, sandbox);
+
+        ensure(added != NULL);
+        added->is_requested = command->request.number != 0;
         apply_emit_sandbox(apply, EVENT_YIELDING, sandbox, sandbox->worker);
     }
     if (rv == 0 && COMMAND_IS_MUTATED(PASS_EARLY)) {
