@@ -55,6 +55,7 @@ Long series
   make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
   make chaos ZONES=1   clusters start in RUNS random orders, and lose each zone
   make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
+  make chaos AGENT=1   the jobs, steps and streams of examples/agent, with faults
   make chaos FORM=1    nodes that are started and connected at random, RUNS times
                        (100); SEED=n alone: that one again
   make soak       SECS seconds or MESSAGES messages at full speed; memory stays
@@ -63,7 +64,7 @@ Whether the tests detect mutations (injected bugs)
   make sim-mutations     the simulators
   make unit-mutations    unit tests: the state store and reads
   make erl-mutations     the suites: name cache, merges, checkpoints
-  make chaos-mutations   `make chaos`: subscriptions and the outbox
+  make chaos-mutations   `make chaos`: subscriptions, the outbox, long jobs
   make deploy-mutations  `make chaos DEPLOY=1`: leaving and joining
 
 Measuring
@@ -619,6 +620,9 @@ else ifeq ($(ZONES),1)
 chaos: deps-test all erl
 	$(Q)SEED=$(or $(SEED),$$RANDOM) ORDERS='$(or $(RUNS),20)' LIMIT=86400 V=1 \
 	    SUITE=zones_SUITE CASE=any_zone_can_be_lost $(runner) chaos test
+else ifeq ($(AGENT),1)
+chaos: all erl deps-test
+	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/agent/run
 else ifeq ($(DEPLOY),1)
 chaos: all erl deps-test
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/deploy/run

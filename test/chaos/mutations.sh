@@ -1,7 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Known faults of subscriptions, jobs, messages and projections. The bank of a short
-# chaos run has to name each of them. See test/lib/mutations.sh.
+# chaos run has to name each of them. The test `agent/FAULT` is that round of
+# `make chaos AGENT=1`, for long jobs. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -13,11 +14,22 @@ prepare() {
 }
 
 has_case() {
-    [ -f "$top/test/chaos/chaos_$1.erl" ] && grep -q -F "$2" "$top"/test/chaos/*.erl
+    if [[ $1 = agent/* ]]; then
+        grep -q "@faults .*\b${1#*/}\b" "$top/test/chaos/agent/agent_chaos.ex" &&
+            grep -q -F "$2" "$top/test/chaos/agent/check.ex"
+    else
+        [ -f "$top/test/chaos/chaos_$1.erl" ] && grep -q -F "$2" "$top"/test/chaos/*.erl
+    fi
 }
 
-# One run has all cases, so the unchanged sources run only once.
 run_test() {
+    if [[ $1 = agent/* ]]; then
+        build_application &&
+            FAULTS=${1#*/} SEED=${SEED:-1} QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin \
+                TMPDIR=$copy "$top/test/chaos/agent/run"
+        return
+    fi
+    # One run has all cases of the bank, so the unchanged sources run only once.
     if [ -z "$mutant" ] && [ -f passed ]; then
         return 0
     fi
@@ -27,7 +39,7 @@ run_test() {
 }
 
 has_failed() {
-    grep -q "VIOLATION: $1: .*$2" log
+    grep -q "VIOLATION: ${1%/*}: .*$2" log
 }
 
 try only_notices_count erl/server/quorate_server_refresh.erl \
@@ -41,4 +53,13 @@ try copy_is_applied erl/server/quorate_server_inbox.erl 's/when Number =< Last/w
 try later_change_counts_as_projected erl/server/quorate_server_projection.erl \
     's/when Later =\/= Number/when Later < Number/' \
     bank 'the table'
+try jobs_get_no_share erl/base/quorate_leaving.erl \
+    's/^reserve_ms() -> .*/reserve_ms() -> element(1, read())./' \
+    agent/stop 'was cut before'
+try saved_steps_run_again erl/server/quorate_server_steps.erl \
+    's/{false, #{Name := Bytes}} ->/{false, #{Name := Bytes}} when Bytes =:= <<>> ->/' \
+    agent/crash 'executed the saved step'
+try no_replay erl/server/quorate_server_replay.erl \
+    's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
+    agent/crash 'pages: '
 conclude
