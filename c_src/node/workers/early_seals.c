@@ -25,6 +25,7 @@ struct early_seal {
     struct states_task states;
     struct list link;     /* in node->workers->early_seals */
     uint64_t index;       /* of the entry with the PLACE */
+    uint64_t term;        /* in which it began */
     uint64_t slept_epoch; /* of the last owner */
     uint64_t replica_set; /* in force when it began */
     uint64_t owner_epoch; /* of the owner that it serves; 0: none so far */
@@ -121,6 +122,7 @@ static void begin(struct node *node, const struct sandbox *sandbox,
     memcpy(seal + 1, sandbox->id.data, sandbox->id.size);
     *seal = (struct early_seal){.states.done = sealed,
                                 .index = index,
+                                .term = consensus_term(node),
                                 .slept_epoch = sandbox->epoch,
                                 .replica_set = sandbox->replica_set,
                                 .began_ms = node->now_ms,
@@ -235,6 +237,14 @@ static void pass_on(struct node *node, const struct early_seal *seal,
     }
 }
 
+/* A new leader may have replaced the entry, and its log may end long before
+ * that index. The seal would then keep the place of those that starts need. */
+static bool awaits_grant(const struct node *node, const struct early_seal *seal)
+{
+    return seal->owner_epoch == 0 && seal->term == consensus_term(node) &&
+           node->machine.applied_index < seal->index;
+}
+
 static void go_on(struct node *node, struct early_seal *seal)
 {
     struct sandbox *sandbox = find_waiting(node, seal);
@@ -244,8 +254,7 @@ static void go_on(struct node *node, struct early_seal *seal)
     if (sandbox != NULL && ownership_start_context(node, sandbox, &context)) {
         replicas_watch(node, user_of(seal));
     }
-    if (!seal->is_done ||
-        (seal->owner_epoch == 0 && node->machine.applied_index < seal->index)) {
+    if (!seal->is_done || awaits_grant(node, seal)) {
         return;
     }
     if (sandbox != NULL) {
