@@ -58,26 +58,38 @@ fi
 
 unfit=
 if [ -d programs ] && [ "$program" != compile ]; then
-    unfit="quorate: $(packaging/shipped.sh)"$'\n' && exit 0
+    # Through bash, since the file system may be mounted with noexec.
+    unfit="quorate: $(bash packaging/shipped.sh)"$'\n' && exit 0
+    # A build on another system may have left them.
+    priv/quorate version >/dev/null 2>&1 || rm -f priv/quorate priv/quorate-keeper
 fi
 
 can_compile() {
     if command -v make >/dev/null; then
         make -s deps-build DEPS=no
     else
-        packaging/needs.sh
+        bash packaging/needs.sh
     fi
 }
+
+# rebar3 builds a release in any profile, and doesn't tell its hooks the command.
+is_rebar3_release() {
+    local pid=$PPID words
+    while [ "$pid" -gt 1 ] && words=$(tr '\0' ' ' <"/proc/$pid/cmdline"); do
+        [[ ! $words =~ rebar3\ (.*[\ ,])?(release|tar)[\ ,] ]] || return 0
+        pid=$(sed -n 's/^PPid:\t//p' "/proc/$pid/status")
+    done 2>/dev/null
+    return 1
+}
+
 if [ ! -e priv/quorate ] && ! lacking=$(can_compile 2>&1 </dev/null); then
     reason=$unfit$(grep -v '^make' <<<"$lacking" || echo "$lacking")
     echo "$reason" >"$missing"
-    case ${1:-} in
-    dev | test | default)
+    if [[ ${1:-} =~ ^(dev|test|default)$ ]] && ! is_rebar3_release; then
         [ "$reason" = "$known" ] || printf '%s\n' "$reason" "quorate: warning: development and \
 tests use local mode, without a cluster. A release needs the program" >&2
         exit 0
-        ;;
-    esac
+    fi
     echo "$reason" >&2
     exit 69
 fi
