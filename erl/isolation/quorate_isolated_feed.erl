@@ -11,6 +11,8 @@
 -define(REFUSED, '$quorate_notice_refused').
 %% A unique integer from before the first kept event.
 -define(BEGAN, '$quorate_kept_since').
+%% Each event takes the name of its run to each relay.
+-define(NAME_MAX, 1024).
 
 %% @doc Between a write and its answer: tells the inside whether it has to make a view.
 -spec update(quorate:id(), quorate_isolated_vm:vm()) -> ok.
@@ -29,22 +31,21 @@ publish(Id, Epoch, Bytes, Modules) ->
         false -> ok
     end.
 
-%% @doc Keeps an event of the run with this number and encoded name. A refused event leaves a gap.
-%% The store gets what this node has encoded, so that no relay decodes untrusted bytes.
+%% @doc Keeps an event of the run with this number and encoded name. A refused event or name
+%% leaves a gap. The store gets what this node has encoded, so that no relay decodes untrusted
+%% bytes.
 -spec keep(quorate:id(), quorate:epoch(), {non_neg_integer(), Name :: binary()}, binary(),
            Modules :: [module()]) -> ok.
 keep(Id, Epoch, {Number, EncodedName}, Bytes, Modules) ->
-    case decode(EncodedName, Modules) of
-        {ok, Name} ->
-            Event = case decode(Bytes, Modules) of
-                        {ok, Term} -> quorate_untrusted:encode(Term);
-                        {error, Why} -> ok = refuse(Id, Why), refused
-                    end,
-            quorate_server_kept:keep((run(Id, Epoch, Number))#{name := Name}, Event,
-                                     fun() -> true end);
-        {error, Why} ->
-            refuse(Id, Why)
-    end.
+    {Name, Decoded} = case decode_name(EncodedName, Modules) of
+                          {ok, Given} -> {Given, decode(Bytes, Modules)};
+                          {error, Fault} -> {{unsafe_name, Number}, {error, {name, Fault}}}
+                      end,
+    Event = case Decoded of
+                {ok, Term} -> quorate_untrusted:encode(Term);
+                {error, Why} -> ok = refuse(Id, Why), refused
+            end,
+    quorate_server_kept:keep((run(Id, Epoch, Number))#{name := Name}, Event, fun() -> true end).
 
 %% @doc Describes a run for the store, without its name.
 -spec run(quorate:id(), quorate:epoch(), non_neg_integer()) -> quorate_server_kept:run().
@@ -61,6 +62,9 @@ pass_on(Id, Epoch, Bytes, Modules) ->
         {ok, _} -> refuse(Id, malformed);
         {error, Why} -> refuse(Id, Why)
     end.
+
+decode_name(Bytes, _) when byte_size(Bytes) > ?NAME_MAX -> {error, too_large};
+decode_name(Bytes, Modules) -> decode(Bytes, Modules).
 
 decode(Bytes, Modules) ->
     case quorate_untrusted:decode(Bytes) of

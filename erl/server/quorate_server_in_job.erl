@@ -142,6 +142,9 @@ explain({repeated_step, _}) ->
 explain({step_too_large, _}) ->
     "the result doesn't fit into the 16 MiB of the server's outbox; store it elsewhere, and "
     "return its address";
+explain({outbox_full, _}) ->
+    "the steps, jobs and messages of this server fill the 16 MiB of its outbox; "
+    "quorate_server:work/1 lists the work that has to end first";
 explain({too_many_steps, _}) ->
     "a job has at most 10,000 steps; continue in a new job";
 explain({step_not_saved, _, unsupported}) ->

@@ -34,6 +34,7 @@
 %% Events are missing from `bytes' if `size' is larger.
 -record(log, {id :: run_id(),
               name :: term(),
+              name_bytes :: non_neg_integer(),
               bytes = <<>> :: binary(),
               size = 0 :: non_neg_integer(),
               status = open :: open | {ended, quorate:version() | none},
@@ -139,6 +140,7 @@ add(#{id := Id} = Run, Event, Store) ->
 
 open(#{id := Id, epoch := Epoch, server := Server, name := Name, began := Began} = Run, Store) ->
     Log = #log{id = {Epoch, erlang:unique_integer([monotonic]), self()}, name = Name,
+               name_bytes = memory(Name),
                size = case Began < Store#store.began of true -> 1; false -> 0 end,
                monitor = erlang:monitor(process, Server, [{tag, {server, Id, key(Run)}}])},
     put_log(Id, key(Run), Log, cost(Log), make_room(cost(Log), Store)).
@@ -178,8 +180,11 @@ put_log(Id, Key, Log, Added, #store{owners = Owners, used = Used} = Store) ->
     Store#store{owners = Owners#{Id => #owner{logs = Logs#{Key => Log}, used = Own + Added}},
                 used = Used + Added}.
 
-cost(#log{name = Name, bytes = Bytes}) ->
-    ?LOG_BYTES + erlang:external_size(Name) + byte_size(Bytes).
+cost(#log{name_bytes = NameBytes, bytes = Bytes}) -> ?LOG_BYTES + NameBytes + byte_size(Bytes).
+
+%% A list takes up to 16 times its encoded size on the heap, and large binaries are outside of it.
+memory(Term) ->
+    erts_debug:flat_size(Term) * erlang:system_info(wordsize) + erlang:external_size(Term).
 
 part(At, Bytes, #log{id = Run, name = Name, size = Size, status = Status}) ->
     #{run => Run, name => Name, at => At, bytes => Bytes, size => Size, is_kept => true,

@@ -16,6 +16,7 @@
 -type request() :: {open | abandon, Name :: binary()} | {save, Name :: binary(), binary()}.
 
 -define(STEPS_MAX, 10000).
+-define(SMALL_RESULT, 1024).
 
 %% @doc Handles a request of a process of the run `Task'.
 -spec handle(Task :: pid(), gen_server:from() | none, request(), #server{}) -> #server{}.
@@ -51,7 +52,7 @@ find(Task, #server{tasks = Tasks} = Server) ->
             none
     end.
 
-open(Name, {Pid, _} = From, Task, {_, Item} = Job, #server{tasks = Tasks} = Server) ->
+open(Name, From, Task, {_, Item} = Job, #server{tasks = Tasks} = Server) ->
     #task{steps = Names} = map_get(Task, Tasks),
     Steps = maps:get(steps, Item, #{}),
     case {is_taken(maps:get(Name, Names, none)), Steps} of
@@ -63,10 +64,16 @@ open(Name, {Pid, _} = From, Task, {_, Item} = Job, #server{tasks = Tasks} = Serv
         {false, #{}} when map_size(Steps) >= ?STEPS_MAX; map_size(Names) >= ?STEPS_MAX ->
             reply(From, {error, too_many_steps}, Server);
         {false, #{}} ->
-            case allow_steps(Job, Server) of
-                {ok, Allowed} -> reply(From, {ok, new}, put_name(Task, Name, Pid, Allowed));
-                {{error, Reason}, Refused} -> reply(From, {error, {not_saved, Reason}}, Refused)
+            case used(Server) < quorate_server_outbox:size_max() of
+                true -> open_new(Name, From, Task, Job, Server);
+                false -> reply(From, {error, outbox_full}, Server)
             end
+    end.
+
+open_new(Name, {Pid, _} = From, Task, Job, Server) ->
+    case allow_steps(Job, Server) of
+        {ok, Allowed} -> reply(From, {ok, new}, put_name(Task, Name, Pid, Allowed));
+        {{error, Reason}, Refused} -> reply(From, {error, {not_saved, Reason}}, Refused)
     end.
 
 %% A step whose process was killed, as after the timeout of a Task, may be tried again.
@@ -89,8 +96,8 @@ allow_steps({Key, _}, #server{data = #data{store = Store}} = Before) ->
 
 %% Progress makes this attempt the first one again.
 save(Name, Result, From, Task, {Key, Item}, #server{tasks = Tasks} = Server) ->
-    {_, Used} = quorate_outbox:usage(quorate_server_outbox:get(Server)),
-    case Used + byte_size(Name) + byte_size(Result) =< quorate_server_outbox:size_max() of
+    {Max, Error} = limit(Result),
+    case used(Server) + byte_size(Name) + byte_size(Result) =< Max of
         true ->
             ok = quorate_server_callback:note_progress((map_get(Task, Tasks))#task.meta),
             Steps = (maps:get(steps, Item, #{}))#{Name => Result},
@@ -98,8 +105,17 @@ save(Name, Result, From, Task, {Key, Item}, #server{tasks = Tasks} = Server) ->
             quorate_server_batch:answer({From, wrapped}, {ok, ok},
                                         change(Key, Put, put_name(Task, Name, done, Server)));
         false ->
-            reply(From, {error, step_too_large}, Server)
+            reply(From, {error, Error}, Server)
     end.
+
+%% The outbox may have filled while the step ran, and its result is paid for. So a small one may use
+%% twice the limit, as the callbacks that drain the outbox do.
+limit(Result) when byte_size(Result) =< ?SMALL_RESULT ->
+    {2 * quorate_server_outbox:size_max(), outbox_full};
+limit(_) ->
+    {quorate_server_outbox:size_max(), step_too_large}.
+
+used(Server) -> element(2, quorate_outbox:usage(quorate_server_outbox:get(Server))).
 
 change(Key, Change, Server) ->
     case quorate_server_outbox:find(Key, Server) of

@@ -17,7 +17,7 @@ all() -> [{group, local}, {group, member}].
 groups() ->
     [{local, [], [a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
                   processes_of_a_job, an_ended_run_saves_nothing, repeated_names, bad_input,
-                  a_full_outbox, a_refused_write]},
+                  a_full_outbox, small_results_in_a_full_outbox, a_refused_write]},
      {member, [], [a_saved_step_is_not_repeated, isolated]}].
 
 init_per_group(local, Config) ->
@@ -164,6 +164,29 @@ a_full_outbox(Config) -> on(Config, fun() ->
     %% The steps of a job that is replaced make space for the new job.
     act(1, [], [{job, j, {erlang, byte_size, [<<0:(8 bsl 23)>>]}}]),
     await(items, 1, [{j, {ok, 8 bsl 20}}])
+end).
+
+%% While five steps run, other jobs bring the outbox close to 16 MiB, and then close to 32 MiB.
+small_results_in_a_full_outbox(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    Children = [do(Run, fun() -> spawn_link(fun ct_job:obey/0) end) || _ <- lists:seq(1, 5)],
+    [A, B, C, D, E] = Children,
+    [ok = begin_step(Child, Child) || Child <- Children],
+    Small = <<0:1000/unit:8>>,
+    Save = fun(Child) -> Child ! Small, receive {Child, Result} -> Result end end,
+    [First, Second] = [<<0:((16 bsl 20) - Less)/unit:8>> || Less <- [2000, 3000]],
+    act(1, [], [{job, first, {ct_job, run, [self(), First]}}]),
+    _ = next(First),
+    ?assertEqual([Small, Small, Small], lists:map(Save, [A, B, C])),
+    ?assertEqual({raised, {outbox_full, a}},
+                 do(Run, fun() -> quorate_server:step(a, fun() -> error(executed) end) end)),
+    Fill = {job, second, {ct_job, run, [self(), Second]}},
+    act(1, [], [{async, {act, [Fill]}, fun() -> ok end}]),
+    _ = next(Second),
+    ?assertMatch([_, {raised, {outbox_full, E}}], lists:map(Save, [D, E])),
+    act(1, [], [{cancel_task, first}, {cancel_task, second}]),
+    ?assertEqual(room, step(Run, a, room))
 end).
 
 %% The result waits in the mailbox behind a call whose state can't be saved.

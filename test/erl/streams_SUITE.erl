@@ -21,7 +21,8 @@ groups() ->
                           a_slow_subscriber, the_limits_of_a_server_and_a_node, mistakes,
                           notices_spare_a_read]},
      {cluster, [], Both ++ [a_move, an_isolated_server, a_large_view, a_patch_that_does_not_fit,
-                            a_new_store, the_owner_dies]}].
+                            refused_names, a_name_counts_by_its_memory, a_new_store,
+                            the_owner_dies]}].
 
 init_per_group(Group, Config) -> subscriptions_SUITE:init_per_group(Group, Config).
 
@@ -302,6 +303,38 @@ an_isolated_server(Config) ->
         ?assertEqual({gap, [1]}, call({read, a})),
         call({actions, [{cancel_task, a}]}),
         ?assertEqual({ended, a}, next())
+    end).
+
+refused_names(Config) ->
+    with(#{isolation => #{priority => normal}}, Config, fun() ->
+        follow(),
+        Run = fun(Name) ->
+            call({actions, [{async, Name, fun() -> ct_answers:run([{keep, [1]}, wait]) end}]}),
+            {started, Shown} = next(),
+            Notice = next(),
+            Read = call({read, Name}),
+            call({actions, [{cancel_task, Name}]}),
+            ?assertEqual({ended, Shown}, next()),
+            {Notice, Read}
+        end,
+        Longest = lists:duplicate(1020, $a),
+        ?assertEqual({{kept, Longest, [1]}, {ok, [1]}}, Run(Longest)),
+        [?assertMatch({{gap, {unsafe_name, _}}, {gap, []}}, Run(Name))
+         || Name <- [[$a | Longest], make_ref()]]
+    end).
+
+%% Each name is encoded in 60 kB, and takes 960 kB.
+a_name_counts_by_its_memory(Config) ->
+    with(Config, fun() ->
+        Script = [{keep, [1]}, {ask, self()}],
+        Names = [lists:duplicate(60000, N) || N <- seq(1, 9)],
+        Keep = fun(Name) ->
+            call({actions, [{async, Name, fun() -> ct_answers:run(Script) end}]}),
+            job(),
+            call({read, Name})
+        end,
+        ?assertEqual(lists:duplicate(8, {ok, [1]}) ++ [{gap, []}], lists:map(Keep, Names)),
+        call({actions, [{cancel_task, Name} || Name <- Names]})
     end).
 
 %% The first change counts too. `make bench' has the same with three nodes.
