@@ -11,9 +11,9 @@
 #include "registry/relocations.h"
 
 enum {
-    EXAMINED_MAX = 10000, /* per turn */
-    TRIED_MAX = 128,      /* per turn */
-    SLOT_MS = 15000,
+    EXAMINED_MAX = 10000,    /* per turn */
+    TRIED_MAX = 128,         /* per turn */
+    SLOT_MS = 15000,         /* for a sandbox to run again */
     REST_MS = 100,           /* between two passes */
     BACK_PARALLEL_MIN = 128, /* of a rollback */
 };
@@ -29,9 +29,27 @@ static bool is_under_way(const struct node *node, const struct move_slot *slot)
             scheduler_is_moving(node, sandbox));
 }
 
-static void free_slots(const struct node *node, struct moves *moves)
+/* A server may wait for its jobs for minutes before it leaves. If one never
+ * leaves, `progress_deadline` ends the deployment or pauses it. */
+static void renew_slot(const struct node *node, struct move_slot *slot)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, id_buf_bytes(&slot->id));
+
+    if (sandbox != NULL && sandbox->status == SANDBOX_RUNNING &&
+        sandbox->is_moving) {
+        slot->until_ms = node->now_ms + SLOT_MS;
+    }
+}
+
+/* A rollback waits for no job, and has no deadline of its own. */
+static void free_slots(const struct node *node, struct moves *moves,
+                       bool goes_back)
 {
     for (uint32_t i = moves->count; i > 0; i--) {
+        if (!goes_back) {
+            renew_slot(node, &moves->slots[i - 1]);
+        }
         if (!is_under_way(node, &moves->slots[i - 1])) {
             moves->count--;
             memmove(&moves->slots[i - 1], &moves->slots[moves->count],
@@ -94,7 +112,7 @@ void moves_turn(struct node *node, struct rollout *rollout,
     if (goes_back && parallel < BACK_PARALLEL_MIN) {
         parallel = BACK_PARALLEL_MIN;
     }
-    free_slots(node, moves);
+    free_slots(node, moves, goes_back);
     if (node->now_ms < moves->due_ms || deployment->is_paused ||
         (!goes_back && rollout->stage.has_census &&
          rollout->census.left == 0) ||
