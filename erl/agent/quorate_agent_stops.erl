@@ -11,11 +11,12 @@
 %% Longer than the orderly stop of any sandbox.
 -define(STOP_MAX_MS, 40000).
 
-%% @doc Stops a sandbox of this epoch or a lower one.
+%% @doc Stops a sandbox of this epoch or a lower one. One that is moving finishes its move at once.
 -spec stop(quorate:id(), quorate:epoch(), term(), #state{}) -> #state{}.
 stop(Id, Epoch, Reason, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, Table) of
         nothing ->
+            ok = quorate_node_table:urge_move(Id),
             State;
         {report, Report, Table1} ->
             quorate_agent_reports:report(Report, State#state{table = Table1});
@@ -56,6 +57,9 @@ surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
             State#state{table = quorate_sandbox_table:stopping(Entry, Table)};
         {kill, Entry} ->
             quorate_agent_ends:kill(Entry, not_owner, State);
+        nothing ->
+            ok = quorate_node_table:urge_move(Id),
+            State;
         _ ->
             State
     end.

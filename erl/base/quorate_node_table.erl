@@ -36,6 +36,7 @@
 -export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
+-export([urge_move/1, is_move_urgent/1]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, put_outboxes/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
@@ -355,7 +356,22 @@ put_moving(Id, IsMoving) ->
 -spec is_moving(quorate:id()) -> boolean().
 is_moving(Id) ->
     case counters(Id) of
-        {ok, Counters} -> atomics:get(Counters, ?MOVING) =:= 1;
+        {ok, Counters} -> atomics:get(Counters, ?MOVING) > 0;
+        error -> false
+    end.
+
+%% @doc Notes that a sandbox, if it is moving, must not wait for its jobs any more.
+-spec urge_move(quorate:id()) -> ok.
+urge_move(Id) ->
+    case counters(Id) of
+        {ok, Counters} -> _ = atomics:compare_exchange(Counters, ?MOVING, 1, 2), ok;
+        error -> ok
+    end.
+
+-spec is_move_urgent(quorate:id()) -> boolean().
+is_move_urgent(Id) ->
+    case counters(Id) of
+        {ok, Counters} -> atomics:get(Counters, ?MOVING) =:= 2;
         error -> false
     end.
 

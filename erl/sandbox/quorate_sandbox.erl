@@ -237,6 +237,8 @@ handle_info({released, Ref, process, _, _}, #state{held = {_, Ref}} = State) ->
 handle_info({over_budget, Child, Action, Reason}, #state{pid = Pid, held = none} = State)
   when is_pid(Pid), Child =:= Pid orelse Child =:= starting ->
     over_budget(Action, Reason, State);
+handle_info({continue_move, Purpose, Wait, End}, State) ->
+    quorate_sandbox_stop:continue_move(Purpose, Wait, End, State);
 handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->

@@ -6,8 +6,8 @@
 
 -include("quorate_sandbox.hrl").
 
--export([stop_gracefully/4, move_now/4, stop_settled/3, save_and_hold/4, release/1, stay/2,
-         give_up/3, isolate/2, stop_child/1, end_if_idle/3]).
+-export([stop_gracefully/4, move_now/4, continue_move/4, stop_settled/3, save_and_hold/4,
+         release/1, stay/2, give_up/3, isolate/2, stop_child/1, end_if_idle/3]).
 
 -import(quorate_sandbox_child, [finish/2, restart/1, changed/2, note_unsaved/1, stale/1,
                                 without_saver/1, complain/2]).
@@ -34,8 +34,26 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
     end.
 
 -spec move_now(move | sleep, quorate_task_wait:cause(), atom(), #state{}) -> result().
-move_now(Purpose, Cause, End, #state{id = Id, leader = Leader} = State) ->
-    _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id, Cause),
+move_now(Purpose, Cause, End, #state{id = Id} = State) ->
+    case quorate_node_table:child(Id) of
+        error -> leave(Purpose, End, State);
+        _ -> continue_move(Purpose, quorate_task_wait:begin_move(Id, Cause), End, State)
+    end.
+
+%% While a job runs, the sandbox handles its other messages as usual.
+-spec continue_move(move | sleep, quorate_task_wait:wait(), atom(), #state{}) -> result().
+continue_move(_, _, _, #state{held = {_, _}} = State) ->
+    stay(not_saved, State);
+continue_move(Purpose, Wait, End, #state{id = Id} = State) ->
+    case quorate_task_wait:before_move(Id, Wait) of
+        ok ->
+            leave(Purpose, End, State);
+        {again, Ms} ->
+            _ = erlang:send_after(Ms, self(), {continue_move, Purpose, Wait, End}),
+            {noreply, State}
+    end.
+
+leave(Purpose, End, #state{id = Id, leader = Leader} = State) ->
     ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
     case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of

@@ -4,12 +4,15 @@
 %% servers answer calls during the wait, begin no job, and cancel what is left when they stop.
 -module(quorate_task_wait).
 
--export([before_move/2, await/2, is_stopping/1]).
+-export([begin_move/2, before_move/2, await/2, is_stopping/1]).
 
--export_type([cause/0]).
+-export_type([cause/0, wait/0]).
 
 %% Why a server moves. The worker finds out itself whether it is being drained.
 -type cause() :: deployment | rebalancing | other.
+-opaque wait() :: {drain, JobsUntil :: integer()}
+                | {deployment, [quorate_task_table:mark()], quorate_task_table:deadlines()}
+                | {other, [quorate_task_table:mark()], Until :: integer()}.
 
 %% Leaves time for the move within the default timeout of `move_sandbox'.
 -define(MOVE_MS, 4000).
@@ -20,28 +23,37 @@
 -define(ASK_MS, 500).
 -define(LOOK_MS, 10).
 
-%% @doc Waits for the tasks of a server that is about to move or to sleep. A drain moves only a few
+%% @doc Begins the wait of a server that is about to move or to sleep. A drain moves only a few
 %% servers at a time, so the time of all tasks begins with its first wait.
--spec before_move(quorate:id(), cause()) -> ok.
-before_move(Id, Cause) ->
+-spec begin_move(quorate:id(), cause()) -> wait().
+begin_move(Id, Cause) ->
     Until = quorate_deadline:in(?MOVE_MS),
     Marks = quorate_task_table:mark([Id]),
     case Marks =/= [] andalso is_draining() of
         true ->
             ok = quorate_task_table:grant(Until),
-            ok = await_jobs(Id, drain, case quorate_task_table:wait(drain) of
-                                           none -> jobs_until();
-                                           Shared -> Shared
-                                       end),
-            case quorate_task_table:granted(Id) of
-                {Mark, Granted} -> await([Mark], {Granted, quorate_deadline:now_ms()});
-                none -> ok
-            end;
+            {drain, case quorate_task_table:wait(drain) of
+                        none -> jobs_until();
+                        Shared -> Shared
+                    end};
         false when Cause =:= deployment ->
-            ok = await_jobs(Id, deployment, jobs_until()),
-            await(Marks, {Until, quorate_deadline:now_ms()});
+            {deployment, Marks, {Until, jobs_until()}};
         false ->
-            await(Marks, {Until, Until})
+            {other, Marks, Until}
+    end.
+
+%% @doc Waits for the tasks of that server. A job may have minutes, in which the caller has to read
+%% its messages: so it is told when to call again.
+-spec before_move(quorate:id(), wait()) -> ok | {again, Ms :: pos_integer()}.
+before_move(Id, Wait) ->
+    case quorate_node_table:is_move_urgent(Id) of
+        true ->
+            ok;
+        false ->
+            case waits_for_jobs(Id, Wait) of
+                true -> {again, ?LOOK_MS};
+                false -> await_tasks(Id, Wait)
+            end
     end.
 
 %% @doc Returns when these tasks and the jobs of their servers have finished, or have no time left.
@@ -65,21 +77,31 @@ jobs_until() ->
     quorate_deadline:in(max(?MOVE_MS, Ms)).
 
 %% While a drain waits, no server of the node begins a job, or it would find ever new ones to wait
-%% for. The node may begin to stop meanwhile, and then its deadline applies.
-await_jobs(Id, Why, Until) ->
-    case quorate_task_table:has_jobs(Id) of
-        true ->
-            _ = Why =:= drain andalso
-                quorate_task_table:put_wait(drain, Until, quorate_deadline:in(?DRAIN_GAP_MS)),
-            Deadlines = lists:filter(fun erlang:is_integer/1,
-                                     [Until, quorate_task_table:wait(stop)]),
-            case quorate_deadline:left(lists:min(Deadlines)) of
-                0 -> ok;
-                _ -> receive after ?LOOK_MS -> await_jobs(Id, Why, Until) end
-            end;
-        false ->
-            ok
-    end.
+%% for.
+waits_for_jobs(Id, {drain, Until}) ->
+    quorate_task_table:has_jobs(Id) andalso begin
+        ok = quorate_task_table:put_wait(drain, Until, quorate_deadline:in(?DRAIN_GAP_MS)),
+        has_time(Until)
+    end;
+waits_for_jobs(Id, {deployment, _, {_, Until}}) ->
+    quorate_task_table:has_jobs(Id) andalso has_time(Until);
+waits_for_jobs(_, {other, _, _}) ->
+    false.
+
+%% The node may begin to stop meanwhile, and then its deadline applies.
+has_time(Until) ->
+    Deadlines = lists:filter(fun erlang:is_integer/1, [Until, quorate_task_table:wait(stop)]),
+    quorate_deadline:left(lists:min(Deadlines)) > 0.
+
+await_tasks(Id, {drain, _}) ->
+    case quorate_task_table:granted(Id) of
+        {Mark, Granted} -> await([Mark], {Granted, quorate_deadline:now_ms()});
+        none -> ok
+    end;
+await_tasks(_, {deployment, Marks, {Until, _}}) ->
+    await(Marks, {Until, quorate_deadline:now_ms()});
+await_tasks(_, {other, Marks, Until}) ->
+    await(Marks, {Until, Until}).
 
 is_draining() ->
     case quorate_client:repeatable(quorate, workers, [], ?ASK_MS) of

@@ -21,7 +21,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [deadlines, a_local_stop, {group, cluster}].
 
 groups() ->
-    [{cluster, [], [a_deployment, a_stop, a_drain, only_a_requested_move_cuts, the_time_is_over]}].
+    [{cluster, [], [a_deployment, a_stop, a_drain, orders_end_the_wait,
+                    only_a_requested_move_cuts, the_time_is_over]}].
 
 init_per_group(cluster, Config) ->
     Context = quorate_ct:start(job_stops),
@@ -110,6 +111,29 @@ a_drain(Config) -> with_a(Config, ?STOP_MS, fun(A) ->
     ok = quorate:uncordon(A),
     [await(items, Key, [placed, {Key, {ok, done}}]) || Key <- Keys],
     await(items, key(isolated), [plain, placed, {j, {ok, {1, nonode@nohost}}}])
+end).
+
+%% None of these jobs ever finishes.
+orders_end_the_wait(Config) -> with_a(Config, ?STOP_MS, fun(A) ->
+    ct_outbox:set(options, #{history => true}),
+    Runs = [{Key, run_on(A, Key)} || Key <- [51, 52, 53, 54]],
+    Refs = [erlang:monitor(process, Run) || {_, Run} <- Runs],
+    {ok, _, Version} = quorate_server:state_at(ct_outbox:server(52), latest),
+    _ = do(proplists:get_value(54, Runs),
+           fun() -> [spawn_link(timer, sleep, [infinity]) || _ <- lists:seq(1, 50)] end),
+    Drain = in_background(fun() -> quorate:drain(A, #{timeout => 100000}) end),
+    [true = quorate_ct:await({waits, Key}, fun() ->
+         erpc:call(A, quorate_node_table, is_moving, [id(Key)])
+             orelse not erpc:call(A, erlang, is_process_alive, [Run])
+     end) || {Key, Run} <- Runs],
+    ?assert(lists:member(quorate:stop_sandbox(id(51)), [ok, {error, timeout}])),
+    ?assertEqual(ok, quorate_server:revert(ct_outbox:server(52), Version, 60000)),
+    ok = quorate:change_sandbox(id(53), #{isolation => #{priority => normal}}),
+    ok = quorate:change_sandbox(id(54), #{budget => #{processes => 40, action => restart}}),
+    [receive {'DOWN', Ref, process, _, _} -> ok end || Ref <- Refs],
+    ?assertEqual(ok, result(Drain)),
+    ok = quorate:uncordon(A),
+    lists:foreach(fun await_moved/1, [52, 53, 54])
 end).
 
 a_deployment(Config) -> with_a(Config, ?STOP_MS, fun(A) ->
