@@ -83,8 +83,8 @@ refuses 'log events: the documents do not have: out_of_paper' \
     c_src/node/consensus/log.c 's/"out_of_memory"/"out_of_paper"/'
 
 export PARTS=calls
-refuses 'calls: the documents do not have: quorate:sandbox/2' \
-    docs/reference/calls.md 's/^| `quorate:sandbox(Id)`, `(Id, Opts)`/| `quorate:sandbox(Id)`/'
+refuses 'calls: the documents do not have: quorate:status/1' \
+    docs/reference/calls.md 's/^| `quorate:status()`, `(Opts)`/| `quorate:status()`/'
 refuses 'calls: the sources do not have: quorum_manager:token/0' \
     c_src/api/function_table.h 's/"token", 0/"token", 1/'
 refuses 'messages to a member: the sources do not have: hallo' \
