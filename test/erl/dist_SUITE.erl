@@ -86,19 +86,19 @@ hidden_nodes(Config) ->
 
 rpc_call(Config) ->
     on(Config, fun(Members) ->
-        [?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])) || M <- Members],
+        [?assertEqual(version(), rpc:call(M, quorate, version, [])) || M <- Members],
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, [<<"nobody">>])),
         %% A list of bytes is another kind of term on the wire.
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, ["nobody"])),
         ?assertEqual({error, not_found}, rpc:call(hd(Members), quorate, sandbox, [nobody])),
-        ?assertEqual(quorate_ct:version(), rpc:block_call(hd(Members), quorate, version, []))
+        ?assertEqual(version(), rpc:block_call(hd(Members), quorate, version, []))
     end).
 
 rpc_call_with_timeout(Config) ->
     on(Config, fun([M | _]) ->
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [], 5000)),
+        ?assertEqual(version(), rpc:call(M, quorate, version, [], 5000)),
         Key = rpc:async_call(M, quorate, version, []),
-        ?assertEqual(quorate_ct:version(), rpc:yield(Key))
+        ?assertEqual(version(), rpc:yield(Key))
     end).
 
 rpc_cast(Config) ->
@@ -106,15 +106,15 @@ rpc_cast(Config) ->
 
 rpc_multicall(Config) ->
     on(Config, fun(Members) ->
-        ?assertEqual({[quorate_ct:version() || _ <- Members], ['nobody@127.0.0.1']},
+        ?assertEqual({[version() || _ <- Members], ['nobody@127.0.0.1']},
                      rpc:multicall(Members ++ ['nobody@127.0.0.1'], quorate, version, [], 5000))
     end).
 
 erpc_call(Config) ->
     on(Config, fun([M | _]) ->
-        ?assertEqual(quorate_ct:version(), erpc:call(M, quorate, version, [])),
+        ?assertEqual(version(), erpc:call(M, quorate, version, [])),
         ?assertEqual(true, erpc:call(M, quorum_manager, has_quorum, [], 5000)),
-        ?assertEqual(quorate_ct:version(),
+        ?assertEqual(version(),
                      erpc:receive_response(erpc:send_request(M, quorate, version, [])))
     end).
 
@@ -123,16 +123,16 @@ erpc_cast(Config) ->
 
 erpc_multicall(Config) ->
     on(Config, fun(Members) ->
-        ?assertEqual([{ok, quorate_ct:version()} || _ <- Members],
+        ?assertEqual([{ok, version()} || _ <- Members],
                      erpc:multicall(Members, quorate, version, [], 5000))
     end).
 
 gen_server_call(Config) ->
     on(Config, fun(Members) ->
-        [?assertEqual(quorate_ct:version(), gen_server:call({quorate, M}, {quorate, version, []}))
+        [?assertEqual(version(), gen_server:call({quorate, M}, {quorate, version, []}))
          || M <- Members],
         {Replies, []} = gen_server:multi_call(Members, quorate, {quorate, version, []}, 5000),
-        ?assertEqual(lists:sort([{M, quorate_ct:version()} || M <- Members]), lists:sort(Replies))
+        ?assertEqual(lists:sort([{M, version()} || M <- Members]), lists:sort(Replies))
     end).
 
 gen_server_cast(Config) ->
@@ -163,7 +163,7 @@ status_map(Config) ->
     on(Config, fun(Members) ->
         [begin
              Status = rpc:call(M, quorum_manager, status, []),
-             Version = quorate_ct:version(),
+             Version = version(),
              #{name := M, version := Version, role := Role, leader := Leader, term := Term,
                commit_index := Commit, applied_index := Applied, quorum := true, members := 3,
                members_up := 3, workers := _, sandboxes := _, names := _, uptime_ms := Up,
@@ -194,7 +194,7 @@ message_to_a_name(Config) ->
     on(Config, fun([M | _]) ->
         {rex, M} ! {self(), {call, quorate, version, [], group_leader()}},
         receive
-            {rex, Version} -> ?assertEqual(quorate_ct:version(), Version)
+            {rex, Version} -> ?assertEqual(version(), Version)
         after 5000 -> error(no_answer)
         end,
         %% Nonsense is no reason to hang up.
@@ -205,7 +205,7 @@ message_to_a_name(Config) ->
         {quorate, M} ! {quorate, 1, unheard_of, #{}},
         {quorate_member, M} ! {quorate, 1, hello, #{}},
         {net_kernel, M} ! {is_auth, self()},
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
+        ?assertEqual(version(), rpc:call(M, quorate, version, [])),
         ?assertEqual(Before, connection(M))
     end).
 
@@ -214,7 +214,7 @@ message_to_an_unknown_name(Config) ->
         pong = net_adm:ping(M),
         Before = connection(M),
         {nobody_here, M} ! hello,
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
+        ?assertEqual(version(), rpc:call(M, quorate, version, [])),
         ?assertEqual(Before, connection(M))
     end).
 
@@ -226,7 +226,7 @@ connection(Node) ->
 monitor_of_a_name(Config) ->
     on(Config, fun([M | _]) ->
         Ref = erlang:monitor(process, {quorate, M}),
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
+        ?assertEqual(version(), rpc:call(M, quorate, version, [])),
         true = erlang:demonitor(Ref, [info, flush])
     end).
 
@@ -263,7 +263,7 @@ link_to_an_unknown_pid(Config) ->
         true = unlink(Pid),
         true = link(Pid),
         ?assertEqual({'EXIT', Pid, noproc}, next()),
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, []))
+        ?assertEqual(version(), rpc:call(M, quorate, version, []))
     end).
 
 ended_pid(M) ->
@@ -272,7 +272,7 @@ ended_pid(M) ->
     receive
         {spawn_reply, Request, ok, Pid} ->
             {'DOWN', Request, process, Pid, {_, return, Version}} = next(),
-            ?assertEqual(quorate_ct:version(), Version),
+            ?assertEqual(version(), Version),
             Pid
     after 5000 -> error(no_answer)
     end.
@@ -445,7 +445,7 @@ large_arguments(Config) ->
 many_callers(Config) ->
     on(Config, fun(Members) ->
         Callers = [spawn_monitor(fun() ->
-            [?assertEqual(quorate_ct:version(), erpc:call(M, quorate, version, []))
+            [?assertEqual(version(), erpc:call(M, quorate, version, []))
              || _ <- lists:seq(1, 25)],
             [{error, not_found} = rpc:call(M, quorate, sandbox, [<<"nobody">>])
              || _ <- lists:seq(1, 5)]
@@ -461,8 +461,8 @@ traced_call(Config) ->
     on(Config, fun([M | _]) ->
         _ = seq_trace:set_token(send, true),
         _ = seq_trace:set_token(label, 17),
-        ?assertEqual(quorate_ct:version(), gen_server:call({quorate, M}, {quorate, version, []})),
-        ?assertEqual(quorate_ct:version(), rpc:call(M, quorate, version, [])),
+        ?assertEqual(version(), gen_server:call({quorate, M}, {quorate, version, []})),
+        ?assertEqual(version(), rpc:call(M, quorate, version, [])),
         Ref = erlang:monitor(process, {nobody_here, M}),
         ?assertMatch({'DOWN', Ref, process, _, noproc}, next()),
         _ = seq_trace:set_token([])
@@ -622,7 +622,15 @@ by_port_without_epmd(Config) ->
 %% Runs on the node of the group, with the names of the members.
 on(Config, Fun) ->
     Members = [N || #{node := N} <- ?config(members, Config)],
-    quorate_ct:on(?config(node, Config), fun() -> Fun(Members) end).
+    Version = quorate_ct:version(),
+    quorate_ct:on(?config(node, Config), fun() ->
+        ok = persistent_term:put({?MODULE, version}, Version),
+        Fun(Members)
+    end).
+
+%% In on/2. A node of another release has only this module, and doesn't see the sources.
+version() ->
+    persistent_term:get({?MODULE, version}).
 
 unique() ->
     list_to_binary(io_lib:format("id-~b-~b", [erlang:unique_integer([positive]),
