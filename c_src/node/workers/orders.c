@@ -160,8 +160,8 @@ static void send_start(struct node *node, const struct agent *agent,
     result_end(node);
 }
 
-/* Returns why the cluster moves a sandbox by itself, which decides how long the
- * jobs of a server may run. NULL: for a call, a drain or its sleep. */
+/* Returns the cause of an automatic move, which decides how long the jobs of a
+ * server may run. NULL: for a call, a drain or its sleep. */
 static const char *cause_of(const struct registry *registry,
                             const struct relocation *relocation)
 {
