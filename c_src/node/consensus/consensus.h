@@ -82,7 +82,8 @@ bool consensus_peek(const struct node *node, uint64_t index,
                     struct bytes *ret_batch);
 
 /* Returns the commands of an entry that is not committed, and may never be.
- * They are borrowed for this turn. False: no such entry. */
+ * They are borrowed for this turn. An entry of an earlier term has none, since
+ * it may be replaced without another change of term. False: no such entry. */
 bool consensus_peek_proposed(const struct node *node, uint64_t index,
                              struct bytes *ret_batch);
 

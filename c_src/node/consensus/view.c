@@ -149,7 +149,9 @@ bool consensus_peek_proposed(const struct node *node, uint64_t index,
         return false;
     }
     *ret_batch =
-        entry.type == RAFT_ENTRY_COMMAND ? entry.data : bytes_of(NULL, 0);
+        entry.type == RAFT_ENTRY_COMMAND && entry.term == consensus_term(node)
+            ? entry.data
+            : bytes_of(NULL, 0);
     return true;
 }
 

@@ -333,6 +333,32 @@ static void commands_go_to_who_leads(void **state)
     await(f, remote_heard(leader, "commands") != NULL);
 }
 
+/* An early seal for it would wait for an index that the log may not reach. */
+static void a_proposal_of_an_earlier_term_is_not_shown(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *leader = puppet_join(f, 0, "q2@127.0.0.1");
+    const struct message append = {
+        .type = MESSAGE_APPEND, .term = 5, .entry_count = 1};
+    const struct raft_entry entry = {
+        .term = 5, .type = RAFT_ENTRY_COMMAND, .data = bytes_of("abc", 3)};
+    struct bytes batch;
+    struct buf bytes;
+
+    puppet_lead(f, leader, 5);
+    buf_init(&bytes, RAFT_MESSAGE_SIZE_MAX);
+    message_put(&bytes, &append);
+    message_put_entry(&bytes, &entry);
+    remote_tell_bytes(leader, "quorate_member", "raft", buf_bytes(&bytes));
+    buf_close(&bytes);
+    await(f, consensus_peek_proposed(f->node, 1, &batch));
+    assert_int_equal(batch.size, 3);
+
+    puppet_lead(f, leader, 6);
+    assert_true(consensus_peek_proposed(f->node, 1, &batch));
+    assert_int_equal(batch.size, 0);
+}
+
 int main(void)
 {
 #define TEST(name, set_up) \
@@ -349,6 +375,7 @@ int main(void)
         TEST(reads_fail_with_their_leader, begin_puppet),
         TEST(no_member_may_propose_a_recovery, begin_puppet),
         TEST(commands_go_to_who_leads, begin_puppet),
+        TEST(a_proposal_of_an_earlier_term_is_not_shown, begin_puppet),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
