@@ -208,6 +208,10 @@ append CHANGELOG.md '## 1.2.2 (cluster version 7)'
 refuses 'version 1.2 has the cluster versions 7 and 8' version
 echo '## 1.2.3 (cluster version 7)' >"$work/tree/CHANGELOG.md"
 refuses 'must be "## 1.2.3 .cluster version 8."' version
+(cd "$work/tree" && git init -q && git add CHANGELOG.md &&
+    git -c user.name=test -c user.email=test@localhost commit -q -m released && git tag v1.2.3)
+echo '## 1.2.3 (cluster version 8)' >"$work/tree/CHANGELOG.md"
+refuses 'version 1.2 has the cluster versions 7 and 8' version
 # mutation_with EXPRESSION CASE: a script with this one mutation of one.erl.
 mutation_with() {
     fresh

@@ -12,12 +12,21 @@ if [ "$(grep -m 1 '^## ' CHANGELOG.md)" != "$heading" ]; then
     finding "CHANGELOG.md: the first entry must be \"$heading\""
 fi
 
+# With those of the released changelogs, so that rewriting a heading doesn't satisfy this check.
+headings() {
+    local tag
+    cat CHANGELOG.md
+    for tag in $(git tag --list 'v[0-9]*' 2>/dev/null); do
+        git show "$tag:CHANGELOG.md"
+    done
+}
+
 declare -A known
 while read -r minor cluster; do
     if [ "${known[$minor]:=$cluster}" != "$cluster" ]; then
         finding "CHANGELOG.md: version $minor has the cluster versions $cluster and" \
             "${known[$minor]}; raise the minor version in erl/quorate.app.src"
     fi
-done < <(sed -n -E 's/^## ([0-9]+\.[0-9]+)[^ ]* \(cluster version ([0-9]+)\)$/\1 \2/p' CHANGELOG.md)
+done < <(headings | sed -n -E 's/^## ([0-9]+\.[0-9]+)[^ ]* \(cluster version ([0-9]+)\)$/\1 \2/p')
 
 conclude version "version $version"
