@@ -49,18 +49,34 @@ defmodule Quorate.GenReleaseTest do
     Generator.run([])
     [project, _, dockerfile] = once = Enum.map(@files, &File.read!/1)
     assert project =~ "[steps: [:assemble, &Quorate.Release.add_cli/1]]],\n      deps: deps()"
-    assert dockerfile =~ ~r/liblmdb-dev.*deps.compile.*\nENV XDG_DATA_HOME=.*liblmdb0\nUSER/s
+    assert dockerfile =~ ~r/liblmdb-dev.*deps.compile.*\nENV XDG_DATA_HOME=.*libllhttp9.*\nUSER/s
     Generator.run([])
     assert Enum.map(@files, &File.read!/1) == once
   end
 
   test "the environment's name wins over the address of the host" do
     Generator.run([])
-    script = EEx.eval_file("rel/env.sh.eex", assigns: [release: %{name: :shop}])
-    script = "hostname() { echo fd00::1 10.0.0.7; }\n#{script}echo $RELEASE_NODE"
-    name = &System.cmd("sh", ["-c", script], env: [{"RELEASE_NODE", &1}])
-    assert name.(nil) == {"shop@10.0.0.7\n", 0}
-    assert name.("a@b.internal") == {"a@b.internal\n", 0}
+    assert node_name("echo fd00::1 10.0.0.7", nil) == "shop@10.0.0.7\n"
+    assert node_name("echo fd00::1 10.0.0.7", "a@b.internal") == "a@b.internal\n"
+  end
+
+  test "a loopback address is the last choice, and comes with advice" do
+    Generator.run([])
+    assert node_name("[ $1 = -i ] && echo 127.0.1.1 || echo 10.0.0.7", nil) == "shop@10.0.0.7\n"
+
+    for hostname <- ["echo 127.0.1.1 fd00::1", "return 1"] do
+      assert node_name(hostname, nil) =~ ~r/set RELEASE_NODE.\nshop@127.0.0.1\n$/
+    end
+  end
+
+  test "an umbrella's release is at its root, and lists its applications" do
+    child = String.replace(@project, "app: :shop", ~s(build_path: "../../_build"))
+    File.write!("mix.exs", child)
+    assert_raise Mix.Error, ~r/at the root of the umbrella/, fn -> Generator.run([]) end
+    assert {File.read!("mix.exs"), File.exists?("rel")} == {child, false}
+
+    File.write!("mix.exs", String.replace(@project, "app: :shop", ~s(apps_path: "apps")))
+    assert_raise Mix.Error, ~r/applications: .*add_cli/, fn -> Generator.run([]) end
   end
 
   test "a name that the file sets stays, and so do line ends" do
@@ -81,5 +97,14 @@ defmodule Quorate.GenReleaseTest do
 
     assert File.read!("Dockerfile") == "FROM scratch\n"
     assert File.read!("mix.exs") =~ "add_cli"
+  end
+
+  # `hostname` is the body of a shell function that stands for that command.
+  defp node_name(hostname, given) do
+    script = EEx.eval_file("rel/env.sh.eex", assigns: [release: %{name: :shop}])
+    script = "hostname() { #{hostname}; }\n#{script}echo $RELEASE_NODE"
+    options = [env: [{"RELEASE_NODE", given}], stderr_to_stdout: true]
+    {output, 0} = System.cmd("sh", ["-ec", script], options)
+    output
   end
 end

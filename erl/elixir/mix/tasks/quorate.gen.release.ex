@@ -3,7 +3,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   @shortdoc "Prepares the application's release and Dockerfile for a cluster"
   @moduledoc """
   Adds what a release needs to run as a node of a cluster. In a Phoenix application, run it after
-  Phoenix's own generator:
+  Phoenix's own generator, and in an umbrella at its root:
 
       mix phx.gen.release --docker
       mix quorate.gen.release
@@ -30,7 +30,8 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   """
 
   @libraries """
-  RUN apt-get update && apt-get install -y --no-install-recommends libuv1 liblmdb0
+  RUN apt-get update && apt-get install -y --no-install-recommends libuv1 liblmdb0 \\
+    $(grep -q bookworm /etc/os-release || echo libllhttp9.2)
   """
 
   @data """
@@ -42,7 +43,11 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
 
   @impl true
   def run([]) do
-    app = Mix.Project.config()[:app] || "NAME"
+    app = Mix.Project.config()[:app]
+
+    if File.exists?("mix.exs") and has?(File.read!("mix.exs"), ~s(build_path: "../../_build")) do
+      Mix.raise("Run mix quorate.gen.release at the root of the umbrella, which has the release")
+    end
 
     problems =
       change("mix.exs", &add_step(&1, app)) ++
@@ -96,7 +101,12 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
       Mix.Project.config()[:releases] ->
         {:error, "Add #{@step} to the :steps of your release, after :assemble."}
 
-      Mix.Project.umbrella?() or not (text =~ deps) ->
+      has?(text, "apps_path:") ->
+        {:error,
+         "Add this to project/0, with the names of your release and its applications:\n\n" <>
+           "    releases: [NAME: [applications: [APP: :permanent], steps: [:assemble, #{@step}]]],\n"}
+
+      not (text =~ deps) ->
         {:error, "Add this to project/0:\n\n    #{releases}\n"}
 
       true ->
@@ -109,7 +119,12 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     name = """
     # Quorate's nodes find each other by their addresses. A node with a volume must keep its name.
     export RELEASE_DISTRIBUTION="${RELEASE_DISTRIBUTION:-name}"
-    export RELEASE_NODE="${RELEASE_NODE:-<%= @release.name %>@$(hostname -i | tr ' ' '\\n' | grep -m 1 -F .)}"
+    if [ -z "${RELEASE_NODE:-}" ]; then
+      addresses="$(hostname -i 2>/dev/null || true) $(hostname -I 2>/dev/null || true)"
+      address=$(echo "$addresses" | tr ' ' '\\n' | grep -F . | grep -m 1 -v '^127') ||
+        echo "This host has no IPv4 address. To join a cluster, set RELEASE_NODE." >&2
+      export RELEASE_NODE="<%= @release.name %>@${address:-127.0.0.1}"
+    fi
     """
 
     cond do
