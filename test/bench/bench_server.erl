@@ -74,7 +74,8 @@ load_to_file(File, Callers, Ms, {gen, _, Node, _} = Work) ->
 
 caller(Deadline, Work, Times) ->
     T0 = erlang:monotonic_time(microsecond),
-    case T0 >= Deadline of
+    %% At least one call, even if preparing it took all of the time.
+    case T0 >= Deadline andalso Times =/= [] of
         true ->
             Times;
         false ->

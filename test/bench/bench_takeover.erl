@@ -97,8 +97,16 @@ beside(Worker, Create, Prefix, Fun) ->
         false ->
             {Took, none};
         _ ->
+            Ref = monitor(process, Creator),
             Creator ! stop,
-            receive {created, Times} -> {Took, Times} end
+            receive
+                {created, Times} ->
+                    true = demonitor(Ref, [flush]),
+                    {Took, Times};
+                {'DOWN', Ref, process, _, Why} ->
+                    throw({failed, io_lib:format("the creations have ended (~0tp); if the machine "
+                                                 "is too slow, lower QUORATE_BENCH_RATE", [Why])})
+            end
     end.
 
 %% On the workers

@@ -4,14 +4,13 @@
 -include_lib("common_test/include/ct.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(STATES, 10000).
 -define(TASKS, 180).
 
 suite() ->
     [{timetrap, {minutes, 9}}].
 
 all() ->
-    [handover, tasks_at_sigterm, restarts_of_25_nodes].
+    [handover, tasks_at_sigterm, restarts_of_many_nodes].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(leaving_bench)} | Config].
@@ -25,19 +24,25 @@ end_per_testcase(_, Config) ->
 %% The members are standalone, so that the time has no last checkpoints in it.
 handover(Config) ->
     Context = ?config(context, Config),
+    States = list_to_integer(os:getenv("STATES", "10000")),
     Voters = quorate_ct:members(Context, ["m1", "m2", "m3"], ["--voters", "3"]),
     Standbys = [ct_fleet:joiner(Context, Name, hd(Voters), []) || Name <- ["m4", "m5", "m6"]],
     Worker = quorate_ct:worker(Context, "w", Standbys, #{}),
-    ok = ct_fleet:fill(Worker, ?STATES),
-    ok = ct_fleet:save_all(Worker, ?STATES, rand:bytes(4096)),
+    ok = ct_fleet:fill(Worker, States),
+    ok = ct_fleet:save_all(Worker, States, rand:bytes(4096)),
     Times = [begin
                  {Ms, 0} = quorate_ct:take_time(fun() ->
                      quorate_ct:stop_member(Context, Voter, "TERM")
                  end),
                  Ms
              end || Voter <- Voters],
-    #{states_complete := ?STATES} = quorate_ct:call(Worker, quorate, status, []),
-    ct:print("~b states of 4 KiB, from SIGTERM to the exit: ~w ms", [?STATES, Times]).
+    %% The last successor has all replicas, but they count only when it has checked them.
+    true = quorate_ct:await(complete_states, fun() ->
+        #{states_unreachable := 0, states_moving := 0, states_complete := Complete} =
+            quorate_ct:call(Worker, quorate, status, []),
+        Complete =:= States
+    end, 60000),
+    ct:print("~b states of 4 KiB, from SIGTERM to the exit: ~w ms", [States, Times]).
 
 %% One of three nodes stops while all servers run a task of 3 s.
 tasks_at_sigterm(Config) ->
@@ -59,20 +64,21 @@ tasks_at_sigterm(Config) ->
              [?TASKS, length([Node || {ok, Node} <- Places, Node =:= Name]), Killed, Ms]),
     0 = Killed.
 
-restarts_of_25_nodes(Config) ->
+restarts_of_many_nodes(Config) ->
     Context = ?config(context, Config),
+    Count = list_to_integer(os:getenv("NODES", "25")),
     First = ct_fleet:form(Context, ["n1", "n2", "n3"], []),
     ok = ct_fleet:fill(hd(First), 100),
     Nodes = lists:foldl(fun(N, Others) ->
         Others ++ [element(2, start(Context, "n" ++ integer_to_list(N), Others))]
-    end, First, lists:seq(4, 25)),
+    end, First, lists:seq(4, Count)),
     {Times, Last} = lists:mapfoldl(fun(_, [#{name := Name} = Node | Others]) ->
         ok = ct_fleet:stop([Node]),
         {Ms, Again} = start(Context, Name, Others),
         {Ms, Others ++ [Again]}
     end, Nodes, Nodes),
     ok = ct_fleet:kept(hd(Last), 100),
-    ct:print("25 nodes, from the start of the application to ready: ~w ms", [Times]).
+    ct:print("~b nodes, from the start of the application to ready: ~w ms", [Count, Times]).
 
 start(Context, Name, Others) ->
     Node = ct_nodes:boot(Context, Name),

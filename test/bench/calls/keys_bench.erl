@@ -8,7 +8,6 @@
 -define(FEW, 10000).
 -define(AWAKE, 2000).
 -define(WRITES, 15000).
--define(ROUNDS, 5).
 %% The members check their new entries two seconds after evictions.
 -define(EVICTIONS_MS, 2000).
 %% The scrubs after a start are so slow that the member looks idle meanwhile.
@@ -84,7 +83,7 @@ phase(calls, #{nodes := Nodes, store := Store} = C) ->
     Few = filled(11, ?FEW, length(Nodes), Store),
     {Rounds, [Next, _]} =
         lists:mapfoldl(fun(_, Both) -> lists:unzip([calls(Of) || Of <- Both]) end, [C, Few],
-                       lists:seq(1, ?ROUNDS)),
+                       lists:seq(1, list_to_integer(os:getenv("QUORATE_BENCH_ROUNDS", "5")))),
     [ratio(Title, [{maps:get(Op, A), maps:get(Op, B)} || [A, B] <- Rounds])
      || {Title, Op} <- [{"create, over 10,000 keys", create}, {"write, over 10,000 keys", write}]],
     ratio("wake evicted, over sleeping", [{A, B} || [#{first := A, second := B}, _] <- Rounds]),
@@ -204,7 +203,8 @@ cost(C, Count, Op) ->
 
 ratio(Title, Pairs) ->
     [{Least, _, _} | _] = Sorted = lists:sort([{X / Y, X, Y} || {X, Y} <- Pairs]),
-    {{Median, A, B}, {Most, _, _}} = {lists:nth(?ROUNDS div 2 + 1, Sorted), lists:last(Sorted)},
+    {Median, A, B} = lists:nth(length(Sorted) div 2 + 1, Sorted),
+    {Most, _, _} = lists:last(Sorted),
     row(Title, "cpu ~.2f (~.2f to ~.2f): ~b us, ~b us", [Median, Least, Most, round(A), round(B)]).
 
 %% Replacing a member
