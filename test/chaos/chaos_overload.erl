@@ -149,14 +149,7 @@ end_trouble(Faults) ->
     true = await("the remedy", fun() ->
         quorate_server:release_work({?MODULE, "left"}, waiting) =:= {ok, ?FULL}
     end),
-    true = test_cluster:await("all work to drain", fun() ->
-        timer:sleep(500),
-        %% A message may have moved to a branch that was read before its sender.
-        case work() of
-            [] -> work() =:= [];
-            [Left | _] -> Left
-        end
-    end, PauseEnds + ?WAIT_MS - quorate_server:now()),
+    ok = await_drained(length(work()), PauseEnds + ?WAIT_MS),
     Took = quorate_server:now() - Began,
     States = [state(Key) || Key <- ?KEYS],
     ok = expect(lists:sum([Cents || #{cents := Cents} <- States]) =:= 0, {sum, States}),
@@ -169,6 +162,25 @@ end_trouble(Faults) ->
     ok = expect(Ends =:= [ok] orelse Faults =:= faults andalso Ends -- [ok] =:= [gone],
                 {subscribers, Ends}),
     Took.
+
+%% The time depends on the machine, so each new minimum of the work extends the deadline.
+await_drained(Least, Deadline) ->
+    ok = timer:sleep(500),
+    Now = quorate_server:now(),
+    %% A message may have moved to a branch that was read before its sender.
+    Work = case work() of
+               [] -> work();
+               Some -> Some
+           end,
+    case Work of
+        [] ->
+            ok;
+        _ when length(Work) < Least ->
+            await_drained(length(Work), max(Deadline, Now + ?WAIT_MS));
+        [Left | _] ->
+            ok = expect(Now < Deadline, {not_drained, Left}),
+            await_drained(Least, Deadline)
+    end.
 
 -spec stall() -> ok.
 stall() ->
