@@ -3,7 +3,8 @@
 # Prints the commit of these sources: eight digits, with `-dirty` if files were changed since, or
 # `unknown`. A package has it in a file, since the repository around a package is the application's.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+# -P: `make deb` calls this through a link.
+cd -P "$(dirname "$0")/.."
 
 if [ -e programs/COMMIT ]; then
     cat programs/COMMIT
