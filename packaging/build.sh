@@ -9,22 +9,32 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# While this file exists, development uses local mode, and `mix release` fails with its text.
-missing=priv/program-missing
-known=$(cat "$missing" 2>/dev/null) || true
-rm -f "$missing"
-
 program=${QUORATE_PROGRAM:-}
 case $program in
-compile) ;;
-none)
-    exit 0
-    ;;
+'' | compile | none) ;;
 /*)
     if [ ! -x "$program" ]; then
         echo "quorate: QUORATE_PROGRAM is no program: $program" >&2
         exit 66
     fi
+    ;;
+*)
+    echo "quorate: QUORATE_PROGRAM is to be an absolute path, compile or none:" \
+        "$program" >&2
+    exit 64
+    ;;
+esac
+
+# While this file exists, development uses local mode, and a release fails with its text.
+missing=priv/program-missing
+known=$(cat "$missing" 2>/dev/null) || true
+rm -f "$missing"
+
+case $program in
+none)
+    exit 0
+    ;;
+/*)
     # The keeper of isolated sandboxes is optional.
     for suffix in '' -keeper; do
         if [ -x "$program$suffix" ] && ! cmp -s "$program$suffix" "priv/quorate$suffix"; then
@@ -33,11 +43,6 @@ none)
         fi
     done
     exit 0
-    ;;
-?*)
-    echo "quorate: QUORATE_PROGRAM is to be an absolute path, compile or none:" \
-        "$program" >&2
-    exit 64
     ;;
 esac
 
@@ -72,6 +77,10 @@ can_compile() {
     fi
 }
 
+has_this_version() {
+    grep -q -F "{vsn, \"$(priv/quorate version 2>/dev/null | cut -d ' ' -f 2)\"}" erl/quorate.app.src
+}
+
 # rebar3 builds a release in any profile, and doesn't tell its hooks the command.
 is_rebar3_release() {
     local pid=$PPID words
@@ -82,8 +91,16 @@ is_rebar3_release() {
     return 1
 }
 
-if [ ! -e priv/quorate ] && ! lacking=$(can_compile 2>&1 </dev/null); then
+if ! lacking=$(can_compile 2>&1 </dev/null); then
     reason=$unfit$(grep -v '^make' <<<"$lacking" || echo "$lacking")
+    # An earlier build has left it, such as one with QUORATE_PROGRAM.
+    if [ "$program" != compile ] && has_this_version; then
+        echo "quorate: the member's program can't be compiled here, so priv/quorate stays as it is"
+        exit 0
+    elif [ -e priv/quorate ]; then
+        echo "$reason" >&2
+        exit 69
+    fi
     echo "$reason" >"$missing"
     if [[ ${1:-} =~ ^(dev|test|default)$ ]] && ! is_rebar3_release; then
         [ "$reason" = "$known" ] || printf '%s\n' "$reason" "quorate: warning: development and \
