@@ -373,7 +373,7 @@ deb: deps-package all
 	$(Q)packaging/deb.sh
 dist: deps-test
 	+$(Q)packaging/dist.sh $(VERSION)
-dist-test: dist
+dist-test: dist erl
 	$(Q)test/dist/run $(VERSION)
 
 # --- Unit tests --------------------------------------------------------------
@@ -587,9 +587,9 @@ test-rest: deps-check $(TESTED)
 check: deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models
-# What has passed counts until a source file changes.
-sources_sum = $(shell find Makefile c_src deploy docs erl packaging test -type f -print0 | \
-    LC_ALL=C sort -z | xargs -0 cat | cksum | tr ' ' -)
+# What has passed counts until a file changes.
+sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
+    LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
 check-release: deps-check $(TESTED)
 	$(Q)PASSED='_build/check-release/$(sources_sum)' $(runner) $@ check release
 models: deps-test
@@ -644,7 +644,7 @@ syntax:
 
 .PHONY: packages-test
 packages-test: all erl deps-test
-	$(Q)BUILD='$(BUILD)' test/packages/run all
+	$(Q)test/packages/run all
 
 .PHONY: docs
 docs:
