@@ -6,7 +6,6 @@
 
 -export([boot/0, start/2, stop/1, set_stop_ms/1, fill/1, read_all/1, view/0]).
 
--define(DISCOVER_MS, 500).
 -define(CALL_MS, 250).
 -define(WORKERS, 50).
 
@@ -25,8 +24,9 @@ start(_, _) ->
     {ok, proc_lib:spawn_link(fun() ->
         _ = [spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end)
              || _ <- lists:seq(1, list_to_integer(os:getenv("WRITERS", "1")))],
-        ok = timer:sleep(list_to_integer(os:getenv("DISCOVERY_MS", "500"))),
-        discover_forever()
+        Ms = list_to_integer(os:getenv("DISCOVERY_MS", "500")),
+        ok = timer:sleep(Ms),
+        discover_forever(listed(), Ms)
     end)}.
 
 %% The application takes this long to stop.
@@ -58,12 +58,14 @@ view() ->
 
 %% Internals
 
-discover_forever() ->
+%% As with a cache of DNS, a new pod is found in the second round, so it is alone for one round.
+discover_forever(Before, Ms) ->
+    Listed = listed(),
     _ = [spawn(net_kernel, connect_node, [Node])
-         || Listed <- [listed()], lists:member(node(), Listed),
-            Node <- Listed -- [node() | nodes()], basename(Node) =:= basename(node())],
-    ok = timer:sleep(?DISCOVER_MS),
-    discover_forever().
+         || lists:member(node(), Listed), Node <- Listed -- [node() | nodes()],
+            lists:member(Node, Before), basename(Node) =:= basename(node())],
+    ok = timer:sleep(Ms),
+    discover_forever(Listed, Ms).
 
 %% dns_cluster connects only nodes with the same basename.
 basename(Node) -> hd(string:split(atom_to_list(Node), "@")).
