@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
 
 prepare() {
-    cp -a "$top"/{c_src,test,packaging,Makefile,.ci} .
+    cp -a "$top"/{c_src,erl,test,packaging,Makefile,.ci} .
     mkdir -p _build/c
     cp -a "$top/_build/c/plain" _build/c
 }
