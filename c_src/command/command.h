@@ -57,10 +57,12 @@ enum {
     COMMAND_VERSION_4 = 4,
     /* Adds the commands since 71. */
     COMMAND_VERSION_5 = 5,
-    /* Not released yet: gets all new commands, rules and formats. */
+    /* Adds the commands since 85. */
     COMMAND_VERSION_6 = 6,
+    /* Not released yet: gets all new commands, rules and formats. */
+    COMMAND_VERSION_7 = 7,
     /* The newest that this program knows. */
-    COMMAND_VERSION_MAX = COMMAND_VERSION_6
+    COMMAND_VERSION_MAX = COMMAND_VERSION_7
 };
 
 /* A command. command_table.h lists the fields of each type; a command uses at

@@ -8,7 +8,8 @@ version=$(sed -n 's/.*{vsn, "\([^"]*\)"}.*/\1/p' erl/quorate.app.src)
 cluster=$(sed -n 's/.*COMMAND_VERSION_MAX = COMMAND_VERSION_\([0-9]*\).*/\1/p' \
     c_src/command/command.h)
 heading="## $version (cluster version $cluster)"
-if [ "$(grep -m 1 '^## ' CHANGELOG.md)" != "$heading" ]; then
+first=$(grep -m 1 '^## ' CHANGELOG.md)
+if [ "${first%, unreleased}" != "$heading" ]; then
     finding "CHANGELOG.md: the first entry must be \"$heading\""
 fi
 
@@ -27,6 +28,6 @@ while read -r minor cluster; do
         finding "CHANGELOG.md: version $minor has the cluster versions $cluster and" \
             "${known[$minor]}; raise the minor version in erl/quorate.app.src"
     fi
-done < <(headings | sed -n -E 's/^## ([0-9]+\.[0-9]+)[^ ]* \(cluster version ([0-9]+)\)$/\1 \2/p')
+done < <(headings | sed -n -E 's/^## ([0-9]+\.[0-9]+)[^ ]* \(cluster version ([0-9]+)\).*/\1 \2/p')
 
 conclude version "version $version"
