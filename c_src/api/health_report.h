@@ -15,6 +15,7 @@
 struct health_finding {
     struct bytes name; /* of the check */
     bool is_critical;
+    bool is_note;        /* not a problem: it doesn't count for the verdict */
     struct bytes about;  /* a node; empty: the cluster */
     uint64_t since_ms;   /* duration so far */
     struct bytes detail; /* details of this case, a text */
@@ -23,7 +24,7 @@ struct health_finding {
     const char *advice; /* what the user can do */
 };
 
-/* Appends #{verdict, member, findings, more}: critical findings first,
+/* Appends #{verdict, member, findings, more, notes}: critical findings first,
  * otherwise in the given order. `more` is the number of further findings.
  * Returns the map, for further keys. */
 struct term_map health_report_put(struct buf *buf, struct bytes member,

@@ -78,6 +78,10 @@ static void describe(struct buf *text, struct bytes answer)
     if (term_get_u64(answer, "more") > 0) {
         cells_fill(text, answer, "\nand {more} more\n");
     }
+    TERM_FOREACH (note, term_get(answer, "notes")) {
+        buf_put_u8(text, '\n');
+        put_finding(text, note);
+    }
     health_describe_tolerance(text, answer);
 }
 

@@ -38,13 +38,22 @@ static const struct field later_fields[] = {
     {0},
 };
 
+static const struct field note_fields[] = {
+    FIELD_LIST(health_message, notes, note_count, 0, said_fields),
+    {0},
+};
+
 void health_message_encode(struct buf *buf,
                            const struct health_message *message)
 {
     ensure(message->count <= HEALTH_SAID_MAX);
+    ensure(message->note_count <= HEALTH_NOTES_MAX);
     buf_put_u8(buf, FORMAT);
     fields_put(buf, message_fields, message);
     fields_put(buf, later_fields, message);
+    if (message->note_count > 0) {
+        fields_put(buf, note_fields, message);
+    }
 }
 
 /* The name becomes an atom, so only its usual characters are allowed. */
@@ -67,6 +76,14 @@ static bool is_node(struct bytes text)
            chars <= NODE_CHARS_MAX;
 }
 
+static void require_atoms(struct fields *fields, const struct health_said *list,
+                          uint32_t count)
+{
+    for (uint32_t i = 0; fields->rv == 0 && i < count; i++) {
+        fields_require(fields, is_name(list[i].name) && is_node(list[i].about));
+    }
+}
+
 int health_message_decode(struct bytes bytes,
                           struct health_message *ret_message)
 {
@@ -77,12 +94,13 @@ int health_message_decode(struct bytes bytes,
         return ERR_UNSUPPORTED;
     }
     fields_take(&fields, message_fields, &message);
-    for (uint32_t i = 0; fields.rv == 0 && i < message.count; i++) {
-        fields_require(&fields, is_name(message.said[i].name) &&
-                                    is_node(message.said[i].about));
-    }
+    require_atoms(&fields, message.said, message.count);
     if (fields_more(&fields)) {
         fields_take(&fields, later_fields, &message);
+    }
+    if (fields_more(&fields)) {
+        fields_take(&fields, note_fields, &message);
+        require_atoms(&fields, message.notes, message.note_count);
     }
     if (fields.rv != 0) {
         return ERR_MALFORMED;

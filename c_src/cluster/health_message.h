@@ -6,10 +6,12 @@
  *   count times:  name  is_critical:8  since_ms:64  about  detail
  *   abilities:8
  *   2 times:  used:64  limit:64  growth:64  full_in_s:64  hours:16
+ *   note_count:8, and that many notes in the form of findings
  *
  * A text begins with its size in 32 bits. Older releases end before
- * `abilities`. Later releases may append fields,
- * which are ignored. */
+ * `abilities`, or before the notes. Later releases may append fields, which are
+ * ignored. Notes have a list of their own, because 0.6.0 would count them as
+ * warnings. */
 #ifndef QUORATE_CLUSTER_HEALTH_MESSAGE_H
 #define QUORATE_CLUSTER_HEALTH_MESSAGE_H
 
@@ -22,6 +24,7 @@
 
 enum {
     HEALTH_SAID_MAX = 16,
+    HEALTH_NOTES_MAX = 8,
     HEALTH_NAME_SIZE_MAX = 64,    /* of a check, or of a release */
     HEALTH_DETAIL_SIZE_MAX = 255, /* bytes */
     HEALTH_MESSAGE_SIZE_MAX = 16 * 1024,
@@ -55,6 +58,8 @@ struct health_message {
     struct health_said said[HEALTH_SAID_MAX];
     uint8_t abilities; /* the kinds of alert receivers that it can reach */
     struct health_forecast forecasts[HEALTH_FORECASTS];
+    uint32_t note_count;
+    struct health_said notes[HEALTH_NOTES_MAX];
 };
 
 void health_message_encode(struct buf *buf,

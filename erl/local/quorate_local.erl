@@ -321,7 +321,7 @@ read(detect_partition, [], _) -> no_partition;
 read(needs_rebalancing, [], _) -> false;
 read(select_optimal_node, [_], _) -> {ok, node()};
 read(Function, [], _) when Function =:= perform_health_check; Function =:= node_health_check ->
-    #{verdict => ok, member => local, findings => [], more => 0};
+    #{verdict => ok, member => local, findings => [], more => 0, notes => []};
 read(Function, _, _)
   when Function =:= members; Function =:= workers; Function =:= conflicts; Function =:= copies ->
     [];

@@ -127,6 +127,7 @@ static void print_check(const char *name, const char *scope,
 
 static void print_checks(void)
 {
+#define NOTE     "note"
 #define WARNING  "warning"
 #define CRITICAL "critical"
 #define CHECK(name, scope, severity, patience_ms, meaning, action, advice) \

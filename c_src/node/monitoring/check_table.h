@@ -11,7 +11,11 @@
  *
  *   CLUSTER  every member can see it
  *   MEMBER   only the member itself can see it, and tells the others
- *   BOTH     concerns the member, and so the cluster as it sees it */
+ *   BOTH     concerns the member, and so the cluster as it sees it
+ *
+ * A NOTE changes neither the verdict, nor the exit code, nor alerts. A new
+ * check that a working cluster can trigger must be a note, because scripts and
+ * alerts rely on the verdict. */
 #ifndef QUORATE_NODE_MONITORING_CHECK_TABLE_H
 #define QUORATE_NODE_MONITORING_CHECK_TABLE_H
 

@@ -9,14 +9,14 @@
 #include "node/monitoring/tolerance.h"
 #include "settings/text.h"
 
-enum { REPORT_MAX = FINDINGS_MAX + MEMBERS_MAX * HEALTH_SAID_MAX };
-
-#define SEVERITY_WARNING  false
-#define SEVERITY_CRITICAL true
+enum {
+    REPORT_MAX = FINDINGS_MAX + FINDINGS_NOTES_MAX +
+                 MEMBERS_MAX * (HEALTH_SAID_MAX + HEALTH_NOTES_MAX)
+};
 
 #define CHECK_ROW(name, scope, severity, patience_ms, meaning, action, advice) \
-    {#name,  CHECK_##scope, SEVERITY_##severity, patience_ms, meaning,         \
-     action, advice,        check_##name},
+    {#name,   CHECK_##scope, CHECK_##severity, patience_ms,                    \
+     meaning, action,        advice,           check_##name},
 
 static const struct check checks[] = {CHECK_TABLE(CHECK_ROW)};
 
@@ -104,7 +104,8 @@ static void add_own(struct report *report, const struct findings *findings,
         }
         report->findings[report->count++] = (struct health_finding){
             .name = bytes_of_string(check->name),
-            .is_critical = check->is_critical,
+            .is_critical = check->severity == CHECK_CRITICAL,
+            .is_note = finding->is_note,
             .about = bytes_of(finding->about, finding->about_size),
             .since_ms = findings->now_ms - finding->first_ms,
             .detail = bytes_of_string(finding->detail),
@@ -144,14 +145,17 @@ static void add_heard(struct report *report, const struct neighbour *neighbour)
 {
     const struct health_message *said = &neighbour->said;
 
-    for (uint32_t i = 0; i < said->count; i++) {
-        const struct health_said *one = &said->said[i];
+    for (uint32_t i = 0; i < said->count + said->note_count; i++) {
+        bool is_note = i >= said->count;
+        const struct health_said *one =
+            is_note ? &said->notes[i - said->count] : &said->said[i];
         const struct check *check = check_called(one->name);
 
         report->origins[report->count] = neighbour->id;
         report->findings[report->count++] =
             (struct health_finding){.name = one->name,
                                     .is_critical = one->is_critical,
+                                    .is_note = is_note,
                                     .about = one->about,
                                     .since_ms = one->since_ms,
                                     .detail = one->detail,
@@ -185,7 +189,9 @@ void checks_each_finding(struct node *node, const struct findings *findings,
 
     add_cluster(&report, node, findings);
     for (size_t i = 0; i < report.count; i++) {
-        visit(node, &report.findings[i], report.origins[i]);
+        if (!report.findings[i].is_note) {
+            visit(node, &report.findings[i], report.origins[i]);
+        }
     }
 }
 
@@ -201,14 +207,15 @@ void checks_read_findings(const void *source, struct metric_values *values)
     for (size_t i = 0; i < CHECK_COUNT; i++) {
         struct bytes labels[] = {
             bytes_of_string(checks[i].name),
-            bytes_of_string(checks[i].is_critical ? "critical" : "warning"),
+            bytes_of_string(checks[i].severity == CHECK_CRITICAL ? "critical"
+                                                                 : "warning"),
             bytes_of_string("true")};
         uint64_t count = 0;
 
         for (size_t j = 0; j < findings->count; j++) {
             const struct finding *finding = &findings->list[j];
 
-            if (finding->check != &checks[i] ||
+            if (finding->check != &checks[i] || finding->is_note ||
                 !finding_is_told(findings, finding)) {
                 continue;
             }

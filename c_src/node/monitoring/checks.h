@@ -114,7 +114,7 @@ void checks_read_findings(const void *source, struct metric_values *values);
 bool checks_have(struct bytes name);
 
 /* Visits the findings of a run, and those that the other members report.
- * `origin` is the id of such a member, or 0. */
+ * `origin` is the id of such a member, or 0. Notes are left out. */
 typedef void checks_finding_cb(struct node *node,
                                const struct health_finding *finding,
                                uint64_t origin);

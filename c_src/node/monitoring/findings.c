@@ -16,6 +16,7 @@ void findings_begin(struct findings *findings, const struct findings *before,
     findings->check = NULL;
     findings->of_check = 0;
     findings->count = 0;
+    findings->note_count = 0;
     findings->left_out = 0;
 }
 
@@ -23,6 +24,19 @@ void findings_of(struct findings *findings, const struct check *check)
 {
     findings->check = check;
     findings->of_check = 0;
+    findings->is_noting = check->severity == CHECK_NOTE;
+}
+
+void findings_as_notes(struct findings *findings)
+{
+    findings->is_noting = true;
+}
+
+static bool is_full(const struct findings *findings)
+{
+    return findings->is_noting
+               ? findings->note_count == FINDINGS_NOTES_MAX
+               : findings->count - findings->note_count == FINDINGS_MAX;
 }
 
 static uint64_t first_ms(const struct findings *findings, struct bytes about)
@@ -47,13 +61,13 @@ void findings_add(struct findings *findings, struct bytes about,
     va_list values;
 
     ensure(findings->check != NULL);
-    if (findings->count == FINDINGS_MAX ||
-        findings->of_check == FINDINGS_OF_CHECK_MAX ||
+    if (is_full(findings) || findings->of_check == FINDINGS_OF_CHECK_MAX ||
         about.size > sizeof(finding->about)) {
-        findings->left_out++;
+        findings->left_out += findings->is_noting ? 0 : 1;
         return;
     }
     finding->check = findings->check;
+    finding->is_note = findings->is_noting;
     finding->first_ms = first_ms(findings, about);
     finding->about_size = about.size;
     if (about.size > 0) {
@@ -65,6 +79,7 @@ void findings_add(struct findings *findings, struct bytes about,
     va_end(values);
     findings->of_check++;
     findings->count++;
+    findings->note_count += finding->is_note ? 1 : 0;
 }
 
 bool finding_is_told(const struct findings *findings,

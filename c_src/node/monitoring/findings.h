@@ -14,6 +14,7 @@
 
 enum {
     FINDINGS_MAX = 96,
+    FINDINGS_NOTES_MAX = 32,    /* in addition, so notes displace no finding */
     FINDINGS_OF_CHECK_MAX = 12, /* so that no check uses up the list */
     FINDINGS_NODE_SIZE_MAX = 255,
 };
@@ -22,12 +23,13 @@ struct node;
 struct findings;
 
 enum check_scope { CHECK_CLUSTER, CHECK_MEMBER, CHECK_BOTH };
+enum check_severity { CHECK_WARNING, CHECK_CRITICAL, CHECK_NOTE };
 
 /* A row of check_table.h. */
 struct check {
     const char *name;
     enum check_scope scope;
-    bool is_critical;
+    enum check_severity severity;
     uint32_t patience_ms; /* minimum duration before it is reported */
     const char *meaning;
     const char *action;
@@ -38,6 +40,7 @@ struct check {
 
 struct finding {
     const struct check *check;
+    bool is_note;
     uint64_t first_ms; /* time of the first run with it */
     size_t about_size;
     uint8_t
@@ -50,9 +53,11 @@ struct findings {
     const struct check *check;     /* the current check */
     const struct findings *before; /* the previous run; NULL: none */
     size_t of_check;
-    size_t count;
-    uint64_t left_out; /* findings that did not fit */
-    struct finding list[FINDINGS_MAX];
+    bool is_noting; /* the current check adds notes */
+    size_t count;   /* with the notes */
+    size_t note_count;
+    uint64_t left_out; /* findings that did not fit, without notes */
+    struct finding list[FINDINGS_MAX + FINDINGS_NOTES_MAX];
 };
 
 /* Begins a new run. `before` is borrowed until its end. */
@@ -61,6 +66,9 @@ void findings_begin(struct findings *findings, const struct findings *before,
 
 /* Sets the check that findings_add() adds findings for. */
 void findings_of(struct findings *findings, const struct check *check);
+
+/* Makes the current check add notes, whatever the severity of its row. */
+void findings_as_notes(struct findings *findings);
 
 /* Adds a finding. `format` gives its details, or is "". */
 void findings_add(struct findings *findings, struct bytes about,

@@ -89,18 +89,23 @@ void neighbours_member_up(struct node *node, struct member *member)
 static void fill(const struct findings *findings,
                  struct health_message *message)
 {
-    for (size_t i = 0; i < findings->count && message->count < HEALTH_SAID_MAX;
-         i++) {
+    for (size_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->list[i];
+        const struct health_said said = {
+            .name = bytes_of_string(finding->check->name),
+            .is_critical = finding->check->severity == CHECK_CRITICAL,
+            .since_ms = findings->now_ms - finding->first_ms,
+            .about = bytes_of(finding->about, finding->about_size),
+            .detail = bytes_of_string(finding->detail)};
 
-        if (finding->check->scope == CHECK_MEMBER &&
-            finding_is_told(findings, finding)) {
-            message->said[message->count++] = (struct health_said){
-                .name = bytes_of_string(finding->check->name),
-                .is_critical = finding->check->is_critical,
-                .since_ms = findings->now_ms - finding->first_ms,
-                .about = bytes_of(finding->about, finding->about_size),
-                .detail = bytes_of_string(finding->detail)};
+        if (finding->check->scope != CHECK_MEMBER ||
+            !finding_is_told(findings, finding)) {
+            continue;
+        }
+        if (finding->is_note && message->note_count < HEALTH_NOTES_MAX) {
+            message->notes[message->note_count++] = said;
+        } else if (!finding->is_note && message->count < HEALTH_SAID_MAX) {
+            message->said[message->count++] = said;
         }
     }
 }

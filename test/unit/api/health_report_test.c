@@ -31,15 +31,32 @@ static void what_is_critical_comes_first(void **state)
                 "detail=>\"d\",meaning=>\"m\",action=>\"q\",advice=>\"y\"},"
                 "#{name=>a,severity=>warning,about=>undefined,since=>7,"
                 "detail=>\"d\",meaning=>\"m\",action=>\"q\",advice=>\"y\"}],"
-                "more=>3}");
+                "more=>3,notes=>[]}");
     health_report_put(&buf, bytes_of_string("q@h"), &findings[2], 1, 0);
     assert_term(&buf,
                 "#{verdict=>warning,member=>q@h,findings=>["
                 "#{name=>c,severity=>warning,about=>undefined,since=>7,"
                 "detail=>\"d\",meaning=>\"m\",action=>\"q\",advice=>\"y\"}],"
-                "more=>0}");
+                "more=>0,notes=>[]}");
     health_report_put(&buf, bytes_of_string("q@h"), NULL, 0, 0);
-    assert_term(&buf, "#{verdict=>ok,member=>q@h,findings=>[],more=>0}");
+    assert_term(&buf,
+                "#{verdict=>ok,member=>q@h,findings=>[],more=>0,notes=>[]}");
+    buf_close(&buf);
+}
+
+static void a_note_leaves_the_verdict(void **state)
+{
+    struct health_finding note = finding("n", false);
+    struct buf buf;
+
+    (void)state;
+    note.is_note = true;
+    buf_init(&buf, 10000);
+    health_report_put(&buf, bytes_of_string("q@h"), &note, 1, 0);
+    assert_term(&buf,
+                "#{verdict=>ok,member=>q@h,findings=>[],more=>0,notes=>["
+                "#{name=>n,severity=>note,about=>undefined,since=>7,"
+                "detail=>\"d\",meaning=>\"m\",action=>\"q\",advice=>\"y\"}]}");
     buf_close(&buf);
 }
 
@@ -47,6 +64,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_critical_comes_first),
+        cmocka_unit_test(a_note_leaves_the_verdict),
     };
 
     return cmocka_run_group_tests_name("health_report", tests, NULL, NULL);

@@ -61,6 +61,33 @@ static void comes_back_as_it_went_out(void **state)
     buf_close(&buf);
 }
 
+/* A member of 0.6.0 stops reading where a message without notes ends. */
+static void notes_follow_all_older_fields(void **state)
+{
+    struct health_message message = example();
+    struct health_message back;
+    struct buf without;
+    struct buf with;
+
+    (void)state;
+    buf_init(&without, HEALTH_MESSAGE_SIZE_MAX);
+    buf_init(&with, HEALTH_MESSAGE_SIZE_MAX);
+    health_message_encode(&without, &message);
+    message.notes[message.note_count++] = message.said[1];
+    health_message_encode(&with, &message);
+    assert_memory_equal(with.data, without.data, without.size);
+    assert_ok(health_message_decode(buf_bytes(&with), &back));
+    assert_int_equal(back.count, 2);
+    assert_int_equal(back.note_count, 1);
+    assert_true(bytes_is(back.notes[0].name, "worker_hung"));
+    message.notes[0].name = bytes_of_string("Not a name");
+    buf_truncate(&with, 0);
+    health_message_encode(&with, &message);
+    assert_err(health_message_decode(buf_bytes(&with), &back), ERR_MALFORMED);
+    buf_close(&with);
+    buf_close(&without);
+}
+
 /* Whoever is asked hands it on as an atom. */
 static void names_are_looked_at(void **state)
 {
@@ -93,6 +120,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(comes_back_as_it_went_out),
+        cmocka_unit_test(notes_follow_all_older_fields),
         cmocka_unit_test(names_are_looked_at),
     };
 

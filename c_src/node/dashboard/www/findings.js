@@ -107,7 +107,7 @@ export function linkOf(finding) {
 
 function findingCard(finding, cluster) {
   return h('article.card.finding', {'data-name': finding.name},
-    h('header', mark(finding.severity), h('h2', titleOf(finding, cluster)),
+    h('header', finding.severity !== 'note' && mark(finding.severity), h('h2', titleOf(finding, cluster)),
       muted(`for ${duration(finding.since)}`)),
     h('p.about', h('code', finding.name), finding.about && nodeName(finding.about),
       finding.detail && h('span.text', finding.detail)),
@@ -122,7 +122,7 @@ export default {
   path: 'findings',
   title: 'Findings',
   render(data, cluster) {
-    const {findings, more: left} = cluster.health;
+    const {findings, more: left, notes = []} = cluster.health;
     return [
       heading('Findings', 'Problems that the health checks see now, the most serious first.'),
       findings.map((finding) => findingCard(finding, cluster)),
@@ -130,6 +130,8 @@ export default {
       findings.length === 0 && h('section.card.calm', mark('ok'),
         empty('All checks pass', 'To ask from a script or a terminal:'),
         command(commandLine(cluster, 'health'))),
+      notes.length > 0 && h('p.muted', 'Notes don’t change the verdict, and send no alert.'),
+      notes.map((note) => findingCard(note, cluster)),
     ];
   },
 };

@@ -10,7 +10,7 @@ defmodule Quorate.Dashboard.Local do
     {:ok, %{name: :local, version: version, quorum: true, uptime_ms: uptime}}
   end
 
-  def get("health", _), do: {:ok, %{verdict: :ok, findings: [], more: 0}}
+  def get("health", _), do: {:ok, %{verdict: :ok, findings: [], more: 0, notes: []}}
   def get("partitions", _), do: {:ok, %{quorum: true, missing: []}}
   def get(name, _) when name in ["members", "violations", "traces"], do: {:ok, []}
 
