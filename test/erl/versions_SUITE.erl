@@ -99,10 +99,12 @@ directory_of_a_later_version(Config) ->
     ok = quorate_ct:kill_member(Context, Member),
     File = filename:join(Dir, "identity"),
     {ok, Text} = file:read_file(File),
-    Later = binary:replace(Text, <<"cluster_version 6">>, <<"cluster_version 9">>),
+    Newest = integer_to_list(?NEWEST_VERSION),
+    Later = binary:replace(Text, list_to_binary(["cluster_version ", Newest]),
+                           <<"cluster_version 99">>),
     ok = file:write_file(File, Later),
     {78, Log} = quorate_ct:failed_start(Context, Member),
-    ok = quorate_ct:says(Log, "start_failed", [Dir, "version 9", "versions up to 6"]),
+    ok = quorate_ct:says(Log, "start_failed", [Dir, "version 99", "versions up to " ++ Newest]),
     {ok, Later} = file:read_file(File).
 
 %% A first creation is answered when it has failed often enough; somebody may mend what
