@@ -90,7 +90,7 @@ put_empty(Id, IsEmpty) ->
 empty(Ids) ->
     [Id || Id <- Ids, #row{is_empty = true} <- ets:lookup(?TABLE, Id)].
 
-%% @doc Publishes how many messages may wait inside an isolated server (quorate_server_queue).
+%% @doc Publishes how many messages may wait inside an isolated server (quorate_server_max_queue).
 -spec put_passed(quorate:id(), non_neg_integer()) -> ok.
 put_passed(Id, Count) ->
     _ = ets:update_element(?TABLE, Id, {#row.passed, Count}),

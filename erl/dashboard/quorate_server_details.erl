@@ -32,13 +32,13 @@ state(Id, At) ->
         _ = is_isolated(Id, Value) andalso throw({error, isolated}),
         Arguments = #{module => existing([<<"Elixir.", Name/binary>>, Name]), key => <<>>,
                       scope => <<>>, options => #{}},
-        Module = quorate_server_modules:find(Id, Arguments),
+        Module = quorate_server_finder:find(Id, Arguments),
         #{vsn := Vsn} = Options = found(quorate_server_options:read(Module)),
         _ = quorate_server_options:prefix(Module, <<>>) =:= {ok, <<Name/binary, "/">>}
             orelse throw({error, no_code}),
         _ = is_map_key(isolation, Options) andalso throw({error, isolated}),
         Store = quorate_server_value:new(#{id => Id, epoch => Epoch, state => {ok, Value}}),
-        Renames = {Module, quorate_server_modules:former(Id, Arguments)},
+        Renames = {Module, quorate_server_finder:former(Id, Arguments)},
         case quorate_server_value:load(Module, <<>>, Vsn, Renames, Store) of
             {ok, State, _} -> {ok, State};
             Error -> Error

@@ -279,7 +279,7 @@ replace_modules() ->
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
                    {quorate_inside_watchers, [quorate_server_watchers, quorate_server_kept]},
                    {quorate_inside_udp, [inet_udp]},
-                   {quorate_inside_server, [quorate_server_writer, quorate_server_code,
+                   {quorate_inside_server, [quorate_server_writer, quorate_server_worker,
                                             quorate_server_delivery, quorate_permit,
                                             quorate_server_client, quorate_server_findings,
                                             quorate_time_zone]}]).

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The parts of a server that need the cluster, in an isolated virtual machine. quorate_inside
-%% loads this module as quorate_server_writer, quorate_server_code, quorate_server_client,
+%% loads this module as quorate_server_writer, quorate_server_worker, quorate_server_client,
 %% quorate_server_delivery, quorate_permit, quorate_server_findings and quorate_time_zone; the
 %% worker runs the real ones (quorate_isolated_store, quorate_isolated_messages,
 %% quorate_isolated_permits).
@@ -102,7 +102,7 @@ send(Value, Parts, All, Storage) ->
         {error, Limit} -> {refused, Limit}
     end.
 
-%% As quorate_server_code
+%% As quorate_server_worker
 
 -spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 relocate(_, _, Vsn) -> quorate_inside:request({relocate, Vsn}, <<>>).

@@ -85,7 +85,7 @@ carry_out({firing, Bytes}, _, #store{server = {Storage, _}} = Store) ->
                                  orelse quorate_untrusted:key(Key) =:= Bytes],
     {ok, Store#store{firing = hd(Found ++ [none])}};
 carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate = May} = Store) ->
-    IsMoving = not May orelse quorate_server_code:relocate(Id, Module, Vsn),
+    IsMoving = not May orelse quorate_server_worker:relocate(Id, Module, Vsn),
     {IsMoving, Store#store{may_relocate = not IsMoving}};
 carry_out(has_pins, _, #store{server = {Storage, _}} = Store) ->
     {quorate_server_writer:has_pins(Storage), Store};
@@ -250,7 +250,7 @@ mark(Bytes) -> quorate_untrusted:mark(binary:copy(Bytes)).
 follow(Id, #{found := Module} = Arguments, Storage) ->
     try quorate_server_options:read(Module) of
         {ok, Options} ->
-            ok = quorate_server_code:follow(Id, Arguments, Module, Options),
+            ok = quorate_server_worker:follow(Id, Arguments, Module, Options),
             quorate_server_writer:configure(Options, Storage);
         {error, {badarg, {module_not_in_app, _, _}} = Reason} ->
             exit(Reason); % the inside knows no releases

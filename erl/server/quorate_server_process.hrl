@@ -59,14 +59,14 @@
                    %% The receivers to tell once the removal of their messages is saved.
                    confirmations = #{} :: #{quorate_outbox:key() =>
                                                 {Receiver :: pid(), quorate_outbox:serial()}},
-                   %% Given to senders by quorate_server_inbox.
+                   %% Given to senders by quorate_server_receiver.
                    tickets = #{} :: #{quorate_outbox:sender() => binary()},
                    permits = #{} :: #{quorate_outbox:key() => #permit{}},
                    %% At least the size of the results in the outbox, and the finished jobs whose
                    %% results don't fit beside them.
                    result_bytes = 0 :: non_neg_integer(),
                    unstored = #{} :: #{quorate_outbox:key() => quorate_outbox:item()},
-                   %% What quorate_server_dispatch saw last. It is idle until that changes.
+                   %% What quorate_server_scheduler saw last. It is idle until that changes.
                    seen = none :: term(),
                    %% When changes of the outbox get a write of their own.
                    save_at = now :: integer() | now | none,
@@ -79,7 +79,7 @@
                  arguments :: quorate_server_options:arguments(),
                  module :: module(),
                  options :: quorate_server_options:options(),
-                 code :: quorate_server_version:code() | undefined, % that has loaded the state
+                 code :: quorate_server_reload:code() | undefined, % that has loaded the state
                  data :: #data{},
                  batch = none :: #batch{} | none,
                  effects = [] :: [{term(), quorate_server_callback:context()}], % newest first

@@ -42,24 +42,24 @@ has_failed() {
     grep -q "VIOLATION: ${1%/*}: .*$2" log
 }
 
-try only_notices_count erl/server/quorate_server_refresh.erl \
+try only_notices_count erl/server/subscriptions/quorate_server_refresh.erl \
     's/#{digest := unknown, version := Version} when IsFinal/#{digest := _, initial := false}/' \
     bank 'the subscribers'
-try result_stays erl/server/quorate_server_results.erl \
+try result_stays erl/server/outbox/quorate_server_results.erl \
     's/^    quorate_outbox:remove(Key, Outbox)\./    Outbox./' \
     bank '{job,'
-try copy_is_applied erl/server/quorate_server_inbox.erl 's/when Number =< Last/when Number < Last/' \
+try copy_is_applied erl/server/messages/quorate_server_receiver.erl 's/when Number =< Last/when Number < Last/' \
     bank '{message,'
-try later_change_counts_as_projected erl/server/quorate_server_projection.erl \
+try later_change_counts_as_projected erl/server/outbox/quorate_server_projection.erl \
     's/when Later =\/= Number/when Later < Number/' \
     bank 'the table'
 try jobs_get_no_share erl/base/quorate_leaving.erl \
     's/^reserve_ms() -> .*/reserve_ms() -> element(1, read())./' \
     agent/stop 'was cut before'
-try saved_steps_run_again erl/server/quorate_server_steps.erl \
+try saved_steps_run_again erl/server/jobs/quorate_server_steps.erl \
     's/{false, #{Name := Bytes}} ->/{false, #{Name := Bytes}} when Bytes =:= <<>> ->/' \
     agent/crash 'executed the saved step'
-try no_replay erl/server/quorate_server_replay.erl \
+try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
     agent/crash 'pages: '
 conclude

@@ -47,7 +47,8 @@ compile(File, Beam, Options) ->
         false -> compile:file(File, Options) =:= error andalso halt(1)
     end.
 
-folder("erl/" ++ Path) -> filename:dirname(Path).
+%% The folders within a folder are one layer.
+folder("erl/" ++ Path) -> hd(filename:split(filename:dirname(Path))).
 
 module(Module, File, Layers) ->
     {ok, Text} = file:read_file(File),

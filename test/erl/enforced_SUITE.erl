@@ -424,7 +424,7 @@ rename(#row{node = Node, module = Module} = Row, Options) ->
     ok = on(Node, fun() -> ct_file_reader:uninstall(Dir, Module) end),
     %% The node's latest search for modules is from just before the new one arrives.
     missing = on(Node, fun() ->
-        quorate_server_modules:find(<<"missing/1">>, #{module => missing, scope => <<>>})
+        quorate_server_finder:find(<<"missing/1">>, #{module => missing, scope => <<>>})
     end),
     Renamed = Row#row{module = list_to_atom(atom_to_list(Module) ++ "_2"),
                       options = Options#{name => Module}},

@@ -109,13 +109,13 @@ try majority_ends_unsaved erl/agent/quorate_agent_surveys.erl \
     worker_property_SUITE ending_majority
 
 # Servers. The random sequences of their property test have to find each of these.
-try nested_commit_arms_no_timer erl/server/quorate_server_actions.erl \
+try nested_commit_arms_no_timer erl/server/process/quorate_server_actions.erl \
     's/Nested -> committed(Nested)/Nested -> Nested/' \
     server_property_SUITE in_local_mode
-try resume_replaces_a_due_timer erl/server/quorate_server_loader.erl \
+try resume_replaces_a_due_timer erl/server/code/quorate_server_loader.erl \
     's/quorate_server_timers:resumed(Actions, Server)/{Actions, Server}/' \
     server_property_SUITE in_local_mode
-try saved_under_the_old_version erl/server/quorate_server_version.erl \
+try saved_under_the_old_version erl/server/code/quorate_server_reload.erl \
     's/get_module_info(Module, md5)/get_module_info(Module, module)/' \
     server_property_SUITE in_local_mode
 

@@ -1,4 +1,4 @@
-"""Messages from one server to another (erl/server/quorate_server_messages.erl, quorate_server_inbox.erl).
+"""Messages from one server to another (erl/server/messages/quorate_server_sender.erl, quorate_server_receiver.erl).
 
 1. A message is numbered by its sender's epoch and a counter, and belongs to a stream. A delivery has
    the saved messages of one stream, from the first.

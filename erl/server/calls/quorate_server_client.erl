@@ -1,0 +1,459 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Calls, casts and deletions of a server, in the caller's process: checks the options, and
+%% repeats attempts until the request is answered or its time is over.
+%%
+%% Most servers exist, so it sends the request first, and creates the sandbox only after
+%% `not_found'. A request is sent again only if it certainly didn't run, has an id, or is
+%% `idempotent'.
+%%
+%% An attempt ends with a reply, with an error from the server (refused/2), or without an answer of
+%% the server (failed/2). These two choose the next step: create the sandbox, wait in this node's
+%% queue for a worker with capacity, try again after a pause, or give up. Once an attempt may have
+%% run, giving up returns the error of that attempt, so that the caller knows the outcome is
+%% unknown.
+-module(quorate_server_client).
+
+-include("../quorate_server.hrl").
+
+-export([call/3, cast/3, delete/2, outbox/4]).
+-export([deliver/3]).
+
+-define(TIMEOUT_MS, 5000).
+-define(TIMEOUT_MAX_MS, 3600000).
+%% A call with an id is sent again after this time: its server may be frozen or cut off.
+-define(ATTEMPT_MS, 1000).
+-define(ATTEMPT_MAX_MS, 8000).
+-define(PAUSE_MAX_MS, 200).
+-define(ID_MAX, 255).
+-define(KEEP_MAX_MS, (3650 * 24 * 3600000)).
+-define(IS_REPEATED(Meta), (is_map_key(id, Meta) orelse is_map_key(idempotent, Meta))).
+%% A caller in the queue for capacity also tries out of turn: its server may have started.
+-define(QUEUED_MS, 500).
+-define(QUEUED_MAX_MS, 8000).
+%% With less time left than this, a caller makes no further attempt.
+-define(LAST_TRY_MS, 20).
+-define(LOOK_MS, 100).
+
+-record(call, {address :: quorate_server_options:address(),
+               body :: {call | cast | outbox, term()} | delete,
+               meta :: map(),
+               until :: integer(),
+               traceparent = none :: term(),
+               attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
+               %% How `not_found' is established. `guess': the nearest member's answer suffices,
+               %% since the creation checks it. `check': the answer has to be certain.
+               %% `unread': the server may be evicted, and the creation finds that out.
+               absence = guess :: guess | check | unread,
+               pause_ms = 0 :: non_neg_integer(),
+               %% The place in the queue for capacity, and the longest wait before the next try.
+               queued = none :: {quorate_capacity_queue:place(), Ms :: pos_integer()} | none,
+               %% The error of an earlier attempt that may have run.
+               unknown = none :: timeout | {ended, term()} | none}).
+
+-spec call(term(), term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
+call(Server, Request, Options) ->
+    request(Server, {call, Request}, Options, [timeout, request_id, keep_for, idempotent, create]).
+
+-spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
+cast(Server, Request, Options) ->
+    case prepare(Server, {cast, Request}, Options, [timeout]) of
+        {ok, Call} -> without_reply(observed(<<"cast">>, Call, fun request/1));
+        {error, Reason} -> {error, Reason}
+    end.
+
+-spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
+delete(Server, Options) ->
+    without_reply(request(Server, delete, Options, [timeout])).
+
+%% @doc Makes a request to the outbox of a server (quorate_server_outbox_api). `unsupported': its
+%% worker has an earlier release.
+-spec outbox(quorate_server_options:address(), term(), Creates :: boolean(), pos_integer()) ->
+          {ok, term()} | {error, quorate_server:reason()}.
+outbox(#{module := Module} = Address, Operation, Creates, Ms) ->
+    case attempt(#call{address = Address, body = {outbox, Operation},
+                       meta = #{module => Module, create => Creates},
+                       until = quorate_deadline:in(Ms)}) of
+        {error, expired} -> {error, unsupported};
+        Answer -> Answer
+    end.
+
+%% @doc Sends a cast on the node of its server, unless the mailbox is full.
+-spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
+deliver(Pid, Message, MaxQueue) ->
+    case quorate_server_max_queue:is_full(Pid, MaxQueue) of
+        false ->
+            %% Through the gate, or a server that is falling asleep would drop it.
+            case enter_gate(Pid) of
+                {alive, Way} -> {quorate_gate:send(Way, Pid, {'$gen_cast', Message}), {ok, ok}};
+                _ -> {error, {ended, noproc}}
+            end;
+        true -> {ok, {error, busy}};
+        noproc -> {error, {ended, noproc}}
+    end.
+
+enter_gate(Pid) ->
+    case process_info(Pid, group_leader) of
+        {group_leader, Leader} ->
+            case quorate_node_table:context(Leader) of
+                {ok, Id, _} -> quorate_gate:look(Id, Pid);
+                error -> ended
+            end;
+        undefined ->
+            ended
+    end.
+
+%% Internals: arguments
+
+without_reply({ok, _}) -> ok;
+without_reply({error, Reason}) -> {error, Reason}.
+
+request(Server, Body, Options, Allowed) ->
+    case prepare(Server, Body, Options, Allowed) of
+        {ok, Call} when Body =:= delete -> observed(<<"delete">>, Call, fun request/1);
+        {ok, #call{address = Address} = Call} ->
+            Counted = quorate_server_metrics:begin_call(Address),
+            quorate_server_metrics:end_call(Counted, observed(<<"call">>, Call, fun request/1));
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% A request from a server's callback is `nested': quorate_server_nested notes its outcome, and
+%% checks a call for deadlocks.
+request(#call{meta = Meta} = Call) ->
+    case quorate_server_nested:is_server() of
+        true ->
+            Nested = Call#call{meta = Meta#{nested => true}},
+            quorate_server_nested:track(fun() -> from_server(Nested) end);
+        false ->
+            attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
+    end.
+
+from_server(#call{body = {cast, _}} = Call) ->
+    attempt(Call);
+from_server(#call{address = #{id := Id}, until = Until} = Call) ->
+    quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end).
+
+%% Runs a request inside its telemetry span and its trace span.
+observed(Name, #call{address = Address, body = Body} = Call, Run) ->
+    case quorate_telemetry_handlers:any() of
+        true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call, Run) end);
+        false -> traced(Name, Call, Run)
+    end.
+
+traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call, Run) ->
+    quorate_trace:request(Name, Id,
+                          fun(none) -> Run(Call);
+                             (Trace) -> Run(Call#call{meta = quorate_trace:pass_on(Trace, Meta)})
+                          end);
+traced(Name, #call{traceparent = Given} = Call, Run) ->
+    quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}, Run) end).
+
+prepare(Server, Body, Options, Allowed) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{id := Id, module := Module} = Address} ->
+            Meta = with_context(case quorate_server_relay:is_subscribed(Id) of
+                                    true -> #{module => Module, subscriber => true};
+                                    false -> #{module => Module}
+                                end),
+            Now = quorate_deadline:now_ms(),
+            Call = #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS},
+            Pairs = pairs(Options),
+            keep_longer(options(Pairs, Allowed, Now, Call), Pairs);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Servers of all releases keep an id beyond the time that comes with it. So a later time is all
+%% that an earlier release needs to honour `keep_for'.
+keep_longer({ok, #call{meta = #{keep_for := Ms, id := {Id, Issued}} = Meta} = Call}, _) ->
+    {ok, Call#call{meta = Meta#{id := {Id, Issued + Ms}}}};
+keep_longer({ok, #call{meta = #{keep_for := _}}} = Result, Pairs) ->
+    case lists:keymember(request_id, 1, Pairs) of
+        true -> Result;
+        false -> {error, {badarg, keep_for}}
+    end;
+keep_longer(Result, _) ->
+    Result.
+
+with_context(Meta) ->
+    with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Meta)).
+
+with(_, undefined, Meta) -> Meta;
+with(Key, Value, Meta) -> Meta#{Key => Value}.
+
+pairs(#{} = Options) -> maps:to_list(Options);
+pairs(Options) when is_list(Options) -> Options;
+pairs(Timeout) -> [{timeout, Timeout}].
+
+options([], _, _, Call) ->
+    {ok, Call};
+options([{traceparent, Value} | Rest], Allowed, Now, Call) ->
+    options(Rest, Allowed, Now, Call#call{traceparent = Value});
+options([{Key, Value} | Rest], Allowed, Now, Call) ->
+    case lists:member(Key, Allowed) of
+        true ->
+            case option(Key, Value, Now, Call) of
+                #call{} = Next -> options(Rest, Allowed, Now, Next);
+                error -> {error, {badarg, Key}}
+            end;
+        false ->
+            {error, {badarg, {unknown_option, Key}}}
+    end;
+options(_, _, _, _) ->
+    {error, {badarg, options}}.
+
+option(timeout, Ms, Now, #call{meta = Meta} = Call)
+  when is_integer(Ms), Ms > 0; Ms =:= infinity ->
+    Timeout = min(Ms, ?TIMEOUT_MAX_MS),
+    Call#call{until = Now + Timeout, meta = Meta#{timeout => Timeout}};
+option(create, Creates, _, #call{meta = Meta} = Call) when is_boolean(Creates) ->
+    Call#call{meta = Meta#{create => Creates}};
+option(keep_for, Ms, _, #call{meta = Meta} = Call) when is_integer(Ms), Ms > 0,
+                                                        Ms =< ?KEEP_MAX_MS ->
+    Call#call{meta = Meta#{keep_for => Ms}};
+option(idempotent, true, _, #call{meta = Meta} = Call) ->
+    Call#call{meta = Meta#{idempotent => true}, attempt_ms = ?ATTEMPT_MS};
+option(idempotent, false, _, Call) ->
+    Call;
+%% An absent header or parameter must not become an id that all such requests share.
+option(request_id, None, _, Call)
+  when None =:= nil; None =:= undefined; None =:= false; None =:= <<>>; None =:= [] ->
+    Call;
+option(request_id, true, Now, Call) ->
+    option(request_id, quorate_server_requests:new_id(), Now, Call);
+option(request_id, Id, _, #call{meta = Meta} = Call) ->
+    Issued = quorate_server_requests:issued(Id, os:system_time(millisecond)),
+    case erlang:external_size(Id) =< ?ID_MAX of
+        true -> Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
+        false -> error
+    end;
+option(_, _, _, _) ->
+    error.
+
+%% Internals: attempts
+
+left(#call{until = Until}) -> Until - quorate_deadline:now_ms().
+
+attempt(Call) -> attempt(Call, left(Call)).
+
+attempt(#call{attempt_ms = Ms} = Call, Left) ->
+    case noted(send(Call, max(1, min(Ms, Left))), Call) of
+        {ok, {ok, Reply}} -> catch_up(Reply, unknown, Call);
+        {ok, {ok, Reply, {_, _} = Version}} -> catch_up(Reply, Version, Call);
+        {ok, {retry, Reason}} -> again(Reason, Call);
+        {ok, {error, Reason}} -> refused(Reason, Call);
+        {ok, Other} -> {error, {ended, {not_a_server, Other}}};
+        {error, Reason} -> failed(Reason, Call)
+    end.
+
+noted({error, not_in_memory} = Result, _) -> Result;
+noted(Result, #call{meta = #{nested := true}}) -> quorate_server_nested:attempted(Result);
+noted(Result, _) -> Result.
+
+%% A subscriber gets the reply only after the notice of its change.
+catch_up(Reply, _, #call{body = {cast, _}}) ->
+    {ok, Reply};
+catch_up(Reply, Version, #call{meta = #{subscriber := true}, address = #{id := Id}} = Call) ->
+    case quorate_server_relay:catch_up(Id, Version, Call#call.until) of
+        ok -> {ok, Reply};
+        {error, timeout} -> {error, timeout}
+    end;
+catch_up(Reply, _, _) ->
+    {ok, Reply}.
+
+%% A cast is handed over by deliver/3 on the server's node, which can see a full mailbox.
+send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta = Meta}, Ms) ->
+    ok = quorate_node_table:creating(Id),
+    case {quorate_server_options:read(Module), quorate:whereis_name({quorate_sandbox, Id, Ms})} of
+        {{error, Reason}, _} ->
+            {error, Reason};
+        {_, undefined} ->
+            {error, not_found};
+        {{ok, #{max_queue := Max}}, Pid} ->
+            Args = [Pid, {?REQUEST, Request, Meta#{caller => self()}}, Max],
+            try erpc:call(node(Pid), ?MODULE, deliver, Args, timeout_for(node(Pid), Ms))
+            catch error:{erpc, Reason} -> {error, {ended, Reason}}
+            end
+    end;
+send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
+    Request = case Body of
+                  {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
+                  _ -> {?REQUEST, Body, Meta}
+              end,
+    %% Without an id each copy would run, so a slow server gets no copies.
+    IsWatched = is_map_key(idempotent, Meta) andalso not is_map_key(id, Meta),
+    case quorate_lookup:own_child(Id) of
+        undefined ->
+            %% The caller may be the start of an application, which a server must not wait for.
+            ok = quorate_node_table:creating(Id),
+            case IsWatched of
+                true -> quorate_owner_call:call_watched(Id, Request, Ms, Call#call.until,
+                                                        absence(Call));
+                false -> quorate_owner_call:call_server(Id, Request, Ms, absence(Call))
+            end;
+        Pid when IsWatched ->
+            send_here(Pid, Id, Request, max(1, left(Call)));
+        Pid ->
+            send_here(Pid, Id, Request, Ms)
+    end.
+
+absence(#call{body = delete}) -> check;
+absence(#call{meta = #{create := false}}) -> check;
+absence(#call{absence = Absence}) -> Absence.
+
+%% Needs none of the precautions of quorate:call/3: a server's exit reason tells whether the
+%% request has run.
+send_here(Pid, Id, Request, Ms) ->
+    try
+        {ok, gen_server:call(Pid, Request, Ms)}
+    catch
+        exit:{noproc, _} -> quorate_owner_call:call(Id, Request, Ms);
+        exit:{timeout, _} -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
+        exit:{Reason, _} -> {error, {ended, quorate_reason:short(Reason)}}
+    end.
+
+%% erpc runs a local call in the caller, without spawning a process, only if it has no timeout.
+timeout_for(Node, _) when Node =:= node() -> infinity;
+timeout_for(_, Ms) -> Ms.
+
+%% The server looks the request id up before it runs the callback, so the first four errors apply to
+%% earlier attempts, too. Other errors are final only if no earlier attempt may have run.
+refused({not_saved, _} = Reason, #call{meta = Meta} = Call) when not is_map_key(id, Meta) ->
+    give_up(Reason, Call);
+refused({exception, _, _, _} = Reason, _) -> {error, Reason};
+refused({not_saved, _} = Reason, _) -> {error, Reason};
+refused(Reason, _) when Reason =:= expired; Reason =:= reply_lost -> {error, Reason};
+refused({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
+    failed(Reason, Call);
+refused(Reason, #call{unknown = none}) -> {error, Reason};
+refused(Reason, Call) -> again(Reason, Call).
+
+failed(not_found, #call{body = delete}) ->
+    {ok, ok};
+failed(not_found, #call{meta = #{create := false}} = Call) ->
+    give_up(not_found, Call);
+failed(not_found, Call) ->
+    create(Call);
+failed(not_in_memory, Call) ->
+    create(Call#call{absence = unread});
+%% The stored record of the evicted sandbox was lost, and an operator has adopted its state. The
+%% creation supplies the missing specification.
+failed({start_failed, entry_lost}, Call) ->
+    create(Call);
+failed(not_sent, Call) ->
+    failed(timeout, Call);
+%% The server was gone, or has exited (to sleep, move or be removed) without reading the request.
+failed({ended, Reason}, Call) when ?HAS_NOT_RUN(Reason) ->
+    again(timeout, Call);
+failed(timeout, #call{meta = Meta, attempt_ms = Ms} = Call) when ?IS_REPEATED(Meta) ->
+    again(timeout, Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)});
+failed({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
+    again(Reason, Call#call{unknown = Reason});
+failed(no_capacity, Call) ->
+    await_capacity(wake, no_capacity, Call);
+failed(Reason, #call{meta = Meta} = Call) ->
+    case ?IS_REPEATED(Meta) andalso quorate_deadline:is_temporary(Reason, server_call) of
+        true -> again(Reason, Call);
+        false -> give_up(Reason, Call)
+    end.
+
+create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
+    case quorate_server_options:read(Module) of
+        {ok, Options} ->
+            {Spec, Given} = quorate_server_options:new_sandbox(Address, Options),
+            Timeout = max(1, left(Call)),
+            Needed = (needed(Call, Given))#{timeout => Timeout},
+            case quorate_creation:ensure_server(Id, Spec, Needed) of
+                %% Sends without a pause, since an idle server without a state is removed again.
+                {ok, _} -> started(create, Call);
+                %% The next step depends on whether the server exists.
+                {error, Reason} when Call#call.absence =:= unread, Reason =/= timeout ->
+                    again(Reason, Call);
+                {error, no_capacity} -> await_capacity(create, no_capacity, Call);
+                {error, {no_capacity, Counts} = Reason} ->
+                    %% `Counts' says why workers were ruled out. Only for these reasons does waiting
+                    %% help.
+                    case maps:with([no_slot, no_cpu, no_memory, no_resource, refused], Counts) of
+                        None when None =:= #{} -> give_up(Reason, Call);
+                        _ -> await_capacity(create, Reason, Call)
+                    end;
+                %% An earlier sandbox with this id is being removed.
+                {error, Reason} when Reason =:= busy; Reason =:= not_found -> again(busy, Call);
+                %% A node with older code has just created it without isolation. The server will
+                %% switch to isolation before it loads its state.
+                {error, not_isolated} -> again(busy, Call);
+                {error, timeout} -> unless_late(not_started(Call), Call);
+                {error, {start_failed, entry_lost} = Reason} -> give_up(Reason, Call);
+                {error, Reason} -> not_created(Reason, Call)
+            end;
+        {error, Reason} ->
+            not_created(Reason, Call)
+    end.
+
+%% A node that can't create a server can still call it, if it exists after all.
+not_created(Reason, #call{absence = unread} = Call) ->
+    again(Reason, Call);
+not_created(Reason, #call{absence = guess} = Call)
+  when Reason =:= forbidden; Reason =:= unsupported; element(1, Reason) =:= badarg;
+       element(1, Reason) =:= no_code ->
+    again(Reason, Call);
+not_created(Reason, Call) ->
+    failed(Reason, Call).
+
+%% A server that a message creates has to start on a worker with outboxes.
+needed(#call{body = {outbox, _}}, Options) -> Options#{timers => true, outbox => true};
+needed(_, Options) -> Options.
+
+wake(#call{address = #{id := Id}} = Call) ->
+    case quorate_client:wake(Id, #{timeout => max(1, left(Call))}) of
+        {ok, _} -> started(wake, Call);
+        {error, no_capacity} -> await_capacity(wake, no_capacity, Call);
+        {error, _} -> unless_late(no_capacity, Call)
+    end.
+
+started(How, #call{address = #{module := Module}, queued = Queued} = Call) ->
+    _ = Queued =:= none orelse quorate_capacity_queue:succeeded({Module, How}),
+    again(timeout, Call#call{pause_ms = 0}).
+
+%% With almost no time left, another attempt would end with `timeout'. That tells the caller that
+%% the request may have run, although it certainly didn't.
+unless_late(Reason, #call{pause_ms = Pause} = Call) ->
+    case left(Call) > Pause + ?LAST_TRY_MS of
+        true -> again(Reason, Call);
+        false -> give_up(Reason, Call)
+    end.
+
+%% Names the error of a creation that has timed out. A sandbox that is `unplaced' still waits for a
+%% worker, for example because its first worker has refused it: that is a lack of capacity.
+not_started(#call{queued = {_, _}}) ->
+    no_capacity;
+not_started(#call{address = #{id := Id}}) ->
+    case quorate_client:sandbox(Id, #{consistency => local, timeout => ?LOOK_MS}) of
+        {ok, #{status := unplaced}} -> no_capacity;
+        _ -> timeout
+    end.
+
+%% Existing servers have their own queue, so that they don't wait for a flood of unknown keys.
+await_capacity(How, Reason, #call{queued = none} = Call) ->
+    Place = erlang:unique_integer([monotonic]),
+    await_capacity(How, Reason, Call#call{queued = {Place, ?QUEUED_MS}});
+await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place, Ms}} = Call) ->
+    ok = quorate_capacity_queue:await({Module, How}, Place, max(0, min(Ms, left(Call)))),
+    Next = Call#call{queued = {Place, min(2 * Ms, ?QUEUED_MAX_MS)}},
+    case {left(Call) > ?LAST_TRY_MS, How} of
+        {true, create} -> create(Next);
+        {true, wake} -> wake(Next);
+        {false, _} -> give_up(Reason, Call)
+    end.
+
+again(Reason, #call{pause_ms = Pause} = Call) ->
+    Next = Call#call{pause_ms = longer(Pause), absence = check},
+    case left(Call) > Pause of
+        true -> receive after Pause -> attempt(Next) end;
+        false -> give_up(Reason, Call)
+    end.
+
+longer(Pause) -> min(2 * Pause + 1, ?PAUSE_MAX_MS).
+
+give_up(Reason, #call{unknown = none}) -> {error, Reason};
+give_up(_, #call{unknown = Unknown}) -> {error, Unknown}.

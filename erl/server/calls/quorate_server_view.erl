@@ -1,0 +1,247 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reads the stored value of a server and makes its view, in the calling process and without
+%% waking the server. `peek', `stream' and the relays of subscriptions use it.
+-module(quorate_server_view).
+
+-export([peek/2, prepare/2, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
+-export([is_saved/2]).
+
+-export_type([stored/0]).
+
+%% `value' is `undefined' without a saved state. `has_app': the server belongs to an application
+%% with deployments, whose rollback may replace its state.
+-type stored() :: #{value := {ok, term()} | undefined, version := quorate:version() | none,
+                    is_isolated := boolean(), has_app := boolean()}.
+
+-define(TIMEOUT_MS, 5000).
+-define(TIMEOUT_MAX_MS, 3600000).
+%% A frozen owner must not keep its state from being read.
+-define(OWNER_MS, 500).
+-define(PAUSE_MS, 20).
+
+%% @doc See {@link quorate_server:peek/2}.
+-spec peek(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
+peek(Server, Options) ->
+    case prepare(Server, Options) of
+        {ok, #{module := Module} = Address, Timeout} -> peek(vsn(Module), Address, Timeout);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Returns whether a server has a saved state. Runs none of its code.
+-spec is_saved(term(), term()) -> {ok, boolean()} | {error, quorate_server:reason()}.
+is_saved(Server, Options) ->
+    case prepare(Server, Options) of
+        {ok, #{id := Id}, Timeout} ->
+            case read_lasting(Id, quorate_deadline:in(Timeout)) of
+                {ok, #{value := Value}} -> {ok, Value =/= undefined};
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Checks a server, and a timeout or options with a timeout.
+-spec prepare(term(), term()) ->
+          {ok, quorate_server_options:address(), pos_integer()} | {error, {badarg, term()}}.
+prepare(Server, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
+    prepare(Server, #{timeout => Timeout});
+prepare(Server, Given) ->
+    case {quorate_server_options:address(Server), quorate_input:options(Given)} of
+        {{ok, Address}, #{} = Options} ->
+            case {maps:keys(Options) -- [timeout], maps:get(timeout, Options, ?TIMEOUT_MS)} of
+                {[], Ms} when is_integer(Ms), Ms > 0; Ms =:= infinity ->
+                    {ok, Address, min(Ms, ?TIMEOUT_MAX_MS)};
+                {[], _} -> {error, {badarg, timeout}};
+                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        {{error, Reason}, _} -> {error, Reason};
+        _ -> {error, {badarg, options}}
+    end.
+
+%% @doc Returns the version of a module's states, if its code may run on this node.
+-spec vsn(module()) -> {ok, non_neg_integer()} | {error, quorate_server:reason()}.
+vsn(Module) ->
+    case quorate_server_options:read(Module) of
+        {ok, #{isolation := _}} -> {error, isolated};
+        {ok, #{vsn := Vsn}} -> {ok, Vsn};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Reads the stored value from a majority. If nothing is stored, or the server belongs to a
+%% release, it asks the members for the state of the next start instead: a merge may have brought a
+%% state that no owner has written yet, and a rollback may have dropped the newest state.
+-spec read(quorate:id(), pos_integer()) -> {ok, stored()} | {error, quorate:reason()}.
+read(Id, Timeout) ->
+    Until = quorate_deadline:in(Timeout),
+    case quorate_chain_store:read(Id, 0, Timeout) of
+        {ok, Stored, Options} when Stored =:= none; is_map_key(app, Options) ->
+            recover(Id, Options, Until);
+        {ok, {Version, _} = Stored, Options} ->
+            try {ok, stored(newest(Stored), Version, Options)}
+            catch error:badarg -> {error, corrupt}
+            end;
+        {error, unsupported} -> recover(Id, #{}, Until);
+        {error, not_found} -> {ok, stored(undefined, none, #{})};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Returns whether a version that was just read can't be lost any more. A read may see a write
+%% that is not acknowledged yet. If the server crashes then, its restart may miss that write, and
+%% supersede it. But if the same process still runs after the read, any later restart finds the
+%% write. `Owner' is what `Ask' has returned before the read.
+-spec will_last(quorate:version() | none, Owner, Ask :: fun(() -> Owner)) -> boolean()
+          when Owner :: quorate_server_watchers:owner() | none | unknown.
+will_last(Version, #{acknowledged := Acknowledged, server := Server}, Ask)
+  when Version > Acknowledged ->
+    case Ask() of
+        #{server := Server} -> is_pid(Server);
+        _ -> false
+    end;
+will_last(_, _, _) ->
+    true.
+
+%% @doc Without a saved state it is the view of what `init/1' returns.
+-spec of_stored(quorate_server_options:address(), Vsn :: non_neg_integer(), stored()) ->
+          {ok, term()} | {error, quorate_server:reason()}.
+of_stored(_, _, #{is_isolated := true}) ->
+    {error, isolated};
+of_stored(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, #{value := Value}) ->
+    Arguments = #{module => Module, key => Key, scope => Scope, options => #{},
+                  former => former(Vsn, Value)},
+    Renames = {Module, quorate_server_finder:former(Id, Arguments)},
+    Store = quorate_server_value:new(#{id => Id, epoch => 0, state => Value}),
+    guarded(fun() ->
+                    case quorate_server_value:load(Module, Key, Vsn, Renames, Store) of
+                        {ok, State, _} -> {ok, of_state(Module, State)};
+                        {error, Reason} -> {error, Reason}
+                    end
+            end).
+
+-spec of_state(module(), State :: term()) -> View :: term().
+of_state(Module, State) ->
+    case erlang:function_exported(Module, view, 1) of
+        true -> Module:view(State);
+        false -> State
+    end.
+
+-spec guarded(fun(() -> Result)) -> Result | {error, quorate_server_callback:exception()}.
+guarded(Fun) ->
+    try Fun()
+    catch Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
+    end.
+
+%% Internals
+
+peek({ok, Vsn}, #{id := Id} = Address, Timeout) ->
+    case read_lasting(Id, quorate_deadline:in(Timeout)) of
+        {ok, #{value := undefined}} -> {error, not_found};
+        {ok, Stored} -> of_stored(Address, Vsn, Stored);
+        {error, Reason} -> {error, Reason}
+    end;
+peek({error, Reason}, _, _) ->
+    {error, Reason}.
+
+read_lasting(Id, Until) ->
+    case quorate_server_watchers:owner(Id) of
+        none ->
+            case running(Id, owner_ms(Until)) of
+                {Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
+                none -> read_after(none, Id, Until)
+            end;
+        Owner ->
+            read_after(Owner, Id, Until)
+    end.
+
+%% Asks the owner's node during the read, which saves a round trip. That answer may be from after a
+%% restart, so it only vouches for the very version that it names. Any other version of the owner's
+%% epoch is read again.
+read_beside(Id, Node, Epoch, Until) ->
+    AnswerUntil = quorate_deadline:in(owner_ms(Until)),
+    Request = erpc:send_request(Node, quorate_server_watchers, owner, [Id]),
+    case read(Id, quorate_deadline:timeout(Until)) of
+        {ok, #{version := Version} = Stored} when Version > {Epoch, 0} ->
+            case await_owner(Request, quorate_deadline:left(AnswerUntil)) of
+                #{acknowledged := Version} -> {ok, Stored};
+                unknown -> {ok, Stored};
+                Owner -> read_after(Owner, Id, Until)
+            end;
+        Result ->
+            _ = await_owner(Request, 0),
+            Result
+    end.
+
+read_after(Owner, Id, Until) ->
+    case read(Id, quorate_deadline:timeout(Until)) of
+        {ok, #{version := Version} = Stored} ->
+            Ask = fun() -> owner(Id, owner_ms(Until)) end,
+            case {will_last(Version, Owner, Ask), quorate_deadline:left(Until) > ?OWNER_MS} of
+                {true, _} -> {ok, Stored};
+                {false, true} -> receive after ?PAUSE_MS -> read_after(Ask(), Id, Until) end;
+                {false, false} -> {error, busy}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+owner_ms(Until) -> min(?OWNER_MS, 1 + quorate_deadline:left(Until) div 4).
+
+owner(Id, Ms) ->
+    case quorate_server_watchers:owner(Id) of
+        none -> other_owner(running(Id, Ms), Id, Ms);
+        Owner -> Owner
+    end.
+
+other_owner({Node, _}, Id, Ms) ->
+    await_owner(erpc:send_request(Node, quorate_server_watchers, owner, [Id]), Ms);
+other_owner(none, _, _) ->
+    none.
+
+%% A server may write while the log still has it as `starting'.
+running(Id, Ms) ->
+    case quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}) of
+        {ok, #{status := Status, worker := Node, epoch := Epoch}}
+          when Status =:= running; Status =:= starting -> {Node, Epoch};
+        _ -> none
+    end.
+
+await_owner(Request, Ms) ->
+    try erpc:receive_response(Request, Ms)
+    catch _:_ -> unknown % also a node of an earlier release
+    end.
+
+%% Guesses the module from before a rename, which only the server's specification names. If a state
+%% of the current version is a struct whose module is gone, that module must have been renamed.
+former(Vsn, {ok, {quorate_server, 1, #{vsn := Vsn, state := #{'__struct__' := Struct}}}})
+  when is_atom(Struct) ->
+    case code:ensure_loaded(Struct) of
+        {module, Struct} -> [];
+        {error, _} -> [Struct]
+    end;
+former(_, _) ->
+    [].
+
+newest(Stored) ->
+    case quorate_history:newest(quorate_history:open(Stored, none, 0)) of
+        {_, {<<_, _/binary>> = Bytes, _}} -> {ok, quorate_etf:decode(Bytes)};
+        _ -> undefined
+    end.
+
+recover(Id, Options, Until) ->
+    case quorate_client:recover_state(Id, quorate_deadline:timeout(Until)) of
+        {ok, Value, Version} -> {ok, stored({ok, Value}, Version, Options)};
+        {error, not_found} -> {ok, stored(undefined, none, Options)};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% Keeps only the state and its `vsn', so that a change of the request ids or of the outbox doesn't
+%% look like a change of the state.
+stored(Found, Version, Options) ->
+    Stored = #{value => Found, version => Version, is_isolated => is_map_key(isolation, Options),
+               has_app => is_map_key(app, Options)},
+    case Found of
+        {ok, {quorate_server, 1, #{state := Saved} = Value}} ->
+            Stored#{value := {ok, quorate_server_value:wrap(maps:get(vsn, Value, 1), Saved)}};
+        {ok, {quorate_server, 1, #{}}} -> Stored#{value := undefined};
+        _ -> Stored
+    end.

@@ -1,0 +1,93 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Notices when the code of a running server has changed, so that its state is loaded again and
+%% never saved under the wrong `vsn'. It keeps the digests of the server's module and of the modules
+%% of its Elixir structs, which a recompilation or a hot upgrade can replace at any moment.
+-module(quorate_server_reload).
+
+-export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/2, check_structs/2, save/2]).
+
+-export_type([code/0, digest/0]).
+
+-record(code, {module :: module(),
+               digest :: digest(),
+               vsn :: non_neg_integer(),
+               has_save :: boolean(),
+               structs = [] :: [{module(), digest() | outdated}]}).
+
+-opaque code() :: #code{}.
+-type digest() :: binary() | none. % `none': the module is not loaded
+
+%% After each write, this many terms of the state are searched for new structs.
+-define(TERMS_MAX, 256).
+
+-spec digest(module()) -> digest().
+digest(Module) ->
+    try erlang:get_module_info(Module, md5)
+    catch error:badarg -> none
+    end.
+
+%% @doc Describes the code that has loaded a state.
+-spec new(module(), digest(), non_neg_integer(), State :: term()) -> code().
+new(Module, Digest, Vsn, State) ->
+    add(quorate_server_structs:modules(State, infinity),
+        #code{module = Module, digest = Digest, vsn = Vsn,
+              has_save = erlang:function_exported(Module, save, 1)}).
+
+-spec is_current(code()) -> boolean().
+is_current(#code{module = Module, digest = Digest, structs = Structs}) ->
+    digest(Module) =:= Digest andalso are_current(Structs).
+
+%% @doc Returns whether the module that is loaded now has states of the same version.
+-spec is_same_vsn(code()) -> boolean().
+is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn}) ->
+    digest(Module) =:= Digest
+        orelse try quorate_server_options:read(Module) of
+                   {ok, #{vsn := Vsn}} -> true;
+                   _ -> false
+               catch
+                   _:_ -> false
+               end.
+
+%% @doc Notes the structs that a changed state has gained, as far as a short search finds them.
+-spec add_structs(State :: term(), code()) -> code().
+add_structs(State, Code) -> add(quorate_server_structs:modules(State, ?TERMS_MAX), Code).
+
+%% @doc Runs after an exception, whose cause may be a struct that the short search has missed and
+%% that lacks a new field. If there is one, the code counts as changed, so the state is loaded
+%% again.
+-spec check_structs(State :: term(), code()) -> code().
+check_structs(State, #code{module = Module} = Code) ->
+    case quorate_server_structs:update({Module, []}, State) of
+        State -> Code;
+        _ -> Code#code{structs = [{Module, outdated}]}
+    end.
+
+%% @doc Returns what is stored of a state, with its version. Fails if the module has got another
+%% `vsn', since its new save/1 expects another shape of the state.
+-spec save(State :: term(), code()) ->
+          {ok, {non_neg_integer(), Saved :: term()}} | {error, Reason :: term()}.
+save(State, #code{has_save = false, vsn = Vsn}) ->
+    {ok, {Vsn, State}};
+save(State, #code{module = Module, vsn = Vsn} = Code) ->
+    Result = try {ok, {Vsn, Module:save(State)}}
+             catch Class:Reason:Stack ->
+                 Exception = {exception, Class, Reason, Stack},
+                 _ = quorate_server_worker:count_exception(save, Exception),
+                 {error, Exception}
+             end,
+    case is_same_vsn(Code) of
+        true -> Result;
+        false -> {error, code_changed}
+    end.
+
+%% Internals
+
+are_current([{Module, Digest} | Rest]) -> digest(Module) =:= Digest andalso are_current(Rest);
+are_current([]) -> true.
+
+%% Code can make a struct without loading its module, which has no digest until it is loaded.
+add(Modules, #code{module = Own, structs = Known} = Code) ->
+    Code#code{structs = [begin _ = code:ensure_loaded(Module), {Module, digest(Module)} end
+                         || Module <- Modules, Module =/= Own,
+                            not lists:keymember(Module, 1, Known)] ++ Known}.

@@ -1,0 +1,282 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The sender's side of messages between servers. The outbox has a queue for each receiver,
+%% with one delivery at a time, so messages arrive in order. A part of the server's process;
+%% docs/internals/outbox.md has the protocol, and test/models/messages.py checks it.
+%%
+%% Only permanent errors and crashes of the receiver count as attempts (quorate_server_errors), so
+%% neither an outage nor back pressure makes a message undelivered.
+%% After the last attempt the receiver first saves that it refuses the message. Only then does the
+%% sender get `handle_undelivered/4', since no late copy can be delivered any more.
+%%
+%% A delivery runs in a process of its own (start/2), and returns the receiver's receipt (done/4).
+%% The sender removes the messages that were taken. Once that is saved, it confirms it to the
+%% receiver (confirm/1).
+%%
+%% In a queue, `attempts' and `error' belong to the first message, and `failures' also counts
+%% temporary errors. `result' is set once the first message is refused, and waits for
+%% `handle_undelivered/4'. `has_refused': the message before it was refused. `is_postponed': the
+%% last error was temporary. note/2 changes the outbox in memory until the next write, which
+%% save_now/1 asks for.
+-module(quorate_server_sender).
+
+-include("../quorate_server.hrl").
+-include("../quorate_server_process.hrl").
+
+-export([add/2, start/2, done/4, remove/3, confirm/1, release/1, waits_for/1]).
+
+-import(quorate_server_outbox, [find/2, note/2, save_now/1]).
+
+-define(DELIVERY_COUNT, 100).
+-define(DELIVERY_BYTES, 262144).
+%% Doubles with the first failures, for a slow receiver.
+-define(TIMEOUT_MS, 5000).
+-define(OUTAGE_PAUSE_MS, 30000).
+-define(HOUR_MS, 3600000).
+-define(WAITS_FOR_MAX, 32).
+
+%% @doc Carries out the action `send'.
+-spec add({send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}, #server{}) ->
+          #server{}.
+add({send, Id, To, Bytes, Max}, Server) ->
+    quorate_server_outbox:change(fun(#{stream := Stream} = Before) ->
+        {Number, Outbox} = quorate_outbox:number(Before),
+        Key = {send, Id, Stream},
+        #{messages := Messages} = Queue = case quorate_outbox:find(Key, Outbox) of
+                                              none -> queue(To, []);
+                                              Found -> Found
+                                          end,
+        Message = quorate_outbox:message(Number, Bytes, Max),
+        quorate_outbox:put(Key, Queue#{messages := Messages ++ [Message]}, Outbox)
+    end, Server).
+
+%% @doc Starts a delivery. After a failure or a refusal the first message goes alone, so that a
+%% further failure can be counted against it.
+-spec start({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
+start({{send, Receiver, Stream} = Key, Queue}, #server{id = Id, epoch = Epoch} = Server) ->
+    #{to := To, messages := [First | _] = All, failures := Failures} = Queue,
+    Messages = case has_no_attempt_left(Queue, Server) andalso takes_back(Server) of
+                   true -> [{quorate_outbox:message_number(First), refuse}];
+                   false when Failures > 0; is_map_key(has_refused, Queue) -> take([First], 1, 0);
+                   false -> take(All, ?DELIVERY_COUNT, ?DELIVERY_BYTES)
+               end,
+    {Module, ToKey} = quorate_etf:decode(To),
+    Delivery = #{to => #{id => Receiver, module => Module, key => ToKey,
+                         scope => quorate_server_table:scope()},
+                 sender => {Id, Stream}, epoch => Epoch, messages => Messages,
+                 timeout => ?TIMEOUT_MS bsl min(Failures, 4)},
+    quorate_server_outbox:spawn_attempt(fun() -> quorate_server_delivery:deliver(Delivery) end,
+                                        Key, [Number || {Number, _} <- Messages], Server).
+
+%% @doc Notes the end of the delivery of these messages. The receipt has the `last' message that the
+%% receiver has taken or `refused', and why it has stopped there: its outbox is full (`waits_for'),
+%% a temporary error (`postponed'), or a failure of the callback (`error').
+-spec done(quorate_outbox:key(), [quorate_outbox:serial(), ...],
+           {ok, quorate_server_delivery:result()} | {exit, term()}, #server{}) -> #server{}.
+done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Before) ->
+    Taken = [Number || Number <- Sent, Number < Last orelse Number =:= Last andalso not IsRefused],
+    Removed = case Taken of
+                  [] -> Before;
+                  _ -> note(fun(Outbox) -> remove(Key, lists:last(Taken), Outbox) end, Before)
+              end,
+    Server = plan_confirmation(Key, Receipt, Removed),
+    Queue = find(Key, Server),
+    case {IsRefused andalso begins_with(Last, Queue), Receipt} of
+        {true, _} ->
+            Reason = maps:get(error, Queue, quorate_untrusted:encode(refused)),
+            put_queue(Key, Queue#{result => Reason}, Server);
+        {false, #{waits_for := Ids}} -> wait_for(Key, Ids, Server);
+        {false, #{postponed := Reason}} -> outage(Key, Reason, Server);
+        {false, #{error := Reason}} ->
+            %% A receiver of an earlier release reports errors that pass in this way too.
+            case quorate_server_errors:passes(Reason) of
+                true -> outage(Key, Reason, Server);
+                false -> count_attempt(Key, Reason, Server)
+            end;
+        {false, _} when Taken =:= [] -> outage(Key, busy, Server);
+        {false, _} -> Server
+    end;
+done(Key, Sent, {ok, {error, Reason}}, Server) ->
+    case is_caused_by_first(Reason, Sent, find(Key, Server)) of
+        true -> count_attempt(Key, Reason, Server);
+        false -> outage(Key, Reason, Server)
+    end;
+done(Key, _, {exit, Reason}, Server) ->
+    outage(Key, Reason, Server).
+
+%% @doc Removes the messages of a queue up to a number.
+-spec remove(quorate_outbox:key(), quorate_outbox:serial(), quorate_outbox:outbox()) ->
+          quorate_outbox:outbox().
+remove(Key, Last, Outbox) ->
+    #{to := To, messages := Messages} = Queue = quorate_outbox:find(Key, Outbox),
+    IsRemoved = fun(Message) -> quorate_outbox:message_number(Message) =< Last end,
+    case lists:dropwhile(IsRemoved, Messages) of
+        [] -> quorate_outbox:remove(Key, Outbox);
+        Rest -> quorate_outbox:put(Key, maps:merge(lasting(Queue), queue(To, Rest)), Outbox)
+    end.
+
+%% @doc The remedy for a cycle of full outboxes: until this queue is empty, messages to the server
+%% may fill its outbox to twice the limits. An isolated server can't see cycles, only `busy'.
+-spec release(quorate_outbox:item()) -> quorate_outbox:item().
+release(#{messages := _, reason := Reason} = Queue)
+  when Reason =:= <<"outbox_cycle">>; Reason =:= <<"busy">> ->
+    Queue#{is_released => true};
+release(Item) ->
+    Item.
+
+%% @doc Returns this server, whose outbox is full, and the servers whose full outboxes its messages
+%% wait for, also through other servers. A sender that finds itself among them is in a cycle.
+-spec waits_for(#server{}) -> [quorate:id(), ...].
+waits_for(#server{id = Id} = Server) ->
+    Items = quorate_outbox:items(quorate_server_outbox:get(Server)),
+    Further = lists:append([Ids || {_, #{waits_for := Ids}} <- Items]),
+    lists:sublist(lists:uniq([Id | Further]), ?WAITS_FOR_MAX).
+
+%% @doc Tells receivers that the removal of their messages is saved, so that they can forget this
+%% sender. A receiver that misses this asks later. While a queue has more messages, its receiver is
+%% not told, since the next delivery would then need a new ticket.
+-spec confirm(#server{}) -> #server{}.
+confirm(#server{id = Id, epoch = Epoch, attempts = Attempts, data = Data} = Server) ->
+    Saved = quorate_server_value:saved_outbox(Data#data.store),
+    Keep = fun({send, _, Stream} = Key, {Pid, Last}) ->
+        quorate_outbox:find(Key, Saved) =/= none orelse
+            begin
+                _ = erlang:send(Pid, {?OUTBOX, {confirm, {Id, Stream}, Epoch, Last}},
+                                [noconnect, nosuspend]),
+                false
+            end
+    end,
+    Left = maps:filter(Keep, Attempts#attempts.confirmations),
+    Server#server{attempts = Attempts#attempts{confirmations = Left}}.
+
+%% Internals
+
+queue(To, Messages) ->
+    quorate_outbox:item(quorate_server_table:now(),
+                        #{to => To, messages => Messages, attempts => 0}).
+
+%% What a queue keeps when its first message leaves.
+lasting(#{result := _} = Queue) -> (maps:with([is_released], Queue))#{has_refused => true};
+lasting(Queue) -> maps:with([is_released], Queue).
+
+put_queue(Key, Queue, Server) ->
+    note(fun(Outbox) -> quorate_outbox:put(Key, Queue, Outbox) end, Server).
+
+begins_with(_, none) ->
+    false;
+begins_with(Number, Queue) ->
+    quorate_outbox:message_number(quorate_outbox:first_message(Queue)) =:= Number.
+
+take([Message | Rest], Count, Size) when Count > 0, Size >= 0 ->
+    Bytes = quorate_outbox:message_bytes(Message),
+    [{quorate_outbox:message_number(Message), Bytes}
+     | take(Rest, Count - 1, Size - byte_size(Bytes))];
+take(_, _, _) ->
+    [].
+
+%% Whether the sender can be given an undelivered message.
+takes_back(Server) ->
+    erlang:function_exported(quorate_server_outbox:module(Server), handle_undelivered, 4).
+
+%% Each write of a receiver contains its positions for all senders. So if it has many, the sender
+%% saves and confirms at once, and doesn't wait for a write that happens anyway.
+plan_confirmation(Key, #{pid := Pid, last := Last} = Receipt, Before) ->
+    #attempts{confirmations = Planned} = Attempts = Before#server.attempts,
+    Server = Before#server{attempts = Attempts#attempts{confirmations =
+                                                            Planned#{Key => {Pid, Last}}}},
+    case Receipt of
+        #{crowded := true} -> save_now(Server);
+        #{} -> Server
+    end;
+plan_confirmation(_, _, Server) ->
+    Server.
+
+%% Whether an error counts as an attempt of the first message. In a delivery of several messages any
+%% may be the cause, unless a policy forbids them all. A crash of the receiver counts only after
+%% another crash (the queue's reason is `ended') or a refusal, since another request may have caused
+%% it.
+is_caused_by_first(forbidden, _, _) ->
+    true;
+is_caused_by_first(Reason, [_], Queue) ->
+    case {quorate_server_errors:class(Reason), Queue} of
+        {permanent, _} -> true;
+        {crash, #{reason := <<"ended">>}} -> true;
+        {crash, #{has_refused := true}} -> true;
+        _ -> false
+    end;
+is_caused_by_first(_, _, _) ->
+    false.
+
+wait_for(Key, Ids, #server{id = Id} = Before) ->
+    Server = outage(Key, busy, Before),
+    case {find(Key, Server), lists:member(Id, Ids)} of
+        {none, _} -> Server;
+        {Queue, false} -> put_queue(Key, Queue#{waits_for => Ids}, Server);
+        {Queue, true} ->
+            put_queue(Key, Queue#{waits_for => Ids, reason := <<"outbox_cycle">>}, Server)
+    end.
+
+%% Pauses a queue without counting an attempt.
+outage(Key, Reason, Server) ->
+    case find(Key, Server) of
+        none ->
+            Server;
+        Queue ->
+            ok = warn(Key, Queue, Reason, Server),
+            Postponed = maps:remove(waits_for, Queue#{is_postponed => true}),
+            quorate_server_outbox:fail(Key, shown(Reason), ?OUTAGE_PAUSE_MS,
+                                       put_queue(Key, Postponed, Server))
+    end.
+
+%% The third failure in a row is logged: most outages are over before it.
+warn({send, Receiver, _}, #{failures := 2}, Reason, #server{id = Id}) ->
+    logger:warning("quorate: server ~ts can't deliver its messages to ~ts, and keeps trying: ~0tP",
+                   [quorate_log:text(Id), quorate_log:text(Receiver),
+                    quorate_server_mistakes:hide_state(Reason), 20]);
+warn(_, _, _, _) ->
+    ok.
+
+%% The reason to store. `ended' is kept for crashes, so that is_caused_by_first/3 doesn't take a
+%% lost node for an earlier crash.
+shown({ended, Exit} = Reason) ->
+    case quorate_server_errors:class(Reason) of
+        crash -> Reason;
+        _ -> Exit
+    end;
+shown(Reason) ->
+    Reason.
+
+count_attempt(Key, Reason, Server) ->
+    Now = quorate_server_table:now(),
+    case find(Key, Server) of
+        #{attempts := Attempts} = Queue ->
+            Failed = quorate_outbox:failed(Reason, Now, ?HOUR_MS,
+                                           maps:without([is_postponed, waits_for], Queue)),
+            Counted = Failed#{attempts := Attempts + 1,
+                              error => quorate_server_outbox:encode_reason(Reason)},
+            Pause = pause(Counted, Server),
+            save_now(put_queue(Key, quorate_outbox:postpone(Now, Pause, Counted), Server));
+        none ->
+            Server
+    end.
+
+%% A message gets only one attempt if a policy forbids it, or if the outbox is half full and the
+%% receiver has just refused a message: one bad receiver must not stop the messages to the others.
+has_no_attempt_left(#{attempts := 0}, _) ->
+    false;
+has_no_attempt_left(#{reason := <<"forbidden">>}, _) ->
+    true;
+has_no_attempt_left(#{attempts := Attempts} = Queue, Server) ->
+    Attempts >= quorate_outbox:max_attempts(quorate_outbox:first_message(Queue))
+        orelse is_map_key(has_refused, Queue) andalso quorate_server_outbox:is_half_full(Server).
+
+%% After the last attempt the receiver is asked at once to refuse the message, and if that fails,
+%% after pauses. A sender without handle_undelivered/4 can't take the message back, and tries again
+%% each hour.
+pause(#{attempts := Attempts} = Queue, Server) ->
+    Max = quorate_outbox:max_attempts(quorate_outbox:first_message(Queue)),
+    case {has_no_attempt_left(Queue, Server), takes_back(Server)} of
+        {true, true} when Attempts =< Max -> 0;
+        {true, false} -> ?HOUR_MS;
+        _ -> quorate_outbox:pause(Attempts - 1, ?HOUR_MS)
+    end.

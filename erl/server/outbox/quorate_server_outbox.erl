@@ -1,0 +1,229 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What jobs, messages and projections share in the server's process: the ways to change the
+%% outbox, its limits, and the processes that make the attempts.
+%%
+%% There are two ways to change it. {@link change/2} is for what must be saved together with the
+%% state, such as a new job, and begins a batch. {@link note/2} is for progress, such as a delivered
+%% message, and causes no write: the next write has it, and if it gets lost, an attempt is repeated.
+%%
+%% The limits are a count and a size of jobs and messages. A callback whose actions would exceed
+%% them fails (admit/4), which slows a server down to the pace of its work.
+-module(quorate_server_outbox).
+-compile({no_auto_import, [get/1]}).
+
+-include("../quorate_server_process.hrl").
+
+-export([get/1, find/2, change/2, note/2, save_now/1, fail/4, prepare/2, admit/4, is_done/1]).
+-export([is_half_full/1, size_max/0]).
+-export([started/4, spawn_attempt/4, take_attempt/2, kill_attempts/2, module/1, encode_reason/1]).
+
+-type change() :: fun((quorate_outbox:outbox()) -> quorate_outbox:outbox()).
+
+-type limit() :: outbox_count | outbox_size.
+
+-define(COUNT_MAX, 1000).
+-define(SIZE_MAX, (16 * 1024 * 1024)).
+-define(REASON_MAX, 16384).
+
+-spec get(#server{}) -> quorate_outbox:outbox() | none.
+get(#server{data = #data{store = Store}}) -> quorate_server_value:outbox(Store).
+
+-spec find(quorate_outbox:key(), #server{}) -> quorate_outbox:item() | none.
+find(Key, Server) -> quorate_outbox:find(Key, get(Server)).
+
+-spec change(change(), #server{}) -> #server{}.
+change(Fun, Server) -> note(Fun, quorate_server_batch:open(Server)).
+
+-spec note(change(), #server{}) -> #server{}.
+note(Fun, #server{data = #data{store = Store} = Data} = Server) ->
+    Server#server{data = Data#data{store = quorate_server_value:change_outbox(Fun, Store)}}.
+
+%% @doc Has what was noted saved before any further attempt begins. `seen = none' makes
+%% quorate_server_scheduler look at the outbox again.
+-spec save_now(#server{}) -> #server{}.
+save_now(#server{attempts = Attempts} = Server) ->
+    Server#server{attempts = Attempts#attempts{save_at = now, seen = none}}.
+
+%% @doc Counts a failure of an item, if that still exists.
+-spec fail(quorate_outbox:key(), Reason :: term(), PauseMax :: pos_integer(), #server{}) ->
+          #server{}.
+fail(Key, Reason, Max, Server) ->
+    case find(Key, Server) of
+        none ->
+            Server;
+        Item ->
+            Failed = quorate_outbox:failed(Reason, quorate_server_table:now(),
+                                           quorate_server_errors:pause_max(Reason, Max), Item),
+            save_now(note(fun(Outbox) -> quorate_outbox:put(Key, Failed, Outbox) end, Server))
+    end.
+
+%% @doc Encodes the jobs and messages in the result of a callback. Raises for those that could never
+%% be carried out.
+-spec prepare(module(), quorate_server_callback:result()) -> quorate_server_callback:result().
+prepare(_, {_, _, []} = Result) -> Result;
+prepare(Module, {Reply, Next, Actions}) -> {Reply, Next, [encode(Each, Module) || Each <- Actions]}.
+
+%% @doc Checks that the outbox can take the actions of a callback. `busy': it can later. If the
+%% callback handles a message, `Meta' has `message': `other', or `{own, Size}' for a message from
+%% this server to itself, whose bytes are about to leave the outbox.
+-spec admit(Callback :: atom(), [tuple()], quorate_server_callback:context(), #server{}) ->
+          ok | {error, busy | {not_saved, {limit, limit()}}}.
+admit(Callback, Actions, Meta, #server{id = Id} = Server) ->
+    case [payload(Action) || Action <- Actions, lists:member(element(1, Action), [job, send])] of
+        [] ->
+            ok;
+        Added ->
+            Factor = factor(Callback),
+            case {length(Added), lists:sum(Added)} of
+                {Count, _} when Count > Factor * ?COUNT_MAX ->
+                    never_fits(Callback, Id, outbox_count, Count, Factor * ?COUNT_MAX);
+                {_, Size} when Size > Factor * ?SIZE_MAX ->
+                    never_fits(Callback, Id, outbox_size, Size, Factor * ?SIZE_MAX);
+                _ ->
+                    admit_now(Callback, Meta, Added, freed(Actions, Meta, Server), Server)
+            end
+    end.
+
+-spec size_max() -> pos_integer().
+size_max() -> ?SIZE_MAX.
+
+-spec is_half_full(#server{}) -> boolean().
+is_half_full(Server) ->
+    {Count, Size} = quorate_outbox:usage(get(Server)),
+    2 * Count >= ?COUNT_MAX orelse 2 * Size >= ?SIZE_MAX.
+
+%% @doc Returns whether the removal of the server would lose nothing: the outbox is empty, and no
+%% receiver has yet to be told that its messages were removed.
+-spec is_done(#server{}) -> boolean().
+is_done(#server{attempts = #attempts{confirmations = Confirmations}} = Server) ->
+    map_size(Confirmations) =:= 0 andalso quorate_outbox:is_empty(get(Server)).
+
+%% @doc Notes the linked process of an attempt. It sends `{quorate_server_callback, Pid, Result}'.
+%% `About' is kept for the code that takes that result. The key `senders' is for the process that
+%% asks senders whether their positions can be forgotten.
+-spec started(pid(), quorate_outbox:key() | senders, About :: term(), #server{}) -> #server{}.
+started(Pid, Key, About, #server{attempts = #attempts{running = Running} = Attempts} = Server) ->
+    Server#server{attempts = Attempts#attempts{running = Running#{Pid => {Key, About}}}}.
+
+%% @doc Starts an attempt that runs no code of the user's.
+-spec spawn_attempt(fun(() -> term()), quorate_outbox:key() | senders, term(), #server{}) ->
+          #server{}.
+spawn_attempt(Fun, Key, About, Server) ->
+    Self = self(),
+    Pid = spawn_link(fun() -> Self ! {quorate_server_callback, self(), {ok, Fun()}} end),
+    started(Pid, Key, About, Server).
+
+-spec take_attempt(pid(), #server{}) -> {quorate_outbox:key() | senders, term(), #server{}}.
+take_attempt(Pid, #server{attempts = #attempts{running = Running} = Attempts} = Server) ->
+    {{Key, About}, Others} = maps:take(Pid, Running),
+    true = unlink(Pid),
+    {Key, About, Server#server{attempts = Attempts#attempts{running = Others, seen = none}}}.
+
+-spec kill_attempts([quorate_outbox:key()] | all, #server{}) -> #server{}.
+kill_attempts(Keys, #server{attempts = #attempts{running = Running}} = Server) ->
+    lists:foldl(fun(Pid, Before) ->
+                        {_, _, Next} = take_attempt(Pid, Before),
+                        true = exit(Pid, kill),
+                        receive {'EXIT', Pid, _} -> Next after 0 -> Next end
+                end, Server, [Pid || {Pid, {Key, _}} <- maps:to_list(Running),
+                                     Keys =:= all orelse lists:member(Key, Keys)]).
+
+%% @doc Returns the module of a server, also if its state is not loaded.
+-spec module(#server{}) -> module().
+module(#server{id = Id, arguments = Arguments}) -> quorate_server_finder:find(Id, Arguments).
+
+%% @doc Encodes an error for the outbox, shortened if necessary: a stack trace may contain a state.
+-spec encode_reason(term()) -> binary().
+encode_reason(Reason) ->
+    Forms = case Reason of
+                {exception, Class, Why, _} -> [Reason, {exception, Class, Why, []}];
+                _ -> [Reason]
+            end,
+    quorate_untrusted:encode(case [F || F <- Forms, erlang:external_size(F) =< ?REASON_MAX] of
+                                 [Form | _] -> Form;
+                                 [] -> quorate_reason:short(Reason)
+                             end).
+
+%% Internals
+
+encode({job, Name, Call, Fields}, Module) ->
+    erlang:function_exported(Module, handle_async, 3)
+        orelse error({missing_callback, {Module, handle_async, 3}}),
+    {job, Name, quorate_untrusted:encode(Call), Fields};
+encode({send, {Module, _} = To, Message, Max}, _) ->
+    Bytes = quorate_untrusted:encode(Message),
+    case quorate_server_delivery:address(To, Bytes) of
+        {ok, Id, Key} ->
+            {send, Id, quorate_untrusted:encode({Module, Key}), Bytes, Max};
+        {error, Reason} ->
+            error({cannot_send, To, Reason})
+    end;
+encode(Action, _) ->
+    Action.
+
+%% Internals: limits
+
+%% Without these callbacks a full outbox couldn't drain, so they may use twice the limits.
+factor(resume) -> 2;
+factor(handle_async) -> 2;
+factor(handle_undelivered) -> 2;
+factor(_) -> 1.
+
+%% `handle_cast/2' may also use twice the limits, once an operator has released a queue of this
+%% server to break a cycle of servers whose full outboxes wait for each other.
+factor(handle_cast, Outbox) ->
+    case [Key || {Key, #{is_released := true}} <- quorate_outbox:items(Outbox)] of
+        [] -> 1;
+        [_ | _] -> 2
+    end;
+factor(Callback, _) ->
+    factor(Callback).
+
+payload({send, _, _, Bytes, _}) -> byte_size(Bytes);
+payload(Job) -> byte_size(quorate_untrusted:key(element(2, Job))) + byte_size(element(3, Job)).
+
+%% Returns the sizes of the jobs and messages that leave the outbox through this callback.
+freed(Actions, Meta, Server) ->
+    Names = [quorate_untrusted:key(element(2, Action))
+             || Action <- Actions, lists:member(element(1, Action), [job, cancel_task])],
+    Jobs = [{Name, find({job, Name}, Server)} || Name <- lists:usort(Names)],
+    Sizes = [byte_size(Name) + byte_size(Call) + iolist_size(maps:values(maps:get(steps, Job, #{})))
+             || {Name, #{call := Call} = Job} <- Jobs],
+    case Meta of
+        #{message := {own, Size}} -> [Size | Sizes];
+        #{} -> Sizes
+    end.
+
+%% An empty outbox takes whatever has passed the checks of admit/4.
+admit_now(Callback, Meta, Added, Freed, #server{id = Id} = Server) ->
+    Outbox = get(Server),
+    {Count, Size} = quorate_outbox:usage(Outbox),
+    Factor = factor(Callback, Outbox),
+    case Count =:= 0
+        orelse fits(Count, length(Added) - length(Freed), Factor * ?COUNT_MAX)
+               andalso fits(Size, lists:sum(Added) - lists:sum(Freed), Factor * ?SIZE_MAX) of
+        true -> ok;
+        false -> refuse(Callback, Meta, Id, Count)
+    end.
+
+fits(Used, Growth, Max) -> Growth =< 0 orelse Used + Growth =< Max.
+
+never_fits(Callback, Id, Limit, Wanted, Max) ->
+    Unit = case Limit of
+               outbox_count -> "jobs and messages";
+               outbox_size -> "bytes of jobs and messages"
+           end,
+    logger:error("quorate: ~ts of server ~ts failed, because it returned ~b ~ts, and the limit of "
+                 "the outbox is ~b; the state is unchanged",
+                 [Callback, quorate_log:text(Id), Wanted, Unit, Max]),
+    {error, {not_saved, {limit, Limit}}}.
+
+%% A refused call or message is not logged: its sender gets the error, and many would flood the log.
+refuse(Callback, Meta, _, _) when Callback =:= handle_call; is_map_key(message, Meta) ->
+    {error, busy};
+refuse(Callback, _, Id, Count) ->
+    logger:error("quorate: ~ts of server ~ts failed, because its outbox with ~b jobs and "
+                 "messages can't take these actions; the state is unchanged, and "
+                 "quorate_server:work/1 lists the work", [Callback, quorate_log:text(Id), Count]),
+    {error, busy}.

@@ -1,0 +1,92 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Answers the requests to the outbox of a server (quorate_outbox_client:request/2). Other
+%% servers deliver messages, or ask whether a message is still queued. Operators have the outbox
+%% saved, release or discard work, or have the state projected again. A part of the server's
+%% process.
+-module(quorate_server_outbox_api).
+
+-include("../quorate_server_process.hrl").
+
+-export([handle/4]).
+
+%% @doc Returns the answer, which the process sends after the write of the batch. `unsupported' also
+%% means that the stored value has a format that this release can't read.
+-spec handle(term(), quorate_server_callback:context(), quorate_server_actions:run(), #server{}) ->
+          {term(), #server{}}.
+handle(Operation, Meta, Run, #server{data = #data{store = Store}} = Server) ->
+    case {quorate_server_value:is_readable(Store), Operation} of
+        {false, _} -> {{error, unsupported}, Server};
+        {true, {deliver, _, _, _, _}} -> quorate_server_receiver:take(Operation, Meta, Run, Server);
+        {true, _} -> handle(Operation, Server)
+    end.
+
+%% Internals
+
+%% `has': a receiver asks whether this sender still has messages up to a number. `knows': a sender
+%% asks whether this receiver has a position or a ticket for it. join_batch/1 has unsaved changes of
+%% the outbox written first, so that the answer is still true after a crash.
+handle(save, Server) ->
+    {{ok, ok}, quorate_server_scheduler:join_batch(Server)};
+handle({has, Key, Number}, Server) ->
+    {{ok, quorate_outbox:has_message(Key, Number, quorate_server_outbox:get(Server))},
+     quorate_server_scheduler:join_batch(Server)};
+handle({knows, Sender}, Server) ->
+    {{ok, quorate_server_receiver:knows(Sender, Server)},
+     quorate_server_scheduler:join_batch(Server)};
+handle(reproject, Server) ->
+    case quorate_server_batch:has_state(Server) of
+        true -> reproject(quorate_server_loader:load(#{}, Server));
+        false -> {{ok, 0}, Server}
+    end;
+%% For a test. Unlike `release' it is no operator's decision, so it logs nothing and lifts no limit.
+handle(skip_pauses, Server) ->
+    Now = quorate_server_table:now(),
+    Skip = fun(_, Item) ->
+                   case quorate_outbox:status(Now, Item) of
+                       waiting -> quorate_outbox:postpone(Now, 0, Item);
+                       _ -> Item
+                   end
+           end,
+    {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> quorate_outbox:map(Skip, Outbox) end,
+                                           Server)};
+%% Attempts now (`release') or drops (`discard') all items with a status, such as `held' or
+%% `waiting'.
+handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
+    Now = quorate_server_table:now(),
+    case [Pair || {_, Item} = Pair <- quorate_outbox:items(quorate_server_outbox:get(Server)),
+                  quorate_outbox:status(Now, Item) =:= Status] of
+        [] ->
+            {{ok, 0}, Server};
+        Pairs ->
+            Change = fun(Outbox) -> lists:foldl(fun(Pair, O) -> change(How, Now, Pair, O) end,
+                                                Outbox, Pairs) end,
+            Count = case {How, Status} of
+                        {discard, waiting} -> length(Pairs);
+                        _ -> quorate_outbox:count([Item || {_, Item} <- Pairs])
+                    end,
+            logger:notice("quorate: server ~ts ~tss ~b ~ts jobs, messages or projections",
+                          [quorate_log:text(Id), How, Count, Status]),
+            Stopped = quorate_server_outbox:kill_attempts([Key || {Key, _} <- Pairs], Server),
+            {{ok, Count}, quorate_server_outbox:change(Change, Stopped)}
+    end;
+handle(_, Server) ->
+    {{error, unsupported}, Server}.
+
+reproject({ok, #server{options = #{project := true}} = Server}) ->
+    {{ok, 1}, quorate_server_outbox:change(fun quorate_server_projection:mark/1, Server)};
+reproject({ok, Server}) ->
+    {{error, unsupported}, Server};
+reproject(Failed) ->
+    Failed.
+
+%% quorate_server_sender:release/1 also lets the server exceed its limits, if the item is a queue
+%% that is stuck in a cycle of full outboxes.
+change(release, Now, {Key, Item}, Outbox) ->
+    Released = quorate_server_sender:release(Item#{since := Now}),
+    quorate_outbox:put(Key, quorate_outbox:postpone(Now, 0, Released), Outbox);
+%% In a waiting queue only the first message has failed, so the others stay.
+change(discard, _, {Key, #{at := At, messages := [First | _]}}, Outbox) when At =/= held ->
+    quorate_server_sender:remove(Key, quorate_outbox:message_number(First), Outbox);
+change(discard, _, {Key, _}, Outbox) ->
+    quorate_outbox:remove(Key, Outbox).

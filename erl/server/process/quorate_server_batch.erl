@@ -1,0 +1,260 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The batch of a server: the changes that are not durable yet, and the replies and effects
+%% that wait for them. A part of the server's process.
+%%
+%% The first change begins a batch. A commit saves it with one write, and then sends the replies; if
+%% the write is refused, the server returns to its data from before the batch. Every reply goes
+%% through this module, so that no caller learns of a state that may still be lost.
+%%
+%% A caller is `{From, How}'. `wrapped' gets `{ok, Reply}' or an error; `plain' has used
+%% gen_server:call/3, and gets the bare reply; a `subscriber' also gets the version of the last
+%% notice, which it then waits for. `Meta' is the map that came with a call, with its request `id'.
+-module(quorate_server_batch).
+
+-include("../quorate_server.hrl").
+-include("../quorate_server_process.hrl").
+
+-export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
+-export([open/1, change_timers/2, keep_state/1, has_state/1]).
+-export([answer/3, answer/4, fail/4, send/2, commit/1]).
+-export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
+-export([take_replies/1]).
+
+%% The default timeout of a call.
+-define(CALL_MS, 5000).
+
+%% @doc Begins a batch, unless one is open.
+-spec open(#server{}) -> #server{}.
+open(#server{data = Data} = Server) -> change(Data, Server).
+
+%% @doc Begins a batch if the state differs.
+-spec put_state(term(), #server{}) -> #server{}.
+put_state(State, #server{data = #data{state = {loaded, State}}} = Server) ->
+    Server;
+put_state(State, #server{data = Data} = Server) ->
+    change(Data#data{state = {loaded, State}}, Server#server{is_deleted = false}).
+
+-spec put_requests(quorate_server_requests:requests(), #server{}) -> #server{}.
+put_requests(Requests, #server{data = Data} = Server) ->
+    change(Data#data{requests = Requests}, Server).
+
+-spec change_timers(quorate_timers:changes(), #server{}) -> #server{}.
+change_timers(Changes, #server{data = #data{store = Store} = Data} = Server) ->
+    change(Data#data{store = quorate_server_value:change_timers(Changes, Store)}, Server).
+
+%% @doc Has the state saved even if it is unchanged since `init/1'.
+-spec keep_state(#server{}) -> #server{}.
+keep_state(#server{data = #data{store = Store} = Data} = Server) ->
+    change(Data#data{store = quorate_server_value:keep_state(Store)},
+           Server#server{is_deleted = false}).
+
+%% @doc Returns whether the server has a saved state, or will have after this batch.
+-spec has_state(#server{}) -> boolean().
+has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
+    not quorate_server_value:is_empty(Store)
+        orelse map_size(quorate_server_value:timers(Store)) > 0
+        orelse (Batch =/= none andalso State =/= unloaded
+                andalso (State =/= (Batch#batch.before)#data.state
+                         orelse quorate_server_value:is_kept(Store))).
+
+%% @doc Notes that a call has run, if it has a request id.
+-spec remember(map(), quorate_server_requests:outcome(), #server{}) -> #server{}.
+remember(#{id := Id} = Meta, Outcome, #server{data = #data{requests = Requests}} = Server) ->
+    Time = os:system_time(millisecond) + maps:get(keep_for, Meta, 0),
+    Kind = quorate_server_requests:kind(Meta),
+    put_requests(quorate_server_requests:put(Id, Kind, Time, Outcome, Requests), Server);
+remember(_, _, Server) ->
+    Server.
+
+%% @doc Forgets old request ids. That needs no write of its own: the next write drops them.
+-spec expire_requests(integer(), #server{}) -> #server{}.
+expire_requests(Now, #server{options = Options, data = Data} = Server) ->
+    Requests = quorate_server_requests:expire(Now, Options, Data#data.requests),
+    Server#server{data = Data#data{requests = Requests}}.
+
+%% @doc Drops the state. The batch then counts as full, which ends it, so that no call meets a
+%% half-deleted server.
+-spec delete(#server{}) -> #server{}.
+delete(#server{data = #data{store = Store} = Data} = Server) ->
+    Cleared = Data#data{state = unloaded, store = quorate_server_value:clear(Store),
+                        renewals = #{}, must_write = true},
+    #server{batch = Batch} = Changed = effect(deleted, #{}, change(Cleared, Server)),
+    Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
+
+change(Data, #server{batch = none, data = Before} = Server) ->
+    Server#server{data = Data, batch = #batch{before = Before, began = quorate_deadline:now_ms()}};
+change(Data, Server) ->
+    Server#server{data = Data}.
+
+%% @doc Adds what is to be done once the batch is durable.
+-spec effect(term(), quorate_server_callback:context(), #server{}) -> #server{}.
+effect(Effect, Meta, #server{effects = Effects, data = Data} = Server) ->
+    change(Data, Server#server{effects = [{Effect, Meta} | Effects]}).
+
+%% @doc Replies at once, or after the write of the batch.
+-spec answer(caller(), term(), #server{}) -> #server{}.
+answer(Caller, Result, Server) -> answer(Caller, Result, now, Server).
+
+%% @doc The third argument says when the call's callback ran: `now', in this batch, or `earlier', in
+%% a batch that is saved. With `must_write' the store may differ from the data in memory, as after a
+%% crash, so even a read waits for a write.
+-spec answer(caller(), term(), ran(), #server{}) -> #server{}.
+answer(Caller, Result, _, #server{batch = none, data = #data{must_write = false}} = Server) ->
+    ok = send(Caller, Result),
+    Server;
+answer(Caller, Result, Ran, #server{data = Data} = Before) ->
+    #server{batch = #batch{replies = Replies} = Batch} = Server = change(Data, Before),
+    Server#server{batch = Batch#batch{replies = [{Caller, Result, Ran} | Replies]}}.
+
+%% @doc Answers a call whose callback has failed. A caller with a request id may have sent copies
+%% while it waited, and a failed call is not remembered. If the callback may have changed other
+%% servers, the copies in the mailbox get the same answer, since they would repeat those calls.
+-spec fail(caller(), {error | retry, term()}, Meta :: map(), #server{}) -> #server{}.
+fail(Caller, {error, {exception, _, _, _} = Exception}, Meta, Before) ->
+    Server = answer(Caller, quorate_server_nested:answer(Exception, Meta), Before),
+    case {quorate_server_nested:has_effect(), Meta} of
+        {true, #{id := {Id, _}}} -> fail_copies(Id, Exception, Server);
+        _ -> Server
+    end;
+fail(Caller, Error, _, Server) ->
+    answer(Caller, Error, Server).
+
+fail_copies(Id, Exception, Server) ->
+    receive
+        {'$gen_call', From, {?REQUEST, {call, _}, #{id := {Id, _}} = Meta}} ->
+            Answer = quorate_server_nested:answer(Exception, Meta),
+            fail_copies(Id, Exception, answer({From, wrapped}, Answer, Server))
+    after 0 ->
+        Server
+    end.
+
+%% @doc Replies at once. Only for replies that say nothing of the state.
+-spec send(caller(), term()) -> ok.
+send({From, wrapped}, Result) -> gen_server:reply(From, Result);
+send({From, {subscriber, Id, Epoch}}, {ok, Reply}) ->
+    gen_server:reply(From, {ok, Reply, quorate_server_watchers:last_change(Id, Epoch)});
+send({From, {subscriber, _, _}}, Error) -> gen_server:reply(From, Error);
+send({From, plain}, Result) ->
+    ok = quorate_server_metrics:plain_call(Result),
+    gen_server:reply(From, case Result of {ok, Reply} -> Reply; {_, Why} -> {error, Why} end).
+
+%% @doc Writes, notifies the subscribers, and sends the replies. It doesn't run the effects, since
+%% it may itself run inside a callback that calls another server. The field `committed' counts the
+%% effects that are due, so that the rollback of a later batch keeps them.
+-spec commit(#server{}) -> {ok, #server{}} | {{error, term()}, #server{} | unknown}.
+commit(#server{batch = none} = Server) ->
+    {ok, Server};
+commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server) ->
+    case write(Server) of
+        {ok, Store} ->
+            ok = quorate_server_table:put_empty(Id, quorate_server_value:is_empty(Store)),
+            ok = quorate_server_feed:committed(Store, Server),
+            lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
+                          lists:reverse(Replies)),
+            {ok, Server#server{batch = none, committed = length(Server#server.effects),
+                               data = Data#data{store = Store, must_write = false}}};
+        {refused, Reason} ->
+            logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
+                         "state: ~ts", [quorate_log:text(Id), explain(Reason)]),
+            {{error, Reason}, roll_back(Reason, Server)};
+        {unknown, Reason} ->
+            {{error, Reason}, unknown}
+    end.
+
+write(#server{data = #data{state = unloaded}} = Server) ->
+    write(unloaded, Server);
+write(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
+    case quorate_server_reload:save(State, Code) of
+        {ok, Saved} -> write(Saved, Server);
+        {error, Reason} -> quorate_server_telemetry:write(0, fun() -> {refused, Reason} end)
+    end.
+
+write(State, #server{data = Data}) ->
+    How = case Data#data.must_write of
+              true -> always;
+              false -> if_changed
+          end,
+    quorate_server_value:write(State, Data#data.requests, How, Data#data.store).
+
+explain(unsupported) ->
+    "unsupported; its options, timers or outbox need a newer cluster version: finish the upgrade";
+explain({exception, _, _, _} = Exception) ->
+    ["save/1 has failed\n", quorate_server_callback:describe(Exception)];
+explain(Reason) ->
+    io_lib:format("~0tP", [Reason, 30]).
+
+%% The next message loads the state from the store. A call that ran in an earlier batch has taken
+%% effect, so it gets `ended' (outcome unknown) instead of `not_saved' (no effect).
+roll_back(Reason, #server{batch = #batch{before = Before, replies = Replies}} = Server) ->
+    #server{effects = Effects, committed = Committed} = Server,
+    lists:foreach(fun({Caller, _, now}) -> ok = send(Caller, {error, {not_saved, Reason}});
+                     ({Caller, _, earlier}) ->
+                          ok = send(Caller, {error, {ended, {not_saved, Reason}}})
+                  end, Replies),
+    abandon_waiting({not_saved, Reason},
+                    Server#server{batch = none, data = Before#data{state = unloaded},
+                                  effects = lists:nthtail(length(Effects) - Committed, Effects)}).
+
+%% Later replies
+
+%% @doc Notes a caller that gets its reply later. The copies of a call with a request id share one
+%% `CallRef', and all get the reply.
+-spec wait(call_ref(), caller(), map(), #server{}) -> #server{}.
+wait(CallRef, Caller, Meta, #server{waiting = Waiting} = Server) ->
+    {Until, Callers} = maps:get(CallRef, Waiting, {quorate_deadline:now_ms(), []}),
+    Later = max(Until, quorate_deadline:now_ms() + maps:get(timeout, Meta, ?CALL_MS)),
+    Server#server{waiting = Waiting#{CallRef => {Later, [Caller | Callers]}}}.
+
+-spec answer_later(call_ref(), term(), #server{}) -> #server{}.
+answer_later(CallRef, Reply, #server{waiting = Waiting} = Before) ->
+    #data{requests = Requests} = Before#server.data,
+    Server = case {CallRef, is_map_key(CallRef, Waiting)} of
+                 {{id, Id}, true} ->
+                     put_requests(quorate_server_requests:reply(Id, Reply, Requests), Before);
+                 _ ->
+                     Before
+             end,
+    release(CallRef, {ok, Reply}, Server).
+
+release(CallRef, Result, #server{waiting = Waiting} = Server) ->
+    {_, Callers} = maps:get(CallRef, Waiting, {0, []}),
+    lists:foldl(fun(Caller, S) -> answer(Caller, Result, earlier, S) end,
+                Server#server{waiting = maps:remove(CallRef, Waiting)}, Callers).
+
+%% @doc Adds the replies that were given with gen_server:reply/2 to the batch. A deletion ends the
+%% batch before it reads them, and would then tell their callers that no reply comes.
+-spec take_replies(#server{}) -> #server{}.
+take_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
+    Server;
+take_replies(Server) ->
+    receive
+        {{?LATER, CallRef}, Reply} -> take_replies(answer_later(CallRef, Reply, Server))
+    after 0 ->
+        Server
+    end.
+
+%% @doc Turns the replies that a failed callback has given with gen_server:reply/2 into errors. They
+%% may tell of a change that the failure has undone.
+-spec revoke_replies(#server{}) -> #server{}.
+revoke_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
+    Server;
+revoke_replies(Server) ->
+    receive
+        {{?LATER, CallRef}, _} ->
+            revoke_replies(release(CallRef, {error, {ended, callback_failed}}, Server))
+    after 0 ->
+        Server
+    end.
+
+%% @doc Forgets the callers whose timeouts have passed.
+-spec expire_waiting(integer(), #server{}) -> #server{}.
+expire_waiting(Now, #server{waiting = Waiting} = Server) ->
+    lists:foldl(fun(CallRef, S) -> release(CallRef, {error, timeout}, S) end, Server,
+                [CallRef || {CallRef, {Until, _}} <- maps:to_list(Waiting), Until < Now]).
+
+-spec abandon_waiting(term(), #server{}) -> #server{}.
+abandon_waiting(Reason, #server{waiting = Waiting} = Server) ->
+    _ = [send(Caller, {error, {ended, Reason}})
+         || {_, Callers} <- maps:values(Waiting), Caller <- Callers],
+    Server#server{waiting = #{}}.

@@ -1,0 +1,119 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reports a server's problems to the health checks (quorate_server_findings), and clears them
+%% when they are over: timers and work that keep failing, held work, and a state that can't be
+%% loaded. A part of the server's process.
+%%
+%% What it has reported is in the process dictionary, because the rollback of a batch must not undo
+%% it.
+-module(quorate_server_health).
+
+-include("../quorate_server_process.hrl").
+
+-export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
+
+%% After this many failures in a row a timer or an item of the outbox is reported.
+-define(FAILURES_MIN, 3).
+-define(LAG_MS, 60000).
+%% Bytes of a receiver's id. The text of an isolated server's finding has at most 255.
+-define(RECEIVER_MAX, 100).
+%% The reason of a timer's last failure, while any timer has failures.
+-define(TIMER, '$quorate_timer_failure').
+%% What was reported of the timers.
+-define(REPORTED, '$quorate_timer_finding').
+%% What was reported of the last load.
+-define(LOAD, '$quorate_load_finding').
+
+%% @doc Notes why a timer has failed.
+-spec timer_failed(Reason :: term()) -> ok.
+timer_failed(Reason) ->
+    _ = put(?TIMER, quorate_reason:kind(Reason)),
+    ok.
+
+%% @doc Notes the outcome of a load. A failing `init/1' is not reported: a caller may just have used
+%% an invalid key, and no saved state is at risk.
+-spec loaded(init | load, ok | {error | retry, term()}, quorate:id()) -> ok.
+loaded(_, ok, Id) -> tell(?LOAD, undefined, Id, load);
+loaded(init, {error, {exception, _, _, _}}, _) -> ok;
+loaded(_, {error, Reason}, Id) -> tell(?LOAD, quorate_reason:kind(Reason), Id, load);
+loaded(_, {retry, _}, _) -> ok.
+
+%% @doc Runs when the server begins to wait for a message. Checks the timers the `first' time, and
+%% `again' only while some have failures. The reason of failures from before this process is
+%% `earlier'.
+-spec waits(first | again, #server{}) -> ok.
+waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted}) ->
+    _ = IsDeleted andalso tell(?LOAD, undefined, Id, load),
+    case get(?TIMER) of
+        undefined when When =:= again ->
+            ok;
+        Known ->
+            Timers = quorate_timers:list(quorate_server_value:timers(Store)),
+            case lists:max([0 | [Failures || #{failures := Failures} <- Timers]]) of
+                0 -> _ = erase(?TIMER), tell(?REPORTED, undefined, Id, timer);
+                Most -> failing(Most, case Known of undefined -> earlier; _ -> Known end, Id)
+            end
+    end.
+
+%% @doc Looks at the outbox after a change.
+-spec outbox(Now :: integer(), quorate_outbox:outbox(), quorate:id()) -> ok.
+outbox(Now, Outbox, Id) ->
+    Items = quorate_outbox:items(Outbox),
+    Problems = maps:from_list([Found || {Key, Item} <- Items, Found <- problem(Now, Key, Item)]),
+    _ = is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined andalso
+        logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which "
+                       "may have been carried out before; call release_work or discard_work",
+                       [quorate_log:text(Id),
+                        quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items])]),
+    lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
+                  end, [work, held, projection]).
+
+%% @doc Notes that the outbox can't be saved.
+-spec outbox_refused(Reason :: term(), quorate:id()) -> ok.
+outbox_refused(Reason, Id) ->
+    tell({?MODULE, work}, quorate_reason:kind({not_saved, Reason}), Id, work).
+
+%% Internals
+
+%% Returns the kind and the text of an item's finding, if it has one. `at' is the time of its next
+%% attempt, or `held', or `queued' for a permit. `obstacle' is the limiter's reason why that wait
+%% may not end. An item that keeps failing is reported after several failures, with a long pause
+%% ahead, or if it is a projection that lags.
+problem(_, Key, #{at := held}) ->
+    [{held, kind(Key)}];
+problem(_, project, #{obstacle := Text}) ->
+    [{projection, Text}];
+problem(_, _, #{at := queued, obstacle := Text}) ->
+    [{work, <<"job: ", Text/binary>>}];
+problem(Now, Key, #{failures := Failures, since := Since, at := At, reason := Reason} = Item)
+  when Failures >= ?FAILURES_MIN; is_integer(At), At - Now > ?LAG_MS;
+       Key =:= project, Now - Since >= ?LAG_MS ->
+    case {Key, Item} of
+        {project, _} -> [{projection, Reason}];
+        %% After a temporary error the trouble is the receiver's: an outage, a quarantine or a full
+        %% outbox. So the finding names the receiver.
+        {{send, Receiver, _}, #{is_postponed := true}} ->
+            Name = binary_part(Receiver, 0, min(byte_size(Receiver), ?RECEIVER_MAX)),
+            [{work, <<"message: ", Reason/binary, " at \"", Name/binary, "\"">>}];
+        _ -> [{work, <<(kind(Key))/binary, ": ", Reason/binary>>}]
+    end;
+problem(_, _, _) ->
+    [].
+
+kind(project) -> <<"projection">>;
+kind({job, _}) -> <<"job">>;
+kind({send, _, _}) -> <<"message">>.
+
+failing(Failures, Reason, Id) ->
+    _ = put(?TIMER, Reason),
+    tell(?REPORTED, case Failures >= ?FAILURES_MIN of true -> Reason; false -> undefined end,
+         Id, timer).
+
+%% Reports a finding, or clears it if `Text' is `undefined', but only if that is a change. The first
+%% success also clears what a crashed process of this ownership has reported.
+tell(Key, Text, Id, Kind) ->
+    case put(Key, {told, Text}) of
+        {told, Text} -> ok;
+        _ when Text =:= undefined -> quorate_server_findings:clear(Id, Kind);
+        _ -> quorate_server_findings:report(Id, Kind, Text)
+    end.

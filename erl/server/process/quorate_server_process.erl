@@ -1,0 +1,612 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The process of a server: the loop that receives its calls, casts, timers and results of
+%% tasks, and runs the callbacks for them. The modules that are called a part of this process each
+%% handle one subject, and share its record (quorate_server_process.hrl).
+%%
+%% Once a callback has changed the state, replies have to wait. The process handles the messages
+%% that are already waiting, up to a limit, and then commits the batch: one write, the replies,
+%% the effects. If the write is refused, the batch is rolled back. If its outcome is unknown, the
+%% process exits without a reply, and is restarted from the store.
+%%
+%% The state is loaded by the first message that needs it (quorate_server_loader). So a failing
+%% `init/1' fails calls, and never the start of the sandbox.
+%%
+%% It is no gen_server, because its exit reasons tell callers that their requests didn't run.
+-module(quorate_server_process).
+
+-include("../quorate_server.hrl").
+-include("../quorate_server_process.hrl").
+
+-export([start_link/2]).
+-export([init/4, loop/1]).
+-export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
+         system_code_change/4]).
+
+-import(quorate_server_actions, [carry_out/3, commit/1]).
+-import(quorate_server_batch,
+        [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, answer/3, answer/4,
+         send/2, wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2,
+         has_state/1]).
+-import(quorate_server_loader, [load/2]).
+-import(quorate_server_timers, [arm/1, touch/1]).
+
+-define(BATCH_MS, 10).
+-define(TIMERS_MAX, 64).
+-define(TIMERS_MS, 100).
+-define(TICK_MAX_MS, 5000).
+%% The message of the longer ticks of an unused server.
+-define(REST, '$quorate_server_rest').
+-define(HIBERNATE_MS, 5000).
+%% The first call grows the heap to this size anyway, with a garbage collection for each step.
+-define(HEAP_WORDS, 987).
+%% gen_server:call/3 doesn't say how long it waits.
+-define(PLAIN_CALL_MS, 3600000).
+
+-spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.
+start_link(Arguments, Context) ->
+    proc_lib:start_link(?MODULE, init, [self(), Arguments, Context, quorate_origin:context()],
+                        infinity, [{min_heap_size, ?HEAP_WORDS}]).
+
+-spec init(pid(), quorate_server_options:arguments(), quorate:context(),
+           Creator :: quorate_server_callback:context()) -> no_return().
+init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Context, Creator) ->
+    #{id := Id, epoch := Epoch} = Context,
+    _ = process_flag(trap_exit, true),
+    ok = quorate_server_callback:become(Id, Module, Key, Scope),
+    ok = quorate_server_nested:become_server(Id),
+    ok = quorate_server_table:adopt_scope(Scope),
+    Store = quorate_server_value:new(Context),
+    %% The last write of a crashed process may still arrive. A newer write supersedes it.
+    %% So after a restart `must_write' holds back all replies until that write.
+    Start = quorate_server_table:add(Id, quorate_server_value:is_empty(Store)),
+    Data = #data{store = Store, requests = quorate_server_value:requests(Store),
+                 must_write = Start =:= restarted},
+    {ok, Defaults} = quorate_server_options:check(#{}),
+    ok = quorate_server_watchers:started(Id),
+    ok = proc_lib:init_ack({ok, self()}),
+    Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
+                     module = Module, options = Defaults, data = Data,
+                     is_deleted = quorate_server_value:awaits_removal(Store),
+                     used_at = quorate_deadline:now_ms()},
+    loop(arm(quorate_server_loader:start(Creator, Server))).
+
+%% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
+-spec loop(#server{}) -> no_return().
+loop(#server{batch = none, effects = []} = Before) ->
+    ok = quorate_server_runs:close_saved(Before),
+    case quorate_server_scheduler:step(fun callback/4, Before) of
+        idle -> await_message(sleep_if_done(Before));
+        #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));
+        Server -> loop(Server)
+    end;
+loop(#server{batch = #batch{count = Count} = Batch} = Server) ->
+    case next_for_batch(Batch) of
+        {ok, Message} ->
+            loop(handle(Message, Server#server{batch = Batch#batch{count = Count + 1}}));
+        none ->
+            loop(settle(Server))
+    end;
+loop(Server) ->
+    loop(settle(Server)).
+
+-spec system_continue(pid(), [sys:dbg_opt()], #server{}) -> no_return().
+system_continue(_, _, Server) -> loop(Server).
+
+-spec system_terminate(term(), pid(), [sys:dbg_opt()], #server{}) -> no_return().
+system_terminate(shutdown, _, _, Server) -> stop(?HANDED_OVER, Server);
+system_terminate(Reason, _, _, Server) -> stop(Reason, Server).
+
+-spec system_get_state(#server{}) -> {ok, term()}.
+system_get_state(#server{data = #data{state = {loaded, State}}}) -> {ok, State};
+system_get_state(#server{}) -> {ok, unloaded}.
+
+-spec system_replace_state(fun((term()) -> term()), #server{}) -> {ok, term(), #server{}}.
+system_replace_state(Replace, #server{data = #data{state = {loaded, State}}} = Server) ->
+    New = Replace(State),
+    {ok, New, put_state(New, Server)};
+system_replace_state(Replace, Server) ->
+    {ok, Replace(unloaded), Server}.
+
+-spec system_code_change(#server{}, module(), term(), term()) -> {ok, #server{}}.
+system_code_change(Server, _, _, _) -> {ok, Server}.
+
+%% Internals: messages
+
+-spec await_message(#server{}) -> no_return().
+await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
+    Server = keep_awake(Before),
+    HasRung = quorate_server_timers:has_rung(Server),
+    ok = quorate_server_idle:waits(is_working(Server), Server),
+    receive
+        Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
+    after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
+        case HasRung of
+            true -> ok = quorate_server_use:busy(), loop(ring(Server));
+            false -> proc_lib:hibernate(?MODULE, loop, [Server])
+        end
+    end.
+
+next_for_batch(#batch{count = Count, began = Began}) ->
+    case Count < ?BATCH_MAX andalso quorate_deadline:now_ms() - Began < ?BATCH_MS of
+        true -> next_message();
+        false -> none
+    end.
+
+%% Yields once before it gives up. Callers that have just got their replies may be about to call
+%% again, and can then share this write.
+next_message() ->
+    receive Message -> {ok, Message}
+    after 0 ->
+        true = erlang:yield(),
+        receive Message -> {ok, Message} after 0 -> none end
+    end.
+
+%% The worker takes any activity of the process for use, also hibernating. With a short
+%% `sleep_after' that would noticeably delay the sleep.
+hibernate_after(SleepAfter, #server{tick = Tick})
+  when not is_reference(Tick), SleepAfter > 10 * ?HIBERNATE_MS ->
+    ?HIBERNATE_MS;
+hibernate_after(_, _) ->
+    infinity.
+
+%% ?REQUEST tags what comes from quorate_server_client; other calls and casts are `plain' ones of
+%% gen_server. ?LATER tags a gen_server:reply/2 to the `From' of a callback.
+handle({'$gen_call', {Pid, _} = From, {?REQUEST, Body, #{subscriber := true} = Meta}}, Server) ->
+    Caller = {From, {subscriber, Server#server.id, Server#server.epoch}},
+    request(Body, Caller, Meta#{caller => Pid}, Server);
+handle({'$gen_call', {Pid, _} = From, {?REQUEST, Body, Meta}}, Server) ->
+    request(Body, {From, wrapped}, Meta#{caller => Pid}, Server);
+handle({'$gen_call', {Pid, _} = From, Request}, Server) ->
+    request({call, Request}, {From, plain}, #{caller => Pid, timeout => ?PLAIN_CALL_MS}, Server);
+handle({'$gen_cast', {?REQUEST, Request, Meta}}, Server) ->
+    touch(notify(handle_cast, [Request], Meta, Server));
+handle({'$gen_cast', Request}, Server) ->
+    touch(unless_full(handle_cast, Request, Server));
+handle({{?LATER, CallRef}, Reply}, Server) ->
+    answer_later(CallRef, Reply, Server);
+handle({Tag, Pid, Result}, #server{attempts = #attempts{running = Running}} = Server)
+  when is_map_key(Pid, Running), Tag =:= quorate_server_callback orelse Tag =:= 'EXIT' ->
+    quorate_server_scheduler:done(Pid, case Tag of 'EXIT' -> {exit, Result}; _ -> Result end,
+                                 Server);
+handle({?OUTBOX, Event}, Server) ->
+    quorate_server_scheduler:event(Event, Server);
+handle({quorate_server_callback, Task, Result}, Server) ->
+    task_done(Task, Result, Server);
+handle({'EXIT', Parent, _}, #server{parent = Parent} = Server) ->
+    stop(?HANDED_OVER, Server);
+handle({'EXIT', Task, Reason}, #server{tasks = Tasks} = Server) when is_map_key(Task, Tasks) ->
+    task_done(Task, {exit, Reason}, Server);
+handle({'EXIT', _, normal}, Server) ->
+    Server;
+handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
+    tick(Server#server{tick = undefined});
+handle({timeout, Tick, ?REST}, #server{tick = {rest, Tick}} = Server) ->
+    tick(Server#server{tick = undefined});
+handle({timeout, _, ?REST}, Server) ->
+    Server;
+handle({timeout, Alarm, ?ALARM}, #server{alarm = #alarm{timer = Alarm}} = Server) ->
+    ring(Server);
+handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
+    Server;
+%% The worker needs capacity: the server sleeps or, if it has no saved state, may be removed.
+handle({quorate_reclaimer, MayRemove}, Server) when is_boolean(MayRemove) ->
+    case quorate_server_idle:may_go(is_working(Server), Server) of
+        true ->
+            Expired = expire_requests(os:system_time(millisecond), Server),
+            run_effect({sleep, #{}}, remove_if(MayRemove, Expired));
+        false ->
+            Server
+    end;
+%% The sandbox offers to let the server sleep. Whoever takes `Offer' first decides: the server by
+%% accepting it, or the sandbox by withdrawing it.
+handle({quorate_sandbox, end_if_idle, Offer}, #server{parent = Parent} = Server) ->
+    case quorate_server_idle:is_idle(is_working(Server), Server)
+        andalso quorate_server_use:take(Offer) of
+        true -> stop(?HANDED_OVER, Server);
+        false -> Parent ! {in_use, Offer}, Server
+    end;
+handle({system, From, Request}, #server{parent = Parent} = Server) ->
+    Loaded = case Request =:= get_state orelse is_replace(Request) of
+                 true -> element(2, load(#{}, Server));
+                 false -> Server
+             end,
+    sys:handle_system_msg(Request, From, Parent, ?MODULE, [], settle(Loaded));
+handle(Message, Server) ->
+    unless_full(handle_info, Message, Server).
+
+is_replace({replace_state, _}) -> true;
+is_replace(_) -> false.
+
+is_full(#server{options = #{max_queue := Max}}) ->
+    {message_queue_len, Length} = process_info(self(), message_queue_len),
+    Length >= Max.
+
+unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
+    case is_full(Server) of
+        false ->
+            notify(Callback, [Message], #{}, Server);
+        true ->
+            %% Logs the first, the 2nd, the 4th, and so on.
+            Dropped band (Dropped + 1) =:= 0 andalso
+                logger:warning("quorate: server ~ts has dropped ~b messages because its mailbox "
+                               "was full; send fewer, or raise max_queue",
+                               [quorate_log:text(Id), Dropped + 1]),
+            Server#server{dropped = Dropped + 1}
+    end.
+
+request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) ->
+    Forgotten = put_requests(quorate_server_requests:forget_replies(Requests), Server),
+    answer(Caller, {ok, ok}, delete(Forgotten));
+%% `view' is for a relay. `tasks' and `clock' are for tests (quorate_server_clock).
+request(view, Caller, Meta, Before) ->
+    {Loaded, Resumed} = load(Meta, Before),
+    Server = settle(Resumed),
+    answer(Caller, case Loaded of ok -> quorate_server_feed:view(Server); _ -> Loaded end, Server);
+request(tasks, Caller, _, Before) ->
+    Server = settle(Before),
+    answer(Caller, {ok, map_size(Server#server.tasks)}, Server);
+request({clock, Offset}, Caller, _, Server) ->
+    ok = quorate_server_table:put_offset(Offset),
+    answer(Caller, {ok, ok}, quorate_server_scheduler:join_batch(ring(Server)));
+%% This reserved request id marks a request to the outbox, such as a delivery of messages.
+request({call, Operation}, Caller, #{id := {?OUTBOX, 0}} = Meta, Before) ->
+    {Answer, Server} = quorate_server_outbox_api:handle(Operation, maps:with([module], Meta),
+                                                        fun callback/4, Before),
+    answer(Caller, Answer, Server);
+request({call, Request}, Caller, Meta, Server) ->
+    case is_full(Server) of
+        true -> ok = send(Caller, {error, busy}), Server;
+        false -> touch(deduplicate(Request, Caller, Meta, Server#server{is_used = true}))
+    end.
+
+%% A repeated request id gets the saved reply, or waits for the reply that is still to come.
+deduplicate(Request, Caller, #{id := Tagged} = Meta, Before) ->
+    Now = os:system_time(millisecond),
+    #server{options = Options, data = #data{requests = Requests}} = Server =
+        expire_requests(Now, Before),
+    Kind = quorate_server_requests:kind(Meta),
+    case quorate_server_requests:find(Tagged, Kind, Now, Options, Requests) of
+        new -> call(Request, Caller, Meta, Server);
+        {done, Outcome} when Kind =:= long -> prolong(Outcome, Caller, Meta, Server);
+        {done, Outcome} -> answer_again(Outcome, Caller, Meta, Server);
+        {error, Reason} -> answer(Caller, {error, Reason}, Server)
+    end;
+deduplicate(Request, Caller, Meta, Server) ->
+    call(Request, Caller, Meta, Server).
+
+%% `keep_for' also applies to a repetition, since the first call may have come without it. If the id
+%% doesn't fit, the error must not say that the call had no effect.
+prolong(Outcome, Caller, #{id := Tagged, keep_for := Ms} = Meta, Server) ->
+    #server{options = Options, data = #data{requests = Before}} = Server,
+    Time = os:system_time(millisecond) + Ms,
+    case quorate_server_requests:prolong(Tagged, Time, Options, Before) of
+        same -> answer_again(Outcome, Caller, Meta, Server);
+        {ok, Requests} -> answer_again(Outcome, Caller, Meta, put_requests(Requests, Server));
+        {error, Reason} -> answer(Caller, {error, {ended, Reason}}, earlier, Server)
+    end.
+
+answer_again({ok, Reply}, Caller, _, Server) ->
+    answer(Caller, {ok, Reply}, earlier, Server);
+answer_again(none, Caller, #{id := {Id, _}} = Meta, #server{waiting = Waiting} = Server)
+  when is_map_key({id, Id}, Waiting) ->
+    wait({id, Id}, Caller, Meta, Server);
+answer_again(none, Caller, _, Server) ->
+    answer(Caller, {error, reply_lost}, earlier, Server).
+
+%% The `From' of the callback leads back to this process, so that gen_server:reply/2 can't
+%% overtake the write.
+call(Request, Caller, Meta, Before) ->
+    CallRef = case Meta of
+                 #{id := {Id, _}} -> {id, Id};
+                 #{} -> make_ref()
+             end,
+    case maps:get(create, Meta, true) orelse has_state(Before) of
+        true ->
+            case callback(handle_call, [Request, {self(), {?LATER, CallRef}}], Meta, Before) of
+                {{ok, {none, _, _} = Result}, Server} ->
+                    Waiting = wait(CallRef, Caller, Meta, remember(Meta, none, Server)),
+                    carry_out(Result, Meta, Waiting);
+                {{ok, {Reply, _, _} = Result}, Server} ->
+                    answer(Caller, Reply, carry_out(Result, Meta, remember(Meta, Reply, Server)));
+                {Error, Server} ->
+                    quorate_server_batch:fail(Caller, Error, Meta, Server)
+            end;
+        false ->
+            answer(Caller, {error, not_found}, Before)
+    end.
+
+%% Runs a callback that has no caller. touch/1 restarts the time of `delete_after', which also
+%% begins if a task or a message causes the first write.
+notify(Callback, Args, Meta, Before) ->
+    Server = deliver(Callback, Args, Meta, Before),
+    case has_state(Before) of
+        true -> Server;
+        false -> touch(Server)
+    end.
+
+deliver(Callback, Args, Meta, Before) ->
+    {Loaded, Server} = load(Meta, Before#server{is_used = true}),
+    #server{id = Id, module = Module} = Server,
+    case Loaded =:= ok andalso erlang:function_exported(Module, Callback, length(Args) + 1) of
+        true ->
+            case callback(Callback, Args, Meta, Server) of
+                {{ok, Result}, Next} -> carry_out(Result, Meta, Next);
+                {_, Next} -> Next
+            end;
+        false ->
+            logger:warning("quorate: server ~ts ignores a message because it has no ~ts/~b, or "
+                           "no state: ~0tP",
+                           [quorate_log:text(Id), Callback, length(Args) + 1,
+                            lists:last(Args), 20]),
+            Server
+    end.
+
+%% If the open batch cancels the task, only its commit decides whether the result still counts.
+task_done(Task, Result, Before) ->
+    Settled = case quorate_server_tasks:is_to_cancel(Task, Before) of
+                  true -> settle(Before);
+                  false -> Before
+              end,
+    case quorate_server_tasks:take(Task, Settled) of
+        {_, #{job := Job}, Server} -> quorate_server_jobs:done(Job, Result, Server);
+        {Name, Meta, Server} -> notify(handle_async, [Name, Result], Meta, Server);
+        error -> Settled
+    end.
+
+%% Internals: timers
+
+%% Fires the durable timers that are due. `paused': the alarm ends a pause after a refused write.
+ring(#server{alarm = #alarm{due = paused}} = Server) ->
+    arm(fire_singly(?TIMERS_MAX, settle(quorate_server_timers:rung(Server))));
+ring(Server) ->
+    arm(fire_due(?TIMERS_MAX, quorate_deadline:in(?TIMERS_MS), quorate_server_timers:rung(Server))).
+
+%% Stops at `Until', so that calls don't wait behind slow timers. The failure of a timer that has
+%% crashed the previous process is saved at once, since the next timer may crash this process.
+fire_due(0, _, Server) ->
+    Server;
+fire_due(Left, Until, Before) ->
+    case quorate_server_timers:next_due(Before) of
+        {Name, Timer} ->
+            {Began, Server} = begin_timer(Name, Timer, Before),
+            case Began =:= ok andalso quorate_deadline:now_ms() < Until of
+                true -> fire_due(Left - 1, Until, Server);
+                false -> settle(Server)
+            end;
+        none ->
+            Before
+    end.
+
+begin_timer(Name, Timer, #server{id = Id} = Server) ->
+    case quorate_server_worker:begin_timer(Id, Name, Timer) of
+        ok -> {ok, fire(Name, Timer, load(#{}, Server#server{is_used = true}))};
+        crashed -> {crashed, failed(Name, Timer, crashed, Server)}
+    end.
+
+%% After a refused write each timer gets a write of its own, so that a timer whose result can't be
+%% saved doesn't undo the other timers again.
+fire_singly(0, Server) ->
+    Server;
+fire_singly(Left, Before) ->
+    case quorate_server_timers:next_due(Before) of
+        {Name, Timer} ->
+            case commit(element(2, begin_timer(Name, Timer, Before))) of
+                {ok, Server} ->
+                    fire_singly(Left - 1, run_effects(Server));
+                {{error, Reason}, Server} ->
+                    settle(failed(Name, Timer, {not_saved, Reason}, Server))
+            end;
+        none ->
+            Before
+    end.
+
+%% Looks the timer up again, since the load may have run a resume/2 that has cancelled it.
+%% The server's "own" timer is that of `delete_after'.
+fire(Name, Timer, {ok, Before}) ->
+    case {quorate_server_timers:next_due(Before), quorate_server_timers:is_own(Name)} of
+        {{Name, Timer}, true} ->
+            quorate_server_timers:expire(Timer, Before);
+        {{Name, Timer}, false} ->
+            case run_timer(Name, Timer, Before) of
+                {{ok, Result}, Server} ->
+                    carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
+                {outdated, Server} ->
+                    Server;
+                {{error, Reason}, Server} ->
+                    failed(Name, Timer, Reason, Server)
+            end;
+        _ ->
+            Before
+    end;
+fire(Name, Timer, {{_, Reason}, Server}) ->
+    failed(Name, Timer, Reason, Server).
+
+%% Without its zone a cron timer has no next time. So it fails before its callback has any effect.
+run_timer(Name, Timer, #server{id = Id, module = Module} = Server) ->
+    case quorate_cron:check_zone(Module, quorate_timers:interval(Timer)) of
+        ok ->
+            Payload = quorate_server_loader:update(quorate_timers:message(Timer), Server),
+            run(handle_timer, [Name, Payload], #{timer => Name}, Server);
+        {error, Reason} ->
+            logger:error("quorate: server ~ts repeats a timer after a pause: ~ts",
+                         [quorate_log:text(Id),
+                          quorate_server_callback:describe({exception, error, Reason, []})]),
+            {{error, Reason}, Server}
+    end.
+
+failed(Name, Timer, Reason, Server) ->
+    ok = quorate_server_health:timer_failed(Reason),
+    quorate_server_timers:failed(Name, Timer, Server).
+
+%% Internals: callbacks
+
+%% A callback during which the code got another `vsn' runs again with the new code. A call without a
+%% request id must not run twice, and fails instead, unless it is idempotent.
+callback(Callback, Args, Meta, Before) ->
+    case load(Meta, Before) of
+        {ok, Loaded} ->
+            case run(Callback, Args, Meta, Loaded) of
+                {outdated, Server} when Callback =:= handle_call, not is_map_key(id, Meta),
+                                        not is_map_key(idempotent, Meta) ->
+                    {{error, {not_saved, code_changed}}, Server};
+                {outdated, Server} -> callback(Callback, Args, Meta, Server);
+                Result -> Result
+            end;
+        Failed ->
+            Failed
+    end.
+
+%% `outdated': the module got another `vsn' during the callback, so the shape of the returned state
+%% is unknown.
+run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, State}}} = Before) ->
+    Run = fun() ->
+                  Returned = apply(Module, Callback, Args ++ [State]),
+                  Checked = quorate_server_callback:result(Module, Callback, Returned),
+                  quorate_server_outbox:prepare(Module, Checked)
+          end,
+    case quorate_server_actions:run(Callback, Meta, Run, Before) of
+        {{ok, {_, {_, State}, _}}, _} = Unchanged ->
+            Unchanged;
+        {{ok, {_, {_, _}, _}}, #server{code = Code} = Server} = Changed ->
+            case quorate_server_reload:is_same_vsn(Code) of
+                true -> Changed;
+                false -> {outdated, revoke_replies(Server)}
+            end;
+        {{error, {exception, _, _, _}} = Error, #server{code = Code} = Server} ->
+            {Error, Server#server{code = quorate_server_reload:check_structs(State, Code)}};
+        Other ->
+            Other
+    end.
+
+%% Internals: effects
+
+%% Commits the batch, and runs its effects.
+settle(Server) -> run_effects(element(2, commit(Server))).
+
+run_effects(#server{effects = Effects} = Server) ->
+    remove_if_deleted(lists:foldr(fun run_effect/2, Server#server{effects = [], committed = 0},
+                                  Effects)).
+
+run_effect({{after_save, Fun}, Meta}, Server) ->
+    _ = quorate_server_callback:run(after_save, Meta, Fun),
+    Server;
+run_effect({{publish, _}, _}, Server) ->
+    Server; % quorate_server_feed has sent it during the commit
+run_effect({{async, Name, Fun}, Meta}, Server) ->
+    Run = fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
+    quorate_server_tasks:start(Name, Run, Meta, Server);
+run_effect({{job, Job}, Meta}, Server) ->
+    quorate_server_jobs:start(Job, Meta, Server);
+run_effect({{cancel_task, Name}, _}, Server) ->
+    quorate_server_tasks:cancel(Name, Server);
+run_effect({sleep, _}, #server{id = Id} = Server) ->
+    %% In an isolated virtual machine only the module `quorate' reaches the worker.
+    _ = quorate_sleeper:sleep(Id, is_working(Server)) =:= ok orelse spawn(quorate, sleep, [Id]),
+    Server;
+run_effect({sleep_when_done, _}, Server) ->
+    Server#server{is_stopping = true};
+%% A callback after the deletion, such as handle_undelivered/4, may have saved a new state.
+run_effect({deleted, _}, #server{data = #data{store = Store}} = Server) ->
+    Deleted = Server#server{is_deleted = quorate_server_value:is_empty(Store), is_stopping = false},
+    abandon_waiting(deleted, quorate_server_tasks:cancel_all("is deleted", Deleted)).
+
+%% Internals: sleeping and removal
+
+sleep_if_done(#server{is_stopping = true} = Server) ->
+    case is_working(Server) of
+        true -> Server;
+        false -> run_effect({sleep, #{}}, Server#server{is_stopping = false})
+    end;
+sleep_if_done(Server) ->
+    Server.
+
+%% The worker puts a server to sleep when its process has been inactive, so a tick keeps it awake. A
+%% server ticks while it has tasks, waiting callers or paused timers, and while it has no saved
+%% state: then it is to be removed instead.
+%% While such a server is unused, it takes longer ticks, tagged `rest'.
+keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = Server) ->
+    case is_working(Server) orelse is_removable(Server) of
+        true ->
+            Ms = min(SleepAfter, 4 * ?TICK_MAX_MS) div 4,
+            Server#server{tick = case rest_ms(Server) of
+                                     Rest when Rest > Ms ->
+                                         {rest, erlang:start_timer(Rest, self(), ?REST)};
+                                     _ ->
+                                         erlang:start_timer(Ms, self(), tick)
+                                 end};
+        false ->
+            Server
+    end;
+keep_awake(#server{tick = {rest, Timer}} = Server) ->
+    case is_unused(Server) of
+        true -> Server;
+        false -> _ = erlang:cancel_timer(Timer), keep_awake(Server#server{tick = undefined})
+    end;
+keep_awake(Server) ->
+    Server.
+
+rest_ms(#server{options = #{sleep_after := SleepAfter}, used_at = UsedAt} = Server) ->
+    case is_unused(Server) of
+        true -> min(SleepAfter div 4, quorate_deadline:left(UsedAt + SleepAfter));
+        false -> 0
+    end.
+
+is_unused(#server{is_used = IsUsed, is_deleted = IsDeleted} = Server) ->
+    not (IsUsed orelse IsDeleted orelse is_working(Server)).
+
+is_working(#server{alarm = #alarm{due = paused}}) -> true;
+is_working(#server{attempts = #attempts{running = Running, paused_until = Paused, unstored = Jobs}})
+  when map_size(Running) + map_size(Jobs) > 0; Paused =/= none -> true;
+is_working(#server{tasks = Tasks, waiting = Waiting}) -> map_size(Tasks) + map_size(Waiting) > 0.
+
+is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->
+    quorate_server_value:is_empty(Data#data.store)
+        andalso (is_integer(SleepAfter) orelse Server#server.is_deleted).
+
+%% Expires waiting callers and request ids, and removes a server without a state once it has been
+%% unused for `sleep_after'.
+tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
+    Now = quorate_deadline:now_ms(),
+    UsedAt = case Before#server.is_used orelse is_working(Before) of
+                 true -> Now;
+                 false -> Before#server.used_at
+             end,
+    Server = settle(expire_requests(os:system_time(millisecond), expire_waiting(Now, Before))),
+    IsDue = Now - UsedAt >= SleepAfter,
+    Ticked = remove_if(IsDue, Server#server{is_used = false, used_at = UsedAt}),
+    sleep_if(IsDue orelse (Server#server.is_deleted andalso UsedAt < Now), Ticked).
+
+%% A server without a state sleeps through the time of its long request ids. The write sets the
+%% timer that wakes it for its removal, in case an earlier release has left that out.
+sleep_if(IsDue, #server{data = #data{requests = Requests}} = Before) ->
+    case IsDue andalso is_removable(Before) andalso not is_working(Before)
+        andalso quorate_server_requests:long_until(Requests) > os:system_time(millisecond) of
+        true ->
+            case commit(quorate_server_batch:open(Before)) of
+                {ok, Server} -> run_effect({sleep, #{}}, Server);
+                {_, Server} -> Server
+            end;
+        false ->
+            Before
+    end.
+
+remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDeleted, Server).
+
+%% The exit reason deletes the sandbox. Unlike `stop_sandbox' it can't hit a later owner. The row
+%% in quorate_server_table stays, since the cluster lists the sandbox for a moment longer.
+remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
+    case IsDue andalso is_removable(Server) andalso not is_working(Server)
+        andalso quorate_server_requests:is_empty(Requests)
+        andalso quorate_server_outbox:is_done(Server)
+        andalso not quorate_server_value:has_pins(Store) of
+        true -> exit(?REMOVED);
+        false -> Server
+    end.
+
+-spec stop(term(), #server{}) -> no_return().
+stop(Reason, #server{id = Id} = Server) ->
+    Saved = quorate_server_scheduler:stop(settle(Server)),
+    _ = abandon_waiting(shutdown, quorate_server_tasks:cancel_all("stops", Saved)),
+    ok = quorate_server_table:delete(Id),
+    exit(Reason).

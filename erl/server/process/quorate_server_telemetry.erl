@@ -1,0 +1,115 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Publishes the telemetry events below `[quorate, server]' (docs/reference/telemetry.md): a
+%% span around each call, callback, timer, task, job and write. The events are those of
+%% `telemetry:span/3', except that a returned error can also end a span as an exception.
+-module(quorate_server_telemetry).
+
+-include("../quorate_server.hrl").
+
+-export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2]).
+
+-type identity() :: {module(), Key :: binary()} | undefined.
+-type ending() :: {stop | exception, Metadata :: map()}.
+
+%% @doc Names the server for the spans of the calling process.
+-spec identify(identity()) -> ok.
+identify(Identity) ->
+    _ = put(?IDENTITY, Identity),
+    ok.
+
+-spec identity() -> identity().
+identity() -> get(?IDENTITY).
+
+%% @doc Runs a request with all its attempts. The caller has checked that there are handlers.
+-spec call(quorate_server_options:address(), term(), fun(() -> Result)) -> Result.
+call(#{module := Module, key := Key}, Body, Fun) ->
+    span(call, {Module, Key}, request(Body), Fun, fun answered/1).
+
+%% @doc Runs a callback. Tasks and jobs have their spans from {@link task/3}.
+-spec callback(atom(), quorate_server_callback:context(), fun(() -> Result)) -> Result.
+callback(What, _, Fun) when What =:= options; What =:= async; What =:= job ->
+    Fun();
+callback(What, Context, Fun) ->
+    case quorate_telemetry_handlers:any() of
+        false -> Fun();
+        true when What =:= handle_timer ->
+            span(timer, #{name => maps:get(timer, Context, undefined)}, Fun);
+        true -> span(callback, #{callback => What}, Fun)
+    end.
+
+%% @doc Runs the function of a task, or one attempt of a job.
+-spec task(task | job, map(), fun(() -> Result)) -> Result.
+task(Kind, Metadata, Fun) ->
+    case quorate_telemetry_handlers:any() of
+        true -> span(Kind, Metadata, Fun);
+        false -> Fun()
+    end.
+
+%% @doc Runs the write of a value with this many bytes.
+-spec write(non_neg_integer(), fun(() -> Result)) -> Result.
+write(Size, Fun) ->
+    case quorate_telemetry_handlers:any() of
+        true -> span(write, get(?IDENTITY), #{size => Size}, Fun, fun written/1);
+        false -> Fun()
+    end.
+
+%% @doc Tells that a job or a projection has got its permit after this many ms.
+-spec permit(For :: tuple(), non_neg_integer()) -> ok.
+permit(For, Ms) ->
+    case {quorate_telemetry_handlers:any(), get(?IDENTITY)} of
+        {true, {Module, Key}} ->
+            Metadata = case For of
+                           {job, Limit, _} -> #{kind => job, limit => Limit};
+                           {project, _} -> #{kind => projection}
+                       end,
+            quorate_telemetry:execute([quorate, server, permit],
+                                      #{wait => erlang:convert_time_unit(Ms, millisecond, native)},
+                                      Metadata#{module => Module, key => Key});
+        _ ->
+            ok
+    end.
+
+%% Internals
+
+request({Operation, Request}) -> #{operation => Operation, request => Request};
+request(Operation) -> #{operation => Operation}.
+
+answered({error, {exception, Class, Reason, Stack}}) -> exception(Class, Reason, Stack);
+answered({error, Reason} = Error) ->
+    {stop, #{result => quorate_telemetry:result(Error), error => Reason}};
+answered(_) -> {stop, #{result => ok}}.
+
+written({ok, _}) -> {stop, #{}};
+written({_, {exception, Class, Reason, Stack}}) -> exception(Class, Reason, Stack);
+written({_, Reason}) -> exception(exit, {not_saved, Reason}, []).
+
+exception(Class, Reason, Stack) ->
+    {exception, #{kind => Class, reason => Reason, stacktrace => Stack}}.
+
+span(Name, Metadata, Fun) -> span(Name, get(?IDENTITY), Metadata, Fun, fun(_) -> {stop, #{}} end).
+
+-spec span(atom(), identity(), map(), fun(() -> Result), fun((Result) -> ending())) -> Result.
+span(_, undefined, _, Fun, _) ->
+    Fun();
+span(Name, {Module, Key}, Given, Fun, Ending) ->
+    Metadata = Given#{module => Module, key => Key, telemetry_span_context => make_ref()},
+    Began = erlang:monotonic_time(),
+    ok = quorate_telemetry:execute([quorate, server, Name, start],
+                                   #{monotonic_time => Began, system_time => erlang:system_time()},
+                                   Metadata),
+    try Fun() of
+        Result ->
+            ok = finish(Name, Began, Metadata, Ending(Result)),
+            Result
+    catch
+        Class:Reason:Stack ->
+            ok = finish(Name, Began, Metadata, exception(Class, Reason, Stack)),
+            erlang:raise(Class, Reason, Stack)
+    end.
+
+finish(Name, Began, Metadata, {Event, More}) ->
+    Now = erlang:monotonic_time(),
+    Measurements = (maps:with([size], Metadata))#{duration => Now - Began, monotonic_time => Now},
+    quorate_telemetry:execute([quorate, server, Name, Event], Measurements,
+                              maps:merge(Metadata, More)).

@@ -1,0 +1,164 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What a server asks of its worker when code changes or fails. It moves the server to a worker
+%% that can load its state, stores a new module or new options in its sandbox, and counts failures,
+%% by which a deployment is judged.
+%%
+%% An isolated virtual machine can't reach the worker's tables, and has another module of this name.
+-module(quorate_server_worker).
+
+-export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
+-export([count_exception/2, begin_timer/3, is_stopping/1, may_begin_job/1, count_cut/1]).
+
+-define(ASK_MS, 1000).
+
+%% @doc Begins a move to a worker that has the module with this `vsn' or a later one. Returns
+%% whether there is such a worker. A server whose application has a release with a schema is never
+%% moved here, since it could only move to the same code.
+-spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
+relocate(Id, Module, Vsn) ->
+    Nodes = case quorate_deployment_table:origin(Id) of
+                #{schema := _} -> [];
+                #{} -> other_workers()
+            end,
+    Answers = erpc:multicall(Nodes, quorate_server_options, read, [Module], ?ASK_MS),
+    case [Node || {Node, {ok, {ok, #{vsn := Known}}}} <- lists:zip(Nodes, Answers), Known >= Vsn] of
+        [] ->
+            false;
+        Able ->
+            To = lists:nth(1 + erlang:phash2(make_ref(), length(Able)), Able),
+            _ = spawn(quorate, move_sandbox, [Id, To]),
+            true
+    end.
+
+%% @doc Updates the sandbox's stored module and options in the background, if they differ from those
+%% of the present code. After a failure the next start tries again.
+-spec follow(quorate:id(), quorate_server_options:arguments(), module(),
+             quorate_server_options:options()) -> ok.
+follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
+    Options = without_new_demands(quorate_deployment_table:granted(Id), Given, InCode),
+    ok = quorate_server_warnings:of_options(Module, Given, Options),
+    Changes = quorate_server_options:changes(Given, Options),
+    {Spec, _} = quorate_server_options:sandbox(quorate_server_options:rename(Module, Arguments),
+                                               Options),
+    _ = (Changes =/= #{} orelse Module =/= Before)
+        andalso spawn(fun() -> change(Id, Changes, Spec) end),
+    ok.
+
+%% @doc Returns whether a module may run directly on the worker. Code that asks for isolation must
+%% not, even if its sandbox was created without isolation. The sandbox is then changed, so that it
+%% restarts isolated.
+-spec may_run(quorate:id(), quorate_server_options:arguments(), module(),
+              quorate_server_options:options()) -> boolean().
+may_run(Id, Arguments, Module, #{isolation := _} = Options) ->
+    ok = follow(Id, Arguments, Module, Options),
+    false;
+may_run(_, _, _, _) ->
+    true.
+
+%% @doc Counts the server of the calling process for the verdict on an open deployment.
+-spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
+count_failure(Kind) ->
+    case quorate_node_table:context(group_leader()) of
+        {ok, Id, _} ->
+            _ = quorate_deployment_table:count(Id, Kind),
+            ok;
+        error ->
+            ok
+    end.
+
+%% @doc Counts an exception for the module of the calling process's server, except in a test.
+-spec count_exception(atom(), quorate_server_callback:exception()) -> ok.
+count_exception(Callback, Exception) ->
+    case {quorate_server_table:scope(), quorate_node_table:context(group_leader())} of
+        {<<>>, {ok, Id, _}} ->
+            quorate_server_metrics:exception(Id, quorate_exception:summary(Callback, Exception));
+        _ ->
+            ok
+    end.
+
+%% @doc Publishes the tasks of the calling server on its worker.
+-spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
+put_tasks(Id, Tasks) -> quorate_task_table:put(Id, Tasks).
+
+-spec is_stopping(quorate:id()) -> boolean().
+is_stopping(Id) -> quorate_task_wait:is_stopping(Id).
+
+%% @doc In either case the server has to publish its tasks afterwards. A server announces the job
+%% and then looks for a stop; a stop is announced and then looks for jobs. So one sees the other.
+-spec may_begin_job(quorate:id()) -> boolean().
+may_begin_job(Id) ->
+    ok = quorate_task_table:expect_job(Id),
+    not is_stopping(Id).
+
+%% @doc Counts a job that a stop has cut short, except in a test.
+-spec count_cut(quorate:id()) -> ok.
+count_cut(Id) ->
+    case quorate_server_table:scope() of
+        <<>> -> quorate_server_metrics:cut_job(Id);
+        _ -> ok
+    end.
+
+%% @doc Notes that the callback of a timer is about to run. `crashed': the previous process of this
+%% server died after it had begun the same timer, so the timer counts as failed and must not run
+%% now.
+-spec begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
+begin_timer(Id, Name, Timer) ->
+    At = quorate_timers:at(Timer),
+    case quorate_server_table:put_firing(Id, {Name, At}) of
+        {Name, At} ->
+            logger:error("quorate: the process of server ~ts has ended during the timer ~0tP, "
+                         "which is postponed", [quorate_log:text(Id), Name, 20]),
+            crashed;
+        _ ->
+            ok
+    end.
+
+%% Internals
+
+other_workers() ->
+    case quorate:workers() of
+        {error, _} -> [];
+        Workers -> [Node || #{name := Node, up := true, serves := all, standing := open} <- Workers,
+                            Node =/= node()]
+    end.
+
+%% Until a deployment is finished, the server must still fit on the workers of the old release.
+%% So it keeps its stored `placement' and `resources' while the `base' is needed: the state that is
+%% kept for a rollback of deployment `Number'.
+without_new_demands(#{deployment := Number}, Given, Options) when Number > 0 ->
+    Demands = [placement, resources],
+    case quorate_deployment_table:is_needed({base, Number}) of
+        true -> maps:merge(maps:without(Demands, Options), maps:with(Demands, Given));
+        false -> Options
+    end;
+without_new_demands(_, _, Options) ->
+    Options.
+
+%% Clusters of earlier releases refuse a new specification, so the options are then tried alone. But
+%% an isolation policy is only sent together with the specification: alone, the members would take
+%% it for an operator's change. And if the policy is refused, the old specification has to stay,
+%% since quorate_server_policy compares the code with it to see that the policy is new.
+change(Id, Changes, Spec) ->
+    Whole = quorate:change_sandbox(Id, Changes#{spec => Spec}),
+    case Whole =:= ok orelse Changes =:= #{} orelse is_map_key(isolation, Changes) of
+        true -> changed(Id, Changes, Whole);
+        false -> changed(Id, Changes, quorate:change_sandbox(Id, Changes))
+    end.
+
+changed(Id, Changes, Answer) ->
+    case Answer of
+        {error, forbidden} when is_map_key(isolation, Changes) ->
+            logger:warning("quorate: server ~ts gets only what both its stored isolation policy "
+                           "and that of its code allow; storing the new one with change_sandbox "
+                           "takes the right manage", [quorate_log:text(Id)]),
+            Others = maps:remove(isolation, Changes),
+            _ = Others =:= #{} orelse quorate:change_sandbox(Id, Others),
+            ok;
+        {error, Reason} when Changes =/= #{} ->
+            logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
+                           "the change to ~0tp failed: ~0tp",
+                           [quorate_log:text(Id), Changes, Reason]);
+        _ ->
+            ok
+    end.

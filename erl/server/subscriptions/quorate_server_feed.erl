@@ -1,0 +1,93 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The server's side of subscriptions. After each write it makes the new view, and sends the
+%% view and the published events to the relays, which pass them on to the subscribers on their nodes
+%% (quorate_server_relay). A part of the server's process.
+-module(quorate_server_feed).
+
+-include("../quorate_server_process.hrl").
+
+-export([committed/2, view/1, publish/1, publish/2]).
+
+%% Set while view/1 fails, so that only the first failure is logged.
+-define(FAILING, '$quorate_view_fails').
+
+%% @doc Runs after the write of a batch, and before its replies.
+-spec committed(Written :: quorate_server_value:store(), #server{}) -> ok.
+committed(Store, #server{id = Id} = Server) ->
+    _ = quorate_server_watchers:is_watched(Id)
+        andalso changed(quorate_server_value:is_empty(Store), Server),
+    events(Server).
+
+%% @doc Answers a relay that can't make the view from the stored value. No batch may be open.
+-spec view(#server{}) -> {ok, {changed | initial, term()}} | {error, quorate_server:reason()}.
+view(#server{data = #data{state = unloaded}}) ->
+    {error, busy};
+view(#server{module = Module, data = #data{state = {loaded, State}, store = Store}}) ->
+    Kind = case quorate_server_value:is_empty(Store) of
+               true -> initial;
+               false -> changed
+           end,
+    quorate_server_view:guarded(fun() -> {ok, {Kind, quorate_server_view:of_state(Module, State)}}
+                                end).
+
+%% @doc See {@link quorate_server:publish/1}.
+-spec publish(term()) -> ok | {error, {badarg, not_in_server}}.
+publish(Event) ->
+    try quorate_server_watchers:event(quorate:sandbox_id(), quorate:epoch(), Event)
+    catch error:not_in_sandbox -> {error, {badarg, not_in_server}}
+    end.
+
+%% @doc See {@link quorate_server:publish/2}.
+-spec publish(term(), term()) -> ok | {error, {badarg, term()}}.
+publish(Event, Given) ->
+    case quorate_input:map(Given) of
+        #{} = Options ->
+            case {maps:keys(Options) -- [keep], maps:get(keep, Options, false)} of
+                {[], true} -> quorate_server_runs:keep(Event);
+                {[], false} -> publish(Event);
+                {[], _} -> {error, {badarg, keep}};
+                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        _ ->
+            {error, {badarg, options}}
+    end.
+
+%% Internals
+
+%% The first argument: the write has left no saved state.
+changed(true, #server{id = Id, epoch = Epoch}) ->
+    quorate_server_watchers:changed(Id, Epoch, deleted);
+changed(false, #server{data = #data{state = unloaded}}) ->
+    ok;
+changed(false, #server{id = Id, epoch = Epoch} = Server) ->
+    %% Drops the commit function that a call to another server would run: a view/1 that makes such a
+    %% call must not commit this batch again.
+    _ = quorate_server_nested:after_callback(),
+    case view(Server) of
+        {ok, {_, View}} ->
+            _ = erase(?FAILING),
+            quorate_server_watchers:changed(Id, Epoch, {changed, View},
+                                            fun() -> view_before(Server) end);
+        {error, {exception, _, _, _} = Exception} ->
+            _ = put(?FAILING, true) =:= true orelse
+                logger:error("quorate: view/1 of server ~ts failed; the state is saved, and "
+                             "subscribers keep their last view~n~ts",
+                             [quorate_log:text(Id), quorate_server_callback:describe(Exception)]),
+            quorate_server_worker:count_failure(failed_calls)
+    end.
+
+view_before(#server{batch = #batch{before = Data}} = Server) ->
+    case view(Server#server{data = Data}) of
+        {ok, {changed, _} = Content} -> Content;
+        _ -> deleted
+    end.
+
+%% The effects are listed newest first. The oldest `committed' of them belong to an earlier write,
+%% which has sent their events.
+events(#server{effects = []}) ->
+    ok;
+events(#server{id = Id, epoch = Epoch, effects = Effects, committed = Earlier}) ->
+    _ = [quorate_server_watchers:event(Id, Epoch, Event)
+         || {{publish, Event}, _} <- lists:nthtail(Earlier, lists:reverse(Effects))],
+    ok.

@@ -1,0 +1,195 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Sends the views and events of a relay to one subscriber, and keeps a slow subscriber's
+%% mailbox from growing without limit: it then skips views, and drops events.
+%%
+%% There are limits for each subscription, and one for the process (quorate_server_unread). The
+%% relay counts what it has sent, and looks at the mailbox when it reaches a limit. Kept events wait
+%% in the relay instead (quorate_server_replay), and then go out together.
+-module(quorate_server_subscriber).
+
+-export([new/3, limit/1, show/3, event/3, is_behind/1, recount/1]).
+-export([replay/1, replays/1, kept/2, all_kept/2, lags/1, end_run/3]).
+
+-export_type([subscriber/0, limit/0]).
+
+%% `seen': the last view that it got; `initial' tags the view of a server without a saved state.
+%% `is_behind': it lacks the current view. `has_lost': a dropped event has been logged.
+-record(subscriber, {mailbox :: quorate_server_unread:mailbox(),
+                     server :: {module(), binary()},
+                     seen :: quorate_server_watchers:content() | {initial, term()},
+                     is_behind = false :: boolean(),
+                     %% At most this many views and events are unread.
+                     views = 0 :: non_neg_integer(),
+                     events = 0 :: non_neg_integer(),
+                     has_lost = false :: boolean(),
+                     %% With `replay': how far it has got in each run, and whether it lacks events.
+                     offsets = none :: #{Name :: term() => non_neg_integer()} | none,
+                     lags = false :: boolean()}).
+
+%% How many notices of one kind and size may be unread, and the memory of each.
+-record(limit, {kind :: quorate_server_unread:kind(), count :: pos_integer(),
+                bytes :: pos_integer()}).
+
+-opaque subscriber() :: #subscriber{}.
+-opaque limit() :: #limit{}.
+
+-define(VIEWS_MAX, 256).
+-define(EVENTS_MAX, 4096).
+-define(BYTES_MAX, 4194304).
+%% Below ?EVENTS_MAX, so that kept events leave room for others, and for the ends of their runs.
+-define(KEPT_MAX, 1024).
+
+-spec new(quorate_server_unread:mailbox(), {module(), binary()}, {changed | initial, term()}) ->
+          subscriber().
+new(Mailbox, Server, Seen) -> #subscriber{mailbox = Mailbox, server = Server, seen = Seen}.
+
+%% @doc Returns how many notices of this size may be unread in one subscription: at least two.
+-spec limit(quorate_server_watchers:content() | {event, term()}) -> limit().
+limit(Notice) ->
+    {Kind, Max} = case Notice of
+                      {event, _} -> {events, ?EVENTS_MAX};
+                      _ -> {views, ?VIEWS_MAX}
+                  end,
+    #limit{kind = Kind, count = max(2, min(?BYTES_MAX div erlang:external_size(Notice), Max)),
+           bytes = quorate_server_unread:memory(Notice)}.
+
+%% @doc Sends a view or `deleted', unless the subscriber has it already. At a limit the subscriber
+%% is marked as behind instead, and the relay tries again later.
+-spec show(quorate_server_watchers:content(), limit(), subscriber()) -> subscriber().
+show(deleted, _, #subscriber{seen = {initial, _}} = Subscriber) ->
+    Subscriber;
+show(Content, _, #subscriber{seen = Seen} = Subscriber)
+  when Seen =:= Content; Seen =:= {initial, element(2, Content)} ->
+    Subscriber#subscriber{seen = Content, is_behind = false};
+show(Content, Limit, Before) ->
+    case admit(Limit, Before) of
+        {ok, #subscriber{views = Count} = Subscriber} ->
+            send(Content, Limit, Subscriber#subscriber{seen = Content, is_behind = false,
+                                                       views = Count + 1});
+        {full, Subscriber} ->
+            Subscriber#subscriber{is_behind = true}
+    end.
+
+%% @doc Sends an event. It is dropped at a limit, and while the subscriber is behind, since an event
+%% must not overtake the view that came before it.
+-spec event({event, term()}, limit(), subscriber()) -> subscriber().
+event(Event, Limit, Before) ->
+    case admit(Limit, Before) of
+        {ok, #subscriber{events = Count, is_behind = false} = Subscriber} ->
+            send(Event, Limit, Subscriber#subscriber{events = Count + 1});
+        {_, Subscriber} ->
+            lost(Subscriber)
+    end.
+
+%% @doc Has the subscriber follow the runs, from now until it leaves.
+-spec replay(subscriber()) -> subscriber().
+replay(#subscriber{offsets = none} = Subscriber) -> Subscriber#subscriber{offsets = #{}};
+replay(Subscriber) -> Subscriber.
+
+-spec replays(subscriber()) -> boolean().
+replays(#subscriber{offsets = Offsets}) -> Offsets =/= none.
+
+%% @doc Sends what the subscriber lacks of these runs. At a limit, or while it lacks the view, it
+%% lags instead, and the relay tries again later.
+-spec kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
+kept(_, #subscriber{offsets = none} = Subscriber) ->
+    Subscriber;
+kept(Runs, #subscriber{is_behind = true, lags = Lags} = Subscriber) ->
+    Subscriber#subscriber{lags = Lags orelse map_size(Runs) > 0};
+kept(Runs, Subscriber) ->
+    maps:fold(fun(Name, Run, Each) -> advance(Name, Run, ?KEPT_MAX, Each) end, Subscriber, Runs).
+
+%% @doc As {@link kept/2}, for all runs.
+-spec all_kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
+all_kept(Runs, Subscriber) -> kept(Runs, Subscriber#subscriber{lags = false}).
+
+-spec lags(subscriber()) -> boolean().
+lags(#subscriber{lags = Lags}) -> Lags.
+
+%% @doc Sends the rest of a run if that fits, and in any case its end to those who know the run.
+-spec end_run(Name :: term(), quorate_server_replay:run(), subscriber()) -> subscriber().
+end_run(_, _, #subscriber{offsets = none} = Subscriber) ->
+    Subscriber;
+end_run(Name, Run, Before) ->
+    #subscriber{offsets = Offsets} = Subscriber = advance(Name, Run, ?EVENTS_MAX, Before),
+    case maps:take(Name, Offsets) of
+        {At, Others} -> send_kept(quorate_server_replay:ending(Name, Run, At),
+                                  Subscriber#subscriber{offsets = Others});
+        error -> lost(Subscriber)
+    end.
+
+-spec is_behind(subscriber()) -> boolean().
+is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
+
+%% @doc Lets the next message search the mailbox at once, if its length has changed.
+-spec recount(subscriber()) -> ok.
+recount(#subscriber{mailbox = Mailbox}) -> quorate_server_unread:allow_search(Mailbox).
+
+%% Internals
+
+lost(#subscriber{has_lost = true} = Subscriber) ->
+    Subscriber;
+lost(#subscriber{mailbox = Mailbox, server = Server} = Subscriber) ->
+    logger:warning("quorate: subscriber ~p of ~0tp misses events, because it doesn't read its "
+                   "messages fast enough", [quorate_server_unread:pid(Mailbox), Server]),
+    Subscriber#subscriber{has_lost = true}.
+
+advance(Name, Run, Max, #subscriber{offsets = Offsets} = Subscriber) ->
+    From = maps:get(Name, Offsets, new),
+    case quorate_server_replay:has_news(Run, From) of
+        true -> advance(Name, Run, From, Max, Subscriber);
+        false -> Subscriber
+    end.
+
+%% The notices are made only once they may be sent, since they grow while the subscriber lags.
+advance(Name, Run, From, Max, #subscriber{offsets = Offsets} = Before) ->
+    case admit(#limit{kind = events, count = Max, bytes = 1}, Before) of
+        {ok, Subscriber} ->
+            {Notices, At} = quorate_server_replay:notices(Name, Run, From),
+            send_kept(Notices, Subscriber#subscriber{offsets = Offsets#{Name => At}});
+        {full, Subscriber} ->
+            Subscriber#subscriber{lags = true}
+    end.
+
+send_kept(Notices, Subscriber) ->
+    lists:foldl(fun(Notice, #subscriber{events = Count} = Each) ->
+                        Bytes = quorate_server_unread:memory(Notice),
+                        send(Notice, #limit{kind = events, count = ?KEPT_MAX, bytes = Bytes},
+                             Each#subscriber{events = Count + 1})
+                end, Subscriber, Notices).
+
+send(Notice, #limit{kind = Kind, bytes = Bytes}, #subscriber{server = Server} = Subscriber) ->
+    ok = quorate_server_unread:send({quorate_server, Server, Notice}, Kind, Bytes,
+                                     Subscriber#subscriber.mailbox),
+    Subscriber.
+
+admit(Limit, Subscriber) -> admit(Limit, Subscriber, [fun measure/2, fun search/2]).
+
+%% Tries ever costlier ways to count, until the counts are below their limits: first the length of
+%% the mailbox (measure/2), then a search of its messages (search/2).
+admit(Limit, Subscriber, Ways) ->
+    case {is_below(Limit, Subscriber), Ways} of
+        {true, _} -> {ok, Subscriber};
+        {false, [Count | Rest]} -> admit(Limit, Count(Limit, Subscriber), Rest);
+        {false, []} -> {full, Subscriber}
+    end.
+
+is_below(#limit{kind = Kind, count = Max}, #subscriber{mailbox = Mailbox} = Subscriber) ->
+    unread(Kind, Subscriber) < Max andalso not quorate_server_unread:is_full(Kind, Mailbox).
+
+unread(views, #subscriber{views = Count}) -> Count;
+unread(events, #subscriber{events = Count}) -> Count.
+
+measure(_, #subscriber{mailbox = Mailbox, views = Views, events = Events} = Subscriber) ->
+    Max = quorate_server_unread:measure(Mailbox),
+    Subscriber#subscriber{views = min(Views, Max), events = min(Events, Max)}.
+
+search(Limit, #subscriber{mailbox = Mailbox, server = Server} = Subscriber) ->
+    IsEnough = fun(Counts) -> is_below(Limit, counted(Counts, Subscriber)) end,
+    counted(quorate_server_unread:search(Server, IsEnough, Mailbox), Subscriber).
+
+counted(#{views := Views, events := Events}, Subscriber) ->
+    Subscriber#subscriber{views = Views, events = Events};
+counted(later, Subscriber) ->
+    Subscriber.

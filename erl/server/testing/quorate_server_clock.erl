@@ -1,0 +1,161 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc For tests of servers: advances the clock of one test, and waits for the work of its servers.
+%% Each test has a scope, a prefix of ids with a clock of its own (quorate_server_table).
+%%
+%% The clock stops at each timer on the way. So timers fire in their order, and the timers that
+%% their callbacks set fire too.
+-module(quorate_server_clock).
+
+-include("../quorate_server.hrl").
+
+-export([advance/1, await_tasks/1, share/2]).
+
+-define(CALL_MS, 15000).
+-define(LOOK_MS, 2).
+%% With `skip_pauses', work that has failed so often in a row would be repeated for ever.
+-define(FAILURES_MAX, 25).
+
+%% @doc Returns once the effects of all timers up to the new time are saved.
+-spec advance(non_neg_integer()) -> ok | {error, quorate_server:reason()}.
+advance(Ms) when is_integer(Ms), Ms >= 0 ->
+    case quorate_server_table:scope() of
+        <<>> ->
+            {error, {badarg, no_test}};
+        Scope ->
+            %% A delay is rounded up by a millisecond.
+            Rounding = case quorate_server_table:is_manual() of true -> 0; false -> 1 end,
+            try step(Scope, quorate_server_table:offset() + Ms + Rounding)
+            catch throw:{error, Reason} -> {error, Reason}
+            end
+    end.
+
+%% @doc Returns once no server of the test is working, and all results are saved. `failing': with
+%% the test's options this work would have to succeed, and doesn't.
+-spec await_tasks(pos_integer()) ->
+          ok | {error, {busy, [quorate:id()]} | {failing, quorate:id(), quorate_server:work()}
+                       | quorate_server:reason()}.
+await_tasks(Timeout) ->
+    case quorate_server_table:scope() of
+        <<>> ->
+            {error, {badarg, no_test}};
+        Scope ->
+            try await_tasks(Scope, [], quorate_deadline:in(Timeout))
+            catch throw:{error, Reason} -> {error, Reason}
+            end
+    end.
+
+%% @doc Sets the clock of a scope on this node, for a test on another node.
+%% The offset is how many ms that clock has been advanced.
+-spec share(Scope :: binary(), Offset :: non_neg_integer()) -> ok.
+share(Scope, Offset) ->
+    ok = quorate_server_table:adopt_scope(Scope),
+    quorate_server_table:put_offset(Offset).
+
+%% Internals
+
+%% Polls the servers. A server may pass work to a server that was asked before it, so two passes
+%% have to find no server busy and the same stored versions. Then the calling process waits for the
+%% notices of its subscriptions.
+await_tasks(Scope, Before, Until) ->
+    Now = [{Id, activity(Server)} || #{id := Id} = Server <- servers(Scope, Scope)],
+    Changed = [Id || {Id, _} <- (Now -- Before) ++ (Before -- Now)],
+    case {lists:usort([Id || {Id, busy} <- Now] ++ Changed), quorate_deadline:left(Until)} of
+        {[], _} ->
+            lists:foreach(fun({Id, _}) -> quorate_server_relay:catch_up(Id, unknown, Until) end,
+                          Now);
+        {Busy, 0} when Before =/= [] -> {error, {busy, Busy}};
+        _ -> receive after ?LOOK_MS -> await_tasks(Scope, Now, Until) end
+    end.
+
+%% Returns `busy' if the server has tasks or running or queued work, and else its stored version.
+activity(#{id := Id, status := sleeping}) ->
+    stored_work(Id);
+activity(#{id := Id}) ->
+    case quorate:call(Id, {?REQUEST, tasks, #{}}, ?CALL_MS) of
+        {ok, {ok, 0}} -> stored_work(Id);
+        _ -> busy
+    end.
+
+stored_work(Id) ->
+    case quorate_outbox_client:read(Id) of
+        {ok, Work, Version} ->
+            IsActive = fun(#{status := Status}) -> Status =:= running orelse Status =:= queued end,
+            case end_pauses(Id, [Item || #{status := waiting} = Item <- Work])
+                orelse lists:any(IsActive, Work) of
+                true -> busy;
+                false -> Version
+            end;
+        {error, Reason} ->
+            throw({error, Reason})
+    end.
+
+%% Returns whether the paused work of a server is attempted now. A projection that fails when it is
+%% repeated has written its row, so only an error here makes the test notice it.
+end_pauses(_, []) ->
+    false;
+end_pauses(Id, Paused) ->
+    Skips = quorate_server_table:has_flag(skip_pauses),
+    Repeats = quorate_server_table:has_flag(repeat_projections),
+    IsFailing = fun(#{failures := Failures}) when Skips -> Failures >= ?FAILURES_MAX;
+                   (#{failures := Failures, kind := Kind}) ->
+                        Repeats andalso Kind =:= projection andalso Failures > 0
+                end,
+    case lists:filter(IsFailing, Paused) of
+        [Item | _] -> throw({error, {failing, Id, Item}});
+        [] when Skips -> _ = quorate_server_work:skip_pauses(Id), true; % else the next pass does
+        [] -> false
+    end.
+
+%% Moves the clock to the earliest timer, has its server fire it, and repeats that up to the offset
+%% `Target'. `Ahead' is the offset at which a timer is due.
+step(Scope, Target) ->
+    Servers = servers(Scope, Scope),
+    ok = tell([Id || #{id := Id, status := Status} <- Servers, Status =/= sleeping]),
+    Offset = quorate_server_table:offset(),
+    Now = quorate_server_table:now() - Offset,
+    case lists:sort([{At - Now, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]) of
+        [{Ahead, Id} | _] when Ahead =< Target ->
+            ok = set(Scope, max(Offset, Ahead)),
+            ok = tell([Id]),
+            step(Scope, Target);
+        _ when Offset < Target ->
+            ok = set(Scope, Target),
+            step(Scope, Target);
+        _ ->
+            ok
+    end.
+
+%% The test's next server may start on any node, so all nodes get the time. Failures are ignored,
+%% since some nodes may not run Quorate.
+set(Scope, Offset) ->
+    _ = erpc:multicall(nodes(), ?MODULE, share, [Scope, Offset], ?CALL_MS),
+    quorate_server_table:put_offset(Offset).
+
+servers(Scope, After) ->
+    case quorate:sandboxes(#{prefix => Scope, 'after' => After, consistency => linearizable}) of
+        [] -> [];
+        [_ | _] = Page -> Page ++ servers(Scope, map_get(id, lists:last(Page)));
+        {error, Reason} -> throw({error, Reason})
+    end.
+
+timers(Id) ->
+    case quorate:timers(Id) of
+        {ok, Timers} -> Timers;
+        {error, not_found} -> [];
+        {error, Reason} -> throw({error, Reason})
+    end.
+
+%% Sends servers the clock's offset. A server answers after its earlier messages, and after it has
+%% fired what is due.
+tell(Ids) ->
+    Request = {?REQUEST, {clock, quorate_server_table:offset()}, #{}},
+    lists:foreach(fun(Id) ->
+                          case quorate:call(Id, Request, ?CALL_MS) of
+                              {ok, {ok, ok}} -> ok;
+                              {ok, {error, Reason}} -> throw({error, Reason});
+                              {error, not_found} -> ok;
+                              {error, {ended, _}} -> ok; % it was deleted, or fell asleep
+                              {error, Reason} -> throw({error, Reason})
+                          end
+                  end, Ids).
