@@ -15,7 +15,7 @@
 -export([new/2, number/1, item/2, find/2, put/3, remove/2, filter/2, map/2, items/1]).
 -export([failed/4, postpone/3, pause/2, changed/3, without_jobs/1, has_message/3]).
 -export([corrected/2]).
--export([pause/3, shortened/1, queued/1, has_job_options/1]).
+-export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
          messages/1]).
@@ -124,15 +124,28 @@ pause(Failures, Max) -> pause(Failures, ?RETRY_MS, Max).
 
 -spec pause(EarlierFailures :: non_neg_integer(), First :: pos_integer(), Max :: pos_integer()) ->
           pos_integer().
-pause(Failures, First, Max) -> shortened(min(First bsl min(Failures, 32), Max)).
+pause(Failures, First, Max) -> shortened(doubled(Failures, First, Max)).
+
+%% @doc As {@link pause/2}, without the random part.
+-spec whole_pause(EarlierFailures :: non_neg_integer(), Max :: pos_integer()) -> pos_integer().
+whole_pause(Failures, Max) -> doubled(Failures, ?RETRY_MS, Max).
+
+doubled(Failures, First, Max) -> min(First bsl min(Failures, 32), Max).
 
 %% @doc Takes a random part of up to half off a pause, so that work that has failed together is not
-%% repeated together. Tests get the whole pause. It leaves the user's state of `rand' alone.
+%% repeated together.
 -spec shortened(non_neg_integer()) -> non_neg_integer().
-shortened(Ms) ->
+shortened(Ms) -> Ms - random_part(Ms div 2).
+
+%% @doc Adds a random part of up to a quarter, for a pause that must not be shorter than `Ms'.
+-spec lengthened(non_neg_integer()) -> non_neg_integer().
+lengthened(Ms) -> Ms + random_part(Ms div 4).
+
+%% Pauses in tests have no random part. This leaves the user's state of `rand' alone.
+random_part(Max) ->
     case quorate_server_table:scope() of
-        <<>> -> Ms - erlang:phash2({make_ref(), os:perf_counter()}, Ms div 2 + 1);
-        _ -> Ms
+        <<>> -> erlang:phash2({make_ref(), os:perf_counter()}, Max + 1);
+        _ -> 0
     end.
 
 %% @doc After a clock was set back: lets nothing wait for longer than its pause. Returns `same' if

@@ -252,11 +252,15 @@ ended({exit, Reason} = Result, Now, {Key, #{attempts := Attempts, max := Max} = 
                  false -> store(Key, Failed#{at := Now, result => encode(Result)}, Server)
              end).
 
-failed(Reason, Now, #{backoff := {First, Max}, failures := Failures} = Job) ->
-    quorate_outbox:postpone(Now, quorate_outbox:pause(Failures, First, Max),
-                            quorate_outbox:failed(Reason, Now, Max, Job));
 failed(Reason, Now, Job) ->
-    quorate_outbox:failed(Reason, Now, ?PAUSE_MAX_MS, Job).
+    quorate_outbox:postpone(Now, pause(Job),
+                            quorate_outbox:failed(Reason, Now, ?PAUSE_MAX_MS, Job)).
+
+%% The default pauses are never shortened, because their sum is the outage that a job outlasts.
+pause(#{backoff := {First, Max}, failures := Failures}) ->
+    quorate_outbox:pause(Failures, First, Max);
+pause(#{failures := Failures}) ->
+    quorate_outbox:lengthened(quorate_outbox:whole_pause(Failures, ?PAUSE_MAX_MS)).
 
 cause({Reason, [{_, _, _, _} | _]}) -> Reason;
 cause(Reason) -> Reason.
