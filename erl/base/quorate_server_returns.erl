@@ -202,7 +202,8 @@ check_time({every, Ms}) ->
         error -> {"{:every, Ms} takes a positive integer; got ~ts", [{value, Ms}]};
         _ -> ok
     end;
-check_time(Ms) when is_integer(Ms), Ms >= 0, Ms < ?TIME_MIN ->
+%% Nobody means 0 as a delay that has to pass.
+check_time(Ms) when is_integer(Ms), Ms > 0, Ms < ?TIME_MIN ->
     {"a plain number is a Unix time in milliseconds, so this timer would fire at once; for a "
      "delay write {:in, ~ts}", [{value, Ms}]};
 check_time({at, At}) when is_integer(At), At >= ?SECONDS_MIN, At < ?TIME_MIN ->

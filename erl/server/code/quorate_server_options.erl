@@ -5,7 +5,7 @@
 -module(quorate_server_options).
 
 -export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
--export([new_sandbox/2, names/0, check_for_cluster/1]).
+-export([new_sandbox/2, name/2, names/0, check_for_cluster/1]).
 
 -export_type([options/0, address/0, arguments/0]).
 
@@ -70,6 +70,13 @@ check_for_cluster(Given) ->
 %% @doc Returns the options that users set.
 -spec names() -> [atom()].
 names() -> (?OWN ++ ?SANDBOX) -- [timers, outbox].
+
+%% @doc Returns the name that these unchecked options give a module's servers.
+-spec name(Options :: term(), module()) -> {ok, binary()} | error.
+name(#{name := Name}, _) -> name(Name);
+name([{name, Name} | _], _) -> name(Name);
+name([_ | Options], Module) -> name(Options, Module);
+name(_, Module) -> name(Module).
 
 -spec address(term()) -> {ok, address()} | {error, {badarg, term()}}.
 address({Module, Given}) when is_atom(Module) ->
@@ -201,11 +208,6 @@ module_name(Module) ->
         false ->
             {error, {badarg, {no_module, Module}}}
     end.
-
-name(#{name := Name}, _) -> name(Name);
-name([{name, Name} | _], _) -> name(Name);
-name([_ | Options], Module) -> name(Options, Module);
-name(_, Module) -> name(Module).
 
 %% With a slash in a name, two servers could have the same id.
 name(Name) when is_atom(Name), Name =/= nil, Name =/= undefined ->
