@@ -75,7 +75,7 @@ start_alertmanager(Config) ->
                             "--storage.path=" ++ filename:join(Work, "alertmanager"),
                             "--web.listen-address=127.0.0.1:" ++ integer_to_list(Port)]),
     await(alertmanager, fun() ->
-        try metrics_SUITE:get(Port, "/-/ready") of
+        try ct_metrics:get(Port, "/-/ready") of
             {Status, _} -> Status =:= 200
         catch
             error:{badmatch, {error, _}} -> false
@@ -110,7 +110,7 @@ has_labels(#{<<"labels">> := Labels}, Check, Node) ->
 
 %% The active alerts of the Alertmanager about a check and a node.
 managed(Config, Check, Node) ->
-    {200, Json} = metrics_SUITE:get(?config(alertmanager, Config), "/api/v2/alerts"),
+    {200, Json} = ct_metrics:get(?config(alertmanager, Config), "/api/v2/alerts"),
     [Alert || Alert <- ct_json:decode(Json), has_labels(Alert, Check, Node)].
 
 await_managed(Config, Check, Node) ->

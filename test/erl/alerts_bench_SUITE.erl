@@ -6,7 +6,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(ROUNDS, 7).
--define(ROUND_MS, 3000).
 
 all() -> [dead_and_hanging_receivers].
 
@@ -32,7 +31,7 @@ dead_and_hanging_receivers(Config) ->
         [maps:get(memory_bytes, quorate_ct:ask(Client, M, {quorate, status}, [])) div 1024
          || M <- Members]
     end,
-    [_WarmUp | Rounds] = [{quorate_ct:call(Client, ?MODULE, p99s, [Nodes]), Memory()}
+    [_WarmUp | Rounds] = [{quorate_ct:call(Client, ct_latency, p99s, [Nodes]), Memory()}
                           || _ <- lists:seq(0, ?ROUNDS)],
     [begin
          Ratios = lists:sort([lists:nth(N, P99s) / hd(P99s) || {P99s, _} <- Rounds]),
@@ -55,21 +54,3 @@ options(Context, Name, Url) ->
     ["--alertmanager-url-file", File, "--alert-webhook-url-file", File,
      "--alert-slack-url-file", File, "--alert-warning-after-ms", "0"
      | options(Context, Name, none)].
-
-%% On the client: the 99th percentile of a linearizable read at each node, in ns.
-p99s(Nodes) ->
-    Times = measure(Nodes, erlang:monotonic_time(millisecond) + ?ROUND_MS, []),
-    [begin
-         Sorted = lists:sort([Ns || {N, Ns} <- Times, N =:= Node]),
-         lists:nth(length(Sorted) * 99 div 100, Sorted)
-     end || Node <- Nodes].
-
-measure(Nodes, UntilMs, Times) ->
-    Node = lists:nth(rand:uniform(length(Nodes)), Nodes),
-    Before = erlang:monotonic_time(nanosecond),
-    {error, not_found} = gen_server:call({quorate, Node}, {consistency_manager, whereis, [name]}),
-    After = erlang:monotonic_time(nanosecond),
-    case After div 1000000 < UntilMs of
-        true -> measure(Nodes, UntilMs, [{Node, After - Before} | Times]);
-        false -> Times
-    end.

@@ -24,7 +24,7 @@ backup_and_restore(Config) ->
     #{work := Work} = Context = ?config(context, Config),
     Count = list_to_integer(os:getenv("BACKUP_STATES", "100000")),
     Client = quorate_ct:node(Context, "client"),
-    [First | _] = Old = backup_long_SUITE:cluster(Context, Client, ["q1", "q2", "q3"]),
+    [First | _] = Old = ct_backup:cluster(Context, Client, ["q1", "q2", "q3"]),
     Worker = quorate_ct:worker(Context, "w", Old, ?CAPACITY),
     _ = quorate_ct:await_worker(Client, First, Worker),
     {ok, _} = quorate_ct:call(Worker, quorate, create_sandbox, [<<"c">>, ct_counter:spec()]),
@@ -51,7 +51,7 @@ backup_and_restore(Config) ->
     ok = quorate_ct:kill_node(Context, Worker),
     [ok = quorate_ct:kill_member(Context, Member) || Member <- Old],
     [ok = file:del_dir_r(Dir) || #{dir := Dir} <- Old],
-    [New | _] = backup_long_SUITE:cluster(Context, Client, ["r1", "r2", "r3"]),
+    [New | _] = ct_backup:cluster(Context, Client, ["r1", "r2", "r3"]),
     _ = Run(New, "restore", ["restore", "--cluster", Cluster]).
 
 measure(Context, Member, Title, Args) ->

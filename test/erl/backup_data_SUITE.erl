@@ -183,12 +183,12 @@ in_local_mode(Node, Dir, Fun) ->
 writes_that_a_rollback_dropped(Given) ->
     Config = [{url, path("rolled", Given)} | cluster("deployed", [], Given)],
     [Old, #{node := New}] = Workers =
-        [returning_SUITE:worker("release" ++ integer_to_list(Vsn), Vsn, ?config(member, Config),
+        [ct_rollbacks:worker("release" ++ integer_to_list(Vsn), Vsn, ?config(member, Config),
                                 Config) || Vsn <- [1, 2]],
     [ok = quorate_ct:call(W, ct_reminder, configure, [#{app => rolled}]) || W <- Workers],
     on(Old, fun() ->
         {ok, ok} = ct_reminder:add(1, kept, []),
-        ok = returning_SUITE:deploy(rolled, 1, New),
+        ok = ct_rollbacks:deploy(rolled, 1, New),
         {ok, ok} = ct_reminder:add(1, dropped, []),
         sleep(ct_reminder:id(1))
     end),
@@ -371,11 +371,11 @@ items(Key) ->
     {ok, Items} = quorate_server:call({?MODULE, Key}, items, ?SLOW),
     Items.
 
-sleep(Id) -> returning_SUITE:sleep_and_wait(Id).
+sleep(Id) -> ct_rollbacks:sleep_and_wait(Id).
 
 remove(Id) ->
     ok = quorate:stop_sandbox(Id),
-    returning_SUITE:await_removed(Id).
+    ct_rollbacks:await_removed(Id).
 
 check_timers(Key, Since) ->
     ?assertMatch({ok, [#{key := later}, #{key := ?DELETE, at := At}]} when At >= Since + ?HOUR_MS,
@@ -387,7 +387,7 @@ check_no_timers() ->
     ?assertEqual({ok, []}, quorate_server:timers(Server)),
     {ok, Rows} = quorate_server:history(Server),
     ?assertEqual([0], lists:usort([maps:get(timers, Row, 0) || Row <- Rows])),
-    ?assertEqual([[first], [second, first]], lists:usort(returning_SUITE:states(Server))),
+    ?assertEqual([[first], [second, first]], lists:usort(ct_rollbacks:states(Server))),
     ?assertEqual([[second, first], [second, first]], [items(Key) || Key <- [1, 3]]),
     await(saved, fun() -> quorate_server:timers({?MODULE, 3}) =/= {ok, []} end),
     ?assertMatch({ok, [#{key := ?DELETE}]}, quorate_server:timers({?MODULE, 3})).
@@ -395,7 +395,7 @@ check_no_timers() ->
 %% Clusters and commands
 
 cluster(Name, Args, Config) ->
-    [{member, returning_SUITE:member(Name, Args, Config)} | proplists:delete(worker, Config)].
+    [{member, ct_rollbacks:member(Name, Args, Config)} | proplists:delete(worker, Config)].
 
 with_worker(Config) ->
     #{port := Port} = Member = ?config(member, Config),

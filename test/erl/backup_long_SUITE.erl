@@ -5,6 +5,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_backup, [cluster/3]).
+
 -define(MIB, (1024 * 1024)).
 -define(AWAKE, <<"awake">>).
 -define(ASLEEP, <<"asleep">>).
@@ -219,11 +221,6 @@ more_than_one_page(Config) ->
     [?assertMatch({ok, N, _}, recover(Client, New, N)) || N <- [1, 10050, 9999]].
 
 %% Helpers
-
-cluster(Context, Client, Names) ->
-    Members = quorate_ct:members(Context, Names),
-    true = ct_backup:await_version(Client, Members),
-    Members.
 
 move(Context, Client, Old, Names, Url) ->
     #{<<"cluster">> := Id} = ct_backup:json(Context, ct_backup:target(Context, lists:last(Old)),

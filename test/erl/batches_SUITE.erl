@@ -103,7 +103,7 @@ write({Id, Epoch}, State, Seq) ->
     fun() -> quorate:replicate_state(Id, Epoch, State, #{seq => Seq, timeout => ?WAIT_MS}) end.
 
 frames(Config) ->
-    lists:sum([budget_SUITE:metric("quorate_links_frames_received_total ", [{http, Port}])
+    lists:sum([ct_metrics:metric("quorate_links_frames_received_total ", [{http, Port}])
                || Port <- ?config(http_ports, Config)]).
 
 messages_with(Answers) when Answers =< 0 ->

@@ -8,6 +8,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2, call/4, on/2]).
+-import(ct_metrics, [metric/2]).
 
 -define(MIB, (1024 * 1024)).
 -define(LONG_MS, 30000).
@@ -436,16 +437,3 @@ command(Args, Config) ->
     #{node := Member} = lists:last(?config(members, Config)),
     quorate_ct:run(Context, quorate, Args ++ ["-t", atom_to_list(Member), "--timeout", "40s",
                                               "--cookie-file", filename:join(Work, "cookie")]).
-
-metric(Name, Config) ->
-    {ok, Socket} = gen_tcp:connect({127, 0, 0, 1}, ?config(http, Config),
-                                   [binary, {active, false}, {packet, line}]),
-    ok = gen_tcp:send(Socket, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n"),
-    find_metric(Name, Socket).
-
-find_metric(Name, Socket) ->
-    {ok, Line} = gen_tcp:recv(Socket, 0, ?LONG_MS),
-    case string:prefix(Line, Name) of
-        nomatch -> find_metric(Name, Socket);
-        Value -> ok = gen_tcp:close(Socket), binary_to_integer(string:trim(Value))
-    end.

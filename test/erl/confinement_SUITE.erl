@@ -9,6 +9,8 @@
 
 -import(quorate_ct, [await/2, is_os_process/1]).
 -import(ct_inmate, [create/2, create/3, run/2, call/2, os_pid/1]).
+-import(ct_os, [children/1, parent/1]).
+-import(ct_isolating_workers, [attach/3, on/2]).
 
 -define(NOBODY, ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]).
 -define(MODULES, [?MODULE, ct_forbidden, ct_inmate, ct_isolated_server, ct_programs, ct_shapes,
@@ -58,10 +60,7 @@ init_per_group(Release, Config) -> quorate_ct:in_release(Release, Config).
 
 end_per_group(_, _) -> ok.
 
-end_per_testcase(_, Config) ->
-    Client = ?config(client, Config),
-    quorate_ct:clear(?config(context, Config), Client, ?config(members, Config),
-                     quorate_ct:others(?config(context, Config), Client)).
+end_per_testcase(Case, Config) -> ct_isolating_workers:end_case(Case, Config).
 
 worker(Config, Name, Prefix, Settings) ->
     Dir = ?config(dir, Config),
@@ -69,14 +68,6 @@ worker(Config, Name, Prefix, Settings) ->
                                    #{prefix => ["env", "-C", Dir | Prefix],
                                      ebin => Dir ++ "/quorate/ebin"}),
            [{isolation, Settings}]).
-
-attach(Config, Node, Settings) ->
-    [Member] = ?config(members, Config),
-    _ = ct_nodes:run_application(Node, [{member, {existing, [maps:get(node, Member)]}} | Settings]),
-    _ = quorate_ct:await_worker(?config(client, Config), Member, Node),
-    Node.
-
-on(Worker, Fun) -> quorate_ct:call(Worker, erlang, apply, [Fun, []], infinity).
 
 without(What, Config) -> [?config(dir, Config) ++ "/without", What].
 
@@ -173,16 +164,6 @@ ends_with_worker_lease_and_keeper(Config) ->
     ?assertMatch([_Keeper, _Machine, _Helper], Last),
     ok = quorate_ct:kill_node(?config(context, Config), Worker),
     true = await(all_gone, fun() -> not lists:any(fun quorate_ct:is_os_process/1, Last) end).
-
-stat(OsPid) ->
-    {ok, Text} = file:read_file(lists:concat(["/proc/", OsPid, "/stat"])),
-    string:lexemes(lists:last(string:split(Text, ")", trailing)), " ").
-
-parent(OsPid) -> binary_to_integer(lists:nth(2, stat(OsPid))).
-
-children(OsPid) ->
-    [Child || Name <- filelib:wildcard("[0-9]*", "/proc"), Child <- [list_to_integer(Name)],
-              try parent(Child) =:= OsPid catch error:_ -> false end].
 
 %% Failing closed
 

@@ -8,6 +8,7 @@
 
 -import(ct_server, [call/2, call/3, run/2, pid/1, await_status/2, saved/1, hold/1, send_calls/2,
                     results/1]).
+-import(ct_single_node, [configure/1, id/1, on_node/2, server/1, sleep/1, writes/1]).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -26,44 +27,15 @@ groups() ->
              called_by_a_starting_application],
     [{member, [], Cases}, {local, [], Cases}].
 
-init_per_group(Mode, Config) ->
-    Context = quorate_ct:start(contract),
-    Node = quorate_ct:node(Context, atom_to_list(Mode), #{name => Mode =:= member}),
-    _ = ct_nodes:run_application(Node, settings(Mode)),
-    [{context, Context}, {node, Node} | Config].
+init_per_group(Group, Config) -> ct_single_node:start(Group, Config).
 
-settings(member) -> [];
-settings(local) -> [{member, local}].
-
-end_per_group(_, Config) ->
-    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+end_per_group(Group, Config) -> ct_single_node:stop(Group, Config).
 
 init_per_testcase(Case, Config) ->
     [{test, Case} | Config].
 
 end_per_testcase(_, _) ->
     ok.
-
-on_node(Config, Fun) ->
-    Case = ?config(test, Config),
-    quorate_ct:on(?config(node, Config), fun() ->
-        _ = put(test, Case),
-        ok = configure(#{}),
-        _ = Fun(),
-        ok
-    end).
-
-%% The servers of each case have its name.
-configure(Config) ->
-    ct_server:configure(Config#{options => (maps:get(options, Config, #{}))#{name => get(test)}}).
-
-server(Key) -> {ct_server, Key}.
-
-id(Key) -> quorate_server:id(server(Key)).
-
-writes(Key) ->
-    {ok, _, {_, Seq}} = quorate:recover_state(id(Key)),
-    Seq.
 
 kill(Key) ->
     Pid = pid(Key),
@@ -73,10 +45,6 @@ kill(Key) ->
 
 %% A request that makes a server call another server.
 nested(Key, Request) -> {run, fun(_, Items) -> {reply, call(Key, Request), Items} end}.
-
-sleep(Key) ->
-    ok = quorate:sleep(id(Key)),
-    await_status(Key, sleeping).
 
 %% Servers
 

@@ -303,7 +303,7 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     Files = ct_tls:issue(Context#{pki => ct_tls:authority(Context, "x-pki")},
                          "quorate-x@127.0.0.1", "member"),
     [Target, Source] = Nodes =
-        ct_nodes:in_order([ct_nodes:start(Context, "x", [{tls, (tls(Files))#{optional => true}}]),
+        ct_nodes:in_order([ct_nodes:start(Context, "x", [{tls, (ct_tls:in_dir(Files))#{optional => true}}]),
                            ct_nodes:start(Context, "y")]),
     Revoked = [#{serial => <<"0abc">>, expires => undefined}],
     ok = quorate_ct:retry(revoke, [no_quorum, timeout, unsupported], fun() ->
@@ -374,12 +374,8 @@ start(#{work := Work} = Context, Name) ->
                    {ok, _} = file:copy(filename:join(Work, "cookie"), Cookie),
                    ok = file:change_mode(Cookie, 8#600)
                end,
-    ct_nodes:start(Context, Name, [{cookie_file, Cookie}, {tls, tls(MemberDir)},
+    ct_nodes:start(Context, Name, [{cookie_file, Cookie}, {tls, ct_tls:in_dir(MemberDir)},
                                    {settings, maps:put(replace_well_ms, 200, ?LEASES)}]).
-
-tls(Dir) ->
-    maps:map(fun(_, File) -> filename:join(Dir, File) end,
-             #{cert_file => "cert.pem", key_file => "key.pem", ca_file => "ca.pem"}).
 
 %% The first attempt to connect to each other node must succeed.
 restart(Context, #{name := Name} = Old, [Other | _] = Others) ->

@@ -6,6 +6,7 @@
 
 -export([configure/1, call/1, start/2, job/0, tell/2, follow/0, next/0, take/2, until/1, id/0]).
 -export([options/0, init/1, handle_call/3, handle_async/3, run/1]).
+-export([move/1]).
 
 -define(SERVER, {?MODULE, <<"1">>}).
 
@@ -79,3 +80,7 @@ step(wait) -> timer:sleep(infinity);
 step({parallel, Scripts}) ->
     Monitors = [spawn_monitor(fun() -> run(Script) end) || Script <- Scripts],
     [receive {'DOWN', Ref, process, _, Reason} -> normal = Reason end || {_, Ref} <- Monitors].
+
+move(To) ->
+    {ok, _} = quorate_ct:retry(moved, [busy, moving, worker_not_ready],
+                               fun() -> quorate:move_sandbox(id(), To, #{timeout => 60000}) end).

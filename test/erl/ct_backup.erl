@@ -6,6 +6,7 @@
 -export([target/2, run/3, json/3, refused/4, key/2, files/1, flip/1]).
 -export([blocks/1, block/4, findings/2, await_version/2, await_same_cluster/1]).
 -export([record/3, import/5, fill/4, id/1]).
+-export([cluster/3]).
 
 -define(RUN_MS, 600000).
 
@@ -127,3 +128,8 @@ fill(Client, #{node := Member}, {From, To}, State) ->
         [receive {'DOWN', Ref, _, _, Reason} -> normal = Reason end || {_, Ref} <- Lanes],
         ok
     end, []], ?RUN_MS).
+
+cluster(Context, Client, Names) ->
+    Members = quorate_ct:members(Context, Names),
+    true = ct_backup:await_version(Client, Members),
+    Members.

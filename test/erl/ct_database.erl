@@ -74,7 +74,7 @@ fill(Node, Term) ->
 
 %% A setting for a member's URL, which is read for each connection.
 url_file(Config, Name, Url) ->
-    File = postgres_SUITE:url_file(?config(context, Config), Name, Url),
+    File = ct_postgres:url_file(?config(context, Config), Name, Url),
     {settings, #{postgres_url_file => File}}.
 
 disconnect(Config) ->

@@ -15,11 +15,23 @@ handle_async(Name, {ok, _}, Names) -> {noreply, lists:sort([ct_outbox:checked(Na
 
 %% Jobs
 
-ask(Test, Tag) -> limits_SUITE:ask(Test, Tag).
-
 %% Tells when it ran, in microseconds of the host's clock.
 timed(Collector, Tag, Ms) ->
     Began = os:system_time(microsecond),
     timer:sleep(Ms),
     Collector ! {ran, Tag, Began, os:system_time(microsecond)},
     ok.
+
+%% Runs the function that the test answers with.
+ask(Test, Tag) ->
+    Test ! {started, Tag, self(), quorate_server:job()},
+    receive Fun -> Fun() end.
+
+job(Tag, Options) -> {job, Tag, {?MODULE, ask, [self(), Tag]}, Options}.
+
+started() ->
+    receive {started, Tag, Pid, Job} -> {Tag, Pid, Job} after 30000 -> error(nothing_started) end.
+
+finish({_, Pid, _}) -> Pid ! fun() -> ok end.
+
+limiter() -> quorate:whereis_name({quorate_limiter, quorate_server_table:scope(), <<"l">>}).

@@ -7,6 +7,7 @@
 -export([start/2, start/3, boot/2, boot/3, run_application/2, connect/1, await_one/1,
          await_one/2, await_member/2, own_member/1, look/1, by_age/1, in_order/1]).
 -export([await_restored/1, id/1, create/2, kept/2, owner/2]).
+-export([kill_member/1]).
 
 -export_type([ct_node/0]).
 
@@ -156,3 +157,12 @@ owner(Node, Id) ->
             _ -> false
         end
     end, ?RUNS_MS).
+
+kill_member(Node) ->
+    Pids = quorate_ct:on(Node, fun() ->
+        [OsPid || Port <- erlang:ports(), {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)],
+                  is_integer(OsPid), {name, Program} <- [erlang:port_info(Port, name)],
+                  filename:basename(Program) =:= "quorate"]
+    end),
+    [ok = quorate_ct:signal(OsPid, "KILL") || OsPid <- Pids],
+    ok.

@@ -136,3 +136,32 @@ sleep(Key) ->
     true = quorate_ct:await(asleep, fun() -> _ = quorate:sleep(id(Key)), status(Key) =:= sleeping
                                     end),
     ok.
+
+move(Key, Node) ->
+    quorate_ct:retry(move, [busy], fun() -> quorate:move_sandbox(id(Key), Node) end).
+
+job(Name, Max) -> {job, Name, {ct_outbox, ask, [self()]}, [{max_attempts, Max}]}.
+
+attempt() -> receive {job, Pid, Job} -> {Pid, Job} end.
+
+kill(Key) ->
+    {ok, Pid} = call(Key, fun erlang:self/0),
+    Ref = monitor(process, Pid),
+    exit(Pid, kill),
+    receive {'DOWN', Ref, _, _, _} -> ok end.
+
+address(Key) -> element(2, quorate_server_options:address({ct_outbox, Key})).
+
+%% Advances the clock while it waits. That may fail for a server that is being removed.
+await_ahead(Condition) ->
+    true = quorate_ct:await(ahead, fun() ->
+        Condition() orelse begin _ = quorate_server_clock:advance(40000), false end
+    end).
+
+isolate(Key) ->
+    act(Key, [plain], []),
+    Policy = #{priority => normal, send => [ct_outbox],
+               functions => #{put_row => {ct_outbox, put_row, []}}},
+    ok = quorate:change_sandbox(id(Key), #{isolation => Policy}),
+    true = quorate_ct:await(isolated,
+                            fun() -> call(Key, fun erlang:node/0) =:= {ok, nonode@nohost} end).

@@ -7,6 +7,7 @@
          send_calls/2, results/1]).
 -export([options/0, init/1, resume/2, handle_call/3, handle_cast/2, handle_info/2, handle_async/3,
          save/1, load/2]).
+-export([in_background/1, result/1]).
 
 %% `options', and funs for `init', `resume', `save' and `load'.
 configure(Config) -> persistent_term:put(?MODULE, Config).
@@ -80,3 +81,7 @@ handle_info(Item, Items) -> {noreply, [{info, Item} | Items]}.
 handle_async(Name, Result, Items) -> {noreply, [{Name, Result} | Items]}.
 
 configured(Key, Default) -> maps:get(Key, persistent_term:get(?MODULE, #{}), Default).
+
+in_background(Fun) -> element(2, spawn_monitor(fun() -> exit({result, Fun()}) end)).
+
+result(Ref) -> hd(ct_server:results([Ref])).

@@ -5,6 +5,7 @@
 -module(ct_tls).
 
 -export([over_tls/1, authority/2, issue/3, member_args/2, node_options/3, see/3, forget/1]).
+-export([in_dir/1]).
 
 %% An authority of its own, and all that is started from this context by it.
 -spec over_tls(quorate_ct:context()) -> quorate_ct:context().
@@ -85,3 +86,7 @@ copy(File, Root) ->
 forget(#{work := Work}) ->
     lists:foreach(fun(Release) -> _ = file:del_dir_r(quorate_ct:root(Release) ++ Work) end,
                   ["27", "29"]).
+
+in_dir(Dir) ->
+    maps:map(fun(_, File) -> filename:join(Dir, File) end,
+             #{cert_file => "cert.pem", key_file => "key.pem", ca_file => "ca.pem"}).

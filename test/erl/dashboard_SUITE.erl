@@ -13,6 +13,7 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -import(ct_browser, [await/2, await/3, click/2, texts/2]).
+-import(ct_dashboard, [await_view/2, keys/1, ns/2, screenshot/2, shell/2]).
 
 -define(HOSTS, [1, 2, 3]).
 -define(HTTP, 9470).
@@ -320,15 +321,6 @@ the_reference_names_every_field(Config) ->
                                        | keys(api(Config, Path))] || Path <- paths(Config)])),
     ?assertEqual([], [N || N <- Names, binary:match(Page, <<"`", N/binary, "`">>) =:= nomatch]).
 
-%% Without keys that are data: labels, the fields of events, and node names.
-keys(#{} = Map) ->
-    [Key || Key <- maps:keys(Map), binary:match(Key, <<"@">>) =:= nomatch]
-        ++ keys(maps:values(maps:without([<<"labels">>, <<"fields">>], Map)));
-keys(List) when is_list(List) ->
-    lists:flatmap(fun keys/1, List);
-keys(_) ->
-    [].
-
 %% All paths that the member has.
 paths(Config) ->
     {404, _, Json} = get(Config, "/api/", []),
@@ -526,10 +518,6 @@ screenshots(B, State) ->
         true
     end.
 
-screenshot(B, Name) ->
-    [ok = ct_browser:screenshot(B, filename:join(Dir, [Name, ".png"]))
-     || Dir <- [os:getenv("QUORATE_SCREENSHOTS")], Dir =/= false].
-
 %% Helpers
 
 tabs() ->
@@ -544,8 +532,6 @@ views() ->
 www() -> filename:join(quorate_ct:top(), "c_src/node/dashboard/www").
 
 browser(Config) -> ?config(browser, Config).
-
-ns(Config, I) -> test_net:ns(?config(net, Config), I).
 
 cut(Config, Cuts) -> test_net:rules(?config(net, Config), test_net:drop_all(Cuts)).
 
@@ -564,9 +550,6 @@ go(B, Path, Title) ->
     _ = ct_browser:run(B, "location.hash = args[0]", [list_to_binary(["#/", Path])]),
     await_view(B, Title).
 
-await_view(B, Title) ->
-    true = await(B, "!!$(`main[data-view=${args[0]}] h1`)", [list_to_binary(Title)]).
-
 get(Config, Path, Fields) -> get(Config, 1, Path, Fields).
 
 get(Config, I, Path, Fields) -> ct_browser:get(ns(Config, I), ?HTTP, Path, Fields).
@@ -577,13 +560,3 @@ api(Config, Path) ->
 
 call(Config, Function, Args) ->
     quorate_ct:call(hd(?config(workers, Config)), quorate, Function, Args, 90000).
-
-%% Runs a command of the page on host 1, as if it was pasted into a shell.
-shell(Config, Command) ->
-    #{work := Work} = Context = ?config(context, Config),
-    Script = filename:join(Work, "pasted"),
-    ok = file:write_file(Script, ["quorate() { '", quorate_ct:program(), "' \"$@\"; }\n", Command]),
-    quorate_ct:run(Context, os:find_executable("ip"),
-                   ["netns", "exec", ns(Config, 1), "bash", Script],
-                   #{env => [{"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")},
-                             {"QUORATE_OUTPUT", "json"}, {"QUORATE_TIMEOUT", "30s"}]}).

@@ -4,7 +4,7 @@
 -module(dashboard_bench).
 -export([run/3]).
 
--import(dashboard_servers_SUITE, [on/3, open/3, screenshot/2]).
+-import(ct_dashboard_shop, [on/3, open/3, screenshot/2]).
 
 -define(SERVERS, 100000).
 -define(IMPORTERS, 256).
@@ -57,7 +57,7 @@ pictures(Config, Member) ->
 
 show(Config, Site, View, Title) ->
     B = open(Config, Site, View),
-    true = dashboard_SUITE:await_view(B, Title),
+    true = ct_dashboard:await_view(B, Title),
     B.
 
 cpu_ns(Pid) ->
@@ -89,8 +89,8 @@ define() ->
 %% The first modules get the most servers and calls.
 fill(Modules) ->
     Templates = list_to_tuple(lists:map(fun template/1, Modules)),
-    ok = dashboard_servers_SUITE:busy_server(),
-    _ = spawn(fun dashboard_servers_SUITE:pay/0),
+    ok = ct_dashboard_shop:busy_server(),
+    _ = spawn(fun ct_dashboard_shop:pay/0),
     _ = [spawn(fun() -> read(Module, 3 * Rank, 1 + 60 div Rank) end)
          || {Rank, Module} <- lists:enumerate(Modules)],
     Import = fun(N) ->
@@ -111,7 +111,7 @@ key(N) -> integer_to_binary(100000000 + N * 61803399 rem 100000000).
 template(Module) ->
     Id = quorate_server:id({Module, key(0)}),
     {ok, _} = quorate_server:call({Module, key(0)}, add, 60000),
-    ok = dashboard_servers_SUITE:sleep(Id),
+    ok = ct_dashboard_shop:sleep(Id),
     Before = binary_part(Id, 0, byte_size(Id) - 1),
     {ok, <<Size:32, Record:Size/binary, _/binary>>} =
         backups(list_sandboxes, #{'after' => Before}, []),

@@ -13,6 +13,7 @@
 -include("quorate_test.hrl").
 
 -import(ct_browser, [await/2, await/3, click/2, texts/2]).
+-import(ct_dashboard_shop, [busy_server/0, call/2, on/3, open/3, pay/0, screenshot/2, sleep/1]).
 
 -define(HOSTS, [1, 2, 3]).
 -define(MEMBER, {9470, "/"}).
@@ -166,16 +167,6 @@ a_server_has_a_page(Config) ->
     screenshot(B, "server"),
     check_api(Config, ["server?id=Shop.Cart%2Fbusy", "server-keys"]).
 
-busy_server() ->
-    {ok, ok} = call("busy", {add, ?ITEM}),
-    {ok, ok} = call("busy", {act, [{timer, remind, {in, 0}, ?ITEM},
-                                   {timer, {expire, ?ITEM}, {every, 7200000}, ?ITEM},
-                                   {timer, ?ITEM, {in, 9000000}, ?ITEM},
-                                   {job, invoice, {timer, sleep, [infinity]}},
-                                   {send, {?CART, "user-7"}, {gift, ?ITEM}},
-                                   {async, quote, fun() -> timer:sleep(infinity) end}]}),
-    ok.
-
 await_busy_server(B) ->
     await_texts(B, ".timers td:first-child",
                 [<<"remind">>, <<"{expire, ...}">>, <<"name hidden">>]),
@@ -202,7 +193,7 @@ a_module_keeps_raising(Config) ->
     await_texts(B, ".modules .pill", [<<"Raising">>, <<"1">>]),
     await_texts(B, ".modules td:last-child", [<<"2">>, <<"–"/utf8>>]),
     check_api(Config, ["servers", "health"]),
-    {0, Top, _} = dashboard_SUITE:shell(Config, "quorate top --output table -t "
+    {0, Top, _} = ct_dashboard:shell(Config, "quorate top --output table -t "
                                                 "q1@10.77.1.2=10.77.1.2:4370"),
     ?assertMatch({match, _}, re:run(Top, "^Shop.Cart +\\d+ +1 +[0-9.]+ +[0-9.]+% +.*s +1 +2$",
                                     [multiline])),
@@ -218,15 +209,6 @@ a_module_keeps_raising(Config) ->
              screenshot(B, Name)
          end || {Site, Name} <- [{?STATES, "messages"}, {?LOCAL, "local"}]],
     _ = [on(Config, Node, fun() -> exit(Pid, kill) end) || {Node, Pid} <- Callers].
-
-pay() ->
-    {ok, ok} = call("user-7", {add, ?ITEM}),
-    pay(0).
-
-pay(N) ->
-    _ = call("user-7", case N rem 5 of 0 -> {pay, coupon}; _ -> count end),
-    timer:sleep(50),
-    pay(N + 1).
 
 states_are_shown(Config) ->
     ok = on(Config, caller, fun sleeping_server/0),
@@ -321,7 +303,7 @@ local_mode(Config) ->
     click(B, ".keys a[href$=busy]"),
     await_busy_server(B),
     check_states(Config, ?LOCAL, local),
-    Fields = fun(Site) -> lists:usort(dashboard_SUITE:keys(api(Config, Site, "servers"))) end,
+    Fields = fun(Site) -> lists:usort(ct_dashboard:keys(api(Config, Site, "servers"))) end,
     true = quorate_ct:await(same_fields, fun() -> Fields(?MEMBER) =:= Fields(?LOCAL) end).
 
 measure(Config) -> dashboard_bench:run(Config, ?MEMBER, ?PLUG).
@@ -339,30 +321,11 @@ the_plug_outlives_a_member(Config) ->
 
 %% Helpers
 
-call(Key, Request) -> quorate_server:call({?CART, Key}, Request, 60000).
-
-sleep(Id) ->
-    true = quorate_ct:await(asleep, fun() ->
-        _ = quorate:sleep(Id),
-        {ok, #{status := Status}} = quorate:sandbox(Id),
-        Status =:= sleeping
-    end),
-    ok.
-
-on(Config, Node, Fun) -> quorate_ct:call(?config(Node, Config), erlang, apply, [Fun, []], infinity).
-
 ns(Config, I) -> test_net:ns(?config(net, Config), I).
-
-open(Config, {Port, Base}, View) ->
-    B = ?config(browser, Config),
-    ct_browser:open(B, ["http://127.0.0.1:", integer_to_list(Port), Base, "#/", View]),
-    B.
 
 await_texts(B, Selector, Texts) ->
     true = await(B, "JSON.stringify(texts(args[0])) === JSON.stringify(args[1])",
                  [list_to_binary(Selector), Texts]).
-
-screenshot(B, Name) -> dashboard_SUITE:screenshot(B, "servers-" ++ Name).
 
 get(Config, {Port, Base}, Path) ->
     ct_browser:get(ns(Config, 1), Port, [string:trim(Base, trailing, "/"), "/", Path], []).
@@ -394,6 +357,6 @@ check_api(Config, Paths) ->
     lists:foreach(fun(Path) ->
         {200, _, Json} = get(Config, ?MEMBER, ["api/", Path]),
         ?assertNot(has(Json, [<<"in-the-state">>, ?HIDDEN, <<"coupon">>])),
-        ?assertEqual([], [Key || Key <- dashboard_SUITE:keys(ct_json:decode(Json)),
+        ?assertEqual([], [Key || Key <- ct_dashboard:keys(ct_json:decode(Json)),
                                  not has(Page, [<<"`", Key/binary, "`">>])])
     end, Paths).

@@ -8,6 +8,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_full_disk, [await_event/3, limit_files/2, limit_log/2]).
+
 suite() ->
     [{timetrap, {seconds, 60}}].
 
@@ -178,26 +180,6 @@ is_led_by(Client, Member, Leaders) ->
         _ ->
             false
     end.
-
-await_event(Context, Member, Event) ->
-    true = quorate_ct:await(Event, fun() ->
-        nomatch =/= re:run(quorate_ct:log_of(Context, Member), "event=" ++ Event)
-    end).
-
-%% The log is written beyond the limit first, which leaves room below it for
-%% what the member says: that goes to a file as well.
-limit_log(Member, Worker) ->
-    [{ok, _} = quorate_ct:call(Worker, quorate, create_sandbox,
-                               [Id, ct_counter:spec(#{padding => rand:bytes(50000)})])
-     || Id <- [<<"big1">>, <<"big2">>]],
-    limit_files(Member, "65536").
-
-%% Writes beyond that size get errors as from a full disk.
-limit_files(#{dir := Dir}, Size) ->
-    {ok, Pid} = file:read_file(filename:join(Dir, "lock")),
-    Command = "prlimit --pid " ++ string:trim(binary_to_list(Pid)) ++ " --fsize=" ++ Size ++
-        ": && echo done",
-    ?assertEqual("done\n", os:cmd(Command)).
 
 directory_of_another(Config) ->
     Context = ?config(context, Config),

@@ -9,6 +9,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_epmd, [has_names/2]).
+
 suite() ->
     [{timetrap, {seconds, 90}}].
 
@@ -591,20 +593,6 @@ epmd_restarted(Config) ->
                  quorate_ct:ask(?config(client, Config), Member, {quorate, version}, [])),
     _ = quorate_ct:start_epmd(Context),
     quorate_ct:await(names_again, fun() -> has_names(Port, ["q1", "q2", "q3"]) end).
-
-has_names(Port, Names) ->
-    {ok, Socket} = gen_tcp:connect({127, 0, 0, 1}, Port, [binary, {active, false}]),
-    ok = gen_tcp:send(Socket, <<1:16, $n>>),
-    Text = read_all(Socket, <<>>),
-    lists:all(fun(Name) ->
-                  binary:match(Text, list_to_binary(["name ", Name, " at"])) =/= nomatch
-              end, Names).
-
-read_all(Socket, Text) ->
-    case gen_tcp:recv(Socket, 0, 5000) of
-        {ok, More} -> read_all(Socket, <<Text/binary, More/binary>>);
-        {error, closed} -> Text
-    end.
 
 %% No port mapper at all: a node that is told the port.
 by_port_without_epmd(Config) ->

@@ -44,11 +44,11 @@ rolling_restart(Config) ->
     [{ok, _} = quorate_ct:call(Caller, quorate, create_sandbox, [Id, ct_tenant:spec(File, 4096)])
      || Id <- Ids],
     Callers = quorate_ct:on(Caller, fun() ->
-        [spawn(moving_SUITE, calls, [list_to_tuple(Ids), []]) || _ <- lists:seq(1, ?CALLERS)]
+        [spawn(ct_callers, calls, [list_to_tuple(Ids), []]) || _ <- lists:seq(1, ?CALLERS)]
     end),
     Times = [restart(Config, Caller, W) || W <- ?config(workers, Config)],
-    Made = quorate_ct:on(Caller, fun() -> lists:flatmap(fun moving_SUITE:stop/1, Callers) end),
-    Told = moving_SUITE:answers(Made),
+    Made = quorate_ct:on(Caller, fun() -> lists:flatmap(fun ct_callers:stop/1, Callers) end),
+    Told = ct_callers:answers(Made),
     ct:pal("~b sandboxes, ~b calls, the longest took ~b ms; drains took ~w ms",
            [length(Ids), length(Told), lists:max([Ms || {_, _, Ms} <- Made]), Times]),
     %% Each count was said once.

@@ -260,12 +260,12 @@ registers_again_with_a_new_epmd(Config) ->
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     All = ["q1", "q2", "q3"],
-    true = quorate_ct:await(names_before, fun() -> dist_SUITE:has_names(Port, All) end),
+    true = quorate_ct:await(names_before, fun() -> ct_epmd:has_names(Port, All) end),
     137 = quorate_ct:kill_process(Context, "epmd", "KILL"),
     %% Links stand without it, and a new one is found.
     _ = quorate_ct:await_leader(Client, Members),
     _ = quorate_ct:start_epmd(Context),
-    true = quorate_ct:await(names_again, fun() -> dist_SUITE:has_names(Port, All) end),
+    true = quorate_ct:await(names_again, fun() -> ct_epmd:has_names(Port, All) end),
     Late = quorate_ct:node(Context, "late"),
     [?assertEqual(pong, quorate_ct:call(Late, net_adm, ping, [M])) || #{node := M} <- Members].
 

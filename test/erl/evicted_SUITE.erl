@@ -188,7 +188,7 @@ a_full_store_and_the_setting(Shared) ->
     ?awaitMatch({match, _},
                 re:run(quorate_ct:log_of(Context, Member), "eviction_paused.*cause=no_space")),
     ?awaitMatch(#{sandboxes_sleeping := 301}, api(Config, status, [])),
-    ?awaitMatch([<<"members: no_space; ", _/binary>>], evicted_database_SUITE:stalls(Config)),
+    ?awaitMatch([<<"members: no_space; ", _/binary>>], ct_eviction:stalls(Config)),
     0 = quorate_ct:stop_member(Context, Member, "TERM"),
     _ = quorate_ct:start_member(Context, Member#{args := ["--evict=false" | Args]}),
     _ = quorate_ct:settled(Worker, [Member]),

@@ -6,6 +6,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_eviction, [ask/4, block/1, manager/3, on_client/2, term/1]).
+
 -define(KEYS, 2400).
 -define(KEPT, 20).
 -define(CALL_MS, 60000).
@@ -200,9 +202,6 @@ expected() ->
     [{id(N), case lists:member(N, changed()) of true -> -N; false -> N end}
      || N <- lists:seq(1, ?KEYS) -- [5]].
 
-block(Bytes) -> [<<(iolist_size(Bytes)):32>>, Bytes].
-term(Term) -> <<131, Raw/binary>> = term_to_binary(Term), block(Raw).
-
 %% A stored state with a timer that is long overdue.
 due(Term) ->
     Timers = #{overdue => quorate_timers:once(1, overdue)},
@@ -228,24 +227,6 @@ cluster(Names, Config) ->
     Members = quorate_ct:members(?config(context, Config), Names, Args),
     ct_backup:await_version(?config(client, Config), Members),
     [{members, Members} | Config].
-
-on_client(Fun, Config) ->
-    case ?config(client, Config) of
-        #{node := Node} when Node =:= node() -> Fun();
-        Client -> quorate_ct:call(Client, erlang, apply, [Fun, []], 3 * ?CALL_MS)
-    end.
-
-ask(Module, Function, Args, Config) ->
-    [#{node := Member} | _] = ?config(members, Config),
-    quorate_ct:await(Function, fun() ->
-        case on_client(fun() -> rpc:call(Member, Module, Function, Args, ?CALL_MS) end, Config) of
-            {error, Why} when Why =:= busy; Why =:= no_quorum; Why =:= timeout;
-                              Why =:= store_unavailable -> false;
-            Answer -> {true, Answer}
-        end
-    end, ?CALL_MS).
-
-manager(Function, Options, Config) -> ask(backup_manager, Function, [Options], Config).
 
 epoch(N, Config) ->
     {ok, #{epoch := Epoch}} = ask(quorate, sandbox, [id(N)], Config),

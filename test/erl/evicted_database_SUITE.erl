@@ -8,9 +8,9 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(postgres_SUITE, [await_status/2, json/2, where/1]).
 -import(ct_database, [sql/2, server/1]).
--import(evicted_backups_SUITE, [ask/4, manager/3, block/1, term/1]).
+-import(ct_eviction, [ask/4, block/1, manager/3, term/1, keep/1, kill/1, await_loaded/2, stalls/1]).
+-import(ct_postgres, [await_status/2, json/2, where/1]).
 
 -define(KEPT, 20).
 -define(PAGE, 10000).
@@ -79,7 +79,7 @@ no_call_waits_for_the_scan(Config) ->
     has_states([9000, 9001], Config),
     stop(9000, Config),
     ?assertEqual({error, not_found}, ask(quorate, stop_sandbox, [id(9000)], Config)),
-    evicted_views_SUITE:await_sql(Config, 1, "pages WHERE last_value > 40"),
+    ct_postgres:await_sql(Config, 1, "pages WHERE last_value > 40"),
     Pages = binary_to_integer(sql(Config, "SELECT last_value FROM quorate.pages")),
     ?assert(Pages * 25 < erlang:monotonic_time(millisecond) - Began),
     sql(Config, "DROP FUNCTION quorate.list; ALTER FUNCTION quorate.finite RENAME TO list").
@@ -94,7 +94,7 @@ a_repeated_page_writes_its_rows(Shared) ->
     sql(Config, ["ALTER TABLE quorate.states ADD CONSTRAINT refused CHECK (NOT ", where(id(0)),
                  ") NOT VALID"]),
     true = quorate_ct:await(imported, fun() ->
-        {error, _} = postgres_SUITE:ask(Config, backup_manager, import_page,
+        {error, _} = ct_postgres:ask(Config, backup_manager, import_page,
                                         [#{run => 1, bytes => page(Page), timeout => 300}]),
         [Status || #{status := Status} <- ask(quorate, sandboxes, [], Config)] =:= [sleeping]
     end),
@@ -137,7 +137,7 @@ the_database_is_given_up(Config) ->
     ct:pal("~b states migrated in ~b ms", [count(), Ms]),
     ?assertWithin(3 * count(), Ms),
     %% The lost bucket still needs the database.
-    postgres_SUITE:refused(Config, ["store", "migrate", "members", "--timeout", "3s"],
+    ct_postgres:refused(Config, ["store", "migrate", "members", "--timeout", "3s"],
                            {75, "have not moved"}),
     _ = json(Config, ["recover", "evicted"]),
     #{<<"in_postgres">> := 0} = json(Config, ["store", "migrate", "members"]),
@@ -157,17 +157,13 @@ the_database_is_given_up(Config) ->
     [ok = quorate_ct:call(?config(client, Config), ct_backup, import,
                           [Node, id(N), sleeping, N, 30000]) || N <- [2, 3]],
     await_loaded(0, Config),
-    ?assertEqual([], postgres_SUITE:findings(Config) ++ stalls(Config)).
+    ?assertEqual([], ct_postgres:findings(Config) ++ stalls(Config)).
 
 %% Helpers
 
-count() -> postgres_SUITE:number("STATES", ?PAGE + 100).
+count() -> ct_postgres:number("STATES", ?PAGE + 100).
 
 id(N) -> <<"key-", (integer_to_binary(100000000 + N))/binary>>.
-
-keep(Count) -> ["--sleeping-max", integer_to_list(Count)].
-
-kill(Config) -> ok = quorate_ct:kill_member(?config(context, Config), hd(?config(members, Config))).
 
 start(Kept, Config) ->
     [Member] = ?config(members, Config),
@@ -197,28 +193,17 @@ has_states(Numbers, Config) ->
     [?assertMatch({ok, N, _}, ask(state_replicator, recover_state, [id(N)], Config))
      || N <- Numbers].
 
-await_loaded(Most, Config) ->
-    true = quorate_ct:await({loaded, Most}, fun() ->
-        #{sandboxes := All, sandboxes_evicted := Evicted} =
-            ask(quorate, status, [#{consistency => linearizable}], Config),
-        All - Evicted =< Most orelse timer:sleep(100)
-    end, 60000).
-
-stalls(Config) ->
-    #{findings := Findings} = ask(health_checker, perform_health_check, [], Config),
-    [Detail || #{name := eviction_stalled, detail := Detail} <- Findings].
-
 %% Runs `quorate sandboxes', whose reader pauses after the first byte until `Fun' has returned.
 list_around(Fun, Output, Config) ->
     Paused = ct_database:path(Config, "paused"),
     Script = "set -o pipefail; \"$0\" sandboxes --timeout 1h -o \"$1\" | "
              "{ head -c 1; touch \"$2\"; while [ -e \"$2\" ]; do sleep 0.1; done; cat; }",
-    Run = postgres_SUITE:async(fun() ->
+    Run = ct_postgres:async(fun() ->
         quorate_ct:run(?config(context, Config), "/bin/bash",
                        ["-c", Script, quorate_ct:program(), Output, Paused],
-                       #{env => postgres_SUITE:target(Config), timeout => 120000})
+                       #{env => ct_postgres:target(Config), timeout => 120000})
     end),
     true = quorate_ct:await(paused, fun() -> filelib:is_file(Paused) end),
     _ = Fun(),
     ok = file:delete(Paused),
-    postgres_SUITE:result(Run).
+    ct_postgres:result(Run).

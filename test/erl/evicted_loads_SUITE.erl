@@ -4,7 +4,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
--import(evicted_members_SUITE, [ask/4, cluster/3, evicted/2, fill/3, kill/2, on/2, read/2]).
+-import(ct_evicting, [ask/4, cluster/3, evicted/2, fill/3, kill/2, on/2, read/2]).
 
 -define(LATE, {timer, late, {in, 3600000}, b}).
 
@@ -12,9 +12,9 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() -> [reads_load_nothing, only_the_leader_reads_the_entry, a_full_disk, a_recovery].
 
-init_per_testcase(Case, Config) -> evicted_members_SUITE:init_per_testcase(Case, Config).
+init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
-end_per_testcase(Case, Config) -> evicted_members_SUITE:end_per_testcase(Case, Config).
+end_per_testcase(Case, Config) -> ct_evicting:end_case(Case, Config).
 
 %% With two replicas, both have each write.
 reads_load_nothing(Config) ->
@@ -69,8 +69,8 @@ a_full_disk(Config) ->
     {#{context := Context, worker := Worker} = T, [A], _} = cluster(Config, 1, []),
     [Id] = fill(T, [1], 1),
     evicted(T, [A]),
-    data_dir_SUITE:limit_log(A, Worker),
-    data_dir_SUITE:await_event(Context, A, "log_full"),
+    ct_full_disk:limit_log(A, Worker),
+    ct_full_disk:await_event(Context, A, "log_full"),
     ?assertMatch({ok, 1, _}, ask(T, A, {state_replicator, get_state}, [Id])).
 
 %% Not even the server with a timer is loaded. Another member then takes over all states.
@@ -85,17 +85,17 @@ a_recovery(Config) ->
     end),
     evicted(T, Members),
     _ = test_postgres:is_chosen()
-        orelse ?awaitMatch(#{entries := 11}, evicted_members_SUITE:status(T, A)),
-    evicted_members_SUITE:complete(T, A),
+        orelse ?awaitMatch(#{entries := 11}, ct_evicting:status(T, A)),
+    ct_evicting:complete(T, A),
     [kill(T, M) || M <- Members],
     ok = quorate_ct:kill_node(map_get(context, T), map_get(worker, T)),
-    {#{worker := Worker} = Next, _} = evicted_members_SUITE:recover(T, [A]),
-    evicted_members_SUITE:add(Next, D, A),
-    evicted_members_SUITE:complete(Next, A),
+    {#{worker := Worker} = Next, _} = ct_evicting:recover(T, [A]),
+    ct_evicting:add(Next, D, A),
+    ct_evicting:complete(Next, A),
     ?assertEqual([1], lists:usort(read(Next, Ids))),
     ?assertMatch({ok, #{epoch := Epoch}}, ask(Next, A, {quorate, sandbox}, [Id])),
     ?assertEqual(0, loads(Next, A)),
-    ?assertEqual(2, on(load(Next), fun() -> evicted_members_SUITE:count(Woken) end)),
+    ?assertEqual(2, on(load(Next), fun() -> ct_evicting:count(Woken) end)),
     {ok, _} = ct_cluster:remove_member(Worker, D, A),
     kill(Next, A),
     [?awaitMatch({ok, 1, _}, ask(Next, D, {state_replicator, recover_state}, [I])) || I <- Ids].
@@ -105,5 +105,5 @@ load(#{worker := Worker} = T) ->
     T.
 
 loads(T, Member) ->
-    ?awaitMatch(#{consistency := linearizable}, evicted_members_SUITE:status(T, Member)),
-    evicted_members_SUITE:metric(Member, "quorate_sandbox_loads_total").
+    ?awaitMatch(#{consistency := linearizable}, ct_evicting:status(T, Member)),
+    ct_evicting:metric(Member, "quorate_sandbox_loads_total").

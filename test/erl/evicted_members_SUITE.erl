@@ -7,8 +7,12 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_evicting, [add/3, ask/4, cli/3, cluster/3, complete/2, count/1, create/4, dirs/1, each/3,
+                      evicted/2, fill/3, has_finding/3, join/3, kill/2, metric/2, on/2, read/2,
+                      recover/2, retry/1, run/2, settled/2, sleep/1, start/2, status/2, stop/2,
+                      with_http/1, witnessed/3]).
+
 -define(WAIT_MS, 90000).
--define(GROUPS, 10).
 
 suite() ->
     [{timetrap, {minutes, 5}}].
@@ -19,11 +23,9 @@ all() ->
      an_old_file_shows_a_loss, survivors_are_accepted, a_full_store_stops_evictions,
      a_standby_forgets, all_holders_are_lost, an_erasure_reaches_all_members].
 
-init_per_testcase(Case, Config) ->
-    [{context, quorate_ct:start(Case)} | Config].
+init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
-end_per_testcase(_, Config) ->
-    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+end_per_testcase(Case, Config) -> ct_evicting:end_case(Case, Config).
 
 %% The last voter leaves while sandboxes are woken. The other two move them without a load.
 voters_are_replaced(Config) ->
@@ -283,17 +285,6 @@ is_lost_until_accepted(T, Member, Lost, Kept, Flags) ->
     ?awaitMatch(0, map_get(sandboxes, status(T, Member)) - length(Kept)),
     ?awaitMatch({ok, _}, Create()).
 
-recover(#{context := Context} = T, [First | _] = Members) ->
-    {0, Json, _} = run(T, ["recover", "plan", "-o", "json" | dirs(Members)]),
-    #{<<"cluster">> := Cluster} = Plan = ct_json:decode(Json),
-    {0, _, _} = run(T, ["recover", "apply", "--behind", "--cluster", binary_to_list(Cluster)
-                        | dirs(Members)]),
-    _ = quorate_ct:start_member(Context, First),
-    Worker = quorate_ct:worker(Context, "next", [First], #{}),
-    ok = quorate_ct:load(Worker, [?MODULE]),
-    settled(T#{worker := Worker}, [First]),
-    {T#{worker := Worker}, Plan}.
-
 %% Changes the last byte of each occurrence.
 damage(#{dir := Dir}, Name, Pattern) ->
     File = filename:join(Dir, Name),
@@ -304,124 +295,16 @@ damage(#{dir := Dir}, Name, Pattern) ->
 
 %% Members
 
-%% Also returns members that are not started, and that the worker knows.
-cluster(Config, Size, MoreArgs) ->
-    Context = ?config(context, Config),
-    {First, Later} = lists:split(Size, lists:zip([[N] || N <- "abcdef"], quorate_ct:free_ports(6))),
-    Args = ["--sleeping-max", "0" | MoreArgs],
-    Old = [quorate_ct:start_member(Context,
-                                   with_http(quorate_ct:member(Context, Name, First, Args)))
-           || {Name, _} <- First],
-    New = [(quorate_ct:member(Context, Name, [Pair], []))#{args := Args}
-           || {Name, _} = Pair <- Later],
-    Worker = quorate_ct:worker(Context, "w", Old ++ New, #{}),
-    ok = quorate_ct:load(Worker, [?MODULE]),
-    T = #{context => Context, worker => Worker},
-    settled(T, Old),
-    [?awaitMatch(#{cluster_version := ?NEWEST_VERSION}, status(T, M)) || M <- Old],
-    {T, Old, New}.
-
-with_http(#{args := Args} = Member) ->
-    Address = lists:concat(["127.0.0.1:" | quorate_ct:free_ports(1)]),
-    Member#{args := ["--http-listen", Address | Args], http => Address}.
-
-settled(#{worker := Worker}, Members) ->
-    _ = quorate_ct:settled(Worker, Members),
-    quorate_ct:await_worker(Worker, hd(Members), Worker).
-
-start(#{context := Context}, Member) -> quorate_ct:start_member(Context, Member).
-kill(#{context := Context}, Member) -> quorate_ct:kill_member(Context, Member).
-stop(#{context := Context}, Member) -> 0 = quorate_ct:stop_member(Context, Member, "TERM").
-
-join(T, #{args := Args} = Member, #{node := Node, port := Port}) ->
-    start(T, Member#{args := ["--join", lists:concat([Node, "=127.0.0.1:", Port]) | Args]}).
-
-add(#{worker := Worker} = T, Member, Known) ->
-    join(T, Member, Known),
-    ?awaitMatch({ok, _}, ct_cluster:add_member(Worker, Known, Member)).
-
-dirs(Members) -> [Dir || #{dir := Dir} <- Members].
-
-run(#{context := Context}, Words) -> quorate_ct:run(Context, quorate, Words).
-
-cli(#{context := #{work := Work}} = T, #{node := Node}, Words) ->
-    run(T, Words ++ ["-t", atom_to_list(Node), "--cookie-file", filename:join(Work, "cookie")]).
-
-ask(#{worker := Worker}, Member, Function, Args) -> quorate_ct:ask(Worker, Member, Function, Args).
-
-status(T, Member) -> ask(T, Member, {quorate, status}, []).
-
-metric(#{http := Address}, Name) ->
-    {ok, _} = application:ensure_all_started(inets),
-    {ok, {_, _, Text}} = httpc:request("http://" ++ Address ++ "/metrics"),
-    {match, [Value]} = re:run(Text, ["^", Name, " (\\d+)"], [multiline, {capture, [1], binary}]),
-    binary_to_integer(Value).
-
-has_finding(#{worker := Worker}, Member, Name) ->
-    lists:member(Name, ct_backup:findings(Worker, Member)).
-
 ready(T, Member) ->
     true = quorate_ct:await(ready, fun() ->
         timer:sleep(150),
         element(1, cli(T, Member, ["probe", "ready"])) =:= 0
     end, ?WAIT_MS).
 
-complete(T, Member) ->
-    ?assertMatch({0, _, _}, cli(T, Member, ["wait", "--for", "replicas", "--timeout", "50"])).
-
-%% Waits until the member's file `progress' says that its peers have stored all that is committed
-%% now. A follower applies an entry before it has stored it.
-witnessed(#{worker := Worker} = T, #{dir := Dir}, [_ | Peers] = Members) ->
-    #{commit_index := Index} = status(T, quorate_ct:settled(Worker, Members)),
-    Count = length(Peers),
-    ?awaitMatch(Count, length([Stored || {ok, Bytes} <- [file:read_file(Dir ++ "/progress")],
-                                         <<_Instance:64, _Run:64, Stored:64>> <= Bytes,
-                                         Stored >= Index])).
-
-evicted(T, Members) ->
-    %% A linearizable read waits until the member has applied all earlier commands.
-    _ = [retry(fun() -> ask(T, M, {quorate, sandbox}, [<<"none">>]) end) || M <- Members],
-    [?awaitMatch(#{sandboxes := N, sandboxes_evicted := N}, status(T, M)) || M <- Members].
-
 %% Sandboxes
-
-on(#{worker := Worker}, Fun) -> quorate_ct:call(Worker, erlang, apply, [Fun, []], infinity).
-
-each(T, Fun, Items) ->
-    Numbered = lists:enumerate(Items),
-    on(T, fun() ->
-        Runs = [erpc:send_request(node(), fun() ->
-                    [{N, Fun(Item)} || {N, Item} <- Numbered, N rem ?GROUPS =:= Group]
-                end) || Group <- lists:seq(0, ?GROUPS - 1)],
-        [Result || {_, Result} <- lists:sort(lists:flatmap(fun erpc:receive_response/1, Runs))]
-    end).
 
 fill(T, Factors) ->
     fill(T, Factors, list_to_integer(os:getenv("QUORATE_EVICTED_KEYS", "60"))).
-
-fill(T, Factors, Count) ->
-    create(T, Factors, lists:seq(1, Count), ct_counter:spec()).
-
-create(T, Factors, Numbers, Spec) ->
-    each(T, fun(N) ->
-        Id = <<"key-", (integer_to_binary(N))/binary>>,
-        Options = #{rf => lists:nth(1 + N rem length(Factors), Factors), timeout => 30000,
-                    checkpoint => #{interval => 3600000}},
-        {ok, _} = retry(fun() -> quorate:ensure_sandbox(Id, Spec, Options) end),
-        1 = count(Id),
-        Id
-    end, Numbers).
-
-count(Id) ->
-    {ok, {ok, Count}} = quorate:call(Id, add, 30000),
-    sleep(Id),
-    Count.
-
-sleep(Id) ->
-    ok = retry(fun() -> quorate:sleep(Id) end).
-
-read(T, Ids) ->
-    each(T, fun(Id) -> element(2, retry(fun() -> quorate:recover_state(Id, 10000) end)) end, Ids).
 
 %% A write that fails during the change of a voter is repeated, and may count twice.
 wake_in_turn([Id | Ids], Counts) ->
@@ -429,6 +312,3 @@ wake_in_turn([Id | Ids], Counts) ->
     sleep(Id),
     Next = Counts#{Id => max(Count, maps:get(Id, Counts, 1) + 1)},
     receive {stop, From} -> From ! {self(), Next} after 20 -> wake_in_turn(Ids ++ [Id], Next) end.
-
-retry(Fun) ->
-    quorate_ct:retry(answer, [no_quorum, timeout, busy, no_capacity, no_member], Fun).

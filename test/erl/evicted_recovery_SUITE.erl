@@ -5,10 +5,9 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
--import(evicted_members_SUITE,
-        [ask/4, cli/3, cluster/3, complete/2, create/4, dirs/1, each/3, evicted/2, fill/3,
-         has_finding/3, kill/2, metric/2, on/2, read/2, recover/2, retry/1, run/2, settled/2,
-         start/2, status/2, stop/2, witnessed/3]).
+-import(ct_evicting, [ask/4, cli/3, cluster/3, complete/2, create/4, dirs/1, each/3, evicted/2,
+                      fill/3, has_finding/3, kill/2, metric/2, on/2, read/2, recover/2, retry/1,
+                      run/2, settled/2, start/2, status/2, stop/2, witnessed/3]).
 
 -define(LATE, {timer, late, {in, 3600000}, fired}).
 
@@ -18,9 +17,9 @@ all() ->
     [entries_come_from_the_log, a_full_holder_pauses_evictions, old_volumes_are_no_majority,
      sets_move_from_their_survivors, only_waiting_work_wakes, missing_replicas_are_reported].
 
-init_per_testcase(Case, Config) -> evicted_members_SUITE:init_per_testcase(Case, Config).
+init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
-end_per_testcase(Case, Config) -> evicted_members_SUITE:end_per_testcase(Case, Config).
+end_per_testcase(Case, Config) -> ct_evicting:end_case(Case, Config).
 
 %% The survivor has all states, but could store no entry. Its log reaches back to its snapshot.
 entries_come_from_the_log(Config) ->
@@ -141,7 +140,7 @@ only_waiting_work_wakes(Config) ->
     check_wakes(Next, A),
     ok = quorate_ct:kill_node(Context, map_get(worker, Next)),
     kill(Next, A),
-    Fresh = start(T, evicted_members_SUITE:with_http(D)),
+    Fresh = start(T, ct_evicting:with_http(D)),
     Restored = T#{worker := quorate_ct:worker(Context, "restored", [Fresh], #{})},
     settled(Restored, [Fresh]),
     Force = case test_postgres:is_chosen() of true -> ["--force"]; false -> [] end,
@@ -154,7 +153,7 @@ missing_replicas_are_reported(Config) ->
     {#{worker := Worker} = T, [A], [B | _]} = cluster(Config, 1, []),
     _ = fill(T, [3], 5),
     evicted(T, [A]),
-    evicted_members_SUITE:join(T, B, A),
+    ct_evicting:join(T, B, A),
     Obstacle = obstruct(B),
     ?assertNot(has_finding(T, A, replicas_incomplete)),
     ?awaitMatch({ok, _}, ct_cluster:add_member(Worker, A, B)),
@@ -200,7 +199,7 @@ is_idle(T, Key) ->
 
 %% The alarms are read before the sandboxes are evicted.
 check_wakes(#{worker := Worker} = T, Member) ->
-    ok = quorate_ct:load(Worker, [?MODULE, evicted_members_SUITE]),
+    ok = quorate_ct:load(Worker, [?MODULE, ct_evicting]),
     ?awaitMatch({ok, [#{status := held}]},
                 on(T, fun() -> quorate_server:work(ct_dormant:server(waiting)) end)),
     ?awaitMatch(true, lists:member(<<"waiting">>, on(T, fun ct_dormant:woken/0))),

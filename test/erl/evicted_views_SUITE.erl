@@ -10,8 +10,9 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2, await/2]).
--import(postgres_SUITE, [ask/4, ask/5, await_status/2, json/2, where/1, worker/1]).
 -import(ct_database, [sql/2, server/1]).
+-import(ct_postgres, [ask/4, ask/5, await_status/2, json/2, where/1, worker/1, has_states/2,
+                      accept_loss/1, await_sql/3]).
 
 -define(KEYS, [<<"a">>, <<"b">>, <<"c">>]).
 -define(LOCAL, <<"user-5-local">>).
@@ -32,9 +33,9 @@ init_per_suite(Given) ->
                || {Name, _} <- Voters],
     Started = ct_cluster:with(Context, Members, Given),
     _ = await_status(Started, ready),
-    Config = [{workers, [postgres_SUITE:release_worker(Started, 1)]}, {http, Http} | Started],
+    Config = [{workers, [ct_postgres:release_worker(Started, 1)]}, {http, Http} | Started],
     ok = ct_backup:fill(?config(client, Config), hd(Members), {1, count()}, fun(N) -> N end),
-    _ = postgres_SUITE:create(Config, <<"user-5-awake">>, #{}),
+    _ = ct_postgres:create(Config, <<"user-5-awake">>, #{}),
     sleeper(Config, ?LOCAL, #{store => members}),
     on(worker(Config), fun() ->
         [begin
@@ -73,9 +74,9 @@ listings(Config) ->
     [Kept | Gone] = [<<255, N>> || N <- [255, 0, 1, 2]],
     _ = [sleeper(Config, Id, #{}) || Id <- [Kept | Gone]],
     await_evicted(Config),
-    postgres_SUITE:stop(Config, Gone),
+    ct_postgres:stop(Config, Gone),
     ?assertEqual([Kept], ids(Config, #{prefix => <<255>>, limit => 1})),
-    postgres_SUITE:stop(Config, [Kept]),
+    ct_postgres:stop(Config, [Kept]),
     ?assertEqual(All, ids(Config, #{})).
 
 counts(Config) ->
@@ -83,11 +84,11 @@ counts(Config) ->
     Asleep = All - 1,
     ?assertMatch(#{sandboxes := All, sandboxes_sleeping := Asleep, sandboxes_failed := 0},
                  ask(Config, quorate, status, [])),
-    ?assertMatch(#{in_postgres := Asleep, on_members := 1}, postgres_SUITE:status(Config)),
+    ?assertMatch(#{in_postgres := Asleep, on_members := 1}, ct_postgres:status(Config)),
     ?assertMatch(#{eviction := #{sandboxes := All, evicted := Asleep, evictable := 0,
                                  not_evictable := [#{reason := awake, sandboxes := 1}]}},
                  ask(Config, quorate, capacity, [])),
-    {0, Text, _} = ct_backup:run(?config(context, Config), postgres_SUITE:target(Config),
+    {0, Text, _} = ct_backup:run(?config(context, Config), ct_postgres:target(Config),
                                  ["capacity"]),
     ?assertMatch({match, _}, re:run(Text, "NOT_EVICTABLE +SANDBOXES\nawake +1\n")).
 
@@ -119,14 +120,14 @@ policies(Config) ->
          await_evicted(Config),
          ?assertEqual(ok, ask(Config, isolation_enforcer, enforce_sandbox_isolation, [Id, #{}]))
      end || Id <- Ids],
-    postgres_SUITE:stop(Config, [<<"removed">>]),
+    ct_postgres:stop(Config, [<<"removed">>]),
     await_evicted(Config),
     ?assertMatch([#{exists := true}, #{exists := false}],
                  ask(Config, isolation_enforcer, enforced_policies, [])),
-    postgres_SUITE:stop(Config, Ids).
+    ct_postgres:stop(Config, Ids).
 
 deployments(Config) ->
-    New = postgres_SUITE:release_worker(Config, 2),
+    New = ct_postgres:release_worker(Config, 2),
     Ids = [test_release:id(plain, N) || N <- lists:seq(10, 29)],
     Each = fun(Fun, Some) -> on(worker(Config), fun() -> test_release:each(Fun, Some) end) end,
     Add = fun(Id) -> test_release:call(Id, add) end,
@@ -151,12 +152,12 @@ deployments(Config) ->
     ?awaitMatch(#{sandboxes := #{total := 20, running := 0}}, Deployment(status, #{})),
     %% They wake without a call, since their timers go back.
     _ = Deployment(rollback, #{revert_state => true}),
-    _ = [postgres_SUITE:await_sandbox(Config, Id, running) || Id <- Chosen],
+    _ = [ct_postgres:await_sandbox(Config, Id, running) || Id <- Chosen],
     ?assertEqual([{"1", 2} || _ <- Ids], Each(Add, Ids)),
     #{<<"dropped_states">> := Dropped} = json(Config, ["deploy", "dropped", "plain",
                                                        "--timeout", "60s"]),
     ?assertEqual(Chosen, [Id || #{<<"id">> := Id} <- Dropped]),
-    postgres_SUITE:stop(Config, Ids),
+    ct_postgres:stop(Config, Ids),
     ok = quorate_ct:call(New, application, stop, [quorate]).
 
 %% PostgreSQL
@@ -167,7 +168,7 @@ a_new_leader_keeps_the_rows(Config) ->
                  "('z' || n)::bytea, record, entry, value "
                  "FROM quorate.states, generate_series(1, 100) n WHERE ", where(<<"user-1">>)]),
     {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
-    postgres_SUITE:transfer(Config, Next),
+    ct_postgres:transfer(Config, Next),
     await_sql(Config, 0, "states WHERE in_doubt OR (id > 'z' AND birth > 0)"),
     await_sql(Config, length(all_ids()) - 1, "states WHERE birth > 1").
 
@@ -175,7 +176,7 @@ migration(Config) ->
     All = length(all_ids()),
     [begin
          _ = json(Config, ["store", "migrate", To]),
-         postgres_SUITE:await_counts(Config, #{in_postgres => Rows, on_members => All - Rows}),
+         ct_postgres:await_counts(Config, #{in_postgres => Rows, on_members => All - Rows}),
          await_evicted(Config),
          await_sql(Config, Rows, "states WHERE birth > 1"),
          await_sql(Config, max(0, Rows - 1), "evicted WHERE alarm >= 0"),
@@ -193,9 +194,9 @@ a_copy_stays_with_its_sandbox(Config) ->
     %% The evictor has passed it when a later sleeper is gone.
     sleeper(Config, <<"later">>, #{}),
     ?awaitMatch(#{eviction := #{evictable := 1}}, ask(Config, quorate, capacity, [])),
-    postgres_SUITE:stop(Config, [<<"later">>]),
+    ct_postgres:stop(Config, [<<"later">>]),
     {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
-    postgres_SUITE:transfer(Config, Next),
+    ct_postgres:transfer(Config, Next),
     ?awaitMatch({ok, #{done := true, on_members := 2}},
                 ask(Config, store_manager, migrate, [postgres])),
     ok = ask(Config, conflict_resolver, discard_copy, [?LOCAL, Copy]).
@@ -230,7 +231,7 @@ a_damaged_entry(Config) ->
 missing_entries(Config) ->
     sql(Config, "DELETE FROM quorate.evicted WHERE id LIKE 'user-2%'"),
     {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
-    postgres_SUITE:transfer(Config, Next),
+    ct_postgres:transfer(Config, Next),
     ?awaitMatch({error, state_lost}, ask(Config, quorate, sandboxes, [])),
     accept_loss(Config),
     ?assertEqual(all_ids(), ids(Config, #{})),
@@ -260,13 +261,13 @@ lost_commits(Config) ->
     has_states(Config, [4, 6]),
     ?assertMatch({ok, #{pinned := true}}, ask(Config, quorate, sandbox, [<<"user-6">>])),
     ?assertMatch({ok, _}, Create()),
-    postgres_SUITE:stop(Config, [Lost]).
+    ct_postgres:stop(Config, [Lost]).
 
 adoption(Config) ->
     Context = ?config(context, Config),
-    postgres_SUITE:stop(Config, [?LOCAL]),
+    ct_postgres:stop(Config, [?LOCAL]),
     await_sql(Config, 1, "clusters WHERE elsewhere = 0"),
-    #{cluster := Cluster} = postgres_SUITE:status(Config),
+    #{cluster := Cluster} = ct_postgres:status(Config),
     ok = quorate_ct:kill_node(Context, worker(Config)),
     _ = [ok = quorate_ct:kill_member(Context, Member) || Member <- ?config(members, Config)],
     New = member(Context, "n1", lists:zip(["n1"], quorate_ct:free_ports(1)), []),
@@ -287,7 +288,7 @@ adoption(Config) ->
 
 %% Helpers
 
-count() -> postgres_SUITE:number("STATES", 450).
+count() -> ct_postgres:number("STATES", 450).
 
 member(Context, Name, Voters, Args) ->
     All = ["--sleeping-max", "0" | Args] ++ ct_cluster:long_leases(),
@@ -300,7 +301,7 @@ all_ids() ->
                ++ [ct_backup:id(N) || N <- lists:seq(1, count())]).
 
 sleeper(Config, Id, Options) ->
-    _ = postgres_SUITE:create(Config, Id, Options#{checkpoint => manual}),
+    _ = ct_postgres:create(Config, Id, Options#{checkpoint => manual}),
     on(worker(Config), fun() -> {ct_notebook:write(Id, kept), ct_notebook:sleep(Id)} end).
 
 await_evicted(Config) ->
@@ -318,21 +319,7 @@ pages(Config, Member, #{limit := Limit} = Options) ->
         Ids -> Ids ++ pages(Config, Member, Options#{'after' => lists:last(Ids)})
     end.
 
-has_states(Config, Numbers) ->
-    [?assertMatch({ok, N, _}, ask(Config, state_replicator, recover_state, [ct_backup:id(N)]))
-     || N <- Numbers].
-
 unavailable({error, Reason} = Error) when Reason =:= timeout; Reason =:= store_unavailable -> Error.
-
-accept_loss(Config) ->
-    _ = json(Config, ["recover", "evicted"]),
-    ?awaitMatch([_], ask(Config, quorate, sandboxes, [#{limit => 1}])).
-
-await_sql(Config, Count, From) ->
-    await({Count, From}, fun() ->
-        binary_to_integer(sql(Config, ["SELECT count(*) FROM quorate.", From])) =:= Count
-            orelse timer:sleep(200)
-    end).
 
 plug(Config, Target) ->
     {Status, Json} = ask(Config, quorate, dashboard, [list_to_binary(Target)]),

@@ -118,7 +118,7 @@ no_policy_exposes_a_secret(Config) ->
     [true = call(Node, os, putenv, Pair)
      || Pair <- [["QUORATE_CONFIG", File], ["QUORATE_ALERT_SLACK_URL_FILE", Slack]]],
     #{ca_file := Ca, key_file := Key} = Tls =
-        credentials_SUITE:tls(ct_tls:issue(Context, ct_nodes:own_member(Name), "member")),
+        ct_tls:in_dir(ct_tls:issue(Context, ct_nodes:own_member(Name), "member")),
     Data = filename:join(Work, "guarded-data"),
     Settings = #{http_listen => "127.0.0.1:0", http_token_file => Token,
                  peer_cookie => "other@*=" ++ Cookie},

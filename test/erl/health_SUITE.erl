@@ -133,13 +133,13 @@ a_member_tells_of_its_disk(Config) ->
     Worker = quorate_ct:worker(?config(context, Config), "dworker", Members, #{}),
     #{node := Node} = Full = quorate_ct:await_leader(Client, Members),
     [Other | _] = Members -- [Full],
-    data_dir_SUITE:limit_log(Full, Worker),
+    ct_full_disk:limit_log(Full, Worker),
     await_found(Client, Other, [{log_full, Node}]),
     ?awaitMatch(#{verdict := critical, findings := [#{name := log_full} | _]},
                 quorate_ct:ask(Client, Full, {health_checker, node_health_check}, [])),
     ?awaitMatch(#{verdict := ok},
                 quorate_ct:ask(Client, Other, {health_checker, node_health_check}, [])),
-    data_dir_SUITE:limit_files(Full, "unlimited"),
+    ct_full_disk:limit_files(Full, "unlimited"),
     await_just(Client, M, []).
 
 versions_and_clocks(Config) ->
@@ -277,12 +277,12 @@ waits_for_its_disk(Context, M, Socket) ->
     Client = quorate_ct:node(Context, "client"),
     Worker = quorate_ct:worker(Context, "hworker", [M], #{}),
     _ = quorate_ct:await_worker(Client, M, Worker),
-    data_dir_SUITE:limit_log(M, Worker),
+    ct_full_disk:limit_log(M, Worker),
     await_found(Client, M, [{log_full, maps:get(node, M)}]),
     _ = flush(Socket),
     [?assertEqual(<<"WATCHDOG=1">>, next(Socket, 5000)) || _ <- lists:seq(1, 10)],
     ?assert(lists:member({log_full, maps:get(node, M)}, found(Client, M))),
-    data_dir_SUITE:limit_files(M, "unlimited"),
+    ct_full_disk:limit_files(M, "unlimited"),
     ok = quorate_ct:kill_node(Context, Worker).
 
 flush(Socket) ->

@@ -8,6 +8,7 @@
 
 -import(ct_notebook, [write/2, write/3, read/1, run/2, await/2, sleep/1, kill/1]).
 -import(ct_reminder, [add/3, items/1, id/1]).
+-import(ct_history, [state_at/2, text/2, timers/1]).
 
 -define(HOUR, {in, 3600000}).
 
@@ -60,21 +61,7 @@ listed(Id) ->
     {ok, Rows} = quorate:state_history(Id),
     [Version || #{version := Version} <- Rows].
 
-state_at(Id, At) ->
-    {ok, State, #{exact := true}} = quorate:state_at(Id, At),
-    State.
-
-timers(Id) ->
-    {ok, Timers} = quorate:timers(Id),
-    [Key || #{key := Key} <- Timers].
-
 inside(Id, Fun) -> run(Id, fun(State) -> {Fun(), State} end).
-
-%% A state of this size that differs from the others in one place.
-text(Size, N) ->
-    <<Before:(N * 37 rem Size)/binary, After/binary>> =
-        << <<(erlang:md5(<<I:32>>))/binary>> || I <- lists:seq(1, Size div 16) >>,
-    {Before, N, After}.
 
 %% History
 

@@ -42,11 +42,11 @@ create(Worker, Id, Options) ->
 write_texts(Worker, Id, Numbers) ->
     on(Worker, fun() -> [{write(Id, text(N)), N} || N <- Numbers] end).
 
-text(N) -> history_SUITE:text(65536, N).
+text(N) -> ct_history:text(65536, N).
 
 check_texts(Worker, Id, Written) ->
     on(Worker, fun() ->
-        [?assertEqual({Version, true}, {Version, text(N) =:= history_SUITE:state_at(Id, Version)})
+        [?assertEqual({Version, true}, {Version, text(N) =:= ct_history:state_at(Id, Version)})
          || {Version, N} <- Written],
         ok
     end).
@@ -90,7 +90,7 @@ commands(Config) ->
     _ = create(W, <<"cli">>, #{history => true}),
     [{Epoch, Seq}, _] = on(W, fun() -> [write(<<"cli">>, #{n => N}) || N <- [1, 2]] end),
     First = lists:concat([Epoch, ".", Seq]),
-    Run = fun(Args) -> sleeping_SUITE:quorate(Config, ["state" | Args]) end,
+    Run = fun(Args) -> ct_cli:quorate(Config, ["state" | Args]) end,
     Says = fun(Args, Pattern) ->
         {Status, Out, Error} = Run(Args),
         ?assertMatch({_, _, {match, _}}, {Out, Error, re:run([Out, Error], Pattern)}),
@@ -108,7 +108,7 @@ commands(Config) ->
      || Command <- ["show", "revert"],
         {Id, Pattern} <- [{"cli", "not found; its oldest version is [0-9]+[.][0-9]+ of 2"},
                           {"nobody", "not_found.*no such member or sandbox"}]],
-    _ = on(W, fun() -> previous_SUITE:vandalize(1) end),
+    _ = on(W, fun() -> ct_history:vandalize(1) end),
     0 = Says(["show", "ct_outbox/1", "previous"], "\\[\"good\"\\]"),
     ?assertMatch({ok, {_, 1, #{state := [good]}}, _},
                  quorate_ct:ask(?config(client, Config), hd(?config(members, Config)),
@@ -171,13 +171,13 @@ from_a_backup(Config) ->
     end),
     Url = filename:join(maps:get(work, ?config(context, Config)), "backups"),
     Backup = fun(Args) ->
-        ?assertMatch({0, _, _}, sleeping_SUITE:quorate(Config, ["backup" | Args]))
+        ?assertMatch({0, _, _}, ct_cli:quorate(Config, ["backup" | Args]))
     end,
     Backup(["create", Url]),
     ok = quorate_ct:call(W, quorate, stop_sandbox, [Id]),
     Backup(["restore", Url, "--sandbox", "restored"]),
     on(W, fun() ->
-        ?assertEqual([a], history_SUITE:timers(Id)),
+        ?assertEqual([a], ct_history:timers(Id)),
         ?assertMatch({ok, #{status := sleeping}}, quorate:sandbox(Id)),
         ?assert(text(4) =:= read(Id)),
         ?assertMatch({ok, #{status := running, epoch := Next}} when Next > Epoch,
@@ -192,7 +192,7 @@ a_restore_is_undone(Config) ->
     #{epoch := Epoch} = create(W, Id, #{timers => true}),
     Url = filename:join(maps:get(work, ?config(context, Config)), "undone"),
     Backup = fun(Args) ->
-        ?assertMatch({0, _, _}, sleeping_SUITE:quorate(Config, ["backup" | Args]))
+        ?assertMatch({0, _, _}, ct_cli:quorate(Config, ["backup" | Args]))
     end,
     Timer = {{in, 3600000}, x},
     {ok, _} = on(W, fun() -> write(Id, old, #{timers => #{a => Timer}}) end),
@@ -200,11 +200,11 @@ a_restore_is_undone(Config) ->
     {ok, _} = on(W, fun() -> write(Id, new, #{timers => #{a => cancel, b => Timer}}) end),
     Backup(["restore", Url, "--sandbox", "undone"]),
     on(W, fun() ->
-        ?assertEqual({old, [a]}, {read(Id), history_SUITE:timers(Id)}),
+        ?assertEqual({old, [a]}, {read(Id), ct_history:timers(Id)}),
         [Copy] = [C || #{copy := C, about := #{decision := replaced}} <- quorate:copies(Id)],
         ?assertMatch({ok, new, _}, quorate:copy(Id, Copy)),
         {ok, _} = quorate:restore_copy(Id, Copy),
-        ?assertEqual({new, [b]}, {read(Id), history_SUITE:timers(Id)}),
+        ?assertEqual({new, [b]}, {read(Id), ct_history:timers(Id)}),
         _ = create_here(<<"stateless">>),
         {ok, #{epoch := Other}} = quorate:sandbox(<<"stateless">>),
         ok = quorate:delete_state(<<"stateless">>, Other),
@@ -242,7 +242,7 @@ a_merge(Config) ->
     [begin
          on(Node, fun() ->
              await(Id, [{soon, x}]),
-             ?assertEqual({[{soon, x}], [far]}, {read(Id), history_SUITE:timers(Id)})
+             ?assertEqual({[{soon, x}], [far]}, {read(Id), ct_history:timers(Id)})
          end),
          check_texts(Node, Id, Written)
      end || {Node, Id, Written} <- Boxes],

@@ -7,7 +7,7 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(quorate_ct, [await/2, on/2]).
+-import(quorate_ct, [await/2]).
 -import(ct_inmate, [create/2, create/3, run/2, call/2, violation/3, move/1, os_pid/1]).
 
 -define(MIB, (1024 * 1024)).

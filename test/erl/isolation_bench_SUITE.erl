@@ -6,6 +6,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_inmate, [create/2, run/2, os_pid/1]).
+-import(ct_os, [cpu_ms/1]).
 
 -define(STARTS, 11).
 -define(CALLS, 500).
@@ -25,15 +26,15 @@ end_per_suite(Config) ->
     ct_cluster:stop(Config).
 
 end_per_testcase(Case, Config) ->
-    confinement_SUITE:end_per_testcase(Case, Config).
+    ct_isolating_workers:end_case(Case, Config).
 
 new_node(Config, Name, Prefix) ->
     quorate_ct:node(?config(context, Config), Name, #{prefix => Prefix}).
 
 worker(Config, Name, Prefix) ->
-    confinement_SUITE:attach(Config, new_node(Config, Name, Prefix), []).
+    ct_isolating_workers:attach(Config, new_node(Config, Name, Prefix), []).
 
-on(Node, Fun) -> confinement_SUITE:on(Node, Fun).
+on(Node, Fun) -> ct_isolating_workers:on(Node, Fun).
 
 report(What, Values) ->
     Sorted = lists:sort([float(Value) || Value <- Values]),
@@ -46,15 +47,9 @@ policy() -> element(2, quorate_policy:parse(#{priority => normal})).
 
 %% Processes of the operating system
 
-tree(OsPid) -> [OsPid | lists:flatmap(fun tree/1, confinement_SUITE:children(OsPid))].
+tree(OsPid) -> [OsPid | lists:flatmap(fun tree/1, ct_os:children(OsPid))].
 
 port_tree(Port) -> tree(element(2, erlang:port_info(Port, os_pid))).
-
-cpu_ms(OsPids) ->
-    lists:sum([binary_to_integer(hd(string:lexemes(Text, " ")))
-               || OsPid <- OsPids,
-                  File <- filelib:wildcard(lists:concat(["/proc/", OsPid, "/task/*/schedstat"])),
-                  {ok, Text} <- [file:read_file(File)]]) / 1.0e6.
 
 megabytes(Field, OsPids) ->
     lists:sum([binary_to_integer(KiB)

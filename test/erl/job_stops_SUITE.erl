@@ -9,7 +9,7 @@
 -import(quorate_ct, [on/2]).
 -import(ct_outbox, [act/3, await/3, id/1]).
 -import(ct_job, [job/2, next/1, do/2, step/3]).
--import(server_tasks_SUITE, [in_background/1, result/1]).
+-import(ct_server, [in_background/1, result/1]).
 
 %% No case reaches this deadline.
 -define(STOP_MS, 600000).
@@ -96,7 +96,7 @@ a_drain(Config) -> with_a(Config, ?STOP_MS, fun(A) ->
     Runs = [run_on(A, Key) || Key <- Keys],
     place(A, idle),
     ct_outbox:set(table, ?config(priv_dir, Config)),
-    outbox_SUITE:isolate(key(isolated)),
+    ct_outbox:isolate(key(isolated)),
     place(A, isolated),
     act(key(isolated), [], [{job, j, {ct_job, until_stopping, []}}]),
     true = quorate_ct:await(began, fun() ->

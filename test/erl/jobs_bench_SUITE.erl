@@ -85,9 +85,9 @@ cpu_of_a_step(Given) ->
 round_of_writes(OsPids) ->
     Keys = lists:seq(1, 50),
     Measure = fun(Fun, Items) ->
-        Before = isolation_bench_SUITE:cpu_ms(OsPids),
+        Before = ct_os:cpu_ms(OsPids),
         _ = each(Fun, Items, 50),
-        isolation_bench_SUITE:cpu_ms(OsPids) - Before
+        ct_os:cpu_ms(OsPids) - Before
     end,
     _ = [call(100 + Key, [ct_job:job(Key, [])]) || Key <- Keys],
     Runs = [element(1, ct_job:next(Key)) || Key <- Keys],

@@ -7,9 +7,9 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(evicted_members_SUITE,
-        [ask/4, cli/3, create/4, dirs/1, each/3, evicted/2, fill/3, has_finding/3,
-         kill/2, metric/2, on/2, read/2, retry/1, run/2, settled/2, start/2, status/2, stop/2]).
+-import(ct_evicting, [ask/4, cli/3, create/4, dirs/1, each/3, evicted/2, fill/3, has_finding/3,
+                      kill/2, metric/2, on/2, read/2, retry/1, run/2, settled/2, start/2, status/2,
+                      stop/2]).
 
 -define(ENTRY_FILES, ["entries.mdb", "state.evicted"]).
 
@@ -80,7 +80,7 @@ an_accepted_loss_deletes_nothing(Config) ->
     ?assertMatch({ok, #{status := {failed, entry_lost}}}, ask(T, A, {quorate, sandbox}, [Adopted])),
     ?assertEqual(3, backed_up(T, A)),
     ?assertMatch({ok, _}, create_counter(T, A, Adopted)),
-    ?assertEqual([2], each(T, fun evicted_members_SUITE:count/1, [Adopted])),
+    ?assertEqual([2], each(T, fun ct_evicting:count/1, [Adopted])),
     ?assertEqual({ok, Items},
                  on(T, fun() -> ct_server:run(<<"s">>, fun(_, Now) -> {reply, Now, Now} end) end)),
 
@@ -111,7 +111,7 @@ a_recovery_deletes_nothing(Config) ->
     ?awaitMatch([_ | _], filelib:wildcard("*.snap", map_get(dir, C))),
     [kill(T, Member) || Member <- Members],
     _ = swap_file(C, "entries.mdb", Early),
-    {Next, _} = evicted_members_SUITE:recover(T, [C]),
+    {Next, _} = ct_evicting:recover(T, [C]),
     accept_loss(Next, C),
     ?assertEqual(lists:sort(New), listed(Next, C)),
     ?assertMatch(#{<<"adopted">> := 5}, json(Next, C, ["recover", "evicted", "--adopt"])),
@@ -153,7 +153,7 @@ deletions_reach_a_member_that_was_away(Config) ->
 %% Helpers
 
 cluster(Config, Size, Args) ->
-    {#{worker := Worker} = T, Members, _} = evicted_members_SUITE:cluster(Config, Size, Args),
+    {#{worker := Worker} = T, Members, _} = ct_evicting:cluster(Config, Size, Args),
     ok = quorate_ct:load(Worker, [?MODULE, ct_server]),
     {T, Members}.
 

@@ -6,8 +6,9 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_outbox, [act/3, call/2, set/2, id/1, items/1, await/3, finding/2]).
+-import(ct_outbox, [act/3, call/2, set/2, id/1, await/3, finding/2]).
 -import(quorate_server, [set_limit/2]).
+-import(ct_limits, [ask/2, finish/1, job/2, limiter/0, started/0]).
 
 %% For which nothing may start.
 -define(QUIET_MS, 300).
@@ -41,7 +42,7 @@ init_per_group(cluster, Config) ->
     Voters = lists:zip(Names, quorate_ct:free_ports(3)),
     Ports = quorate_ct:free_ports(3),
     Members = [quorate_ct:start_member(
-                 Context, quorate_ct:member(Context, Name, Voters, metrics_SUITE:listen(Port)))
+                 Context, quorate_ct:member(Context, Name, Voters, ct_metrics:listen(Port)))
                || {Name, Port} <- lists:zip(Names, Ports)],
     ct_cluster:workers(["a", "b"], #{}, [],
                        ct_cluster:with(Context, Members, [{ports, Ports} | Config])).
@@ -73,22 +74,10 @@ init(Key) -> ct_outbox:init(Key).
 handle_call(Request, From, Items) -> ct_outbox:handle_call(Request, From, Items).
 project(Key, _, _) -> ask(ct_outbox:configured(test, none), binary_to_integer(Key)).
 
-%% Runs the function that the test answers with.
-ask(Test, Tag) ->
-    Test ! {started, Tag, self(), quorate_server:job()},
-    receive Fun -> Fun() end.
-
-job(Tag, Options) -> {job, Tag, {?MODULE, ask, [self(), Tag]}, Options}.
-
-started() ->
-    receive {started, Tag, Pid, Job} -> {Tag, Pid, Job} after 30000 -> error(nothing_started) end.
-
 %% Exactly this many start.
 started(Count) ->
     Started = [started() || _ <- lists:seq(1, Count)],
     receive {started, Tag, _, _} -> error({also_started, Tag}) after ?QUIET_MS -> Started end.
-
-finish({_, Pid, _}) -> Pid ! fun() -> ok end.
 
 fail({_, Pid, _}) -> Pid ! fun() -> exit(no_good) end.
 
@@ -372,7 +361,7 @@ cancelled_jobs(Config) -> on(Config, fun() ->
     {ok, 1} = quorate_server:discard_work({ct_outbox, 4}, queued),
     act(1, [], [job(runs, [{limit, l}])]),
     [{5, _, _}] = started(1),
-    outbox_SUITE:kill(5),
+    ct_outbox:kill(5),
     [{runs, _, #{attempt := 1}}] = started(1)
 end).
 
@@ -408,8 +397,6 @@ a_new_limiter(Config) -> on(Config, fun() ->
     started(1)
 end).
 
-limiter() -> quorate:whereis_name({quorate_limiter, quorate_server_table:scope(), <<"l">>}).
-
 a_restart(Config) ->
     Limit = fun() -> on(Config, <<>>, fun() -> quorate_server:limit(set) end) end,
     ?assertEqual({ok, #{concurrency => 2}}, Limit()),
@@ -432,7 +419,7 @@ what_is_seen(Config) -> on(Config, <<>>, fun() ->
     end),
     {ok, _} = application:ensure_all_started(inets),
     [until(Text, fun() ->
-         {200, Page} = metrics_SUITE:get(Port, "/metrics"),
+         {200, Page} = ct_metrics:get(Port, "/metrics"),
          re:run(Page, Text) =/= nomatch
      end) || Port <- ?config(ports, Config),
              Text <- ["limit_running_jobs{limit=\"seen\"} 1\n",

@@ -53,7 +53,7 @@ with_faults(Config) ->
     ok = on(Config, fun() -> quorate_server:set_limit(l, #{concurrency => 1}) end),
     _ = quorate_ct:call(Victim, quorate_limit_sup, client, [{job, <<>>, <<"l">>}]),
     Runs = on(Config, fun() ->
-        quorate_ct:await(limiter, fun() -> is_pid(limits_SUITE:limiter()) end),
+        quorate_ct:await(limiter, fun() -> is_pid(ct_limits:limiter()) end),
         ok = fill(Count),
         collect(Count, Fault)
     end),
@@ -82,14 +82,14 @@ another_tenant(Config) ->
 fill(Count) ->
     Collector = self(),
     ok = quorate_server:set_limit(l, #{concurrency => 1}),
-    ct_outbox:act({ct_limits, 0}, [], [limits_SUITE:job(first, [{limit, l}])]),
-    First = limits_SUITE:started(),
+    ct_outbox:act({ct_limits, 0}, [], [ct_limits:job(first, [{limit, l}])]),
+    First = ct_limits:started(),
     Add = fun(From) -> [add(N, N, big, Collector) || N <- lists:seq(From, Count, ?CALLERS)] end,
     Requests = [erpc:send_request(node(), erlang, apply, [Add, [From]])
                 || From <- lists:seq(1, ?CALLERS)],
     lists:foreach(fun erpc:receive_response/1, Requests),
     ok = quorate_server:set_limit(l, #{concurrency => ?CONCURRENCY}),
-    limits_SUITE:finish(First),
+    ct_limits:finish(First),
     ok.
 
 add(Tag, Key, Tenant, Collector) ->

@@ -27,7 +27,7 @@ end_per_testcase(_, Config) ->
 %% Both have run the same id, each in its own cluster, and some of their own.
 who_met_is_proven(Config) ->
     Names = ["olga", "paul"],
-    Nodes = [Node | _] = [merging_SUITE:start(Config, Name) || Name <- Names],
+    Nodes = [Node | _] = [ct_nodes:start(?config(context, Config), Name) || Name <- Names],
     _ = [create(N, Id) || #{name := Name} = N <- Nodes, Id <- [?SHARED, list_to_binary(Name)]],
     ok = ct_nodes:connect(Nodes),
     _ = ct_nodes:await_one(Nodes),
@@ -53,13 +53,13 @@ members_killed_meanwhile_violate_nothing(Config) ->
     _ = rand:seed(exsss, 19),
     [begin
          Names = [Name ++ integer_to_list(N) || Name <- ["rosa", "sven"]],
-         Nodes = [merging_SUITE:start(Config, Name) || Name <- Names],
+         Nodes = [ct_nodes:start(?config(context, Config), Name) || Name <- Names],
          _ = [create(Node, Id) || #{name := Name} = Node <- Nodes,
                                   Id <- [?SHARED, list_to_binary(Name)]],
          ok = ct_nodes:connect(Nodes),
          _ = [begin
                   ok = timer:sleep(rand:uniform(500)),
-                  merging_SUITE:kill_member(Node)
+                  ct_nodes:kill_member(Node)
               end || Node <- Nodes],
          _ = await_cluster(Nodes),
          _ = ct_nodes:await_one(Nodes),
@@ -120,7 +120,7 @@ await_verdict(Config, Names) ->
         end
     end).
 
-verify(Config, Files) -> verify_SUITE:verify(Config, Files).
+verify(Config, Files) -> ct_cli:verify(Config, Files).
 
 files(Config, Names) ->
     #{work := Work} = ?config(context, Config),

@@ -5,8 +5,8 @@
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
--import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1,
-                   in_order/1, await_restored/1]).
+-import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1, in_order/1,
+                   await_restored/1, kill_member/1]).
 -compile([export_all, nowarn_export_all]).
 
 -define(SANDBOXES, 20).
@@ -397,15 +397,6 @@ copies(Node) ->
 copies(Node, Id) ->
     lists:sort([State || #{copy := Copy} <- quorate_ct:call(Node, quorate, copies, [Id]),
                          {ok, State, _} <- [quorate_ct:call(Node, quorate, copy, [Id, Copy])]]).
-
-kill_member(Node) ->
-    Pids = quorate_ct:on(Node, fun() ->
-        [OsPid || Port <- erlang:ports(), {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)],
-                  is_integer(OsPid), {name, Program} <- [erlang:port_info(Port, name)],
-                  filename:basename(Program) =:= "quorate"]
-    end),
-    [ok = quorate_ct:signal(OsPid, "KILL") || OsPid <- Pids],
-    ok.
 
 %% A process of a node that keeps what it is told of other clusters.
 listen(Node) ->

@@ -5,6 +5,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_metrics, [get/2, get/3, listen/1]).
+
 suite() ->
     [{timetrap, {seconds, 90}}].
 
@@ -38,18 +40,6 @@ init_per_suite(Config) ->
 
 end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
-
-listen(Port) ->
-    ["--http-listen", "127.0.0.1:" ++ integer_to_list(Port)].
-
-get(Port, Path) ->
-    get(Port, Path, []).
-
-get(Port, Path, Headers) ->
-    Url = lists:flatten(io_lib:format("http://127.0.0.1:~b~s", [Port, Path])),
-    {ok, {{_, Status, _}, _, Body}} =
-        httpc:request(get, {Url, Headers}, [], [{body_format, binary}]),
-    {Status, Body}.
 
 %% What a page says of a metric without labels.
 figure(Page, Name) ->

@@ -8,13 +8,13 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_callers, [answers/1, stop/1]).
+
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
 -define(STATE_SIZE, 65536).
 -define(CALLERS, 3).
 %% The bar is 50 ms on a machine of its own.
 -define(PAUSE_MAX_MS, 1000).
-%% A move waits at least this long for a caller that has looked up a `via' name.
--define(GRACE_MS, 2).
 -define(WAIT_MS, 20000).
 -define(MANY, 4).
 -define(LATE_MS, 150).
@@ -54,7 +54,7 @@ moves_while_called(Config, Spec, Options) ->
     [W | _] = Workers = ?config(workers, Config),
     Id = <<"called">>,
     {ok, #{worker := First}} = quorate_ct:call(W, quorate, create_sandbox, [Id, Spec, Options]),
-    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(?MODULE, calls, [{Id}, []]) end)}
+    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(ct_callers, calls, [{Id}, []]) end)}
                || Worker <- lists:sublist(Workers, ?CALLERS)],
     true = lists:foldl(fun(_, From) -> move_on(W, Id, From, Workers) end, First,
                        lists:seq(1, moves())) =/= undefined,
@@ -156,38 +156,6 @@ move_on(W, Id, From, Workers) ->
     ct:log("moved in ~b ms", [Took]),
     ?assertMatch({ok, #{worker := To, status := running}}, Moved),
     receive after 50 -> To end.
-
-%% Calls these sandboxes by `via' until it is stopped. Returns {Id, Count, Ms} for each call.
-calls(Ids, Made) ->
-    receive
-        {stop, From} -> From ! {self(), Made}
-    after 0 ->
-        Id = element(rand:uniform(tuple_size(Ids)), Ids),
-        Call = fun() -> catch gen_server:call(quorate:via(Id, ?WAIT_MS), add, ?WAIT_MS) end,
-        case quorate_ct:take_time(Call) of
-            {Ms, {ok, Count}} ->
-                calls(Ids, [{Id, Count, Ms} | Made]);
-            {Ms, {'EXIT', {Why, _}}} when Ms >= ?GRACE_MS, Why =:= noproc orelse Why =:= shutdown ->
-                calls(Ids, [{Id, late, Ms} | Made]);
-            Failed ->
-                receive {stop, From} -> From ! {self(), {call_failed, Failed}} end
-        end
-    end.
-
-%% Returns {Id, Count} for each call. A call by `via' reaches its process only within a limit of
-%% wall-clock time after the lookup (docs/operations/members.md), so a late call is an overrun.
-answers(Made) ->
-    [?assertWithin(?GRACE_MS, LateMs) || {_, late, LateMs} <- Made],
-    [{Id, Count} || {Id, Count, _} <- Made, Count =/= late].
-
-stop(Pid) ->
-    Ref = erlang:monitor(process, Pid),
-    Pid ! {stop, self()},
-    receive
-        {Pid, {call_failed, Why}} -> error({call_failed, Why});
-        {Pid, Result} -> Result;
-        {'DOWN', Ref, process, Pid, Why} -> error(Why)
-    end.
 
 what_is_refused(Config) ->
     Context = ?config(context, Config),

@@ -7,9 +7,9 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(evicted_members_SUITE,
-        [ask/4, cli/3, complete/2, create/4, each/3, evicted/2, fill/3, has_finding/3, kill/2,
-         read/2, recover/2, retry/1, settled/2, start/2, status/2, stop/2, witnessed/3]).
+-import(ct_evicting, [ask/4, cli/3, complete/2, create/4, each/3, evicted/2, fill/3, has_finding/3,
+                      kill/2, read/2, recover/2, retry/1, settled/2, start/2, status/2, stop/2,
+                      witnessed/3]).
 
 -define(WAIT_MS, 90000).
 -define(QUICK, ["--replace-well-ms", "500"]).
@@ -197,7 +197,7 @@ lose_states(T, A, Settle) ->
     Stateless = <<"stateless">>,
     {ok, _} = ask(T, A, {quorate, create_sandbox},
                   [Stateless, ct_counter:spec(#{save => false}), #{checkpoint => manual}]),
-    [ok] = each(T, fun evicted_members_SUITE:sleep/1, [Stateless]),
+    [ok] = each(T, fun ct_evicting:sleep/1, [Stateless]),
     Early = copy(T, A, ["state.mdb", "state.journal"]),
     [Lost | _] = New = more(T, 4, 6),
     Settle(),
@@ -255,7 +255,7 @@ standings(T, Member) ->
 set_aside(#{dir := Dir}) -> filelib:wildcard(filename:join(Dir, "before-*/identity")).
 
 cluster(Config, Size, Args) ->
-    {#{worker := Worker} = T, Members, _} = evicted_members_SUITE:cluster(Config, Size, Args),
+    {#{worker := Worker} = T, Members, _} = ct_evicting:cluster(Config, Size, Args),
     ok = quorate_ct:load(Worker, [?MODULE]),
     {T, Members}.
 

@@ -1,11 +1,14 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Jobs, messages and projections, in local mode and with three members and two workers.
+%% Messages between servers, and what they share with jobs and projections: in local mode, and with
+%% three members and two workers.
 -module(outbox_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_outbox, [act/3, call/2, send/2, set/2, id/1, items/1, await/3, sleep/1, finding/2]).
+-import(ct_outbox, [act/3, call/2, send/2, set/2, id/1, items/1, await/3, sleep/1, finding/2, job/2,
+                    kill/1, address/1, await_ahead/1, isolate/1]).
+-import(ct_outbox_group, [on/2]).
 
 -define(GATE, {ct_outbox, gate, []}).
 -define(ONCE, [{max_attempts, 1}]).
@@ -15,111 +18,24 @@ suite() -> [{timetrap, {seconds, 90}}].
 all() -> [{group, local}, {group, cluster}].
 
 groups() ->
-    Cases = [a_job_is_repeated, a_job_ends, a_crash_counts_and_a_stop_does_not, a_saved_result,
-             cancelled_jobs, invalid_actions, a_full_outbox, messages_in_order, a_failing_receiver,
-             undelivered, without_the_callback, late_copies, a_sender_that_is_gone, a_projection,
-             a_failing_projection, projected_again, a_revert, a_reverted_receiver, dropped_work],
+    Cases = [invalid_actions, a_full_outbox, messages_in_order, a_failing_receiver, undelivered,
+             without_the_callback, late_copies, a_sender_that_is_gone, a_revert,
+             a_reverted_receiver, dropped_work],
     [{local, [], Cases ++ [many_senders]},
      {cluster, [], Cases ++ [options_in_advance, moves_and_crashes, findings, isolated,
                              isolated_and_stuck]}].
 
-init_per_group(local, Config) ->
-    Context = quorate_ct:start(outbox),
-    Node = quorate_ct:node(Context, "local", #{name => false}),
-    _ = ct_nodes:run_application(Node, [{member, local}]),
-    true = ct_nodes:await_one([Node]),
-    [{context, Context}, {workers, [Node]} | Config];
-init_per_group(cluster, Config) ->
-    ct_cluster:workers(["a", "b"], #{}, [], ct_cluster:start(quorate_ct:start(outbox), Config)).
+init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
 
-end_per_group(_, Config) -> ct_cluster:stop(Config).
+end_per_group(Group, Config) -> ct_outbox_group:stop(Group, Config).
 
 init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
 end_per_testcase(_, _) -> ok.
 
-%% Each case has its own keys, clock and table.
-on(Config, Fun) ->
-    Scope = <<(atom_to_binary(?config(test, Config)))/binary, "-">>,
-    Table = filename:join(maps:get(work, ?config(context, Config)), ?config(test, Config)),
-    ok = file:make_dir(Table),
-    quorate_ct:on(hd(?config(workers, Config)), fun() ->
-        ok = quorate_server_table:put_scope(self(), Scope),
-        [set(Key, Value) || {Key, Value} <- [{options, #{}}, {failing, []}, {open, false},
-                                             {table, Table}]],
-        try Fun()
-        after [quorate:stop_sandbox(Id) || #{id := Id} <- quorate:sandboxes()]
-        end
-    end).
-
 %% This module is a server without handle_async/3 and handle_undelivered/4.
 init(Key) -> ct_outbox:init(Key).
 handle_call(Request, From, Items) -> ct_outbox:handle_call(Request, From, Items).
-
-%% Jobs
-
-%% The server sleeps between the attempts.
-a_job_is_repeated(Config) -> on(Config, fun() ->
-    set(options, #{sleep_after => 200}),
-    act(1, [asked], [job(j, 5)]),
-    {First, #{id := Id, attempt := 1}} = attempt(),
-    ?assertMatch({ok, [#{kind := job, name := j, id := Id, attempts := 1, status := running}]},
-                 quorate_server:work({ct_outbox, 1})),
-    First ! fun() -> error(no_good) end,
-    {Second, #{id := Id, attempt := 2}} = attempt(),
-    Second ! fun() -> 42 end,
-    await(items, 1, [asked, {j, {ok, 42}}]),
-    await(status, 1, sleeping),
-    ?assertEqual({[], {ok, []}}, {ct_outbox:work(1), quorate:timers(id(1))}),
-    ?assertEqual(undefined, quorate_server:job())
-end).
-
-a_job_ends(Config) -> on(Config, fun() ->
-    act(1, [], [{job, j, {no_such_module, run, []}}]),
-    await_ahead(fun() -> items(1) =/= none end),
-    ?assertMatch([{j, {exit, {undef, _}}}], items(1)),
-    await(work, 1, [])
-end).
-
-a_crash_counts_and_a_stop_does_not(Config) -> on(Config, fun() ->
-    act(1, [asked], [job(j, 2)]),
-    {_, #{id := Id, attempt := 1}} = attempt(),
-    ok = quorate_ct:retry(sleep, [busy], fun() -> quorate:sleep(id(1)) end),
-    {_, #{id := Id, attempt := 1}} = attempt(),
-    kill(1),
-    {_, #{id := Id, attempt := 2}} = attempt(),
-    kill(1),
-    await(items, 1, [asked, {j, {exit, interrupted}}])
-end).
-
-a_saved_result(Config) -> on(Config, fun() ->
-    set(failing, [j]),
-    act(1, [asked], [job(j, 5)]),
-    element(1, attempt()) ! fun() -> 42 end,
-    await(work, 1, [{job, waiting}]),
-    kill(1),
-    set(failing, []),
-    await(items, 1, [asked, {j, {ok, 42}}]),
-    receive {job, _, Again} -> error({ran_again, Again}) after 0 -> ok end
-end).
-
-cancelled_jobs(Config) -> on(Config, fun() ->
-    Ids = [begin
-               act(1, [], [job(j, 5)]),
-               {Pid, #{id := Id}} = attempt(),
-               Ref = monitor(process, Pid),
-               ok = End(),
-               receive {'DOWN', Ref, _, _, _} -> ok end,
-               await(work, 1, []),
-               await(items, 1, Items),
-               Id
-           end || {End, Items} <-
-                      [{fun() -> act(1, [a], [{cancel_task, j}]) end, [a]},
-                       {fun() -> act(1, [], [{job, j, {erlang, abs, [1]}}]) end, [a, {j, {ok, 1}}]},
-                       {fun() -> quorate_server:delete({ct_outbox, 1}, 30000) end, none},
-                       {fun() -> act(1, [], [{async, j, fun() -> 2 end}]) end, [{j, {ok, 2}}]}]],
-    ?assertEqual(4, length(lists:usort(Ids)))
-end).
 
 invalid_actions(Config) -> on(Config, fun() ->
     [?assertMatch({error, {exception, error, Reason, _}} when element(1, Reason) =:= Tag,
@@ -254,51 +170,6 @@ a_sender_that_is_gone(Config) -> on(Config, fun() ->
     await_ahead(fun() -> [N || {_, _, _, {_, N}} <- maps:values(ct_outbox:senders(2))] > [0] end),
     ok = quorate:stop_sandbox(id(1)),
     await_ahead(fun() -> ct_outbox:status(2) =:= not_found end)
-end).
-
-%% Projections
-
-a_projection(Config) -> on(Config, fun() ->
-    set(options, #{project => true}),
-    act(2, [], []),
-    [act(1, [N], []) || N <- lists:seq(1, 20)],
-    await(row, 1, {changed, {view, lists:seq(1, 20)}}),
-    ?assertEqual(lists:sort(ct_outbox:rows(1)), ct_outbox:rows(1)),
-    sleep(1),
-    await(work, 1, []),
-    ok = quorate_server:delete({ct_outbox, 1}, 30000),
-    await(status, 1, not_found),
-    ?assertEqual(deleted, ct_outbox:row(1)),
-    act(1, [again], []),
-    await(row, 1, {changed, {view, [again]}}),
-    ?assertEqual({#{}, []}, {ct_outbox:value(2), ct_outbox:rows(2)})
-end).
-
-a_failing_projection(Config) -> on(Config, fun() ->
-    set(options, #{project => true, delete_after => 600000}),
-    set(failing, [view]),
-    [act(1, [Item], []) || Item <- [a, b]],
-    await(work, 1, [{projection, waiting}]),
-    kill(1),
-    set(failing, []),
-    await(rows, 1, [{changed, {view, [a, b]}}]),
-    set(failing, [project]),
-    await_ahead(fun() -> items(1) =:= none end),
-    await(work, 1, [{projection, waiting}]),
-    set(failing, []),
-    await_ahead(fun() -> ct_outbox:status(1) =:= not_found end),
-    ?assertEqual(deleted, ct_outbox:row(1))
-end).
-
-projected_again(Config) -> on(Config, fun() ->
-    [begin act(Key, [Key], []), sleep(Key) end || Key <- [1, 2]],
-    set(options, #{project => true}),
-    ok = quorate_server:reproject(ct_outbox),
-    [await(row, Key, {changed, {view, [Key]}}) || Key <- [1, 2]],
-    await(work, 1, []),
-    Rows = ct_outbox:rows(1),
-    ok = quorate_server:reproject({ct_outbox, 1}),
-    await(rows, 1, [{changed, {view, [1]}} | Rows])
 end).
 
 %% Undone writes; outbox_held_SUITE has the other ways
@@ -449,33 +320,7 @@ end).
 
 %% Helpers
 
-job(Name, Max) -> {job, Name, {ct_outbox, ask, [self()]}, [{max_attempts, Max}]}.
-
-attempt() -> receive {job, Pid, Job} -> {Pid, Job} end.
-
-kill(Key) ->
-    {ok, Pid} = call(Key, fun erlang:self/0),
-    Ref = monitor(process, Pid),
-    exit(Pid, kill),
-    receive {'DOWN', Ref, _, _, _} -> ok end.
-
-address(Key) -> element(2, quorate_server_options:address({ct_outbox, Key})).
-
 deliver(Sender, Epoch, Number, Message) ->
     quorate_server_delivery:deliver(#{to => address(2), sender => Sender, epoch => Epoch,
                                       messages => [{Number, term_to_binary(Message)}],
                                       timeout => 30000}).
-
-%% Advances the clock while it waits. That may fail for a server that is being removed.
-await_ahead(Condition) ->
-    true = quorate_ct:await(ahead, fun() ->
-        Condition() orelse begin _ = quorate_server_clock:advance(40000), false end
-    end).
-
-isolate(Key) ->
-    act(Key, [plain], []),
-    Policy = #{priority => normal, send => [ct_outbox],
-               functions => #{put_row => {ct_outbox, put_row, []}}},
-    ok = quorate:change_sandbox(id(Key), #{isolation => Policy}),
-    true = quorate_ct:await(isolated,
-                            fun() -> call(Key, fun erlang:node/0) =:= {ok, nonode@nohost} end).

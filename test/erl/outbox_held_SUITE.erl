@@ -8,7 +8,7 @@
 
 -import(quorate_ct, [on/2]).
 -import(ct_outbox, [act/3, set/2, id/1, items/1, await/3, sleep/1]).
--import(returning_SUITE, [member/3, backup/2, json/2, run/2]).
+-import(ct_rollbacks, [backup/2, json/2, member/3, run/2]).
 
 -define(HELD, [{job, held}, {message, held}]).
 -define(FIRST, {changed, {view, [first]}}).
@@ -43,12 +43,12 @@ a_rollback(Config) ->
             Options = #{canary => 100, auto_revert => false},
             element(1, quorate_deployment:start(rolled, Options)) =:= ok
         end),
-        quorate_ct:await(moved, fun() -> returning_SUITE:is_running(id(1), New) end),
+        quorate_ct:await(moved, fun() -> ct_rollbacks:is_running(id(1), New) end),
         [act(Key, [dropped], []) || Key <- [1, 3, 4]],
         await(row, 4, {changed, {view, [dropped]}}),
         await(row, 3, {changed, {view, [first, dropped]}}),
         sleep(3),
-        ok = returning_SUITE:roll_back(rolled),
+        ok = ct_rollbacks:roll_back(rolled),
         await(row, 4, deleted),
         check_held()
     end).
@@ -65,7 +65,7 @@ restores(Before) ->
     _ = backup(["restore", "--sandbox", id(1), "--sandbox", id(3)], Config),
     on(Worker, fun() -> await(work, 1, ?HELD), await(row, 3, ?FIRST) end),
     true = quorate_ct:await(metric, fun() ->
-        budget_SUITE:metric("quorate_servers_work_held ", [{http, Port}]) =:= 1
+        ct_metrics:metric("quorate_servers_work_held ", [{http, Port}]) =:= 1
     end),
     ?assertMatch(#{<<"dropped_work">> := #{<<"jobs">> := 1, <<"messages">> := 1}},
                  json(["sandbox", "erase", id(1)], Config)),
@@ -122,8 +122,8 @@ a_recovery(Config) ->
     [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
     [ok = file:delete(File) || File <- filelib:wildcard(path("table/*", Config))],
     [#{dir := Dir} = Survivor | _] = Members,
-    #{<<"cluster">> := Cluster} = recover_SUITE:plan(Config, [Survivor]),
-    {0, _} = recover_SUITE:recover(Config, ["apply", Dir, "--cluster", binary_to_list(Cluster)]),
+    #{<<"cluster">> := Cluster} = ct_cli:plan(Config, [Survivor]),
+    {0, _} = ct_cli:recover(Config, ["apply", Dir, "--cluster", binary_to_list(Cluster)]),
     _ = quorate_ct:start_member(Context, Survivor),
     on(attach(prepared("next", Config), [Survivor], Config), fun check_held/0).
 

@@ -7,7 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_outbox, [act/3, call/2, send/2, set/2, id/1, items/1, await/3, sleep/1]).
--import(outbox_SUITE, [on/2]).
+-import(ct_outbox_group, [on/2]).
 
 -define(DAY_MS, 86400000).
 -define(MB, 1000000).
@@ -24,9 +24,9 @@ groups() ->
      {cluster, [], [a_cycle, lost_leases_and_crashes, a_call_outlasts_an_outage, a_lost_notice,
                     a_new_policy, a_quarantined_receiver]}].
 
-init_per_group(Group, Config) -> outbox_SUITE:init_per_group(Group, Config).
+init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
 
-end_per_group(Group, Config) -> outbox_SUITE:end_per_group(Group, Config).
+end_per_group(Group, Config) -> ct_outbox_group:stop(Group, Config).
 
 init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
@@ -167,7 +167,7 @@ end).
 a_new_policy(Config) -> on(Config, fun() ->
     set(options, #{project => true}),
     set(failing, [m]),
-    outbox_SUITE:isolate(1),
+    ct_outbox:isolate(1),
     act(1, [], [{send, {ct_outbox, 2}, Item, [{max_attempts, 99}]} || Item <- [taken, m, later]]),
     await(work, 1, [{message, waiting}, {message, waiting}]),
     Functions = #{put_row => {ct_outbox, put_row, []}},
@@ -187,7 +187,7 @@ end).
 %% message would take down its node.
 a_quarantined_receiver(Config) -> on(Config, fun() ->
     [#{node := Member} | _] = ?config(members, Config),
-    {Spec, Options} = quorate_server_options:sandbox(outbox_SUITE:address(2), #{}),
+    {Spec, Options} = quorate_server_options:sandbox(ct_outbox:address(2), #{}),
     Record = #{status => quarantined, spec => Spec#{id => server}, options => Options},
     ok = ct_backup:import(Member, id(2), Record, quorate_server_value:wrap(1, [first]), 30000),
     act(1, [sent], [once(2, {run, fun erlang:halt/0}), send(2, later)]),

@@ -7,6 +7,8 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_os, [member_os_pid/2]).
+
 %% The defaults: ttl_leader, and time for the log and the start.
 -define(MOVED_MS, 12000).
 -define(WAIT_MS, 20000).
@@ -566,10 +568,6 @@ worker_at_follower(Config) ->
     [{Worker, At} | _] = [{W, A} || {W, #{member := A}} <- Rows, A =/= Leader],
     {[Member], Others} = lists:partition(fun(#{node := N}) -> N =:= At end, Members),
     {Worker, Member, Others}.
-
-member_os_pid(Context, #{node := Node}) ->
-    [Name, _] = string:split(atom_to_list(Node), "@"),
-    quorate_ct:os_pid(Context, Name).
 
 %% A leader that wakes up is none any more, and what it thought it had is not
 %% acknowledged.

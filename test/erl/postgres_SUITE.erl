@@ -11,6 +11,10 @@
 
 -import(ct_notebook, [write/2, read/1]).
 -import(quorate_ct, [on/2, await/2]).
+-import(ct_postgres, [ask/4, ask/5, async/1, await_counts/2, await_sandbox/3, await_status/2,
+                      create/3, findings/1, in_lanes/3, json/2, number/2, refused/3,
+                      release_worker/2, result/1, status/1, stop/2, target/1, transfer/2,
+                      url_file/3, where/1, worker/1]).
 
 -define(PASSWORD, "secret-4711").
 -define(SLOW, #{timeout => 60000}).
@@ -70,7 +74,7 @@ any_bytes(Config) ->
 
 history_is_stored_as_patches(Config) ->
     Id = <<"patched">>,
-    Text = fun(N) -> history_SUITE:text(65536, N) end,
+    Text = fun(N) -> ct_history:text(65536, N) end,
     _ = create(Config, Id, #{history => true, timers => true, checkpoint => manual}),
     [First | _] = on(worker(Config), fun() -> [write(Id, Text(N)) || N <- [1, 2, 3]] end),
     ?assertEqual(<<"2|t">>, sql(["SELECT count(*), max(length(patch)) < 4096 "
@@ -594,20 +598,6 @@ a_deployment_waits(Config) ->
         maps:get(epoch, Owner()) > maps:get(epoch, Before)
     end).
 
-release_worker(Config, Vsn) ->
-    Text = integer_to_list(Vsn),
-    Node = quorate_ct:node(?config(context, Config), "release" ++ Text),
-    ok = quorate_ct:call(Node, test_release, install, [#{plain => #{vsn => Text}}]),
-    _ = quorate_ct:attach(Node, ?config(members, Config), #{}),
-    await(offered, fun() ->
-        case quorate_ct:call(Node, quorate_deployment, list, []) of
-            #{apps := [#{offered := Offered}]} -> length(Offered) =:= Vsn;
-            _ -> false
-        end
-    end),
-    _ = quorate_ct:await_worker(?config(client, Config), hd(?config(members, Config)), Node),
-    Node.
-
 %% `quorate recover' keeps the states in the database.
 recover(Config) ->
     Context = ?config(context, Config),
@@ -635,18 +625,9 @@ sql(Statement) ->
     {ok, Rows} = test_postgres:sql(server(), Statement),
     Rows.
 
-where(Id) -> ["id = '\\x", binary:encode_hex(Id), "'"].
-
 key(Config) -> "x'" ++ binary_to_list(maps:get(key, status(Config))) ++ "'::bigint".
 
 dir(Config, Name) -> filename:join(maps:get(work, ?config(context, Config)), Name).
-
-url_file(#{work := Work}, Name, Url) ->
-    File = filename:join(Work, Name ++ ".url"),
-    ok = file:write_file(File ++ ".new", Url),
-    ok = file:change_mode(File ++ ".new", 8#600),
-    ok = file:rename(File ++ ".new", File),
-    File.
 
 %% Members read their file for each new connection.
 set_url(Config, Members, Url) ->
@@ -665,71 +646,18 @@ without_postgres(Config) ->
 
 %% The cluster
 
-number(Variable, Default) -> list_to_integer(os:getenv(Variable, integer_to_list(Default))).
-
-worker(Config) -> hd(?config(workers, Config)).
-
-%% The first member is the one that gets frozen and misconfigured.
-ask(Config, M, F, A) -> ask(Config, lists:last(?config(members, Config)), M, F, A).
-
-ask(Config, #{node := Node}, M, F, A) ->
-    quorate_ct:retry({M, F}, [no_quorum], fun() ->
-        quorate_ct:call(?config(client, Config), rpc, call, [Node, M, F, A, 70000], 80000)
-    end).
-
-transfer(Config, #{node := Node} = Member) ->
-    {ok, _} = ct_cluster:transfer_leadership(?config(client, Config), Member, Node).
-
-status(Config) -> ask(Config, store_manager, status, []).
-
-await_status(Config, Status) ->
-    [await({Node, Status}, fun() ->
-         case ask(Config, M, store_manager, status, []) of
-             #{postgres := Status} -> true;
-             _ -> false
-         end
-     end) || #{node := Node} = M <- ?config(members, Config)].
-
-await_sandbox(Config, Id, Status) ->
-    await({Id, Status}, fun() ->
-        {ok, #{status := Now}} = ask(Config, quorate, sandbox, [Id]),
-        Now =:= Status
-    end).
-
-await_counts(Config, Wanted) ->
-    await(Wanted, fun() -> maps:with(maps:keys(Wanted), status(Config)) =:= Wanted end).
-
 await_why(Config, Member, Text) ->
     await(Text, fun() ->
         #{postgres := Status, why := Why} = ask(Config, Member, store_manager, status, []),
         Status =:= unavailable andalso string:find(Why, Text) =/= nomatch
     end).
 
-findings(Config) ->
-    Names = ct_backup:findings(?config(client, Config), lists:last(?config(members, Config))),
-    [Name || Name <- Names, lists:prefix("postgres_", atom_to_list(Name))
-                                orelse Name =:= sandbox_crash_loop].
-
 await_findings(Config, Names) ->
     await({findings, Names}, fun() -> lists:usort(findings(Config)) =:= Names end).
-
-target(Config) -> ct_backup:target(?config(context, Config), lists:last(?config(members, Config))).
-
-json(Config, Args) -> ct_backup:json(?config(context, Config), target(Config), Args).
-
-refused(Config, Args, How) ->
-    ct_backup:refused(?config(context, Config), target(Config), Args, How).
 
 block(Config, Page, Name) -> ct_backup:block(?config(context, Config), target(Config), Page, Name).
 
 %% Sandboxes
-
-%% `history => false' would make it chained, too.
-create(Config, Id, Given) ->
-    Options = maps:filter(fun(_, Value) -> Value =/= false end, Given),
-    {ok, Sandbox} = ask(Config, quorate, create_sandbox,
-                        [Id, ct_notebook:spec(true), maps:merge(?SLOW, Options)]),
-    Sandbox.
 
 save(Config, Id, Epoch, State) ->
     ask(Config, state_replicator, replicate_state, [Id, Epoch, State, ?SLOW]).
@@ -739,25 +667,6 @@ move(Config, Id) ->
     [Other] = [Node || #{node := Node} <- ?config(workers, Config), Node =/= Owner],
     {ok, Sandbox} = ask(Config, quorate, move_sandbox, [Id, Other, ?SLOW]),
     Sandbox.
-
-stop(Config, Ids) ->
-    Stop = fun(Id) ->
-        quorate_ct:retry(stopped, [timeout, no_quorum, store_unavailable],
-                         fun() -> quorate:stop_sandbox(Id) end)
-    end,
-    [] = [R || R <- in_lanes(Config, Stop, Ids), R =/= ok, R =/= {error, not_found}],
-    ok.
-
-in_lanes(_, _, []) ->
-    [];
-in_lanes(Config, Fun, Items) ->
-    {Some, Rest} = lists:split(min(128, length(Items)), Items),
-    on(worker(Config), fun() -> [result(R) || R <- [async(fun() -> Fun(I) end) || I <- Some]] end)
-        ++ in_lanes(Config, Fun, Rest).
-
-async(Fun) -> element(2, spawn_monitor(fun() -> exit({result, Fun()}) end)).
-
-result(Ref) -> receive {'DOWN', Ref, _, _, Exit} -> {result, Result} = Exit, Result end.
 
 %% Load: a caller for each server adds 1, 2, 3, ... No call may fail, and each has no request id,
 %% so a write that was lost or repeated shows in its answer, or in the stored state at the end.

@@ -7,11 +7,11 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(postgres_SUITE, [ask/4, await_status/2, json/2, refused/3, where/1]).
--import(ct_database, [sql/2, server/1, path/2]).
+-import(ct_database, [sql/2, path/2]).
 -import(ct_backup, [id/1]).
--import(evicted_views_SUITE, [has_states/2, await_sql/3]).
--import(evicted_database_SUITE, [kill/1]).
+-import(ct_eviction, [kill/1]).
+-import(ct_postgres, [has_states/2, await_sql/3, ask/4, await_status/2, json/2, refused/3,
+                      where/1]).
 
 -define(ALL, 1000).
 
@@ -44,7 +44,7 @@ end_per_testcase(_, Config) ->
 a_restored_volume(Config) ->
     start(0, Config),
     fill(1, 20, 0, Config),
-    #{cluster := Cluster} = postgres_SUITE:status(Config),
+    #{cluster := Cluster} = ct_postgres:status(Config),
     copy(Config, "earlier"),
     start(0, Config),
     fill(21, 40, 0, Config),
@@ -129,7 +129,7 @@ three_volumes(Config) ->
 a_recovered_volume(Config) ->
     start(10, Config),
     fill(1, 20, 10, Config),
-    #{cluster := Cluster} = postgres_SUITE:status(Config),
+    #{cluster := Cluster} = ct_postgres:status(Config),
     copy(Config, "survivor"),
     start(10, Config),
     fill(21, 51, 10, Config),
@@ -159,7 +159,7 @@ the_last_evictions(Config) ->
     sql(Config, "CREATE TABLE public.items AS TABLE quorate.evicted;"
                 "CREATE TABLE public.beats AS TABLE quorate.clusters"),
     start(0, Config),
-    evicted_database_SUITE:await_loaded(0, Config),
+    ct_eviction:await_loaded(0, Config),
     kill(Config),
     disconnect(Config),
     sql(Config, "DELETE FROM quorate.evicted; INSERT INTO quorate.evicted TABLE public.items;"
@@ -223,13 +223,13 @@ deleted_states(Config) ->
     ?awaitMatch({error, state_lost}, ask(Config, quorate, sandbox, [id(2)])),
     has_states(Config, [3, 20]),
     accept_loss(Config),
-    {1, Output, _} = ct_backup:run(?config(context, Config), postgres_SUITE:target(Config),
+    {1, Output, _} = ct_backup:run(?config(context, Config), ct_postgres:target(Config),
                                    ["backup", "create", path(Config, "partial"), "-o", "json"]),
     ?assertMatch(#{<<"unreadable">> := [<<"user-1">>]}, ct_json:decode(Output)),
     Worker = quorate_ct:worker(?config(context, Config), "worker", [member(Config)], #{}),
     _ = quorate_ct:await_worker(?config(client, Config), member(Config), Worker),
     ?assertMatch({error, _}, ask(Config, quorate, wake, [id(1)])),
-    postgres_SUITE:await_sandbox(Config, id(1), {failed, state_lost}),
+    ct_postgres:await_sandbox(Config, id(1), {failed, state_lost}),
     ok = quorate_ct:kill_node(?config(context, Config), Worker).
 
 %% The states are on the member. Its file has as many entries as the log counts, but other ones.
@@ -245,7 +245,7 @@ an_earlier_file_of_entries(Given) ->
     {ok, Earlier} = file:read_file(File),
     start(20, Config),
     [ok = ask(Config, quorate, pin, [id(N)]) || N <- lists:seq(1, 20)],
-    evicted_database_SUITE:await_loaded(20, Config),
+    ct_eviction:await_loaded(20, Config),
     copy(Config, "whole"),
     ok = file:write_file(File, Earlier),
     launch(20, Config),
@@ -289,7 +289,7 @@ dir(Config) -> maps:get(dir, member(Config)).
 spawn_member(Kept, Config) ->
     #{args := Args} = Member = member(Config),
     _ = quorate_ct:start_member(?config(context, Config),
-                                Member#{args := evicted_database_SUITE:keep(Kept) ++ Args}),
+                                Member#{args := ct_eviction:keep(Kept) ++ Args}),
     ok.
 
 launch(Kept, Config) ->
@@ -303,7 +303,7 @@ start(Kept, Config) ->
 
 fill(From, To, Kept, Config) ->
     ok = ct_backup:fill(?config(client, Config), member(Config), {From, To}, fun(N) -> N end),
-    evicted_database_SUITE:await_loaded(Kept, Config).
+    ct_eviction:await_loaded(Kept, Config).
 
 %% The last statement of a killed member may still be running.
 disconnect(Config) ->
@@ -337,7 +337,7 @@ accept_loss(Config) ->
     true = quorate_ct:await(reported, fun() ->
         lists:member(evicted_lost, ct_backup:findings(?config(client, Config), member(Config)))
     end),
-    evicted_views_SUITE:accept_loss(Config).
+    ct_postgres:accept_loss(Config).
 
 has_all(Count, Config) ->
     Ids = lists:sort([id(N) || N <- lists:seq(1, Count)]),

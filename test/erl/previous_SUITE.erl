@@ -5,8 +5,9 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(contract_SUITE, [on_node/2, configure/1, id/1]).
 -import(ct_server, [call/2, call/3]).
+-import(ct_single_node, [configure/1, id/1, on_node/2]).
+-import(ct_history, [vandalize/1]).
 
 -define(EXACT, #{exact => true, timeout => 60000}).
 
@@ -19,9 +20,9 @@ groups() ->
     [{member, [], Cases}, {local, [], Cases}, {isolated, [], [an_isolated_server]}].
 
 init_per_group(isolated, Config) -> init_per_group(member, Config);
-init_per_group(Mode, Config) -> contract_SUITE:init_per_group(Mode, Config).
+init_per_group(Mode, Config) -> ct_single_node:start(Mode, Config).
 
-end_per_group(Mode, Config) -> contract_SUITE:end_per_group(Mode, Config).
+end_per_group(Mode, Config) -> ct_single_node:stop(Mode, Config).
 
 init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
@@ -34,14 +35,6 @@ all_functions_agree(Config) -> on_node(Config, fun() ->
     {ok, _} = quorate:revert_state(Id, previous, ?EXACT),
     ?assertEqual({ok, {view, [good]}}, quorate_server:peek({ct_outbox, 1}, 60000))
 end).
-
-%% Makes two states, and then versions that only add and cancel a job.
-vandalize(Key) ->
-    ok = ct_outbox:set(options, #{history => true}),
-    [ct_outbox:act(Key, [Item], []) || Item <- [good, bad]],
-    [ct_outbox:act(Key, [], [Action])
-     || Action <- [{job, j, {timer, sleep, [infinity]}}, {cancel_task, j}]],
-    ct_outbox:id(Key).
 
 writes_displace_no_state(Config) -> on_node(Config, fun() ->
     ok = configure(#{options => #{history => true}}),

@@ -6,9 +6,10 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
--import(available_SUITE, [ask/4, await_copies/3, context/1, copies/2, count/3, cut/1, ended/2,
-                          heal/1, is_alive/2, later/3, member/1, name/1, net/1, running/2, spec/0,
-                          start_member/2, with_checkpoints/1, worker/3]).
+-import(ct_partitioned, [ask/4, await_copies/3, context/1, copies/2, count/3, cut/1, ended/2,
+                         heal/1, is_alive/2, later/3, member/1, name/1, net/1, running/2, spec/0,
+                         start_member/2, with_checkpoints/1, worker/3]).
+-import(ct_provisional, [create/3, create/4, one_left/3, provisional/3]).
 
 %% Longer than it takes to lose a lease and to ask each member once.
 -define(WAIT_MS, 40000).
@@ -22,36 +23,18 @@ all() ->
      strong_ones_are_not_started, start_that_fails, start_that_takes_too_long,
      member_is_started_again, ends_with_its_agent, offer_takes_nothing_over, journals_show_it].
 
-init_per_suite(Config) -> available_SUITE:init_per_suite(Config).
+init_per_suite(Config) -> ct_partitioned:start(Config).
 
-end_per_suite(Config) -> available_SUITE:end_per_suite(Config).
+end_per_suite(Config) -> ct_partitioned:stop(Config).
 
-init_per_testcase(Case, Config) -> available_SUITE:init_per_testcase(Case, Config).
+init_per_testcase(Case, Config) -> ct_partitioned:begin_case(Case, Config).
 
-end_per_testcase(Case, Config) -> available_SUITE:end_per_testcase(Case, Config).
+end_per_testcase(Case, Config) -> ct_partitioned:end_case(Case, Config).
 
 %% Helpers
 
-create(Worker, Id, Options) -> create(Worker, Id, spec(), Options).
-
-create(Worker, Id, Spec, Options) ->
-    quorate_ct:call(Worker, quorate, create_sandbox,
-                    [Id, Spec, maps:merge(#{mode => available}, with_checkpoints(Options))]).
-
 %% On a side that has no majority; as soon as it knows that.
 provisional(Worker, Id) -> provisional(Worker, Id, #{}).
-
-provisional(#{node := Node} = Worker, Id, Options) ->
-    #{id := Id, epoch := 0, worker := Node, pid := Pid} =
-        quorate_ct:await({provisional, Id}, fun() ->
-            case create(Worker, Id, Options) of
-                {ok, #{status := provisional} = Sandbox} -> {true, Sandbox};
-                {error, {already_exists, #{status := provisional} = Sandbox}} -> {true, Sandbox};
-                {error, Reason} when Reason =:= no_quorum; Reason =:= timeout;
-                                     Reason =:= no_member -> false
-            end
-        end, ?WAIT_MS),
-    Pid.
 
 %% In the sandbox: an answer of a call that its child makes.
 inside(Worker, Pid, Fun) ->
@@ -94,15 +77,6 @@ both(Config, Id, Options) ->
     ?assert(Epoch > 0),
     ?assert(is_alive(A, First)),
     {A, B, First, Second}.
-
-one_left(Config, Workers, Id) ->
-    quorate_ct:await({one_left, Id}, fun() ->
-        case {ask(Config, quorate, sandbox, [Id]), running(Workers, Id)} of
-            {{ok, #{status := running, worker := Node, epoch := Epoch} = Sandbox},
-             [{Node, Epoch}]} -> {true, Sandbox};
-            _ -> false
-        end
-    end, ?WAIT_MS).
 
 %% Cases
 
@@ -329,7 +303,7 @@ offer_takes_nothing_over(Config) ->
 
 journals_show_it(Config) ->
     #{work := Work} = context(Config),
-    Words = [Dir || #{dir := Dir} <- available_SUITE:members(Config)]
+    Words = [Dir || #{dir := Dir} <- ct_partitioned:members(Config)]
         ++ filelib:wildcard(filename:join([Work, "journals", "*"])),
     {Status, Json, Errors} = quorate_ct:run(context(Config), quorate,
                                             ["verify", "-o", "json" | Words]),

@@ -47,7 +47,7 @@ another_worker_joins(Config) ->
     _ = join(Config, "fourth"),
     ok = quorate_ct:call(W, quorate, resume_moves, []),
     {Took, _} = quorate_ct:take_time(fun() -> await_even(W, 4) end),
-    Calls = quorate_ct:on(W, fun() -> [moving_SUITE:stop(Pid) || Pid <- Callers] end),
+    Calls = quorate_ct:on(W, fun() -> [ct_callers:stop(Pid) || Pid <- Callers] end),
     Moves = moves_until_even(Config),
     After = epochs(W, Ids),
     Moved = [Id || Id <- Ids, map_get(Id, Before) =/= map_get(Id, After)],

@@ -7,6 +7,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_cli, [plan/2, recover/2]).
+
 -define(SANDBOXES, 20).
 
 suite() ->
@@ -334,15 +336,6 @@ copy(From, To) ->
     ok.
 
 node_of(#{node := Node}) -> Node.
-
-plan(Config, Members) ->
-    {0, Text} = recover(Config, ["plan", "-o", "json" | [Dir || #{dir := Dir} <- Members]]),
-    ct_json:decode(Text).
-
-recover(Config, Args) ->
-    {Code, Out, Error} =
-        quorate_ct:run(?config(context, Config), quorate, ["recover" | Args], #{}),
-    {Code, <<Out/binary, Error/binary>>}.
 
 says(Text, What) ->
     ?assertMatch({{_, _}, _, _}, {binary:match(Text, What), What, Text}).

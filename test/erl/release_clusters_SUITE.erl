@@ -7,7 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2, await/2]).
--import(releases_SUITE, [fill/2, states/1, healthy/2, roll_back/2]).
+-import(ct_releases, [fill/2, healthy/2, roll_back/2, states/1, await_offers/1]).
 
 -define(WAIT_MS, 60000).
 
@@ -67,14 +67,6 @@ worker(Context, Name, Vsn, Member) ->
     Node = quorate_ct:node(Context, Name),
     ok = quorate_ct:call(Node, test_release, install, [release(Vsn)]),
     quorate_ct:attach(Node, [Member], #{}).
-
-await_offers(Count) ->
-    await(offered, fun() ->
-        case quorate_deployment:list() of
-            #{apps := [#{offered := Offered}]} -> length(Offered) =:= Count;
-            _ -> false
-        end
-    end).
 
 %% The new nodes begin as clusters of their own, whose current release is the new release.
 embedded_members(Config) ->
@@ -144,7 +136,7 @@ adoption(Config) ->
         Filled = fill(shop, 3),
         _ = healthy(shop, #{canary => 100, drop_writes => true}),
         [{"2", 2}] = add(Filled),
-        lists:foreach(fun releases_SUITE:sleep/1, Filled),
+        lists:foreach(fun ct_releases:sleep/1, Filled),
         {ok, _} = quorate_deployment:rollback(shop),
         Filled
     end),

@@ -9,6 +9,8 @@
 
 -import(quorate_ct, [on/2, await/2]).
 -import(test_release, [call/2, each/2]).
+-import(ct_releases, [await_status/2, chosen/2, fill/2, fill/3, healthy/2, result/1, roll_back/2,
+                      sleep/1, start/2, states/1]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
 -define(SAME, [plain, kept, carts, checked, shop, late, inmates]).
@@ -70,58 +72,11 @@ worker(Name, Apps, Config) ->
 
 %% On a worker
 
-%% Counters that have counted to 1.
-fill(App, Count) -> fill(App, Count, #{}).
-
-fill(App, Count, Options) ->
-    each(fun(N) ->
-                 Id = test_release:id(App, N),
-                 {ok, _} = test_release:create(App, Id, Options),
-                 {_, 1} = call(Id, add),
-                 Id
-         end, lists:seq(1, Count)).
-
-start(App, Options) ->
-    {ok, #{deployment := Number}} =
-        quorate_deployment:start(App, maps:merge(#{min_healthy_time => 0}, Options)),
-    Number.
-
-result(Target) ->
-    {ok, #{status := Status}} = quorate_deployment:await(Target, ?WAIT_MS),
-    Status.
-
-healthy(App, Options) ->
-    Number = start(App, Options),
-    ?assertEqual(healthy, result(Number)),
-    Number.
-
-roll_back(Target, Options) ->
-    {ok, _} = quorate_deployment:rollback(Target, Options),
-    ?assertEqual(rolled_back, result(Target)).
-
 reason(Target) ->
     {ok, #{reason := Reason}} = quorate_deployment:status(Target),
     Reason.
 
-chosen(App, Canary) ->
-    {ok, #{ids := Ids}} = quorate_deployment:plan(App, #{canary => Canary, limit => 10000}),
-    Ids.
-
-states(Ids) -> lists:usort(each(fun(Id) -> call(Id, get) end, Ids)).
-
 epochs(Ids) -> [Epoch || Id <- Ids, {ok, #{epoch := Epoch}} <- [quorate:sandbox(Id)]].
-
-await_status(Id, Status) ->
-    await({Id, Status}, fun() ->
-        case quorate:sandbox(Id) of
-            {ok, #{status := Now}} -> Now =:= Status;
-            {error, Reason} -> Reason =:= Status
-        end
-    end).
-
-sleep(Id) ->
-    ok = quorate:sleep(Id),
-    await_status(Id, sleeping).
 
 deployments_in(Id) ->
     {ok, Versions} = quorate:state_history(Id),
@@ -632,7 +587,7 @@ copies_of_new_states(Config) ->
     Old = ?config(old, Config),
     Url = filename:join(maps:get(work, ?config(context, Config)), "backups"),
     Backup = fun(Args) ->
-        ?assertMatch({0, _, _}, sleeping_SUITE:quorate(Config, ["backup" | Args]))
+        ?assertMatch({0, _, _}, ct_cli:quorate(Config, ["backup" | Args]))
     end,
     {[Replaced, Removed, Doubled] = Ids, Number} = on(Old, fun() ->
         Filled = fill(copied, 3),

@@ -54,7 +54,7 @@ worker(Vsn, Config) ->
     ok = quorate_ct:call(Node, test_release, install,
                          [#{shop => #{vsn => integer_to_list(Vsn), schema => Vsn}}]),
     Worker = quorate_ct:attach(Node, ?config(members, Config), ?CAPACITY),
-    on(Worker, fun() -> release_clusters_SUITE:await_offers(Vsn) end),
+    on(Worker, fun() -> ct_releases:await_offers(Vsn) end),
     Worker.
 
 on(Node, Fun) -> quorate_ct:call(Node, erlang, apply, [Fun, []], ?WAIT_MS).
@@ -80,7 +80,7 @@ epochs(Ids) ->
 %% sandboxes have answered on the old release. The leader is killed at the first crash.
 bad_canary(Old, New, Ids, Kill) ->
     ok = quorate_ct:call(New, test_release, put_fault, [shop, crashes]),
-    Chosen = on(Old, fun() -> releases_SUITE:chosen(shop, 5) end),
+    Chosen = on(Old, fun() -> ct_releases:chosen(shop, 5) end),
     Epochs = on(Old, fun() -> epochs(Ids -- Chosen) end),
     Begin = now_ms(),
     on(Old, fun() ->

@@ -6,8 +6,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(contract_SUITE, [on_node/2, configure/1, id/1, writes/1, sleep/1]).
 -import(ct_server, [call/2, call/3, await_status/2]).
+-import(ct_single_node, [configure/1, id/1, on_node/2, sleep/1, writes/1]).
 
 -define(DAY_MS, (24 * 3600000)).
 -define(LONG(Id), #{request_id => Id, keep_for => 3 * ?DAY_MS, timeout => 60000}).
@@ -26,9 +26,9 @@ groups() ->
 
 %% keys/1 leaves out a server with only long ids since cluster version 6.
 init_per_group(local, Config) ->
-    contract_SUITE:init_per_group(local, Config);
+    ct_single_node:start(local, Config);
 init_per_group(_, Given) ->
-    Config = contract_SUITE:init_per_group(member, Given),
+    Config = ct_single_node:start(member, Given),
     quorate_ct:await(version_6, fun() ->
         case quorate_ct:call(?config(node, Config), quorate, status, []) of
             #{cluster_version := Version} -> Version >= 6;
@@ -37,7 +37,7 @@ init_per_group(_, Given) ->
     end),
     Config.
 
-end_per_group(Mode, Config) -> contract_SUITE:end_per_group(Mode, Config).
+end_per_group(Mode, Config) -> ct_single_node:stop(Mode, Config).
 
 init_per_testcase(Case, Config) when ?HAS_WORKERS(Case) ->
     [{context, quorate_ct:start(Case)} | Config];

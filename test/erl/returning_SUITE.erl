@@ -9,6 +9,8 @@
 
 -import(quorate_ct, [on/2, await/2]).
 -import(ct_reminder, [add/3, items/1]).
+-import(ct_rollbacks, [await_removed/1, backup/2, deploy/3, is_running/2, json/2, member/3,
+                       roll_back/1, run/2, short/0, sleep/1, sleep_and_wait/1, states/1, worker/4]).
 
 -define(HOUR_MS, 3600000).
 -define(SHORT_MS, 3000).
@@ -223,23 +225,6 @@ a_delete_keeps_only_the_base(Config) ->
         end)
     end).
 
-deploy(App, Key, To) ->
-    Options = #{canary => 100, auto_revert => false},
-    await(started, fun() -> element(1, quorate_deployment:start(App, Options)) =:= ok end),
-    await(moved, fun() -> is_running(ct_reminder:id(Key), To) end),
-    ok.
-
-roll_back(App) ->
-    {ok, _} = quorate_deployment:rollback(App),
-    {ok, #{status := rolled_back}} = quorate_deployment:await(App, 30000),
-    ok.
-
-is_running(Id, Worker) ->
-    case quorate:sandbox(Id) of
-        {ok, #{status := running, worker := Worker}} -> true;
-        _ -> false
-    end.
-
 %% Without a call, once the server has started again.
 returned_items(Key) ->
     await(started, fun() -> is_running(ct_reminder:id(Key), node()) end),
@@ -408,8 +393,6 @@ a_restored_cluster(Config) ->
     _ = backup(["restore", "--cluster", Cluster], [{member, New} | Config]),
     check_filled(Now, New, Config).
 
-short() -> #{name => "short", delete_after => 2 * ?SHORT_MS}.
-
 %% Sleeping servers: most have no timer but that of `delete_after', one has a timer that is due
 %% soon, and one is to be deleted soon. Returns when both are overdue.
 fill() ->
@@ -459,10 +442,6 @@ check_filled(Since, #{port := Port} = Member, Config) ->
 
 now_ms() -> os:system_time(millisecond).
 
-states(Server) ->
-    {ok, Rows} = quorate_server:history(Server),
-    [State || Row <- Rows, {ok, State, _} <- [quorate_server:state_at(Server, Row)]].
-
 saved(Server) ->
     case quorate_server:state_at(Server, latest) of
         {ok, State, _} -> State;
@@ -473,44 +452,7 @@ deletion(Server) ->
     {ok, Timers} = quorate_server:timers(Server),
     hd([At || #{key := ?DELETE, at := At} <- Timers]).
 
-sleep(Id) -> quorate_ct:retry({asleep, Id}, [busy, timeout], fun() -> quorate:sleep(Id) end).
-
-%% quorate:sleep/1 returns before the sandbox has stopped.
-sleep_and_wait(Id) ->
-    ok = sleep(Id),
-    true = quorate_ct:await({sleeping, Id}, fun() ->
-        case quorate:sandbox(Id) of
-            {ok, #{status := sleeping}} -> true;
-            _ -> false
-        end
-    end),
-    ok.
-
-await_removed(Id) ->
-    quorate_ct:await({removed, Id}, fun() -> quorate:sandbox(Id) =:= {error, not_found} end, 30000).
-
 %% Nodes and commands
-
-member(Name, Args, Config) ->
-    Members = quorate_ct:members(?config(context, Config), [Name], Args),
-    true = ct_backup:await_version(?config(client, Config), Members),
-    hd(Members).
-
-%% Returns once the log has the worker's releases.
-worker(Name, Vsn, Member, Config) ->
-    Node = quorate_ct:node(?config(context, Config), Name),
-    Release = #{vsn => integer_to_list(Vsn), schema => Vsn, modules => [ct_reminder]},
-    ok = quorate_ct:call(Node, test_release, install,
-                         [maps:from_keys([rolled, based, watched], Release)]),
-    ok = quorate_ct:call(Node, ct_reminder, configure, [short()]),
-    Worker = quorate_ct:attach(Node, [Member], #{sandboxes => 1000}),
-    _ = quorate_ct:await_worker(?config(client, Config), Member, Worker),
-    on(Worker, fun() ->
-        await(offered, fun() ->
-            [App || #{apps := [App | _]} <- [quorate_deployment:list()]] =/= []
-        end)
-    end),
-    Worker.
 
 %% Runs a function on the old worker, with these options of the servers on both workers.
 with(Options, Config, Fun) ->
@@ -521,16 +463,3 @@ with(Options, Config, Fun) ->
     on(?config(old, Config), Fun).
 
 text(Ms) -> calendar:system_time_to_rfc3339(Ms, [{unit, millisecond}, {offset, "Z"}]).
-
-run(Args, Config) -> command(run, Args, Config).
-
-json(Args, Config) -> command(json, Args, Config).
-
-backup([Command | Args], Config) ->
-    Url = filename:join(maps:get(work, ?config(context, Config)), "backups"),
-    json(["backup", Command, Url | Args], Config).
-
-command(How, Args, Config) ->
-    Context = ?config(context, Config),
-    ct_backup:How(Context, ct_backup:target(Context, ?config(member, Config)),
-                  [unicode:characters_to_list(Arg) || Arg <- Args]).

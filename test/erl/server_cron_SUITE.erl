@@ -1,15 +1,15 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Cron timers of servers, with a member and in local mode. The server is that of
-%% server_timers_SUITE. Each case first moves its clock to a Friday noon, far from any firing.
+%% ct_timers. Each case first moves its clock to a Friday noon, far from any firing.
 -module(server_cron_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2]).
--import(server_timers_SUITE, [call/1, set/2, id/0, fired/0, await_fired/1, timers/0, outage/1]).
+-import(ct_timers, [await_fired/1, call/1, fired/0, id/0, outage/1, set/2, timers/0]).
 
--define(SERVER, server_timers_SUITE).
+-define(SERVER, ct_timers).
 -define(HOUR, 3600000).
 -define(DAY, (24 * ?HOUR)).
 %% Tokyo has no summer time, so this is 23:00 UTC from Sunday to Thursday.
@@ -39,7 +39,7 @@ init_per_group(Mode, Config) ->
     end),
     Started.
 
-end_per_group(Mode, Config) -> ?SERVER:end_per_group(Mode, Config).
+end_per_group(Mode, Config) -> ct_timers:stop(Mode, Config).
 
 init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
@@ -48,7 +48,7 @@ end_per_testcase(_, Config) ->
 
 %% `Fun' gets the first time of ?CRON.
 on_node(Config, Fun) ->
-    ?SERVER:on_node(Config, fun() ->
+    ct_timers:on_node(Config, fun() ->
         Noon = friday_noon(),
         ok = quorate_server_table:put_offset(Noon - quorate_server:now()),
         Fun(Noon + ?TO_SUNDAY)

@@ -20,7 +20,7 @@ groups() ->
     [{local, [], Cases ++ [a_full_outbox, in_erlang]},
      {cluster, [], Cases ++ [isolated, the_node_dies]}].
 
-init_per_group(Group, Config) -> outbox_SUITE:init_per_group(Group, Config).
+init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
 
 end_per_group(_, Config) -> ct_cluster:stop(Config).
 
@@ -28,7 +28,7 @@ init_per_testcase(Case, Config) -> [{test, Case} | Config].
 
 end_per_testcase(_, _) -> ok.
 
-on(Config, Fun) -> outbox_SUITE:on(Config, Fun).
+on(Config, Fun) -> ct_outbox_group:on(Config, Fun).
 
 each_callback_deletes(Config) -> on(Config, fun() ->
     [begin

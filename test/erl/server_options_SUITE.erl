@@ -21,7 +21,7 @@ groups() ->
                            project_concurrency]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
-init_per_group(Group, Config) -> outbox_SUITE:init_per_group(Group, Config).
+init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
 
 end_per_group(_, Config) -> ct_cluster:stop(Config).
 
@@ -30,7 +30,7 @@ init_per_testcase(Case, Config) -> [{test, Case} | Config].
 end_per_testcase(_, _) -> ok.
 
 %% The module of a case has a server with the key 1 and a saved state. The case gets the warnings.
-on(Config, Fun) -> outbox_SUITE:on(Config, fun() ->
+on(Config, Fun) -> ct_outbox_group:on(Config, fun() ->
     put(module, list_to_atom("options_" ++ atom_to_list(?config(test, Config)))),
     everywhere(logger, set_primary_config, [level, warning]),
     everywhere(logger, add_primary_filter, [?MODULE, {fun ?MODULE:forward/2, self()}]),

@@ -31,7 +31,7 @@ killed_before_the_log_has_its_start(Config) ->
     Copy = fun() -> quorate_ct:ask(Client, Home, {quorate, sandbox}, [Id, #{consistency => local}])
            end,
     ?awaitMatch({ok, #{status := starting}}, Copy()),
-    ok = quorate_ct:signal(ownership_SUITE:member_os_pid(Context, Leader), "STOP"),
+    ok = quorate_ct:signal(ct_os:member_os_pid(Context, Leader), "STOP"),
     ?assertEqual({ok, added}, quorate_ct:on(First, fun() ->
         ok = sys:resume(quorate_agent),
         caller ! {ask, self()},

@@ -7,6 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2, on/2]).
+-import(ct_server, [in_background/1, result/1]).
 
 suite() ->
     [{timetrap, {seconds, 120}}].
@@ -72,10 +73,6 @@ start_task(Key, Name) ->
 sandbox(Key) -> element(2, {ok, _} = quorate:sandbox(id(Key))).
 
 await_moving(Key) -> true = await(moving, fun() -> is_map_key(moving, sandbox(Key)) end).
-
-in_background(Fun) -> element(2, spawn_monitor(fun() -> exit({result, Fun()}) end)).
-
-result(Ref) -> hd(ct_server:results([Ref])).
 
 %% Cases
 

@@ -7,7 +7,9 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2]).
+-import(ct_timers, [await_fired/1, call/1, fired/0, id/0, on_node/2, outage/1, set/2, timers/0]).
 
+-define(SERVER, ct_timers).
 -define(HOUR, 3600000).
 
 suite() ->
@@ -32,8 +34,7 @@ init_per_group(Mode, Config) ->
     true = ct_nodes:await_one([Node]),
     [{context, Context}, {node, Node} | Config].
 
-end_per_group(_, Config) ->
-    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+end_per_group(Group, Config) -> ct_timers:stop(Group, Config).
 
 init_per_testcase(Case, Config) ->
     [{test, Case} | Config].
@@ -41,66 +42,7 @@ init_per_testcase(Case, Config) ->
 end_per_testcase(_, _) ->
     ok.
 
-%% Each case has its own keys and its own clock.
-on_node(Config, Fun) ->
-    Scope = <<(atom_to_binary(?config(test, Config)))/binary, "-">>,
-    quorate_ct:on(?config(node, Config), fun() ->
-        ok = quorate_server_table:put_scope(self(), Scope),
-        ok = persistent_term:put(?MODULE, #{}),
-        _ = Fun(),
-        quorate:stop_sandbox(id())
-    end).
-
-%% The server: a list of the payloads of its timers. A payload may be a fun, which is run.
-
-options() -> maps:merge(#{sleep_after => infinity}, configured(options, #{})).
-
-init(_) -> {ok, []}.
-
-resume(Fired, _) -> {ok, Fired, configured(resume, [])}.
-
-handle_call(Fun, _, Fired) when is_function(Fun) -> {reply, Fun(), Fired};
-handle_call(Actions, _, Fired) -> {reply, ok, Fired, Actions}.
-
-handle_timer(_, Fun, Fired) when is_function(Fun) -> {noreply, [Fun() | Fired]};
-handle_timer(_, Payload, Fired) -> {noreply, [Payload | Fired]}.
-
-handle_async(_, {ok, Result}, Fired) -> {noreply, [Result | Fired]}.
-
-save(Fired) -> false = lists:member(unsavable, Fired), Fired.
-
-load(_, Fired) -> Fired.
-
-configured(Key, Default) -> maps:get(Key, persistent_term:get(?MODULE, #{}), Default).
-
 %% Helpers
-
-call(Request) -> quorate_server:call({?MODULE, 1}, Request, 30000).
-
-set(Time, Payload) -> {ok, ok} = call([{timer, name, Time, Payload}]).
-
-id() -> quorate_server:id({?MODULE, 1}).
-
-fired() ->
-    {ok, {quorate_server, 1, #{state := Fired}}, _} = quorate:recover_state(id()),
-    quorate_untrusted:trust(Fired).
-
-await_fired(Fired) -> true = await({fired, Fired}, fun() -> fired() =:= Fired end).
-
-timers() ->
-    {ok, Timers} = quorate_server:timers({?MODULE, 1}),
-    Timers.
-
-sleep() ->
-    ok = quorate_ct:retry(sleep, [busy], fun() -> quorate:sleep(id()) end),
-    true = await(asleep, fun() -> maps:get(status, element(2, quorate:sandbox(id()))) =:= sleeping
-                         end).
-
-%% The time passes while the server sleeps.
-outage(Ms) ->
-    sleep(),
-    ok = quorate_server_table:put_offset(quorate_server_table:offset() + Ms),
-    {ok, _} = quorate:wake(id(), #{timeout => 30000}).
 
 %% Makes the calls in one batch, unless the machine is slow.
 batch(Requests) ->
@@ -122,7 +64,7 @@ end).
 
 %% The timer fires, and then resume/2 has its effect.
 set_by_resume(Config) -> on_node(Config, fun() ->
-    persistent_term:put(?MODULE, #{resume => [{cancel, name}, {timer, name, {in, ?HOUR}, new}]}),
+    persistent_term:put(?SERVER, #{resume => [{cancel, name}, {timer, name, {in, ?HOUR}, new}]}),
     set({in, ?HOUR}, old),
     outage(?HOUR + 1),
     await_fired([old]),
@@ -141,7 +83,7 @@ a_deadline_set_again_by_resume(Config) -> on_node(Config, fun() ->
     lists:foldl(fun({Again, Late}, Before) ->
         At = quorate_server:now() + ?HOUR,
         set({at, At}, At),
-        persistent_term:put(?MODULE, #{resume => [{timer, name, Again(At), At}]}),
+        persistent_term:put(?SERVER, #{resume => [{timer, name, Again(At), At}]}),
         outage(At - quorate_server:now() + Late),
         true = await(fired, fun() -> timers() =:= [] end),
         ?assertEqual([At | Before], fired()),
@@ -170,16 +112,16 @@ slow_timers_and_calls(Config) -> on_node(Config, fun() ->
 end).
 
 first_saved_by_a_task(Config) -> on_node(Config, fun() ->
-    persistent_term:put(?MODULE, #{options => #{delete_after => ?HOUR}}),
+    persistent_term:put(?SERVER, #{options => #{delete_after => ?HOUR}}),
     {ok, ok} = call([{async, task, fun() -> done end}]),
-    true = await(saved, fun() -> element(1, quorate_server:state_at({?MODULE, 1}, latest)) =:= ok
+    true = await(saved, fun() -> element(1, quorate_server:state_at({?SERVER, 1}, latest)) =:= ok
                         end),
     ?assertMatch([#{key := '$delete_after'}], timers())
 end).
 
 cancelled_by_resume(Config) -> on_node(Config, fun() ->
     set({in, ?HOUR}, old),
-    persistent_term:put(?MODULE, #{resume => [{cancel, name}]}),
+    persistent_term:put(?SERVER, #{resume => [{cancel, name}]}),
     outage(2 * ?HOUR),
     true = await(cancelled, fun() -> timers() =:= [] end),
     ?assertEqual([], fired())
@@ -199,7 +141,7 @@ end).
 
 %% The timers pause for longer than `sleep_after'.
 a_refused_write_and_sleep(Config) -> on_node(Config, fun() ->
-    persistent_term:put(?MODULE, #{options => #{sleep_after => 200}}),
+    persistent_term:put(?SERVER, #{options => #{sleep_after => 200}}),
     {ok, ok} = call([{timer, a, {at, 1}, unsavable}, {timer, b, {at, 2}, rang}]),
     await_fired([rang])
 end).
@@ -226,7 +168,7 @@ end).
 
 periodic_wakes_the_server(Config) -> on_node(Config, fun() ->
     Epoch = fun() -> quorate:epoch() end,
-    persistent_term:put(?MODULE, #{options => #{sleep_after => 100},
+    persistent_term:put(?SERVER, #{options => #{sleep_after => 100},
                                    resume => [{timer, name, {every, 500}, Epoch}]}),
     {ok, ok} = call([]),
     [#{at := First}] = timers(),
@@ -251,7 +193,7 @@ end).
 
 periodic_and_isolated(Config) -> on_node(Config, fun() ->
     ok = quorate_server_table:adopt_scope(<<>>),
-    persistent_term:put(?MODULE, #{options => #{isolation => #{priority => normal}}}),
+    persistent_term:put(?SERVER, #{options => #{isolation => #{priority => normal}}}),
     set({every, 200}, tick),
     [#{every := 200, at := First}] = timers(),
     true = await(repeated, fun() -> length(fired()) >= 2 end),

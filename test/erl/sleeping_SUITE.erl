@@ -7,6 +7,8 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_cli, [quorate/2]).
+
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
 -define(AFTER_MS, 200).
 -define(CALLERS, 3).
@@ -85,13 +87,6 @@ as_commands(Config) ->
     {Refused, <<>>, Why} = quorate(Config, ["sandbox", "sleep", "n"]),
     ?assertNotEqual(0, Refused),
     ?assertMatch({_, _}, binary:match(Why, <<"pinned">>)).
-
-quorate(Config, Args) ->
-    #{work := Work} = Context = ?config(context, Config),
-    [#{node := Node, port := Port} | _] = ?config(members, Config),
-    Target = lists:concat([Node, "=127.0.0.1:", Port]),
-    quorate_ct:run(Context, quorate, Args ++ ["--cookie-file", filename:join(Work, "cookie"),
-                                              "--target", Target]).
 
 %% Their pauses are about as long as the time after which it sleeps.
 a_call_at_any_moment(Config) ->

@@ -52,7 +52,7 @@ a_saved_step_is_not_repeated(Config) -> on(Config, fun() ->
     act(1, [], [job(j, [])]),
     {First, #{id := Id, key := <<"1">>, attempt := 1, run := 1}} = next(j),
     ?assertEqual(one, step(First, a, one)),
-    outbox_SUITE:kill(1),
+    ct_outbox:kill(1),
     {Second, #{id := Id, attempt := 2, run := 2}} = next(j),
     ?assertEqual([two, one], [step(Second, Name, two) || Name <- [b, a]]),
     snooze(Second),
@@ -205,13 +205,13 @@ a_refused_write(Config) -> on(Config, fun() ->
     true = erlang:resume_process(Server),
     ?assertMatch({reply, {error, {not_saved, _}}}, gen_server:receive_response(Call, infinity)),
     ?assertEqual(saved, receive {Run, Result} -> Result end),
-    outbox_SUITE:kill(1),
+    ct_outbox:kill(1),
     ?assertEqual(saved, step(element(1, next(j)), a, again))
 end).
 
 isolated(Config) -> on(Config, fun() ->
     ct_outbox:set(table, ?config(priv_dir, Config)),
-    outbox_SUITE:isolate(1),
+    ct_outbox:isolate(1),
     act(1, [], [{job, j, {ct_job, two_steps, []}}]),
     await(items, 1, [plain, {j, {ok, {1, 2, nonode@nohost}}}])
 end).

@@ -6,7 +6,8 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2, on/2]).
--import(ct_answers, [call/1, start/2, job/0, tell/2, follow/0, next/0, take/2, until/1, id/0]).
+-import(ct_answers, [call/1, start/2, job/0, tell/2, follow/0, next/0, take/2, until/1, id/0,
+                     move/1]).
 -import(lists, [seq/2]).
 
 -define(SERVER, {ct_answers, <<"1">>}).
@@ -24,7 +25,7 @@ groups() ->
                             refused_names, a_name_counts_by_its_memory, a_new_store,
                             the_owner_dies]}].
 
-init_per_group(Group, Config) -> subscriptions_SUITE:init_per_group(Group, Config).
+init_per_group(Group, Config) -> ct_subscriptions:start(Group, Config).
 
 end_per_group(_, Config) -> ct_cluster:stop(Config).
 
@@ -46,10 +47,6 @@ with(Options, Config, Fun) ->
     end).
 
 other(Config) -> map_get(node, lists:last(?config(workers, Config))).
-
-move(To) ->
-    {ok, _} = quorate_ct:retry(moved, [busy, moving, worker_not_ready],
-                               fun() -> quorate:move_sandbox(id(), To, #{timeout => 60000}) end).
 
 relay() -> map_get(id(), get('$quorate_subscriptions')).
 

@@ -27,20 +27,7 @@ groups() ->
                             an_enforced_policy, a_test_moves_its_server,
                             cut_off_from_the_owner, the_owner_dies]}].
 
-init_per_group(local, Config) ->
-    Context = quorate_ct:start(subscriptions),
-    Node = quorate_ct:node(Context, "local", #{name => false}),
-    _ = ct_nodes:run_application(Node, [{member, local}]),
-    true = ct_nodes:await_one([Node]),
-    [{context, Context}, {workers, [Node]} | Config];
-init_per_group(cluster, Config) ->
-    Context = quorate_ct:start(subscriptions),
-    [Member] = Members = quorate_ct:members(Context, ["q"]),
-    Workers = [quorate_ct:worker(Context, Name, Members, #{sandboxes => 1000})
-               || Name <- ["a", "b"]],
-    _ = [quorate_ct:await_worker(Worker, Member, Worker) || Worker <- Workers],
-    true = ct_backup:await_version(hd(Workers), Members),
-    [{context, Context}, {workers, Workers} | Config].
+init_per_group(Group, Config) -> ct_subscriptions:start(Group, Config).
 
 end_per_group(_, Config) -> ct_cluster:stop(Config).
 

@@ -24,7 +24,7 @@ init_per_suite(Config) ->
     Members = quorate_ct:members(Context, ["q1"]),
     Cluster = ct_cluster:with(Context, Members, Config),
     Node = quorate_ct:node(Context, "w1", #{args => ["+S", "1"]}),
-    [{worker, confinement_SUITE:attach(Cluster, Node, [])} | Cluster].
+    [{worker, ct_isolating_workers:attach(Cluster, Node, [])} | Cluster].
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -35,9 +35,9 @@ end_per_testcase(_, Config) ->
         lists:foreach(fun(#{id := Id}) -> quorate:stop_sandbox(Id) end, quorate:sandboxes())
     end).
 
-there(Config, Fun) -> confinement_SUITE:on(?config(worker, Config), Fun).
+there(Config, Fun) -> ct_isolating_workers:on(?config(worker, Config), Fun).
 
-cli(Config, Args) -> isolation_SUITE:cli(Config, Args).
+cli(Config, Args) -> ct_cli:quorate(Config, Args).
 
 call(Key, Request) ->
     quorate_ct:retry(Request, [no_quorum, unsupported],

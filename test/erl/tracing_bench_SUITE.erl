@@ -29,7 +29,7 @@ dead_and_hanging_collectors(Config) ->
         [maps:get(memory_bytes, quorate_ct:ask(Client, M, {quorate, status}, [])) div 1024
          || M <- Members]
     end,
-    [_WarmUp | Rounds] = [quorate_ct:call(Client, alerts_bench_SUITE, p99s, [Nodes])
+    [_WarmUp | Rounds] = [quorate_ct:call(Client, ct_latency, p99s, [Nodes])
                           || _ <- lists:seq(0, ?ROUNDS)],
     Floods = [begin ok = quorate_ct:call(Client, ?MODULE, flood, [Nodes]), Memory() end
               || _ <- lists:seq(1, 5)],

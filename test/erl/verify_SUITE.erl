@@ -7,6 +7,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-import(ct_cli, [verify/2]).
+
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
 
 suite() ->
@@ -277,12 +279,6 @@ all(Config) ->
     #{work := Work} = ?config(context, Config),
     [Dir || #{dir := Dir} <- ?config(members, Config)]
         ++ filelib:wildcard(filename:join([Work, "journals", "*"])).
-
-verify(Config, Words) ->
-    {Status, Json, Errors} = quorate_ct:run(?config(context, Config), quorate,
-                                            ["verify", "-o", "json" | Words]),
-    ct:pal("~b ~ts~ts", [Status, Json, Errors]),
-    {Status, ct_json:decode(Json)}.
 
 show(Config, Words) ->
     {Status, Text, <<>>} = quorate_ct:run(?config(context, Config), quorate, ["verify" | Words]),

@@ -65,4 +65,4 @@ add(Key, Before) ->
 item(Key, 1) when Key rem 2 =:= 0 -> binary:copy(<<Key>>, 20000);
 item(Key, N) -> {Key, N}.
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

@@ -34,4 +34,4 @@ run(Name, Options, Config) ->
      || Worker <- Workers],
     quorate_ct:call(New, ct_busy_calls, Name, [[Node || #{node := Node} <- Workers]]).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

@@ -6,7 +6,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2, on/2]).
--import(limits_upgrade_SUITE, [old/1]).
 
 %% Once in 28 years, so it does not fire during the test.
 -define(CRON, [{timer, leap, {cron, "0 0 29 2 */7", "UTC"}, none}]).
@@ -67,3 +66,5 @@ an_old_member_refuses_the_timer(Config) ->
 add(Item, Actions) ->
     quorate_ct:retry(version, [unsupported, {not_saved, unsupported}],
                      fun() -> ct_reminder:add(1, Item, Actions) end).
+
+old(Path) -> upgrade_release:path("571b85b3", Path).

@@ -113,4 +113,4 @@ each(Numbers, Fun) ->
     Runs = [erpc:send_request(node(), lists, foreach, [Fun, Share]) || Share <- Shares],
     lists:foreach(fun erpc:receive_response/1, Runs).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

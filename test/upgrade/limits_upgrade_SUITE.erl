@@ -6,8 +6,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2]).
--import(ct_outbox, [act/3, call/2, await/3]).
--import(outbox_upgrade_SUITE, [move/2]).
+-import(ct_outbox, [act/3, call/2, await/3, move/2]).
 
 -define(JOB(Options), {job, j, {erlang, abs, [1]}, Options}).
 
@@ -55,4 +54,4 @@ an_old_member(Config) ->
         await(items, 1, [a, {j, {ok, 1}}])
     end).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/571b85b3/quorate", Path]).
+old(Path) -> upgrade_release:path("571b85b3", Path).

@@ -6,7 +6,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_server, [call/2, call/3]).
--import(limits_upgrade_SUITE, [old/1]).
 
 -define(LONG(Id), #{request_id => Id, keep_for => 72 * 3600000}).
 
@@ -67,3 +66,5 @@ move(#{node := Node}) ->
         _ = quorate:move_sandbox(quorate_server:id({ct_server, 1}), Node),
         node(ct_server:pid(1)) =:= Node
     end).
+
+old(Path) -> upgrade_release:path("571b85b3", Path).

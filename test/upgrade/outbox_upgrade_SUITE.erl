@@ -6,8 +6,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2]).
--import(ct_outbox, [act/3, call/2, send/2, id/1, items/1, await/3]).
--import(periodic_upgrade_SUITE, [old/1]).
+-import(ct_outbox, [act/3, call/2, send/2, id/1, items/1, await/3, move/2]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -58,5 +57,4 @@ an_old_member(Config) ->
         ?assertEqual(#{vsn => 1, state => [a, b]}, ct_outbox:value(1))
     end).
 
-move(Key, Node) ->
-    quorate_ct:retry(move, [busy], fun() -> quorate:move_sandbox(id(Key), Node) end).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

@@ -57,4 +57,4 @@ an_old_member_refuses_the_timer(Config) ->
         ?assertEqual([a], ct_reminder:items(1))
     end).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

@@ -7,7 +7,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2]).
--import(limits_upgrade_SUITE, [old/1]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -25,18 +24,20 @@ the_previous_state_is_found(Config) ->
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => old("ebin")}), [Member], #{}),
     quorate_ct:await_worker(Old, Member, Old),
     true = ct_backup:await_version(Old, [Member]),
-    Unmarked = on(Old, fun() -> previous_SUITE:vandalize(1) end),
+    Unmarked = on(Old, fun() -> ct_history:vandalize(1) end),
     New = quorate_ct:worker(Context, "new", [Member], #{}),
     quorate_ct:await_worker(New, Member, New),
     ok = quorate_ct:call(Old, application, stop, [quorate], infinity),
-    Marked = on(New, fun() -> previous_SUITE:vandalize(2) end),
+    Marked = on(New, fun() -> ct_history:vandalize(2) end),
     [begin
          ?assertMatch({ok, {_, 1, #{state := [good]}}, _},
                       quorate_ct:call(New, quorate, state_at, [Id, previous])),
          _ = on(New, fun() -> ct_outbox:act(Key, [], []) end),
-         ?assertMatch({0, _, _}, sleeping_SUITE:quorate([{members, [Member]} | Config],
+         ?assertMatch({0, _, _}, ct_cli:quorate([{members, [Member]} | Config],
                                                         ["state", "revert", binary_to_list(Id),
                                                          "previous", "--timeout", "60s"])),
          ?assertEqual({ok, {view, [good]}},
                       quorate_ct:call(New, quorate_server, peek, [{ct_outbox, Key}, 60000]))
      end || {Key, Id} <- [{1, Unmarked}, {2, Marked}]].
+
+old(Path) -> upgrade_release:path("571b85b3", Path).

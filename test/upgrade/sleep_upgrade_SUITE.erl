@@ -47,4 +47,4 @@ cycle(Owner, N) ->
 
 add(_, Items) -> {reply, {node(), length(Items)}, [x | Items]}.
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

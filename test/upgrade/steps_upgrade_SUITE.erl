@@ -6,7 +6,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2]).
--import(limits_upgrade_SUITE, [old/1]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -26,7 +25,7 @@ an_old_worker_never_gets_the_server(Config) ->
     #{node := OldNode} = Old =
         quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => old("ebin")}), Members, #{}),
     quorate_ct:await_worker(New, Member, Old),
-    ?assertEqual({error, unsupported}, on(New, fun() -> outbox_upgrade_SUITE:move(1, OldNode) end)).
+    ?assertEqual({error, unsupported}, on(New, fun() -> ct_outbox:move(1, OldNode) end)).
 
 an_old_member_refuses_before_the_step(Config) ->
     Context = ?config(context, Config),
@@ -48,3 +47,5 @@ start() ->
     {ok, ok} = quorate_ct:retry(version, [unsupported, {not_saved, unsupported}],
                                 fun() -> ct_outbox:call(1, {[], [ct_job:job(j, [])]}) end),
     element(1, ct_job:next(j)).
+
+old(Path) -> upgrade_release:path("571b85b3", Path).

@@ -5,8 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_answers, [call/1, follow/0, next/0]).
--import(streams_SUITE, [move/1]).
+-import(ct_answers, [call/1, follow/0, next/0, move/1]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -49,4 +48,4 @@ an_old_relay_and_an_old_owner(Config) ->
         ?assertEqual([{changed, [second | View]}, {event, last}], [next(), next()])
     end).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/571b85b3/quorate", Path]).
+old(Path) -> upgrade_release:path("571b85b3", Path).

@@ -43,4 +43,4 @@ an_old_owner(Config) ->
         ?assertEqual({error, unsupported}, quorate_registry:update_value(names, key, fun abs/1))
     end).
 
-old(Path) -> filename:join([quorate_ct:top(), "_build/upgrade/1a699bf0/quorate", Path]).
+old(Path) -> upgrade_release:path("1a699bf0", Path).

@@ -1,0 +1,36 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Steps that the suites of the dashboard share, in the browser and in a shell.
+-module(ct_dashboard).
+-include_lib("common_test/include/ct.hrl").
+
+-export([keys/1, screenshot/2, ns/2, await_view/2, shell/2]).
+
+-import(ct_browser, [await/3]).
+
+%% Without keys that are data: labels, the fields of events, and node names.
+keys(#{} = Map) ->
+    [Key || Key <- maps:keys(Map), binary:match(Key, <<"@">>) =:= nomatch]
+        ++ keys(maps:values(maps:without([<<"labels">>, <<"fields">>], Map)));
+keys(List) when is_list(List) ->
+    lists:flatmap(fun keys/1, List);
+keys(_) ->
+    [].
+
+screenshot(B, Name) ->
+    [ok = ct_browser:screenshot(B, filename:join(Dir, [Name, ".png"]))
+     || Dir <- [os:getenv("QUORATE_SCREENSHOTS")], Dir =/= false].
+
+ns(Config, I) -> test_net:ns(?config(net, Config), I).
+
+await_view(B, Title) ->
+    true = await(B, "!!$(`main[data-view=${args[0]}] h1`)", [list_to_binary(Title)]).
+
+%% Runs a command of the page on host 1, as if it was pasted into a shell.
+shell(Config, Command) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Script = filename:join(Work, "pasted"),
+    ok = file:write_file(Script, ["quorate() { '", quorate_ct:program(), "' \"$@\"; }\n", Command]),
+    quorate_ct:run(Context, os:find_executable("ip"),
+                   ["netns", "exec", ns(Config, 1), "bash", Script],
+                   #{env => [{"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")},
+                             {"QUORATE_OUTPUT", "json"}, {"QUORATE_TIMEOUT", "30s"}]}).
