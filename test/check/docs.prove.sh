@@ -124,7 +124,7 @@ export PARTS=proofs
 refuses 'proofs: the sources do not have: fencing_SUITE:frozen_walker' \
     docs/internals/evidence.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
 refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
-    test/erl/state_SUITE.erl 's/^kill_nine_fifty(/kill_ten_fifty(/'
+    test/erl/state/state_SUITE.erl 's/^kill_nine_fifty(/kill_ten_fifty(/'
 
 export PARTS=paths
 refuses 'architecture.md: there is no node/nose.c' \

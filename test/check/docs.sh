@@ -311,7 +311,7 @@ check_proofs() {
         local name file
         while IFS=: read -r file name; do
             case $file in
-            *_SUITE) file=test/erl/$file.erl ;;
+            *_SUITE) file=$(find test/erl -name "$file.erl") ;;
             *) file=$(find test/unit -name "$file.c") ;;
             esac
             [ -f "$file" ] || continue

@@ -212,15 +212,23 @@ refuses 'must be "## 1.2.3 .cluster version 8."' version
     git -c user.name=test -c user.email=test@localhost commit -q -m released && git tag v1.2.3)
 echo '## 1.2.3 (cluster version 8)' >"$work/tree/CHANGELOG.md"
 refuses 'version 1.2 has the cluster versions 7 and 8' version
+fresh
+mkdir -p "$work/tree/test/erl/one"
+append test/erl/one/one_SUITE.erl '-module(one_SUITE). % unlike two_SUITE' 'name() -> "two_SUITE".'
+accepts suites
+append test/erl/one/one_SUITE.erl 'run() -> spawn(two_SUITE, run, []).'
+refuses 'one_SUITE.erl:3: it uses two_SUITE' suites
+append test/erl/three_SUITE.erl '-module(three_SUITE).'
+refuses 'three_SUITE.erl: it is not in' suites
 # mutation_with EXPRESSION CASE: a script with this one mutation of one.erl.
 mutation_with() {
     fresh
-    mkdir -p "$work/tree"/test/{lib,erl}
+    mkdir -p "$work/tree"/test/{lib,erl/one}
     cp test/lib/mutations.sh "$work/tree/test/lib/"
     sed '/^try /,$d' test/erl/mutations.sh >"$work/tree/test/erl/mutations.sh"
     append test/erl/mutations.sh "try planted erl/one.erl $1 one_SUITE $2" conclude
     chmod +x "$work/tree/test/erl/mutations.sh"
-    append test/erl/one_SUITE.erl 'finds_it(_) -> ok.'
+    append test/erl/one/one_SUITE.erl 'finds_it(_) -> ok.'
 }
 mutation_with s/one/two/ finds_it
 accepts mutations

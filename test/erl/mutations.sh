@@ -22,7 +22,7 @@ prepare() {
 }
 
 has_case() {
-    grep -q "^$2(" "$top/test/erl/$1.erl"
+    grep -q "^$2(" "$top"/test/erl/*/"$1.erl"
 }
 
 # The functions of a mutant in C replace those of the archives.

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Fills a worker with sandboxes or other processes, for crowd_SUITE and bench_crowd.
+%% Fills a worker with sandboxes or other processes, for many_sandboxes_SUITE and bench_crowd.
 -module(test_crowd).
 -behaviour(gen_server).
 

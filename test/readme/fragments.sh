@@ -278,7 +278,7 @@ END
     run_elixir phoenix-credit credit.block
 }
 
-# The repository keeps the values of each key's last statement. test/elixir/projection_test.exs runs
+# The repository keeps the values of each key's last statement. projection_test.exs runs
 # the SQL in real databases.
 page_projections() {
     check_page 4 -- 'elixir '{room,query,erase,fill}

@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_answers, [call/1, follow/0, next/0, move/1]).
+-import(ct_streams, [call/1, follow/0, next/0, move/1]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -29,11 +29,11 @@ an_old_relay_and_an_old_owner(Config) ->
     quorate_ct:on(Old, fun() ->
         call({add, Large}),
         move(Current),
-        {ok, [Large]} = quorate_server:subscribe({ct_answers, 1}, 60000),
+        {ok, [Large]} = quorate_server:subscribe({ct_streams, 1}, 60000),
         Self = self(),
-        Task = fun() -> ct_answers:run([{keep, [1, 2]}, {ask, Self}]) end,
+        Task = fun() -> ct_streams:run([{keep, [1, 2]}, {ask, Self}]) end,
         call({actions, [{async, a, Task}]}),
-        Pid = ct_answers:job(),
+        Pid = ct_streams:job(),
         ?assertEqual([{event, 1}, {event, 2}], [next(), next()]),
         Pid ! {script, []},
         ?assertEqual({changed, [{a, {ok, [1, 2]}}, Large]}, next()),

@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_board, [set/2, subscribe/1, id/1, next/1, unread/1]).
+-import(ct_views, [set/2, subscribe/1, id/1, next/1, unread/1]).
 
 suite() -> [{timetrap, {minutes, 3}}].
 
@@ -31,13 +31,13 @@ an_old_owner(Config) ->
         {ok, _} = quorate_ct:retry(moved, [busy, worker_not_ready], fun() ->
             quorate:move_sandbox(id(1), Owner, #{timeout => 30000})
         end),
-        ok = erpc:call(Owner, ct_board, set, [1, 2]),
+        ok = erpc:call(Owner, ct_views, set, [1, 2]),
         ?assertEqual({changed, 1}, next(1)),
         ?assertEqual({changed, 2}, next(1)),
         set(1, 3),
         ?assertEqual([{changed, 3}], unread(1)),
-        ?assertEqual({ok, 3}, quorate_server:peek({ct_board, 1})),
-        ok = erpc:call(Owner, quorate_server, delete, [{ct_board, 1}, 30000]),
+        ?assertEqual({ok, 3}, quorate_server:peek({ct_views, 1})),
+        ok = erpc:call(Owner, quorate_server, delete, [{ct_views, 1}, 30000]),
         ?assertEqual(deleted, next(1)),
         {ok, _} = quorate_registry:register(names, key, 1),
         ?assertEqual({error, unsupported}, quorate_registry:update_value(names, key, fun abs/1))
