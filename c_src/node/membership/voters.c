@@ -150,9 +150,20 @@ static const char *name_of(const struct node *node, uint64_t id)
     return member == NULL ? "-" : (const char *)member->name.data;
 }
 
+/* The voters' reports still have a member for a moment after it has exited, so
+ * for a stopping member the link decides. */
+static bool is_reachable(const struct node *node, uint64_t id)
+{
+    const struct member *member = members_by_id(&node->members, id);
+
+    return member != NULL && (member->flags & MEMBER_STOPPING) != 0
+               ? member->is_up
+               : parts_are_hearing(node, id);
+}
+
 static void look_at(struct node *node, struct sight *sight, uint64_t id)
 {
-    bool is_heard = parts_are_hearing(node, id);
+    bool is_heard = is_reachable(node, id);
 
     if (sight->id != id || sight->is_heard != is_heard) {
         *sight = (struct sight){
@@ -234,8 +245,7 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
         (membership_roles(consensus_membership(node), id) & ROLE_VOTER) != 0;
 
     look_at(node, sight, id);
-    /* A member that has exited would count as reachable for another moment. */
-    member->is_heard = member->is_stopping ? member->is_heard : sight->is_heard;
+    member->is_heard = sight->is_heard;
     member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
     member->has_log = consensus_has_log(node, id, voters->committed);
     member->is_named = registry_states_at(&node->machine.registry, id) > 0 ||

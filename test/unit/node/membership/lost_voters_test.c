@@ -147,6 +147,42 @@ static void a_standby_that_has_just_died_gets_no_vote(void **state)
     await(f, consensus_can_write(f->node));
 }
 
+static struct sight *sight_at(const struct node *node, uint64_t id)
+{
+    struct sight *sight = node->membership->voters.sights;
+
+    while (sight->id != id) {
+        assert_true(++sight < node->membership->voters.sights + DIRECTORY_MAX);
+    }
+    return sight;
+}
+
+static void the_uptime_of_a_stopped_voter_is_not_silence(void **state)
+{
+    struct fixture *f = *state;
+    struct node *leader = fixture_leader(f);
+    size_t index = leader == f->members[2].node ? 1 : 2;
+    struct node *stopping = f->members[index].node;
+    uint64_t id = stopping->self->id;
+    struct sight *sight;
+
+    set_replace_after(f, "600000");
+    fixture_set(f, index, "on_stop", "stay");
+    await(f, leader->membership->voters.term != 0);
+    sight = sight_at(leader, id);
+    await(f, sight->is_heard);
+    sight->since_ms -= (uint64_t)2 * 600000;
+
+    shutdown_announce(stopping, STOP_TIMEOUT_MS);
+    await(f, !member_stays(members_by_id(&leader->members, id)));
+    fixture_stop(f, index);
+    while (sight->is_heard) {
+        leader->membership->voters.is_due = true;
+        fixture_turn(f);
+        assert_false(sight->is_lost);
+    }
+}
+
 static void copy_line(void *arg, const struct log_event *event)
 {
     if (strcmp(event->name, "voters_missing") == 0) {
@@ -182,6 +218,7 @@ int main(void)
         TEST(a_voter_that_has_just_died_is_not_left_alone, start_three),
         TEST(a_wiped_member_counts_once_it_has_rejoined, start_three),
         TEST(a_standby_that_has_just_died_gets_no_vote, fixture_idle),
+        TEST(the_uptime_of_a_stopped_voter_is_not_silence, start_three),
         TEST(the_log_names_a_wiped_and_a_lost_voter, start_three),
     };
 
