@@ -324,9 +324,9 @@
           "A quarantined sandbox waits for its trial, but the cluster would "  \
           "not survive the loss of another node.",                             \
           "The trial waits for as long as that lasts.",                        \
-          "Start the missing members. With one voter, or states with `rf` "    \
-          "below 3, there is no trial: run `quorate sandbox retry` when you "  \
-          "can risk a node.")                                                  \
+          "Start the missing nodes. With one voter, one worker, or states "    \
+          "with `rf` below 3, there is no trial: run `quorate sandbox retry` " \
+          "when you can risk a node.")                                         \
     CHECK(sandbox_crash_loop, CLUSTER, WARNING, 0,                             \
           "This sandbox keeps failing soon after its start, or during it.",    \
           "The sandbox is restarted with a backoff of up to 5 minutes, "       \

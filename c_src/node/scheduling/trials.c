@@ -2,10 +2,10 @@
  * Starts a quarantined sandbox once more, since unrelated losses of nodes can
  * convict a harmless one. command/command_troubles.c has the verdict.
  *
- * A trial may cost a node. So it waits until the voters and all states have
- * been able to survive that for a while, and only one runs at a time. The log
- * has the trial before the sandbox gets a worker, so a new leader continues it,
- * and never grants a second one. Leader only. */
+ * A trial may cost a node. So it waits until the voters, all states and the
+ * other sandboxes have been able to survive that for a while, and only one runs
+ * at a time. The log has the trial before the sandbox gets a worker, so a new
+ * leader continues it, and never grants a second one. Leader only. */
 #include "node/scheduling/internal.h"
 #include "registry/evicted.h"
 #include "registry/replica_sets.h"
@@ -36,6 +36,20 @@ static bool is_at_risk(const struct node *node, const struct replica_group *set)
            !survives_a_loss(node, set->members, set->count);
 }
 
+/* Counts the workers that could start the sandboxes of a lost worker. */
+static uint32_t count_open_workers(const struct registry *registry)
+{
+    const struct worker *worker;
+    size_t position = 0;
+    uint32_t count = 0;
+
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        count += worker->lease != 0 && worker->serves == SERVES_ALL &&
+                 worker->standing == WORKER_OPEN;
+    }
+    return count;
+}
+
 const char *trials_find_obstacle(const struct node *node)
 {
     const struct registry *registry = &node->machine.registry;
@@ -53,8 +67,11 @@ const char *trials_find_obstacle(const struct node *node)
             return "some states don't survive another loss";
         }
     }
-    return is_at_risk(node, &holders)
-               ? "evicted sandboxes don't survive another loss"
+    if (is_at_risk(node, &holders)) {
+        return "evicted sandboxes don't survive another loss";
+    }
+    return count_open_workers(registry) < 2
+               ? "fewer than two workers accept sandboxes"
                : NULL;
 }
 

@@ -11,6 +11,9 @@
 
 enum { AGAIN_MS = 20, SEVERAL_TURNS_MS = 350, HOUR_MS = 60 * 60 * 1000 };
 
+/* The CPU and memory that a sandbox asks for, and capacities of workers. */
+enum { NEED = 2, TOO_SMALL = 1, ENOUGH = 4000 };
+
 #define NEAR "near@127.0.0.1" /* on the host of the voters */
 #define FAR  "far@localhost"
 
@@ -66,7 +69,7 @@ static bool renew(struct fixture *f, uint64_t ms)
     return false;
 }
 
-static void attach(struct fixture *f, const char *name)
+static void attach_with(struct fixture *f, const char *name, uint32_t capacity)
 {
     static unsigned runs;
     char incarnation[REGISTRY_INCARNATION_SIZE + 1];
@@ -75,11 +78,16 @@ static void attach(struct fixture *f, const char *name)
                               .agent = {.clock = 1000,
                                         .term_ms = 600000,
                                         .member = f->node->self->id,
-                                        .capacity = {4000, 4000}}};
+                                        .capacity = {capacity, capacity}}};
 
     (void)snprintf(incarnation, sizeof(incarnation), "%016u", ++runs);
     command.agent.incarnation = bytes_of_string(incarnation);
     await(f, lease_of(f, name) != 0 || submit(f, &command));
+}
+
+static void attach(struct fixture *f, const char *name)
+{
+    attach_with(f, name, ENOUGH);
 }
 
 static void lose(struct fixture *f, const char *name)
@@ -98,13 +106,14 @@ static void claim(struct fixture *f, const char *id, uint8_t replica_count)
     const struct bytes options = replica_count == 1
                                      ? bytes_of("t\0\0\0\1w\2rfa\1", 11)
                                      : bytes_of("t\0\0\0\0", 5);
-    struct command command = {
-        .type = COMMAND_CLAIM,
-        .worker = bytes_of_string(NEAR),
-        .lease = lease_of(f, NEAR),
-        .id = bytes_of_string(id),
-        .replica_count = replica_count,
-        .sandbox = {.spec = bytes_of_string("w\4spec"), .options = options}};
+    struct command command = {.type = COMMAND_CLAIM,
+                              .worker = bytes_of_string(NEAR),
+                              .lease = lease_of(f, NEAR),
+                              .id = bytes_of_string(id),
+                              .replica_count = replica_count,
+                              .sandbox = {.spec = bytes_of_string("w\4spec"),
+                                          .options = options,
+                                          .need = {NEED, NEED}}};
 
     for (uint8_t i = 0; i < replica_count; i++) {
         command.replicas[i] = f->members[i].node->self->id;
@@ -225,6 +234,10 @@ static void a_trial_waits_until_a_node_can_be_lost(void **state)
     assert_waits(f, "x");
 
     fixture_start(f, 2);
+    await(f, is_obstacle(f, "workers"));
+    assert_waits(f, "x");
+
+    attach(f, NEAR);
     run(f, "x");
     assert_int_equal(facts_of(f, "x").trial, TRIAL_RUNNING);
 }
@@ -239,6 +252,7 @@ static void trials_take_turns_also_under_a_new_leader(void **state)
     given_quarantined(f, "x");
     given_quarantined(f, "y");
     attach(f, FAR);
+    attach(f, NEAR);
     set_all(f, true, 1);
     await(f, registry_runs_trial(registry_of(f)) || renew(f, 1));
     first = sandbox_of(f, "x")->worker != NULL ? "x" : "y";
@@ -267,6 +281,8 @@ static void a_trial_that_became_unsafe_returns_to_the_quarantine(void **state)
     struct fixture *f = *state;
 
     given_quarantined(f, "x");
+    attach_with(f, FAR, TOO_SMALL);
+    attach_with(f, NEAR, TOO_SMALL);
     set_all(f, true, 1);
     await(f, facts_of(f, "x").trial == TRIAL_RUNNING); /* without a worker */
     fixture_stop(f, 2);
