@@ -32,6 +32,7 @@ struct s3_config {
     char host[2 * S3_TEXT_SIZE]; /* with the port, if one was given */
     char root[2 * S3_TEXT_SIZE]; /* path of the bucket, without a final slash */
     char prefix[S3_TEXT_SIZE];   /* of all keys: "", or with a final slash */
+    char warning[3 * S3_TEXT_SIZE]; /* a sentence for the operator, or "" */
 };
 
 /* s3_config.c: reads BUCKET/PREFIX, the variables AWS_..., and the files

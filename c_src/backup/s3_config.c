@@ -284,6 +284,24 @@ static bool take_prefix(struct s3_config *config, const char *path)
     return true;
 }
 
+/* The endpoint of a misspelled profile is missed, and keys in the environment
+ * hide that mistake. */
+static void warn_of_profile(struct s3_config *config,
+                            const struct s3_profile *profile)
+{
+    struct buf name;
+
+    buf_init(&name, S3_TEXT_SIZE);
+    value_put_quoted(&name, profile->name);
+    (void)snprintf(config->warning, sizeof(config->warning),
+                   "the AWS profile %.*s is in no readable file `config` or "
+                   "`credentials`, so it is ignored, and the S3 host is %s; "
+                   "correct or unset AWS_PROFILE and AWS_DEFAULT_PROFILE",
+                   (int)size_min(name.size, BUCKET_SIZE_MAX),
+                   name.size == 0 ? "" : (const char *)name.data, config->host);
+    buf_close(&name);
+}
+
 int s3_configure(const char *location, struct s3_config *ret_config,
                  struct buf *error)
 {
@@ -309,6 +327,9 @@ int s3_configure(const char *location, struct s3_config *ret_config,
     rv = rv != 0 ? rv
                  : take(&profile, "AWS_CA_BUNDLE", "ca_bundle",
                         ret_config->ca_file, error);
+    if (rv == 0 && s3_profile_is_unknown(&profile)) {
+        warn_of_profile(ret_config, &profile);
+    }
     s3_profile_close(&profile);
     return rv;
 }

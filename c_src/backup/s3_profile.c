@@ -108,6 +108,12 @@ static struct bytes find(const struct s3_profile *profile, const char *group,
                                   group, key));
 }
 
+bool s3_profile_is_unknown(const struct s3_profile *profile)
+{
+    return !bytes_is(profile->name, "default") &&
+           find(profile, "", NULL).size == 0;
+}
+
 struct bytes s3_profile_get(const struct s3_profile *profile,
                             const char *variable, const char *key)
 {

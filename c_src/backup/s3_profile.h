@@ -20,6 +20,9 @@ struct s3_profile {
 int s3_profile_open(struct s3_profile *profile, struct buf *error) MUST_USE;
 void s3_profile_close(struct s3_profile *profile);
 
+/* Returns whether a variable names a profile that neither file has. */
+bool s3_profile_is_unknown(const struct s3_profile *profile);
+
 struct bytes s3_variable(const char *name);
 
 /* Returns the variable, or else the key of the profile. */

@@ -28,6 +28,7 @@ struct storage {
                 storage_visit_cb *visit, void *arg);
     void (*close)(struct storage *storage);
     struct buf *error;
+    const char *warning; /* about the configuration; NULL: none */
     /* Set by `remove`: the bucket has versioning, so the bytes stay. */
     bool keeps_removed;
 };

@@ -162,6 +162,9 @@ int storage_open_s3(const char *location, uint32_t timeout_ms,
         close_storage(&s3->storage);
         return rv;
     }
+    if (s3->client.config.warning[0] != '\0') {
+        s3->storage.warning = s3->client.config.warning;
+    }
     *ret_storage = &s3->storage;
     return 0;
 }

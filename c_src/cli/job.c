@@ -166,8 +166,14 @@ int backup_job_open(struct backup_job *job, const char *url, bool may_be_new)
         .key_file = job->options->local.key_file,
         .timeout_ms = job->options->timeout_ms,
         .may_be_new = may_be_new};
+    int rv = repository_open(&job->repository, &config, &job->error);
+    const struct storage *storage = job->repository.storage;
 
-    return repository_open(&job->repository, &config, &job->error);
+    /* Also after an error, which the warning may explain. */
+    if (storage != NULL && storage->warning != NULL) {
+        backup_tell(job, "warning: %s", storage->warning);
+    }
+    return rv;
 }
 
 int backup_job_connect(struct backup_job *job)

@@ -15,6 +15,7 @@ suite() ->
 
 all() ->
     [bucket_in_the_host_name, endpoint_with_a_path, services_section, comments_after_keys,
+     unknown_profile,
      busy_bucket, versioned_bucket, credential_process, failing_credential_process, web_identity,
      key_of_the_previous_release, collector_with_certificates, resource_attributes,
      partial_success, slack_asks_for_a_pause, bare_durations, printed_times].
@@ -48,6 +49,19 @@ bucket_in_the_host_name(Config) ->
 endpoint_with_a_path(Config) ->
     S3 = ct_service:start(bucket("/storage/v1/s3/b")),
     backs_up(Config, [{"AWS_ENDPOINT_URL_S3", url(S3, "/storage/v1/s3/")} | ?KEYS]).
+
+unknown_profile(Config) ->
+    #{port := Port} = S3 = ct_service:start(bucket("/b")),
+    _ = write(Config, ".aws/config", "[profile backup]\n"),
+    Warning = ["profile 'bakup' .* S3 host is \\S+:", integer_to_list(Port), ";"],
+    [begin
+         {0, _, Said} = run(Config, [endpoint(S3), Variable | ?KEYS], create(Config)),
+         ?assertEqual(Expected, re:run(Said, Pattern, [{capture, none}]), Said)
+     end || {Variable, Pattern, Expected} <-
+                [{{"AWS_PROFILE", "bakup"}, Warning, match},
+                 {{"AWS_DEFAULT_PROFILE", "bakup"}, Warning, match},
+                 {{"AWS_PROFILE", "backup"}, "AWS profile", nomatch},
+                 {{"AWS_PROFILE", "default"}, "AWS profile", nomatch}]].
 
 services_section(Config) ->
     [S3, Other] = [ct_service:start(bucket("/b")) || _ <- [1, 2]],
