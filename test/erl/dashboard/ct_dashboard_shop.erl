@@ -13,6 +13,7 @@ busy_server() ->
     {ok, ok} = call("busy", {act, [{timer, remind, {in, 0}, ?ITEM},
                                    {timer, {expire, ?ITEM}, {every, 7200000}, ?ITEM},
                                    {timer, ?ITEM, {in, 9000000}, ?ITEM},
+                                   {timer, leap, {cron, "0 0 29 2 *", "Etc/UTC"}, ?ITEM},
                                    {job, invoice, {timer, sleep, [infinity]}},
                                    {send, {?CART, "user-7"}, {gift, ?ITEM}},
                                    {async, quote, fun() -> timer:sleep(infinity) end}]}),

@@ -169,8 +169,10 @@ a_server_has_a_page(Config) ->
     check_api(Config, ["server?id=Shop.Cart%2Fbusy", "server-keys"]).
 
 await_busy_server(B) ->
-    await_texts(B, ".timers td:first-child",
-                [<<"remind">>, <<"{expire, ...}">>, <<"name hidden">>]),
+    %% The place of the cron timer depends on the date.
+    true = await(B, "texts('.timers td:first-child').filter((name) => name !== 'leap').join() === "
+                    "'remind,{expire, ...},name hidden'"),
+    true = await(B, "texts('.timers td').includes('0 0 29 2 * (Etc/UTC)')"),
     await_texts(B, ".outbox td:first-child", [<<"Job invoice">>, <<"Message to Shop.Cart">>]),
     true = await(B, "texts('.tasks td').includes('quote') && !!$('.timers .pill.warning') && "
                     "/^[1-9].*B$/.test(texts('.tile strong')[0]) && !!$('.versions td')").
