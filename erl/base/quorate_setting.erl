@@ -88,7 +88,7 @@ value(Key, {map, Kind}, Pairs) when is_list(Pairs) ->
     end;
 value(_, {map, Kind}, #{} = Map) ->
     maps:from_list([{Key, value(Key, Kind(Key), Value)}
-                    || {Key, Value} <- maps:to_list(Map), Value =/= nil]);
+                    || {Key, Value} <- maps:to_list(Map), is_set(Key, Value)]);
 value(Key, {map, _}, Other) ->
     off(Key, Other);
 value(Key, {list, Kind}, Value) ->
@@ -114,6 +114,13 @@ value(Key, Kind, Value) ->
         {ok, Text} -> parse(Key, Kind, Text, Value);
         error -> Value
     end.
+
+%% os:getenv/1 returns `false' for a missing variable. As a name, that would put all such nodes into
+%% one zone, or on one host.
+is_set(Key, Value) when Key =:= zone; Key =:= host_id ->
+    not lists:member(Value, [nil, undefined, false, true]);
+is_set(_, Value) ->
+    Value =/= nil.
 
 %% The member parses its own settings, but only after its data directory has been created.
 member_kind(Key) when is_atom(Key) ->

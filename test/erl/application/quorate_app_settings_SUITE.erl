@@ -12,7 +12,8 @@
          addresses_are_written_as_the_member_reads_them/1, mistakes_are_one_line/1,
          without_a_home_a_directory_must_be_given/1, a_cluster_grows_by_itself/1,
          other_settings_are_passed_on/1, values_as_people_type_them/1,
-         misleading_values_are_refused/1, autostart_may_be_a_string/1]).
+         misleading_values_are_refused/1, a_missing_value_names_no_zone/1,
+         autostart_may_be_a_string/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -37,6 +38,12 @@ nothing_set_gives_an_embedded_member(_) ->
                         others => [], capacity => #{}, max_load => #{}, journal => ?JOURNAL,
                         lookups => memory, cluster => <<"default">>}},
                  read([])).
+
+a_missing_value_names_no_zone(_) ->
+    [?assertEqual(read([]), read([Setting]))
+     || Value <- [nil, undefined, false, true],
+        Setting <- [{zone, Value}, {settings, #{zone => Value}}, {settings, [{host_id, Value}]}]],
+    ?assertMatch({ok, #{zone := <<"a">>}}, read([{zone, a}])).
 
 existing_members_start_no_program(_) ->
     ?assertEqual({ok, #{own => none, others => ['q1@h', 'q2@h'], capacity => #{cpu => 1},
