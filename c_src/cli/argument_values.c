@@ -110,7 +110,8 @@ static int parse_wait(struct bytes value, enum options_wait *ret_wait,
 {
     static const char *const names[] = {[OPTIONS_WAIT_READY] = "ready",
                                         [OPTIONS_WAIT_QUORUM] = "quorum",
-                                        [OPTIONS_WAIT_REPLICAS] = "replicas"};
+                                        [OPTIONS_WAIT_REPLICAS] = "replicas",
+                                        [OPTIONS_WAIT_TOLERANCE] = "tolerance"};
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (text_is(value, names[i])) {
@@ -119,7 +120,9 @@ static int parse_wait(struct bytes value, enum options_wait *ret_wait,
         }
     }
     value_put_quoted(error, value);
-    buf_printf(error, " is not a condition; give ready, quorum or replicas");
+    buf_printf(
+        error,
+        " is not a condition; give ready, quorum, replicas or tolerance");
     return ERR_BADARG;
 }
 

@@ -90,11 +90,12 @@
     OPTION(DELETE_STATES, delete_states, 0, FLAG, NULL, NULL, 0,               \
            "delete the states without an entry",                               \
            "`recover evicted`: also delete these states permanently")          \
-    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas", NULL, 0,                    \
+    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas|tolerance", NULL, 0,          \
         "what to wait for (default ready)",                                    \
         "`wait`: `quorum`: a majority is reachable; `ready` (default): also, " \
         "the member has applied all committed entries; `replicas`: also, all " \
-        "states are fully replicated")                                         \
+        "states are fully replicated; `tolerance`: also, the voters would "    \
+        "keep their majority if one more stopped, which takes at least three") \
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
            "hold the version, to allow a rollback",                            \
            "`cluster version`: hold the version, to allow a "                  \

@@ -49,6 +49,7 @@ enum options_wait {
     OPTIONS_WAIT_READY,
     OPTIONS_WAIT_QUORUM,
     OPTIONS_WAIT_REPLICAS,
+    OPTIONS_WAIT_TOLERANCE,
 };
 
 /* The member that a command asks. */

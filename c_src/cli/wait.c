@@ -19,6 +19,11 @@ enum {
     REFUSALS_MAX = 5,       /* in a row */
 };
 
+static bool awaits_replicas(enum options_wait wait)
+{
+    return wait == OPTIONS_WAIT_REPLICAS || wait == OPTIONS_WAIT_TOLERANCE;
+}
+
 /* Asks for the local status, which is enough and needs no quorum. Only the
  * leader surely knows of a new member, which is to have replicas. */
 static void put_call(struct member_call *call, const struct options *options)
@@ -26,8 +31,7 @@ static void put_call(struct member_call *call, const struct options *options)
     struct term_map map = term_map_begin(call_argument(call));
 
     pair_atom(&map, "consistency",
-              options->wait == OPTIONS_WAIT_REPLICAS ? "linearizable"
-                                                     : "local");
+              awaits_replicas(options->wait) ? "linearizable" : "local");
 }
 
 const struct question wait_question = {
@@ -64,7 +68,12 @@ static const char *missing_in(struct bytes status, enum options_wait wait)
             term_get_u64(status, "commit_index")) {
         return "it has not caught up yet";
     }
-    return wait == OPTIONS_WAIT_REPLICAS ? missing_replicas(status) : NULL;
+    if (wait == OPTIONS_WAIT_TOLERANCE &&
+        term_get_u64(status, "failure_tolerance") == 0) {
+        return "the loss of one more voter would stop the cluster; `quorate "
+               "members` shows who votes";
+    }
+    return awaits_replicas(wait) ? missing_replicas(status) : NULL;
 }
 
 /* Reads the member that answers in place of a spare one. */

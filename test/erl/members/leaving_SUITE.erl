@@ -75,6 +75,9 @@ three_to_one_to_zero_and_back(Config) ->
     ok = ct_fleet:stop([A, B]),
     ok = ct_fleet:kept(C, ?STATES),
     ok = ct_fleet:await_members(C, [C], []),
+    ok = ct_fleet:await_complete(Context, C),
+    {75, _, Why} = ct_fleet:cli(Context, C, ["wait", "--for", "tolerance", "--timeout", "2"]),
+    ?assertMatch(<<_/binary>>, string:find(Why, "one more voter")),
     ok = ct_fleet:stop([C]),
     ok = ct_fleet:await_log(Context, C, "event=last_member states=100 .*only copy"),
     Early = [ct_nodes:boot(Context, Name) || Name <- ["d1", "d2"]],
@@ -84,6 +87,7 @@ three_to_one_to_zero_and_back(Config) ->
         re:run(Text, "waiting for .*quorate-d3@", [{capture, none}]) =:= match
     end),
     [Last] = ct_fleet:start(Context, ["d3"], Early),
+    {0, _, _} = ct_fleet:cli(Context, Last, ["wait", "--for", "tolerance", "--timeout", "50"]),
     ok = ct_fleet:await_members(Last, [A, B, C], []),
     ct_fleet:kept(Last, ?STATES).
 
