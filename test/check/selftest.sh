@@ -201,8 +201,26 @@ mkdir "$work/tree/c_src/node"
 mkdir "$work/tree/c_src/command"
 append c_src/command/command.h '    COMMAND_VERSION_MAX = COMMAND_VERSION_8'
 append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.3"}]}.'
-append CHANGELOG.md '## 1.2.3 (cluster version 8)'
-append CHANGELOG.md '## 1.1 (cluster version 7)'
+mkdir -p "$work/tree"/test/{check,compat/fixtures/{old,new}}
+touch "$work/tree/test/compat/fixtures/old/one.tgz"
+append test/compat/releases.txt '7 old'
+append test/check/commands_released.txt '7 1 ONE'
+# changelog HEADING...
+changelog() { printf '## %s\n' "$@" >"$work/tree/CHANGELOG.md"; }
+changelog '1.2.3 (cluster version 8), unreleased' '1.1 (cluster version 7)'
+accepts version
+changelog '1.2.3 (cluster version 8), unreleased' '1.1 (cluster version 7), unreleased'
+refuses 'only the first entry may end with' version
+changelog '1.2.3 (cluster version 8), unreleased' '1.2.2 (cluster version 8)'
+refuses '1.2.2 is released, but cluster version 8 is open' version
+changelog '1.2.3 (cluster version 8), unreleased' '1.0 (cluster version 6)'
+refuses '1.0 is released, but cluster version 6 has no fixtures' version
+changelog '1.2.3 (cluster version 8)' '1.1 (cluster version 7)'
+refuses '1.2.3 is released, but cluster version 8 is open' version
+append test/check/commands_released.txt '8 2 TWO'
+append test/compat/releases.txt '8 new'
+refuses '1.2.3 is released, but cluster version 8 has no fixtures' version
+touch "$work/tree/test/compat/fixtures/new/one.tgz"
 accepts version
 append CHANGELOG.md '## 1.2.2 (cluster version 7)'
 refuses 'version 1.2 has the cluster versions 7 and 8' version
@@ -252,6 +270,8 @@ commands_with 's/ROW(WAKE, 51, 3,/ROW(WAKE, 51, 99,/' command_table.h
 refuses 'WAKE has left' commands
 commands_with 's/U8(sandbox.is_pinned, 0, 1)/U8(sandbox.is_pinned, 0, 2)/' command_fields.h
 refuses 'PIN is new or has changed' commands
+commands_with 's/ROW(TRIAL, 88, 6, trial, (ID, EPOCH)/ROW(TRIAL, 88, 6, trial, (ID)/' command_table.h
+refuses 'TRIAL is new or has changed, but cluster version 6' commands
 # module PATH CALLED...: an internal module that calls the given modules.
 module() {
     local path=$1 called

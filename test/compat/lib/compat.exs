@@ -142,6 +142,11 @@ answers = [
    rescue
      error -> error
    end},
+  {"use Quorate.Server: call!/3 with keep_for",
+   CompatCart.call!(1, {:add, :tea}, request_id: "event", keep_for: 60_000)},
+  {"Quorate.Server.call!/2", Quorate.Server.call!({CompatCart, 1}, {:add, :tea})},
+  {"Quorate.Server.stopping?/0 outside", attempt.(fn -> Quorate.Server.stopping?() end)},
+  {"Quorate.Server.await_work/0", Quorate.Server.await_work()},
   {"use Quorate.Server: cast/2", CompatCart.cast(1, :nothing)},
   {"use Quorate.Server: keys/0", CompatCart.keys()},
   {"Quorate.Dashboard.init/1", Map.new(Quorate.Dashboard.init(states: true))},

@@ -356,13 +356,13 @@ elixir(Worker) ->
         Answers
     end).
 
-%% The role, the version and `silent_ms' of a new member arrive with its next heartbeats.
+%% The role, the version, the host and `silent_ms' of a new member arrive with its next messages.
 settled_members(Member) ->
     compat:await(members_of_two, fun() ->
         Rows = rpc:call(Member, quorate, members, []),
         case lists:sort([Role || #{role := Role, up := true, standing := voter, lost := false,
                                    outdated := false, version := Version,
-                                   silent_ms := SilentMs} <- Rows,
+                                   silent_ms := SilentMs, host := <<_/binary>>} <- Rows,
                                  is_integer(Version), is_integer(SilentMs)]) of
             [follower, leader] -> {true, Rows};
             _ -> Rows
@@ -453,6 +453,18 @@ settings() ->
     Local = compat:worker("s5", [{member, local}, {data_dir, temporary}], []),
     answer("status in local mode", on(Local, fun quorate:status/0)),
     compat:stop_node(Local),
+    Zoned = compat:worker("s6", [{data_dir, temporary}, {zone, <<"north">>},
+                                 {limits, #{model => #{concurrency => 2}}},
+                                 {time_zone_database, 'Elixir.Calendar.UTCOnlyTimeZoneDatabase'}],
+                          []),
+    answer("settings zone, limits and time_zone_database", on(Zoned, fun() ->
+        true = compat:await(zone, fun() ->
+            [Zone || #{zone := Zone} <- quorate:members()] =:= [<<"north">>]
+        end),
+        quorate_server:limit(model)
+    end)),
+    ok = on(Zoned, fun() -> application:stop(quorate) end),
+    compat:stop_node(Zoned),
     Node = compat:worker("s3", [{autostart, false}], []),
     answer("settings of start_link/1, autostart false", on(Node, fun() ->
         Before = quorate:has_quorum(),

@@ -120,7 +120,8 @@ options(false) ->
                                    "--release", "--found", "--full", "--final", "--hidden",
                                    "--blue-green", "--auto-promote", "--no-auto-revert",
                                    "--drop-writes", "--revert-state", "--wait", "--exact",
-                                   "--copy", "--no-timers", "--etf"]) of
+                                   "--copy", "--no-timers", "--etf", "--list", "--adopt",
+                                   "--delete-states"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end
@@ -156,7 +157,7 @@ values() ->
                  "--expect" => "9", "--label" => "zone=a", "--canary" => "9%",
                  "--tolerance" => "9%", "--max-parallel" => "9", "--min-healthy-time" => "9s",
                  "--healthy-deadline" => "9s", "--progress-deadline" => "9s",
-                 "-c" => "/dev/null", {"pki issue", "--role"} => "worker",
+                 "-c" => "/dev/null", {"pki issue", "--role"} => "worker", "--rename" => "a@b",
                  {"pki issue", "--name"} => "a@b", "--cluster" => "0123456789abcdef"}).
 
 table(File) ->

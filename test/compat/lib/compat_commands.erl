@@ -44,6 +44,7 @@ states() ->
           "state show SERVER previous", "state revert SERVER previous",
           "sandboxes --prefix compat_server/1"]),
     once(["state show nobody", "state history nobody", "state revert SERVER yesterday",
+          "state revert SERVER previous --exact",
           "sandbox show nobody", "sandbox stop compat_server/2", "sandbox stop nobody",
           "recover states nobody@127.0.0.1", "cluster merge apply 0123456789abcdef0"]).
 
@@ -54,7 +55,9 @@ records(Worker) ->
         {ok, _} = compat:ask(?MEMBER, conflict_resolver, keep_copy, [<<?SERVER>>, Epoch, x, #{}])
     end,
     _ = Keep(),
-    both(["isolation list", "conflict list", "conflict list SERVER", "recover evicted"]),
+    both(["isolation list", "conflict list", "conflict list SERVER", "recover evicted",
+          "recover evicted --list", "recover evicted --adopt", "recover evicted --delete-states"]),
+    once(["recover evicted --adopt --sandbox nobody", "recover evicted --adopt --delete-states"]),
     once(["isolation remove enforced", "isolation remove nobody", "conflict discard SERVER"]),
     _ = Keep(),
     once(["conflict discard --prefix compat_server/ -o json"]).

@@ -12,17 +12,20 @@
 main() ->
     compat:run("check-data", fun() ->
         Fixtures = os:getenv("COMPAT_FIXTURES", compat:here("fixtures")),
-        Folders = lists:sort(filelib:wildcard(filename:join(Fixtures, "*"))),
-        true = Folders =/= [],
-        _ = [folder(Folder) || Folder <- Folders],
+        [_ | _] = Names = case string:lexemes(os:getenv("COMPAT_FOLDERS", ""), " \n") of
+                              [] -> lists:sort(filelib:wildcard("*", Fixtures));
+                              Some -> Some
+                          end,
+        _ = [folder(filename:join(Fixtures, Name)) || Name <- Names],
         ok
     end).
 
 %% What one version wrote. Each fixture has a process and ports of its own.
 folder(Folder) ->
     Name = filename:basename(Folder),
-    Titles = lists:sort([filename:basename(File, ".facts")
-                         || File <- filelib:wildcard(filename:join(Folder, "*.facts"))]),
+    [_ | _] = Titles =
+        lists:sort([filename:basename(File, ".facts")
+                    || File <- filelib:wildcard(filename:join(Folder, "*.facts"))]),
     {Started, _} = lists:mapfoldl(fun(Title, First) ->
         {ok, [{members, Members} | Facts]} = file:consult(filename:join(Folder, Title ++ ".facts")),
         Work = work(filename:join(Name, Title)),

@@ -8,7 +8,12 @@
                   quorate_singleton, quorate_move_policy, quorate_checkpoint, quorate_server,
                   quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing]).
 -define(INTERNAL, ["Elixir.Quorate.Options", "Elixir.Quorate.ServerImports",
-                   "Elixir.Quorate.Generated"]).
+                   "Elixir.Quorate.Generated", "Elixir.Quorate.Case.Finisher",
+                   "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row"]).
+%% Only the code that our own macros generate calls these.
+-define(GENERATED_CALLS, [<<"function Elixir.Quorate.Case:__set_up__/2">>,
+                          <<"function Elixir.Quorate.Case:__isolate__/3">>,
+                          <<"function Elixir.Quorate.Server:MACRO-__before_compile__/2">>]).
 
 check() ->
     Now = found(),
@@ -19,7 +24,8 @@ expected() -> compat_shape:read_lines(compat:here("surface/exports.txt")).
 
 write() ->
     compat_shape:write_lines(compat:here("surface/exports.txt"),
-                             "What users may call, implement and name.", found()).
+                             "What users may call, implement and name.",
+                             found() -- ?GENERATED_CALLS).
 
 found() ->
     Ebin = filename:join([compat:product(), "_build", "prod", "lib", "quorate", "ebin"]),

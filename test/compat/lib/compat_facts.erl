@@ -5,8 +5,10 @@
 -export([check/3, record/2, keys_of/2]).
 
 -define(KINDS, [call, saved, copies, release, version, fired, request, server, reverted, continues,
-                cart, rolled_back, periodic, held, job, message, projection]).
+                cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
+                long_id, cron, cron_at, labels, trial, adopted]).
 -define(CALL_MS, 30000).
+-define(KEEP_MS, 259200000).
 
 check(Title, Worker, Facts) ->
     _ = [compat:same([Title, ": fact ", atom_to_list(Kind), ", ", subject(Fact)],
@@ -130,6 +132,49 @@ observe({projection, Key, _}) ->
     case compat_outbox:projected(Key) of
         none -> not_yet;
         Change -> Change
+    end;
+observe({steps, Server, _}) ->
+    observe({job, Server, unknown});
+observe({limit, Name, _}) ->
+    quorate_server:limit(Name);
+observe({queued, Server, _}) ->
+    case {quorate_server:release_work(Server), quorate_server:work(Server)} of
+        {{ok, _}, {ok, Rows}} ->
+            case [Row || #{kind := job} = Row <- Rows] of
+                [#{status := Status}] when Status =/= queued -> not_yet;
+                Jobs -> Jobs
+            end;
+        _ -> not_yet
+    end;
+observe({long_id, Server, Id, _}) ->
+    quorate_server:call(Server, {add, 5},
+                        #{request_id => Id, keep_for => ?KEEP_MS, timeout => ?CALL_MS});
+%% The timer has fired, and is set again.
+observe({cron, Server, _}) ->
+    case {quorate_server:peek(Server), quorate_server:timers(Server)} of
+        {{ok, [First | _]}, {ok, Timers}} -> {First, [Cron || #{cron := Cron} <- Timers]};
+        _ -> not_yet
+    end;
+observe({cron_at, Server, _}) ->
+    case quorate_server:timers(Server) of
+        {ok, Timers} -> [Timer || #{cron := _} = Timer <- Timers];
+        Error -> Error
+    end;
+observe({labels, _}) ->
+    case [Labels || #{name := Name, labels := Labels} <- quorate:workers(), Name =:= node()] of
+        [Labels] -> Labels;
+        [] -> not_yet
+    end;
+%% The state with which it starts.
+observe({trial, Id, _}) ->
+    case quorate:call(Id, all) of
+        {ok, {_, #{state := State}}} -> State;
+        {error, _} -> not_yet
+    end;
+observe({adopted, Member, Server, _}) ->
+    case compat:ask(Member, quorum_manager, adopt_states, [[quorate_server:id(Server)]]) of
+        ok -> observe({server, Server, unknown});
+        Error -> Error
     end.
 
 to_atom(Name) when is_binary(Name) -> binary_to_atom(Name);

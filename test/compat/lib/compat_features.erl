@@ -24,6 +24,7 @@ scenario(Form, Member, Nodes) ->
                              {tracing, fun(Tell) -> tracing(Tell, Id) end},
                              {consistency, fun consistency/1}, {backups, fun backups/1},
                              {store, fun store/1}, {health, fun health/1},
+                             {recovery, fun recovery/1},
                              {quorate, fun(Tell) -> operations(Tell, Id) end}]],
     lists:reverse(get(answers)).
 
@@ -45,6 +46,8 @@ servers(Tell, _, Key) ->
     Id = Tell(request_id, [], ""),
     _ = [Tell(call, [Server, {add, 1}, #{request_id => Id, timeout => 30000}], Label)
          || Label <- [" with a request id", " with that id again"]],
+    Tell(call, [Server, get, #{request_id => long, keep_for => ?HOUR_MS}], " with keep_for"),
+    Tell(call, [Server, get, #{idempotent => true}], " that is idempotent"),
     Tell(call, [Server, fail], " that fails"),
     Tell(call, [Server, get, #{color => red}], " unknown option"),
     Tell(call, [{compat_server, undefined}, get], " bad key"),
@@ -187,6 +190,11 @@ store(Tell) ->
     Tell(start_empty, [], " without a database"),
     Tell(dismiss, [<<"0123456789abcdef">>], " without a database").
 
+recovery(Tell) ->
+    Tell(accept_lost_sandboxes, [], " without a loss"),
+    Tell(states_without_entry, [#{limit => 1}], " without a loss"),
+    _ = [Tell(Name, [[<<"nobody">>]], " nobody") || Name <- [adopt_states, erase_states]].
+
 health(Tell) -> Tell(probes, [], "").
 
 operations(Tell, Id) ->
@@ -244,6 +252,7 @@ modules(tracing) -> {tracing, quorate_tracing, 'Elixir.Quorate.Tracing'};
 modules(consistency) -> {consistency_manager, quorate, 'Elixir.Quorate.ConsistencyManager'};
 modules(backups) -> {backup_manager, none, none};
 modules(store) -> {store_manager, none, none};
+modules(recovery) -> {quorum_manager, none, none};
 modules(health) -> {health_checker, none, none};
 modules(quorate) -> {quorate, quorate, 'Elixir.Quorate'}.
 

@@ -6,7 +6,8 @@
 -import(compat, [ask/4, on/2, same/3]).
 
 check(members, Title, Members, Facts) ->
-    serve(Title, Members, [], compat_data:start(Members, []), Facts);
+    Arguments = proplists:get_value(arguments, Facts, []),
+    serve(Title, Members, Arguments, compat_data:start(Members, Arguments), Facts);
 check(local, Title, [{_, _, Dir}], Facts) ->
     Worker = compat:worker(Title, [{member, local}, {data_dir, Dir}], []),
     ok = compat_facts:check(Title, Worker, Facts),

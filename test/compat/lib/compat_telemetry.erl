@@ -5,7 +5,7 @@
 -export([note/3, answers/0]).
 
 -define(EVENTS, [[sandbox, started], [sandbox, crashed], [sandbox, stopped], [state, written],
-                 [call, stop]]).
+                 [call, stop], [server, permit], [limit, usage]]).
 -define(SPANS, [call, callback, timer, task, job, write]).
 
 note(Event, Measurements, Metadata) ->
@@ -23,8 +23,9 @@ answers() ->
     ok = gen_server:cast(Pid, fail),
     _ = await([sandbox, crashed]),
     ok = quorate:stop_sandbox(telemetry),
+    ok = quorate_server:set_limit(telemetry, #{concurrency => 1}),
     Actions = [{timer, timer, {in, 1}, payload}, {async, task, fun() -> ok end},
-               {job, job, {compat_outbox, run, [1]}}],
+               {job, job, {compat_outbox, run, [1]}, #{limit => telemetry}}],
     {ok, ok} = quorate_server:call({compat_outbox, 1}, {actions, Actions}, 30000),
     {error, _} = quorate_server:call({compat_outbox, 1}, fail, 30000),
     Spans = [[server, Span, End] || Span <- ?SPANS, End <- [start, stop]]

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The functions for subscriptions, reads that wake nothing, periodic timers, the outbox and
-%% enforced policies: parts of compat_features. `Tell' calls a function, and notes its answer.
+%% The functions for subscriptions, reads that wake nothing, periodic timers, the outbox, jobs
+%% and enforced policies: parts of compat_features. `Tell' calls a function, and notes its answer.
 -module(compat_work).
 -export([servers/3, policies/2, enforce/1, fail/2]).
 
@@ -11,7 +11,48 @@ servers(_, member, _) ->
 servers(Tell, Form, Key) ->
     subscriptions(Tell, {compat_outbox, Key}),
     stream(Tell, Form),
-    outbox(Tell, <<"work ", Key/binary>>).
+    outbox(Tell, <<"work ", Key/binary>>),
+    long_job(Tell, {compat_outbox, <<"long ", Key/binary>>}),
+    limits(Tell, {compat_outbox, <<"limited ", Key/binary>>}),
+    cron(Tell, {compat_outbox, <<"with cron ", Key/binary>>}).
+
+long_job(Tell, Server) ->
+    Tell(subscribe, [Server, #{replay => true}], " with replay"),
+    ok = act(Server, [{job, explore, {compat_outbox, explore, []},
+                       #{timeout => 30000, backoff => {10, 100}}}]),
+    Tell(note, [notices(Server)], " of the notices of a job with kept events"),
+    ok = quorate_server:unsubscribe(Server),
+    Tell(await_work, [Server, 30000], ""),
+    Tell(step, [name, fun() -> ok end], " outside"),
+    Tell(publish, [token, #{keep => true}], " outside"),
+    Tell(kept_events, [explore], " outside").
+
+%% As a tuple, so that their order is recorded.
+notices({Module, Key} = Server) ->
+    receive
+        {quorate_server, {Module, Key}, {ended, _} = Last} -> {Last};
+        {quorate_server, {Module, Key}, Notice} -> erlang:insert_element(1, notices(Server), Notice)
+    after 30000 -> {timeout}
+    end.
+
+limits(Tell, Server) ->
+    Limit = #{concurrency => 1, rate => {5, minute}, per_tenant => #{concurrency => 1}},
+    Tell(limit, [model], " unknown"),
+    Tell(set_limit, [model, #{concurrency => 0}], " invalid"),
+    Tell(set_limit, [model, Limit], ""),
+    Tell(limit, [model], ""),
+    Tell(reset_limit, [model], ""),
+    ok = act(Server, [{job, charge, {compat_outbox, run, [1]}, #{limit => {unknown, acme}}}]),
+    ok = await_work(Server, fun([#{status := queued, reason := _}]) -> true; (_) -> false end),
+    Tell(work, [Server], " that is queued"),
+    Tell(await_work, [Server, 200], " that is unfinished"),
+    Tell(discard_work, [Server, queued], " that is queued").
+
+cron(Tell, Server) ->
+    Set = fun(Times) -> {actions, [{timer, bell, {cron, Times, "Etc/UTC"}, ring}]} end,
+    Tell(call, [Server, Set("0 0 29 feb */7")], " with a cron timer"),
+    {ok, Timers} = quorate_server:timers(Server),
+    Tell(note, [[Timer || #{key := bell} = Timer <- Timers]], " of a cron timer").
 
 subscriptions(Tell, Server) ->
     Tell(peek, [Server], " nobody"),

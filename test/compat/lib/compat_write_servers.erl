@@ -2,6 +2,7 @@
 %% Makes the fixtures that compat_open opens: servers in each place where their states are stored.
 -module(compat_write_servers).
 -export([names/0, fixture/1]).
+-export([await_evicted/1, call/3, finish/5, sleep/2, snapshot/2]).
 -import(compat, [ask/4, on/2, work/1]).
 -import(compat_facts, [record/2]).
 
@@ -13,7 +14,7 @@
 
 names() ->
     ["servers", "deployment", "local", "backup", "encrypted", "restored", "postgres", "evicted",
-     "parts"].
+     "parts", "trials", "kept"].
 
 %% Three members that are killed, with a snapshot, a log after it, and audit files.
 fixture("servers") ->
@@ -111,6 +112,10 @@ fixture("evicted") ->
             {call, quorate, sandbox, [Removed], {error, not_found}},
             {answer, backup_manager, status, [], Noted}, Policy
             | tl(Sleepers) ++ Due ++ Servers]);
+
+fixture("trials") -> compat_write_faults:trials();
+
+fixture("kept") -> compat_write_faults:kept();
 
 fixture("backup") -> repository("backup", none);
 
@@ -280,7 +285,53 @@ outboxes(Worker, Fate) ->
         quorate_server:revert(Held, previous)
     end),
     [{periodic, Periodic, {{tick, tock}, Phases}}
-     | outbox(Worker, Held, true) ++ outbox(Worker, Waiting, Fate =:= restored)].
+     | outbox(Worker, Held, true) ++ outbox(Worker, Waiting, Fate =:= restored)]
+        ++ steps(Worker) ++ queued(Worker) ++ long_ids(Worker) ++ cron(Worker).
+
+%% On a blocked worker. The saved step must not run again, and the next step must get the same key.
+steps(Worker) ->
+    Server = {compat_outbox, "steps"},
+    Options = #{max_attempts => 1000, backoff => 1000, timeout => 60000},
+    {ok, ok} = call(Worker, Server,
+                    {actions, [{job, report, {compat_outbox, steps, []}, Options}]}),
+    StepKey = fun() -> on(Worker, fun compat_outbox:step_key/0) end,
+    true = compat:await(second_step, fun() -> is_binary(StepKey()) end),
+    [{steps, Server, {ok, [{report, {ok, {{saved_while_blocked, true}, StepKey()}}}]}}].
+
+%% The job stays queued until the check defines its limit.
+queued(Worker) ->
+    Server = {compat_outbox, "queued"},
+    Limit = #{concurrency => 2, rate => {5, 60000}, per_tenant => #{concurrency => 1}},
+    ok = on(Worker, fun() -> quorate_server:set_limit(stored, Limit) end),
+    {ok, ok} = call(Worker, Server, {actions, [{job, charge, {compat_outbox, run, [90]},
+                                                #{limit => {later, <<"acme">>}}}]}),
+    {queued, _, [#{id := Id} = Row]} = record(Worker, {queued, Server}),
+    [{limit, stored, {ok, Limit}},
+     {queued, Server, [maps:with([name, id, call, limit, tenant, attempts], Row)]},
+     {call, quorate_server, set_limit, [later, #{concurrency => 1}], ok},
+     {job, Server, {ok, [{charge, {ok, {90, Id}}}]}}].
+
+%% Of a server with a state, and of a deleted server, which only these ids keep.
+long_ids(Worker) ->
+    [Kept, Deleted] = [{compat_webhook, Key} || Key <- ["kept", "deleted"]],
+    [{_, _, _, {ok, 5}} = Fact, {_, _, _, {ok, 5}}] =
+        [record(Worker, {long_id, Server, <<"event-1">>}) || Server <- [Kept, Deleted]],
+    ok = on(Worker, fun() -> quorate_server:delete(Deleted) end),
+    _ = [ok = sleep(Worker, Server) || Server <- [Kept, Deleted]],
+    [{call, quorate_server, keys, [compat_webhook], {ok, [<<"kept">>]}}, Fact,
+     {long_id, Deleted, <<"event-1">>, {error, reply_lost}}].
+
+%% The first timer fires after the writing has ended, and before the fixture is opened.
+cron(Worker) ->
+    [Minutely, Leap] = [{compat_outbox, Key} || Key <- ["minutely", "leap"]],
+    true = compat:await(early_in_a_minute, fun() -> os:system_time(second) rem 60 < 35 end),
+    _ = [{ok, ok} = call(Worker, Server, {actions, [{timer, bell, {cron, Times, "UTC"}, ring}]})
+         || {Server, Times} <- [{Minutely, "* * * * *"}, {Leap, "30 8 29 feb *"}]],
+    [{call, _, _, _, {ok, MinutelyTimers}}, {call, _, _, _, {ok, LeapTimers}}] =
+        [record(Worker, {call, quorate_server, timers, [Server]}) || Server <- [Minutely, Leap]],
+    Cron = fun(Timers) -> [maps:with([at, cron, zone], T) || #{key := bell} = T <- Timers] end,
+    [#{cron := Expression}] = Cron(MinutelyTimers),
+    [{cron, Minutely, {{bell, ring}, [Expression]}}, {cron_at, Leap, Cron(LeapTimers)}].
 
 outbox(Worker, {Module, Key} = Server, IsHeld) ->
     Rows = [maps:with([kind, since, name, id, call, to, message], Row)
@@ -345,9 +396,11 @@ healthy(Member) ->
     ok.
 
 snapshot(Members, Worker) ->
+    Files = fun(#{dir := Dir}) -> filelib:wildcard(Dir ++ "/*.snap") end,
+    Before = lists:flatmap(Files, Members),
     ok = on(Worker, fun() -> compat_write:fill_log(120) end),
     true = compat:await(snapshots, fun() ->
-        lists:all(fun(#{dir := Dir}) -> filelib:wildcard(Dir ++ "/*.snap") =/= [] end, Members)
+        lists:all(fun(Member) -> Files(Member) -- Before =/= [] end, Members)
     end),
     ok.
 
