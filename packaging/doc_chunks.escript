@@ -6,7 +6,7 @@
 %%   doc_chunks.escript APP_DIR...    uses the first directory that has an ebin
 -mode(compile).
 
-%% The only place of the tables of callbacks, actions, options and errors of servers.
+%% The page with the tables of callbacks, actions, options and errors of servers.
 -define(TABLES, "docs/guides/server-api.md").
 
 main(Candidates) ->
@@ -47,7 +47,7 @@ edoc(Sources, Tables, Doc, Stamp) ->
 add_tables({error, enoent}, _) ->
     ok;
 add_tables({ok, Page}, Chunk) ->
-    [_Introduction, Sections] = binary:split(Page, <<"\n## ">>),
+    [_Introduction, Sections] = binary:split(replace(Page, "<!-- .* -->\n", ""), <<"\n## ">>),
     Blocks = binary:split(<<"## ", Sections/binary>>, <<"\n\n">>, [global]),
     {ok, Bytes} = file:read_file(Chunk),
     {docs_v1, _, _, _, #{<<"en">> := Text}, _, _} = Docs = binary_to_term(Bytes),

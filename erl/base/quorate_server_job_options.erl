@@ -20,13 +20,13 @@
 
 %% @doc The error has the first option that is invalid.
 -spec parse(term()) -> {ok, fields()} | {error, term()}.
-parse(#{} = Options) -> parse(maps:to_list(Options), #{});
-parse(Options) -> parse(Options, #{}).
+parse(#{} = Options) -> parse(maps:to_list(Options));
+parse(Options) -> parse(Options, #{max => quorate_server_option_table:implied(job, max_attempts)}).
 
 %% @doc Says what is wrong with the option that {@link parse/1} has refused.
 -spec explain(Option :: term()) -> quorate_wording:text().
 explain({Key, Value}) ->
-    case expected(Key) of
+    case quorate_server_option_table:expected(quorate_server_option_table:find(job, Key)) of
         none -> {"unknown option ~ts; ~ts", [{key, Key}, instead(Key)]};
         Text -> {"~ts is " ++ Text ++ "; got ~ts", [{value, Key}, {value, Value}]}
     end;
@@ -34,12 +34,6 @@ explain(Other) ->
     {"its options are pairs of a key and a value; got ~ts", [quorate_wording:kind(Other)]}.
 
 %% Internals
-
-expected(max_attempts) -> "a positive integer, such as 1000 for work that should hardly give up";
-expected(timeout) -> "a positive number of milliseconds below 49 days, or :infinity";
-expected(backoff) -> "a pause in milliseconds, or {First, Longest} with the shorter pause first";
-expected(limit) -> "the name of a limit, or {Name, Tenant}";
-expected(_) -> none.
 
 %% Options of Oban.
 instead(Key) when Key =:= queue; Key =:= priority ->
@@ -49,29 +43,39 @@ instead(Key) when Key =:= unique; Key =:= replace ->
 instead(Key) when Key =:= schedule_in; Key =:= scheduled_at ->
     {"set a timer, and return the job from handle_timer/3", []};
 instead(Key) ->
-    quorate_wording:suggestion(Key, [max_attempts, timeout, backoff, limit]).
+    quorate_wording:suggestion(Key, quorate_server_option_table:names(job)).
 
 parse([], Fields) ->
     {ok, Fields};
-parse([{max_attempts, Max} | Rest], Fields) when is_integer(Max), Max > 0 ->
-    parse(Rest, Fields#{max => Max});
-parse([{timeout, infinity} | Rest], Fields) ->
-    parse(Rest, Fields);
-parse([{timeout, Ms} | Rest], Fields) when ?IS_MS(Ms) ->
-    parse(Rest, Fields#{timeout => Ms});
-parse([{backoff, {First, Max}} | Rest], Fields) when ?IS_MS(First), ?IS_MS(Max), First =< Max ->
-    parse(Rest, Fields#{backoff => {First, Max}});
-parse([{backoff, Ms} | Rest], Fields) when ?IS_MS(Ms) ->
-    parse(Rest, Fields#{backoff => {Ms, Ms}});
-parse([{limit, Limit} = Option | Rest], Fields) ->
-    case limit(Limit) of
-        {{ok, Name}, {ok, Tenant}} -> parse(Rest, Fields#{limit => {Name, Tenant}});
-        _ -> {error, Option}
+parse([{Key, Value} = Option | Rest], Fields) ->
+    case fields(quorate_server_option_table:find(job, Key), Key, Value) of
+        error -> {error, Option};
+        More -> parse(Rest, maps:merge(Fields, More))
     end;
 parse([Option | _], _) ->
     {error, Option};
 parse(Other, _) ->
     {error, Other}.
 
-limit({Name, Tenant}) -> {quorate_limit:name(Name), quorate_limit:tenant(Tenant)};
-limit(Name) -> limit({Name, undefined}).
+fields(none, _, _) ->
+    error;
+fields(#{type := Type}, Key, Value) ->
+    case quorate_server_option_table:accepts(Type, Value) of
+        true -> fields(Key, Value);
+        false -> error
+    end.
+
+%% An option is stored under its own name, unless a clause says otherwise.
+fields(max_attempts, Max) -> #{max => Max};
+fields(timeout, infinity) -> #{};
+fields(backoff, {First, Max}) when ?IS_MS(First), ?IS_MS(Max), First =< Max ->
+    #{backoff => {First, Max}};
+fields(backoff, Ms) when ?IS_MS(Ms) -> #{backoff => {Ms, Ms}};
+fields(backoff, _) -> error;
+fields(limit, {Given, For}) ->
+    case {quorate_limit:name(Given), quorate_limit:tenant(For)} of
+        {{ok, Name}, {ok, Tenant}} -> #{limit => {Name, Tenant}};
+        _ -> error
+    end;
+fields(limit, Name) -> fields(limit, {Name, undefined});
+fields(Key, Value) -> #{Key => Value}.

@@ -14,13 +14,11 @@
 
 -import(quorate_wording, [kind/1, suggestion/2]).
 
--define(ATTEMPTS, 5).
 %% March 1973 in Unix milliseconds. A smaller number is a delay, or a time in seconds.
 -define(TIME_MIN, 100000000000).
 %% September 2001 in Unix seconds.
 -define(SECONDS_MIN, 1000000000).
 -define(TAGS, [ok, error, reply, noreply, stop, delete, ignore]).
--define(ACTIONS, [reply, publish, after_save, async, job, send, cancel_task, timer, cancel]).
 
 %% @doc Jobs and messages get the defaults of their options. The error never has the state in it.
 -spec parse(Callback :: atom(), term()) -> {ok, result()} | {error, quorate_wording:text()}.
@@ -117,82 +115,81 @@ actions({continue, _}, _) ->
     refuse("a server has no handle_continue/2; in place of {:continue, _} return a list of "
            "actions, such as [{:async, Name, Fun}]", []);
 actions(Other, _) ->
-    case lists:member(tag(Other), ?ACTIONS) of
-        true -> refuse("actions are a list, also a single action: [~ts]", [{value, Other}]);
-        false -> refuse("its last element must be a list of actions; got ~ts", [kind(Other)])
+    case quorate_server_action_table:find(tag(Other)) of
+        none -> refuse("its last element must be a list of actions; got ~ts", [kind(Other)]);
+        _ -> refuse("actions are a list, also a single action: [~ts]", [{value, Other}])
     end.
 
-beside(delete, Action)
-  when element(1, Action) =:= job; element(1, Action) =:= async; element(1, Action) =:= timer ->
-    refuse("the action ~ts can't go with a deletion, which ends all jobs, tasks and timers; keep "
-           "the state, and delete it in the callback that this action causes",
-           [{value, element(1, Action)}]);
-beside(_, Action) ->
-    Action.
+beside(Next, Action) ->
+    case Next =:= delete andalso quorate_server_action_table:has(needs_state, Action) of
+        true -> refuse("the action ~ts can't go with a deletion, which ends all jobs, tasks and "
+                       "timers; keep the state, and delete it in the callback that this action "
+                       "causes", [{value, element(1, Action)}]);
+        false -> Action
+    end.
 
-action({reply, {Pid, _}, _} = Action) when is_pid(Pid) -> Action;
-action({publish, _} = Action) -> Action;
-action({after_save, Fun} = Action) when is_function(Fun, 0) -> Action;
-action({async, _, Fun} = Action) when is_function(Fun, 0) -> Action;
-action({cancel, _} = Action) -> Action;
-action({cancel_task, _} = Action) -> Action;
-action({timer, Name, {cron, Expression, Zone}, Payload} = Action) ->
-    case quorate_cron:read(Expression, Zone) of
-        {ok, Schedule} -> {timer, Name, Schedule, Payload};
-        {error, Why} -> invalid(Action, Why)
-    end;
-action({timer, _, Time, _} = Action) ->
-    case check_time(Time) of
-        ok -> Action;
-        Why -> invalid(Action, Why)
-    end;
-action({job, Name, Call}) ->
-    action({job, Name, Call, []});
-action({job, Name, {Module, Function, Args} = Call, Options} = Action)
-  when is_atom(Module), is_atom(Function), length(Args) >= 0 ->
-    case quorate_server_job_options:parse(Options) of
-        {ok, Fields} -> {job, Name, Call, maps:merge(#{max => ?ATTEMPTS}, Fields)};
-        {error, Option} -> invalid(Action, quorate_server_job_options:explain(Option))
-    end;
-action({send, To, Message}) ->
-    action({send, To, Message, []});
-action({send, {Module, _} = To, Message, Options} = Action) when is_atom(Module) ->
-    case max_attempts(Options) of
-        {ok, Max} -> {send, To, Message, Max};
-        {error, Why} -> invalid(Action, Why)
-    end;
 action(Action) when is_atom(element(1, Action)) ->
-    case lists:member(element(1, Action), ?ACTIONS) of
-        true -> invalid(Action, {"expected " ++ form(element(1, Action)), []});
-        false -> refuse("unknown action ~ts; ~ts", [{value, element(1, Action)}, instead(Action)])
+    Name = element(1, Action),
+    case quorate_server_action_table:find(Name) of
+        none -> refuse("unknown action ~ts; ~ts", [{value, Name}, instead(Name)]);
+        #{has_options := true, elements := Kinds} = Row
+          when tuple_size(Action) =:= length(Kinds) + 1 ->
+            checked(erlang:append_element(Action, []), Kinds ++ [any], Row);
+        #{has_options := true, elements := Kinds} = Row -> checked(Action, Kinds ++ [any], Row);
+        #{elements := Kinds} = Row -> checked(Action, Kinds, Row)
     end;
 action(Other) ->
     refuse("an action is a tuple such as {:publish, Event}; got ~ts. The actions are one flat "
            "list, and come after the state", [case Other of nil -> {value, nil}; _ -> kind(Other)
                                               end]).
 
-form(reply) -> "{:reply, From, Reply}, with the second argument of handle_call/3";
-form(publish) -> "{:publish, Event}";
-form(after_save) -> "{:after_save, Fun}, with a function of arity 0";
-form(async) -> "{:async, Name, Fun}, with a function of arity 0";
-form(cancel) -> "{:cancel, Name}";
-form(cancel_task) -> "{:cancel_task, Name}";
-form(timer) -> "{:timer, Name, {:in, Ms}, Payload}";
-form(send) -> "{:send, {Module, Key}, Message}; to send to a process, use {:after_save, Fun}";
-form(job) ->
-    "{:job, Name, {Module, Function, Args}} with a list of arguments, and options as a fourth "
-        "element if there are any. A job is saved, so it can't be an anonymous function".
+checked(Action, Kinds, #{expected := Form}) ->
+    case are(Kinds, tl(tuple_to_list(Action))) of
+        true -> read(Action);
+        false -> invalid(Action, {"expected " ++ Form, []})
+    end.
 
-instead(Action) ->
-    case element(1, Action) of
-        Tag when Tag =:= send_after; Tag =:= timeout; Tag =:= schedule ->
-            {"use " ++ form(timer), []};
-        Tag when Tag =:= continue; Tag =:= task -> {"use " ++ form(async), []};
-        Tag when Tag =:= cast; Tag =:= call -> {"use {:send, {Module, Key}, Message}", []};
-        broadcast -> {"use " ++ form(publish), []};
-        cancel_job -> {"use " ++ form(cancel_task), []};
-        cancel_timer -> {"use " ++ form(cancel), []};
-        Tag -> suggestion(Tag, ?ACTIONS)
+are([Kind | Kinds], [Element | Elements]) -> is(Kind, Element) andalso are(Kinds, Elements);
+are(Kinds, Elements) -> Kinds =:= [] andalso Elements =:= [].
+
+is(any, _) -> true;
+is(function, Fun) -> is_function(Fun, 0);
+is(from, {Pid, _}) -> is_pid(Pid);
+is(call, {Module, Function, Args}) when length(Args) >= 0 ->
+    is_atom(Module) andalso is_atom(Function);
+is(server, {Module, _}) -> is_atom(Module);
+is(_, _) -> false.
+
+%% Reads the times and options in an action of the right shape.
+read({timer, Name, {cron, Expression, Zone}, Payload} = Action) ->
+    case quorate_cron:read(Expression, Zone) of
+        {ok, Schedule} -> {timer, Name, Schedule, Payload};
+        {error, Why} -> invalid(Action, Why)
+    end;
+read({timer, _, Time, _} = Action) ->
+    case check_time(Time) of
+        ok -> Action;
+        Why -> invalid(Action, Why)
+    end;
+read({job, Name, Call, Options} = Action) ->
+    case quorate_server_job_options:parse(Options) of
+        {ok, Fields} -> {job, Name, Call, Fields};
+        {error, Option} -> invalid(Action, quorate_server_job_options:explain(Option))
+    end;
+read({send, To, Message, Options} = Action) ->
+    case max_attempts(Options) of
+        {ok, Max} -> {send, To, Message, Max};
+        {error, Why} -> invalid(Action, Why)
+    end;
+read(Action) ->
+    Action.
+
+%% The advice after a semicolon is for a wrong tuple, not for a wrong name.
+instead(Unknown) ->
+    Rows = quorate_server_action_table:rows(),
+    case [Form || {_, #{habits := All, expected := Form}} <- Rows, lists:member(Unknown, All)] of
+        [Form] -> {"use " ++ hd(string:split(Form, ";")), []};
+        [] -> suggestion(Unknown, [Name || {Name, _} <- Rows])
     end.
 
 check_time(Time) when element(1, Time) =:= cron ->
@@ -223,9 +220,13 @@ check_time(Time) ->
             ok
     end.
 
-max_attempts([]) -> {ok, ?ATTEMPTS};
-max_attempts([{max_attempts, Max}]) when is_integer(Max), Max > 0 -> {ok, Max};
-max_attempts([{max_attempts, _} = Option]) -> {error, quorate_server_job_options:explain(Option)};
+max_attempts([]) ->
+    {ok, quorate_server_option_table:implied(job, max_attempts)};
+max_attempts([{max_attempts, _} = Option]) ->
+    case quorate_server_job_options:parse([Option]) of
+        {ok, #{max := Max}} -> {ok, Max};
+        {error, _} -> {error, quorate_server_job_options:explain(Option)}
+    end;
 max_attempts(#{} = Options) -> max_attempts(maps:to_list(Options));
 max_attempts(_) ->
     {error, {"its only option is :max_attempts; to send later, set a timer that sends", []}}.

@@ -227,7 +227,7 @@ publish(Event, Options) -> quorate_server_feed:publish(Event, Options).
 %% @doc In a callback: returns the events that the current run of a task or a job has kept so far,
 %% oldest first. `gap': they are only the first events, because of a limit.
 -spec kept_events(Name :: term()) -> {ok | gap, [term()]} | {error, {badarg, not_in_callback}}.
-kept_events(Name) -> quorate_server_runs:read(Name).
+kept_events(Name) -> quorate_server_run:read(Name).
 
 %% @equiv peek(Server, 5000)
 -spec peek(server()) -> {ok, View :: term()} | {error, reason()}.
@@ -322,7 +322,7 @@ timers(Server) -> with_id(Server, fun quorate:timers/1).
 %% each attempt, and the `key' of its server. `run' rises with each start of the function; `attempt'
 %% only after a failure.
 -spec job() -> job() | undefined.
-job() -> quorate_server_jobs:current().
+job() -> quorate_server_in_job:job().
 
 %% @doc In a job and the processes that it has spawned: calls the function, and saves its result
 %% under this name. Later runs of the job get that result without the call. The function may take
@@ -339,7 +339,7 @@ is_stopping() -> quorate_server_in_job:is_stopping().
 %% @doc In a job: ends this attempt without counting it, and repeats it after about this many ms.
 %% It throws, so it must not be inside a `catch'.
 -spec snooze(non_neg_integer()) -> no_return().
-snooze(Ms) -> quorate_server_jobs:snooze(Ms).
+snooze(Ms) -> quorate_server_in_job:snooze(Ms).
 
 %% @doc Returns a limit for jobs as this node knows it, with periods in ms, or `unknown_limit'.
 -spec limit(limit_name()) -> {ok, limit()} | {error, unknown_limit | invalid_limit | reason()}.

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The messages that callers and servers send each other, also between nodes of different releases.
-%% Private to the modules in this folder.
+%% Private to the modules below this folder.
 
 %% A call is `{?REQUEST, {call, Request} | delete | view | tasks | {clock, Offset}, Meta}'. The
 %% answer is `{ok, Reply}', `{error, Reason}', or `{retry, Reason}' if the request didn't run and

@@ -39,58 +39,19 @@
                 %% write. The alarm may ring before that, to look at the wall clock again.
                 due = none :: integer() | paused | none}).
 
-%% A process that runs the function of the action `async', or one attempt of a job.
--record(task, {name :: term(),
-               meta :: quorate_server_callback:context(),
-               %% The steps that this run of a job has opened, with the process that executes each.
-               steps = #{} :: #{Name :: binary() => pid() | done},
-               number :: pos_integer()}). % grows in the order of their starts
-
-%% The request of a job or a projection to its limiter.
--record(permit, {ticket :: pos_integer(),
-                 handle :: quorate_permit:handle(),
-                 for :: {job, quorate_limit:name(), quorate_outbox:serial()}
-                      | {project, Concurrency :: pos_integer()},
-                 since :: integer(),
-                 status = waiting :: waiting | granted}).
-
-%% What the process knows of its outbox beside the stored value. Times are monotonic.
--record(attempts, {running = #{} :: #{pid() => {quorate_outbox:key() | senders, About :: term()}},
-                   %% The receivers to tell once the removal of their messages is saved.
-                   confirmations = #{} :: #{quorate_outbox:key() =>
-                                                {Receiver :: pid(), quorate_outbox:serial()}},
-                   %% Given to senders by quorate_server_receiver.
-                   tickets = #{} :: #{quorate_outbox:sender() => binary()},
-                   permits = #{} :: #{quorate_outbox:key() => #permit{}},
-                   %% At least the size of the results in the outbox, and the finished jobs whose
-                   %% results don't fit beside them.
-                   result_bytes = 0 :: non_neg_integer(),
-                   unstored = #{} :: #{quorate_outbox:key() => quorate_outbox:item()},
-                   %% What quorate_server_scheduler saw last. It is idle until that changes.
-                   seen = none :: term(),
-                   %% When changes of the outbox get a write of their own.
-                   save_at = now :: integer() | now | none,
-                   paused_until = none :: integer() | none, % after a refused write
-                   alarm = none :: #alarm{} | none}).
-
--record(server, {parent :: pid(),
+%% Each group of modules owns its fields, and the other groups use its functions. `make check' reads
+%% the comments that begin with a folder, and rejects any other use.
+-record(server, {%% process/ writes:
+                 parent :: pid(),
                  id :: quorate:id(),
                  epoch :: quorate:epoch(),
-                 arguments :: quorate_server_options:arguments(),
-                 module :: module(),
-                 options :: quorate_server_options:options(),
-                 code :: quorate_server_reload:code() | undefined, % that has loaded the state
                  data :: #data{},
                  batch = none :: #batch{} | none,
                  effects = [] :: [{term(), quorate_server_callback:context()}], % newest first
                  %% Of those effects, how many belong to a batch that is committed.
                  committed = 0 :: non_neg_integer(),
+                 %% process/ only:
                  waiting = #{} :: #{call_ref() => {Until :: integer(), [caller()]}},
-                 tasks = #{} :: #{pid() => #task{}},
-                 task_names = #{} :: #{Name :: term() => pid()},
-                 task_order = gb_trees:empty() :: gb_trees:tree(pos_integer(), Name :: term()),
-                 job_count = 0 :: non_neg_integer(),      % of the tasks
-                 attempts = #attempts{} :: #attempts{},
                  alarm = none :: #alarm{} | none,         % for durable timers
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.
                  tick :: reference() | {rest, reference()} | undefined,
@@ -98,6 +59,24 @@
                  used_at :: integer(),
                  is_deleted = false :: boolean(),
                  is_stopping = false :: boolean(),        % sleeps once its work has ended
+                 dropped = 0 :: non_neg_integer(),        % messages, from a full mailbox
+                 %% code/ writes:
+                 arguments :: quorate_server_options:arguments(),
+                 module :: module(),
+                 options :: quorate_server_options:options(),
+                 code :: quorate_server_reload:code() | undefined, % that has loaded the state
                  %% The last search for a worker that can load the state.
                  relocation :: {At :: integer(), IsMoving :: boolean()} | undefined,
-                 dropped = 0 :: non_neg_integer()}).      % messages, from a full mailbox
+                 %% outbox/ only:
+                 attempts :: quorate_server_outbox:attempts(),
+                 permits = #{} :: quorate_server_permits:permits(),
+                 %% jobs/ only:
+                 tasks :: quorate_server_tasks:tasks(),
+                 %% At least the size of the results in the outbox, and the finished jobs whose
+                 %% results don't fit beside them.
+                 result_bytes = 0 :: non_neg_integer(),
+                 unstored = #{} :: #{quorate_outbox:key() => quorate_outbox:item()},
+                 %% messages/ only:
+                 %% The receivers to tell once the removal of their messages is saved.
+                 confirmations = #{} :: #{quorate_outbox:key() => {pid(), quorate_outbox:serial()}},
+                 tickets = #{} :: #{quorate_outbox:sender() => binary()}}). % given to senders

@@ -101,10 +101,6 @@ refuses 'errors: the sources do not have: no_luck' \
 export PARTS=servers
 api=docs/guides/server-api.md
 refuses 'callbacks of servers: the documents do not have: view' $api '/^| `view(/d'
-refuses 'actions of servers: the documents do not have: job' $api '/^| `{:job,/d'
-refuses 'options of servers: the sources do not have: vns' $api 's/^| `vsn`/| `vns`/'
-refuses 'options of calls: the documents do not have: create' $api '/^| `create`/d'
-refuses 'options of jobs: the documents do not have: backoff' $api '/^| `backoff`/d'
 refuses 'errors of servers: the documents do not have: deadlock' $api '/^| `{:deadlock,/d'
 
 export PARTS=limits

@@ -209,20 +209,16 @@ check_errors() {
     done < <(comm -23 <(sort -u <<<"$reasons") <(echo "$answered"))
 }
 
-# The tables of docs/guides/server-api.md, which the module docs include.
+# The tables of docs/guides/server-api.md, which the module docs include. tables.sh writes those
+# of the actions and the options.
 check_servers() {
-    local api=docs/guides/server-api.md server options unknown
+    local api=docs/guides/server-api.md server unknown
     server=$(source_of quorate_server)
-    options=$(source_of quorate_server_options)
 
     # The first word of each row below a heading.
     rows() {
         awk -v heading="$1" '/^#/ { on = $0 == heading } on' $api |
             sed -n -E 's/^\| `[{:]*([a-z_]+).*/\1/p'
-    }
-    # listed FILE PATTERN: the atoms of the list that follows the pattern.
-    listed() {
-        flat "$1" | sed -n -E "s/.*$2 \[([^]]*)\].*/\1/p" | grep -o -E '[a-z_]+'
     }
 
     # In Elixir `use` defines options/0.
@@ -230,20 +226,6 @@ check_servers() {
         "$(sed -n -E 's/^ *[-@]callback ([a-z_]+)\(.*/\1/p' "$server" \
             erl/elixir/quorate/{server,view,projection}.ex | grep -v -x options)" \
         "$(rows '## Callbacks')"
-    same "actions of servers" \
-        "$(listed "$(source_of quorate_server_returns)" '-define\(ACTIONS,')" "$(rows '## Actions')"
-    # Quorate sets `timers` and `outbox` itself.
-    same "options of servers" \
-        "$({ listed "$options" '-define\(OWN,' && listed "$options" '-define\(SANDBOX,'; } |
-            grep -v -x -e timers -e outbox)" \
-        "$(rows '### Of a server')"
-    same "options of calls" \
-        "$(listed "$(source_of quorate_server_option_help)" '-define\(OF_CALLS,')" \
-        "$(rows '### Of a call')"
-    same "options of jobs" \
-        "$(sed -n -E 's/^expected\(([a-z_]+)\).*/\1/p' "$(source_of quorate_server_job_options)" |
-            grep -v -x _)" \
-        "$(rows '### Of a job or a message')"
 
     # The errors that only servers have, and all that may have had an effect. The other rows are
     # errors of the cluster.

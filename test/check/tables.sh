@@ -32,6 +32,12 @@ for name in "${!prints[@]}"; do
     ${prints[$name]} | sed "$links" >"$work/$name.md"
 done
 
+# The tables of docs/guides/server-api.md come from the rows of two Erlang modules.
+escript test/check/server_tables.escript "$work"
+for file in "$work"/server_*.md; do
+    prints[$(basename "$file" .md)]=test/check/server_tables.escript
+done
+
 declare -A seen=()
 for document in README.md $(grep -r -l "^<!-- " docs); do
     while IFS= read -r name; do

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Manual do
   @moduledoc false
-  # The tables of callbacks, actions, options and errors are kept only in the manual. Module docs
-  # take them from here at compile time; packaging/doc_chunks.escript does the same for Erlang.
+  # The tables of callbacks, actions, options and errors are those of the manual. Module docs
+  # take them from there at compile time; packaging/doc_chunks.escript does the same for Erlang.
 
   @page Path.expand("../../../docs/guides/server-api.md", __DIR__)
   @external_resource @page
@@ -24,6 +24,7 @@ defmodule Quorate.Manual do
     rest
     |> String.split(["\n## ", "\n#{marks} "])
     |> hd()
+    |> String.replace(~r/^<!-- .* -->\n/m, "")
     # On HexDocs all pages are in one folder.
     |> String.replace(~r"\]\((\.\./[a-z/]*/|\.\./)", "](")
     |> String.trim()

@@ -26,7 +26,6 @@
 -define(ATTEMPT_MAX_MS, 8000).
 -define(PAUSE_MAX_MS, 200).
 -define(ID_MAX, 255).
--define(KEEP_MAX_MS, (3650 * 24 * 3600000)).
 -define(IS_REPEATED(Meta), (is_map_key(id, Meta) orelse is_map_key(idempotent, Meta))).
 %% A caller in the queue for capacity also tries out of turn: its server may have started.
 -define(QUEUED_MS, 500).
@@ -52,19 +51,18 @@
                unknown = none :: timeout | {ended, term()} | none}).
 
 -spec call(term(), term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
-call(Server, Request, Options) ->
-    request(Server, {call, Request}, Options, [timeout, request_id, keep_for, idempotent, create]).
+call(Server, Request, Options) -> request(Server, {call, Request}, Options).
 
 -spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
 cast(Server, Request, Options) ->
-    case prepare(Server, {cast, Request}, Options, [timeout]) of
+    case prepare(Server, {cast, Request}, Options) of
         {ok, Call} -> without_reply(observed(<<"cast">>, Call, fun request/1));
         {error, Reason} -> {error, Reason}
     end.
 
 -spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
 delete(Server, Options) ->
-    without_reply(request(Server, delete, Options, [timeout])).
+    without_reply(request(Server, delete, Options)).
 
 %% @doc Makes a request to the outbox of a server (quorate_server_outbox_api). `unsupported': its
 %% worker has an earlier release.
@@ -108,8 +106,8 @@ enter_gate(Pid) ->
 without_reply({ok, _}) -> ok;
 without_reply({error, Reason}) -> {error, Reason}.
 
-request(Server, Body, Options, Allowed) ->
-    case prepare(Server, Body, Options, Allowed) of
+request(Server, Body, Options) ->
+    case prepare(Server, Body, Options) of
         {ok, Call} when Body =:= delete -> observed(<<"delete">>, Call, fun request/1);
         {ok, #call{address = Address} = Call} ->
             Counted = quorate_server_metrics:begin_call(Address),
@@ -148,7 +146,7 @@ traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Cal
 traced(Name, #call{traceparent = Given} = Call, Run) ->
     quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}, Run) end).
 
-prepare(Server, Body, Options, Allowed) ->
+prepare(Server, Body, Options) ->
     case quorate_server_options:address(Server) of
         {ok, #{id := Id, module := Module} = Address} ->
             Meta = with_context(case quorate_server_relay:is_subscribed(Id) of
@@ -158,7 +156,7 @@ prepare(Server, Body, Options, Allowed) ->
             Now = quorate_deadline:now_ms(),
             Call = #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS},
             Pairs = pairs(Options),
-            keep_longer(options(Pairs, Allowed, Now, Call), Pairs);
+            keep_longer(options(Pairs, Now, Call), Pairs);
         {error, Reason} ->
             {error, Reason}
     end.
@@ -185,32 +183,31 @@ pairs(#{} = Options) -> maps:to_list(Options);
 pairs(Options) when is_list(Options) -> Options;
 pairs(Timeout) -> [{timeout, Timeout}].
 
-options([], _, _, Call) ->
+%% Casts and deletions take only `timeout' and `traceparent'.
+options([], _, Call) ->
     {ok, Call};
-options([{traceparent, Value} | Rest], Allowed, Now, Call) ->
-    options(Rest, Allowed, Now, Call#call{traceparent = Value});
-options([{Key, Value} | Rest], Allowed, Now, Call) ->
-    case lists:member(Key, Allowed) of
-        true ->
-            case option(Key, Value, Now, Call) of
-                #call{} = Next -> options(Rest, Allowed, Now, Next);
+options([{Key, Value} | Rest], Now, #call{body = Body} = Call) ->
+    case quorate_server_option_table:find(call, Key) of
+        #{type := Type} when element(1, Body) =:= call; Key =:= timeout; Key =:= traceparent ->
+            case option(quorate_server_option_table:accepts(Type, Value), Key, Value, Now, Call) of
+                #call{} = Next -> options(Rest, Now, Next);
                 error -> {error, {badarg, Key}}
             end;
-        false ->
+        _ ->
             {error, {badarg, {unknown_option, Key}}}
     end;
-options(_, _, _, _) ->
+options(_, _, _) ->
     {error, {badarg, options}}.
 
-option(timeout, Ms, Now, #call{meta = Meta} = Call)
-  when is_integer(Ms), Ms > 0; Ms =:= infinity ->
+option(true, Key, Value, Now, Call) -> option(Key, Value, Now, Call);
+option(false, _, _, _, _) -> error.
+
+%% The server gets an option in `meta' under its own name, unless a clause says otherwise.
+option(timeout, Ms, Now, #call{meta = Meta} = Call) ->
     Timeout = min(Ms, ?TIMEOUT_MAX_MS),
     Call#call{until = Now + Timeout, meta = Meta#{timeout => Timeout}};
-option(create, Creates, _, #call{meta = Meta} = Call) when is_boolean(Creates) ->
-    Call#call{meta = Meta#{create => Creates}};
-option(keep_for, Ms, _, #call{meta = Meta} = Call) when is_integer(Ms), Ms > 0,
-                                                        Ms =< ?KEEP_MAX_MS ->
-    Call#call{meta = Meta#{keep_for => Ms}};
+option(traceparent, Value, _, Call) ->
+    Call#call{traceparent = Value};
 option(idempotent, true, _, #call{meta = Meta} = Call) ->
     Call#call{meta = Meta#{idempotent => true}, attempt_ms = ?ATTEMPT_MS};
 option(idempotent, false, _, Call) ->
@@ -227,8 +224,8 @@ option(request_id, Id, _, #call{meta = Meta} = Call) ->
         true -> Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
         false -> error
     end;
-option(_, _, _, _) ->
-    error.
+option(Key, Value, _, #call{meta = Meta} = Call) ->
+    Call#call{meta = Meta#{Key => Value}}.
 
 %% Internals: attempts
 

@@ -12,7 +12,7 @@
 %% a caller that is a server too.
 -module(quorate_server_nested).
 
--export([become_server/1, is_server/0, is_server/1, before_callback/1, after_callback/0, call/3]).
+-export([become_server/1, is_server/0, before_callback/1, after_callback/0, call/3]).
 -export([forget_calls/0, track/1, attempted/1, cause/1, has_effect/0, answer/2]).
 
 -include("../quorate_server.hrl").
@@ -40,10 +40,6 @@ become_server(Id) ->
 
 -spec is_server() -> boolean().
 is_server() -> get(?SERVER) =/= undefined.
-
-%% @doc As {@link is_server/0}, for the process with this dictionary.
--spec is_server([{term(), term()}]) -> boolean().
-is_server(Dictionary) -> lists:keymember(?SERVER, 1, Dictionary).
 
 %% @doc Leaves the function that commits the batch, in case the callback calls a server.
 -spec before_callback(fun(() -> {ok | {error, term()}, Committed :: term()})) -> ok.

@@ -65,18 +65,17 @@ was_deleted(#server{data = #data{store = Store, requests = Requests}} = Before, 
                      andalso quorate_server_requests:is_empty(Requests)).
 
 %% A failure is left to the first load, which has a caller to tell.
-read_options(Module, #server{data = #data{store = Store} = Data} = Server) ->
+read_options(Module, #server{data = #data{store = Store}} = Server) ->
     Read = fun() -> quorate_server_options:read(Module) end,
     case quorate_server_callback:run(options, #{}, Read) of
         {ok, {ok, Options}} ->
-            Server#server{options = Options,
-                          data = Data#data{store = quorate_server_value:project(Options, Store)}};
+            quorate_server_batch:note_store(quorate_server_value:project(Options, Store),
+                                            Server#server{options = Options});
         _ ->
             Server
     end.
 
-unload(#server{data = Data} = Server) ->
-    Server#server{data = Data#data{state = unloaded, renewals = #{}}}.
+unload(Server) -> quorate_server_batch:note_state(unloaded, Server).
 
 %% The module with its former names, which saved structs and jobs may still contain.
 renames(Module, #server{id = Id, arguments = Arguments}) ->
@@ -129,16 +128,16 @@ read_state(Module, Digest, #{vsn := Vsn} = Options, Server) ->
 %% Installs what was loaded, and has the sandbox's stored module and options follow the code. The
 %% server keeps the arguments that its sandbox is being changed to, so the next load changes the
 %% sandbox only if the code has changed again.
-adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Server) ->
+adopt({Module, Code, Options, State, Store}, #server{id = Id} = Server) ->
     ok = quorate_server_worker:follow(Id, Server#server.arguments, Module, Options),
     Renamed = quorate_server_options:rename(Module, Server#server.arguments),
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
     ok = quorate_server_warnings:of_module(Module, Options),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
     ok = quorate_server_telemetry:identify({Module, map_get(key, Arguments)}),
-    Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
-                  data = Data#data{state = {loaded, State},
-                                   store = quorate_server_value:configure(Options, Store)}}.
+    Adopted = Server#server{module = Module, code = Code, options = Options, arguments = Arguments},
+    quorate_server_batch:note_store(quorate_server_value:configure(Options, Store),
+                                    quorate_server_batch:note_state({loaded, State}, Adopted)).
 
 %% Runs resume/2. If the module has got another `vsn' during the load, the load begins again.
 resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, State}}} = Before) ->

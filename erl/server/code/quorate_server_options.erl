@@ -2,10 +2,13 @@
 %% @private
 %% @doc Reads and checks the `options/0' of a server's module, and derives the server's sandbox from
 %% its module and key: the id, the specification that starts it, and the sandbox's options.
+%% quorate_server_option_table has the options.
 -module(quorate_server_options).
 
 -export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
 -export([new_sandbox/2, name/2, names/0, check_for_cluster/1]).
+
+-import(quorate_server_option_table, [find/2, column/2]).
 
 -export_type([options/0, address/0, arguments/0]).
 
@@ -21,18 +24,6 @@
                        former => [module()], found => module()}.
 
 -define(ID_MAX, 255).
--define(DEFAULTS, #{vsn => 1, sleep_after => 300000, max_queue => 10000,
-                    keep_request_ids => 60000, max_request_ids => 10000,
-                    max_long_request_ids => 10000,
-                    restarts => #{max => 10, period => 5000}}).
-%% The options that can be changed later, with the values that undo them.
--define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
-                      history => false, budget => #{}, allow_move => undefined}).
-%% The options that are passed on to the sandbox, and those that only the server uses.
--define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers, store, budget, isolation, app, outbox]).
--define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after, project,
-              project_concurrency, max_long_request_ids]).
 
 %% @doc Returns the options of a module, with defaults.
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
@@ -47,8 +38,8 @@ read(Module) ->
 check(Given) ->
     case quorate_input:options(Given) of
         #{} = Map ->
-            case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(Key, Value)] of
-                [] -> {ok, maps:merge(?DEFAULTS, maps:filter(fun is_on/2, Map))};
+            case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(server, Key, Value)] of
+                [] -> {ok, maps:merge(column(server, default), maps:filter(fun is_on/2, Map))};
                 [isolation | _] ->
                     {error, {badarg, element(2, quorate_policy:parse(map_get(isolation, Map)))}};
                 [Key | _] -> {error, {badarg, wrong_option(Key)}}
@@ -62,14 +53,14 @@ check(Given) ->
 -spec check_for_cluster([{atom(), term()}]) -> ok | {error, {badarg, atom()}}.
 check_for_cluster(Given) ->
     case [Key || {Key, Value} <- maps:to_list(quorate_input:options(Given)),
-                 not suits_cluster(Key, Value)] of
+                 not is_valid(cluster, Key, Value)] of
         [] -> ok;
         [Key | _] -> {error, {badarg, Key}}
     end.
 
 %% @doc Returns the options that users set.
 -spec names() -> [atom()].
-names() -> (?OWN ++ ?SANDBOX) -- [timers, outbox].
+names() -> quorate_server_option_table:names(server).
 
 %% @doc Returns the name that these unchecked options give a module's servers.
 -spec name(Options :: term(), module()) -> {ok, binary()} | error.
@@ -110,7 +101,7 @@ key(Key) -> text(Key).
 -spec sandbox(#{module := module(), key := binary(), scope := binary(), _ => _}, options()) ->
           {quorate:spec(), map()}.
 sandbox(Address, Options) ->
-    Given = maps:with(?SANDBOX, Options),
+    Given = of_sandbox(Options),
     Arguments = (maps:with([module, key, scope, former], Address))#{options => Given},
     {#{start => {quorate_server, start_link, [Arguments]}, restart => permanent,
        shutdown => 30000},
@@ -137,7 +128,7 @@ rename(Module, #{module := Before} = Arguments) ->
 %% @doc Returns the argument of `change_sandbox' that turns earlier options into later ones.
 -spec changes(map(), options()) -> map().
 changes(Before, Options) ->
-    Now = maps:merge(maps:with(maps:keys(Before), ?CHANGEABLE), maps:with(?SANDBOX, Options)),
+    Now = maps:merge(maps:with(maps:keys(Before), column(server, undo)), of_sandbox(Options)),
     maps:filter(fun(Key, Value) -> Key =/= profile andalso maps:find(Key, Before) =/= {ok, Value}
                 end, Now).
 
@@ -190,11 +181,9 @@ with_timers(Module, {ok, Options}) ->
 with_timers(_, Error) ->
     Error.
 
-is_on(isolation, false) -> false;
-is_on(project, false) -> false;
-is_on(history, false) -> false;
-is_on(delete_after, infinity) -> false;
-is_on(_, _) -> true.
+is_on(Key, Value) -> maps:find(off, find(server, Key)) =/= {ok, Value}.
+
+of_sandbox(Options) -> maps:intersect(column(server, for), Options).
 
 given(Module) -> quorate_input:server_options(Module).
 
@@ -235,36 +224,29 @@ text([_ | _] = Text) ->
 text(_) ->
     error.
 
-is_valid(name, Name) -> name(Name) =/= error;
-is_valid(vsn, Vsn) -> is_integer(Vsn) andalso Vsn >= 0;
-is_valid(history, Limits) -> quorate_history:is_option(Limits);
-is_valid(isolation, Policy) ->
-    Policy =:= false orelse element(1, quorate_policy:parse(Policy)) =:= ok;
-is_valid(budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
-is_valid(app, App) -> is_atom(App) andalso App =/= nil andalso App =/= undefined;
-is_valid(Key, Value) when Key =:= timers; Key =:= outbox -> Value =:= true;
-is_valid(project, Value) -> is_boolean(Value);
-is_valid(delete_after, Ms) ->
-    Ms =:= infinity orelse (is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 42);
-is_valid(sleep_after, Ms) ->
-    element(1, quorate_spec:sleep_after(#{sleep_after => Ms, checkpoint => manual})) =:= ok;
-is_valid(Key, Value) ->
-    case lists:member(Key, ?OWN) of
-        true -> is_integer(Value) andalso Value > 0;
-        false -> lists:member(Key, ?SANDBOX)
+%% The server and the cluster each check their own options. Only the server refuses unknown ones.
+is_valid(Checker, Key, Value) ->
+    case {Checker, find(server, Key)} of
+        {_, none} -> Checker =:= cluster;
+        {server, #{for := cluster}} -> true;
+        {server, #{type := Type}} -> has_type(Type, Key, Value);
+        {cluster, #{for := cluster, type := Type}} -> has_type(Type, Key, Value);
+        {cluster, _} -> true
     end.
 
-suits_cluster(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
-suits_cluster(priority, Level) -> is_integer(Level) andalso Level >= 0 andalso Level =< 9;
-suits_cluster(store, Store) -> Store =:= members orelse Store =:= postgres;
-suits_cluster(profile, Profile) -> lists:member(Profile, [spread, balanced, pack, random]);
-suits_cluster(allow_move, Module) -> is_atom(Module);
-suits_cluster(restarts, Limit) -> element(1, quorate_spec:restarts(#{restarts => Limit})) =:= ok;
-suits_cluster(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
-suits_cluster(_, _) -> true.
+has_type(custom, name, Name) -> name(Name) =/= error;
+has_type(custom, history, Limits) -> quorate_history:is_option(Limits);
+has_type(custom, isolation, Policy) ->
+    Policy =:= false orelse element(1, quorate_policy:parse(Policy)) =:= ok;
+has_type(custom, budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
+has_type(custom, app, App) -> is_atom(App) andalso App =/= nil andalso App =/= undefined;
+has_type(custom, sleep_after, Ms) ->
+    element(1, quorate_spec:sleep_after(#{sleep_after => Ms, checkpoint => manual})) =:= ok;
+has_type(custom, restarts, Limit) -> element(1, quorate_spec:restarts(#{restarts => Limit})) =:= ok;
+has_type(Type, _, Value) when Type =/= custom -> quorate_server_option_table:accepts(Type, Value).
 
 wrong_option(Key) ->
-    case lists:member(Key, ?OWN ++ ?SANDBOX) of
-        true -> Key;
-        false -> {unknown_option, Key}
+    case find(server, Key) of
+        none -> {unknown_option, Key};
+        _ -> Key
     end.

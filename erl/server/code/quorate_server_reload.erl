@@ -5,7 +5,9 @@
 %% of its Elixir structs, which a recompilation or a hot upgrade can replace at any moment.
 -module(quorate_server_reload).
 
--export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/2, check_structs/2, save/2]).
+-include("../quorate_server_process.hrl").
+
+-export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/1, check_structs/2, save/2]).
 
 -export_type([code/0, digest/0]).
 
@@ -50,17 +52,20 @@ is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn}) ->
                end.
 
 %% @doc Notes the structs that a changed state has gained, as far as a short search finds them.
--spec add_structs(State :: term(), code()) -> code().
-add_structs(State, Code) -> add(quorate_server_structs:modules(State, ?TERMS_MAX), Code).
+-spec add_structs(#server{}) -> #server{}.
+add_structs(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
+    Server#server{code = add(quorate_server_structs:modules(State, ?TERMS_MAX), Code)};
+add_structs(Server) ->
+    Server.
 
 %% @doc Runs after an exception, whose cause may be a struct that the short search has missed and
 %% that lacks a new field. If there is one, the code counts as changed, so the state is loaded
 %% again.
--spec check_structs(State :: term(), code()) -> code().
-check_structs(State, #code{module = Module} = Code) ->
+-spec check_structs(State :: term(), #server{}) -> #server{}.
+check_structs(State, #server{code = #code{module = Module} = Code} = Server) ->
     case quorate_server_structs:update({Module, []}, State) of
-        State -> Code;
-        _ -> Code#code{structs = [{Module, outdated}]}
+        State -> Server;
+        _ -> Server#server{code = Code#code{structs = [{Module, outdated}]}}
     end.
 
 %% @doc Returns what is stored of a state, with its version. Fails if the module has got another

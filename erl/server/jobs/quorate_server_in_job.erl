@@ -1,47 +1,60 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc One run of a job's function, as its own processes see it: which job it is, and its steps.
-%% quorate_server_steps is the server's side.
+%% @doc What runs in the processes of a job: the call of its function, and `job/0', `step/2',
+%% `snooze/1' and `is_stopping/0'. quorate_server_steps is the server's side of a step.
+%%
+%% Stored errors of steps name this module, which explains them.
 -module(quorate_server_in_job).
 
 -include("../quorate_server.hrl").
+-include("quorate_server_run.hrl").
 
--export([enter/3, is_own/0, job/0, is_stopping/0, step/2]).
+-export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/2]).
 -export([format_error/2]).
 
--record(run, {job :: quorate_server:job(), id :: quorate:id(), server :: pid(), task :: pid()}).
-
--define(RUN, '$quorate_job').
 -define(NAME_MAX, 1024).
 %% A write is also refused for the change of a caller that shares it, and a result is costly.
 -define(SAVES_MAX, 3).
--define(ANCESTORS_MAX, 16).
 
-%% @doc Makes the calling process that of a run.
--spec enter(quorate_server:job(), quorate:id(), Server :: pid()) -> ok.
-enter(Job, Id, Server) ->
-    _ = put(?RUN, #run{job = Job, id = Id, server = Server, task = self()}),
-    ok.
+%% @doc Calls the function of a job, in the task of its run.
+-spec attempt({module(), atom(), [term()]}, timeout()) -> term().
+attempt({Module, Function, Args}, Timeout) ->
+    ok = watch(Timeout),
+    try apply(Module, Function, Args)
+    catch throw:{?SNOOZE, _} = Snooze -> Snooze
+    end.
 
-%% @doc Returns whether the calling process is that of a run itself.
+%% @doc Returns whether the calling process is the task of a job itself.
 -spec is_own() -> boolean().
-is_own() -> get(?RUN) =/= undefined.
+is_own() ->
+    case quorate_server_run:own() of
+        #run{job = {_, _}} -> true;
+        _ -> false
+    end.
 
 %% @doc See {@link quorate_server:job/0}.
 -spec job() -> quorate_server:job() | undefined.
 job() ->
-    case find() of
-        #run{job = Job} -> Job;
+    case quorate_server_run:find() of
+        #run{about = About} -> About;
         undefined -> undefined
     end.
 
 %% @doc See {@link quorate_server:is_stopping/0}.
 -spec is_stopping() -> boolean().
 is_stopping() ->
-    case find() of
-        #run{id = Id} -> quorate_server_worker:is_stopping(Id);
-        undefined -> false
+    case quorate_server_run:find() of
+        #run{job = {_, _}, id = Id} -> quorate_server_worker:is_stopping(Id);
+        _ -> false
     end.
+
+%% @doc See {@link quorate_server:snooze/1}.
+-spec snooze(non_neg_integer()) -> no_return().
+snooze(Ms) when is_integer(Ms), Ms >= 0, Ms < 1 bsl 32 ->
+    is_own() orelse error(not_in_job),
+    throw({?SNOOZE, Ms});
+snooze(Ms) ->
+    error({badarg, {snooze, Ms}}).
 
 %% @doc See {@link quorate_server:step/2}.
 -spec step(term(), fun(() -> Value) | fun((binary()) -> Value)) -> Value.
@@ -50,15 +63,15 @@ step(Name, Fun) when is_function(Fun, 0) ->
 step(Name, Fun) when is_function(Fun, 1) ->
     Key = quorate_untrusted:key(Name),
     byte_size(Key) =< ?NAME_MAX orelse fail({badarg, step_name}),
-    case find() of
-        undefined ->
-            fail(not_in_job);
-        Run ->
+    case quorate_server_run:find() of
+        #run{job = {_, _}} = Run ->
             case ask({open, Key}, Run) of
                 {ok, {saved, Value}} -> Value;
                 {ok, new} -> execute(Name, Key, Fun, Run);
                 {error, Why} -> fail(reason(Why, Name))
-            end
+            end;
+        _ ->
+            fail(not_in_job)
     end;
 step(_, _) ->
     fail({badarg, step_function}).
@@ -67,34 +80,23 @@ step(_, _) ->
 -spec format_error(term(), erlang:stacktrace()) -> #{general => binary()}.
 format_error(Reason, _) -> #{general => list_to_binary(explain(Reason))}.
 
-%% Internals: finding the run
+%% Internals
 
-find() ->
-    case get(?RUN) of
-        undefined -> find(self(), ?ANCESTORS_MAX);
-        Run -> Run
-    end.
+%% Tells the server when the attempt exceeds its timeout. The timer is a process that ends with the
+%% task, so that it leaves the server no message.
+watch(infinity) ->
+    ok;
+watch(Ms) ->
+    #run{server = Server, task = Task} = quorate_server_run:own(),
+    _ = spawn(fun() ->
+                      Monitor = monitor(process, Task),
+                      receive {'DOWN', Monitor, process, _, _} -> ok
+                      after Ms -> Server ! {?OUTBOX, {timeout, Task}}
+                      end
+              end),
+    ok.
 
-%% A Task has its owner in `$callers'; any other process belongs to its parent. The search ends at a
-%% server and its tasks, since they also have their callers there, which may be other jobs.
-find(Pid, Left) when is_pid(Pid), node(Pid) =:= node(), Left > 0 ->
-    case process_info(Pid, [dictionary, parent]) of
-        [{dictionary, Dictionary}, {parent, Parent}] ->
-            case maps:from_list(Dictionary) of
-                #{?RUN := Run} -> Run;
-                #{?IDENTITY := _} -> undefined;
-                #{'$callers' := [Caller | _]} -> find(Caller, Left - 1);
-                #{} -> find(Parent, Left - 1)
-            end;
-        undefined ->
-            undefined
-    end;
-find(_, _) ->
-    undefined.
-
-%% Internals: steps
-
-execute(Name, Key, Fun, #run{job = #{id := Id}, server = Server, task = Task} = Run) ->
+execute(Name, Key, Fun, #run{about = #{id := Id}, server = Server, task = Task} = Run) ->
     try
         Value = Fun(binary:encode_hex(erlang:md5([Id, Key]))),
         erlang:external_size(Value) =< quorate_server_outbox:size_max()

@@ -10,6 +10,7 @@
 
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
+-include("quorate_server_run.hrl").
 
 -export([handle/4, save_waiting/1]).
 
@@ -24,9 +25,10 @@ handle(Task, From, Request, Server) ->
     case {find(Task, Server), Request} of
         {none, {abandon, _}} -> Server;
         {none, _} -> reply(From, {error, run_ended}, Server);
-        {_, {abandon, Name}} -> change_names(Task, fun(All) -> maps:remove(Name, All) end, Server);
-        {Job, {open, Name}} -> open(Name, From, Task, Job, Server);
-        {Job, {save, Name, Result}} -> save(Name, Result, From, Task, Job, Server)
+        {{#run{steps = Names} = Run, _}, {abandon, Name}} ->
+            quorate_server_tasks:update(Run#run{steps = maps:remove(Name, Names)}, Server);
+        {{Run, Item}, {open, Name}} -> open(Name, From, Run, Item, Server);
+        {{Run, Item}, {save, Name, Result}} -> save(Name, Result, From, Run, Item, Server)
     end.
 
 %% @doc Adds the results that are in the mailbox to the batch, before a stop ends their runs.
@@ -41,38 +43,38 @@ save_waiting(Server) ->
 
 %% Internals
 
-find(Task, #server{tasks = Tasks} = Server) ->
-    case Tasks of
-        #{Task := #task{meta = #{job := {Key, Number}}}} ->
-            case quorate_server_outbox:find(Key, Server) of
-                #{number := Number} = Item -> {Key, Item};
-                _ -> none
+%% Returns the run with the item of its job, unless either has ended.
+find(Task, Server) ->
+    case quorate_server_tasks:find(Task, Server) of
+        #run{job = {_, _} = Job} = Run ->
+            case quorate_server_outbox:find_job(Job, Server) of
+                none -> none;
+                Item -> {Run, Item}
             end;
-        #{} ->
+        _ ->
             none
     end.
 
-open(Name, From, Task, {_, Item} = Job, #server{tasks = Tasks} = Server) ->
-    #task{steps = Names} = map_get(Task, Tasks),
+open(Name, From, #run{steps = Names} = Run, Item, Server) ->
     Steps = maps:get(steps, Item, #{}),
     case {is_taken(maps:get(Name, Names, none)), Steps} of
         {true, _} ->
             reply(From, {error, repeated_step}, Server);
         {false, #{Name := Bytes}} ->
             Value = quorate_server_loader:update(quorate_etf:decode(Bytes), Server),
-            reply(From, {ok, {saved, Value}}, put_name(Task, Name, done, Server));
+            reply(From, {ok, {saved, Value}}, put_name(Run, Name, done, Server));
         {false, #{}} when map_size(Steps) >= ?STEPS_MAX; map_size(Names) >= ?STEPS_MAX ->
             reply(From, {error, too_many_steps}, Server);
         {false, #{}} ->
             case used(Server) < quorate_server_outbox:size_max() of
-                true -> open_new(Name, From, Task, Job, Server);
+                true -> open_new(Name, From, Run, Item, Server);
                 false -> reply(From, {error, outbox_full}, Server)
             end
     end.
 
-open_new(Name, {Pid, _} = From, Task, Job, Server) ->
-    case allow_steps(Job, Server) of
-        {ok, Allowed} -> reply(From, {ok, new}, put_name(Task, Name, Pid, Allowed));
+open_new(Name, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
+    case allow_steps({Key, Item}, Server) of
+        {ok, Allowed} -> reply(From, {ok, new}, put_name(Run, Name, Pid, Allowed));
         {{error, Reason}, Refused} -> reply(From, {error, {not_saved, Reason}}, Refused)
     end.
 
@@ -94,16 +96,16 @@ allow_steps({Key, _}, #server{data = #data{store = Store}} = Before) ->
             quorate_server_actions:commit(change(Key, fun(Job) -> Job#{steps => #{}} end, Server))
     end.
 
-%% Progress makes this attempt the first one again.
-save(Name, Result, From, Task, {Key, Item}, #server{tasks = Tasks} = Server) ->
+save(Name, Result, From, #run{job = {Key, _}} = Run, Item, Server) ->
     {Max, Error} = limit(Result),
     case used(Server) + byte_size(Name) + byte_size(Result) =< Max of
         true ->
-            ok = quorate_server_callback:note_progress((map_get(Task, Tasks))#task.meta),
-            Steps = (maps:get(steps, Item, #{}))#{Name => Result},
-            Put = fun(Job) -> Job#{steps => Steps, attempts := 1, failures := 0} end,
+            ok = quorate_server_run:note_progress(Run),
+            Saved = quorate_server_job_states:move({save_step, Name, Result},
+                                                   quorate_server_table:now(), Item),
+            Open = quorate_server_batch:open(put_name(Run, Name, done, Server)),
             quorate_server_batch:answer({From, wrapped}, {ok, ok},
-                                        change(Key, Put, put_name(Task, Name, done, Server)));
+                                        quorate_server_outbox:note_item(Key, Saved, Open));
         false ->
             reply(From, {error, Error}, Server)
     end.
@@ -124,12 +126,8 @@ change(Key, Change, Server) ->
                                             Server)
     end.
 
-put_name(Task, Name, Value, Server) ->
-    change_names(Task, fun(Names) -> Names#{Name => Value} end, Server).
-
-change_names(Task, Change, #server{tasks = Tasks} = Server) ->
-    #task{steps = Names} = Run = map_get(Task, Tasks),
-    Server#server{tasks = Tasks#{Task := Run#task{steps = Change(Names)}}}.
+put_name(#run{steps = Names} = Run, Name, Value, Server) ->
+    quorate_server_tasks:update(Run#run{steps = Names#{Name => Value}}, Server).
 
 reply(From, Answer, Server) ->
     ok = quorate_server_batch:send({From, wrapped}, Answer),

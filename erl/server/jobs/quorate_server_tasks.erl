@@ -1,81 +1,138 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The tasks of a server: the linked processes that run the function of the action `async', or
-%% an attempt of a job. A part of the server's process. The worker learns of each change, so that a
-%% graceful stop can wait for them (quorate_task_table).
+%% @doc The tasks of a server: the linked processes of its runs, which execute the function of the
+%% action `async' or an attempt of a job. A part of the server's process. The worker learns of each
+%% change, so that a graceful stop can wait for them (quorate_task_table).
 -module(quorate_server_tasks).
 
 -include("../quorate_server_process.hrl").
+-include("quorate_server_run.hrl").
 
--export([start/4, take/2, is_to_cancel/2, cancel/2, cancel_all/2, publish/1, has_test_ended/0]).
+-export([new/0, async/4, start/4, take/2, cancel/2, cancel_all/2, close_saved/1, publish/1]).
+-export([find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
 
-%% @doc Starts a task in place of the task with the same name.
--spec start(Name :: term(), fun(() -> term()), quorate_server_callback:context(), #server{}) ->
+-export_type([tasks/0]).
+
+-record(tasks, {runs = #{} :: #{pid() => #run{}},
+                names = #{} :: #{Name :: term() => pid()},
+                order = gb_trees:empty() :: gb_trees:tree(pos_integer(), Name :: term()),
+                job_count = 0 :: non_neg_integer(),
+                %% The runs whose task has ended, and whose kept events are still needed.
+                ended = #{} :: #{Name :: term() => #run{}}}).
+
+-type tasks() :: #tasks{}.
+
+-spec new() -> tasks().
+new() -> #tasks{}.
+
+%% @doc Carries out the action `async'.
+-spec async(Name :: term(), fun(() -> term()), quorate_server_callback:context(), #server{}) ->
           #server{}.
-start(Name, Fun, Meta, Server) ->
-    #server{tasks = Tasks, task_names = Names, task_order = Order} = Others =
-        kill_named(Name, Server),
-    What = case Meta of #{job := _} -> job; #{} -> async end,
-    About = (maps:with([attempt, progress], Meta))#{task => Name},
-    Run = quorate_server_runs:start(Name, Fun, Meta, Others),
-    Start = fun() -> quorate_server_callback:start_task(What, About, Run) end,
+async(Name, Fun, Meta, #server{id = Id, epoch = Epoch} = Server) ->
+    start(quorate_server_run:new(Id, Epoch, Name),
+          fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end, Meta, Server).
+
+%% @doc Starts a run in place of the run with the same name.
+-spec start(#run{}, fun(() -> term()), quorate_server_callback:context(), #server{}) -> #server{}.
+start(#run{name = Name, number = Number, job = Job} = Run, Fun, Meta, Server) ->
+    #tasks{runs = Runs, names = Names, order = Order, job_count = Jobs} = Others =
+        close(Name, kill_named(Name, Server#server.tasks)),
+    ok = quorate_server_run:open(Run),
+    {What, About} = case Job of
+                        none -> {async, #{task => Name}};
+                        _ -> {job, #{task => Name, run => Run}}
+                    end,
+    Enter = fun() -> ok = quorate_server_run:enter(Run), Fun() end,
+    Start = fun() -> quorate_server_callback:start_task(What, About, Enter) end,
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
-    Number = erlang:unique_integer([monotonic, positive]),
-    publish(Others#server{tasks = Tasks#{Pid => #task{name = Name, meta = Meta, number = Number}},
-                          task_names = Names#{Name => Pid}, job_count = count_jobs(Meta, 1, Others),
-                          task_order = gb_trees:insert(Number, Name, Order)}).
+    Tasks = Others#tasks{runs = Runs#{Pid => Run#run{task = Pid, meta = Meta}},
+                         names = Names#{Name => Pid}, job_count = Jobs + jobs_in(Run),
+                         order = gb_trees:insert(Number, Name, Order)},
+    publish(Server#server{tasks = Tasks}).
 
-%% @doc Forgets a task that has finished. `error': it was cancelled.
+%% @doc Forgets a task that has finished, and returns who gets its result. `error': it was
+%% cancelled.
 -spec take(pid(), #server{}) ->
-          {Name :: term(), quorate_server_callback:context(), #server{}} | error.
+          {{job, quorate_server_jobs:job()} | {async, term(), quorate_server_callback:context()},
+           #server{}} | error.
 take(Task, #server{tasks = Tasks} = Server) ->
-    case Tasks of
-        #{Task := #task{name = Name, meta = Meta}} -> {Name, Meta, publish(forget(Task, Server))};
-        #{} -> error
-    end.
-
-%% @doc Returns whether an effect that has not run yet cancels or replaces a task.
--spec is_to_cancel(pid(), #server{}) -> boolean().
-is_to_cancel(Task, #server{tasks = Tasks, effects = Effects}) ->
-    case Tasks of
-        #{Task := #task{name = Name}} ->
-            lists:any(fun({{async, Other, _}, _}) -> Other =:= Name;
-                         ({Effect, _}) -> Effect =:= {cancel_task, Name}
-                      end, Effects);
-        #{} ->
-            false
+    case find(Task, Server) of
+        #run{job = Job, name = Name, meta = Meta} ->
+            {case Job of none -> {async, Name, Meta}; _ -> {job, Job} end,
+             publish(Server#server{tasks = forget(Task, Tasks)})};
+        none ->
+            error
     end.
 
 -spec cancel(Name :: term(), #server{}) -> #server{}.
-cancel(Name, #server{task_names = Names} = Server) ->
-    case Names of
-        #{Name := Pid} -> publish(kill(Pid, Server));
-        #{} -> Server
+cancel(Name, #server{tasks = Tasks} = Server) ->
+    case exists(Name, Server) of
+        true -> publish(Server#server{tasks = kill_named(Name, Tasks)});
+        false -> Server
     end.
 
 %% @doc Cancels and logs the tasks that are left, because the server does what `Why' says.
 -spec cancel_all(Why :: string(), #server{}) -> #server{}.
-cancel_all(_, #server{tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
+cancel_all(_, #server{tasks = #tasks{runs = Runs}} = Server) when map_size(Runs) =:= 0 ->
     Server;
-cancel_all(Why, #server{id = Id, tasks = Tasks} = Server) ->
-    _ = has_test_ended() orelse
-        logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks ~0tP; use "
-                       "a job for work that must happen",
-                       [quorate_log:text(Id), Why,
-                        [Name || #task{name = Name} <- maps:values(Tasks)], 30]),
-    publish(lists:foldl(fun kill/2, Server, maps:keys(Tasks))).
+cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Tasks} = Server) ->
+    case has_test_ended() of
+        true -> ok;
+        false -> logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished tasks "
+                                "~0tP; use a job for work that must happen",
+                                [quorate_log:text(Id), Why, gb_trees:values(Tasks#tasks.order), 30])
+    end,
+    publish(Server#server{tasks = lists:foldl(fun kill_named/2, Tasks, maps:keys(Names))}).
+
+%% @doc Between two batches: closes the ended runs, except those whose job is still in the outbox.
+-spec close_saved(#server{}) -> #server{}.
+close_saved(#server{tasks = #tasks{ended = Ended}} = Server) when map_size(Ended) =:= 0 ->
+    Server;
+close_saved(#server{tasks = #tasks{ended = Ended} = Tasks} = Server) ->
+    Saved = [Name || #run{name = Name, job = Job} <- maps:values(Ended),
+                     Job =:= none orelse quorate_server_outbox:find_job(Job, Server) =:= none],
+    Server#server{tasks = lists:foldl(fun close/2, Tasks, Saved)}.
 
 %% @doc Tells the worker the numbers of the oldest and the newest task. The numbers rise with each
 %% start, so a stop can wait for the tasks that run now, and ignore later tasks.
 -spec publish(#server{}) -> #server{}.
-publish(#server{id = Id, tasks = Tasks} = Server) when map_size(Tasks) =:= 0 ->
+publish(#server{id = Id, tasks = #tasks{runs = Runs}} = Server) when map_size(Runs) =:= 0 ->
     ok = quorate_server_worker:put_tasks(Id, none),
     Server;
-publish(#server{id = Id, task_order = Order, job_count = Jobs} = Server) ->
+publish(#server{id = Id, tasks = #tasks{order = Order, job_count = Jobs}} = Server) ->
     {{Oldest, _}, {Newest, _}} = {gb_trees:smallest(Order), gb_trees:largest(Order)},
     ok = quorate_server_worker:put_tasks(Id, {Oldest, Newest, Jobs > 0}),
     ok = quorate_task_table:put_names(Id, Order),
     Server.
+
+-spec find(Task :: term(), #server{}) -> #run{} | none.
+find(Task, #server{tasks = #tasks{runs = Runs}}) -> maps:get(Task, Runs, none).
+
+-spec update(#run{}, #server{}) -> #server{}.
+update(#run{task = Task} = Run, #server{tasks = #tasks{runs = Runs} = Tasks} = Server) ->
+    Server#server{tasks = Tasks#tasks{runs = Runs#{Task := Run}}}.
+
+%% @doc Returns the runs of jobs.
+-spec jobs(#server{}) -> [#run{}].
+jobs(#server{tasks = Tasks}) -> [Run || #run{job = {_, _}} = Run <- maps:values(Tasks#tasks.runs)].
+
+-spec count(#server{}) -> non_neg_integer().
+count(#server{tasks = #tasks{runs = Runs}}) -> map_size(Runs).
+
+-spec exists(Name :: term(), #server{}) -> boolean().
+exists(Name, #server{tasks = #tasks{names = Names}}) -> is_map_key(Name, Names).
+
+%% @doc Returns whether an effect that has not run yet cancels or replaces a task.
+-spec is_to_cancel(pid(), #server{}) -> boolean().
+is_to_cancel(Task, #server{effects = Effects} = Server) ->
+    case find(Task, Server) of
+        #run{name = Name} ->
+            lists:any(fun({{async, Other, _}, _}) -> Other =:= Name;
+                         ({Effect, _}) -> Effect =:= {cancel_task, Name}
+                      end, Effects);
+        none ->
+            false
+    end.
 
 %% @doc The cleanup after a test cancels tasks as a matter of course.
 -spec has_test_ended() -> boolean().
@@ -85,24 +142,29 @@ has_test_ended() ->
 
 %% Internals
 
-count_jobs(#{job := _}, Change, #server{job_count = Count}) -> Count + Change;
-count_jobs(#{}, _, #server{job_count = Count}) -> Count.
+jobs_in(#run{job = none}) -> 0;
+jobs_in(#run{}) -> 1.
 
-kill_named(Name, #server{task_names = Names} = Server) ->
-    case Names of
-        #{Name := Pid} -> kill(Pid, Server);
-        #{} -> Server
-    end.
-
-kill(Pid, Server) ->
+kill_named(Name, #tasks{names = Names} = Tasks) when is_map_key(Name, Names) ->
+    Pid = map_get(Name, Names),
     true = unlink(Pid),
     ok = quorate_server_interrupt:kill_task(Pid),
     receive {'EXIT', Pid, _} -> ok after 0 -> ok end,
-    forget(Pid, Server).
+    forget(Pid, Tasks);
+kill_named(_, Tasks) ->
+    Tasks.
 
-forget(Pid, #server{tasks = Tasks, task_names = Names, task_order = Order} = Server) ->
-    {#task{name = Name, meta = Meta, number = Number}, Others} = maps:take(Pid, Tasks),
-    ok = quorate_server_runs:finished(Name),
-    Server#server{tasks = Others, task_names = maps:remove(Name, Names),
-                  job_count = count_jobs(Meta, -1, Server),
-                  task_order = gb_trees:delete(Number, Order)}.
+forget(Pid, #tasks{runs = Runs, names = Names, order = Order, job_count = Jobs, ended = Ended}) ->
+    {#run{name = Name, number = Number} = Run, Others} = maps:take(Pid, Runs),
+    #tasks{runs = Others, names = maps:remove(Name, Names), order = gb_trees:delete(Number, Order),
+           job_count = Jobs - jobs_in(Run),
+           ended = case quorate_server_run:task_ended(Run) of
+                       closed -> Ended;
+                       has_events -> Ended#{Name => Run}
+                   end}.
+
+close(Name, #tasks{ended = Ended} = Tasks) ->
+    case maps:take(Name, Ended) of
+        {Run, Others} -> ok = quorate_server_run:close(Run), Tasks#tasks{ended = Others};
+        error -> Tasks
+    end.

@@ -53,10 +53,10 @@ take({deliver, Sender, Epoch, Ticket, Messages}, Meta, Run, Before) ->
         false when IsCurrent ->
             Delivery = #delivery{sender = Sender, epoch = Epoch, meta = Meta, run = Run},
             {Error, Server} =
-                apply_all(Messages, Delivery, infinity, Before#server{is_used = true}),
+                apply_all(Messages, Delivery, infinity, quorate_server_idle:used(Before)),
             {{ok, receipt(Sender, Error, Server)}, Server};
         false ->
-            issue(Sender, Before#server{is_used = true})
+            issue(Sender, quorate_server_idle:used(Before))
     end.
 
 %% @doc Forgets a sender that has saved the removal of its messages up to a number.
@@ -217,10 +217,9 @@ is_full({Id, _}, Server) ->
     map_size(Senders) >= ?SENDERS_MAX
         orelse length([Id || {Other, _} <- maps:keys(Senders), Other =:= Id]) >= ?STREAMS_MAX.
 
-tickets(#server{attempts = #attempts{tickets = Tickets}}) -> Tickets.
+tickets(#server{tickets = Tickets}) -> Tickets.
 
-put_tickets(Tickets, #server{attempts = Attempts} = Server) ->
-    Server#server{attempts = Attempts#attempts{tickets = Tickets}}.
+put_tickets(Tickets, Server) -> Server#server{tickets = Tickets}.
 
 %% A sender gets the same ticket again. Otherwise a late copy of an old delivery would replace the
 %% ticket that the sender is using.

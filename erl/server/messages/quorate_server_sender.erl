@@ -23,9 +23,9 @@
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
--export([add/2, start/2, done/4, remove/3, confirm/1, release/1, waits_for/1]).
+-export([add/2, start/2, done/4, remove/3, confirm/1, has_confirmed/1, release/1, waits_for/1]).
 
--import(quorate_server_outbox, [find/2, note/2, save_now/1]).
+-import(quorate_server_outbox, [find/2, note/2, note_item/3, save_now/1]).
 
 -define(DELIVERY_COUNT, 100).
 -define(DELIVERY_BYTES, 262144).
@@ -84,7 +84,7 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
     case {IsRefused andalso begins_with(Last, Queue), Receipt} of
         {true, _} ->
             Reason = maps:get(error, Queue, quorate_untrusted:encode(refused)),
-            put_queue(Key, Queue#{result => Reason}, Server);
+            note_item(Key, Queue#{result => Reason}, Server);
         {false, #{waits_for := Ids}} -> wait_for(Key, Ids, Server);
         {false, #{postponed := Reason}} -> outage(Key, Reason, Server);
         {false, #{error := Reason}} ->
@@ -136,7 +136,7 @@ waits_for(#server{id = Id} = Server) ->
 %% sender. A receiver that misses this asks later. While a queue has more messages, its receiver is
 %% not told, since the next delivery would then need a new ticket.
 -spec confirm(#server{}) -> #server{}.
-confirm(#server{id = Id, epoch = Epoch, attempts = Attempts, data = Data} = Server) ->
+confirm(#server{id = Id, epoch = Epoch, confirmations = Planned, data = Data} = Server) ->
     Saved = quorate_server_value:saved_outbox(Data#data.store),
     Keep = fun({send, _, Stream} = Key, {Pid, Last}) ->
         quorate_outbox:find(Key, Saved) =/= none orelse
@@ -146,8 +146,11 @@ confirm(#server{id = Id, epoch = Epoch, attempts = Attempts, data = Data} = Serv
                 false
             end
     end,
-    Left = maps:filter(Keep, Attempts#attempts.confirmations),
-    Server#server{attempts = Attempts#attempts{confirmations = Left}}.
+    Server#server{confirmations = maps:filter(Keep, Planned)}.
+
+%% @doc Returns whether no receiver has yet to be told that its messages were removed.
+-spec has_confirmed(#server{}) -> boolean().
+has_confirmed(#server{confirmations = Planned}) -> map_size(Planned) =:= 0.
 
 %% Internals
 
@@ -158,9 +161,6 @@ queue(To, Messages) ->
 %% What a queue keeps when its first message leaves.
 lasting(#{result := _} = Queue) -> (maps:with([is_released], Queue))#{has_refused => true};
 lasting(Queue) -> maps:with([is_released], Queue).
-
-put_queue(Key, Queue, Server) ->
-    note(fun(Outbox) -> quorate_outbox:put(Key, Queue, Outbox) end, Server).
 
 begins_with(_, none) ->
     false;
@@ -181,9 +181,7 @@ takes_back(Server) ->
 %% Each write of a receiver contains its positions for all senders. So if it has many, the sender
 %% saves and confirms at once, and doesn't wait for a write that happens anyway.
 plan_confirmation(Key, #{pid := Pid, last := Last} = Receipt, Before) ->
-    #attempts{confirmations = Planned} = Attempts = Before#server.attempts,
-    Server = Before#server{attempts = Attempts#attempts{confirmations =
-                                                            Planned#{Key => {Pid, Last}}}},
+    Server = Before#server{confirmations = (Before#server.confirmations)#{Key => {Pid, Last}}},
     case Receipt of
         #{crowded := true} -> save_now(Server);
         #{} -> Server
@@ -211,9 +209,9 @@ wait_for(Key, Ids, #server{id = Id} = Before) ->
     Server = outage(Key, busy, Before),
     case {find(Key, Server), lists:member(Id, Ids)} of
         {none, _} -> Server;
-        {Queue, false} -> put_queue(Key, Queue#{waits_for => Ids}, Server);
+        {Queue, false} -> note_item(Key, Queue#{waits_for => Ids}, Server);
         {Queue, true} ->
-            put_queue(Key, Queue#{waits_for => Ids, reason := <<"outbox_cycle">>}, Server)
+            note_item(Key, Queue#{waits_for => Ids, reason := <<"outbox_cycle">>}, Server)
     end.
 
 %% Pauses a queue without counting an attempt.
@@ -225,7 +223,7 @@ outage(Key, Reason, Server) ->
             ok = warn(Key, Queue, Reason, Server),
             Postponed = maps:remove(waits_for, Queue#{is_postponed => true}),
             quorate_server_outbox:fail(Key, shown(Reason), ?OUTAGE_PAUSE_MS,
-                                       put_queue(Key, Postponed, Server))
+                                       note_item(Key, Postponed, Server))
     end.
 
 %% The third failure in a row is logged: most outages are over before it.
@@ -255,7 +253,7 @@ count_attempt(Key, Reason, Server) ->
             Counted = Failed#{attempts := Attempts + 1,
                               error => quorate_server_outbox:encode_reason(Reason)},
             Pause = pause(Counted, Server),
-            save_now(put_queue(Key, quorate_outbox:postpone(Now, Pause, Counted), Server));
+            save_now(note_item(Key, quorate_outbox:postpone(Now, Pause, Counted), Server));
         none ->
             Server
     end.

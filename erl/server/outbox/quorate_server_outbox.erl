@@ -13,11 +13,15 @@
 -compile({no_auto_import, [get/1]}).
 
 -include("../quorate_server_process.hrl").
+-include("quorate_server_outbox.hrl").
 
--export([get/1, find/2, change/2, note/2, save_now/1, fail/4, prepare/2, admit/4, is_done/1]).
--export([is_half_full/1, size_max/0]).
--export([started/4, spawn_attempt/4, take_attempt/2, kill_attempts/2, module/1, encode_reason/1]).
+-export([new/0, get/1, find/2, find_job/2, change/2, note/2, note_item/3, save_now/1, fail/4]).
+-export([prepare/2, admit/4, is_half_full/1, size_max/0, is_working/1, module/1, encode_reason/1]).
+-export([started/4, spawn_attempt/4, is_attempt/2, take_attempt/2, kill_attempts/2]).
 
+-export_type([attempts/0]).
+
+-type attempts() :: #attempts{}.
 -type change() :: fun((quorate_outbox:outbox()) -> quorate_outbox:outbox()).
 
 -type limit() :: outbox_count | outbox_size.
@@ -26,18 +30,32 @@
 -define(SIZE_MAX, (16 * 1024 * 1024)).
 -define(REASON_MAX, 16384).
 
+-spec new() -> attempts().
+new() -> #attempts{}.
+
 -spec get(#server{}) -> quorate_outbox:outbox() | none.
 get(#server{data = #data{store = Store}}) -> quorate_server_value:outbox(Store).
 
 -spec find(quorate_outbox:key(), #server{}) -> quorate_outbox:item() | none.
 find(Key, Server) -> quorate_outbox:find(Key, get(Server)).
 
+%% @doc Returns the item of a job, unless the job has ended or was replaced.
+-spec find_job(quorate_server_jobs:job(), #server{}) -> quorate_outbox:item() | none.
+find_job({Key, Number}, Server) ->
+    case find(Key, Server) of
+        #{number := Number} = Item -> Item;
+        _ -> none
+    end.
+
 -spec change(change(), #server{}) -> #server{}.
 change(Fun, Server) -> note(Fun, quorate_server_batch:open(Server)).
 
 -spec note(change(), #server{}) -> #server{}.
-note(Fun, #server{data = #data{store = Store} = Data} = Server) ->
-    Server#server{data = Data#data{store = quorate_server_value:change_outbox(Fun, Store)}}.
+note(Fun, #server{data = #data{store = Store}} = Server) ->
+    quorate_server_batch:note_store(quorate_server_value:change_outbox(Fun, Store), Server).
+
+-spec note_item(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> #server{}.
+note_item(Key, Item, Server) -> note(fun(All) -> quorate_outbox:put(Key, Item, All) end, Server).
 
 %% @doc Has what was noted saved before any further attempt begins. `seen = none' makes
 %% quorate_server_scheduler look at the outbox again.
@@ -55,7 +73,8 @@ fail(Key, Reason, Max, Server) ->
         Item ->
             Failed = quorate_outbox:failed(Reason, quorate_server_table:now(),
                                            quorate_server_errors:pause_max(Reason, Max), Item),
-            save_now(note(fun(Outbox) -> quorate_outbox:put(Key, Failed, Outbox) end, Server))
+            Checked = quorate_server_job_states:check(postpone, Item, Failed),
+            save_now(note_item(Key, Checked, Server))
     end.
 
 %% @doc Encodes the jobs and messages in the result of a callback. Raises for those that could never
@@ -93,11 +112,10 @@ is_half_full(Server) ->
     {Count, Size} = quorate_outbox:usage(get(Server)),
     2 * Count >= ?COUNT_MAX orelse 2 * Size >= ?SIZE_MAX.
 
-%% @doc Returns whether the removal of the server would lose nothing: the outbox is empty, and no
-%% receiver has yet to be told that its messages were removed.
--spec is_done(#server{}) -> boolean().
-is_done(#server{attempts = #attempts{confirmations = Confirmations}} = Server) ->
-    map_size(Confirmations) =:= 0 andalso quorate_outbox:is_empty(get(Server)).
+%% @doc Returns whether an attempt is under way, or the outbox pauses after a refused write.
+-spec is_working(#server{}) -> boolean().
+is_working(#server{attempts = #attempts{running = Running, paused_until = Paused}}) ->
+    map_size(Running) > 0 orelse Paused =/= none.
 
 %% @doc Notes the linked process of an attempt. It sends `{quorate_server_callback, Pid, Result}'.
 %% `About' is kept for the code that takes that result. The key `senders' is for the process that
@@ -113,6 +131,9 @@ spawn_attempt(Fun, Key, About, Server) ->
     Self = self(),
     Pid = spawn_link(fun() -> Self ! {quorate_server_callback, self(), {ok, Fun()}} end),
     started(Pid, Key, About, Server).
+
+-spec is_attempt(term(), #server{}) -> boolean().
+is_attempt(Pid, #server{attempts = #attempts{running = Running}}) -> is_map_key(Pid, Running).
 
 -spec take_attempt(pid(), #server{}) -> {quorate_outbox:key() | senders, term(), #server{}}.
 take_attempt(Pid, #server{attempts = #attempts{running = Running} = Attempts} = Server) ->

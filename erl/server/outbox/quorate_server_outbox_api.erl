@@ -84,7 +84,8 @@ reproject(Failed) ->
 %% that is stuck in a cycle of full outboxes.
 change(release, Now, {Key, Item}, Outbox) ->
     Released = quorate_server_sender:release(Item#{since := Now}),
-    quorate_outbox:put(Key, quorate_outbox:postpone(Now, 0, Released), Outbox);
+    Due = quorate_outbox:postpone(Now, 0, Released),
+    quorate_outbox:put(Key, quorate_server_job_states:check(release, Item, Due), Outbox);
 %% In a waiting queue only the first message has failed, so the others stay.
 change(discard, _, {Key, #{at := At, messages := [First | _]}}, Outbox) when At =/= held ->
     quorate_server_sender:remove(Key, quorate_outbox:message_number(First), Outbox);

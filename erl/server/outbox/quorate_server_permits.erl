@@ -9,16 +9,27 @@
 %% Each step of the outbox calls admit/3, which requests the missing permits and releases those that
 %% no item needs any more. The limiter's answer comes as a message (event/3), and the next step
 %% starts the work. A permit is released when its attempt ends. The projection has the key
-%% `project', and a job that waits has `queued' in place of the time of its next attempt, `at'.
+%% `project', and a job that waits is in the state `queued'.
 -module(quorate_server_permits).
 
 -include("../quorate_server_process.hrl").
+-include("quorate_server_outbox.hrl").
 
 -export([admit/3, admit_no_job/3, event/3, release/2, release_unused/1, stop/1]).
 
+-export_type([permits/0]).
+
+%% The request of a job or a projection to its limiter.
+-record(permit, {ticket :: pos_integer(),
+                 handle :: quorate_permit:handle(),
+                 for :: {job, quorate_limit:name(), quorate_outbox:serial()}
+                      | {project, Concurrency :: pos_integer()},
+                 since :: integer(),
+                 status = waiting :: waiting | granted}).
+
+-type permits() :: #{quorate_outbox:key() => #permit{}}.
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
--define(PROJECTIONS, 4).
 -define(PAUSE_MAX_MS, 60000).
 
 %% @doc Takes the jobs, results and projection that are due, and returns those that may start now,
@@ -40,7 +51,7 @@ admit_no_job(Now, Due, Server) ->
 %% tickets of messages. `waits': the wait is normal. `obstacle': why it may not end, for the health
 %% checks.
 -spec event(Ticket :: term(), quorate_permit:event(), #server{}) -> #server{}.
-event(Ticket, Event, #server{attempts = #attempts{permits = Permits}} = Server) ->
+event(Ticket, Event, #server{permits = Permits} = Server) ->
     case [Found || {_, #permit{ticket = Own}} = Found <- maps:to_list(Permits), Own =:= Ticket] of
         [{Key, Permit}] -> event(Event, Key, Permit, Server);
         [] -> Server
@@ -48,12 +59,11 @@ event(Ticket, Event, #server{attempts = #attempts{permits = Permits}} = Server) 
 
 %% @doc Releases the permit of an item, if it has one.
 -spec release(quorate_outbox:key(), #server{}) -> #server{}.
-release(Key, #server{attempts = #attempts{permits = Permits} = Attempts} = Server) ->
+release(Key, #server{permits = Permits} = Server) ->
     case Permits of
         #{Key := #permit{handle = Handle}} ->
             ok = quorate_permit:release(Handle),
-            Server#server{attempts = Attempts#attempts{permits = maps:remove(Key, Permits),
-                                                       seen = none}};
+            put_permits(maps:remove(Key, Permits), Server);
         #{} ->
             Server
     end.
@@ -66,7 +76,7 @@ release_unused(Server) -> release_stale([], Server).
 %% wake the server at once. So it is postponed by about as long as it has waited. A job needs no
 %% such pause: it keeps its place in the limiter, which wakes the server.
 -spec stop(#server{}) -> #server{}.
-stop(#server{attempts = #attempts{permits = #{project := _}}} = Server) ->
+stop(#server{permits = #{project := _}} = Server) ->
     Now = quorate_server_table:now(),
     update(project, fun(#{queued_at := At} = Mark) ->
                             Pause = quorate_outbox:shortened(min(max(0, Now - At), ?PAUSE_MAX_MS)),
@@ -79,8 +89,7 @@ stop(Server) ->
 
 %% Internals
 
-admit(_, Free, [], #server{attempts = #attempts{permits = Permits}} = Server)
-  when map_size(Permits) =:= 0 ->
+admit(_, Free, [], #server{permits = Permits} = Server) when map_size(Permits) =:= 0 ->
     {Free, Server};
 admit(Now, Free, Waiting, Before) ->
     Server = lists:foldl(fun(Pair, S) -> request(Now, Pair, S) end, release_stale(Waiting, Before),
@@ -93,13 +102,13 @@ needs_permit({_, Item}) -> is_map_key(limit, Item) andalso not is_map_key(result
 queue(_, {project, _}, Server) ->
     Server;
 queue(Now, {Key, _}, Server) ->
-    update(Key, fun(Job) -> Job#{at := queued, queued_at => Now} end, Server).
+    update(Key, fun(Job) -> quorate_server_job_states:move(queue, Now, Job) end, Server).
 
-is_granted(Key, #server{attempts = #attempts{permits = Permits}}) ->
+is_granted(Key, #server{permits = Permits}) ->
     (map_get(Key, Permits))#permit.status =:= granted.
 
 %% Keeps only the permits of work that is in `Waiting', or is running.
-release_stale(Waiting, #server{attempts = #attempts{permits = Permits}} = Server) ->
+release_stale(Waiting, #server{permits = Permits} = Server) ->
     Waits = maps:from_list(Waiting),
     maps:fold(fun(Key, Permit, S) ->
                       case is_current(Key, Permit, S)
@@ -120,10 +129,9 @@ is_current(Key, #permit{for = For}, Server) ->
 is_running(project, #server{attempts = #attempts{running = Running}}) ->
     lists:keymember(project, 1, maps:values(Running));
 is_running(Key, Server) ->
-    map_get(at, quorate_server_outbox:find(Key, Server)) =:= running.
+    quorate_server_job_states:state(quorate_server_outbox:find(Key, Server)) =:= running.
 
-request(_, {Key, _}, #server{attempts = #attempts{permits = Permits}} = Server)
-  when is_map_key(Key, Permits) ->
+request(_, {Key, _}, #server{permits = Permits} = Server) when is_map_key(Key, Permits) ->
     Server;
 request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Server) ->
     {For, Tenant} = purpose(Key, Item, Server),
@@ -137,7 +145,8 @@ request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Serv
 %% Returns the limit and the tenant of a request. Projections that have failed are a tenant of their
 %% own.
 purpose(project, #{failures := Failures}, #server{options = Options}) ->
-    {{project, maps:get(project_concurrency, Options, ?PROJECTIONS)},
+    Implied = quorate_server_option_table:implied(server, project_concurrency),
+    {{project, maps:get(project_concurrency, Options, Implied)},
      case Failures of 0 -> <<>>; _ -> <<"failed">> end};
 purpose(_, #{limit := {Name, Tenant}, number := Number}, _) ->
     {{job, Name, Number}, Tenant}.
@@ -152,15 +161,16 @@ event(waits, Key, #permit{since = Since}, Server) ->
 event({obstacle, Text}, Key, _, Server) ->
     update(Key, fun(Item) -> Item#{obstacle => Text} end, Server).
 
+put_permit(Key, Permit, Server) -> put_permits((Server#server.permits)#{Key => Permit}, Server).
+
 %% `seen = none' makes quorate_server_scheduler look at the outbox again.
-put_permit(Key, Permit, #server{attempts = #attempts{permits = Permits} = Attempts} = Server) ->
-    Server#server{attempts = Attempts#attempts{permits = Permits#{Key => Permit}, seen = none}}.
+put_permits(Permits, #server{attempts = Attempts} = Server) ->
+    Server#server{permits = Permits, attempts = Attempts#attempts{seen = none}}.
 
 without(Fields, Key, Server) -> update(Key, fun(Item) -> maps:without(Fields, Item) end, Server).
 
 update(Key, Change, Server) ->
     case quorate_server_outbox:find(Key, Server) of
         none -> Server;
-        Item -> quorate_server_outbox:note(fun(O) -> quorate_outbox:put(Key, Change(Item), O) end,
-                                           Server)
+        Item -> quorate_server_outbox:note_item(Key, Change(Item), Server)
     end.

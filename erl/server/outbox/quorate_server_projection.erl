@@ -60,7 +60,7 @@ done(#attempt{number = Number, began = Began, timeout = Timer}, Result, Before) 
         %% failures.
         {{ok, _}, #{number := Later}} when Later =/= Number ->
             Mark = quorate_outbox:item(Began, #{number => Later}),
-            note(fun(Outbox) -> quorate_outbox:put(project, Mark, Outbox) end, Server);
+            quorate_server_outbox:note_item(project, Mark, Server);
         {{ok, _}, _} ->
             note(fun(Outbox) -> quorate_outbox:remove(project, Outbox) end, Server)
     end.

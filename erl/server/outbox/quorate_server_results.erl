@@ -29,7 +29,7 @@ expect_failure({Key, _}, Server) ->
 handle({Key, Item}, Run, Before) ->
     case is_waiting(Key, Before) of
         true ->
-            {Outcome, Server} = run(Key, Item, Run, Before#server{is_used = true}),
+            {Outcome, Server} = run(Key, Item, Run, quorate_server_idle:used(Before)),
             case {is_waiting(Key, Server), Outcome} of
                 {true, {ok, Result}} -> carry_out(Result, Key, Item, Server);
                 {true, {_, Reason}} -> put_reason(Key, Reason, Server);
@@ -82,5 +82,4 @@ put_reason(Key, Reason, Server) ->
                 Max -> quorate_outbox:shortened(Max)
             end,
     Failed = quorate_outbox:postpone(Now, Pause, Item#{reason => quorate_reason:kind(Reason)}),
-    Put = fun(Outbox) -> quorate_outbox:put(Key, Failed, Outbox) end,
-    quorate_server_outbox:save_now(quorate_server_outbox:note(Put, Server)).
+    quorate_server_outbox:save_now(quorate_server_outbox:note_item(Key, Failed, Server)).

@@ -6,10 +6,16 @@
 %% It runs only between two batches. So it sees only work that is durable, and starts nothing that a
 %% rollback could undo.
 %%
-%% A step first saves the outbox, if that is due (look/2). Otherwise it starts deliveries, asks the
-%% limiters for permits, and then does one of three things: starts the projection, counts and starts
-%% attempts of jobs, or gives results to their callbacks (start_due/2). The process repeats steps
-%% until nothing is due; then the alarm is set (wait/3).
+%% The process calls step/2 until it returns `idle'. A step finds the outbox in one of these states:
+%%
+%% ```
+%%   paused     a write was refused a moment ago: nothing happens
+%%   unchanged  since the last step, and the alarm has not rung: nothing happens
+%%   unsaved    it has changes whose write is due: save/1
+%%   ready      deliveries start, permits are requested, and then the first of these happens that
+%%              is due: the projection starts, attempts of jobs are counted, or results go to their
+%%              callbacks. If none is due, the alarm is set
+%% '''
 %%
 %% The key of an item is `{job, Name}', `{send, Receiver, Stream}' or `project'. An item with `to'
 %% is a queue of messages. An item with `result' is a finished job or a refused message, which waits
@@ -19,6 +25,7 @@
 
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
+-include("quorate_server_outbox.hrl").
 
 -export([step/2, done/3, event/2, join_batch/1, stop/1]).
 
@@ -43,14 +50,11 @@ step(Run, #server{attempts = Attempts, data = #data{store = Store}} = Server) ->
         none ->
             idle;
         Outbox ->
-            #attempts{seen = Seen, alarm = Alarm, paused_until = Paused} = Attempts,
-            Now = quorate_deadline:now_ms(),
-            %% Goes by the time, since a `receive' in a callback may have taken the alarm's message.
-            HasRung = Alarm =/= none andalso Now >= Alarm#alarm.rings_at,
-            case is_integer(Paused) andalso Now < Paused
-                orelse not HasRung andalso Seen =:= seen(Outbox, Server) of
-                true -> idle;
-                false -> look(Run, Server#server{attempts = Attempts#attempts{paused_until = none}})
+            case state(quorate_deadline:now_ms(), Outbox, Server) of
+                paused -> idle;
+                unchanged -> idle;
+                changed ->
+                    look(Run, Server#server{attempts = Attempts#attempts{paused_until = none}})
             end
     end.
 
@@ -58,7 +62,10 @@ step(Run, #server{attempts = Attempts, data = #data{store = Store}} = Server) ->
 -spec done(pid(), {ok | exit, term()}, #server{}) -> #server{}.
 done(Pid, Result, Before) ->
     {Key, About, Server} = quorate_server_outbox:take_attempt(Pid, Before),
-    _ = Result =:= {exit, timeout} andalso exit(Pid, kill),
+    case Result of
+        {exit, timeout} -> exit(Pid, kill);
+        _ -> true
+    end,
     case Key of
         project -> quorate_server_projection:done(About, Result, Server);
         senders -> quorate_server_receiver:checked(About, Result, Server);
@@ -106,16 +113,27 @@ stop(#server{attempts = #attempts{running = Running}} = Before) ->
 
 %% Internals: saving
 
+%% Goes by the time of the alarm, since a `receive' in a callback may have taken its message.
+state(Now, _, #server{attempts = #attempts{paused_until = At}}) when is_integer(At), Now < At ->
+    paused;
+state(Now, _, #server{attempts = #attempts{alarm = #alarm{rings_at = At}}}) when Now >= At ->
+    changed;
+state(_, Outbox, #server{attempts = #attempts{seen = Seen}} = Server) ->
+    case seen(Outbox, Server) of
+        Seen -> unchanged;
+        _ -> changed
+    end.
+
 %% All that a step depends on. A step that finds it equal to the field `seen' has nothing to do, so
 %% `seen = none' forces the next step. The tasks are part of it, since a refused write may bring
 %% back a job whose task has ended.
-seen(Outbox, #server{options = Options, tasks = Tasks, data = #data{store = Store}}) ->
-    {Outbox, quorate_server_value:saved_outbox(Store), Options, map_size(Tasks)}.
+seen(Outbox, #server{options = Options, data = #data{store = Store}} = Server) ->
+    {Outbox, quorate_server_value:saved_outbox(Store), Options, quorate_server_tasks:count(Server)}.
 
 is_unsaved(#server{data = #data{store = Store}}) -> quorate_server_value:has_unsaved_outbox(Store).
 
-%% Saves the outbox if that is due, and otherwise starts attempts. A server without a state saves at
-%% once, since its removal waits for that.
+%% Decides whether a changed outbox is unsaved or ready. A server without a state saves at once,
+%% since its removal waits for that.
 %% `save_at' is the deadline for unsaved changes. review/1 fails attempts that a crash has
 %% interrupted, and mark_if_missed/1 marks a state that was saved without its projection.
 look(Run, Before) ->
@@ -141,14 +159,15 @@ save(Before) ->
         {ok, #server{attempts = Attempts} = Server} ->
             {ok, Server#server{attempts = Attempts#attempts{save_at = none, seen = none}}};
         {{error, Reason}, Refused} ->
-            #server{id = Id, attempts = Attempts, data = #data{store = Store} = Data} = Server =
+            #server{id = Id, attempts = Attempts, data = #data{store = Store}} = Server =
                 quorate_server_permits:release_unused(
                   quorate_server_outbox:kill_attempts(all, Refused)),
             ok = quorate_server_health:outbox_refused(Reason, Id),
             Until = quorate_deadline:in(?PAUSE_MS),
             Paused = Attempts#attempts{save_at = now, seen = none, paused_until = Until},
-            Saved = Data#data{store = quorate_server_value:open_outbox(Store)},
-            {error, Server#server{attempts = arm(Until, disarm(Paused)), data = Saved}}
+            Waiting = Server#server{attempts = arm(Until, disarm(Paused))},
+            Saved = quorate_server_value:open_outbox(Store),
+            {error, quorate_server_batch:note_store(Saved, Waiting)}
     end.
 
 %% Internals: starting

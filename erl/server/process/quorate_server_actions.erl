@@ -57,8 +57,7 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
 carry_out({_, Next, Actions}, Meta, Server) ->
-    HasJob = fun(Name) -> quorate_server_jobs:exists(Name, Server) end,
-    ok = quorate_server_warnings:of_cancels(Actions, HasJob, Server),
+    ok = quorate_server_warnings:of_cancels(Actions, fun has_work/2, Server),
     Changed = case Next of
                   {state, State} -> put_state(State, Server);
                   {stop, State} -> effect(sleep(Actions), Meta, put_state(State, Server));
@@ -84,10 +83,12 @@ commit(#server{id = Id} = Server) ->
 
 %% Internals
 
+has_work(Name, Server) ->
+    quorate_server_tasks:exists(Name, Server) orelse quorate_server_jobs:exists(Name, Server).
+
 %% A server that slept at once would cancel its new task, or be woken for its job or message.
 sleep(Actions) ->
-    case lists:any(fun(Action) -> lists:member(element(1, Action), [async, job, send]) end,
-                   Actions) of
+    case lists:any(fun(Action) -> quorate_server_action_table:has(is_work, Action) end, Actions) of
         true -> sleep_when_done;
         false -> sleep
     end.
@@ -103,13 +104,7 @@ share_trace(_, _) ->
 committed({{error, Reason}, unknown}) ->
     exit({not_saved, Reason});
 committed({ok, Server}) ->
-    {ok, quorate_server_timers:arm(with_new_structs(Server))};
+    {ok, quorate_server_timers:arm(quorate_server_reload:add_structs(Server))};
 committed({Error, Server}) ->
     ok = quorate_server_worker:count_failure(failed_checkpoints),
     {Error, quorate_server_timers:pause(Server)}.
-
-%% Notes the modules of the state's Elixir structs, so that a change of their code is noticed.
-with_new_structs(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
-    Server#server{code = quorate_server_reload:add_structs(State, Code)};
-with_new_structs(Server) ->
-    Server.

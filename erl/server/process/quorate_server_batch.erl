@@ -16,7 +16,7 @@
 -include("../quorate_server_process.hrl").
 
 -export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
--export([open/1, change_timers/2, keep_state/1, has_state/1]).
+-export([open/1, note_store/2, note_state/2, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 -export([take_replies/1]).
@@ -27,6 +27,15 @@
 %% @doc Begins a batch, unless one is open.
 -spec open(#server{}) -> #server{}.
 open(#server{data = Data} = Server) -> change(Data, Server).
+
+%% @doc Replaces the store without beginning a batch. The next write has its changes.
+-spec note_store(quorate_server_value:store(), #server{}) -> #server{}.
+note_store(Store, #server{data = Data} = Server) -> Server#server{data = Data#data{store = Store}}.
+
+%% @doc Takes the state that was just loaded, or drops the state from memory. That is no change.
+-spec note_state({loaded, term()} | unloaded, #server{}) -> #server{}.
+note_state(State, #server{data = Data} = Server) ->
+    Server#server{data = Data#data{state = State, renewals = #{}}}.
 
 %% @doc Begins a batch if the state differs.
 -spec put_state(term(), #server{}) -> #server{}.

@@ -6,13 +6,12 @@
 %% the result of a callback is checked and brought into one form.
 -module(quorate_server_callback).
 
--export([become/4, run/3, result/3, start_task/3, describe/1, next/2]).
--export([with_attempt/3, note_progress/1, attempt/1]).
+-export([become/4, run/3, result/3, start_task/3, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
 %% Describes the process on whose behalf the code runs. For the log of a failure it may have the
-%% name of a `timer', or of a `task' with the `attempt' of a job, or say that it `repeats'.
+%% name of a `timer', or of a `task' with the `run' of a job, or say that it `repeats'.
 -type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
 %% The reply, if any; the new state (with `stop' the server then sleeps) or a deletion; the actions.
 -type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
@@ -106,27 +105,6 @@ describe({exception, Class, Reason, Stack} = Exception) ->
            end,
     quorate_log:lines(Text, ?LOG_BYTES).
 
-%% @doc Adds the attempt of a job to its context. The server and the job's process both log it, and
-%% a saved step changes it, so they share the flag `progress'.
--spec with_attempt(Attempt :: pos_integer(), Max :: pos_integer(), context()) -> context().
-with_attempt(Attempt, Max, Context) ->
-    Context#{attempt => {Attempt, Max}, progress => atomics:new(1, [])}.
-
--spec note_progress(context()) -> ok.
-note_progress(#{progress := Flag}) -> atomics:put(Flag, 1, 1).
-
--spec attempt(context()) -> {Attempt :: pos_integer(), Max :: pos_integer()}.
-attempt(#{attempt := {Attempt, Max}, progress := Flag}) ->
-    case atomics:get(Flag, 1) of
-        0 -> {Attempt, Max};
-        1 -> {1, Max}
-    end.
-
-%% @doc Says for the log what follows the failed attempt of a job.
--spec next(Attempt :: pos_integer(), Max :: pos_integer()) -> string().
-next(Attempt, Max) when Attempt < Max -> "it is repeated after a pause";
-next(_, _) -> "that was its last attempt, and handle_async/3 gets the error".
-
 %% Internals
 
 %% Takes on the caller's `$callers' and Logger metadata, and returns what leave/1 restores.
@@ -185,9 +163,9 @@ log(What, Context, Exception) ->
                  #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}).
 
 %% Says which work has failed, and what follows.
-sequel(job, #{task := Name} = Context) ->
-    {Attempt, Max} = attempt(Context),
-    io_lib:format(" (~0tP, attempt ~b of ~b); ~ts", [Name, 20, Attempt, Max, next(Attempt, Max)]);
+sequel(job, #{task := Name, run := Run}) ->
+    {Attempt, Next} = quorate_server_run:describe_attempt(Run),
+    io_lib:format(" (~0tP, ~ts); ~ts", [Name, 20, Attempt, Next]);
 sequel(async, #{task := Name}) ->
     io_lib:format(" (~0tP); it is not repeated, and handle_async/3 gets the error", [Name, 20]);
 sequel(handle_timer, #{timer := Name}) ->

@@ -7,11 +7,15 @@
 
 -include("../quorate_server_process.hrl").
 
--export([waits/2, may_go/2, is_idle/2]).
+-export([used/1, waits/2, may_go/2, is_idle/2]).
 
 %% A server that was used within this time stays. It checks that itself, since quorate_reclaimer
 %% doesn't know when an isolated server has finished its last call.
 -define(IDLE_MS, 100).
+
+%% @doc Notes that the server has served a request, which postpones its sleep.
+-spec used(#server{}) -> #server{}.
+used(Server) -> Server#server{is_used = true}.
 
 %% @doc Runs before the server waits for a message: publishes whether it is idle, in counters that
 %% the worker reads without waking it, and updates its health findings. `IsWorking': it has tasks,

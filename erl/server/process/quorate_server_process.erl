@@ -67,14 +67,15 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      module = Module, options = Defaults, data = Data,
+                     attempts = quorate_server_outbox:new(), tasks = quorate_server_tasks:new(),
                      is_deleted = quorate_server_value:awaits_removal(Store),
                      used_at = quorate_deadline:now_ms()},
     loop(arm(quorate_server_loader:start(Creator, Server))).
 
 %% Without a batch, drives the outbox and then waits. With a batch, adds waiting messages to it.
 -spec loop(#server{}) -> no_return().
-loop(#server{batch = none, effects = []} = Before) ->
-    ok = quorate_server_runs:close_saved(Before),
+loop(#server{batch = none, effects = []} = Committed) ->
+    Before = quorate_server_tasks:close_saved(Committed),
     case quorate_server_scheduler:step(fun callback/4, Before) of
         idle -> await_message(sleep_if_done(Before));
         #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));
@@ -115,9 +116,10 @@ system_code_change(Server, _, _, _) -> {ok, Server}.
 
 -spec await_message(#server{}) -> no_return().
 await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
-    Server = keep_awake(Before),
+    IsWorking = is_working(Before),
+    Server = keep_awake(IsWorking, Before),
     HasRung = quorate_server_timers:has_rung(Server),
-    ok = quorate_server_idle:waits(is_working(Server), Server),
+    ok = quorate_server_idle:waits(IsWorking, Server),
     receive
         Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
     after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
@@ -165,20 +167,19 @@ handle({'$gen_cast', Request}, Server) ->
     touch(unless_full(handle_cast, Request, Server));
 handle({{?LATER, CallRef}, Reply}, Server) ->
     answer_later(CallRef, Reply, Server);
-handle({Tag, Pid, Result}, #server{attempts = #attempts{running = Running}} = Server)
-  when is_map_key(Pid, Running), Tag =:= quorate_server_callback orelse Tag =:= 'EXIT' ->
-    quorate_server_scheduler:done(Pid, case Tag of 'EXIT' -> {exit, Result}; _ -> Result end,
-                                 Server);
 handle({?OUTBOX, Event}, Server) ->
     quorate_server_scheduler:event(Event, Server);
-handle({quorate_server_callback, Task, Result}, Server) ->
-    task_done(Task, Result, Server);
+handle({quorate_server_callback, Pid, Result}, Server) ->
+    done(Pid, Result, Server);
 handle({'EXIT', Parent, _}, #server{parent = Parent} = Server) ->
     stop(?HANDED_OVER, Server);
-handle({'EXIT', Task, Reason}, #server{tasks = Tasks} = Server) when is_map_key(Task, Tasks) ->
-    task_done(Task, {exit, Reason}, Server);
-handle({'EXIT', _, normal}, Server) ->
-    Server;
+handle({'EXIT', Pid, Reason} = Message, Server) ->
+    case quorate_server_outbox:is_attempt(Pid, Server)
+        orelse quorate_server_tasks:find(Pid, Server) =/= none of
+        true -> done(Pid, {exit, Reason}, Server);
+        false when Reason =:= normal -> Server;
+        false -> unless_full(handle_info, Message, Server)
+    end;
 handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
     tick(Server#server{tick = undefined});
 handle({timeout, Tick, ?REST}, #server{tick = {rest, Tick}} = Server) ->
@@ -245,7 +246,7 @@ request(view, Caller, Meta, Before) ->
     answer(Caller, case Loaded of ok -> quorate_server_feed:view(Server); _ -> Loaded end, Server);
 request(tasks, Caller, _, Before) ->
     Server = settle(Before),
-    answer(Caller, {ok, map_size(Server#server.tasks)}, Server);
+    answer(Caller, {ok, quorate_server_tasks:count(Server)}, Server);
 request({clock, Offset}, Caller, _, Server) ->
     ok = quorate_server_table:put_offset(Offset),
     answer(Caller, {ok, ok}, quorate_server_scheduler:join_batch(ring(Server)));
@@ -342,6 +343,13 @@ deliver(Callback, Args, Meta, Before) ->
             Server
     end.
 
+%% Takes the result of a linked process: a delivery or a projection of the outbox, or a task.
+done(Pid, Result, Server) ->
+    case quorate_server_outbox:is_attempt(Pid, Server) of
+        true -> quorate_server_scheduler:done(Pid, Result, Server);
+        false -> task_done(Pid, Result, Server)
+    end.
+
 %% If the open batch cancels the task, only its commit decides whether the result still counts.
 task_done(Task, Result, Before) ->
     Settled = case quorate_server_tasks:is_to_cancel(Task, Before) of
@@ -349,8 +357,8 @@ task_done(Task, Result, Before) ->
                   false -> Before
               end,
     case quorate_server_tasks:take(Task, Settled) of
-        {_, #{job := Job}, Server} -> quorate_server_jobs:done(Job, Result, Server);
-        {Name, Meta, Server} -> notify(handle_async, [Name, Result], Meta, Server);
+        {{job, Job}, Server} -> quorate_server_jobs:done(Job, Result, Server);
+        {{async, Name, Meta}, Server} -> notify(handle_async, [Name, Result], Meta, Server);
         error -> Settled
     end.
 
@@ -473,8 +481,8 @@ run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, Stat
                 true -> Changed;
                 false -> {outdated, revoke_replies(Server)}
             end;
-        {{error, {exception, _, _, _}} = Error, #server{code = Code} = Server} ->
-            {Error, Server#server{code = quorate_server_reload:check_structs(State, Code)}};
+        {{error, {exception, _, _, _}} = Error, Server} ->
+            {Error, quorate_server_reload:check_structs(State, Server)};
         Other ->
             Other
     end.
@@ -494,8 +502,7 @@ run_effect({{after_save, Fun}, Meta}, Server) ->
 run_effect({{publish, _}, _}, Server) ->
     Server; % quorate_server_feed has sent it during the commit
 run_effect({{async, Name, Fun}, Meta}, Server) ->
-    Run = fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
-    quorate_server_tasks:start(Name, Run, Meta, Server);
+    quorate_server_tasks:async(Name, Fun, Meta, Server);
 run_effect({{job, Job}, Meta}, Server) ->
     quorate_server_jobs:start(Job, Meta, Server);
 run_effect({{cancel_task, Name}, _}, Server) ->
@@ -525,8 +532,8 @@ sleep_if_done(Server) ->
 %% server ticks while it has tasks, waiting callers or paused timers, and while it has no saved
 %% state: then it is to be removed instead.
 %% While such a server is unused, it takes longer ticks, tagged `rest'.
-keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = Server) ->
-    case is_working(Server) orelse is_removable(Server) of
+keep_awake(IsWorking, #server{tick = undefined, options = #{sleep_after := SleepAfter}} = Server) ->
+    case IsWorking orelse is_removable(Server) of
         true ->
             Ms = min(SleepAfter, 4 * ?TICK_MAX_MS) div 4,
             Server#server{tick = case rest_ms(Server) of
@@ -538,12 +545,14 @@ keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = S
         false ->
             Server
     end;
-keep_awake(#server{tick = {rest, Timer}} = Server) ->
+keep_awake(IsWorking, #server{tick = {rest, Timer}} = Server) ->
     case is_unused(Server) of
         true -> Server;
-        false -> _ = erlang:cancel_timer(Timer), keep_awake(Server#server{tick = undefined})
+        false ->
+            _ = erlang:cancel_timer(Timer),
+            keep_awake(IsWorking, Server#server{tick = undefined})
     end;
-keep_awake(Server) ->
+keep_awake(_, Server) ->
     Server.
 
 rest_ms(#server{options = #{sleep_after := SleepAfter}, used_at = UsedAt} = Server) ->
@@ -556,9 +565,9 @@ is_unused(#server{is_used = IsUsed, is_deleted = IsDeleted} = Server) ->
     not (IsUsed orelse IsDeleted orelse is_working(Server)).
 
 is_working(#server{alarm = #alarm{due = paused}}) -> true;
-is_working(#server{attempts = #attempts{running = Running, paused_until = Paused, unstored = Jobs}})
-  when map_size(Running) + map_size(Jobs) > 0; Paused =/= none -> true;
-is_working(#server{tasks = Tasks, waiting = Waiting}) -> map_size(Tasks) + map_size(Waiting) > 0.
+is_working(#server{waiting = Waiting}) when map_size(Waiting) > 0 -> true;
+is_working(Server) ->
+    quorate_server_outbox:is_working(Server) orelse quorate_server_jobs:is_working(Server).
 
 is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->
     quorate_server_value:is_empty(Data#data.store)
@@ -598,7 +607,8 @@ remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDelet
 remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
     case IsDue andalso is_removable(Server) andalso not is_working(Server)
         andalso quorate_server_requests:is_empty(Requests)
-        andalso quorate_server_outbox:is_done(Server)
+        andalso quorate_outbox:is_empty(quorate_server_outbox:get(Server))
+        andalso quorate_server_sender:has_confirmed(Server)
         andalso not quorate_server_value:has_pins(Store) of
         true -> exit(?REMOVED);
         false -> Server

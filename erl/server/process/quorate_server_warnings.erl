@@ -42,11 +42,14 @@ of_options(Module, Stored, Options) ->
 
 %% @doc Warns of a `cancel' that names a job or a task, and of a `cancel_task' that names a timer,
 %% unless the other action is there too. Once for each process, and before the actions take effect.
--spec of_cancels([tuple()], HasJob :: fun((Name :: term()) -> boolean()), #server{}) -> ok.
-of_cancels(Actions, HasJob, Server) ->
-    lists:foreach(fun({cancel, Name}) -> cancel(cancel, cancel_task, Name, Actions, HasJob, Server);
+-spec of_cancels([tuple()], HasWork :: fun((Name :: term(), #server{}) -> boolean()), #server{}) ->
+          ok.
+of_cancels([], _, _) ->
+    ok;
+of_cancels(Actions, Has, Server) ->
+    lists:foreach(fun({cancel, Name}) -> cancel(cancel, cancel_task, Name, Actions, Has, Server);
                      ({cancel_task, Name}) ->
-                          cancel(cancel_task, cancel, Name, Actions, HasJob, Server);
+                          cancel(cancel_task, cancel, Name, Actions, Has, Server);
                      (_) -> ok
                   end, Actions).
 
@@ -121,8 +124,8 @@ kept(profile, Options) ->
     {"that exist keep their :profile, since that option can't be changed; only new servers get ~ts",
      [case Options of #{profile := New} -> {value, New}; #{} -> {"the default", []} end]}.
 
-cancel(Used, Meant, Name, Actions, HasJob, #server{id = Id, module = Module} = Server) ->
-    case finds(Meant, Name, HasJob, Server) andalso not finds(Used, Name, HasJob, Server)
+cancel(Used, Meant, Name, Actions, HasWork, #server{id = Id, module = Module} = Server) ->
+    case finds(Meant, Name, HasWork, Server) andalso not finds(Used, Name, HasWork, Server)
         andalso not lists:member({Meant, Name}, Actions)
         andalso put({?MODULE, Used}, warned) =:= undefined of
         true ->
@@ -135,8 +138,8 @@ cancel(Used, Meant, Name, Actions, HasJob, #server{id = Id, module = Module} = S
 
 finds(cancel, Name, _, #server{data = #data{store = Store}}) ->
     is_map_key(Name, quorate_server_value:timers(Store));
-finds(cancel_task, Name, HasJob, #server{task_names = Names}) ->
-    is_map_key(Name, Names) orelse HasJob(Name).
+finds(cancel_task, Name, HasWork, Server) ->
+    HasWork(Name, Server).
 
 target(cancel) -> {"timer", []};
 target(cancel_task) -> {"job or task", []}.

@@ -44,7 +44,7 @@ publish(Event, Given) ->
     case quorate_input:map(Given) of
         #{} = Options ->
             case {maps:keys(Options) -- [keep], maps:get(keep, Options, false)} of
-                {[], true} -> quorate_server_runs:keep(Event);
+                {[], true} -> quorate_server_run:keep(Event);
                 {[], false} -> publish(Event);
                 {[], _} -> {error, {badarg, keep}};
                 {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}

@@ -1,0 +1,118 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The life of a job: its states, the moves between them, and what each move changes in the
+%% job's item in the outbox. Pure, apart from the random part of pauses.
+%%
+%% ```
+%%   scheduled  waits for the time `at' of its next attempt, which may have come
+%%   queued     waits for a permit of its limit, since `queued_at'
+%%   running    an attempt is counted. Its run starts after that write; if the server then finds
+%%              no run, a crash has interrupted it
+%%   finished   has a `result', and waits for handle_async/3, whose write removes the job
+%%   held       belongs to an earlier state that has returned (quorate_outbox_return)
+%% '''
+%%
+%% A job begins as `running', or with a limit as `queued'. In any state it can be cancelled,
+%% replaced or discarded. `number' tells it from an earlier job with the same name. `attempts'
+%% counts toward `max', and `runs' counts all starts.
+-module(quorate_server_job_states).
+
+-export([new/3, state/1, move/3, check/3, runs/1]).
+
+-type state() :: scheduled | queued | running | finished | held.
+-type move() :: queue | count | {save_step, Name :: binary(), Result :: binary()} | withdraw | cut
+              | {snooze, Ms :: non_neg_integer()} | {fail, Reason :: term()}
+              | {give_up, Reason :: term(), Result :: binary()} | {succeed, Result :: binary()}
+              | {postpone, Ms :: non_neg_integer()}.
+
+-define(MOVES,
+        %% move     from       to
+        [{queue,     scheduled, queued},    % a job with a limit is due
+         {count,     scheduled, running},
+         {count,     queued,    running},   % its permit has come
+         {save_step, running,   running},
+         {withdraw,  running,   scheduled}, % the server is to stop, so the run doesn't start
+         {cut,       running,   scheduled}, % a stop has ended the run
+         {snooze,    running,   scheduled},
+         {fail,      running,   scheduled},
+         {give_up,   running,   finished},  % the last attempt has failed
+         {succeed,   running,   finished},
+         {postpone,  scheduled, scheduled}, % the state can't be loaded, or the outbox is full
+         {postpone,  queued,    scheduled},
+         {postpone,  finished,  finished},  % also when handle_async/3 fails
+         {release,   held,      scheduled}, % by an operator
+         {release,   held,      finished},
+         {release,   scheduled, scheduled},
+         {release,   finished,  finished}]).
+
+-define(PAUSE_MAX_MS, 3600000).
+
+%% @doc Returns the item of a new job. Without a limit, its first attempt is already counted.
+-spec new(Now :: integer(), Call :: binary(), Fields :: map()) -> quorate_outbox:item().
+new(Now, Call, #{limit := _} = Fields) ->
+    quorate_outbox:item(Now, Fields#{at => queued, queued_at => Now, attempts => 0, runs => 0,
+                                     call => Call});
+new(Now, Call, Fields) ->
+    quorate_outbox:item(Now, Fields#{at => running, attempts => 1, call => Call}).
+
+-spec state(quorate_outbox:item()) -> state().
+state(#{at := held}) -> held;
+state(#{result := _}) -> finished;
+state(#{at := queued}) -> queued;
+state(#{at := running}) -> running;
+state(#{at := At}) when is_integer(At) -> scheduled.
+
+%% @doc Returns the item after a move. Raises if the table doesn't allow that move.
+-spec move(move(), Now :: integer(), quorate_outbox:item()) -> quorate_outbox:item().
+move(Move, Now, Job) when is_atom(Move) -> check(Move, Job, change(Move, Now, Job));
+move(Move, Now, Job) -> check(element(1, Move), Job, change(Move, Now, Job)).
+
+%% @doc Checks a change that the outbox makes to all kinds of items, and returns the new item.
+-spec check(Move :: atom(), Before :: quorate_outbox:item(), Item) -> Item
+          when Item :: quorate_outbox:item().
+check(Name, #{call := _} = Before, Job) ->
+    Move = {Name, state(Before), state(Job)},
+    lists:member(Move, ?MOVES) orelse error({invalid_move, Move}),
+    Job;
+check(_, _, Other) ->
+    Other.
+
+-spec runs(quorate_outbox:item()) -> non_neg_integer().
+runs(Job) -> maps:get(runs, Job, 1).
+
+%% Internals
+
+change(queue, Now, Job) ->
+    Job#{at := queued, queued_at => Now};
+change(count, _, #{attempts := Attempts} = Job) ->
+    maps:remove(queued_at, Job#{at := running, attempts := Attempts + 1, runs => runs(Job) + 1});
+%% Progress makes this attempt the first one again.
+change({save_step, Name, Result}, _, Job) ->
+    Job#{steps => (maps:get(steps, Job, #{}))#{Name => Result}, attempts := 1, failures := 0};
+change(withdraw, Now, Job) ->
+    uncount(Job#{at := Now, runs => runs(Job) - 1});
+change(cut, Now, Job) ->
+    uncount(Job#{at := Now, is_cut => true});
+%% The time may come from an external service, such as a Retry-After header. So at most a tenth is
+%% taken off at random, not the usual half.
+change({snooze, Ms}, Now, Job) ->
+    quorate_outbox:postpone(Now, Ms - Ms div 5 + quorate_outbox:shortened(Ms div 5), uncount(Job));
+change({fail, Reason}, Now, Job) ->
+    quorate_outbox:postpone(Now, pause(Job),
+                            quorate_outbox:failed(Reason, Now, ?PAUSE_MAX_MS, Job));
+change({give_up, Reason, Result}, Now, Job) ->
+    finish(Result, Now, change({fail, Reason}, Now, Job));
+change({succeed, Result}, Now, Job) ->
+    finish(Result, Now, Job#{failures := 0});
+change({postpone, Ms}, Now, Job) ->
+    quorate_outbox:postpone(Now, quorate_outbox:shortened(Ms), Job).
+
+%% The default pauses are never shortened, because their sum is the outage that a job outlasts.
+pause(#{backoff := {First, Max}, failures := Failures}) ->
+    quorate_outbox:pause(Failures, First, Max);
+pause(#{failures := Failures}) ->
+    quorate_outbox:lengthened(quorate_outbox:whole_pause(Failures, ?PAUSE_MAX_MS)).
+
+uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
+
+finish(Result, Now, Job) -> maps:remove(steps, Job#{at := Now, result => Result}).
