@@ -118,8 +118,9 @@ pinned(Id, Epoch, #state{table = Table} = State) ->
 
 %% Internals
 
-%% Rebalancing never cuts a job. The first look keeps a running job from seeing a stop that doesn't
-%% come; the second finds a job that has begun just before the mark.
+%% Rebalancing never cuts a job, so it checks for jobs twice. It checks before it flags the sandbox
+%% as moving, because a running job could see that flag through is_stopping/0 and end early for
+%% nothing. It checks again afterwards, because a job may have begun in between.
 begin_move(Id, rebalancing) ->
     not quorate_task_table:has_jobs(Id) andalso begin
         ok = quorate_node_table:put_moving(Id, true),

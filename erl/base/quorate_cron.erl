@@ -48,7 +48,7 @@ read(GivenExpression, GivenZone) ->
 -spec check_zone(module(), Time :: term()) ->
           ok | {error, {bad_time_zone, {module(), binary(), quorate_time_zone:why()}}}.
 check_zone(Module, {cron, _, Zone}) ->
-    case quorate_time_zone:offset(Zone, quorate_server_table:now() div 1000) of
+    case (quorate_host:time_zones()):offset(Zone, quorate_server_table:now() div 1000) of
         {ok, _} -> ok;
         {error, Why} -> {error, {bad_time_zone, {Module, Zone, Why}}}
     end;
@@ -234,7 +234,7 @@ change(Zone, Old, From, To) ->
     end.
 
 offset(Zone, Moment) ->
-    case quorate_time_zone:offset(Zone, Moment) of
+    case (quorate_host:time_zones()):offset(Zone, Moment) of
         {ok, Seconds} -> Seconds;
         {error, Why} -> throw({time_zone, Why})
     end.

@@ -9,6 +9,9 @@
 
 -export_type([why/0]).
 
+%% What a server calls through quorate_host.
+-callback offset(Zone :: binary(), Seconds :: integer()) -> {ok, integer()} | {error, why()}.
+
 -type why() :: no_database | not_found | {failed, Kind :: binary()}.
 
 -define(DAY, 86400).

@@ -53,16 +53,17 @@
 %% '''
 -module(quorate_app_settings).
 
--export([read/3, arguments/1]).
+-export([read/3, arguments/1, of_node/0]).
 
 -export_type([config/0, member/0, settings/0]).
 
--define(SETTINGS,
-        [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
-         cookie_file, adopt_after, postgres_durability, peers, peers_timeout,
-         cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         await_replicas, zone, limits, time_zone_database,
-         bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
+%% The settings that only the application has, and those whose name a member has too.
+-define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
+                  cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
+                  stop_timeout, isolation, releases, time_zone_database]).
+-define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
+                  cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
+                  state_store]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
@@ -116,7 +117,7 @@ read(Given, Node, Defaults) ->
 
 check(Settings, Node, Defaults) ->
     try
-        Known = known(Settings, ?SETTINGS),
+        Known = known(Settings, ?OF_NODE ++ ?OF_BOTH),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
         Waiting = lists:foldl(fun maps:merge/2, Member,
@@ -131,6 +132,10 @@ check(Settings, Node, Defaults) ->
     catch
         throw:{invalid, Text} -> {error, Text}
     end.
+
+%% @doc Returns the settings that no member has.
+-spec of_node() -> [atom()].
+of_node() -> ?OF_NODE.
 
 %% @doc Returns the command line of the member.
 -spec arguments(member()) -> [file:filename_all()].

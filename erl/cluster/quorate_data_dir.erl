@@ -119,7 +119,7 @@ project_name(Dir) ->
 %% The applications of an umbrella share its build directory.
 project_root(Cwd) ->
     Root = filename:dirname(filename:dirname(Cwd)),
-    case is_pid(whereis('Elixir.Mix.ProjectStack'))
+    case quorate_mode:runs_mix()
         andalso filelib:is_regular(filename:join(Root, "mix.exs"))
         andalso builds_in_umbrella() of
         true -> Root;
@@ -133,11 +133,11 @@ builds_in_umbrella() ->
         _ -> false
     end.
 
-%% Mix is loaded where it runs tests, and in no release.
 is_mix_test() ->
     Mix = 'Elixir.Mix',
     try
-        erlang:function_exported(Mix, env, 0) andalso apply(Mix, env, []) =:= test
+        not quorate_mode:is_release() andalso erlang:function_exported(Mix, env, 0)
+            andalso apply(Mix, env, []) =:= test
     catch
         _:_ -> false
     end.

@@ -7,10 +7,6 @@
 
 -export([ignored/3, hidden/0]).
 
-%% Settings of the application that no member has.
--define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
-                  cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  stop_timeout, isolation, releases, time_zone_database]).
 %% The member gets the application's default as an argument, which wins over the variable.
 -define(WITH_DEFAULT, [name, data_dir, listen, voters, vote]).
 
@@ -20,16 +16,17 @@
               Environment :: [{string(), string()}]) -> [string()].
 ignored(Settings, Member, Environment) ->
     {ok, Normalized} = quorate_setting:normalize(Settings),
-    [line(Key) || Key <- (?OF_NODE ++ ?WITH_DEFAULT) -- given(maps:from_list(Normalized)),
+    OfNode = quorate_app_settings:of_node(),
+    [line(Key) || Key <- (OfNode ++ ?WITH_DEFAULT) -- given(maps:from_list(Normalized)),
                   Value <- [string:trim(proplists:get_value(variable(Key), Environment, ""))],
                   Value =/= "",
-                  lists:member(Key, ?OF_NODE) orelse is_overridden(Key, Value, Member)].
+                  lists:member(Key, OfNode) orelse is_overridden(Key, Value, Member)].
 
 %% @doc Returns the variables to remove from the member's environment. It would take some of them
 %% for misspellings of its own settings.
 -spec hidden() -> [{string(), false}].
 hidden() ->
-    [{variable(Key), false} || Key <- ?OF_NODE].
+    [{variable(Key), false} || Key <- quorate_app_settings:of_node()].
 
 %% Internals
 

@@ -199,6 +199,7 @@ order({start, #{context := Context} = Order}, State) ->
     About = maps:merge(maps:with([id, epoch], Context),
                        maps:with([state_max, load_max, module, restore], Order)),
     ok = persistent_term:put(?MODULE, About#{timers => maps:get(timers, Order, #{})}),
+    ok = quorate_host:use_stand_ins(),
     ok = replace_modules(),
     _ = spawn(fun() -> tell_when_idle(?LOOKS_MAX, ?IDLE_LOOKS) end),
     State#state{parent = spawn_opt(quorate_inside_child, init, [Order], [{fullsweep_after, 0}])};
@@ -223,8 +224,7 @@ tell_when_idle(Left, Wanted) ->
 
 %% The worker has passed it before its answer. If the caller has gone, the socket is closed.
 take_socket({Caller, _}) ->
-    _ = get(?CONNECTIONS) =:= undefined andalso put(?CONNECTIONS, socket:open(?CONNECTIONS)),
-    {ok, Connections} = get(?CONNECTIONS),
+    {ok, Connections} = connections(),
     case socket:recvmsg(Connections, 1, 64, [], infinity) of
         {ok, #{ctrl := [#{type := rights, data := <<Descriptor:32/native>>}]}} ->
             {ok, Socket} = inet:fdopen(Descriptor, [{active, false}], tcp, inet, stream, local_tcp),
@@ -235,6 +235,12 @@ take_socket({Caller, _}) ->
             end;
         _ ->
             {error, emfile}
+    end.
+
+connections() ->
+    case get(?CONNECTIONS) of
+        undefined -> _ = put(?CONNECTIONS, socket:open(?CONNECTIONS)), connections();
+        Opened -> Opened
     end.
 
 refusal({error, Reason}) -> Reason;
@@ -267,7 +273,7 @@ received(#state{receiver = Receiver, timers = Timers, delivered = Count}) ->
 saved(Count, #state{timers = Timers} = State) ->
     State#state{timers = [Timer || {Number, _} = Timer <- Timers, Number > Count]}.
 
-%% Internals: modules that work differently in here
+%% Internals: the modules that the user's code and OTP call by name
 
 replace_modules() ->
     lists:foreach(fun({Source, Names}) ->
@@ -277,15 +283,10 @@ replace_modules() ->
                   [{quorate_inside_api, [quorate]},
                    {quorate_inside_call, [quorate_call]},
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
-                   {quorate_inside_watchers, [quorate_server_watchers, quorate_server_kept]},
-                   {quorate_inside_udp, [inet_udp]},
-                   {quorate_inside_server, [quorate_server_writer, quorate_server_worker,
-                                            quorate_server_delivery, quorate_permit,
-                                            quorate_server_client, quorate_server_findings,
-                                            quorate_time_zone]}]).
+                   {quorate_inside_udp, [inet_udp]}]).
 
 replace(Name, File, Beam) ->
-    _ = code:is_sticky(Name) andalso code:unstick_mod(Name),
+    true = code:unstick_mod(Name),
     {module, Name} = code:load_binary(Name, File, rename(Beam, atom_to_binary(Name))).
 
 %% A module's name is the first atom of its file.

@@ -4,7 +4,7 @@
 %% name. All calls to the members pass it, such as those of quorate_config_sync, and are forbidden.
 -module(quorate_inside_call).
 
--export([repeatable/4, repeatable/5, once/4, timed/5, at/5]).
+-export([repeatable/4, repeatable/5, once/4, timed/5, at/5, connected/2]).
 
 -spec repeatable(module(), atom(), term(), term()) -> {error, forbidden}.
 repeatable(Module, Function, _, _) -> quorate_inside:forbid(Module, Function).
@@ -20,3 +20,6 @@ timed(_, Module, Function, _, _) -> quorate_inside:forbid(Module, Function).
 
 -spec at(term(), module(), atom(), term(), term()) -> {error, forbidden}.
 at(_, Module, Function, _, _) -> quorate_inside:forbid(Module, Function).
+
+-spec connected(node(), term()) -> false.
+connected(_, _) -> false.

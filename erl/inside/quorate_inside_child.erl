@@ -20,7 +20,7 @@
 %% As in quorate_idleness.
 -define(NOISE, 8).
 -define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace,
-                         quorate_server_feed]).
+                         quorate_server_feed, quorate_inside_storage, quorate_inside_worker]).
 
 -spec init(map()) -> no_return().
 init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options} = Order) ->
@@ -130,7 +130,10 @@ resume(#parent{freeze = Freeze} = Parent) ->
 look(#parent{reductions = Before} = Parent) ->
     Now = reductions(Parent),
     IsIdle = fun({Pid, Count}) -> Count - maps:get(Pid, Before, -?NOISE - 1) =< ?NOISE end,
-    _ = lists:all(IsIdle, maps:to_list(Now)) orelse quorate_inside:tell(active),
+    case lists:all(IsIdle, maps:to_list(Now)) of
+        false -> quorate_inside:tell(active);
+        true -> ok
+    end,
     Parent#parent{reductions = Now}.
 
 reductions(#parent{options = #{sleep_after := Ms}}) when is_integer(Ms) ->

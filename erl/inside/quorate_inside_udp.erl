@@ -20,7 +20,9 @@ open(Port) -> open(Port, []).
 -spec open(term(), term()) -> {error, eacces}.
 open(_, _) ->
     {_, Stack} = process_info(self(), current_stacktrace),
-    _ = [] =/= [Name || {inet, Name, _, _} <- Stack,
-                        Name =:= gethostname orelse Name =:= do_gethostname]
-        orelse socket:open(inet, dgram, udp),
+    _ = case [Name || {inet, Name, _, _} <- Stack,
+                      Name =:= gethostname orelse Name =:= do_gethostname] of
+            [] -> socket:open(inet, dgram, udp);
+            _ -> none
+        end,
     {error, eacces}.

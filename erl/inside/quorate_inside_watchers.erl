@@ -1,18 +1,17 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The modules `quorate_server_watchers' and `quorate_server_kept' in an isolated virtual
-%% machine; quorate_inside loads it under these names. The worker adds the id and the version, and
-%% keeps the events (quorate_isolated_feed).
+%% @doc Stands in for quorate_server_watchers and quorate_server_kept in an isolated virtual machine
+%% (quorate_host). The worker adds the id and the version, and keeps the events
+%% (quorate_isolated_feed).
 -module(quorate_inside_watchers).
+-behaviour(quorate_server_watchers).
+-behaviour(quorate_server_kept).
 
--export([relay/2, is_watched/1, started/1, changed/4, changed/3, event/3, last_change/2]).
+-export([is_watched/1, started/1, changed/4, changed/3, event/3, last_change/2]).
 -export([keep/3, close/1, read/1]).
 
 %% A longer name of a task is cut, and so refused, since it would not fit into a frame's head.
 -define(NAME_MAX, 65536).
-
--spec relay(quorate:id(), term()) -> {error, forbidden}.
-relay(_, _) -> quorate_inside:forbid(quorate_server, subscribe).
 
 -spec is_watched(quorate:id()) -> boolean().
 is_watched(_) -> persistent_term:get(quorate_is_watched, false).

@@ -434,9 +434,9 @@ message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;
 message({jobs, is_stopping}, Number, _, #proxy{id = Id} = Proxy) ->
-    send({answer, Number, quorate_server_worker:is_stopping(Id)}, Proxy);
+    send({answer, Number, quorate_server_stops:is_stopping(Id)}, Proxy);
 message({jobs, may_begin}, Number, _, #proxy{id = Id} = Proxy) ->
-    send({answer, Number, quorate_server_worker:may_begin_job(Id)}, Proxy);
+    send({answer, Number, quorate_server_stops:may_begin_job(Id)}, Proxy);
 message({jobs, was_cut}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
     _ = [quorate_server_metrics:cut_job(Id) || #{scope := <<>>} <- Args],
     Proxy;

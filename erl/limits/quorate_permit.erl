@@ -6,13 +6,16 @@
 %% that sleeps.
 %%
 %% The owner is a server, or the proxy of an isolated server. It gets
-%% `{'$outbox', {permit, Ticket, event()}}'. An isolated virtual machine has another module of this
-%% name.
+%% `{'$outbox', {permit, Ticket, event()}}'.
 -module(quorate_permit).
 
 -export([request/2, release/1]).
 
 -export_type([request/0, event/0, handle/0]).
+
+%% What a server calls through quorate_host.
+-callback request(Ticket :: pos_integer(), request()) -> handle().
+-callback release(handle()) -> ok.
 
 %% `waited': for how many ms already. A projection has the tenant `failed' after a failure.
 -type request() :: #{id := quorate:id(), scope := binary(), tenant := quorate_limit:tenant(),

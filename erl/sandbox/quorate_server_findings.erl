@@ -15,6 +15,10 @@
 
 -export_type([kind/0]).
 
+%% What a server calls through quorate_host.
+-callback report(quorate:id(), kind(), binary() | earlier) -> ok.
+-callback clear(quorate:id(), kind()) -> ok.
+
 -type kind() :: timer | load | work | held | projection | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.

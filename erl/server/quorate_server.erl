@@ -162,7 +162,8 @@ call(Server, Request) -> call(Server, Request, #{}).
 %% (5,000 ms by default) or options.
 -spec call(server(), term(), timeout() | call_options() | [{atom(), term()}]) ->
           {ok, term()} | {error, reason()}.
-call(Server, Request, Options) -> quorate_server_client:call(Server, Request, Options).
+call(Server, Request, Options) ->
+    only_outside(call, fun() -> quorate_server_client:call(Server, Request, Options) end).
 
 %% @equiv cast(Server, Request, 5000)
 -spec cast(server(), term()) -> ok | {error, reason()}.
@@ -172,7 +173,8 @@ cast(Server, Request) -> cast(Server, Request, #{}).
 %% server if necessary. The request is lost if the server exits before it has saved the result.
 -spec cast(server(), term(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           ok | {error, reason()}.
-cast(Server, Request, Options) -> quorate_server_client:cast(Server, Request, Options).
+cast(Server, Request, Options) ->
+    only_outside(cast, fun() -> quorate_server_client:cast(Server, Request, Options) end).
 
 %% @equiv delete(Server, 5000)
 -spec delete(server()) -> ok | {error, reason()}.
@@ -181,7 +183,8 @@ delete(Server) -> delete(Server, #{}).
 %% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'.
 -spec delete(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           ok | {error, reason()}.
-delete(Server, Options) -> quorate_server_client:delete(Server, Options).
+delete(Server, Options) ->
+    only_outside(delete, fun() -> quorate_server_client:delete(Server, Options) end).
 
 %% @equiv keys(Module, #{})
 -spec keys(module()) -> {ok, [binary()]} | {error, reason()}.

@@ -1,13 +1,17 @@
 #!/usr/bin/env escript
 %% SPDX-License-Identifier: Apache-2.0
-%% Finds two ways of writing a condition that save a line and cost the reader a minute:
+%% Finds ways of writing a condition that save a line and cost the reader a minute:
 %%
 %%   [act() || IsDue]                          a comprehension in place of `case`, with only
 %%   [act(V) || {ok, V} <- [find()]]           filters, or over a list of one element
 %%   case IsKnown andalso find() of            a `case` whose value is a boolean or data
+%%   _ = IsDone orelse act()                   an operator in place of `case`, in ?STRICT
 %%
 %% The arguments are the Erlang source files.
 -mode(compile).
+
+-define(STRICT, ["erl/server/", "erl/inside/"]).
+-define(OPERATOR, "`andalso` or `orelse` in place of `case`").
 
 main(Files) ->
     Findings = lists:usort(lists:flatmap(fun file/1, Files)),
@@ -17,7 +21,10 @@ main(Files) ->
 
 file(File) ->
     {ok, Forms} = epp:parse_file(File, [{includes, [filename:dirname(File)]}]),
-    [{File, erl_anno:line(Anno), Text} || Form <- Forms, {Anno, Text} <- form(Form)].
+    [{File, erl_anno:line(Anno), Text} || Form <- Forms, {Anno, Text} <- form(Form),
+                                          Text =/= ?OPERATOR orelse is_strict(File)].
+
+is_strict(File) -> lists:any(fun(Folder) -> lists:prefix(Folder, File) end, ?STRICT).
 
 %% A form that can't be parsed would otherwise pass unchecked.
 form({error, {Location, Module, Reason}}) ->
@@ -39,6 +46,9 @@ check({'case', Anno, Value, Clauses}) ->
         true -> [{Anno, "a `case` that mixes booleans with data"}];
         false -> []
     end;
+check({match, Anno, {var, _, '_'}, {op, _, Operator, _, _}})
+  when Operator =:= 'andalso'; Operator =:= 'orelse' ->
+    [{Anno, ?OPERATOR}];
 check(_) ->
     [].
 

@@ -292,6 +292,23 @@ refuses 'a cycle of 5 modules' layers
 refuses 'low/e.erl: must not call d:f/0' layers
 refuses 'folder other is not in' layers
 refuses 'two.erl: needs `%% @private`' layers
+# A stand-in that lacks a callback, a call that bypasses it, and a field of another folder.
+fresh
+append erl/layers.txt base server
+mkdir -p "$work/tree/erl/server/jobs"
+module base/real && module base/stand_in
+sed -i 's/^-export.*/&\n-callback g() -> ok./' "$work/tree/erl/base/real.erl"
+append erl/base/quorate_host.erl '%% A module.' '%% @private' '-module(quorate_host).' \
+    '-export([stand_ins/0, real/0]).' 'stand_ins() -> [{real, stand_in}].' 'real() -> real.'
+append erl/server/quorate_server_process.hrl '-record(server, {%% process/ writes:' \
+    '                 id :: term()}).'
+append erl/server/jobs/quorate_server_run.erl '%% A module.' '%% @private' \
+    '-module(quorate_server_run).' '-include("../quorate_server_process.hrl").' '-export([f/1]).' \
+    'f(S) -> real:f(), (quorate_host:real()):h(), S#server{id = 1}.'
+refuses 'stand_in.erl: lacks g/0' layers
+refuses 'must call real:f/0 through quorate_host' layers
+refuses 'h/0 is no callback of real' layers
+refuses 'must not write the field id' layers
 
 # erlang_with EXPRESSION: a module with a function that has this body.
 erlang_with() {
@@ -313,6 +330,10 @@ for mixed in 'case A andalso B() of {ok, X} -> X; false -> 2 end' \
     erlang_with "$mixed"
     refuses 'one.erl:3: a .case. that mixes booleans with data' idioms
 done
+fresh
+mkdir "$work/tree/erl/server"
+append erl/server/one.erl 'one(A, B) -> _ = A orelse B(), ok.'
+refuses 'one.erl:3: .andalso. or .orelse. in place of' idioms
 erlang_with 'case A of'
 refuses 'one.erl:3: syntax error' idioms
 

@@ -408,8 +408,10 @@ wake(#call{address = #{id := Id}} = Call) ->
         {error, _} -> unless_late(no_capacity, Call)
     end.
 
-started(How, #call{address = #{module := Module}, queued = Queued} = Call) ->
-    _ = Queued =:= none orelse quorate_capacity_queue:succeeded({Module, How}),
+started(_, #call{queued = none} = Call) ->
+    again(timeout, Call#call{pause_ms = 0});
+started(How, #call{address = #{module := Module}} = Call) ->
+    _ = quorate_capacity_queue:succeeded({Module, How}),
     again(timeout, Call#call{pause_ms = 0}).
 
 %% With almost no time left, another attempt would end with `timeout'. That tells the caller that

@@ -107,7 +107,7 @@ read(Meta, #server{id = Id, arguments = Arguments} = Server) ->
     Digest = quorate_server_reload:digest(Module),
     case quorate_server_options:read(Module) of
         {ok, Options} ->
-            case quorate_server_worker:may_run(Id, Arguments, Module, Options) of
+            case (quorate_host:worker()):may_run(Id, Arguments, Module, Options) of
                 true -> read_state(Module, Digest, Options, Server);
                 false -> {error, not_isolated}
             end;
@@ -129,7 +129,7 @@ read_state(Module, Digest, #{vsn := Vsn} = Options, Server) ->
 %% server keeps the arguments that its sandbox is being changed to, so the next load changes the
 %% sandbox only if the code has changed again.
 adopt({Module, Code, Options, State, Store}, #server{id = Id} = Server) ->
-    ok = quorate_server_worker:follow(Id, Server#server.arguments, Module, Options),
+    ok = (quorate_host:worker()):follow(Id, Server#server.arguments, Module, Options),
     Renamed = quorate_server_options:rename(Module, Server#server.arguments),
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
     ok = quorate_server_warnings:of_module(Module, Options),
@@ -168,7 +168,7 @@ resumed(Error, _, Server) ->
 %% After a failed load: counts the failure against an open deployment, and looks for a worker with
 %% the right code. The field `relocation' has the time and the result of the last search.
 relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
-    ok = quorate_server_worker:count_failure(case Reason of
+    ok = (quorate_host:worker()):count_failure(case Reason of
                                                {no_code, _} -> no_code;
                                                _ -> failed_calls
                                            end),
@@ -177,13 +177,15 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
         case {Reason, Last} of
             {_, {At, _}} when Now - At < ?RELOCATE_MS -> Last;
             {{newer_state, Vsn, _}, _} when is_integer(Vsn) ->
-                {Now, quorate_server_worker:relocate(Id, Module, Vsn)};
-            {{no_code, _}, _} -> {Now, quorate_server_worker:relocate(Id, Module, 0)};
+                {Now, (quorate_host:worker()):relocate(Id, Module, Vsn)};
+            {{no_code, _}, _} -> {Now, (quorate_host:worker()):relocate(Id, Module, 0)};
             _ -> {Now, false}
         end,
-    IsMoving orelse Relocation =:= Last orelse
-        logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp~ts",
-                     [quorate_log:text(Id), Reason, remedy(Module, Reason)]),
+    case IsMoving orelse Relocation =:= Last of
+        true -> ok;
+        false -> logger:error("quorate: server ~ts can't load its state, which stays as it is: "
+                              "~0tp~ts", [quorate_log:text(Id), Reason, remedy(Module, Reason)])
+    end,
     {{case IsMoving of true -> retry; false -> error end, Reason},
      Server#server{relocation = Relocation}}.
 

@@ -78,7 +78,7 @@ save(State, #code{module = Module, vsn = Vsn} = Code) ->
     Result = try {ok, {Vsn, Module:save(State)}}
              catch Class:Reason:Stack ->
                  Exception = {exception, Class, Reason, Stack},
-                 _ = quorate_server_worker:count_exception(save, Exception),
+                 _ = (quorate_host:worker()):count_exception(save, Exception),
                  {error, Exception}
              end,
     case is_same_vsn(Code) of

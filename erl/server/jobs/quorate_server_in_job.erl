@@ -44,7 +44,7 @@ job() ->
 -spec is_stopping() -> boolean().
 is_stopping() ->
     case quorate_server_run:find() of
-        #run{job = {_, _}, id = Id} -> quorate_server_worker:is_stopping(Id);
+        #run{job = {_, _}, id = Id} -> (quorate_host:stops()):is_stopping(Id);
         _ -> false
     end.
 

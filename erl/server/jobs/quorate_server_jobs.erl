@@ -73,7 +73,7 @@ count_attempt({Key, #{number := Number} = Item}, Server) ->
 must_wait(Due, #server{id = Id} = Server) ->
     (in_state(scheduled, Due) =/= []
      orelse quorate_outbox:queued(quorate_server_outbox:get(Server)) =/= [])
-        andalso quorate_server_worker:is_stopping(Id).
+        andalso (quorate_host:stops()):is_stopping(Id).
 
 %% @doc Starts the attempt that was counted, unless the same batch has ended the job. A server that
 %% is to stop leaves the job to its next owner.
@@ -83,7 +83,7 @@ start({Key, _} = Job, Meta, #server{id = Id} = Server) ->
         none ->
             Server;
         Item ->
-            case quorate_server_worker:may_begin_job(Id) of
+            case (quorate_host:stops()):may_begin_job(Id) of
                 true -> run(Job, Item, Meta, Server);
                 false -> save_now(note_item(Key, move(withdraw, Item),
                                             quorate_server_tasks:publish(Server)))
@@ -182,7 +182,7 @@ with_limit(#{}, Metadata) -> Metadata.
 
 %% The node that cuts a job usually exits before its metrics are read, so the next run counts it.
 count_cut({Key, _}, #{is_cut := true} = Item, #server{id = Id} = Server) ->
-    ok = quorate_server_worker:count_cut(Id),
+    ok = (quorate_host:stops()):count_cut(Id),
     note_item(Key, maps:remove(is_cut, Item), Server);
 count_cut(_, _, Server) ->
     Server.

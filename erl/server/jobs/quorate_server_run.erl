@@ -54,7 +54,7 @@ task_ended(#run{name = Name, flags = Flags}) ->
 -spec close(run()) -> ok.
 close(#run{name = Name, flags = Flags} = Run) ->
     ok = atomics:put(Flags, ?EVENTS, ?CLOSED),
-    ok = quorate_server_kept:close(log(Run)),
+    ok = (quorate_host:kept()):close(log(Run)),
     put_open(maps:remove(Name, open_runs())).
 
 %% @doc See {@link quorate_server:kept_events/1}.
@@ -64,7 +64,7 @@ read(Name) ->
         {false, _} ->
             {error, {badarg, not_in_callback}};
         {true, #{Name := Run}} ->
-            {Status, Log} = quorate_server_kept:read(log(Run)),
+            {Status, Log} = (quorate_host:kept()):read(log(Run)),
             {Status, quorate_server_replay:events(Log)};
         {true, _} ->
             {ok, []}
@@ -97,8 +97,8 @@ keep(Event) ->
     case find() of
         #run{flags = Flags} = Run ->
             _ = atomics:compare_exchange(Flags, ?EVENTS, ?UNUSED, ?USED),
-            quorate_server_kept:keep(log(Run), quorate_untrusted:encode(Event),
-                                     fun() -> atomics:get(Flags, ?EVENTS) =:= ?USED end);
+            (quorate_host:kept()):keep(log(Run), quorate_untrusted:encode(Event),
+                                       fun() -> atomics:get(Flags, ?EVENTS) =:= ?USED end);
         undefined ->
             {error, {badarg, not_in_task}}
     end.

@@ -97,11 +97,11 @@ close_saved(#server{tasks = #tasks{ended = Ended} = Tasks} = Server) ->
 %% start, so a stop can wait for the tasks that run now, and ignore later tasks.
 -spec publish(#server{}) -> #server{}.
 publish(#server{id = Id, tasks = #tasks{runs = Runs}} = Server) when map_size(Runs) =:= 0 ->
-    ok = quorate_server_worker:put_tasks(Id, none),
+    ok = (quorate_host:stops()):put_tasks(Id, none),
     Server;
 publish(#server{id = Id, tasks = #tasks{order = Order, job_count = Jobs}} = Server) ->
     {{Oldest, _}, {Newest, _}} = {gb_trees:smallest(Order), gb_trees:largest(Order)},
-    ok = quorate_server_worker:put_tasks(Id, {Oldest, Newest, Jobs > 0}),
+    ok = (quorate_host:stops()):put_tasks(Id, {Oldest, Newest, Jobs > 0}),
     ok = quorate_task_table:put_names(Id, Order),
     Server.
 

@@ -2,7 +2,7 @@
 %% @private
 %% @doc The calls that a server's outbox makes to other servers: it delivers messages, and asks
 %% senders whether they still have theirs. They run in processes of their own, so the server stays
-%% responsive. In an isolated virtual machine quorate_inside_server takes the place of this module,
+%% responsive. In an isolated virtual machine quorate_inside_delivery stands in for this module,
 %% and the worker makes the calls (quorate_isolated_messages).
 %%
 %% A receiver that doesn't know a sender first makes it prove that it is the current owner:
@@ -23,6 +23,12 @@
 -export([address/2, deliver/1, deliver/2, recall/4, removed/2, receipt/1]).
 
 -export_type([delivery/0, result/0, receipt/0]).
+
+%% What a server calls through quorate_host.
+-callback address(term(), binary()) -> {ok, quorate:id(), Key :: binary()} | {error, term()}.
+-callback deliver(delivery()) -> {ok, Receipt :: map()} | {error, term()}.
+-callback removed(quorate:id(), [{quorate_outbox:sender(), quorate_outbox:serial()}]) -> term().
+-callback receipt(receipt()) -> map().
 
 %% `refuse': the receiver is to save that it never takes this message.
 -type delivery() :: #{to := quorate_server_options:address(), sender := quorate_outbox:sender(),

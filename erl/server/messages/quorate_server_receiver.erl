@@ -83,7 +83,7 @@ check(Now, #server{id = Id} = Server) ->
         Overdue ->
             Positions = lists:sublist(Overdue, ?CHECKED_MAX),
             Asked = [{Sender, last_number(Position)} || {Sender, Position} <- Positions],
-            Ask = fun() -> quorate_server_delivery:removed(Id, Asked) end,
+            Ask = fun() -> (quorate_host:delivery()):removed(Id, Asked) end,
             quorate_server_outbox:spawn_attempt(Ask, senders, Positions, Server)
     end.
 
@@ -175,8 +175,8 @@ receipt(Sender, Error, Server) ->
                             {Number, Outcome} -> {Number, Outcome =:= refused};
                             none -> {{0, 0}, false}
                         end,
-    quorate_server_delivery:receipt(Error#{last => Last, refused => IsRefused,
-                                           crowded => map_size(senders(Server)) > ?CROWDED}).
+    (quorate_host:delivery()):receipt(Error#{last => Last, refused => IsRefused,
+                                             crowded => map_size(senders(Server)) > ?CROWDED}).
 
 %% Internals: positions and tickets
 

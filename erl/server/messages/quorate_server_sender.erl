@@ -65,7 +65,7 @@ start({{send, Receiver, Stream} = Key, Queue}, #server{id = Id, epoch = Epoch} =
                          scope => quorate_server_table:scope()},
                  sender => {Id, Stream}, epoch => Epoch, messages => Messages,
                  timeout => ?TIMEOUT_MS bsl min(Failures, 4)},
-    quorate_server_outbox:spawn_attempt(fun() -> quorate_server_delivery:deliver(Delivery) end,
+    quorate_server_outbox:spawn_attempt(fun() -> (quorate_host:delivery()):deliver(Delivery) end,
                                         Key, [Number || {Number, _} <- Messages], Server).
 
 %% @doc Notes the end of the delivery of these messages. The receipt has the `last' message that the

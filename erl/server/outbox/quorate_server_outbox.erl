@@ -174,7 +174,7 @@ encode({job, Name, Call, Fields}, Module) ->
     {job, Name, quorate_untrusted:encode(Call), Fields};
 encode({send, {Module, _} = To, Message, Max}, _) ->
     Bytes = quorate_untrusted:encode(Message),
-    case quorate_server_delivery:address(To, Bytes) of
+    case (quorate_host:delivery()):address(To, Bytes) of
         {ok, Id, Key} ->
             {send, Id, quorate_untrusted:encode({Module, Key}), Bytes, Max};
         {error, Reason} ->

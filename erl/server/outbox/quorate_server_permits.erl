@@ -62,7 +62,7 @@ event(Ticket, Event, #server{permits = Permits} = Server) ->
 release(Key, #server{permits = Permits} = Server) ->
     case Permits of
         #{Key := #permit{handle = Handle}} ->
-            ok = quorate_permit:release(Handle),
+            ok = (quorate_host:permits()):release(Handle),
             put_permits(maps:remove(Key, Permits), Server);
         #{} ->
             Server
@@ -137,8 +137,9 @@ request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Serv
     {For, Tenant} = purpose(Key, Item, Server),
     Since = maps:get(queued_at, Item, Now),
     Ticket = erlang:unique_integer([monotonic, positive]),
-    Handle = quorate_permit:request(Ticket, #{id => Id, scope => Scope, for => For,
-                                              tenant => Tenant, waited => max(0, Now - Since)}),
+    Request = #{id => Id, scope => Scope, for => For, tenant => Tenant,
+                waited => max(0, Now - Since)},
+    Handle = (quorate_host:permits()):request(Ticket, Request),
     Permit = #permit{ticket = Ticket, handle = Handle, for = For, since = Since},
     put_permit(Key, Permit, without([obstacle], Key, Server)).
 

@@ -76,7 +76,7 @@ start_deletion(Mark, #server{id = Id, arguments = Arguments} = Server) ->
     Read = fun() -> quorate_server_options:read(Module) end,
     case quorate_server_callback:run(options, #{}, Read) of
         {ok, {ok, Options}} ->
-            case quorate_server_worker:may_run(Id, Arguments, Module, Options) of
+            case (quorate_host:worker()):may_run(Id, Arguments, Module, Options) of
                 true -> start(Mark, Module, Options, deleted, Server);
                 false -> fail(not_isolated, Server)
             end;

@@ -30,9 +30,10 @@
 -spec run(atom(), quorate_server_callback:context(), fun(() -> Value), #server{}) ->
           {{ok, Value} | {error, quorate_server:reason()}, #server{}}.
 run(What, Meta, Fun, #server{batch = Batch} = Before) ->
-    _ = Batch =:= none
-        orelse quorate_server_nested:before_callback(
-                 fun() -> quorate_server_batch:commit(Before) end),
+    case Batch of
+        none -> ok;
+        _ -> quorate_server_nested:before_callback(fun() -> quorate_server_batch:commit(Before) end)
+    end,
     ok = quorate_server_nested:forget_calls(),
     Result = quorate_server_callback:run(What, Meta, Fun),
     Committed = case quorate_server_nested:after_callback() of
@@ -106,5 +107,5 @@ committed({{error, Reason}, unknown}) ->
 committed({ok, Server}) ->
     {ok, quorate_server_timers:arm(quorate_server_reload:add_structs(Server))};
 committed({Error, Server}) ->
-    ok = quorate_server_worker:count_failure(failed_checkpoints),
+    ok = (quorate_host:worker()):count_failure(failed_checkpoints),
     {Error, quorate_server_timers:pause(Server)}.

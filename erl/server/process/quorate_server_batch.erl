@@ -142,7 +142,7 @@ fail_copies(Id, Exception, Server) ->
 -spec send(caller(), term()) -> ok.
 send({From, wrapped}, Result) -> gen_server:reply(From, Result);
 send({From, {subscriber, Id, Epoch}}, {ok, Reply}) ->
-    gen_server:reply(From, {ok, Reply, quorate_server_watchers:last_change(Id, Epoch)});
+    gen_server:reply(From, {ok, Reply, (quorate_host:watchers()):last_change(Id, Epoch)});
 send({From, {subscriber, _, _}}, Error) -> gen_server:reply(From, Error);
 send({From, plain}, Result) ->
     ok = quorate_server_metrics:plain_call(Result),

@@ -52,8 +52,8 @@ run(What, Context, Fun) ->
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
             ok = log(What, Context, Exception),
-            ok = quorate_server_worker:count_exception(What, Exception),
-            ok = quorate_server_worker:count_failure(failed_calls),
+            ok = (quorate_host:worker()):count_exception(What, Exception),
+            ok = (quorate_host:worker()):count_failure(failed_calls),
             {error, Exception}
     after
         leave(Own)
@@ -133,7 +133,10 @@ leave({Callers, Own}) ->
             _ -> put('$callers', Callers)
         end,
     %% Reading the flag costs a tenth of setting it.
-    _ = process_info(self(), trap_exit) =:= {trap_exit, true} orelse process_flag(trap_exit, true),
+    _ = case process_info(self(), trap_exit) of
+            {trap_exit, true} -> true;
+            {trap_exit, false} -> process_flag(trap_exit, true)
+        end,
     logger:set_process_metadata(metadata(Own)).
 
 metadata(undefined) -> #{};

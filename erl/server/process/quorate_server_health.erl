@@ -43,7 +43,10 @@ loaded(_, {retry, _}, _) -> ok.
 %% `earlier'.
 -spec waits(first | again, #server{}) -> ok.
 waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted}) ->
-    _ = IsDeleted andalso tell(?LOAD, undefined, Id, load),
+    case IsDeleted of
+        true -> tell(?LOAD, undefined, Id, load);
+        false -> ok
+    end,
     case get(?TIMER) of
         undefined when When =:= again ->
             ok;
@@ -60,11 +63,10 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
 outbox(Now, Outbox, Id) ->
     Items = quorate_outbox:items(Outbox),
     Problems = maps:from_list([Found || {Key, Item} <- Items, Found <- problem(Now, Key, Item)]),
-    _ = is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined andalso
-        logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which "
-                       "may have been carried out before; call release_work or discard_work",
-                       [quorate_log:text(Id),
-                        quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items])]),
+    case is_map_key(held, Problems) andalso get({?MODULE, held}) =:= undefined of
+        true -> warn_held(quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items]), Id);
+        false -> ok
+    end,
     lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
                   end, [work, held, projection]).
 
@@ -74,6 +76,11 @@ outbox_refused(Reason, Id) ->
     tell({?MODULE, work}, quorate_reason:kind({not_saved, Reason}), Id, work).
 
 %% Internals
+
+warn_held(Count, Id) ->
+    logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which may "
+                   "have been carried out before; call release_work or discard_work",
+                   [quorate_log:text(Id), Count]).
 
 %% Returns the kind and the text of an item's finding, if it has one. `at' is the time of its next
 %% attempt, or `held', or `queued' for a permit. `obstacle' is the limiter's reason why that wait
@@ -114,6 +121,6 @@ failing(Failures, Reason, Id) ->
 tell(Key, Text, Id, Kind) ->
     case put(Key, {told, Text}) of
         {told, Text} -> ok;
-        _ when Text =:= undefined -> quorate_server_findings:clear(Id, Kind);
-        _ -> quorate_server_findings:report(Id, Kind, Text)
+        _ when Text =:= undefined -> (quorate_host:findings()):clear(Id, Kind);
+        _ -> (quorate_host:findings()):report(Id, Kind, Text)
     end.

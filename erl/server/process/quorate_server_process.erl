@@ -63,7 +63,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     Data = #data{store = Store, requests = quorate_server_value:requests(Store),
                  must_write = Start =:= restarted},
     {ok, Defaults} = quorate_server_options:check(#{}),
-    ok = quorate_server_watchers:started(Id),
+    ok = (quorate_host:watchers()):started(Id),
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      module = Module, options = Defaults, data = Data,
@@ -229,10 +229,12 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
             notify(Callback, [Message], #{}, Server);
         true ->
             %% Logs the first, the 2nd, the 4th, and so on.
-            Dropped band (Dropped + 1) =:= 0 andalso
-                logger:warning("quorate: server ~ts has dropped ~b messages because its mailbox "
-                               "was full; send fewer, or raise max_queue",
-                               [quorate_log:text(Id), Dropped + 1]),
+            case Dropped band (Dropped + 1) of
+                0 -> logger:warning("quorate: server ~ts has dropped ~b messages because its "
+                                    "mailbox was full; send fewer, or raise max_queue",
+                                    [quorate_log:text(Id), Dropped + 1]);
+                _ -> ok
+            end,
             Server#server{dropped = Dropped + 1}
     end.
 
@@ -387,7 +389,7 @@ fire_due(Left, Until, Before) ->
     end.
 
 begin_timer(Name, Timer, #server{id = Id} = Server) ->
-    case quorate_server_worker:begin_timer(Id, Name, Timer) of
+    case (quorate_host:worker()):begin_timer(Id, Name, Timer) of
         ok -> {ok, fire(Name, Timer, load(#{}, Server#server{is_used = true}))};
         crashed -> {crashed, failed(Name, Timer, crashed, Server)}
     end.
@@ -509,8 +511,10 @@ run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
     %% In an isolated virtual machine only the module `quorate' reaches the worker.
-    _ = quorate_sleeper:sleep(Id, is_working(Server)) =:= ok orelse spawn(quorate, sleep, [Id]),
-    Server;
+    case quorate_sleeper:sleep(Id, is_working(Server)) of
+        ok -> Server;
+        _ -> _ = spawn(quorate, sleep, [Id]), Server
+    end;
 run_effect({sleep_when_done, _}, Server) ->
     Server#server{is_stopping = true};
 %% A callback after the deletion, such as handle_undelivered/4, may have saved a new state.

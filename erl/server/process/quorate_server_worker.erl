@@ -2,13 +2,17 @@
 %% @private
 %% @doc What a server asks of its worker when code changes or fails. It moves the server to a worker
 %% that can load its state, stores a new module or new options in its sandbox, and counts failures,
-%% by which a deployment is judged.
-%%
-%% An isolated virtual machine can't reach the worker's tables, and has another module of this name.
+%% by which a deployment is judged. A behaviour of quorate_host.
 -module(quorate_server_worker).
 
--export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
--export([count_exception/2, begin_timer/3, is_stopping/1, may_begin_job/1, count_cut/1]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, begin_timer/3]).
+
+-callback relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
+-callback follow(quorate:id(), Arguments :: map(), module(), Options :: map()) -> ok.
+-callback may_run(quorate:id(), Arguments :: map(), module(), Options :: map()) -> boolean().
+-callback count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
+-callback count_exception(atom(), quorate_server_callback:exception()) -> ok.
+-callback begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
 
 -define(ASK_MS, 1000).
 
@@ -41,9 +45,10 @@ follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
     Changes = quorate_server_options:changes(Given, Options),
     {Spec, _} = quorate_server_options:sandbox(quorate_server_options:rename(Module, Arguments),
                                                Options),
-    _ = (Changes =/= #{} orelse Module =/= Before)
-        andalso spawn(fun() -> change(Id, Changes, Spec) end),
-    ok.
+    case Changes =:= #{} andalso Module =:= Before of
+        true -> ok;
+        false -> _ = spawn(fun() -> change(Id, Changes, Spec) end), ok
+    end.
 
 %% @doc Returns whether a module may run directly on the worker. Code that asks for isolation must
 %% not, even if its sandbox was created without isolation. The sandbox is then changed, so that it
@@ -75,28 +80,6 @@ count_exception(Callback, Exception) ->
             quorate_server_metrics:exception(Id, quorate_exception:summary(Callback, Exception));
         _ ->
             ok
-    end.
-
-%% @doc Publishes the tasks of the calling server on its worker.
--spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
-put_tasks(Id, Tasks) -> quorate_task_table:put(Id, Tasks).
-
--spec is_stopping(quorate:id()) -> boolean().
-is_stopping(Id) -> quorate_task_wait:is_stopping(Id).
-
-%% @doc In either case the server has to publish its tasks afterwards. A server announces the job
-%% and then looks for a stop; a stop is announced and then looks for jobs. So one sees the other.
--spec may_begin_job(quorate:id()) -> boolean().
-may_begin_job(Id) ->
-    ok = quorate_task_table:expect_job(Id),
-    not is_stopping(Id).
-
-%% @doc Counts a job that a stop has cut short, except in a test.
--spec count_cut(quorate:id()) -> ok.
-count_cut(Id) ->
-    case quorate_server_table:scope() of
-        <<>> -> quorate_server_metrics:cut_job(Id);
-        _ -> ok
     end.
 
 %% @doc Notes that the callback of a timer is about to run. `crashed': the previous process of this
@@ -152,9 +135,10 @@ changed(Id, Changes, Answer) ->
             logger:warning("quorate: server ~ts gets only what both its stored isolation policy "
                            "and that of its code allow; storing the new one with change_sandbox "
                            "takes the right manage", [quorate_log:text(Id)]),
-            Others = maps:remove(isolation, Changes),
-            _ = Others =:= #{} orelse quorate:change_sandbox(Id, Others),
-            ok;
+            case maps:remove(isolation, Changes) of
+                None when None =:= #{} -> ok;
+                Others -> _ = quorate:change_sandbox(Id, Others), ok
+            end;
         {error, Reason} when Changes =/= #{} ->
             logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
                            "the change to ~0tp failed: ~0tp",

@@ -15,15 +15,19 @@
 %% @doc Runs after the write of a batch, and before its replies.
 -spec committed(Written :: quorate_server_value:store(), #server{}) -> ok.
 committed(Store, #server{id = Id} = Server) ->
-    _ = quorate_server_watchers:is_watched(Id)
-        andalso changed(quorate_server_value:is_empty(Store), Server),
+    case (quorate_host:watchers()):is_watched(Id) of
+        true -> changed(quorate_server_value:is_empty(Store), Server);
+        false -> ok
+    end,
     events(Server).
 
 %% @doc Answers a relay that can't make the view from the stored value. No batch may be open.
 -spec view(#server{}) -> {ok, {changed | initial, term()}} | {error, quorate_server:reason()}.
-view(#server{data = #data{state = unloaded}}) ->
+view(#server{module = Module, data = Data}) -> view(Module, Data).
+
+view(_, #data{state = unloaded}) ->
     {error, busy};
-view(#server{module = Module, data = #data{state = {loaded, State}, store = Store}}) ->
+view(Module, #data{state = {loaded, State}, store = Store}) ->
     Kind = case quorate_server_value:is_empty(Store) of
                true -> initial;
                false -> changed
@@ -34,7 +38,7 @@ view(#server{module = Module, data = #data{state = {loaded, State}, store = Stor
 %% @doc See {@link quorate_server:publish/1}.
 -spec publish(term()) -> ok | {error, {badarg, not_in_server}}.
 publish(Event) ->
-    try quorate_server_watchers:event(quorate:sandbox_id(), quorate:epoch(), Event)
+    try (quorate_host:watchers()):event(quorate:sandbox_id(), quorate:epoch(), Event)
     catch error:not_in_sandbox -> {error, {badarg, not_in_server}}
     end.
 
@@ -57,7 +61,7 @@ publish(Event, Given) ->
 
 %% The first argument: the write has left no saved state.
 changed(true, #server{id = Id, epoch = Epoch}) ->
-    quorate_server_watchers:changed(Id, Epoch, deleted);
+    (quorate_host:watchers()):changed(Id, Epoch, deleted);
 changed(false, #server{data = #data{state = unloaded}}) ->
     ok;
 changed(false, #server{id = Id, epoch = Epoch} = Server) ->
@@ -67,18 +71,22 @@ changed(false, #server{id = Id, epoch = Epoch} = Server) ->
     case view(Server) of
         {ok, {_, View}} ->
             _ = erase(?FAILING),
-            quorate_server_watchers:changed(Id, Epoch, {changed, View},
-                                            fun() -> view_before(Server) end);
+            (quorate_host:watchers()):changed(Id, Epoch, {changed, View},
+                                              fun() -> view_before(Server) end);
         {error, {exception, _, _, _} = Exception} ->
-            _ = put(?FAILING, true) =:= true orelse
-                logger:error("quorate: view/1 of server ~ts failed; the state is saved, and "
-                             "subscribers keep their last view~n~ts",
-                             [quorate_log:text(Id), quorate_server_callback:describe(Exception)]),
-            quorate_server_worker:count_failure(failed_calls)
+            ok = log_failure(put(?FAILING, true), Id, Exception),
+            (quorate_host:worker()):count_failure(failed_calls)
     end.
 
-view_before(#server{batch = #batch{before = Data}} = Server) ->
-    case view(Server#server{data = Data}) of
+log_failure(true, _, _) ->
+    ok;
+log_failure(undefined, Id, Exception) ->
+    logger:error("quorate: view/1 of server ~ts failed; the state is saved, and subscribers keep "
+                 "their last view~n~ts",
+                 [quorate_log:text(Id), quorate_server_callback:describe(Exception)]).
+
+view_before(#server{module = Module, batch = #batch{before = Data}}) ->
+    case view(Module, Data) of
         {ok, {changed, _} = Content} -> Content;
         _ -> deleted
     end.
@@ -88,6 +96,6 @@ view_before(#server{batch = #batch{before = Data}} = Server) ->
 events(#server{effects = []}) ->
     ok;
 events(#server{id = Id, epoch = Epoch, effects = Effects, committed = Earlier}) ->
-    _ = [quorate_server_watchers:event(Id, Epoch, Event)
+    _ = [(quorate_host:watchers()):event(Id, Epoch, Event)
          || {{publish, Event}, _} <- lists:nthtail(Earlier, lists:reverse(Effects))],
     ok.

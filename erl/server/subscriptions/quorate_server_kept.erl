@@ -9,8 +9,7 @@
 %% connection: a relay notices a missing part by its offset, and fetches it.
 %%
 %% At a limit a log stops growing, but offsets go on. So a subscriber that keeps up still gets all
-%% events. An isolated virtual machine has another module of this name. Other nodes use the
-%% registered name and the messages.
+%% events. Other nodes use the registered name and the messages.
 -module(quorate_server_kept).
 -behaviour(gen_server).
 
@@ -18,6 +17,11 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([run/0, run_id/0, part/0]).
+
+%% What a server calls through quorate_host.
+-callback keep(run(), binary(), IsOpen :: fun(() -> boolean())) -> ok.
+-callback close(run()) -> ok.
+-callback read(run()) -> {ok | gap, Log :: binary()}.
 
 %% `server' and `number' identify the run. `began' is a monotonic unique integer of this node from
 %% before its first event.

@@ -52,7 +52,7 @@
 run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
     exit({refreshed,
           try
-              _ = whereis(quorate_server_watchers) =:= undefined andalso throw({error, no_member}),
+              ok = require(is_pid(whereis(quorate_server_watchers)), no_member),
               _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
               Announcement = announce(map_get(announce, Known), Id, Relay),
@@ -71,6 +71,9 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
           end}).
 
 %% Internals
+
+require(true, _) -> ok;
+require(false, Reason) -> throw({error, Reason}).
 
 ok({ok, Value}) -> Value;
 ok({error, Reason}) -> throw({error, Reason}).
@@ -100,12 +103,12 @@ refresh(#{id := Id} = Address, Relay, Announcement, Known) ->
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
     %% The read may have seen a write that is not acknowledged yet, which a crash of the server
     %% could still lose. In that case will_last/3 checks that the same process still runs.
-    _ = quorate_server_view:will_last(Version, Owner, fun() -> owner(Sandbox, Id, Relay) end)
-        orelse throw({error, busy}),
+    Ask = fun() -> owner(Sandbox, Id, Relay) end,
+    ok = require(quorate_server_view:will_last(Version, Owner, Ask), busy),
     %% If nothing is stored, only the epoch tells the relay which notices are outdated. So the
     %% sandbox, if there is one (it has a `status'), must have kept its epoch during the read.
-    _ = Version =:= none andalso is_map_key(status, Sandbox)
-        andalso map_get(epoch, sandbox(Id)) =/= Epoch andalso throw({error, busy}),
+    ok = require(Version =/= none orelse not is_map_key(status, Sandbox)
+                 orelse map_get(epoch, sandbox(Id)) =:= Epoch, busy),
     %% `IsFinal': an equal version proves an equal state. `has_app': the server belongs to an
     %% application with deployments. Their rollback changes the state of a sleeping server and not
     %% its version, so such a server needs a running owner for that proof.

@@ -60,10 +60,7 @@
                 %% A fingerprint by which a refresh sees cheaply that nothing was written.
                 mark = none :: quorate_server_refresh:mark(),
                 image = none :: quorate_server_view_patch:image() | none, % of the last large notice
-                %% `none' until a subscriber wants them. `fetching': until the first answer, since
-                %% earlier parts may be of a run that has ended before the subscription.
-                runs = none :: quorate_server_replay:runs() | none | fetching,
-                is_fetched = true :: boolean(),             % the last fetch has reached the stores
+                kept = quorate_server_replay:new() :: quorate_server_replay:copy(),
                 epoch = 0 :: non_neg_integer(),             % earlier owners are ignored
                 owner = none :: {pid(), reference()} | none,
                 %% Monitors quorate_server_watchers. `none': the relay has yet to register with the
@@ -151,10 +148,12 @@ handle_call(unsubscribe, {Pid, _} = From, Relay) ->
     true = unlink(Pid),
     ok = gen_server:reply(From, ok),
     unless_unused(remove(Pid, Relay));
-handle_call({subscribe, _, _, true} = Request, From, #relay{runs = none} = Relay) ->
-    handle_call(Request, From, Relay#relay{runs = fetching});
-handle_call(Request, From, #relay{waiting = Waiting} = Relay) ->
-    {noreply, refresh(Relay#relay{waiting = [{From, Request} | Waiting]})}.
+handle_call(Request, From, #relay{waiting = Waiting, kept = Before} = Relay) ->
+    Kept = case Request of
+               {subscribe, _, _, true} -> quorate_server_replay:follow(Before);
+               _ -> Before
+           end,
+    {noreply, refresh(Relay#relay{waiting = [{From, Request} | Waiting], kept = Kept})}.
 
 -spec handle_cast(term(), #relay{}) -> {noreply, #relay{}}.
 handle_cast(_, Relay) -> {noreply, Relay}.
@@ -182,8 +181,8 @@ handle_info({fetched, {Reader, Asked}, Parts}, Before) ->
     Reader ! {Reader, fetched},
     Relay = lists:foldl(fun(Part, R) -> add_part(Part, fetched, R) end, lose([], Before), Parts),
     {noreply, lose(Asked -- [Run || #{run := Run} <- Parts], Relay)};
-handle_info({fetch_done, Lost, IsDone}, Relay) ->
-    {noreply, lose(Lost, Relay#relay{is_fetched = IsDone})};
+handle_info({fetch_done, Lost, IsDone}, #relay{kept = Kept} = Relay) ->
+    {noreply, lose(Lost, Relay#relay{kept = quorate_server_replay:fetch_done(IsDone, Kept)})};
 %% These messages would keep the relays of a subscriber that has stopped reading from hibernating.
 handle_info(show, #relay{subscribers = Subscribers} = Relay) when map_size(Subscribers) =< ?FEW ->
     {noreply, show(Relay#relay{will_show = false}), hibernate};
@@ -241,9 +240,10 @@ join(#{id := Id} = Address, Replay, Until) ->
     %% Each notice replaces the view, so an old heap would only collect earlier views.
     Options = [{hibernate_after, 1000}, {spawn_opt, [{fullsweep_after, 0}]}],
     Start = fun() -> {ok, _} = gen_server:start(?MODULE, Address, Options) end,
+    Find = fun() -> quorate_server_watchers:relay(Id, Start) end,
     Found = case relays() of
                 #{Id := Known} -> {ok, Known};
-                #{} -> quorate_server_watchers:relay(Id, Start)
+                #{} -> quorate_inside:only_outside(subscribe, Find)
             end,
     case Found of
         {ok, Relay} -> join(Relay, Address, Replay, Until);
@@ -257,8 +257,10 @@ join(Relay, #{id := Id, module := Module} = Address, Replay, Until) ->
             _ = put(?RELAYS, (relays())#{Id => Relay}),
             {ok, View};
         {error, Reason} ->
-            _ = is_map_key(Id, relays()) andalso is_process_alive(Relay)
-                orelse leave(Relay, Address),
+            case is_map_key(Id, relays()) andalso is_process_alive(Relay) of
+                false -> leave(Relay, Address);
+                true -> ok
+            end,
             case quorate_deadline:is_temporary(Reason, repeatable) andalso Reason =/= no_quorum
                 andalso quorate_deadline:left(Until) > ?PAUSE_MIN_MS of
                 true -> receive after ?PAUSE_MIN_MS -> join(Address, Replay, Until) end;
@@ -304,11 +306,7 @@ recheck(Relay) -> refresh(Relay#relay{recheck = wanted, pause = ?PAUSE_MIN_MS}).
 refresh(#relay{reader = none, address = Address, waiting = Waiting, recheck = Recheck} = Relay) ->
     Known = #{version => Relay#relay.version, digest => Relay#relay.digest,
               mark => case {Waiting, Recheck} of {[], none} -> Relay#relay.mark; _ -> none end,
-              kept => case Relay#relay.runs of
-                          none -> none;
-                          fetching -> #{};
-                          Runs -> quorate_server_replay:offsets(Runs)
-                      end,
+              kept => quorate_server_replay:offsets(Relay#relay.kept),
               announce => Relay#relay.watchers =:= none,
               initial => lists:keymember(subscribe, 1, [Request || {_, Request} <- Waiting])},
     Reader = spawn_link(quorate_server_refresh, run, [Address, self(), Known]),
@@ -388,14 +386,18 @@ verify_in(Ms, Relay) -> after_ms(Ms - erlang:phash2(make_ref(), Ms div 4), Relay
 back_off(Max, #relay{pause = Pause} = Relay) ->
     after_ms(min(Pause, Max), Relay#relay{pause = min(2 * Pause, Max)}).
 
+after_ms(Ms, #relay{timer = undefined} = Relay) ->
+    Relay#relay{timer = erlang:start_timer(Ms, self(), refresh)};
 after_ms(Ms, #relay{timer = Timer} = Relay) ->
-    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
-    Relay#relay{timer = erlang:start_timer(Ms, self(), refresh)}.
+    _ = erlang:cancel_timer(Timer),
+    after_ms(Ms, Relay#relay{timer = undefined}).
 
 log(Kind, Text, #relay{address = #{id := Id}, logged = Logged} = Relay) ->
-    _ = lists:member(Kind, Logged)
-        orelse logger:error("quorate: the subscribers of server ~ts ~ts",
-                            [quorate_log:text(Id), Text]),
+    case lists:member(Kind, Logged) of
+        true -> ok;
+        false -> logger:error("quorate: the subscribers of server ~ts ~ts",
+                              [quorate_log:text(Id), Text])
+    end,
     Relay#relay{logged = lists:usort([Kind | Logged])}.
 
 %% Internals: notices
@@ -427,39 +429,16 @@ as_event(#{run := {Epoch, _, _}, bytes := Bytes}, #relay{epoch = Known} = Relay)
 as_event(_, Relay) ->
     Relay.
 
-%% A former owner may complete a run, but begins none.
-add_part(#{run := {Epoch, _, _}, name := Name} = Part, How, #relay{runs = #{} = Runs} = Relay) ->
-    Known = maps:get(Name, Runs, none),
-    case quorate_server_replay:add(Part, How, Known) of
-        {ok, Run} when is_map_key(Name, Runs); Epoch >= Relay#relay.epoch ->
-            put_run(Name, Run, Relay);
-        {replaces, Run} ->
-            put_run(Name, Run, end_runs(#{Name => Known}, Relay));
-        _ ->
-            Relay
-    end;
-add_part(_, _, Relay) ->
-    Relay.
-
-put_run(Name, Run, #relay{runs = Runs} = Before) ->
-    case quorate_server_replay:is_over(Run, Before#relay.version) of
-        true ->
-            end_runs(#{Name => Run}, Before);
-        false ->
-            Send = fun(Each) -> quorate_server_subscriber:kept(#{Name => Run}, Each) end,
-            Sent = resume_later(to_all(Send, Before)),
-            Relay = Sent#relay{runs = Runs#{Name => quorate_server_replay:trim(Run)}},
-            case quorate_server_replay:is_complete(Run) orelse not Relay#relay.is_fetched of
-                true -> Relay;
-                false -> refresh(Relay)
-            end
+add_part(Part, How, #relay{kept = Before, epoch = Epoch, version = Version} = Relay) ->
+    case quorate_server_replay:add(Part, How, Epoch, Version, Before) of
+        {ok, News, Kept} -> tell(News, Relay#relay{kept = Kept});
+        {incomplete, News, Kept} -> refresh(tell(News, Relay#relay{kept = Kept}))
     end.
 
-end_runs(Over, Relay) when map_size(Over) =:= 0 ->
+tell([], Relay) ->
     Relay;
-end_runs(Over, #relay{runs = Runs} = Relay) ->
-    to_all(fun(Each) -> maps:fold(fun quorate_server_subscriber:end_run/3, Each, Over) end,
-           Relay#relay{runs = maps:without(maps:keys(Over), Runs)}).
+tell(News, Relay) ->
+    resume_later(to_all(fun(Each) -> quorate_server_subscriber:tell(News, Each) end, Relay)).
 
 resume_later(#relay{will_resume = WillResume, subscribers = All} = Relay) ->
     case not WillResume andalso lists:any(fun quorate_server_subscriber:lags/1, maps:values(All)) of
@@ -470,24 +449,18 @@ resume_later(#relay{will_resume = WillResume, subscribers = All} = Relay) ->
             Relay
     end.
 
-lose(Lost, #relay{runs = #{} = Runs} = Relay) ->
-    Relay#relay{runs = quorate_server_replay:lose(Lost, Runs)};
-lose(_, Relay) ->
-    Relay#relay{runs = #{}}.
+lose(Lost, #relay{kept = Kept} = Relay) ->
+    Relay#relay{kept = quorate_server_replay:lose(Lost, Kept)}.
 
 %% After a refresh: ends the runs that have waited for its view, and has another refresh follow soon
 %% if events are still missing. After an error that follows anyway.
 review_runs({error, _}, Relay) ->
     Relay;
-review_runs(_, #relay{runs = #{} = All} = Before) ->
-    #relay{runs = Runs} = Relay = end_runs(quorate_server_replay:ended(All), Before),
-    case Relay#relay.is_fetched
-        andalso lists:all(fun quorate_server_replay:is_complete/1, maps:values(Runs)) of
-        true -> Relay;
-        false -> back_off(?POLL_MS, Relay)
-    end;
-review_runs(_, Relay) ->
-    Relay.
+review_runs(_, #relay{kept = Before} = Relay) ->
+    case quorate_server_replay:refreshed(Before) of
+        {ok, News, Kept} -> tell(News, Relay#relay{kept = Kept});
+        {incomplete, News, Kept} -> back_off(?POLL_MS, tell(News, Relay#relay{kept = Kept}))
+    end.
 
 %% Internals: subscribers
 
@@ -525,8 +498,7 @@ add({Pid, _} = From, {subscribe, Module, Mailbox, Replay}, {_, View} = Seen,
         false -> Added
     end.
 
-runs(#relay{runs = #{} = Runs}) -> Runs;
-runs(#relay{}) -> #{}.
+runs(#relay{kept = Kept}) -> quorate_server_replay:runs(Kept).
 
 remove(Pid, #relay{subscribers = Subscribers, served = Served, waiting = Waiting} = Relay) ->
     IsOther = fun({{Other, _}, _}) -> Other =/= Pid end,
@@ -535,7 +507,10 @@ remove(Pid, #relay{subscribers = Subscribers, served = Served, waiting = Waiting
 
 unless_unused(#relay{subscribers = None, served = [], waiting = [], reader = Reader} = Relay)
   when map_size(None) =:= 0 ->
-    _ = is_pid(Reader) andalso exit(Reader, kill),
+    case Reader of
+        none -> true;
+        _ -> exit(Reader, kill)
+    end,
     {stop, normal, Relay};
 unless_unused(Relay) ->
     {noreply, Relay}.

@@ -7,10 +7,10 @@
 %% run. So only the store can declare a gap: its answer lacks the events, or the whole run.
 -module(quorate_server_replay).
 
--export([add/3, lose/2, is_complete/1, is_over/2, ended/1, offsets/1, trim/1]).
+-export([new/0, follow/1, runs/1, offsets/1, add/5, lose/2, fetch_done/2, refreshed/1]).
 -export([notices/3, has_news/2, ending/3, events/1, fetch/4]).
 
--export_type([runs/0, run/0, offsets/0]).
+-export_type([copy/0, runs/0, run/0, offsets/0, news/0]).
 
 %% The copy reaches to `size', and the run is known to reach to `total'. `chunks' are the events by
 %% their offsets, newest first, and may have holes. `passing' is one that the store hasn't kept.
@@ -21,7 +21,14 @@
               total = 0 :: non_neg_integer(),
               status = open :: open | {ended, quorate:version() | none} | lost}).
 
+%% `runs' is `none' until a subscriber wants them, and then `fetching' until the first answer, since
+%% earlier parts may be of a run that has ended before the subscription. `is_fetched': the last
+%% fetch has reached the stores.
+-record(copy, {runs = none :: runs() | none | fetching, is_fetched = true :: boolean()}).
+
+-opaque copy() :: #copy{}.
 -opaque run() :: #run{}.
+-type news() :: {grown | over, Name :: term(), run()}. % for the subscribers
 -type runs() :: #{Name :: term() => run()}.
 -type offsets() :: #{quorate_server_kept:run_id() => non_neg_integer()}.
 -type chunk() :: {At :: non_neg_integer(), binary()}.
@@ -29,49 +36,64 @@
 
 -define(FETCH_MS, 1000).
 
-%% @doc Adds a part to the run that has its name, if any. `replaces': the part is of a later run.
-%% `How' is `fetched' for the answer of the store, which has all that is left of the run.
--spec add(quorate_server_kept:part(), How :: sent | fetched, run() | none) ->
-          {ok | replaces, run()} | outdated.
-add(#{run := Id} = Part, How, #run{id = Id} = Run) -> {ok, extend(Part, How, Run)};
-add(#{run := Id}, _, #run{id = Later}) when Id < Later -> outdated;
-add(#{status := {ended, _}}, fetched, _) -> outdated; % it has ended here since it was asked for
-add(#{run := Id} = Part, How, none) -> {ok, extend(Part, How, #run{id = Id})};
-add(#{run := Id} = Part, How, #run{}) -> {replaces, extend(Part, How, #run{id = Id})}.
+-spec new() -> copy().
+new() -> #copy{}.
 
-%% @doc Marks the runs whose store no longer has them, or can't be reached.
--spec lose([quorate_server_kept:run_id()], runs()) -> runs().
-lose(Ids, Runs) ->
+%% @doc Has the next refresh begin the copy.
+-spec follow(copy()) -> copy().
+follow(#copy{runs = none} = Copy) -> Copy#copy{runs = fetching};
+follow(Copy) -> Copy.
+
+-spec runs(copy()) -> runs().
+runs(#copy{runs = #{} = Runs}) -> Runs;
+runs(#copy{}) -> #{}.
+
+-spec offsets(copy()) -> offsets() | none.
+offsets(#copy{runs = none}) -> none;
+offsets(Copy) -> maps:from_list([{Id, At} || #run{id = Id, size = At} <- maps:values(runs(Copy))]).
+
+%% @doc Adds a part. `How' is `fetched' for the answer of the store, which has all that is left of
+%% the run. An owner before `Epoch' may complete a run, but begins none. `Version' is that of the
+%% relay's view. `incomplete': a refresh has to follow.
+-spec add(quorate_server_kept:part(), How :: sent | fetched, Epoch :: non_neg_integer(),
+          Version :: quorate:version() | none, copy()) -> {ok | incomplete, [news()], copy()}.
+add(#{run := {Of, _, _}, name := Name} = Part, How, Epoch, Version, #copy{runs = #{}} = Copy) ->
+    Known = maps:get(Name, runs(Copy), none),
+    case add(Part, How, Known) of
+        {ok, Run} when Known =/= none; Of >= Epoch -> put_run(Name, Run, [], Version, Copy);
+        {replaces, Run} -> put_run(Name, Run, [{over, Name, Known}], Version, Copy);
+        _ -> {ok, [], Copy}
+    end;
+add(_, _, _, _, Copy) ->
+    {ok, [], Copy}.
+
+%% @doc After an answer to a fetch: marks the runs whose store no longer has them, or can't be
+%% reached.
+-spec lose([quorate_server_kept:run_id()], copy()) -> copy().
+lose(Ids, Copy) ->
     Lost = maps:from_keys(Ids, true),
-    maps:map(fun(_, #run{id = Id, status = {ended, _}, total = Total} = Run)
-                   when is_map_key(Id, Lost) -> Run#run{size = Total};
-                (_, #run{id = Id} = Run) when is_map_key(Id, Lost) -> Run#run{status = lost};
-                (_, Run) -> Run
-             end, Runs).
+    Mark = fun(_, #run{id = Id, status = {ended, _}, total = Total} = Run)
+                 when is_map_key(Id, Lost) -> Run#run{size = Total};
+              (_, #run{id = Id} = Run) when is_map_key(Id, Lost) -> Run#run{status = lost};
+              (_, Run) -> Run
+           end,
+    Copy#copy{runs = maps:map(Mark, runs(Copy))}.
 
-%% @doc Returns whether a run needs no refresh.
--spec is_complete(run()) -> boolean().
-is_complete(#run{size = Size, total = Total, status = Status}) ->
-    Size =:= Total andalso Status =:= open.
+-spec fetch_done(IsDone :: boolean(), copy()) -> copy().
+fetch_done(IsDone, Copy) -> Copy#copy{is_fetched = IsDone}.
 
-%% @doc Returns whether a run has ended, and the relay has its events and the view with its result.
--spec is_over(run(), Known :: quorate:version() | none) -> boolean().
-is_over(#run{status = {ended, Version}, size = Size, total = Size}, Known) -> Version =< Known;
-is_over(_, _) -> false.
-
-%% @doc After a refresh, which has read the newest view: returns the runs that are over.
--spec ended(runs()) -> runs().
-ended(Runs) ->
-    maps:filter(fun(_, #run{status = {ended, _}, size = Size, total = Total}) -> Size =:= Total;
-                   (_, #run{status = Status}) -> Status =:= lost
-                end, Runs).
-
--spec offsets(runs()) -> offsets().
-offsets(Runs) -> maps:from_list([{Id, Size} || #run{id = Id, size = Size} <- maps:values(Runs)]).
-
-%% @doc Drops an event that is beyond a limit, once the subscribers that keep up have got it.
--spec trim(run()) -> run().
-trim(Run) -> Run#run{passing = []}.
+%% @doc After a refresh, which has read the newest view: ends the runs that have waited for it.
+-spec refreshed(copy()) -> {ok | incomplete, [news()], copy()}.
+refreshed(#copy{runs = #{} = All, is_fetched = IsFetched} = Copy) ->
+    Over = [{over, Name, Run} || {Name, Run} <- maps:to_list(All),
+                                 Run#run.status =:= lost orelse has_ended(Run)],
+    Runs = maps:without([Name || {_, Name, _} <- Over], All),
+    case IsFetched andalso lists:all(fun is_complete/1, maps:values(Runs)) of
+        true -> {ok, Over, Copy#copy{runs = Runs}};
+        false -> {incomplete, Over, Copy#copy{runs = Runs}}
+    end;
+refreshed(Copy) ->
+    {ok, [], Copy}.
 
 %% @doc Returns what a subscriber lacks, and its offset after that. `new': it doesn't know the run.
 -spec notices(Name :: term(), run(), non_neg_integer() | new) -> {[notice()], non_neg_integer()}.
@@ -115,6 +137,27 @@ fetch(Id, Owner, Relay, Offsets) ->
     end.
 
 %% Internals
+
+%% `replaces': the part is of a later run with the same name.
+add(#{run := Id} = Part, How, #run{id = Id} = Run) -> {ok, extend(Part, How, Run)};
+add(#{run := Id}, _, #run{id = Later}) when Id < Later -> outdated;
+add(#{status := {ended, _}}, fetched, _) -> outdated; % it has ended here since it was asked for
+add(#{run := Id} = Part, How, none) -> {ok, extend(Part, How, #run{id = Id})};
+add(#{run := Id} = Part, How, #run{}) -> {replaces, extend(Part, How, #run{id = Id})}.
+
+%% A run is over once the relay has all its events, and the view with its result. An event that is
+%% beyond a limit only goes to the subscribers that keep up.
+put_run(Name, #run{status = {ended, At}, size = Size, total = Size} = Run, News, Version, Copy)
+  when At =< Version ->
+    {ok, News ++ [{over, Name, Run}], Copy#copy{runs = maps:remove(Name, runs(Copy))}};
+put_run(Name, Run, News, _, #copy{is_fetched = IsFetched} = Copy) ->
+    {case is_complete(Run) orelse not IsFetched of true -> ok; false -> incomplete end,
+     News ++ [{grown, Name, Run}], Copy#copy{runs = (runs(Copy))#{Name => Run#run{passing = []}}}}.
+
+is_complete(#run{size = Size, total = Total, status = Now}) -> Size =:= Total andalso Now =:= open.
+
+has_ended(#run{status = {ended, _}, size = Size, total = Total}) -> Size =:= Total;
+has_ended(#run{}) -> false.
 
 extend(#{at := At, bytes := Bytes, size := Total, status := Status} = Part, How,
        #run{size = Size} = Before) ->

@@ -9,7 +9,7 @@
 -module(quorate_server_subscriber).
 
 -export([new/3, limit/1, show/3, event/3, is_behind/1, recount/1]).
--export([replay/1, replays/1, kept/2, all_kept/2, lags/1, end_run/3]).
+-export([replay/1, replays/1, kept/2, all_kept/2, lags/1, tell/2]).
 
 -export_type([subscriber/0, limit/0]).
 
@@ -107,17 +107,14 @@ all_kept(Runs, Subscriber) -> kept(Runs, Subscriber#subscriber{lags = false}).
 -spec lags(subscriber()) -> boolean().
 lags(#subscriber{lags = Lags}) -> Lags.
 
-%% @doc Sends the rest of a run if that fits, and in any case its end to those who know the run.
--spec end_run(Name :: term(), quorate_server_replay:run(), subscriber()) -> subscriber().
-end_run(_, _, #subscriber{offsets = none} = Subscriber) ->
+%% @doc Passes on what has happened to the runs.
+-spec tell([quorate_server_replay:news()], subscriber()) -> subscriber().
+tell(_, #subscriber{offsets = none} = Subscriber) ->
     Subscriber;
-end_run(Name, Run, Before) ->
-    #subscriber{offsets = Offsets} = Subscriber = advance(Name, Run, ?EVENTS_MAX, Before),
-    case maps:take(Name, Offsets) of
-        {At, Others} -> send_kept(quorate_server_replay:ending(Name, Run, At),
-                                  Subscriber#subscriber{offsets = Others});
-        error -> lost(Subscriber)
-    end.
+tell(News, Subscriber) ->
+    lists:foldl(fun({grown, Name, Run}, Each) -> kept(#{Name => Run}, Each);
+                   ({over, Name, Run}, Each) -> end_run(Name, Run, Each)
+                end, Subscriber, News).
 
 -spec is_behind(subscriber()) -> boolean().
 is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
@@ -127,6 +124,15 @@ is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
 recount(#subscriber{mailbox = Mailbox}) -> quorate_server_unread:allow_search(Mailbox).
 
 %% Internals
+
+%% Sends the rest of a run if that fits, and in any case its end to those who know the run.
+end_run(Name, Run, Before) ->
+    #subscriber{offsets = Offsets} = Subscriber = advance(Name, Run, ?EVENTS_MAX, Before),
+    case maps:take(Name, Offsets) of
+        {At, Others} -> send_kept(quorate_server_replay:ending(Name, Run, At),
+                                  Subscriber#subscriber{offsets = Others});
+        error -> lost(Subscriber)
+    end.
 
 lost(#subscriber{has_lost = true} = Subscriber) ->
     Subscriber;

@@ -4,8 +4,8 @@
 %% servers on this node. A server writes, and then looks for relays; a relay registers, and then
 %% reads. So no change falls between the two.
 %%
-%% A notice never blocks its server, and may be lost. An isolated virtual machine has another module
-%% of this name. Other nodes use the registered name and the messages.
+%% A notice never blocks its server, and may be lost. Other nodes use the registered name and the
+%% messages.
 %%
 %% One such process runs on each node, with a table from server ids to relays, which servers read
 %% directly. A relay registers with watch/4. When a node connects or this process restarts, it sends
@@ -22,6 +22,14 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([content/0, owner/0]).
+
+%% What a server calls through quorate_host.
+-callback is_watched(quorate:id()) -> boolean().
+-callback started(quorate:id()) -> ok.
+-callback changed(quorate:id(), quorate:epoch(), content()) -> ok.
+-callback changed(quorate:id(), quorate:epoch(), content(), Before :: fun(() -> content())) -> ok.
+-callback event(quorate:id(), quorate:epoch(), term()) -> ok.
+-callback last_change(quorate:id(), quorate:epoch()) -> quorate:version() | '$quorate_version'.
 
 -type content() :: {changed, View :: term()} | deleted.
 -type owner() :: #{sandbox := pid(), server := pid() | none, acknowledged := quorate:version()}.

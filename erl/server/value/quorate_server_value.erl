@@ -30,7 +30,7 @@
 
 -record(store, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
-                storage :: quorate_server_writer:storage(),
+                storage :: term(), % of quorate_host:storage()
                 timers :: quorate_timers:timers(),
                 has_new_timers = false :: boolean(),
                 value :: map() | {unknown_format, term()},
@@ -60,17 +60,17 @@
 
 -spec new(map()) -> store().
 new(#{id := Id, epoch := Epoch} = Context) ->
-    Storage = quorate_server_writer:new(Context),
-    Timers = quorate_server_writer:timers(Storage),
-    Value = unwrap(quorate_server_writer:state(Context)),
+    Storage = (quorate_host:storage()):new(Context),
+    Timers = (quorate_host:storage()):timers(Storage),
+    Value = unwrap((quorate_host:storage()):state(Context)),
     ok = warn_dropped(Id, Value),
     open_outbox(#store{id = Id, epoch = Epoch, storage = Storage, value = Value,
                        timers = maps:remove(?OUTBOX, Timers), wakes_at = wakes_at(Timers),
-                       restore = quorate_server_writer:restore(Storage)}).
+                       restore = (quorate_host:storage()):restore(Storage)}).
 
 -spec configure(quorate_server_options:options(), store()) -> store().
 configure(Options, #store{storage = Storage} = Store) ->
-    project(Options, Store#store{storage = quorate_server_writer:configure(Options, Storage)}).
+    project(Options, Store#store{storage = (quorate_host:storage()):configure(Options, Storage)}).
 
 %% @doc Follows the option `project'.
 -spec project(quorate_server_options:options(), store()) -> store().
@@ -171,10 +171,10 @@ is_empty(#store{value = Value}) -> is_map(Value) andalso not is_map_key(state, V
 
 %% @doc Returns whether a state is kept for a rollback, or because a rollback has dropped it.
 -spec has_pins(store()) -> boolean().
-has_pins(#store{storage = Storage}) -> quorate_server_writer:has_pins(Storage).
+has_pins(#store{storage = Storage}) -> (quorate_host:storage()):has_pins(Storage).
 
 -spec has_job_options(store()) -> boolean().
-has_job_options(#store{storage = Storage}) -> quorate_server_writer:has_job_options(Storage).
+has_job_options(#store{storage = Storage}) -> (quorate_host:storage()):has_job_options(Storage).
 
 -spec requests(store()) -> quorate_server_requests:requests().
 requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);
@@ -208,7 +208,7 @@ load(Module, Key, _, _, Store) ->
 clear(#store{value = #{} = Value, storage = Storage} = Before) ->
     Store = clear_outbox(Before),
     Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{},
-                storage = quorate_server_writer:delete_history(Storage)};
+                storage = (quorate_host:storage()):delete_history(Storage)};
 clear(Store) ->
     clear(Store#store{value = #{}}).
 
@@ -224,8 +224,8 @@ write(State, Requests, How, #store{value = Before} = Store) ->
     case with_requests(quorate_server_requests:stored(Requests), Value) of
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
-            {Size, Storage} = quorate_server_writer:prepare({quorate_server, ?FORMAT, Changed},
-                                                            Requests, note_state(Before, Next)),
+            {Size, Storage} = (quorate_host:storage()):prepare({quorate_server, ?FORMAT, Changed},
+                                                               Requests, note_state(Before, Next)),
             Write = fun() -> checked(Size, Next#store{value = Changed, storage = Storage}) end,
             quorate_server_telemetry:write(Size, Write)
     end.
@@ -270,7 +270,7 @@ with_state({Vsn, Saved}, #store{value = Value} = Store) ->
 
 note_state(#{vsn := Vsn, state := Saved},
            #store{value = #{vsn := Vsn, state := Saved}, storage = Storage}) ->
-    quorate_server_writer:same_state(Storage);
+    (quorate_host:storage()):same_state(Storage);
 note_state(_, #store{storage = Storage}) ->
     Storage.
 
@@ -335,7 +335,7 @@ checked(Size, _) when Size > ?SIZE_MAX ->
 checked(Size, #store{value = Value, storage = Storage} = Before) ->
     Timers = all_timers(Before),
     Store = warn_transient(warn_big(Size, Before)),
-    case quorate_server_writer:write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
+    case (quorate_host:storage()):write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
         {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false,
                                           wakes_at = wakes_at(Timers)}};
         Failed -> Failed

@@ -18,6 +18,21 @@
 
 -export_type([storage/0]).
 
+%% What a server calls through quorate_host.
+-callback new(Context :: map()) -> Storage :: term().
+-callback state(Context :: map()) -> undefined | {ok, term()}.
+-callback timers(Storage :: term()) -> quorate_timers:timers().
+-callback restore(Storage :: term()) -> quorate_outbox:restore() | unknown.
+-callback has_job_options(Storage :: term()) -> boolean().
+-callback has_pins(Storage :: term()) -> boolean().
+-callback configure(Options :: map(), Storage :: term()) -> Storage :: term().
+-callback delete_history(Storage :: term()) -> Storage :: term().
+-callback same_state(Storage :: term()) -> Storage :: term().
+-callback prepare(Value :: tuple(), Requests :: term(), Storage :: term()) ->
+              {Size :: non_neg_integer(), Storage :: term()}.
+-callback write(Value :: tuple(), pos_integer(), quorate_timers:timers(), Storage :: term()) ->
+              {ok, Storage :: term()} | {refused | unknown, Reason :: term()}.
+
 -record(storage, {id :: quorate:id(),
                   epoch :: quorate:epoch(),
                   chain :: quorate_chain_store:store() | none,
@@ -154,7 +169,10 @@ count_work(#storage{id = Id, epoch = Epoch, waiting = Before} = Storage) ->
     Counts = outbox_counts(timers(Storage)),
     Count = lists:sum([N || N <- maps:values(maps:with([jobs, messages, projections], Counts)),
                             is_integer(N), N > 0, N < 1 bsl 16]),
-    _ = Count =:= Before orelse quorate_server_findings:put_waiting(Id, Epoch, Count),
+    case Count of
+        Before -> ok;
+        _ -> quorate_server_findings:put_waiting(Id, Epoch, Count)
+    end,
     Storage#storage{waiting = Count}.
 
 %% The timer that wakes the server for its outbox has the counts of the items as its message.
