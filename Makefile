@@ -38,7 +38,8 @@ Developing
   make unit       the unit tests alone
   make test PAUSES=1, PAUSES=short  with pauses, which find fragile tests
   make test EVICT=1         members evict each sleeping sandbox at once
-  make test STORE=postgres  the suites about states, with states in PostgreSQL
+  make test STORE=postgres  the suites about states, with states in PostgreSQL;
+                            PARTITIONED=1: in partitioned tables
   make test-all   also packages, upgrades, other OTP releases, load and chaos
   make check      format, ranks, purity, linters, Dialyzer, sanitized tests
   make docs       writes the tables in docs/ that come from the sources
@@ -570,6 +571,7 @@ analyzer: $(CORE_OBJECTS)
 runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no test/runner/run
 TESTED := deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
     $(CHAOS_PROGRAMS)
+test test-all chaos: export QUORATE_TEST_PARTITIONED := $(PARTITIONED)
 ifeq ($(STORE),postgres)
 test test-all chaos: export QUORATE_TEST_STORE := postgres
 ifeq ($(ONLY)$(SUITE),)

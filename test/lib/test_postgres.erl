@@ -3,10 +3,11 @@
 %% virtual machine at the latest. The log of a server is DIR.log.
 %%
 %% With QUORATE_TEST_STORE=postgres, suites and chaos runs keep their states in such a server.
+%% With QUORATE_TEST_PARTITIONED=1, each new server partitions the tables that members create.
 -module(test_postgres).
 
 -export([is_chosen/0, new/2, new/3, standby/2, pooler/2, start/1, stop/1, kill/1, promote/1]).
--export([standby/3, url/1, url/2, env/1, env/2, sql/2, set/3, os_pid/1]).
+-export([standby/3, url/1, url/2, env/1, env/2, sql/2, set/3, os_pid/1, partition/1]).
 
 -export_type([server/0]).
 
@@ -32,7 +33,18 @@ new(Top, Dir) ->
 new(Top, Dir, Options) ->
     Server = maps:merge(#{top => Top, dir => Dir, port => free_port()}, Options),
     {0, _} = run(Server, ["create", Dir]),
-    start(Server).
+    _ = start(Server),
+    case os:getenv("QUORATE_TEST_PARTITIONED") of
+        "1" -> partition(Server);
+        _ -> Server
+    end.
+
+%% The tables `states', `patches' and `evicted' that are created from now on have four partitions.
+-spec partition(server()) -> server().
+partition(#{top := Top} = Server) ->
+    {ok, Sql} = file:read_file(filename:join(Top, "test/lib/partitions.sql")),
+    {ok, _} = sql(Server, Sql),
+    Server.
 
 %% A streaming standby. It is synchronous after set(Primary, "synchronous_standby_names", "*").
 -spec standby(server(), file:filename()) -> server().

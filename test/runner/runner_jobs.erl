@@ -119,8 +119,9 @@ merge(Common, Own) ->
 suite(Source, #{suite := Suite} = Job) ->
     {ok, Text} = file:read_file(Source),
     Releases = [R || R <- ?RELEASES, string:find(Text, ["{group, ", R, "}"]) =/= nomatch],
-    [Long, Default, Postgres] = [[atom_to_list(Name) || Name <- maps:get(Key, Job, [])]
-                                 || Key <- [long, default_timeouts, postgres]],
+    [Long, Default, Postgres, Partitioned] =
+        [[atom_to_list(Name) || Name <- maps:get(Key, Job, [])]
+         || Key <- [long, default_timeouts, postgres, partitioned]],
     Apart = lists:uniq(Releases ++ Long ++ Default),
     Without = [list(without, Apart) || Apart =/= []],
     Only = fun(Names, Ending, Own) ->
@@ -138,6 +139,9 @@ suite(Source, #{suite := Suite} = Job) ->
                             part => [list(only, Postgres), "store=postgres"]},
                        maps:from_list([{timeouts, default} || Postgres -- Default =/= Postgres]))
             || Postgres =/= []]
+        ++ Only(Partitioned, ":partitioned",
+                #{kind => "partitioned", tier => long,
+                  part => [list(only, Partitioned), "store=postgres", "partitioned=1"]})
         ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],
                          part => [list(only, [R])]}) || R <- Releases].
 

@@ -15,13 +15,14 @@
 -define(CROWDING, 3).
 
 %% Arguments: the suite, then any of `only=A,B' and `without=A,B' (names of groups, or of
-%% cases in all/0), `cases=A,B' (in any group), `part=I/N', and `store=postgres'.
+%% cases in all/0), `cases=A,B' (in any group), `part=I/N', `store=postgres', and `partitioned=1'.
 -spec main([string()]) -> no_return().
 main([Suite | Words]) ->
     Choice = maps:from_list([{Key, string:lexemes(Value, ",/")}
                              || Word <- Words, [Key, Value] <- [string:split(Word, "=")]]),
     persistent_term:put(?MODULE, Choice),
     _ = [os:putenv("QUORATE_TEST_STORE", Store) || Store <- maps:get("store", Choice, [])],
+    _ = [os:putenv("QUORATE_TEST_PARTITIONED", On) || On <- maps:get("partitioned", Choice, [])],
     Module = list_to_atom(Suite),
     Exported = [atom_to_list(Name) || {Name, 1} <- Module:module_info(exports)],
     _ = [begin io:format("~s has no case ~s~n", [Suite, Case]), halt(64) end

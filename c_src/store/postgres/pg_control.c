@@ -28,6 +28,7 @@ static const char look_sql[] =
     " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
     " LEFT JOIN quorate.names n USING (key, owner)"
     " LEFT JOIN quorate.progress p ON p.key = c.key"
+    " WHERE 'quorate.partition_support'::regclass IS NOT NULL"
     " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
 
 int pg_run_locking(struct pg_link *link, const char *sql,

@@ -14,11 +14,6 @@
 
 enum { SQL_SIZE_MAX = 64 * 1024, MIGRATION_SIZE = 30 * 1024 * 1024 };
 
-/* The value or the patch of a row in quorate.write(). */
-#define CONTENT(i)                              \
-    "substr(contents, starts[" #i "]::int + 1," \
-    " (starts[" #i " + 1] - starts[" #i "])::int)"
-
 static const char *const version_1[] = {
     "CREATE TABLE quorate.version (version bigint NOT NULL);"
     "INSERT INTO quorate.version VALUES (1);"
@@ -372,6 +367,7 @@ int pg_schema_migrate(struct pg_link *link, bool may_create)
     put_step(&sql, "names", additions);
     put_step(&sql, "evicted", pg_step_eviction);
     put_step(&sql, "progress", pg_step_progress);
+    put_step(&sql, "partition_support", pg_step_partitions);
     buf_printf(&sql, "END $m$");
     buf_put_u8(&sql, 0);
     rv = buf_error(&sql) != 0

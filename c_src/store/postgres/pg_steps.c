@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The steps of the schema for evicted sandboxes, and for noticing losses. The
- * rules of pg_schema.c apply: a released step never changes. */
+ * The steps of the schema for evicted sandboxes, for noticing losses, and for
+ * partitioned tables. The rules of pg_schema.c apply: a released step never
+ * changes. */
 #include "store/postgres/pg_steps.h"
 
 #include "store/postgres/pg_schema.h"
@@ -203,3 +204,91 @@ const char *const pg_step_progress[] = {
 
     NULL,
 };
+
+/* Deletes the first rows of a table that aren't locked. Needs a record `r`. */
+#define DELETE_SOME(table, where_and_limit)                  \
+    " FOR r IN SELECT part, array_agg(place) AS places FROM" \
+    "  (SELECT tableoid AS part, ctid AS place FROM " table  \
+    "   WHERE " where_and_limit " FOR UPDATE SKIP LOCKED) f" \
+    "  GROUP BY part LOOP"                                   \
+    "  DELETE FROM " table " WHERE ctid = ANY (r.places)"    \
+    "   AND tableoid = r.part;"                              \
+    " END LOOP;"
+
+/* A ctid is unique only within one partition. So this replaces the functions
+ * that find rows by it, which now also compare the tableoid. That keeps their
+ * plans, and earlier releases call them as before. The table is only a mark. */
+/* clang-format off */
+const char *const pg_step_partitions[] = {
+    "CREATE TABLE quorate.partition_support ();"
+
+    "CREATE OR REPLACE FUNCTION quorate.write(b bigint[], fresh bigint,"
+    " ids bytea[], revisions bigint[], births bigint[], loggeds bigint[],"
+    " flags bigint[], records bytea[], entries bytea[], starts bigint[],"
+    " contents bytea)"
+    " RETURNS text SET plan_cache_mode = force_generic_plan" FUNCTION
+    "DECLARE k bigint := b[2]; h bigint := quorate.enter(b, true);"
+    " done int[] := array_fill(0, ARRAY[cardinality(ids)]); n int;"
+    "BEGIN"
+    " FOR n IN UPDATE quorate.states s SET revision = fresh, birth = births[i],"
+    "   logged = loggeds[i], in_doubt = flags[i] & 1 > 0, record = records[i],"
+    "   entry = CASE WHEN flags[i] & 2 > 0 THEN entries[i] ELSE s.entry END,"
+    "   value = CASE WHEN flags[i] & 4 > 0 THEN " CONTENT(i) " ELSE s.value END"
+    "  FROM generate_series(1, cardinality(ids)) i,"
+    "   LATERAL (SELECT o.tableoid AS part, o.ctid AS place"
+    "    FROM quorate.states o WHERE o.key = k AND o.id = ids[i] OFFSET 0) f"
+    "  WHERE s.ctid = f.place AND s.tableoid = f.part"
+    "  AND s.revision = revisions[i] RETURNING i LOOP"
+    "  done[n] := 1;"
+    " END LOOP;"
+    " FOR n IN 1 .. cardinality(ids) LOOP"
+    "  IF revisions[n] = 0 AND loggeds[n] >= h THEN"
+    "   INSERT INTO quorate.states VALUES (k, fresh, births[n], loggeds[n],"
+    "    flags[n] & 1 > 0, ids[n], records[n], entries[n], " CONTENT(n) ")"
+    "    ON CONFLICT DO NOTHING;"
+    "   done[n] := FOUND::int;"
+    "  END IF;"
+    "  CONTINUE WHEN flags[n] < 8 OR done[n] = 0;"
+    "  IF flags[n] & 8 > 0 THEN"
+    "   DELETE FROM quorate.patches p WHERE p.key = k AND p.id = ids[n];"
+    "  ELSE"
+    "   INSERT INTO quorate.patches"
+    "    VALUES (k, flags[n] >> 4, ids[n], " CONTENT(n) ");"
+    "  END IF;"
+    " END LOOP;"
+    " RETURN array_to_string(done, '');"
+    "END $f$;",
+
+    "CREATE OR REPLACE FUNCTION quorate.beat(b bigint[], e bigint,"
+    " stored bigint, others bigint, target bigint, next_horizon bigint)"
+    " RETURNS void" FUNCTION
+    "DECLARE h bigint := quorate.enter(b, true); r record;"
+    "BEGIN"
+    DELETE_SOME("quorate.states",
+                "birth = 0 AND key + 0 = b[2] AND logged < h LIMIT 10000")
+    " UPDATE quorate.clusters SET beat = beat + 1, epoch = greatest(epoch, e),"
+    "  states = stored, elsewhere = others, merges_into = target, seen = now(),"
+    "  horizon = greatest(horizon, next_horizon) WHERE key = b[2];"
+    "END $f$;",
+
+    "CREATE OR REPLACE FUNCTION quorate.prune_evicted(b bigint[]) RETURNS void"
+    " SET enable_sort = off SET enable_bitmapscan = off" FUNCTION
+    "DECLARE h bigint := quorate.enter(b, true); r record;"
+    " k bigint := 1::bigint << 63; o bigint := k;"
+    "BEGIN"
+    DELETE_SOME("quorate.evicted",
+                "alarm < 0 AND version < h AND key + 0 = b[2] LIMIT 10000")
+    " LOOP"
+    "  SELECT key, owner INTO k, o FROM quorate.evicted"
+    "   WHERE (key, owner) > (k, o) ORDER BY key, owner LIMIT 1;"
+    "  IF NOT FOUND THEN RETURN; END IF;"
+    "  EXIT WHEN (k = b[2] AND o <> b[3]) OR"
+    "   NOT (EXISTS (SELECT FROM quorate.clusters WHERE key = k) OR"
+    "    EXISTS (SELECT FROM quorate.states WHERE key = k));"
+    " END LOOP;"
+    DELETE_SOME("quorate.evicted", "key = k AND owner = o LIMIT 5000")
+    "END $f$;",
+
+    NULL,
+};
+/* clang-format on */

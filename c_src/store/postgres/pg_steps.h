@@ -15,8 +15,14 @@
     " toast.autovacuum_vacuum_scale_factor = 0.02," \
     " toast.autovacuum_vacuum_cost_delay = 0, toast_tuple_target = 8160"
 
+/* The value or the patch of a row in quorate.write(). */
+#define CONTENT(i)                              \
+    "substr(contents, starts[" #i "]::int + 1," \
+    " (starts[" #i " + 1] - starts[" #i "])::int)"
+
 /* Parts of SQL, up to a NULL. */
 extern const char *const pg_step_eviction[];
 extern const char *const pg_step_progress[];
+extern const char *const pg_step_partitions[];
 
 #endif
