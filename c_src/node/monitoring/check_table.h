@@ -27,8 +27,9 @@
           "Calls return `no_quorum`. Workers stop their sandboxes when their " \
           "lease expires, except in mode `available`. Service resumes "        \
           "automatically once there is a majority.",                           \
-          "Start the missing members on their own data directories. If they "  \
-          "are permanently lost, run `quorate recover plan`.")                 \
+          "Start the missing members on their own data directories. If "       \
+          "they are permanently lost, stop the others, and run `quorate "      \
+          "recover plan DIR...` with all remaining directories.")              \
     CHECK(release_missing, CLUSTER, CRITICAL, 10000,                           \
           "No worker has the release that sandboxes of this application "      \
           "need.",                                                             \
@@ -67,9 +68,10 @@
           "or the members' data is older than the database.",                  \
           "The database refuses all reads and writes of this cluster. After "  \
           "an adoption, the sandboxes with states there stop.",                \
-          "Stop all members and workers. If their data is older, start them "  \
-          "on their newest directories, or on empty directories and run "      \
-          "`quorate store adopt`. Otherwise delete their directories.")        \
+          "Stop all members and workers. If their data is older, start "       \
+          "them on their newest directories, or on new directories and "       \
+          "run `quorate store adopt`. Keep the old directories: they have "    \
+          "the states that are not in PostgreSQL.")                            \
     CHECK(postgres_unavailable, MEMBER, CRITICAL, 2000,                        \
           "This member can't use PostgreSQL.",                                 \
           "Sandboxes keep running. Saves and starts return "                   \
@@ -187,7 +189,9 @@
     CHECK(states_unreadable, MEMBER, CRITICAL, 0,                              \
           "Some blocks of the state store can't be read.",                     \
           "The lost states are copied from other members.",                    \
-          "Replace the disk, then the member.")                                \
+          "Replace the disk, then the member. Keep the old disk until "        \
+          "`quorate wait --for replicas` passes: it may have the only "        \
+          "copy of a state.")                                                  \
     CHECK(states_full, MEMBER, CRITICAL, 0,                                    \
           "States take more than 95 % of `state_map_size`.",                   \
           "At 100 %, new states are refused with `no_space`.",                 \
@@ -203,7 +207,8 @@
     CHECK(entries_damaged, MEMBER, WARNING, 0,                                 \
           "The last scrub found damaged entries of evicted sandboxes.",        \
           "The member copies them from the other voters.",                     \
-          "If the finding stays, replace the disk, then the member.")          \
+          "If the finding stays, replace the disk, then the member. Keep "     \
+          "the old disk until `quorate wait --for replicas` passes.")          \
     CHECK(snapshots_failing, MEMBER, WARNING, 0,                               \
           "The last snapshot could not be written, so the log keeps "          \
           "growing.",                                                          \
@@ -298,8 +303,9 @@
           "States remain of evicted sandboxes whose loss was accepted.",       \
           "The members keep them. Their ids get `state_lost`, and they are "   \
           "in no listing or backup, and get no new replicas.",                 \
-          "See `quorate recover evicted --list`, and run it with `--adopt` "   \
-          "or `--delete-states`.")                                             \
+          "See `quorate recover evicted --list`, and bring them back with "    \
+          "`quorate recover evicted --adopt`. `--delete-states` deletes "      \
+          "them permanently.")                                                 \
     CHECK(replicas_incomplete, CLUSTER, WARNING, 5000,                         \
           "These states have fewer replicas than they should, after a change " \
           "of the voters or a recovery.",                                      \
@@ -345,7 +351,8 @@
           "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
           "it can keep in memory. Evicted sandboxes don't count.",             \
           "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
-          "Let sandboxes sleep, or stop them; see `quorate capacity`.")        \
+          "Let sandboxes sleep; see `quorate capacity`. Stopping a "           \
+          "sandbox deletes its state.")                                        \
     CHECK(policies_filling, CLUSTER, WARNING, 0,                               \
           "The table of enforced isolation policies is at least 80 % full.",   \
           "At 100 %, further policies are refused with `too_many_policies`.",  \
@@ -363,11 +370,24 @@
           "They start as soon as a worker has capacity.",                      \
           "`quorate explain ID` shows why. Start workers, or raise their "     \
           "capacity.")                                                         \
+    CHECK(sandboxes_starting, CLUSTER, NOTE, 0,                                \
+          "Sandboxes have been `starting` for more than 20 s: their "          \
+          "states can't be read, or their start functions haven't "            \
+          "returned.",                                                         \
+          "The start is ordered again until the worker reports its "           \
+          "result. Calls wait, and time out.",                                 \
+          "Look at the other findings, and for `recovery_failed` in the "      \
+          "logs of the members. Otherwise find out what the start "            \
+          "function waits for; `quorate sandbox show ID` names its "           \
+          "worker.")                                                           \
     CHECK(sandboxes_failed, CLUSTER, WARNING, 0,                               \
-          "Sandboxes failed to start several times in a row, or were stopped " \
-          "for a violation.",                                                  \
-          "They are not restarted, but keep their states.",                    \
-          "`quorate sandbox show ID` shows the reason. After fixing it, run "  \
+          "Sandboxes failed to start several times in a row, were stopped "    \
+          "for a violation, or have lost their state or specification.",       \
+          "They are not restarted. Their stored states stay.",                 \
+          "`quorate sandbox show ID` shows the reason. With `state_lost`, "    \
+          "run `quorate backup restore URL --sandbox ID`; a retry would "      \
+          "start it empty. With `entry_lost`, call the server, or "            \
+          "`quorate:ensure_sandbox/3`. Otherwise fix the cause, and run "      \
           "`quorate sandbox retry ID`.")                                       \
     CHECK(budget_exceeded, CLUSTER, WARNING, 0,                                \
           "Sandboxes have exceeded their `budget` within the last minute.",    \

@@ -62,6 +62,7 @@ void checks_tick(struct node *node)
     }
     own->ticked_ms = node->now_ms;
     replicas_tick(node);
+    slow_starts_tick(node);
     if (node->now_ms >= own->due_ms) {
         const struct findings *findings = checks_look(node);
 

@@ -9,6 +9,7 @@
  *   findings.c         findings with their start times
  *   neighbours.c       findings of other members
  *   replicas.c         sandboxes without a reachable majority of replicas
+ *   slow_starts.c      sandboxes that stay `starting`
  *   checks.c           runs all checks every second, and answers calls
  *
  * Calls are answered from memory. Private to node/monitoring/. */
@@ -21,6 +22,7 @@
 #include "node/calls/handlers.h"
 #include "node/monitoring/check_table.h"
 #include "node/monitoring/findings.h"
+#include "node/sandboxes/sandboxes.h"
 #include "node/shared/parts.h"
 
 #include <stdbool.h>
@@ -86,6 +88,25 @@ void replicas_restart(
 void replicas_hurry(
     struct node *node); /* after a change of the reachable members */
 
+/* --- slow_starts.c -------------------------------------------------------- */
+
+struct slow_starts_found {
+    uint32_t count;
+    uint32_t longest_ms;
+    struct sandbox_label longest;
+};
+
+/* An iteration like that of `struct replicas`. */
+struct slow_starts {
+    size_t position;
+    uint64_t due_ms;
+    struct slow_starts_found so_far;
+    struct slow_starts_found found; /* in the last complete iteration */
+};
+
+void slow_starts_tick(struct node *node);
+void slow_starts_restart(struct node *node);
+
 /* --- checks.c ------------------------------------------------------------- */
 
 struct checks {
@@ -99,6 +120,7 @@ struct checks {
     uint64_t awake_ms; /* running without suspension since then */
     struct neighbour neighbours[MEMBERS_MAX];
     struct replicas replicas;
+    struct slow_starts slow_starts;
 };
 
 extern const struct handler checks_handlers[];

@@ -247,6 +247,7 @@ static void on_event(struct node *node, const struct command_event *event)
 static void state_leaves(struct node *node)
 {
     replicas_restart(node);
+    slow_starts_restart(node);
     capacity_restart(node);
 }
 

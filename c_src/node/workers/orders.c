@@ -426,10 +426,12 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_START_FAILED:
     case EVENT_UNPLACED:
     case EVENT_REMOVED:
-        if (local != NULL) {
+        ensure(sandbox != NULL);
+        /* One that stays may still wait for its start. */
+        if (local != NULL && (event->type != EVENT_STAYING ||
+                              sandbox->status != SANDBOX_STARTING)) {
             list_remove(&local->order_link);
         }
-        ensure(sandbox != NULL);
         if (event->type == EVENT_STARTED || event->type == EVENT_STAYING) {
             runs(node, sandbox, local);
         }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Orders come again until the log has their effect; what an agent runs is set
  * against what the log gives to it. */
+#include "node/monitoring/internal.h"
 #include "node/scheduling/internal.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
@@ -57,6 +58,69 @@ static void an_order_comes_again_until_it_is_done(void **state)
     orders_tick(f->node);
     fixture_pass(f, SOON_MS);
     assert_int_equal(remote_count(worker, "start"), 2);
+}
+
+static void relocate(struct fixture *f, const char *name)
+{
+    const struct worker *target =
+        registry_worker(&f->node->machine.registry, bytes_of_string(name));
+
+    consensus_submit(f->node, &(struct command){.type = COMMAND_RELOCATE,
+                                                .id = bytes_of_string("a"),
+                                                .epoch = find(f, "a")->epoch,
+                                                .worker = target->name,
+                                                .lease = target->lease});
+}
+
+static struct remote *given_starting(struct fixture *f)
+{
+    struct remote *worker;
+
+    fixture_keep_leases(f);
+    await(f, f->node->machine.version == COMMAND_VERSION_MAX);
+    worker = fixture_worker(f, 0, NAME, "[]");
+    (void)remote_ask(worker, "quorate", "create_sandbox",
+                     "[\"a\", {m, f, []}]");
+    await(f, remote_count(worker, "start") == 1);
+    return worker;
+}
+
+static void a_start_is_repeated_after_a_move_away_and_back(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = given_starting(f);
+
+    (void)fixture_worker(f, 1, "v@127.0.0.1", "[]");
+    relocate(f, "v@127.0.0.1");
+    await(f, find(f, "a")->is_moving);
+    relocate(f, NAME);
+    await(f, !find(f, "a")->is_moving);
+    remote_forget(worker);
+    f->node->now_ms += 2 * AGAIN_MS;
+    orders_tick(f->node);
+    await(f, remote_heard(worker, "start") != NULL);
+}
+
+static bool has_slow_start(struct fixture *f, struct remote *worker)
+{
+    slow_starts_restart(f->node);
+    slow_starts_tick(f->node);
+    return strstr(
+               ask(f, worker, "health_checker", "perform_health_check", "[]"),
+               "sandboxes_starting") != NULL;
+}
+
+static void a_slow_start_is_a_note(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = given_starting(f);
+
+    assert_false(has_slow_start(f, worker));
+    find(f, "a")->worker->renewed_clock += 30000;
+    assert_true(has_slow_start(f, worker));
+    tell_started(worker, "a", last_epoch(worker));
+    await(f, find(f, "a")->status == SANDBOX_RUNNING);
+    assert_false(has_slow_start(f, worker));
 }
 
 /* The owner before saved it; the next one gets it with its order. */
@@ -339,6 +403,8 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(an_order_comes_again_until_it_is_done),
+        TEST(a_start_is_repeated_after_a_move_away_and_back),
+        TEST(a_slow_start_is_a_note),
         TEST(the_next_owner_begins_with_the_state),
         TEST(big_states_are_recovered_a_few_at_a_time),
         TEST(what_is_missing_in_the_list_is_asked_for),
