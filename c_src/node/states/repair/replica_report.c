@@ -5,9 +5,9 @@
  *
  * The registry counts the states by groups with the same replicas. A state is
  *
+ *   unreachable  if it needs a move, but most replicas are not connected
  *   moving       if the log has begun its move; else
  *   complete     if all its replicas are up to date, on members that stay
- *   unreachable  if it needs a move, but most replicas are not connected
  *   waiting      otherwise: for a move, or for a replica to catch up */
 #include "etf/build.h"
 #include "node/states/evicted/evicted.h"
@@ -56,6 +56,7 @@ struct replica_sets_report replica_sets_report(const struct node *node,
         uint32_t lagging = take_lagging(node, set, still, lags);
         uint64_t members[MEMBERSHIP_VOTERS_MAX];
         uint32_t count = replica_sets_members(node, set->wanted, members);
+        bool has_majority;
 
         /* Without replicas there is no state. */
         if (set->count == 0 ||
@@ -63,7 +64,10 @@ struct replica_sets_report replica_sets_report(const struct node *node,
             continue;
         }
         report.states += set->states;
-        report.moving += set->moving;
+        has_majority =
+            replica_sets_has_majority(node, set->members, set->count);
+        report.moving += has_majority ? set->moving : 0;
+        report.unreachable += has_majority ? 0 : set->moving;
         /* An operator who waits for this number is about to stop another
          * member, so a replica on a leaver doesn't count. */
         if (replica_sets_are_complete_among(set->members, set->count,
@@ -72,7 +76,7 @@ struct replica_sets_report replica_sets_report(const struct node *node,
                 set->count) {
             report.complete += still - lagging;
             report.waiting += lagging;
-        } else if (!replica_sets_has_majority(node, set->members, set->count)) {
+        } else if (!has_majority) {
             report.unreachable += still;
         } else {
             report.waiting += still;

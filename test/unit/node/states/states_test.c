@@ -46,6 +46,22 @@ static void the_owners_state_is_kept(void **state)
         ask(f, worker, "state_replicator", "get_state", "[\"a\"]"), expected);
 }
 
+static void a_move_without_a_majority_is_unreachable(void **state)
+{
+    struct fixture *f = *state;
+    struct registry *registry = &f->node->machine.registry;
+    uint64_t epoch = own(f, fixture_worker(f, 0, "w@127.0.0.1", "[]"));
+    const uint64_t replicas[] = {f->node->self->id, 8, 9};
+    const struct bytes id = bytes_of_string("a");
+
+    assert_ok(registry_begin_move(registry, id, epoch + 1, replicas, 3));
+    assert_int_equal(replica_sets_report(f->node, 0).moving, 1);
+    registry_end_move(registry, id);
+    assert_ok(registry_begin_move(registry, id, epoch + 2, replicas, 1));
+    assert_int_equal(replica_sets_report(f->node, 0).moving, 0);
+    assert_int_equal(replica_sets_report(f->node, 0).unreachable, 1);
+}
+
 static void an_owner_of_yesterday_writes_nothing(void **state)
 {
     struct fixture *f = *state;
@@ -386,6 +402,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(the_owners_state_is_kept),
+        TEST(a_move_without_a_majority_is_unreachable),
         TEST(an_owner_of_yesterday_writes_nothing),
         TEST(an_epoch_of_tomorrow_is_waited_for),
         TEST(no_plain_write_follows_the_read_for_a_chain),
