@@ -4,7 +4,7 @@
 %% read once, at the start, since one virtual machine has one release.
 -module(quorate_release).
 
--export([settings/1, load/1, offer/0, schema/1, lacks/2, check/2]).
+-export([settings/1, load/1, offer/0, schema/1, server_vsn/2, lacks/2, check/2]).
 -export([call/2]).
 
 -export_type([settings/0]).
@@ -32,9 +32,10 @@ settings(Given) ->
 %% @doc Loads the modules of these applications, and describes their releases.
 -spec load(settings()) -> ok.
 load(Apps) ->
-    Offer = << <<(describe(App, Options))/binary>> || {App, Options} <- maps:to_list(Apps)>>,
-    ByName = maps:from_list([{atom_to_binary(App), with_modules(App, Options)}
-                             || {App, Options} <- maps:to_list(Apps)]),
+    Described = [{App, Options, describe(App, Options)} || {App, Options} <- maps:to_list(Apps)],
+    Offer = << <<Bytes/binary>> || {_, _, {Bytes, _}} <- Described>>,
+    ByName = maps:from_list([{atom_to_binary(App), with_modules(App, Options#{servers => Servers})}
+                             || {App, Options, {_, Servers}} <- Described]),
     persistent_term:put(?MODULE, {Offer, ByName}).
 
 %% @doc Returns the key for `attach', in the form of c_src/registry/releases.h.
@@ -48,6 +49,12 @@ offer() ->
 %% @doc Returns `none' if this node has no release of the application.
 -spec schema(binary()) -> non_neg_integer() | none.
 schema(App) -> maps:get(schema, options(App), none).
+
+%% @doc Returns the `vsn' of the server with this id, or `none' if this node's release lacks it.
+-spec server_vsn(App :: binary(), quorate:id()) -> non_neg_integer() | none.
+server_vsn(App, Id) ->
+    [Name | _] = binary:split(Id, <<"/">>),
+    maps:get(erlang:crc32(Name), maps:get(servers, options(App), #{}), none).
 
 %% @doc Returns whether this node has a release of the application, and the module is no part of it.
 -spec lacks(atom(), module()) -> boolean().
@@ -136,27 +143,30 @@ printable(Text) ->
     << <<(if C > $\s, C =< $~ -> C; true -> $_ end)>>
        || <<C>> <= binary:part(Text, 0, min(?TEXT_MAX, byte_size(Text)))>>.
 
-%% A release with a digest of zeros gets no sandboxes, and becomes a health finding.
+%% A release with a digest of zeros gets no sandboxes, and becomes a health finding. Also returns
+%% the `vsn' of each server, by the hash of its name.
 describe(App, #{schema := Schema}) ->
     _ = application:load(App),
     Vsn = case application:get_key(App, vsn) of
               {ok, Text} -> printable(unicode:characters_to_binary(Text));
               undefined -> <<"unknown">>
           end,
-    {Digest, Servers} =
+    {Digest, Listed, Servers} =
         try
             Modules = modules(App),
             Sums = << <<(Module:module_info(md5))/binary>> || Module <- Modules>>,
-            Versions = servers(Modules),
-            {erlang:md5([Vsn, 0, <<Schema:32>>, Sums, Versions]), Versions}
+            All = [server(Module) || Module <- Modules, is_server(Module)],
+            Versions = listed(All),
+            {erlang:md5([Vsn, 0, <<Schema:32>>, Sums, Versions]), Versions, All}
         catch
             throw:{incomplete, Why} ->
                 logger:error("quorate: this node gets no sandboxes of application ~ts, because ~ts",
                              [App, Why]),
-                {<<0:128>>, <<>>}
+                {<<0:128>>, <<>>, []}
         end,
-    iolist_to_binary([block(atom_to_binary(App)), block(Vsn), Digest, <<Schema:32>>,
-                      block(Servers)]).
+    {iolist_to_binary([block(atom_to_binary(App)), block(Vsn), Digest, <<Schema:32>>,
+                       block(Listed)]),
+     maps:from_list(Servers)}.
 
 block(Bytes) -> [<<(byte_size(Bytes)):32>>, Bytes].
 
@@ -181,8 +191,7 @@ modules(App) ->
 incomplete(Format, Args) -> throw({incomplete, io_lib:format(Format, Args)}).
 
 %% A server that isn't listed counts as version 1.
-servers(Modules) ->
-    All = [server(Module) || Module <- Modules, is_server(Module)],
+listed(All) ->
     Listed = case length(All) > ?SERVERS_MAX of
                  true -> [Server || {_, Vsn} = Server <- All, Vsn =/= 1];
                  false -> All

@@ -98,16 +98,16 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         Owner = #{epoch => owner_epoch(Record, Version), state => saved(Registered, Beginning)},
         Other = #{epoch => maps:get(epoch, Record), state => saved(Given, Beginning)},
         {{Kept, Outcome}, Chain} =
-            case check_origin(Beginning, Record, Read) of
+            case check_copy(Beginning, Record, Read, Given) of
                 ok -> {choose(Beginning, Owner, Other), Read};
                 Why -> {{registered, #{kept => registered, why => text(Why)}}, none}
             end,
+        ok = refuse_empty_start(Kept, Registered, Outcome, Beginning, Record),
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner, Record),
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
         Held = hold_work(Kept, Beginning, Record, Given, Registered),
         Begun = write(Kept, Held, {Taken, Record, Given}, Able),
-        ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
-                   quorate_deadline:in(?RESTORE_MS)),
+        ok = end_restore(Beginning, Outcome),
         _ = is_needless(Record, Other, Kept, Owner) andalso
             quorate_call:once(conflict_resolver, discard_copy, [Id, Copy], ?CALL_MS),
         {ok, Begun}
@@ -232,8 +232,50 @@ record(Id, Copy, Until) ->
         [] -> throw(not_found)
     end.
 
-%% Old code must not get the state of a newer release. A sandbox that came with a merge has no
-%% other state, so it waits for that release.
+end_restore(#{id := Id, epoch := Epoch, copy := Copy}, Outcome) ->
+    again(restored, [Id, Epoch, Copy, Outcome], quorate_deadline:in(?RESTORE_MS)).
+
+%% The members don't report a lost state to an owner that is to replace it. If the copy isn't
+%% taken after all, this start fails, and the next start finds the loss.
+refuse_empty_start(_, _, _, #{how := take}, #{about := #{guest := _}}) ->
+    ok;
+refuse_empty_start(registered, undefined, Outcome, #{id := Id} = Beginning, _) ->
+    Read = fun() -> quorate_client:recover_state(Id, ?CALL_MS) end,
+    try again(Read, quorate_deadline:in(?RESTORE_MS)) of
+        _ -> ok
+    catch
+        throw:not_found ->
+            ok;
+        throw:state_lost ->
+            ok = end_restore(Beginning, Outcome),
+            throw(state_lost)
+    end;
+refuse_empty_start(_, _, _, _, _) ->
+    ok.
+
+%% Old code must not get the state of a newer release.
+check_copy(Beginning, Record, Chain, Given) ->
+    case check_origin(Beginning, Record, Chain) of
+        ok -> check_vsn(Beginning, Record, Given);
+        Why -> Why
+    end.
+
+%% A server that came with a merge has no other state. It takes this one, and refuses to load it.
+check_vsn(#{how := take}, #{about := #{guest := _}}, _) ->
+    ok;
+check_vsn(#{id := Id}, _, {ok, {quorate_server, 1, #{state := _, vsn := Saved}}}) ->
+    Own = case quorate_deployment_table:granted(Id) of
+              #{app := App} -> quorate_release:server_vsn(App, Id);
+              none -> none
+          end,
+    case is_integer(Own) andalso Saved > Own of
+        true -> {newer_state, Saved, Own};
+        false -> ok
+    end;
+check_vsn(_, _, _) ->
+    ok.
+
+%% A sandbox that came with a merge has no other state, so it waits for the newer release.
 check_origin(#{id := Id, chain := Store, how := How}, #{about := About} = Record, Chain) ->
     Origin = case Chain of
                  none when is_map(About) -> About;

@@ -2,6 +2,7 @@
  * `quorate backup load`: writes a backup as the directory of local mode, in the
  * format of erl/local/quorate_local_store.erl. The directory gets its name once
  * it is complete. */
+#include "base/crc32.h"
 #include "base/err.h"
 #include "cli/backup/policies.h"
 #include "cli/backup/states.h"
@@ -39,24 +40,6 @@ struct loading {
 
 /* --- Files ---------------------------------------------------------------- */
 
-/* As erlang:crc32/1, whose polynomial is not that of base/crc32c.h. */
-static uint32_t checksum(struct bytes bytes)
-{
-    static uint32_t table[256];
-    uint32_t crc = UINT32_MAX;
-
-    for (uint32_t i = 0; i < 256 && table[255] == 0; i++) {
-        table[i] = i;
-        for (int bit = 0; bit < 8; bit++) {
-            table[i] = table[i] >> 1 ^ (table[i] & 1) * UINT32_C(0xEDB88320);
-        }
-    }
-    for (size_t i = 0; i < bytes.size; i++) {
-        crc = table[(crc ^ bytes.data[i]) & 0xFF] ^ crc >> 8;
-    }
-    return ~crc;
-}
-
 static int fail(struct loading *loading)
 {
     return backup_fail(loading->job, ERR_IO, "cannot write %s: %s",
@@ -84,7 +67,7 @@ static int end_file(struct loading *loading, const char *name)
     }
     buf_patch_u32(
         file, CRC_AT,
-        checksum(bytes_of(file->data + TERM_AT, file->size - TERM_AT)));
+        crc32_ieee(bytes_of(file->data + TERM_AT, file->size - TERM_AT)));
     fd = openat(dirfd(loading->dir), name,
                 O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) {
@@ -242,7 +225,7 @@ static int write_directory(struct loading *loading, const char *parent)
     if (access(loading->path, F_OK) == 0) {
         return backup_fail(
             loading->job, ERR_REFUSED,
-            "%s exists; stop its node and delete it, or give another --dir",
+            "%s exists; give another --dir, or stop its node and move it away",
             loading->path);
     }
     if (sys_make_dirs(parent) != 0 || mkdtemp(loading->temporary) == NULL) {

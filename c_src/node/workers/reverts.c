@@ -10,12 +10,16 @@
  * second effect. */
 #include "api/results.h"
 #include "api/stored.h"
+#include "base/crc32.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
+#include "etf/match.h"
+#include "etf/term.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/releases.h"
+#include "registry/servers.h"
 
 enum {
     ABOUT_SIZE_MAX = 64,
@@ -94,10 +98,38 @@ static void kept(struct node *node, struct request *request,
                                             .blob = revert->single});
 }
 
+/* Returns whether a server's state has a higher `vsn` than it has in `needed`.
+ * The owner checks the servers that a release doesn't list. */
+static bool has_newer_vsn(const struct registry *registry,
+                          const struct sandbox *sandbox,
+                          const struct release_id *needed, struct bytes state)
+{
+    const struct app *app =
+        releases_app(registry, releases_app_of(sandbox->options));
+    const struct release *release =
+        release_is(needed, &app->next.id) ? &app->next : &app->current;
+    uint32_t name = crc32_ieee(registry_module_of(sandbox));
+    struct bytes value;
+    uint64_t format;
+
+    if (TERM_MATCH_TUPLE(state, IS_ATOM("quorate_server"),
+                         AS_U64_IN(&format, 1, 1), AS_RAW(&value)) != 0 ||
+        !term_has(value, "state")) {
+        return false;
+    }
+    for (uint32_t i = 0; i < release->server_count; i++) {
+        if (release->servers[i].name == name) {
+            return term_get_u64(value, "vsn") > release->servers[i].vsn;
+        }
+    }
+    return false;
+}
+
 /* Returns whether the release that the sandbox needs can't read a state. */
 static bool is_too_new(const struct node *node, struct bytes id,
-                       const struct chain_record *record)
+                       const struct states_folded *folded)
 {
+    const struct chain_record *record = &folded->record;
     const struct registry *registry = &node->machine.registry;
     const struct sandbox *sandbox = registry_sandbox(registry, id);
     const struct deployment *origin =
@@ -107,9 +139,11 @@ static bool is_too_new(const struct node *node, struct bytes id,
             ? NULL
             : releases_needed(registry, releases_app_of(sandbox->options), id);
 
-    return needed != NULL && (record->schema > needed->schema ||
-                              (origin != NULL && origin->changes_schema &&
-                               release_is(needed, &origin->from)));
+    return needed != NULL &&
+           (record->schema > needed->schema ||
+            (origin != NULL && origin->changes_schema &&
+             release_is(needed, &origin->from)) ||
+            has_newer_vsn(registry, sandbox, needed, folded->state));
 }
 
 static void keep(struct node *node, struct request *request,
@@ -129,7 +163,7 @@ static void keep(struct node *node, struct request *request,
         request_finish(node, request);
         return;
     }
-    if (is_too_new(node, request->api.id, &folded->record)) {
+    if (is_too_new(node, request->api.id, folded)) {
         request_refuse(node, request, "newer_schema");
         return;
     }

@@ -23,7 +23,8 @@ handle_call({add, Item}, _, #{items := Items} = Cart) ->
 handle_call({add, Item}, _, Items) -> {reply, ok, [Item | Items]};
 handle_call(get, _, Cart) -> {reply, Cart, Cart}.
 
-vsn() -> list_to_integer(test_release:vsn(carts)).
+%% A test can also raise it without a release.
+vsn() -> persistent_term:get({?MODULE, vsn}, list_to_integer(test_release:vsn(carts))).
 
 empty(1) -> [];
 empty(2) -> #{items => []}.

@@ -21,8 +21,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [canary_then_all, equal_schemas_keep_writes, state_goes_back, bad_releases_are_rolled_back,
-     servers, the_option_is_added_later, bad_input, the_guide, no_room_to_go_back,
-     modules_outside_the_release, the_only_new_worker_is_lost, little_traffic,
+     servers_with_a_newer_vsn, servers, the_option_is_added_later, bad_input, the_guide,
+     no_room_to_go_back, modules_outside_the_release, the_only_new_worker_is_lost, little_traffic,
      dropped_states_are_listed, an_isolated_server, the_check_decides,
      a_hung_release_is_rolled_back, large_states, copies_of_new_states, the_leader_is_killed].
 
@@ -277,6 +277,30 @@ bad_releases_are_rolled_back(Config) ->
         roll_back(bad, #{}),
         ?assertEqual([{"1", 1}], states(Ids)),
         ?assertEqual(Epochs, epochs(Ids -- Chosen))
+    end).
+
+%% The schemas are equal, so only the `vsn' in the state shows that old code can't read it.
+servers_with_a_newer_vsn(Config) ->
+    on(?config(old, Config), fun() ->
+        Cart = {ct_release_cart, <<"reverted">>},
+        Id = quorate_server:id(Cart),
+        {ok, ok} = quorate_server:call(Cart, {add, a}, ?WAIT_MS),
+        %% The copy of a revert that the new release had begun, before its node died.
+        {ok, #{epoch := Epoch}} = quorate:sandbox(Id),
+        Newer = quorate_server_value:wrap(2, #{items => [b]}),
+        {ok, Copy} = quorate_client:once(conflict_resolver, keep_copy,
+                                         [Id, Epoch, Newer, #{revert => {Epoch, 1}}], ?WAIT_MS),
+        {ok, _} = quorate:restore_copy(Id, Copy),
+        ?assertEqual({ok, [a]}, quorate_server:call(Cart, get, ?WAIT_MS)),
+        ok = quorate:stop_sandbox(Id),
+        %% A version of no known deployment, as in a restored history.
+        persistent_term:put({ct_release_cart, vsn}, 2),
+        Written = quorate_server:call(Cart, {add, b}, ?WAIT_MS),
+        true = persistent_term:erase({ct_release_cart, vsn}),
+        {ok, ok} = Written,
+        {ok, [#{version := Version} | _]} = quorate_server:history(Cart),
+        ?assertEqual({error, newer_schema}, quorate_server:revert(Cart, Version)),
+        ok = quorate:stop_sandbox(Id)
     end).
 
 servers(Config) ->
