@@ -19,7 +19,7 @@ static const struct advice general[] = {
      "isolation list` and `quorate isolation remove`"},
     {"not_isolated", NULL, CLI_EXIT_CONFIG,
      "a policy is enforced for a sandbox that can't be isolated, such as one "
-     "in mode `available`; stop that sandbox"},
+     "in mode `available`; stop that sandbox only if you don't need its state"},
     {"forbidden", NULL, CLI_EXIT_CONFIG,
      "a `role` setting or the certificate does not allow it; use the settings "
      "of a member"},
@@ -58,8 +58,16 @@ static const struct advice general[] = {
     {"no_space", NULL, CLI_EXIT_TEMPFAIL,
      "a disk or `state_map_size` is full; see `quorate health`"},
     {"state_lost", NULL, CLI_EXIT_TEMPFAIL,
-     "states or evicted sandboxes were lost; restore a backup, or accept the "
-     "loss with `quorate sandbox retry` or `quorate recover evicted`"},
+     "states or evicted sandboxes were lost; see `quorate health`, and restore "
+     "a backup, or accept the loss as docs/operations/recovery.md describes"},
+    {"start_failed", "state_lost", CLI_EXIT_TEMPFAIL,
+     "its state is lost; run `quorate backup restore URL --sandbox ID`, since "
+     "a retry would start it empty"},
+    {"start_failed", "entry_lost", CLI_EXIT_TEMPFAIL,
+     "it has its state, but no specification to start with; call the server, "
+     "or quorate:ensure_sandbox/3"},
+    {"start_failed", "importing", CLI_EXIT_TEMPFAIL,
+     "its restore has not finished; wait for that, or repeat the restore"},
     {"start_failed", "", CLI_EXIT_TEMPFAIL,
      "fix the cause, then run `quorate sandbox retry`"},
     {"left", "", CLI_EXIT_TEMPFAIL,
@@ -137,16 +145,16 @@ static const struct advice general[] = {
      "this many states need the member and could not be re-replicated; see "
      "`quorate replicas`, and start the missing members"},
     {"refused", "other_cluster", CLI_EXIT_CONFIG,
-     "it is a member of another cluster; start it with an empty --data-dir "
-     "and --join"},
+     "it is a member of another cluster; keep its data directory, which has "
+     "states of that cluster, and start it with a new --data-dir and --join"},
     {"refused", "lost_disk", CLI_EXIT_CONFIG,
      "the member of this name had another data directory; remove it, then "
      "add it"},
     {"refused", "outdated", CLI_EXIT_CONFIG,
      "it runs on an old copy of its data directory; remove it, then start it "
-     "with an empty --data-dir and --join, and add it"},
+     "with a new --data-dir and --join, and add it"},
     {"refused", "unknown_member", CLI_EXIT_CONFIG,
-     "it is not waiting to join this cluster; start it with an empty "
+     "it is not waiting to join this cluster; start it with a new "
      "--data-dir and --join naming a member that runs"},
     {0},
 };

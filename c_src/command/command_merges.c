@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "registry/lost_states.h"
 #include "registry/replica_sets.h"
 
 /* --- The target -------------------------------------------------------------
@@ -204,8 +205,10 @@ static int settle(struct apply *apply, const struct merge_sandbox *received)
         /* It ends, or restarts anyway with a state that nobody else has. */
         return 0;
     }
-    if (sandbox->status == SANDBOX_FAILED &&
-        apply_is_halt(apply, sandbox->reason)) {
+    if ((sandbox->status == SANDBOX_FAILED &&
+         apply_is_halt(apply, sandbox->reason)) ||
+        (apply_has_version(apply, COMMAND_VERSION_7) &&
+         lost_state_is_recorded(sandbox))) {
         return 0; /* only a person starts it, and can restore the copy */
     }
     apply_try_again(apply, sandbox);

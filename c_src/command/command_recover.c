@@ -12,14 +12,11 @@
 #include "command/apply.h"
 #include "registry/alarms.h"
 #include "registry/iterator.h"
+#include "registry/lost_states.h"
 #include "registry/options.h"
 #include "registry/outbox.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
-
-/* The term `state_lost`. */
-static const uint8_t state_lost[] = {119, 10,  's', 't', 'a', 't',
-                                     'e', '_', 'l', 'o', 's', 't'};
 
 /* Returns the worker with the oldest lease, so that all members use the same
  * order. */
@@ -71,7 +68,7 @@ static int adopt(struct apply *apply, struct sandbox *sandbox, int rv)
         return rv == ERR_NOT_FOUND ? 0 : rv;
     }
     rv = registry_put_failures(registry, sandbox, sandbox->failures,
-                               bytes_of(state_lost, sizeof(state_lost)));
+                               lost_state_reason());
     if (rv == 0) {
         sandbox->has_state = false;
         apply_forget_restore(apply, sandbox);

@@ -80,6 +80,9 @@ int apply_move(struct apply *apply)
 
 int apply_moved(struct apply *apply)
 {
+    struct sandbox *sandbox =
+        registry_sandbox(&apply->machine->registry, apply->command->id);
+    bool has_state = sandbox != NULL && sandbox->has_state;
     uint64_t members[REPLICA_SET_SIZE_MAX];
     struct replica_set replica_set;
 
@@ -94,6 +97,10 @@ int apply_moved(struct apply *apply)
     memcpy(members, replica_set.replicas,
            replica_set.count * sizeof(members[0]));
     registry_end_move(&apply->machine->registry, apply->command->id);
+    /* A database would not notice a loss from before the move into it. */
+    if (has_state && apply_has_version(apply, COMMAND_VERSION_7)) {
+        sandbox->has_state = true;
+    }
     emit_left(apply, EVENT_MOVED, members, replica_set.count);
     return 0;
 }

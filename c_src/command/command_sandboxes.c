@@ -25,6 +25,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
 #include "registry/iterator.h"
+#include "registry/lost_states.h"
 #include "registry/options.h"
 #include "registry/outbox.h"
 #include "registry/releases.h"
@@ -327,7 +328,8 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
     note_first_start(apply, sandbox);
     is_lost = has_lost_state(sandbox);
     if (is_lost) {
-        /* A retry then starts it like a new sandbox, without a state. */
+        /* From here on its status records the loss (registry/lost_states.h).
+         * RETRY starts it like a new sandbox, without a state. */
         sandbox->has_run = false;
         sandbox->has_state = false;
     }
@@ -434,22 +436,27 @@ int apply_stopped(struct apply *apply)
 }
 
 /* From now on, replicas without its state have lost that state. A database has
- * its own proof: see `must_have_row`. */
+ * its own proof: see `must_have_row`. Since version 7 a restore reports its
+ * states too, which have no owner. */
 int apply_saved(struct apply *apply)
 {
     struct sandbox *sandbox = NULL;
     int rv = find_owned(apply, &sandbox);
 
-    if (rv == 0) {
-        registry_iterator_before_change(&apply->machine->registry,
-                                        &sandbox->item);
-        sandbox->has_state =
-            !database_is_among(sandbox->replicas, sandbox->replica_count);
-        if (sandbox->has_state && registry_module_of(sandbox).size > 0) {
-            note_early_run(apply, sandbox);
-        }
+    if (rv == ERR_STALE_EPOCH && apply_has_version(apply, COMMAND_VERSION_7) &&
+        apply->result->sandbox->epoch == apply->command->epoch &&
+        backup_is_importing(apply->result->sandbox)) {
+        sandbox = apply->result->sandbox;
+    } else if (rv != 0) {
+        return rv;
     }
-    return rv;
+    registry_iterator_before_change(&apply->machine->registry, &sandbox->item);
+    sandbox->has_state =
+        !database_is_among(sandbox->replicas, sandbox->replica_count);
+    if (sandbox->has_state && registry_module_of(sandbox).size > 0) {
+        note_early_run(apply, sandbox);
+    }
+    return 0;
 }
 
 int apply_return(struct apply *apply)
@@ -518,7 +525,7 @@ int apply_give_up(struct apply *apply)
     return 0;
 }
 
-void apply_try_again(struct apply *apply, struct sandbox *sandbox)
+static void start_again(struct apply *apply, struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
     bool is_paused = sandbox->status == SANDBOX_UNPLACED &&
@@ -544,6 +551,19 @@ void apply_try_again(struct apply *apply, struct sandbox *sandbox)
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
 }
 
+/* Only RETRY accepts the loss of a state. After a new specification, a restore
+ * or a rollback, the next start needs a state again. */
+void apply_try_again(struct apply *apply, struct sandbox *sandbox)
+{
+    if (apply_has_version(apply, COMMAND_VERSION_7) &&
+        lost_state_is_recorded(sandbox)) {
+        registry_iterator_before_change(&apply->machine->registry,
+                                        &sandbox->item);
+        sandbox->has_state = true;
+    }
+    start_again(apply, sandbox);
+}
+
 int apply_retry(struct apply *apply)
 {
     struct sandbox *sandbox =
@@ -553,6 +573,6 @@ int apply_retry(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    apply_try_again(apply, sandbox);
+    start_again(apply, sandbox);
     return 0;
 }

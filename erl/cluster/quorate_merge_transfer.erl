@@ -132,7 +132,7 @@ ahead(Id, Attempt, #{own := Own} = Plan) ->
         {ok, Record, Epoch, Stored, Version} ->
             ok = send(fun quorate_merge_call:certain/4, Attempt, {Record, Epoch, Stored}, Plan),
             [{Id, {Record, Epoch, Version}}];
-        {error, Reason} when Reason =:= timeout; Reason =:= no_member ->
+        {error, Reason} when Reason =:= timeout; Reason =:= no_member; Reason =:= state_lost ->
             throw(Reason); % it would be the same after the stop
         {error, _} ->
             []

@@ -377,12 +377,16 @@ obstacle(no_space) ->
     "the disks have no free space for the states";
 obstacle(limit) ->
     "this cluster has more sandboxes than one merge can transfer (docs/operations/merging.md)";
+obstacle(state_lost) ->
+    "states of this cluster are lost, and would start empty there; `quorate backup create` lists "
+    "them. Restore them, or accept their loss (docs/operations/recovery.md)";
 obstacle(config_too_large) ->
     "the configurations of both clusters together exceed the limit; delete keys";
 obstacle({policies_refused, too_many_policies}) ->
     "the enforced isolation policies of both clusters together exceed the limit; remove records";
 obstacle({policies_refused, not_isolated}) ->
-    "a policy is enforced here for an id whose sandbox there can't be isolated; stop that sandbox";
+    "a policy is enforced here for an id whose sandbox there can't be isolated; remove the policy, "
+    "or stop that sandbox, which deletes its state";
 obstacle({policies_refused, _}) ->
     "that cluster can't keep enforced isolation policies; upgrade it to cluster version 5";
 obstacle(forbidden) ->

@@ -129,12 +129,21 @@ int backup_list_records(struct member_session *session, struct id_range range,
 
 /* --- States --------------------------------------------------------------- */
 
+/* A sandbox that had no state may have saved and lost one since, and then has
+ * its earlier version again. */
 static bool find_known(const struct exporter *exporter, struct bytes record,
                        struct manifest_entry *ret_entry)
 {
-    return exporter->known != NULL &&
-           exporter->known(exporter->arg, record, ret_entry) &&
-           !ret_entry->is_unreadable;
+    struct manifest_entry entry;
+
+    if (exporter->known == NULL ||
+        !exporter->known(exporter->arg, record, &entry) ||
+        entry.is_unreadable ||
+        (entry.size == 0 && !bytes_equal(entry.record, record))) {
+        return false;
+    }
+    *ret_entry = entry;
+    return true;
 }
 
 static int ask_state(struct member_session *session,

@@ -8,6 +8,7 @@
 #include "etf/match.h"
 #include "etf/reader.h"
 #include "io/sys.h"
+#include "registry/lost_states.h"
 #include "state/coordinator.h"
 #include "state/timers.h"
 
@@ -198,11 +199,8 @@ static void pipeline_free(struct pipeline *pipeline)
  * reason, too. */
 static void mark_state_lost(struct backup_record *record)
 {
-    static const uint8_t state_lost[] = {119, 10,  's', 't', 'a', 't',
-                                         'e', '_', 'l', 'o', 's', 't'};
-
     record->sandbox.status = BACKUP_FAILED;
-    record->sandbox.reason = bytes_of(state_lost, sizeof(state_lost));
+    record->sandbox.reason = lost_state_reason();
 }
 
 static int send_entry(struct pipeline *pipeline, size_t index)

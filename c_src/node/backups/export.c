@@ -17,6 +17,7 @@
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/lost_states.h"
 
 enum {
     /* Values that are read at a time, by their expected sizes; at least one. */
@@ -234,7 +235,7 @@ static void read_value(struct node *node, struct request *request,
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, read->id);
 
-    export->has_state = sandbox != NULL && sandbox->has_state;
+    export->has_state = sandbox != NULL && lost_state_if_absent(sandbox);
     if (request->api.backup.seals && export->source == 0) {
         ensure(sandbox != NULL);
         if (!mode_is_stopped(&node->machine) || sandbox->worker != NULL) {
@@ -403,14 +404,24 @@ static struct state_export *add_export(struct node *node,
     return NULL;
 }
 
+/* The version of a lost state may be that of an earlier backup. */
+static bool compares_versions(const struct node *node,
+                              const struct api_request *api)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, api->id);
+
+    return api->epoch != 0 && !api->backup.seals &&
+           (sandbox == NULL || !lost_state_is_recorded(sandbox));
+}
+
 static void start_export(struct node *node, struct request *request)
 {
     struct state_export *export = add_export(node, request);
 
     if (export != NULL) {
-        export->step = request->api.epoch != 0 && !request->api.backup.seals
-                           ? STEP_VERSION
-                           : STEP_VALUE;
+        export->step =
+            compares_versions(node, &request->api) ? STEP_VERSION : STEP_VALUE;
         start_step(node, request);
         exports_start_waiting(node);
     }

@@ -4,6 +4,7 @@
  * each state has to be read. */
 #include "node/backups/export_page.h"
 #include "node/eviction/eviction.h"
+#include "registry/lost_states.h"
 
 enum { ENTRIES_MAX = 1024 }; /* evicted sandboxes in a page */
 
@@ -59,9 +60,12 @@ static void add_loaded(const struct registry *registry,
         struct row *row = add_row(page, &record);
 
         row->has_state = sandbox->has_state;
-        row->wanted = api->backup.seals || sandbox->is_restoring ? ROW_RECORD
-                      : sandbox->epoch > api->epoch              ? ROW_STATE
-                                                                 : ROW_VERSION;
+        if (api->backup.seals || sandbox->is_restoring ||
+            lost_state_is_recorded(sandbox)) {
+            row->wanted = ROW_RECORD;
+        } else {
+            row->wanted = sandbox->epoch > api->epoch ? ROW_STATE : ROW_VERSION;
+        }
     }
 }
 

@@ -143,6 +143,17 @@ static void release(struct node *node, struct request *request,
     }
 }
 
+void import_note_saved(struct node *node, const struct backup_record *record)
+{
+    if (record->kind == BACKUP_SANDBOX &&
+        node->machine.version >= COMMAND_VERSION_7) {
+        consensus_submit(node,
+                         &(struct command){.type = COMMAND_SAVED,
+                                           .id = record->id,
+                                           .epoch = record->created_epoch});
+    }
+}
+
 static void written(struct node *node, struct request *request,
                     const struct state_completion *done)
 {
@@ -154,6 +165,7 @@ static void written(struct node *node, struct request *request,
                      done->rv == ERR_STALE_EPOCH ? ERR_BUSY : done->rv);
     } else if (take_record(node, request, &record)) {
         node->backups->imported++;
+        import_note_saved(node, &record);
         release(node, request, &record);
     }
 }

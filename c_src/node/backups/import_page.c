@@ -223,6 +223,9 @@ static void release(struct node *node, struct item *item, struct buf *encoded)
         states_read_alarm(node, &sandbox, item->state).has_outbox_work) {
         brief.sandbox.status = BACKUP_ACTIVE;
     }
+    if (item->state.size > 0) {
+        import_note_saved(node, &item->record);
+    }
     brief.sandbox.spec = brief.sandbox.options = bytes_of(NULL, 0);
     buf_clear(encoded);
     backup_record_encode(encoded, &brief);

@@ -81,6 +81,10 @@ void import_choose_replicas(const struct node *node,
 bool import_address_write(const struct node *node, struct bytes key,
                           uint64_t created_epoch, struct state_request *write);
 
+/* Tells the log of a written state, so that its loss is noticed. Call it before
+ * IMPORTED. */
+void import_note_saved(struct node *node, const struct backup_record *record);
+
 /* import_page.c */
 void import_pages_turn(struct node *node);
 void import_pages_close(struct node *node);

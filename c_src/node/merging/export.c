@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "etf/build.h"
 #include "node/merging/internal.h"
+#include "registry/lost_states.h"
 #include "registry/tables.h"
 
 /* --- Stopped sandboxes ---------------------------------------------------- */
@@ -58,6 +59,17 @@ static bool is_unchanged(const struct api_request *api,
            state_version_compare(done->found, seen) == 0;
 }
 
+/* The target would start a sandbox with a lost state as a new sandbox. */
+static int check_read(const struct sandbox *sandbox,
+                      const struct state_completion *done)
+{
+    if (done->rv != 0 || sandbox == NULL) {
+        return done->rv != 0 ? done->rv : ERR_NOT_FOUND;
+    }
+    return !done->has_value && lost_state_if_absent(sandbox) ? ERR_STATE_LOST
+                                                             : 0;
+}
+
 /* Answers {ok, Record, Epoch, [State] or unchanged}; of a conflict copy
  * {ok, [State]}. */
 static void taken(struct node *node, struct states_task *states,
@@ -69,6 +81,7 @@ static void taken(struct node *node, struct states_task *states,
     const struct sandbox *sandbox;
     struct buf *result;
     bool has_record;
+    int rv;
 
     mem_free(taking);
     if (request == NULL) {
@@ -76,8 +89,9 @@ static void taken(struct node *node, struct states_task *states,
     }
     has_record = request->api.type != API_MERGE_TAKE_COPY;
     sandbox = registry_sandbox(&node->machine.registry, request->api.id);
-    if (done->rv != 0 || (has_record && sandbox == NULL)) {
-        request_fail(node, request, done->rv != 0 ? done->rv : ERR_NOT_FOUND);
+    rv = has_record ? check_read(sandbox, done) : done->rv;
+    if (rv != 0) {
+        request_fail(node, request, rv);
         return;
     }
     result = result_begin(node);
@@ -157,10 +171,11 @@ static void peeked(struct node *node, struct request *request,
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
+    int rv = check_read(sandbox, done);
     struct buf *result;
 
-    if (done->rv != 0 || sandbox == NULL) {
-        request_fail(node, request, done->rv != 0 ? done->rv : ERR_NOT_FOUND);
+    if (rv != 0) {
+        request_fail(node, request, rv);
         return;
     }
     result = result_begin(node);

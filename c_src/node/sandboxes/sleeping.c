@@ -4,12 +4,15 @@
  * uses, by the same function as people. */
 #include "registry/sleeping.h"
 
+#include "api/results.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "command/backup_record.h"
 #include "etf/term.h"
 #include "node/eviction/eviction.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
+#include "registry/kept_states.h"
 #include "registry/options.h"
 
 /* --- Sleep ---------------------------------------------------------------- */
@@ -195,12 +198,29 @@ bool sleeping_wake_evicted(struct node *node, struct request *request,
 
 /* --- Retry ---------------------------------------------------------------- */
 
+/* A sandbox stays failed if it lacks its specification, or is being restored.
+ */
+static void retried(struct node *node, struct request *request,
+                    const struct command_result *result)
+{
+    const struct sandbox *sandbox = result->sandbox;
+
+    if (result->rv == 0 && sandbox != NULL &&
+        (kept_is_adopted(sandbox) || backup_is_importing(sandbox))) {
+        results_put_error_raw(result_begin(node), "start_failed",
+                              sandbox->reason);
+        request_finish(node, request);
+    } else {
+        request_acknowledge(node, request, result);
+    }
+}
+
 static void retry(struct node *node, struct request *request)
 {
     const struct command command = {
         .type = COMMAND_RETRY, .request = request->id, .id = request->api.id};
 
-    request_propose(node, request, &command, sandboxes_changed);
+    request_propose(node, request, &command, retried);
 }
 
 const struct handler sleeping_handlers[] = {
@@ -217,6 +237,6 @@ const struct handler sleeping_handlers[] = {
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_RETRY,
      .lead = retry,
-     .applied = sandboxes_changed},
+     .applied = retried},
     {0},
 };

@@ -9,7 +9,7 @@
 -export([begin_case/2, end_case/2, recover/2, cluster/3, with_http/1, settled/2, start/2, kill/2,
          stop/2, join/3, add/3, dirs/1, run/2, cli/3, ask/4, status/2, metric/2, has_finding/3,
          complete/2, witnessed/3, evicted/2, on/2, each/3, fill/3, create/4, count/1, sleep/1,
-         read/2, retry/1]).
+         read/2, retry/1, remedy/4]).
 
 -define(GROUPS, 10).
 
@@ -85,6 +85,19 @@ metric(#{http := Address}, Name) ->
 
 has_finding(#{worker := Worker}, Member, Name) ->
     lists:member(Name, ct_backup:findings(Worker, Member)).
+
+%% Takes the command that begins with `Words' from the advice of a finding. Returns a function that
+%% runs it, with values for its placeholders.
+remedy(T, Member, Name, Words) ->
+    [Advice] = ?awaitMatch([_], advice(T, Member, Name)),
+    {match, [Command]} = re:run(Advice, ["`quorate (", Words, "[^`]*)`"], [{capture, [1], list}]),
+    fun(Values) ->
+        cli(T, Member, [maps:get(Word, Values, Word) || Word <- string:lexemes(Command, " ")])
+    end.
+
+advice(T, Member, Name) ->
+    #{findings := Findings} = ask(T, Member, {health_checker, perform_health_check}, []),
+    [Advice || #{name := Found, advice := Advice} <- Findings, Found =:= Name].
 
 complete(T, Member) ->
     ?assertMatch({0, _, _}, cli(T, Member, ["wait", "--for", "replicas", "--timeout", "50"])).

@@ -20,7 +20,7 @@ suite() -> [{timetrap, {seconds, 180}}].
 all() ->
     [a_restored_volume, a_volume_without_the_last_second, three_volumes, a_recovered_volume,
      the_last_evictions, lost_deletions, deleted_entries, a_backup_without_entries,
-     deleted_states, an_earlier_file_of_entries, the_previous_release].
+     deleted_states, an_earlier_file_of_entries, the_previous_release, partitioned_tables].
 
 init_per_suite(Given) ->
     Config = ct_database:open(postgres_losses, Given),
@@ -230,6 +230,14 @@ deleted_states(Config) ->
     _ = quorate_ct:await_worker(?config(client, Config), member(Config), Worker),
     ?assertMatch({error, _}, ask(Config, quorate, wake, [id(1)])),
     ct_postgres:await_sandbox(Config, id(1), {failed, state_lost}),
+    %% The failed start doesn't accept the loss, and neither does a new specification.
+    ok = ask(Config, quorate, change_sandbox, [id(1), #{spec => ct_notebook:spec(false)}]),
+    ct_postgres:await_sandbox(Config, id(1), {failed, state_lost}),
+    [?assertEqual({error, state_lost}, ask(Config, state_replicator, Read, [id(1)]))
+     || Read <- [recover_state, get_state]],
+    {1, Later, _} = ct_backup:run(?config(context, Config), ct_postgres:target(Config),
+                                  ["backup", "create", path(Config, "partial"), "-o", "json"]),
+    ?assertMatch(#{<<"unreadable">> := [<<"user-1">>]}, ct_json:decode(Later)),
     ok = quorate_ct:kill_node(?config(context, Config), Worker).
 
 %% The states are on the member. Its file has as many entries as the log counts, but other ones.
@@ -274,6 +282,32 @@ the_previous_release(Given) ->
     kill(Config),
     start(0, Given),
     has_all(40, Given).
+
+%% Rows of different partitions have the same ctid. The schema is from 0.6.0, whose member keeps
+%% working with the functions that this release has replaced.
+partitioned_tables(Given) ->
+    _ = test_postgres:partition(ct_database:server(Given)),
+    Program = filename:join(quorate_ct:top(), "_build/upgrade/7aebba5e/quorate/priv/quorate"),
+    Config = [{members, [(member(Given))#{program => Program}]} | Given],
+    start(0, Config),
+    #{args := Args} = Other = member(Config, "upgraded"),
+    New = [{members, [Other#{args := ["--postgres-hold=false" | Args]}]} | Config],
+    start(0, New),
+    kill(New),
+    fill(1, 60, 0, Config),
+    ?assertEqual(<<"4">>, sql(Config, "SELECT count(DISTINCT tableoid) FROM quorate.states")),
+    [ok = ask(Config, quorate, stop_sandbox, [id(N)]) || N <- lists:seq(31, 60)],
+    has_all(30, Config),
+    await_sql(Config, 30, "states WHERE birth > 1"),
+    await_sql(Config, 30, "evicted WHERE alarm >= 0"),
+    kill(Config),
+    %% The beat of a minute later removes the tombstones, and nothing else.
+    sql(Config, "UPDATE quorate.clusters SET horizon = 1::bigint << 62;"
+                "SELECT quorate.prune_evicted(b), quorate.beat(b, 0, 0, 0, 0, 0) FROM (SELECT"
+                " ARRAY[1, key, owner, generation, system_id, timeline, 0, 0] AS b"
+                " FROM quorate.clusters) c"),
+    ?assertEqual(<<"30|30">>, sql(Config, "SELECT (SELECT count(*) FROM quorate.evicted), count(*)"
+                                          " FROM quorate.states WHERE birth <> 1")).
 
 %% Helpers
 

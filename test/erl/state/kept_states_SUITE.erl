@@ -79,6 +79,9 @@ an_accepted_loss_deletes_nothing(Config) ->
                              "--sandbox", binary_to_list(Adopted)])),
     ?assertMatch({ok, #{status := {failed, entry_lost}}}, ask(T, A, {quorate, sandbox}, [Adopted])),
     ?assertEqual(3, backed_up(T, A)),
+    Retry = ct_evicting:remedy(T, A, sandboxes_failed, "sandbox retry"),
+    {75, _, Refusal} = Retry(#{"ID" => binary_to_list(Adopted)}),
+    ?assertMatch({_, _}, binary:match(Refusal, <<"ensure_sandbox">>)),
     ?assertMatch({ok, _}, create_counter(T, A, Adopted)),
     ?assertEqual([2], each(T, fun ct_evicting:count/1, [Adopted])),
     ?assertEqual({ok, Items},
@@ -114,7 +117,8 @@ a_recovery_deletes_nothing(Config) ->
     {Next, _} = ct_evicting:recover(T, [C]),
     accept_loss(Next, C),
     ?assertEqual(lists:sort(New), listed(Next, C)),
-    ?assertMatch(#{<<"adopted">> := 5}, json(Next, C, ["recover", "evicted", "--adopt"])),
+    Adopt = ct_evicting:remedy(Next, C, states_without_entry, "recover evicted --adopt"),
+    ?assertMatch({0, _, _}, Adopt(#{})),
     ?assertEqual([1], lists:usort(read(Next, Old ++ New))).
 
 %% It gets a snapshot in place of the erasure and the removals.

@@ -8,8 +8,8 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_evicting, [ask/4, cli/3, complete/2, create/4, each/3, evicted/2, fill/3, has_finding/3,
-                      kill/2, read/2, recover/2, retry/1, settled/2, start/2, status/2, stop/2,
-                      witnessed/3]).
+                      kill/2, on/2, read/2, recover/2, retry/1, settled/2, start/2, status/2,
+                      stop/2, witnessed/3]).
 
 -define(WAIT_MS, 90000).
 -define(QUICK, ["--replace-well-ms", "500"]).
@@ -61,7 +61,7 @@ old_states_are_lost(Config) ->
 old_states_without_eviction(Config) ->
     {T, [A]} = cluster(Config, 1, ?NO_EVICTION),
     lose_states(T, A, fun() ->
-        ?awaitMatch(#{sandboxes_sleeping := 7, sandboxes_evicted := 0}, status(T, A))
+        ?awaitMatch(#{sandboxes_sleeping := 9, sandboxes_evicted := 0}, status(T, A))
     end).
 
 an_old_table_is_refused(Config) ->
@@ -199,20 +199,63 @@ lose_states(T, A, Settle) ->
                   [Stateless, ct_counter:spec(#{save => false}), #{checkpoint => manual}]),
     [ok] = each(T, fun ct_evicting:sleep/1, [Stateless]),
     Early = copy(T, A, ["state.mdb", "state.journal"]),
-    [Lost | _] = New = more(T, 4, 6),
+    [Accepted, Restored, Changed] = New = more(T, 4, 6),
+    ok = ct_backup:fill(map_get(worker, T), A, {1, 1}, fun(N) -> N end),
+    Server = on(T, fun() ->
+        ct_server:configure(#{options => #{sleep_after => 200}}),
+        {ok, _} = ct_server:call(<<"s">>, {add, first}),
+        quorate_server:id({ct_server, <<"s">>})
+    end),
+    Lost = lists:sort([Server, ct_backup:id(1) | New]),
     Settle(),
+    ?assertEqual([], missing_in_backup(T, A, "good")),
     restart_with(T, A, Early),
     ?assertEqual([1], lists:usort(read(T, Old))),
-    ?assertEqual([state_lost], lists:usort(read(T, New))),
-    Repository = filename:join(map_get(work, map_get(context, T)), "repository"),
-    {Code, _, Error} = cli(T, A, ["backup", "create", Repository]),
-    ?assertMatch({true, {_, _}}, {Code =/= 0, binary:match(Error, <<"state_lost">>)}),
+    are_lost(T, A, Lost),
     ?assertEqual({ok, 0}, get(T, Stateless)),
-    ?assertMatch({error, _}, get(T, Lost)),
-    ?awaitMatch({ok, #{status := {failed, state_lost}}}, ask(T, A, {quorate, sandbox}, [Lost])),
-    ?awaitMatch(true, has_finding(T, A, sandboxes_failed)),
-    {0, _, _} = cli(T, A, ["sandbox", "retry", binary_to_list(Lost)]),
-    ?awaitMatch({ok, 0}, get(T, Lost)).
+
+    %% Calls and new specifications don't accept the loss.
+    [?assertMatch({error, _}, get(T, Id)) || Id <- Lost],
+    ok = ask(T, A, {quorate, change_sandbox}, [Changed, #{spec => ct_counter:spec()}]),
+    [?awaitMatch({ok, #{status := {failed, state_lost}}}, ask(T, A, {quorate, sandbox}, [Id]))
+     || Id <- Lost],
+    are_lost(T, A, Lost),
+    ?assertEqual({error, state_lost}, ask(T, A, {state_replicator, get_state}, [Changed])),
+    ?assertEqual({error, state_lost}, ask(T, A, {cluster_merger, peek}, [Changed])),
+
+    %% Nor does the restore of a copy without a state.
+    {ok, #{epoch := Epoch}} = ask(T, A, {quorate, sandbox}, [Changed]),
+    {ok, Copy} = ask(T, A, {conflict_resolver, keep_copy}, [Changed, Epoch, undefined, #{}]),
+    ?assertMatch({error, {start_failed, _}},
+                 on(T, fun() -> quorate:restore_copy(Changed, Copy) end)),
+    ?awaitMatch({ok, #{status := {failed, state_lost}}}, ask(T, A, {quorate, sandbox}, [Changed])),
+
+    Remedy = ct_evicting:remedy(T, A, sandboxes_failed, "backup restore"),
+    [?assertMatch({0, _, _}, Remedy(#{"URL" => repository(T, "good"), "ID" => binary_to_list(Id)}))
+     || Id <- [Restored, Server]],
+    ?assertEqual({ok, 1}, get(T, Restored)),
+    ?assertMatch({ok, [_]}, on(T, fun() -> quorate_server:peek({ct_server, <<"s">>}) end)),
+    {0, _, _} = cli(T, A, ["sandbox", "retry", binary_to_list(Accepted)]),
+    ?awaitMatch({ok, 0}, get(T, Accepted)),
+    ?assertEqual(Lost -- [Accepted, Restored, Server], missing_in_backup(T, A, "later")).
+
+%% The second backup in the repository is incremental.
+are_lost(T, A, Ids) ->
+    ?assertEqual([state_lost], lists:usort(read(T, Ids))),
+    ?assertEqual(Ids, missing_in_backup(T, A, "later")),
+    on(T, fun() ->
+        ?assertEqual({error, state_lost}, quorate_server:peek({ct_server, <<"s">>})),
+        {ok, Stream} = quorate_server:stream(ct_server),
+        ?assertMatch({<<"s">>, {error, state_lost}, _}, quorate_server:next(Stream))
+    end).
+
+missing_in_backup(T, A, Name) ->
+    {Code, Json, _} = cli(T, A, ["backup", "create", repository(T, Name), "-o", "json"]),
+    Ids = maps:get(<<"unreadable">>, ct_json:decode(Json), []),
+    ?assertEqual(min(1, length(Ids)), Code),
+    lists:sort(Ids).
+
+repository(#{context := #{work := Work}}, Name) -> filename:join(Work, Name).
 
 loses_tombstones(T, Members, Old, Names) ->
     {Deleted, Kept} = lists:split(5, fill(T, [3], 10)),

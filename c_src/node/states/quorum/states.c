@@ -17,6 +17,7 @@
 #include "node/spans/spans.h"
 #include "node/states/quorum/quorum.h"
 #include "node/states/shared/data.h"
+#include "registry/lost_states.h"
 #include "registry/tables.h"
 
 /* A seal need not rewrite a state on which all replicas agree. Its owner still
@@ -124,15 +125,15 @@ static bool lacks_state(const struct node *node, struct request *request,
         return false;
     }
     sandbox = request_sandbox(node, request);
-    return sandbox != NULL && sandbox->has_state;
+    return sandbox != NULL && lost_state_if_absent(sandbox);
 }
 
 /* Reports a lost state only after a second read. The replicas may have applied
  * the sandbox's removal before this member, and the second read begins after
- * this member has caught up. */
+ * this member has caught up. get_state expects only a recorded loss. */
 static void answer_lost(struct node *node, struct request *request)
 {
-    if (request->lacks_state) {
+    if (request->lacks_state || request->api.type == API_GET_STATE) {
         request_fail(node, request, ERR_STATE_LOST);
     } else {
         request->lacks_state = true;
@@ -343,6 +344,17 @@ static bool is_replica(const struct node *node, const struct sandbox *sandbox)
     return replica_set_names(&set, node->self->id);
 }
 
+/* An owner that restores a conflict copy reads the value that it replaces. */
+static bool expects_state(const struct request *request,
+                          const struct sandbox *sandbox)
+{
+    if (request->api.type == API_GET_STATE) {
+        return lost_state_is_recorded(sandbox);
+    }
+    return lost_state_if_absent(sandbox) &&
+           !(sandbox->is_restoring && request->api.type == API_STORED_VALUE);
+}
+
 /* Reads a state from a majority, or with `is_own` only from this member's
  * replica, whatever its replica set. */
 static void read_state(struct node *node, struct request *request, bool is_own)
@@ -365,11 +377,12 @@ static void read_state(struct node *node, struct request *request, bool is_own)
     request->expects_state = false;
     if (merged_find(node, request, sandbox, &read)) {
         ensure(states_find_replica_set(node, &read));
-    } else if (!is_own || postgres_stores(sandbox)) {
+    } else if (!is_own || postgres_stores(sandbox) ||
+               lost_state_is_recorded(sandbox)) {
         bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
                          sandbox->status == SANDBOX_SLEEPING;
 
-        request->expects_state = sandbox->has_state;
+        request->expects_state = expects_state(request, sandbox);
         request->sealed_epoch = is_sealed ? sandbox->epoch : 0;
         states_address(&read, read.id, registry_replica_set_of(sandbox));
     } else if (request->evicted != NULL && !is_replica(node, sandbox)) {
@@ -421,7 +434,8 @@ static bool answer_own(struct node *node, const struct api_request *api,
         results_put_error_code(result, ERR_NOT_FOUND);
         return true;
     }
-    if (postgres_stores(sandbox) || sandbox->is_restoring) {
+    if (postgres_stores(sandbox) || sandbox->is_restoring ||
+        lost_state_is_recorded(sandbox)) {
         return false;
     }
     if (!is_replica(node, sandbox)) {
