@@ -189,7 +189,8 @@ static const struct advice refusals[] = {
      "the new release; confirm that with --drop-writes, or give "
      "--no-auto-revert"},
     {"too_many_deployments", "*", CLI_EXIT_USAGE,
-     "too many rollbacks still keep dropped states; run `quorate deploy "
+     "too many rollbacks still keep dropped states; take what you need with "
+     "`quorate deploy dropped`, then delete them with `quorate deploy "
      "discard`"},
     {"not_open", "*", CLI_EXIT_USAGE,
      "the deployment has already ended; to change the release again, start a "

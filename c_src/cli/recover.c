@@ -38,11 +38,20 @@ static int apply(struct recover *recover, const struct options *options,
     }
     (void)printf("%s is now cluster %016" PRIx64
                  ", with %s as its only member; the replaced files are in "
-                 "%s/before-%016" PRIx64 "\n"
-                 "start it, then add other members, started with an empty data "
-                 "directory and --join; embedded members join by themselves\n",
+                 "%s/before-%016" PRIx64 "\n",
                  target->dir, target->next.cluster, target->next.name,
                  target->dir, target->next.cluster);
+    if (recover->lacking > 0 || recover->maybe_older > 0) {
+        (void)printf("it lacks %" PRIu64 " states, and %" PRIu64
+                     " may be older than those of members whose directories "
+                     "were not given\n",
+                     recover->lacking, recover->maybe_older);
+    }
+    (void)printf("start it, then add other members, each started with a new "
+                 "data directory and --join; embedded members join "
+                 "automatically\n"
+                 "keep their old directories, which may have the only copies "
+                 "of states\n");
     return 0;
 }
 

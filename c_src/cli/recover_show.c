@@ -189,9 +189,50 @@ static void list_ids(struct buf *text, const char *title, struct bytes ids,
     }
 }
 
-static void describe(struct buf *text, const struct survivor *newest,
+/* Appends a space and a word, in quotes if a shell would change it. */
+static void put_word(struct buf *text, const char *word)
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyz"
+                                "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+:,./-";
+
+    if (word[strspn(word, plain)] == '\0') {
+        buf_printf(text, " %s", word);
+        return;
+    }
+    buf_printf(text, " '");
+    for (; *word != '\0'; word++) {
+        if (*word == '\'') {
+            buf_printf(text, "'\\'");
+        }
+        buf_put_u8(text, (uint8_t)*word);
+    }
+    buf_put_u8(text, '\'');
+}
+
+/* The plan has counted the states of all directories, so this names all. */
+static void put_command(struct buf *text, const struct recover *recover)
+{
+    const struct survivor *newest = &recover->survivors[recover->newest];
+
+    buf_printf(text, "  quorate recover apply");
+    put_word(text, newest->dir);
+    for (size_t i = 0; i < recover->count; i++) {
+        if (i != recover->newest) {
+            put_word(text, recover->survivors[i].dir);
+        }
+    }
+    buf_printf(text,
+               " --cluster %016" PRIx64 " \\\n      --position %" PRIu64
+               ":%" PRIu64 "\n",
+               newest->descriptor.cluster, newest->last_term,
+               newest->last_index);
+}
+
+static void describe(struct buf *text, const struct recover *recover,
                      struct bytes plan)
 {
+    const struct survivor *newest = &recover->survivors[recover->newest];
+
     cells_fill(text, plan, "cluster  {cluster}\n");
     buf_printf(text, "voters   %" PRIu32 "%s\n", newest->membership.voter_count,
                membership_is_joint(&newest->membership)
@@ -231,14 +272,13 @@ static void describe(struct buf *text, const struct survivor *newest,
         "\n"
         "This command cannot tell whether the other voters are really lost: if "
         "a\n"
-        "majority can still be started, start it instead. Compare the\n"
-        "positions of all survivors on all hosts; then, for the most advanced "
-        "one:\n"
-        "\n"
-        "  quorate recover apply %s --cluster %016" PRIx64
-        " \\\n      --position %" PRIu64 ":%" PRIu64 "\n",
-        newest->dir, newest->descriptor.cluster, newest->last_term,
-        newest->last_index);
+        "majority can still be started, start it instead. If other members "
+        "have\n"
+        "survived, copy their directories to this host, and make a plan with "
+        "all of\n"
+        "them: each may have the only copy of a state. Otherwise run:\n"
+        "\n");
+    put_command(text, recover);
 }
 
 int recover_show(struct recover *recover, enum options_output form,
@@ -264,7 +304,7 @@ int recover_show(struct recover *recover, enum options_output form,
     } else if (form == OPTIONS_JSON) {
         render_json(&text, "recover", NULL, buf_bytes(&term));
     } else {
-        describe(&text, plan.newest, buf_bytes(&term));
+        describe(&text, recover, buf_bytes(&term));
     }
     buf_close(&plan.lost);
     buf_close(&plan.without_entry_ids);

@@ -21,6 +21,10 @@ struct recover {
     uint32_t left;     /* remaining voters of the newest membership */
     uint64_t epoch;    /* recover_apply(): all later epochs are greater */
     uint32_t left_old; /* the same, of its old half */
+    /* recover_apply(): sandboxes whose states it lacks, or may lack writes of.
+     * Unknown if an interrupted recovery had taken all states. */
+    uint64_t lacking;
+    uint64_t maybe_older;
 };
 
 /* What remains of a sandbox's state. */
@@ -28,7 +32,7 @@ enum recover_find {
     RECOVER_KEPT,   /* a copy that includes all acknowledged writes */
     RECOVER_BEHIND, /* a copy; the lost replicas may have a newer one */
     RECOVER_NONE,   /* a replica is here, but no state was saved */
-    RECOVER_LOST,   /* all its replicas are lost */
+    RECOVER_LOST,   /* no directory has it */
     RECOVER_FINDS
 };
 

@@ -264,6 +264,25 @@ static int begin(struct survivor *survivor, const char *name, struct buf *error)
     return rv;
 }
 
+/* Evicted sandboxes without an entry are never visited, so `lacking` begins
+ * with all sandboxes. */
+static uint64_t count_sandboxes(const struct registry *registry)
+{
+    return registry->sandboxes.count +
+           (registry->evicted == NULL
+                ? 0
+                : registry->evicted->counts[ENTRIES_MEMBERS]);
+}
+
+static void count_found(struct recover *recover, const struct sandbox *sandbox,
+                        enum recover_find find)
+{
+    if (find != RECOVER_LOST && !registry_id_is_reserved(sandbox->id)) {
+        recover->lacking = u64_minus(recover->lacking, 1);
+        recover->maybe_older += find == RECOVER_BEHIND;
+    }
+}
+
 /* Replaces the state here by a newer copy of another directory. Its new
  * version, and the replica set that it is for, are higher than any that the
  * lost members may have written, and lower than future ones. */
@@ -275,6 +294,7 @@ static int take_state(void *arg, const struct sandbox *sandbox,
     struct survivor_state state;
     int rv;
 
+    count_found(recover, sandbox, found->find);
     /* An interrupted recovery may have chosen a greater epoch. */
     recover->epoch =
         u64_max(recover->epoch,
@@ -381,6 +401,7 @@ int recover_apply(struct recover *recover,
                                           .arg = recover};
 
         recover->epoch = choose_epoch(recover);
+        recover->lacking = count_sandboxes(&target->machine.registry);
         rv = recover_visit(recover, &pass, error);
         rv = rv == 0 ? write_log(recover) : rv;
     }

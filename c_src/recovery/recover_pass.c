@@ -6,6 +6,7 @@
 #include "base/numbers.h"
 #include "recovery/recover.h"
 #include "registry/conflict_copies.h"
+#include "registry/lost_states.h"
 
 #include <inttypes.h>
 
@@ -45,6 +46,9 @@ static enum recover_find judge(const struct sandbox *sandbox, uint32_t asked,
 {
     uint32_t lost = sandbox->replica_count - asked;
 
+    if (lost_state_is_recorded(sandbox)) {
+        return RECOVER_LOST;
+    }
     if (database_is_among(sandbox->replicas, sandbox->replica_count)) {
         return RECOVER_KEPT;
     }
@@ -52,7 +56,7 @@ static enum recover_find judge(const struct sandbox *sandbox, uint32_t asked,
         return RECOVER_LOST;
     }
     if (!has_copy) {
-        return RECOVER_NONE;
+        return sandbox->has_state ? RECOVER_LOST : RECOVER_NONE;
     }
     return lost > sandbox->replica_count / 2U ? RECOVER_BEHIND : RECOVER_KEPT;
 }

@@ -215,8 +215,15 @@ advice(Dir, Owner, Name) ->
                           "still runs, this node joins it with an empty data_dir. Otherwise give "
                           "the nodes their old names back; or stop all nodes, run `quorate recover "
                           "apply ~ts --rename ~ts --cluster ~ts`, set data_dir to that directory, "
-                          "and start the other nodes empty. Read docs/operations/recovery.md "
-                          "first, so that no write is lost", [Dir, Name, cluster(Dir)])
+                          "and start the other nodes on new directories. Keep their old ones, and "
+                          "read docs/operations/recovery.md first: without them, that command may "
+                          "lose writes", [shell_word(Dir), Name, cluster(Dir)])
+    end.
+
+shell_word(Text) ->
+    case re:run(Text, "^[\\w@%+=:,./-]+$", [unicode]) of
+        {match, _} -> Text;
+        nomatch -> [$', string:replace(Text, "'", "'\\''", all), $']
     end.
 
 cluster(Dir) ->

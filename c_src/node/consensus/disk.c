@@ -74,7 +74,7 @@ static int check_owner(const struct node *node, bool is_begun,
     }
     buf_printf(error,
                "%s has a log, but the file identity is missing: restore the "
-               "whole directory, or give an empty --data-dir",
+               "whole directory, or keep it and give a new --data-dir",
                node->settings->data_dir);
     return ERR_CORRUPT;
 }

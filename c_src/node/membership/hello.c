@@ -25,7 +25,7 @@ static const struct {
      "the peer belongs to another cluster; give all initial voters the same "
      "--member list, and a new member an empty --data-dir and --join",
      "the peer belongs to another cluster; give all initial voters the same "
-     "--member list, or start this member with an empty --data-dir and --join"},
+     "--member list, or start this member with a new --data-dir and --join"},
     {"lost_disk",
      "this is not the data directory that the member of this name had; remove "
      "the member and add it again, or give it that directory",

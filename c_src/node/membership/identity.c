@@ -338,7 +338,7 @@ int identity_check(const struct node *node, struct buf *error)
         node->membership->descriptor.voter_count > 0) {
         buf_printf(error,
                    "%s belongs to an initial voter of a cluster; start it "
-                   "without --join, or give an empty --data-dir",
+                   "without --join, or give a new --data-dir",
                    dir);
         return ERR_BADARG;
     }

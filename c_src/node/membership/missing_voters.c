@@ -58,7 +58,8 @@ void missing_voters_tick(struct node *node)
                  "missing=\"%.*s\" voters=%u why=\"there is no majority; start "
                  "these members on their own data directories, since an empty "
                  "one has no vote; if these are lost, stop all members and run "
-                 "`quorate recover plan DIR`\"",
+                 "`quorate recover plan DIR...` with all remaining "
+                 "directories\"",
                  (int)names.size, (const char *)names.data,
                  (unsigned)consensus_membership(node)->voter_count);
     }

@@ -17,7 +17,8 @@ static const struct {
 } rows[] = {
     {"no_quorum",
      "Start the application on the missing nodes, with their names and data "
-     "directories. If they are permanently lost, run `quorate recover plan`."},
+     "directories. If they are permanently lost, stop the other nodes, and "
+     "run `quorate recover plan DIR...` with all remaining directories."},
     {"member_down",
      "Start the application on that node, with the same node name and data "
      "directory. The application's log there shows why it stopped."},

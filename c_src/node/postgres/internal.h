@@ -16,9 +16,9 @@ enum { TICKS_A_SECOND = 20 };
 
 enum { ACTIVE_MS = 5000 }; /* a cluster with a younger beat is running */
 
-#define WHY_LOG_IS_OUTDATED                                               \
-    "the members' data is older than the database; start them on their "  \
-    "newest directories, or on empty directories and run `quorate store " \
+#define WHY_LOG_IS_OUTDATED                                              \
+    "the members' data is older than the database; start them on their " \
+    "newest directories, or on new directories and run `quorate store "  \
     "adopt`"
 
 struct watch {

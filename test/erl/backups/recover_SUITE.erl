@@ -59,9 +59,17 @@ three_of_five_are_lost(Config) ->
     ?assertEqual(?SANDBOXES, LostCount + Kept + Maybe),
     {[First], [Second]} = lists:partition(fun(#{dir := D}) -> list_to_binary(D) =:= Best end,
                                           [A, B]),
-    {0, Text} = recover(Config, ["apply", maps:get(dir, First), maps:get(dir, Second),
-                                 "--cluster", binary_to_list(Cluster)]),
-    says(Text, <<"as its only member">>),
+    %% The command of the plan, as a shell reads it.
+    Link = filename:join(Work, "it's a $copy"),
+    ok = file:make_symlink(maps:get(dir, Second), Link),
+    {0, Plan} = recover(Config, ["plan", maps:get(dir, First), Link]),
+    [_, Command] = string:split(Plan, "\n  quorate recover apply"),
+    {0, Text, _} = quorate_ct:run(Context, "/bin/sh",
+                                  ["-c", program() ++ " recover apply" ++ binary_to_list(Command)]),
+    ?assertMatch({_, _}, binary:match(Command, Cluster)),
+    [?assertMatch({{_, _}, _}, {binary:match(Text, iolist_to_binary(Part)), Text})
+     || Part <- ["as its only member", "keep their old directories",
+                 io_lib:format("it lacks ~b states, and ~b may be older", [LostCount, Maybe])]],
     %% Its settings still name all of the five.
     %% Nobody gets a lease before those of the lost members have run out (4 s).
     {Ms, New} = quorate_ct:take_time(fun() ->
@@ -75,6 +83,9 @@ three_of_five_are_lost(Config) ->
     [comes_back(Config, First, New, Id, maps:get(Id, Before)) || Id <- Ids -- Gone],
     [?assertMatch({ok, #{status := {failed, state_lost}}},
                   quorate_ct:ask(Client, First, {quorate, sandbox}, [Id])) || Id <- Gone],
+    [?assertEqual({error, state_lost},
+                  quorate_ct:ask(Client, First, {state_replicator, recover_state}, [Id]))
+     || Id <- Gone],
     {ok, Later} = quorate_ct:ask(Client, First, {quorum_manager, token}, []),
     ?assert(Later > Token + (1 bsl 10)),
     ?assert(Later =< (os:system_time(second) + 1) bsl 20),
