@@ -58,8 +58,9 @@ static const struct advice general[] = {
     {"no_space", NULL, CLI_EXIT_TEMPFAIL,
      "a disk or `state_map_size` is full; see `quorate health`"},
     {"state_lost", NULL, CLI_EXIT_TEMPFAIL,
-     "states or evicted sandboxes were lost; see `quorate health`, and restore "
-     "a backup, or accept the loss as docs/operations/recovery.md describes"},
+     "states or evicted sandboxes were lost; restore a backup, or accept the "
+     "loss with `quorate recover evicted` or with `quorate sandbox retry ID`, "
+     "which starts that sandbox empty"},
     {"start_failed", "state_lost", CLI_EXIT_TEMPFAIL,
      "its state is lost; run `quorate backup restore URL --sandbox ID`, since "
      "a retry would start it empty"},
