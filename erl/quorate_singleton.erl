@@ -28,7 +28,7 @@
 -record(state, {start :: {module(), atom(), [term()]},
                 child :: pid() | undefined,
                 run :: term(),                     % the agent's incarnation when the child started
-                holder :: reference() | undefined, % monitor of the name's owner
+                holder :: {reference(), pid()} | undefined, % monitor of the name's owner
                 timer :: reference() | undefined}).
 
 %% @doc Returns the child specification for the supervisor. The child must be started with
@@ -71,10 +71,10 @@ handle_info({'EXIT', Child, Reason}, #state{child = Child} = State) ->
     {stop, Reason, State#state{child = undefined}};
 handle_info({timeout, Timer, start}, #state{timer = Timer} = State) ->
     again(State);
-handle_info({'DOWN', Holder, process, _, noconnection}, #state{holder = Holder} = State) ->
+handle_info({'DOWN', Holder, process, _, noconnection}, #state{holder = {Holder, _}} = State) ->
     %% The owner's node can't be asked, and keeps the name until its lease ends.
     {noreply, wait(undefined, without_waiting(State))};
-handle_info({'DOWN', Holder, process, _, _}, #state{holder = Holder} = State) ->
+handle_info({'DOWN', Holder, process, _, _}, #state{holder = {Holder, _}} = State) ->
     again(State);
 handle_info(_, State) ->
     {noreply, State}.
@@ -109,12 +109,15 @@ start(#state{start = {M, F, Args}} = State) ->
 
 %% Without a majority no owner is known, and nobody gets the name.
 wait(Pid, State) when is_pid(Pid) ->
-    State#state{holder = erlang:monitor(process, Pid),
+    State#state{holder = {quorate_remote:monitor(Pid, 'DOWN'), Pid},
                 timer = erlang:start_timer(?STANDBY_MS, self(), start)};
 wait(undefined, State) ->
     State#state{timer = erlang:start_timer(?RETRY_MS, self(), start)}.
 
 without_waiting(#state{holder = Holder, timer = Timer} = State) ->
-    _ = is_reference(Holder) andalso erlang:demonitor(Holder, [flush]),
+    ok = case Holder of
+             {Ref, Pid} -> quorate_remote:demonitor(Ref, Pid, [flush]);
+             undefined -> ok
+         end,
     _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
     State#state{holder = undefined, timer = undefined}.

@@ -14,7 +14,7 @@
 -define(ATTACH_MS, 5000).
 %% After `stop_timeout': time for killing the last sandboxes, and for releasing the lease.
 -define(RELEASE_MS, 5000).
--define(CLUSTER_ONLY, [quorate_credentials,
+-define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter,
                        quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
@@ -130,7 +130,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
     Agent = #{own => own_name(Own), others => Others, zone => maps:get(zone, Config, <<>>),
               capacity => maps:merge(quorate_os:capacity(), Capacity), max_load => MaxLoad},
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10},
-          member_children(Own) ++ lookup_children(Lookups)
+          [#{id => quorate_remote_server, start => {quorate_remote_server, start_link, []}}]
+          ++ member_children(Own) ++ lookup_children(Lookups)
           ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
               #{id => quorate_telemetry_handlers,
                 start => {quorate_telemetry_handlers, start_link, []}},
@@ -153,6 +154,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
                 start => {quorate_limit_sup, start_link, [maps:get(limits, Config, #{})]}},
               #{id => quorate_server_findings, start => {quorate_server_findings, start_link, []}},
               #{id => quorate_server_watchers, start => {quorate_server_watchers, start_link, []}},
+              #{id => quorate_server_greeter, start => {quorate_server_greeter, start_link, []}},
               #{id => quorate_server_kept, start => {quorate_server_kept, start_link, []}},
               #{id => quorate_clock_watch, start => {quorate_clock_watch, start_link, []}},
               #{id => quorate_server_reporter,

@@ -105,7 +105,7 @@ left(Until) -> max(0, Until - quorate_os:clock()).
 effect({monitor, Member}, State) ->
     ok = unwatch(State),
     State1 = connect(Member, State),
-    State1#state{watched = {erlang:monitor(process, quorate_mode:address(Member)), Member}};
+    State1#state{watched = {quorate_remote:monitor(quorate_mode:address(Member), 'DOWN'), Member}};
 effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
              cluster => quorate_lease:cluster(State#state.lease),
@@ -238,9 +238,8 @@ is_under_way(Pid) -> is_process_alive(Pid).
 
 unwatch(#state{watched = undefined}) ->
     ok;
-unwatch(#state{watched = {Ref, _}}) ->
-    true = erlang:demonitor(Ref, [flush]),
-    ok.
+unwatch(#state{watched = {Ref, Member}}) ->
+    quorate_remote:demonitor(Ref, quorate_mode:address(Member), [flush]).
 
 renewals(State) ->
     receive

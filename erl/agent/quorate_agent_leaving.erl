@@ -118,7 +118,7 @@ begin_again(#state{returns = Returns, lease = Lease} = State) ->
     State1 = quorate_agent_lease:step(
                {lease_lost, #{incarnation => quorate_lease:incarnation(Lease)}},
                without_timer(State#state{returns = [], leave_until = undefined})),
-    _ = [gen_server:reply(From, ok) || From <- Returns, From =/= member],
+    _ = [quorate_remote:reply(From, ok) || From <- Returns, From =/= member],
     Serves = case {quorate_boot:serves(), State1#state.boot} of
                  {none, _} -> none;
                  {_, undefined} -> all;

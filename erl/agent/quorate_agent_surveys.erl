@@ -90,7 +90,7 @@ clock_after({error, _}) -> no_answer.
 %% A sandbox that starts after the final checkpoints would answer calls, and be killed at the end
 %% of the lease without having saved them.
 close({save, Member, Ms}, #state{closing = Closing} = State) ->
-    _ = erlang:monitor(process, {quorate, Member}, [{tag, member_has_exited}]),
+    _ = quorate_remote:monitor({quorate, Member}, member_has_exited),
     Count = case Closing of
                 {Before, _} -> Before;
                 undefined -> 0

@@ -89,7 +89,7 @@ hold(Running, Failed, Until) ->
             ok = Answer(Failed),
             hold(Running, Failed, Until);
         {ask, {Member, Ms}, Answer} ->
-            _ = erlang:monitor(process, {quorate, Member}, [{tag, exited}]),
+            _ = quorate_remote:monitor({quorate, Member}, exited),
             ok = Answer(Failed),
             hold(Running + 1, Failed, quorate_deadline:now_ms() + max(Ms, ?HOLD_MS));
         {exited, _, process, _, _} ->

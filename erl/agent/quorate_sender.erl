@@ -1,8 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Sends the agent's messages. A send blocks while the buffer of the connection is full,
-%% and the agent must not block. Late keep-alives are harmless, since each carries its clock
-%% reading.
+%% @doc Sends the agent's messages. A send waits while a slow connection has a full queue, and the
+%% agent must not wait. Late keep-alives are harmless, since each carries its clock reading.
 -module(quorate_sender).
 
 -export([start_link/0, say/3, flush/1]).
@@ -37,8 +36,8 @@ flush(Sender) ->
 -spec init() -> no_return().
 init() ->
     receive
-        {to, To, Message} -> _ = erlang:send(To, Message);
-        {flush, From, Ref} -> From ! {flushed, Ref};
+        {to, To, Message} -> ok = quorate_remote:send(To, Message);
+        {flush, From, Ref} -> _ = quorate_remote:flush(), From ! {flushed, Ref};
         _ -> ok
     end,
     ?MODULE:init().

@@ -64,8 +64,8 @@ start_link() ->
 open(Member) ->
     gen_server:cast(?MODULE, {open, Member}).
 
-%% @doc Calls a member. `closed': there is no connection, and nothing was sent. `lost': it
-%% broke, and the request may have been carried out.
+%% @doc Calls a member. `closed': there is no connection, or it is full; nothing was sent. `lost':
+%% it broke, and the request may have been carried out.
 -spec call(node(), cluster(), term(), timeout()) -> {answer, term()} | closed | lost | late.
 call(Member, Cluster, Request, Timeout) ->
     case quorate_node_table:connection(Member) of
@@ -78,11 +78,16 @@ call(Member, Cluster, Request, Timeout) ->
             Outcome
     end.
 
-%% @doc As {@link call/4}, with a monitor on the member itself, for the first call.
+%% @doc As {@link call/4}, with a monitor on the member itself: for the first call, and to wait for
+%% a full connection.
 -spec call_directly(node(), cluster(), term(), timeout()) ->
           {answer, term()} | closed | lost | late.
 call_directly(Member, Cluster, Request, Timeout) ->
-    call({{quorate, Member}, Member}, Cluster, Request, Timeout, alone).
+    Way = {for, self()},
+    Call = fun() -> call({{quorate, Member}, Member}, Cluster, Request, Timeout, Way) end,
+    try quorate_remote:run(Call, Timeout)
+    catch error:{erpc, timeout} -> late
+    end.
 
 -spec init([]) -> {ok, undefined}.
 init([]) ->
@@ -109,7 +114,7 @@ handle_info(_, State) ->
 %% @private
 -spec hold(node()) -> ok.
 hold(Member) ->
-    Monitor = erlang:monitor(process, {quorate, Member}),
+    Monitor = erlang:monitor(process, {quorate, Member}), % allowed: its callers have timeouts
     hold_on(#hold{member = Member, monitor = Monitor, probe = ask_for_batches(Member)}).
 
 %% Internals: the caller
@@ -141,7 +146,7 @@ call({Connection, Member}, Cluster, Request, Timeout, Way) ->
             after Timeout ->
                 late(Ref)
             end;
-        noconnect ->
+        Unsent when Unsent =:= noconnect; Unsent =:= nosuspend ->
             true = erlang:demonitor(Ref, [flush]),
             closed
     end.
@@ -151,9 +156,12 @@ from(Ref, Cluster) -> {self(), [[alias | Ref] | {cluster, Cluster}]}.
 
 %% Alone it is what gen_server:call/3 sends.
 send(alone, _, Member, From, Request) ->
-    erlang:send({quorate, Member}, {'$gen_call', From, Request}, [noconnect]);
+    erlang:send({quorate, Member}, {'$gen_call', From, Request}, [noconnect, nosuspend]);
+send({for, Caller}, _, Member, {_, Tag}, Request) ->
+    Call = {'$gen_call', {Caller, Tag}, Request},
+    erlang:send({quorate, Member}, Call, [noconnect]); % allowed: not in the caller
 send(together, Connection, _, From, Request) ->
-    _ = erlang:send(Connection, {call, {From, encode(Request)}}),
+    Connection ! {call, {From, encode(Request)}},
     ok.
 
 %% Members compare names by their bytes, so these must be those that the runtime sends.
@@ -177,7 +185,8 @@ ask_for_batches(Member) ->
     Probe.
 
 send_together(Member, Calls) ->
-    erlang:send({quorate, Member}, {quorate, 1, calls, Calls}, [noconnect]).
+    Batch = {quorate, 1, calls, Calls},
+    erlang:send({quorate, Member}, Batch, [noconnect]). % allowed: its callers have timeouts
 
 hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
     receive

@@ -52,8 +52,9 @@ proven(Module, Function, Args, Options) ->
     end.
 
 run(Node, {Module, Function, Args}, Until, Token) ->
+    Ms = quorate_deadline:left(Until),
     try
-        {ok, erpc:call(Node, Module, Function, Args, quorate_deadline:left(Until)), Token}
+        {ok, quorate_remote:erpc(Node, Module, Function, Args, Ms), Token}
     catch
         throw:Reason -> {error, {exception, throw, Reason}};
         exit:{exception, Reason} -> {error, {exception, exit, Reason}};

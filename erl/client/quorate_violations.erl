@@ -154,7 +154,7 @@ send(Reports) ->
     {Batch, Rest} = lists:split(min(?BATCH_MAX, length(Reports)), Reports),
     case say(quorate_node_table:members(), {quorate, 1, violations, Batch}) of
         ok -> send(Rest);
-        noconnect -> Reports
+        unsent -> Reports
     end.
 
 say([local | _], Message) ->
@@ -165,11 +165,11 @@ say([local | _], Message) ->
 say([Member | _], Message) ->
     %% During an attempt to connect, a send returns `ok', and is lost if the attempt fails.
     case lists:member(Member, nodes(connected)) of
-        true -> erlang:send({quorate, Member}, Message, [noconnect]);
-        false -> noconnect
+        true -> quorate_remote:send({quorate, Member}, Message, noconnect);
+        false -> unsent
     end;
 say([], _) ->
-    noconnect.
+    unsent.
 
 keep({Id, Kind, Object, Count}, Unsent) ->
     Fits = fun(Key, Max) -> is_map_key(Key, Unsent) orelse map_size(Unsent) < Max end,

@@ -421,7 +421,8 @@ depart(Attempt, #{theirs := #{identity := Identity}} = Plan) ->
 stop_workers(#{own := Own}) ->
     Workers = [Name || #{name := Name, up := true}
                            <- quorate_merge_call:rows(Own, quorate, workers, [])],
-    _ = gen_server:multi_call(Workers, quorate_agent, hand_back, ?STOP_MS),
+    _ = quorate_remote:multicall(Workers, gen_server, call, [quorate_agent, hand_back, ?STOP_MS],
+                                 ?STOP_MS),
     await_no_leases(Own, quorate_deadline:in(?STOP_MS)).
 
 await_no_leases(Own, Until) ->

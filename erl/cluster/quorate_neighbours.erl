@@ -182,7 +182,7 @@ received(Node, #{look := #{cluster := Cluster}} = Info, #state{others = Others} 
         #{Node := _} -> tell_soon(State1);
         #{} ->
             %% The application may stop there while the node stays connected.
-            _ = erlang:monitor(process, {?MODULE, Node}),
+            _ = quorate_remote:monitor({?MODULE, Node}, 'DOWN'),
             tell_soon(State1)
     end.
 

@@ -138,7 +138,8 @@ ask_connected([], Refused) ->
     Refused;
 ask_connected([Node | _], _) ->
     {Module, Function, Args} = quorate_peer_probe:question(),
-    case quorate_peer_probe:settings(rpc:call(Node, Module, Function, Args, ?CALL_MS)) of
+    Answer = rpc:call(Node, Module, Function, Args, ?CALL_MS), % allowed: killed at a deadline
+    case quorate_peer_probe:settings(Answer) of
         {ok, Cluster, Member} -> {ok, Node, Cluster, Member};
         idle -> idle
     end.

@@ -28,7 +28,7 @@ start_link(IsLocal) ->
 %% @doc Returns the message of an exception that a node has reported, or `<<>>'.
 -spec message(node(), {Group :: integer(), quorate:id()}) -> binary().
 message(Node, Key) ->
-    try gen_server:call({?MODULE, Node}, {message, Key}, ?ASK_MS)
+    try quorate_remote:call({?MODULE, Node}, {message, Key}, ?ASK_MS)
     catch exit:_ -> <<>>
     end.
 
@@ -44,9 +44,11 @@ init(IsLocal) ->
                              false -> none
                          end}}.
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
-handle_call({message, Key}, _, #state{messages = Messages} = State) ->
-    {reply, proplists:get_value(Key, Messages, <<>>), State};
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, term(), #state{}} | {noreply, #state{}}.
+handle_call({message, Key}, From, #state{messages = Messages} = State) ->
+    ok = quorate_remote:reply(From, proplists:get_value(Key, Messages, <<>>)),
+    {noreply, State};
 handle_call(window, _, #state{window = Window} = State) ->
     {reply, Window, State};
 handle_call(_, _, State) ->

@@ -19,7 +19,7 @@
 -define(LOOK_MAX_MS, 5000).
 %% As in quorate_idleness.
 -define(NOISE, 8).
--define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace,
+-define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace, quorate_remote,
                          quorate_server_feed, quorate_inside_storage, quorate_inside_worker]).
 
 -spec init(map()) -> no_return().

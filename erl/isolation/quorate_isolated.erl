@@ -239,7 +239,7 @@ handle({?MODULE, Event}, Proxy) ->
 handle({system, From, suspend}, Proxy) ->
     suspend(From, Proxy);
 handle({system, From, resume}, Proxy) ->
-    ok = gen_server:reply(From, ok),
+    ok = quorate_remote:reply(From, ok),
     resume(Proxy);
 handle({system, From, Request}, #proxy{parent = Parent} = Proxy) ->
     sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Proxy);
@@ -310,13 +310,13 @@ end_turn(#proxy{turn = Timer} = Proxy) ->
 delete(From, #proxy{calls = Calls, store = Before} = Proxy) ->
     case quorate_isolated_store:delete(Before) of
         {ok, Reason, Store} ->
-            _ = [gen_server:reply(Caller, {error, {ended, deleted}})
+            _ = [quorate_remote:reply(Caller, {error, {ended, deleted}})
                  || {_, Tag} = Caller <- quorate_isolated_calls:askers(Calls), not ?IS_OWN(Tag)],
             ok = quorate_server_watchers:changed(Proxy#proxy.id, Proxy#proxy.epoch, deleted),
-            ok = gen_server:reply(From, {ok, ok}),
+            ok = quorate_remote:reply(From, {ok, ok}),
             finish(Reason, 0, Proxy#proxy{store = Store});
         {error, Reason} ->
-            ok = gen_server:reply(From, {error, {not_saved, Reason}}),
+            ok = quorate_remote:reply(From, {error, {not_saved, Reason}}),
             Proxy
     end.
 
@@ -327,10 +327,10 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
         {{_, Tag}, _} when ?IS_OWN(Tag) ->
             broken(<<"unexpected frame">>, Proxy);
         {From, Calls} ->
-            ok = gen_server:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
-                                            {ok, Reply} -> reply(Reply, Proxy);
-                                            {error, Why} -> {error, {unsafe_reply, Why}}
-                                        end),
+            ok = quorate_remote:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
+                                                {ok, Reply} -> reply(Reply, Proxy);
+                                                {error, Why} -> {error, {unsafe_reply, Why}}
+                                            end),
             end_turn(Proxy#proxy{calls = Calls});
         error ->
             pace(Frame, ?FRAME_US, Proxy)
@@ -581,7 +581,7 @@ ask_suspension(#proxy{suspensions = Count} = Proxy) ->
     send({suspend, Number}, Proxy#proxy{mode = {suspending, Number}, suspensions = Number}).
 
 acknowledge(#proxy{suspenders = Suspenders} = Proxy) ->
-    lists:foreach(fun(From) -> ok = gen_server:reply(From, ok) end, Suspenders),
+    lists:foreach(fun(From) -> ok = quorate_remote:reply(From, ok) end, Suspenders),
     Proxy#proxy{suspenders = []}.
 
 resume(#proxy{mode = running} = Proxy) -> Proxy;
@@ -610,7 +610,7 @@ finish(Known, Ms, #proxy{vm = Vm, mode = Mode} = Proxy) ->
     Reason = reason(Known, quorate_isolated_vm:close(Ms, Vm), Proxy),
     case Mode of
         starting -> ok = proc_lib:init_ack({error, Reason}), exit(normal);
-        _ -> exit(Reason)
+        _ -> exit(quorate_remote:exit_reason(Reason))
     end.
 
 reason(Known, Reports,

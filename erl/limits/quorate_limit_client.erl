@@ -61,7 +61,7 @@ handle_cast({ask, Pid, Work}, #state{permits = Permits} = State) ->
     {noreply, State#state{permits = Permits#{Pid => Permit}, idle_ticks = 0}};
 handle_cast({follow, Limiter, Epoch}, #state{limiter = Present, epoch = Known} = State)
   when Present =:= none; Epoch > Known ->
-    _ = monitor(process, Limiter),
+    _ = quorate_remote:monitor(Limiter, 'DOWN'),
     {noreply, join(State#state{limiter = Limiter, epoch = Epoch, candidate = none})};
 handle_cast({limiter, Limiter, Message}, #state{limiter = Limiter} = State) ->
     {noreply, from_limiter(Message, State#state{silent_ticks = 0})};
@@ -96,8 +96,10 @@ handle_info(_, State) ->
 
 %% Internals
 
-tell(_, #state{limiter = none}) -> ok;
-tell(Message, #state{limiter = Limiter}) -> gen_server:cast(Limiter, {client, self(), Message}).
+tell(_, #state{limiter = none}) ->
+    ok;
+tell(Message, #state{limiter = Limiter}) ->
+    quorate_remote:send(Limiter, {'$gen_cast', {client, self(), Message}}).
 
 join(#state{permits = Permits} = State) ->
     ok = tell({join, [{Pid, Work, Status}

@@ -116,13 +116,13 @@ handle_info(_, State) ->
 %% Internals: clients
 
 collect(Nodes, Epoch, #state{key = Key} = State) ->
-    Answers = erpc:multicall(lists:usort([node() | Nodes]), quorate_limit_client, follow,
-                             [Key, self(), Epoch], ?COLLECT_MS),
+    Answers = quorate_remote:multicall(lists:usort([node() | Nodes]), quorate_limit_client, follow,
+                                       [Key, self(), Epoch], ?COLLECT_MS),
     Clients = [Client || {ok, Client} <- Answers, is_pid(Client)],
     lists:foldl(fun add_client/2, State#state{awaited = Clients}, Clients).
 
 add_client(Client, #state{clients = Clients} = State) ->
-    _ = monitor(process, Client),
+    _ = quorate_remote:monitor(Client, 'DOWN'),
     State#state{clients = Clients#{Client => 0}}.
 
 drop_client(Client, #state{clients = Clients, awaited = Awaited} = State) ->
@@ -134,7 +134,7 @@ drop_client(Client, #state{clients = Clients, awaited = Awaited} = State) ->
     lists:foldl(fun release/2, lists:foldl(fun dequeue/2, Without, Waiting), Running).
 
 tell(none, _) -> ok;
-tell(Client, Message) -> gen_server:cast(Client, {limiter, self(), Message}).
+tell(Client, Message) -> quorate_remote:send(Client, {'$gen_cast', {limiter, self(), Message}}).
 
 join(Client, Permits, #state{awaited = Awaited} = State) ->
     lists:foldl(fun({Pid, Work, Status}, S) ->

@@ -167,7 +167,7 @@ serves(#state{attachment = #{pid := Agent, serves := Serves}, sandboxes = Sandbo
 
 check_peer(Node) ->
     spawn(fun() ->
-                  try erpc:call(Node, erlang, whereis, [quorate_agent], ?ASK_MS) of
+                  try quorate_remote:erpc(Node, erlang, whereis, [quorate_agent], ?ASK_MS) of
                       Agent when is_pid(Agent) ->
                           logger:error("quorate: this node is in local mode, and is connected to "
                                        "~ts, which runs Quorate too. They share no sandboxes or "

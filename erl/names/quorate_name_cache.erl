@@ -193,27 +193,29 @@ put_name(Name, Pid, Epoch, State) ->
             true = ets:insert(?MODULE, {Name, Pid, Epoch, Monitor}),
             State;
         Before ->
-            ok = unwatch([Monitor || {_, _, _, Monitor} <- Before]),
+            ok = unwatch([{Monitor, Old} || {_, Old, _, Monitor} <- Before]),
             true = ets:insert(?MODULE, {Name, Pid, Epoch, watch(Name, Pid)}),
             make_room(State)
     end.
 
 watch(Name, Pid) ->
     case ets:info(?MODULE, size) < ?MONITORS_MAX of
-        true -> erlang:monitor(process, Pid, [{tag, {ended, Name}}]);
+        true -> quorate_remote:monitor(Pid, {ended, Name});
         false -> none
     end.
 
 unwatch(Monitors) ->
-    lists:foreach(fun(Monitor) -> true = Monitor =:= none orelse erlang:demonitor(Monitor) end,
-                  Monitors).
+    lists:foreach(fun({none, _}) -> ok;
+                     ({Monitor, Pid}) -> ok = quorate_remote:demonitor(Monitor, Pid, [])
+                  end, Monitors).
 
 forget_rows(Rows) ->
-    ok = unwatch([Monitor || {_, _, _, Monitor} <- Rows]),
+    ok = unwatch([{Monitor, Pid} || {_, Pid, _, Monitor} <- Rows]),
     lists:foreach(fun({Name, _, _, _}) -> true = ets:delete(?MODULE, Name) end, Rows).
 
 forget_all() ->
-    Monitors = ets:select(?MODULE, [{{'_', '_', '_', '$1'}, [{'=/=', '$1', none}], ['$1']}]),
+    Monitors = ets:select(?MODULE,
+                          [{{'_', '$2', '_', '$1'}, [{'=/=', '$1', none}], [{{'$1', '$2'}}]}]),
     true = ets:delete_all_objects(?MODULE),
     unwatch(Monitors).
 

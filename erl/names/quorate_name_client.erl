@@ -77,7 +77,7 @@ ask_its_node(Pid, {Module, Function, Args}) ->
     case reach(node(Pid)) of
         reached ->
             try
-                {ok, erpc:call(node(Pid), Module, Function, Args, ?ASK_MS)}
+                {ok, quorate_remote:erpc(node(Pid), Module, Function, Args, ?ASK_MS)}
             catch
                 error:{exception, undef, [{Module, Function, _, _} | _]} -> undefined;
                 _:_ -> unknown

@@ -104,7 +104,7 @@ keep(Name, Epoch, Pid) ->
 %% Whether the agent of a node holds the lease under which this epoch was granted.
 may_act(Node, Epoch) ->
     try
-        gen_server:call({quorate_agent, Node}, {may_act, Epoch}, ?CALL_MS)
+        quorate_remote:call({quorate_agent, Node}, {may_act, Epoch}, ?CALL_MS)
     catch
         exit:_ -> false
     end.
@@ -146,7 +146,7 @@ find(Name) ->
 %% @doc Forgets a name that the process no longer has.
 -spec forget(quorate:name(), pid()) -> ok.
 forget(Name, Pid) when is_pid(Pid) ->
-    gen_server:cast({?SERVER, node(Pid)}, {forget, Name, Pid}).
+    quorate_remote:send({?SERVER, node(Pid)}, {'$gen_cast', {forget, Name, Pid}}).
 
 %% @doc Returns the names of a process, as its node knows them.
 -spec names_of(pid()) -> [quorate:name()].
@@ -161,21 +161,24 @@ init(Fence) ->
     ?MODULE = ets:new(?MODULE, [named_table, public, {read_concurrency, true}]),
     {ok, #state{fence = Fence}}.
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, term(), #state{}} | {noreply, #state{}}.
 handle_call({expect, Name, Pid}, _, State) ->
     case is_process_alive(Pid) of
         true -> {reply, ok, put_name(Name, expected, Pid, State)};
         false -> {reply, {error, {badarg, not_alive}}, State}
     end;
-handle_call({keep, Name, Epoch, Pid}, _, State) ->
-    {reply, ok, register_name(Name, Epoch, Pid, State)};
+handle_call({keep, Name, Epoch, Pid}, From, Before) ->
+    State = register_name(Name, Epoch, Pid, Before),
+    ok = quorate_remote:reply(From, ok),
+    {noreply, State};
 handle_call({hide, Name, Pid}, _, State) ->
     ok = hide_name(Name, Pid),
     {reply, ok, State};
-handle_call({names_of, Pid}, _, #state{names = Names} = State) ->
-    {reply, [Name || {Name, Epoch} <- quorate_name_table:of_process(Pid, Names),
-                    Epoch =/= expected],
-     State};
+handle_call({names_of, Pid}, From, #state{names = Names} = State) ->
+    Own = [Name || {Name, Epoch} <- quorate_name_table:of_process(Pid, Names), Epoch =/= expected],
+    ok = quorate_remote:reply(From, Own),
+    {noreply, State};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
@@ -216,7 +219,7 @@ handle_info(_, State) ->
 
 call(Keeper, Request) ->
     try
-        gen_server:call(Keeper, Request, ?CALL_MS)
+        quorate_remote:call(Keeper, Request, ?CALL_MS)
     catch
         exit:_ -> {error, {badarg, not_a_worker}}
     end.

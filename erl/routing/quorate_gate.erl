@@ -76,7 +76,7 @@ send({proxy, Proxy}, _, Message) ->
     _ = Proxy ! {pass, Message},
     ok;
 send(Way, Pid, Message) ->
-    _ = erlang:send(Pid, Message, [noconnect]),
+    _ = erlang:send(Pid, Message, [noconnect]), % allowed: local, or in a carrier
     leave(Way).
 
 %% @doc Leaves without sending. A proxy leaves when it is not used.

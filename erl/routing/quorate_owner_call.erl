@@ -12,7 +12,7 @@
 -export_type([target/0]).
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [monitored/5, await/5]}).
+-dialyzer({no_improper_lists, [monitored/5, await/5, give_up/2]}).
 
 %% The first pause before a name is looked up again.
 -define(PAUSE_MIN_MS, 10).
@@ -45,7 +45,7 @@ call_server(Id, Request, Timeout, Absence) ->
           {ok, term()} | {error, not_sent | not_in_memory | quorate:reason()}.
 call_watched(Id, Request, FindMs, Until, Absence) ->
     deliver({server, Absence}, Id, quorate_deadline:in(FindMs), Until,
-            fun(Pid, Way) -> monitored(Pid, Way, Request, Until, Id) end).
+            fun(Pid, Way) -> exchange(Pid, Way, Request, Until, Id) end).
 
 %% Internals
 
@@ -123,21 +123,48 @@ holder(Name, Until, Pause) ->
 
 send({server, _}, Pid, {route, Route} = Way, Request, Until) ->
     quorate_route_calls:call(Route, Request, Until,
-                             fun() -> monitored(Pid, Way, Request, Until, none) end);
+                             fun() -> carried(Pid, Way, Request, Until, none, none) end);
+send(_, Pid, Way, Request, Until) when node(Pid) =:= node() ->
+    monitored(Pid, Way, Request, Until, none);
 send(_, Pid, Way, Request, Until) ->
-    monitored(Pid, Way, Request, Until, none).
+    exchange(Pid, Way, Request, Until, none).
 
-%% As gen_server:call/3. `Watched' is the id of the sandbox whose owner it checks, or `none'.
+%% `Watched' is the id of the sandbox whose owner it checks, or `none'.
+exchange(Pid, Way, Request, Until, Watched) when node(Pid) =:= node() ->
+    monitored(Pid, Way, Request, Until, Watched);
+exchange(Pid, Way, Request, Until, Watched) ->
+    Row = quorate_route_calls:add(Pid),
+    Result = carried(Pid, Way, Request, Until, Watched, Row),
+    ok = quorate_route_calls:remove(Row),
+    Result.
+
+%% A monitor of a remote process blocks on a full connection, so a carrier makes the call.
+carried(Pid, Way, Request, Until, Watched, Row) ->
+    case quorate_route_calls:finds_callers(Way) of
+        true -> by_carrier(Pid, Way, Request, Until, Watched, Row);
+        false -> monitored(Pid, Way, Request, Until, Watched)
+    end.
+
+by_carrier(Pid, Way, Request, Until, Watched, Row) ->
+    try spawn_monitor(quorate_route_calls, carry, [self(), Row, Pid, Way, Request]) of
+        {Carrier, Ref} -> await(Ref, {Pid, Carrier}, Way, Until, Watched)
+    catch
+        error:system_limit -> monitored(Pid, Way, Request, Until, Watched)
+    end.
+
+%% As gen_server:call/3.
 monitored(Pid, Way, Request, Until, Watched) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
-    await(Ref, Pid, Way, Until, Watched).
+    await(Ref, {Pid, none}, Way, Until, Watched).
 
-await(Ref, Pid, Way, Until, Watched) ->
+await(Ref, {Pid, Carrier} = Called, Way, Until, Watched) ->
     Left = quorate_deadline:timeout(Until),
     IsLast = Watched =:= none orelse Left =< ?WATCH_MS,
     receive
         {[alias | Ref], Reply} ->
+            {reply, Reply};
+        {'DOWN', Ref, process, Carrier, {Carrier, Reply}} ->
             {reply, Reply};
         {'DOWN', Ref, process, _, Reason} ->
             case quorate_gate:was_dead(Way, Reason, quorate_deadline:timeout(Until)) of
@@ -147,12 +174,22 @@ await(Ref, Pid, Way, Until, Watched) ->
     after case IsLast of true -> Left; false -> ?WATCH_MS end ->
         case IsLast orelse is_replaced(Watched, Pid, Until) of
             true ->
-                true = erlang:demonitor(Ref, [flush]),
-                receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
+                give_up(Ref, Carrier);
             false ->
-                await(Ref, Pid, Way, Until, Watched)
+                await(Ref, Called, Way, Until, Watched)
         end
     end.
+
+give_up(Ref, none) ->
+    true = erlang:demonitor(Ref, [flush]),
+    receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
+give_up(Ref, Carrier) ->
+    true = exit(Carrier, kill),
+    Result = receive {'DOWN', Ref, process, _, {Carrier, Reply}} -> {reply, Reply}
+             after 0 -> timeout
+             end,
+    true = erlang:demonitor(Ref, [flush]),
+    Result.
 
 is_replaced(Id, Pid, Until) ->
     Ms = min(?WATCH_MS, quorate_deadline:timeout(Until)),

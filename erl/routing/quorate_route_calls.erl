@@ -5,25 +5,28 @@
 %%
 %% A server's exit reason can say that it has answered every request that it has run. But a notice
 %% may overtake such an answer: only signals between the same two processes keep their order. So
-%% after a notice the caller monitors the process itself, and believes the reason once that monitor
-%% has reported, by the same connection.
+%% after a notice the caller asks for a new monitor, and believes the reason once that monitor has
+%% reported, a round trip later and by the same connection.
 %%
-%% A notice doesn't tell whether a crashed process was dead before the request arrived. So callers
-%% monitor the process themselves while few calls are under way, unless it has just started.
+%% A notice doesn't tell whether a crashed process was dead before the request arrived. So each call
+%% has its own monitor while few calls are under way, unless the process has just started.
 %%
-%% A handover finds these callers by {@link waiting/1}. Earlier releases only look at monitors, so
-%% calls to their nodes keep them.
+%% Such a monitor would block its caller on a full connection (quorate_remote). So a *carrier* sets
+%% it, sends the request in the caller's name, and exits with the result.
+%%
+%% A handover finds the callers of both kinds by {@link waiting/1}. Earlier releases only look at
+%% monitors, so callers of their nodes set these themselves.
 -module(quorate_route_calls).
 
--export([call/4, waiting/1]).
+-export([call/4, add/1, remove/1, finds_callers/1, carry/5, waiting/1]).
 -export([new/1, closed/3, down/3, sweep/1, stop/1]).
 
--export_type([calls/0, result/0]).
+-export_type([calls/0, result/0, row/0]).
 
 -include("quorate_routes.hrl").
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [call/4]}).
+-dialyzer({no_improper_lists, [call/4, carry/5]}).
 
 -define(FEW, 4).
 -define(SWEEP_MS, 2000).
@@ -36,6 +39,7 @@
 -opaque calls() :: #calls{}.
 %% The reason `unknown': the process has exited while nobody monitored it.
 -type result() :: {reply, term()} | {down, Reason :: term()} | timeout.
+-type row() :: {atomics:atomics_ref() | none, reference()}.
 
 %% In callers
 
@@ -46,19 +50,54 @@
 call(#route{pid = Pid, senders = Senders} = Route, Request, Until, Monitored) ->
     Alias = alias(),
     %% The holder closes a route, and then looks for callers.
-    Result = case shares(insert({Senders, Alias}, Pid), Route)
-                 andalso atomics:get(Senders, 1) > 0 of
-                 true ->
-                     _ = erlang:send(Pid, {'$gen_call', {self(), [alias | Alias]}, Request},
-                                     [noconnect]),
-                     ok = atomics:sub(Senders, 1, 1),
-                     await(Alias, Pid, Until);
-                 false ->
-                     Monitored()
+    IsSent = shares(insert({Senders, Alias}, Pid), Route) andalso atomics:get(Senders, 1) > 0
+        andalso erlang:send(Pid, {'$gen_call', {self(), [alias | Alias]}, Request},
+                            [noconnect, nosuspend]) =/= nosuspend,
+    Result = case IsSent of
+                 true -> ok = atomics:sub(Senders, 1, 1), await(Alias, Pid, Until);
+                 false -> Monitored()
              end,
     _ = unalias(Alias),
-    ok = delete({Senders, Alias}),
+    ok = remove({Senders, Alias}),
     flush(Alias, Result).
+
+%% @doc Notes that the caller is calling this process by a carrier.
+-spec add(pid()) -> row().
+add(Pid) ->
+    Row = {none, make_ref()},
+    _ = insert(Row, Pid),
+    Row.
+
+-spec remove(row()) -> ok.
+remove(Row) ->
+    try ets:delete(?CALLS, Row) of
+        true -> ok
+    catch
+        error:badarg -> ok
+    end.
+
+%% @doc Returns whether a handover on the owner's node uses {@link waiting/1}.
+-spec finds_callers(quorate_gate:way()) -> boolean().
+finds_callers({route, #route{session = Session}}) -> atomics:get(Session, ?SHARES_MONITORS) =:= 1;
+finds_callers(_) -> true.
+
+%% @doc A carrier. It exits with `{self(), Reply}', or with the exit reason of the called process.
+%% `Row' is the caller's, unless the holder of a route sweeps that.
+-spec carry(Caller :: pid(), row() | none, pid(), quorate_gate:way(), term()) -> ok.
+carry(Caller, Row, Pid, Way, Request) ->
+    Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
+    _ = erlang:monitor(process, Caller),
+    %% The first monitor may have blocked for long.
+    ok = case is_process_alive(Caller) of
+             true -> quorate_gate:send(Way, Pid, {'$gen_call', {Caller, [alias | Ref]}, Request});
+             false -> quorate_gate:leave(Way)
+         end,
+    receive
+        {[alias | Ref], Reply} -> exit({self(), Reply});
+        {'DOWN', Ref, process, _, Reason} -> exit(Reason);
+        {'DOWN', _, process, Caller, _} when Row =:= none -> ok;
+        {'DOWN', _, process, Caller, _} -> remove(Row)
+    end.
 
 %% @doc Returns the processes of this node that are calling these processes. Other nodes call it.
 -spec waiting([pid()]) -> [pid()].
@@ -90,7 +129,7 @@ down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) 
         {Senders, Others} ->
             _ = [begin
                      Alias ! {Alias, down, told(Reason, Senders), Connection},
-                     delete({Senders, Alias})
+                     remove({Senders, Alias})
                  end || [Alias] <- callers(Senders)],
             Calls#calls{closed = Others};
         error ->
@@ -102,7 +141,7 @@ down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) 
 sweep(#calls{closed = Closed, sweep_at = At} = Calls) ->
     case quorate_deadline:left(At) of
         0 ->
-            _ = [delete(Key) || {Key, Pid, _} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
+            _ = [remove(Key) || {Key, Pid, _} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
             Calls#calls{closed = maps:filter(fun keep/2, Closed),
                         sweep_at = quorate_deadline:in(?SWEEP_MS)};
         _ ->
@@ -149,7 +188,7 @@ await(Alias, Pid, Until) ->
     end.
 
 confirm(Alias, Pid, Notified, Until) ->
-    Monitor = erlang:monitor(process, Pid),
+    Monitor = quorate_remote:monitor(Pid, 'DOWN'),
     Result = receive
                  {[alias | Alias], Reply} -> {reply, Reply};
                  {'DOWN', Monitor, process, _, noproc} -> {down, Notified};
@@ -157,7 +196,7 @@ confirm(Alias, Pid, Notified, Until) ->
              after quorate_deadline:timeout(Until) ->
                  timeout
              end,
-    true = erlang:demonitor(Monitor, [flush]),
+    ok = quorate_remote:demonitor(Monitor, Pid, [flush]),
     Result.
 
 %% The reply may have been lost with an earlier connection.
@@ -193,11 +232,4 @@ insert(Key, Pid) ->
         Size -> Size
     catch
         error:badarg -> 0
-    end.
-
-delete(Key) ->
-    try ets:delete(?CALLS, Key) of
-        true -> ok
-    catch
-        error:badarg -> ok
     end.

@@ -20,7 +20,7 @@
 -behaviour(gen_server).
 
 -export([revoke/1, start/1, start_link/1]).
--export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -include("quorate_routes.hrl").
 
@@ -49,18 +49,14 @@ start(Holder) when is_pid(Holder) ->
 start_link(Holder) ->
     gen_server:start_link(?MODULE, Holder, []).
 
--spec init(pid()) -> {ok, #state{}, {continue, monitor}}.
+-spec init(pid()) -> {ok, #state{}}.
 init(Holder) ->
     %% Its answers keep the sessions of a busy node from expiring.
     _ = process_flag(priority, high),
-    {ok, #state{holder = Holder}, {continue, monitor}}.
-
-%% Not in init/1: a full connection would block the supervisor.
--spec handle_continue(monitor, #state{}) -> {noreply, #state{}}.
-handle_continue(monitor, #state{holder = Holder} = State) ->
-    _ = erlang:monitor(process, Holder),
+    _ = quorate_remote:monitor(Holder, 'DOWN'),
+    State = #state{holder = Holder},
     ok = tell(share_monitors, State),
-    {noreply, State}.
+    {ok, State}.
 
 -spec handle_call({revoke, quorate:id(), pid()}, gen_server:from(), #state{}) ->
           {noreply, #state{}}.
@@ -92,7 +88,7 @@ handle_info({release, Id, Pid}, State) ->
 handle_info({revoked, Ref}, #state{revoking = Revoking} = State) when is_map_key(Ref, Revoking) ->
     ok = gen_server:reply(map_get(Ref, Revoking), ok),
     {noreply, State#state{revoking = maps:remove(Ref, Revoking)}};
-handle_info({'DOWN', _, process, Holder, _}, #state{holder = Holder} = State) ->
+handle_info({'DOWN', _, process, _, _}, State) ->
     stop(State);
 handle_info(_, State) ->
     {noreply, State}.
@@ -136,5 +132,5 @@ stop(State) ->
     {stop, normal, State}.
 
 tell(Message, #state{holder = Holder}) ->
-    _ = erlang:send(Holder, Message, [noconnect]),
+    _ = quorate_remote:send(Holder, Message, noconnect),
     ok.

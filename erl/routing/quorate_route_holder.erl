@@ -3,6 +3,8 @@
 %% @doc The calling side of the route cache ({@link quorate_routes}): a process for each node that
 %% owns called sandboxes. It fetches routes from {@link quorate_route_grants} there, keeps the
 %% session, monitors the sandboxes' processes, and exits when the connection is lost.
+%%
+%% It blocks on a full connection, so everybody who asks it has a timeout.
 -module(quorate_route_holder).
 -behaviour(gen_server).
 
@@ -59,7 +61,7 @@ init(Node) ->
 
 -spec handle_continue(node(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
 handle_continue(Node, State) ->
-    try erpc:call(Node, quorate_route_grants, start, [self()]) of
+    try erpc:call(Node, quorate_route_grants, start, [self()]) of % allowed: see above
         {ok, Grants} ->
             _ = erlang:monitor(process, Grants, [{tag, stop}]),
             {noreply, State#state{grants = Grants}};
@@ -321,5 +323,5 @@ reply(false, _) -> ok;
 reply(Callers, Reply) -> lists:foreach(fun(From) -> gen_server:reply(From, Reply) end, Callers).
 
 tell(Message, #state{grants = Grants}) ->
-    _ = erlang:send(Grants, Message, [noconnect]),
+    _ = erlang:send(Grants, Message, [noconnect]), % allowed: see above
     ok.

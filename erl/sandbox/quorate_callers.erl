@@ -35,7 +35,7 @@ waiting(Pids) ->
     Watchers = [{Watcher, Leader} || {_, [{_, Monitors}, {_, Leader}, _]} <- Infos,
                                      Watcher <- Monitors, is_pid(Watcher), Watcher =/= self()],
     Asked = maps:from_list([{Watcher, ask(Watcher)} || Watcher <- lists:usort(keys(Watchers))]),
-    Sharing = [{asked, erpc:send_request(Node, quorate_route_calls, waiting, [Pids])}
+    Sharing = [{asked, quorate_remote:request(Node, quorate_route_calls, waiting, [Pids], ?ASK_MS)}
                || Node <- lists:usort([node(Pid) || Pid <- keys(Watchers)]), Node =/= node()],
     Until = quorate_deadline:in(?ASK_MS),
     Known = maps:map(fun(_, Request) -> answer(Request, Until) end, Asked),
@@ -51,14 +51,14 @@ keys(Pairs) -> [Key || {Key, _} <- Pairs].
 ask(Pid) when node(Pid) =:= node() ->
     {known, process_info(Pid, [current_function, group_leader])};
 ask(Pid) ->
-    {asked, erpc:send_request(node(Pid), erlang, process_info,
-                              [Pid, [current_function, group_leader]])}.
+    {asked, quorate_remote:request(node(Pid), erlang, process_info,
+                                   [Pid, [current_function, group_leader]], ?ASK_MS)}.
 
 answer({known, Info}, _) ->
     Info;
 answer({asked, Request}, Until) ->
     try
-        erpc:receive_response(Request, quorate_deadline:left(Until))
+        quorate_remote:await(Request, quorate_deadline:left(Until))
     catch
         _:_ -> undefined
     end.

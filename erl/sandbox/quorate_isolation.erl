@@ -84,7 +84,7 @@ await(Id, Policy, Until) ->
     end.
 
 describe({ok, #{id := Id, status := running, worker := Worker}}) ->
-    try erpc:call(Worker, quorate_isolated, describe, [Id], ?CALL_MS)
+    try quorate_remote:erpc(Worker, quorate_isolated, describe, [Id], ?CALL_MS)
     catch error:_ -> error
     end;
 describe(_) ->

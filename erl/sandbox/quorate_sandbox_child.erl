@@ -137,6 +137,8 @@ failed(Reason, State) ->
 
 %% A server that has no state any more (quorate_server.hrl).
 -spec ended(term(), #state{}) -> result().
+ended({shutdown, {replies_unsent, Why}}, State) when is_atom(Why) -> % quorate_remote:exit_reason/1
+    ended({shutdown, Why}, State);
 ended({shutdown, quorate_delete} = Reason, State) ->
     finish({stopped, Reason}, State);
 ended({shutdown, {quorate_halt, _}} = Reason, State) ->

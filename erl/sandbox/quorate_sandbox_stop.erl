@@ -130,6 +130,8 @@ await_end(Offer, Tag, #state{pid = Pid} = State) ->
     receive
         {'EXIT', Pid, {shutdown, quorate_handover}} -> % quorate_server.hrl
             finish({stopped, asleep}, State);
+        {'EXIT', Pid, {shutdown, {replies_unsent, quorate_handover}}} ->
+            finish({stopped, asleep}, State);
         {'EXIT', Pid, Reason} ->
             {noreply, _} = stay_awake(Tag, State),
             quorate_sandbox_child:ended(Reason, State#state{pid = undefined});

@@ -115,7 +115,7 @@ knows(Id, Sender) ->
 
 %% The id is from an isolated server. The request could crash a sandbox that is no server.
 ask_if_server(Id, Pid, Operation) ->
-    try erpc:call(node(Pid), quorate_server_table, process, [Id], ?READ_MS) of
+    try quorate_remote:erpc(node(Pid), quorate_server_table, process, [Id], ?READ_MS) of
         Pid ->
             case ask(Pid, Operation, ?READ_MS) of
                 {ok, Answer} when is_boolean(Answer) -> {ok, Answer};
@@ -134,7 +134,7 @@ save(Id, Ms) ->
     end.
 
 ask(Pid, Operation, Ms) ->
-    try gen_server:call(Pid, request(Operation, #{}), Ms)
+    try quorate_remote:call(Pid, request(Operation, #{}), Ms)
     catch exit:_ -> not_running
     end.
 

@@ -186,7 +186,8 @@ ask_writer(AnyId, Epoch, Request, Options) ->
 
 ask_owner({ok, #{id := Id, epoch := Epoch, worker := Node}}, Epoch, Request, Timeout)
   when Node =/= undefined ->
-    try erpc:call(Node, quorate_chain_writer, request, [Id, Epoch, Request, Timeout], Timeout)
+    Args = [Id, Epoch, Request, Timeout],
+    try quorate_remote:erpc(Node, quorate_chain_writer, request, Args, Timeout)
     catch
         error:{exception, undef, _} -> {error, unsupported};
         _:_ -> {error, timeout}

@@ -137,7 +137,7 @@ send(Member, Spans) ->
             case say(Member, {quorate, 1, spans, {Dropped, Batch}}) of
                 ok when Rest =:= [] -> [];
                 ok -> send(Member, Rest);
-                noconnect -> ok = drop(Dropped), Spans
+                unsent -> ok = drop(Dropped), Spans
             end
     end.
 
@@ -147,7 +147,7 @@ say(local, Message) ->
         Pid -> Pid ! Message, ok
     end;
 say(Member, Message) ->
-    erlang:send({quorate, Member}, Message, [noconnect]).
+    quorate_remote:send({quorate, Member}, Message, noconnect).
 
 take(Left, [{Units, Span} | Rest], Batch) when Left > 0 -> take(Left - Units, Rest, [Span | Batch]);
 take(_, Rest, Batch) -> {lists:reverse(Batch), Rest}.

@@ -87,6 +87,14 @@ mapfile -t decoders < <(printf '%s\n' "${erl_files[@]}" "${ex_files[@]}" |
     grep -v '^erl/base/quorate_etf\.erl$')
 banned "it can crash the virtual machine; use quorate_etf:decode" \
     'binary_to_term[ ]*[(/]' "${decoders[@]}"
+# Sends and monitors by a pid look like local ones, so only a review finds those.
+mapfile -t not_remote < <(printf '%s\n' "${erl_files[@]}" |
+    grep -v '^erl/base/quorate_remote\.erl$')
+blocking='(^|[^a-z_])e?rpc:(call|cast|multicall|multicast|send_request)[(]([^n]|node[(][^)]|nodes)'
+blocking+='|gen_server:(multi_call|abcast)|gen_server:(call|cast|send_request)[(][{]'
+blocking+='|monitor[(]process, [{]|[}] ! |erlang:send[(][^[]*([)][,.;]?$|[[]noconnect[]])'
+banned "it blocks on a full connection, whatever its timeout; use quorate_remote" \
+    "$blocking" "${not_remote[@]}"
 # To balance such a process, a scheduler walks the whole queue of normal processes, again and again.
 banned "killing many sandboxes would take quadratic time; use pauses" \
     'priority[,:] *:?low' "${erl_files[@]}" "${ex_files[@]}"

@@ -268,7 +268,7 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
             {error, not_found};
         {{ok, #{max_queue := Max}}, Pid} ->
             Args = [Pid, {?REQUEST, Request, Meta#{caller => self()}}, Max],
-            try erpc:call(node(Pid), ?MODULE, deliver, Args, timeout_for(node(Pid), Ms))
+            try quorate_remote:erpc(node(Pid), ?MODULE, deliver, Args, timeout_for(node(Pid), Ms))
             catch error:{erpc, Reason} -> {error, {ended, Reason}}
             end
     end;

@@ -70,7 +70,7 @@ with_state(Rows) ->
     Running = maps:groups_from_list(fun(#{pid := Pid}) -> node(Pid) end, fun(#{id := Id}) -> Id end,
                                     [Row || #{pid := Pid} = Row <- Rows, is_pid(Pid)]),
     Until = quorate_deadline:in(?ASK_MS),
-    Requests = [erpc:send_request(Node, quorate_server_table, empty, [Ids])
+    Requests = [quorate_remote:request(Node, quorate_server_table, empty, [Ids], ?ASK_MS)
                 || {Node, Ids} <- maps:to_list(Running)],
     Empty = lists:append([empty(Request, Until) || Request <- Requests]),
     [Id || #{id := Id} = Row <- Rows, not has_only_ids(Row)] -- Empty.
@@ -84,6 +84,6 @@ has_only_ids(#{}) ->
     false.
 
 empty(Request, Until) ->
-    try erpc:receive_response(Request, quorate_deadline:left(Until))
+    try quorate_remote:await(Request, quorate_deadline:left(Until))
     catch _:_ -> []
     end.

@@ -202,7 +202,7 @@ wait(Id, Timeout) ->
         Pid when node(Pid) =:= node() ->
             quorate_server_table:wait(Id);
         Pid ->
-            try erpc:call(node(Pid), quorate_server_table, wait, [Id], Timeout)
+            try quorate_remote:erpc(node(Pid), quorate_server_table, wait, [Id], Timeout)
             catch _:_ -> {none, false}
             end
     end.

@@ -158,7 +158,7 @@ read_lasting(Id, Until) ->
 %% epoch is read again.
 read_beside(Id, Node, Epoch, Until) ->
     AnswerUntil = quorate_deadline:in(owner_ms(Until)),
-    Request = erpc:send_request(Node, quorate_server_watchers, owner, [Id]),
+    Request = ask_owner(Node, Id),
     case read(Id, quorate_deadline:timeout(Until)) of
         {ok, #{version := Version} = Stored} when Version > {Epoch, 0} ->
             case await_owner(Request, quorate_deadline:left(AnswerUntil)) of
@@ -193,7 +193,7 @@ owner(Id, Ms) ->
     end.
 
 other_owner({Node, _}, Id, Ms) ->
-    await_owner(erpc:send_request(Node, quorate_server_watchers, owner, [Id]), Ms);
+    await_owner(ask_owner(Node, Id), Ms);
 other_owner(none, _, _) ->
     none.
 
@@ -205,8 +205,11 @@ running(Id, Ms) ->
         _ -> none
     end.
 
+ask_owner(Node, Id) ->
+    quorate_remote:request(Node, quorate_server_watchers, owner, [Id], ?OWNER_MS).
+
 await_owner(Request, Ms) ->
-    try erpc:receive_response(Request, Ms)
+    try quorate_remote:await(Request, Ms)
     catch _:_ -> unknown % also a node of an earlier release
     end.
 

@@ -114,7 +114,7 @@ receipt(Receipt) -> Receipt#{pid => self()}.
 why_killed(Id) ->
     case quorate_locator:await(Id, ?ASK_MS) of
         {ok, #{pid := Pid}} when is_pid(Pid) ->
-            try erpc:call(node(Pid), quorate_server_table, has_crashed, [Id], ?ASK_MS) of
+            try quorate_remote:erpc(node(Pid), quorate_server_table, has_crashed, [Id], ?ASK_MS) of
                 true -> killed;
                 false -> {shutdown, new_owner}
             catch

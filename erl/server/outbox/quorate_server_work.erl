@@ -88,9 +88,10 @@ progress(Id) ->
 %% no server.
 is_working(Id, Pid) ->
     try
-        erpc:call(node(Pid), quorate_server_table, process, [Id], ?ASK_MS) =:= Pid andalso begin
-            _ = gen_server:call(Pid, quorate_outbox_client:request(save, #{}), ?ASK_MS),
-            erpc:call(node(Pid), quorate_task_table, has_tasks, [Id], ?ASK_MS)
+        Server = quorate_remote:erpc(node(Pid), quorate_server_table, process, [Id], ?ASK_MS),
+        Server =:= Pid andalso begin
+            _ = quorate_remote:call(Pid, quorate_outbox_client:request(save, #{}), ?ASK_MS),
+            quorate_remote:erpc(node(Pid), quorate_task_table, has_tasks, [Id], ?ASK_MS)
         end
     catch
         _:_ -> true % it is busy, or has just moved

@@ -19,7 +19,7 @@
 -export([open/1, note_store/2, note_state/2, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
--export([take_replies/1]).
+-export([take_replies/1, exit_reason/1]).
 
 %% The default timeout of a call.
 -define(CALL_MS, 5000).
@@ -140,13 +140,31 @@ fail_copies(Id, Exception, Server) ->
 
 %% @doc Replies at once. Only for replies that say nothing of the state.
 -spec send(caller(), term()) -> ok.
-send({From, wrapped}, Result) -> gen_server:reply(From, Result);
+send({From, wrapped}, Result) -> quorate_remote:reply(From, Result);
 send({From, {subscriber, Id, Epoch}}, {ok, Reply}) ->
-    gen_server:reply(From, {ok, Reply, (quorate_host:watchers()):last_change(Id, Epoch)});
-send({From, {subscriber, _, _}}, Error) -> gen_server:reply(From, Error);
+    quorate_remote:reply(From, {ok, Reply, (quorate_host:watchers()):last_change(Id, Epoch)});
+send({From, {subscriber, _, _}}, Error) -> quorate_remote:reply(From, Error);
 send({From, plain}, Result) ->
     ok = quorate_server_metrics:plain_call(Result),
-    gen_server:reply(From, case Result of {ok, Reply} -> Reply; {_, Why} -> {error, Why} end).
+    quorate_remote:reply(From, case Result of {ok, Reply} -> Reply; {_, Why} -> {error, Why} end).
+
+%% @doc Returns the reason with which the server exits. If that can't say that the unread requests
+%% haven't run, since a reply waits for a stalled connection, their callers are told directly.
+-spec exit_reason(term()) -> term().
+exit_reason(Wanted) ->
+    case quorate_remote:exit_reason(Wanted) of
+        Wanted -> Wanted;
+        Reason -> ok = refuse_unread(), Reason
+    end.
+
+refuse_unread() ->
+    receive
+        {'$gen_call', From, {?REQUEST, _, _}} ->
+            ok = quorate_remote:reply(From, {retry, timeout}),
+            refuse_unread()
+    after 0 ->
+        ok
+    end.
 
 %% @doc Writes, notifies the subscribers, and sends the replies. It doesn't run the effects, since
 %% it may itself run inside a callback that calls another server. The field `committed' counts the

@@ -614,7 +614,7 @@ remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Ser
         andalso quorate_outbox:is_empty(quorate_server_outbox:get(Server))
         andalso quorate_server_sender:has_confirmed(Server)
         andalso not quorate_server_value:has_pins(Store) of
-        true -> exit(?REMOVED);
+        true -> exit(quorate_server_batch:exit_reason(?REMOVED));
         false -> Server
     end.
 
@@ -623,4 +623,4 @@ stop(Reason, #server{id = Id} = Server) ->
     Saved = quorate_server_scheduler:stop(settle(Server)),
     _ = abandon_waiting(shutdown, quorate_server_tasks:cancel_all("stops", Saved)),
     ok = quorate_server_table:delete(Id),
-    exit(Reason).
+    exit(quorate_server_batch:exit_reason(Reason)).

@@ -25,7 +25,7 @@ relocate(Id, Module, Vsn) ->
                 #{schema := _} -> [];
                 #{} -> other_workers()
             end,
-    Answers = erpc:multicall(Nodes, quorate_server_options, read, [Module], ?ASK_MS),
+    Answers = quorate_remote:multicall(Nodes, quorate_server_options, read, [Module], ?ASK_MS),
     case [Node || {Node, {ok, {ok, #{vsn := Known}}}} <- lists:zip(Nodes, Answers), Known >= Vsn] of
         [] ->
             false;

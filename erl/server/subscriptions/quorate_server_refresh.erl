@@ -55,6 +55,7 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
               ok = require(is_pid(whereis(quorate_server_watchers)), no_member),
               _ = put('$callers', quorate_server_table:scope_users(Scope)),
               ok = quorate_server_table:adopt_scope(Scope),
+              ok = quorate_server_greeter:add(Relay),
               Announcement = announce(map_get(announce, Known), Id, Relay),
               #{mark := Mark} = Known,
               case is_unchanged(Mark, Id, Relay) of
@@ -79,7 +80,7 @@ ok({ok, Value}) -> Value;
 ok({error, Reason}) -> throw({error, Reason}).
 
 %% Registers the relay on all workers, since any of them may be the next owner. Another process does
-%% it, because sending over a full connection blocks. Only the read has to wait for it.
+%% it, because only the read has to wait for it.
 announce(false, _, _) ->
     none;
 announce(true, Id, Relay) ->
@@ -223,7 +224,7 @@ start(changed, #{id := Id}) ->
 %% comes first.
 ask({ok, #{pid := Pid}}, #{id := Id, module := Module}, Relay) when is_pid(Pid) ->
     _ = ok(hd(quorate_server_watchers:watch([node(Pid)], Id, Relay, ?WATCH_MS))),
-    try gen_server:call(Pid, {?REQUEST, view, #{module => Module}}, ?ASK_MS) of
+    try quorate_remote:call(Pid, {?REQUEST, view, #{module => Module}}, ?ASK_MS) of
         {ok, {Kind, View}} when Kind =:= changed; Kind =:= initial -> {Kind, View};
         {error, Reason} -> throw({error, Reason});
         _ -> throw({error, busy})

@@ -370,11 +370,11 @@ adopt(#{version := Version, digest := Digest, epoch := Epoch, content := Content
 %% caller, and keep it awake.
 follow(Sandbox, #relay{owner = {Sandbox, _}} = Relay) ->
     Relay;
-follow(Sandbox, #relay{owner = {_, Ref}} = Relay) ->
-    true = erlang:demonitor(Ref, [flush]),
+follow(Sandbox, #relay{owner = {Former, Ref}} = Relay) ->
+    ok = quorate_remote:demonitor(Ref, Former, [flush]),
     follow(Sandbox, Relay#relay{owner = none});
 follow(Sandbox, Relay) when is_pid(Sandbox) ->
-    Relay#relay{owner = {Sandbox, erlang:monitor(process, Sandbox)}};
+    Relay#relay{owner = {Sandbox, quorate_remote:monitor(Sandbox, 'DOWN')}};
 follow(_, Relay) ->
     Relay.
 

@@ -193,10 +193,15 @@ join(Name, [], _, Batch) ->
 %% The answer goes to the relay, which passes the tag on. A node without a store has an earlier
 %% release, or Quorate has stopped there; so it has no runs.
 ask(Node, Id, Relay, Offsets) ->
+    try quorate_remote:run(fun() -> ask_store(Node, Id, Relay, Offsets) end, ?FETCH_MS)
+    catch error:{erpc, timeout} -> error
+    end.
+
+ask_store(Node, Id, Relay, Offsets) ->
     Store = {quorate_server_kept, Node},
     Ref = erlang:monitor(process, Store, [{alias, demonitor}]),
     Tag = {Ref, maps:keys(Offsets)},
-    _ = erlang:send(Store, {fetch, Id, Relay, Tag, Offsets}),
+    Store ! {fetch, Id, Relay, Tag, Offsets},
     Result = receive
                  {Ref, fetched} -> ok;
                  {'DOWN', Ref, process, _, noproc} when map_size(Offsets) =:= 0 -> ok;

@@ -16,7 +16,7 @@
 -module(quorate_server_watchers).
 -behaviour(gen_server).
 
--export([start_link/0, relay/2, watch/4, resend/1, owner/1, count/0]).
+-export([start_link/0, relay/2, watch/4, greet/1, resend/1, owner/1, count/0]).
 -export([is_watched/1, started/1, changed/3, changed/4, event/3, kept/3, version/2,
          last_change/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
@@ -63,15 +63,20 @@ relay(Id, Start) ->
           [{ok, owner() | none} | {error, unsupported | timeout}].
 watch(Nodes, Id, Relay, Timeout) ->
     Until = quorate_deadline:in(Timeout),
-    Requests = [begin
-                    _ = erlang:send({?MODULE, Node}, {current, #{Relay => Id}}),
-                    gen_server:send_request({?MODULE, Node}, {watch, Id, Relay})
-                end || Node <- Nodes],
-    [case gen_server:receive_response(Request, quorate_deadline:left(Until)) of
-         {reply, Owner} -> {ok, Owner};
-         {error, {noproc, _}} -> {error, unsupported};
-         _ -> {error, timeout}
-     end || Request <- Requests].
+    Ask = fun(Watchers) ->
+                  Watchers ! {current, #{Relay => Id}},
+                  gen_server:call(Watchers, {watch, Id, Relay}, Timeout)
+          end,
+    Tasks = [quorate_remote:start(fun() -> Ask({?MODULE, Node}) end) || Node <- Nodes],
+    [try {ok, quorate_remote:await(Task, quorate_deadline:left(Until))}
+     catch
+         exit:{noproc, _} -> {error, unsupported};
+         _:_ -> {error, timeout}
+     end || Task <- Tasks].
+
+%% @doc Registers all relays of this node on another node.
+-spec greet(node()) -> ok.
+greet(Node) -> gen_server:cast(?MODULE, {greet, Node}).
 
 %% @doc Has the server on this node send its next view whole to the calling relay.
 -spec resend(node()) -> ok.
@@ -175,33 +180,36 @@ version(Id, Epoch) ->
 init([]) ->
     ?MODULE = ets:new(?MODULE, [named_table, bag, {read_concurrency, true}]),
     ok = net_kernel:monitor_nodes(true),
-    _ = send([{?MODULE, Node} || Node <- nodes()], {hello, self()}),
+    lists:foreach(fun hello/1, nodes()),
     {ok, #{}}.
 
--spec handle_call(term(), gen_server:from(), relays()) -> {reply, term(), relays()}.
+-spec handle_call(term(), gen_server:from(), relays()) ->
+          {reply, term(), relays()} | {noreply, relays()}.
 handle_call({relay, Id, Start}, _, Relays) ->
     case [Pid || Pid <- relays(Id), node(Pid) =:= node(), is_process_alive(Pid)] of
         [Relay | _] -> {reply, {ok, Relay}, Relays};
         [] -> start(Id, Start, Relays)
     end;
-handle_call({watch, Id, Relay}, _, Relays) when is_pid(Relay) ->
+handle_call({watch, Id, Relay}, From, Relays) when is_pid(Relay) ->
     Added = add(Id, Relay, old, Relays),
-    {reply, owner(Id), Added};
+    ok = quorate_remote:reply(From, owner(Id)),
+    {noreply, Added};
 handle_call(_, _, Relays) ->
     {reply, {error, unknown}, Relays}.
 
 -spec handle_cast(term(), relays()) -> {noreply, relays()}.
-handle_cast(_, Relays) -> {noreply, Relays}.
+handle_cast({greet, Node}, Relays) ->
+    ok = send_own({?MODULE, Node}, Relays),
+    {noreply, Relays};
+handle_cast(_, Relays) ->
+    {noreply, Relays}.
 
 -spec handle_info(term(), relays()) -> {noreply, relays()}.
 handle_info({nodeup, Node}, Relays) when Node =/= node() ->
-    _ = send([{?MODULE, Node}], {hello, self()}),
+    ok = hello(Node),
     {noreply, Relays};
 handle_info({hello, Peer}, Relays) when is_pid(Peer) ->
-    _ = case maps:filter(fun(Relay, _) -> node(Relay) =:= node() end, Relays) of
-            Own when map_size(Own) > 0 -> send(send([Peer], {current, Own}), {relays, Own});
-            _ -> []
-        end,
+    ok = send_own(Peer, Relays),
     {noreply, Relays};
 handle_info({relays, #{} = Others}, Relays) ->
     {noreply, maps:fold(fun(Relay, Id, All) -> add(Id, Relay, old, All) end, Relays, Others)};
@@ -226,6 +234,19 @@ handle_info(_, Relays) ->
 
 %% Internals
 
+hello(Node) ->
+    _ = quorate_remote:send({?MODULE, Node}, {hello, self()}, noconnect),
+    ok.
+
+send_own(Peer, Relays) ->
+    case maps:filter(fun(Relay, _) -> node(Relay) =:= node() end, Relays) of
+        Own when map_size(Own) > 0 ->
+            ok = quorate_remote:send(Peer, {current, Own}),
+            quorate_remote:send(Peer, {relays, Own});
+        _ ->
+            ok
+    end.
+
 start(Id, Start, Relays) ->
     try Start() of
         {ok, Relay} -> {reply, {ok, Relay}, insert(Id, Relay, 0, Relays)}
@@ -246,7 +267,7 @@ add(Id, Relay, Kind, Relays) ->
     Added.
 
 insert(Id, Relay, Kind, Relays) ->
-    _ = erlang:monitor(process, Relay),
+    _ = quorate_remote:monitor(Relay, 'DOWN'),
     true = ets:insert(?MODULE, {Id, Relay, Kind}),
     Relays#{Relay => Id}.
 

@@ -129,7 +129,7 @@ step(Scope, Target) ->
 %% The test's next server may start on any node, so all nodes get the time. Failures are ignored,
 %% since some nodes may not run Quorate.
 set(Scope, Offset) ->
-    _ = erpc:multicall(nodes(), ?MODULE, share, [Scope, Offset], ?CALL_MS),
+    _ = quorate_remote:multicall(nodes(), ?MODULE, share, [Scope, Offset], ?CALL_MS),
     quorate_server_table:put_offset(Offset).
 
 servers(Scope, After) ->
