@@ -226,9 +226,16 @@ handle_info({resend, Relay}, Relays) when is_map_key(Relay, Relays) ->
             true
     end,
     {noreply, Relays};
-handle_info({'DOWN', _, process, Relay, _}, Relays) when is_map_key(Relay, Relays) ->
-    true = ets:match_delete(?MODULE, {map_get(Relay, Relays), Relay, '_'}),
-    {noreply, maps:remove(Relay, Relays)};
+%% A report may be so late that the relay has registered again, by a new connection.
+handle_info({'DOWN', _, process, Relay, Reason}, Relays) when is_map_key(Relay, Relays) ->
+    case Reason =:= noconnection andalso lists:member(node(Relay), nodes(connected)) of
+        true ->
+            _ = quorate_remote:monitor(Relay, 'DOWN'),
+            {noreply, Relays};
+        false ->
+            true = ets:match_delete(?MODULE, {map_get(Relay, Relays), Relay, '_'}),
+            {noreply, maps:remove(Relay, Relays)}
+    end;
 handle_info(_, Relays) ->
     {noreply, Relays}.
 
