@@ -58,28 +58,31 @@ a_queue_keeps_the_order_and_has_a_limit(Config) ->
     Collected = fun() -> on(B, fun() -> collected(Receiver) end) end,
     ?assertEqual(Sent, quorate_ct:await(last, Collected)).
 
-%% The exit signal of a server that moves overtakes its queued replies. The runtime may have taken
-%% the first one, but not the second.
+%% The exit signal of a server that moves races with its queued replies.
 an_exit_does_not_repeat_an_answered_call(Config) ->
     [A, B, D] = workers([a, b, d], Config),
     Id = place("moves", A),
     _ = on(B, fun() -> in_background(fun() -> call("moves", add_later, #{}) end) end),
     Server = await_held(A),
-    Caller = on(B, fun() -> in_background(fun() -> call("moves", add, #{}) end) end),
-    true = quorate_ct:await(second_call, fun() ->
+    Add = fun() -> in_background(fun() -> call("moves", add, #{}) end) end,
+    Callers = [on(B, Add) || _ <- lists:seq(1, 20)],
+    true = quorate_ct:await(calls, fun() ->
         {messages, Messages} = quorate_ct:call(A, erlang, process_info, [Server, messages]),
-        lists:keymember('$gen_call', 1, Messages)
+        length([Call || {'$gen_call', _, _} = Call <- Messages]) =:= 20
     end),
     ok = cut(4, [1], Config),
     ok = fill(A, name(B)),
     continue = quorate_ct:call(A, erlang, send, [Server, continue]),
-    ?assertEqual({ok, 2}, on(A, fun() -> call("moves", get, #{}) end)),
+    ?assertEqual({ok, 21}, on(A, fun() -> call("moves", get, #{}) end)),
     ?assertMatch({ok, _}, quorate_ct:call(A, quorate, move_sandbox, [Id, name(D)])),
-    ?assertEqual({ok, 2}, on(A, fun() -> call("moves", get, #{}) end)),
+    ?assertEqual({ok, 21}, on(A, fun() -> call("moves", get, #{}) end)),
     ?assert(is_full(A, name(B))),
     ok = mend(Config),
-    ?assertMatch({error, {ended, _}}, on(B, fun() -> result(Caller) end)),
-    ?assertEqual({ok, 2}, on(A, fun() -> call("moves", get, #{}) end)).
+    Results = [on(B, fun() -> result(Caller) end) || Caller <- Callers],
+    ct:log("~p", [Results]),
+    [case Result of {ok, N} -> ?assert(N =< 21); _ -> ?assertMatch({error, {ended, _}}, Result) end
+     || Result <- Results],
+    ?assertEqual({ok, 21}, on(A, fun() -> call("moves", get, #{}) end)).
 
 %% As after `global' has disconnected them. The server doesn't run, so its relay monitors nobody.
 workers_learn_of_subscribers_after_a_disconnection(Config) ->
