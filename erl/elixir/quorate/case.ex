@@ -29,7 +29,8 @@ defmodule Quorate.Case do
   write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
 
   Tests call the functions of this module without its name. A test module's own or imported
-  function with the same name and arity wins.
+  function with the same name and arity wins. If the compiler doesn't find a function outside the
+  tests, as in an attribute, add `import Quorate.Case`.
   """
 
   @wait_ms 15_000
@@ -44,8 +45,15 @@ defmodule Quorate.Case do
         do: Keyword.split(options, [:clock | Keyword.keys(@flags)]),
         else: {[], options}
 
+    imports = Quorate.Case.Imports.needed(__CALLER__, Quorate.Generated.helpers())
+
     quote do
       unquote(unless is_case, do: quote(do: use(ExUnit.Case, unquote(options))))
+
+      unquote(
+        if imports != [], do: quote(do: import(Quorate.Case, only: unquote(imports), warn: false))
+      )
+
       import Kernel, except: [defmodule: 2]
       import Quorate.Generated, only: [defmodule: 2], warn: false
       Quorate.Generated.add_helpers(__MODULE__)

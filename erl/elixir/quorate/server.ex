@@ -192,7 +192,7 @@ defmodule Quorate.Server do
       def __quorate_options__, do: unquote(options)
 
       unquote_splicing(Enum.map(@generated, &generate/1))
-      Quorate.Generated.watch(__MODULE__)
+      Quorate.Generated.watch(__MODULE__, unquote(@generated ++ @late))
     end
   end
 

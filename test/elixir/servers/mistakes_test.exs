@@ -16,6 +16,10 @@ defmodule Quorate.MistakesTest do
     def init("ignore"), do: :ignore
     def init(_key), do: {:ok, %{card: "secret"}}
     def resume(state, %{key: "stop"}), do: {:stop, :normal, state}
+
+    def resume(state, %{key: "zero"}),
+      do: {:ok, state, [{:timer, :now, 0, {:return, {:noreply, :fired}}}]}
+
     def resume(state, _context), do: {:ok, state}
     def handle_call({:return, result}, _from, _state), do: result
     def handle_cast({:return, result}, _state), do: result
@@ -58,6 +62,51 @@ defmodule Quorate.MistakesTest do
     def handle_call(state, _from, _state), do: {:reply, :ok, state}
     def save(items) when is_list(items), do: items
     def load(1, items), do: items
+  end
+
+  defmodule Renamed do
+    @moduledoc false
+    def options, do: [name: "former-name"]
+    use Quorate.Server, name: "present-name"
+    def init(_key), do: {:ok, nil}
+    def handle_call(_request, _from, state), do: {:reply, :ok, state}
+  end
+
+  defmodule Menu do
+    @moduledoc false
+    use Quorate.Server
+    def options, do: Process.sleep(:infinity)
+    def init(_key), do: {:ok, nil}
+    def handle_call(_request, _from, state), do: {:reply, :ok, state}
+  end
+
+  # A handler for :logger, since another process logs the warning.
+  def log(%{msg: {format, arguments}}, %{config: test}) when is_list(format),
+    do: send(test, {:logged, to_string(:io_lib.format(format, arguments))})
+
+  def log(_event, _config), do: :ok
+
+  test "a module's own options/0 is ignored with one warning" do
+    :ok = :logger.add_handler(:own_options, __MODULE__, %{level: :warning, config: self()})
+    on_exit(fn -> :logger.remove_handler(:own_options) end)
+    assert Menu.call!(1, :get, @ms) == :ok
+
+    1..20
+    |> Task.async_stream(&Renamed.call!(&1, :get, @ms), max_concurrency: 20, timeout: @ms)
+    |> Stream.run()
+
+    assert_receive {:logged, "quorate: servers of Quorate.MistakesTest.Renamed" <> text}, @ms
+    assert text =~ ~r/"present-name".*"former-name"/
+    assert Quorate.Server.id({Renamed, 1}) =~ "present-name/1"
+    Renamed.call!(21, :get, @ms)
+    refute_received {:logged, "quorate: servers of Quorate.MistakesTest.Renamed" <> _}
+  end
+
+  test "the time 0 is no mistake" do
+    assert Order.call!("zero", {:return, {:reply, :ok, :called}}, @ms) == :ok
+    act(Order, [{:timer, :now, 0, {:return, {:noreply, :fired}}}])
+    advance(1)
+    assert saved(Order, 1) == :fired
   end
 
   test "results of handle_call/3" do
