@@ -196,8 +196,8 @@ pauses_are_spread(Config) -> on(Config, <<>>, fun() ->
     started(200),
     #{outbox := #{work := Work}} = ct_outbox:value(1),
     Pauses = [Ms || #{pause := Ms} <- maps:values(Work)],
-    ?assertMatch({200, Least, Most} when Least >= 500 andalso Least < 600 andalso Most > 900
-                                         andalso Most =< 1000,
+    ?assertMatch({200, Least, Most} when Least >= 1000 andalso Least < 1050 andalso Most > 1200
+                                         andalso Most =< 1250,
                  {length(Pauses), lists:min(Pauses), lists:max(Pauses)})
 end).
 
