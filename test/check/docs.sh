@@ -77,8 +77,8 @@ check_tables() {
 
 check_settings() {
     same "settings of the application" \
-        "$(flat "$(source_of quorate_app_settings)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
-            tr -d ' ' | tr ',' '\n')" \
+        "$(flat "$(source_of quorate_app_settings)" | grep -o -E 'define\(OF_(NODE|BOTH), [^]]*' |
+            cut -d '[' -f 2 | tr -d ' ' | tr ',' '\n')" \
         "$(table '| name | meaning' | cut -f 1)"
 
     same "exit codes" \
