@@ -22,7 +22,7 @@ suite() ->
     [{timetrap, {seconds, 600}}].
 
 all() ->
-    [from_1a699bf0, from_571b85b3].
+    [from_1a699bf0, from_571b85b3, from_7aebba5e].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -34,9 +34,14 @@ from_1a699bf0(Config) ->
     forward_back_and_forward(#plan{context = ?config(context, Config), release = "1a699bf0",
                                    version = 4}).
 
-from_571b85b3(Config) ->
-    forward_back_and_forward(#plan{context = ?config(context, Config), release = "571b85b3",
-                                   version = 5, settings = [{settings, #{sleeping_max => 0}}],
+from_571b85b3(Config) -> with_eviction("571b85b3", 5, Config).
+
+from_7aebba5e(Config) -> with_eviction("7aebba5e", 6, Config).
+
+with_eviction(Release, Version, Config) ->
+    forward_back_and_forward(#plan{context = ?config(context, Config), release = Release,
+                                   version = Version,
+                                   settings = [{settings, #{sleeping_max => 0}}],
                                    cold = [lists:concat(["cold ", N]) || N <- lists:seq(1, 12)]}).
 
 forward_back_and_forward(#plan{version = Released, settings = Settings, cold = Cold} = Plan) ->
