@@ -91,7 +91,7 @@ serve(Title, [{_, _, Dir} | _] = Members, Arguments, Started, Facts, Then) ->
             {shop, Releases} ->
                 [compat_shop:worker(lists:concat(["new", N, "-", Title]), filename:dirname(Dir), N,
                                     Settings) || N <- Releases];
-            false -> [compat:worker("new-" ++ Title, Settings, [])]
+            false -> [compat:worker(Name ++ Title, Settings, []) || Name <- worker_names(Facts)]
         end,
     ok = compat_facts:check(Title, Worker, Facts),
     _ = Then(),
@@ -100,6 +100,13 @@ serve(Title, [{_, _, Dir} | _] = Members, Arguments, Started, Facts, Then) ->
     ok = again(Title, Worker, Facts),
     lists:foreach(fun compat:kill/1, Restarted),
     lists:foreach(fun compat:kill_node/1, Workers).
+
+%% A trial never risks the only worker.
+worker_names(Facts) ->
+    case lists:keymember(trial, 1, Facts) of
+        true -> ["new-", "spare-"];
+        false -> ["new-"]
+    end.
 
 again(Title, Worker, Facts) ->
     compat_facts:check([Title, ", written by this version"], Worker,
