@@ -333,7 +333,7 @@ done
 fresh
 mkdir "$work/tree/erl/server"
 append erl/server/one.erl 'one(A, B) -> _ = A orelse B(), ok.'
-refuses 'one.erl:3: .andalso. or .orelse. in place of' idioms
+refuses 'one.erl:1: .andalso. or .orelse. in place of' idioms
 erlang_with 'case A of'
 refuses 'one.erl:3: syntax error' idioms
 
