@@ -149,9 +149,7 @@ member_that_slept_kills_nobody(Config) ->
     _ = quorate_ct:await_leader(Client, Members),
     receive after ?FENCED_MS + 1000 -> ok end,
     ?assert(is_process_alive(Peer)),
-    ok = ct_lease:if_kept(Lease, fun() ->
-        ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}}, sandbox(Config, Id))
-    end),
+    ok = ct_lease:assert_runs(Lease, {Epoch, Pid}, sandbox(Config, Id)),
     ?assertEqual(Before, counts(Config, Member)).
 
 lease_without_a_majority_ends_everything(Config) ->
@@ -217,10 +215,8 @@ member_lost_keeps_the_sandboxes(Config) ->
         node_of_member(Client, Other, Owner) =/= Node
     end),
     receive after 2000 -> ok end,
-    ct_lease:if_kept(maps:get(Owner, Leases), fun() ->
-        ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                     quorate_ct:ask(Client, Other, {quorate, sandbox}, [Id]))
-    end).
+    ct_lease:assert_runs(maps:get(Owner, Leases), {Epoch, Pid},
+                         quorate_ct:ask(Client, Other, {quorate, sandbox}, [Id])).
 
 frozen_worker_is_replaced_fast(Config) ->
     {#{os_pid := OsPid}, Sandbox} = owned(Config, <<"fast">>, ct_counter),

@@ -429,7 +429,7 @@ unreachable_workers_live(Config) ->
                  quorate_ct:call(Worker, erlang, is_process_alive, [Pid])
              end || Cuts <- [fun(I) -> [{?CLIENT, I}, {I, ?CLIENT}] end,
                              fun(I) -> [{?CLIENT, I}] end, fun(I) -> [{I, ?CLIENT}] end]],
-    ok = ct_lease:if_kept(Lease, fun() -> ?assertEqual([true, true, true], Alive) end),
+    ok = ct_lease:assert_kept(Lease, [true, true, true], Alive),
     %% If that one leads, the next leader may come too late for the lease.
     ok = turn(Config, Worker, fun alone/1),
     ?assert(is_process_alive(Peer)),

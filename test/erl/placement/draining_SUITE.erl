@@ -44,7 +44,8 @@ rolling_restart(Config) ->
     [{ok, _} = quorate_ct:call(Caller, quorate, create_sandbox, [Id, ct_owner_log:spec(File, 4096)])
      || Id <- Ids],
     Callers = quorate_ct:on(Caller, fun() ->
-        [spawn(ct_callers, calls, [list_to_tuple(Ids), []]) || _ <- lists:seq(1, ?CALLERS)]
+        [spawn(ct_callers, calls, [by_id, list_to_tuple(Ids), []])
+         || _ <- lists:seq(1, ?CALLERS)]
     end),
     Times = [restart(Config, Caller, W) || W <- ?config(workers, Config)],
     Made = quorate_ct:on(Caller, fun() -> lists:flatmap(fun ct_callers:stop/1, Callers) end),

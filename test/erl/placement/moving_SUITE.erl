@@ -23,9 +23,9 @@ suite() ->
     [{timetrap, {seconds, 120}}].
 
 all() ->
-    [called_all_the_time, called_with_checkpoints, many_are_called, callers_are_late,
-     what_is_refused, a_tree_moves, target_is_killed, source_is_frozen, unsaved_state_stays,
-     module_forbids, options_change].
+    [called_all_the_time, called_with_checkpoints, called_by_via, many_are_called,
+     callers_are_late, what_is_refused, a_tree_moves, target_is_killed, source_is_frozen,
+     unsaved_state_stays, module_forbids, options_change].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(moving), Config).
@@ -42,19 +42,27 @@ end_per_testcase(_, Config) ->
 %% It saves each count before it says it.
 called_all_the_time(Config) ->
     File = filename:join(?config(priv_dir, Config), "owners"),
-    moves_while_called(Config, ct_owner_log:spec(File, ?STATE_SIZE), #{}),
+    moves_while_called(Config, by_id, ct_owner_log:spec(File, ?STATE_SIZE), #{}),
     ?assertEqual([], [Gap || Gap <- ct_owner_log:gaps(File), Gap < 0]).
 
 %% Nothing but the last checkpoint has its count.
 called_with_checkpoints(Config) ->
-    moves_while_called(Config, ct_counter:spec(#{save => false}),
+    moves_while_called(Config, by_id, ct_counter:spec(#{save => false}),
                        #{checkpoint => #{interval => 3600000}}).
 
-moves_while_called(Config, Spec, Options) ->
+%% A move waits briefly for callers that have the pid, so a miss is the exception. The counts show
+%% that a missed call was not handled.
+called_by_via(Config) ->
+    Made = moves_while_called(Config, by_via, ct_counter:spec(), #{}),
+    Missed = length(Made) - length(answers(Made)),
+    ct:pal("~b calls missed the process", [Missed]),
+    ?assert(Missed < moves() div 2).
+
+moves_while_called(Config, How, Spec, Options) ->
     [W | _] = Workers = ?config(workers, Config),
     Id = <<"called">>,
     {ok, #{worker := First}} = quorate_ct:call(W, quorate, create_sandbox, [Id, Spec, Options]),
-    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(ct_callers, calls, [{Id}, []]) end)}
+    Callers = [{Worker, quorate_ct:on(Worker, fun() -> start_caller(How, Id) end)}
                || Worker <- lists:sublist(Workers, ?CALLERS)],
     true = lists:foldl(fun(_, From) -> move_on(W, Id, From, Workers) end, First,
                        lists:seq(1, moves())) =/= undefined,
@@ -67,9 +75,12 @@ moves_while_called(Config, Spec, Options) ->
     ct:pal("~b calls, ~b moves, which callers waited for p50 ~b ms, p99 ~b ms, at most ~b ms",
            [length(All), moves() | [at(Percent, Pauses) || Percent <- [50, 99, 100]]]),
     ?assertEqual(lists:seq(1, length(All)), All),
-    ?assertWithin(?PAUSE_MAX_MS, lists:last(Pauses)).
+    ?assertWithin(?PAUSE_MAX_MS, lists:last(Pauses)),
+    lists:append(Made).
 
-%% Several at once, by quorate:call/3. That keeps the machine so busy that callers come late.
+start_caller(How, Id) -> spawn(ct_callers, calls, [How, {Id}, []]).
+
+%% Several at once. That keeps the machine so busy that callers come late.
 many_are_called(Config) ->
     [#{node := First} = W | _] = Workers = ?config(workers, Config),
     Ids = [<<"many-", (integer_to_binary(N))/binary>> || N <- lists:seq(1, ?MANY)],
@@ -79,7 +90,7 @@ many_are_called(Config) ->
                                    #{checkpoint => #{interval => 3600000}}]),
         ok = quorate_ct:call(W, quorate, pin, [Id]) % else it may move by itself
     end, Ids),
-    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(?MODULE, calls_by_id, [Id, []]) end)}
+    Callers = [{Worker, quorate_ct:on(Worker, fun() -> start_caller(by_id, Id) end)}
                || Worker <- Workers, Id <- Ids],
     Movers = [spawn_monitor(fun() ->
                   lists:foldl(fun(_, From) -> move_on(W, Id, From, Workers) end, First,
@@ -91,18 +102,7 @@ many_are_called(Config) ->
                         || {Worker, Pid} <- Callers]),
     ct:pal("~b calls", [length(All)]),
     [?assertEqual(lists:seq(1, length(Counts)), lists:sort(Counts))
-     || Id <- Ids, Counts <- [[Count || {Called, Count} <- All, Called =:= Id]]].
-
-%% As calls/3.
-calls_by_id(Id, Counts) ->
-    receive
-        {stop, From} -> From ! {self(), Counts}
-    after 0 ->
-        case quorate:call(Id, add, ?WAIT_MS) of
-            {ok, {ok, Count}} -> calls_by_id(Id, [{Id, Count} | Counts]);
-            Failed -> receive {stop, From} -> From ! {self(), {call_failed, Failed}} end
-        end
-    end.
+     || Id <- Ids, Counts <- [[Count || {Called, Count, _} <- All, Called =:= Id]]].
 
 %% They have found the process before the move, and send their requests when nobody would wait
 %% for them who doesn't know of them.

@@ -547,10 +547,9 @@ member_of_a_worker_frozen(Config) ->
     end),
     ok = renewed_for(W, 3000),
     AllRun = fun(Asked) ->
-        ct_lease:if_kept(Lease, fun() ->
-            [?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                          sandbox(Client, Asked, Id)) || {Id, Epoch, Pid} <- Before]
-        end)
+        lists:foreach(fun({Id, Epoch, Pid}) ->
+            ct_lease:assert_runs(Lease, {Epoch, Pid}, sandbox(Client, Asked, Id))
+        end, Before)
     end,
     ok = AllRun(Other),
     ok = quorate_ct:signal(OsPid, "CONT"),

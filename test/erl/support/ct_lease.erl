@@ -1,9 +1,10 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The lease of a worker is a wall-clock limit: a renewal that comes too late ends the sandboxes.
 -module(ct_lease).
+-include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 
--export([left/1, watch/1, if_kept/2]).
+-export([left/1, watch/1, assert_kept/3, assert_runs/3]).
 
 -export_type([watch/0]).
 
@@ -27,21 +28,27 @@ watch(Worker) ->
         spawn_opt(fun() -> look(Now + Left, -Left) end, [{priority, high}])
     end)}.
 
-%% Runs assertions that need the lease. If a renewal was late, the case is too slow instead. A
-%% lease that ends before its time is no excuse.
--spec if_kept(watch(), fun(() -> term())) -> ok.
-if_kept({Worker, Watcher}, Assertions) ->
-    try Assertions() of
-        _ -> ok
-    catch
-        Class:Reason:Stack ->
-            RenewalLate = ?EARLY_MS + quorate_ct:on(Worker, fun() ->
-                Watcher ! {late, self()},
-                receive {Watcher, Ms} -> Ms end
-            end),
-            RenewalLate >= 0 orelse erlang:raise(Class, Reason, Stack),
-            ?assertWithin(0, RenewalLate)
+%% Compares what has survived with what a kept lease lets survive. If they differ after a late
+%% renewal, the case is too slow. A lease that ends before its time is no excuse. This takes values,
+%% not the calls that fetch them, so that a failed call is never taken for an overrun.
+-spec assert_kept(watch(), Expected :: term(), Found :: term()) -> ok.
+assert_kept(_, Same, Same) ->
+    ok;
+assert_kept({Worker, Watcher}, Expected, Found) ->
+    RenewalLate = ?EARLY_MS + quorate_ct:on(Worker, fun() ->
+        Watcher ! {late, self()},
+        receive {Watcher, Ms} -> Ms end
+    end),
+    case RenewalLate >= 0 of
+        true -> ?assertWithin(0, RenewalLate);
+        false -> ?assertEqual(Expected, Found)
     end.
+
+%% The same for the answer to a read of a sandbox, which should still have this epoch and process.
+-spec assert_runs(watch(), {pos_integer(), pid()}, {ok, quorate:sandbox()}) -> ok.
+assert_runs(Watch, {Epoch, Pid}, {ok, Sandbox}) ->
+    Expected = #{epoch => Epoch, pid => Pid, status => running},
+    assert_kept(Watch, Expected, maps:with(maps:keys(Expected), Sandbox)).
 
 %% On the worker
 
