@@ -89,13 +89,21 @@ summary(Title, First, Second) ->
     Flaky = [Slow || {Case, _} = Slow <- all(slow, First), lists:member(Case, Recovered)],
     Passed = lists:sum([Count || #{passed := Count} <- First]) + length(Flaky),
     io:put_chars([lines("skipped: ", Skipped), lines("flaky: ", Flaky),
-                  lines("FAILED: ", [{Case, brief(Why)} || {Case, Why} <- Failed])]),
+                  lines("FAILED: ", [{Case, brief(Why)} || {Case, Why} <- Failed]),
+                  facts(Title, [Facts || #{facts := Facts} <- First])]),
     io:format("~s: ~b passed, ~b failed, ~b skipped~n",
               [Title, Passed, length(Failed), length(Skipped)]),
     case {Failed, Passed, Skipped, os:getenv("CASE", "")} of
         {[], 0, [], [_ | _]} -> io:format("no such case in this tier; try `make test-all'~n"), 1;
         _ -> min(1, length(Failed))
     end.
+
+facts(_, []) ->
+    [];
+facts(Title, Counts) ->
+    {Hold, Differ} = lists:unzip(Counts),
+    io_lib:format("~s: ~b recorded facts hold, ~b differ~n",
+                  [Title, lists:sum(Hold), lists:sum(Differ)]).
 
 all(Key, Results) ->
     lists:append([maps:get(Key, Result) || Result <- Results]).

@@ -9,7 +9,7 @@
 
 %% test/jobs.config describes the keys.
 -type job() :: #{name := string(), kind := string(), tier := atom(), command := string(),
-                 counts := common_test | cmocka | ex_unit | last_line | exit_code | nothing,
+                 counts := common_test | cmocka | ex_unit | last_line | facts | exit_code | nothing,
                  room := shared | alone | background, needs := [string()],
                  limit := pos_integer(), wall := number(), cpu := number(),
                  network => host, namespaces => required,

@@ -11,7 +11,8 @@
 %% `slow': cases that failed through ?assertWithin and nothing else.
 -type result() :: #{job := runner_jobs:job(), wall := float(), cpu := float(), log => string(),
                     status => integer(), passed := non_neg_integer(), failed := [finding()],
-                    skipped := [finding()], slow := [finding()], is_earlier => true}.
+                    skipped := [finding()], slow := [finding()], is_earlier => true,
+                    facts => {Hold :: non_neg_integer(), Differ :: non_neg_integer()}}.
 
 -define(TIMED_OUT, 124).
 
@@ -75,6 +76,17 @@ count(last_line, Name, Log) ->
             [Passed, Failed, Skipped | _] = [list_to_integer(N) || N <- Last] ++ [0],
             numbers(Name, Passed, Failed, Skipped);
         [] ->
+            #{}
+    end;
+count(facts, Name, Log) ->
+    %% However many facts a job checks, it is one test.
+    case count(last_line, Name, Log) of
+        #{passed := Hold, failed := [_ | _] = Differ} ->
+            Why = io_lib:format("~b recorded facts differ", [length(Differ)]),
+            #{facts => {Hold, length(Differ)}, failed => [{Name, Why}]};
+        #{passed := Hold, skipped := Skipped} ->
+            #{facts => {Hold, 0}, passed => min(1, Hold), skipped => Skipped};
+        #{} ->
             #{}
     end;
 count(Counts, _, _) when Counts =:= exit_code; Counts =:= nothing ->

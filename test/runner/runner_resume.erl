@@ -27,7 +27,7 @@ record(#{job := Job, failed := [], skipped := [], slow := []} = Result) ->
             Result;
         Path ->
             ok = filelib:ensure_dir(Path),
-            Counts = maps:with([wall, cpu, passed], Result),
+            Counts = maps:with([wall, cpu, passed, facts], Result),
             ok = file:write_file(Path, io_lib:format("~p.~n", [Counts])),
             Result
     end;
