@@ -77,7 +77,7 @@ Measuring
 
 Releasing
   make check-release  `make check`, cppcheck, gcc's analyzer, each long series once,
-                  and dist-test; it continues after an interruption
+                  and dist-test, from a new seed; it continues after an interruption
   make dist       the Hex package with programs for x86-64 and arm64, and archives
                   for standalone members, in _build/dist/out
   make dist-test  installs them on a Debian without a compiler; takes root
@@ -593,7 +593,8 @@ check: deps-check all erl
 sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
 check-release: deps-check $(TESTED)
-	$(Q)PASSED='_build/check-release/$(sources_sum)' $(runner) $@ check release
+	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
+	    env $(runner) $@ check release
 models: deps-test
 	$(Q)ONLY=$(or $(ONLY),models) $(runner) $@ check release
 demo: all erl

@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: Apache-2.0
+name: Long series
+
+on:
+  schedule:
+    - cron: '17 2 * * 0'
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: The seed of an earlier run; without it, each series draws a new one.
+
+permissions:
+  contents: read
+
+jobs:
+  series:
+    strategy:
+      fail-fast: false
+      matrix:
+        kind: [series, simulators, mutations, models]
+    runs-on: ubuntu-latest
+    timeout-minutes: 350
+    container:
+      image: debian:12
+      # The tests make network namespaces and mount small disks.
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          # Some mutations are found beside an earlier version.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make check-release ONLY=${{ matrix.kind }}
+        env:
+          SEED: ${{ inputs.seed }}
+          QUORATE_REQUIRE_NETNS: '1'
+      - if: failure()
+        run: tar -czf logs.tgz _build/test-logs
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.kind }}
+          path: logs.tgz
