@@ -33,7 +33,7 @@ More demonstrations
 
 Developing
   make erl        the Erlang application and the Elixir wrapper
-  make deps       installs what is missing of Debian's packages
+  make deps       installs the Debian packages of all targets; each installs its own
   make compile_commands.json  for clangd and other editors' tools
   make unit       the unit tests alone
   make test PAUSES=1, PAUSES=short  with pauses, which find fragile tests
@@ -267,19 +267,18 @@ $B/link: FORCE $(LLHTTP_ARCHIVE)
 
 # --- The program and the core ------------------------------------------------
 
-.PHONY: all erl deps deps-build deps-package deps-test deps-check
+.PHONY: all erl
 all: priv/quorate keeper _build/libquorate_core.a
 
+# deps-NAME installs the packages of one purpose in .ci/packages.txt.
+PURPOSES := $(sort $(shell sed -n 's/^\([a-z0-9]\+\) .*/\1/p' .ci/packages.txt))
 install_deps = $(Q)CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' ERL_ROOT='$(ERL_ROOT)' \
     .ci/deps.sh
-deps deps-check:
-	$(install_deps) check
-deps-build:
-	$(install_deps) build
-deps-package:
-	$(install_deps) package
-deps-test:
-	$(install_deps) test
+.PHONY: deps $(PURPOSES:%=deps-%)
+deps:
+	$(install_deps) all
+$(PURPOSES:%=deps-%): deps-%:
+	$(install_deps) $*
 
 $B/c_src/%.o: c_src/%.c $B/flags | deps-build
 	@mkdir -p $(@D)
@@ -339,7 +338,7 @@ _build/libquorate_core.a: $B/libquorate_core.a FORCE
 outside = QUORATE_PROGRAM='$(CURDIR)/priv/quorate'
 EBIN := _build/prod/lib/quorate/ebin
 # The documentation is compiled with edoc, which the tests install.
-erl: all | $(if $(filter test test-% check check-% packages-test,$(MAKECMDGOALS)),deps-test)
+erl: all | $(if $(filter test test-% check check-% packages-test,$(MAKECMDGOALS)),deps-suites)
 	$(Q)MIX_ENV=prod $(outside) mix compile
 
 # --- Installation --------------------------------------------------------------
@@ -372,7 +371,7 @@ install: $(if $(wildcard $(PROGRAMS)/quorate),,all)
 	$(Q)packaging/manual.sh $(HELP_FROM) >'$(TO)/share/man/man1/quorate.1'
 deb: deps-package all
 	$(Q)packaging/deb.sh
-dist: deps-test
+dist: deps-dist
 	+$(Q)packaging/dist.sh $(VERSION)
 dist-test: dist erl
 	$(Q)test/dist/run $(VERSION)
@@ -385,7 +384,7 @@ UNIT_OBJECTS := $B/www.o $(call objects,$(SOURCES) \
     $(wildcard test/lib/*.c test/replay/*.c test/sim/*.c) \
     $(filter-out %_test.c,$(foreach f,$(ALL_FOLDERS),$(wildcard test/unit/$f/*.c))))
 
-$B/test/%.o: test/%.c $B/flags | deps-test
+$B/test/%.o: test/%.c $B/flags | deps-unit
 	@mkdir -p $(@D)
 	$(call compile,-Itest)
 # Optimizing a test takes four times as long as compiling it, and gains nothing.
@@ -433,7 +432,7 @@ $(UNIT_APART) $(UNIT_SHARED): $(UNIT_ARCHIVE) $B/link
 
 .PHONY: unit unit-programs
 unit-programs: $(UNIT_TESTS)
-unit: deps-test
+unit: deps-unit
 	$(Q)ONLY=$(if $(filter san,$(MODE)),unit-san,unit) $(runner) unit test
 
 # --- Simulation --------------------------------------------------------------
@@ -455,27 +454,27 @@ $B/sim/eviction: $(EVICTION_INPUTS) $B/libquorate_shell.a $B/libquorate_core.a $
 
 .PHONY: sim-eviction eviction-program eviction-mutations raft-mutations
 .PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations chaos-mutations
-sim: deps-test $B/sim/sim
+sim: $B/sim/sim
 	$(Q)$B/sim/sim '$(or $(SEED),0)' '$(SEEDS)'
 eviction-program: $B/sim/eviction
-sim-eviction: deps-test $B/sim/eviction
+sim-eviction: $B/sim/eviction
 	$(Q)$B/sim/eviction '$(or $(SEED),0)' '$(SEEDS)'
-eviction-mutations: deps-test $B/sim/eviction
+eviction-mutations: $B/sim/eviction
 	$(Q)test/sim/eviction/mutations.sh \
 	    '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) $(UNIT_LDFLAGS) -z muldefs $(EVICTION_INPUTS)' \
 	    '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS)'
 sim-mutations: raft-mutations eviction-mutations
-raft-mutations: deps-test
+raft-mutations: deps-unit
 	$(Q)test/sim/mutations.sh '$B/sim'
-erl-mutations: deps-test all erl $B/libquorate_shell.a
+erl-mutations: deps-long all erl $B/libquorate_shell.a
 	$(Q)test/erl/mutations.sh \
 	    '$(CC) $(CPPFLAGS) $(CFLAGS) -fno-lto $(LDFLAGS) -z muldefs $(MAIN_OBJECT)' \
 	    '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS)'
-chaos-mutations: deps-test all erl
+chaos-mutations: deps-chaos deps-postgres all erl
 	$(Q)test/chaos/mutations.sh
-deploy-mutations: deps-test all erl
+deploy-mutations: deps-chaos all erl
 	$(Q)test/deploy/mutations.sh
-unit-mutations: deps-test unit-programs
+unit-mutations: unit-programs
 	$(Q)test/unit/mutations.sh
 
 # --- Replay ------------------------------------------------------------------
@@ -487,7 +486,7 @@ $B/replay/replay: $(REPLAY_OBJECTS) $B/libquorate_core.a $B/link
 	$(call link)
 
 .PHONY: replay
-replay: deps-test $B/replay/replay
+replay: $B/replay/replay
 	$(Q)$B/replay/replay test/replay/data $(PLOT)
 
 # --- Fuzzing -----------------------------------------------------------------
@@ -511,10 +510,10 @@ endif
 
 .PHONY: fuzz fuzz-programs fuzz-replay
 fuzz-programs: $(FUZZ_PROGRAMS)
-fuzz: deps-check
+fuzz: deps-fuzz
 	$(Q)$(MAKE) MODE=fuzz fuzz-programs
 	$(Q)test/check/fuzz.sh run '$(BUILD)/fuzz' '$(SECS)' $(T)
-fuzz-replay: deps-test
+fuzz-replay: deps-unit
 	$(Q)ONLY=fuzz $(runner) fuzz long
 
 # --- Measurements in C ---------------------------------------------------------
@@ -568,7 +567,9 @@ endif
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
 # test/jobs.config has the jobs of each tier. They build what they alone need.
-runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no test/runner/run
+# The runner first installs the packages of the jobs that are selected.
+runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no \
+    INSTALL_WITH='$(if $(filter no,$(DEPS)),,.ci/deps.sh)' test/runner/run
 TESTED := deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
     $(CHAOS_PROGRAMS)
 test test-all chaos: export QUORATE_TEST_PARTITIONED := $(PARTITIONED)
@@ -584,7 +585,7 @@ test: $(TESTED)
 test-all: $(TESTED)
 	$(Q)$(runner) $@ test long
 # What .ci/run runs after `make test`.
-test-rest: deps-check $(TESTED)
+test-rest: $(TESTED)
 	$(Q)$(runner) $@ long check
 check: deps-check all erl
 	$(Q)$(runner) $@ check
@@ -592,11 +593,12 @@ check: deps-check all erl
 # What has passed counts until a file changes.
 sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
-check-release: deps-check $(TESTED)
+check-release: $(TESTED)
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
 	    env $(runner) $@ check release
-models: deps-test
+models: deps-models
 	$(Q)ONLY=$(or $(ONLY),models) $(runner) $@ check release
+demo chaos: $(if $(filter postgres,$(STORE)),deps-postgres)
 demo: all erl
 	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' STORE='$(STORE)' \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
@@ -610,32 +612,32 @@ demo-restore: all erl
 .PHONY: demo-release
 demo-release: all erl
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/story quorate_deploy
-soak: all erl deps-test
+soak: all erl deps-suites
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/soak/run
 ifeq ($(FORM),1)
 RUNS ?= $(if $(SEED),1,100)
-chaos: deps-test all erl
+chaos: deps-suites all erl
 	$(Q)SEED=$(or $(SEED),$$RANDOM) FORMS='$(RUNS)' LIMIT=86400 V=1 \
 	    SUITE=forming_SUITE CASE=one_cluster_in_the_end $(runner) chaos test
 else ifeq ($(ZONES),1)
-chaos: deps-test all erl
+chaos: deps-suites all erl
 	$(Q)SEED=$(or $(SEED),$$RANDOM) ORDERS='$(or $(RUNS),20)' LIMIT=86400 V=1 \
 	    SUITE=zones_SUITE CASE=any_zone_can_be_lost $(runner) chaos test
 else ifeq ($(AGENT),1)
-chaos: all erl deps-test
+chaos: all erl deps-chaos
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/agent/run
 else ifeq ($(DEPLOY),1)
-chaos: all erl deps-test
+chaos: all erl deps-chaos
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/deploy/run
 else
-chaos: all erl deps-test $(CHAOS_PROGRAMS)
+chaos: all erl deps-chaos $(CHAOS_PROGRAMS)
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(SEED),SEED='$(SEED)') OPTIONAL='$(OPTIONAL)' QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_CHAOS_PROGRAMS='$(CURDIR)/$B/chaos' test/chaos/run
 endif
-bench: $(TESTED) bench-programs
+bench: deps-bench $(TESTED) bench-programs
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_BENCH_PROGRAMS='$(CURDIR)/$B/bench' test/bench/run
 
@@ -646,7 +648,7 @@ syntax:
 	    $$($(can_build_keeper) && echo $(KEEPER_SOURCES))
 
 .PHONY: packages-test
-packages-test: all erl deps-test
+packages-test: all erl deps-packaging
 	$(Q)test/packages/run all
 
 .PHONY: docs
@@ -655,11 +657,11 @@ docs:
 
 # docs/reference/interop.md says what its suite sees; a run that sees something else fails.
 .PHONY: interop
-interop: deps-test all erl $B/peer/quorate_peer
+interop: deps-suites all erl $B/peer/quorate_peer
 	$(Q)QUORATE_WRITE_INTEROP=1 SUITE=interop_SUITE $(runner) interop long
 
 .PHONY: instructions
-instructions: all deps-test
+instructions: all deps-instructions
 	$(Q)test/bench/instructions
 
 # With the flags of the plain build, also for the tests.

@@ -1,7 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Installs what is missing of the packages in .ci/packages.txt.
-#   deps.sh build|package|test|check     silent and without network if all is there
+#   deps.sh PURPOSE...|all     silent and without network if all is there
+#   deps.sh --list PURPOSE...  only prints their packages
 # DEPS=no in the environment installs nothing, and only says what is missing to
 # compile the program. So does a system that is not Debian.
 # ERL_ROOT is where the Erlang is that runs: one that is not Debian's stays the
@@ -9,36 +10,49 @@
 set -euo pipefail
 
 here=$(dirname "$0")
-purpose=${1:-check}
-
-case $purpose in
-build) wanted='build' ;;
-package) wanted='build|package' ;;
-test) wanted='build|package|test' ;;
-check) wanted='build|package|test|check' ;;
-*)
-    echo "deps: unknown purpose '$purpose'; use build, package, test or check" >&2
-    exit 64
-    ;;
-esac
-
-if [ "${DEPS:-yes}" = no ] || { [ "$purpose" = build ] &&
-    ! command -v dpkg-query >/dev/null; }; then
-    exec "$here/../packaging/needs.sh"
+is_listing=no
+if [ "${1:-}" = --list ]; then
+    is_listing=yes
+    shift
 fi
+purposes=${*:-all}
 
 case ${ERL_ROOT:-/usr/lib/erlang} in
 /usr/lib/erlang) without='^$' ;;
 *) without='^(erlang-.*|elixir|rebar3)$' ;;
 esac
 
-packages() {
-    awk -v wanted="^($wanted)\$" -v without="$without" '
-        /^#/ { next }
-        $1 ~ wanted {
-            for (i = 2; i <= NF; i++) if ($i !~ without) print $i
-        }' "$here/packages.txt"
-}
+wanted=$(awk -v purposes="build $purposes" -v without="$without" '
+    function expand(purpose,    words, count, i) {
+        if (!(purpose in needs)) {
+            print "deps: .ci/packages.txt has no purpose " purpose >"/dev/stderr"
+            exit 64
+        }
+        count = split(needs[purpose], words)
+        for (i = 1; i <= count; i++) {
+            if (words[i] ~ /^@/) expand(substr(words[i], 2))
+            else if (words[i] !~ without) print words[i]
+        }
+    }
+    /^[a-z]/ {
+        needs["all"] = needs["all"] " @" $1
+        for (i = 2; i <= NF; i++) needs[$1] = needs[$1] " " $i
+    }
+    END {
+        count = split(purposes, names)
+        for (i = 1; i <= count; i++) expand(names[i])
+    }' "$here/packages.txt" | sort -u)
+
+packages() { echo "$wanted"; }
+
+if [ "$is_listing" = yes ]; then
+    packages
+    exit 0
+fi
+if [ "${DEPS:-yes}" = no ] || { [ "$purposes" = build ] &&
+    ! command -v dpkg-query >/dev/null; }; then
+    exec "$here/../packaging/needs.sh"
+fi
 
 if ! command -v dpkg-query >/dev/null; then
     echo "deps: this is not a Debian system; install the equivalents of" \
@@ -57,7 +71,7 @@ missing() {
         grep -x installed >/dev/null; then
         installed+=$'\nlibcurl4-openssl-dev'
     fi
-    comm -23 <(packages | sort -u) <(sort -u <<<"$installed")
+    comm -23 <(packages) <(sort -u <<<"$installed")
 }
 
 list=$(missing | tr '\n' ' ')
@@ -84,7 +98,8 @@ apt() {
         -o DPkg::Lock::Timeout=300 -o Dpkg::Use-Pty=0 "$@" >&2
 }
 
-echo "deps: installing for '$purpose': $list" >&2
+echo "deps: installing these Debian packages for '$purposes', with their dependencies: $list" >&2
+echo "deps: with DEPS=no, make installs nothing" >&2
 # The index may be old or absent; only after an update is a failure final.
 apt update
 read -ra names <<<"$list"

@@ -4,7 +4,7 @@
 %% time, when nothing else runs, and it is reported as flaky if it passes then.
 -module(runner).
 
--export([main/1]).
+-export([main/1, purposes/1]).
 
 %% Lines shown of the log of a failed job.
 -define(TAIL, 60).
@@ -19,6 +19,17 @@ main([Title | Tiers]) ->
             io:format("~s: ~ts~n", [Title, Why]),
             halt(64)
     end.
+
+%% Prints the root of this Erlang, and the purposes in .ci/packages.txt that the selected jobs need.
+%% main/1 reports a wrong selection.
+-spec purposes([string()]) -> no_return().
+purposes(Tiers) ->
+    Needed = case runner_jobs:select([list_to_atom(Tier) || Tier <- Tiers]) of
+                 {ok, Jobs} -> lists:flatmap(fun runner_jobs:purposes/1, Jobs);
+                 {error, _} -> []
+             end,
+    io:format("~ts~n~s~n", [code:root_dir(), lists:join(" ", lists:usort(["build" | Needed]))]),
+    halt(0).
 
 run(Title, Jobs) ->
     Start = erlang:monotonic_time(second),

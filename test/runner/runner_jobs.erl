@@ -3,7 +3,7 @@
 %% for each Common Test suite. test/runner/times has the usual times of those that take long.
 -module(runner_jobs).
 
--export([select/1, rerun/2, write_times/1]).
+-export([select/1, purposes/1, rerun/2, write_times/1]).
 
 -export_type([job/0]).
 
@@ -12,7 +12,7 @@
                  counts := common_test | cmocka | ex_unit | last_line | facts | exit_code | nothing,
                  room := shared | alone | background, needs := [string()],
                  limit := pos_integer(), wall := number(), cpu := number(),
-                 network => host, namespaces => required,
+                 network => host, namespaces => required, packages => [string()],
                  timeouts => long | default, disk => memory | real,
                  suite => string(), part => [string()], rerun => string(),
                  has_chosen_cases => true}.
@@ -81,6 +81,14 @@ with_cases(#{suite := Suite, part := Part} = Job) ->
     end;
 with_cases(Job) ->
     Job.
+
+%% The purposes in .ci/packages.txt whose packages a job needs.
+-spec purposes(job()) -> [string()].
+purposes(#{packages := Purposes}) -> Purposes;
+purposes(#{counts := nothing}) -> [];
+purposes(#{tier := test}) -> ["test"];
+purposes(#{tier := check}) -> ["check"];
+purposes(#{}) -> ["long"].
 
 %% The second run of a case, which is named `suite:group:case' or `suite:case'.
 -spec rerun(job(), string()) -> job().
