@@ -101,7 +101,7 @@ check_settings() {
         # Those are flags of iex, Mix tasks, rebar3, apt, tar, tail and docker.
         grep -v -x -e '--node' -e '--cookie' -e '--no-ecto' -e '--docker' \
             -e '--no-install-recommends' -e '--no-overwrite-dir' -e '--strip-components' \
-            -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' -e '--pid' || true)
+            -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' -e '--pid' -e '--suite' || true)
 }
 
 check_events() {

@@ -7,7 +7,7 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--import(ct_evicting, [add/3, ask/4, cli/3, cluster/3, complete/2, count/1, create/4, dirs/1, each/3,
+-import(ct_evicting, [add/3, ask/4, cli/3, cluster/3, complete/2, create/4, dirs/1, each/3,
                       evicted/2, fill/3, has_finding/3, join/3, kill/2, metric/2, on/2, read/2,
                       recover/2, retry/1, run/2, settled/2, sleep/1, start/2, status/2, stop/2,
                       with_http/1, witnessed/3]).

@@ -314,8 +314,10 @@ program_of(Options) ->
 paths(#{root := _}) ->
     [];
 paths(Options) ->
-    ["-pa", filename:absname(filename:dirname(code:which(?MODULE))),
-     "-pa", maps:get(ebin, Options, ebin())].
+    %% rebar3 compiles test/lib into a folder of its own.
+    Tests = lists:usort([filename:absname(filename:dirname(code:which(Module)))
+                         || Module <- [?MODULE, test_time]]),
+    ["-pa" | Tests] ++ ["-pa", maps:get(ebin, Options, ebin())].
 
 ebin() ->
     filename:absname(filename:join(code:lib_dir(quorate), "ebin")).
