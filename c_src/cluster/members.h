@@ -34,11 +34,14 @@ enum member_flag {
     MEMBER_LEAVING = 2,    /* before that it gives away vote and replicas ... */
     MEMBER_MAY_RETURN = 4, /* ... only to a successor, or to keep a majority */
     MEMBER_NO_VOTE = 8,    /* it must not get a vote */
-    MEMBER_COPYING = 16,   /* it is the standby that copies the states ... */
+    MEMBER_COPYING = 16,   /* it is a standby that copies the states ... */
     MEMBER_HAS_COPY = 32,  /* ... and could take over within stop_timeout */
     /* Whether any one voter could leave now; neither: it doesn't know. */
     MEMBER_COVERED = 64,
-    MEMBER_UNCOVERED = 128
+    MEMBER_UNCOVERED = 128,
+    /* Its copy of the states has failed, and not succeeded since. From cluster
+     * version 7. */
+    MEMBER_CANNOT_COPY = 256
 };
 
 struct member {
@@ -51,7 +54,7 @@ struct member {
     bool is_up;               /* reachable now */
     uint64_t changed_ms;      /* last change of `is_up`; 0: never up */
     struct redial redial;     /* used by the reconnecting part */
-    uint8_t flags;            /* enum member_flag; kept while it is down */
+    uint16_t flags;           /* enum member_flag; kept while it is down */
     uint64_t stopping_ms;     /* since when it is known to stop */
     struct location location; /* kept while it is down */
     bool is_next_voter;       /* it is to get a vote, for a better spread */

@@ -107,11 +107,12 @@ static void take_vote(struct membership *membership, uint64_t id)
 
 /* --- New voters ----------------------------------------------------------- */
 
-/* Returns the best learner that may get a vote, and has been reachable for at
- * least `well_ms`. NULL: none. */
+/* Returns the best learner for the vote of `replaced`, or with 0 for a further
+ * vote, that has been reachable for at least `well_ms`. NULL: none. */
 static const struct voter_plan_member *
 successor(const struct voter_plan_input *input,
-          const struct membership *membership, uint32_t well_ms)
+          const struct membership *membership, uint64_t replaced,
+          uint32_t well_ms)
 {
     const struct voter_plan_member *best = NULL;
 
@@ -121,8 +122,8 @@ successor(const struct voter_plan_input *input,
         if (membership_roles(membership, member->id) == ROLE_LEARNER &&
             voter_plan_stays(member) && member->since_ms >= well_ms &&
             member->has_log && !member->is_unfit &&
-            (best == NULL ||
-             voter_spread_is_better(input, membership, member, best))) {
+            (best == NULL || voter_spread_is_better(input, membership, replaced,
+                                                    member, best))) {
             best = member;
         }
     }
@@ -173,7 +174,7 @@ static struct voter_plan plan_growth(const struct voter_plan_input *input)
     const struct voter_plan_member *member;
 
     while (target.voter_count < input->settings.voters &&
-           (member = successor(input, &target, growth_ms(input))) != NULL) {
+           (member = successor(input, &target, 0, growth_ms(input))) != NULL) {
         give_vote(&target, member->id);
         if (target.voter_count % 2 == 1) {
             plan.target = target;
@@ -278,14 +279,19 @@ static struct voter_plan plan_fewer(const struct voter_plan_input *input,
     return none;
 }
 
-/* Returns whether the standby with the copy is behind with the log. */
-static bool is_copy_behind(const struct voter_plan_input *input)
+/* Returns whether the standby that has the copy for a leaver is behind with the
+ * log. */
+static bool is_copy_behind(const struct voter_plan_input *input, uint64_t id)
 {
+    const struct voter_plan_member *next = successor(input, input->now, id, 0);
+
     for (uint32_t i = 0; i < input->count; i++) {
         const struct voter_plan_member *member = &input->members[i];
 
         if (member->copy_rank > 0 && !member->has_log &&
-            voter_plan_stays(member) && !votes(input->now, member)) {
+            voter_plan_stays(member) && !votes(input->now, member) &&
+            (next == NULL ||
+             voter_spread_is_better(input, input->now, id, member, next))) {
             return true;
         }
     }
@@ -296,22 +302,29 @@ static struct voter_plan plan_leaving(const struct voter_plan_input *input)
 {
     const struct voter_plan_member *first = leaver(input, input->now, true);
     struct voter_plan plan = {.type = VOTER_PLAN_LEAVE, .target = *input->now};
-    const struct voter_plan_member *next;
 
     if (first != NULL &&
-        first->stopping_ms < (is_copy_behind(input)
+        first->stopping_ms < (is_copy_behind(input, first->id)
                                   ? input->settings.patience_ms
                                   : input->settings.settle_ms)) {
         return none;
     }
-    /* A leaver can't wait until its successor has been well for long. */
-    while ((next = successor(input, &plan.target, 0)) != NULL) {
+    for (;;) {
         const struct voter_plan_member *member =
             leaver(input, &plan.target, true);
+        const struct voter_plan_member *next;
 
         member = member != NULL ? member : leaver(input, &plan.target, false);
-        if (member == NULL) {
+        /* A leaver can't wait until its successor has been well for long. */
+        next = member == NULL ? NULL
+                              : successor(input, &plan.target, member->id, 0);
+        if (next == NULL) {
             break;
+        }
+        if (input->keeps_spread && first != NULL &&
+            first->stopping_ms < input->settings.spread_ms &&
+            voter_spread_has_better(input, &plan.target, member->id, next)) {
+            return none;
         }
         move_vote(&plan, member->id, next->id);
     }
@@ -334,12 +347,13 @@ static struct voter_plan plan_replacement(const struct voter_plan_input *input)
 {
     const struct voter_plan_member *lost = silent_voter(input, input->now);
     const struct voter_plan_member *next =
-        successor(input, input->now, input->settings.well_ms);
+        lost == NULL
+            ? NULL
+            : successor(input, input->now, lost->id, input->settings.well_ms);
     struct voter_plan plan = {.type = VOTER_PLAN_REPLACE,
                               .target = *input->now};
 
-    if (lost == NULL || next == NULL ||
-        !voter_plan_is_lost(&input->settings, lost)) {
+    if (next == NULL || !voter_plan_is_lost(&input->settings, lost)) {
         return none;
     }
     move_vote(&plan, lost->id, next->id);
@@ -363,7 +377,7 @@ static bool is_to_drop(const struct voter_plan_input *input,
             (member->is_leaving && !member->is_heard) ||
             (is_place_needed && !voter_plan_stays(member) &&
              leaver(input, input->now, true) != NULL &&
-             successor(input, input->now, 0) == NULL));
+             successor(input, input->now, 0, 0) == NULL));
 }
 
 static struct voter_plan plan_learners(const struct voter_plan_input *input)

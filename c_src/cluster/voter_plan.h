@@ -11,10 +11,11 @@
  *   drop       a learner that is lost or has left goes, once no state names it
  *   spread     a learner gets the vote of a voter whose zone or host has too
  *              many (consensus/spread.h), once it has a copy of the states
- *   make room  a learner goes, if only a member that waits can do that
+ *   make room  a learner goes, if only a member that waits can do that, or can
+ *              keep the spread when a voter leaves
  *
- * Zones and hosts also order the candidates of the other changes, but never
- * delay or prevent a change.
+ * Zones and hosts also order the candidates of the other changes. They never
+ * prevent a change, and delay only a leaver, for at most `spread_ms`.
  *
  * Nothing changes unless a majority of all voters is reachable, lost ones
  * included. A lost voter without a successor keeps its vote, so a loss alone
@@ -45,6 +46,7 @@ struct voter_plan_member {
     uint32_t since_ms; /* how long it has been reachable, or not */
     bool has_log;      /* learner: it has what is committed */
     uint8_t copy_rank; /* learner: member_copy_rank() */
+    bool cannot_copy;  /* learner: its last attempts have failed */
     bool is_named;     /* a state has a replica there */
     bool is_unfit;     /* must not get a vote */
     bool is_outdated;  /* it never counts again */
@@ -65,6 +67,8 @@ struct voter_plan_settings {
      * successor that still lacks the log, before there are fewer voters. */
     uint32_t settle_ms;
     uint32_t patience_ms;
+    /* How long it waits until the successor that keeps the spread is ready. */
+    uint32_t spread_ms;
 };
 
 struct voter_plan_input {
@@ -74,9 +78,10 @@ struct voter_plan_input {
     struct voter_plan_settings settings;
     /* For changes that only improve the spread: */
     uint64_t leader;
-    bool is_calm;     /* no member has come or gone for a while */
-    bool is_complete; /* all states have their replicas */
-    bool needs_copy;  /* the members store states */
+    bool is_calm;      /* no member has come or gone for a while */
+    bool is_complete;  /* all states have their replicas */
+    bool needs_copy;   /* the members store states */
+    bool keeps_spread; /* all members follow voter_plan_successors() */
 };
 
 enum voter_plan_type {
@@ -103,6 +108,13 @@ struct voter_plan voter_plan_next(const struct voter_plan_input *input);
 /* Returns the learner that should copy the states, since it then gets a vote by
  * VOTER_PLAN_SPREAD; 0: none. It needs nothing that only the leader knows. */
 uint64_t voter_plan_next_voter(const struct voter_plan_input *input);
+
+/* Returns the learners that should copy the states: for each voter, the learner
+ * that keeps the spread best if that voter leaves. If that learner cannot copy,
+ * it keeps trying, and the next best learner copies too. Without zones and
+ * hosts all voters have the same successor. It needs nothing that only the
+ * leader knows. */
+struct spread_set voter_plan_successors(const struct voter_plan_input *input);
 
 /* Returns whether a member counts as lost: it has been silent for long, or has
  * left. */

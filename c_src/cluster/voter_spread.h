@@ -12,14 +12,23 @@ static inline bool voter_plan_stays(const struct voter_plan_member *member)
            !member->is_leaving;
 }
 
-/* Returns whether a learner is a better new voter of `membership` than `best`:
- * by the excess that it causes, its copy of the states, the voters in its zone
- * and on its host, and how long it has been reachable. While a voter leaves the
- * copy comes first, since a leaver has a deadline. */
+/* Returns whether a learner is better than `best` for the vote of `replaced`,
+ * or with 0 for a further vote: by whether it can copy the states, what it does
+ * to the spread, its copy, the voters in its zone and on its host, and how long
+ * it has been reachable. While a voter leaves, the copy comes before the
+ * spread, since a leaver has a deadline. */
 bool voter_spread_is_better(const struct voter_plan_input *input,
                             const struct membership *membership,
+                            uint64_t replaced,
                             const struct voter_plan_member *member,
                             const struct voter_plan_member *best);
+
+/* Returns whether another learner would keep the spread better than `next` with
+ * the vote of `replaced`, once it has the log and the copy. */
+bool voter_spread_has_better(const struct voter_plan_input *input,
+                             const struct membership *membership,
+                             uint64_t replaced,
+                             const struct voter_plan_member *next);
 
 /* Returns the swap of a voter for a learner that improves the spread most. */
 struct spread_swap voter_spread_find_swap(const struct voter_plan_input *input);
@@ -28,7 +37,7 @@ struct spread_swap voter_spread_find_swap(const struct voter_plan_input *input);
 uint64_t voter_spread_find_newcomer(const struct voter_plan_input *input);
 
 /* Returns a learner whose place is needed for a waiting member, since only that
- * member can improve the spread; 0: none. */
+ * member can improve or keep the spread; 0: none. */
 uint64_t voter_spread_find_surplus(const struct voter_plan_input *input);
 
 #endif

@@ -126,6 +126,25 @@ uint32_t spread_crowding(const struct spread *spread,
     return crowding;
 }
 
+uint32_t spread_intrusion(const struct spread *spread,
+                          const struct spread_set *set, uint64_t replaced,
+                          uint64_t id)
+{
+    uint32_t intrusion = 0;
+
+    for (enum spread_level level = 0; level < SPREAD_LEVELS; level++) {
+        uint64_t domain = domain_of(spread, id, level);
+
+        intrusion *= LEVEL_WEIGHT;
+        if (!is_ignored(spread, level) &&
+            (domain == 0 || (domain != domain_of(spread, replaced, level) &&
+                             spread_count(spread, set, level, domain) > 0))) {
+            intrusion++;
+        }
+    }
+    return intrusion;
+}
+
 /* Returns the next member for a set; 0: it has all candidates. */
 static uint64_t find_next(const struct spread *spread,
                           const struct spread_set *set, size_t size,

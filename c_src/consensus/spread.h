@@ -67,6 +67,13 @@ uint32_t spread_excess(const struct spread *spread,
 uint32_t spread_crowding(const struct spread *spread,
                          const struct spread_set *set, uint64_t id);
 
+/* Returns 0 if `id` can take the place of `replaced` in any subset of a set,
+ * without worsening its spread: it is in the same domain, or in a domain that
+ * the set lacks. Otherwise more for a zone than for a host. */
+uint32_t spread_intrusion(const struct spread *spread,
+                          const struct spread_set *set, uint64_t replaced,
+                          uint64_t id);
+
 /* Adds candidates to a set until it has `size` members, or none is left. Each
  * is the first of those that cause the least excess. */
 void spread_fill(const struct spread *spread, struct spread_set *set,

@@ -102,7 +102,7 @@ spec:
             - name: XDG_DATA_HOME
               value: "/data"
             # Empty unless Kubernetes copies this label from the machine to its pods
-            # (PodTopologyLabelsAdmission). Then only the machine counts.
+            # (by default from version 1.35). Then only the machine counts.
             - name: QUORATE_ZONE
               valueFrom:
                 fieldRef:

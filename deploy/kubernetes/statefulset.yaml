@@ -103,7 +103,7 @@ spec:
             - name: QUORATE_AWAIT_REPLICAS
               value: "false"
             # Empty unless Kubernetes copies this label from the machine to its pods
-            # (PodTopologyLabelsAdmission). Then only the machine counts.
+            # (by default from version 1.35). Then only the machine counts.
             - name: QUORATE_ZONE
               valueFrom:
                 fieldRef:

@@ -2,16 +2,18 @@
 %% The platform: starts and stops pods, lists them in the service, and checks the cluster.
 -module(deploy_platform).
 
--export([new/1, pods/1, add/2, add/3, restart/2, publish/1, hide/2, terminate/2, remove/2, reap/2,
-         kill/2, await/1, await_ready/1, await_whole/1, scale/2, shuffle/1, pick/1]).
+-export([new/1, pods/1, add/2, add/3, add_at/2, place/2, restart/2, publish/1, hide/2, terminate/2,
+         remove/2, reap/2, kill/2, await/1, await_ready/1, await_whole/1, scale/2, shuffle/1,
+         pick/1]).
 
--export_type([platform/0]).
+-export_type([platform/0, place/0]).
 
+%% The variable that tells a pod its zone or its machine.
+-type place() :: {string(), string()}.
 -type platform() :: #{pods := [deploy_pod:pod()],      % that are to run, the oldest first
                       leaving := [deploy_pod:pod()],   % that have got SIGTERM
                       hidden := [node()],              % that the service doesn't list
                       free := [test_net:host()],       % the longest unused first
-                      level := zone | host,            % what new pods are told
                       disks := non_neg_integer(), states := non_neg_integer(),
                       settings := [{atom(), term()}], env := [{string(), string()}], _ => _}.
 
@@ -20,8 +22,7 @@
 
 -spec new(map()) -> platform().
 new(#{hosts := Hosts} = Options) ->
-    publish(Options#{pods => [], leaving => [], hidden => [], free => Hosts, disks => 0,
-                     level => zone}).
+    publish(Options#{pods => [], leaving => [], hidden => [], free => Hosts, disks => 0}).
 
 -spec pods(platform()) -> [deploy_pod:pod()].
 pods(#{pods := Pods}) -> Pods.
@@ -32,12 +33,18 @@ add(Count, Platform) ->
     add(Count, [], Platform).
 
 -spec add(non_neg_integer(), [{atom(), term()}], platform()) -> {[deploy_pod:pod()], platform()}.
-add(Count, Extra, #{free := Free, disks := Disks, level := Level} = Platform) ->
-    Specs = [#{host => Host, disk => lists:concat(["pod", Disks + N]), extra => Extra,
-               place => place(Level, Disks + N)}
-             || {N, Host} <- lists:enumerate(lists:sublist(Free, Count))],
-    Count = length(Specs),
-    restart(Specs, Platform#{disks := Disks + Count}).
+add(Count, Extra, #{disks := Disks} = Platform) ->
+    start([place(zone, Disks + N) || N <- lists:seq(1, Count)], Extra, Platform).
+
+-spec add_at(place(), platform()) -> {[deploy_pod:pod()], platform()}.
+add_at(Place, Platform) ->
+    start([Place], [], Platform).
+
+%% Two consecutive pods share a zone or a machine, which is the worst order for three voters. Any
+%% six are even.
+-spec place(zone | host, pos_integer()) -> place().
+place(zone, N) -> {"QUORATE_ZONE", [$a + N div 2 rem 3]};
+place(host, N) -> {"QUORATE_HOST_ID", [$x + N div 2 rem 3]}.
 
 %% Starts pods on the hosts and disks that they had.
 -spec restart([map()], platform()) -> {[deploy_pod:pod()], platform()}.
@@ -137,10 +144,13 @@ pick(Items) -> hd(shuffle(Items)).
 
 %% Internals
 
-%% Two consecutive pods share a zone or a machine, which is the worst order for three voters. Any
-%% six are even.
-place(zone, N) -> {"QUORATE_ZONE", [$a + N div 2 rem 3]};
-place(host, N) -> {"QUORATE_HOST_ID", [$x + N div 2 rem 3]}.
+start(Places, Extra, #{free := Free, disks := Disks} = Platform) ->
+    Count = length(Places),
+    Specs = [#{host => Host, disk => lists:concat(["pod", Disks + N]), extra => Extra,
+               place => Place}
+             || {N, Host, Place} <- lists:zip3(lists:seq(1, Count), lists:sublist(Free, Count),
+                                               Places)],
+    restart(Specs, Platform#{disks := Disks + Count}).
 
 hosts(Pods) -> [Host || #{host := Host} <- Pods].
 

@@ -54,7 +54,7 @@ struct link {
     struct stray *stray;     /* its agent was refused a lease; NULL: no */
     struct link_version version;
     uint64_t security_told;   /* what its agent knows: security/agents.c */
-    uint8_t flags;            /* enum member_flag, as the peer has told them */
+    uint16_t flags;           /* enum member_flag, as the peer has told them */
     uint64_t join_ms;         /* when it last asked to be taken in; 0: never */
     struct location location; /* as the peer has told it */
     bool is_location_told;    /* this member's, to the peer */

@@ -356,6 +356,16 @@ int leaving_receive(struct node *node, struct link *link,
 int leaving_receive_seen(struct node *node, struct link *link,
                          struct bytes content, struct blob *shared) MUST_USE;
 
+/* --- sights.c ------------------------------------------------------------- */
+
+/* Returns the sight of a voter or learner, or else a free place for it. */
+struct sight *sights_find(struct voters *voters, uint64_t id);
+/* The same, brought up to date. */
+struct sight *sights_look_at(struct node *node, uint64_t id);
+void sights_forget_others(struct voters *voters, const struct membership *now);
+/* Looks at all voters and learners. */
+void sights_watch(struct node *node);
+
 /* --- voters.c ------------------------------------------------------------- */
 
 /* Returns whether the settings let the cluster choose its voters itself. */

@@ -24,16 +24,19 @@ bool leaving_knows_flags(const struct node *node, const struct link *link)
            node->membership->descriptor.version >= COMMAND_VERSION_4;
 }
 
+/* The low byte comes first. The high byte is left out if it is 0. */
 void leaving_tell(struct node *node, struct link *link)
 {
-    uint8_t flags = node->self->flags;
+    uint16_t flags = node->self->flags;
+    const uint8_t content[] = {(uint8_t)flags, (uint8_t)(flags >> 8)};
 
     if (flags != 0 && leaving_knows_flags(node, link)) {
-        links_send_binary(node, link, "flags", bytes_of(&flags, 1));
+        links_send_binary(node, link, "flags",
+                          bytes_of(content, content[1] == 0 ? 1 : 2));
     }
 }
 
-static void note(const struct node *node, struct member *member, uint8_t flags)
+static void note(const struct node *node, struct member *member, uint16_t flags)
 {
     if ((member->flags & MEMBER_STOPPING) == 0) {
         member->stopping_ms = node->now_ms;
@@ -111,7 +114,8 @@ int leaving_receive(struct node *node, struct link *link, struct bytes content)
     if (content.size == 0) {
         return ERR_MALFORMED;
     }
-    link->flags = content.data[0];
+    link->flags = (uint16_t)(content.data[0] |
+                             (content.size > 1 ? content.data[1] << 8 : 0));
     if (link->member != NULL) {
         note(node, link->member, link->flags);
         confirm(node, link);
@@ -141,7 +145,7 @@ void leaving_tick(struct node *node)
 void membership_announce_stop(struct node *node, bool is_graceful)
 {
     enum settings_on_stop how = node->settings->on_stop;
-    uint8_t flags = node->self->flags | MEMBER_STOPPING;
+    unsigned flags = node->self->flags | MEMBER_STOPPING;
 
     if (voters_are_chosen(node) && !mode_is_merging(&node->machine)) {
         if (how == SETTINGS_STOP_LEAVE) {
@@ -155,7 +159,7 @@ void membership_announce_stop(struct node *node, bool is_graceful)
 
 void membership_set_flags(struct node *node, unsigned mask, unsigned flags)
 {
-    uint8_t next = (uint8_t)((node->self->flags & ~mask) | flags);
+    uint16_t next = (uint16_t)((node->self->flags & ~mask) | flags);
 
     if (next == node->self->flags) {
         return;

@@ -8,6 +8,7 @@
  *   member_change.c  adds and removes a member, on the leader
  *   directory.c      keeps the table of members and the log's directory equal
  *   voters.c         changes the voters automatically
+ *   sights.c         how long each member has been reachable, or not
  *   missing_voters.c names the voters that a majority lacks
  *   newcomers.c      members that wait to be admitted
  *   dropped.c        members that were removed while they were away
@@ -92,6 +93,10 @@ void membership_set_flags(struct node *node, unsigned mask, unsigned flags);
 
 /* Returns whether learners get votes automatically. */
 bool membership_has_standbys(const struct node *node);
+
+/* Returns the learners that would get the votes of leavers: see
+ * voter_plan_successors(). */
+struct spread_set membership_successors(const struct node *node);
 
 /* Returns whether all connected members have confirmed the announcement. A
  * member that had begun to stop before has told so by then. */

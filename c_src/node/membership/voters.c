@@ -3,13 +3,10 @@
  * members, gives the cluster the target number of voters, and replaces failed
  * voters. member_change.c does each change, one at a time.
  *
- * Reachability is judged by all voters, not only by the leader. Every member
- * tracks how long the other members have been unreachable, so that frequently
- * changing leaders still replace a failed voter. A new leader restarts the
- * count of how long a successor has been healthy. */
+ * sights.c says how long each member has been reachable or not. A new leader
+ * restarts the count of how long a successor has been healthy. */
 #include "base/ensure.h"
 #include "node/membership/internal.h"
-#include "node/shared/parts.h"
 #include "registry/evicted.h"
 #include "registry/replica_sets.h"
 
@@ -17,11 +14,12 @@
 
 enum {
     LOOK_MS = 250,
-    ABSENT_MS = 1000, /* a longer gap between checks: this member was paused */
-    RETRY_MS = 2000,  /* pause after a change that failed */
+    RETRY_MS = 2000,          /* pause after a change that failed */
     REFUSED_MS = 30000,       /* the same for a member that was not admitted */
     REPLACE_AFTER_MS = 60000, /* default */
     PATIENCE_MS = 5000,       /* for a leaving member whose successor lags */
+    SPREAD_SHARE =
+        4, /* divides stop_timeout, for a leaver's wait for the spread */
 };
 
 /* --- Settings ------------------------------------------------------------- */
@@ -77,7 +75,9 @@ static struct voter_plan_settings settings_of(const struct node *node)
         .replace_after_ms = NODE_SETTING(node, replace_after_ms),
         .well_ms = NODE_SETTING(node, replace_well_ms),
         .settle_ms = MEMBERSHIP_SETTLE_MS,
-        .patience_ms = PATIENCE_MS};
+        .patience_ms = PATIENCE_MS,
+        .spread_ms = (uint32_t)u64_min(PATIENCE_MS, settings->stop_timeout_ms /
+                                                        SPREAD_SHARE)};
 
     if (voters_are_chosen(node) && !is_given(settings, "replace_after_ms") &&
         !node->cluster_settings.replace_after_ms.is_set &&
@@ -104,32 +104,7 @@ uint32_t membership_missing_voters(const struct node *node)
     return count < node->settings->voters ? node->settings->voters - count : 0;
 }
 
-/* --- Who is reachable ----------------------------------------------------- */
-
-static struct sight *sight_of(struct voters *voters, uint64_t id)
-{
-    struct sight *free = NULL;
-
-    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
-        if (voters->sights[i].id == id) {
-            return &voters->sights[i];
-        }
-        if (voters->sights[i].id == 0) {
-            free = &voters->sights[i];
-        }
-    }
-    ensure(free != NULL); /* there are fewer voters and learners */
-    return free;
-}
-
-static void forget_others(struct voters *voters, const struct membership *now)
-{
-    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
-        if (membership_roles(now, voters->sights[i].id) == 0) {
-            voters->sights[i] = (struct sight){.id = 0};
-        }
-    }
-}
+/* --- What is known of the members ----------------------------------------- */
 
 /* Returns the target number of voters. A new cluster that waits for its first
  * members has one voter until they have joined, because only then can it still
@@ -148,51 +123,6 @@ static const char *name_of(const struct node *node, uint64_t id)
     const struct member *member = members_by_id(&node->members, id);
 
     return member == NULL ? "-" : (const char *)member->name.data;
-}
-
-/* The voters' reports still have a member for a moment after it has exited, so
- * for a stopping member the link decides. */
-static bool is_reachable(const struct node *node, uint64_t id)
-{
-    const struct member *member = members_by_id(&node->members, id);
-
-    return member != NULL && (member->flags & MEMBER_STOPPING) != 0
-               ? member->is_up
-               : parts_are_hearing(node, id);
-}
-
-static void look_at(struct node *node, struct sight *sight, uint64_t id)
-{
-    bool is_heard = is_reachable(node, id);
-
-    if (sight->id != id || sight->is_heard != is_heard) {
-        *sight = (struct sight){
-            .id = id, .since_ms = node->now_ms, .is_heard = is_heard};
-    }
-}
-
-/* Unreachability counts only while this member is in a majority. Otherwise this
- * member may be cut off itself. */
-static void watch(struct node *node)
-{
-    const struct membership *now = consensus_membership(node);
-    struct voters *voters = &node->membership->voters;
-    uint64_t passed_ms = node->now_ms - voters->looked_ms;
-
-    voters->looked_ms = node->now_ms;
-    if (!consensus_has_quorum(node) || passed_ms > ABSENT_MS) {
-        for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
-            voters->sights[i].since_ms += passed_ms;
-        }
-        return;
-    }
-    forget_others(voters, now);
-    for (uint32_t i = 0; i < now->voter_count; i++) {
-        look_at(node, sight_of(voters, now->voters[i]), now->voters[i]);
-    }
-    for (uint32_t i = 0; i < now->learner_count; i++) {
-        look_at(node, sight_of(voters, now->learners[i]), now->learners[i]);
-    }
 }
 
 static void begin_term(struct node *node)
@@ -221,6 +151,7 @@ static struct voter_plan_member describe(const struct node *node, uint64_t id)
         .id = id,
         .is_heard = member->is_up,
         .copy_rank = member_copy_rank(member),
+        .cannot_copy = (member->flags & MEMBER_CANNOT_COPY) != 0,
         .is_unfit = (member->flags & MEMBER_NO_VOTE) != 0 ||
                     members_is_void(member->instance),
         .is_outdated = members_is_void(member->instance),
@@ -232,6 +163,34 @@ static struct voter_plan_member describe(const struct node *node, uint64_t id)
         .domains = member->location.domains};
 }
 
+/* Describes the voters and the learners. Returns their number. */
+static uint32_t
+describe_all(const struct node *node,
+             struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX])
+{
+    const struct membership *now = consensus_membership(node);
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        members[count++] = describe(node, now->voters[i]);
+    }
+    for (uint32_t i = 0; i < now->learner_count; i++) {
+        members[count++] = describe(node, now->learners[i]);
+    }
+    return count;
+}
+
+struct spread_set membership_successors(const struct node *node)
+{
+    struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
+    const struct voter_plan_input input = {.now = consensus_membership(node),
+                                           .members = members,
+                                           .count =
+                                               describe_all(node, members)};
+
+    return voter_plan_successors(&input);
+}
+
 /* Adds what the leader knows. */
 static void judge(struct node *node, const struct voter_plan_settings *settings,
                   struct voter_plan_member *member)
@@ -239,12 +198,11 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
     const struct replica_group holders =
         evicted_holders_group(&node->machine.registry);
     struct voters *voters = &node->membership->voters;
-    struct sight *sight = sight_of(voters, member->id);
+    struct sight *sight = sights_look_at(node, member->id);
     uint64_t id = member->id;
     bool is_voter =
         (membership_roles(consensus_membership(node), id) & ROLE_VOTER) != 0;
 
-    look_at(node, sight, id);
     member->is_heard = sight->is_heard;
     member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
     member->has_log = consensus_has_log(node, id, voters->committed);
@@ -286,7 +244,7 @@ static bool free_name(struct node *node)
         member = members_by_name(&node->members,
                                  bytes_of_string(newcomer->entry.name));
         if (member != node->self &&
-            sight_of(&node->membership->voters, member->id)->is_lost) {
+            sights_find(&node->membership->voters, member->id)->is_lost) {
             members_entry(member, &entry);
             directory_free_name(&entry);
             return directory_propose(node, &entry, false, NULL);
@@ -308,16 +266,12 @@ gather(const struct node *node,
         .leader = consensus_leader(node),
         .is_calm = calm_allows_swaps(node),
         .is_complete = (node->self->flags & MEMBER_COVERED) != 0,
+        .keeps_spread = node->machine.version >= COMMAND_VERSION_7,
         .needs_copy =
             replica_sets_have_members(&node->machine.registry.replica_sets)};
 
     input.settings.voters = wanted_voters(node);
-    for (uint32_t i = 0; i < now->voter_count; i++) {
-        members[input.count++] = describe(node, now->voters[i]);
-    }
-    for (uint32_t i = 0; i < now->learner_count; i++) {
-        members[input.count++] = describe(node, now->learners[i]);
-    }
+    input.count = describe_all(node, members);
     for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
         const struct newcomer *newcomer = newcomers_at(node, i);
 
@@ -510,7 +464,7 @@ void voters_tick(struct node *node)
                              node->now_ms - voters->looked_ms < LOOK_MS)) {
         return;
     }
-    watch(node);
+    sights_watch(node);
     mark_next_voter(node);
     if (!decides) {
         return;
@@ -518,7 +472,7 @@ void voters_tick(struct node *node)
     if (is_new) {
         begin_term(node);
     }
-    forget_others(voters, consensus_membership(node));
+    sights_forget_others(voters, consensus_membership(node));
     plan = find_plan(node);
     voters->committed = consensus_commit_index(node);
     if (node->now_ms < voters->due_ms ||

@@ -163,6 +163,19 @@
           "unknown. So the loss of one zone or host may stop the cluster.",    \
           "The member works as usual, and counts as a zone of its own.",       \
           "Set `zone` or `host_id` on that node, or finish the upgrade.")      \
+    CHECK(no_zones, CLUSTER, NOTE, 10000,                                      \
+          "The members run on three or more hosts, and none has a zone. If "   \
+          "the hosts are in several zones, one zone may have most votes.",     \
+          "Votes and replicas are spread only over hosts.",                    \
+          "Set `zone` or `QUORATE_ZONE` on each node, also if all of them "    \
+          "are in one zone.")                                                  \
+    CHECK(standby_cannot_copy, CLUSTER, NOTE, 0,                               \
+          "This standby has failed to copy the states, so a stopping voter "   \
+          "may have to hand over to another zone, or without a copy.",         \
+          "Another standby copies the states, if there is one. This standby "  \
+          "keeps trying while no other standby can take its place.",           \
+          "Its log has the cause. Free its disk or raise `state_map_size`, "   \
+          "and restart it.")                                                   \
     CHECK(leader_changes, CLUSTER, WARNING, 0,                                 \
           "The leader changed more than 4 times in 15 minutes, "               \
           "because its heartbeats arrive too late.",                           \

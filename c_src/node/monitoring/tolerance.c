@@ -238,3 +238,28 @@ void check_zone_unknown(const struct node *node, struct findings *findings)
         }
     }
 }
+
+void check_no_zones(const struct node *node, struct findings *findings)
+{
+    const struct spread spread = members_spread(&node->members);
+
+    if (node->is_ready && spread.spans[SPREAD_ZONE] == 0 &&
+        spread.spans[SPREAD_HOST] >= SPREAD_DOMAINS_MIN) {
+        findings_add(findings, bytes_of(NULL, 0), "the members run on %u hosts",
+                     (unsigned)spread.spans[SPREAD_HOST]);
+    }
+}
+
+void check_standby_cannot_copy(const struct node *node,
+                               struct findings *findings)
+{
+    for (uint32_t i = 0; node->is_ready && i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member_stays(member) && (member->flags & MEMBER_CANNOT_COPY) != 0 &&
+            membership_roles(consensus_membership(node), member->id) ==
+                ROLE_LEARNER) {
+            findings_add(findings, member->name, "%s", "");
+        }
+    }
+}

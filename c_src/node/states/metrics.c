@@ -68,7 +68,7 @@ const struct metric states_metrics[] = {
      "voter.",
      .read = read_states_copied, .status = "states_copied"},
     {"quorate_standby_ready", METRIC_GAUGE, METRIC_COUNT,
-     "1 on the standby that could take over from a voter within stop_timeout.",
+     "1 on a standby that could take over from a voter within stop_timeout.",
      .read = read_has_copy},
     {"quorate_states_repaired_total", METRIC_COUNTER, METRIC_COUNT,
      "Stale replicas on this member that it has brought up to date.",

@@ -104,7 +104,7 @@ static const struct member *absent_voter(const struct node *node)
 /* Returns what has to happen before any one voter could leave. */
 static enum awaited awaited_by_cluster(const struct node *node)
 {
-    const struct member *standby = standby_chosen(node);
+    const struct member *standby = standby_awaited(node);
 
     if (!replica_sets_are_on_members(node)) {
         return AWAITS_NOTHING;
@@ -121,6 +121,27 @@ static enum awaited awaited_by_cluster(const struct node *node)
                    (standby != NULL && (standby->flags & MEMBER_HAS_COPY) != 0)
                ? AWAITS_NOTHING
                : AWAITS_STANDBY;
+}
+
+/* A new standby may not be connected to the other standbys yet, and so not know
+ * that a copy is missing. The voters know. */
+static enum awaited awaited_by_standby(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    enum awaited awaited = awaited_by_cluster(node);
+
+    for (uint32_t i = 0;
+         awaited == AWAITS_NOTHING &&
+         node->machine.version >= COMMAND_VERSION_7 && i < now->voter_count;
+         i++) {
+        const struct member *voter =
+            members_by_id(&node->members, now->voters[i]);
+
+        if (member_stays(voter) && (voter->flags & MEMBER_UNCOVERED) != 0) {
+            awaited = AWAITS_STANDBY;
+        }
+    }
+    return awaited;
 }
 
 static enum awaited awaited_by_spare(const struct node *node)
@@ -152,7 +173,7 @@ static enum awaited find_awaited(const struct node *node)
     }
     if ((membership_roles(consensus_membership(node), node->self->id) &
          ROLE_VOTER) == 0) {
-        return awaited_by_cluster(node);
+        return awaited_by_standby(node);
     }
     return count_incomplete(node, node->self->id) == 0 &&
                    catch_up_has_passed(node)
@@ -174,9 +195,9 @@ static void pass(const struct node *node)
 
 static void explain_standby(const struct node *node, struct buf *why)
 {
-    const struct member *standby = standby_chosen(node);
+    const struct member *standby = standby_awaited(node);
 
-    if (standby == NULL) {
+    if (standby == NULL || (standby->flags & MEMBER_HAS_COPY) != 0) {
         buf_printf(
             why,
             "it waits until a standby could take over the states of a voter");

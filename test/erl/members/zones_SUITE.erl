@@ -18,7 +18,8 @@ suite() ->
 all() ->
     [any_zone_can_be_lost, a_fixed_list_is_reported, hosts_count_without_zones,
      two_zones_and_an_unknown_zone, a_label_or_a_setting_names_the_zone,
-     a_standby_makes_room_for_the_third_zone, an_old_member_prevents_swaps].
+     a_standby_makes_room_for_the_third_zone, an_old_member_prevents_swaps,
+     a_standby_with_a_small_disk_gives_way].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -104,6 +105,7 @@ hosts_count_without_zones(Config) ->
     ?awaitMatch([{host, <<"x">>}], fatal(T)),
     start_each(T, [Last]),
     await_spread(T),
+    ?awaitMatch([undefined], noted(T, no_zones)),
     [ok = quorate_ct:kill_member(Context, M) || M <- lists:sublist(Members, 2)],
     ?assertEqual([1], lists:usort(read(T, Ids))).
 
@@ -205,6 +207,24 @@ an_old_member_prevents_swaps(Config) ->
     await_spread(T),
     ?assertEqual([1], lists:usort(read(T, Ids))).
 
+a_standby_with_a_small_disk_gives_way(Config) ->
+    Context = ?config(context, Config),
+    Places = in_zones("aab") ++ [["--zone", "c", "--state-map-size", "16MiB"] | in_zones("c")],
+    {Early, [#{node := Name} = Small, Large]} =
+        lists:split(3, Members = plan(Context, "m", 3, Places)),
+    #{worker := Worker} = T = start(Context, "m", Early, Members),
+    await_voters(T, 3),
+    ok = ct_fleet:fill(Worker, 10),
+    ok = ct_fleet:save_all(Worker, 10, rand:bytes(2000000)),
+    start_each(T, [Small]),
+    true = quorate_ct:await(failure, fun() ->
+        count_events(T, [Small], "standby_copy_failed") > 0
+    end),
+    start_each(T, [Large]),
+    await_spread(T),
+    ?awaitMatch([Name], noted(T, standby_cannot_copy)),
+    ?assertEqual([], noted(T, no_zones)).
+
 %% Clusters
 
 orders() -> list_to_integer(os:getenv("ORDERS", "0")).
@@ -277,6 +297,9 @@ health(T) ->
 
 details(T, Check) ->
     [Detail || #{name := Name, detail := Detail} <- map_get(findings, health(T)), Name =:= Check].
+
+noted(T, Check) ->
+    [About || #{name := Name, about := About} <- map_get(notes, health(T)), Name =:= Check].
 
 count_events(#{context := Context}, Members, Event) ->
     Pattern = list_to_binary(["event=", Event, " "]),

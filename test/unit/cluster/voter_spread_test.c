@@ -9,7 +9,14 @@
 
 #include <string.h>
 
-enum { NODES_MAX = 18, STEPS_MAX = 60, ORDERS = 20, KEYS = 50, SEEDS = 1000 };
+enum {
+    NODES_MAX = 18,
+    SPREAD_MS = 5000,
+    STEPS_MAX = 60,
+    ORDERS = 20,
+    KEYS = 50,
+    SEEDS = 1000
+};
 
 /* Member i + 1 is members[i]. The first `input.count` have been started. */
 struct cluster {
@@ -41,7 +48,8 @@ static void bootstrap(struct cluster *c, uint32_t voters)
         .settings = {.voters = voters, .replace_after_ms = 60, .well_ms = 10},
         .leader = 1,
         .is_complete = true,
-        .needs_copy = true};
+        .needs_copy = true,
+        .keeps_spread = true};
 }
 
 /* --- The oracle, which doesn't use consensus/spread.h --------------------- */
@@ -365,6 +373,177 @@ static void a_learner_makes_room_for_the_third_zone(void **state)
     assert_int_equal(membership_roles(&c.now, 13), ROLE_VOTER);
 }
 
+/* --- Deployments ---------------------------------------------------------- */
+
+/* As a platform waits for readiness. Returns the number of copies. */
+static size_t await_copies(struct cluster *c)
+{
+    const struct spread_set chosen = voter_plan_successors(&c->input);
+    struct spread_set again;
+
+    for (uint32_t i = 0; i < c->input.count; i++) {
+        bool is_chosen = u64_is_among(i + 1, chosen.ids, chosen.count);
+
+        c->members[i].copy_rank = !is_chosen ? 0
+                                  : c->members[i].cannot_copy
+                                      ? 1
+                                      : VOTER_PLAN_HAS_COPY;
+    }
+    again = voter_plan_successors(&c->input);
+    assert_int_equal(again.count, chosen.count);
+    for (size_t i = 0; i < again.count; i++) {
+        assert_true(u64_is_among(again.ids[i], chosen.ids, chosen.count));
+    }
+    return chosen.count;
+}
+
+static void begin_to_leave(struct cluster *c, uint64_t id)
+{
+    c->members[id - 1].is_stopping = true;
+    c->members[id - 1].is_leaving = true;
+}
+
+/* A successor in the leaver's domain keeps the spread of all replicas too. */
+static void deploy(struct cluster *c, size_t level, uint64_t seed)
+{
+    char order[NODES_MAX] = "";
+
+    for (uint32_t i = 0; i < c->input.count; i++) {
+        order[i] = (char)(i + 1);
+    }
+    shuffle(order, seed);
+    for (size_t i = 0; order[i] != '\0'; i++) {
+        uint64_t old = (uint8_t)order[i];
+        struct voter_plan plan;
+
+        start(c, domain_of(c, old, SPREAD_ZONE),
+              level == SPREAD_HOST ? domain_of(c, old, level)
+                                   : c->input.count + 1);
+        settle(c, false);
+        assert_true(await_copies(c) <= 3);
+        begin_to_leave(c, old);
+        plan = voter_plan_next(&c->input);
+        if (membership_roles(&c->now, old) == ROLE_VOTER) {
+            assert_int_equal(plan.type, VOTER_PLAN_LEAVE);
+            assert_int_equal(domain_of(c, plan.gains, level),
+                             domain_of(c, old, level));
+            assert_int_equal(c->members[plan.gains - 1].copy_rank,
+                             VOTER_PLAN_HAS_COPY);
+            c->now = plan.target;
+        }
+        c->members[old - 1].is_heard = false;
+        settle(c, false);
+        assert_true(voters_survive(c, level));
+    }
+}
+
+static void a_deployment_keeps_the_spread(void **state)
+{
+    static const struct {
+        uint32_t voters;
+        char domains[10];
+    } shapes[] = {{3, "abc"},
+                  {3, "aabbcc"},
+                  {5, "aabbcc"},
+                  {3, "aaabbbccc"},
+                  {7, "aaabbbccc"}};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+        for (uint64_t order = 0; order < ORDERS; order++) {
+            size_t level = order % SPREAD_LEVELS;
+            char domains[sizeof(shapes[i].domains)];
+            struct cluster c;
+
+            memcpy(domains, shapes[i].domains, sizeof(domains));
+            shuffle(domains, order);
+            given(&c, shapes[i].voters, domains);
+            for (uint32_t j = 0; level == SPREAD_HOST && j < c.input.count;
+                 j++) {
+                c.members[j].domains = (struct spread_domains){
+                    {0, domain_of(&c, j + 1, SPREAD_ZONE)}};
+            }
+            settle(&c, true);
+            c.input.is_calm = false;
+            deploy(&c, level, order);
+        }
+    }
+}
+
+static void only_needed_standbys_copy(void **state)
+{
+    static const struct {
+        const char *zones;
+        size_t copies;
+    } rows[] = {{"??????", 1},
+                {"aabbab", 1},
+                {"abcaa", 1},
+                {"abcdd", 1},
+                {"abcabcabc", 3}};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct cluster c;
+
+        given(&c, 3, rows[i].zones);
+        assert_int_equal(await_copies(&c), rows[i].copies);
+    }
+}
+
+static void a_leaver_waits_briefly_for_the_copy_in_its_zone(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, "abcac");
+    c.input.settings.spread_ms = SPREAD_MS;
+    c.members[3].copy_rank = VOTER_PLAN_HAS_COPY;
+    c.members[4].copy_rank = 1;
+    begin_to_leave(&c, 3);
+    assert_int_equal(voter_plan_next(&c.input).type, VOTER_PLAN_NONE);
+    c.members[2].stopping_ms = SPREAD_MS;
+    assert_int_equal(voter_plan_next(&c.input).gains, 4);
+    c.members[2].stopping_ms = 0;
+    c.members[4].cannot_copy = true;
+    assert_int_equal(voter_plan_next(&c.input).gains, 4);
+    c.members[4].cannot_copy = false;
+    c.members[4].copy_rank = VOTER_PLAN_HAS_COPY;
+    assert_int_equal(voter_plan_next(&c.input).gains, 5);
+
+    /* A standby that isn't needed doesn't delay the leaver. */
+    c.input.settings.patience_ms = SPREAD_MS;
+    c.members[3].has_log = false;
+    assert_int_equal(voter_plan_next(&c.input).gains, 5);
+}
+
+static void a_standby_that_cannot_copy_gives_way(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, "aabca");
+    c.members[3].cannot_copy = true;
+    assert_int_equal(await_copies(&c), 2);
+    settle(&c, true);
+    assert_int_equal(c.swaps, 0);
+    start(&c, 3, 6);
+    settle(&c, false);
+    assert_int_equal(await_copies(&c), 1);
+    settle(&c, true);
+    assert_int_equal(membership_roles(&c.now, 6), ROLE_VOTER);
+}
+
+static void each_zone_with_a_spare_gets_a_standby(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, "abcaaaabbbcc");
+    settle(&c, true);
+    assert_int_equal(c.rooms, 1);
+    assert_int_equal(await_copies(&c), 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -374,6 +553,11 @@ int main(void)
         cmocka_unit_test(a_swap_waits_for_calm_states_and_a_copy),
         cmocka_unit_test(only_a_leaver_prefers_the_copy_to_the_zone),
         cmocka_unit_test(a_learner_makes_room_for_the_third_zone),
+        cmocka_unit_test(a_deployment_keeps_the_spread),
+        cmocka_unit_test(only_needed_standbys_copy),
+        cmocka_unit_test(a_leaver_waits_briefly_for_the_copy_in_its_zone),
+        cmocka_unit_test(a_standby_that_cannot_copy_gives_way),
+        cmocka_unit_test(each_zone_with_a_spare_gets_a_standby),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

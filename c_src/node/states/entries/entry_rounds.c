@@ -17,7 +17,7 @@
  * The progress has three values. `applied`: this member has all entries that
  * the log had at this epoch. `synced`: no item below this version can still be
  * missing here. `horizon`: the lowest `synced` of the holders and the
- * standby. */
+ * chosen standbys. */
 #include "base/ensure.h"
 #include "node/membership/membership.h"
 #include "node/states/entries/entries.h"
@@ -102,8 +102,9 @@ static uint64_t lowest_open_version(const struct node *node)
 static uint64_t find_horizon(const struct node *node)
 {
     const struct evicted_set *holders = entry_holders(node);
-    const struct member *standby =
-        membership_has_standbys(node) ? standby_chosen(node) : NULL;
+    const struct spread_set standbys = membership_has_standbys(node)
+                                           ? standbys_chosen(node)
+                                           : (struct spread_set){.count = 0};
     uint64_t horizon = holders->next_number != 0
                            ? 0
                            : entry_report_of(node, node->self->id)->synced;
@@ -112,9 +113,11 @@ static uint64_t find_horizon(const struct node *node)
         horizon = u64_min(horizon,
                           entry_report_of(node, holders->replicas[i])->synced);
     }
-    return standby == NULL
-               ? horizon
-               : u64_min(horizon, entry_report_of(node, standby->id)->synced);
+    for (size_t i = 0; i < standbys.count; i++) {
+        horizon =
+            u64_min(horizon, entry_report_of(node, standbys.ids[i])->synced);
+    }
+    return horizon;
 }
 
 static void saved(struct node *node, struct entry_call *call,
@@ -263,8 +266,7 @@ static void begin(struct node *node, struct entry_round *round)
  * the surplus copies. */
 static void follow_role(struct node *node, struct entry_round *round)
 {
-    bool keeps_all =
-        membership_has_standbys(node) && standby_chosen(node) == node->self;
+    bool keeps_all = membership_has_standbys(node) && standby_is_chosen(node);
 
     if (round->standby.keeps_all && !keeps_all && is_voter(node)) {
         keeps_all = membership_is_joint(consensus_membership(node)) ||

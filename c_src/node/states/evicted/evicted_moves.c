@@ -123,7 +123,7 @@ static bool awaits_standby(const struct node *node,
             node->now_ms < member->stopping_ms + PROMOTION_MS &&
             (membership_roles(consensus_membership(node), member->id) &
              ROLE_VOTER) != 0) {
-            return standby_chosen(node) != NULL;
+            return standbys_chosen(node).count > 0;
         }
     }
     return false;

@@ -103,7 +103,12 @@ bool survivors_give_up(const struct node *node, uint64_t id);
 bool states_are_taken_over(const struct node *node);
 /* Returns how long a round may take on a standby that is ready. */
 uint64_t standby_round_max_ms(const struct node *node);
-/* Returns the standby that copies the states; NULL: there is none. */
-const struct member *standby_chosen(const struct node *node);
+/* Returns the standbys that copy the states, and whether this member is among
+ * them. */
+struct spread_set standbys_chosen(const struct node *node);
+bool standby_is_chosen(const struct node *node);
+/* Returns the chosen standby for whose copy new members wait; if they need not
+ * wait, a standby with a copy. NULL: there is no standby. */
+const struct member *standby_awaited(const struct node *node);
 
 #endif

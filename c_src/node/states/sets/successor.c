@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Which standby copies the states, to replace the next voter that leaves, and
+ * Which standbys copy the states, to replace the next voter that leaves, and
  * whether such a takeover is under way. Other work on replicas asks here, so
  * that it doesn't move what the takeover is about to move at once. */
 #include "cluster/descriptor.h"
@@ -27,7 +27,7 @@ static bool is_better(const struct member *member, const struct member *best)
 /* Returns the best learner that is connected, not stopping, and may get a vote;
  * or NULL. Excluded are a member whose data directory must not be used any more
  * (a void instance), and one whose replicas were taken over. */
-const struct member *standby_chosen(const struct node *node)
+static const struct member *find_best(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
     const struct member *best = NULL;
@@ -44,6 +44,58 @@ const struct member *standby_chosen(const struct node *node)
         }
     }
     return best;
+}
+
+struct spread_set standbys_chosen(const struct node *node)
+{
+    const struct member *best = find_best(node);
+    struct spread_set chosen = {.count = 0};
+
+    if (best == NULL) {
+        return chosen;
+    }
+    /* Members of earlier versions know of only one standby with a copy. */
+    if (node->machine.version >= COMMAND_VERSION_7) {
+        chosen = membership_successors(node);
+    }
+    if ((chosen.count == 0 || best->is_next_voter) &&
+        !u64_is_among(best->id, chosen.ids, chosen.count)) {
+        spread_set_add(&chosen, best->id);
+    }
+    return chosen;
+}
+
+bool standby_is_chosen(const struct node *node)
+{
+    struct spread_set chosen;
+
+    if ((membership_roles(consensus_membership(node), node->self->id) &
+         ROLE_VOTER) != 0) {
+        return false;
+    }
+    chosen = standbys_chosen(node);
+    return u64_is_among(node->self->id, chosen.ids, chosen.count);
+}
+
+/* Nobody waits for a standby that cannot copy, if another standby has a copy.
+ */
+const struct member *standby_awaited(const struct node *node)
+{
+    const struct spread_set chosen = standbys_chosen(node);
+    const struct member *found = NULL;
+
+    for (size_t i = 0; i < chosen.count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, chosen.ids[i]);
+
+        if ((member->flags & (MEMBER_HAS_COPY | MEMBER_CANNOT_COPY)) == 0) {
+            return member;
+        }
+        if (found == NULL || (member->flags & MEMBER_HAS_COPY) != 0) {
+            found = member;
+        }
+    }
+    return found;
 }
 
 /* Returns how long a standby may need to refresh its copy, and still count as

@@ -58,7 +58,7 @@ struct transfer {
 
 struct standby {
     bool is_copying; /* a round is under way: one transfer from each source */
-    uint32_t first;  /* place among the voters of the preferred source */
+    uint32_t first;  /* of the preferred source, from the nearest voter */
     uint64_t sources[MEMBERSHIP_VOTERS_MAX];
     uint32_t source_count;
     uint32_t next;     /* of the sources */

@@ -1,16 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
- * One standby keeps a copy of all states, so that it needs only recent changes
- * when it gets the vote of a leaver (takeover.c). It refreshes the copy in
- * rounds, and takes each state from one of its replicas. A round is the same
- * work as a takeover, so its duration tells whether one would end in time.
+ * A chosen standby (sets/successor.c) keeps a copy of all states, so that it
+ * needs only recent changes when it gets the vote of a leaver (takeover.c). It
+ * refreshes the copy in rounds, and takes each state from one of its replicas.
+ * A round is the same work as a takeover, so its duration tells whether one
+ * would end in time.
  *
  * The copy is in no majority, and no write waits for it. A member that is not
- * this standby any more deletes the copies that have not become replicas.
+ * chosen any more deletes the copies that have not become replicas.
  *
- * The standby announces two flags to the other members: MEMBER_COPYING while it
+ * The standby announces flags to the other members: MEMBER_COPYING while it
  * keeps the copy, and MEMBER_HAS_COPY while it could take over in time. That
  * also needs the evicted sandboxes, which have separate rounds
- * (entry_rounds_are_prepared()). */
+ * (entry_rounds_are_prepared()). MEMBER_CANNOT_COPY makes the members choose
+ * another standby, and stays until this member has a copy or restarts. */
 #include "node/states/standby/standby.h"
 
 #include "base/err.h"
@@ -73,6 +75,14 @@ static bool is_source(const struct node *node, uint64_t id)
     return false;
 }
 
+static void announce_failure(struct node *node)
+{
+    if (node->machine.version >= COMMAND_VERSION_7) {
+        membership_set_flags(node, MEMBER_HAS_COPY | MEMBER_CANNOT_COPY,
+                             MEMBER_CANNOT_COPY);
+    }
+}
+
 /* A round that was too slow, or has met a temporary error (`is_passing`), is
  * repeated soon. After another error the next round prefers another source. */
 static void end_round(struct node *node, int rv)
@@ -86,6 +96,10 @@ static void end_round(struct node *node, int rv)
     if (!is_passing && rv != standby->rv) {
         log_line(LOG_WARN, "standby_copy_failed", "why=\"%s\"", err_text(rv));
     }
+    /* A single error may be the fault of the source. */
+    if (rv == ERR_NO_SPACE || (!is_passing && rv == standby->rv)) {
+        announce_failure(node);
+    }
     standby->is_copying = false;
     standby->rv = rv;
     standby->took_ms = took_ms;
@@ -96,7 +110,12 @@ static void end_round(struct node *node, int rv)
         (is_quick || !is_passing
              ? size_min(PAUSE_MIN_MS + PAUSE_FACTOR * took_ms, PAUSE_MAX_MS)
              : RETRY_MS);
-    membership_set_flags(node, MEMBER_HAS_COPY, is_quick ? MEMBER_HAS_COPY : 0);
+    if (is_quick) {
+        membership_set_flags(node, MEMBER_HAS_COPY | MEMBER_CANNOT_COPY,
+                             MEMBER_HAS_COPY);
+    } else {
+        membership_set_flags(node, MEMBER_HAS_COPY, 0);
+    }
 }
 
 /* Begins the transfer (transfer.c) from the next source that has states to
@@ -120,17 +139,36 @@ static void continue_round(struct node *node, int rv)
     end_round(node, rv);
 }
 
+/* Returns the place of a voter in this member's zone, or else 0. That is the
+ * cheapest source, and the standbys of different zones don't share it. */
+static uint32_t nearest_voter(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        const struct member *voter =
+            members_by_id(&node->members, now->voters[i]);
+
+        if (voter != NULL && voter->location.domains.at[SPREAD_ZONE] ==
+                                 node->self->location.domains.at[SPREAD_ZONE]) {
+            return i;
+        }
+    }
+    return 0;
+}
+
 /* The sources are the connected voters, in the order of preference. A round
  * needs a majority of the voters. */
 static void begin_round(struct node *node)
 {
     const struct membership *now = consensus_membership(node);
     struct standby *standby = &node->states->standby;
+    uint32_t first = nearest_voter(node) + standby->first;
 
     transfer_stop(node);
     standby->source_count = 0;
     for (uint32_t i = 0; i < now->voter_count; i++) {
-        uint64_t id = now->voters[(standby->first + i) % now->voter_count];
+        uint64_t id = now->voters[(first + i) % now->voter_count];
 
         if (links_member(node, id) != NULL) {
             standby->sources[standby->source_count++] = id;
@@ -159,7 +197,7 @@ static void swept(struct node *node, int rv)
     node->states->standby.sweep_ms = node->now_ms + PAUSE_MAX_MS;
 }
 
-/* This member is not the standby that copies. It deletes its copies once all
+/* This member is not a standby that copies. It deletes its copies once all
  * states have their replicas; a transfer without a source does that. */
 static void resign(struct node *node)
 {
@@ -200,6 +238,7 @@ static bool is_due(const struct node *node, const struct standby *standby)
 void standby_tick(struct node *node)
 {
     struct standby *standby = &node->states->standby;
+    int evicted_rv = node->states->holder.round.last.rv;
 
     if (!node->is_ready || node->machine.version < COMMAND_VERSION_5 ||
         !membership_has_standbys(node)) {
@@ -208,8 +247,10 @@ void standby_tick(struct node *node)
     if (node->states->succession.to == node->self->id) {
         return; /* takeover.c has the transfer */
     }
-    if (standby_chosen(node) != node->self ||
-        !replica_sets_are_on_members(node)) {
+    if (!replica_sets_are_on_members(node)) {
+        membership_set_flags(node, MEMBER_CANNOT_COPY, 0);
+    }
+    if (!standby_is_chosen(node) || !replica_sets_are_on_members(node)) {
         resign(node);
         return;
     }
@@ -218,6 +259,9 @@ void standby_tick(struct node *node)
         (standby->is_copying &&
          node->now_ms - standby->began_ms > standby_round_max_ms(node))) {
         membership_set_flags(node, MEMBER_HAS_COPY, 0);
+    }
+    if (evicted_rv == ERR_NO_SPACE || evicted_rv == ERR_IO) {
+        announce_failure(node);
     }
     /* A first copy would slow the takeover, which has a deadline. */
     if (!standby->is_copying && is_due(node, standby) &&

@@ -57,15 +57,35 @@ static bool lacks_most(const struct node *node, uint64_t from, uint64_t to)
     return lacking > all / 2;
 }
 
-/* Prefers the member whose copy of the states is further, and then a member
- * with far fewer replicas. */
-static bool is_better(const struct node *node, const struct member *member,
-                      const struct member *best)
+static uint32_t intrusion_of(const struct node *node, uint64_t from,
+                             uint64_t to)
+{
+    const struct membership *now = consensus_membership(node);
+    const struct spread spread = members_spread(&node->members);
+    const struct spread_set voters =
+        spread_set_of(now->voters, now->voter_count);
+
+    return spread_intrusion(&spread, &voters, from, to);
+}
+
+/* Prefers the member whose copy of the states is further, then a copy in the
+ * leaver's zone, and then a member with far fewer replicas. */
+static bool is_better(const struct node *node, uint64_t from,
+                      const struct member *member, const struct member *best)
 {
     const struct registry *registry = &node->machine.registry;
 
     if (member_copy_rank(member) != member_copy_rank(best)) {
         return member_copy_rank(member) > member_copy_rank(best);
+    }
+    if (member_copy_rank(member) > 0 &&
+        node->machine.version >= COMMAND_VERSION_7) {
+        uint32_t own = intrusion_of(node, from, member->id);
+        uint32_t other = intrusion_of(node, from, best->id);
+
+        if (own != other) {
+            return own < other;
+        }
     }
     /* Only less than half counts: two new voters get new states at the same
      * rate, and the choice must not alternate between them. */
@@ -86,7 +106,7 @@ static uint64_t find_successor(const struct node *node, uint64_t from)
 
         if (member_stays(member) && lacks_most(node, from, member->id) &&
             !takeover_has_left(&node->machine.takeover, member->id) &&
-            (best == NULL || is_better(node, member, best))) {
+            (best == NULL || is_better(node, from, member, best))) {
             best = member;
         }
     }
