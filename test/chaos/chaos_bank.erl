@@ -93,7 +93,7 @@ read_notices(Shown) ->
 
 one_of(List) -> lists:nth(rand:uniform(length(List)), List).
 
-call(Server, Request) -> quorate_server:call(Server, Request, ?CALL_MS).
+call(Server, Request) -> chaos_worker:call_server(Server, Request, #{timeout => ?CALL_MS}).
 
 pay({_, From} = Server, {_, To}, IsFatal) ->
     call(Server, {pay, To, rand:uniform(100), IsFatal}) =:= {ok, ok}

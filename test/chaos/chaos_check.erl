@@ -16,7 +16,8 @@
 
 %% quorate_call gives a member this much more than the deadline of 5 s; the rest is
 %% for a busy machine.
--define(ANSWER_MS, 5500 + 1500).
+-define(BEYOND_MS, (500 + 1500)).
+-define(ANSWER_MS, (5000 + ?BEYOND_MS)).
 %% A lease of the default profile, the time to stop and a start behind it.
 -define(BEFORE_US, 15000000).
 -define(LINE_MAX, 65536).
@@ -175,6 +176,12 @@ call(Host, [At, <<"end">>, _, Op, Id, Ms, Still | Result], {Worst, Results}) ->
         chaos_log:violation("~s ~s on host ~b crashed: ~s, at ~s", [Op, Id, Host, Text, At]),
     {Worst#{Op => max(Net, maps:get(Op, Worst, 0))},
      maps:update_with(reason(Text), fun(N) -> N + 1 end, 1, Results)};
+call(Host, [At, <<"slow">>, Module, Timeout, Ms, Still], {Worst, Results}) ->
+    Net = binary_to_integer(Ms) - binary_to_integer(Still),
+    _ = Net > binary_to_integer(Timeout) + ?BEYOND_MS andalso
+        chaos_log:violation("a call to ~s on host ~b with a timeout of ~s ms took ~b ms, at ~s",
+                            [Module, Host, Timeout, Net, At]),
+    {Worst#{Module => max(Net, maps:get(Module, Worst, 0))}, Results};
 call(_, _, Acc) ->
     Acc.
 

@@ -119,6 +119,8 @@ carry_out({stutter, Service, Host, Times, OnMs, OffMs}, _) ->
     end);
 carry_out({cut, _, Cuts, Ms}, _) ->
     netted({drop, Cuts}, Ms);
+carry_out({vanish, Host, Ms}, #{client := Client}) ->
+    chaos_vanish:fault(Host, fun() -> hold(Ms) end, Client);
 carry_out({flap, Cuts, Times, OnMs, OffMs}, _) ->
     times(Times, OffMs, fun() -> netted({drop, Cuts}, OnMs) end);
 carry_out({loss, Host, Percent, Ms}, _) ->

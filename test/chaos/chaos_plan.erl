@@ -20,6 +20,7 @@
                | {freeze_leader, ms()}
                | {stutter, service(), host(), Times :: pos_integer(), ms(), ms()}
                | {cut, Kind :: atom(), [{host() | 9, host() | 9}], ms()}
+               | {vanish, host(), ms()}
                | {flap, [{host(), host()}], Times :: pos_integer(), ms(), ms()}
                | {loss, host() | all, 1..100, ms()}
                | {delay, host(), ms(), ms()}
@@ -44,7 +45,7 @@
 hosts() -> [1, 2, 3, 4, 5].
 
 -spec styles() -> [atom()].
-styles() -> lists:uniq(?STYLES).
+styles() -> lists:uniq(?STYLES) ++ [vanish].
 
 %% Options: those with a disk of their own that can be filled; whether there are delays,
 %% clocks that are wrong, and a database; a style in place of the one that is drawn.
@@ -56,9 +57,11 @@ round(Seed, Number, Options) ->
     {Seconds, Rand2} = between(20, 40, Rand1),
     Faults = lists:keymerge(1, faults(Style, 500, Seconds * 1000, Options, Rand2, []),
                             database_faults(Seconds * 1000, Options, rand:jump(Rand2))),
-    #{round => Number, style => Style, faults => Faults, ms => Seconds * 1000}.
+    Vanish = chaos_vanish:plan(Style, Seconds * 1000, rand:jump(rand:jump(Rand2))),
+    #{round => Number, style => Style, faults => lists:keymerge(1, Faults, Vanish),
+      ms => Seconds * 1000}.
 
-faults(_, At, End, _, _, Faults) when At >= End ->
+faults(Style, At, End, _, _, Faults) when At >= End; Style =:= vanish ->
     lists:reverse(Faults);
 faults(Style, At, End, Options, Rand, Faults) ->
     {Kind, Rand1} = pick(kinds(Style), Rand),

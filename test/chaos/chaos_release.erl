@@ -81,7 +81,8 @@ append() ->
     end.
 
 add(Key, TimeoutMs) ->
-    case quorate_server:call({?MODULE, Key}, {add, rand:uniform(1 bsl 56)}, TimeoutMs) of
+    Request = {add, rand:uniform(1 bsl 56)},
+    case chaos_worker:call_server({?MODULE, Key}, Request, #{timeout => TimeoutMs}) of
         {ok, Item} -> note({added, Key, Item});
         {error, _} = Error -> Error
     end.

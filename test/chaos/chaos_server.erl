@@ -95,7 +95,7 @@ step(Dice, Key, Number, File) ->
     note(Result, Key, File).
 
 call(Key, Request, Options) ->
-    quorate_server:call({?MODULE, Key}, Request, Options#{timeout => ?TIMEOUT_MS}).
+    chaos_worker:call_server({?MODULE, Key}, Request, Options#{timeout => ?TIMEOUT_MS}).
 
 note({ok, none}, _, _) -> ok;
 note({ok, {Item, Position}}, Key, File) -> write(File, {at, Key, Item, Position});

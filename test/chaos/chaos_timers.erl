@@ -88,7 +88,8 @@ client() ->
 one_of(List) -> lists:nth(rand:uniform(length(List)), List).
 
 set(Server, Time) ->
-    case quorate_server:call(Server, {set, rand:uniform(1 bsl 56), Time}, ?CALL_MS) of
+    Request = {set, rand:uniform(1 bsl 56), Time},
+    case chaos_worker:call_server(Server, Request, #{timeout => ?CALL_MS}) of
         {ok, {At, Faults}} ->
             _ = [ok = note({wrong, Server, Fault}) || Fault <- lists:sublist(Faults, 1)],
             note({used, Server, At});

@@ -5,6 +5,7 @@
 %%
 %%   TIME begin N OP ID            before a call that changes something
 %%   TIME end N OP ID MS STILL RESULT     MS it took, in STILL of them this node stood still
+%%   TIME slow MODULE TIMEOUT MS STILL    a call to a server that took over a second
 %%   TIME owner ID EPOCH           a sandbox begins here
 %%   TIME attached MEMBER          as the agent says it
 %%
@@ -12,7 +13,7 @@
 -module(chaos_worker).
 
 -export([main/1, start_link/2, spec/1, start_free/1, free_spec/0, is_free/1, log/2, local/0,
-         quiet/0, note_owner/1, without_restarts/2]).
+         quiet/0, note_owner/1, without_restarts/2, call_server/3]).
 
 -define(CALL_EVERY_MS, 60).
 -define(OWN_MAX, 3).
@@ -154,6 +155,8 @@ pulse(Before) ->
     pulse(Now).
 
 still(From, To) ->
+    %% What the pulse has not seen yet.
+    _ = To - From > 1000 andalso receive after 2 * ?PULSE_MS -> ok end,
     lists:sum([min(To, B) - max(From, A) || {A, B} <- ets:tab2list(chaos_gaps), B > From, A < To]).
 
 %% A client
@@ -272,9 +275,16 @@ call(Op, Id, Fun, #{n := N}) ->
     From = now_ms(),
     Result = try Fun() catch Class:Reason -> {crash, Class, Reason} end,
     To = now_ms(),
-    %% What the pulse has not seen yet.
-    _ = To - From > 1000 andalso receive after 2 * ?PULSE_MS -> ok end,
     ok = line("end ~b ~s ~s ~b ~b ~0p", [N, Op, Id, To - From, still(From, To), brief(Result)]),
+    Result.
+
+%% As quorate_server:call/3, for the check of its deadline.
+-spec call_server(quorate_server:server(), term(), #{timeout := pos_integer(), _ => _}) -> term().
+call_server({Module, _} = Server, Request, #{timeout := Ms} = Options) ->
+    From = now_ms(),
+    Result = quorate_server:call(Server, Request, Options),
+    To = now_ms(),
+    _ = To - From > 1000 andalso line("slow ~s ~b ~b ~b", [Module, Ms, To - From, still(From, To)]),
     Result.
 
 brief({error, {already_exists, _}}) -> {error, already_exists};
