@@ -8,6 +8,9 @@
 
 -export_type([deadline/0, kind/0]).
 
+%% Each call takes several of these.
+-compile({inline, [now_ms/0, at_least/2]}).
+
 -type deadline() :: integer().
 -type kind() :: repeatable | wake | conflict | server_call | chain_write | merge | merge_once.
 
@@ -18,11 +21,11 @@ now_ms() -> erlang:monotonic_time(millisecond).
 in(Ms) -> now_ms() + Ms.
 
 -spec left(deadline()) -> non_neg_integer().
-left(Until) -> max(0, Until - now_ms()).
+left(Until) -> at_least(0, Until - now_ms()).
 
 %% @doc Returns the time left as the option `timeout' of a call, which can't be 0.
 -spec timeout(deadline()) -> pos_integer().
-timeout(Until) -> max(1, Until - now_ms()).
+timeout(Until) -> at_least(1, Until - now_ms()).
 
 -spec is_temporary(Reason :: term(), kind()) -> boolean().
 is_temporary(Reason, Kind) -> lists:member(Reason, temporary(Kind)).
@@ -42,6 +45,9 @@ retry(Call, Kind, PauseMs, Until) ->
     end.
 
 %% Internals
+
+at_least(Least, Ms) when Ms < Least -> Least;
+at_least(_, Ms) -> Ms.
 
 %% A call that may take effect twice.
 temporary(repeatable) -> [timeout, no_quorum, no_member, busy];

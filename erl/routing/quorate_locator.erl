@@ -39,7 +39,8 @@ process(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
                         Pid -> {ok, Pid, direct}
                     end
             end,
-    case await_way(any, Id, Timeout, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
+    Until = quorate_deadline:in(Timeout),
+    case await_way(any, Id, Until, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
         {ok, Pid, _} -> Pid;
         {error, _} -> undefined
     end;
@@ -62,11 +63,10 @@ await(Id, Sandbox, Until) ->
 %% @doc As {@link await/2}, and returns the process and a way to it: the way that `Known' has
 %% without the members, or that `Look' finds; `direct' if the process's node doesn't answer.
 %% `not_in_memory', only for a guess: the server is evicted or doesn't exist.
--spec await_way(quorate_routes:kind(), quorate:any_id(), pos_integer(),
+-spec await_way(quorate_routes:kind(), quorate:any_id(), quorate_deadline:deadline(),
                 fun(() -> {ok, pid(), Way} | none), look()) ->
           {ok, pid(), Way} | {error, not_in_memory | quorate:reason()}.
-await_way(Kind, Id, Timeout, Known, Look) ->
-    Until = quorate_deadline:in(Timeout),
+await_way(Kind, Id, Until, Known, Look) ->
     case Known() of
         none -> way(Kind, guess(Kind, Id, Until), Known, {Id, Until, Look});
         Found -> Found

@@ -14,6 +14,8 @@
 %% The tag of a call.
 -dialyzer({no_improper_lists, [monitored/5, await/5, give_up/2]}).
 
+-compile({inline, [owner_of/3, exchange/5, carried/5, by_carrier/5]}).
+
 %% The first pause before a name is looked up again.
 -define(PAUSE_MIN_MS, 10).
 -define(PAUSE_MAX_MS, 200).
@@ -100,7 +102,7 @@ subject(_, _) ->
 
 owner_of(Kind, Id, Until) ->
     Timeout = quorate_deadline:timeout(Until),
-    quorate_locator:await_way(Kind, Id, Timeout, fun() -> quorate_gate:known(Kind, Id, Timeout) end,
+    quorate_locator:await_way(Kind, Id, Until, fun() -> quorate_gate:known(Kind, Id, Timeout) end,
                               fun(Pid) -> quorate_gate:look(Id, Pid) end).
 
 %% The name of a process that has ended is about to be freed, or taken over.
@@ -123,9 +125,7 @@ holder(Name, Until, Pause) ->
 
 send({server, _}, Pid, {route, Route} = Way, Request, Until) ->
     quorate_route_calls:call(Route, Request, Until,
-                             fun() -> carried(Pid, Way, Request, Until, none, none) end);
-send(_, Pid, Way, Request, Until) when node(Pid) =:= node() ->
-    monitored(Pid, Way, Request, Until, none);
+                             fun() -> carried(Pid, Way, Request, Until, none) end);
 send(_, Pid, Way, Request, Until) ->
     exchange(Pid, Way, Request, Until, none).
 
@@ -133,20 +133,20 @@ send(_, Pid, Way, Request, Until) ->
 exchange(Pid, Way, Request, Until, Watched) when node(Pid) =:= node() ->
     monitored(Pid, Way, Request, Until, Watched);
 exchange(Pid, Way, Request, Until, Watched) ->
-    Row = quorate_route_calls:add(Pid),
-    Result = carried(Pid, Way, Request, Until, Watched, Row),
-    ok = quorate_route_calls:remove(Row),
+    ok = quorate_route_calls:add(Pid),
+    Result = carried(Pid, Way, Request, Until, Watched),
+    ok = quorate_route_calls:remove(self()),
     Result.
 
 %% A monitor of a remote process blocks on a full connection, so a carrier makes the call.
-carried(Pid, Way, Request, Until, Watched, Row) ->
+carried(Pid, Way, Request, Until, Watched) ->
     case quorate_route_calls:finds_callers(Way) of
-        true -> by_carrier(Pid, Way, Request, Until, Watched, Row);
+        true -> by_carrier(Pid, Way, Request, Until, Watched);
         false -> monitored(Pid, Way, Request, Until, Watched)
     end.
 
-by_carrier(Pid, Way, Request, Until, Watched, Row) ->
-    try spawn_monitor(quorate_route_calls, carry, [self(), Row, Pid, Way, Request]) of
+by_carrier(Pid, Way, Request, Until, Watched) ->
+    try spawn_monitor(quorate_route_calls, carry, [self(), Pid, Way, Request]) of
         {Carrier, Ref} -> await(Ref, {Pid, Carrier}, Way, Until, Watched)
     catch
         error:system_limit -> monitored(Pid, Way, Request, Until, Watched)

@@ -18,15 +18,17 @@
 %% monitors, so callers of their nodes set these themselves.
 -module(quorate_route_calls).
 
--export([call/4, add/1, remove/1, finds_callers/1, carry/5, waiting/1]).
+-export([call/4, add/1, remove/1, finds_callers/1, carry/4, waiting/1]).
 -export([new/1, closed/3, down/3, sweep/1, stop/1]).
 
--export_type([calls/0, result/0, row/0]).
+-export_type([calls/0, result/0]).
 
 -include("quorate_routes.hrl").
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [call/4, carry/5]}).
+-dialyzer({no_improper_lists, [call/4, carry/4]}).
+
+-compile({inline, [shares/2, is_first_use/1, insert/2, delete/1]}).
 
 -define(FEW, 4).
 -define(SWEEP_MS, 2000).
@@ -39,7 +41,6 @@
 -opaque calls() :: #calls{}.
 %% The reason `unknown': the process has exited while nobody monitored it.
 -type result() :: {reply, term()} | {down, Reason :: term()} | timeout.
--type row() :: {atomics:atomics_ref() | none, reference()}.
 
 %% In callers
 
@@ -58,23 +59,20 @@ call(#route{pid = Pid, senders = Senders} = Route, Request, Until, Monitored) ->
                  false -> Monitored()
              end,
     _ = unalias(Alias),
-    ok = remove({Senders, Alias}),
+    ok = delete({Senders, Alias}),
     flush(Alias, Result).
 
 %% @doc Notes that the caller is calling this process by a carrier.
--spec add(pid()) -> row().
+-spec add(pid()) -> ok.
 add(Pid) ->
-    Row = {none, make_ref()},
-    _ = insert(Row, Pid),
-    Row.
-
--spec remove(row()) -> ok.
-remove(Row) ->
-    try ets:delete(?CALLS, Row) of
+    try ets:insert(?CALLS, {self(), self(), Pid}) of
         true -> ok
     catch
         error:badarg -> ok
     end.
+
+-spec remove(Caller :: pid()) -> ok.
+remove(Caller) -> delete(Caller).
 
 %% @doc Returns whether a handover on the owner's node uses {@link waiting/1}.
 -spec finds_callers(quorate_gate:way()) -> boolean().
@@ -82,21 +80,20 @@ finds_callers({route, #route{session = Session}}) -> atomics:get(Session, ?SHARE
 finds_callers(_) -> true.
 
 %% @doc A carrier. It exits with `{self(), Reply}', or with the exit reason of the called process.
-%% `Row' is the caller's, unless the holder of a route sweeps that.
--spec carry(Caller :: pid(), row() | none, pid(), quorate_gate:way(), term()) -> ok.
-carry(Caller, Row, Pid, Way, Request) ->
-    Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
+-spec carry(Caller :: pid(), pid(), quorate_gate:way(), term()) -> ok.
+carry(Caller, Pid, Way, Request) ->
     _ = erlang:monitor(process, Caller),
-    %% The first monitor may have blocked for long.
-    ok = case is_process_alive(Caller) of
-             true -> quorate_gate:send(Way, Pid, {'$gen_call', {Caller, [alias | Ref]}, Request});
-             false -> quorate_gate:leave(Way)
-         end,
+    Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
+    %% That monitor may have blocked for long.
     receive
-        {[alias | Ref], Reply} -> exit({self(), Reply});
-        {'DOWN', Ref, process, _, Reason} -> exit(Reason);
-        {'DOWN', _, process, Caller, _} when Row =:= none -> ok;
-        {'DOWN', _, process, Caller, _} -> remove(Row)
+        {'DOWN', _, process, Caller, _} -> ok = quorate_gate:leave(Way), remove(Caller)
+    after 0 ->
+        ok = quorate_gate:send(Way, Pid, {'$gen_call', {Caller, [alias | Ref]}, Request}),
+        receive
+            {[alias | Ref], Reply} -> exit({self(), Reply});
+            {'DOWN', Ref, process, _, Reason} -> exit(Reason);
+            {'DOWN', _, process, Caller, _} -> remove(Caller)
+        end
     end.
 
 %% @doc Returns the processes of this node that are calling these processes. Other nodes call it.
@@ -129,7 +126,7 @@ down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) 
         {Senders, Others} ->
             _ = [begin
                      Alias ! {Alias, down, told(Reason, Senders), Connection},
-                     remove({Senders, Alias})
+                     delete({Senders, Alias})
                  end || [Alias] <- callers(Senders)],
             Calls#calls{closed = Others};
         error ->
@@ -141,7 +138,7 @@ down(Monitor, Reason, #calls{connection = Connection, closed = Closed} = Calls) 
 sweep(#calls{closed = Closed, sweep_at = At} = Calls) ->
     case quorate_deadline:left(At) of
         0 ->
-            _ = [remove(Key) || {Key, Pid, _} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
+            _ = [delete(Key) || {Key, Pid, _} <- ets:tab2list(?CALLS), not is_process_alive(Pid)],
             Calls#calls{closed = maps:filter(fun keep/2, Closed),
                         sweep_at = quorate_deadline:in(?SWEEP_MS)};
         _ ->
@@ -232,4 +229,11 @@ insert(Key, Pid) ->
         Size -> Size
     catch
         error:badarg -> 0
+    end.
+
+delete(Key) ->
+    try ets:delete(?CALLS, Key) of
+        true -> ok
+    catch
+        error:badarg -> ok
     end.

@@ -3,7 +3,8 @@
 
 %% On the calling node: a #route{} for each cached sandbox.
 -define(ROUTES, quorate_routes).
-%% On the calling node: {{Senders, Alias}, Caller, Pid} for each call of quorate_route_calls.
+%% On the calling node: {{Senders, Alias}, Caller, Pid} for each call of quorate_route_calls, or
+%% {Caller, Caller, Pid} if it can't share a monitor.
 -define(CALLS, quorate_route_calls).
 %% On the calling node: {Node, Holder}, and {{warm, Place}, Holder} for each holder that renews its
 %% session between calls.
