@@ -66,9 +66,16 @@ each_ran_once(Server, Calls) ->
 
 callers() -> [Pid || {_, Pid, _} <- ets:tab2list(?TABLE)].
 
+%% Those that have a monitor of their own, which another process has set for them.
 monitoring(Server, Pids) ->
-    [Pid || Pid <- Pids, {_, Monitors} <- [process_info(Pid, monitors)],
-            lists:member({process, Server}, Monitors)].
+    [Pid || Pid <- Pids,
+            lists:any(fun(Other) -> Other =:= whereis(quorate_remote_server)
+                                        orelse lists:member(Server, monitored(Other))
+                      end, monitored(Pid))].
+
+monitored(Pid) ->
+    [Other || {_, Monitors} <- [process_info(Pid, monitors)], {process, Other} <- Monitors,
+              is_pid(Other)].
 
 holder() ->
     hd([Pid || {{quorate_route_holder, _}, Pid, _, _}
