@@ -181,10 +181,15 @@ earlier(Parent, Name) ->
     All = directories(Parent),
     Owners = [Owner || {_, Owner} <- All],
     Found = [{IsNamesake, filelib:last_modified(filename:join(Dir, "identity")), Dir, Owner}
-             || {Dir, Owner} <- All, not is_in_use(Dir),
+             || {Dir, Owner} <- All, is_abandoned(Dir),
                 IsNamesake <- [alive(Owner) =:= alive(Name)],
                 IsNamesake orelse not knows_any(Dir, Owners -- [Owner])],
     [{Dir, Owner} || {_, _, Dir, Owner} <- lists:reverse(lists:sort(Found))].
+
+%% A member restarts when its cluster merges. The file `joining' covers that gap, and the lock
+%% covers the times before and after it, so it is read on both sides.
+is_abandoned(Dir) ->
+    not (is_in_use(Dir) orelse begins_anew(Dir) orelse is_in_use(Dir)).
 
 directories(Parent) ->
     case file:list_dir(Parent) of

@@ -82,9 +82,14 @@ whose_data_are_named(Config) ->
     [Leave(Owner, Others) || Owner <- Others],
     ok = call(Node, logger, set_primary_config, [level, notice]),
     Leave(hd(Others), Others),
+    %% This member is between two starts, since its cluster merges into another cluster.
+    Joining = filename:join([filename:dirname(Dir), "app4@127.0.0.1", "joining"]),
+    ok = filelib:ensure_dir(Joining),
+    ok = file:write_file(Joining, ""),
+    Leave("app4@127.0.0.1", ["app4@127.0.0.1"]),
     Leave("shop1@127.0.0.9", ["shop1@127.0.0.9" | Others]),
     ok = await_log(Config, Node, "shop1@127.0.0.9 --rename quorate-shop1@127.0.0.1 --cluster 0+aa"),
-    ?assertEqual(nomatch, re:run(ct_fleet:log(?config(context, Config), Node), "app[123]@")).
+    ?assertEqual(nomatch, re:run(ct_fleet:log(?config(context, Config), Node), "app[1234]@")).
 
 %% The test follows the advice of the node, and then the manual.
 all_nodes_are_renamed(Config) ->
