@@ -67,6 +67,11 @@ void peers_link_up(struct peers *peers, struct peer *peer)
         dial_detach(dial);
         dial_free(dial);
     }
+    if (peers->callbacks.refuses != NULL &&
+        peers->callbacks.refuses(peers->arg, peer)) {
+        peer_close(peer);
+        return;
+    }
     older = peers_find(peers, name);
     if (older != NULL) {
         peer_end(older, PEERS_END_REPLACED, "replaced");

@@ -57,6 +57,9 @@ struct peers_callbacks {
      * true to keep that link and refuse the new connection; `creation` is that
      * of the new node. NULL: the new link replaces the old one. */
     bool (*keeps)(void *arg, struct bytes name, uint32_t creation);
+    /* Called when a handshake has succeeded. Returns true to close the new
+     * connection, which then replaces no link. NULL: none is refused. */
+    bool (*refuses)(void *arg, const struct peer *peer);
     /* Reports that peers_dial() has failed. */
     void (*dial_failed)(void *arg, struct bytes name, const char *reason);
 };

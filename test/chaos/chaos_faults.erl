@@ -162,6 +162,8 @@ carry_out({moves, From, To, Then, Ms}, Context) ->
 carry_out({database, Kind, Host, Ms}, Context) ->
     chaos_database:fault(Kind, Host, fun() -> hold(Ms) end,
                          fun() -> call(Context, store_status, []) end);
+carry_out({clone, Host, Ms}, Context) ->
+    chaos_clone:fault(Host, {Ms, fun hold/1}, Context);
 carry_out({transfer, Host}, Context) ->
     call(Context, ask, [quorum_manager, transfer_leadership,
                         [chaos_api:member(Host), #{timeout => 3000}]]).

@@ -31,6 +31,7 @@
                | {restart, service(), host()}
                | {rolling, service()}
                | {transfer, host()}
+               | {clone, host(), ms()}
                | {drain, host(), ms()}
                | {moves, host(), host(), Then :: kill_leader | kill_target | freeze_source, ms()}
                | {database, chaos_database:kind(), host(), ms()}
@@ -39,7 +40,8 @@
                   ms := ms()}.
 
 -define(CLIENT, 9).
--define(STYLES, [single, single, nets, freezes, kills, disks, rolling, moves, storm, storm]).
+-define(STYLES, [single, single, nets, freezes, kills, disks, rolling, moves, storm, storm,
+                 clones]).
 
 -spec hosts() -> [host()].
 hosts() -> [1, 2, 3, 4, 5].
@@ -100,6 +102,9 @@ kinds(disks) -> [full_disk, slow_disk, slow_disk, failing_disk, kill_member, tra
 kinds(rolling) -> [rolling_members, rolling_workers, restart_member, restart_worker, transfer,
                    transfer, drain, drain];
 kinds(moves) -> [moves, moves, moves, drain, kill_leader, transfer];
+%% A clone of a member that is down for long counts as a restored volume, and the member as lost.
+%% Beside the permanent losses that would be a majority, so this style stops no member.
+kinds(clones) -> [clone, clone, pair, transfer, kill_worker];
 kinds(_) ->
     kinds(freezes) ++ kinds(kills) ++ kinds(disks) ++ nets()
         ++ [restart_member, restart_worker, rolling_members].
@@ -190,6 +195,7 @@ fault(restart_member, _, R) -> with([host], R, fun([H]) -> {restart, member, H} 
 fault(restart_worker, _, R) -> with([host], R, fun([H]) -> {restart, worker, H} end);
 fault(rolling_members, _, R) -> {{rolling, member}, R};
 fault(rolling_workers, _, R) -> {{rolling, worker}, R};
+fault(clone, _, R) -> with([host, {4000, 9000}], R, fun([H, Ms]) -> {clone, H, Ms} end);
 fault(transfer, _, R) -> with([host], R, fun([H]) -> {transfer, H} end);
 fault(drain, _, R) -> with([host, down], R, fun([H, Ms]) -> {drain, H, Ms} end);
 fault(moves, _, R) ->

@@ -150,6 +150,31 @@ static int put_members(struct erasure *erasure)
     return rv;
 }
 
+/* No erasure reaches the files that members have set aside. */
+static int put_set_aside(struct erasure *erasure)
+{
+    struct backup_job *job = erasure->job;
+    struct session_answer answer;
+    struct buf *names;
+    int rv;
+
+    (void)session_begin(job->session, "health_checker", "perform_health_check",
+                        0);
+    rv = session_call_allowing(job->session, "", &answer);
+    if (rv != 0) {
+        return rv;
+    }
+    names = pair_key(&job->result, "members_with_old_files");
+    TERM_FOREACH (note, term_get(answer.term, "notes")) {
+        if (bytes_is(term_atom(term_get(note, "name")), "files_set_aside")) {
+            etf_put_binary(term_cons(names),
+                           term_atom(term_get(note, "about")));
+        }
+    }
+    etf_put_nil(names);
+    return 0;
+}
+
 /* --- The repository ------------------------------------------------------- */
 
 /* A backup that can't be read may have the sandbox. */
@@ -251,6 +276,7 @@ static int run(struct erasure *erasure)
                          &erasure->work);
     }
     rv = put_members(erasure);
+    rv = rv != 0 ? rv : put_set_aside(erasure);
     rv = rv == 0 && url != NULL ? put_series(erasure) : rv;
     pair_string(&job->result, "remains",
                 url != NULL ? "freed disk blocks; the id in logs; those "

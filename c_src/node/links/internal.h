@@ -13,6 +13,18 @@
 
 enum { MEMBER_MESSAGES_MAX = 64, RELOAD_ERROR_SIZE = 512 };
 
+/* A process that was refused under the name of a member: clones.c. */
+struct clone {
+    uint64_t member; /* its id; 0: unused */
+    uint32_t creation;
+    uint64_t since_ms;   /* the first refusal */
+    uint64_t refused_ms; /* the last refusal */
+    uint64_t barred_ms;  /* until then it is refused without another link */
+    bool is_suspect;     /* it has shown an old log */
+    bool is_confirmed;   /* another process of the member runs too */
+    char address[PEERS_ADDRESS_SIZE];
+};
+
 struct links {
     struct tls *tls;            /* NULL: links are not encrypted */
     struct cookies *cookies;    /* secrets.c */
@@ -24,6 +36,7 @@ struct links {
     struct peers *peers;
     struct inbox inbox;
     struct list all; /* struct link */
+    struct clone clones[MEMBERS_MAX];
     /* Collected from the parts. */
     const struct member_message *messages[MEMBER_MESSAGES_MAX];
     size_t message_count;

@@ -9,6 +9,7 @@
 #include "dist/frame.h"
 #include "etf/match.h"
 #include "node/links/access.h"
+#include "node/links/clones.h"
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
 
@@ -329,6 +330,11 @@ static bool keeps(void *arg, struct bytes name, uint32_t creation)
     return parts_keep_link((const struct node *)arg, name, creation);
 }
 
+static bool refuses(void *arg, const struct peer *peer)
+{
+    return clones_refuse((struct node *)arg, peer);
+}
+
 /* Scans a long frame while it arrives. Scanning it at once would delay other
  * links. */
 static void piece(void *arg, struct peer *peer, struct bytes beginning,
@@ -434,6 +440,7 @@ int links_listen(struct node *node, struct buf *error)
                                                 .beginning = beginning,
                                                 .down = peer_down,
                                                 .keeps = keeps,
+                                                .refuses = refuses,
                                                 .dial_failed = dial_failed}};
     int rv = peers_new(node->loop, &config, &links->peers);
 

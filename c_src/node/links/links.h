@@ -5,6 +5,7 @@
  *               messages of agents to the parts that answer them
  *   send.c      output
  *   access.c    rights
+ *   clones.c    second processes of members
  *   secrets.c   cookies
  *   trust.c     revoked certificates, and links with outdated credentials */
 #ifndef QUORATE_NODE_LINKS_LINKS_H
@@ -14,6 +15,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/list.h"
+#include "cluster/health_message.h"
 #include "dist/chunks.h"
 #include "dist/inbox.h"
 #include "io/peers.h"
@@ -58,6 +60,8 @@ struct link {
     uint64_t join_ms;         /* when it last asked to be taken in; 0: never */
     struct location location; /* as the peer has told it */
     bool is_location_told;    /* this member's, to the peer */
+    /* Paths and sizes of the files that the peer has set aside; "": none. */
+    char set_aside[HEALTH_DETAIL_SIZE_MAX + 1];
 };
 
 extern const struct part links_part;

@@ -12,6 +12,7 @@
  * accept nothing else from it. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "node/links/clones.h"
 #include "node/membership/internal.h"
 
 #include <string.h>
@@ -438,6 +439,7 @@ const struct member_message hello_messages[] = {
      .is_first = true,
      .is_binary = true,
      .receive = locations_receive},
+    {.kind = "processes", .is_binary = true, .receive = clones_receive},
     {.kind = "make_room",
      .is_binary = true,
      .receive = dropped_receive_make_room},

@@ -132,6 +132,7 @@ struct membership_part {
     uint64_t invite_ms;           /* leader: time to invite outdated members */
     struct progress progress;
     struct redial join_redials[SETTINGS_MEMBERS_MAX]; /* as settings->joins */
+    struct directory foreign; /* reconnect.c: addresses that aren't dialled */
     uint64_t informed[MEMBERS_MAX]; /* leaving.c: know that this member stops */
     struct member_change change;
     struct transfer_wait transfer;
@@ -205,6 +206,8 @@ void hello_refuse(struct node *node, struct link *link, const char *code);
 /* --- reconnect.c -----------------------------------------------------------
  */
 
+/* Compares the settings with the stored addresses, before those change. */
+void reconnect_open(struct node *node);
 void reconnect_note_link(struct node *node, struct member *member, bool is_up);
 void reconnect_failed(struct node *node, struct bytes name, const char *reason);
 void reconnect_tick(struct node *node);
@@ -255,9 +258,6 @@ void member_change_voters(struct node *node,
                           const struct membership *target);
 
 /* --- replicas.c ----------------------------------------------------------- */
-
-/* Counts the states that would have too few replicas without a member. */
-uint64_t replicas_count_needing(const struct node *node, uint64_t id);
 
 /* Returns whether to keep waiting for states that need the removed member,
  * which is the case while their number decreases. Before version 3, states keep

@@ -21,7 +21,8 @@
  *   version_hold.c   holds it, to allow a rollback
  *   progress.c       finds members with an old copy of their data directory
  *   outdated.c       excludes them, and has them join as new members
- *   rejoin.c         restarts as a new member of a cluster */
+ *   rejoin.c         restarts as a new member of a cluster
+ *   aside_files.c    lists and deletes the files that a rejoin has left */
 #ifndef QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 #define QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 
@@ -137,6 +138,9 @@ struct bytes membership_zone_of_worker(const struct node *node,
 
 /* Returns the id of the member being removed; 0: none. */
 uint64_t membership_leaving(const struct node *node);
+
+/* Counts the states that would have too few replicas without a member. */
+uint64_t replicas_count_needing(const struct node *node, uint64_t id);
 
 /* membership_count_outdated() counts the outdated members of the cluster;
  * membership_is_outdated() tells whether this one is. */

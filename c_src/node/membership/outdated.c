@@ -10,19 +10,21 @@
  *                          └─ its descriptor, if the log has         ▼
  *                             no majority ────────▶ tables of all others
  *
- * Once the log has that, the other members are a majority without it. The
- * leader then invites it to set its files aside, and to join as a new member,
- * which gets its place (voters.c). Until then a recovery may need the files. */
+ * Once the log has that, the other members are a majority without it. If that
+ * also holds for the replicas of each state, the leader invites it to set its
+ * files aside, and to join as a new member, which gets its place (voters.c).
+ * Until then a recovery may need the files. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/internal.h"
+#include "node/membership/rejoin.h"
 
 enum { INVITE_MS = 1000 };
 
 static const char remedy[] =
-    "If the other members are a majority, it moves its files aside and joins "
-    "as a new member; otherwise stop all members, and use `quorate recover` "
-    "with the newest directory";
+    "If the other members are a majority of the voters and of all replicas, it "
+    "moves its files aside and joins as a new member; otherwise see `quorate "
+    "health`, and keep the directory for `quorate recover`";
 
 static void let_go(struct node *node, struct link *link)
 {
@@ -128,7 +130,8 @@ void outdated_tick(struct node *node)
     }
     node->membership->invite_ms = node->now_ms + INVITE_MS;
     for (uint32_t i = 0; i < committed->count; i++) {
-        if (members_is_void(committed->entries[i].instance)) {
+        if (members_is_void(committed->entries[i].instance) &&
+            replicas_count_needing(node, committed->entries[i].id) == 0) {
             invite(node, &committed->entries[i]);
         }
     }
@@ -146,7 +149,8 @@ int outdated_receive_rejoin(struct node *node, struct link *link,
     /* After an error the next invitation tries again. */
     if (link->role == ROLE_MEMBER && node->membership->is_outdated &&
         !node->is_stopping && !node->is_leaving &&
-        big_endian_get(content.data, 8) == own) {
+        big_endian_get(content.data, 8) == own &&
+        rejoin_keep_predecessor(node) == 0) {
         (void)dropped_rejoin(node, "its data directory is an old copy");
     }
     return 0;

@@ -26,6 +26,7 @@ int membership_verify(struct node *node, struct buf *error)
     versions_open(node);
     lineage_open(node);
     progress_open(node);
+    reconnect_open(node);
     node->membership->has_rejoined =
         rejoin_has_happened(node->settings->data_dir);
     return identity_check(node, error);

@@ -6,11 +6,14 @@
  *   run 1 ── start 0, stored 70 ──▶ peer
  *   run 2 ── start 40 ────────────▶ peer: 40 is below 70, so it is outdated
  *
+ * A clone of a running member looks the same, so links/clones.h decides first.
+ *
  * Any earlier number is true, too. So the file needs no fsync, and a damaged
  * file counts as empty. test/models/gone_back.py checks the rule. */
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "node/links/clones.h"
 #include "node/membership/internal.h"
 
 #include <fcntl.h>
@@ -156,7 +159,9 @@ int progress_receive(struct node *node, struct link *link, struct bytes content,
     }
     known = place_of(node, link->member->instance);
     if (run != known->run && start < known->stored) {
-        outdated_shut_out(node, link->member);
+        if (!clones_suspect(node, link)) {
+            outdated_shut_out(node, link->member);
+        }
     } else if (run != known->run || stored > known->stored) {
         known->run = run;
         known->stored = u64_max(known->stored, stored);
@@ -177,6 +182,7 @@ void progress_tick(struct node *node)
          link = links_next(node, link)) {
         progress_tell(node, link);
     }
+    clones_tell(node);
     if (progress->is_changed) {
         progress->is_changed = false;
         save(node);

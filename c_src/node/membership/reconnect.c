@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Dials members. If a member doesn't answer at its address in the directory,
  * the address in the settings is tried, then epmd. Each of them may be out of
- * date. */
+ * date.
+ *
+ * If the setting `member` has none of the stored addresses, the data directory
+ * was moved or copied to another place, such as a staging system. The stored
+ * addresses and the hosts in the names may then lead to the original cluster,
+ * so those members are dialled only at the addresses in the settings. */
 #include "base/err.h"
 #include "node/membership/internal.h"
 #include "settings/value.h"
+
+#include <string.h>
 
 enum {
     DIAL_MIN_MS = 100,      /* first delay before dialling */
@@ -26,6 +33,32 @@ static void later(struct node *node, struct redial *redial)
     redial->pause_ms = pause_ms;
     redial->due_ms =
         node->now_ms + pause_ms / 2 + rng_below(&node->rng, pause_ms / 2 + 1);
+}
+
+/* A list of this member alone says nothing about the others. */
+void reconnect_open(struct node *node)
+{
+    const struct settings *settings = node->settings;
+    const struct directory *stored = &node->membership->descriptor.directory;
+    bool has_address = false;
+
+    for (uint32_t i = 0; i < stored->count; i++) {
+        const char *address = stored->entries[i].address;
+
+        has_address |= address[0] != '\0';
+        for (uint32_t j = 0; j < settings->member_count; j++) {
+            if (strcmp(address, settings->members[j].address.text) == 0) {
+                return;
+            }
+        }
+    }
+    if (has_address && settings->member_count > 1) {
+        node->membership->foreign = *stored;
+        log_line(LOG_WARN, "addresses_changed",
+                 "why=\"`member` has none of the addresses in %s/identity, so "
+                 "these are not dialled; list all members in `member`\"",
+                 settings->data_dir);
+    }
 }
 
 void reconnect_note_link(struct node *node, struct member *member, bool is_up)
@@ -70,17 +103,20 @@ configured(const struct settings_member *members, uint32_t count,
     return NULL;
 }
 
-/* Returns the address for this attempt; NULL: ask epmd. */
-static const struct settings_address *
-choose_address(const struct node *node, struct bytes name, const char *told,
-               uint32_t attempt, struct settings_address *room)
+/* Lists the addresses to try in turn, and returns their number. NULL stands for
+ * epmd. */
+static uint32_t list_addresses(const struct node *node, struct bytes name,
+                               const char *told, struct settings_address *room,
+                               const struct settings_address *choices[3])
 {
     const struct settings *settings = node->settings;
-    const struct settings_address *choices[3];
+    const struct directory_entry *foreign =
+        directory_find_name(&node->membership->foreign, name);
     const struct settings_address *address;
     uint32_t count = 0;
 
-    if (parse_address(told, room)) {
+    if ((foreign == NULL || strcmp(told, foreign->address) != 0) &&
+        parse_address(told, room)) {
         choices[count++] = room;
     }
     address = configured(settings->members, settings->member_count, name);
@@ -90,24 +126,29 @@ choose_address(const struct node *node, struct bytes name, const char *told,
     if (address != NULL) {
         choices[count++] = address;
     }
-    if (count == 0 || settings->epmd) {
+    if (foreign == NULL && (count == 0 || settings->epmd)) {
         choices[count++] = NULL;
     }
-    return choices[attempt % count];
+    return count;
 }
 
 static void dial(struct node *node, struct bytes name, const char *told,
                  struct redial *redial)
 {
+    const struct settings_address *choices[3];
     const struct settings_address *address;
     struct settings_address room;
+    uint32_t count;
 
     if (node->now_ms < redial->due_ms || links_find(node, name) != NULL) {
         return;
     }
-    address = choose_address(node, name, told, redial->attempts, &room);
-    redial->attempts++;
+    count = list_addresses(node, name, told, &room, choices);
     later(node, redial);
+    if (count == 0) {
+        return;
+    }
+    address = choices[redial->attempts++ % count];
     links_dial(node, name, address == NULL ? NULL : address->host,
                address == NULL ? 0 : address->port);
 }

@@ -2,6 +2,7 @@
 #include "node/membership/rejoin.h"
 
 #include "base/err.h"
+#include "node/membership/aside_files.h"
 #include "node/membership/internal.h"
 
 #include <dirent.h>
@@ -11,9 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#define JOINING_FILE "joining"
-/* Marks files that the cluster needs no more. */
-#define DROPPED_FILE "dropped"
+#define JOINING_FILE     "joining"
+#define PREDECESSOR_FILE "predecessor"
 
 enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 280 };
 
@@ -92,48 +92,53 @@ int rejoin_begin_alone(struct node *node)
     return save(node, &next);
 }
 
-static void remove_files(const char *dir)
-{
-    DIR *stream = opendir(dir);
-    const struct dirent *entry;
-
-    /* What can't be removed only takes space. */
-    while (stream != NULL && (entry = readdir(stream)) != NULL) {
-        (void)unlinkat(dirfd(stream), entry->d_name, 0);
-    }
-    if (stream != NULL) {
-        (void)closedir(stream);
-    }
-    (void)rmdir(dir);
-}
-
 void rejoin_mark_dropped(const char *dir)
 {
-    DIR *stream = opendir(dir);
-    const struct dirent *entry;
-    char folder[PATH_SIZE_MAX];
-    char mark[PATH_SIZE_MAX];
+    char path[PATH_SIZE_MAX];
 
-    while (stream != NULL && (entry = readdir(stream)) != NULL) {
-        path_of(dir, entry->d_name, folder);
-        path_of(folder, DROPPED_FILE, mark);
-        if (strncmp(entry->d_name, "before-", 7) == 0 &&
-            access(mark, F_OK) == 0) {
-            remove_files(folder);
-        }
+    path_of(dir, ASIDE_DROPPED_FILE, path);
+    if (sys_write_file(path, bytes_of_string("\n")) != 0) {
+        (void)unlink(path); /* no later removal supersedes these files then */
     }
-    if (stream != NULL) {
-        (void)closedir(stream);
+}
+
+int rejoin_keep_predecessor(const struct node *node)
+{
+    char path[PATH_SIZE_MAX];
+    uint8_t id[8];
+
+    big_endian_put(id, node->self->id, sizeof(id));
+    path_of(node->settings->data_dir, PREDECESSOR_FILE, path);
+    return sys_write_file(path, bytes_of(id, sizeof(id)));
+}
+
+uint64_t rejoin_predecessor(const char *dir)
+{
+    char path[PATH_SIZE_MAX];
+    struct buf file;
+    uint64_t id = 0;
+
+    path_of(dir, PREDECESSOR_FILE, path);
+    buf_init(&file, sizeof(id) + 1);
+    if (sys_read_file(path, sizeof(id) + 1, &file) == 0 &&
+        file.size == sizeof(id)) {
+        id = big_endian_get(file.data, sizeof(id));
     }
-    path_of(dir, DROPPED_FILE, mark);
-    if (sys_write_file(mark, bytes_of_string("\n")) != 0) {
-        (void)unlink(mark); /* the folder is then kept for ever */
-    }
+    buf_close(&file);
+    return id;
+}
+
+void rejoin_forget_predecessor(const char *dir)
+{
+    char path[PATH_SIZE_MAX];
+
+    path_of(dir, PREDECESSOR_FILE, path);
+    (void)unlink(path); /* else it waits again after a restart */
 }
 
 /* --- The next start ------------------------------------------------------- */
 
-static int read_descriptor(const char *dir, const char *name,
+int rejoin_read_descriptor(const char *dir, const char *name,
                            struct descriptor *ret_descriptor)
 {
     char path[PATH_SIZE_MAX];
@@ -163,8 +168,8 @@ static bool is_old(const char *name)
     return ends_with(name, ".wal") || ends_with(name, ".snap") ||
            ends_with(name, ".snap.new") || ends_with(name, ".snap.part") ||
            strcmp(name, "log") == 0 || strcmp(name, "host") == 0 ||
-           strcmp(name, DROPPED_FILE) == 0 || strncmp(name, "state.", 6) == 0 ||
-           strncmp(name, "entries.", 8) == 0;
+           strcmp(name, ASIDE_DROPPED_FILE) == 0 ||
+           strncmp(name, "state.", 6) == 0 || strncmp(name, "entries.", 8) == 0;
 }
 
 static int move(const char *dir, const char *to, const char *name)
@@ -218,13 +223,13 @@ int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
                     struct buf *error)
 {
     struct descriptor old;
-    int rv = read_descriptor(dir, JOINING_FILE, ret_descriptor);
+    int rv = rejoin_read_descriptor(dir, JOINING_FILE, ret_descriptor);
 
     if (rv == ERR_NOT_FOUND) {
         return rv;
     }
     if (rv == 0) {
-        rv = read_descriptor(dir, "identity", &old);
+        rv = rejoin_read_descriptor(dir, "identity", &old);
         if (rv == ERR_NOT_FOUND) {
             return 0;
         }

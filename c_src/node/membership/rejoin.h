@@ -3,11 +3,11 @@
  * as a new member that joins another cluster, or the same one:
  *
  *   file `joining`, with the new identity ──> end of the process ──> next
- * start: the old files go to `before-CLUSTER`, `identity` last ──> a new
+ * start: the old files go to `before-INSTANCE`, `identity` last ──> a new
  * directory with the new identity ──> `joining` is removed
  *
  * Each step can be repeated, so it doesn't matter where one is interrupted.
- * Nothing is deleted. */
+ * node/states/set_aside.c decides later whether the old files are deleted. */
 #ifndef QUORATE_NODE_MEMBERSHIP_REJOIN_H
 #define QUORATE_NODE_MEMBERSHIP_REJOIN_H
 
@@ -42,9 +42,17 @@ bool rejoin_has_happened(const char *dir);
 /* Once the new identity is saved. */
 void rejoin_end(const char *dir);
 
-/* Marks the files of a dropped member before they are moved aside, and removes
- * the previous such folder. Otherwise each restart of a voter that has a
- * standby would leave another folder. */
+/* Marks the files of a dropped member before they are moved aside. */
 void rejoin_mark_dropped(const char *dir);
+
+/* Write, read and delete the file `predecessor`: the id of the outdated member
+ * whose place this member takes. 0: none. */
+int rejoin_keep_predecessor(const struct node *node) MUST_USE;
+uint64_t rejoin_predecessor(const char *dir);
+void rejoin_forget_predecessor(const char *dir);
+
+/* Reads a file in the format of `identity`. */
+int rejoin_read_descriptor(const char *dir, const char *name,
+                           struct descriptor *ret_descriptor) MUST_USE;
 
 #endif

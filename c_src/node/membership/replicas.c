@@ -16,9 +16,11 @@ static bool needs(const struct node *node, const struct replica_group *set,
 
     for (uint32_t i = 0; i < set->count; i++) {
         uint64_t replica = set->members[i];
+        const struct member *member = members_by_id(&node->members, replica);
 
-        left +=
-            replica != id && (membership_roles(now, replica) & ROLE_VOTER) != 0;
+        left += replica != id &&
+                (membership_roles(now, replica) & ROLE_VOTER) != 0 &&
+                (member == NULL || !members_is_void(member->instance));
     }
     return replica_group_has(set, id) && left < set->count / 2U + 1;
 }

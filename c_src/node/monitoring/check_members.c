@@ -3,11 +3,13 @@
 #include "api/results.h"
 #include "base/version.h"
 #include "node/consensus/consensus.h"
+#include "node/links/clones.h"
 #include "node/links/links.h"
 #include "node/membership/membership.h"
 #include "node/merging/merging.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
+#include "node/states/states.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -204,10 +206,50 @@ void check_member_outdated(const struct node *node, struct findings *findings)
 
     for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
          i++) {
-        if (member->is_expected &&
-            (member == node->self ? membership_is_outdated(node)
-                                  : members_is_void(member->instance))) {
+        uint64_t needing;
+
+        if (!member->is_expected ||
+            !(member == node->self ? membership_is_outdated(node)
+                                   : members_is_void(member->instance))) {
+            continue;
+        }
+        needing = replicas_count_needing(node, member->id);
+        if (needing == 0) {
             findings_add(findings, member->name, "%s", "");
+        } else {
+            findings_add(findings, member->name,
+                         "%llu states have no majority without it; see "
+                         "`quorate recover states`",
+                         (unsigned long long)needing);
+        }
+    }
+}
+
+void check_member_cloned(const struct node *node, struct findings *findings)
+{
+    const struct member *member;
+
+    for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
+         i++) {
+        const char *address = clones_address(node, member);
+
+        if (address != NULL) {
+            findings_add(findings, member->name, "it connects from %s to %s",
+                         address, node->settings->name);
+        }
+    }
+}
+
+void check_files_set_aside(const struct node *node, struct findings *findings)
+{
+    if (states_set_aside(node)[0] != '\0') {
+        findings_add(findings, node->self->name, "%s", states_set_aside(node));
+    }
+    for (const struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->set_aside[0] != '\0') {
+            findings_add(findings, link->inbox_peer.name, "%s",
+                         link->set_aside);
         }
     }
 }

@@ -108,9 +108,18 @@
           "disk lost acknowledged data.",                                      \
           "The member no longer votes or counts.",                             \
           "If the other members are a majority, keep it running: it moves "    \
-          "its files aside, and joins as a new member. Otherwise stop all "    \
-          "members, and run `quorate recover plan` with the newest "           \
-          "directory.")                                                        \
+          "its files aside, and joins as a new member. While states need its " \
+          "replicas, it waits: keep a copy of its directory, run `quorate "    \
+          "recover states` with its name, and restore or stop the sandboxes "  \
+          "without a surviving copy. Without a majority, stop all members, "   \
+          "and run `quorate recover plan` with the newest directory.")         \
+    CHECK(member_cloned, MEMBER, WARNING, 0,                                   \
+          "A second process uses the name of this member, usually on a copy "  \
+          "of its data directory.",                                            \
+          "The second process is refused while the first one runs, and for a " \
+          "minute afterwards.",                                                \
+          "Stop the second process. Give a copy of a cluster another cookie, " \
+          "or no route to the original.")                                      \
     CHECK(members_apart, CLUSTER, WARNING, 1000,                               \
           "This member and another member can't reach each other, but both "   \
           "are reachable from here.",                                          \
@@ -585,6 +594,13 @@
           "added to the cluster.",                                             \
           "It catches up automatically.",                                      \
           "Wait. Add a new member with `quorate member add`.")                 \
+    CHECK(files_set_aside, CLUSTER, NOTE, 0,                                   \
+          "This member keeps files from before a removal, a merge or a "       \
+          "recovery. They take disk space, and may have erased data.",         \
+          "Files that are known to be redundant are deleted. These may have "  \
+          "the only copy of a write, so they stay.",                           \
+          "If `quorate wait --for replicas` passes and you miss no data, "     \
+          "delete the files in these directories, except `identity`.")         \
     CHECK(releases_differ, CLUSTER, WARNING, 5000,                             \
           "This member runs a different release than the queried member.",     \
           "Both work together. The cluster keeps the version that "            \

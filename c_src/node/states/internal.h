@@ -29,6 +29,22 @@ void holder_tick(struct node *node);
 int readiness_open(struct node *node, bool is_begun,
                    struct buf *error) MUST_USE;
 void readiness_tick(struct node *node);
+/* Returns whether this is a spare, and the members say that any one voter could
+ * leave. */
+bool readiness_is_covered_spare(const struct node *node);
+
+/* --- set_aside.c ---------------------------------------------------------- */
+
+void set_aside_open(struct node *node);
+void set_aside_close(struct node *node);
+void set_aside_tick(struct node *node);
+/* Updates the mark of the present files. A leaver exits in the turn in which
+ * its handover ends, so this can't wait for a tick. */
+void set_aside_follow(struct node *node);
+/* Send and handle the message `set_aside`. `link` may be NULL for sending. */
+void set_aside_tell(struct node *node, struct link *link);
+int set_aside_receive(struct node *node, struct link *link,
+                      struct bytes content, struct blob *shared) MUST_USE;
 
 /* --- metrics.c ------------------------------------------------------------ */
 

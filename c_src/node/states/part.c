@@ -22,6 +22,7 @@ static void open_states(struct node *node)
 
 static void close_states(struct node *node)
 {
+    set_aside_close(node);
     holder_close(node);
     states_close(node);
     state_moves_close(node);
@@ -48,6 +49,7 @@ static void tick(struct node *node)
     recovered_sweep_tick(node);
     catch_up_tick(node);
     readiness_tick(node);
+    set_aside_tick(node);
     appends_tick(node);
     states_applied(node); /* reads that have to be repeated */
 }
@@ -56,6 +58,20 @@ static void on_applied(struct node *node)
 {
     states_applied(node);
     rereplication_applied(node);
+    set_aside_follow(node);
+}
+
+static void on_members_changed(struct node *node)
+{
+    survivors_forget(node);
+    set_aside_follow(node);
+}
+
+/* An erasure that gets this member's answer then also knows of its files. */
+static void on_member_up(struct node *node, struct member *member)
+{
+    catch_up_member_up(node, member);
+    set_aside_tell(node, links_member(node, member->id));
 }
 
 /* A snapshot has replaced log entries that this member never applied, so it may
@@ -90,6 +106,10 @@ static const struct member_message messages[] = {
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
     {.kind = "lag", .is_binary = true, .receive = catch_up_receive},
+    {.kind = "set_aside",
+     .is_first = true,
+     .is_binary = true,
+     .receive = set_aside_receive},
     {.kind = "taking_over", .is_binary = true, .receive = takeover_receive},
     {.kind = NULL},
 };
@@ -106,11 +126,11 @@ const struct part states_part = {
     .open = open_states,
     .close = close_states,
     .tick = tick,
-    .member_up = catch_up_member_up,
+    .member_up = on_member_up,
     .member_down = holder_member_down,
     .entry_store = &entry_jobs_ops,
     .state_restored = on_restored,
-    .members_changed = survivors_forget,
+    .members_changed = on_members_changed,
     .event = on_event,
     .applied = on_applied,
     .keeps_loaded = evicted_sweep_keeps,

@@ -4,6 +4,10 @@
  * its replicas, as a voter; or else until any one voter could leave. A file in
  * its data directory marks the wait, which happens once.
  *
+ * A member that has set its files aside as outdated has lost its vote and its
+ * replicas, which no setting foresees. So it always waits until they are taken
+ * over, by itself or by another member.
+ *
  * Members that have the log announce by the flags MEMBER_COVERED and
  * MEMBER_UNCOVERED whether any one voter could leave now. A spare has no log,
  * and follows these flags. */
@@ -11,6 +15,7 @@
 #include "cluster/descriptor.h"
 #include "io/sys.h"
 #include "node/membership/membership.h"
+#include "node/membership/rejoin.h"
 #include "node/states/evicted/evicted.h"
 #include "node/states/internal.h"
 #include "node/states/standby/standby.h"
@@ -23,6 +28,7 @@ enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 32 };
 enum awaited {
     AWAITS_NOTHING,
     AWAITS_CLUSTER,      /* this member has not caught up with the log */
+    AWAITS_PREDECESSOR,  /* the outdated member is still to be replaced */
     AWAITS_OWN_REPLICAS, /* a voter: until it has its replicas, checked */
     AWAITS_VOTER,    /* not a voter: for a voter that is stopping or down, */
     AWAITS_REPLICAS, /* ... for states that lack replicas, */
@@ -50,6 +56,7 @@ int readiness_open(struct node *node, bool is_begun, struct buf *error)
         buf_printf(error, "%s can't be written: %s", path, err_text(rv));
     }
     node->states->is_awaiting = access(path, F_OK) == 0;
+    node->states->predecessor = rejoin_predecessor(node->settings->data_dir);
     return rv;
 }
 
@@ -161,8 +168,32 @@ static enum awaited awaited_by_spare(const struct node *node)
                : AWAITS_STANDBY;
 }
 
+bool readiness_is_covered_spare(const struct node *node)
+{
+    return membership_is_spare(node) &&
+           awaited_by_spare(node) == AWAITS_NOTHING;
+}
+
+/* The cluster forgets an outdated member once it has no vote and no replica. */
+static bool is_predecessor_replaced(const struct node *node)
+{
+    const struct member *predecessor =
+        members_by_id(&node->members, node->states->predecessor);
+
+    /* It is this member if a recovery has prevented the rejoin. */
+    if (predecessor != NULL && predecessor != node->self) {
+        return false;
+    }
+    return node->is_ready
+               ? count_incomplete(node, 0) == 0 && catch_up_has_passed(node)
+               : readiness_is_covered_spare(node);
+}
+
 static enum awaited find_awaited(const struct node *node)
 {
+    if (node->states->predecessor != 0 && !is_predecessor_replaced(node)) {
+        return AWAITS_PREDECESSOR;
+    }
     if (!node->states->is_awaiting || !node->settings->await_replicas ||
         !node->settings->vote || !membership_has_standbys(node)) {
         return AWAITS_NOTHING;
@@ -186,6 +217,10 @@ static void pass(const struct node *node)
 {
     char path[PATH_SIZE_MAX];
 
+    if (node->states->predecessor != 0) {
+        node->states->predecessor = 0;
+        rejoin_forget_predecessor(node->settings->data_dir);
+    }
     if (node->states->is_awaiting) {
         node->states->is_awaiting = false;
         path_of(node, path);
@@ -219,6 +254,10 @@ bool states_are_ready(const struct node *node, struct buf *why)
         return true;
     case AWAITS_CLUSTER: /* the check `ready` says so */
         return true;
+    case AWAITS_PREDECESSOR:
+        buf_printf(why, "its data directory was outdated, so it waits until "
+                        "its former vote and replicas are taken over");
+        break;
     case AWAITS_OWN_REPLICAS:
         buf_printf(
             why,

@@ -59,4 +59,7 @@ struct states_entries states_entries(const struct node *node);
  * fails, `why` gets what it waits for. */
 bool states_are_ready(const struct node *node, struct buf *why);
 
+/* Returns paths and sizes of the files that are set aside here; "": none. */
+const char *states_set_aside(const struct node *node);
+
 #endif

@@ -9,7 +9,7 @@
 -export([begin_case/2, end_case/2, recover/2, cluster/3, with_http/1, settled/2, start/2, kill/2,
          stop/2, join/3, add/3, dirs/1, run/2, cli/3, ask/4, status/2, metric/2, has_finding/3,
          complete/2, witnessed/3, evicted/2, on/2, each/3, fill/3, create/4, count/1, sleep/1,
-         read/2, retry/1, remedy/4]).
+         read/2, retry/1, remedy/4, copy_running/3]).
 
 -define(GROUPS, 10).
 
@@ -65,6 +65,13 @@ join(T, #{args := Args} = Member, #{node := Node, port := Port}) ->
 add(#{worker := Worker} = T, Member, Known) ->
     join(T, Member, Known),
     ?awaitMatch({ok, _}, ct_cluster:add_member(Worker, Known, Member)).
+
+%% Copies a running member's directory at one instant, like the snapshot of a volume.
+copy_running(#{context := Context}, #{dir := Dir}, To) ->
+    OsPid = quorate_ct:os_pid(Context, filename:basename(Dir)),
+    ok = quorate_ct:signal(OsPid, "STOP"),
+    {0, _, _} = quorate_ct:run(Context, "cp", ["-a", Dir, To]),
+    quorate_ct:signal(OsPid, "CONT").
 
 dirs(Members) -> [Dir || #{dir := Dir} <- Members].
 

@@ -3,6 +3,7 @@
 -module(leaving_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(STATES, 100).
@@ -14,7 +15,7 @@ all() ->
     [restart_moves_nothing_and_replacement_loses_nothing, one_node_is_replaced,
      blue_green, three_to_one_to_zero_and_back, four_stop_together,
      handover_begins_at_sigterm, too_little_time_is_an_error, runners_get_no_vote,
-     empty_disks_under_the_old_names, restarts_beside_a_standby_leave_one_folder].
+     empty_disks_under_the_old_names, restarts_beside_a_standby_leave_no_folder].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(leaving)} | Config].
@@ -197,7 +198,7 @@ empty_disks_under_the_old_names(Config) ->
     ct_fleet:kept(New, ?STATES).
 
 %% Two nodes restart in turn, so each restart hands everything over.
-restarts_beside_a_standby_leave_one_folder(Config) ->
+restarts_beside_a_standby_leave_no_folder(Config) ->
     Context = ?config(context, Config),
     [A] = ct_fleet:form(Context, ["j1"], []),
     ok = ct_fleet:fill(A, ?STATES),
@@ -209,7 +210,8 @@ restarts_beside_a_standby_leave_one_folder(Config) ->
         [Next | ct_fleet:start(Context, [Name], [Next])]
     end, [A, B], [1, 2, 3]),
     ok = ct_fleet:await_members(Standby, [Voter], [Standby]),
-    ?assertMatch([_], filelib:wildcard(filename:join(data_dir(Standby), "before-*"))),
+    [?awaitMatch([], filelib:wildcard(filename:join(data_dir(Node), "before-*")))
+     || Node <- [Voter, Standby]],
     ct_fleet:kept(Standby, ?STATES).
 
 %% Internals

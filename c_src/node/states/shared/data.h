@@ -6,6 +6,7 @@
 
 #include "base/map.h"
 #include "node/eviction/eviction.h"
+#include "node/membership/aside_files.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/locals.h"
 #include "node/states/shared/entries_data.h"
@@ -122,6 +123,18 @@ struct appends {
     uint64_t refusals;
 };
 
+/* The files that this member has set aside: set_aside.c. */
+struct set_aside {
+    struct aside_files files;
+    struct aside_job *job; /* in a thread; NULL: none */
+    bool had_files;        /* at the start */
+    bool is_marked;        /* the present files are marked as redundant */
+    uint64_t mark_ms;      /* after an error: no change of the mark before */
+    uint64_t delete_ms;    /* the same for a deletion */
+    uint64_t list_ms;
+    uint64_t tell_ms;
+};
+
 struct states {
     struct appends appends;
     struct list folds;    /* folding.c: waiting for the thread */
@@ -131,7 +144,9 @@ struct states {
     struct transfer transfer;
     struct standby standby;
     struct succession succession;
-    bool is_awaiting;           /* readiness.c: its check has not passed yet */
+    struct set_aside set_aside;
+    uint64_t predecessor; /* readiness.c: the outdated member it waits for */
+    bool is_awaiting;     /* readiness.c: its check has not passed yet */
     uint64_t replica_set_asked; /* the latest one of a write or promise here */
     bool accepts_survivors;     /* leader: survivors.c */
     uint32_t lost_count;
