@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The members skip the versions that a server has marked as having the same
- * state. Earlier releases neither write nor read these marks, so the states are
- * compared here too, as in quorate_history_client.erl. */
+ * state and timers. Earlier releases don't write these marks, so the versions
+ * are compared here too, as in quorate_history_client.erl. */
 #include "cli/state_previous.h"
 
 #include "cli/commands.h"
@@ -22,6 +22,11 @@ static struct bytes server_state(const struct buf *answer)
     struct bytes state = term_at(buf_bytes(answer), 1);
 
     return state_unwrap_server(&state).size > 0 ? state : bytes_of(NULL, 0);
+}
+
+static uint64_t timers_of(const struct buf *answer)
+{
+    return term_get_u64(term_at(buf_bytes(answer), 2), "timers_digest");
 }
 
 static enum cli_exit ask_at(struct client *client, const char *at)
@@ -85,7 +90,8 @@ enum cli_exit state_ask_previous(struct client *client, bool *ret_is_server)
         /* A member's chain has no more records. */
         for (int i = 0;
              i < CHAIN_RECORDS_MAX && code == CLI_EXIT_OK && present.size > 0 &&
-             bytes_equal(server_state(&client->answer), present);
+             bytes_equal(server_state(&client->answer), present) &&
+             timers_of(&client->answer) == timers_of(&other);
              i++) {
             code = step_back(client);
         }

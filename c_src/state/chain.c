@@ -51,8 +51,8 @@ static int read_extra(uint8_t tag, struct fields value,
         record->schema = take_u32(&value);
         record->has_schema = true;
     } else if (tag == EXTRA_SAME_STATE) {
-        record->state_since.epoch = take_u64(&value);
-        record->state_since.seq = take_u64(&value);
+        (void)take_bytes(&value, 2 * sizeof(uint64_t)); /* a version */
+        record->is_filler = take_u8(&value) == 1;
     } else if (tag >= EXTRA_REQUIRED) {
         return ERR_UNSUPPORTED;
     }
@@ -94,7 +94,6 @@ static int read_record(struct fields *fields, struct chain_record *record)
         return ERR_UNSUPPORTED;
     }
     record->kind = (enum chain_kind)kind;
-    record->state_since = record->version;
     record->follows_gap = (flags & FLAG_GAP) != 0;
     if (content_size(record) > CHAIN_SIZE_MAX ||
         (kind == CHAIN_WHOLE && body_size != content_size(record))) {
@@ -158,13 +157,10 @@ int chain_find(const struct chain *chain, struct state_version stored,
         }
     }
     if (at.by == CHAIN_PREVIOUS) {
-        const struct state_version since = chain->records[--after].state_since;
-
-        while (after > 0 &&
-               state_version_compare(chain->records[after - 1].state_since,
-                                     since) == 0) {
+        do {
             after--;
-        }
+        } while (after > 0 && chain->records[after].is_filler &&
+                 !chain->records[after].follows_gap);
     } else if (at.by != CHAIN_LATEST) {
         while (after > 0 && !has_begun(&chain->records[after - 1], at)) {
             after--;

@@ -39,9 +39,9 @@ struct chain_record {
     uint32_t timer_count;
     uint64_t timer_ms;                /* Unix time of the earliest timer */
     struct state_version reverted_to; /* epoch 0: it is no revert */
-    /* The version that has first written its state. A server also writes
-     * for its outbox, its timers and its request ids. */
-    struct state_version state_since;
+    /* It has the state and the user's timers of the version before it. A server
+     * also writes for its outbox and its request ids. */
+    bool is_filler;
     bool has_schema;     /* a worker with a release has written it */
     uint32_t schema;     /* of that release */
     uint64_t deployment; /* under which it was written; 0: none */
@@ -73,7 +73,7 @@ int chain_read(struct bytes value, struct chain *ret_chain) MUST_USE;
 /* Finds the record that was current at `at`. `stored` is the version of the
  * whole value, which a seal raises without a record. `*ret_is_exact` is false
  * if the record that `at` means may have been dropped. CHAIN_PREVIOUS is the
- * newest record with an earlier state than the last. ERR_NOT_FOUND. */
+ * record before the newest one that is not a filler. ERR_NOT_FOUND. */
 int chain_find(const struct chain *chain, struct state_version stored,
                struct chain_at at, uint32_t *ret_index,
                bool *ret_is_exact) MUST_USE;

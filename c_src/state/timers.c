@@ -2,6 +2,7 @@
 #include "state/timers.h"
 
 #include "base/err.h"
+#include "base/map.h"
 #include "base/mem.h"
 #include "etf/match.h"
 #include "etf/writer.h"
@@ -79,6 +80,41 @@ void timers_put(struct buf *out, struct bytes timers,
     buf_put(out, timers.data, before);
     etf_put_u64(out, read->deletion_ms);
     buf_put(out, timers.data + after, timers.size - after);
+}
+
+static uint64_t mix(uint64_t digest, struct bytes part)
+{
+    const uint64_t seed[2] = {digest, 0};
+
+    return map_hash(seed, part);
+}
+
+/* A period is {Ms, Phase} or {cron, {Expression, Zone, Since}}. */
+static uint64_t digest_of(struct bytes key, struct bytes timer)
+{
+    struct bytes period = term_at(timer, 3);
+    struct bytes schedule = term_at(period, 1);
+    uint64_t digest = mix(0, key);
+
+    if (period.size == 0) {
+        return mix(digest, timer);
+    }
+    digest = mix(mix(digest, term_at(timer, 1)), term_at(period, 0));
+    return mix(mix(digest, term_at(schedule, 0)), term_at(schedule, 1));
+}
+
+uint64_t timers_digest(struct bytes timers)
+{
+    struct term_iterator pairs = term_pairs(timers);
+    uint64_t digest = 0;
+
+    while (term_next(&pairs)) {
+        if (!term_is(pairs.key, "$outbox") &&
+            !term_is(pairs.key, "$delete_after")) {
+            digest ^= digest_of(pairs.key, pairs.value);
+        }
+    }
+    return digest;
 }
 
 static int append(struct buf *value, const struct chain *chain,

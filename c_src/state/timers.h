@@ -43,6 +43,10 @@ int timers_return(struct buf *value, uint64_t returned_ms) MUST_USE;
  * chain_extract(). */
 int timers_remove(struct buf *value) MUST_USE;
 
+/* Returns a digest of validated timers as a server's user has set them, like
+ * quorate_timers:as_set/1; 0: there are none. */
+uint64_t timers_digest(struct bytes timers);
+
 /* Appends the timers with the times that timers_read() has found. */
 void timers_put(struct buf *out, struct bytes timers,
                 const struct returned_timers *read);

@@ -8,7 +8,7 @@
 
 -export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
 -export([every/3, cron/3, with_message/2, next/2, failed/2, has_periodic/1, has_cron/1]).
--export([restored/2, corrections/2]).
+-export([restored/2, corrections/2, as_set/1]).
 -export([once/2, at/1, message/1, failures/1, interval/1]).
 
 -export_type([timers/0, changes/0, timer/0, period/0]).
@@ -146,6 +146,17 @@ restored(_, Timers) ->
 %% certain time.
 -spec corrections(Now :: integer(), timers()) -> changes().
 corrections(Now, Timers) -> maps:filtermap(fun(_, Timer) -> correct(Now, Timer) end, Timers).
+
+%% @doc Returns the timers as a server's user has set them: without the server's own, and without
+%% the next times of periodic timers. timers_digest() of state/timers.h has the same rule.
+-spec as_set(timers()) -> map().
+as_set(Timers) ->
+    maps:map(fun(_, Timer) ->
+                     case interval(Timer) of
+                         once -> Timer;
+                         Interval -> {Interval, message(Timer)}
+                     end
+             end, maps:without(['$outbox', '$delete_after'], Timers)).
 
 -spec encode(timers()) -> {ok, binary()} | {error, {limit, timers}}.
 encode(Timers) when map_size(Timers) =:= 0 ->

@@ -87,8 +87,15 @@ decode({<<>>, _}) -> throw({error, not_found});
 decode({State, _}) -> quorate_etf:decode(State).
 
 state_in({Place, Head, IsExact}, History) ->
-    {ok, decode(quorate_history:content(Place, History)),
-     (quorate_chain:describe(Head))#{exact => IsExact}}.
+    {_, Timers} = Content = quorate_history:content(Place, History),
+    Row = (quorate_chain:describe(Head))#{exact => IsExact},
+    {ok, decode(Content), with_digest(quorate_timers:as_set(quorate_timers:decode(Timers)), Row)}.
+
+with_digest(Timers, Row) when map_size(Timers) =:= 0 ->
+    Row;
+with_digest(Timers, Row) ->
+    <<Digest:64, _/binary>> = erlang:md5(term_to_binary(Timers, [deterministic])),
+    Row#{timers_digest => Digest}.
 
 locate(latest, _, Heads) ->
     first(fun(_, _) -> true end, 1, true, Heads);

@@ -309,21 +309,14 @@ pin(#store{epoch = Epoch, history = History, release = Release} = Store) ->
 
 same_state(#{same_state := true}, Timers, #store{history = History, timers = Before}) ->
     case quorate_history:heads(History) of
-        [Head | _] -> quorate_chain:same_state_extra(Head, as_set(Timers) =:= as_set(Before));
-        [] -> <<>>
+        [Head | _] ->
+            IsSame = quorate_timers:as_set(Timers) =:= quorate_timers:as_set(Before),
+            quorate_chain:same_state_extra(Head, IsSame);
+        [] ->
+            <<>>
     end;
 same_state(_, _, _) ->
     <<>>.
-
-%% The timers as the user has set them: without the server's own, and the next times of periodic
-%% timers.
-as_set(Timers) ->
-    maps:map(fun(_, Timer) ->
-                     case quorate_timers:interval(Timer) of
-                         once -> Timer;
-                         Ms -> {Ms, quorate_timers:message(Timer)}
-                     end
-             end, maps:without(['$outbox', '$delete_after'], Timers)).
 
 add(Content, Change, SameState, #store{timers = Timers, release = Release} = Store) ->
     Extras = [quorate_chain:extras(Timers, maps:get(reverted_to, Change, none)),

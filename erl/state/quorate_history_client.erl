@@ -18,10 +18,10 @@ versions(Id, Options) -> read(state_history, [Id], Options).
 state_at(Id, previous, Options) ->
     case previous(Id, Options) of
         no_other_state -> {error, not_found};
-        Answer -> Answer
+        Answer -> without_digest(Answer)
     end;
 state_at(Id, At, Options) ->
-    read(state_at, [Id, at(At)], Options).
+    without_digest(read(state_at, [Id, at(At)], Options)).
 
 %% @doc See {@link quorate:revert_state/2}.
 -spec revert(quorate:any_id(), quorate:at(), map()) -> quorate:result(quorate:sandbox()).
@@ -75,16 +75,19 @@ timers(Id, Options) ->
 read(Function, Args, Options) ->
     known(quorate_client:read(state_replicator, Function, Args ++ [Options], Options)).
 
-%% The members skip the versions that a server has marked as having the same state. Earlier releases
-%% neither write nor read these marks, and local mode doesn't read them. So the states are compared
+without_digest({ok, State, Row}) -> {ok, State, maps:remove(timers_digest, Row)};
+without_digest(Error) -> Error.
+
+%% The members skip the versions that a server has marked as having the same state and timers. Older
+%% releases don't write these marks, and local mode doesn't read them. So the versions are compared
 %% too, as in cli/state_previous.c. The latest state is read second: after a write in between, the
 %% first answer then stands.
 previous(Id, Options) ->
     case read(state_at, [Id, previous], Options) of
         {ok, {quorate_server, 1, #{state := _}}, _} = Answer ->
             case read(state_at, [Id, latest], Options) of
-                {ok, {quorate_server, 1, #{state := State}}, _} ->
-                    other_than(State, Answer, Id, Options);
+                {ok, {quorate_server, 1, #{state := State}}, Row} ->
+                    other_than({State, timers_digest(Row)}, Answer, Id, Options);
                 {ok, _, _} -> Answer;
                 {error, Reason} -> {error, Reason}
             end;
@@ -92,17 +95,22 @@ previous(Id, Options) ->
             Other
     end.
 
-other_than(State, {ok, {quorate_server, 1, #{state := State}}, Row}, Id, Options) ->
-    case Row of
-        #{version := {Epoch, Seq}} when Seq > 0 ->
-            other_than(State, read(state_at, [Id, {Epoch, Seq - 1}], Options), Id, Options);
-        #{} ->
-            no_other_state
+other_than({State, Timers} = Present, {ok, {quorate_server, 1, #{state := State}}, Row} = Answer,
+           Id, Options) ->
+    case {timers_digest(Row), Row} of
+        {Timers, #{version := {Epoch, Seq}}} when Seq > 0 ->
+            other_than(Present, read(state_at, [Id, {Epoch, Seq - 1}], Options), Id, Options);
+        {Timers, #{}} ->
+            no_other_state;
+        {_, _} ->
+            Answer
     end;
 other_than(_, {error, not_found}, _, _) ->
     no_other_state;
 other_than(_, Answer, _, _) ->
     Answer.
+
+timers_digest(Row) -> maps:get(timers_digest, Row, none).
 
 %% A server without a state would be removed, with its history. Other sandboxes can return to a
 %% version without a state, which state_at/3 doesn't find.

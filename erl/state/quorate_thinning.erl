@@ -33,7 +33,8 @@ thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room} = Li
                  true -> without_fillers(Newest, Older, Pinned);
                  false -> All
              end,
-    Keep = [Version || {#{version := Version}, _} <- element(2, previous(States))] ++ Pinned,
+    Keep = [Version || {#{version := Version}, _}
+                           <- last_change(States) ++ element(2, previous(States))] ++ Pinned,
     Count = case quorate_chain:is_filler(Head) of
                 true -> ?COUNT_MAX + 1;
                 false -> ?COUNT_MAX
@@ -55,6 +56,11 @@ without_fillers(Newer, Older, Pinned) ->
         {_, []} ->
             [Newer | Older]
     end.
+
+%% Returns the versions after and before the last change of the state or of the user's timers.
+last_change(Versions) ->
+    IsFiller = fun({Head, _}) -> quorate_chain:is_filler(Head) end,
+    lists:sublist(lists:dropwhile(IsFiller, Versions), 2).
 
 %% Returns the earlier versions that have the newest state, and the version before them, if any.
 previous([{Newest, _} | Older]) ->

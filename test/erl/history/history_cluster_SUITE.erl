@@ -115,7 +115,12 @@ commands(Config) ->
                                 {state_replicator, state_at}, [<<"ct_outbox/1">>, previous])),
     0 = Says(["revert", "ct_outbox/1", "previous", "--exact"], "running"),
     ?assertEqual({ok, {view, [good]}}, on(W, fun() -> quorate_server:peek({ct_outbox, 1}) end)),
-    ok = on(W, fun() -> quorate:stop_sandbox(<<"ct_outbox/1">>) end),
+    ok = on(W, fun() -> ct_history:schedule(2) end),
+    [begin
+         0 = Says(["revert", "ct_outbox/2", "previous", "--exact"], "running"),
+         ?assertEqual({[good, bad], Timers}, on(W, fun() -> ct_history:items_and_timers(2) end))
+     end || Timers <- [[], [{t, first}]]],
+    [ok = on(W, fun() -> quorate:stop_sandbox(ct_outbox:id(Key)) end) || Key <- [1, 2]],
     ?assertNotEqual(0, Says(["revert", "cli", "yesterday"], "give a version")),
     ?assertNotEqual(0, Says(["revert", "cli"], "previous")).
 

@@ -7,7 +7,7 @@
 
 -import(ct_server, [call/2, call/3]).
 -import(ct_single_node, [configure/1, id/1, on_node/2]).
--import(ct_history, [vandalize/1]).
+-import(ct_history, [items_and_timers/1, schedule/1, vandalize/1]).
 
 -define(EXACT, #{exact => true, timeout => 60000}).
 
@@ -16,7 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [{group, member}, {group, local}, {group, isolated}].
 
 groups() ->
-    Cases = [all_functions_agree, writes_displace_no_state, there_is_no_other_state],
+    Cases = [all_functions_agree, writes_displace_no_state, there_is_no_other_state,
+             a_timer_makes_a_version, a_timer_outlasts_compactions],
     [{member, [], Cases}, {local, [], Cases}, {isolated, [], [an_isolated_server]}].
 
 init_per_group(isolated, Config) -> init_per_group(member, Config);
@@ -34,6 +35,32 @@ all_functions_agree(Config) -> on_node(Config, fun() ->
     ?assertMatch({ok, {_, 1, #{state := [good]}}, Row}, quorate:state_at(Id, previous)),
     {ok, _} = quorate:revert_state(Id, previous, ?EXACT),
     ?assertEqual({ok, {view, [good]}}, quorate_server:peek({ct_outbox, 1}, 60000))
+end).
+
+%% A revert takes back one change of a timer, also if writes for the outbox have followed.
+a_timer_makes_a_version(Config) -> on_node(Config, fun() ->
+    ok = schedule(3),
+    ok = quorate_server:revert({ct_outbox, 3}, previous, ?EXACT),
+    ?assertEqual({[good, bad], []}, items_and_timers(3)),
+    %% A revert has no mark that compares it with the version before it.
+    ok = quorate_server:revert({ct_outbox, 3}, previous, ?EXACT),
+    ?assertEqual({[good, bad], [{t, first}]}, items_and_timers(3)),
+    [begin
+         Before = items_and_timers(3),
+         ok = ct_outbox:act(3, [], [Action]),
+         ok = quorate_server:revert({ct_outbox, 3}, previous, ?EXACT),
+         ?assertEqual(Before, items_and_timers(3))
+     end || Action <- [{timer, t, {in, 3600000}, second}, {timer, p, {every, 3600000}, first},
+                       {cancel, t}]]
+end).
+
+a_timer_outlasts_compactions(Config) -> on_node(Config, fun() ->
+    _ = vandalize(4),
+    [ct_outbox:act(4, [], [{timer, t, {in, 3600000}, N}]) || N <- lists:seq(1, 100)],
+    [{ok, ok} = quorate_server:call({ct_outbox, 4}, {[], []}, #{request_id => N, timeout => 60000})
+     || N <- lists:seq(1, 150)],
+    ok = quorate_server:revert({ct_outbox, 4}, previous, ?EXACT),
+    ?assertEqual({[good, bad], [{t, 99}]}, items_and_timers(4))
 end).
 
 writes_displace_no_state(Config) -> on_node(Config, fun() ->

@@ -70,6 +70,7 @@ static void answer_at(struct node *node, struct request *request,
                       const struct states_folded *folded)
 {
     struct buf *result = result_begin(node);
+    uint64_t digest = timers_digest(folded->timers);
     struct term_map map;
 
     if (folded->state.size == 0) {
@@ -80,6 +81,9 @@ static void answer_at(struct node *node, struct request *request,
     states_put_bytes(node, folded->state, folded->single);
     map = stored_put_record(result, &folded->record);
     pair_bool(&map, "exact", folded->is_exact);
+    if (digest != 0) {
+        pair_u64(&map, "timers_digest", digest);
+    }
     request_finish(node, request);
 }
 
