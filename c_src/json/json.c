@@ -12,6 +12,9 @@
 
 #include "json/json_exact.h"
 
+/* Of json_put_term(), json_put_data() and json_put_exact(). */
+enum style { STYLE_TERM, STYLE_DATA, STYLE_EXACT };
+
 enum level_kind { LEVEL_ARRAY, LEVEL_LIST, LEVEL_OBJECT };
 
 /* A container that is being written. */
@@ -315,8 +318,12 @@ static bool is_left_out(const struct level *level, const char *fields)
 }
 
 /* Writes the next term if it has another form in the data of an application. */
-static bool put_as_data(struct buf *text, struct etf_reader *reader)
+static bool put_as_data(struct buf *text, struct etf_reader *reader,
+                        enum style style)
 {
+    if (style == STYLE_EXACT && json_put_raw_binary(text, reader, false)) {
+        return true;
+    }
     if (etf_take_atom(reader, "nil")) {
         buf_printf(text, "null");
         return true;
@@ -324,10 +331,14 @@ static bool put_as_data(struct buf *text, struct etf_reader *reader)
     return json_put_number(text, reader);
 }
 
-static int put_data_key(struct buf *text, struct etf_reader *reader)
+static int put_data_key(struct buf *text, struct etf_reader *reader,
+                        enum style style)
 {
     size_t size = text->size;
 
+    if (style == STYLE_EXACT && json_put_raw_binary(text, reader, true)) {
+        return 0;
+    }
     buf_put_u8(text, '"');
     if (json_put_number(text, reader)) {
         buf_put_u8(text, '"');
@@ -338,7 +349,7 @@ static int put_data_key(struct buf *text, struct etf_reader *reader)
 }
 
 static int walk(struct buf *text, struct level *levels, size_t level_count,
-                const char *fields, bool is_data)
+                const char *fields, enum style style)
 {
     size_t depth = 1;
     int rv = 0;
@@ -356,10 +367,11 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
             rv = etf_skip(reader);
             rv = rv != 0 ? rv : etf_skip(reader);
         } else if (put_separator(text, level)) {
-            rv = is_data ? put_data_key(text, reader) : put_key(text, reader);
+            rv = style == STYLE_TERM ? put_key(text, reader)
+                                     : put_data_key(text, reader, style);
         } else if (depth == level_count) {
             rv = ERR_LIMIT;
-        } else if (!is_data || !put_as_data(text, reader)) {
+        } else if (style == STYLE_TERM || !put_as_data(text, reader, style)) {
             rv = put_element(text, reader, &levels[depth], &has_begun);
             depth += has_begun ? 1 : 0;
         }
@@ -368,7 +380,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
 }
 
 static int put_term(struct buf *text, struct bytes raw, const char *fields,
-                    bool is_data)
+                    enum style style)
 {
     /* An answer has further levels around the deepest value. */
     const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
@@ -383,7 +395,7 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
-        rv = walk(text, levels, level_count, fields, is_data);
+        rv = walk(text, levels, level_count, fields, style);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);
@@ -391,18 +403,28 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
 
 int json_put_term(struct buf *text, struct bytes raw)
 {
-    return put_term(text, raw, NULL, false);
+    return put_term(text, raw, NULL, STYLE_TERM);
 }
 
 int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
 {
-    return put_term(text, raw, fields, false);
+    return put_term(text, raw, fields, STYLE_TERM);
+}
+
+static int put_data(struct buf *text, struct bytes raw, enum style style)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return put_as_data(text, &reader, style) ? buf_error(text)
+                                             : put_term(text, raw, NULL, style);
 }
 
 int json_put_data(struct buf *text, struct bytes raw)
 {
-    struct etf_reader reader = etf_reader_of(raw);
+    return put_data(text, raw, STYLE_DATA);
+}
 
-    return put_as_data(text, &reader) ? buf_error(text)
-                                      : put_term(text, raw, NULL, true);
+int json_put_exact(struct buf *text, struct bytes raw)
+{
+    return put_data(text, raw, STYLE_EXACT);
 }

@@ -26,6 +26,9 @@ int json_put_fields(struct buf *text, struct bytes raw,
  * anything is lost. */
 int json_put_data(struct buf *text, struct bytes raw) MUST_USE;
 
+/* As json_put_data(), but binaries that are not UTF-8 are in Base64. */
+int json_put_exact(struct buf *text, struct bytes raw) MUST_USE;
+
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
  * that control a terminal are escaped. */
 void json_put_string(struct buf *text, struct bytes bytes);

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "etf/term.h"
 #include "etf/utf8.h"
+#include "settings/text.h"
 
 #include <float.h>
 #include <stdio.h>
@@ -19,6 +20,8 @@ enum {
     DIGITS_MAX = 3 * UINT8_MAX,
     FLOAT_SIZE_MAX = 32,
 };
+
+#define MARK "$base64"
 
 static const char too_large[] = "a part that is too large";
 
@@ -94,6 +97,50 @@ bool json_put_number(struct buf *text, struct etf_reader *reader)
     return true;
 }
 
+/* --- Binaries ------------------------------------------------------------- */
+
+static bool is_raw(struct bytes binary)
+{
+    size_t count;
+
+    return utf8_count(binary, &count) != 0;
+}
+
+void json_put_base64(struct buf *text, struct bytes bytes)
+{
+    static const uint8_t digits[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
+
+    for (size_t at = 0; at < bytes.size; at += 3) {
+        size_t count = size_min(bytes.size - at, 3);
+        uint32_t group = 0;
+
+        for (size_t i = 0; i < count; i++) {
+            group |= (uint32_t)bytes.data[at + i] << (16 - 8 * i);
+        }
+        for (size_t i = 0; i < 4; i++) {
+            buf_put_u8(text,
+                       digits[i <= count ? group >> (18 - 6 * i) & 63 : 64]);
+        }
+    }
+}
+
+bool json_put_raw_binary(struct buf *text, struct etf_reader *reader,
+                         bool is_key)
+{
+    struct etf_reader ahead = *reader;
+    struct bytes binary;
+
+    if (etf_read_binary(&ahead, &binary) != 0 || !is_raw(binary)) {
+        return false;
+    }
+    buf_printf(text, "%s", is_key ? "\"" MARK ":" : "{\"" MARK "\":\"");
+    json_put_base64(text, binary);
+    buf_printf(text, "%s", is_key ? "\"" : "\"}");
+    *reader = ahead;
+    return true;
+}
+
 /* --- Keys ----------------------------------------------------------------- */
 
 static int compare_names(const void *a, const void *b)
@@ -103,7 +150,8 @@ static int compare_names(const void *a, const void *b)
 
 /* Appends a key as in JSON, and skips it. False: it is no atom, binary or
  * number. */
-static bool put_key(struct buf *text, struct etf_reader *reader)
+static bool put_key(struct buf *text, struct etf_reader *reader,
+                    struct json_binaries *seen)
 {
     struct bytes name;
 
@@ -111,6 +159,7 @@ static bool put_key(struct buf *text, struct etf_reader *reader)
         etf_read_binary(reader, &name) != 0) {
         return json_put_number(text, reader);
     }
+    seen->has_mark_key = seen->has_mark_key || text_begins(name, MARK);
     buf_put_bytes(text, name);
     return true;
 }
@@ -135,7 +184,8 @@ static bool has_repeated(struct bytes *names, uint32_t count, struct bytes text)
 }
 
 /* `pairs` is before the first key. */
-static const char *find_in_keys(struct etf_reader pairs, uint32_t count)
+static const char *find_in_keys(struct etf_reader pairs, uint32_t count,
+                                struct json_binaries *seen)
 {
     struct bytes *names = mem_alloc_array(count, sizeof(*names));
     const char *loss = names == NULL ? too_large : NULL;
@@ -146,7 +196,7 @@ static const char *find_in_keys(struct etf_reader pairs, uint32_t count)
     for (uint32_t i = 0; loss == NULL && i < count; i++) {
         size_t size = text.size;
 
-        if (!put_key(&text, &pairs)) {
+        if (!put_key(&text, &pairs, seen)) {
             loss = "a map with a key such as a tuple";
         } else if (buf_error(&text) != 0 || etf_skip(&pairs) != 0) {
             loss = too_large;
@@ -175,27 +225,28 @@ static const char *enter_list(struct etf_reader *reader)
     return NULL;
 }
 
-static const char *enter_map(struct etf_reader *reader)
+static const char *enter_map(struct etf_reader *reader,
+                             struct json_binaries *seen)
 {
     uint32_t count = 0;
 
     ensure(etf_read_map(reader, &count) == 0);
-    return count == 0 ? NULL : find_in_keys(*reader, count);
+    return count == 0 ? NULL : find_in_keys(*reader, count, seen);
 }
 
 /* Skips the next term, or only the header of one with elements. */
-static const char *step(struct etf_reader *reader, enum etf_type type)
+static const char *step(struct etf_reader *reader, enum etf_type type,
+                        struct json_binaries *seen)
 {
     struct bytes bytes = {0};
     uint32_t arity;
-    size_t count;
 
     switch (type) {
     case ETF_TUPLE:
         ensure(etf_read_tuple(reader, &arity) == 0);
         return NULL;
     case ETF_MAP:
-        return enter_map(reader);
+        return enter_map(reader, seen);
     case ETF_LIST:
         return enter_list(reader);
     case ETF_NIL:
@@ -210,8 +261,8 @@ static const char *step(struct etf_reader *reader, enum etf_type type)
         return etf_read_atom(reader, &bytes) == 0 ? NULL : "an atom in Latin-1";
     case ETF_BINARY:
         ensure(etf_read_binary(reader, &bytes) == 0);
-        return utf8_count(bytes, &count) == 0 ? NULL
-                                              : "a binary that is not UTF-8";
+        seen->has_raw = seen->has_raw || is_raw(bytes);
+        return NULL;
     case ETF_BIT_BINARY:
         return "a bitstring";
     case ETF_PID:
@@ -229,7 +280,7 @@ static const char *step(struct etf_reader *reader, enum etf_type type)
 }
 
 /* The elements of a term follow its header, so no stack is needed. */
-const char *json_find_loss(struct bytes raw)
+const char *json_find_loss(struct bytes raw, struct json_binaries *seen)
 {
     struct etf_reader reader = etf_reader_of(raw);
     const char *loss = NULL;
@@ -237,7 +288,10 @@ const char *json_find_loss(struct bytes raw)
 
     while (loss == NULL && !etf_at_end(&reader)) {
         ensure(etf_peek(&reader, &type) == 0);
-        loss = step(&reader, type);
+        loss = step(&reader, type, seen);
+    }
+    if (loss == NULL && seen->has_raw && seen->has_mark_key) {
+        return "a binary that is not UTF-8 beside a key such as " MARK;
     }
     return loss;
 }

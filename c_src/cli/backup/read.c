@@ -11,6 +11,7 @@
 #include "json/json_exact.h"
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 static int need_id(struct options *options, struct buf *error)
 {
@@ -112,42 +113,36 @@ const struct question backup_find_question = {.work = find,
 
 /* --- show and export ------------------------------------------------------ */
 
+/* How terms are printed. `show` is for a person, and reads a binary that is not
+ * UTF-8 as Latin-1. */
+enum form { FORM_READABLE, FORM_EXACT, FORM_ETF };
+
 /* Appends a raw term with its version byte, as a string in Base64. */
 static void put_base64(struct buf *text, struct bytes raw)
 {
-    static const uint8_t digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
+    uint8_t group[3] = {ETF_VERSION};
+    size_t count = size_min(raw.size, sizeof(group) - 1);
 
+    memcpy(group + 1, raw.data, count);
     buf_put_u8(text, '"');
-    for (size_t at = 0; at <= raw.size; at += 3) {
-        size_t count = size_min(raw.size + 1 - at, 3);
-        uint32_t group = 0;
-
-        for (size_t i = 0; i < count; i++) {
-            group |=
-                (uint32_t)(at + i == 0 ? ETF_VERSION : raw.data[at + i - 1])
-                << (16 - 8 * i);
-        }
-        for (size_t i = 0; i < 4; i++) {
-            buf_put_u8(text,
-                       digits[i <= count ? group >> (18 - 6 * i) & 63 : 64]);
-        }
-    }
+    json_put_base64(text, bytes_of(group, 1 + count));
+    json_put_base64(text, bytes_of(raw.data + count, raw.size - count));
     buf_put_u8(text, '"');
 }
 
 /* Appends nothing for an empty term. */
 static void put_term(struct buf *text, const char *before, struct bytes raw,
-                     bool is_exact)
+                     enum form form)
 {
     if (raw.size == 0) {
         return;
     }
     buf_printf(text, "%s", before);
-    if (is_exact) {
+    if (form == FORM_ETF) {
         put_base64(text, raw);
     } else {
-        cells_fail(text, json_put_data(text, raw));
+        cells_fail(text, form == FORM_EXACT ? json_put_exact(text, raw)
+                                            : json_put_data(text, raw));
     }
 }
 
@@ -159,11 +154,11 @@ static bool is_text(struct bytes id)
 }
 
 /* JSON has no string for an id that is not UTF-8. */
-static void put_id(struct buf *text, struct bytes id, bool is_exact)
+static void put_id(struct buf *text, struct bytes id, enum form form)
 {
     struct buf term;
 
-    if (!is_exact || is_text(id)) {
+    if (form == FORM_READABLE || is_text(id)) {
         json_put_string(text, id);
         return;
     }
@@ -175,26 +170,32 @@ static void put_id(struct buf *text, struct bytes id, bool is_exact)
     buf_close(&term);
 }
 
-/* Returns what JSON would lose of a sandbox; NULL: nothing. */
-static const char *find_loss(const struct backup_state *state)
+/* Returns what this form would lose of a sandbox; NULL: nothing. */
+static const char *find_loss(const struct backup_state *state, enum form form,
+                             struct json_binaries *seen)
 {
     struct bytes term = state->term;
     const char *loss;
 
-    if (!is_text(state->record.id)) {
+    if (form == FORM_ETF) {
+        return NULL;
+    }
+    if (form == FORM_READABLE && !is_text(state->record.id)) {
         return "an id that is not UTF-8";
     }
     (void)state_unwrap_server(&term); /* its vsn is a number */
-    loss = json_find_loss(state_unwrap_isolated(term));
-    return loss != NULL ? loss : json_find_loss(state->timers);
+    loss = json_find_loss(state_unwrap_isolated(term), seen);
+    loss = loss != NULL ? loss : json_find_loss(state->timers, seen);
+    return loss == NULL && form == FORM_READABLE && seen->has_raw
+               ? "a binary that is not UTF-8"
+               : loss;
 }
 
 static void put_state(struct buf *text, const struct import *import,
                       const struct backup_state *state,
-                      enum options_output output)
+                      enum options_output output, enum form form, bool has_raw)
 {
     const char *name = import->reader.summary.name.text;
-    bool is_exact = import->job->options->local.etf != 0;
     struct bytes term = state->term;
     struct bytes vsn = state_unwrap_server(&term);
 
@@ -203,11 +204,11 @@ static void put_state(struct buf *text, const struct import *import,
         buf_printf(text, "version %" PRIu64 ".%" PRIu64 " in backup %s\n%s",
                    state->version.epoch, state->version.seq, name,
                    term.size == 0 ? "no saved state" : "");
-        put_term(text, "", term, is_exact);
+        put_term(text, "", term, form);
         return;
     }
     buf_printf(text, "{\"schema\":\"quorate.backup_state/1\",\"id\":");
-    put_id(text, state->record.id, is_exact);
+    put_id(text, state->record.id, form);
     buf_printf(text,
                ",\"backup\":\"%s\",\"status\":\"%s\",\"version\":\"%" PRIu64
                ".%" PRIu64 "\"",
@@ -216,9 +217,12 @@ static void put_state(struct buf *text, const struct import *import,
     if (state->time_ms != 0) {
         buf_printf(text, ",\"time_ms\":%" PRIu64, state->time_ms);
     }
-    put_term(text, ",\"vsn\":", vsn, false);
-    put_term(text, ",\"timers\":", state->timers, is_exact);
-    put_term(text, ",\"state\":", term, is_exact);
+    if (form == FORM_EXACT && has_raw) {
+        buf_printf(text, ",\"binary_encoding\":\"base64\"");
+    }
+    put_term(text, ",\"vsn\":", vsn, FORM_READABLE);
+    put_term(text, ",\"timers\":", state->timers, form);
+    put_term(text, ",\"state\":", term, form);
     buf_put_u8(text, '}');
 }
 
@@ -230,6 +234,10 @@ static int print_state(struct backup_states *states, size_t index,
     struct backup_job *job = states->import.job;
     enum options_output output =
         is_export ? OPTIONS_JSON : job->options->output;
+    enum form form = job->options->local.etf != 0 ? FORM_ETF
+                     : is_export                  ? FORM_EXACT
+                                                  : FORM_READABLE;
+    struct json_binaries seen = {0};
     struct backup_state state;
     const char *loss;
     char why[128];
@@ -239,7 +247,7 @@ static int print_state(struct backup_states *states, size_t index,
     if (rv != 0) {
         return rv;
     }
-    loss = job->options->local.etf != 0 ? NULL : find_loss(&state);
+    loss = find_loss(&state, form, &seen);
     if (loss != NULL) {
         (void)snprintf(why, sizeof(why), "JSON can't hold %s; give --etf",
                        loss);
@@ -251,7 +259,7 @@ static int print_state(struct backup_states *states, size_t index,
                     backup_label(state.record.id).text, why);
     }
     buf_init(&text, RENDER_SIZE_MAX);
-    put_state(&text, &states->import, &state, output);
+    put_state(&text, &states->import, &state, output, form, seen.has_raw);
     buf_put_u8(&text, '\n');
     rv = print_and_close(&text);
     if (rv == ERR_IO) {

@@ -142,14 +142,14 @@ reading_a_repository(Config) ->
     Export = maps:get("all-states", ct_backup:blocks("copying.md")),
     Env = [{"FILE", File}, {"URL", ?config(url, Config)}, {"KEY", ?config(key, Config)},
            {"PATH", filename:dirname(quorate_ct:program())}],
-    {1, _, Errors} = quorate_ct:run(?config(context, Config), "/bin/sh", ["-euc", Export],
-                                    #{env => Env}),
-    ?assertNotEqual(nomatch, string:find(Errors, "'plain' is left out")),
+    {0, _, _} = quorate_ct:run(?config(context, Config), "/bin/sh", ["-euc", Export],
+                               #{env => Env}),
     {ok, Lines} = file:read_file(File),
     Rows = lists:sort([{Id, State} || Line <- string:lexemes(Lines, "\n"),
                                       #{<<"id">> := Id, <<"state">> := State}
                                           <- [ct_json:decode(Line)]]),
-    ?assertMatch([_, _, _, {<<"Shop.Cart/4">>, [<<"second">>]}, {?TENANT, _}], Rows).
+    ?assertMatch([_, _, _, {<<"Shop.Cart/4">>, [<<"second">>]},
+                  {<<"plain">>, [null, #{<<"$base64">> := <<"/w==">>} | _]}, {?TENANT, _}], Rows).
 
 a_drill_with_timers(Config) ->
     ?assertMatch(#{<<"sandboxes">> := 6}, backup("drill", ["--dir", path("", Config)], Config)).

@@ -20,9 +20,12 @@ end_per_suite(Config) ->
 
 states_come_back_or_are_named(Config) ->
     Known = [#{{1, 2} => x, {3, 4} => o}, 1798422269.374123, 20000000000000000001, 1.0, -0.0,
-             #{a => 1, <<"a">> => 2}, #{1 => a, 1.0 => b}, -(1 bsl 2039), 1 bsl 2040, 5.0e-324],
+             #{a => 1, <<"a">> => 2}, #{1 => a, 1.0 => b}, -(1 bsl 2039), 1 bsl 2040, 5.0e-324,
+             #{erlang:md5("a") => [erlang:md5("b")]}],
     States = maps:from_list(
-               [{<<"a-", 233>>, 1}, {<<"a-", 233/utf8>>, 2}]
+               [{<<"a-", 233>>, 1}, {<<"a-", 233/utf8>>, 2},
+                {<<"raw">>, <<255, 0>>}, {<<"alike">>, #{'$base64' => <<"/wA=">>}},
+                {<<"ambiguous-">>, [<<255, 0>>, #{'$base64' => <<"/wA=">>}]}]
                ++ [{id(N), State}
                    || {N, State} <- lists:enumerate(Known ++ [term(3) || _ <- seq(?COUNT)])]),
     Export = back_up(States, Config),
@@ -33,11 +36,14 @@ states_come_back_or_are_named(Config) ->
                              || #{<<"state">> := State} = Row <- rows(Exact)])),
 
     {1, Output, Errors} = Export([]),
-    Expected = maps:map(fun(Id, State) ->
-        try {json(Id), json(State)} of {_, Json} -> Json catch throw:lost -> lost end
-    end, States),
+    Expected = maps:map(fun(<<"ambiguous-">>, _) -> lost;
+                           (_, State) -> try json(State) catch throw:lost -> lost end
+                        end, States),
     {Lost, Kept} = lists:partition(fun({_, Json}) -> Json =:= lost end, maps:to_list(Expected)),
-    Rows = maps:from_list([{Id, State} || #{<<"id">> := Id, <<"state">> := State} <- rows(Output)]),
+    Rows = maps:from_list([{exact_id(Row), State}
+                           || #{<<"state">> := State} = Row <- rows(Output)]),
+    Encoded = [Id || #{<<"id">> := Id, <<"binary_encoding">> := <<"base64">>} <- rows(Output)],
+    ?assertEqual([<<"alike">>], [<<"raw">>, <<"alike">>] -- Encoded),
     ?assertEqual(length(Kept), length(rows(Output))),
     [?assertEqual(bytes(Json), bytes(maps:get(Id, Rows)), {Json, maps:get(Id, Rows)})
      || {Id, Json} <- Kept],
@@ -82,7 +88,7 @@ json(Integer) when is_integer(Integer), abs(Integer) < 1 bsl 2040 -> Integer;
 json(Binary) when is_binary(Binary) ->
     case unicode:characters_to_binary(Binary) of
         Binary -> Binary;
-        _ -> throw(lost)
+        _ -> #{<<"$base64">> => base64:encode(Binary)}
     end;
 json(Tuple) when is_tuple(Tuple) -> json(tuple_to_list(Tuple));
 json(List) when length(List) >= 0 -> [json(Element) || Element <- List];
@@ -96,7 +102,11 @@ json(_) -> throw(lost).
 key(Atom) when is_atom(Atom) -> atom_to_binary(Atom);
 key(Integer) when is_integer(Integer) -> integer_to_binary(json(Integer));
 key(1.0) -> <<"1.0">>;
-key(Binary) when is_binary(Binary) -> json(Binary);
+key(Binary) when is_binary(Binary) ->
+    case json(Binary) of
+        #{<<"$base64">> := Digits} -> <<"$base64:", Digits/binary>>;
+        Text -> Text
+    end;
 key(_) -> throw(lost).
 
 id(N) ->
