@@ -40,14 +40,13 @@
                   ms := ms()}.
 
 -define(CLIENT, 9).
--define(STYLES, [single, single, nets, freezes, kills, disks, rolling, moves, storm, storm,
-                 clones]).
+-define(STYLES, [single, single, nets, freezes, kills, disks, rolling, moves, storm, storm]).
 
 -spec hosts() -> [host()].
 hosts() -> [1, 2, 3, 4, 5].
 
 -spec styles() -> [atom()].
-styles() -> lists:uniq(?STYLES) ++ [vanish].
+styles() -> lists:uniq(?STYLES) ++ [clones, vanish].
 
 %% Options: those with a disk of their own that can be filled; whether there are delays,
 %% clocks that are wrong, and a database; a style in place of the one that is drawn.
@@ -55,7 +54,7 @@ styles() -> lists:uniq(?STYLES) ++ [vanish].
 round(Seed, Number, Options) ->
     Rand = rand:seed_s(exsss, erlang:phash2({Seed, Number}, 1 bsl 32)),
     {Drawn, Rand1} = pick(?STYLES, Rand),
-    Style = maps:get(style, Options, Drawn),
+    Style = maps:get(style, Options, style(Number, Drawn)),
     {Seconds, Rand2} = between(20, 40, Rand1),
     Faults = lists:keymerge(1, faults(Style, 500, Seconds * 1000, Options, Rand2, []),
                             database_faults(Seconds * 1000, Options, rand:jump(Rand2))),
