@@ -46,6 +46,18 @@ static const struct member *find_best(const struct node *node)
     return best;
 }
 
+static bool has_any_copy(const struct node *node, const struct spread_set *set)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        if ((members_by_id(&node->members, set->ids[i])->flags &
+             MEMBER_HAS_COPY) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The last copy is kept until a better successor has a copy too. */
 struct spread_set standbys_chosen(const struct node *node)
 {
     const struct member *best = find_best(node);
@@ -58,7 +70,9 @@ struct spread_set standbys_chosen(const struct node *node)
     if (node->machine.version >= COMMAND_VERSION_7) {
         chosen = membership_successors(node);
     }
-    if ((chosen.count == 0 || best->is_next_voter) &&
+    if ((chosen.count == 0 || best->is_next_voter ||
+         ((best->flags & MEMBER_HAS_COPY) != 0 &&
+          !has_any_copy(node, &chosen))) &&
         !u64_is_among(best->id, chosen.ids, chosen.count)) {
         spread_set_add(&chosen, best->id);
     }
