@@ -61,7 +61,11 @@ answer({config_validate, Base, Ms, Patch}) ->
             Runs = [{Module, quorate_config_callback:start(Module, [validate], Values,
                                                            min(max(1, Ms), Timeout))}
                     || {Module, Timeout, Values} <- Affected],
-            reply(Revision, [{Module, quorate_config_callback:await(Ref)} || {Module, Ref} <- Runs])
+            Limits = [{quorate_limit, quorate_limit:check_stored(Key, Value)}
+                      || {{Key, _}, {Value, _, _}}
+                             <- maps:to_list(quorate_config_items:decode(Patch))],
+            reply(Revision, Limits ++ [{Module, quorate_config_callback:await(Ref)}
+                                       || {Module, Ref} <- Runs])
     end;
 answer({config_applied, Revision, Ms, Retries}) ->
     _ = Retries andalso call(retry, no_answer),

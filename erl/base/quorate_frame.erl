@@ -33,7 +33,7 @@
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()} | {jobs, is_stopping | may_begin | was_cut}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
-                 | {permit, Ticket :: pos_integer(), map() | release}
+                 | {permit, Ticket :: pos_integer(), map() | started | release}
                  | {finding, timer | load | work | held | projection, binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
@@ -148,9 +148,11 @@ is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_la
 is_message({finding, Kind, Text}, _) ->
     lists:member(Kind, [timer, load, work, held, projection])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
-is_message({permit, Ticket, release}, _) -> ?IS_COUNT(Ticket);
-is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms}}, _) ->
-    ?IS_COUNT(Ticket) andalso ?IS_NAME(Tenant) andalso ?IS_COUNT(Ms) andalso is_purpose(For);
+is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
+is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,
+                              name := Name}}, _) ->
+    ?IS_COUNT(Ticket) andalso ?IS_NAME(Tenant) andalso ?IS_COUNT(Ms) andalso ?IS_COUNT(Ahead)
+        andalso ?IS_NAME(Name) andalso is_purpose(For);
 is_message({time_zone, Zone, Seconds}, _) ->
     ?IS_NAME(Zone) andalso is_integer(Seconds) andalso is_time(1000 * Seconds);
 is_message({denied, Name}, _) -> ?IS_NAME(Name);

@@ -1,10 +1,11 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Checks the names, the tenants and the definitions of limits for jobs, and brings each into
-%% one form. Pure.
+%% one form.
 -module(quorate_limit).
 
--export([name/1, tenant/1, parse/1, parse_all/1]).
+-export([name/1, tenant/1, parse/1, parse_all/1, longest_period/1, warn_of_mistakes/2]).
+-export([check_stored/2]).
 
 -export_type([name/0, tenant/0, limit/0, bounds/0]).
 
@@ -57,11 +58,47 @@ parse_all(Given) ->
     catch throw:{invalid, Why} -> {error, Why}
     end.
 
+%% @doc Checks a change of the cluster's configuration. An empty value deletes its key.
+-spec check_stored(Key :: binary(), Value :: binary()) -> ok | {error, Why :: binary()}.
+check_stored(<<"job_limits.", _/binary>> = Key, Value) when Value =/= <<>> ->
+    try parse(quorate_config_items:term(Value)) of
+        {ok, _} -> ok;
+        {error, Why} -> {error, <<Key/binary, " is not a valid limit: ", Why/binary>>}
+    catch
+        error:_ -> {error, <<Key/binary, " can't be decoded">>}
+    end;
+check_stored(_, _) ->
+    ok.
+
+%% @doc Returns 0 for a limit without a rate.
+-spec longest_period(limit()) -> non_neg_integer().
+longest_period(#{per_tenant := Bounds} = Limit) -> max(period_of(Limit), period_of(Bounds));
+longest_period(Limit) -> period_of(Limit).
+
+%% @doc Logs what is valid in a definition, but probably not meant.
+-spec warn_of_mistakes(name(), Given :: term()) -> ok.
+warn_of_mistakes(Name, Given) ->
+    lists:foreach(fun(Text) -> logger:warning("quorate: in the limit ~ts, ~ts", [Name, Text]) end,
+                  lists:flatmap(fun mistakes/1, maps:to_list(quorate_input:map(Given)))).
+
 %% Internals
+
+period_of(#{rate := {_, Ms}}) -> Ms;
+period_of(#{}) -> 0.
+
+mistakes({Key, nil}) ->
+    [io_lib:format("~0tp is nil, so it sets no bound; is an environment variable missing?", [Key])];
+mistakes({rate, {_, Ms}}) when Ms < 100; Ms =:= 3600; Ms =:= 86400 ->
+    [io_lib:format("the period of the rate is ~b milliseconds, not seconds; use second, minute, "
+                   "hour or day", [Ms])];
+mistakes({per_tenant, Bounds}) ->
+    lists:flatmap(fun mistakes/1, maps:to_list(quorate_input:map(Bounds)));
+mistakes(_) ->
+    [].
 
 named({Given, Definition}) ->
     case {name(Given), parse(Definition)} of
-        {{ok, Name}, {ok, Limit}} -> {Name, Limit};
+        {{ok, Name}, {ok, Limit}} -> ok = warn_of_mistakes(Name, Definition), {Name, Limit};
         {{ok, Name}, {error, Why}} -> invalid("~ts: ~ts", [Name, Why]);
         {error, _} -> invalid("a name has up to ~b ASCII characters, without blanks and =; not "
                               "~0tp", [?NAME_MAX, Given])
@@ -73,16 +110,22 @@ map(Given) ->
         _ -> invalid("expected a map or a keyword list, not ~0tp", [Given])
     end.
 
+%% JSON, which `quorate config get' prints, has strings for atoms and lists for tuples.
 bounds(Given, Keys) ->
-    Map = map(Given),
+    Map = maps:from_list([{word(Key, Keys), Value} || {Key, Value} <- maps:to_list(map(Given))]),
     case {maps:keys(Map) -- Keys, map_size(Map)} of
         {[Unknown | _], _} -> invalid("unknown key ~0tp; expected some of ~w", [Unknown, Keys]);
         {[], 0} -> invalid("expected some of ~w", [Keys]);
         {[], _} -> maps:map(fun value/2, Map)
     end.
 
+word(Given, Words) ->
+    hd([Word || Word <- Words, atom_to_binary(Word) =:= Given] ++ [Given]).
+
 value(concurrency, Count) -> count(concurrency, Count);
-value(rate, {Count, Period}) -> {count("the count of a rate", Count), period(Period)};
+value(rate, [Count, Period]) -> value(rate, {Count, Period});
+value(rate, {Count, Period}) ->
+    {count("the count of a rate", Count), period(word(Period, [second, minute, hour, day]))};
 value(rate, Other) -> invalid("rate is {Count, Period}, not ~0tp", [Other]);
 value(per_tenant, Bounds) -> bounds(Bounds, [concurrency, rate]).
 

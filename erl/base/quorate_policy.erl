@@ -4,10 +4,12 @@
 -module(quorate_policy).
 
 -export([parse/1, in_options/1, is_within/2, state_max/1, destination/3, allows_address/4]).
+-export([tenant/2]).
 
 -export_type([policy/0, reason/0]).
 
-%% With all defaults. A policy in this form is stored, and parses as itself.
+%% With all defaults. A policy in this form is stored, and parses as itself. An entry of `limits' is
+%% NAME, NAME=TENANT, or NAME=$key.
 -type policy() :: #{read := [binary()], code := [binary()], network := [binary()],
                     functions := #{atom() => {module(), atom(), [term()]}},
                     memory := pos_integer(), cpu := pos_integer() | infinity,
@@ -93,6 +95,18 @@ allows_address(<<"localhost">>, Address, _, _)
 allows_address(_, Address, Port, Policy) ->
     is_public(bits(Address)) orelse is_named(Address, Port, Policy).
 
+%% @doc Says which tenant a job counts for under a limit. `key': the key of its server.
+-spec tenant(quorate_limit:name(), policy()) ->
+          any | key | {fixed, quorate_limit:tenant()} | forbidden.
+tenant(Name, Policy) ->
+    Entries = [binary:split(Entry, <<"=">>) || Entry <- maps:get(limits, Policy, [])],
+    case {[Tenant || [Own, Tenant] <- Entries, Own =:= Name], lists:member([Name], Entries)} of
+        {[<<"$key">> | _], _} -> key;
+        {[Tenant | _], _} -> {fixed, Tenant};
+        {[], true} -> any;
+        {[], false} -> forbidden
+    end.
+
 %% Internals: values
 
 %% `send' and `limits' have no default, since earlier releases refuse these keys.
@@ -136,11 +150,10 @@ value(send, Modules) ->
     lists:usort([module(Module) || Module <- list(send, Modules)]);
 value(limits, Name) when is_atom(Name) ->
     value(limits, [Name]);
-value(limits, Names) ->
-    lists:usort([case quorate_limit:name(Given) of
-                     {ok, Name} -> Name;
-                     error -> bad(limits, "expected names of limits, not ~0tp", [Given])
-                 end || Given <- list(limits, Names)]);
+value(limits, Limits) when is_map(Limits) ->
+    value(limits, maps:to_list(Limits));
+value(limits, Limits) ->
+    lists:usort([limit(Given) || Given <- list(limits, Limits)]);
 value(memory, Given) ->
     case mib(Given) of
         Mib when is_integer(Mib), Mib >= ?MEMORY_MIN, Mib =< ?MEMORY_MAX -> Mib;
@@ -157,6 +170,26 @@ value(on_violation, Action) ->
     word(on_violation, Action, [report, stop]);
 value(Key, _) ->
     bad(Key, "unknown key; a policy has ~w", [lists:sort([send, limits | maps:keys(?DEFAULTS)])]).
+
+limit({Given, key}) ->
+    limit({Given, <<"$key">>});
+limit({Name, Tenant} = Given) ->
+    case {quorate_limit:name(Name), quorate_limit:tenant(Tenant)} of
+        {{ok, Left}, {ok, Right}} when Right =/= <<>>, byte_size(Left) + byte_size(Right) < 255 ->
+            <<Left/binary, "=", Right/binary>>;
+        _ ->
+            bad(limits, "expected a limit and a tenant of together 254 bytes, not ~0tp", [Given])
+    end;
+limit(Given) ->
+    case {quorate_limit:name(Given), text(Given)} of
+        {{ok, Name}, _} -> Name;
+        {error, {ok, Text}} when Text =/= <<>> ->
+            case binary:split(Text, <<"=">>) of
+                [Name, Tenant] -> limit({Name, Tenant});
+                [_] -> bad(limits, "expected names of limits, not ~0tp", [Given])
+            end;
+        _ -> bad(limits, "expected names of limits, not ~0tp", [Given])
+    end.
 
 module(Given) ->
     case text(case is_atom(Given) of true -> atom_to_binary(Given); false -> Given end) of

@@ -11,7 +11,7 @@
 
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1]).
--export([request/2, release/1, report/3, clear/2, offset/2]).
+-export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
 
 %% As quorate_server_worker
 
@@ -53,8 +53,11 @@ count_cut(_) -> quorate_inside:tell({jobs, was_cut}).
 
 -spec request(pos_integer(), quorate_permit:request()) -> pos_integer().
 request(Ticket, Request) ->
-    ok = quorate_inside:tell({permit, Ticket, maps:with([for, tenant, waited], Request)}),
+    ok = quorate_inside:tell({permit, Ticket, maps:without([id, scope], Request)}),
     Ticket.
+
+-spec report_start(pos_integer()) -> ok.
+report_start(Ticket) -> quorate_inside:tell({permit, Ticket, started}).
 
 -spec release(pos_integer()) -> ok.
 release(Ticket) -> quorate_inside:tell({permit, Ticket, release}).

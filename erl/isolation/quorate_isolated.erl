@@ -481,6 +481,9 @@ message({outbox, Request}, Number, Tail, #proxy{start = {quorate_server, _, [Giv
              fun() -> quorate_isolated_tasks:start(Run) end, Proxy);
 message({permit, Ticket, release}, _, _, #proxy{permits = Permits} = Proxy) ->
     Proxy#proxy{permits = quorate_isolated_permits:release(Ticket, Permits)};
+message({permit, Ticket, started}, _, _, #proxy{permits = Permits} = Proxy) ->
+    ok = quorate_isolated_permits:report_start(Ticket, Permits),
+    Proxy;
 message({permit, Ticket, Asked}, _, _, #proxy{start = {quorate_server, _, [Given]}} = Proxy) ->
     #proxy{id = Id, policy = Policy, permits = Before} = Proxy,
     Request = Asked#{id => Id, scope => map_get(scope, Given)},

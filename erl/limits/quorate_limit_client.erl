@@ -6,7 +6,7 @@
 -module(quorate_limit_client).
 -behaviour(gen_server).
 
--export([start_link/1, ask/2, follow/3]).
+-export([start_link/1, ask/2, report_start/1, follow/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -record(permit, {work :: quorate_limiter:work(),
@@ -31,9 +31,13 @@
 -spec start_link(quorate_limit_sup:key()) -> gen_server:start_ret().
 start_link(Key) -> gen_server:start_link(?MODULE, Key, []).
 
-%% @doc The calling permit gets `granted', `refused' or `undefined_limit'.
+%% @doc The calling permit gets `granted', `reserved', `refused' or `undefined_limit'.
 -spec ask(pid(), quorate_limiter:work()) -> ok.
 ask(Client, Work) -> gen_server:cast(Client, {ask, self(), Work}).
+
+%% @doc Tells the limiter that the job of the calling permit has begun.
+-spec report_start(pid()) -> ok.
+report_start(Client) -> gen_server:cast(Client, {started, self()}).
 
 %% @doc Has this node's client join a limiter. Returns the client, if there is one.
 -spec follow(quorate_limit_sup:key(), Limiter :: pid(), quorate:epoch()) -> pid() | none.
@@ -59,6 +63,9 @@ handle_cast({ask, Pid, Work}, #state{permits = Permits} = State) ->
     ok = tell({ask, Pid, Work}, State),
     Permit = #permit{work = Work, monitor = monitor(process, Pid, [{tag, permit}])},
     {noreply, State#state{permits = Permits#{Pid => Permit}, idle_ticks = 0}};
+handle_cast({started, Pid}, State) ->
+    ok = tell({started, Pid}, State),
+    {noreply, State};
 handle_cast({follow, Limiter, Epoch}, #state{limiter = Present, epoch = Known} = State)
   when Present =:= none; Epoch > Known ->
     _ = quorate_remote:monitor(Limiter, 'DOWN'),
@@ -107,8 +114,9 @@ join(#state{permits = Permits} = State) ->
               State),
     State#state{silent_ticks = 0}.
 
-from_limiter({granted, Pid}, #state{permits = Permits} = State) when is_map_key(Pid, Permits) ->
-    Pid ! granted,
+from_limiter({Grant, Pid}, #state{permits = Permits} = State)
+  when Grant =:= granted orelse Grant =:= reserved, is_map_key(Pid, Permits) ->
+    Pid ! Grant,
     State#state{permits = Permits#{Pid := (map_get(Pid, Permits))#permit{status = granted}}};
 from_limiter({refused, Pid}, State) ->
     dismiss(Pid, refused, State);

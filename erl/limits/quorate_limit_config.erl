@@ -45,6 +45,7 @@ set_limit(Given, Definition) ->
     case quorate_limit:parse(Definition) of
         {ok, Limit} ->
             with_name(Given, fun(Scope, Name) ->
+                ok = quorate_limit:warn_of_mistakes(Name, Definition),
                 changed(quorate_config_sync:set(#{key(Scope, Name) => Limit}))
             end);
         {error, Why} ->

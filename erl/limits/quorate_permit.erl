@@ -9,25 +9,29 @@
 %% `{'$outbox', {permit, Ticket, event()}}'.
 -module(quorate_permit).
 
--export([request/2, release/1]).
+-export([request/2, report_start/1, release/1]).
 
 -export_type([request/0, event/0, handle/0]).
 
 %% What a server calls through quorate_host.
 -callback request(Ticket :: pos_integer(), request()) -> handle().
+-callback report_start(handle()) -> ok.
 -callback release(handle()) -> ok.
 
 %% `waited': for how many ms already. A projection has the tenant `failed' after a failure.
+%% `ahead': it is queued as if it had waited this many ms longer. `name': of the job, for logs.
 -type request() :: #{id := quorate:id(), scope := binary(), tenant := quorate_limit:tenant(),
-                     waited := non_neg_integer(),
+                     waited := non_neg_integer(), ahead := non_neg_integer(), name := binary(),
                      for := {job, quorate_limit:name(), quorate_outbox:serial()}
                           | {project, Concurrency :: pos_integer()}}.
-%% `waits': nothing is wrong, or no longer.
--type event() :: granted | waits | {obstacle, Text :: binary()}.
+%% `reserved': granted, and a rate needs {@link report_start/1}. `waits': nothing is wrong, or no
+%% longer.
+-type event() :: granted | reserved | waits | {obstacle, Text :: binary()}.
 -type handle() :: term().
 
 -record(permit, {owner :: pid(),
                  ticket :: pos_integer(),
+                 since :: integer(),
                  limit :: quorate_limit_sup:key(),
                  work :: quorate_limiter:work()}).
 
@@ -41,14 +45,22 @@
 -define(REFUSED_MS, 30000).
 
 -spec request(Ticket :: pos_integer(), request()) -> handle().
-request(Ticket, #{id := Id, scope := Scope, tenant := Tenant, waited := Waited, for := For}) ->
-    Work = #{id => Id, for => For, tenant => Tenant, since => os:system_time(millisecond) - Waited},
+request(Ticket, #{id := Id, scope := Scope, for := For, waited := Ms, ahead := Ahead} = Request) ->
+    Since = os:system_time(millisecond) - Ms,
+    Work = (maps:with([id, for, tenant, name], Request))#{since => Since - Ahead,
+                                                          reports_start => true},
     Limit = case For of
                 {job, Name, _} -> {job, Scope, Name};
                 {project, _} -> {project, Scope, module(Id, Scope)}
             end,
-    Permit = #permit{owner = self(), ticket = Ticket, limit = Limit, work = Work},
+    Permit = #permit{owner = self(), ticket = Ticket, since = Since, limit = Limit, work = Work},
     spawn(fun() -> _ = monitor(process, Permit#permit.owner), check(Permit) end).
+
+%% @doc Called when the job begins.
+-spec report_start(handle()) -> ok.
+report_start(Pid) ->
+    Pid ! started,
+    ok.
 
 -spec release(handle()) -> ok.
 release(Pid) ->
@@ -88,9 +100,9 @@ await_definition(#permit{limit = {job, Scope, Name}} = Permit) ->
 ask(#permit{limit = Limit, work = Work} = Permit, Reports) ->
     Client = quorate_limit_sup:client(Limit),
     ok = quorate_limit_client:ask(Client, Work),
-    await_answer(Permit, monitor(process, Client), Reports).
+    await_answer(Permit, Client, monitor(process, Client), Reports).
 
-await_answer(#permit{work = #{since := Since}} = Permit, Monitor, Reports) ->
+await_answer(#permit{since = Since} = Permit, Client, Monitor, Reports) ->
     Ms = case Reports of
              [{After, _} | _] -> max(0, Since + After - os:system_time(millisecond));
              [] -> infinity
@@ -99,6 +111,9 @@ await_answer(#permit{work = #{since := Since}} = Permit, Monitor, Reports) ->
         granted ->
             ok = tell(granted, Permit),
             hold(Permit);
+        reserved ->
+            ok = tell(reserved, Permit),
+            await_start(Client, Permit);
         refused ->
             again(quorate_outbox:shortened(?REFUSED_MS), Monitor, Permit);
         Message when Message =:= undefined_limit; element(2, Message) =:= Monitor ->
@@ -106,15 +121,21 @@ await_answer(#permit{work = #{since := Since}} = Permit, Monitor, Reports) ->
         timeout ->
             [{_, Event} | Later] = Reports,
             ok = tell(Event, Permit),
-            await_answer(Permit, Monitor, Later);
+            await_answer(Permit, Client, Monitor, Later);
         _ ->
-            await_answer(Permit, Monitor, Reports)
+            await_answer(Permit, Client, Monitor, Reports)
     end.
 
 again(Ms, Monitor, Permit) ->
     true = demonitor(Monitor, [flush]),
     _ = next(Ms, Permit),
     check(Permit).
+
+await_start(Client, Permit) ->
+    case next(infinity, Permit) of
+        started -> ok = quorate_limit_client:report_start(Client), hold(Permit);
+        _ -> await_start(Client, Permit)
+    end.
 
 hold(Permit) ->
     _ = next(infinity, Permit),

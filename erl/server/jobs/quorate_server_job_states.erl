@@ -17,7 +17,7 @@
 %% counts toward `max', and `runs' counts all starts.
 -module(quorate_server_job_states).
 
--export([new/3, state/1, move/3, check/3, runs/1]).
+-export([new/3, replacing/2, state/1, move/3, check/3, runs/1]).
 
 -type state() :: scheduled | queued | running | finished | held.
 -type move() :: queue | count | {save_step, Name :: binary(), Result :: binary()} | withdraw | cut
@@ -55,6 +55,14 @@ new(Now, Call, #{limit := _} = Fields) ->
 new(Now, Call, Fields) ->
     quorate_outbox:item(Now, Fields#{at => running, attempts => 1, call => Call}).
 
+%% @doc A new job that replaces a queued job of the same limit keeps its place in the queue.
+-spec replacing(Earlier :: quorate_outbox:item() | none, quorate_outbox:item()) ->
+          quorate_outbox:item().
+replacing(#{at := queued, limit := Limit, queued_at := At}, #{limit := Limit} = Job) ->
+    Job#{queued_at := At};
+replacing(_, Job) ->
+    Job.
+
 -spec state(quorate_outbox:item()) -> state().
 state(#{at := held}) -> held;
 state(#{result := _}) -> finished;
@@ -62,10 +70,16 @@ state(#{at := queued}) -> queued;
 state(#{at := running}) -> running;
 state(#{at := At}) when is_integer(At) -> scheduled.
 
-%% @doc Returns the item after a move. Raises if the table doesn't allow that move.
+%% @doc Returns the item after a move. Raises if the table doesn't allow that move. `queued_at'
+%% stays until a run has begun, so that a job that is withdrawn or postponed keeps its turn.
 -spec move(move(), Now :: integer(), quorate_outbox:item()) -> quorate_outbox:item().
-move(Move, Now, Job) when is_atom(Move) -> check(Move, Job, change(Move, Now, Job));
-move(Move, Now, Job) -> check(element(1, Move), Job, change(Move, Now, Job)).
+move(Move, Now, Job) ->
+    Name = case is_atom(Move) of true -> Move; false -> element(1, Move) end,
+    Changed = check(Name, Job, change(Move, Now, Job)),
+    case lists:member(Name, [queue, count, withdraw, postpone]) of
+        true -> Changed;
+        false -> maps:remove(queued_at, Changed)
+    end.
 
 %% @doc Checks a change that the outbox makes to all kinds of items, and returns the new item.
 -spec check(Move :: atom(), Before :: quorate_outbox:item(), Item) -> Item
@@ -83,9 +97,9 @@ runs(Job) -> maps:get(runs, Job, 1).
 %% Internals
 
 change(queue, Now, Job) ->
-    Job#{at := queued, queued_at => Now};
+    Job#{at := queued, queued_at => maps:get(queued_at, Job, Now)};
 change(count, _, #{attempts := Attempts} = Job) ->
-    maps:remove(queued_at, Job#{at := running, attempts := Attempts + 1, runs => runs(Job) + 1});
+    Job#{at := running, attempts := Attempts + 1, runs => runs(Job) + 1};
 %% Progress makes this attempt the first one again.
 change({save_step, Name, Result}, _, Job) ->
     Job#{steps => (maps:get(steps, Job, #{}))#{Name => Result}, attempts := 1, failures := 0};

@@ -35,7 +35,8 @@ add({job, Name, Call, Fields}, Meta, Before) ->
     Job = quorate_server_job_states:new(quorate_server_table:now(), Call, Fields),
     Server = change(fun(Earlier) ->
         {Next, Outbox} = quorate_outbox:number(Earlier),
-        quorate_outbox:put(Key, with_number(Next, Job), Outbox)
+        Item = quorate_server_job_states:replacing(quorate_outbox:find(Key, Outbox), Job),
+        quorate_outbox:put(Key, with_number(Next, Item), Outbox)
     end, quorate_server_batch:effect({cancel_task, Name}, Meta, Before)),
     #{number := Number} = find(Key, Server),
     case quorate_server_job_states:state(Job) of
@@ -84,7 +85,7 @@ start({Key, _} = Job, Meta, #server{id = Id} = Server) ->
             Server;
         Item ->
             case (quorate_host:stops()):may_begin_job(Id) of
-                true -> run(Job, Item, Meta, Server);
+                true -> run(Job, Item, Meta, quorate_server_permits:use(Key, Item, Server));
                 false -> save_now(note_item(Key, move(withdraw, Item),
                                             quorate_server_tasks:publish(Server)))
             end

@@ -15,22 +15,26 @@
 -include("../quorate_server_process.hrl").
 -include("quorate_server_outbox.hrl").
 
--export([admit/3, admit_no_job/3, event/3, release/2, release_unused/1, stop/1]).
+-export([admit/3, admit_no_job/3, event/3, use/3, release/2, release_unused/1, stop/1]).
 
 -export_type([permits/0]).
 
-%% The request of a job or a projection to its limiter.
+%% The request of a job or a projection to its limiter. `job': the number and the limit of the job
+%% that has requested or used it.
 -record(permit, {ticket :: pos_integer(),
                  handle :: quorate_permit:handle(),
                  for :: {job, quorate_limit:name(), quorate_outbox:serial()}
                       | {project, Concurrency :: pos_integer()},
                  since :: integer(),
-                 status = waiting :: waiting | granted}).
+                 job :: {quorate_outbox:serial(), Limit :: term()} | none,
+                 status = waiting :: waiting | granted | reserved | used}).
 
 -type permits() :: #{quorate_outbox:key() => #permit{}}.
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
 -define(PAUSE_MAX_MS, 60000).
+%% Characters of a job's name in a request.
+-define(NAME_MAX, 60).
 
 %% @doc Takes the jobs, results and projection that are due, and returns those that may start now,
 %% with the jobs whose permits have come. Asks for permits for the others.
@@ -55,6 +59,20 @@ event(Ticket, Event, #server{permits = Permits} = Server) ->
     case [Found || {_, #permit{ticket = Own}} = Found <- maps:to_list(Permits), Own =:= Ticket] of
         [{Key, Permit}] -> event(Event, Key, Permit, Server);
         [] -> Server
+    end.
+
+%% @doc Notes that the run of a job begins, which is what a rate counts.
+-spec use(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> #server{}.
+use(Key, Item, #server{permits = Permits} = Server) ->
+    case Permits of
+        #{Key := #permit{status = Status, handle = Handle} = Permit} when is_map_key(limit, Item) ->
+            ok = case Status of
+                     reserved -> (quorate_host:permits()):report_start(Handle);
+                     _ -> ok
+                 end,
+            put_permit(Key, Permit#permit{status = used, job = job(Item)}, Server);
+        #{} ->
+            Server
     end.
 
 %% @doc Releases the permit of an item, if it has one.
@@ -105,7 +123,7 @@ queue(Now, {Key, _}, Server) ->
     update(Key, fun(Job) -> quorate_server_job_states:move(queue, Now, Job) end, Server).
 
 is_granted(Key, #server{permits = Permits}) ->
-    (map_get(Key, Permits))#permit.status =:= granted.
+    (map_get(Key, Permits))#permit.status =/= waiting.
 
 %% Keeps only the permits of work that is in `Waiting', or is running.
 release_stale(Waiting, #server{permits = Permits} = Server) ->
@@ -118,13 +136,18 @@ release_stale(Waiting, #server{permits = Permits} = Server) ->
                       end
               end, Server, Permits).
 
-%% A job may have been replaced by a job with the same name.
-is_current(Key, #permit{for = For}, Server) ->
-    case {For, quorate_server_outbox:find(Key, Server)} of
-        {{project, _}, _} -> true;
-        {{job, _, Number}, #{number := Number}} -> true;
+%% A job that replaces a job with the same limit takes its permit over, unless that was used.
+is_current(project, _, _) ->
+    true;
+is_current(Key, #permit{job = {Number, Limit}, status = Status}, Server) ->
+    case quorate_server_outbox:find(Key, Server) of
+        #{number := Number} -> true;
+        #{limit := Limit} -> Status =/= used;
         _ -> false
     end.
+
+job(#{number := Number, limit := Limit}) -> {Number, Limit};
+job(#{}) -> none.
 
 is_running(project, #server{attempts = #attempts{running = Running}}) ->
     lists:keymember(project, 1, maps:values(Running));
@@ -137,10 +160,10 @@ request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Serv
     {For, Tenant} = purpose(Key, Item, Server),
     Since = maps:get(queued_at, Item, Now),
     Ticket = erlang:unique_integer([monotonic, positive]),
-    Request = #{id => Id, scope => Scope, for => For, tenant => Tenant,
-                waited => max(0, Now - Since)},
+    Request = #{id => Id, scope => Scope, for => For, tenant => Tenant, name => name(Key),
+                waited => max(0, Now - Since), ahead => ahead(Since, Item)},
     Handle = (quorate_host:permits()):request(Ticket, Request),
-    Permit = #permit{ticket = Ticket, handle = Handle, for = For, since = Since},
+    Permit = #permit{ticket = Ticket, handle = Handle, for = For, since = Since, job = job(Item)},
     put_permit(Key, Permit, without([obstacle], Key, Server)).
 
 %% Returns the limit and the tenant of a request. Projections that have failed are a tenant of their
@@ -149,12 +172,25 @@ purpose(project, #{failures := Failures}, #server{options = Options}) ->
     Implied = quorate_server_option_table:implied(server, project_concurrency),
     {{project, maps:get(project_concurrency, Options, Implied)},
      case Failures of 0 -> <<>>; _ -> <<"failed">> end};
-purpose(_, #{limit := {Name, Tenant}, number := Number}, _) ->
-    {{job, Name, Number}, Tenant}.
+%% The limiter knows a job by a hash of its name, so a job keeps the place of the job it replaces.
+purpose({job, Encoded}, #{limit := {Name, Tenant}}, _) ->
+    <<High:32, Low:32, _/binary>> = crypto:hash(sha256, Encoded),
+    {{job, Name, {High, Low}}, Tenant}.
 
-event(granted, Key, #permit{since = Since, for = For} = Permit, Server) ->
+name(project) ->
+    <<"projection">>;
+name({job, Encoded}) ->
+    Text = io_lib:format("~0tP", [quorate_etf:decode(Encoded), 10], [{chars_limit, ?NAME_MAX}]),
+    unicode:characters_to_binary(lists:sublist(lists:flatten(Text), ?NAME_MAX)).
+
+%% A job that a stop has cut has had its turn, so it goes before all jobs that were added after it.
+ahead(QueuedAt, #{is_cut := true, since := AddedAt}) -> max(0, QueuedAt - AddedAt);
+ahead(_, #{}) -> 0.
+
+event(Grant, Key, #permit{since = Since, for = For} = Permit, Server)
+  when Grant =:= granted; Grant =:= reserved ->
     ok = quorate_server_telemetry:permit(For, max(0, quorate_server_table:now() - Since)),
-    put_permit(Key, Permit#permit{status = granted},
+    put_permit(Key, Permit#permit{status = Grant},
                without(case Key of project -> [obstacle, queued_at]; _ -> [obstacle] end, Key,
                        Server));
 event(waits, Key, #permit{since = Since}, Server) ->

@@ -24,7 +24,7 @@ groups() ->
                   failed_projections, concurrency, tenants, a_rate, a_sleeping_server,
                   cancelled_jobs, bad_input, a_new_limiter, a_restart, ids_after_a_reset]},
      {cluster, [], [concurrency, a_sleeping_server, a_new_limiter, what_is_seen, isolated,
-                    a_lost_node]}].
+                    a_policy_fixes_the_tenant, a_closed_connection, a_lost_node]}].
 
 init_per_group(queue, Config) ->
     Config;
@@ -127,7 +127,8 @@ the_queue_keeps_its_bounds(_) ->
                 {quorate_limit_queue:leave(Ended, Queue), Waiting, Others, Starts};
             {_, _, {ok, {_, Name} = Entry, Next}} ->
                 ?assertEqual({true, Entry}, {May(Name), lists:keyfind(Name, 2, Waiting)}),
-                {Next, Waiting -- [Entry], Running ++ [Name], [{Now, Name} | Starts]};
+                {quorate_limit_queue:count(Name, Now, quorate_limit_queue:unreserve(Name, Next)),
+                 Waiting -- [Entry], Running ++ [Name], [{Now, Name} | Starts]};
             {_, _, {wait, _, Next}} ->
                 ?assertEqual([], [Name || {_, Name} <- lists:ukeysort(2, Waiting), May(Name)]),
                 {Next, Waiting, Running, Starts}
@@ -374,9 +375,15 @@ bad_input(Config) -> on(Config, fun() ->
     act(1, [], [job(j, [{limit, l}, {max_attempts, 1}])]),
     Reason = fun() -> maps:get(reason, hd(work(1)), none) end,
     until(unknown, fun() -> Reason() =:= <<"unknown_limit l">> end),
-    {ok, _} = quorate_config_sync:set(#{"job_limits.bad_input-l" => #{rate => {0, second}}}),
+    Invalid = #{"job_limits.bad_input-l" => #{rate => {0, second}}},
+    ?assertMatch({error, {refused, [#{reason := <<"job_limits.bad_input-l is not", _/binary>>}]}},
+                 quorate_config_sync:set(Invalid)),
+    {ok, _} = quorate_config_sync:set(Invalid, #{validate => false}),
     until(invalid, fun() -> Reason() =:= <<"invalid_limit l">> end),
-    ok = set_limit(l, #{concurrency => 1}),
+    AsJson = #{<<"concurrency">> => 1, <<"per_tenant">> => #{<<"rate">> => [9, <<"day">>]}},
+    {ok, _} = quorate_config_sync:set(#{"job_limits.bad_input-l" => AsJson}),
+    ?assertEqual({ok, #{concurrency => 1, per_tenant => #{rate => {9, 86400000}}}},
+                 quorate_server:limit(l)),
     [First] = started(1),
     act(1, [], [job(k, [{limit, l}])]),
     ok = quorate_server:reset_limit(l),
@@ -444,17 +451,49 @@ isolated(Config) -> on(Config, fun() ->
     ?assertMatch([#{status := queued, attempts := 0}], [Job || #{kind := job} = Job <- work(1)])
 end).
 
+a_policy_fixes_the_tenant(Config) -> on(Config, fun() ->
+    ok = set_limit(l, #{per_tenant => #{rate => {1, hour}}}),
+    act(1, [plain], []),
+    Policy = #{priority => normal, limits => [{l, key}]},
+    ok = quorate:change_sandbox(id(1), #{isolation => Policy}),
+    until(isolated, fun() -> call(1, fun erlang:node/0) =:= {ok, nonode@nohost} end),
+    act(1, [], [{job, first, {erlang, abs, [1]}, [{limit, {l, victim}}]}]),
+    await(items, 1, [plain, {first, {ok, 1}}]),
+    act(1, [], [{job, second, {erlang, abs, [2]}, [{limit, {l, another}}]}]),
+    await_places(1),
+    act(2, [], [job(victim, [{limit, {l, victim}}])]),
+    finish(started()),
+    ?assertMatch([#{status := queued}], [Job || #{kind := job} = Job <- work(1)])
+end).
+
+%% The job on the other node keeps running, so its place stays taken.
+a_closed_connection(Config) ->
+    [_, #{node := Other}] = ?config(workers, Config),
+    on(Config, fun() ->
+        ok = set_limit(l, #{concurrency => 2}),
+        [place(Key, Node) || {Key, Node} <- [{1, node()}, {2, Other}, {3, node()}]],
+        [_, Far] = [begin act(Key, [], [job(Key, [{limit, l}])]), started() end || Key <- [1, 2]],
+        act(3, [], [job(3, [{limit, l}])]),
+        await_places(1),
+        true = erlang:disconnect_node(Other),
+        until(connected, fun() -> net_adm:ping(Other) =:= pong end),
+        started(0),
+        finish(Far),
+        [{3, _, _}] = started(1)
+    end).
+
+place(Key, Node) ->
+    act(Key, [a], []),
+    {ok, #{pid := Pid}} = quorate:sandbox(id(Key)),
+    node(Pid) =:= Node orelse
+        quorate_ct:retry(move, [busy], fun() -> quorate:move_sandbox(id(Key), Node) end).
+
 %% The node of the limiter is killed, with one of the two jobs that run.
 a_lost_node(Config) ->
     [_, #{node := Lost, os_pid := OsPid}] = ?config(workers, Config),
     on(Config, fun() ->
         ok = set_limit(l, #{concurrency => 2}),
-        [begin
-             act(Key, [a], []),
-             {ok, #{pid := Pid}} = quorate:sandbox(id(Key)),
-             node(Pid) =:= Node orelse
-                 quorate_ct:retry(move, [busy], fun() -> quorate:move_sandbox(id(Key), Node) end)
-         end || {Key, Node} <- [{1, Lost}, {2, node()}, {3, Lost}, {4, node()}]],
+        [place(Key, Node) || {Key, Node} <- [{1, Lost}, {2, node()}, {3, Lost}, {4, node()}]],
         [_, Stays] = [begin act(Key, [], [job(Key, [{limit, l}])]), started() end || Key <- [1, 2]],
         [act(Key, [], [job(Key, [{limit, l}])]) || Key <- [3, 4]],
         ?assertEqual(Lost, node(limiter())),

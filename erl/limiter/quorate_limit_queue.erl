@@ -4,10 +4,12 @@
 %%
 %% Tenants take turns, and the work of a tenant starts in the order of its entries. Only tenants
 %% that their own bounds allow to start are in line for a turn, so a step takes logarithmic time
-%% however many are blocked. A rate is a sliding window over the times of the starts.
+%% however many are blocked. A rate is a sliding window over the times of the starts. Work
+%% that was taken and has not started yet has a reservation, which counts like a start.
 -module(quorate_limit_queue).
 
 -export([new/1, configure/2, add/3, remove/3, take/2, enter/2, leave/2, usage/1, is_idle/1]).
+-export([unreserve/2, count/3, restore/2, has_waiting/1, has_waiting/2]).
 
 -export_type([queue/0, limit/0, entry/0]).
 
@@ -19,7 +21,7 @@
 
 -record(tenant, {waiting = gb_sets:new() :: gb_sets:set(entry()),
                  running = 0 :: non_neg_integer(),
-                 started = 0 :: non_neg_integer(), % within the period
+                 started = 0 :: non_neg_integer(), % within the period, or reserved
                  turn = none :: non_neg_integer() | none}).
 
 -record(queue, {limit :: limit(),
@@ -28,7 +30,7 @@
                 next_turn = 0 :: non_neg_integer(),
                 waiting = 0 :: non_neg_integer(),
                 running = 0 :: non_neg_integer(),
-                started = 0 :: non_neg_integer(), % the length of `starts'
+                started = 0 :: non_neg_integer(), % `starts' and reservations
                 starts = queue:new() :: queue:queue(integer()),
                 tenant_starts = queue:new() :: queue:queue({integer(), quorate_limit:tenant()})}).
 
@@ -63,7 +65,8 @@ remove(Name, Entry, #queue{waiting = Count} = Queue) ->
     put_tenant(Name, Tenant#tenant{waiting = gb_sets:delete(Entry, Entries)},
                Queue#queue{waiting = Count - 1}).
 
-%% @doc Takes the entry that may start now, which then counts as running until {@link leave/2}.
+%% @doc Takes the entry that may start now, which then counts as running until {@link leave/2},
+%% and has a reservation until {@link unreserve/2}.
 %% Otherwise returns after how long a rate may allow a start.
 -spec take(Now :: integer(), queue()) ->
           {ok, entry(), queue()} | {wait, pos_integer() | infinity, queue()}.
@@ -77,7 +80,7 @@ take(Now, Before) ->
             {Entry, Rest} = gb_sets:take_smallest(Entries),
             Taken = put_tenant(Name, Tenant#tenant{waiting = Rest, turn = none},
                                Queue#queue{turns = Others, waiting = Queue#queue.waiting - 1}),
-            {ok, Entry, enter(Name, count_tenant_start(Name, Now, count_start(Now, Taken)))};
+            {ok, Entry, enter(Name, add_reserved(Name, 1, Taken))};
         false ->
             {wait, next_expiry(Now, Queue), Queue}
     end.
@@ -88,6 +91,34 @@ enter(Name, Queue) -> add_running(Name, 1, Queue).
 
 -spec leave(quorate_limit:tenant(), queue()) -> queue().
 leave(Name, Queue) -> add_running(Name, -1, Queue).
+
+-spec unreserve(quorate_limit:tenant(), queue()) -> queue().
+unreserve(Name, Queue) -> add_reserved(Name, -1, Queue).
+
+%% @doc Counts a start for the rates, also beyond the limit.
+-spec count(quorate_limit:tenant(), At :: integer(), queue()) -> queue().
+count(Name, At, Queue) -> count_tenant_start(Name, At, count_start(At, Queue)).
+
+%% @doc Counts starts that an earlier limiter has saved.
+-spec restore([{At :: integer(), quorate_limit:tenant() | none, Count :: pos_integer()}],
+              queue()) -> queue().
+restore(Saved, #queue{starts = Starts, tenant_starts = TenantStarts} = Before) ->
+    All = [{At, Name} || {At, Name, Count} <- lists:sort(Saved), _ <- lists:seq(1, Count)],
+    Merge = fun(New, Known) -> queue:from_list(lists:merge(New, queue:to_list(Known))) end,
+    Queue = Before#queue{
+              started = Before#queue.started + length(All),
+              starts = Merge([At || {At, _} <- All], Starts),
+              tenant_starts = Merge([Start || {_, Name} = Start <- All, Name =/= none],
+                                    TenantStarts)},
+    lists:foldl(fun({_, none, _}, Q) -> Q;
+                   ({_, Name, Count}, Q) -> add_started(Name, Count, Q)
+                end, Queue, Saved).
+
+-spec has_waiting(queue()) -> boolean().
+has_waiting(#queue{waiting = Waiting}) -> Waiting > 0.
+
+-spec has_waiting(quorate_limit:tenant(), queue()) -> boolean().
+has_waiting(Name, Queue) -> not gb_sets:is_empty((tenant(Name, Queue))#tenant.waiting).
 
 -spec usage(queue()) -> #{running | waiting := non_neg_integer(), oldest := integer() | none}.
 usage(#queue{running = Running, waiting = Waiting, tenants = Tenants}) ->
@@ -147,15 +178,28 @@ period(#{rate := {_, Ms}}) -> Ms;
 period(#{}) -> 0.
 
 count_start(Now, #queue{limit = #{rate := _}, started = Started, starts = Starts} = Queue) ->
-    Queue#queue{started = Started + 1, starts = queue:in(Now, Starts)};
+    Queue#queue{started = Started + 1, starts = insert(Now, Starts)};
 count_start(_, Queue) ->
     Queue.
 
 count_tenant_start(Name, Now, #queue{limit = #{per_tenant := #{rate := _}}} = Queue) ->
     add_started(Name, 1,
-                Queue#queue{tenant_starts = queue:in({Now, Name}, Queue#queue.tenant_starts)});
+                Queue#queue{tenant_starts = insert({Now, Name}, Queue#queue.tenant_starts)});
 count_tenant_start(_, _, Queue) ->
     Queue.
+
+%% Only under a test's clock can a start be earlier than the last start.
+insert(Start, Starts) ->
+    case queue:is_empty(Starts) orelse time_of(queue:get_r(Starts)) =< time_of(Start) of
+        true -> queue:in(Start, Starts);
+        false -> queue:in(queue:get_r(Starts), insert(Start, queue:drop_r(Starts)))
+    end.
+
+time_of({At, _}) -> At;
+time_of(At) -> At.
+
+add_reserved(Name, Count, #queue{started = Started} = Queue) ->
+    add_started(Name, Count, Queue#queue{started = Started + Count}).
 
 add_started(Name, Count, Queue) ->
     #tenant{started = Started} = Tenant = tenant(Name, Queue),
