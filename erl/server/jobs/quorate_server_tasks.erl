@@ -8,8 +8,8 @@
 -include("../quorate_server_process.hrl").
 -include("quorate_server_run.hrl").
 
--export([new/0, async/4, start/4, take/2, cancel/2, cancel_all/2, close_saved/1, publish/1]).
--export([find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
+-export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
+-export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
 
 -export_type([tasks/0]).
 
@@ -42,7 +42,7 @@ start(#run{name = Name, number = Number, job = Job} = Run, Fun, Meta, Server) ->
                         none -> {async, #{task => Name}};
                         _ -> {job, #{task => Name, run => Run}}
                     end,
-    Enter = fun() -> ok = quorate_server_run:enter(Run), Fun() end,
+    Enter = fun() -> ok = quorate_server_run:enter(Run), execute(Fun) end,
     Start = fun() -> quorate_server_callback:start_task(What, About, Enter) end,
     {ok, Pid} = quorate_server_callback:run(async, Meta, Start),
     Tasks = Others#tasks{runs = Runs#{Pid => Run#run{task = Pid, meta = Meta}},
@@ -62,6 +62,20 @@ take(Task, #server{tasks = Tasks} = Server) ->
              publish(Server#server{tasks = forget(Task, Tasks)})};
         none ->
             error
+    end.
+
+%% @doc Cleans up after an exit signal has killed a task, which so couldn't report its failure.
+-spec died(pid(), Reason :: term(), #server{}) -> ok.
+died(Task, Reason, Server) ->
+    case find(Task, Server) of
+        #run{job = {_, _}, name = Name} = Run ->
+            ok = quorate_server_run_tree:kill_orphans(Task),
+            quorate_server_callback:report(job, #{task => Name, run => Run},
+                                           {exception, exit, Reason, []});
+        #run{} ->
+            quorate_server_run_tree:kill_orphans(Task);
+        none ->
+            ok
     end.
 
 -spec cancel(Name :: term(), #server{}) -> #server{}.
@@ -142,14 +156,29 @@ has_test_ended() ->
 
 %% Internals
 
+%% Only a run that succeeds may leave linked processes behind.
+execute(Fun) ->
+    try Fun() of
+        {?SNOOZE, _} = Snooze -> ok = quorate_server_run_tree:kill_own(), Snooze;
+        Value -> Value
+    catch
+        Class:Reason:Stack ->
+            ok = quorate_server_run_tree:kill_own(),
+            erlang:raise(Class, Reason, Stack)
+    end.
+
 jobs_in(#run{job = none}) -> 0;
 jobs_in(#run{}) -> 1.
 
 kill_named(Name, #tasks{names = Names} = Tasks) when is_map_key(Name, Names) ->
     Pid = map_get(Name, Names),
     true = unlink(Pid),
-    ok = quorate_server_interrupt:kill_task(Pid),
-    receive {'EXIT', Pid, _} -> ok after 0 -> ok end,
+    ok = receive
+             {'EXIT', Pid, normal} -> ok;
+             {'EXIT', Pid, _} -> quorate_server_run_tree:kill_orphans(Pid)
+         after 0 ->
+             quorate_server_run_tree:kill(Pid)
+         end,
     forget(Pid, Tasks);
 kill_named(_, Tasks) ->
     Tasks.

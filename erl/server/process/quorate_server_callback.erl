@@ -6,7 +6,7 @@
 %% the result of a callback is checked and brought into one form.
 -module(quorate_server_callback).
 
--export([become/4, run/3, result/3, start_task/3, describe/1]).
+-export([become/4, run/3, report/3, result/3, start_task/3, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
@@ -51,13 +51,18 @@ run(What, Context, Fun) ->
     catch
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
-            ok = log(What, Context, Exception),
-            ok = (quorate_host:worker()):count_exception(What, Exception),
+            ok = report(What, Context, Exception),
             ok = (quorate_host:worker()):count_failure(failed_calls),
             {error, Exception}
     after
         leave(Own)
     end.
+
+%% @doc Logs and counts an exception.
+-spec report(atom(), context(), exception()) -> ok.
+report(What, Context, Exception) ->
+    ok = log(What, Context, Exception),
+    (quorate_host:worker()):count_exception(What, Exception).
 
 %% @doc Returns the result of a callback in one form. Raises `bad_return' for an invalid one.
 -spec result(module(), atom(), term()) -> result().
@@ -148,7 +153,8 @@ callers(Callers) -> Callers.
 %% A stack trace is cut at the first frame of Quorate's own modules.
 is_users({Module, _, _, _}) ->
     not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
-                              quorate_server_value, quorate_server_telemetry]);
+                              quorate_server_value, quorate_server_telemetry,
+                              quorate_server_tasks]);
 is_users(_) ->
     true.
 

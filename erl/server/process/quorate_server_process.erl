@@ -176,7 +176,9 @@ handle({'EXIT', Parent, _}, #server{parent = Parent} = Server) ->
 handle({'EXIT', Pid, Reason} = Message, Server) ->
     case quorate_server_outbox:is_attempt(Pid, Server)
         orelse quorate_server_tasks:find(Pid, Server) =/= none of
-        true -> done(Pid, {exit, Reason}, Server);
+        true ->
+            ok = quorate_server_tasks:died(Pid, Reason, Server),
+            done(Pid, {exit, Reason}, Server);
         false when Reason =:= normal -> Server;
         false -> unless_full(handle_info, Message, Server)
     end;

@@ -9,7 +9,7 @@
 %% The wait is limited, since a test may also block a projection on purpose.
 -module(quorate_server_interrupt).
 
--export([crash/1, kill_task/1, await_projection/1]).
+-export([crash/1, await_queries/1, await_projection/1]).
 
 %% Together about three seconds. Looks are counted, so that a stalled machine doesn't use them up.
 -define(LOOKS, 600).
@@ -17,14 +17,17 @@
 
 %% @doc Kills a server of this node, and so its tasks and its projection.
 -spec crash(pid()) -> ok.
-crash(Server) -> kill(Server, ?LOOKS).
+crash(Server) ->
+    Held = hold(fun() -> [Server | tasks(Server)] end, ?LOOKS),
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, [Server | Held]).
 
-%% @doc Kills a task of the calling server, which has unlinked it.
--spec kill_task(pid()) -> ok.
-kill_task(Task) ->
+%% @doc For a caller that is about to kill the processes that `Find' returns: waits until none is in
+%% a query, and then leaves them suspended.
+-spec await_queries(Find :: fun(() -> [pid()])) -> ok.
+await_queries(Find) ->
     case quorate_server_table:has_flag(exunit) andalso has_database() of
-        true -> kill(Task, ?LOOKS);
-        false -> true = exit(Task, kill), ok
+        true -> _ = hold(Find, ?LOOKS), ok;
+        false -> ok
     end.
 
 %% @doc Lets the projection of the calling server finish before the server stops.
@@ -43,25 +46,26 @@ await_exit(Pid, Looks) ->
         false -> ok
     end.
 
-%% It looks before it suspends, since newer releases of OTP stop the timers of a suspended process.
-kill(Pid, 0) ->
-    true = exit(Pid, kill),
-    ok;
-kill(Pid, Looks) ->
-    case not lists:any(fun is_busy/1, [Pid | tasks(Pid)]) andalso kill_unless_busy(Pid) of
-        true -> ok;
-        false -> receive after ?LOOK_MS -> kill(Pid, Looks - 1) end
+%% Returns the processes suspended, so that none begins a query between the look and its exit. It
+%% looks before it suspends, since newer releases of OTP stop the timers of a suspended process.
+hold(_, 0) ->
+    [];
+hold(Find, Looks) ->
+    Pids = Find(),
+    case lists:any(fun is_busy/1, Pids) of
+        true -> hold_later(Find, Looks);
+        false -> hold(lists:filter(fun suspend/1, Pids), Find, Looks)
     end.
 
-%% The processes are suspended, so that none begins a query between the look and its exit.
-kill_unless_busy(Pid) ->
-    First = lists:filter(fun suspend/1, [Pid]),
-    Tasks = tasks(Pid),
-    Suspended = First ++ lists:filter(fun suspend/1, Tasks),
-    case lists:any(fun is_busy/1, [Pid | Tasks]) of
-        true -> lists:foreach(fun resume/1, Suspended), false;
-        false -> lists:foreach(fun(Each) -> true = exit(Each, kill) end, [Pid | Tasks]), true
+%% A process may have started a task before it was suspended.
+hold(Suspended, Find, Looks) ->
+    Started = lists:filter(fun erlang:is_process_alive/1, Find() -- Suspended),
+    case Started =:= [] andalso not lists:any(fun is_busy/1, Suspended) of
+        true -> Suspended;
+        false -> lists:foreach(fun resume/1, Suspended), hold_later(Find, Looks)
     end.
+
+hold_later(Find, Looks) -> receive after ?LOOK_MS -> hold(Find, Looks - 1) end.
 
 %% The plain processes that would exit with this process.
 tasks(Pid) ->

@@ -16,7 +16,8 @@ all() -> [{group, local}, {group, member}].
 
 groups() ->
     [{local, [], [a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
-                  processes_of_a_job, an_ended_run_saves_nothing, repeated_names, bad_input,
+                  processes_of_a_job, a_run_takes_its_tasks_with_it, a_success_keeps_its_tasks,
+                  an_ended_run_saves_nothing, repeated_names, bad_input,
                   a_full_outbox, small_results_in_a_full_outbox, a_refused_write]},
      {member, [], [a_saved_step_is_not_repeated, isolated]}].
 
@@ -106,6 +107,46 @@ processes_of_a_job(Config) -> on(Config, fun() ->
     ?assertError(not_in_job, quorate_server:step(a, fun() -> a end)),
     finish(Task, fun() -> ok end)
 end).
+
+%% The job's task traps exits, and so does the task of that task.
+a_run_takes_its_tasks_with_it(Config) -> on(Config, fun() ->
+    Shared = spawn_link(fun ct_job:obey/0),
+    Ends = [fun(Run) -> true = do(Run, fun() -> link(Shared) end),
+                        finish(Run, fun() -> error(failed) end)
+            end,
+            fun ct_job:snooze/1,
+            fun(Run) -> finish(Run, fun() -> spawn_link(erlang, exit, [no]), ct_job:obey() end) end,
+            fun(Run) -> {ok, Server} = ct_outbox:call(1, fun erlang:self/0),
+                        Server ! {'$outbox', {timeout, Run}}
+            end,
+            fun(_) -> ct_outbox:kill(1) end,
+            fun(_) -> act(1, [], [job(j, [])]) end,
+            fun(_) -> act(1, [], [{cancel_task, j}, job(j, [])]) end],
+    act(1, [], [job(j, [{max_attempts, 10} | ?QUICK])]),
+    lists:foldl(fun(End, Run) ->
+                        Task = trapping_task(Run),
+                        Tasks = [Task, trapping_task(Task)],
+                        End(Run),
+                        {Next, _} = next(j),
+                        ?assertEqual({End, []}, {End, lists:filter(fun is_process_alive/1, Tasks)}),
+                        Next
+                end, element(1, next(j)), Ends),
+    finish(Shared, fun() -> ok end)
+end).
+
+a_success_keeps_its_tasks(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    Task = do(Run, fun() -> spawn_link(fun ct_job:obey/0) end),
+    finish(Run, fun() -> done end),
+    await(items, 1, [{j, {ok, done}}]),
+    ?assertEqual(Task, do(Task, fun erlang:self/0))
+end).
+
+trapping_task(Parent) ->
+    Task = do(Parent, fun() -> spawn_link(fun ct_job:obey/0) end),
+    false = do(Task, fun() -> process_flag(trap_exit, true) end),
+    Task.
 
 an_ended_run_saves_nothing(Config) -> on(Config, fun() ->
     act(1, [], [job(j, [])]),
