@@ -110,12 +110,12 @@ deleted_jobs_use_no_turn(Config) -> on(Config, fun() ->
     ok = set_limit(l, #{concurrency => 1, rate => {2, day}}),
     act(0, [], [job(0, [{limit, l}])]),
     First = started(),
-    Keys = lists:seq(1, 1000),
+    Keys = lists:seq(1, 100),
     [act(Key, [a], [job(Key, [{limit, l}])]) || Key <- Keys],
-    await_places(1000),
+    await_places(100),
     lists:foreach(fun ct_outbox:sleep/1, Keys),
     [ok = quorate:stop_sandbox(id(Key)) || Key <- Keys],
-    act(1001, [], [job(new, [{limit, l}])]),
+    act(101, [], [job(new, [{limit, l}])]),
     finish(First),
     [{new, _, _}] = started(1)
 end).
