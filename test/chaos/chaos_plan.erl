@@ -62,6 +62,10 @@ round(Seed, Number, Options) ->
     #{round => Number, style => Style, faults => lists:keymerge(1, Faults, Vanish),
       ms => Seconds * 1000}.
 
+%% Clones have fixed rounds, so that a run of the default length has some.
+style(Number, _) when Number rem 8 =:= 3 -> clones;
+style(_, Drawn) -> Drawn.
+
 faults(Style, At, End, _, _, Faults) when At >= End; Style =:= vanish ->
     lists:reverse(Faults);
 faults(Style, At, End, Options, Rand, Faults) ->

@@ -3,6 +3,7 @@
 -module(merge_steps_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1]).
 -compile([export_all, nowarn_export_all]).
 
@@ -124,7 +125,8 @@ who_has_joined_stays(Config) ->
     ?assertEqual(ok, merger(Guest, join, [Identity])),
     ?assertEqual([], files(Config, Guest, "joining")),
     ?assertEqual(instance(Joined), instance(maps:get(identity, look(Guest)))),
-    ?assertMatch([_], files(Config, Guest, "before-*")).
+    %% The files of its empty cluster are deleted. Those of a second rejoin would stay.
+    ?awaitMatch([], files(Config, Guest, "before-*")).
 
 %% After a step was carried out, and before its answer is there, a member or the node of the guest
 %% is killed, or the host is cut off for longer than the node repeats a call. One of these, or with
