@@ -144,7 +144,7 @@ locked({ok, Lock}, Kind, Dir) ->
         Sandboxes = [{N, needed(Dir, name(N, ".sandbox"))} || N <- Numbers(".sandbox")],
         _ = [file:delete(filename:join(Dir, name(N, ".state")))
              || N <- Numbers(".state") -- Numbers(".sandbox")],
-        Last = lists:max([Epoch | Numbers(".sandbox")]),
+        Last = lists:max([wall_epoch(), Epoch | Numbers(".sandbox")]),
         {ok, #store{dir = Dir, syncs = Kind =:= durable, lock = Lock, epoch = Last,
                     reserved = Last, config = Config}, Sandboxes}
     catch
@@ -159,6 +159,12 @@ locked({error, locked}, _, Dir) ->
 locked({error, Reason}, _, Dir) ->
     {error, text("local mode can't use the directory ~ts (~ts); set another data_dir",
                  [Dir, file:format_error(Reason)])}.
+
+%% The epoch at which a cluster would begin now (c_src/node/merging/part.c). Projections and fenced
+%% systems may have stored the epochs of a cluster or of another directory, and refuse lower ones.
+wall_epoch() ->
+    Ms = os:system_time(millisecond),
+    ((Ms div 1000) bsl 20) + ((Ms rem 1000) bsl 10).
 
 text(Format, Args) -> lists:flatten(io_lib:format("quorate: " ++ Format, Args)).
 

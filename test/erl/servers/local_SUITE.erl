@@ -41,9 +41,11 @@ choice_of_the_mode(_) ->
 locked_and_durable(Config) ->
     Dir = filename:join(work(Config), lists:duplicate(120, $d)),
     Settings = [{member, "local"}, {data_dir, Dir}],
+    OfNewCluster = os:system_time(second) bsl 20,
     First = start(Config, "first", Settings),
     [{ok, N} = call(First, 1, {add, N}) || N <- [1, 2]],
     {ok, #{epoch := Epoch}} = quorate_ct:call(First, quorate, sandbox, ["ct_server/1"]),
+    ?assert(Epoch > OfNewCluster),
     Second = boot(Config, "second"),
     ?assertMatch({match, _}, re:run(refusal(Second, Settings), "another running node uses .*ddd")),
     quorate_ct:kill_node(?config(context, Config), First),
