@@ -61,7 +61,11 @@ of_own_options(Module) ->
     case erlang:function_exported(Module, '__quorate_options__', 0)
         andalso erlang:function_exported(Module, options, 0) andalso not is_compared(Module) of
         true ->
-            Compare = fun() -> is_compared(Module) orelse compare_options(Module) end,
+            Compare = fun() ->
+                try is_compared(Module) orelse compare_options(Module)
+                catch error:undef -> ok % the module has been unloaded
+                end
+            end,
             _ = spawn(fun() -> global:trans({{?MODULE, Module}, self()}, Compare, [node()], 0) end),
             ok;
         false ->
@@ -71,7 +75,8 @@ of_own_options(Module) ->
 is_compared(Module) -> persistent_term:get({?MODULE, Module}, none) =:= compilation(Module).
 
 %% A small integer, which persistent_term replaces without a garbage collection of all processes.
-compilation(Module) -> erlang:phash2(Module:module_info(md5)).
+compilation(Module) ->
+    try erlang:phash2(Module:module_info(md5)) catch error:undef -> none end.
 
 compare_options(Module) ->
     ok = persistent_term:put({?MODULE, Module}, compilation(Module)),

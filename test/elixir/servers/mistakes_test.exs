@@ -102,6 +102,31 @@ defmodule Quorate.MistakesTest do
     refute_received {:logged, "quorate: servers of Quorate.MistakesTest.Renamed" <> _}
   end
 
+  test "a module may be unloaded before its options/0 is compared" do
+    {:module, module, _, _} =
+      defmodule Unloaded do
+        @moduledoc false
+        def __quorate_options__, do: []
+        def options, do: []
+      end
+
+    # The comparison begins with a lock.
+    :ok = :sys.suspend(:global_name_server)
+    :erlang.trace(self(), true, [:procs, :set_on_spawn, tracer: forwarder(self())])
+    :ok = :quorate_server_warnings.of_module(module, %{})
+    :erlang.trace(self(), false, [:all])
+    true = :code.delete(module)
+    :ok = :sys.resume(:global_name_server)
+    assert_receive {:exited, reason}, @ms
+    assert reason == :normal
+  end
+
+  defp forwarder(test) do
+    spawn_link(fn ->
+      receive do: ({:trace, _, :exit, reason} -> send(test, {:exited, reason}))
+    end)
+  end
+
   test "the time 0 is no mistake" do
     assert Order.call!("zero", {:return, {:reply, :ok, :called}}, @ms) == :ok
     act(Order, [{:timer, :now, 0, {:return, {:noreply, :fired}}}])
