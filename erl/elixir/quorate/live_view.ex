@@ -8,7 +8,7 @@ defmodule Quorate.LiveView do
       end
 
   The page needs no `handle_info/2`. Quorate doesn't depend on LiveView; only an application that
-  calls this module does. See [the guide](phoenix.md).
+  calls this module does, and needs LiveView 0.20 or later. See [the guide](phoenix.md).
   """
   @compile {:no_warn_undefined, [Phoenix.Component, Phoenix.LiveView]}
 
@@ -25,7 +25,8 @@ defmodule Quorate.LiveView do
   across a crash or a failover. It wakes a server only where `Quorate.Server.subscribe/2` does.
 
   A key without a saved state has the view of what `init/1` returns, and so has a deleted key.
-  Another call with the same `name`, as from `handle_params/3`, replaces the subscription.
+  Another call with the same `name`, as from `handle_params/3`, replaces the subscription. The
+  page's own `Quorate.Server.unsubscribe/1` doesn't end it; `unfollow/2` does.
 
   Options:
 
@@ -43,6 +44,7 @@ defmodule Quorate.LiveView do
   @spec follow(socket(), atom(), Server.server(), keyword()) :: socket()
   def follow(socket, name, server, options \\ []) do
     options = check(socket, name, options)
+    check_live_view()
     server = with_string_key(server)
     unless options.create, do: ensure_saved(server, options.timeout)
 
@@ -141,14 +143,16 @@ defmodule Quorate.LiveView do
   defp assign_current(socket, name),
     do: Phoenix.Component.assign(socket, name, subscribe!(Map.fetch!(followed(socket), name)))
 
-  defp subscribe!(entry),
-    do: Server.subscribe!(entry.server, timeout: entry.timeout, replay: entry.replay != nil)
+  defp subscribe!(%{server: server} = entry) do
+    options = [timeout: entry.timeout, replay: entry.replay != nil]
+    :quorate_server_relay.hold(Server.id(server), fn -> Server.subscribe!(server, options) end)
+  end
 
   defp unsubscribe_unless_followed(socket, server) do
     if Enum.any?(Map.values(followed(socket)), &(&1.server == server)) do
       socket
     else
-      Server.unsubscribe(server)
+      :quorate_server_relay.release(server)
       put_runs(socket, Map.delete(all_runs(socket), server))
     end
   end
@@ -189,6 +193,12 @@ defmodule Quorate.LiveView do
     _ = Server.id(server)
     {module, key} = server
     {module, to_string(key)}
+  end
+
+  defp check_live_view do
+    unless Code.ensure_loaded?(Phoenix.LiveView) and
+             function_exported?(Phoenix.LiveView, :put_private, 3),
+           do: raise("follow/4 needs version 0.20 or later of the dependency :phoenix_live_view")
   end
 
   defp check(%{assigns: %{myself: _}}, _name, _options) do

@@ -606,10 +606,15 @@ defmodule Quorate.Server do
   defp check_key(other),
     do: raise(ArgumentError, "expected {module, key}, got: #{inspect(other)}")
 
+  # A key of the right type may come from a URL. Plug reads :plug_status from any exception.
   defp checked({:error, {:badarg, :key}}, {module, key}) do
-    raise ArgumentError,
-          "a key of #{inspect(module)} is an integer or a non-empty string, of at most 255 " <>
-            "bytes together with the server's name; got: #{inspect(key, printable_limit: 80)}"
+    error =
+      ArgumentError.exception(
+        "a key of #{inspect(module)} is an integer or a non-empty string, of at most 255 " <>
+          "bytes together with the server's name; got: #{inspect(key, printable_limit: 80)}"
+      )
+
+    raise if is_binary(key) or is_integer(key), do: Map.put(error, :plug_status, 404), else: error
   end
 
   defp checked({:error, {:badarg, what}}, {module, _}),

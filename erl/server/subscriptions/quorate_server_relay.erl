@@ -20,11 +20,13 @@
 -module(quorate_server_relay).
 -behaviour(gen_server).
 
--export([subscribe/2, unsubscribe/1, is_subscribed/1, catch_up/3]).
+-export([subscribe/2, unsubscribe/1, is_subscribed/1, hold/2, release/1, catch_up/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 %% In a subscriber's dictionary: its relays by id.
 -define(RELAYS, '$quorate_subscriptions').
+%% There too, for a held subscription: whether the process has also subscribed on its own.
+-define(HELD(Id), {'$quorate_held_subscription', Id}).
 %% The pauses between refreshes: after a loss, without notices, and otherwise.
 -define(PAUSE_MIN_MS, 20).
 -define(POLL_MS, 500).
@@ -105,9 +107,9 @@ subscribe(Server, Given) ->
 unsubscribe(Server) ->
     case quorate_server_options:address(Server) of
         {ok, #{id := Id} = Address} ->
-            case relays() of
-                #{Id := Relay} -> leave(Relay, Address);
-                #{} -> ok
+            case {note_own(Id, false), relays()} of
+                {not_held, #{Id := Relay}} -> leave(Relay, Address);
+                _ -> ok
             end;
         {error, Reason} ->
             {error, Reason}
@@ -118,6 +120,27 @@ is_subscribed(Id) ->
     case get(?RELAYS) of
         #{Id := _} -> true;
         _ -> false
+    end.
+
+%% @doc Subscribes on behalf of a library, by calling `Subscribe'. Until {@link release/1}, the
+%% process's own {@link unsubscribe/1} doesn't end the subscription.
+-spec hold(quorate:id(), Subscribe :: fun(() -> View)) -> View.
+hold(Id, Subscribe) ->
+    IsOwn = case get(?HELD(Id)) of
+                undefined -> is_subscribed(Id);
+                Known -> Known
+            end,
+    View = Subscribe(),
+    _ = put(?HELD(Id), IsOwn),
+    View.
+
+%% @doc Ends a held subscription, unless the process has also subscribed on its own.
+-spec release(term()) -> ok.
+release(Server) ->
+    {ok, #{id := Id}} = quorate_server_options:address(Server),
+    case erase(?HELD(Id)) of
+        true -> ok;
+        _ -> ok = unsubscribe(Server)
     end.
 
 %% @doc After a reply: waits until the caller has the notice of this version, if it is a subscriber.
@@ -236,6 +259,12 @@ relays() ->
         Relays -> Relays
     end.
 
+note_own(Id, IsOwn) ->
+    case get(?HELD(Id)) of
+        undefined -> not_held;
+        _ -> _ = put(?HELD(Id), IsOwn), held
+    end.
+
 join(#{id := Id} = Address, Replay, Until) ->
     %% Each notice replaces the view, so an old heap would only collect earlier views.
     Options = [{hibernate_after, 1000}, {spawn_opt, [{fullsweep_after, 0}]}],
@@ -255,6 +284,7 @@ join(Relay, #{id := Id, module := Module} = Address, Replay, Until) ->
     case call(Relay, Request, quorate_deadline:timeout(Until)) of
         {ok, View} ->
             _ = put(?RELAYS, (relays())#{Id => Relay}),
+            _ = note_own(Id, true),
             {ok, View};
         {error, Reason} ->
             case is_map_key(Id, relays()) andalso is_process_alive(Relay) of

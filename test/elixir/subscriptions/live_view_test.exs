@@ -2,6 +2,9 @@
 # Quorate doesn't depend on LiveView. These stand in for the four functions that it calls.
 defmodule Phoenix.LiveView do
   @moduledoc false
+  @after_compile __MODULE__
+  def __after_compile__(_env, code), do: :persistent_term.put(__MODULE__, code)
+
   def connected?(socket), do: socket.transport_pid != nil
   def put_private(socket, key, value), do: put_in(socket.private[key], value)
 
@@ -149,6 +152,39 @@ defmodule Quorate.LiveViewTest do
     assert subscribed() == [2, 3]
     assert socket |> unfollow(:other) |> unfollow(:none) |> Map.get(:assigns) == socket.assigns
     assert subscribed() == [3]
+  end
+
+  test "a follow and the page's own subscription end separately" do
+    socket = follow(socket(), :room, {Room, 1}, @slow)
+    Room.subscribe!(1, @slow)
+    Room.add(1, :a)
+    :ok = Room.unsubscribe(1)
+    assert {:halt, %{assigns: %{room: [:a]}} = socket} = next(socket)
+    Room.add(1, :b)
+    assert {:halt, %{assigns: %{room: [:b, :a]}} = socket} = next(socket)
+
+    Room.subscribe!(2, @slow)
+    socket = socket |> follow(:room, {Room, 2}, @slow) |> follow(:room, {Room, 3}, @slow)
+    Room.subscribe!(3, @slow)
+    unfollow(socket, :room)
+    assert subscribed() == [2, 3]
+    for key <- [2, 3], do: Room.unsubscribe(key)
+    assert subscribed() == []
+  end
+
+  test "a URL with an impossible key gives 404" do
+    for key <- [String.duplicate("k", 300), "", 10 ** 300],
+        fun <- [&follow(socket(nil), :room, {Room, &1}), &Room.add(&1, :a), &Room.peek!/1],
+        do: assert(%{plug_status: 404} = assert_raise(ArgumentError, fn -> fun.(key) end))
+
+    refute Map.has_key?(assert_raise(ArgumentError, fn -> Room.peek!(nil) end), :plug_status)
+  end
+
+  test "a LiveView without the needed functions is named" do
+    code = :persistent_term.get(Phoenix.LiveView)
+    on_exit(fn -> :code.load_binary(Phoenix.LiveView, [], code) end)
+    true = :code.delete(Phoenix.LiveView)
+    assert_raise RuntimeError, ~r/0\.20 or later/, fn -> follow(socket(nil), :room, {Room, 1}) end
   end
 
   test "handle_info/2 gets the forwarded notices, and all other messages" do
