@@ -13,7 +13,7 @@ defmodule Quorate.Projection do
   application that calls `upsert/6` does. See [Projections](projections.md).
   """
 
-  alias Quorate.Projection.Row
+  alias Quorate.Projection.{Row, Text}
 
   @doc """
   Writes the newest view into a table of the application, at least once.
@@ -27,12 +27,14 @@ defmodule Quorate.Projection do
 
   @doc """
   Writes the arguments of `c:project/3` into a table of PostgreSQL or SQLite, unless its row has
-  this version or a later one. So repeated and late calls are harmless. Raises if the query fails.
+  this version or a later one. So repeated and late calls are harmless. A later version is logged
+  as a warning, at most once a minute for each table. Raises if a query fails.
 
   `table` is a name or an Ecto schema. With a name, each key of the view is a column. With a schema,
   the keys that are its fields are written, with their types, and the other keys are left out.
-  Columns that the view lacks stay as they are. Only a schema converts a UUID from its text, which a
-  `uuid` column of PostgreSQL needs.
+  Columns that the view lacks stay as they are. A `DateTime` is stored in UTC, and with a schema
+  each time gets the precision of its field. NUL and invalid UTF-8 become U+FFFD where the column
+  can't hold them.
 
   A deletion sets `deleted`, and keeps the other columns. To overwrite some of them, pass
   `{:deleted, values}` in place of `:deleted`.
@@ -62,7 +64,50 @@ defmodule Quorate.Projection do
     {own, query_options} = Keyword.split(options, [:prefix, :test_scope])
     dialect = dialect(repo)
     row = Row.new({dialect, repo.__adapter__()}, table, {key, change, version}, own)
-    repo.query!(statement(dialect, row), Enum.map(row.columns, &elem(&1, 1)), query_options)
+    query = &repo.query!(&1, &2, query_options)
+
+    row =
+      if dialect == :postgres and Text.needs_types?(table, key, change),
+        do: %{row | columns: Text.for_postgres(row.columns, column_types(query, row))},
+        else: row
+
+    case query.(statement(dialect, row), Enum.map(row.columns, &elem(&1, 1))) do
+      %{num_rows: 0} -> warn_if_later(query, dialect, row, version)
+      _ -> :ok
+    end
+  end
+
+  defp column_types(query, row) do
+    sql =
+      "SELECT attname::text, format_type(atttypid, NULL) FROM pg_attribute " <>
+        "WHERE attrelid = $1::text::regclass AND attnum > 0"
+
+    for %{rows: rows} <- [query.(sql, [table(row)])], [name, type] <- rows, into: %{} do
+      {name, type}
+    end
+  end
+
+  # An equal version is a repetition. A later version may block every write of this cluster.
+  defp warn_if_later(query, dialect, row, version) do
+    unique = Enum.take(row.columns, length(row.unique))
+    marks = list(1..length(unique), &mark(dialect, &1))
+
+    sql =
+      ~s[SELECT "version" FROM #{table(row)} WHERE (#{list(row.unique, &quoted/1)}) = (#{marks})]
+
+    {last, minute} = {{__MODULE__, row.table}, div(System.monotonic_time(:second), 60)}
+
+    with false <- :persistent_term.get(last, nil) == minute,
+         %{rows: [[saved]]} when saved > version <- query.(sql, Enum.map(unique, &elem(&1, 1))) do
+      :persistent_term.put(last, minute)
+
+      :logger.warning(
+        "quorate: a row of #{table(row)} was not updated, because its version #{saved} is later " <>
+          "than #{version}. That is normal just after a failover. If it repeats, another cluster " <>
+          "or local mode has written the table: delete its rows, and call reproject/1"
+      )
+    end
+
     :ok
   end
 
@@ -78,19 +123,22 @@ defmodule Quorate.Projection do
   end
 
   # Versions sort by their bytes, which the collation of a PostgreSQL database need not do.
-  defp statement(dialect, %{table: table, columns: columns, unique: unique}) do
-    {mark, collation} = if dialect == :postgres, do: {"$", ~s( COLLATE "C")}, else: {"?", ""}
+  defp statement(dialect, %{columns: columns, unique: unique} = row) do
+    collation = if dialect == :postgres, do: ~s( COLLATE "C"), else: ""
     names = Enum.map(columns, &elem(&1, 0))
 
     """
-    INSERT INTO #{Enum.map_join(table, ".", &quoted/1)} AS saved (#{list(names, &quoted/1)})
-    VALUES (#{list(1..length(names), &"#{mark}#{&1}")})
+    INSERT INTO #{table(row)} AS saved (#{list(names, &quoted/1)})
+    VALUES (#{list(1..length(names), &mark(dialect, &1))})
     ON CONFLICT (#{list(unique, &quoted/1)})
     DO UPDATE SET #{list(names -- unique, &"#{quoted(&1)} = excluded.#{quoted(&1)}")}
     WHERE saved."version"#{collation} < excluded."version"\
     """
   end
 
+  defp table(row), do: Enum.map_join(row.table, ".", &quoted/1)
+  defp mark(:postgres, number), do: "$#{number}"
+  defp mark(:sqlite, number), do: "?#{number}"
   defp list(items, text), do: Enum.map_join(items, ", ", text)
   defp quoted(name), do: ~s("#{String.replace(name, ~s("), ~s(""))}")
 end

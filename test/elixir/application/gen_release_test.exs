@@ -88,6 +88,20 @@ defmodule Quorate.GenReleaseTest do
     assert File.read!("mix.exs") =~ "add_cli/1]]],\r\n      deps: deps()\r\n"
   end
 
+  test "the name of fly launch stays, with a warning" do
+    File.mkdir!("rel")
+    name = ~S(export RELEASE_NODE="${FLY_APP_NAME}-${FLY_IMAGE_REF##*-}@${FLY_PRIVATE_IP}")
+    File.write!("rel/env.sh.eex", name)
+    Mix.shell(Mix.Shell.Process)
+    Generator.run([])
+    assert_received {:mix_shell, :error, ["* edit rel/env.sh.eex by hand. " <> advice]}
+    assert File.read!("rel/env.sh.eex") == name
+
+    File.write!("rel/env.sh.eex", "# #{name}\n#{Regex.run(~r/export .*/, advice)}\n")
+    Generator.run([])
+    refute_received {:mix_shell, :error, _}
+  end
+
   test "a Dockerfile of another form is named, and the other files are changed" do
     File.write!("Dockerfile", "FROM scratch\n")
 

@@ -5,6 +5,13 @@ defmodule Ecto.Type do
   def cast(:string, key), do: {:ok, key}
   def adapter_dump(_adapter, :string, value) when is_binary(value), do: {:ok, value}
   def adapter_dump(_adapter, :upper, value), do: {:ok, String.upcase(value)}
+
+  def adapter_dump(_, :utc_datetime, %DateTime{time_zone: "Etc/UTC", microsecond: {0, 0}} = time),
+    do: {:ok, time}
+
+  def adapter_dump(_, :naive_datetime_usec, %NaiveDateTime{microsecond: {_, 6}} = time),
+    do: {:ok, time}
+
   def adapter_dump(_adapter, _type, _value), do: :error
 end
 
@@ -29,17 +36,39 @@ defmodule Quorate.ProjectionTest do
     def __adapter__, do: elem(connection(), 0)
 
     def query!(sql, values, _options) do
-      values = Enum.map(values, &literal/1)
-
-      if __adapter__() == Ecto.Adapters.Postgres do
-        run("PREPARE q AS #{sql}; EXECUTE q(#{Enum.join(values, ", ")}); DEALLOCATE q;")
-      else
-        rows = for {value, n} <- Enum.with_index(values, 1), do: "('?#{n}', #{value})"
-        bind = "REPLACE INTO temp.sqlite_parameters VALUES #{Enum.join(rows, ", ")};"
-        run(".parameter init\n#{bind}\n#{sql};")
-      end
-      |> Enum.each(&raise/1)
+      sql = if sql =~ ~r/\ASELECT/, do: sql, else: sql <> " RETURNING 1"
+      lines = execute(__adapter__(), sql, values)
+      for line <- lines, line =~ ~r/error/i, do: raise(line)
+      %{num_rows: length(lines), rows: Enum.map(lines, &String.split(&1, "|"))}
     end
+
+    defp execute(Ecto.Adapters.Postgres, sql, values) do
+      types =
+        run("PREPARE q AS #{sql}; SELECT unnest(parameter_types) FROM pg_prepared_statements;")
+
+      run("EXECUTE q(#{Enum.join(Enum.zip_with(types, values, &encode/2), ", ")}); DEALLOCATE q;")
+    end
+
+    defp execute(Ecto.Adapters.SQLite3, sql, values) do
+      rows = for {value, n} <- Enum.with_index(values, 1), do: "('?#{n}', #{literal(value)})"
+      bind = "REPLACE INTO temp.sqlite_parameters VALUES #{Enum.join(rows, ", ")};"
+      run(".parameter init\n#{bind}\n#{sql};")
+    end
+
+    # As Postgrex: a UUID is 16 bytes, and a timestamp ignores the offset.
+    defp encode("uuid", <<_::16-bytes>> = bytes), do: "'#{Base.encode16(bytes)}'"
+    defp encode("uuid", _), do: raise("expected a binary of 16 bytes")
+    defp encode("bytea", bytes), do: "'\\x#{Base.encode16(bytes)}'"
+    defp encode("timestamp" <> _, time), do: "'#{NaiveDateTime.to_string(time)}'"
+    defp encode("jsonb", %{"a" => text}), do: "jsonb_build_object('a', #{encode("text", text)})"
+
+    defp encode("text", text) when is_binary(text),
+      do: "convert_from(#{encode("bytea", text)}, 'UTF8')"
+
+    defp encode(type, list) when is_list(list),
+      do: "ARRAY[#{Enum.map_join(list, ",", &encode(String.trim(type, "[]"), &1))}]::#{type}"
+
+    defp encode(_type, value), do: literal(value)
 
     def run(script) do
       Agent.get(
@@ -86,6 +115,29 @@ defmodule Quorate.ProjectionTest do
     def __schema__(:type, field), do: if(field == :name, do: :upper, else: :string)
     def __schema__(:field_source, :name), do: :title
   end
+
+  defmodule Times do
+    @moduledoc false
+    def __schema__(:source), do: "rooms"
+    def __schema__(:prefix), do: nil
+    def __schema__(:fields), do: [:at, :exact]
+    def __schema__(:type, field), do: %{at: :utc_datetime, exact: :naive_datetime_usec}[field]
+    def __schema__(:field_source, field), do: field
+  end
+
+  defmodule MySQL do
+    @moduledoc false
+    def __adapter__, do: Ecto.Adapters.MyXQL
+  end
+
+  # A row with a later version is logged.
+  @moduletag :capture_log
+  @berlin %{
+    ~U[2030-01-01 11:00:00.250Z]
+    | time_zone: "Europe/Berlin",
+      zone_abbr: "CET",
+      utc_offset: 3600
+  }
 
   @script Path.expand("../../lib/postgres.sh", __DIR__)
 
@@ -163,6 +215,18 @@ defmodule Quorate.ProjectionTest do
       assert Repo.run("SELECT key FROM rooms WHERE deleted;") == ["1"]
     end
 
+    test "#{database}: a later version is logged, and a repetition is not", context do
+      connect(unquote(database), context)
+      table = "rooms#{System.unique_integer([:positive])}"
+      [] = Repo.run("ALTER TABLE rooms RENAME TO #{table};")
+
+      write =
+        &ExUnit.CaptureLog.capture_log(fn -> upsert(Repo, table, "1", :deleted, version(&1)) end)
+
+      refute write.(2) <> write.(2) =~ table
+      assert write.(1) =~ ~r/a row of "#{table}" was not updated.*reproject/
+    end
+
     test "#{database}: a schema chooses and converts the columns; any name works", context do
       connect(unquote(database), context)
       upsert(Repo, Schema, "1", {:changed, %{name: "lobby", cards: [], version: 7}}, version(1))
@@ -178,6 +242,48 @@ defmodule Quorate.ProjectionTest do
 
       assert Repo.run(~s(SELECT "order" FROM "a""b";)) == ["2"]
     end
+  end
+
+  test "postgres: a time keeps its moment, and gets the precision of its field", context do
+    connect(:postgres, context)
+    [] = Repo.run("ALTER TABLE rooms ADD at timestamp, ADD exact timestamp;")
+    upsert(Repo, "rooms", "name", {:changed, at: @berlin}, version(1))
+    upsert(Repo, Times, "schema", {:changed, at: @berlin, exact: @berlin}, version(1))
+
+    assert Repo.run("SELECT at, exact FROM rooms ORDER BY key;") ==
+             ["2030-01-01 10:00:00.25|", "2030-01-01 10:00:00|2030-01-01 10:00:00.25"]
+  end
+
+  test "sqlite: a time is stored in UTC, so that its text sorts", context do
+    connect(:sqlite, context)
+    upsert(Repo, "rooms", "1", {:changed, title: @berlin}, version(1))
+    assert Repo.run("SELECT title FROM rooms;") == ["2030-01-01T10:00:00.250Z"]
+  end
+
+  test "postgres: a table's name is enough for UUIDs", context do
+    connect(:postgres, context)
+    [] = Repo.run("ALTER TABLE rooms ADD owner uuid, ADD guests uuid[];")
+    id = "0190f3a2-7b00-7c1d-8e2f-00000000abcd"
+    upsert(Repo, "rooms", id, {:changed, title: id, owner: id, guests: [id]}, version(1))
+
+    assert Repo.run("SELECT key, title, owner, guests FROM rooms;") == [
+             "#{id}|#{id}|#{id}|{#{id}}"
+           ]
+  end
+
+  test "postgres: any bytes can be text, and stay as they are in a binary column", context do
+    connect(:postgres, context)
+    [] = Repo.run("ALTER TABLE rooms ADD bytes bytea, ADD tags text[], ADD more jsonb;")
+    [] = Repo.run("SET client_encoding = 'UTF8';")
+    bad = <<?a, 0, 255>>
+    view = %{title: bad, bytes: bad, tags: [bad], more: %{"a" => bad}}
+    for key <- [<<0>>, <<255>>], do: upsert(Repo, "rooms", key, {:changed, view}, version(1))
+
+    assert Repo.run("SELECT key, title, tags[1], more->>'a', bytes FROM rooms ORDER BY 1;") ==
+             for(
+               byte <- ~w(00 FF),
+               do: "\uFFFD#{byte}|#{String.duplicate("a\uFFFD\uFFFD|", 3)}\\x6100ff"
+             )
   end
 
   test "postgres: two tests write the same key in open transactions, and see their own row",
@@ -246,6 +352,7 @@ defmodule Quorate.ProjectionTest do
           {~r/gets the column version anyway/, ~w(a version:integer)},
           {~r/column b is given twice/, ~w(a b b)},
           {~r/invalid option --rep;/, ~w(a --rep)},
+          {~r/needs PostgreSQL or SQLite/, ["a", "-r", inspect(MySQL)]},
           {~r/exists already/, ~w(rooms)}
         ],
         do: assert_raise(Mix.Error, message, fn -> generate(top, args) end)

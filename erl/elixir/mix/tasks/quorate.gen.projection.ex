@@ -32,6 +32,14 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
     {options, table, columns} = parse(args)
     app = Mix.Project.config()[:app]
     repo = repo(options[:repo], Application.get_env(app, :ecto_repos, []))
+
+    unless supported?(repo) do
+      Mix.raise(
+        "upsert/6 needs PostgreSQL or SQLite, and #{inspect(repo)} uses another database; " <>
+          ~s(write the table and project/3 as in "Without Ecto" in the guide "Projections")
+      )
+    end
+
     directory = options[:migrations_path] || directory(app, repo)
 
     for file <- Path.wildcard(Path.join(directory, "*_create_#{table}.exs")),
@@ -108,6 +116,18 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
       do: Mix.raise("expected a module, as in --repo MyApp.Repo; got: #{name}")
 
     Module.concat([name])
+  end
+
+  # The task compiles nothing, so in a new project only the drivers show the database.
+  defp supported?(repo) do
+    Code.append_path(Mix.Project.compile_path())
+
+    if Code.ensure_loaded?(repo) and function_exported?(repo, :__adapter__, 0) do
+      repo.__adapter__() in [Ecto.Adapters.Postgres, Ecto.Adapters.SQLite3]
+    else
+      deps = Enum.map(Mix.Project.config()[:deps], &elem(&1, 0))
+      :postgrex in deps or :ecto_sqlite3 in deps or not (:myxql in deps or :tds in deps)
+    end
   end
 
   # Where Ecto looks for the migrations of a repository.

@@ -15,7 +15,8 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   | `Dockerfile`, if there is one | the data directory `/data`; with Quorate from git, also the packages that compile and run its daemon |
 
   What a file has already stays as it is, so the task can run again. If it can't change a file, it
-  changes the others, prints what to add by hand, and fails.
+  changes the others, prints what to add by hand, and fails. It warns of the node name that
+  `fly launch` writes, which you have to replace.
   """
   use Mix.Task
 
@@ -39,6 +40,15 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   RUN install -d -o nobody /data
   ENV XDG_DATA_HOME=/data
 
+  """
+
+  @fly_name """
+  The node name is made of FLY_IMAGE_REF or FLY_PRIVATE_IP, which change with a deployment or a move.
+  A node with a volume must keep its name, so replace that line with:
+
+      export RELEASE_NODE="<%= @release.name %>@${FLY_MACHINE_ID}.vm.${FLY_APP_NAME}.internal"
+
+  If the cluster already runs, read "Fly.io" in the guide "Phoenix in production" first.
   """
 
   @impl true
@@ -85,6 +95,10 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
         Mix.shell().info([:green, "* updating ", :reset, path])
         []
 
+      {:warning, advice} ->
+        Mix.shell().error("* edit #{path} by hand. #{advice}")
+        []
+
       {:error, advice} ->
         ["#{path} was not changed. #{advice}"]
     end
@@ -128,6 +142,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     """
 
     cond do
+      text =~ ~r/^[^#\n]*RELEASE_NODE=.*FLY_(IMAGE_REF|PRIVATE_IP)/m -> {:warning, @fly_name}
       has?(text, "RELEASE_NODE=") -> {:ok, text}
       text == "" -> {:ok, "#!/bin/sh\n\n" <> name}
       true -> {:ok, String.trim_trailing(text) <> "\n\n" <> name}

@@ -5,10 +5,15 @@ defmodule Quorate.Projection.Row do
   # driver takes. The messages name columns and no values, since those are a part of the state.
   @compile {:no_warn_undefined, [Decimal, Ecto.Type]}
 
+  alias Quorate.Projection.Text
+
   @type t :: %{table: [String.t()], columns: [{String.t(), term()}], unique: [String.t()]}
   @type database :: {:postgres | :sqlite, adapter :: module()}
 
   @own ~w(key version deleted test_scope)
+  @naive [:naive_datetime, :naive_datetime_usec]
+  @seconds [:utc_datetime, :naive_datetime, :time]
+  @microseconds [:utc_datetime_usec, :naive_datetime_usec, :time_usec]
 
   @spec own_columns() :: [String.t()]
   def own_columns, do: @own
@@ -97,7 +102,7 @@ defmodule Quorate.Projection.Row do
   defp typed({_, adapter}, schema, field, value) do
     type = schema.__schema__(:type, field) || :string
 
-    case Ecto.Type.adapter_dump(adapter, type, value) do
+    case Ecto.Type.adapter_dump(adapter, type, fit(type, value)) do
       {:ok, dumped} ->
         dumped
 
@@ -107,21 +112,46 @@ defmodule Quorate.Projection.Row do
     end
   end
 
+  # Ecto refuses a time with another zone or precision than its type, and JSON with invalid UTF-8.
+  defp fit({:array, :string}, list), do: Text.valid(list)
+  defp fit({:array, type}, list) when is_list(list), do: Enum.map(list, &fit(type, &1))
+
+  defp fit({:map, type}, %{} = map),
+    do: Text.valid(:maps.map(fn _, each -> fit(type, each) end, map))
+
+  defp fit(:map, map), do: Text.valid(map)
+
+  defp fit(type, %DateTime{} = time) when type in @naive,
+    do: fit(type, DateTime.to_naive(utc(time)))
+
+  defp fit(type, %{microsecond: _} = time) when type in @seconds,
+    do: %{utc(time) | microsecond: {0, 0}}
+
+  defp fit(type, %{microsecond: {count, _}} = time) when type in @microseconds,
+    do: %{utc(time) | microsecond: {count, 6}}
+
+  defp fit(_type, value), do: value
+
+  defp utc(%DateTime{} = time),
+    do: DateTime.shift_zone!(time, "Etc/UTC", Calendar.UTCOnlyTimeZoneDatabase)
+
+  defp utc(value), do: value
+
   # Without a schema, values are stored as Ecto's adapters store the obvious type.
   defp plain({:sqlite, _}, true), do: 1
   defp plain({:sqlite, _}, false), do: 0
   defp plain(_, value) when value in [nil, true, false], do: value
   defp plain(_, atom) when is_atom(atom), do: Atom.to_string(atom)
   defp plain({:postgres, _} = db, list) when is_list(list), do: Enum.map(list, &plain(db, &1))
-  defp plain({:postgres, _}, value), do: value
+  defp plain({:postgres, _}, value), do: utc(value)
 
   defp plain(_, %module{} = time) when module in [Date, Time, NaiveDateTime, DateTime],
-    do: module.to_iso8601(time)
+    do: module.to_iso8601(utc(time))
 
   defp plain(_, %{__struct__: Decimal} = decimal), do: Decimal.to_string(decimal, :normal)
 
   defp plain(_, json) when is_map(json) or is_list(json),
-    do: Application.get_env(:ecto_sqlite3, :json_library, Jason).encode!(json)
+    do: Application.get_env(:ecto_sqlite3, :json_library, Jason).encode!(Text.valid(json))
 
   defp plain(_, value), do: value
 end
