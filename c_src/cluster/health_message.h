@@ -25,6 +25,8 @@
 enum {
     HEALTH_SAID_MAX = 16,
     HEALTH_NOTES_MAX = 8,
+    HEALTH_SETS_ZONE =
+        0x80, /* it or one of its workers has the setting `zone` */
     HEALTH_NAME_SIZE_MAX = 64,    /* of a check, or of a release */
     HEALTH_DETAIL_SIZE_MAX = 255, /* bytes */
     HEALTH_MESSAGE_SIZE_MAX = 16 * 1024,
@@ -56,7 +58,8 @@ struct health_message {
     struct bytes release; /* release of the sender */
     uint32_t count;
     struct health_said said[HEALTH_SAID_MAX];
-    uint8_t abilities; /* the kinds of alert receivers that it can reach */
+    /* The kinds of alert receivers that it can reach, and HEALTH_SETS_ZONE. */
+    uint8_t abilities;
     struct health_forecast forecasts[HEALTH_FORECASTS];
     uint32_t note_count;
     struct health_said notes[HEALTH_NOTES_MAX];

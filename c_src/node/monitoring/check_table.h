@@ -170,7 +170,8 @@
     CHECK(zone_unknown, CLUSTER, WARNING, 10000,                               \
           "Other members have a zone or a host, but that of this member is "   \
           "unknown. So the loss of one zone or host may stop the cluster.",    \
-          "The member works as usual, and counts as a zone of its own.",       \
+          "The member works as usual, and counts as a zone of its own. This "  \
+          "is only a note while no member or node has the setting `zone`.",    \
           "Set `zone` or `host_id` on that node, or finish the upgrade.")      \
     CHECK(no_zones, CLUSTER, NOTE, 10000,                                      \
           "The members run on three or more hosts, and none has a zone. If "   \

@@ -7,6 +7,7 @@
 #include "node/links/links.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
+#include "node/monitoring/tolerance.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -121,6 +122,9 @@ void neighbours_tell(struct node *node, const struct findings *findings)
     }
     fill(findings, &message);
     message.abilities = alerting_abilities(node);
+    if (tolerance_sets_zone(node)) {
+        message.abilities |= HEALTH_SETS_ZONE;
+    }
     message.forecasts[CAPACITY_DISK] = capacity_forecast(node, CAPACITY_DISK);
     message.forecasts[CAPACITY_STATES] =
         capacity_forecast(node, CAPACITY_STATES);

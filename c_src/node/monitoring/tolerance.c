@@ -5,8 +5,10 @@
 #include "base/numbers.h"
 #include "etf/build.h"
 #include "node/consensus/consensus.h"
+#include "node/links/links.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
+#include "node/workers/agents.h"
 #include "registry/replica_sets.h"
 
 const char *tolerance_level_name(enum spread_level level)
@@ -214,13 +216,47 @@ void check_host_has_majority(const struct node *node, struct findings *findings)
     find_majorities(node, findings, SPREAD_HOST);
 }
 
-/* One labelled node on a developer's machine is no reason for a finding. */
+bool tolerance_sets_zone(const struct node *node)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        if (location_domain_of(agent->zone) != 0) {
+            return true;
+        }
+    }
+    return location_domain_of(bytes_of_string(node->settings->zone)) != 0;
+}
+
+/* A member of 0.6.0 only tells its own setting, in the message `location`. */
+static bool anyone_sets_zone(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+        const struct neighbour *neighbour = neighbour_of(node, member);
+        const struct link *link = links_member(node, member->id);
+
+        if ((link != NULL && link->location.domains.at[SPREAD_ZONE] != 0) ||
+            (neighbour != NULL && neighbour->has_said &&
+             (neighbour->said.abilities & HEALTH_SETS_ZONE) != 0)) {
+            return true;
+        }
+    }
+    return tolerance_sets_zone(node);
+}
+
+/* One labelled node on a developer's machine is no reason for a finding. Labels
+ * also serve placement, so only the setting shows that zones are meant. */
 void check_zone_unknown(const struct node *node, struct findings *findings)
 {
     const struct spread spread = members_spread(&node->members);
     bool has_hosts = spread.spans[SPREAD_HOST] > 1;
     bool has_zones = spread.spans[SPREAD_ZONE] > (has_hosts ? 0U : 1U);
 
+    if (!anyone_sets_zone(node)) {
+        findings_as_notes(findings);
+    }
     for (uint32_t i = 0; node->is_ready && i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
         const struct spread_domains *domains = &member->location.domains;

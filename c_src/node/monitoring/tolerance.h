@@ -44,4 +44,8 @@ struct tolerance tolerance_of(const struct node *node);
 /* Adds the key `tolerance` to the answer of a health check or of capacity. */
 void tolerance_put(struct term_map *answer, const struct tolerance *tolerance);
 
+/* Returns whether this member, or a worker that is attached to it, has the
+ * setting `zone`. */
+bool tolerance_sets_zone(const struct node *node);
+
 #endif

@@ -19,7 +19,8 @@ all() ->
     [any_zone_can_be_lost, a_fixed_list_is_reported, hosts_count_without_zones,
      two_zones_and_an_unknown_zone, a_label_or_a_setting_names_the_zone,
      a_standby_makes_room_for_the_third_zone, an_old_member_prevents_swaps,
-     a_standby_with_a_small_disk_gives_way].
+     a_standby_with_a_small_disk_gives_way,
+     a_label_alone_gives_a_note, health_without_notes_is_printed].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -224,6 +225,63 @@ a_standby_with_a_small_disk_gives_way(Config) ->
     await_spread(T),
     ?awaitMatch([Name], noted(T, standby_cannot_copy)),
     ?assertEqual([], noted(T, no_zones)).
+
+%% The first member has the name of an embedded member, and so the zone of its node's label.
+a_label_alone_gives_a_note(Config) ->
+    Context = ?config(context, Config),
+    {ok, _} = application:ensure_all_started(inets),
+    [Http, Unused | Ports] = quorate_ct:free_ports(5),
+    Voters = lists:zip(["quorate-w1", "q2", "q3"], Ports),
+    Hook = ct_alert_receiver:url_file(Context, "hook", lists:concat(["http://127.0.0.1:", Unused])),
+    Observed = ["--http-listen", lists:concat(["127.0.0.1:", Http]),
+                "--alert-webhook-url-file", Hook],
+    [First, _, Last] =
+        [quorate_ct:start_member(
+           Context, quorate_ct:member(Context, Name, Voters, ["--host-id", Name | Args]))
+         || {{Name, _}, Args} <- lists:zip(Voters, [Observed, [], []])],
+    [#{node := Labelled} = Worker, _] = Workers =
+        [quorate_ct:worker(Context, Name, [First], #{}) || Name <- ["w1", "w2"]],
+    [quorate_ct:await_worker(Worker, First, Each) || Each <- Workers],
+    T = #{context => Context, worker => Worker},
+    ok = retry(fun() -> call(T, label_worker, [Labelled, #{zone => a}]) end),
+    Alerts = fun() -> [A || #{name := zone_unknown} = A <- map_get(alerts, ask(T, alerts))] end,
+    HasSample = fun() ->
+        {200, Page} = ct_metrics:get(Http, "/metrics"),
+        string:find(Page, "quorate_health_findings{check=\"zone_unknown\"") =/= nomatch
+    end,
+
+    ?awaitMatch(#{verdict := ok, findings := [],
+                  notes := [#{name := zone_unknown, severity := note}, _]}, health(T)),
+    {0, Text, _} = cli(T, First, ["health"]),
+    ?assertMatch({match, _}, re:run(Text, "^ok, as .*\n\nnote zone_unknown q[23]@")),
+    {0, Json, _} = cli(T, First, ["health", "-o", "json"]),
+    {200, Served} = ct_metrics:get(Http, "/api/health"),
+    [?assertMatch(#{<<"verdict">> := <<"ok">>, <<"findings">> := [],
+                    <<"notes">> := [#{<<"severity">> := <<"note">>, <<"advice">> := _}, _]},
+                  ct_json:decode(Answer))
+     || Answer <- [Json, Served]],
+    %% Alerts and metrics come from the periodic run of the checks, which follows within a second.
+    ?awaitMatch([_, _], [Ms || #{since := Ms} <- map_get(notes, health(T)), Ms > 12000]),
+    ?assertEqual({[], false}, {Alerts(), HasSample()}),
+
+    %% Only the last member sees the setting of this worker.
+    Node = quorate_ct:node(Context, "w3"),
+    true = quorate_ct:call(Node, os, putenv, ["QUORATE_ZONE", "a"]),
+    _ = quorate_ct:await_worker(Worker, Last, quorate_ct:attach(Node, [Last], #{})),
+    ?awaitMatch(#{verdict := warning, notes := [], findings := [#{name := zone_unknown}, _]},
+                health(T)),
+    ?awaitMatch({[_, _], true}, {Alerts(), HasSample()}),
+    ?assertMatch({1, _, _}, cli(T, First, ["health"])).
+
+health_without_notes_is_printed(Config) ->
+    Context = ?config(context, Config),
+    Program = filename:join(quorate_ct:top(), "_build/upgrade/7aebba5e/quorate/priv/quorate"),
+    Planned = quorate_ct:member(Context, "q", lists:zip(["q"], quorate_ct:free_ports(1)), []),
+    Member = quorate_ct:start_member(Context, Planned#{program => Program}),
+    ?awaitMatch({0, <<"ok, as ", _/binary>>, <<>>}, cli(#{context => Context}, Member, ["health"])),
+    {0, Json, <<>>} = cli(#{context => Context}, Member, ["health", "-o", "json"]),
+    ?assertMatch(#{<<"verdict">> := <<"ok">>} = Health when not is_map_key(<<"notes">>, Health),
+                 ct_json:decode(Json)).
 
 %% Clusters
 
