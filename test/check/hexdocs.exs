@@ -186,7 +186,7 @@ planted = [
   {"private module", in_page.("`Quorate.Options`")},
   {"private module", in_page.("`:quorate_call.at/5`")},
   {"private module", HexDocs.specs(site, {":a", {:public, "-type a() :: quorate_call:b()."}})},
-  {"two pages", changed.([:pages], &(&1 ++ [{"docs/internals/servers.md", ""}]))},
+  {"two pages", changed.([:pages], &(&1 ++ [{"docs/internals/server-code.md", ""}]))},
   {"in no group", changed.([:modules], &Map.put(&1, "Quorate.New", {:public, ""}))},
   {"first group", changed.([:docs, :groups_for_modules], &Enum.reverse/1)},
   {"follow the README", changed.([:pages], &Enum.sort/1)},
