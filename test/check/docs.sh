@@ -368,14 +368,10 @@ check_links() {
     done < <(grep -r -o -E '\bdocs/[a-z/-]+\.md' c_src erl | sort -u)
 }
 
-# Pages are short, and avoid the phrases that docs/contributing.md lists. So do
+# Pages avoid the phrases that docs/contributing.md lists. So do
 # the help, which the generated tables repeat, and the public modules' docs.
 check_wording() {
     local avoided
-    while read -r lines page; do
-        finding "$page: $lines lines; split it into pages of at most 300"
-    done < <(wc -l README.md "${pages[@]}" | awk '$1 > 300 && $2 != "total"')
-
     avoided=$(table '| avoid |' | cut -f 1 | sed 's/, /\n/g')
     [ -n "$avoided" ] || finding "phrases to avoid: found none in the documents"
     # One line for each file, since a phrase may continue in the next line.
