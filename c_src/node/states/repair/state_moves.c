@@ -17,6 +17,7 @@
  * a time (`window`). The sizes of the states are not known in advance, so the
  * window grows by one with each move, as far as the biggest recent state
  * (`big_size`) allows. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
@@ -54,6 +55,8 @@ struct move {
 
 static void end_move(struct node *node, struct move *move)
 {
+    ensure(node->states->rereplication.count > 0);
+    ensure(!list_is_empty(&move->link));
     list_remove(&move->link);
     node->states->rereplication.count--;
     mem_free(move);
@@ -163,6 +166,7 @@ static void go_back(struct node *node, const struct move *move)
     struct command command = {0};
     struct replica_set replica_set;
 
+    ensure(move->replica_set != 0);
     state_moves_rest(node, FAILED_MS);
     rereplication->window = 0;
     if (!registry_find_replica_set(&node->machine.registry, move->key,
@@ -187,6 +191,7 @@ static void copied(struct node *node, struct states_task *task,
                               .id = move->key,
                               .replica_set.number = move->replica_set};
 
+    ensure(done->type == STATE_MOVE);
     if (done->rv == 0 && move->has_survivors) {
         survivors_copied(node, move->key, done->value);
     }
@@ -197,9 +202,12 @@ static void copied(struct node *node, struct states_task *task,
             rereplication->move_ms *= 2;
         }
         go_back(node, move);
-    } else if (consensus_propose(node, &command, moved, move) == 0) {
+    } else {
+        /* Counted first: moved() may free it before the proposal returns. */
         count_move(node, move, done->value.size);
-        return;
+        if (consensus_propose(node, &command, moved, move) == 0) {
+            return;
+        }
     }
     end_move(node, move); /* the next scan finds it again */
 }
@@ -218,6 +226,7 @@ static void begun(struct node *node, void *arg,
         .user = (uintptr_t)&move->task};
     struct replica_set replica_set;
 
+    ensure(move->replica_set == 0);
     if (result == NULL || result->rv != 0 ||
         !registry_find_replica_set(&node->machine.registry, move->key,
                                    &replica_set) ||
@@ -264,14 +273,14 @@ int state_moves_begin(struct node *node, struct bytes key,
     command->type = COMMAND_MOVE;
     command->id = move->key;
     command->replica_set.created_epoch = created_epoch;
-    rv = consensus_propose(node, command, begun, move);
-    if (rv != 0) {
-        mem_free(move);
-        return rv;
-    }
+    /* Listed first: begun() may end the move before the proposal returns. */
     list_append(&node->states->rereplication.moves, &move->link);
     node->states->rereplication.count++;
-    return 0;
+    rv = consensus_propose(node, command, begun, move);
+    if (rv != 0) {
+        end_move(node, move);
+    }
+    return rv;
 }
 
 void state_moves_close(struct node *node)
