@@ -1,16 +1,43 @@
-/* SPDX-License-Identifier: Apache-2.0 */
+/* SPDX-License-Identifier: Apache-2.0
+ * Lists the evicted sandboxes of a stopped cluster, from the data directories
+ * that remain (the survivors).
+ *
+ * An evicted sandbox is not in the registry. Its description, the entry, is in
+ * the entry stores of some members, the holders. Removing the sandbox replaces
+ * the entry by a tombstone. Both are called items, and of several items of one
+ * id the newest counts. An item is written only to a majority of the holders,
+ * so any one directory may lack it. The walk therefore merges two sources:
+ *
+ *   - the entry stores of all survivors, except those that are stale
+ *   - the items of the evictions and removals that were replayed from the log
+ *     since its last snapshot (replayed.h)
+ *
+ * evicted_walk() first drops the replayed items that add nothing. Then it takes
+ * one page of ids at a time through these steps:
+ *
+ *   read_pages()      merges the next page of each store
+ *   merge_replayed()  adds the replayed items of that range of ids
+ *   change_target()   writes the page to the directory that is being recovered
+ *                     (`target`), if there is one
+ *   visit_all()       passes each evicted sandbox to the caller */
 #include "recovery/evicted_walk.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 
 struct pages {
-    struct entry_message request;
-    uint8_t after[REGISTRY_ID_SIZE_MAX];
+    struct entry_message request;        /* for the items after its `id` */
+    uint8_t after[REGISTRY_ID_SIZE_MAX]; /* the bytes of that id */
+    /* The page of each survivor; scratch space once these are merged. */
     struct buf answers[REPLICA_SET_SIZE_MAX];
-    struct buf merged;
-    bool has_more;
+    struct buf merged; /* the newest item of each id in the current page */
+    bool has_more;     /* another page follows */
 };
 
+/* Holders drop tombstones below the horizon, a version that all of them have
+ * reached. A store that is behind another store's horizon has gone back in
+ * time, for example to an old copy of its disk. It may have the entries of
+ * removed sandboxes whose tombstones are gone, and would bring them back. */
 bool evicted_walk_is_stale(const struct evicted_walk *walk,
                            const struct survivor *survivor)
 {
@@ -53,7 +80,7 @@ int evicted_walk_find(const struct evicted_walk *walk, struct bytes id,
             rv = buf_error(item);
             rv = rv != 0 ? rv : entry_decode(buf_bytes(item), ret_entry);
         } else if (rv == ERR_CORRUPT) {
-            rv = 0; /* left out, as in a page */
+            rv = 0; /* a damaged item is skipped; another store may have it */
         }
     }
     buf_close(&out);
@@ -62,13 +89,15 @@ int evicted_walk_find(const struct evicted_walk *walk, struct bytes id,
 
 /* --- Items that only the log has ------------------------------------------ */
 
-/* Returns 0 if a directory has a state for the entry. */
+/* Returns 0 if one of the sandbox's replicas is among the survivors and has its
+ * state; else ERR_NOT_FOUND, or an error of a store. */
 static int find_state(const struct evicted_walk *walk,
                       const struct entry *entry)
 {
     const struct sandbox sandbox = entry_sandbox(walk->registry, entry);
     int rv = ERR_NOT_FOUND;
 
+    ensure(!entry->is_tombstone);
     for (size_t i = 0; rv == ERR_NOT_FOUND && i < walk->count; i++) {
         struct survivor_state state;
 
@@ -82,8 +111,13 @@ static int find_state(const struct evicted_walk *walk,
     return rv;
 }
 
-/* Returns 0 if the stores need this item. An entry without its state stays
- * missing, so that its id gets `state_lost` instead of starting empty. */
+/* Returns 0 if a replayed item is to be used, and ERR_NOT_FOUND if it is to be
+ * dropped. `item` is scratch space.
+ *
+ * An item must be newer than what the stores have. A tombstone is needed only
+ * to cancel a stored entry. An entry is used only if its state has survived
+ * too: without the entry, calls for that id fail with `state_lost`, whereas
+ * with it the sandbox would start empty. */
 static int judge_replayed(const struct evicted_walk *walk,
                           const struct entry *entry, struct buf *item)
 {
@@ -100,6 +134,7 @@ static int judge_replayed(const struct evicted_walk *walk,
     return find_state(walk, entry);
 }
 
+/* Drops the replayed items that judge_replayed() rejects. */
 static int choose_replayed(const struct evicted_walk *walk)
 {
     struct replayed_item *next =
@@ -122,6 +157,9 @@ static int choose_replayed(const struct evicted_walk *walk)
     return rv;
 }
 
+/* Merges the next replayed items into `pages->merged`. The result ends where
+ * the first of the two sources has more to come, so the next page skips no
+ * id. */
 static int merge_replayed(const struct evicted_walk *walk, struct pages *pages)
 {
     const struct replayed_item *next =
@@ -152,6 +190,8 @@ static int merge_replayed(const struct evicted_walk *walk, struct pages *pages)
 
 /* --- Pages ---------------------------------------------------------------- */
 
+/* Writes the merged page to the target's store (ENTRIES_WRITE), or empties that
+ * store (ENTRIES_WIPE). */
 static int change_target(const struct evicted_walk *walk,
                          enum entries_kind kind, struct pages *pages)
 {
@@ -159,10 +199,14 @@ static int change_target(const struct evicted_walk *walk,
                                           .items = buf_bytes(&pages->merged)};
     struct entry_message answer;
 
+    ensure(walk->target != NULL);
+    ensure(kind == ENTRIES_WRITE || kind == ENTRIES_WIPE);
     return entry_db_run(walk->target->entries, &request, pages->answers,
                         &answer);
 }
 
+/* Reads the next page of each store that isn't stale, and merges these pages
+ * into `pages->merged`. Damaged items are skipped. */
 static int read_pages(const struct evicted_walk *walk, struct pages *pages)
 {
     struct entry_page found[REPLICA_SET_SIZE_MAX] = {0};
@@ -183,6 +227,10 @@ static int read_pages(const struct evicted_walk *walk, struct pages *pages)
                                        &pages->merged, &pages->has_more);
 }
 
+/* Visits the evicted sandboxes of the merged page, and moves the request past
+ * it. Tombstones are skipped, and so are entries that the log has outdated,
+ * such as those of sandboxes that were loaded again. `sums` adds up the visited
+ * entries by bucket, for a comparison with the log's counts and digests. */
 static int visit_all(const struct evicted_walk *walk, struct pages *pages)
 {
     struct cursor items = cursor_of(buf_bytes(&pages->merged));
@@ -216,10 +264,13 @@ int evicted_walk(const struct evicted_walk *walk)
         .has_more = walk->registry->evicted != NULL};
     int rv = 0;
 
+    ensure(walk->count <= REPLICA_SET_SIZE_MAX);
+    ensure(walk->visit != NULL);
     buf_init(&pages.merged, ENTRIES_MESSAGE_SIZE_MAX);
     for (size_t i = 0; i < REPLICA_SET_SIZE_MAX; i++) {
         buf_init(&pages.answers[i], ENTRIES_MESSAGE_SIZE_MAX);
     }
+    /* A stale target must not keep its entries. It gets those of the others. */
     if (pages.has_more && walk->target != NULL &&
         evicted_walk_is_stale(walk, walk->target)) {
         rv = change_target(walk, ENTRIES_WIPE, &pages);

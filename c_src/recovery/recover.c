@@ -2,6 +2,7 @@
  * Opens the remaining data directories, and counts their votes. */
 #include "recovery/recover.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 #include "cluster/members.h"
 #include "consensus/membership.h"
@@ -30,7 +31,9 @@ static int check_together(const struct recover *recover,
     return 0;
 }
 
-/* The members don't count a directory that has gone back in time. */
+/* Returns whether a directory has gone back in time, by what the other
+ * directories know of it. Running members would not count its vote, so it
+ * doesn't count towards a majority here either. */
 static bool is_outdated(struct recover *recover,
                         const struct survivor *survivor)
 {
@@ -90,6 +93,8 @@ int recover_open(struct recover *recover, const char *const *dirs, size_t count,
 {
     int rv = check_dirs(dirs, count, error);
 
+    ensure(count <= RECOVER_DIRS_MAX);
+    ensure(recover->count == 0);
     for (size_t i = 0; rv == 0 && i < count; i++) {
         struct survivor *added = &recover->survivors[i];
 

@@ -7,6 +7,7 @@
  * Nothing has changed before the file `recovery` exists. From then on a member
  * refuses to start, until the last step makes the directory that of the new
  * cluster. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/numbers.h"
 #include "consensus/membership.h"
@@ -357,6 +358,10 @@ static int write_log(struct recover *recover)
     struct buf batch;
     int rv;
 
+    /* A repeated recovery takes no more states once the log has this command,
+     * so all of them must be on disk by now. */
+    ensure(target->unanswered == 0);
+    ensure(!target->is_recovered);
     for (size_t i = 0; i < recover->count; i++) {
         command.replicas[i] = recover->survivors[i].descriptor.id;
         command.replica_count++;

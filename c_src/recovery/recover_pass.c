@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Finds the newest copy of each state in the remaining directories. It reads a
  * page of states at a time, so that millions take little time and memory. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
@@ -40,12 +41,14 @@ static bool is_next_replica(const struct sandbox *sandbox, uint64_t id)
     return false;
 }
 
-/* Judges a state by the number of replicas in force that were asked. */
+/* Judges a state by how many of its current replicas are among the directories
+ * (`asked`). If a majority is missing, it may have had a newer write. */
 static enum recover_find judge(const struct sandbox *sandbox, uint32_t asked,
                                bool has_copy)
 {
     uint32_t lost = sandbox->replica_count - asked;
 
+    ensure(asked <= sandbox->replica_count);
     if (lost_state_is_recorded(sandbox)) {
         return RECOVER_LOST;
     }
@@ -133,6 +136,7 @@ static int add(void *arg, const struct sandbox *sandbox)
 {
     struct page *page = arg;
 
+    ensure(page->count < PAGE_MAX);
     page->sandboxes[page->count] = *sandbox;
     page->found[page->count] = (struct recover_found){.holder = NULL};
     page->asked[page->count] = 0;

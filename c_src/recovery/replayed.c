@@ -52,8 +52,9 @@ static void keep(struct replayed *replayed, struct bytes encoded)
     }
 }
 
-/* The version is above those of earlier entries, and below that of any later
- * MARK. */
+/* Keeps a tombstone for a removal in the log. Its version is the epoch just
+ * before that log entry: above the versions of the id's earlier entries, and
+ * below that of any eviction that begins later (MARK). */
 static void keep_tombstone(struct replayed *replayed,
                            const struct command_event *event)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads and writes the states of a survivor, through the thread of its store.
  */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "recovery/survivor.h"
 #include "state/coordinator.h"
@@ -24,7 +25,8 @@ static int submit(struct survivor *survivor,
     return rv;
 }
 
-/* The store may report an answer twice, and also reports disk trouble. */
+/* A wakeup doesn't prove that an answer is ready: the store may signal one
+ * answer twice, and also signals disk trouble. */
 static void await_answer(struct survivor *survivor, struct buf *answer)
 {
     uint64_t to;
@@ -93,6 +95,7 @@ int survivor_put_state(struct survivor *survivor, const struct sandbox *sandbox,
     if (rv != 0) {
         return rv;
     }
+    ensure(survivor->unanswered < UNANSWERED_MAX);
     survivor->unanswered++;
     survivor->unanswered_size += state->value.size;
     return survivor->unanswered < UNANSWERED_MAX &&
@@ -105,6 +108,8 @@ int survivor_put_state(struct survivor *survivor, const struct sandbox *sandbox,
 
 static int submit_read(struct survivor *survivor, const struct sandbox *sandbox)
 {
+    /* Answers are matched by their order, so no write may be pending. */
+    ensure(survivor->unanswered == 0);
     return submit(survivor, &(struct state_message){
                                 .kind = STATE_KIND_READ,
                                 .ticket = 1,

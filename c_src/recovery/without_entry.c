@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Finds the states of evicted sandboxes whose entries no directory has. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "recovery/recover.h"
 
@@ -110,6 +111,8 @@ int recover_visit_without_entry(const struct evicted_walk *walk,
     bool is_needed = false;
     int rv = 0;
 
+    ensure(walk->sums != NULL);
+    ensure(walk->replayed != NULL);
     for (uint32_t i = 0; walk->registry->evicted != NULL && i < EVICTED_BUCKETS;
          i++) {
         is_needed = is_needed || differs(walk, i);

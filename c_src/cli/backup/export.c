@@ -273,8 +273,10 @@ static int read_page(struct member_session *session,
     return 0;
 }
 
-/* Version 0, 0 is no state in a row, but may be an unknown version in an entry.
- */
+/* Returns whether the previous backup (`known`) already has the state of a row.
+ * The version {0, 0} is ambiguous: in a row it means that there is no state,
+ * but in a manifest it can also mean that the version is unknown. So it matches
+ * only if the manifest's state is empty. */
 static bool is_unchanged(const struct backup_row *row,
                          const struct manifest_entry *known)
 {

@@ -2,6 +2,7 @@
  * A read has found the state of an id, but no entry. Either the sandbox was
  * removed and its row is about to go, or its entry is lost. Only the digest of
  * the bucket can tell, and a new sandbox of that id would replace the state. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "node/eviction/verify.h"
 #include "node/postgres/internal.h"
@@ -10,11 +11,13 @@ static bool is_sound(const struct node *node, struct bytes id)
 {
     const struct evicted *evicted = node->machine.registry.evicted;
 
+    ensure(evicted != NULL);
     return evicted->buckets[ENTRIES_DATABASE][evicted_bucket_of(id)]
                .condition == BUCKET_SOUND;
 }
 
-/* In a bucket that isn't sound, no absence counts anyway. */
+/* If the bucket is unchecked or lost, readers already distrust a missing entry,
+ * so no proof is needed. */
 bool absence_needs_proof(const struct node *node, struct bytes id)
 {
     return evicted_may_have(&node->machine.registry, id) && is_sound(node, id);
@@ -34,7 +37,7 @@ static void compared(struct node *node, void *arg,
             is_sound(node, job->id)) {
             salvage_report_loss(node, evicted_bucket_of(job->id));
         }
-        rv = ERR_BUSY; /* until the log has that */
+        rv = ERR_BUSY; /* until the log has recorded the loss */
     }
     job->done(node, job, rv);
 }

@@ -25,7 +25,9 @@ enum { ID_TEXT_SIZE = 16 };
 /* The term `state_in_doubt`. */
 static const char in_doubt[] = "w\016state_in_doubt";
 
-/* A silent cluster may still grant epochs, and may be recovered. */
+/* The adopting cluster begins this far above the last epoch in the database.
+ * The former owner may still be granting epochs that it can't store, and an
+ * offline recovery of it would make its epochs jump. */
 #define EPOCH_MARGIN (4 * COMMAND_EPOCH_JUMP)
 
 /* --- Rows ----------------------------------------------------------------- */
@@ -66,6 +68,7 @@ static void set_aside(struct node *node, struct pg_job *job)
         fail_page(adoption);
         return;
     }
+    ensure(job->type == PG_SET_ASIDE);
     adoption->lost++;
     adoption->pending++;
     watch_submit(node, job);
@@ -124,7 +127,9 @@ static void adopt_table(struct node *node, const struct pg_listed *listed)
     propose(node, listed->id, &command);
 }
 
-/* A state that may be outdated must not run before a person has looked. */
+/* If the state is damaged, or the members may have had a newer one, the sandbox
+ * is adopted as failed. It then doesn't run until an operator has checked
+ * it. */
 bool adopt_read_row(struct node *node, const struct pg_listed *listed,
                     struct backup_record *ret_record)
 {
@@ -174,6 +179,8 @@ static void take_rows(struct node *node, const struct pg_job *job)
     struct pg_listed listed;
     struct entry entry;
 
+    ensure(job->user == &adoption->listing);
+    ensure(adoption->listing.is_asking);
     adoption->listing.is_asking = false;
     if (job->rv != 0 ||
         job->binding.generation != node->machine.database.generation) {
@@ -200,11 +207,14 @@ void adopt_done(struct node *node, struct pg_job *job)
     if (job->type == PG_LIST) {
         take_rows(node, job);
     } else if (job->type == PG_SET_ASIDE) {
+        ensure(postgres->adoption.pending > 0);
         postgres->adoption.pending--;
         if (job->rv != 0) {
             fail_page(&postgres->adoption);
         }
     } else {
+        ensure(job->type == PG_LOSSES);
+        ensure(postgres->report.is_asking);
         postgres->report.is_asking = false;
         if (job->rv == 0) {
             pg_job_free(postgres->report.losses);
@@ -309,6 +319,7 @@ static void put_losses(const struct pg_job *losses, struct term_map *map)
     uint64_t elsewhere = take_u64(&fields);
     uint8_t has_changed = take_u8(&fields);
 
+    /* The store always writes these three, whatever the server sends. */
     ensure(fields.rv == 0);
     pair_u64(map, "lost_in_postgres", count);
     pair_u64(map, "lost_on_members", elsewhere);

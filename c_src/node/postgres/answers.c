@@ -3,6 +3,7 @@
  * the change. Otherwise an adoption could bring back what was acknowledged as
  * gone. The same holds for `not_found`, which a repeated call gets. */
 #include "api/results.h"
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/term.h"
@@ -13,7 +14,7 @@ struct deferred {
     struct list link;
     uint64_t request;    /* its number */
     uint64_t mark;       /* the last one that it waits for */
-    bool awaits_scan;    /* which will mark the copies that it has discarded */
+    bool awaits_scan;    /* for the scan to mark the discarded copies */
     struct bytes answer; /* after this structure */
 };
 
@@ -39,8 +40,10 @@ static bool changes_entry(const struct node *node,
            api->type == API_BACKUP_IMPORT_BYTES;
 }
 
-/* Returns whether the answer has to wait for the marks up to now. Without a
- * complete scan, a mark for a sandbox that is gone may have been lost. */
+/* Returns whether the answer has to wait until all rows that are marked so far
+ * (row_entries.c) are written. Until this leader has scanned all rows, a
+ * removed sandbox may still have a row whose mark was lost, so its id is marked
+ * again. */
 static bool needs_database(struct node *node, const struct api_request *api,
                            bool *ret_has_failed)
 {
@@ -79,6 +82,7 @@ static bool defer(struct node *node, struct request *request)
     struct deferred *deferred = mem_alloc(sizeof(*deferred) + answer.size);
     uint8_t *room;
 
+    ensure(!request->is_settled);
     if (deferred == NULL) {
         results_put_error_code(result_begin(node), ERR_TIMEOUT);
         return false;
@@ -165,7 +169,8 @@ bool answers_defer(struct node *node, struct request *request)
     return defer(node, request);
 }
 
-/* Returns whether it has ended. */
+/* Sends a deferred answer, or an error if the database is down. Returns false
+ * if the answer still has to wait. */
 static bool release(struct node *node, struct deferred *deferred)
 {
     struct request *request = requests_find(node, deferred->request);

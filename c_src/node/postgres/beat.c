@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What the leader's heartbeat tells the database, and which rows it lets go. */
+#include "base/ensure.h"
 #include "node/postgres/internal.h"
 
 enum {
@@ -34,7 +35,9 @@ void beat_plan(struct node *node, struct pg_probe *probe)
     const struct pg_cluster *ended = find_ended(node);
     struct pg_cluster *subject = &probe->subject;
 
-    /* The sandboxes of a merge get their own rows first. */
+    ensure(probe->action == PG_ACTION_BEAT);
+    /* The rows of a merged cluster are dropped only after its sandboxes have
+     * got rows in this cluster. */
     if (ended != NULL && watch->look.action == PG_ACTION_BEAT &&
         node->postgres->row_entries.has_scanned &&
         node->postgres->row_entries.count == 0) {

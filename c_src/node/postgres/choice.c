@@ -153,7 +153,8 @@ void choice_reconsider(struct node *node)
     node->postgres->migration.is_spoilt = true;
 }
 
-/* The sweep may be in the middle of a pass. */
+/* A pass of the sweep that has already begun may have skipped a state that is
+ * misplaced now, so it doesn't count. */
 void choice_reconsider_all(struct node *node)
 {
     struct migration *migration = &node->postgres->migration;
@@ -292,7 +293,9 @@ void postgres_pass_state(struct node *node, struct bytes key,
     }
 }
 
-/* A pass can miss states while the table grows, which the counts show. */
+/* Ends the migration if this pass of the scan has found no misplaced state. A
+ * pass can miss states while the registry's table grows, so the number of
+ * states in the other store must also be explained. */
 void postgres_end_pass(struct node *node)
 {
     struct migration *migration = &node->postgres->migration;

@@ -60,7 +60,8 @@ void dismiss_probed(struct node *node, const struct pg_probe *probe)
     if (probe->action != PG_ACTION_DISMISS || !probe->has_acted) {
         return;
     }
-    /* The next heartbeat of a running predecessor outdates the record. */
+    /* Also remembered in memory, because a predecessor that is still running
+     * invalidates the database's record with its next heartbeat. */
     node->postgres->hold.starts_empty |= probe->dismissed == 0;
     log_line(LOG_WARN, "postgres_dismissed", "key=%016llx",
              (unsigned long long)probe->dismissed);

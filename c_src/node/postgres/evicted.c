@@ -2,6 +2,7 @@
  * The database as a store of the entries of evicted sandboxes
  * (node/shared/entry_store.h). The reads of a turn are one statement. A job is
  * repeated until its deadline, so that calls outwait a short outage. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
 #include "base/mem.h"
@@ -93,9 +94,11 @@ static uint32_t put_reads(const struct list *waiting, struct pg_job *statement)
     return statement->range.count;
 }
 
-/* Its size sends it to the connection for big values, so no start waits. */
+/* The statement's `size` sends it to the connection for big values, so that it
+ * doesn't delay the start of a sandbox. */
 static uint32_t put_other(const struct entry_job *job, struct pg_job *statement)
 {
+    ensure(job->kind != ENTRY_READ);
     statement->size = ENTRY_JOB_SIZE;
     if (job->kind == ENTRY_WRITE) {
         statement->type = PG_PUT_EVICTED;
@@ -169,6 +172,7 @@ static int take_item(const struct node *node, struct entry_job *job,
     struct bytes row = take_block(answer, 0, SIZE_MAX);
     struct entry entry = {.is_tombstone = true};
 
+    ensure(job->kind == ENTRY_READ);
     if (answer->rv != 0) {
         return ERR_STORE;
     }
@@ -214,7 +218,8 @@ static int take_page(struct entry_job *job, struct bytes items)
     return buf_error(&job->items) == 0 ? 0 : ERR_NOMEM;
 }
 
-/* A connection carries out its statements in order. */
+/* Finishes the tasks of a statement. They are the first in `sent`, because the
+ * statements of a queue share a connection, which runs them in order. */
 void evicted_tasks_done(struct node *node, const struct pg_job *statement)
 {
     struct evicted_queue *queue = statement->user;
@@ -224,6 +229,7 @@ void evicted_tasks_done(struct node *node, const struct pg_job *statement)
     if (queue == NULL) {
         return;
     }
+    ensure(queue->statements > 0);
     queue->statements--;
     while ((task = first_of(&queue->sent)) != NULL &&
            task->statement == statement) {

@@ -45,7 +45,9 @@ bool postgres_is_held(const struct node *node)
 
 /* --- Automatic adoption --------------------------------------------------- */
 
-/* A predecessor without a leader has no heartbeat, but may have leases. */
+/* Returns how long the predecessor's heartbeat must have stopped. A cluster
+ * that has only lost its leader sends no heartbeat either, but its workers may
+ * run until their leases expire. */
 static uint64_t needed_ms(const struct node *node)
 {
     uint64_t ms = node->settings->adopt_after_ms;
@@ -107,7 +109,8 @@ void hold_plan(struct node *node, struct pg_probe *probe)
     }
 }
 
-/* If the command gets lost, the heartbeat stands still once more. */
+/* Proposes the adoption. If the command gets lost, the leader waits for
+ * `adopt_after_ms` again, and then repeats it. */
 static void adopt(struct node *node, const struct pg_cluster *row)
 {
     const struct command command = adopt_beginning(node, row);

@@ -252,6 +252,7 @@ void row_entries_tick(struct node *node);
 void row_entries_listed(struct node *node, const struct pg_job *job);
 void row_entries_close(struct node *node);
 
+/* listing.c */
 /* Asks for the next rows of a listing; `user` of the job points to it. */
 void listing_ask(struct node *node, struct listing *listing);
 bool listing_next(struct listing *listing, struct cursor *answer,

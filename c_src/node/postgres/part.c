@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * PostgreSQL as a part of a member. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/term.h"
@@ -62,6 +63,7 @@ static void log_warning(struct node *node)
 static void take_job(struct node *node, struct pg_job *job)
 {
     if (job->type == PG_PROBE) {
+        ensure(job->probe != NULL);
         watch_probed(node, job);
         others_tell(node);
         log_warning(node);

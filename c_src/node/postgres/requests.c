@@ -2,6 +2,7 @@
  * Requests of this member's coordinator to the database. One that fails for a
  * reason that may pass is dropped, and the coordinator repeats it. Only when
  * the database is known to be down does it get a refusal. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "command/backup_record.h"
 #include "node/postgres/internal.h"
@@ -27,9 +28,10 @@ static void refuse(struct node *node, struct pg_job *job,
     }
 }
 
-/* The last entry of the log may be applied only in part. But a sandbox and a
- * move are known from the entry that made them; the number of a conflict copy
- * may be ahead of the log. */
+/* Returns the epoch up to which this member knows what the log says about the
+ * request's state. The last log entry may be only partly applied, so it counts
+ * only if it has created this sandbox or begun this move. The result is never
+ * above the log, although the number of a conflict copy may be. */
 static uint64_t logged_of(const struct node *node,
                           const struct state_message *request)
 {
@@ -59,7 +61,8 @@ static bool add_entry(const struct node *node, struct pg_job *job)
     return job->entry.size > 0;
 }
 
-/* The write of its state then creates the row. */
+/* Returns whether a restore is importing this sandbox. It has no seal before
+ * its first write, so that write has to create the row. */
 static bool is_restored(const struct node *node, struct bytes id)
 {
     const struct sandbox *sandbox =
@@ -74,6 +77,8 @@ static void start(struct node *node, struct pg_job *job)
 {
     struct postgres *postgres = node->postgres;
 
+    ensure(job->type == PG_REQUEST);
+    ensure(map_get(&postgres->requests, ticket_of(&job->request)) == NULL);
     if (map_put(&postgres->requests, ticket_of(&job->request), job) != 0) {
         pg_job_free(job);
         return;
@@ -131,7 +136,9 @@ void postgres_submit(struct node *node, const struct state_send *send)
     start(node, job);
 }
 
-/* Only a start fails the sandbox, and a move or a merge waits for that. */
+/* Refuses a request for a state whose row is lost. The log records the loss
+ * only when a start fails, and a move or a merge can't continue before that. So
+ * a sleeping sandbox is woken. */
 static void refuse_lost(struct node *node, struct pg_job *job)
 {
     const struct sandbox *sandbox =
@@ -148,6 +155,8 @@ void requests_done(struct node *node, struct pg_job *job)
 {
     struct postgres *postgres = node->postgres;
 
+    ensure(map_get(&postgres->requests, ticket_of(&job->request)) == job);
+    ensure(postgres->request_size >= job->request.value.size);
     (void)map_remove(&postgres->requests, ticket_of(&job->request));
     postgres->request_size -= job->request.value.size;
     if (job->rv == 0) {

@@ -12,6 +12,7 @@
  *
  * An id outside the registry may be evicted. Its row is deleted only after the
  * stores of entries have shown that it is not. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
@@ -35,7 +36,9 @@ struct mark {
 
 /* --- What the log says ---------------------------------------------------- */
 
-/* `has_run` changes without an event, and would differ at each scan. */
+/* Encodes the entry of a sandbox. `has_run` is stored as true unless the
+ * sandbox has failed: it changes without an event, so a scan would otherwise
+ * find the row outdated. */
 static void put_sandbox(const struct registry *registry,
                         const struct sandbox *sandbox, struct pg_job *job)
 {
@@ -48,8 +51,13 @@ static void put_sandbox(const struct registry *registry,
     job->is_in_doubt |= copy != NULL && copy->kind == COPY_MOVES;
 }
 
-/* Its start has needed a row. A merge or a restore brings sandboxes that have
- * run elsewhere, and only a new generation lacks rows. */
+/* Returns whether a missing row means that the sandbox's state is lost.
+ *
+ * The first start of a sandbox creates its row, so a sandbox that has run must
+ * have one. The exception is a sandbox that a merge or a restore is still
+ * bringing in, since it has only run in another cluster. A loss of rows
+ * always leads to a new generation of the database, so sandboxes that were
+ * created in the current generation aren't checked. */
 bool row_entries_need_row(const struct node *node, struct bytes id,
                           uint64_t created_epoch)
 {
@@ -115,12 +123,22 @@ enum row_entry_kind row_entries_describe(const struct node *node,
 
 static void forget(struct row_entries *entries, struct mark *mark)
 {
+    ensure(entries->count > 0);
+    ensure(!mark->is_sent);
     if (map_get(&entries->newest, mark->id) == mark) {
         (void)map_remove(&entries->newest, mark->id);
     }
     list_remove(&mark->link);
     entries->count--;
     mem_free(mark);
+}
+
+static void end_sending(struct row_entries *entries, struct mark *mark)
+{
+    ensure(mark->is_sent);
+    ensure(entries->sent > 0);
+    entries->sent--;
+    mark->is_sent = false;
 }
 
 void row_entries_rescan(struct node *node)
@@ -186,8 +204,9 @@ static bool is_in_database(const uint64_t *replicas, size_t count,
            (next != NULL && database_is_among(next->replicas, next->count));
 }
 
-/* A seal brings the entry of a sandbox that starts. One that came with a merge
- * may wait long for that. */
+/* Returns whether an event needs a separate write of the entry. A sandbox that
+ * starts doesn't, because its seal writes the entry. A sandbox that came with a
+ * merge does, because it may not start for a long time. */
 static bool changes_entry(const struct command_event *event)
 {
     return event->type == EVENT_CHANGED || event->type == EVENT_REMOVED ||
@@ -258,8 +277,7 @@ static void was_loaded(struct node *node, void *arg, int rv,
     if (rv == ERR_CLOSED) {
         return;
     }
-    entries->sent--;
-    mark->is_sent = false;
+    end_sending(entries, mark);
     if (rv == 0) {
         mark->checked = eviction_epoch(node);
     } else if (rv == ERR_STATE_LOST || rv == ERR_CORRUPT || rv == ERR_LIMIT) {
@@ -283,6 +301,8 @@ static bool send_mark(struct node *node, struct mark *mark)
     struct row_entries *entries = &node->postgres->row_entries;
     struct pg_job *job;
 
+    ensure(!mark->is_sent);
+    ensure(entries->sent < entries->count);
     if (may_be_evicted(node, mark)) {
         mark->is_sent = eviction_load(node, mark->id, was_loaded, mark) == 0;
         entries->sent += mark->is_sent;
@@ -334,8 +354,7 @@ void row_entries_done(struct node *node, const struct pg_job *job)
     struct row_entries *entries = &node->postgres->row_entries;
     struct mark *mark = job->user;
 
-    entries->sent--;
-    mark->is_sent = false;
+    end_sending(entries, mark);
     if (job->rv == 0) {
         forget(entries, mark);
     } else {
@@ -356,40 +375,9 @@ void row_entries_close(struct node *node)
 
 /* --- The scan ------------------------------------------------------------- */
 
-void listing_ask(struct node *node, struct listing *listing)
-{
-    struct pg_job *job =
-        pg_job_new(PG_LIST, id_buf_bytes(&listing->after), NULL);
-
-    if (job != NULL) {
-        job->user = listing;
-        job->logged = eviction_epoch(node);
-        listing->is_asking = true;
-        watch_submit(node, job);
-    }
-}
-
-bool listing_next(struct listing *listing, struct cursor *answer,
-                  struct pg_listed *ret_listed)
-{
-    if (!pg_job_next(answer, ret_listed)) {
-        return false;
-    }
-    /* The database may have a longer id than any sandbox. */
-    id_buf_set(&listing->after,
-               bytes_of(ret_listed->id.data,
-                        size_min(ret_listed->id.size, REGISTRY_ID_SIZE_MAX)));
-    return true;
-}
-
-bool listing_has_entry(const struct node *node, const struct pg_listed *listed,
-                       struct entry *ret_entry)
-{
-    return entry_decode(listed->item, ret_entry) == 0 &&
-           entry_is_evicted(&node->machine.registry, ret_entry);
-}
-
-/* A row that an adoption could not bring back has been set aside by now. */
+/* Returns whether a row has to be rewritten or deleted. Deleting a row that the
+ * log doesn't know is safe after an adoption too, since the adoption has set
+ * aside a copy of each row that it couldn't adopt. */
 static bool differs(struct node *node, const struct pg_listed *listed)
 {
     struct pg_job job = {.id = listed->id};
@@ -466,6 +454,7 @@ void row_entries_listed(struct node *node, const struct pg_job *job)
     struct row_entries *entries = &node->postgres->row_entries;
     bool is_spoilt = entries->is_scan_spoilt;
 
+    ensure(entries->scan.is_asking);
     entries->scan.is_asking = false;
     entries->is_scan_spoilt = false;
     if (job->rv != 0 || is_spoilt || mode_is_adopting(&node->machine) ||

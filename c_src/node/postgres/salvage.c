@@ -8,6 +8,7 @@
  *
  * After a recovery, the scan also adopts the sandboxes that were created in the
  * lost part of the log. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/eviction/verify.h"
@@ -28,6 +29,7 @@ bool salvage_is_due(const struct node *node)
 static enum bucket_condition condition_of(const struct node *node,
                                           struct bytes id)
 {
+    ensure(node->machine.registry.evicted != NULL);
     return node->machine.registry.evicted
         ->buckets[ENTRIES_DATABASE][evicted_bucket_of(id)]
         .condition;
@@ -48,7 +50,9 @@ bool salvage_is_outdated(const struct node *node, const struct entry *item,
             !bytes_equal(now.sandbox.options, was->sandbox.options));
 }
 
-/* A marked id has been adopted, and is being removed. */
+/* Returns whether a row belongs to a sandbox that was created in the part of
+ * the log that a recovery has lost. An id that is marked for a write doesn't
+ * count: it was adopted already, and has been removed since. */
 static bool was_missed(const struct node *node, struct bytes id,
                        struct bytes entry)
 {
@@ -76,13 +80,16 @@ void salvage_tick(struct node *node)
     }
 }
 
-/* The errors show that no store has a readable entry. */
+/* Adopts a row after the lookup of its id, if no store has a readable entry for
+ * it (the two errors), or if a recovery has missed its sandbox. After any other
+ * successful lookup the row is rewritten from the log. */
 static void was_sought(struct node *node, void *arg, int rv,
                        const struct entry *entry)
 {
     struct pg_job *row = arg;
 
     (void)entry;
+    ensure(node->postgres->row_entries.salvaging > 0);
     node->postgres->row_entries.salvaging--;
     if (rv == ERR_STATE_LOST || (rv == ERR_CORRUPT && row->rv == ERR_CORRUPT) ||
         (rv == 0 && was_missed(node, row->id, buf_bytes(&row->entry)))) {
@@ -146,7 +153,9 @@ static bool adopt_again(struct node *node, const struct pg_listed *listed,
     return true;
 }
 
-/* Nothing is evicted into a lost bucket, so later entries are newer. */
+/* Overwrites a damaged entry with a tombstone of the current epoch. The
+ * tombstone can't hide a valid entry: nothing is evicted into a lost bucket, so
+ * any later entry has a higher version. */
 static void replace_damaged(struct node *node, struct bytes id)
 {
     const struct entry tombstone = {
@@ -228,6 +237,7 @@ static void compared(struct node *node, void *arg,
     bool counts = verdict->rv == 0 && postgres_leads(node) &&
                   condition_of(node, comparison->id) == BUCKET_SOUND;
 
+    ensure(entries->salvaging > 0);
     entries->salvaging--;
     if (counts && verdict->is_same) {
         (void)row_entries_mark(node, comparison->id);

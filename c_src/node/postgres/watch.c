@@ -7,6 +7,7 @@
  * any member has seen proves that commits were lost. A later epoch than a new
  * leader's log had at its election proves that the log has gone back in time.
  */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/postgres/internal.h"
@@ -75,6 +76,7 @@ void watch_submit(struct node *node, struct pg_job *job)
 {
     const struct database *database = &node->machine.database;
 
+    ensure(node->postgres->store != NULL);
     job->binding =
         (struct pg_binding){.key = database->key,
                             .owner = database->owner,
@@ -86,8 +88,9 @@ void watch_submit(struct node *node, struct pg_job *job)
     pg_store_submit(node->postgres->store, job);
 }
 
-/* The note precedes the EVICT or BURY of these items in the log. So no member
- * of that log uses a database without them, also after a restart. */
+/* Records in the log the beat at which the database had stored these entries or
+ * tombstones. That command precedes their EVICT or BURY, so every member that
+ * knows of them refuses a database that lacks them, even after a restart. */
 static void note_items(struct node *node, const struct pg_job *job)
 {
     const struct database *database = &node->machine.database;
@@ -193,8 +196,10 @@ static void suspect(struct node *node, const char *why)
     set_status(node, POSTGRES_SUSPECT, why);
 }
 
-/* The log has `is_synchronous` only while each commit waits for a standby, and
- * after one of them has done so, which covers all earlier ones. */
+/* Decides about a server other than the one in the log. A promoted standby is
+ * trusted if the log says `is_synchronous`. The log says so only while all
+ * commits wait for a standby, and only after one has done so, which proves that
+ * the standby has all earlier commits too. */
 static void judge_other_server(struct node *node)
 {
     const struct database_server *was = &node->machine.database.server;
@@ -217,8 +222,10 @@ static void judge_other_server(struct node *node)
     }
 }
 
-/* A sandbox whose row is lost would start empty, so the first beat after a
- * creation is noted at once. */
+/* Records the beat in the log: once a minute, when the synchronous mode
+ * changes, and right after a row was created or deleted. Otherwise the loss of
+ * a new row could go unnoticed, and its sandbox would start without its
+ * state. */
 static void note(struct node *node, const struct pg_cluster *row)
 {
     const struct database *database = &node->machine.database;
@@ -261,10 +268,11 @@ static void judge_current(struct node *node, const struct pg_cluster *row)
     }
 }
 
-/* Returns whether the log is older than the database. A leader stores no epoch
- * before it has compared them. The log soon passes the
- * database's epoch, so it keeps the verdict. A deposed leader may see the epoch
- * of its successor, but can't commit that. */
+/* Returns whether the log is older than the database: the database has an epoch
+ * that this leader's log lacked at its election. A leader stores no epoch
+ * before this comparison. The result is recorded in the log, because the log's
+ * epoch soon passes the database's, which would hide the problem. A deposed
+ * leader may see its successor's epoch here, but can't commit that record. */
 static bool judge_log(struct node *node, const struct pg_cluster *row)
 {
     struct command command = watch_step(node, DATABASE_NOTE);
@@ -281,8 +289,10 @@ static bool judge_log(struct node *node, const struct pg_cluster *row)
     return false;
 }
 
-/* Nothing older has returned, so no person has to decide. The new generation
- * has missing rows noticed, and the buckets compared. */
+/* Somebody has deleted states by SQL. Unlike lost commits, that brings back no
+ * older state, so no operator has to decide. The leader begins a new
+ * generation, in which missing rows count as lost and the buckets are compared
+ * with the log. */
 static void judge_deletion(struct node *node)
 {
     if (postgres_leads(node)) {
@@ -364,6 +374,7 @@ void watch_probed(struct node *node, const struct pg_job *job)
     const struct database *database = &node->machine.database;
     struct watch *watch = &node->postgres->watch;
 
+    ensure(watch->is_probing);
     watch->is_probing = false;
     watch->action = PG_ACTION_NONE;
     watch->wait_ticks = 0;
@@ -412,6 +423,7 @@ static void probe(struct node *node)
     struct watch *watch = &node->postgres->watch;
     struct pg_job *job = pg_job_new(PG_PROBE, bytes_of(NULL, 0), NULL);
 
+    ensure(!watch->is_probing);
     if (job == NULL || (job->probe = mem_alloc(sizeof(*job->probe))) == NULL) {
         pg_job_free(job);
         return;
@@ -436,7 +448,9 @@ static void probe(struct node *node)
     hold_plan(node, job->probe);
     dismiss_plan(node, job->probe);
     job->probe->name = node->settings->postgres_cluster;
-    /* A new schema would be in the way of the restore of a dump. */
+    /* If the cluster has states, a missing schema is created only on an
+     * operator's request, since it would conflict with the restore of a
+     * dump. */
     job->probe->may_create = (node->is_ready && !has_states(node)) ||
                              !list_is_empty(&node->postgres->accepting);
     watch->is_probing = true;

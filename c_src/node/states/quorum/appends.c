@@ -10,6 +10,7 @@
 #include "api/results.h"
 #include "api/stored.h"
 #include "base/crc32c.h"
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/journal/recorder.h"
@@ -33,6 +34,8 @@ struct laggard {
 
 static void forget(struct appends *appends, struct laggard *laggard)
 {
+    ensure(map_get(&appends->laggards, laggard->id) == laggard);
+    ensure(!list_is_empty(&laggard->link));
     (void)map_remove(&appends->laggards, laggard->id);
     list_remove(&laggard->link);
     mem_free(laggard);
@@ -43,6 +46,7 @@ static struct laggard *add(struct appends *appends,
 {
     struct laggard *laggard = mem_alloc(sizeof(*laggard) + answer->id.size);
 
+    ensure(map_get(&appends->laggards, answer->id) == NULL);
     if (laggard == NULL) {
         return NULL;
     }

@@ -3,6 +3,7 @@
  * rules are in state/coordinator.h, which does no I/O. This file sends its
  * messages to the replicas, on this member, on other members or in PostgreSQL,
  * and passes each result to the code that has started the operation. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "node/spans/spans.h"
 #include "node/states/quorum/quorum.h"
@@ -43,10 +44,12 @@ static void carry_out(struct node *node, const struct state_effects *effects)
          * a task with a callback. Otherwise it is the number of a call. */
         if (done->type == STATE_SEAL || done->type == STATE_MOVE ||
             (done->is_upkeep && done->user != 0)) {
-            struct states_task *seal =
+            struct states_task *task =
                 (struct states_task *)(uintptr_t)done->user;
 
-            seal->done(node, seal, done);
+            ensure(task != NULL);
+            ensure(task->done != NULL);
+            task->done(node, task, done);
         } else {
             states_completed(node, done);
         }

@@ -8,6 +8,7 @@
  * the result to the call. Big folds would block the event loop, so they wait in
  * a queue, and run in a thread, one at a time. */
 #include "api/stored.h"
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/keys.h"
@@ -62,12 +63,16 @@ static int check_term(struct bytes term, uint64_t seed, struct bytes *ret_raw)
 static int check_terms(struct states_folded *folded, uint64_t seed)
 {
     struct bytes single = blob_bytes(folded->single);
-    const uint8_t *timers =
-        single.data + single.size - folded->record.timers_size;
-    int rv = check_term(
+    const uint8_t *timers;
+    int rv;
+
+    /* chain_extract() has checked the sizes in the record's head. */
+    ensure(single.size >=
+           (size_t)folded->record.state_size + folded->record.timers_size);
+    timers = single.data + single.size - folded->record.timers_size;
+    rv = check_term(
         bytes_of(timers - folded->record.state_size, folded->record.state_size),
         seed, &folded->state);
-
     return rv != 0 ? rv
                    : check_term(bytes_of(timers, folded->record.timers_size),
                                 seed, &folded->timers);
@@ -78,6 +83,9 @@ static void work(void *arg)
     struct fold *fold = (struct fold *)arg;
     struct buf single;
 
+    ensure(fold->rv == 0);
+    ensure(fold->index < fold->chain.count);
+    ensure(fold->folded.single == NULL);
     buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
     fold->rv = chain_extract(&fold->chain, fold->index, &single);
     if (fold->rv == 0) {
@@ -112,6 +120,7 @@ static void worked(void *arg)
         free_fold(fold);
         return;
     }
+    ensure(node->states->folding == fold);
     node->states->folding = NULL;
     node->now_ms = loop_now_ms(node->loop);
     finish(fold);
@@ -150,9 +159,9 @@ static bool is_full(const struct states *states)
     return size > STATE_OPERATION_BYTES_MAX;
 }
 
-/* Takes the newest record whose deployment's writes were not dropped by a
- * rollback. A rollback rewrites no chain: the next owner does the same at its
- * start, which may be much later. */
+/* Selects the newest record that no rollback has dropped. A rollback doesn't
+ * rewrite chains. The sandbox's next owner skips the dropped records when it
+ * starts, which may be much later, so readers have to skip them too. */
 static void skip_reverted(struct fold *fold)
 {
     for (uint32_t i = fold->chain.count; i > 0; i--) {

@@ -3,6 +3,7 @@
  * its state is in a conflict copy, which the log drops once the owner has
  * written that state. merged_find() points a read to the copy, and
  * merged_take() turns the result into that of the sandbox. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/states/quorum/quorum.h"
@@ -35,6 +36,7 @@ bool merged_find(const struct node *node, struct request *request,
 bool merged_take(struct node *node, struct request *request,
                  struct state_completion *done)
 {
+    ensure(request->reads_copy);
     request->reads_copy = false;
     if (done->rv == ERR_NOT_FOUND || (done->rv == 0 && done->value.size == 0)) {
         request->sealed_epoch = 0;

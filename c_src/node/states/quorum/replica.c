@@ -11,6 +11,7 @@
  * applied that entry yet. */
 #include "state/replica.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 #include "node/states/quorum/quorum.h"
 #include "node/states/shared/data.h"
@@ -35,15 +36,17 @@ static bool is_newest_move(const struct node *node,
                 : replica_set.number) == request->stamp.replica_set;
 }
 
-/* Returns whether the write of a move is newer than all that a damaged record
- * can have promised. Promises from before this member's start are for moves in
- * its log, once it has caught up (`is_ready`). `seen` is the newest move that
- * has reached it since. */
+/* Returns whether a move may overwrite a damaged record. The record's promises
+ * are unreadable, so the move must be at least as new as any move that this
+ * member can have promised. Promises from before this member's start were for
+ * moves that are in its log, once it has caught up (`is_ready`). `seen` is the
+ * newest move that has reached it since its start. */
 static bool is_newer_copy(const struct node *node,
                           const struct state_message *request)
 {
     uint64_t seen = node->states->replica_set_seen;
 
+    ensure(request->is_move);
     return node->is_ready &&
            (request->stamp.replica_set > last_epoch(node)
                 ? request->stamp.replica_set >= seen
@@ -68,8 +71,9 @@ static bool may_mend(const struct node *node,
            sandbox->epoch <= request->stamp.version.epoch;
 }
 
-/* Returns whether the log here says that a request is for other replicas. The
- * record can't tell: a takeover leaves it as it is, and it may be a copy. */
+/* Returns whether, by this member's log, a request is meant for other replicas.
+ * The stored record can't show that: a takeover doesn't change the leaver's
+ * records, and a standby's copy looks like a replica. */
 static bool is_misdirected(const struct node *node,
                            const struct state_message *request)
 {
@@ -146,6 +150,8 @@ static void refuse(struct node *node, const struct link *link,
     struct state_message answer;
     struct buf message;
 
+    ensure(status == STATE_STATUS_STALE_REPLICA_SET ||
+           status == STATE_STATUS_STALE_EPOCH);
     state_replica_refuse(request, status, &answer);
     if (status == STATE_STATUS_STALE_REPLICA_SET) {
         answer.replica_set =

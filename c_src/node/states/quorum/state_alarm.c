@@ -10,6 +10,7 @@
  *
  * To fold a record is to compute its state and timers from the chain's patches.
  * That runs in the event loop here, so big chains are not folded. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/reader.h"
@@ -48,6 +49,7 @@ static uint64_t restored_ms(const struct node *node)
 
 static bool is_small(const struct chain *chain)
 {
+    ensure(chain->count > 0);
     return chain_work(chain, chain->count - 1) <= WORK_MAX;
 }
 
@@ -85,6 +87,7 @@ static struct bytes fold_state(const struct chain *chain, struct buf *single)
     struct bytes state;
     size_t size = 0;
 
+    ensure(newest->state_size > 0);
     if (!is_small(chain) ||
         chain_extract(chain, chain->count - 1, single) != 0) {
         return bytes_of(NULL, 0);

@@ -20,8 +20,9 @@
 #include "registry/lost_states.h"
 #include "registry/tables.h"
 
-/* A seal need not rewrite a state on which all replicas agree. Its owner still
- * got the version {sealed epoch, 0}, so readers get that too. */
+/* If all replicas agree on a state, a seal leaves its old version on disk. The
+ * new owner is still given the version {sealed epoch, 0}, so readers must get
+ * that version too. */
 struct state_version states_version(const struct request *request,
                                     const struct state_completion *done)
 {
@@ -57,7 +58,7 @@ static void answer_state(struct node *node, struct request *request,
 static void answer_folded(struct node *node, struct request *request,
                           const struct states_folded *folded)
 {
-    /* That is how a conflict copy says that it has no state. */
+    /* A conflict copy without a state is returned as the atom `undefined`. */
     static const uint8_t undefined[] = {119, 9,   'u', 'n', 'd', 'e',
                                         'f', 'i', 'n', 'e', 'd'};
 
@@ -73,6 +74,7 @@ void states_fail_write(struct node *node, struct request *request,
 {
     struct buf *result = result_begin(node);
 
+    ensure(done->rv != 0);
     if (done->rv == ERR_STALE_EPOCH) {
         results_put_stale_epoch(result, done->version.epoch);
     } else if (done->rv == ERR_STALE_VERSION) {
@@ -330,6 +332,7 @@ void states_applied(struct node *node)
         struct request *request = LIST_ENTRY(first, struct request, queue);
         const struct handler *handler = handler_of(node, &request->api);
 
+        ensure(handler->start != NULL || handler->at_read != NULL);
         (handler->start != NULL ? handler->start : handler->at_read)(node,
                                                                      request);
     }
@@ -344,7 +347,9 @@ static bool is_replica(const struct node *node, const struct sandbox *sandbox)
     return replica_set_names(&set, node->self->id);
 }
 
-/* An owner that restores a conflict copy reads the value that it replaces. */
+/* Returns whether a read that finds nothing has to report a lost state. An
+ * owner that restores a conflict copy only reads the value that it is about to
+ * replace, so that value may be missing. */
 static bool expects_state(const struct request *request,
                           const struct sandbox *sandbox)
 {

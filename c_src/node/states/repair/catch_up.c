@@ -9,6 +9,7 @@
  * state back, and read this member's version again. After possibly missed
  * writes (`is_due`), unchecked states count as lacking this replica. That
  * count, the lag, is sent to the other members, for their reports. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
 #include "base/mem.h"
@@ -71,6 +72,7 @@ static uint64_t count_stored(const struct node *node)
 
 static void finish(struct catch_up *up, struct check *check, bool is_current)
 {
+    ensure(up->check_count > 0);
     up->current += is_current;
     up->failed += !is_current;
     up->check_count--;
@@ -107,6 +109,8 @@ static void answered(struct node *node, struct states_task *task,
                                 .version = done->found};
     bool is_own = check->step == STEP_OWN || check->step == STEP_VERIFY;
 
+    ensure(up->asking > 0);
+    ensure(check->step != STEP_REPAIR || up->repairing > 0);
     up->asking--;
     up->repairing -= check->step == STEP_REPAIR;
     if (done->rv != 0) {
@@ -149,6 +153,8 @@ static void ask(struct node *node, struct check *check)
                         << (check->step == STEP_REPAIR ? up->doublings : 0)),
         .user = (uintptr_t)&check->task};
 
+    ensure(up->asking < ASKING_MAX);
+    ensure(list_is_empty(&check->link));
     if (!states_find_replica_set(node, &read) ||
         !may_be_stale(node, read.replicas, read.replica_count)) {
         finish(up, check, true); /* it was removed, or has moved away */
@@ -197,6 +203,7 @@ static void add(struct node *node, struct bytes key,
     struct catch_up *up = &node->states->catch_up;
     struct check *check;
 
+    ensure(up->is_passing);
     if (!may_be_stale(node, replica_set.replicas, replica_set.count)) {
         return;
     }
@@ -257,6 +264,7 @@ static void begin_pass(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
 
+    ensure(up->check_count == 0);
     up->is_passing = true;
     up->is_routine = !up->is_due && up->failed == 0;
     up->failed_before = up->is_due ? UINT64_MAX : up->failed;
@@ -273,6 +281,9 @@ static void end_pass(struct node *node)
 {
     struct catch_up *up = &node->states->catch_up;
 
+    ensure(up->asking == 0);
+    ensure(up->repairing == 0);
+    ensure(up->doublings <= DOUBLINGS_MAX);
     if (up->has_stale && up->failed == 0) {
         log_line(LOG_INFO, "replicas_caught_up", "repaired=%llu",
                  (unsigned long long)(up->repaired - up->repaired_told));
@@ -440,7 +451,8 @@ void catch_up_tick(struct node *node)
         up->check_count == 0) {
         end_pass(node);
     }
-    /* Until then it may not know of its states, and would report no lag. */
+    /* A member that is still replaying its log may not know all of its states,
+     * and would report too little lag. */
     if (node->is_ready) {
         tell(node);
     }

@@ -9,13 +9,14 @@
  *
  * If only the value is damaged, a read from the others repairs it, and no write
  * has to wait. */
+#include "base/ensure.h"
 #include "base/mem.h"
 #include "node/states/quorum/quorum.h"
 #include "node/states/repair/repair.h"
 #include "node/states/shared/data.h"
 
 enum {
-    AGAIN_MS = 30000, /* until it looks whether they are whole again */
+    AGAIN_MS = 30000, /* until a scan checks that the repairs have worked */
 };
 
 bool damaged_tell(struct node *node, struct bytes id)
@@ -93,6 +94,7 @@ void damaged_tick(struct node *node)
     struct damaged *damaged = &node->states->damaged;
 
     (void)pthread_mutex_lock(&damaged->lock);
+    ensure(damaged->count <= DAMAGED_MAX);
     while (damaged->count > 0 && handle(node, damaged, damaged->count - 1)) {
         damaged->count--;
         damaged->again_ms = node->now_ms + AGAIN_MS;

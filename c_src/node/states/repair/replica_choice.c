@@ -3,6 +3,7 @@
  * says whether to move it now. Writes of a state wait while it moves, so a move
  * only begins while most of its replicas are connected, the old ones and the
  * next ones. */
+#include "base/ensure.h"
 #include "node/states/repair/repair.h"
 #include "node/states/sets/sets.h"
 #include "node/states/shared/data.h"
@@ -74,6 +75,7 @@ bool replica_choice_next(const struct node *node, struct bytes key,
     size_t least = choose_among(node, key, replica_set, true, command);
     bool is_same = true;
 
+    ensure(replica_set->count > 0);
     if (goes_to_database(node, key, replica_set)) {
         command->replica_count = 1;
         command->replicas[0] = DATABASE_REPLICA;
@@ -112,5 +114,6 @@ bool replica_choice_next(const struct node *node, struct bytes key,
         replica_choice_stay(replica_set, command);
         return replica_set->next != NULL;
     }
+    ensure(command->replica_count > 0);
     return true;
 }

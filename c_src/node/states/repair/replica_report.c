@@ -9,6 +9,7 @@
  *   moving       if the log has begun its move; else
  *   complete     if all its replicas are up to date, on members that stay
  *   waiting      otherwise: for a move, or for a replica to catch up */
+#include "base/ensure.h"
 #include "etf/build.h"
 #include "node/states/evicted/evicted.h"
 #include "node/states/repair/repair.h"
@@ -74,6 +75,7 @@ struct replica_sets_report replica_sets_report(const struct node *node,
                                             set->wanted, members, count) &&
             replica_sets_count_staying(node, set->members, set->count) ==
                 set->count) {
+            ensure(lagging <= still);
             report.complete += still - lagging;
             report.waiting += lagging;
         } else if (!has_majority) {

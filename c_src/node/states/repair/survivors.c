@@ -117,6 +117,8 @@ void survivors_ask(struct node *node, struct state_request *move)
 {
     const struct state_request before = *move;
 
+    ensure(move->type == STATE_MOVE);
+    ensure(!move->asks_all);
     if (!survivors_suffice(node, before.replicas, before.replica_count)) {
         return;
     }
@@ -163,6 +165,7 @@ bool survivors_next_called(struct node *node, struct bytes *ret_id)
     struct survivors_order *order = &node->states->survivors;
     struct cursor rest;
 
+    ensure(order->taken <= order->called.size);
     if (order->taken == order->called.size || buf_error(&order->called) != 0) {
         buf_clear(&order->called);
         order->taken = 0;

@@ -15,6 +15,7 @@
  * another standby, and stays until this member has a copy or restarts. */
 #include "node/states/standby/standby.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/membership.h"
 #include "node/states/entries/entries.h"
@@ -52,6 +53,8 @@ static bool is_from_source(const struct node *node,
 {
     const struct standby *standby = &node->states->standby;
 
+    ensure(standby->is_copying);
+    ensure(standby->source_count > 0);
     return node->states->transfer.job.source ==
            (database_is_among(replica_set->replicas, replica_set->count)
                 ? standby->sources[0]
@@ -93,10 +96,12 @@ static void end_round(struct node *node, int rv)
                     entry_rounds_are_prepared(node);
     bool is_passing = rv == 0 || rv == ERR_BUSY || rv == ERR_CLOSED;
 
+    ensure(node->states->transfer.phase == TRANSFER_IDLE);
     if (!is_passing && rv != standby->rv) {
         log_line(LOG_WARN, "standby_copy_failed", "why=\"%s\"", err_text(rv));
     }
-    /* A single error may be the fault of the source. */
+    /* A single error may be the fault of the source, so only a full disk or a
+     * repeated error disqualifies this standby. */
     if (rv == ERR_NO_SPACE || (!is_passing && rv == standby->rv)) {
         announce_failure(node);
     }
@@ -124,6 +129,8 @@ static void continue_round(struct node *node, int rv)
 {
     struct standby *standby = &node->states->standby;
 
+    ensure(standby->is_copying);
+    ensure(standby->next <= standby->source_count);
     /* A damaged replica is reported and repaired by its member. */
     rv = rv == ERR_CORRUPT ? 0 : rv;
     while (rv == 0 && standby->next < standby->source_count) {
@@ -165,6 +172,8 @@ static void begin_round(struct node *node)
     struct standby *standby = &node->states->standby;
     uint32_t first = nearest_voter(node) + standby->first;
 
+    ensure(!standby->is_copying);
+    ensure(node->states->succession.to != node->self->id);
     transfer_stop(node);
     standby->source_count = 0;
     for (uint32_t i = 0; i < now->voter_count; i++) {
@@ -193,6 +202,7 @@ static bool is_left_over(const struct node *node,
 
 static void swept(struct node *node, int rv)
 {
+    ensure(!node->states->standby.is_copying);
     node->states->transfer.has_copies = rv != 0;
     node->states->standby.sweep_ms = node->now_ms + PAUSE_MAX_MS;
 }
@@ -245,7 +255,7 @@ void standby_tick(struct node *node)
         return;
     }
     if (node->states->succession.to == node->self->id) {
-        return; /* takeover.c has the transfer */
+        return; /* takeover.c is using the transfer */
     }
     if (!replica_sets_are_on_members(node)) {
         membership_set_flags(node, MEMBER_CANNOT_COPY, 0);

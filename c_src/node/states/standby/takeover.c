@@ -12,6 +12,7 @@
  * From BEGIN on, the leaver is frozen: it changes no replica. In each tick,
  * each member works out who takes over from whom (`succession`). The successor
  * then transfers and proposes, and the leader watches it. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/membership.h"
 #include "node/states/repair/repair.h"
@@ -145,6 +146,7 @@ static void propose(struct node *node, enum takeover_step step)
                                                  .to = succession->to,
                                                  .step = (uint8_t)step}};
 
+    ensure(succession->to != 0);
     succession->say_ms = node->now_ms + SAY_MS;
     consensus_submit(node, &command);
 }
@@ -178,6 +180,10 @@ static void transferred(struct node *node, int rv)
 {
     struct succession *succession = &node->states->succession;
 
+    /* follow() stops the transfer when the succession changes. */
+    ensure(succession->to == node->self->id);
+    ensure(node->states->transfer.job.source == succession->from);
+    ensure(node->states->transfer.job.takeover == succession->number);
     if (succession->number == 0 && (rv == 0 || rv == ERR_BUSY)) {
         decide(node, TAKEOVER_BEGIN);
     } else if (rv == 0) {
@@ -193,6 +199,7 @@ static void succeed(struct node *node)
 {
     struct succession *succession = &node->states->succession;
 
+    ensure(!node->states->standby.is_copying);
     if (node->states->transfer.phase == TRANSFER_IDLE) {
         succession->attempts++;
         transfer_begin(node,

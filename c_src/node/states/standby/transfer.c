@@ -13,6 +13,7 @@
  * Nothing has to be remembered between two transfers, so restarts and lost
  * messages need no care. A copy never replaces a replica: see is_wanted() and
  * may_replace(). */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/states/entries/entries.h"
@@ -119,6 +120,7 @@ static void store(struct node *node, struct bytes key, uint32_t size,
     struct replica_set replica_set;
     int rv;
 
+    ensure(transfer->phase != TRANSFER_IDLE);
     if (!is_wanted(node, key, &replica_set)) {
         end_record(node, size, 0);
         return;
@@ -203,6 +205,8 @@ static void equalize(struct node *node, const struct inventory_entry *entry,
     struct replica_set replica_set;
     int rv;
 
+    ensure(transfer->phase == TRANSFER_COMPARE);
+    ensure(!is_at_source || transfer->job.source != 0);
     if (!is_wanted(node, entry->id, &replica_set)) {
         return;
     }
@@ -232,6 +236,7 @@ static void ask(struct node *node)
         .after = bytes_of(transfer->after, transfer->after_size)};
     struct buf message;
 
+    ensure(is_own || transfer->phase == TRANSFER_SOURCE);
     transfer->ask_ms =
         node->now_ms + ASK_MS + (node->now_ms - transfer->progress_ms);
     buf_init(&message, INVENTORY_REQUEST_SIZE_MAX);
@@ -320,9 +325,7 @@ static int take_inventory(struct node *node, struct bytes message, bool is_own)
     return 0;
 }
 
-/* Compares the lowest id of both inventories. Returns whether the records
- * differ.
- */
+/* Compares the lowest id of both inventories. True: the records differ. */
 static bool compare_next(struct node *node)
 {
     struct transfer *transfer = &node->states->transfer;
