@@ -3,6 +3,7 @@
   A member marks its files as redundant while its log gives it no vote and no replica. A vote removes the mark.
   Marked files that were set aside are deleted once the log names their member as no replica, and each state has
   a majority of its replicas connected.
+  Files of a cluster that was recovered since stay: the recovery may have lacked the state.
   Files without the mark stay: an operator may have accepted an older copy while the member was away.
 
 There is one state, whose replicas are this member and another member, or only the other member. The standby has
@@ -12,11 +13,12 @@ from collections import namedtuple
 
 from search import main
 
-BROKEN = ("removal_suffices", "vote_keeps_mark", "replicas_ignored", "majority_ignored")
+BROKEN = ("removal_suffices", "vote_keeps_mark", "replicas_ignored", "majority_ignored", "recovery_ignored")
 
 # `own` and `other` say who has the newest acknowledged write. `place`: running, away, removed, aside, deleted.
-State = namedtuple("State", "place votes knows_vote is_named is_marked own other is_other_up is_given_up problem",
-                   defaults=("running", True, True, True, False, True, True, True, False, None))
+State = namedtuple("State", "place votes knows_vote is_named is_marked own other is_other_up is_given_up "
+                            "is_recovered problem",
+                   defaults=("running", True, True, True, False, True, True, True, False, False, None))
 
 
 def run(s, broken):
@@ -40,7 +42,8 @@ def run(s, broken):
 def delete(s, broken):
     may_delete = ((s.is_marked or broken == "removal_suffices")
                   and (not s.is_named or broken == "replicas_ignored")
-                  and (s.is_other_up or broken == "majority_ignored"))
+                  and (s.is_other_up or broken == "majority_ignored")
+                  and (not s.is_recovered or broken == "recovery_ignored"))
     # A member that never learned of its vote can't know better than the operator who gave it up.
     is_excused = s.is_given_up and not s.knows_vote
     is_last = s.own and not (s.other and s.is_other_up) and not is_excused
@@ -60,6 +63,8 @@ def steps(s, broken):
     elif s.is_named and s.is_other_up:
         yield "an operator accepts the surviving copy", s._replace(is_named=False, is_given_up=True)
     if s.place == "away":
+        yield "the cluster is recovered without the state, and the member joins it", s._replace(
+            place="aside", votes=False, is_named=False, other=False, is_recovered=True)
         yield "the member restarts", s._replace(place="running", own=s.own and not s.is_given_up, is_given_up=False)
         yield "the member is removed", s._replace(place="removed", votes=False)
     if s.place == "removed":

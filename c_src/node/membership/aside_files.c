@@ -87,6 +87,7 @@ static void add_if_marked(const char *dir, const char *path, DIR *folder,
                                   .id = old.id,
                                   .cluster = old.cluster,
                                   .index = old.directory.index,
+                                  .was_alone = old.directory.count <= 1,
                                   .is_redundant = is_redundant,
                                   .is_dropped = is_dropped};
     }

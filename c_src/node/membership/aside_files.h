@@ -22,6 +22,7 @@ struct aside_folder {
     uint64_t id;
     uint64_t cluster;
     uint64_t index; /* of its directory of members */
+    bool was_alone; /* in its cluster */
     bool is_redundant;
     bool is_dropped;
 };

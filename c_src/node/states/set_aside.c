@@ -8,7 +8,8 @@
  *     as after a handover. A removal alone proves nothing: an operator may have
  *     accepted older copies while the member was away.
  *   - Today's log names the former member as no replica, and each state has a
- *     majority of its replicas connected.
+ *     majority of its replicas connected. That must be the log of the same
+ *     cluster: a recovered cluster may lack states that these files have.
  *
  * Of a member that was removed without the mark, the latest files stay. Each
  * member tells the others what stays, for health and for erasures. */
@@ -149,12 +150,13 @@ static uint64_t find_redundant(const struct node *node)
     }
     for (uint32_t i = 0; i < files->count; i++) {
         const struct aside_folder *folder = &files->marked[i];
+        bool is_own = folder->cluster == membership_descriptor(node)->cluster;
 
-        if (is_named(node, folder->id)) {
+        /* A member that was alone has the mark only if it had no sandbox. */
+        if (is_named(node, folder->id) || (!is_own && !folder->was_alone)) {
             continue;
         }
-        if (folder->cluster == membership_descriptor(node)->cluster &&
-            is_superseded(files, folder)) {
+        if (is_own && is_superseded(files, folder)) {
             return folder->instance;
         }
         found = folder->is_redundant ? folder->instance : found;

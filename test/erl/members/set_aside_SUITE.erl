@@ -17,6 +17,7 @@ suite() ->
 
 all() ->
     [a_handover_gives_disk_space_back, a_lost_voter_keeps_its_files,
+     a_standby_keeps_its_files_after_a_recovery,
      an_outdated_member_waits_for_its_vote, needed_files_are_not_set_aside].
 
 init_per_testcase(Case, Config) ->
@@ -67,6 +68,22 @@ a_lost_voter_keeps_its_files(Config) ->
     Lose(),
     ?awaitMatch([], folders(C)),
     ?assertEqual([1], lists:usort(read(T, Kept))).
+
+%% Its copy may be all that is left of a state. It joins in the way of an embedded member.
+a_standby_keeps_its_files_after_a_recovery(Config) ->
+    {T, [A | _] = Voters, [#{node := Node, dir := Dir} = D | _]} =
+        ct_evicting:cluster(Config, 3, ?STANDBYS),
+    _ = fill(T, [1], 9),
+    ready(T, join(T, D, A)),
+    ?awaitMatch(true, filelib:is_regular(filename:join(Dir, "state.redundant"))),
+    [kill(T, M) || M <- Voters],
+    {Next, _} = ct_evicting:recover(T, [A]),
+    {ok, Identity} = file:read_file(filename:join(map_get(dir, A), "identity")),
+    ?awaitMatch(ok, ask(Next, D, {cluster_merger, join}, [Identity])),
+    ?awaitMatch(#{Node := learner}, standings(Next, A)),
+    ready(Next, D),
+    ?awaitMatch(#{Node := _}, maps:from_list(notes(Next, A))),
+    ?assertMatch([_], filelib:wildcard(Dir ++ "/before-*/state.mdb")).
 
 %% It is a learner without states for `replace_well_ms'.
 an_outdated_member_waits_for_its_vote(Config) ->
