@@ -208,7 +208,7 @@ lose_states(T, A, Settle) ->
     end),
     Lost = lists:sort([Server, ct_backup:id(1) | New]),
     Settle(),
-    ?assertEqual([], missing_in_backup(T, A, "good")),
+    [?assertEqual([], missing_in_backup(T, A, Name)) || Name <- ["good", "pruned"]],
     restart_with(T, A, Early),
     ?assertEqual([1], lists:usort(read(T, Old))),
     are_lost(T, A, Lost),
@@ -223,7 +223,13 @@ lose_states(T, A, Settle) ->
     ?assertEqual({error, state_lost}, ask(T, A, {state_replicator, get_state}, [Changed])),
     ?assertEqual({error, state_lost}, ask(T, A, {cluster_merger, peek}, [Changed])),
 
-    %% Nor does the restore of a copy without a state.
+    %% Later series are partial, so they don't displace the last complete backup.
+    Pruned = repository(T, "pruned"),
+    [{1, _, _} = cli(T, A, ["backup", "create", Pruned, "--full"]) || _ <- [1, 2]],
+    {0, Json, _} = ct_evicting:run(T, ["backup", "prune", Pruned, "--keep", "2", "-o", "json"]),
+    ?assertMatch(#{<<"backups_deleted">> := 0}, ct_json:decode(Json)),
+
+    %% The restore of a copy without a state doesn't accept the loss either.
     {ok, #{epoch := Epoch}} = ask(T, A, {quorate, sandbox}, [Changed]),
     {ok, Copy} = ask(T, A, {conflict_resolver, keep_copy}, [Changed, Epoch, undefined, #{}]),
     ?assertMatch({error, {start_failed, _}},
