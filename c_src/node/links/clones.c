@@ -4,11 +4,14 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "cluster/reach.h"
 #include "node/links/internal.h"
 
 /* A member dials, and sends `processes`, at least once a second. */
 enum {
-    OVERLAP_MS = 2000, /* longer than the link of an ended process lasts */
+    /* Longer than the link of an ended process lasts, with a margin for a busy
+     * member that cuts it late. */
+    OVERLAP_MS = REACH_CUT_MS + 500,
     SUSPECT_MS = 4000,
     BARRED_MS = 60000,
     GONE_MS = 5000, /* without an attempt to connect */
