@@ -155,7 +155,8 @@ read_lasting(Id, Until) ->
 
 %% Asks the owner's node during the read, which saves a round trip. That answer may be from after a
 %% restart, so it only vouches for the very version that it names. Any other version of the owner's
-%% epoch is read again.
+%% epoch is read again. If the owner doesn't answer (`unknown'), the stored version is the best that
+%% can be had.
 read_beside(Id, Node, Epoch, Until) ->
     AnswerUntil = quorate_deadline:in(owner_ms(Until)),
     Request = ask_owner(Node, Id),

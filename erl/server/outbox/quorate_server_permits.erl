@@ -20,7 +20,8 @@
 -export_type([permits/0]).
 
 %% The request of a job or a projection to its limiter. `job': the number and the limit of the job
-%% that has requested or used it.
+%% that has requested or used it. `reserved' is a grant under a rate: the limiter has to learn when
+%% the job really begins. `used': the job has begun.
 -record(permit, {ticket :: pos_integer(),
                  handle :: quorate_permit:handle(),
                  for :: {job, quorate_limit:name(), quorate_outbox:serial()}

@@ -20,7 +20,8 @@ used(Server) -> Server#server{is_used = true}.
 %% @doc Runs before the server waits for a message: publishes whether it is idle, in counters that
 %% the worker reads without waking it, and updates its health findings. `IsWorking': it has tasks,
 %% attempts, waiting callers or a paused write. `is_used': it has recently served a request. A
-%% `tick' is a timer with which the server keeps itself awake.
+%% `tick' is the timer with which a server that has work, or no saved state, keeps its process
+%% active, so that the worker doesn't put it to sleep.
 -spec waits(IsWorking :: boolean(), #server{}) -> ok.
 waits(IsWorking, #server{is_used = IsUsed, tick = Tick} = Server) ->
     When = quorate_server_use:waits(state(IsWorking, Server), IsUsed, Tick =/= undefined),

@@ -3,8 +3,10 @@
 %% @doc A relay's copy of the kept events of its server (quorate_server_kept), from which each
 %% subscriber with `replay' is served at its own offset. Pure, except for fetch/4.
 %%
-%% A part that doesn't continue the copy is left out, and the next refresh fetches the rest of its
-%% run. So only the store can declare a gap: its answer lacks the events, or the whole run.
+%% The events of a run form one log of bytes. The original is in the process quorate_server_kept on
+%% the run's node, here called the store. It sends the log in parts, each with its offset. A part
+%% that doesn't continue the copy is left out, and the next refresh fetches the rest of its run. So
+%% only the store can declare a gap: its answer lacks the events, or the whole run.
 -module(quorate_server_replay).
 
 -export([new/0, follow/1, runs/1, offsets/1, add/5, lose/2, fetch_done/2, refreshed/1]).
@@ -53,8 +55,9 @@ offsets(#copy{runs = none}) -> none;
 offsets(Copy) -> maps:from_list([{Id, At} || #run{id = Id, size = At} <- maps:values(runs(Copy))]).
 
 %% @doc Adds a part. `How' is `fetched' for the answer of the store, which has all that is left of
-%% the run. An owner before `Epoch' may complete a run, but begins none. `Version' is that of the
-%% relay's view. `incomplete': a refresh has to follow.
+%% the run. A part from an owner before `Epoch' is taken only if the copy already has a run of that
+%% name, since that owner has been replaced. `Version' is that of the relay's view.
+%% `incomplete': a refresh has to follow.
 -spec add(quorate_server_kept:part(), How :: sent | fetched, Epoch :: non_neg_integer(),
           Version :: quorate:version() | none, copy()) -> {ok | incomplete, [news()], copy()}.
 add(#{run := {Of, _, _}, name := Name} = Part, How, Epoch, Version, #copy{runs = #{}} = Copy) ->

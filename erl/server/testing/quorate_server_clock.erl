@@ -90,8 +90,9 @@ stored_work(Id) ->
             throw({error, Reason})
     end.
 
-%% Returns whether the paused work of a server is attempted now. A projection that fails when it is
-%% repeated has written its row, so only an error here makes the test notice it.
+%% Returns whether the paused work of a server is attempted now. With the test's option
+%% `repeat_projections', project/3 gets each version twice. If only the second call fails, the row
+%% is correct, and no assertion of the test would notice; so that failure is an error here.
 end_pauses(_, []) ->
     false;
 end_pauses(Id, Paused) ->
