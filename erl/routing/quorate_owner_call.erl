@@ -14,7 +14,7 @@
 %% The tag of a call.
 -dialyzer({no_improper_lists, [monitored/5, await/5, give_up/2]}).
 
--compile({inline, [owner_of/3, exchange/5, carried/5, by_carrier/5]}).
+-compile({inline, [deliver/4, owner_of/3, send/5, exchange/5, carried/5, by_carrier/5]}).
 
 %% The first pause before a name is looked up again.
 -define(PAUSE_MIN_MS, 10).
@@ -146,8 +146,10 @@ carried(Pid, Way, Request, Until, Watched) ->
     end.
 
 by_carrier(Pid, Way, Request, Until, Watched) ->
-    try spawn_monitor(quorate_route_calls, carry, [self(), Pid, Way, Request]) of
-        {Carrier, Ref} -> await(Ref, {Pid, Carrier}, Way, Until, Watched)
+    Ref = make_ref(),
+    try spawn_opt(quorate_route_calls, carry, [self(), Ref, Pid, Way, Request],
+                  [{monitor, [{tag, Ref}]}]) of
+        {_, _} = Carrier -> await(Ref, {Pid, Carrier}, Way, Until, Watched)
     catch
         error:system_limit -> monitored(Pid, Way, Request, Until, Watched)
     end.
@@ -158,19 +160,22 @@ monitored(Pid, Way, Request, Until, Watched) ->
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
     await(Ref, {Pid, none}, Way, Until, Watched).
 
+%% Each message has `Ref', so the runtime skips those that came before the call.
 await(Ref, {Pid, Carrier} = Called, Way, Until, Watched) ->
     Left = quorate_deadline:timeout(Until),
     IsLast = Watched =:= none orelse Left =< ?WATCH_MS,
     receive
         {[alias | Ref], Reply} ->
             {reply, Reply};
-        {'DOWN', Ref, process, Carrier, {Carrier, Reply}} ->
+        {Ref, _, process, Exited, {Exited, Reply}} ->
+            {reply, Reply};
+        {[[alias | _] | Ref], Reply} -> % sent to the pid in `From', not to the carrier's alias
+            ok = dismiss(Carrier),
             {reply, Reply};
         {'DOWN', Ref, process, _, Reason} ->
-            case quorate_gate:was_dead(Way, Reason, quorate_deadline:timeout(Until)) of
-                true -> undelivered;
-                false -> {down, Reason}
-            end
+            down(Way, Reason, Until);
+        {Ref, _, process, _, Reason} ->
+            down(Way, Reason, Until)
     after case IsLast of true -> Left; false -> ?WATCH_MS end ->
         case IsLast orelse is_replaced(Watched, Pid, Until) of
             true ->
@@ -180,15 +185,29 @@ await(Ref, {Pid, Carrier} = Called, Way, Until, Watched) ->
         end
     end.
 
+down(Way, Reason, Until) ->
+    case quorate_gate:was_dead(Way, Reason, quorate_deadline:timeout(Until)) of
+        true -> undelivered;
+        false -> {down, Reason}
+    end.
+
+dismiss({Carrier, Monitor}) ->
+    Carrier ! answered,
+    true = erlang:demonitor(Monitor, [flush]),
+    ok.
+
 give_up(Ref, none) ->
     true = erlang:demonitor(Ref, [flush]),
     receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
-give_up(Ref, Carrier) ->
+give_up(Ref, {Carrier, Monitor}) ->
     true = exit(Carrier, kill),
-    Result = receive {'DOWN', Ref, process, _, {Carrier, Reply}} -> {reply, Reply}
-             after 0 -> timeout
+    Result = receive
+                 {Ref, _, process, _, {Carrier, Reply}} -> {reply, Reply};
+                 {[[alias | _] | Ref], Reply} -> {reply, Reply}
+             after 0 ->
+                 timeout
              end,
-    true = erlang:demonitor(Ref, [flush]),
+    true = erlang:demonitor(Monitor, [flush]),
     Result.
 
 is_replaced(Id, Pid, Until) ->

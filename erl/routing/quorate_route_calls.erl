@@ -18,7 +18,7 @@
 %% monitors, so callers of their nodes set these themselves.
 -module(quorate_route_calls).
 
--export([call/4, add/1, remove/1, finds_callers/1, carry/4, waiting/1]).
+-export([call/4, add/1, remove/1, finds_callers/1, carry/5, waiting/1]).
 -export([new/1, closed/3, down/3, sweep/1, stop/1]).
 
 -export_type([calls/0, result/0]).
@@ -26,7 +26,7 @@
 -include("quorate_routes.hrl").
 
 %% The tag of a call.
--dialyzer({no_improper_lists, [call/4, carry/4]}).
+-dialyzer({no_improper_lists, [call/4, carry/5]}).
 
 -compile({inline, [shares/2, is_first_use/1, insert/2, delete/1]}).
 
@@ -80,17 +80,20 @@ finds_callers({route, #route{session = Session}}) -> atomics:get(Session, ?SHARE
 finds_callers(_) -> true.
 
 %% @doc A carrier. It exits with `{self(), Reply}', or with the exit reason of the called process.
--spec carry(Caller :: pid(), pid(), quorate_gate:way(), term()) -> ok.
-carry(Caller, Pid, Way, Request) ->
+%% A process that ignores aliases replies to the caller, which knows the reply by `CallerRef'.
+-spec carry(Caller :: pid(), CallerRef :: reference(), pid(), quorate_gate:way(), term()) -> ok.
+carry(Caller, CallerRef, Pid, Way, Request) ->
     _ = erlang:monitor(process, Caller),
     Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
     %% That monitor may have blocked for long.
     receive
         {'DOWN', _, process, Caller, _} -> ok = quorate_gate:leave(Way), remove(Caller)
     after 0 ->
-        ok = quorate_gate:send(Way, Pid, {'$gen_call', {Caller, [alias | Ref]}, Request}),
+        Tag = [[alias | Ref] | CallerRef],
+        ok = quorate_gate:send(Way, Pid, {'$gen_call', {Caller, Tag}, Request}),
         receive
-            {[alias | Ref], Reply} -> exit({self(), Reply});
+            {Tag, Reply} -> exit({self(), Reply});
+            answered -> ok;
             {'DOWN', Ref, process, _, Reason} -> exit(Reason);
             {'DOWN', _, process, Caller, _} -> remove(Caller)
         end

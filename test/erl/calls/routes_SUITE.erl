@@ -16,6 +16,7 @@ suite() ->
 
 all() ->
     [calls_ask_no_member, an_undelivered_call_is_sent_again, exit_reason_noproc_is_no_proof,
+     a_reply_to_the_pid_of_the_caller_arrives,
      no_route_to_a_dead_child, a_move_waits_for_a_cached_caller, moves_and_sleep_lose_no_call,
      via_follows_every_change, a_session_stays_warm, warm_sessions_are_limited,
      the_cache_is_bounded, listed_by_prefix_shown_and_stopped, a_wake_up_keeps_the_state,
@@ -93,6 +94,17 @@ exit_reason_noproc_is_no_proof(Config) ->
             Answer =/= {error, {ended, noproc}} andalso {true, Answer}
         end)),
         ?assertEqual({messages, [delivered]}, process_info(self(), messages))
+    end).
+
+%% As from code that is older than aliases, and from a hand-written loop.
+a_reply_to_the_pid_of_the_caller_arrives(Config) ->
+    on_caller(Config, fun(Id, [Owner, _]) ->
+        {Pid, _} = cached(Id),
+        Watchers = fun() -> erpc:call(Owner, erlang, process_info, [Pid, monitored_by]) end,
+        Count = fun() -> length([P || P <- element(2, Watchers()), node(P) =:= node()]) end,
+        ?assertEqual({ok, by_pid}, quorate:call(Id, reply_by_pid, 10000)),
+        true = quorate_ct:await(only_the_holder, fun() -> Count() =:= 1 end),
+        ?assertEqual({messages, []}, process_info(self(), messages))
     end).
 
 %% The case is the holder. The sandbox is suspended, so its child stays in the table of the node.
@@ -411,6 +423,7 @@ init(#{state := Saved} = Context) ->
     end.
 
 handle_call(get, _, Count) -> {reply, Count, Count};
+handle_call(reply_by_pid, {Pid, Tag}, Count) -> Pid ! {Tag, by_pid}, {noreply, Count};
 handle_call(context, _, Count) -> {reply, erlang:get(context), Count};
 handle_call(add, _, Count) -> {reply, Count + 1, Count + 1};
 handle_call({at_exit, Fun}, _, Count) -> _ = put(at_exit, Fun), {reply, ok, Count};
