@@ -18,6 +18,7 @@
 -module(quorate_remote).
 
 -compile({no_auto_import, [monitor/2, demonitor/3]}).
+-compile({inline, [outcome/1, result/1]}).
 
 -export([send/2, send/3, reply/2, flush/0, exit_reason/1]).
 -export([monitor/2, demonitor/3]).

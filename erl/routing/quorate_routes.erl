@@ -30,6 +30,9 @@
 
 -include("quorate_routes.hrl").
 
+%% Each remote call runs these.
+-compile({inline, [serves/2, lookup/1, is_connected/1, has_session/2, has_caught_up/2]}).
+
 -type route() :: #route{}.
 %% What is called. With `guess' the result `not_found' may be outdated.
 -type kind() :: any | {server, guess | check}.

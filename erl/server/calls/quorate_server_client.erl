@@ -261,12 +261,13 @@ catch_up(Reply, _, _) ->
 %% A cast is handed over by deliver/3 on the server's node, which can see a full mailbox.
 send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta = Meta}, Ms) ->
     ok = quorate_node_table:creating(Id),
-    case {quorate_server_options:read(Module), quorate:whereis_name({quorate_sandbox, Id, Ms})} of
+    case {quorate_server_options:max_queue(Module),
+          quorate:whereis_name({quorate_sandbox, Id, Ms})} of
         {{error, Reason}, _} ->
             {error, Reason};
         {_, undefined} ->
             {error, not_found};
-        {{ok, #{max_queue := Max}}, Pid} ->
+        {{ok, Max}, Pid} ->
             Args = [Pid, {?REQUEST, Request, Meta#{caller => self()}}, Max],
             try quorate_remote:erpc(node(Pid), ?MODULE, deliver, Args, timeout_for(node(Pid), Ms))
             catch error:{erpc, Reason} -> {error, {ended, Reason}}

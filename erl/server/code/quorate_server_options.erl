@@ -5,7 +5,7 @@
 %% quorate_server_option_table has the options.
 -module(quorate_server_options).
 
--export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
+-export([read/1, max_queue/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
 -export([new_sandbox/2, name/2, names/0, check_for_cluster/1]).
 
 -import(quorate_server_option_table, [find/2, column/2]).
@@ -27,19 +27,25 @@
 
 %% @doc Returns the options of a module, with defaults.
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
-read(Module) ->
-    case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
-        true -> with_timers(Module, with_outbox(Module, in_app(Module, check(given(Module)))));
-        false -> {error, {no_code, Module}}
+read(Module) -> read(Module, column(server, default)).
+
+%% @doc Returns the option `max_queue', which each cast needs, without collecting all defaults.
+-spec max_queue(module()) -> {ok, pos_integer()} | {error, {badarg, term()} | {no_code, module()}}.
+max_queue(Module) ->
+    case read(Module, #{max_queue => map_get(default, find(server, max_queue))}) of
+        {ok, #{max_queue := Max}} -> {ok, Max};
+        {error, Reason} -> {error, Reason}
     end.
 
 %% @doc Checks options. The cluster checks those that only concern the sandbox.
 -spec check(term()) -> {ok, options()} | {error, {badarg, term()}}.
-check(Given) ->
+check(Given) -> check(Given, column(server, default)).
+
+check(Given, Defaults) ->
     case quorate_input:options(Given) of
         #{} = Map ->
             case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(server, Key, Value)] of
-                [] -> {ok, maps:merge(column(server, default), maps:filter(fun is_on/2, Map))};
+                [] -> {ok, maps:merge(Defaults, maps:filter(fun is_on/2, Map))};
                 [isolation | _] ->
                     {error, {badarg, element(2, quorate_policy:parse(map_get(isolation, Map)))}};
                 [Key | _] -> {error, {badarg, wrong_option(Key)}}
@@ -133,6 +139,15 @@ changes(Before, Options) ->
                 end, Now).
 
 %% Internals
+
+read(Module, Defaults) ->
+    case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
+        true ->
+            Checked = check(given(Module), Defaults),
+            with_timers(Module, with_outbox(Module, in_app(Module, Checked)));
+        false ->
+            {error, {no_code, Module}}
+    end.
 
 is_loaded(Module) ->
     erlang:module_loaded(Module) orelse code:ensure_loaded(Module) =:= {module, Module}.
