@@ -14,6 +14,7 @@ void call_counts_add(struct call_counts *to, const struct call_counts *counts)
     to->errors += counts->errors;
     to->raised += counts->raised;
     to->exceptions += counts->exceptions;
+    to->job_errors += counts->job_errors;
     to->sum_us += counts->sum_us;
     for (size_t i = 0; i < HISTOGRAM_BUCKETS_MAX; i++) {
         to->buckets[i] += counts->buckets[i];

@@ -19,6 +19,7 @@ struct call_counts {
     uint64_t errors;     /* calls that have failed */
     uint64_t raised;     /* those of them with an exception */
     uint64_t exceptions; /* of all callbacks */
+    uint64_t job_errors; /* those of them that have failed a job's attempt */
     uint64_t sum_us;
     uint64_t buckets[HISTOGRAM_BUCKETS_MAX]; /* of HISTOGRAM_NETWORK */
 };

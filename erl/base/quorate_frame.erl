@@ -31,10 +31,12 @@
                  | publish | {keep, Run :: non_neg_integer(), Name :: binary()}
                  | {kept, read | close, Run :: non_neg_integer()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
-                 | {outbox, outbox_request()} | {jobs, is_stopping | may_begin | was_cut}
+                 | {outbox, outbox_request()}
+                 | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
-                 | {finding, timer | load | work | held | projection, binary() | earlier | clear}
+                 | {finding, timer | load | work | held | projection | replaced,
+                    binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
@@ -146,7 +148,7 @@ is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
-    lists:member(Kind, [timer, load, work, held, projection])
+    lists:member(Kind, [timer, load, work, held, projection, replaced])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,
@@ -163,7 +165,7 @@ is_message({write, #{} = Options, Timers, Received}, _) ->
 is_message({timers, Timers}, _) -> are_timers(Timers);
 is_message({tasks, {Oldest, Newest, HasJobs}}, _) ->
     ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest) andalso is_boolean(HasJobs);
-is_message({jobs, What}, _) -> lists:member(What, [is_stopping, may_begin, was_cut]);
+is_message({jobs, What}, _) -> lists:member(What, [is_stopping, may_begin, was_cut, has_failed]);
 is_message({tasks, none}, _) -> true;
 is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->
     is_server_state(State, TailSize) andalso are_timers(Timers)

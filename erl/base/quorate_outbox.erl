@@ -39,6 +39,8 @@
                   backoff => {pos_integer(), pos_integer()},
                   pause => non_neg_integer(), runs => non_neg_integer(), is_cut => true,
                   steps => #{Name :: binary() => Result :: binary()},
+                  step_errors => #{Name :: binary() => Exception :: binary()},
+                  step_events => #{Name :: binary() => true}, replaced => pos_integer(),
                   reason => binary(), result => binary(), number => serial(),
                   attempts => non_neg_integer(), call => binary(), max => pos_integer(),
                   to => binary(), error => binary(), messages => [message()],

@@ -10,8 +10,8 @@
 
 %% `max': of attempts. `timeout': of one attempt, in ms. `backoff': the first and the longest pause
 %% between attempts. `limit': the limiter that grants each attempt, and the tenant that it counts
-%% for.
--type fields() :: #{max => pos_integer(), timeout => pos_integer(),
+%% for. `if_exists' is only for the action, and is not stored.
+-type fields() :: #{max => pos_integer(), timeout => pos_integer(), if_exists => replace | keep,
                     backoff => {First :: pos_integer(), Max :: pos_integer()},
                     limit => {quorate_limit:name(), quorate_limit:tenant()}}.
 
@@ -39,7 +39,8 @@ explain(Other) ->
 instead(Key) when Key =:= queue; Key =:= priority ->
     {"a job has no queue, but may name a :limit", []};
 instead(Key) when Key =:= unique; Key =:= replace ->
-    {"a server has one job of each name, and a new job replaces it", []};
+    {"a server has one job of each name, and a new job replaces it unless it has the option "
+     ":if_exists", []};
 instead(Key) when Key =:= schedule_in; Key =:= scheduled_at ->
     {"set a timer, and return the job from handle_timer/3", []};
 instead(Key) ->

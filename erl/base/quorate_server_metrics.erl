@@ -8,7 +8,7 @@
 %% calls is timed.
 -module(quorate_server_metrics).
 
--export([new/0, begin_call/1, end_call/2, plain_call/1, exception/2, cut_job/1, module/1]).
+-export([new/0, begin_call/1, end_call/2, plain_call/1, exception/2, job/2, module/1]).
 -export([take_counts/0, take_exceptions/0, put_report/1, has_report/0, take_report/0]).
 
 -export_type([call/0, counts/0]).
@@ -16,7 +16,8 @@
 -opaque call() :: atomics:atomics_ref() | none
                 | {atomics:atomics_ref(), Weight :: pos_integer(), BeganUs :: integer()}.
 %% `buckets' are those of HISTOGRAM_NETWORK (metrics/histogram.h).
--type counts() :: #{calls | errors | raised | exceptions | cut_jobs | sum_us => non_neg_integer(),
+-type counts() :: #{calls | errors | raised | exceptions | cut_jobs | failed_jobs | job_errors
+                    | sum_us => non_neg_integer(),
                     buckets => [non_neg_integer()]}.
 
 -define(COUNTERS, ?MODULE).
@@ -32,9 +33,11 @@
 -define(RAISED, 3).
 -define(EXCEPTIONS, 4).
 -define(CUT_JOBS, 5).
--define(SUM_US, 6).
--define(FIRST_BUCKET, 7).
--define(LAST_BUCKET, 23).
+-define(FAILED_JOBS, 6).
+-define(JOB_ERRORS, 7).
+-define(SUM_US, 8).
+-define(FIRST_BUCKET, 9).
+-define(LAST_BUCKET, 25).
 -define(FIRST_BOUND_US, 100).
 
 %% @doc Creates the tables. The calling process owns them.
@@ -102,14 +105,20 @@ exception(Id, Summary) ->
             _ = (ets:info(?PENDING, size) < ?PENDING_MAX orelse ets:member(?PENDING, Group))
                 andalso ets:update_counter(?PENDING, Group, 1,
                                            {Group, 0, Summary#{id => Id, module => Module}}),
+            case Summary of
+                #{callback := <<"job">>} -> atomics:add(Counters, ?JOB_ERRORS, 1);
+                #{} -> ok
+            end,
             atomics:add(Counters, ?EXCEPTIONS, 1)
     end.
 
--spec cut_job(quorate:id()) -> ok.
-cut_job(Id) ->
-    case counters(module(Id)) of
-        none -> ok;
-        Counters -> atomics:add(Counters, ?CUT_JOBS, 1)
+%% @doc Counts a job that a stop has cut short, or that has given up.
+-spec job(was_cut | has_failed, quorate:id()) -> ok.
+job(What, Id) ->
+    case {counters(module(Id)), What} of
+        {none, _} -> ok;
+        {Counters, was_cut} -> atomics:add(Counters, ?CUT_JOBS, 1);
+        {Counters, has_failed} -> atomics:add(Counters, ?FAILED_JOBS, 1)
     end.
 
 %% @doc Returns the name of a server's module, as its id has it.
@@ -188,7 +197,8 @@ counters(Module) ->
 take(Counters) ->
     {Numbers, Buckets} = lists:split(?SUM_US, [atomics:exchange(Counters, Index, 0)
                                                || Index <- lists:seq(1, ?LAST_BUCKET)]),
-    Pairs = lists:zip([calls, errors, raised, exceptions, cut_jobs, sum_us], Numbers),
+    Pairs = lists:zip([calls, errors, raised, exceptions, cut_jobs, failed_jobs, job_errors,
+                       sum_us], Numbers),
     Taken = maps:from_list([Pair || {_, Number} = Pair <- Pairs, Number > 0]),
     case lists:sum(Buckets) > 0 of
         true -> Taken#{buckets => Buckets};

@@ -130,7 +130,11 @@ rows(job) ->
              "pause"}},
      {limit, #{type => custom, expected => "the name of a limit, or {Name, Tenant}",
          meaning => "a name, or `{name, tenant}`: [how many such jobs run in the "
-             "cluster](job-limits.md)"}}];
+             "cluster](job-limits.md)"}},
+     {if_exists, #{type => {one_of, [replace, keep]}, implied => replace,
+         expected => ":replace or :keep",
+         meaning => "with `:keep`, an [unfinished job with this name](jobs.md#periodic-jobs) "
+             "stays, and the new job is dropped"}}];
 rows(other) ->
     [{timeout, #{type => {or_infinity, positive}, implied => 5000,
          meaning => "how long `subscribe/2` waits for the first view"}},

@@ -180,12 +180,13 @@ delete_scope(Scope) ->
 
 %% @doc Returns whether the scope of the calling process is from Quorate.Case (`exunit'), or from a
 %% test with this option.
--spec has_flag(exunit | repeat_projections | skip_pauses) -> boolean().
+-spec has_flag(exunit | repeat_projections | skip_pauses | await_jobs) -> boolean().
 has_flag(Flag) ->
     Text = case Flag of
                exunit -> <<"+">>;
                repeat_projections -> <<"+repeat">>;
-               skip_pauses -> <<"+skip">>
+               skip_pauses -> <<"+skip">>;
+               await_jobs -> <<"+jobs">>
            end,
     binary:match(scope(), Text) =/= nomatch.
 

@@ -30,7 +30,8 @@
 -define(FIRST_BUCKET_US, 100).
 -define(EXCEPTIONS_MAX, 200).
 -define(EXCEPTIONS_SHOWN, 10).
--define(ZERO, #{calls => 0, errors => 0, raised => 0, exceptions => 0, buckets => []}).
+-define(ZERO, #{calls => 0, errors => 0, raised => 0, exceptions => 0, job_errors => 0,
+                buckets => []}).
 
 -spec new() -> window().
 new() -> #window{}.
@@ -62,7 +63,7 @@ view(Selected, Servers, Now, #window{slots = Slots, exceptions = Exceptions} = W
       limits => Window#window.limits,
       total => row(Selected, Servers, Slot, Window),
       history => #{slot_ms => ?SLOT_MS, calls => [Calls || #{calls := Calls} <- History],
-                   errors => [Errors || #{errors := Errors} <- History],
+                   errors => [Errors + Jobs || #{errors := Errors, job_errors := Jobs} <- History],
                    p99_us => lists:map(fun p99_us/1, History)},
       latest_exceptions => lists:sublist([Each || #{module := Module} = Each <- Exceptions,
                                                   is_in(Module, Selected)],
@@ -99,7 +100,7 @@ row(Selected, Servers, Slot, #window{newest = Newest} = Window) ->
                     lists:sum([N || #{module := Module, Key := N} <- Newest,
                                     is_in(Module, Selected)])
             end,
-    (maps:remove(buckets, Sum))#{
+    (maps:without([buckets, job_errors], Sum))#{
       awake => length([Module || {Module, false} <- Servers, is_in(Module, Selected)]),
       asleep => length([Module || {Module, true} <- Servers, is_in(Module, Selected)]),
       calls_per_second => Recent * 1000 / (?RATE_SLOTS * ?SLOT_MS), p99_us => p99_us(Sum),

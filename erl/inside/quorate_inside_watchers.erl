@@ -32,8 +32,11 @@ event(_, _, Event) -> publish({event, Event}).
 -spec last_change(quorate:id(), quorate:epoch()) -> '$quorate_version'.
 last_change(_, _) -> '$quorate_version'.
 
--spec keep(#{number := non_neg_integer(), name := term(), _ => _}, binary(),
+%% A gap is sent as an event without bytes.
+-spec keep(#{number := non_neg_integer(), name := term(), _ => _}, binary() | refused,
            fun(() -> boolean())) -> ok.
+keep(Run, refused, IsOpen) ->
+    keep(Run, <<>>, IsOpen);
 keep(#{number := Number, name := Name}, Event, IsOpen) ->
     case IsOpen() of
         true -> send({keep, Number, cut(quorate_untrusted:encode(Name), ?NAME_MAX)}, Event);

@@ -10,7 +10,7 @@
 -behaviour(quorate_time_zone).
 
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
--export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1]).
+-export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
 -export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
 
 %% As quorate_server_worker
@@ -48,6 +48,9 @@ may_begin_job(_) -> quorate_inside:request({jobs, may_begin}, <<>>).
 
 -spec count_cut(quorate:id()) -> ok.
 count_cut(_) -> quorate_inside:tell({jobs, was_cut}).
+
+-spec count_failed(quorate:id()) -> ok.
+count_failed(_) -> quorate_inside:tell({jobs, has_failed}).
 
 %% As quorate_permit
 

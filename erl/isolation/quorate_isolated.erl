@@ -437,8 +437,8 @@ message({jobs, is_stopping}, Number, _, #proxy{id = Id} = Proxy) ->
     send({answer, Number, quorate_server_stops:is_stopping(Id)}, Proxy);
 message({jobs, may_begin}, Number, _, #proxy{id = Id} = Proxy) ->
     send({answer, Number, quorate_server_stops:may_begin_job(Id)}, Proxy);
-message({jobs, was_cut}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
-    _ = [quorate_server_metrics:cut_job(Id) || #{scope := <<>>} <- Args],
+message({jobs, What}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
+    _ = [quorate_server_metrics:job(What, Id) || #{scope := <<>>} <- Args],
     Proxy;
 message({finding, Kind, Text}, _, _, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
     ok = case Text of

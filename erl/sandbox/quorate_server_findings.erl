@@ -19,11 +19,11 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: timer | load | work | held | projection | waiting.
+-type kind() :: timer | load | work | held | projection | replaced | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load, work, held, projection, waiting]).
+-define(KINDS, [timer, load, work, held, projection, replaced, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -87,7 +87,8 @@ summary() ->
     maps:from_list([{Key, {max(length(First), ets:info(table(Kind), size)), First}}
                     || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load},
                                        {work_failing, work}, {work_held, held},
-                                       {projections_lagging, projection}],
+                                       {projections_lagging, projection},
+                                       {work_replaced, replaced}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
 
 -spec init([]) -> {ok, positions()}.
@@ -116,6 +117,7 @@ table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;
 table(projection) -> quorate_projections_lagging;
+table(replaced) -> quorate_work_replaced;
 table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.
 

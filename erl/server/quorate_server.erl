@@ -40,7 +40,7 @@
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
--export([step/2, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
 
@@ -96,6 +96,7 @@
 -type attempt_options() :: [{max_attempts, pos_integer()}] | #{max_attempts => pos_integer()}.
 -type job_options() :: quorate:opts(#{max_attempts => pos_integer(), timeout => timeout(),
                                       backoff => pos_integer() | {pos_integer(), pos_integer()},
+                                      if_exists => replace | keep,
                                       limit => limit_name() | {limit_name(), Tenant :: term()}}).
 -type limit_name() :: atom() | binary() | string().
 -type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(),
@@ -332,7 +333,13 @@ job() -> quorate_server_in_job:job().
 %% the step's idempotency key. docs/guides/long-jobs.md has the errors that it raises.
 -spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result)) ->
           Result.
-step(Name, Fun) -> quorate_server_in_job:step(Name, Fun).
+step(Name, Fun) -> step(Name, Fun, []).
+
+%% @doc As {@link step/2}. With `save_error' an exception of the function is saved too, and later
+%% runs raise it again without the call. Use that for a step whose exception the job catches.
+-spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result),
+           quorate:opts(#{save_error => boolean()})) -> Result.
+step(Name, Fun, Options) -> quorate_server_in_job:step(Name, Fun, Options).
 
 %% @doc In a job and the processes that it has spawned: returns whether its server is about to stop,
 %% move or sleep, and so will cut the job short if it takes too long. Elsewhere it returns `false'.

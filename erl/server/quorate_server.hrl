@@ -2,9 +2,9 @@
 %% The messages that callers and servers send each other, also between nodes of different releases.
 %% Private to the modules below this folder.
 
-%% A call is `{?REQUEST, {call, Request} | delete | view | tasks | {clock, Offset}, Meta}'. The
-%% answer is `{ok, Reply}', `{error, Reason}', or `{retry, Reason}' if the request didn't run and
-%% may succeed soon. A cast is `{?REQUEST, Request, Meta}'.
+%% A call is `{?REQUEST, {call, Request} | delete | view | tasks | runs | {clock, Offset}, Meta}'.
+%% The answer is `{ok, Reply}', `{error, Reason}', or `{retry, Reason}' if the request didn't run
+%% and may succeed soon. A cast is `{?REQUEST, Request, Meta}'.
 %%
 %% With `subscriber' in Meta, `ok' has a third element: the version of the last notice. With
 %% `nested', an error may come as `{?NESTED, Answer, Calls}', with what became of the callback's own

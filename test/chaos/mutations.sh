@@ -57,7 +57,7 @@ try jobs_get_no_share erl/base/quorate_leaving.erl \
     's/^reserve_ms() -> .*/reserve_ms() -> element(1, read())./' \
     agent/stop 'was cut before'
 try saved_steps_run_again erl/server/jobs/quorate_server_steps.erl \
-    's/{false, #{Name := Bytes}} ->/{false, #{Name := Bytes}} when Bytes =:= <<>> ->/' \
+    's/#{steps := #{Name := Bytes}} ->/#{steps := #{Name := Bytes}} when Bytes =:= <<>> ->/' \
     agent/crash 'executed the saved step'
 try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \

@@ -66,7 +66,8 @@ END
 }
 
 page_jobs() {
-    check_page 3 'elixir jobs' -- 'elixir '{answers,names}
+    check_page 4 'elixir jobs' -- 'elixir '{answers,names,periodic}
+    parse periodic
     cat >jobs.block <<END
 $(block 'elixir jobs')
 defmodule Shop.Moody do
@@ -103,7 +104,8 @@ END
 
 # The model fails once, after the first step.
 page_long-jobs() {
-    check_page 2 -- 'elixir '{steps,stopping}
+    check_page 3 -- 'elixir '{steps,save_error,stopping}
+    parse save_error
     cat >long-jobs.block <<END
 # iex -S mix
 defmodule Research.Model do
@@ -135,7 +137,8 @@ END
 
 # The model hangs after two tokens. A further call tells when the server has them.
 page_streams() {
-    check_page 3 'elixir late' -- 'elixir '{chat,follow}
+    check_page 4 'elixir late' -- 'elixir '{chat,steps,follow}
+    parse steps
     parse follow
     local so_far='def handle_call(:so_far, _, s), do: {:reply, Quorate.Server.kept_events(:answer), s}'
     cat >streams.block <<END
@@ -346,7 +349,8 @@ END
 }
 
 page_timers() {
-    check_page 3 'elixir timers' 'elixir cron' -- 'elixir resume'
+    check_page 4 'elixir timers' 'elixir cron' -- 'elixir '{resume,schedule}
+    parse schedule
     blocks elixir timers
     blocks elixir cron
     cat >resume.block <<END

@@ -263,6 +263,16 @@ void check_work_held(const struct node *node, struct findings *findings)
     }
 }
 
+void check_work_replaced(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->work_replaced);
+    }
+}
+
 void check_projections_lagging(const struct node *node,
                                struct findings *findings)
 {

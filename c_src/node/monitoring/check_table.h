@@ -452,6 +452,12 @@
           "They don't run. The server and its new work do.",                   \
           "`Quorate.Server.work/1` lists them. Then call `release_work` or "   \
           "`discard_work`.")                                                   \
+    CHECK(work_replaced, MEMBER, NOTE, 0,                                      \
+          "A timer of a server has replaced an unfinished job or task three "  \
+          "times in a row.",                                                   \
+          "The work begins again at each firing, and may never finish.",       \
+          "Give the job the option `if_exists: :keep`, or the timer a longer " \
+          "period. The log of the worker has their names.")                    \
     CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
           "The projection of a server has failed three times in a row, or "    \
           "has not finished within a minute.",                                 \

@@ -51,7 +51,7 @@ static void put_calls(const struct call_counts *slot, struct buf *out)
 
 static void put_errors(const struct call_counts *slot, struct buf *out)
 {
-    etf_put_u64(out, slot->errors);
+    etf_put_u64(out, slot->errors + slot->job_errors);
 }
 
 static void put_p99(const struct call_counts *slot, struct buf *out)

@@ -39,6 +39,7 @@ struct module_row {
     struct module_gauges gauges;
     struct call_counts own; /* of this member's workers, since the row began */
     uint64_t cut_jobs;      /* idem */
+    uint64_t failed_jobs;   /* idem */
     struct call_window window;
     struct module_exception *exceptions[SERVER_EXCEPTIONS_MAX]; /* or NULL */
     uint8_t data[];

@@ -23,6 +23,7 @@ MODULE_READ(calls, own.calls)
 MODULE_READ(errors, own.errors)
 MODULE_READ(exceptions, own.exceptions)
 MODULE_READ(cut_jobs, cut_jobs)
+MODULE_READ(failed_jobs, failed_jobs)
 
 #define LIMIT_READ(field)                                            \
     static void read_limit_##field(const void *source,               \
@@ -93,6 +94,9 @@ const struct metric server_modules_metrics[] = {
      "Jobs that a stop or a move has cut short, and that began again on the "
      "workers of this member.",
      .read = read_cut_jobs, .labels = {"module"}},
+    {"quorate_server_failed_jobs_total", METRIC_COUNTER, METRIC_COUNT,
+     "Jobs that have given up on the workers of this member.",
+     .read = read_failed_jobs, .labels = {"module"}},
     {"quorate_limit_running_jobs", METRIC_GAUGE, METRIC_COUNT,
      "Jobs in the cluster that run under a limit; for at most 100 limits.",
      .read = read_limit_running, .labels = {"limit"}},

@@ -23,6 +23,7 @@ struct reported_row {
     struct bytes name;
     struct call_counts counts;
     uint64_t cut_jobs;
+    uint64_t failed_jobs;
     struct module_gauges gauges;
 };
 
@@ -49,6 +50,8 @@ static int read_row(struct bytes term, struct reported_row *row)
         {"raised", AS_COUNT(&row->counts.raised)},
         {"exceptions", AS_COUNT(&row->counts.exceptions)},
         {"cut_jobs", AS_COUNT(&row->cut_jobs)},
+        {"failed_jobs", AS_COUNT(&row->failed_jobs)},
+        {"job_errors", AS_COUNT(&row->counts.job_errors)},
         {"sum_us", AS_U64(&row->counts.sum_us)},
         {"buckets", AS_CALL(read_buckets, row->counts.buckets)},
         {"timers_failing", AS_COUNT(&row->gauges.timers_failing)},
@@ -79,6 +82,7 @@ static void take_rows(struct node *node, struct bytes worker,
         if (is_own) {
             call_counts_add(&row->own, &given.counts);
             row->cut_jobs += given.cut_jobs;
+            row->failed_jobs += given.failed_jobs;
         }
         if (period_ms <= PERIOD_MS_MAX) {
             call_window_add(&row->window, &given.counts, period_ms,

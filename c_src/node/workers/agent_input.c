@@ -87,6 +87,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
          AS_CALL(servers_read_problem, &agent->timers_failing)},
         {"work_failing", AS_CALL(servers_read_problem, &agent->work_failing)},
         {"work_held", AS_CALL(servers_read_problem, &agent->work_held)},
+        {"work_replaced", AS_CALL(servers_read_problem, &agent->work_replaced)},
         {"projections_lagging",
          AS_CALL(servers_read_problem, &agent->projections_lagging)},
         {"servers_not_loading",
@@ -99,6 +100,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
     agent->timers_failing.example_count = 0;
     agent->work_failing.example_count = 0;
     agent->work_held.example_count = 0;
+    agent->work_replaced.example_count = 0;
     agent->projections_lagging.example_count = 0;
     agent->not_loading.example_count = 0;
     rv = TERM_MATCH(body, AS_MAP(keys));

@@ -91,6 +91,7 @@ struct agent {
     struct server_problem not_loading;
     struct server_problem work_failing;
     struct server_problem work_held;
+    struct server_problem work_replaced;
     struct server_problem projections_lagging;
     uint64_t calls; /* by id and to servers, that its node has made */
     uint64_t failed_calls;

@@ -20,6 +20,8 @@ defmodule Quorate.Case do
   These options also work as tags:
 
     * `clock: :manual`: only `advance/1` moves the clock of the servers.
+    * `await_jobs: true`: before each timer, `advance/1` waits up to 5 s for running work. The
+      `:timeout` of jobs follows the test's clock.
     * `repeat_projections: true`: `project/3` gets each version twice, as it may after a failover,
       and `await_tasks/1` raises if a projection fails.
     * `skip_pauses: true`: `await_tasks/1` repeats failed work at once, such as a job that `crash!/2`
@@ -35,7 +37,7 @@ defmodule Quorate.Case do
 
   @wait_ms 15_000
   # Their names in a scope; see :quorate_server_table.has_flag/1.
-  @flags [repeat_projections: "repeat", skip_pauses: "skip"]
+  @flags [repeat_projections: "repeat", skip_pauses: "skip", await_jobs: "jobs"]
 
   defmacro __using__(options) do
     is_case = Keyword.has_key?(__CALLER__.macros, ExUnit.Case)
@@ -172,7 +174,8 @@ defmodule Quorate.Case do
   @doc """
   Advances the clock of this test's servers by `ms` milliseconds. Their timers fire in order, also
   those that are set on the way, and their effects are saved when this returns. `:delete_after` and
-  `Quorate.Server.now/0` follow that clock; `:sleep_after` doesn't.
+  `Quorate.Server.now/0` follow that clock; `:sleep_after` doesn't. It overtakes running jobs, unless
+  the test has the option `await_jobs: true`.
   """
   @spec advance(non_neg_integer()) :: :ok
   def advance(ms) do

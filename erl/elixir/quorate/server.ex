@@ -460,6 +460,14 @@ defmodule Quorate.Server do
   defdelegate step(name, fun), to: :quorate_server
 
   @doc """
+  As `step/2`. With `save_error: true` an exception of the function is saved too, and later runs
+  raise it again without the call. Use that for a step whose exception the job rescues.
+  """
+  @spec step(term(), (() -> result) | (String.t() -> result), save_error: boolean()) :: result
+        when result: term()
+  defdelegate step(name, fun, options), to: :quorate_server
+
+  @doc """
   In a job and its tasks: returns whether its server is about to stop, move or sleep, and so will
   cut the job short if it takes too long. Elsewhere it returns `false`.
   """

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What runs in the processes of a job: the call of its function, and `job/0', `step/2',
+%% @doc What runs in the processes of a job: the call of its function, and `job/0', `step/3',
 %% `snooze/1' and `is_stopping/0'. quorate_server_steps is the server's side of a step.
 %%
 %% Stored errors of steps name this module, which explains them.
@@ -9,12 +9,13 @@
 -include("../quorate_server.hrl").
 -include("quorate_server_run.hrl").
 
--export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/2]).
+-export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/3]).
 -export([format_error/2]).
 
 -define(NAME_MAX, 1024).
 %% A write is also refused for the change of a caller that shares it, and a result is costly.
 -define(SAVES_MAX, 3).
+-define(LOOK_MS, 20).
 
 %% @doc Calls the function of a job, in the task of its run.
 -spec attempt({module(), atom(), [term()]}, timeout()) -> term().
@@ -56,24 +57,26 @@ snooze(Ms) when is_integer(Ms), Ms >= 0, Ms < 1 bsl 32 ->
 snooze(Ms) ->
     error({badarg, {snooze, Ms}}).
 
-%% @doc See {@link quorate_server:step/2}.
--spec step(term(), fun(() -> Value) | fun((binary()) -> Value)) -> Value.
-step(Name, Fun) when is_function(Fun, 0) ->
-    step(Name, fun(_) -> Fun() end);
-step(Name, Fun) when is_function(Fun, 1) ->
+%% @doc See {@link quorate_server:step/3}.
+-spec step(term(), fun(() -> Value) | fun((binary()) -> Value), Options :: term()) -> Value.
+step(Name, Fun, Options) when is_function(Fun, 0) ->
+    step(Name, fun(_) -> Fun() end, Options);
+step(Name, Fun, Options) when is_function(Fun, 1) ->
+    SavesError = saves_error(Options),
     Key = quorate_untrusted:key(Name),
     byte_size(Key) =< ?NAME_MAX orelse fail({badarg, step_name}),
     case quorate_server_run:find() of
         #run{job = {_, _}} = Run ->
             case ask({open, Key}, Run) of
-                {ok, {saved, Value}} -> Value;
-                {ok, new} -> execute(Name, Key, Fun, Run);
+                {ok, new} -> return(execute(Name, Key, Fun, SavesError, Run));
+                {ok, {Saved, false}} -> return(Saved);
+                {ok, {Saved, true}} -> ok = quorate_server_run:leave_gap(), return(Saved);
                 {error, Why} -> fail(reason(Why, Name))
             end;
         _ ->
             fail(not_in_job)
     end;
-step(_, _) ->
+step(_, _, _) ->
     fail({badarg, step_function}).
 
 %% @doc Explains the errors of a step, for erl_error and Elixir's `ErlangError'.
@@ -87,27 +90,60 @@ format_error(Reason, _) -> #{general => list_to_binary(explain(Reason))}.
 watch(infinity) ->
     ok;
 watch(Ms) ->
-    #run{server = Server, task = Task} = quorate_server_run:own(),
+    #run{task = Task} = Run = quorate_server_run:own(),
+    Scope = quorate_server_table:scope(),
     _ = spawn(fun() ->
-                      Monitor = monitor(process, Task),
-                      receive {'DOWN', Monitor, process, _, _} -> ok
-                      after Ms -> Server ! {?OUTBOX, {timeout, Task}}
-                      end
+                      ok = quorate_server_table:adopt_scope(Scope),
+                      watch(Ms, monitor(process, Task), Run)
               end),
     ok.
 
-execute(Name, Key, Fun, #run{about = #{id := Id}, server = Server, task = Task} = Run) ->
+%% The clock of a test may jump or stand still, so it is polled.
+watch(Ms, Monitor, #run{server = Server, task = Task, deadline = At} = Run) ->
+    receive
+        {'DOWN', Monitor, process, _, _} -> ok
+    after case At of infinity -> Ms; _ -> ?LOOK_MS end ->
+        case At =:= infinity orelse At =< quorate_server_table:now() of
+            true -> Server ! {?OUTBOX, {timeout, Task}};
+            false -> watch(Ms, Monitor, Run)
+        end
+    end.
+
+saves_error(#{} = Options) -> saves_error(maps:to_list(Options));
+saves_error([]) -> false;
+saves_error([{save_error, SavesError}]) when is_boolean(SavesError) -> SavesError;
+saves_error(_) -> fail({badarg, step_options}).
+
+return({value, Value}) -> Value;
+return({error, {Class, Reason, Stack}}) -> erlang:raise(Class, Reason, Stack).
+
+call(Fun, IdempotencyKey, SavesError) ->
+    try {value, Fun(IdempotencyKey)}
+    catch
+        throw:{?SNOOZE, _} = Snooze -> throw(Snooze);
+        Class:Reason:Stack when SavesError -> {error, {Class, Reason, without_arguments(Stack)}}
+    end.
+
+%% They may be large, or contain secrets.
+without_arguments([{Module, Function, Args, Place} | Rest]) when length(Args) >= 0 ->
+    [{Module, Function, length(Args), proplists:delete(error_info, Place)} | Rest];
+without_arguments(Stack) ->
+    Stack.
+
+execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} = Run) ->
+    Call = fun() -> call(Fun, binary:encode_hex(erlang:md5([Id, Key])), SavesError) end,
     try
-        Value = Fun(binary:encode_hex(erlang:md5([Id, Key]))),
-        erlang:external_size(Value) =< quorate_server_outbox:size_max()
+        {{Kind, Term} = Outcome, HasEvents} = quorate_server_run:in_step(Run, Call),
+        erlang:external_size(Term) =< quorate_server_outbox:size_max()
             orelse fail({step_too_large, Name}),
-        case save({save, Key, quorate_untrusted:encode(Value)}, Run, ?SAVES_MAX) of
-            {ok, ok} -> Value;
+        case save({save, Key, {Kind, quorate_untrusted:encode(Term), HasEvents}}, Run,
+                  ?SAVES_MAX) of
+            {ok, ok} -> Outcome;
             {error, Why} -> fail(reason(Why, Name))
         end
     catch
         Class:Reason:Stack ->
-            Server ! {?OUTBOX, {step, Task, none, {abandon, Key}}},
+            Server ! {?OUTBOX, {step, Run#run.task, none, {abandon, Key}}},
             erlang:raise(Class, Reason, Stack)
     end.
 
@@ -139,6 +175,8 @@ explain({badarg, step_name}) ->
     "the name of a step has at most 1 KiB; use an id or a number in it, and not the input";
 explain({badarg, step_function}) ->
     "step/2 takes a name, and a function that gets no argument or the idempotency key";
+explain({badarg, step_options}) ->
+    "the only option of a step is save_error, which is true or false";
 explain({repeated_step, _}) ->
     "this run already has a step with this name; in a loop, add the index to the name";
 explain({step_too_large, _}) ->

@@ -20,7 +20,8 @@
 -export([new/3, replacing/2, state/1, move/3, check/3, runs/1]).
 
 -type state() :: scheduled | queued | running | finished | held.
--type move() :: queue | count | {save_step, Name :: binary(), Result :: binary()} | withdraw | cut
+-type move() :: queue | count | withdraw | cut
+              | {save_step, Name :: binary(), quorate_server_steps:outcome()}
               | {snooze, Ms :: non_neg_integer()} | {fail, Reason :: term()}
               | {give_up, Reason :: term(), Result :: binary()} | {succeed, Result :: binary()}
               | {postpone, Ms :: non_neg_integer()}.
@@ -101,8 +102,13 @@ change(queue, Now, Job) ->
 change(count, _, #{attempts := Attempts} = Job) ->
     Job#{at := running, attempts := Attempts + 1, runs => runs(Job) + 1};
 %% Progress makes this attempt the first one again.
-change({save_step, Name, Result}, _, Job) ->
-    Job#{steps => (maps:get(steps, Job, #{}))#{Name => Result}, attempts := 1, failures := 0};
+change({save_step, Name, {Kind, Bytes, HasEvents}}, _, Before) ->
+    Job = put_step(case Kind of value -> steps; error -> step_errors end, Name, Bytes,
+                   Before#{attempts := 1, failures := 0}),
+    case HasEvents of
+        true -> put_step(step_events, Name, true, Job);
+        false -> Job
+    end;
 change(withdraw, Now, Job) ->
     uncount(Job#{at := Now, runs => runs(Job) - 1});
 change(cut, Now, Job) ->
@@ -129,4 +135,7 @@ pause(#{failures := Failures}) ->
 
 uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
 
-finish(Result, Now, Job) -> maps:remove(steps, Job#{at := Now, result => Result}).
+put_step(Field, Name, Value, Job) -> Job#{Field => (maps:get(Field, Job, #{}))#{Name => Value}}.
+
+finish(Result, Now, Job) ->
+    maps:without([steps, step_errors, step_events], Job#{at := Now, result => Result}).

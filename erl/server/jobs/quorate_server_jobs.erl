@@ -12,8 +12,8 @@
 -include("../quorate_server_process.hrl").
 -include("quorate_server_run.hrl").
 
--export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, review/1, stop/1]).
--export([exists/2, must_wait/2, is_working/1]).
+-export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, time_out_due/1]).
+-export([review/1, stop/1, exists/2, must_wait/2, is_working/1]).
 
 -export_type([job/0]).
 
@@ -30,9 +30,15 @@
 %% @doc Carries out the action `job'.
 -spec add({job, term(), Call :: binary(), quorate_server_job_options:fields()},
           quorate_server_callback:context(), #server{}) -> #server{}.
+add({job, Name, Call, #{if_exists := IfExists} = Fields}, Meta, Server) ->
+    case IfExists =:= keep andalso exists(Name, Server) of
+        true -> Server;
+        false -> add({job, Name, Call, maps:remove(if_exists, Fields)}, Meta, Server)
+    end;
 add({job, Name, Call, Fields}, Meta, Before) ->
     Key = key(Name),
-    Job = quorate_server_job_states:new(quorate_server_table:now(), Call, Fields),
+    Job = quorate_server_job_states:new(quorate_server_table:now(), Call,
+                                        count_replaced(Name, Meta, Fields, Before)),
     Server = change(fun(Earlier) ->
         {Next, Outbox} = quorate_outbox:number(Earlier),
         Item = quorate_server_job_states:replacing(quorate_outbox:find(Key, Outbox), Job),
@@ -112,11 +118,20 @@ time_out(Task, #server{id = Id} = Before) ->
                     logger:error("quorate: the job ~0tP of server ~ts has exceeded its timeout, "
                                  "and is killed (~ts); ~ts",
                                  [Name, 20, quorate_log:text(Id), Attempt, Next]),
+                    ok = count_exit(timeout),
                     done(Job, {exit, timeout}, Server)
             end;
         none ->
             Before
     end.
+
+%% @doc Kills the attempts whose time is over by the clock of a test.
+-spec time_out_due(#server{}) -> #server{}.
+time_out_due(Server) ->
+    Now = quorate_server_table:now(),
+    lists:foldl(fun time_out/2, Server,
+                [Task || #run{task = Task, deadline = At} <- quorate_server_tasks:jobs(Server),
+                         At =< Now]).
 
 %% @doc Moves results from memory into the outbox, as far as they fit by now (see store/3). Fails
 %% the attempts that were counted and have neither a run nor such a result, as after a crash.
@@ -130,8 +145,7 @@ review(Before) ->
             Server;
         Counted ->
             Alive = [Job || #run{job = Job} <- quorate_server_tasks:jobs(Server)],
-            lists:foldl(fun(Job, S) -> done(Job, {exit, interrupted}, S) end, Server,
-                        Counted -- (Alive ++ unstored(Before)))
+            lists:foldl(fun interrupted/2, Server, Counted -- (Alive ++ unstored(Before)))
     end.
 
 %% @doc Ends the attempts at a graceful stop. Those without a stored result don't count.
@@ -149,6 +163,19 @@ key(Name) -> {job, quorate_untrusted:key(Name)}.
 
 has_job(_, none) -> false;
 has_job(Name, Outbox) -> quorate_outbox:find(key(Name), Outbox) =/= none.
+
+%% The count is saved, since the server may sleep or move between two firings.
+count_replaced(Name, #{timer := Timer}, Fields, #server{id = Id} = Server) ->
+    case find(key(Name), Server) of
+        none ->
+            Fields;
+        Earlier ->
+            Count = maps:get(replaced, Earlier, 0) + 1,
+            ok = quorate_server_health:timer_replaced(Timer, {job, Name}, Count, Id),
+            Fields#{replaced => Count}
+    end;
+count_replaced(_, _, Fields, _) ->
+    Fields.
 
 move(Move, Item) -> quorate_server_job_states:move(Move, quorate_server_table:now(), Item).
 
@@ -168,15 +195,21 @@ run({{job, Encoded}, _} = Job, #{call := Call, attempts := Attempt, max := Max} 
     #server{id = Id, epoch = Epoch, arguments = #{key := Key}} = Server) ->
     Name = quorate_etf:decode(Encoded),
     About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
+    Timeout = maps:get(timeout, Item, infinity),
     Run = (quorate_server_run:new(Id, Epoch, Name))#run{
-            job = Job, max_attempts = Max,
+            job = Job, max_attempts = Max, deadline = test_deadline(Timeout),
             about = About#{run => quorate_server_job_states:runs(Item), key => Key}},
     Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
-    Timeout = maps:get(timeout, Item, infinity),
     Metadata = with_limit(Item, About#{name => Name}),
     Apply = fun() -> quorate_server_in_job:attempt(Function, Timeout) end,
     Fun = fun() -> quorate_server_telemetry:task(job, Metadata, Apply) end,
     quorate_server_tasks:start(Run, Fun, Meta, count_cut(Job, Item, Server)).
+
+test_deadline(Timeout) ->
+    case is_integer(Timeout) andalso quorate_server_table:has_flag(await_jobs) of
+        true -> quorate_server_table:now() + Timeout;
+        false -> infinity
+    end.
 
 with_limit(#{limit := {Name, Tenant}}, Metadata) -> Metadata#{limit => Name, tenant => Tenant};
 with_limit(#{}, Metadata) -> Metadata.
@@ -192,19 +225,47 @@ count_cut(_, _, Server) ->
 
 ended({ok, {?SNOOZE, Ms}}, Key, Item, Server) ->
     save_now(note_item(Key, move({snooze, Ms}, Item), Server));
-ended({ok, _} = Result, Key, Item, Server) ->
+ended({ok, _} = Result, Key, Item, #server{id = Id} = Server) ->
+    case fits(Result) of
+        true -> ok;
+        false ->
+            ok = log_end(Key, "its result is larger than 16 MiB", {limit, size}, Id),
+            ok = (quorate_host:stops()):count_failed(Id)
+    end,
     store(Key, move({succeed, encode(Result)}, Item), Server);
 ended({exit, Reason}, Key, #{attempts := Attempts, max := Max} = Item, Server)
   when Attempts < Max ->
     save_now(note_item(Key, move({fail, cause(Reason)}, Item), Server));
-ended({exit, Reason} = Result, Key, Item, Server) ->
+ended({exit, Reason} = Result, Key, Item, #server{id = Id} = Server) ->
+    ok = (quorate_host:stops()):count_failed(Id),
     save_now(store(Key, move({give_up, cause(Reason), encode(Result)}, Item), Server)).
+
+interrupted({Key, _} = Job, #server{id = Id} = Server) ->
+    case find_job(Job, Server) of
+        #{attempts := Attempts, max := Max} when Attempts >= Max ->
+            ok = log_end(Key, "a crash of the server or its node has interrupted its last attempt",
+                         interrupted, Id);
+        _ ->
+            ok
+    end,
+    done(Job, {exit, interrupted}, Server).
+
+%% For the ends that no run has logged.
+log_end({job, Name}, Cause, Reason, Id) ->
+    logger:error("quorate: the job ~0tP of server ~ts gives up, because ~ts; handle_async/3 gets "
+                 "the error ~0tp", [quorate_etf:decode(Name), 20, quorate_log:text(Id), Cause,
+                                    Reason]),
+    count_exit(Reason).
+
+count_exit(Reason) -> (quorate_host:worker()):count_exception(job, {exception, exit, Reason, []}).
+
+fits(Result) -> erlang:external_size(Result) =< ?RESULT_MAX.
 
 cause({Reason, [{_, _, _, _} | _]}) -> Reason;
 cause(Reason) -> Reason.
 
 encode(Result) ->
-    quorate_untrusted:encode(case erlang:external_size(Result) =< ?RESULT_MAX of
+    quorate_untrusted:encode(case fits(Result) of
                                  true -> Result;
                                  false -> {exit, {limit, size}}
                              end).

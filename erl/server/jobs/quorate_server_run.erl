@@ -13,7 +13,8 @@
 -include("quorate_server_run.hrl").
 
 -export([new/3, open/1, task_ended/1, close/1, read/1]).
--export([enter/1, own/0, find/0, keep/1, note_progress/1, describe_attempt/1]).
+-export([enter/1, own/0, find/0, keep/1, leave_gap/0, in_step/2]).
+-export([note_progress/1, describe_attempt/1]).
 
 -export_type([run/0]).
 
@@ -29,6 +30,8 @@
 -define(OPEN, '$quorate_runs').
 %% In a task's dictionary.
 -define(RUN, '$quorate_run').
+%% In the dictionary of a process that executes a step: the run, with `in_steps'.
+-define(STEP, '$quorate_step').
 -define(SEARCH_MAX, 64). % processes
 
 %% In the server
@@ -86,21 +89,35 @@ own() -> get(?RUN).
 %% for which it works (`$callers', which an Elixir Task has), or else through its parent.
 -spec find() -> run() | undefined.
 find() ->
-    case own() of
-        undefined -> search([self()], []);
-        Run -> Run
+    case {get(?STEP), own()} of
+        {undefined, undefined} -> search([self()], []);
+        {undefined, Run} -> Run;
+        {Run, _} -> Run
     end.
 
 %% @doc See {@link quorate_server:publish/2}.
 -spec keep(Event :: term()) -> ok | {error, {badarg, not_in_task}}.
-keep(Event) ->
-    case find() of
-        #run{flags = Flags} = Run ->
-            _ = atomics:compare_exchange(Flags, ?EVENTS, ?UNUSED, ?USED),
-            (quorate_host:kept()):keep(log(Run), quorate_untrusted:encode(Event),
-                                       fun() -> atomics:get(Flags, ?EVENTS) =:= ?USED end);
-        undefined ->
-            {error, {badarg, not_in_task}}
+keep(Event) -> append(quorate_untrusted:encode(Event)).
+
+%% @doc Tells the readers of the run's events that some are missing here.
+-spec leave_gap() -> ok.
+leave_gap() ->
+    _ = append(refused),
+    ok.
+
+%% @doc Calls the function of a step. Also returns whether it has kept events, in this process or in
+%% the processes below it.
+-spec in_step(run(), fun(() -> Value)) -> {Value, HasEvents :: boolean()}.
+in_step(#run{in_steps = Outer} = Run, Fun) ->
+    Flag = atomics:new(1, []),
+    Before = put(?STEP, Run#run{in_steps = [Flag | Outer]}),
+    try Fun() of
+        Value -> {Value, atomics:get(Flag, 1) =:= ?USED}
+    after
+        case Before of
+            undefined -> erase(?STEP);
+            _ -> put(?STEP, Before)
+        end
     end.
 
 %% In both
@@ -121,6 +138,17 @@ describe_attempt(#run{about = #{attempt := Counted}, max_attempts = Max, flags =
 
 %% Internals
 
+append(Event) ->
+    case find() of
+        #run{flags = Flags, in_steps = Steps} = Run ->
+            lists:foreach(fun(Flag) -> ok = atomics:put(Flag, 1, ?USED) end, Steps),
+            _ = atomics:compare_exchange(Flags, ?EVENTS, ?UNUSED, ?USED),
+            (quorate_host:kept()):keep(log(Run), Event,
+                                       fun() -> atomics:get(Flags, ?EVENTS) =:= ?USED end);
+        undefined ->
+            {error, {badarg, not_in_task}}
+    end.
+
 open_runs() ->
     case get(?OPEN) of
         undefined -> #{};
@@ -137,6 +165,7 @@ log(#run{id = Id, epoch = Epoch, server = Server, name = Name, number = Number})
 %% it have only called it, and may be other jobs.
 search([Pid | Rest], Seen) when length(Seen) < ?SEARCH_MAX ->
     case look_at(Pid, Seen) of
+        {#{?STEP := Run}, _} -> Run;
         {#{?RUN := Run}, _} -> Run;
         {#{?IDENTITY := _}, _} -> undefined;
         {#{'$callers' := Callers}, Parent} when length(Callers) > 0 ->

@@ -12,10 +12,19 @@
               job = none :: quorate_server_jobs:job() | none,
               about :: quorate_server:job() | undefined,
               max_attempts = 1 :: pos_integer(),
+              %% The Unix time of the job's timeout, if that follows the clock of a test.
+              deadline = infinity :: integer() | infinity,
+              %% Only within steps: a flag for each of them, which a kept event sets.
+              in_steps = [] :: [atomics:atomics_ref()],
               %% Only in the server's copy: the context of the callback that started the run, and
               %% the steps that the run has opened, with the process that executes each.
               meta = #{} :: quorate_server_callback:context(),
-              steps = #{} :: #{Name :: binary() => pid() | done}}).
+              steps = #{} :: #{Name :: binary() => pid() | done},
+              %% Also only there: a step whose exception was not saved, with its process and the
+              %% steps that were opened afterwards; and how often a timer has replaced this task.
+              raised = none :: {Name :: binary(), pid(), Later :: #{binary() => true}} | none
+                             | warned,
+              replaced = 0 :: non_neg_integer()}).
 
 %% Tags what the function of a job returns after quorate_server:snooze/1.
 -define(SNOOZE, '$quorate_snooze').

@@ -6,6 +6,9 @@
 %% A run opens a step, executes it unless it is saved, and has its result saved. Only the current
 %% run of a job may do that, and a run begins after a write of its own. So each run finds all steps
 %% that were saved before it began, and no saved result is ever replaced.
+%%
+%% Saved exceptions are under `step_errors', so that a worker of 0.6.0 doesn't take them for
+%% results. `step_events' has the saved steps that have published kept events.
 -module(quorate_server_steps).
 
 -include("../quorate_server.hrl").
@@ -14,7 +17,10 @@
 
 -export([handle/4, save_waiting/1]).
 
--type request() :: {open | abandon, Name :: binary()} | {save, Name :: binary(), binary()}.
+-export_type([outcome/0]).
+
+-type outcome() :: {value | error, Encoded :: binary(), HasEvents :: boolean()}.
+-type request() :: {open | abandon, Name :: binary()} | {save, Name :: binary(), outcome()}.
 
 -define(STEPS_MAX, 10000).
 -define(SMALL_RESULT, 1024).
@@ -26,7 +32,8 @@ handle(Task, From, Request, Server) ->
         {none, {abandon, _}} -> Server;
         {none, _} -> reply(From, {error, run_ended}, Server);
         {{#run{steps = Names} = Run, _}, {abandon, Name}} ->
-            quorate_server_tasks:update(Run#run{steps = maps:remove(Name, Names)}, Server);
+            Noted = abandoned(Name, Run),
+            quorate_server_tasks:update(Noted#run{steps = maps:remove(Name, Names)}, Server);
         {{Run, Item}, {open, Name}} -> open(Name, From, Run, Item, Server);
         {{Run, Item}, {save, Name, Result}} -> save(Name, Result, From, Run, Item, Server)
     end.
@@ -56,25 +63,34 @@ find(Task, Server) ->
     end.
 
 open(Name, From, #run{steps = Names} = Run, Item, Server) ->
-    Steps = maps:get(steps, Item, #{}),
-    case {is_taken(maps:get(Name, Names, none)), Steps} of
+    Count = map_size(maps:get(steps, Item, #{})) + map_size(maps:get(step_errors, Item, #{})),
+    case {is_taken(maps:get(Name, Names, none)), saved(Name, Item)} of
         {true, _} ->
             reply(From, {error, repeated_step}, Server);
-        {false, #{Name := Bytes}} ->
+        {false, {Kind, Bytes}} ->
             Value = quorate_server_loader:update(quorate_etf:decode(Bytes), Server),
-            reply(From, {ok, {saved, Value}}, put_name(Run, Name, done, Server));
-        {false, #{}} when map_size(Steps) >= ?STEPS_MAX; map_size(Names) >= ?STEPS_MAX ->
+            HasEvents = is_map_key(Name, maps:get(step_events, Item, #{})),
+            reply(From, {ok, {{Kind, Value}, HasEvents}}, put_name(Run, Name, done, Server));
+        {false, none} when Count >= ?STEPS_MAX; map_size(Names) >= ?STEPS_MAX ->
             reply(From, {error, too_many_steps}, Server);
-        {false, #{}} ->
+        {false, none} ->
             case used(Server) < quorate_server_outbox:size_max() of
                 true -> open_new(Name, From, Run, Item, Server);
                 false -> reply(From, {error, outbox_full}, Server)
             end
     end.
 
+saved(Name, Item) ->
+    case Item of
+        #{steps := #{Name := Bytes}} -> {value, Bytes};
+        #{step_errors := #{Name := Bytes}} -> {error, Bytes};
+        #{} -> none
+    end.
+
 open_new(Name, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
+    ok = quorate_server_warnings:of_step_name(quorate_etf:decode(Name), Server#server.module),
     case allow_steps({Key, Item}, Server) of
-        {ok, Allowed} -> reply(From, {ok, new}, put_name(Run, Name, Pid, Allowed));
+        {ok, Allowed} -> reply(From, {ok, new}, put_name(opened(Name, Run), Name, Pid, Allowed));
         {{error, Reason}, Refused} -> reply(From, {error, {not_saved, Reason}}, Refused)
     end.
 
@@ -96,14 +112,14 @@ allow_steps({Key, _}, #server{data = #data{store = Store}} = Before) ->
             quorate_server_actions:commit(change(Key, fun(Job) -> Job#{steps => #{}} end, Server))
     end.
 
-save(Name, Result, From, #run{job = {Key, _}} = Run, Item, Server) ->
+save(Name, {_, Result, _} = Outcome, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
     {Max, Error} = limit(Result),
     case used(Server) + byte_size(Name) + byte_size(Result) =< Max of
         true ->
             ok = quorate_server_run:note_progress(Run),
-            Saved = quorate_server_job_states:move({save_step, Name, Result},
+            Saved = quorate_server_job_states:move({save_step, Name, Outcome},
                                                    quorate_server_table:now(), Item),
-            Open = quorate_server_batch:open(put_name(Run, Name, done, Server)),
+            Open = quorate_server_batch:open(put_name(saving(Name, Pid, Run), Name, done, Server)),
             quorate_server_batch:answer({From, wrapped}, {ok, ok},
                                         quorate_server_outbox:note_item(Key, Saved, Open));
         false ->
@@ -116,6 +132,33 @@ limit(Result) when byte_size(Result) =< ?SMALL_RESULT ->
     {2 * quorate_server_outbox:size_max(), outbox_full};
 limit(_) ->
     {quorate_server_outbox:size_max(), step_too_large}.
+
+%% A step that begins after another step has raised shows that the job has caught the exception. A
+%% later run may get a result there instead, unless the step is tried again, or is inside a step
+%% that gets saved.
+abandoned(Name, #run{raised = none, steps = Names} = Run) when is_pid(map_get(Name, Names)) ->
+    Run#run{raised = {Name, map_get(Name, Names), #{}}};
+abandoned(_, Run) ->
+    Run.
+
+opened(Name, #run{raised = {Name, _, _}} = Run) ->
+    Run#run{raised = none};
+opened(Name, #run{raised = {Raised, Pid, Later}} = Run) ->
+    Run#run{raised = {Raised, Pid, Later#{Name => true}}};
+opened(_, Run) ->
+    Run.
+
+saving(Name, _, #run{id = Id, raised = {Raised, _, Later}} = Run) when is_map_key(Name, Later) ->
+    logger:warning("quorate: the job ~0tP of server ~ts has rescued an error of the step ~0tP, and "
+                   "then saved the step ~0tP. A later run executes the first step again, and may "
+                   "take another branch; give that step the option save_error",
+                   [Run#run.name, 20, quorate_log:text(Id), quorate_etf:decode(Raised), 20,
+                    quorate_etf:decode(Name), 20]),
+    Run#run{raised = warned};
+saving(_, Pid, #run{raised = {_, Pid, _}} = Run) ->
+    Run#run{raised = none};
+saving(_, _, Run) ->
+    Run.
 
 used(Server) -> element(2, quorate_outbox:usage(quorate_server_outbox:get(Server))).
 

@@ -4,12 +4,13 @@
 %% stop waits for running work, and no job begins during it. A behaviour of quorate_host.
 -module(quorate_server_stops).
 
--export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1]).
+-export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
 
 -callback put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 -callback is_stopping(quorate:id()) -> boolean().
 -callback may_begin_job(quorate:id()) -> boolean().
 -callback count_cut(quorate:id()) -> ok.
+-callback count_failed(quorate:id()) -> ok.
 
 %% @doc Publishes the tasks of the calling server on its worker.
 -spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
@@ -28,8 +29,14 @@ may_begin_job(Id) ->
 
 %% @doc Counts a job that a stop has cut short, except in a test.
 -spec count_cut(quorate:id()) -> ok.
-count_cut(Id) ->
+count_cut(Id) -> count(was_cut, Id).
+
+%% @doc Counts a job that has given up, except in a test.
+-spec count_failed(quorate:id()) -> ok.
+count_failed(Id) -> count(has_failed, Id).
+
+count(What, Id) ->
     case quorate_server_table:scope() of
-        <<>> -> quorate_server_metrics:cut_job(Id);
+        <<>> -> quorate_server_metrics:job(What, Id);
         _ -> ok
     end.

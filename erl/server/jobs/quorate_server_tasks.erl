@@ -10,6 +10,7 @@
 
 -export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
 -export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
+-export([deadlines/1]).
 
 -export_type([tasks/0]).
 
@@ -29,8 +30,15 @@ new() -> #tasks{}.
 -spec async(Name :: term(), fun(() -> term()), quorate_server_callback:context(), #server{}) ->
           #server{}.
 async(Name, Fun, Meta, #server{id = Id, epoch = Epoch} = Server) ->
-    start(quorate_server_run:new(Id, Epoch, Name),
-          fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end, Meta, Server).
+    Count = count_replaced(Name, Meta, Server),
+    Started = start((quorate_server_run:new(Id, Epoch, Name))#run{replaced = Count},
+                    fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
+                    maps:remove(timer, Meta), Server),
+    case Count of
+        0 -> ok;
+        _ -> quorate_server_health:timer_replaced(map_get(timer, Meta), {task, Name}, Count, Id)
+    end,
+    Started.
 
 %% @doc Starts a run in place of the run with the same name.
 -spec start(#run{}, fun(() -> term()), quorate_server_callback:context(), #server{}) -> #server{}.
@@ -130,6 +138,11 @@ update(#run{task = Task} = Run, #server{tasks = #tasks{runs = Runs} = Tasks} = S
 -spec jobs(#server{}) -> [#run{}].
 jobs(#server{tasks = Tasks}) -> [Run || #run{job = {_, _}} = Run <- maps:values(Tasks#tasks.runs)].
 
+%% @doc For the clock of a test: returns the number and the deadline of each run.
+-spec deadlines(#server{}) -> [{pos_integer(), integer() | infinity}].
+deadlines(#server{tasks = #tasks{runs = Runs}}) ->
+    lists:sort([{Number, At} || #run{number = Number, deadline = At} <- maps:values(Runs)]).
+
 -spec count(#server{}) -> non_neg_integer().
 count(#server{tasks = #tasks{runs = Runs}}) -> map_size(Runs).
 
@@ -155,6 +168,12 @@ has_test_ended() ->
         andalso quorate_server_table:scope_users(quorate_server_table:scope()) =:= [].
 
 %% Internals
+
+count_replaced(Name, #{timer := _}, #server{tasks = #tasks{runs = Runs, names = Names}})
+  when is_map_key(Name, Names) ->
+    (map_get(map_get(Name, Names), Runs))#run.replaced + 1;
+count_replaced(_, _, _) ->
+    0.
 
 %% Only a run that succeeds may leave linked processes behind.
 execute(Fun) ->
@@ -185,6 +204,7 @@ kill_named(_, Tasks) ->
 
 forget(Pid, #tasks{runs = Runs, names = Names, order = Order, job_count = Jobs, ended = Ended}) ->
     {#run{name = Name, number = Number} = Run, Others} = maps:take(Pid, Runs),
+    ok = quorate_server_health:task_ended(Name, Run#run.replaced, Run#run.id),
     #tasks{runs = Others, names = maps:remove(Name, Names), order = gb_trees:delete(Number, Order),
            job_count = Jobs - jobs_in(Run),
            ended = case quorate_server_run:task_ended(Run) of

@@ -209,7 +209,8 @@ freed(Actions, Meta, Server) ->
     Names = [quorate_untrusted:key(element(2, Action))
              || Action <- Actions, lists:member(element(1, Action), [job, cancel_task])],
     Jobs = [{Name, find({job, Name}, Server)} || Name <- lists:usort(Names)],
-    Sizes = [byte_size(Name) + byte_size(Call) + iolist_size(maps:values(maps:get(steps, Job, #{})))
+    Sizes = [byte_size(Name) + byte_size(Call) +
+             iolist_size([maps:values(maps:get(Field, Job, #{})) || Field <- [steps, step_errors]])
              || {Name, #{call := Call} = Job} <- Jobs],
     case Meta of
         #{message := {own, Size}} -> [Size | Sizes];

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Reports a server's problems to the health checks (quorate_server_findings), and clears them
-%% when they are over: timers and work that keep failing, held work, and a state that can't be
-%% loaded. A part of the server's process.
+%% when they are over: timers and work that keep failing, held work, work that a timer keeps
+%% replacing, and a state that can't be loaded. A part of the server's process.
 %%
 %% What it has reported is in the process dictionary, because the rollback of a batch must not undo
 %% it.
@@ -11,9 +11,12 @@
 -include("../quorate_server_process.hrl").
 
 -export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
+-export([timer_replaced/4, task_ended/3]).
 
 %% After this many failures in a row a timer or an item of the outbox is reported.
 -define(FAILURES_MIN, 3).
+%% Work is reported once a timer has replaced it this often in a row.
+-define(REPLACED_MIN, 3).
 -define(LAG_MS, 60000).
 %% Bytes of a receiver's id. The text of an isolated server's finding has at most 255.
 -define(RECEIVER_MAX, 100).
@@ -23,6 +26,8 @@
 -define(REPORTED, '$quorate_timer_finding').
 %% What was reported of the last load.
 -define(LOAD, '$quorate_load_finding').
+%% The work that a timer keeps replacing: `jobs', and `{task, Name}'.
+-define(REPLACED, '$quorate_replaced_work').
 
 %% @doc Notes why a timer has failed.
 -spec timer_failed(Reason :: term()) -> ok.
@@ -67,6 +72,8 @@ outbox(Now, Outbox, Id) ->
         true -> warn_held(quorate_outbox:count([Item || {_, #{at := held} = Item} <- Items]), Id);
         false -> ok
     end,
+    Counts = [Count || {_, #{replaced := Count}} <- Items],
+    ok = replaced(jobs, lists:max([0 | Counts]) >= ?REPLACED_MIN, Id),
     lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
                   end, [work, held, projection]).
 
@@ -75,7 +82,41 @@ outbox(Now, Outbox, Id) ->
 outbox_refused(Reason, Id) ->
     tell({?MODULE, work}, quorate_reason:kind({not_saved, Reason}), Id, work).
 
+%% @doc Notes that a timer has replaced unfinished work, for the `Count'th time in a row.
+-spec timer_replaced(Timer :: term(), {job | task, Name :: term()}, pos_integer(), quorate:id()) ->
+          ok.
+timer_replaced(Timer, {Kind, Name} = Work, Count, Id) ->
+    case Count of
+        ?REPLACED_MIN ->
+            logger:warning("quorate: the timer ~0tP of server ~ts has replaced the unfinished ~ts "
+                           "~0tP ~b times in a row, so that work may never finish; use a job with "
+                           "the option if_exists set to keep, or a longer period",
+                           [Timer, 20, quorate_log:text(Id), Kind, Name, 20, Count]);
+        _ ->
+            ok
+    end,
+    case Kind =:= task andalso Count >= ?REPLACED_MIN of
+        true -> replaced(Work, true, Id);
+        false -> ok
+    end.
+
+%% @doc Notes the end of a task that a timer had replaced `Count' times. The outbox tells that of a
+%% job.
+-spec task_ended(Name :: term(), Count :: non_neg_integer(), quorate:id()) -> ok.
+task_ended(Name, Count, Id) when Count >= ?REPLACED_MIN -> replaced({task, Name}, false, Id);
+task_ended(_, _, _) -> ok.
+
 %% Internals
+
+replaced(Work, IsReplaced, Id) ->
+    Others = lists:delete(Work, case get(?REPLACED) of undefined -> []; Known -> Known end),
+    All = case IsReplaced of true -> [Work | Others]; false -> Others end,
+    _ = put(?REPLACED, All),
+    tell({?MODULE, replaced}, case lists:sort(All) of
+                                  [] -> undefined;
+                                  [jobs | _] -> <<"job">>;
+                                  [{task, _} | _] -> <<"task">>
+                              end, Id, replaced).
 
 warn_held(Count, Id) ->
     logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which may "

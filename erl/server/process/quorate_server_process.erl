@@ -243,7 +243,7 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
 request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) ->
     Forgotten = put_requests(quorate_server_requests:forget_replies(Requests), Server),
     answer(Caller, {ok, ok}, delete(Forgotten));
-%% `view' is for a relay. `tasks' and `clock' are for tests (quorate_server_clock).
+%% `view' is for a relay. `tasks', `runs' and `clock' are for tests (quorate_server_clock).
 request(view, Caller, Meta, Before) ->
     {Loaded, Resumed} = load(Meta, Before),
     Server = settle(Resumed),
@@ -251,8 +251,12 @@ request(view, Caller, Meta, Before) ->
 request(tasks, Caller, _, Before) ->
     Server = settle(Before),
     answer(Caller, {ok, quorate_server_tasks:count(Server)}, Server);
-request({clock, Offset}, Caller, _, Server) ->
+request(runs, Caller, _, Before) ->
+    Server = settle(Before),
+    answer(Caller, {ok, quorate_server_tasks:deadlines(Server)}, Server);
+request({clock, Offset}, Caller, _, Before) ->
     ok = quorate_server_table:put_offset(Offset),
+    Server = quorate_server_jobs:time_out_due(Before),
     answer(Caller, {ok, ok}, quorate_server_scheduler:join_batch(ring(Server)));
 %% This reserved request id marks a request to the outbox, such as a delivery of messages.
 request({call, Operation}, Caller, #{id := {?OUTBOX, 0}} = Meta, Before) ->
@@ -422,7 +426,8 @@ fire(Name, Timer, {ok, Before}) ->
         {{Name, Timer}, false} ->
             case run_timer(Name, Timer, Before) of
                 {{ok, Result}, Server} ->
-                    carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
+                    carry_out(Result, #{timer => Name},
+                              quorate_server_timers:handled(Name, Timer, Server));
                 {outdated, Server} ->
                     Server;
                 {{error, Reason}, Server} ->

@@ -6,7 +6,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([of_module/2, of_options/3, of_cancels/3]).
+-export([of_module/2, of_options/3, of_cancels/3, of_step_name/2]).
 
 -define(OWN_OPTIONS_MS, 5000).
 
@@ -52,6 +52,20 @@ of_cancels(Actions, Has, Server) ->
                           cancel(cancel_task, cancel, Name, Actions, Has, Server);
                      (_) -> ok
                   end, Actions).
+
+%% @doc In a test: warns of a struct in the name of a step, unless it is Elixir's own.
+-spec of_step_name(term(), Server :: module()) -> ok.
+of_step_name(Name, Module) ->
+    case quorate_server_table:scope() of
+        <<>> ->
+            ok;
+        _ ->
+            Text = "have a step whose name contains the struct ~ts. The step runs again, with "
+                   "another idempotency key, once that struct gains a field; use its id instead",
+            lists:foreach(fun(Struct) -> once(Module, {Text, [{value, Struct}]}) end,
+                          [Struct || Struct <- quorate_server_structs:modules(Name, infinity),
+                                     application:get_application(Struct) =/= {ok, elixir}])
+    end.
 
 %% Internals
 

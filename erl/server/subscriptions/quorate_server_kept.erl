@@ -19,7 +19,7 @@
 -export_type([run/0, run_id/0, part/0]).
 
 %% What a server calls through quorate_host.
--callback keep(run(), binary(), IsOpen :: fun(() -> boolean())) -> ok.
+-callback keep(run(), binary() | refused, IsOpen :: fun(() -> boolean())) -> ok.
 -callback close(run()) -> ok.
 -callback read(run()) -> {ok | gap, Log :: binary()}.
 

@@ -4,7 +4,8 @@
 %% Each test has a scope, a prefix of ids with a clock of its own (quorate_server_table).
 %%
 %% The clock stops at each timer on the way. So timers fire in their order, and the timers that
-%% their callbacks set fire too.
+%% their callbacks set fire too. With `await_jobs' it also stops at the timeouts of jobs, and waits
+%% for running work before it moves.
 -module(quorate_server_clock).
 
 -include("../quorate_server.hrl").
@@ -13,6 +14,7 @@
 
 -define(CALL_MS, 15000).
 -define(LOOK_MS, 2).
+-define(AWAIT_JOBS_MS, 5000).
 %% With `skip_pauses', work that has failed so often in a row would be repeated for ever.
 -define(FAILURES_MAX, 25).
 
@@ -25,7 +27,7 @@ advance(Ms) when is_integer(Ms), Ms >= 0 ->
         Scope ->
             %% A delay is rounded up by a millisecond.
             Rounding = case quorate_server_table:is_manual() of true -> 0; false -> 1 end,
-            try step(Scope, quorate_server_table:offset() + Ms + Rounding)
+            try step(Scope, quorate_server_table:offset() + Ms + Rounding, [])
             catch throw:{error, Reason} -> {error, Reason}
             end
     end.
@@ -109,22 +111,64 @@ end_pauses(Id, Paused) ->
     end.
 
 %% Moves the clock to the earliest timer, has its server fire it, and repeats that up to the offset
-%% `Target'. `Ahead' is the offset at which a timer is due.
-step(Scope, Target) ->
-    Servers = servers(Scope, Scope),
-    ok = tell([Id || #{id := Id, status := Status} <- Servers, Status =/= sleeping]),
+%% `Target'. `Ahead' is the offset at which a timer is due. `Slow' is the work that has already
+%% used up its wait.
+step(Scope, Target, Slow) ->
+    Before = servers(Scope, Scope),
+    ok = tell([Id || #{id := Id, status := Status} <- Before, Status =/= sleeping]),
+    {Servers, Left} =
+        case quorate_server_table:has_flag(await_jobs) of
+            true -> await_jobs(Scope, Slow, none, quorate_deadline:in(?AWAIT_JOBS_MS));
+            false -> {Before, []}
+        end,
+    Times = [{At, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]
+        ++ [{At, Id} || {Id, {run, _, At}} <- Left, is_integer(At)],
     Offset = quorate_server_table:offset(),
     Now = quorate_server_table:now() - Offset,
-    case lists:sort([{At - Now, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]) of
+    case lists:sort([{At - Now, Id} || {At, Id} <- Times]) of
         [{Ahead, Id} | _] when Ahead =< Target ->
             ok = set(Scope, max(Offset, Ahead)),
             ok = tell([Id]),
-            step(Scope, Target);
+            step(Scope, Target, Left);
         _ when Offset < Target ->
             ok = set(Scope, Target),
-            step(Scope, Target);
+            step(Scope, Target, Left);
         _ ->
             ok
+    end.
+
+%% Returns the servers, and the work that is still under way. As in await_tasks/3, two passes have
+%% to agree. Pauses are left to the clock.
+await_jobs(Scope, Slow, Before, Until) ->
+    Servers = servers(Scope, Scope),
+    Now = [{Id, Each} || #{id := Id} = Server <- Servers, Each <- progress(Server)],
+    Active = [Pair || {_, Each} = Pair <- Now, element(1, Each) =/= version],
+    case Now =:= Before andalso Active -- Slow =:= [] orelse quorate_deadline:left(Until) =:= 0 of
+        true -> {Servers, Active};
+        false -> receive after ?LOOK_MS -> await_jobs(Scope, Slow, Now, Until) end
+    end.
+
+%% Returns the runs and the active work of a server, or its stored version if it has neither.
+progress(#{id := Id} = Server) ->
+    Runs = runs(Server),
+    case quorate_outbox_client:read(Id) of
+        {ok, Work, Version} ->
+            case Runs ++ [{work, maps:with([kind, id, to], Item)}
+                          || #{status := Status} = Item <- Work,
+                             Status =:= running orelse Status =:= queued] of
+                [] -> [{version, Version}];
+                Active -> Active
+            end;
+        {error, Reason} ->
+            throw({error, Reason})
+    end.
+
+runs(#{status := sleeping}) ->
+    [];
+runs(#{id := Id}) ->
+    case quorate:call(Id, {?REQUEST, runs, #{}}, ?CALL_MS) of
+        {ok, {ok, Runs}} -> [{run, Number, Deadline} || {Number, Deadline} <- Runs];
+        _ -> [] % it has just ended, and the stored work tells what is left
     end.
 
 %% The test's next server may start on any node, so all nodes get the time. Failures are ignored,

@@ -43,6 +43,12 @@ two_steps() ->
     Run > 1 orelse exit(between_the_steps),
     {First, quorate_server:step(second, fun() -> Run end), node()}.
 
+%% Each run fails with the number of the run that has executed the step.
+streams_and_raises() ->
+    #{run := Run} = quorate_server:job(),
+    quorate_server:step(a, fun() -> quorate_server:publish(Run, #{keep => true}), exit(Run) end,
+                        #{save_error => true}).
+
 until_stopping() ->
     case quorate_server:is_stopping() of
         true -> {map_get(run, quorate_server:job()), node()};

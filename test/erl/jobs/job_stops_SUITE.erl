@@ -4,6 +4,7 @@
 -module(job_stops_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [on/2]).
@@ -21,8 +22,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [deadlines, a_local_stop, {group, cluster}].
 
 groups() ->
-    [{cluster, [], [a_deployment, a_stop, a_drain, orders_end_the_wait,
-                    only_a_requested_move_cuts, the_time_is_over]}].
+    [{cluster, [], [a_deployment, a_stop, a_drain, only_a_requested_move_cuts,
+                    orders_end_the_wait, the_time_is_over]}].
 
 init_per_group(cluster, Config) ->
     Context = quorate_ct:start(job_stops),
@@ -152,6 +153,7 @@ a_deployment(Config) -> with_a(Config, ?STOP_MS, fun(A) ->
     ?assertMatch({ok, #{status := finished}}, quorate_deployment:await(shop, 60000))
 end).
 
+%% It reads counters of the member, so it runs before the other cases that cut jobs.
 only_a_requested_move_cuts(Config) ->
     with_a(Config, ?STOP_MS, fun(A) ->
         Run = run_on(A, 31),
@@ -165,13 +167,22 @@ only_a_requested_move_cuts(Config) ->
         {ok, _} = move(31, node()),
         ?assertMatch({_, #{run := 2, attempt := 1}}, next(31)),
         receive #{msg := {"quorate: server ~ts stops, and has cut" ++ _, [_, [31], _]}} -> ok end,
-        ok = erpc:call(A, logger, remove_primary_filter, [?MODULE])
+        ok = erpc:call(A, logger, remove_primary_filter, [?MODULE]),
+        ct_outbox:act(32, [], [{job, j, {erlang, exit, [no_good]}, [{max_attempts, 1}]}]),
+        await(items, 32, [{j, {exit, no_good}}])
     end),
     {ok, _} = application:ensure_all_started(inets),
-    true = quorate_ct:await(counted, fun() ->
-        {ok, {_, _, Page}} = httpc:request(?config(metrics, Config)),
-        string:find(Page, "quorate_server_cut_jobs_total{module=\"ct_outbox\"} 1\n") =/= nomatch
-    end).
+    Get = fun(Path) ->
+        Url = lists:flatten(string:replace(?config(metrics, Config), "/metrics", Path)),
+        {ok, {_, _, Page}} = httpc:request(Url),
+        Page
+    end,
+    Jobs = fun() ->
+        re:run(Get("/metrics"), "quorate_server_(cut|failed)_jobs_total{module=\"ct_outbox\"} (.*)",
+               [global, {capture, all_but_first, list}])
+    end,
+    ?awaitMatch({match, [["cut", "1"], ["failed", "1"]]}, Jobs()),
+    ?awaitMatch({match, _}, re:run(Get("/api/servers"), "\"errors\":\\[[0,]*[1-9]")).
 
 the_time_is_over(Config) -> with_a(Config, 6000, fun(A) ->
     saved = step(run_on(A, 41), a, saved),

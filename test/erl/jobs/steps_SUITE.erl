@@ -18,8 +18,10 @@ groups() ->
     [{local, [], [a_saved_step_is_not_repeated, idempotency_keys, progress_resets_the_attempts,
                   processes_of_a_job, a_run_takes_its_tasks_with_it, a_success_keeps_its_tasks,
                   an_ended_run_saves_nothing, repeated_names, bad_input,
-                  a_full_outbox, small_results_in_a_full_outbox, a_refused_write]},
-     {member, [], [a_saved_step_is_not_repeated, isolated]}].
+                  a_full_outbox, small_results_in_a_full_outbox, a_refused_write,
+                  a_saved_error, a_rescued_step_is_logged, a_gap_for_a_saved_step,
+                  an_existing_job_is_kept, giving_up_is_logged]},
+     {member, [], [a_saved_step_is_not_repeated, isolated, a_timer_replaces_work]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(steps),
@@ -250,11 +252,139 @@ a_refused_write(Config) -> on(Config, fun() ->
     ?assertEqual(saved, step(element(1, next(j)), a, again))
 end).
 
+a_saved_error(Config) -> on(Config, fun() ->
+    Try = fun(Run, Name, Fun) ->
+        do(Run, fun() ->
+            try quorate_server:step(Name, Fun, #{save_error => true})
+            catch Class:Reason -> {Class, Reason}
+            end
+        end)
+    end,
+    act(1, [], [job(j, ?QUICK)]),
+    {First, _} = next(j),
+    Raised = [{Class, no_good} || Class <- [error, exit, throw]],
+    ?assertEqual(Raised, [Try(First, Class, fun() -> erlang:Class(Why) end)
+                          || {Class, Why} <- Raised]),
+    ?assertEqual({raised, {badarg, step_options}},
+                 do(First, fun() -> quorate_server:step(a, fun() -> a end, [save_error]) end)),
+    finish(First, fun() ->
+        quorate_server:step(a, fun() -> quorate_server:snooze(0) end, [{save_error, true}])
+    end),
+    _ = next(j),
+    ct_outbox:kill(1),
+    {Run, _} = next(j),
+    ?assertEqual(Raised, [Try(Run, Class, fun() -> works end) || {Class, _} <- Raised]),
+    ?assertEqual(works, Try(Run, a, fun() -> works end))
+end).
+
+%% No warning is due for a step that is tried again, or that is inside a saved step.
+a_rescued_step_is_logged(Config) -> on(Config, fun() ->
+    Fail = fun(Name) -> catch quorate_server:step(Name, fun() -> error(no_good) end), ok end,
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    ?assertMatch([[j, _, _, ship, _, refund, _]], logged("has rescued", fun() ->
+        do(Run, fun() -> Fail(again) end),
+        do(Run, fun() -> quorate_server:step(again, fun() -> Fail(inner) end) end),
+        ok = step(Run, harmless, ok),
+        do(Run, fun() -> Fail(ship) end),
+        [ok = step(Run, Name, ok) || Name <- [refund, apologize]]
+    end))
+end).
+
+a_gap_for_a_saved_step(Config) -> on(Config, fun() ->
+    Read = fun() -> ct_outbox:call(1, fun() -> quorate_server:kept_events(j) end) end,
+    Keep = fun() -> quorate_server:publish(token, #{keep => true}) end,
+    act(1, [], [job(j, [])]),
+    {First, _} = next(j),
+    ok = step(First, quiet, ok),
+    ok = do(First, fun() ->
+        quorate_server:step(loud, fun() -> do(spawn_link(fun ct_job:obey/0), Keep) end)
+    end),
+    snooze(First),
+    {Second, _} = next(j),
+    [ok, ok] = [step(Second, quiet, again), do(Second, Keep)],
+    ?assertEqual({ok, {ok, [token]}}, Read()),
+    {ok, _} = quorate_server:subscribe(ct_outbox:server(1), #{replay => true, timeout => 60000}),
+    ok = step(Second, loud, again),
+    ?assertEqual({ok, {gap, [token]}}, Read()),
+    receive {quorate_server, _, {gap, j}} -> ok end
+end).
+
+an_existing_job_is_kept(Config) -> on(Config, fun() ->
+    Job = job(j, [{if_exists, keep}]),
+    act(1, [], [Job]),
+    {Run, _} = next(j),
+    act(1, [], [Job]),
+    finish(Run, fun() -> first end),
+    await(items, 1, [{j, {ok, first}}]),
+    act(1, [], [Job]),
+    ?assertMatch({_, #{run := 1}}, next(j))
+end).
+
+giving_up_is_logged(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [{max_attempts, 1}])]),
+    _ = next(j),
+    ?assertMatch([[j, _, _, _, interrupted]], logged("gives up", fun() ->
+        ct_outbox:kill(1),
+        await(items, 1, [{j, {exit, interrupted}}])
+    end)),
+    act(2, [], [job(k, [{max_attempts, 1}])]),
+    ?assertMatch([[job | _]], logged("of server ~ts failed", fun() ->
+        exit(element(1, next(k)), no_good),
+        await(items, 2, [{k, {exit, no_good}}])
+    end))
+end).
+
+%% This module is also the server, whose timer starts the action in its payload.
+init(_) -> {ok, none}.
+handle_call(Actions, _, none) -> {reply, ok, none, Actions}.
+handle_timer(_, Action, none) -> {noreply, none, [Action]}.
+handle_async(_, _, none) -> {noreply, none}.
+
+%% Without a scope, since the servers of tests are not counted.
+a_timer_replaces_work(Config) -> quorate_ct:on(?config(node, Config), fun() ->
+    Act = fun(Actions) -> {ok, ok} = quorate_server:call({?MODULE, 1}, Actions, 60000) end,
+    Await = fun(Expected) ->
+        quorate_ct:await(notes, fun() ->
+            Notes = maps:get(notes, quorate:perform_health_check(), []),
+            Expected =:= [Detail || #{name := work_replaced, detail := Detail} <- Notes]
+        end)
+    end,
+    Self = self(),
+    [begin
+         ?assertMatch([[tick, _, _, Kind, j, _, 3]], logged("has replaced", fun() ->
+             [begin Act([{timer, tick, {in, 0}, Action}]), next(j) end || _ <- lists:seq(1, 5)]
+         end)),
+         true = Await([<<(atom_to_binary(Kind))/binary, " in \"steps_SUITE/1\"">>]),
+         Act([{cancel_task, j}]),
+         true = Await([])
+     end || {Kind, Action} <- [{job, job(j, [])},
+                               {task, {async, j, fun() -> ct_job:run(Self, j) end}}]],
+    ok = quorate_server:delete({?MODULE, 1})
+end).
+
+%% Returns the arguments of the log messages whose format has this text.
+logged(Text, Fun) ->
+    Filter = fun(#{msg := {[_ | _] = Format, Args}}, Test) ->
+                     _ = string:find(Format, Text) =/= nomatch andalso (Test ! {logged, Args}),
+                     ignore;
+                (_, _) ->
+                     ignore
+             end,
+    ok = logger:set_primary_config(level, warning),
+    ok = logger:add_primary_filter(?MODULE, {Filter, self()}),
+    try Fun() after logger:remove_primary_filter(?MODULE) end,
+    fun Take() -> receive {logged, Args} -> [Args | Take()] after 0 -> [] end end().
+
 isolated(Config) -> on(Config, fun() ->
     ct_outbox:set(table, ?config(priv_dir, Config)),
     ct_outbox:isolate(1),
     act(1, [], [{job, j, {ct_job, two_steps, []}}]),
-    await(items, 1, [plain, {j, {ok, {1, 2, nonode@nohost}}}])
+    await(items, 1, [plain, {j, {ok, {1, 2, nonode@nohost}}}]),
+    {ok, _} = quorate_server:subscribe(ct_outbox:server(1), #{replay => true, timeout => 60000}),
+    act(1, [], [{job, k, {ct_job, streams_and_raises, []}, [{max_attempts, 2} | ?QUICK]}]),
+    receive {quorate_server, _, {gap, k}} -> ok end,
+    await(items, 1, [plain, {j, {ok, {1, 2, nonode@nohost}}}, {k, {exit, 1}}])
 end).
 
 %% The step returns the next message of its process.

@@ -57,7 +57,7 @@ defmodule Mix.Tasks.Quorate.Gen.Server do
   defp test(module) do
     """
     defmodule #{module}Test do
-      use Quorate.Case, async: true, repeat_projections: true, skip_pauses: true
+      use Quorate.Case, async: true, repeat_projections: true, skip_pauses: true, await_jobs: true
 
       test "keeps its state across a crash" do
         #{module}.add("key", :first)
