@@ -56,7 +56,8 @@ Long series
   make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
   make chaos ZONES=1   clusters start in RUNS random orders, and lose each zone
   make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
-  make chaos AGENT=1   the jobs, steps and streams of examples/agent, with faults
+  make chaos AGENT=1   the jobs, steps and streams of examples/agent, with faults;
+                       also with EVICT=1, STORE=postgres or ISOLATION=1
   make chaos FORM=1    nodes that are started and connected at random, RUNS times
                        (100); SEED=n alone: that one again
   make soak       SECS seconds or MESSAGES messages at full speed; memory stays

@@ -2,16 +2,19 @@
 defmodule AgentChaos do
   @moduledoc """
   `make chaos AGENT=1`. In each round 24 chats ask at once, their jobs wait at different stages, and
-  the node of a streaming job has a fault. Then the jobs finish, and the ledger is checked.
+  the node of a streaming job has a fault. Then the jobs finish, and the ledger is checked. Beside
+  them, other jobs keep three limits full (`AgentChaos.Limits`).
   """
-  alias AgentChaos.{Check, Ledger, Nodes}
+  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Store}
   alias Assistant.{Account, Chat}
 
-  @faults ~w(stop drain overrun move crash disconnect freeze kill)
+  @faults ~w(stop drain overrun move crash disconnect flap freeze kill outage restart)
+  @graceful ~w(stop drain overrun move)
   # The credit covers four answers of a tenant's six chats, so at least one of them streams.
   @holds ~w(0 1 2 3 3 3)
   @credit 800
-  @tenants 4
+  # Each isolated chat boots a virtual machine.
+  @tenants if Mode.isolation?(), do: 2, else: 4
   @answers 4 * @tenants
   # A job gets 17 s of the default stop_timeout, less 1 ms for each server. One that fits takes less.
   @share_ms 16_000
@@ -26,7 +29,9 @@ defmodule AgentChaos do
       do: raise("FAULTS may have only #{Enum.join(@faults, ", ")}")
 
     faults = if faults == [], do: Enum.shuffle(@faults), else: faults
-    again = "make chaos AGENT=1 SEED=#{seed} FAULTS=#{Enum.join(faults, ",")}"
+    modes = Enum.join(["AGENT=1" | Mode.chosen()], " ")
+    again = "make chaos #{modes} SEED=#{seed} FAULTS=#{Enum.join(faults, ",")}"
+    Store.start()
 
     try do
       for {fault, number} <- Enum.with_index(faults, 1), do: round(fault, "#{number}")
@@ -40,29 +45,36 @@ defmodule AgentChaos do
 
     # Else they would write to their disks while these are being removed.
     Nodes.kill_all()
+    Store.stop()
   end
 
   defp round(fault, id) do
     began = Ledger.now()
     Nodes.mend()
     Ledger.record(id, {:round, fault})
+    Limits.start(id)
     tenants = for n <- 1..@tenants, do: "#{id}-tenant-#{n}"
     chats = for tenant <- tenants, {hold, n} <- Enum.with_index(@holds), do: {tenant, n, hold}
     each(tenants, &Nodes.call(&2, Assistant, :top_up, [&1, @credit]))
     {held, pages} = ask(id, Enum.shuffle(chats))
+    limiter = Limits.await_full(id)
 
     {_, %{node: victim}} = Enum.find(Enum.shuffle(held), &streams?/1)
     others = Nodes.all() -- [victim]
     digests = Enum.map(tenants, &schedule_digest(&1, victim))
     Nodes.call(victim, Quorate, :sleep, [id(Account, hd(tenants))])
     struck = for {chat, %{node: ^victim}} <- held, do: chat
-    fault_ms = if fault in ~w(crash disconnect), do: 1000, else: 5000
+    fault_ms = if fault in ~w(crash disconnect flap), do: 1000, else: 5000
     pages = pages ++ open_pages(Map.keys(held), others, fault_ms)
     pages = Enum.filter(pages, fn {_, node, _} -> node in others end)
 
-    Ledger.record(id, {:fault, Ledger.now(), victim})
+    at = Ledger.now()
+    Ledger.record(id, {:fault, at, victim})
     strike(fault, victim, %{id: id, struck: struck, pages: pages, held: held, node: hd(others)})
     check(id, fault, accounts(hd(others), chats) ++ digests(hd(others), id, digests))
+    details = %{name: fault, at: at, victim: victim, limiter: limiter, node: hd(others)}
+    check(id, fault, Limits.finish(id, details))
+    Mode.await_effect(hd(others), {Chat, hd(struck)})
     report(id, fault, began)
   end
 
@@ -70,8 +82,11 @@ defmodule AgentChaos do
   defp ask(id, chats) do
     keys = for {tenant, n, _} <- chats, do: "#{tenant}-#{n}"
 
+    # As Assistant.ask/3, with time for all isolated chats to boot.
+    options = [request_id: true, timeout: 50_000]
+
     each(chats, fn {tenant, n, hold}, node ->
-      :ok = Nodes.call(node, Assistant, :ask, ["#{tenant}-#{n}", tenant, hold])
+      :ok = Nodes.call(node, Chat, :call!, ["#{tenant}-#{n}", {:ask, tenant, hold}, options])
     end)
 
     pages = open_pages(keys, Nodes.all(), 1000)
@@ -103,6 +118,30 @@ defmodule AgentChaos do
   defp strike("disconnect", victim, round) do
     Nodes.call(round.node, Node, :disconnect, [victim])
     finish(round, "disconnect")
+  end
+
+  defp strike("flap", _victim, round) do
+    for _ <- 1..5 do
+      for a <- Nodes.all(), b <- Nodes.all(), a < b, do: Nodes.call(a, Node, :disconnect, [b])
+      Process.sleep(Enum.random(200..1200))
+    end
+
+    finish(round, "flap")
+  end
+
+  # Without a majority of the members all leases expire, and all jobs run again.
+  defp strike("outage", victim, round) do
+    Store.outage([victim, Enum.random(Nodes.all() -- [victim])])
+    Nodes.mend()
+    unless Mode.postgres?(), do: await_new_runs(round)
+    finish(round, "outage")
+  end
+
+  defp strike("restart", _victim, round) do
+    Nodes.kill_all()
+    Nodes.mend()
+    await_new_runs(round)
+    finish(%{round | pages: []}, "restart")
   end
 
   # The frozen jobs continue beside their successors.
@@ -196,7 +235,7 @@ defmodule AgentChaos do
   defp check(id, fault, others) do
     entries = Ledger.read(id)
     cuts = if fault in ~w(stop drain overrun), do: Check.stop(entries, @share_ms), else: []
-    pages = Check.pages(entries, fault in ~w(crash disconnect freeze kill))
+    pages = Check.pages(entries, fault not in @graceful)
 
     case cuts ++ Check.steps(entries) ++ pages ++ others do
       [] -> entries
@@ -244,6 +283,7 @@ defmodule AgentChaos do
     IO.puts(
       "#{fault}: #{length(runs)} runs for #{@answers} answers, " <>
         "#{map_size(Check.notices(entries))} pages, #{length(gaps)} with a gap, " <>
+        "#{Limits.summary(id)}, " <>
         "#{div(Ledger.now() - began, 1000)} s"
     )
   end
@@ -261,8 +301,11 @@ defmodule AgentChaos do
   defp streams?({_chat, job}), do: job.published > 2
   defp id(module, key), do: "#{inspect(module)}/#{key}"
 
-  defp peek(module, key, node \\ hd(Nodes.all())),
-    do: Nodes.call(node, Quorate.Server, :peek!, [{module, key}, [timeout: 30_000]])
+  # Only a subscription has the view of an isolated server. It ends with the call's process.
+  defp peek(module, key, node \\ hd(Nodes.all())) do
+    read = if module == Chat and Mode.isolation?(), do: :subscribe!, else: :peek!
+    Nodes.call(node, Quorate.Server, read, [{module, key}, [timeout: 30_000]])
+  end
 
   # Runs the function for all items at once, each with a random node.
   defp each(items, fun) do

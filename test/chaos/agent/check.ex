@@ -107,6 +107,69 @@ defmodule AgentChaos.Check do
       ]
   end
 
+  @doc "No more attempts have a living process than the limit allows, in all and for each tenant."
+  def concurrency(entries, limit) do
+    for {whose, own, max} <-
+          shares(entries, {limit[:concurrency], limit[:per_tenant][:concurrency]}),
+        most_running(own) > max,
+        do:
+          "limits: #{most_running(own)} attempts of #{whose} ran at once, under a concurrency of #{max}"
+  end
+
+  @doc "An attempt runs at least from its start until the last sign of life of any of its processes."
+  def most_running(entries) do
+    signs = for {_kind, %{limit: :places} = attempt, at} <- entries, do: {attempt, at}
+
+    # Within one millisecond, ends come before starts.
+    changes =
+      for {_, times} <- Enum.group_by(signs, &elem(&1, 0), &elem(&1, 1)),
+          change <- [{Enum.min(times), 1}, {Enum.max(times), -1}],
+          do: change
+
+    changes
+    |> Enum.sort()
+    |> Enum.scan(0, fn {_, by}, sum -> sum + by end)
+    |> Enum.max(fn -> 0 end)
+  end
+
+  @doc """
+  No `window` has more starts than the rate allows, in all and for each tenant. Each of the
+  `restarts` of its period allows as many again, once the fault has begun.
+  """
+  def rate(entries, name, maxima, {window, fault_at, restarts}) do
+    Enum.flat_map(shares(entries, maxima), fn {whose, own, max} ->
+      times = starts(own, name)
+
+      excessive =
+        for last <- times,
+            count = Enum.count(times, &(&1 <= last and &1 > last - window)),
+            count > max * if(last >= fault_at, do: 1 + restarts, else: 1),
+            do: count
+
+      for count <- Enum.take(Enum.sort(excessive, :desc), 1),
+          do: "limits: #{count} starts of #{whose} in #{window} ms, but #{name} allows #{max}"
+    end)
+  end
+
+  def starts(entries, name), do: for({:start, %{limit: ^name}, at} <- entries, do: at)
+
+  @doc "A job that has refunded after a saved error never ships."
+  def branches(entries) do
+    for {:refunded, %{job: job, key: key}} <- entries,
+        {:shipped, %{job: ^job}} <- entries,
+        uniq: true,
+        do: "steps: a job of #{key} has both refunded and shipped"
+  end
+
+  defp shares(entries, {max, max_of_tenant}) do
+    tenants = Enum.group_by(entries, &elem(&1, 1).tenant)
+
+    [
+      {"all tenants", entries, max}
+      | for({tenant, own} <- tenants, do: {tenant, own, max_of_tenant})
+    ]
+  end
+
   defp ambiguous(what, pairs) do
     for {key, [_, _ | _] = all} <- Enum.group_by(Enum.uniq(pairs), &elem(&1, 0), &elem(&1, 1)),
         do: "#{what}: #{inspect(key)} has #{inspect(all)}"

@@ -48,7 +48,7 @@ defmodule Assistant.Mock do
 
   defp wait(true, published) do
     %{key: chat, run: run} = Quorate.Server.job()
-    Ledger.record(chat, {:held, chat, %{run: run, node: node(), published: published}})
+    Ledger.record(chat, {:held, chat, %{run: run, node: Ledger.host(), published: published}})
     Enum.find(Stream.interval(50), fn _ -> Ledger.released?(chat) end)
   end
 end

@@ -17,17 +17,32 @@ defmodule AgentChaos.Nodes do
 
   def call(node, module, function, args), do: :erpc.call(node, module, function, args, 60_000)
 
-  @doc "Signals a node, or with `:host` also its member."
+  @doc "Signals a node, with `:host` also all that it has started, or with `:member` only that."
   def signal(node, signal, whom \\ :node) do
     {:os_pid, pid} = Port.info(Process.get(node), :os_pid)
-    members = if whom == :host, do: descendants(pid), else: []
+
+    [_ | _] =
+      pids =
+      case whom do
+        :node ->
+          [pid]
+
+        :host ->
+          [pid | descendants(pid)]
+
+        :member ->
+          Enum.filter(descendants(pid), &(File.read("/proc/#{&1}/comm") == {:ok, "quorate\n"}))
+      end
+
     # A short-lived descendant may have exited by now.
-    System.cmd("bash", ["-c", "kill -#{signal} #{Enum.join([pid | members], " ")} 2>/dev/null"])
+    System.cmd("bash", ["-c", "kill -#{signal} #{Enum.join(pids, " ")} 2>/dev/null"])
     :ok
   end
 
   def kill_all do
-    for node <- @nodes, running?(node), do: signal(node, "KILL", :host) && await_exit(node)
+    running = Enum.filter(@nodes, &running?/1)
+    for node <- running, do: signal(node, "KILL", :host)
+    Enum.each(running, &await_exit/1)
   end
 
   def await_exit(node) do
@@ -68,7 +83,7 @@ defmodule AgentChaos.Nodes do
     open = for %{name: name, up: true, serves: :all, standing: :open} <- workers, do: name
     status = call(node, :quorate, :status, [])
     # Limits and cron timers need that version, which a new cluster has yet to reach.
-    Enum.sort(open) == @nodes and status.failure_tolerance == 1 and status.cluster_version >= 6
+    Enum.sort(open) == @nodes and status.failure_tolerance == 1 and status.cluster_version >= 7
   catch
     # It is still starting.
     _, _ -> false
