@@ -123,7 +123,8 @@ word(Given, Words) ->
     hd([Word || Word <- Words, atom_to_binary(Word) =:= Given] ++ [Given]).
 
 value(concurrency, Count) -> count(concurrency, Count);
-value(rate, [Count, Period]) -> value(rate, {Count, Period});
+%% A string of two digits is such a list too.
+value(rate, [Count, Period]) when Period < $0; Period > $9 -> value(rate, {Count, Period});
 value(rate, {Count, Period}) ->
     {count("the count of a rate", Count), period(word(Period, [second, minute, hour, day]))};
 value(rate, Other) -> invalid("rate is {Count, Period}, not ~0tp", [Other]);

@@ -114,7 +114,11 @@ saver_answered(Answer, #state{saver = Before, queue = Queue, running = Running} 
             Starts = [{Now - Age, Tenant, Count} || {Age, Tenant, Count} <- Saved],
             {ok, State#state{saver = Saver, queue = quorate_limit_queue:restore(Starts, Queue)}};
         {saved, Permits, Saver} ->
-            lists:foreach(fun tell_grant/1, maps:values(maps:with(Permits, Running))),
+            %% A disconnected client may be about to join with these permits as waiting.
+            lists:foreach(fun tell_grant/1,
+                          [Claim || #claim{client = Client} = Claim
+                                        <- maps:values(maps:with(Permits, Running)),
+                                    not lists:member(Client, State#state.disconnected)]),
             {ok, State#state{saver = Saver}};
         replaced ->
             replaced

@@ -315,6 +315,7 @@ check_paths() {
     while IFS=: read -r document path; do
         case $path in
         priv/* | *_build/* | */NODE | [A-Za-z]*/[0-9]) continue ;;
+        quorate.limits/NAME) continue ;;                    # the id of a server
         bin/quorate | env.sh | releases/COOKIE) continue ;; # of a release
         esac
         # A pattern names something if it matches something.

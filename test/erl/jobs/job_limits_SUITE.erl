@@ -369,7 +369,8 @@ end).
 bad_input(Config) -> on(Config, fun() ->
     [?assertMatch({error, {badarg, {limit, _}}}, set_limit(Name, Limit))
      || {Name, Limit} <- [{l, #{rate => {0, minute}}}, {l, #{concurrency => 0}}, {l, []},
-                          {l, #{rate => 5}}, {l, #{burst => 1}}, {"a b", #{concurrency => 1}}]],
+                          {l, #{rate => 5}}, {l, #{rate => "10"}}, {l, #{burst => 1}},
+                          {"a b", #{concurrency => 1}}]],
     [?assertMatch({error, {exception, error, {bad_return, _}, _}}, call(1, {[], [job(j, [Bad])]}))
      || Bad <- [{timeout, 0}, {backoff, {2, 1}}, {limit, nil}, {limit, {l, self()}}]],
     act(1, [], [job(j, [{limit, l}, {max_attempts, 1}])]),
