@@ -177,7 +177,7 @@
           "The members run on three or more hosts, and none has a zone. If "   \
           "the hosts are in several zones, one zone may have most votes.",     \
           "Votes and replicas are spread only over hosts.",                    \
-          "Set `zone` or `QUORATE_ZONE` on each node, also if all of them "    \
+          "Set `zone` or `QUORATE_ZONE` on each node, even if all of them "    \
           "are in one zone.")                                                  \
     CHECK(standby_cannot_copy, CLUSTER, NOTE, 0,                               \
           "This standby has failed to copy the states, so a stopping voter "   \
