@@ -204,7 +204,8 @@ defmodule AgentChaos do
 
     Process.sleep(max(until - Ledger.now(), 0))
     {chat, %{published: count}} = Enum.find(Map.take(held(id), round.struck), &streams?/1)
-    :ok = Nodes.call(node, Assistant, :stop, [chat])
+    # A server cancels a job just after its reply, so only the second reply proves the job's end.
+    for _ <- 1..2, do: :ok = Nodes.call(node, Assistant, :stop, [chat])
     Ledger.release(id)
     [turn] = peek(Chat, chat, node).turns
     kept = length(turn.tools) + length(String.split(turn.answer))
