@@ -66,7 +66,7 @@ command(Config, #{node := Node, port := Port}, Args) ->
 all_is_well(Config) ->
     {Client, [#{node := Node} = M | _] = Members} = cluster(["a1", "a2", "a3"], Config),
     [await_just(Client, Each, []) || Each <- Members],
-    Well = #{verdict => ok, member => Node, findings => [], more => 0},
+    Well = #{verdict => ok, member => Node, findings => [], more => 0, notes => []},
     [?awaitMatch(Well, quorate_ct:ask(Client, M, {health_checker, Function}, []))
      || Function <- [perform_health_check, node_health_check]],
     ?awaitMatch(Well, quorate_ct:call(Client, erpc, call,
