@@ -6,7 +6,7 @@
  *
  * A member that has set its files aside as outdated has lost its vote and its
  * replicas, which no setting foresees. So it always waits until they are taken
- * over, by itself or by another member.
+ * over, either by this member or by its successor.
  *
  * Members that have the log announce by the flags MEMBER_COVERED and
  * MEMBER_UNCOVERED whether any one voter could leave now. A spare has no log,

@@ -2,6 +2,7 @@
  * Which standbys copy the states, to replace the next voter that leaves, and
  * whether such a takeover is under way. Other work on replicas asks here, so
  * that it doesn't move what the takeover is about to move at once. */
+#include "base/ensure.h"
 #include "cluster/descriptor.h"
 #include "node/membership/membership.h"
 #include "node/states/sets/sets.h"
@@ -49,8 +50,11 @@ static const struct member *find_best(const struct node *node)
 static bool has_any_copy(const struct node *node, const struct spread_set *set)
 {
     for (size_t i = 0; i < set->count; i++) {
-        if ((members_by_id(&node->members, set->ids[i])->flags &
-             MEMBER_HAS_COPY) != 0) {
+        const struct member *member =
+            members_by_id(&node->members, set->ids[i]);
+
+        ensure(member != NULL);
+        if ((member->flags & MEMBER_HAS_COPY) != 0) {
             return true;
         }
     }
@@ -102,6 +106,7 @@ const struct member *standby_awaited(const struct node *node)
         const struct member *member =
             members_by_id(&node->members, chosen.ids[i]);
 
+        ensure(member != NULL);
         if ((member->flags & (MEMBER_HAS_COPY | MEMBER_CANNOT_COPY)) == 0) {
             return member;
         }
