@@ -299,16 +299,24 @@ void set_aside_tick(struct node *node)
     }
 }
 
-/* Most nodes begin as an empty cluster of their own, which then merges into
- * another cluster. Their files have nothing to keep either. */
+/* Most nodes begin as an empty cluster of their own, or wait for a cluster on
+ * an empty disk, and then restart to join. Their files have nothing to keep. */
+static bool has_never_had_data(const struct node *node)
+{
+    bool is_alone = membership_descriptor(node)->cluster == 0
+                        ? node->states->set_aside.is_store_new
+                        : node->is_ready && node->members.count == 1;
+
+    return is_alone && registry_has_no_sandbox(&node->machine.registry) &&
+           !is_named(node, node->self->id);
+}
+
 void set_aside_close(struct node *node)
 {
     if (node->states->set_aside.job != NULL) {
         node->states->set_aside.job->node = NULL;
     }
-    if (node->begins_anew && node->is_ready && node->members.count == 1 &&
-        registry_has_no_sandbox(&node->machine.registry) &&
-        !is_named(node, node->self->id)) {
+    if (node->begins_anew && has_never_had_data(node)) {
         set_mark(node, true);
     }
 }

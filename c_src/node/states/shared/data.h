@@ -129,6 +129,7 @@ struct set_aside {
     struct aside_job *job; /* in a thread; NULL: none */
     bool had_files;        /* at the start */
     bool is_marked;        /* the present files are marked as redundant */
+    bool is_store_new;     /* this process has created the state store */
     uint64_t mark_ms;      /* after an error: no change of the mark before */
     uint64_t delete_ms;    /* the same for a deletion */
     uint64_t list_ms;
