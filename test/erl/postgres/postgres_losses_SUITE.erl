@@ -231,7 +231,7 @@ deleted_states(Config) ->
     ?assertMatch({error, _}, ask(Config, quorate, wake, [id(1)])),
     ct_postgres:await_sandbox(Config, id(1), {failed, state_lost}),
     %% The failed start doesn't accept the loss, and neither does a new specification.
-    ok = ask(Config, quorate, change_sandbox, [id(1), #{spec => ct_notebook:spec(false)}]),
+    ok = ask(Config, quorate, change_sandbox, [id(1), #{spec => ct_any_term:spec(false)}]),
     ct_postgres:await_sandbox(Config, id(1), {failed, state_lost}),
     [?assertEqual({error, state_lost}, ask(Config, state_replicator, Read, [id(1)]))
      || Read <- [recover_state, get_state]],
