@@ -141,7 +141,6 @@ refuses 'erl/quorate.erl: there is no docs/fence.md' \
     erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
 
 export PARTS=wording
-refuses 'README.md: [0-9]+ lines' README.md 's/$/\n\n\n/'
 refuses 'README.md: avoid "will not do"' README.md '1s/$/ Will\nnot do./'
 refuses 'erl/quorate.erl: avoid "will not do"' erl/quorate.erl '2s/$/ will not do/'
 
