@@ -24,8 +24,8 @@
 %% Twice the longest period.
 -define(DELETE_MS, (48 * 3600 * 1000)).
 
--spec options() -> map().
-options() -> #{name => "quorate.limits", delete_after => ?DELETE_MS}.
+-spec options() -> #{name := binary(), delete_after := pos_integer()}.
+options() -> #{name => <<"quorate.limits">>, delete_after => ?DELETE_MS}.
 
 -spec init(term()) -> {ok, state()}.
 init(_) -> {ok, #{writer => <<>>, serial => 0, starts => #{}}}.
