@@ -147,10 +147,13 @@ log_drop(_, #backlog{is_logged = true} = Backlog) ->
     Backlog;
 log_drop(Node, #backlog{bytes = Bytes} = Backlog) ->
     %% A handler of the logger may block.
-    _ = catch spawn(logger, warning,
-                    ["quorate: dropping messages to ~ts, because its connection has stalled and "
-                     "~b MiB wait for it; check that node and the network", [Node, Bytes bsr 20]]),
-    Backlog#backlog{is_logged = true}.
+    Format = "quorate: dropping messages to ~ts, because its connection has stalled and "
+             "~b MiB wait for it; check that node and the network",
+    try spawn(logger, warning, [Format, [Node, Bytes bsr 20]]) of
+        _ -> Backlog#backlog{is_logged = true}
+    catch
+        error:system_limit -> Backlog
+    end.
 
 put_backlog(Node, #backlog{bytes = 0}, #state{backlogs = Backlogs} = State) ->
     State#state{backlogs = maps:remove(Node, Backlogs)};
