@@ -6,18 +6,6 @@
 #include "node/states/entries/entries.h"
 #include "node/states/internal.h"
 
-#include <errno.h>
-#include <stdio.h>
-#include <unistd.h>
-
-static bool lacks_file(const char *dir, const char *name)
-{
-    char path[SETTINGS_PATH_SIZE_MAX + 32];
-
-    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
-    return access(path, F_OK) != 0 && errno == ENOENT;
-}
-
 static void wake(void *arg)
 {
     const struct node *node = (const struct node *)arg;
@@ -50,9 +38,7 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
                                      .ready_arg = node};
     int rv = is_begun ? state_db_require(config.dir, error) : 0;
 
-    node->states->set_aside.is_store_new =
-        lacks_file(config.dir, "state.mdb") &&
-        lacks_file(config.dir, "state.journal");
+    node->states->set_aside.is_store_new = state_db_is_absent(config.dir);
     if (rv == 0) {
         rv = state_db_open(&config, error, &node->states->db);
     }

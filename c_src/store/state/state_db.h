@@ -52,6 +52,9 @@ struct state_db_config {
  * people in `error`. */
 int state_db_require(const char *dir, struct buf *error) MUST_USE;
 
+/* Returns whether it is certain that `dir` has no file of a store. */
+bool state_db_is_absent(const char *dir);
+
 /* Opens the store. ERR_CORRUPT, ERR_UNSUPPORTED (another format version),
  * ERR_NO_SPACE, ERR_NOMEM, ERR_IO, with a line for people in `error`. */
 int state_db_open(const struct state_db_config *config, struct buf *error,
