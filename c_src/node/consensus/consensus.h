@@ -59,12 +59,15 @@ uint64_t consensus_deadline_ms(const struct node *node);
 /* --- Commands ------------------------------------------------------------- */
 
 /* Called when a proposed command was applied. `result` NULL: the member stops,
- * or a new leader has replaced the entry, so that it was not applied. */
+ * Raft has refused the entry, or a new leader has replaced it, so that it was
+ * not applied. */
 typedef void proposal_done_fn(struct node *node, void *arg,
                               const struct command_result *result);
 
 /* Adds a command to the next entry; leader only. `done` may be NULL. On error
- * nothing was added, and `done` is not called. */
+ * nothing was added, and `done` is not called. Otherwise it is called once, and
+ * never from within consensus_propose(), consensus_submit() or
+ * consensus_settle(). So the caller may note the proposal after the call. */
 int consensus_propose(struct node *node, const struct command *command,
                       proposal_done_fn *done, void *arg) MUST_USE;
 

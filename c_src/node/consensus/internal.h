@@ -54,6 +54,7 @@ struct consensus {
 
     struct buf batch; /* commands to propose */
     uint32_t batch_count;
+    bool is_refused; /* Raft has refused a batch; the parts don't know yet */
     struct buf outgoing;         /* commands for the leader, another member */
     struct list batch_proposals; /* struct proposal */
     struct list proposals;       /* struct proposal, by index and ordinal */
@@ -99,6 +100,8 @@ int consensus_step(struct node *node, struct raft_event *event,
 /* --- propose.c ------------------------------------------------------------ */
 
 void consensus_propose_batch(struct node *node);
+/* Tells the parts if Raft has refused a batch. No part may be on the stack. */
+void consensus_report_refusal(struct node *node);
 /* Proposes a batch from another member: 0 or ERR_MALFORMED. */
 int consensus_submit_batch(struct node *node, struct bytes batch) MUST_USE;
 /* Tells the proposers in a list that their commands were lost. */

@@ -349,6 +349,7 @@ void consensus_flush(struct node *node)
         committed + CONSENSUS_ENTRIES_IN_FLIGHT) {
         consensus_propose_batch(node);
     }
+    consensus_report_refusal(node);
     if (node->consensus->outgoing.size > 0 && !consensus_is_leader(node)) {
         uint64_t leader = raft_leader(node->consensus->raft);
 

@@ -12,24 +12,32 @@ static void time_entry(struct consensus *consensus, uint64_t index)
     consensus->proposed[index % CONSENSUS_TIMED_ENTRIES].us = loop_clock_us();
 }
 
+static void clear_batch(struct consensus *consensus)
+{
+    buf_clear(&consensus->batch);
+    consensus->batch_count = 0;
+}
+
+/* Raft may refuse the batch, for example during a transfer of the leadership.
+ * That is only noted here, because a part may be in the middle of a proposal.
+ * Until the parts are told, later batches are dropped too, so that no command
+ * is applied without those that were proposed before it. */
 void consensus_propose_batch(struct node *node)
 {
     struct raft_event event = {.type = RAFT_PROPOSE,
                                .bytes = buf_bytes(&node->consensus->batch)};
     struct raft_effects effects = {0};
     struct list *first;
-    int rv;
 
     if (node->consensus->batch.size == 0) {
         return;
     }
-    rv = consensus_step(node, &event, &effects);
-    buf_clear(&node->consensus->batch);
-    node->consensus->batch_count = 0;
-    if (rv != 0) {
-        consensus_drop_proposals(node, &node->consensus->batch_proposals);
-        /* The parts propose their commands again. */
-        parts_role_changed(node);
+    if (!node->consensus->is_refused) {
+        node->consensus->is_refused =
+            consensus_step(node, &event, &effects) != 0;
+    }
+    clear_batch(node->consensus);
+    if (node->consensus->is_refused) {
         return;
     }
     node->consensus->proposed_index = effects.proposed_index;
@@ -42,6 +50,27 @@ void consensus_propose_batch(struct node *node)
         proposal->term = effects.proposed_term;
         list_append(&node->consensus->proposals, first);
     }
+}
+
+void consensus_report_refusal(struct node *node)
+{
+    struct consensus *consensus = node->consensus;
+    struct list lost;
+    struct list *first;
+
+    if (!consensus->is_refused) {
+        return;
+    }
+    /* A callback may propose again, which begins a new batch. */
+    list_init(&lost);
+    while ((first = list_take_first(&consensus->batch_proposals)) != NULL) {
+        list_append(&lost, first);
+    }
+    clear_batch(consensus);
+    consensus->is_refused = false;
+    consensus_drop_proposals(node, &lost);
+    /* The parts propose their commands again. */
+    parts_role_changed(node);
 }
 
 uint64_t consensus_settle(struct node *node)

@@ -202,12 +202,9 @@ static void copied(struct node *node, struct states_task *task,
             rereplication->move_ms *= 2;
         }
         go_back(node, move);
-    } else {
-        /* Counted first: moved() may free it before the proposal returns. */
+    } else if (consensus_propose(node, &command, moved, move) == 0) {
         count_move(node, move, done->value.size);
-        if (consensus_propose(node, &command, moved, move) == 0) {
-            return;
-        }
+        return;
     }
     end_move(node, move); /* the next scan finds it again */
 }
@@ -273,14 +270,14 @@ int state_moves_begin(struct node *node, struct bytes key,
     command->type = COMMAND_MOVE;
     command->id = move->key;
     command->replica_set.created_epoch = created_epoch;
-    /* Listed first: begun() may end the move before the proposal returns. */
-    list_append(&node->states->rereplication.moves, &move->link);
-    node->states->rereplication.count++;
     rv = consensus_propose(node, command, begun, move);
     if (rv != 0) {
-        end_move(node, move);
+        mem_free(move);
+        return rv;
     }
-    return rv;
+    list_append(&node->states->rereplication.moves, &move->link);
+    node->states->rereplication.count++;
+    return 0;
 }
 
 void state_moves_close(struct node *node)

@@ -145,6 +145,47 @@ static void what_was_gathered_is_lost_with_the_lead(void **state)
     assert_int_equal(told.count, 1);
 }
 
+static void count_lost(struct node *node, void *arg,
+                       const struct command_result *result)
+{
+    (void)node;
+    assert_null(result);
+    (*(uint32_t *)arg)++;
+}
+
+/* During a transfer of the leadership Raft takes no entry. Callers note their
+ * proposals after the call, so they must not be told of the loss during it. */
+static void a_refusal_is_told_after_the_proposal_has_returned(void **state)
+{
+    struct fixture *f = *state;
+    struct node *leader = fixture_leader(f);
+    struct node *other = f->members[index_of(f, leader) == 0 ? 1 : 0].node;
+    const struct command command = {.type = COMMAND_STOP,
+                                    .id = bytes_of("abc", 3)};
+    uint32_t count = 0;
+    uint32_t lost = 0;
+
+    assert_ok(consensus_transfer(leader, other->self->id));
+    do { /* until the batch is full, and is given to Raft */
+        assert_ok(consensus_propose(leader, &command, count_lost, &lost));
+        count++;
+    } while (leader->consensus->batch.size > 0);
+    assert_int_equal(lost, 0);
+    assert_ok(propose(leader, 1));
+    (void)consensus_settle(leader);
+    assert_ok(propose(leader, 2));
+    assert_int_equal(lost + told.count, 0);
+
+    await(f, lost == count);
+    assert_int_equal(told.count, 2);
+    assert_int_equal(told.rv[0], LOST);
+    assert_int_equal(told.rv[1], LOST);
+    await(f, !consensus_is_leader(leader));
+    assert_ok(propose(fixture_leader(f), 3));
+    await(f, told.count == 3);
+    assert_err(told.rv[2], ERR_NOT_FOUND);
+}
+
 /* It is in the log of the old leader alone; the others have not read it when
  * they are killed, and have another entry in its place. */
 static void an_entry_of_one_log_alone_is_lost(void **state)
@@ -368,6 +409,7 @@ int main(void)
         TEST(what_a_version_lacks_is_not_proposed, begin_alone),
         TEST(the_end_of_the_member_is_told, begin_alone),
         TEST(what_was_gathered_is_lost_with_the_lead, begin_three),
+        TEST(a_refusal_is_told_after_the_proposal_has_returned, begin_three),
         TEST(an_entry_of_one_log_alone_is_lost, begin_three),
         TEST(a_read_waits_for_its_entry_alone, begin_alone),
         TEST(who_leaves_the_list_waits_no_more, begin_alone),

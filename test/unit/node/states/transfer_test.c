@@ -2,7 +2,6 @@
  * Copies of records between members, and what keeps them apart from replicas.
  */
 #include "node/states/internal.h"
-#include "node/states/repair/repair.h"
 #include "node/states/standby/standby.h"
 #include "unit/node/fixture.h"
 
@@ -225,33 +224,6 @@ static void a_replica_that_has_promised_more_catches_up(void **state)
     assert_true(record_at(f, stale).has_version);
 }
 
-/* During a transfer of the leadership Raft takes no entry. So the proposal that
- * fills a batch has its callback called before it returns. */
-static void a_move_may_be_dropped_while_it_is_proposed(void **state)
-{
-    enum { MOVES_MAX = 100000 }; /* more than fit into a batch */
-    struct fixture *f = *state;
-    struct replica_set set;
-    struct node *leader;
-    struct node *other;
-    uint32_t count = 0;
-
-    (void)given_sandbox(f, "#{}");
-    leader = fixture_leader(f);
-    other = f->members[leader == f->node ? 1 : 0].node;
-    set = replica_set_of(leader);
-    assert_ok(consensus_transfer(leader, other->self->id));
-    do {
-        struct command command = {0};
-
-        replica_choice_stay(&set, &command);
-        assert_ok(state_moves_begin(leader, bytes_of("a", 1), set.created_epoch,
-                                    false, &command));
-        assert_true(++count < MOVES_MAX);
-    } while (leader->states->rereplication.count > 0);
-    assert_false(state_moves_include(leader, bytes_of("a", 1)));
-}
-
 int main(void)
 {
 #define TEST(name) \
@@ -262,7 +234,6 @@ int main(void)
         TEST(only_a_replica_that_is_not_frozen_promises),
         TEST(the_leader_cancels_a_takeover_without_a_successor),
         TEST(a_replica_that_has_promised_more_catches_up),
-        TEST(a_move_may_be_dropped_while_it_is_proposed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
