@@ -63,13 +63,16 @@ int merge_take_target(struct bytes raw, struct api_request *request,
 
 static const char *chain_tag(struct bytes options)
 {
+    if (options_have_job_states(options)) {
+        return "job_states";
+    }
     if (options_have_job_options(options)) {
         return "job_options";
     }
     return options_need_version_5(options) ? "periodic" : "chained";
 }
 
-/* That of a chained sandbox is {chained | periodic | job_options, Priority}. So
+/* That of a chained sandbox is {Tag, Priority}, with the tag of chain_tag(). So
  * members of earlier releases, which can't read its state, refuse the record.
  */
 static int read_priority(struct bytes raw, void *arg)
@@ -82,6 +85,9 @@ static int read_priority(struct bytes raw, void *arg)
                              : API_CHAIN_SINCE;
         if (options_have_job_options(request->options)) {
             request->since = OUTBOX_JOB_OPTIONS_SINCE;
+        }
+        if (options_have_job_states(request->options)) {
+            request->since = OUTBOX_JOB_STATES_SINCE;
         }
         raw = term_untag(raw, chain_tag(request->options));
     }

@@ -133,6 +133,16 @@ static int read_app(struct bytes raw, void *request)
                : TERM_MATCH(raw, AS_ATOM_IN(&name, 1, RELEASE_APP_SIZE_MAX));
 }
 
+/* Reads {none | failing | failed, Epoch}. */
+static int check_job_status(struct bytes raw, void *arg)
+{
+    uint64_t epoch;
+
+    (void)arg;
+    return TERM_MATCH_TUPLE(raw, AS_WORD(NULL, "none", "failing", "failed"),
+                            AS_U64(&epoch));
+}
+
 /* An option whose reader gives the reason itself. */
 struct argument {
     arguments_take_fn *take;
@@ -159,6 +169,7 @@ struct noted {
     bool needs_chains;
     bool needs_version_5;
     bool needs_version_6;
+    bool needs_version_7;
     uint8_t resolves;
 };
 
@@ -211,6 +222,9 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(CHAIN, "outbox"), AS_SWITCH(&noted->needs_version_5)},
         {IF(CHAIN, "job_options"), AS_SWITCH(&noted->needs_version_6)},
         {IF(CHAIN, "long_request_ids"), AS_SWITCH(&noted->needs_version_6)},
+        {IF(CHAIN, "job_states"), AS_SWITCH(&noted->needs_version_7)},
+        {IF(CHAIN, "job_status"),
+         AS_NOTED(&noted->needs_version_7, AS_CALL(check_job_status, NULL))},
         {IF(CHAIN, "app"), AS_CALL(read_app, request)},
         {IF(STORE, "store"),
          AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},
@@ -253,6 +267,8 @@ int arguments_options(struct bytes raw, struct api_request *request,
                            noted.needs_version_5 ? API_PERIODIC_SINCE : 0);
     arguments_need_version(
         request, noted.needs_version_6 ? OUTBOX_JOB_OPTIONS_SINCE : 0);
+    arguments_need_version(request,
+                           noted.needs_version_7 ? OUTBOX_JOB_STATES_SINCE : 0);
     request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
     if (request->traceparent.size > 0) {
         request->traceparent = pair_with(raw, request->traceparent);

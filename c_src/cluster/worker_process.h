@@ -23,6 +23,7 @@ enum {
     WORKER_READS_CHAINS = 1,    /* state/chain.h */
     WORKER_REPEATS_TIMERS = 2,  /* has periodic timers */
     WORKER_HAS_JOB_OPTIONS = 4, /* registry/outbox.h */
+    WORKER_HAS_JOB_STATES = 8,  /* idem; since cluster version 7 */
 };
 
 struct worker_process {
@@ -52,6 +53,9 @@ bool worker_process_repeats_timers(struct bytes bytes);
 
 /* Returns whether it may get sandboxes with the option `job_options`. */
 bool worker_process_has_job_options(struct bytes bytes);
+
+/* Returns whether it may get sandboxes with the option `job_states`. */
+bool worker_process_has_job_states(struct bytes bytes);
 
 /* Returns whether `pid` is a process number in the system with these texts. */
 bool worker_process_is_on(const struct worker_process *process,

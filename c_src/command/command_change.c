@@ -318,6 +318,13 @@ int apply_change(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
+    /* Only the present owner knows the jobs of a server. */
+    if (apply_has_version(apply, COMMAND_VERSION_7) &&
+        term_has(changes, "job_status") &&
+        term_u64(term_at(term_get(changes, "job_status"), 1)) !=
+            sandbox->epoch) {
+        return ERR_STALE_EPOCH;
+    }
     if (term_find(changes, ISOLATION_FIRST_KEY, &policy)) {
         return has_records ? enforce(apply, sandbox, policy, bytes_of(NULL, 0))
                            : isolate(apply, sandbox, policy);

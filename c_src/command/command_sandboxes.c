@@ -95,6 +95,11 @@ bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
         !worker_process_has_job_options(worker->process)) {
         return false;
     }
+    if (apply_has_version(apply, COMMAND_VERSION_7) &&
+        options_have_job_states(options) &&
+        !worker_process_has_job_states(worker->process)) {
+        return false;
+    }
     return worker_process_reads_chains(worker->process) &&
            (!apply_has_version(apply, COMMAND_VERSION_5) ||
             !options_need_version_5(options) ||

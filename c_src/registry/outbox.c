@@ -15,6 +15,11 @@ bool options_have_job_options(struct bytes options)
     return term_has(options, "job_options");
 }
 
+bool options_have_job_states(struct bytes options)
+{
+    return term_has(options, "job_states");
+}
+
 bool options_need_version_5(struct bytes options)
 {
     return term_has(options, "periodic_timers") || options_have_outbox(options);

@@ -3,6 +3,8 @@
  *
  *   outbox => true             only workers of cluster version 5 get it
  *   job_options => true        only workers of cluster version 6 get it
+ *   job_states => true         only workers of cluster version 7 get it
+ *   job_status => {Mark, Epoch} it has `failed` or `failing` jobs, or `none`
  *   restored => {Kind, Number} its state may lack acknowledged writes
  *
  * The server holds its jobs and messages whenever `restored` has changed. */
@@ -15,7 +17,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { OUTBOX_JOB_OPTIONS_SINCE = 6 }; /* a cluster version */
+/* Cluster versions. */
+enum { OUTBOX_JOB_OPTIONS_SINCE = 6, OUTBOX_JOB_STATES_SINCE = 7 };
 
 enum outbox_restore { OUTBOX_BACKUP, OUTBOX_COPY, OUTBOX_RECOVERY };
 
@@ -24,6 +27,10 @@ bool options_have_outbox(struct bytes options);
 /* Returns whether a server has had a job with a limit, a timeout or a backoff,
  * which earlier workers would ignore. */
 bool options_have_job_options(struct bytes options);
+
+/* Returns whether a server has had a job with states that earlier workers
+ * don't know, such as `failed`. */
+bool options_have_job_states(struct bytes options);
 
 /* Returns whether a sandbox has an outbox or periodic timers, which the same
  * workers can read. */

@@ -113,7 +113,8 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              running => quorate_sandbox_table:running(Table),
              provisional => quorate_sandbox_table:provisional(Table),
              surveys => true, chains => true, periodic_timers => true, config => true,
-             job_options => true, serves => State#state.serves, zone => State#state.zone},
+             job_options => true, job_states => true, serves => State#state.serves,
+             zone => State#state.zone},
     quorate_agent_reports:say(Member, attach, maps:merge(quorate_release:offer(), Body), State);
 effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     {Measured, #state{budget = Budget} = State1} = take_load(follow_processes(State)),

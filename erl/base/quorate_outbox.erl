@@ -14,7 +14,7 @@
 
 -export([new/2, number/1, item/2, find/2, put/3, remove/2, filter/2, map/2, items/1]).
 -export([failed/4, postpone/3, pause/2, changed/3, without_jobs/1, has_message/3]).
--export([corrected/2]).
+-export([corrected/2, has_job_states/1, is_failing/1]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
@@ -31,9 +31,11 @@
 %% The sandbox option `restored', which changes when acknowledged writes may have been lost.
 -type restore() :: {backup | copy | recovery, integer()} | none.
 -type key() :: {job, Name :: binary()} | {send, To :: quorate:id(), Stream :: serial()} | project.
-%% `at': the next attempt; only a job is saved as `running', or as `queued' for its limit. `result'
-%% waits for its callback. `obstacle': why a wait for a permit may not end. `salt': see job_id/2.
--type item() :: #{at := time() | running | queued | held, since := time(),
+%% `at': the next attempt; only a job is saved as `running', `failed', or as `queued' for its limit.
+%% `result' waits for its callback. `obstacle': why a wait for a permit may not end. `salt': see
+%% job_id/2. A held job with `failed_at' had failed.
+-type item() :: #{at := time() | running | queued | held | failed, since := time(),
+                  on_failure => keep, failed_at => time(),
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
                   backoff => {pos_integer(), pos_integer()},
@@ -59,7 +61,7 @@
                     projected := boolean(), work := #{key() => item()},
                     senders := #{sender() => position()}}.
 -type counts() :: #{jobs | messages | projections | held := non_neg_integer(),
-                    job_options => true}.
+                    failed | failing => pos_integer(), job_options | job_states => true}.
 
 -define(RETRY_MS, 1000).
 %% A sleeping server with held work wakes this often, to report it to the health checks again.
@@ -73,6 +75,10 @@
 -define(SKEW_MS, 1000).
 %% The limiter wakes a server whose job is queued. In case it is lost, so does the timer.
 -define(QUEUED_MAX_MS, 60000).
+%% A job is failing after this many failures in a row.
+-define(FAILURES_MIN, 3).
+%% Work that never wakes its server still needs the timer, for the counts in its message.
+-define(NEVER, (quorate_timers:never())).
 
 -spec new(Last :: serial(), restore() | unknown) -> outbox().
 new(Last, unknown) ->
@@ -204,11 +210,19 @@ usage(none) ->
 -spec count([item()]) -> non_neg_integer().
 count(Items) -> lists:sum([length(maps:get(messages, Item, [Item])) || Item <- Items]).
 
--spec status(time(), item()) -> running | waiting | queued | held.
+-spec status(time(), item()) -> running | waiting | queued | held | failed.
+status(_, #{at := failed}) -> failed;
 status(_, #{at := queued}) -> queued;
 status(_, #{at := held}) -> held;
 status(Now, #{at := At}) when is_integer(At), At > Now -> waiting;
 status(_, _) -> running.
+
+%% @doc Returns whether a job keeps failing, and has not given up.
+-spec is_failing(item()) -> boolean().
+is_failing(#{call := _, at := At, failures := Failures}) when At =/= failed, At =/= held ->
+    Failures >= ?FAILURES_MIN;
+is_failing(_) ->
+    false.
 
 %% @doc Returns the items whose time has come, the earliest first.
 -spec due(time(), outbox()) -> [{key(), item()}].
@@ -241,18 +255,17 @@ timer(Now, Outbox) ->
                        messages => count([Queue || #{messages := _} = Queue <- Items]),
                        projections => case find(project, Outbox) of none -> 0; _ -> 1 end,
                        held => count([Held || #{at := held} = Held <- Items])},
-            quorate_timers:once(lists:min(Times), note_job_options(Items, Counts))
+            quorate_timers:once(lists:min(Times),
+                                note_job_options(Items, lists:foldl(fun note_job/2, Counts, Items)))
     end.
 
 %% @doc Returns whether the server with these timers needs the sandbox option `job_options'.
 -spec has_job_options(quorate_timers:timers()) -> boolean().
-has_job_options(#{'$outbox' := Timer}) ->
-    case quorate_timers:message(Timer) of
-        #{job_options := true} -> true;
-        _ -> false
-    end;
-has_job_options(#{}) ->
-    false.
+has_job_options(Timers) -> needs_option(job_options, Timers).
+
+%% @doc The same for `job_states', which keeps a server away from workers of 0.6.0.
+-spec has_job_states(quorate_timers:timers()) -> boolean().
+has_job_states(Timers) -> needs_option(job_states, Timers).
 
 %% @doc Returns the id of a job, which is short enough for any provider's idempotency key.
 %% Where numbers may repeat, the job has a `salt': the time of its creation in nanoseconds.
@@ -318,6 +331,30 @@ pause_of(#{failures := Failures}) -> min(?RETRY_MS bsl min(Failures, 16), ?HOUR_
 
 checks(#{senders := Senders}) -> [check_at(Position) || Position <- maps:values(Senders)].
 
+needs_option(Option, #{'$outbox' := Timer}) ->
+    case quorate_timers:message(Timer) of
+        #{Option := true} -> true;
+        _ -> false
+    end;
+needs_option(_, #{}) ->
+    false.
+
+note_job(Item, Before) ->
+    Counts = case needs_job_states(Item) of
+                 true -> Before#{job_states => true};
+                 false -> Before
+             end,
+    case {Item, is_failing(Item)} of
+        {#{at := failed}, _} -> add_one(failed, Counts);
+        {_, true} -> add_one(failing, Counts);
+        {_, false} -> Counts
+    end.
+
+add_one(Key, Counts) -> Counts#{Key => maps:get(Key, Counts, 0) + 1}.
+
+needs_job_states(#{on_failure := keep}) -> true;
+needs_job_states(#{}) -> false.
+
 note_job_options([Item | _], Counts)
   when is_map_key(limit, Item); is_map_key(timeout, Item); is_map_key(backoff, Item);
        is_map_key(steps, Item) ->
@@ -327,6 +364,7 @@ note_job_options([], Counts) -> Counts.
 
 wake_at(Now, #{at := queued, queued_at := At}) ->
     Now + shortened(min(max(?RUNNING_MS, Now - At), ?QUEUED_MAX_MS));
+wake_at(_, #{at := failed}) -> ?NEVER;
 wake_at(Now, #{at := held}) -> Now + ?HELD_MS;
 wake_at(Now, #{at := running, since := Since}) -> Now + max(?RUNNING_MS, Now - Since);
 wake_at(_, #{at := At}) -> At.

@@ -44,6 +44,10 @@ rows(server) ->
      {max_long_request_ids, #{type => positive, default => 10000,
          meaning => "the limit for the ids of [calls with the option](servers.md#webhooks) "
              "`keep_for`"}},
+     {on_failure, #{type => {one_of, [keep, handle_async]}, implied => handle_async,
+         expected => ":keep or :handle_async",
+         meaning => "the default for its jobs. With `:keep`, a job that gives up [stays, and can "
+             "be retried](jobs.md#keeping-failed-jobs)"}},
      {history, #{type => custom, for => sandbox, off => false, undo => false,
          expected => "a boolean, or the keys :max_age (ms) and :max_size (bytes)",
          meaning => "keeps [earlier states](history.md): `true`, or the limits `max_age` and "
@@ -131,6 +135,10 @@ rows(job) ->
      {limit, #{type => custom, expected => "the name of a limit, or {Name, Tenant}",
          meaning => "a name, or `{name, tenant}`: [how many such jobs run in the "
              "cluster](job-limits.md)"}},
+     {on_failure, #{type => {one_of, [keep, handle_async]}, shown => "that of the server",
+         expected => ":keep or :handle_async",
+         meaning => "with `:keep`, the job [stays as failed](jobs.md#keeping-failed-jobs) after "
+             "its last attempt, and `handle_async/3` doesn't run"}},
      {if_exists, #{type => {one_of, [replace, keep]}, implied => replace,
          expected => ":replace or :keep",
          meaning => "with `:keep`, an [unfinished job with this name](jobs.md#periodic-jobs) "

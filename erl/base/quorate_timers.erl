@@ -9,7 +9,7 @@
 -export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
 -export([every/3, cron/3, with_message/2, next/2, failed/2, has_periodic/1, has_cron/1]).
 -export([restored/2, corrections/2, as_set/1]).
--export([once/2, at/1, message/1, failures/1, interval/1]).
+-export([once/2, never/0, at/1, message/1, failures/1, interval/1]).
 
 -export_type([timers/0, changes/0, timer/0, period/0]).
 
@@ -41,6 +41,10 @@
 %% @doc Returns a timer that fires once.
 -spec once(UnixMs :: pos_integer(), Message :: term()) -> timer().
 once(At, Message) -> {At, Message, 0}.
+
+%% @doc Returns the time for a timer that is only there for its message.
+-spec never() -> pos_integer().
+never() -> ?TIME_MAX.
 
 %% @doc Returns the Unix time in ms at which a timer is due.
 -spec at(timer()) -> pos_integer().

@@ -206,12 +206,11 @@ stored_timer(Timer) ->
               end,
     case Decoded of
         {ok, #{} = Given} ->
-            Counts = maps:with([jobs, messages, projections, held], Given),
+            Counts = maps:with([jobs, messages, projections, held, failed, failing], Given),
             Checked = maps:filter(fun(_, Count) -> IsCount(Count) end, Counts),
-            {?OUTBOX, {At, case Given of
-                               #{job_options := true} -> Checked#{job_options => true};
-                               #{} -> Checked
-                           end, 0}};
+            Needs = maps:filter(fun(_, Is) -> Is =:= true end,
+                                maps:with([job_options, job_states], Given)),
+            {?OUTBOX, {At, maps:merge(Checked, Needs), 0}};
         _ ->
             {mark(Key), list_to_tuple([At, mark(Message) | Rest])}
     end.

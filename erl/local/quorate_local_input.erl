@@ -8,7 +8,7 @@
 
 -define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
                      sleep_after, placement, history, timers, periodic_timers, patches, store,
-                     budget, app, outbox, job_options, long_request_ids]).
+                     budget, app, outbox, job_options, job_states, job_status, long_request_ids]).
 
 -spec id(term()) -> quorate:id().
 id(Id) when is_binary(Id), byte_size(Id) >= 1, byte_size(Id) =< 255 -> Id;
@@ -73,8 +73,12 @@ is_valid(Key, Value) when Key =:= conflict; Key =:= allow_move; Key =:= worker -
 is_valid(Key, Value) when Key =:= limit; Key =:= seq; Key =:= required ->
     is_integer(Value) andalso Value > 0;
 is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= patches;
-                          Key =:= outbox; Key =:= job_options; Key =:= long_request_ids ->
+                          Key =:= outbox; Key =:= job_options; Key =:= job_states;
+                          Key =:= long_request_ids; Key =:= failed_jobs ->
     Value =:= true;
+is_valid(job_status, {Mark, Epoch}) ->
+    lists:member(Mark, [none, failing, failed]) andalso is_integer(Epoch);
+is_valid(job_status, _) -> false;
 is_valid(budget, Budget) ->
     case quorate_spec:check_budget(Budget) of
         ok -> true;

@@ -69,7 +69,7 @@ wake(Id, Far) ->
         [_ | _] -> persist(fun() -> quorate_client:wake(Id, #{}) end)
     end.
 
-is_relative(#{key := '$outbox'}) -> true;
+is_relative(#{key := '$outbox', at := At}) -> At =/= quorate_timers:never();
 is_relative(#{every := _}) -> true;
 is_relative(#{cron := _}) -> true;
 is_relative(#{failures := Failures}) -> Failures > 0.

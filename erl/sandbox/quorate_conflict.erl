@@ -211,6 +211,7 @@ allow_timers({value, {ok, {quorate_server, _, _}} = Value}, Chain, Beginning) ->
              {outbox, HasOutbox},
              {job_options, quorate_outbox:has_job_options(Timers)
                                orelse quorate_timers:has_cron(Timers)},
+             {job_states, quorate_outbox:has_job_states(Timers)},
              {periodic_timers, quorate_timers:has_periodic(Timers)}],
     Needed = [Option || {Option, true} <- Needs],
     case Needed -- maps:keys(Options) of

@@ -66,7 +66,8 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
     case {Role, Start} of
         {server, {chain, Store}} ->
             maps:merge(Context#{chain => Store},
-                       maps:with([periodic_timers, job_options, long_request_ids], Options));
+                       maps:with([periodic_timers, job_options, job_states, job_status,
+                                  long_request_ids], Options));
         {open, {chain, Store}} when is_map_key(isolation, Options) ->
             Context#{timer_keys => maps:keys(quorate_chain_store:timers(Store))};
         _ -> Context

@@ -69,6 +69,7 @@
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
                      isolation => quorate:policy(), project => boolean(),
                      project_concurrency => pos_integer(), app => atom(),
+                     on_failure => keep | handle_async,
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
@@ -97,6 +98,7 @@
 -type job_options() :: quorate:opts(#{max_attempts => pos_integer(), timeout => timeout(),
                                       backoff => pos_integer() | {pos_integer(), pos_integer()},
                                       if_exists => replace | keep,
+                                      on_failure => keep | handle_async,
                                       limit => limit_name() | {limit_name(), Tenant :: term()}}).
 -type limit_name() :: atom() | binary() | string().
 -type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(),
@@ -104,7 +106,8 @@
                                                              rate => rate()})}).
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
 -type job() :: #{id := binary(), key := binary(), attempt := pos_integer(), run := pos_integer()}.
--type work() :: #{kind := job | message | projection, status := running | waiting | queued | held,
+-type work() :: #{kind := job | message | projection,
+                  status := running | waiting | queued | held | failed,
                   limit => binary(), tenant => binary(), queued_at => integer(),
                   since := integer(), failures := non_neg_integer(), at => integer(),
                   reason => binary(), name => term(), id => binary(), call => term(),

@@ -99,7 +99,9 @@ static bool is_avoided(const struct node *node, size_t i,
            (choice->is_move && row->is_crowded) ||
            (row->lacks_chains && options_are_chained(choice->options)) ||
            (row->lacks_periodic && options_need_version_5(choice->options)) ||
-           (row->is_old && options_have_job_options(choice->options)) ||
+           (row->lacks_job_options &&
+            options_have_job_options(choice->options)) ||
+           (row->is_old && options_have_job_states(choice->options)) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_local *)table->workers[i]->user_data)

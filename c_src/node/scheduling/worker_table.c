@@ -165,7 +165,9 @@ static void write_row(struct node *node, struct worker *worker,
     /* A lease keeps its features, so they are not decoded for each claim. */
     row->is_old = worker->lease != 0 &&
                   (row->is_old || row->lease != worker->lease) &&
-                  !worker_process_has_job_options(worker->process);
+                  !worker_process_has_job_states(worker->process);
+    row->lacks_job_options =
+        row->is_old && !worker_process_has_job_options(worker->process);
     row->lacks_periodic =
         row->is_old && !worker_process_repeats_timers(worker->process);
     row->lacks_chains =

@@ -54,14 +54,15 @@ struct group_claim {
 /* What placement/ doesn't know of a worker. */
 struct worker_row {
     uint64_t lease;
-    uint64_t id;         /* members_id_of() its name */
-    uint32_t tally;      /* of one group, while its sandboxes are counted */
-    bool is_starting;    /* accepts only what its own node creates */
-    bool is_crowded;     /* many sandboxes are about to come */
-    bool lacks_code;     /* of some modules */
-    bool is_old;         /* has a lease, and no options for jobs */
-    bool lacks_periodic; /* is old, and has no periodic timers either */
-    bool lacks_chains;   /* is old, and can't read chains either */
+    uint64_t id;            /* members_id_of() its name */
+    uint32_t tally;         /* of one group, while its sandboxes are counted */
+    bool is_starting;       /* accepts only what its own node creates */
+    bool is_crowded;        /* many sandboxes are about to come */
+    bool lacks_code;        /* of some modules */
+    bool is_old;            /* has a lease, and can't keep failed jobs */
+    bool lacks_job_options; /* is old, and has no options for jobs either */
+    bool lacks_periodic;    /* is old, and has no periodic timers either */
+    bool lacks_chains;      /* is old, and can't read chains either */
     uint64_t full_until_ms;
 };
 

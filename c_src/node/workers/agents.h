@@ -82,6 +82,7 @@ struct agent {
     bool reads_chains;
     bool repeats_timers;
     bool has_job_options;
+    bool has_job_states;
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */

@@ -242,12 +242,16 @@ static uint8_t served(const struct agent *agent)
 
 static uint8_t features_of(const struct node *node, const struct agent *agent)
 {
+    bool has_job_states =
+        agent->has_job_states && node->machine.version >= COMMAND_VERSION_7;
+
     if (node->machine.version < COMMAND_VERSION_4) {
         return 0;
     }
     return (uint8_t)((agent->reads_chains ? WORKER_READS_CHAINS : 0) |
                      (agent->repeats_timers ? WORKER_REPEATS_TIMERS : 0) |
-                     (agent->has_job_options ? WORKER_HAS_JOB_OPTIONS : 0));
+                     (agent->has_job_options ? WORKER_HAS_JOB_OPTIONS : 0) |
+                     (has_job_states ? WORKER_HAS_JOB_STATES : 0));
 }
 
 /* Proposes a command with the agent's process. Its features are left out until
@@ -387,6 +391,7 @@ static void attach(struct node *node, struct link *link,
     agent->reads_chains = message->reads_chains;
     agent->repeats_timers = message->repeats_timers;
     agent->has_job_options = message->has_job_options;
+    agent->has_job_states = message->has_job_states;
     agent->releases_told = 0;
     agent->zone_due_ms = 0;
     agent->serves = message->serves;

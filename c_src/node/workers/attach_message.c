@@ -77,6 +77,7 @@ int attach_message_read(struct bytes body, struct attach_message *ret_message)
         {"chains", AS_BOOL(&message.reads_chains)},
         {"periodic_timers", AS_BOOL(&message.repeats_timers)},
         {"job_options", AS_BOOL(&message.has_job_options)},
+        {"job_states", AS_BOOL(&message.has_job_states)},
         {"releases", AS_CALL(read_releases, &message.releases)},
         {"zone", AS_BINARY_IN(&message.zone, 0, LOCATION_NAME_SIZE_MAX)},
         {"serves", AS_CALL(attach_message_serves, &message.serves)},

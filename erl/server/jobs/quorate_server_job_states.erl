@@ -9,6 +9,7 @@
 %%   running    an attempt is counted. Its run starts after that write; if the server then finds
 %%              no run, a crash has interrupted it
 %%   finished   has a `result', and waits for handle_async/3, whose write removes the job
+%%   failed     has given up, and stays with its steps until an operator decides
 %%   held       belongs to an earlier state that has returned (quorate_outbox_return)
 %% '''
 %%
@@ -19,8 +20,9 @@
 
 -export([new/3, replacing/2, state/1, move/3, check/3, runs/1]).
 
--type state() :: scheduled | queued | running | finished | held.
--type move() :: queue | count | withdraw | cut
+-type state() :: scheduled | queued | running | finished | failed | held.
+-type move() :: queue | count | withdraw | cut | retry | {keep, Reason :: term()}
+              | {abandon, Result :: binary()}
               | {save_step, Name :: binary(), quorate_server_steps:outcome()}
               | {snooze, Ms :: non_neg_integer()} | {fail, Reason :: term()}
               | {give_up, Reason :: term(), Result :: binary()} | {succeed, Result :: binary()}
@@ -37,12 +39,19 @@
          {snooze,    running,   scheduled},
          {fail,      running,   scheduled},
          {give_up,   running,   finished},  % the last attempt has failed
+         {keep,      running,   failed},    % the same, with `on_failure => keep'
          {succeed,   running,   finished},
+         {retry,     failed,    scheduled}, % by an operator
+         {retry,     scheduled, scheduled},
+         {abandon,   failed,    finished},  % by an operator, so that handle_async/3 gets the error
+         {abandon,   scheduled, finished},
+         {abandon,   queued,    finished},
          {postpone,  scheduled, scheduled}, % the state can't be loaded, or the outbox is full
          {postpone,  queued,    scheduled},
          {postpone,  finished,  finished},  % also when handle_async/3 fails
          {release,   held,      scheduled}, % by an operator
          {release,   held,      finished},
+         {release,   held,      failed},
          {release,   scheduled, scheduled},
          {release,   finished,  finished}]).
 
@@ -66,6 +75,7 @@ replacing(_, Job) ->
 
 -spec state(quorate_outbox:item()) -> state().
 state(#{at := held}) -> held;
+state(#{at := failed}) -> failed;
 state(#{result := _}) -> finished;
 state(#{at := queued}) -> queued;
 state(#{at := running}) -> running;
@@ -122,6 +132,13 @@ change({fail, Reason}, Now, Job) ->
                             quorate_outbox:failed(Reason, Now, ?PAUSE_MAX_MS, Job));
 change({give_up, Reason, Result}, Now, Job) ->
     finish(Result, Now, change({fail, Reason}, Now, Job));
+change({keep, Reason}, Now, Job) ->
+    (change({fail, Reason}, Now, Job))#{at := failed, failed_at => Now};
+change(retry, Now, Job) ->
+    quorate_outbox:postpone(Now, 0, maps:without([failed_at, error, reason],
+                                                 Job#{since := Now, attempts := 0, failures := 0}));
+change({abandon, Result}, Now, Job) ->
+    change({succeed, Result}, Now, Job);
 change({succeed, Result}, Now, Job) ->
     finish(Result, Now, Job#{failures := 0});
 change({postpone, Ms}, Now, Job) ->
@@ -138,4 +155,5 @@ uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
 put_step(Field, Name, Value, Job) -> Job#{Field => (maps:get(Field, Job, #{}))#{Name => Value}}.
 
 finish(Result, Now, Job) ->
-    maps:without([steps, step_errors, step_events], Job#{at := Now, result => Result}).
+    maps:without([steps, step_errors, step_events, error, failed_at],
+                 Job#{at := Now, result => Result}).

@@ -35,8 +35,11 @@ add({job, Name, Call, #{if_exists := IfExists} = Fields}, Meta, Server) ->
         true -> Server;
         false -> add({job, Name, Call, maps:remove(if_exists, Fields)}, Meta, Server)
     end;
-add({job, Name, Call, Fields}, Meta, Before) ->
+add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
     Key = key(Name),
+    ok = quorate_server_failures:log_dropped([{Key, find(Key, Before)}],
+                                             "a new job has the same name", Id),
+    Fields = quorate_server_failures:with_default(Given, Before),
     Job = quorate_server_job_states:new(quorate_server_table:now(), Call,
                                         count_replaced(Name, Meta, Fields, Before)),
     Server = change(fun(Earlier) ->
@@ -45,18 +48,26 @@ add({job, Name, Call, Fields}, Meta, Before) ->
         quorate_outbox:put(Key, with_number(Next, Item), Outbox)
     end, quorate_server_batch:effect({cancel_task, Name}, Meta, Before)),
     #{number := Number} = find(Key, Server),
-    case quorate_server_job_states:state(Job) of
-        %% A server without a saved state never sleeps, but should while its job is queued.
-        queued -> quorate_server_batch:keep_state(Server);
-        running -> quorate_server_batch:effect({job, {Key, Number}}, Meta, Server)
+    Start = {job, {Key, Number}},
+    case {quorate_server_job_states:state(Job), Fields} of
+        %% A server without a saved state never sleeps, but should with a queued or failed job.
+        {queued, _} -> quorate_server_batch:keep_state(Server);
+        {running, #{on_failure := keep}} ->
+            quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
+        {running, _} -> quorate_server_batch:effect(Start, Meta, Server)
     end.
 
 %% @doc Removes the job with this name. The caller ends its task.
 -spec cancel(Name :: term(), #server{}) -> #server{}.
-cancel(Name, Server) ->
+cancel(Name, #server{id = Id} = Server) ->
     case exists(Name, Server) of
-        true -> change(fun(Outbox) -> quorate_outbox:remove(key(Name), Outbox) end, Server);
-        false -> Server
+        true ->
+            Key = key(Name),
+            ok = quorate_server_failures:log_dropped([{Key, find(Key, Server)}],
+                                                     "a callback has cancelled them", Id),
+            change(fun(Outbox) -> quorate_outbox:remove(Key, Outbox) end, Server);
+        false ->
+            Server
     end.
 
 -spec exists(Name :: term(), #server{}) -> boolean().
@@ -191,13 +202,14 @@ with_number(Number, Job) ->
         _ -> Job#{number => Number}
     end.
 
-run({{job, Encoded}, _} = Job, #{call := Call, attempts := Attempt, max := Max} = Item, Meta,
+run({{job, Encoded}, _} = Job, #{call := Call, attempts := Attempt} = Item, Meta,
     #server{id = Id, epoch = Epoch, arguments = #{key := Key}} = Server) ->
     Name = quorate_etf:decode(Encoded),
     About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
     Timeout = maps:get(timeout, Item, infinity),
     Run = (quorate_server_run:new(Id, Epoch, Name))#run{
-            job = Job, max_attempts = Max, deadline = test_deadline(Timeout),
+            job = Job, max_attempts = quorate_server_failures:max_attempts(Item, Server),
+            is_kept = is_map_key(on_failure, Item), deadline = test_deadline(Timeout),
             about = About#{run => quorate_server_job_states:runs(Item), key => Key}},
     Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
     Metadata = with_limit(Item, About#{name => Name}),
@@ -227,34 +239,55 @@ ended({ok, {?SNOOZE, Ms}}, Key, Item, Server) ->
     save_now(note_item(Key, move({snooze, Ms}, Item), Server));
 ended({ok, _} = Result, Key, Item, #server{id = Id} = Server) ->
     case fits(Result) of
-        true -> ok;
+        true ->
+            store(Key, move({succeed, encode(Result)}, Item), Server);
         false ->
-            ok = log_end(Key, "its result is larger than 16 MiB", {limit, size}, Id),
-            ok = (quorate_host:stops()):count_failed(Id)
-    end,
-    store(Key, move({succeed, encode(Result)}, Item), Server);
-ended({exit, Reason}, Key, #{attempts := Attempts, max := Max} = Item, Server)
-  when Attempts < Max ->
-    save_now(note_item(Key, move({fail, cause(Reason)}, Item), Server));
-ended({exit, Reason} = Result, Key, Item, #server{id = Id} = Server) ->
-    ok = (quorate_host:stops()):count_failed(Id),
-    save_now(store(Key, move({give_up, cause(Reason), encode(Result)}, Item), Server)).
+            ok = log_end(Key, "its result is larger than 16 MiB", {limit, size},
+                         is_map_key(on_failure, Item), Id),
+            save_now(give_up({limit, size}, Key, Item, Server))
+    end;
+ended({exit, Reason}, Key, Item, Server) ->
+    save_now(case is_last_attempt(Item, Server) of
+                 true -> give_up(Reason, Key, Item, Server);
+                 false -> note_item(Key, move({fail, cause(Reason)}, with_error(Reason, Item)),
+                                    Server)
+             end).
+
+is_last_attempt(none, _) -> false;
+is_last_attempt(#{attempts := Attempts} = Item, Server) ->
+    Attempts >= quorate_server_failures:max_attempts(Item, Server).
+
+give_up(Reason, Key, #{on_failure := keep} = Item, Server) ->
+    Failed = move({keep, cause(Reason)}, with_error(Reason, Item)),
+    ok = quorate_server_failures:gave_up(Key, Failed, Reason, Server),
+    note_item(Key, Failed, Server);
+give_up(Reason, Key, Item, Server) ->
+    Finished = move({give_up, cause(Reason), encode({exit, Reason})}, Item),
+    ok = quorate_server_failures:gave_up(Key, Finished, Reason, Server),
+    store(Key, Finished, Server).
+
+with_error(Reason, #{on_failure := keep} = Item) ->
+    Item#{error => quorate_server_outbox:encode_reason(Reason)};
+with_error(_, Item) ->
+    Item.
 
 interrupted({Key, _} = Job, #server{id = Id} = Server) ->
-    case find_job(Job, Server) of
-        #{attempts := Attempts, max := Max} when Attempts >= Max ->
-            ok = log_end(Key, "a crash of the server or its node has interrupted its last attempt",
-                         interrupted, Id);
-        _ ->
-            ok
+    Item = find_job(Job, Server),
+    case is_last_attempt(Item, Server) of
+        true -> log_end(Key, "a crash of the server or its node has interrupted its last attempt",
+                        interrupted, is_map_key(on_failure, Item), Id);
+        false -> ok
     end,
     done(Job, {exit, interrupted}, Server).
 
 %% For the ends that no run has logged.
-log_end({job, Name}, Cause, Reason, Id) ->
-    logger:error("quorate: the job ~0tP of server ~ts gives up, because ~ts; handle_async/3 gets "
-                 "the error ~0tp", [quorate_etf:decode(Name), 20, quorate_log:text(Id), Cause,
-                                    Reason]),
+log_end({job, Name}, Cause, Reason, IsKept, Id) ->
+    Next = case IsKept of
+               true -> "it is kept with the error ~0tp";
+               false -> "handle_async/3 gets the error ~0tp"
+           end,
+    logger:error("quorate: the job ~0tP of server ~ts gives up, because ~ts; " ++ Next,
+                 [quorate_etf:decode(Name), 20, quorate_log:text(Id), Cause, Reason]),
     count_exit(Reason).
 
 count_exit(Reason) -> (quorate_host:worker()):count_exception(job, {exception, exit, Reason, []}).

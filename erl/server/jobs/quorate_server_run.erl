@@ -128,11 +128,12 @@ note_progress(#run{flags = Flags}) -> atomics:put(Flags, ?PROGRESS, 1).
 
 %% @doc For the log of a job's failure: which attempt has failed, and what follows.
 -spec describe_attempt(run()) -> {Attempt :: unicode:chardata(), Next :: string()}.
-describe_attempt(#run{about = #{attempt := Counted}, max_attempts = Max, flags = Flags}) ->
+describe_attempt(#run{about = #{attempt := Counted}, max_attempts = Max, flags = Flags} = Run) ->
     Attempt = case atomics:get(Flags, ?PROGRESS) of 0 -> Counted; 1 -> 1 end,
-    {io_lib:format("attempt ~b of ~b", [Attempt, Max]),
+    {io_lib:format("attempt ~b of ~b", [Attempt, max(Attempt, Max)]),
      case Attempt < Max of
          true -> "it is repeated after a pause";
+         false when Run#run.is_kept -> "that was its last attempt, and it is kept for retry_jobs";
          false -> "that was its last attempt, and handle_async/3 gets the error"
      end}.
 

@@ -12,6 +12,7 @@
               job = none :: quorate_server_jobs:job() | none,
               about :: quorate_server:job() | undefined,
               max_attempts = 1 :: pos_integer(),
+              is_kept = false :: boolean(), % after its last attempt
               %% The Unix time of the job's timeout, if that follows the clock of a test.
               deadline = infinity :: integer() | infinity,
               %% Only within steps: a flag for each of them, which a kept event sets.

@@ -106,13 +106,13 @@ cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Tasks} = Server
     end,
     publish(Server#server{tasks = lists:foldl(fun kill_named/2, Tasks, maps:keys(Names))}).
 
-%% @doc Between two batches: closes the ended runs, except those whose job is still in the outbox.
+%% @doc Between two batches: closes the ended runs, except those whose job is unfinished.
 -spec close_saved(#server{}) -> #server{}.
 close_saved(#server{tasks = #tasks{ended = Ended}} = Server) when map_size(Ended) =:= 0 ->
     Server;
 close_saved(#server{tasks = #tasks{ended = Ended} = Tasks} = Server) ->
     Saved = [Name || #run{name = Name, job = Job} <- maps:values(Ended),
-                     Job =:= none orelse quorate_server_outbox:find_job(Job, Server) =:= none],
+                     Job =:= none orelse is_over(quorate_server_outbox:find_job(Job, Server))],
     Server#server{tasks = lists:foldl(fun close/2, Tasks, Saved)}.
 
 %% @doc Tells the worker the numbers of the oldest and the newest task. The numbers rise with each
@@ -185,6 +185,9 @@ execute(Fun) ->
             ok = quorate_server_run_tree:kill_own(),
             erlang:raise(Class, Reason, Stack)
     end.
+
+is_over(none) -> true;
+is_over(Job) -> quorate_server_job_states:state(Job) =:= failed.
 
 jobs_in(#run{job = none}) -> 0;
 jobs_in(#run{}) -> 1.

@@ -159,6 +159,7 @@ module(#server{id = Id, arguments = Arguments}) -> quorate_server_finder:find(Id
 encode_reason(Reason) ->
     Forms = case Reason of
                 {exception, Class, Why, _} -> [Reason, {exception, Class, Why, []}];
+                {Why, [{_, _, _, _} | _]} -> [Reason, {Why, []}];
                 _ -> [Reason]
             end,
     quorate_untrusted:encode(case [F || F <- Forms, erlang:external_size(F) =< ?REASON_MAX] of

@@ -2,8 +2,8 @@
 %% @private
 %% @doc Answers the requests to the outbox of a server (quorate_outbox_client:request/2). Other
 %% servers deliver messages, or ask whether a message is still queued. Operators have the outbox
-%% saved, release or discard work, or have the state projected again. A part of the server's
-%% process.
+%% saved, release or discard work, decide on failed jobs, or have the state projected again. A part
+%% of the server's process.
 -module(quorate_server_outbox_api).
 
 -include("../quorate_server_process.hrl").
@@ -50,6 +50,8 @@ handle(skip_pauses, Server) ->
            end,
     {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> quorate_outbox:map(Skip, Outbox) end,
                                            Server)};
+handle({jobs, Action, Choices}, Server) ->
+    quorate_server_failures:change(Action, Choices, Server);
 %% Attempts now (`release') or drops (`discard') all items with a status, such as `held' or
 %% `waiting'.
 handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
@@ -80,6 +82,10 @@ reproject({ok, Server}) ->
 reproject(Failed) ->
     Failed.
 
+%% A job that had failed before it was held runs only after retry_jobs/2.
+change(release, _, {Key, #{failed_at := _} = Job}, Outbox) ->
+    quorate_outbox:put(Key, quorate_server_job_states:check(release, Job, Job#{at := failed}),
+                       Outbox);
 %% quorate_server_sender:release/1 also lets the server exceed its limits, if the item is a queue
 %% that is stuck in a cycle of full outboxes.
 change(release, Now, {Key, Item}, Outbox) ->

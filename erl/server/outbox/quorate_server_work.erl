@@ -78,10 +78,13 @@ progress(Id) ->
                     _ -> false
                 end,
     case quorate_outbox_client:read(Id) of
-        {ok, [], _} when IsWorking -> {ok, [{Id, unfinished}]};
-        {ok, [], Version} -> {ok, [{Id, Version}]};
-        {ok, [_ | _], _} -> {ok, [{Id, unfinished}]};
-        {error, Reason} -> {error, Reason}
+        {ok, Work, Version} ->
+            case IsWorking orelse lists:any(fun(#{status := Each}) -> Each =/= failed end, Work) of
+                true -> {ok, [{Id, unfinished}]};
+                false -> {ok, [{Id, Version}]}
+            end;
+        {error, Reason} ->
+            {error, Reason}
     end.
 
 %% A server answers `save' after the casts in its mailbox. The request could crash a sandbox that is

@@ -88,7 +88,8 @@ expire_requests(Now, #server{options = Options, data = Data} = Server) ->
 delete(#server{data = #data{store = Store} = Data} = Server) ->
     Cleared = Data#data{state = unloaded, store = quorate_server_value:clear(Store),
                         renewals = #{}, must_write = true},
-    #server{batch = Batch} = Changed = effect(deleted, #{}, change(Cleared, Server)),
+    Dropped = #{dropped => quorate_outbox:items(quorate_server_value:outbox(Store))},
+    #server{batch = Batch} = Changed = effect(deleted, Dropped, change(Cleared, Server)),
     Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
 
 change(Data, #server{batch = none, data = Before} = Server) ->

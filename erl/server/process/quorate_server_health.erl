@@ -129,6 +129,8 @@ warn_held(Count, Id) ->
 %% ahead, or if it is a projection that lags.
 problem(_, Key, #{at := held}) ->
     [{held, kind(Key)}];
+problem(_, _, #{at := failed}) ->
+    []; % the members count these, by quorate_server_job_mark
 problem(_, project, #{obstacle := Text}) ->
     [{projection, Text}];
 problem(_, _, #{at := queued, obstacle := Text}) ->

@@ -525,7 +525,8 @@ run_effect({sleep, _}, #server{id = Id} = Server) ->
 run_effect({sleep_when_done, _}, Server) ->
     Server#server{is_stopping = true};
 %% A callback after the deletion, such as handle_undelivered/4, may have saved a new state.
-run_effect({deleted, _}, #server{data = #data{store = Store}} = Server) ->
+run_effect({deleted, #{dropped := Items}}, #server{data = #data{store = Store}} = Server) ->
+    ok = quorate_server_failures:log_dropped(Items, "it is deleted", Server#server.id),
     Deleted = Server#server{is_deleted = quorate_server_value:is_empty(Store), is_stopping = false},
     abandon_waiting(deleted, quorate_server_tasks:cancel_all("is deleted", Deleted)).
 

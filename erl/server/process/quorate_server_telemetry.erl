@@ -7,7 +7,7 @@
 
 -include("../quorate_server.hrl").
 
--export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2]).
+-export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
 
 -type identity() :: {module(), Key :: binary()} | undefined.
 -type ending() :: {stop | exception, Metadata :: map()}.
@@ -65,6 +65,17 @@ permit(For, Ms) ->
                        end,
             quorate_telemetry:execute([quorate, server, permit],
                                       #{wait => erlang:convert_time_unit(Ms, millisecond, native)},
+                                      Metadata#{module => Module, key => Key});
+        _ ->
+            ok
+    end.
+
+%% @doc Tells that a job has given up after this many attempts.
+-spec gave_up(non_neg_integer(), map()) -> ok.
+gave_up(Attempts, Metadata) ->
+    case {quorate_telemetry_handlers:any(), get(?IDENTITY)} of
+        {true, {Module, Key}} ->
+            quorate_telemetry:execute([quorate, server, job, give_up], #{attempts => Attempts},
                                       Metadata#{module => Module, key => Key});
         _ ->
             ok

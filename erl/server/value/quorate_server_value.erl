@@ -24,7 +24,7 @@
 -export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/5, clear/1, write/4]).
 -export([configure/2, timers/1, change_timers/2, has_pins/1, keep_state/1, is_kept/1]).
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
-         has_unsaved_outbox/1, awaits_removal/1, has_job_options/1]).
+         has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
 
 -export_type([store/0]).
 
@@ -175,6 +175,9 @@ has_pins(#store{storage = Storage}) -> (quorate_host:storage()):has_pins(Storage
 
 -spec has_job_options(store()) -> boolean().
 has_job_options(#store{storage = Storage}) -> (quorate_host:storage()):has_job_options(Storage).
+
+-spec has_job_states(store()) -> boolean().
+has_job_states(#store{storage = Storage}) -> (quorate_host:storage()):has_job_states(Storage).
 
 -spec requests(store()) -> quorate_server_requests:requests().
 requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);

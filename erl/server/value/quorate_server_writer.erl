@@ -14,7 +14,7 @@
 -module(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
--export([state/1, restore/1, prepare/3, write_timers/2, has_job_options/1]).
+-export([state/1, restore/1, prepare/3, write_timers/2, has_job_options/1, has_job_states/1]).
 
 -export_type([storage/0]).
 
@@ -24,6 +24,7 @@
 -callback timers(Storage :: term()) -> quorate_timers:timers().
 -callback restore(Storage :: term()) -> quorate_outbox:restore() | unknown.
 -callback has_job_options(Storage :: term()) -> boolean().
+-callback has_job_states(Storage :: term()) -> boolean().
 -callback has_pins(Storage :: term()) -> boolean().
 -callback configure(Options :: map(), Storage :: term()) -> Storage :: term().
 -callback delete_history(Storage :: term()) -> Storage :: term().
@@ -39,6 +40,8 @@
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   has_job_options :: boolean(), % idem, `job_options'
+                  has_job_states :: boolean(), % idem, `job_states'
+                  job_mark :: quorate_server_job_mark:mark(),
                   has_long_ids :: boolean(), % idem, `long_request_ids'
                   change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
@@ -64,6 +67,8 @@ new(#{id := Id, epoch := Epoch} = Context) ->
     count_work(#storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
                         may_repeat = is_map_key(periodic_timers, Context),
                         has_job_options = is_map_key(job_options, Context),
+                        has_job_states = is_map_key(job_states, Context),
+                        job_mark = quorate_server_job_mark:of_options(Context),
                         has_long_ids = is_map_key(long_request_ids, Context)}).
 
 %% @doc Returns the stored value. An isolated server has to decode it first.
@@ -83,6 +88,10 @@ restore(#storage{chain = Chain}) -> quorate_chain_store:restore(Chain).
 %% @doc Returns whether the sandbox is known to have the option `job_options'.
 -spec has_job_options(storage()) -> boolean().
 has_job_options(#storage{has_job_options = Has}) -> Has.
+
+%% @doc The same for `job_states'.
+-spec has_job_states(storage()) -> boolean().
+has_job_states(#storage{has_job_states = Has}) -> Has.
 
 -spec has_pins(storage()) -> boolean().
 has_pins(#storage{chain = none}) -> false;
@@ -118,7 +127,8 @@ prepare(Value, Requests, #storage{change = Change} = Storage) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
     Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
-    Needs = maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)),
+    ForTimers = maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)),
+    Needs = with_job_states(Timers, ForTimers, Storage),
     case with_outbox(Value, Timers, with_job_options(Timers, Needs, Storage), Storage) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
@@ -163,9 +173,9 @@ encode({Tag, Format, Fields}, Requests) ->
     [{head, <<Head:HeadSize/binary, ?MAP_EXT, (Count + 1):32>>}, {fields, Pairs}, {key, Key}
      | Requests].
 
-%% Publishes the number of items in the outbox for the dashboard. The counts are checked, since an
-%% isolated server can store anything there.
-count_work(#storage{id = Id, epoch = Epoch, waiting = Before} = Storage) ->
+%% Publishes the number of items in the outbox for the dashboard, and marks failed jobs. The counts
+%% are checked, since an isolated server can store anything there.
+count_work(#storage{id = Id, epoch = Epoch, waiting = Before, job_mark = Mark} = Storage) ->
     Counts = outbox_counts(timers(Storage)),
     Count = lists:sum([N || N <- maps:values(maps:with([jobs, messages, projections], Counts)),
                             is_integer(N), N > 0, N < 1 bsl 16]),
@@ -173,7 +183,8 @@ count_work(#storage{id = Id, epoch = Epoch, waiting = Before} = Storage) ->
         Before -> ok;
         _ -> quorate_server_findings:put_waiting(Id, Epoch, Count)
     end,
-    Storage#storage{waiting = Count}.
+    Storage#storage{waiting = Count,
+                    job_mark = quorate_server_job_mark:follow(Counts, Mark, {Id, Epoch})}.
 
 %% The timer that wakes the server for its outbox has the counts of the items as its message.
 outbox_counts(#{'$outbox' := Timer}) ->
@@ -233,6 +244,14 @@ with_job_options(Timers, Needs, #storage{has_job_options = false}) ->
 with_job_options(_, Needs, _) ->
     Needs.
 
+%% The option `job_states' keeps the sandbox away from workers of 0.6.0, which would give the error
+%% of a job that is to be kept to handle_async/3, and crash on a failed job.
+with_job_states(Timers, Needs, #storage{has_job_states = Has}) ->
+    case Has orelse not quorate_outbox:has_job_states(Timers) of
+        true -> Needs;
+        false -> Needs#{job_states => true}
+    end.
+
 %% The option `outbox' keeps the sandbox away from workers that can't read an outbox or its timer;
 %% `unknown' means that the sandbox lacks it. `patches' is dropped, since write/4 would take the
 %% whole change for optional.
@@ -251,10 +270,11 @@ chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
         {ok, Chain, Options} ->
             {ok, with_history(Storage#storage{chain = Chain,
                                               may_repeat = is_map_key(periodic_timers, Options),
-                                              has_job_options = is_map_key(job_options, Options)})};
+                                              has_job_options = is_map_key(job_options, Options),
+                                              has_job_states = is_map_key(job_states, Options)})};
         %% Members of an earlier release.
         {error, {badarg, {unknown_option, Key}}}
-          when Key =:= periodic_timers; Key =:= outbox; Key =:= job_options ->
+          when Key =:= periodic_timers; Key =:= outbox; Key =:= job_options; Key =:= job_states ->
             {error, unsupported};
         {error, Reason} -> {error, Reason}
     end.
@@ -285,9 +305,20 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
                  #{} -> Given#{state => quorate_chain_store:encode(Value), timers => Timers}
              end,
     case quorate_chain_store:put(Change, Chain) of
-        {ok, Next} -> flush(Until, Storage#storage{chain = Next, change = #{}});
+        {ok, Next} -> mark_and_flush(Timers, Until, Storage#storage{chain = Next, change = #{}});
         {error, {badarg, state}} -> {refused, {limit, size}};
         {error, {badarg, Reason}} -> {refused, Reason}
+    end.
+
+%% Nothing is written without its mark. But the mark may arrive after all, and only a new process
+%% learns of that.
+mark_and_flush(Timers, Until, #storage{id = Id, epoch = Epoch, job_mark = Before} = Storage) ->
+    Counts = outbox_counts(Timers),
+    case retry(fun(Ms) -> quorate_server_job_mark:before_write(Counts, Before, {Id, Epoch}, Ms) end,
+               Until) of
+        {ok, Before} -> flush(Until, Storage);
+        {ok, Mark} -> flush(at_least(Until), Storage#storage{job_mark = Mark});
+        {error, Reason} -> {unknown, Reason}
     end.
 
 %% Sends the change that was put into the chain to the replicas.

@@ -49,6 +49,12 @@ streams_and_raises() ->
     quorate_server:step(a, fun() -> quorate_server:publish(Run, #{keep => true}), exit(Run) end,
                         #{save_error => true}).
 
+%% Fails after its step, unless it is fixed. Returns the run that has executed the step.
+needs_fix(Fix) ->
+    Run = quorate_server:step(first, fun() -> map_get(run, quorate_server:job()) end),
+    Fix =:= fixed orelse error(bug),
+    Run.
+
 until_stopping() ->
     case quorate_server:is_stopping() of
         true -> {map_get(run, quorate_server:job()), node()};
