@@ -578,7 +578,7 @@ ifeq ($(STORE),postgres)
 test test-all chaos: export QUORATE_TEST_STORE := postgres
 ifeq ($(ONLY)$(SUITE),)
 test test-all: export SUITE := $(addsuffix _SUITE,state ownership history \
-    history_cluster server conflict sleeping backup)
+    history_cluster server update conflict sleeping backup)
 endif
 endif
 test: $(TESTED)

@@ -9,7 +9,7 @@
 -module(quorate_deployment_table).
 
 -export([new/0, put_view/1, is_needed/1]).
--export([grant/3, join/2, regrant/2, forget/1, granted/1, origin/1, is_reverted/2]).
+-export([grant/3, join/2, regrant/2, forget/1, granted/1, origin/1, is_reverted/2, open_for/1]).
 -export([count/2, count_write/1, timed_out/2, count_timeout/1, report/3]).
 
 -export_type([view/0, order/0, grant/0, pin/0]).
@@ -119,6 +119,14 @@ is_reverted(Id, {_, #{reverted := Reverted}}) ->
     lists:member(maps:get(deployment, origin(Id), 0), Reverted);
 is_reverted(_, none) ->
     false.
+
+%% @doc Returns the open deployment of the application of a sandbox here.
+-spec open_for(quorate:id()) -> {ok, pos_integer()} | none.
+open_for(Id) ->
+    case {granted(Id), maps:from_list(maps:get(open, view()))} of
+        {#{app := App}, Open} when is_map_key(App, Open) -> {ok, map_get(App, Open)};
+        _ -> none
+    end.
 
 %% Failures
 

@@ -55,6 +55,9 @@ without_state(Stack) ->
 text({bad_return, {Module, project, Returned}}, _) ->
     {error, {"it " ++ Format, Arguments}} = quorate_server_returns:parse(project, Returned),
     {Module, {"project/3 " ++ Format, Arguments}};
+text({bad_return, {Module, update_all, Returned}}, _) ->
+    {error, Why} = quorate_server_returns:parse(update_all, Returned),
+    {Module, {"the function of update_all/3 returned an invalid value: ~ts", [Why]}};
 text({bad_return, {Module, Callback, Returned}}, _) when is_map_key(Callback, ?ARITIES) ->
     Why = case quorate_server_returns:parse(Callback, Returned) of
               {error, Text} -> Text;

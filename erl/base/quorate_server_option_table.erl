@@ -153,7 +153,14 @@ rows(other) ->
          meaning => "`publish/2` keeps the event for such subscribers until this run is over"}},
      %% Of keys/2, stream/2 and revert/3, whose documentation has them.
      {limit, #{type => positive}},
-     {'after', #{type => custom}},
+     {'after', #{type => custom, expected => "a key"}},
+     %% Of update_all/3 and upgrade/2, whose guide has them.
+     {dry_run, #{type => boolean, implied => false}},
+     {concurrency, #{type => {integer, 1, 1024}, implied => 32,
+         expected => "an integer from 1 to 1024"}},
+     {max_failures, #{type => {or_infinity, positive}, implied => 100,
+         expected => "a positive integer, or :infinity"}},
+     {progress, #{type => custom, expected => "a function with one argument"}},
      {exact, #{type => boolean}}].
 
 -spec find(table(), Name :: term()) -> row() | none.

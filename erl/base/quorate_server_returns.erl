@@ -42,6 +42,9 @@ split(Callback, _) when Callback =:= init; Callback =:= project -> error;
 split(resume, {ok, State}) -> {none, {state, State}, []};
 split(resume, {ok, State, Actions}) -> {none, {state, State}, Actions};
 split(resume, _) -> error;
+%% Its caller takes `same' itself.
+split(update_all, delete) -> {none, delete, []};
+split(update_all, Returned) -> split(resume, Returned);
 split(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
 split(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
 split(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
@@ -63,6 +66,8 @@ forms(project) ->
     ":ok";
 forms(resume) ->
     "{:ok, State} or {:ok, State, Actions}";
+forms(update_all) ->
+    ":same, {:ok, State}, {:ok, State, Actions} or :delete";
 forms(handle_call) ->
     "{:reply, Reply, State}, {:noreply, State}, {:stop, Reason, Reply, State} or {:delete, Reply}, "
         "each with a list of actions as an optional last element";

@@ -37,6 +37,7 @@
 -export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, publish/2, kept_events/1, peek/1,
          peek/2]).
 -export([stream/1, stream/2, next/1]).
+-export([update_all/2, update_all/3, versions/1, upgrade/1, upgrade/2]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
@@ -49,6 +50,8 @@
 -export_type([servers/0, job/0, work/0, attempt_options/0, job_options/0, limit/0]).
 
 -export_type([notice/0, stream/0]).
+-export_type([update_function/0, update_options/0, update_report/0, update_failure/0,
+              update_error/0]).
 
 -type notice() :: {quorate_server, {module(), Key :: binary()},
                    {changed, View :: term()} | {event, term()} | deleted
@@ -115,6 +118,22 @@
 %% `waiting': for the next attempt at the Unix time `at', after a failure of the kind `reason'.
 %% `queued': waits for its `limit', or a projection for its turn, since `queued_at'. The
 %% terms of an isolated server need {@link quorate:decode_isolated/1}.
+-type update_function() :: {module(), atom(), Args :: [term()]}
+                         | fun((Key :: binary(), State :: term()) ->
+                                   same | {ok, term()} | {ok, term(), [action()]} | delete).
+-type update_options() :: quorate:opts(#{dry_run => boolean(), concurrency => 1..1024,
+                                         'after' => key() | undefined, timeout => timeout(),
+                                         max_failures => pos_integer() | infinity,
+                                         progress => fun((update_report()) -> term())}).
+-type update_report() :: #{same := non_neg_integer(), changed := non_neg_integer(),
+                           failed := [{Key :: binary(), update_failure()}],
+                           samples := [{Key :: binary(), Before :: term(), After :: term()}],
+                           last => binary() | undefined}.
+%% An unfinished run has `last', the key after which it can continue.
+-type update_failure() :: function_timeout | not_idempotent | update_error().
+-type update_error() :: {in_progress, Deployment :: pos_integer()}
+                      | {different_code | unreachable, [node()]}
+                      | {stopped, Why :: term(), update_report()} | reason().
 -type servers() :: server() | quorate:id() | module() | all.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
@@ -263,6 +282,35 @@ stream(Module, Options) ->
           {Key :: binary(), {ok, View :: term()} | {error, reason()}, stream()} | done
         | {error, reason()}.
 next(Stream) -> quorate_server_stream:next(Stream).
+
+%% @equiv update_all(Module, Function, #{})
+-spec update_all(module(), update_function()) -> {ok, update_report()} | {error, update_error()}.
+update_all(Module, Function) -> update_all(Module, Function, #{}).
+
+%% @doc Applies a function to each saved state of a module, and wakes only the servers whose states
+%% change. The function gets the key, the state and `Args'. It runs several times for a key, so it
+%% must be pure, and return `same' for its own result. With `dry_run' nothing changes.
+%% docs/guides/updating-states.md has the options and errors.
+-spec update_all(module(), update_function(), update_options()) ->
+          {ok, update_report()} | {error, update_error()}.
+update_all(Module, Function, Options) ->
+    only_outside(update_all,
+                 fun() -> quorate_server_update:update_all(Module, Function, Options) end).
+
+%% @doc Counts the saved states of a module by their `vsn', without waking any server.
+-spec versions(module()) -> {ok, #{Vsn :: non_neg_integer() => pos_integer()}}
+                          | {error, {unreadable, Key :: binary(), term()} | reason()}.
+versions(Module) -> only_outside(versions, fun() -> quorate_server_update:versions(Module) end).
+
+%% @equiv upgrade(Module, #{})
+-spec upgrade(module()) -> {ok, update_report()} | {error, update_error()}.
+upgrade(Module) -> upgrade(Module, #{}).
+
+%% @doc Saves each state of an older `vsn' under the current `vsn'. Options and results are those of
+%% {@link update_all/3}. Histories and backups keep their old states.
+-spec upgrade(module(), update_options()) -> {ok, update_report()} | {error, update_error()}.
+upgrade(Module, Options) ->
+    only_outside(upgrade, fun() -> quorate_server_update:upgrade(Module, Options) end).
 
 %% @doc Lists the kept versions of a server with the option `history'; see {@link
 %% quorate:state_history/2}.

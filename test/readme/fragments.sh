@@ -324,7 +324,7 @@ END
 }
 
 page_changing-servers() {
-    check_page 2 -- 'elixir '{counts,cache}
+    check_page 3 -- 'elixir '{counts,upgrade,cache}
     cat >changing.block <<END
 # iex -S mix
 defmodule Shop.Before do
@@ -336,6 +336,7 @@ for _ <- 1..2, do: Shop.Before.call!(1, :apples)
 $(block 'elixir counts' | sed 's/Shop.Cart/Shop.Counts/')
 Shop.Counts.peek!(1)
 # => %{apples: 2}
+$(block 'elixir upgrade' | sed 's/Shop.Cart/Shop.Counts/')
 defmodule Shop.Cached do
   use Quorate.Server
 $(block 'elixir cache')
@@ -346,6 +347,21 @@ Shop.Cached.peek!(1)
 # => %{items: [:apples], prices: %{}}
 END
     run_elixir changing-servers-states changing.block
+}
+
+page_updating-states() {
+    check_page 1 -- 'elixir repair'
+    cat >updating.block <<END
+# iex -S mix
+defmodule Shop.Taxed do
+  use Quorate.Server
+  def init(_user), do: {:ok, %{}}
+  def handle_call(tax, _from, _cart), do: {:reply, :ok, %{tax: tax}}
+end
+for {user, tax} <- [{1, 19}, {2, 91}, {3, 7}], do: Shop.Taxed.call!(user, tax)
+$(block 'elixir repair' | sed 's/Shop.Cart/Shop.Taxed/')
+END
+    run_elixir updating-states-repair updating.block
 }
 
 page_timers() {

@@ -417,6 +417,38 @@ defmodule Quorate.Server do
     end
   end
 
+  @doc """
+  Applies a function to each saved state of a module, and wakes only the servers whose states change.
+
+  The function gets the key and the state, and returns `:same`, `{:ok, state}`,
+  `{:ok, state, actions}` or `:delete`. It runs several times for a key, so it must be pure, and
+  return `:same` for its own result.
+
+      Quorate.Server.update_all(Shop.Cart, {Shop.Repairs, :tax, []}, dry_run: true)
+
+  The options are `:dry_run`, `:concurrency`, `:after`, `:timeout`, `:max_failures` and `:progress`;
+  see [Updating many states](updating-states.md).
+  """
+  @spec update_all(module(), :quorate_server.update_function(), keyword()) ::
+          {:ok, :quorate_server.update_report()} | {:error, :quorate_server.update_error()}
+  def update_all(module, function, options \\ []),
+    do: module |> :quorate_server.update_all(function, options) |> checked({module, nil})
+
+  @doc "Counts the saved states of a module by their `:vsn`, without waking any server."
+  @spec versions(module()) ::
+          {:ok, %{non_neg_integer() => pos_integer()}}
+          | {:error, {:unreadable, String.t(), term()} | reason()}
+  def versions(module), do: module |> :quorate_server.versions() |> checked({module, nil})
+
+  @doc """
+  Saves each state of an older `:vsn` under the current `:vsn`. Options and results are those of
+  `update_all/3`. Histories and backups keep their old states, which still need `c:load/2`.
+  """
+  @spec upgrade(module(), keyword()) ::
+          {:ok, :quorate_server.update_report()} | {:error, :quorate_server.update_error()}
+  def upgrade(module, options \\ []),
+    do: module |> :quorate_server.upgrade(options) |> checked({module, nil})
+
   @doc "Lists the kept versions of a server with the option `:history`, the newest first."
   @spec history(server()) :: {:ok, [Quorate.History.version()]} | {:error, reason()}
   def history(server), do: server |> check_key() |> :quorate_server.history() |> checked(server)

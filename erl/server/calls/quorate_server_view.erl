@@ -5,7 +5,7 @@
 -module(quorate_server_view).
 
 -export([peek/2, prepare/2, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
--export([is_saved/2]).
+-export([is_saved/2, read_lasting/2, load/3]).
 
 -export_type([stored/0]).
 
@@ -86,6 +86,20 @@ read(Id, Timeout) ->
         {error, Reason} -> {error, Reason}
     end.
 
+%% @doc As {@link read/2}, but returns no write that a restart of the server could still undo.
+-spec read_lasting(quorate:id(), quorate_deadline:deadline()) ->
+          {ok, stored()} | {error, quorate:reason()}.
+read_lasting(Id, Until) ->
+    case quorate_server_watchers:owner(Id) of
+        none ->
+            case running(Id, owner_ms(Until)) of
+                {Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
+                none -> read_after(none, Id, Until)
+            end;
+        Owner ->
+            read_after(Owner, Id, Until)
+    end.
+
 %% @doc Returns whether a version that was just read can't be lost any more. A read may see a write
 %% that is not acknowledged yet. If the server crashes then, its restart may miss that write, and
 %% supersede it. But if the same process still runs after the read, any later restart finds the
@@ -106,17 +120,26 @@ will_last(_, _, _) ->
           {ok, term()} | {error, quorate_server:reason()}.
 of_stored(_, _, #{is_isolated := true}) ->
     {error, isolated};
-of_stored(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, #{value := Value}) ->
+of_stored(#{module := Module} = Address, Vsn, #{value := Value}) ->
+    guarded(fun() ->
+                    case load(Address, Vsn, Value) of
+                        {ok, State} -> {ok, of_state(Module, State)};
+                        {error, Reason} -> {error, Reason}
+                    end
+            end).
+
+%% @doc Returns the state for a stored value. Exceptions of the user's code pass through.
+-spec load(quorate_server_options:address(), Vsn :: non_neg_integer(), {ok, term()} | undefined) ->
+          {ok, State :: term()} | {error, quorate_server:reason()}.
+load(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, Value) ->
     Arguments = #{module => Module, key => Key, scope => Scope, options => #{},
                   former => former(Vsn, Value)},
     Renames = {Module, quorate_server_finder:former(Id, Arguments)},
     Store = quorate_server_value:new(#{id => Id, epoch => 0, state => Value}),
-    guarded(fun() ->
-                    case quorate_server_value:load(Module, Key, Vsn, Renames, Store) of
-                        {ok, State, _} -> {ok, of_state(Module, State)};
-                        {error, Reason} -> {error, Reason}
-                    end
-            end).
+    case quorate_server_value:load(Module, Key, Vsn, Renames, Store) of
+        {ok, State, _} -> {ok, State};
+        {error, Reason} -> {error, Reason}
+    end.
 
 -spec of_state(module(), State :: term()) -> View :: term().
 of_state(Module, State) ->
@@ -141,17 +164,6 @@ peek({ok, Vsn}, #{id := Id} = Address, Timeout) ->
     end;
 peek({error, Reason}, _, _) ->
     {error, Reason}.
-
-read_lasting(Id, Until) ->
-    case quorate_server_watchers:owner(Id) of
-        none ->
-            case running(Id, owner_ms(Until)) of
-                {Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
-                none -> read_after(none, Id, Until)
-            end;
-        Owner ->
-            read_after(Owner, Id, Until)
-    end.
 
 %% Asks the owner's node during the read, which saves a round trip. That answer may be from after a
 %% restart, so it only vouches for the very version that it names. Any other version of the owner's

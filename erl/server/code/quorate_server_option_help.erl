@@ -11,6 +11,10 @@
 -spec explain(quorate_wording:syntax(), What :: term()) -> {ok, binary()} | none.
 explain(Syntax, {unknown_option, Key}) ->
     {ok, quorate_wording:say(Syntax, {"unknown option ~ts~ts", [{key, Key}, instead(Key)]})};
+explain(Syntax, update_function) ->
+    {ok, quorate_wording:say(Syntax, {"update_all/3 takes a function of the key and the state, or "
+                                      "{Module, Function, Args} of an exported function that "
+                                      "takes these two before Args", []})};
 explain(Syntax, {Key, _}) when Key =:= budget; Key =:= placement; Key =:= resources ->
     explain(Syntax, Key);
 explain(Syntax, Key) ->
@@ -48,6 +52,9 @@ habit(queue) -> "give the action :job the option :limit";
 habit(unique) -> "a server has one job of each name, and a call may have a :request_id";
 habit(limit) -> "it is an option of the action :job, and of keys/2";
 habit('after') -> "it is an option of keys/2 and stream/2";
+habit(Key) when Key =:= dry_run; Key =:= max_failures; Key =:= progress ->
+    "it is an option of update_all/3";
+habit(concurrency) -> "it is an option of a limit for jobs, and of update_all/3";
 habit(exact) -> "it is an option of revert/3";
 habit(keep) -> "it is an option of publish/2";
 habit(replay) -> "it is an option of subscribe/2";

@@ -25,6 +25,7 @@
 -export([configure/2, timers/1, change_timers/2, has_pins/1, keep_state/1, is_kept/1]).
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
          has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
+-export([save/2, saved_vsn/1, upgrade/2]).
 
 -export_type([store/0]).
 
@@ -165,6 +166,26 @@ wrap(Vsn, Saved) -> {quorate_server, ?FORMAT, #{vsn => Vsn, state => Saved}}.
 saved({quorate_server, ?FORMAT, #{} = Value}) -> maps:find(state, Value);
 saved(_) -> error.
 
+%% @doc Returns the version of the saved state in a stored value.
+-spec saved_vsn(term()) -> {ok, non_neg_integer()} | error.
+saved_vsn({quorate_server, ?FORMAT, #{} = Value}) -> maps:find(vsn, Value);
+saved_vsn(_) -> error.
+
+%% @doc Returns what is saved of a state. Exceptions of save/1 pass through.
+-spec save(module(), State :: term()) -> Saved :: term().
+save(Module, State) ->
+    case erlang:function_exported(Module, save, 1) of
+        true -> Module:save(State);
+        false -> State
+    end.
+
+%% @doc If the saved state is older than `Vsn', the next write stores the loaded state.
+-spec upgrade(Vsn :: non_neg_integer(), store()) -> {ok, store()} | same.
+upgrade(Vsn, #store{value = #{vsn := Older}} = Store) when Older < Vsn ->
+    {ok, Store#store{baseline = none}};
+upgrade(_, _) ->
+    same.
+
 %% @doc Returns whether no state is saved. The value may still have request ids or an outbox.
 -spec is_empty(store()) -> boolean().
 is_empty(#store{value = Value}) -> is_map(Value) andalso not is_map_key(state, Value).
@@ -256,12 +277,6 @@ convert(Module, SavedVsn, _, Saved) ->
 
 loaded(Module, State, Store) ->
     {ok, State, Store#store{baseline = {ok, save(Module, State)}}}.
-
-save(Module, State) ->
-    case erlang:function_exported(Module, save, 1) of
-        true -> Module:save(State);
-        false -> State
-    end.
 
 with_state(unloaded, Store) ->
     Store;

@@ -314,7 +314,13 @@ servers(Config) ->
         ?assertMatch({ok, #{rollback := drops_writes, to := #{schema := 1}}},
                      quorate_deployment:plan(carts)),
         _ = healthy(carts, #{canary => 100, drop_writes => true}),
+        ?assertMatch({error, {in_progress, _}}, quorate_server:upgrade(ct_release_cart)),
         [{ok, ok}] = Call({add, b}),
+        %% The request of a run that began before the deployment.
+        {ok, Address} = quorate_server_options:address(Deleted),
+        Late = #{change => upgrade, vsn => 2, timeout => ?WAIT_MS, was_asleep => false},
+        ?assertMatch({error, {in_progress, _}},
+                     quorate_server_client:outbox(Address, {update, Late}, false, ?WAIT_MS)),
         ?assertEqual([{ok, #{items => [b, a]}}], Call(get)),
         ok = quorate_server:delete(Deleted),
         ?assertEqual({ok, #{items => []}}, quorate_server:call(Deleted, get, ?WAIT_MS)),

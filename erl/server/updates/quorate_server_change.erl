@@ -1,0 +1,81 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Runs the function of {@link quorate_server:update_all/3} on one state: first in the caller
+%% on the saved state, and for a change again in the server on the current state.
+%%
+%% A change is accepted only if its result can be saved and loaded, and then needs no further
+%% change. That is why a request can be repeated after any failure, without a request id.
+-module(quorate_server_change).
+
+-export([decide/4, within/2]).
+
+-export_type([change/0]).
+
+-type change() :: quorate_server:update_function() | upgrade.
+
+%% @doc Returns what to do with a state. Exceptions of the user's code pass through.
+-spec decide(change(), quorate_server_options:address(), Vsn :: non_neg_integer(), term()) ->
+          same | upgrade | {ok, quorate_server_callback:result()}
+        | {error, quorate_server:update_failure()}.
+decide(upgrade, Address, Vsn, State) ->
+    case reloaded(Address, Vsn, State) of
+        {ok, _} -> upgrade;
+        {error, Reason} -> {error, Reason}
+    end;
+decide(Function, Address, Vsn, State) ->
+    case call(Function, Address, State) of
+        {ok, {_, {state, New}, _}} = Change ->
+            case reloaded(Address, Vsn, New) of
+                {ok, Loaded} -> if_final(call(Function, Address, Loaded), Change);
+                {error, Reason} -> {error, Reason}
+            end;
+        SameOrDeletion ->
+            SameOrDeletion
+    end.
+
+%% @doc Runs the user's code in a linked process, and kills it after `Ms'. The calling process must
+%% trap exits.
+-spec within(pos_integer(), fun(() -> Result)) -> Result | {error, quorate_server:update_failure()}.
+within(Ms, Fun) ->
+    {Pid, Ref} = spawn_opt(erlang, apply, [fun exit_with/2, [quorate_server_table:scope(), Fun]],
+                           [link, monitor]),
+    Result = receive
+                 {'DOWN', Ref, process, _, {?MODULE, Returned}} -> Returned;
+                 {'DOWN', Ref, process, _, Reason} -> {error, {exception, exit, Reason, []}}
+             after Ms ->
+                 true = exit(Pid, kill),
+                 true = erlang:demonitor(Ref, [flush]),
+                 {error, function_timeout}
+             end,
+    %% A server would pass this message to handle_info/2.
+    true = unlink(Pid),
+    receive {'EXIT', Pid, _} -> Result after 0 -> Result end.
+
+%% Internals
+
+-spec exit_with(Scope :: binary(), fun(() -> term())) -> no_return().
+exit_with(Scope, Fun) ->
+    ok = quorate_server_table:adopt_scope(Scope),
+    exit({?MODULE, quorate_server_view:guarded(Fun)}).
+
+call(Function, #{module := Module, key := Key}, State) ->
+    Returned = case Function of
+                   {Called, Name, Args} -> apply(Called, Name, [Key, State | Args]);
+                   _ -> Function(Key, State)
+               end,
+    case Returned of
+        same -> same;
+        {ok, State} -> same;
+        {ok, State, []} -> same;
+        _ ->
+            Checked = quorate_server_callback:result(Module, update_all, Returned),
+            {ok, quorate_server_outbox:prepare(Module, Checked)}
+    end.
+
+if_final(same, Change) -> Change;
+if_final({ok, _}, _) -> {error, not_idempotent}.
+
+%% Returns the state as the next start of the server would have it.
+reloaded(#{module := Module} = Address, Vsn, State) ->
+    Value = quorate_server_value:wrap(Vsn, quorate_server_value:save(Module, State)),
+    quorate_server_view:load(Address, Vsn, {ok, Value}).

@@ -1,0 +1,158 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Visits each saved state of a module, in the order of the keys, and counts the outcomes. The
+%% states are read without waking their servers.
+%%
+%% It works in rounds of `concurrency' keys, each in a process of its own. Nothing is under way
+%% between two rounds, so a report is exact up to its `last' key. It keeps only one page of ids, the
+%% states of one round, and the report.
+-module(quorate_server_sweep).
+
+-export([run/4]).
+
+-export_type([options/0, outcome/0]).
+
+%% `name' is for the log. `check' runs about once a second, and its error stops the sweep.
+-type options() :: #{name := atom(), 'after' := binary() | undefined,
+                     concurrency := pos_integer(), max_failures := pos_integer() | infinity,
+                     progress := fun((map()) -> term()),
+                     check := fun(() -> ok | {error, term()}), atom() => term()}.
+%% `gone': the key has no saved state. A `sample' also counts as `changed'.
+-type outcome() :: {ok, Count :: term()} | {sample, Before :: term(), After :: term()} | gone
+                 | {error, term()}.
+-type visit() :: fun((quorate_server_options:address(), quorate_server_view:stored()) -> outcome()).
+
+-record(sweep, {module :: module(),
+                scope :: binary(),
+                prefix :: binary(),
+                visit :: visit(),
+                options :: options(),
+                report :: map(), % with the newest failure and sample first
+                failures = 0 :: non_neg_integer(),
+                tell_at :: quorate_deadline:deadline(),
+                log_at :: quorate_deadline:deadline()}).
+
+-define(PAGE, 5000).
+-define(SAMPLES_MAX, 10).
+-define(TELL_MS, 1000).
+-define(LOG_MS, 10000).
+-define(READ_MS, 5000).
+%% Reads are repeated for this long, so that the election of a leader doesn't end a long sweep.
+-define(RETRY_MS, 15000).
+-define(PAUSE_MS, 100).
+
+%% @doc Returns the counts, beginning with `Counts', together with `failed' and `samples'.
+-spec run(module(), visit(), Counts :: map(), options()) ->
+          {ok, map()} | {error, {stopped, Why :: term(), map()} | {badarg, term()}}.
+run(Module, Visit, Counts, #{'after' := After} = Options) ->
+    Scope = quorate_server_table:scope(),
+    case quorate_server_options:prefix(Module, Scope) of
+        {ok, Prefix} ->
+            page(#sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit,
+                        options = Options,
+                        report = Counts#{failed => [], samples => [], last => After},
+                        tell_at = quorate_deadline:in(?TELL_MS),
+                        log_at = quorate_deadline:in(?LOG_MS)});
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Internals
+
+page(#sweep{prefix = Prefix, report = #{last := Last}} = Sweep) ->
+    After = case Last of
+                undefined -> Prefix;
+                _ -> <<Prefix/binary, Last/binary>>
+            end,
+    Range = #{prefix => Prefix, 'after' => After, limit => ?PAGE, consistency => linearizable},
+    case retry(fun() -> quorate_client:sandboxes(Range) end) of
+        {error, Reason} -> stopped(Reason, Sweep);
+        Rows -> rounds([{Id, Status} || #{id := Id, status := Status} <- Rows],
+                       length(Rows) < ?PAGE, Sweep)
+    end.
+
+rounds([], false, Sweep) ->
+    page(Sweep);
+rounds([], true, #sweep{options = #{progress := Progress}} = Sweep) ->
+    _ = Progress(report(Sweep)),
+    {ok, maps:remove(last, report(Sweep))};
+rounds(_, _, #sweep{failures = Failures, options = #{max_failures := Max}} = Sweep)
+  when is_integer(Max), Failures >= Max ->
+    stopped(max_failures, Sweep);
+rounds(Rows, IsLastPage, #sweep{options = #{concurrency := Size}} = Before) ->
+    case tell_if_due(Before) of
+        {ok, Sweep} ->
+            Round = lists:sublist(Rows, Size),
+            Visits = [start_visit(Row, Sweep) || Row <- Round],
+            rounds(lists:nthtail(length(Round), Rows), IsLastPage,
+                   lists:foldl(fun await_visit/2, Sweep, Visits));
+        {error, Reason} ->
+            stopped(Reason, Before)
+    end.
+
+stopped(Why, Sweep) -> {error, {stopped, Why, report(Sweep)}}.
+
+report(#sweep{report = #{failed := Failed, samples := Samples} = Report}) ->
+    Report#{failed := lists:reverse(Failed), samples := lists:reverse(Samples)}.
+
+start_visit({Id, Status}, #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit}) ->
+    {_, Key} = split_binary(Id, byte_size(Prefix)),
+    Address = #{id => Id, module => Module, key => Key, scope => Scope},
+    {Key, quorate_remote:start(fun() -> visit(Visit, Address, Status) end)}.
+
+visit(Visit, #{id := Id, scope := Scope} = Address, Status) ->
+    ok = quorate_server_table:adopt_scope(Scope),
+    case retry(fun() -> read(Id, Status) end) of
+        {ok, #{is_isolated := true}} -> {error, isolated};
+        {ok, #{value := undefined}} -> gone;
+        {ok, Stored} -> Visit(Address, Stored);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% A server that is awake may have a write under way, which its restart could still undo.
+read(Id, sleeping) -> quorate_server_view:read(Id, ?READ_MS);
+read(Id, _) -> quorate_server_view:read_lasting(Id, quorate_deadline:in(?READ_MS)).
+
+await_visit({Key, Task}, #sweep{report = Report} = Sweep) ->
+    Outcome = quorate_server_view:guarded(fun() -> quorate_remote:await(Task, infinity) end),
+    count(Key, Outcome, Sweep#sweep{report = Report#{last := Key}}).
+
+count(_, gone, Sweep) ->
+    Sweep;
+count(_, {ok, Count}, #sweep{report = Report} = Sweep) ->
+    Sweep#sweep{report = maps:update_with(Count, fun(N) -> N + 1 end, 1, Report)};
+count(Key, {sample, Before, After}, #sweep{report = #{samples := Samples} = Report} = Sweep) ->
+    Kept = case length(Samples) < ?SAMPLES_MAX of
+               true -> [{Key, Before, After} | Samples];
+               false -> Samples
+           end,
+    count(Key, {ok, changed}, Sweep#sweep{report = Report#{samples := Kept}});
+count(Key, {error, Reason}, #sweep{report = #{failed := Failed} = Report} = Sweep) ->
+    Sweep#sweep{report = Report#{failed := [{Key, Reason} | Failed]},
+                failures = Sweep#sweep.failures + 1}.
+
+tell_if_due(#sweep{tell_at = At, options = #{progress := Progress, check := Check}} = Sweep) ->
+    case quorate_deadline:left(At) of
+        0 ->
+            _ = Progress(report(Sweep)),
+            case Check() of
+                ok -> {ok, log_if_due(Sweep#sweep{tell_at = quorate_deadline:in(?TELL_MS)})};
+                {error, Reason} -> {error, Reason}
+            end;
+        _ ->
+            {ok, Sweep}
+    end.
+
+%% The log has the last key, in case the caller is killed.
+log_if_due(#sweep{log_at = At, report = Report, options = #{name := Name}} = Sweep) ->
+    case quorate_deadline:left(At) of
+        0 ->
+            Counts = maps:without([last, samples], Report#{failed := Sweep#sweep.failures}),
+            logger:notice("quorate: ~ts of ~ts has reached the key ~0tp: ~0tp",
+                          [Name, Sweep#sweep.module, map_get(last, Report), Counts]),
+            Sweep#sweep{log_at = quorate_deadline:in(?LOG_MS)};
+        _ ->
+            Sweep
+    end.
+
+retry(Call) -> quorate_deadline:retry(Call, repeatable, ?PAUSE_MS, quorate_deadline:in(?RETRY_MS)).

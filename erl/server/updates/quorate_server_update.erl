@@ -1,0 +1,193 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc `update_all', `upgrade' and `versions', in the caller. It decides on each saved state, and
+%% asks only the servers whose states need a change (quorate_server_updater).
+-module(quorate_server_update).
+
+-export([update_all/3, upgrade/2, versions/1]).
+
+-type result() :: {ok, quorate_server:update_report()} | {error, quorate_server:update_error()}.
+
+-define(OPTIONS, [dry_run, concurrency, 'after', timeout, max_failures, progress]).
+-define(TIMEOUT_MAX_MS, 3600000).
+%% Beside the time of the function, a server gets this long: enough for a failover.
+-define(ASK_MS, 30000).
+-define(PAUSE_MS, 50).
+
+-spec update_all(term(), term(), term()) -> result().
+update_all(Module, Function, Options) ->
+    case is_callable(Function) of
+        true -> update(update_all, Module, Function, Options);
+        false -> {error, {badarg, update_function}}
+    end.
+
+-spec upgrade(term(), term()) -> result().
+upgrade(Module, Options) -> update(upgrade, Module, upgrade, Options).
+
+%% @doc One state that can't be read fails the count, since it may be the last of an old version.
+-spec versions(term()) -> {ok, #{non_neg_integer() => pos_integer()}}
+                        | {error, {unreadable, binary(), term()} | quorate_server:reason()}.
+versions(Module) ->
+    case prepare(versions, Module, #{max_failures => 1}) of
+        {ok, Options} ->
+            Visit = fun(_, Stored) -> saved_vsn(Stored) end,
+            case quorate_server_sweep:run(Module, Visit, #{}, Options) of
+                {ok, #{failed := []} = Report} -> {ok, maps:without([failed, samples], Report)};
+                {ok, Report} -> unreadable(Report);
+                {error, {stopped, max_failures, Report}} -> unreadable(Report);
+                {error, {stopped, Reason, _}} -> {error, Reason};
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Internals: arguments
+
+is_callable({Module, Name, Args}) when is_atom(Module), is_atom(Name), length(Args) >= 0 ->
+    _ = code:ensure_loaded(Module),
+    erlang:function_exported(Module, Name, length(Args) + 2);
+is_callable(Function) ->
+    is_function(Function, 2).
+
+%% Returns the options with their defaults, and with the module's `vsn'.
+prepare(Name, Module, Given) when is_atom(Module) ->
+    Defaults = maps:from_list([{Key, quorate_server_option_table:implied(other, Key)}
+                               || Key <- [dry_run, concurrency, timeout, max_failures]]),
+    Base = Defaults#{name => Name, 'after' => undefined, progress => fun(_) -> ok end,
+                     check => fun() -> ok end},
+    case {quorate_input:options(Given), quorate_server_view:vsn(Module)} of
+        {#{} = Options, {ok, Vsn}} -> options(maps:to_list(Options), Base#{vsn => Vsn});
+        {#{}, {error, Reason}} -> {error, Reason};
+        _ -> {error, {badarg, options}}
+    end;
+prepare(_, _, _) ->
+    {error, {badarg, module}}.
+
+options([], #{timeout := Ms} = Options) ->
+    {ok, Options#{timeout := min(Ms, ?TIMEOUT_MAX_MS)}};
+options([{Key, Given} | Rest], Options) ->
+    case lists:member(Key, ?OPTIONS) of
+        true ->
+            case option(Key, Given) of
+                {ok, Value} -> options(Rest, Options#{Key := Value});
+                error -> {error, {badarg, Key}}
+            end;
+        false ->
+            {error, {badarg, {unknown_option, Key}}}
+    end.
+
+option('after', None) when None =:= nil; None =:= undefined -> {ok, undefined};
+option('after', Key) -> quorate_server_options:key(Key);
+option(progress, Fun) when not is_function(Fun, 1) -> error;
+option(Key, Value) ->
+    #{type := Type} = quorate_server_option_table:find(other, Key),
+    case quorate_server_option_table:accepts(Type, Value) of
+        true -> {ok, Value};
+        false -> error
+    end.
+
+%% Internals: all keys
+
+update(Name, Module, Change, Given) ->
+    case prepare(Name, Module, Given) of
+        {ok, #{dry_run := true} = Options} ->
+            sweep(Module, Change, Options);
+        {ok, Options} ->
+            Check = fun() -> quorate_server_update_check:run(Module, Change) end,
+            case Check() of
+                ok -> logged(Module, Change, Options#{check := Check});
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+logged(Module, Change, #{name := Name} = Options) ->
+    logger:notice("quorate: ~ts of ~ts begins", [Name, Module]),
+    Result = sweep(Module, Change, Options),
+    case Result of
+        {ok, Report} ->
+            logger:notice("quorate: ~ts of ~ts is done: ~ts", [Name, Module, summary(Report)]);
+        {error, {stopped, Why, #{last := Last} = Report}} ->
+            logger:warning("quorate: ~ts of ~ts has stopped with ~0tp after the key ~0tp: ~ts",
+                           [Name, Module, Why, Last, summary(Report)]);
+        {error, _} ->
+            ok
+    end,
+    Result.
+
+summary(#{same := Same, changed := Changed, failed := Failed}) ->
+    io_lib:format("~b changed, ~b unchanged, ~b failed", [Changed, Same, length(Failed)]).
+
+sweep(Module, Change, Options) ->
+    Plan = (maps:with([vsn, timeout, dry_run], Options))#{change => Change},
+    quorate_server_sweep:run(Module, fun(Address, Stored) -> visit(Address, Stored, Plan) end,
+                             #{same => 0, changed => 0}, Options).
+
+unreadable(#{failed := [{Key, Reason} | _]}) -> {error, {unreadable, Key, Reason}}.
+
+%% Internals: one key, in a process of its own
+
+saved_vsn(#{value := {ok, Value}}) ->
+    case quorate_server_value:saved_vsn(Value) of
+        {ok, Vsn} -> {ok, Vsn};
+        error -> {error, unsupported}
+    end.
+
+visit(Address, Stored, #{change := Change, vsn := Vsn, timeout := Ms} = Plan) ->
+    case Change =:= upgrade andalso saved_vsn(Stored) =:= {ok, Vsn} of
+        true ->
+            {ok, same};
+        false ->
+            _ = process_flag(trap_exit, true),
+            case quorate_server_change:within(Ms, fun() -> preview(Address, Stored, Plan) end) of
+                needs_change -> change(Address, Plan);
+                Outcome -> Outcome
+            end
+    end.
+
+preview(Address, #{value := Value}, #{change := Change, vsn := Vsn, dry_run := IsDry}) ->
+    case quorate_server_view:load(Address, Vsn, Value) of
+        {ok, State} ->
+            case quorate_server_change:decide(Change, Address, Vsn, State) of
+                same -> {ok, same};
+                {error, Reason} -> {error, Reason};
+                _ when not IsDry -> needs_change;
+                upgrade -> {ok, changed};
+                {ok, {_, {state, New}, _}} -> {sample, State, New};
+                {ok, {_, delete, _}} -> {sample, State, deleted}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+change(#{id := Id} = Address, #{timeout := Ms} = Plan) ->
+    IsAsleep = case quorate_client:sandbox(Id, #{}) of
+                   {ok, #{status := sleeping}} -> true;
+                   _ -> false
+               end,
+    Request = {update, (maps:remove(dry_run, Plan))#{was_asleep => IsAsleep}},
+    ask(Address, Request, ?PAUSE_MS, quorate_deadline:in(?ASK_MS + Ms)).
+
+%% An attempt with an unknown outcome is repeated too: if it has changed the state, the next attempt
+%% finds nothing to do.
+ask(Address, Request, Pause, Until) ->
+    Ms = min(quorate_deadline:timeout(Until), ?TIMEOUT_MAX_MS),
+    case quorate_server_client:outbox(Address, Request, false, Ms) of
+        {ok, Count} when Count =:= same; Count =:= changed ->
+            {ok, Count};
+        {ok, _} ->
+            {error, {unsafe_reply, malformed}};
+        {error, not_found} ->
+            gone;
+        {error, Reason} ->
+            case is_temporary(Reason) andalso quorate_deadline:left(Until) > 2 * Pause of
+                true -> receive after Pause -> ask(Address, Request, 2 * Pause, Until) end;
+                false -> {error, Reason}
+            end
+    end.
+
+is_temporary({ended, _}) -> true;
+is_temporary(Reason) ->
+    Reason =:= timeout orelse quorate_deadline:is_temporary(Reason, server_call).
