@@ -16,6 +16,7 @@
 -export([failed/4, postpone/3, pause/2, changed/3, without_jobs/1, has_message/3]).
 -export([corrected/2, has_job_states/1, is_failing/1]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
+-export([has_waits/1, signal_count/1, describe_wait/3, name_max/0]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
          messages/1]).
@@ -23,7 +24,7 @@
          checked/2]).
 
 -export_type([outbox/0, key/0, item/0, serial/0, message/0, sender/0, position/0, restore/0,
-              counts/0]).
+              counts/0, wait/0]).
 
 -type time() :: integer(). % Unix time in ms
 %% Numbers jobs, messages and projections. With the owner's epoch in it, it never repeats.
@@ -34,7 +35,9 @@
 %% `at': the next attempt; only a job is saved as `running', `failed', or as `queued' for its limit.
 %% `result' waits for its callback. `obstacle': why a wait for a permit may not end. `salt': see
 %% job_id/2. A held job with `failed_at' had failed.
--type item() :: #{at := time() | running | queued | held | failed, since := time(),
+-type item() :: #{at := time() | running | queued | held | failed | awaiting, since := time(),
+                  wait => wait(), signals => #{Name :: binary() => [Result :: binary()]},
+                  woke_at => time(),
                   on_failure => keep, failed_at => time(),
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
@@ -48,6 +51,9 @@
                   to => binary(), error => binary(), messages => [message()],
                   has_refused => true, is_released => true, is_postponed => true,
                   waits_for => [quorate:id()]}.
+%% What an `awaiting' job waits for. Without a `signal' it is a sleep.
+-type wait() :: #{name := binary(), since := time(), until := time() | infinity,
+                  signal => binary()}.
 -type message() :: {serial(), Encoded :: binary(), MaxAttempts :: pos_integer()}.
 %% A stream is named by the number with which its outbox began. A server that returns to an earlier
 %% state begins a new stream, and so is a new sender to its receivers.
@@ -198,11 +204,13 @@ has_message(Key, Number, Outbox) ->
 is_empty(#{work := Work, senders := Senders}) -> map_size(Work) + map_size(Senders) =:= 0;
 is_empty(none) -> true.
 
-%% @doc Returns the number of jobs and messages, and their bytes.
+%% @doc Returns the number of jobs, messages and kept signals, and their bytes.
 -spec usage(outbox() | none) -> {non_neg_integer(), non_neg_integer()}.
 usage(#{work := All}) ->
     Work = maps:remove(project, All),
-    {count(maps:values(Work)), erlang:external_size(Work)};
+    Items = maps:values(Work),
+    {count(Items) + lists:sum([signal_count(Job) || #{signals := _} = Job <- Items]),
+     erlang:external_size(Work)};
 usage(none) ->
     {0, 0}.
 
@@ -210,7 +218,35 @@ usage(none) ->
 -spec count([item()]) -> non_neg_integer().
 count(Items) -> lists:sum([length(maps:get(messages, Item, [Item])) || Item <- Items]).
 
--spec status(time(), item()) -> running | waiting | queued | held | failed.
+%% @doc Counts the signals that a job keeps for later waits.
+-spec signal_count(item()) -> non_neg_integer().
+signal_count(Job) -> lists:sum([length(Kept) || Kept <- maps:values(maps:get(signals, Job, #{}))]).
+
+%% @doc Returns whether an unfinished job has had a wait or a signal.
+-spec has_waits(outbox() | none) -> boolean().
+has_waits(Outbox) -> lists:any(fun({_, Item}) -> is_map_key(signals, Item) end, items(Outbox)).
+
+%% @doc Returns the keys with which listings show the wait of a job, unless its time is over.
+-spec describe_wait(time(), item(), Decode :: fun((binary()) -> term())) -> map().
+describe_wait(Now, #{wait := #{name := Name, since := Since, until := Until} = Wait}, Decode)
+  when Until > Now ->
+    Row = case Wait of
+              #{signal := Signal} -> #{waits_for => Decode(Signal)};
+              #{} -> #{}
+          end,
+    case Until of
+        infinity -> Row#{wait => Decode(Name), waiting_since => Since};
+        _ -> Row#{wait => Decode(Name), waiting_since => Since, at => Until}
+    end;
+describe_wait(_, _, _) ->
+    #{}.
+
+%% @doc Returns how many bytes the encoded name of a step, a wait or a signal may have.
+-spec name_max() -> pos_integer().
+name_max() -> 1024.
+
+-spec status(time(), item()) -> running | waiting | queued | held | failed | awaiting.
+status(Now, #{at := awaiting, wait := #{until := Until}}) when Until > Now -> awaiting;
 status(_, #{at := failed}) -> failed;
 status(_, #{at := queued}) -> queued;
 status(_, #{at := held}) -> held;
@@ -239,8 +275,8 @@ queued(Outbox) ->
 %% @doc Returns the next time after this at which something becomes due.
 -spec next(time(), outbox()) -> time() | infinity.
 next(Now, Outbox) ->
-    Times = [At || {_, #{at := At}} <- items(Outbox), is_integer(At)] ++ checks(Outbox),
-    lists:min([infinity | [At || At <- Times, At > Now]]).
+    Times = [due_at(Item) || {_, Item} <- items(Outbox)] ++ checks(Outbox),
+    lists:min([infinity | [At || At <- Times, is_integer(At), At > Now]]).
 
 %% @doc Returns the timer that wakes the server for its outbox. Its message has the {@link
 %% counts()}, which can so be read without the state.
@@ -325,6 +361,9 @@ checked(NextAt, {Last, Epoch, Outcome, {_At, Count}}) ->
 
 %% Internals
 
+due_at(#{at := awaiting, wait := #{until := Until}}) -> Until;
+due_at(#{at := At}) -> At.
+
 pause_of(#{pause := Pause}) -> Pause;
 pause_of(#{failures := 0}) -> 0;
 pause_of(#{failures := Failures}) -> min(?RETRY_MS bsl min(Failures, 16), ?HOUR_MS).
@@ -353,7 +392,7 @@ note_job(Item, Before) ->
 add_one(Key, Counts) -> Counts#{Key => maps:get(Key, Counts, 0) + 1}.
 
 needs_job_states(#{on_failure := keep}) -> true;
-needs_job_states(#{}) -> false.
+needs_job_states(Item) -> is_map_key(signals, Item).
 
 note_job_options([Item | _], Counts)
   when is_map_key(limit, Item); is_map_key(timeout, Item); is_map_key(backoff, Item);
@@ -366,5 +405,7 @@ wake_at(Now, #{at := queued, queued_at := At}) ->
     Now + shortened(min(max(?RUNNING_MS, Now - At), ?QUEUED_MAX_MS));
 wake_at(_, #{at := failed}) -> ?NEVER;
 wake_at(Now, #{at := held}) -> Now + ?HELD_MS;
-wake_at(Now, #{at := running, since := Since}) -> Now + max(?RUNNING_MS, Now - Since);
+wake_at(_, #{at := awaiting} = Job) -> min(due_at(Job), ?NEVER);
+wake_at(Now, #{at := running, since := Since} = Job) ->
+    Now + max(?RUNNING_MS, Now - max(Since, maps:get(woke_at, Job, Since)));
 wake_at(_, #{at := At}) -> At.

@@ -24,6 +24,10 @@ rows() ->
              "function", shown => "{:job, name, {module, function, args}}",
          meaning => "runs a [job](jobs.md) at least once, and gives one result to "
              "`handle_async/3`. A fourth element has options"}},
+     {signal, #{elements => [any, any, any], is_saved => true, is_work => true, needs_state => true,
+         expected => "{:signal, Job, Signal, Value}, with the names of a job and of its signal",
+         shown => "{:signal, job, signal, value}",
+         meaning => "gives a value to a [wait](workflows.md#signals) of that job, now or later"}},
      {send, #{elements => [server, any], has_options => true, is_saved => true, is_work => true,
          habits => [cast, call],
          expected => "{:send, {Module, Key}, Message}; to send to a process, use {:after_save, "

@@ -181,6 +181,12 @@ read({job, Name, Call, Options} = Action) ->
         {ok, Fields} -> {job, Name, Call, Fields};
         {error, Option} -> invalid(Action, quorate_server_job_options:explain(Option))
     end;
+read({signal, _, Signal, _} = Action) ->
+    case byte_size(quorate_untrusted:key(Signal)) =< quorate_outbox:name_max() of
+        true -> Action;
+        false -> invalid(Action, {"the name of a signal has at most 1 KiB; put data into its value",
+                                  []})
+    end;
 read({send, To, Message, Options} = Action) ->
     case max_attempts(Options) of
         {ok, Max} -> {send, To, Message, Max};

@@ -42,6 +42,7 @@
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
 -export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
 
@@ -49,7 +50,7 @@
               context/0, reason/0, result/1, call_result/0]).
 -export_type([servers/0, job/0, work/0, attempt_options/0, job_options/0, limit/0]).
 
--export_type([notice/0, stream/0]).
+-export_type([notice/0, stream/0, wait_time/0, job_info/0, ended_job/0]).
 -export_type([update_function/0, update_options/0, update_report/0, update_failure/0,
               update_error/0]).
 
@@ -88,6 +89,7 @@
                 | {async, Name :: term(), fun(() -> term())}
                 | {job, Name :: term(), {module(), atom(), [term()]}}
                 | {job, Name :: term(), {module(), atom(), [term()]}, job_options()}
+                | {signal, Job :: term(), Signal :: term(), Value :: term()}
                 | {send, server(), Message :: term()}
                 | {send, server(), Message :: term(), attempt_options()}
                 | {cancel_task, Name :: term()}
@@ -109,8 +111,16 @@
                                                              rate => rate()})}).
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
 -type job() :: #{id := binary(), key := binary(), attempt := pos_integer(), run := pos_integer()}.
+-type ended_job() :: #{id := binary(), key := binary()}.
+-type job_info() :: #{status := running | waiting | queued | held | failed | awaiting,
+                      wait => term(), waits_for => term(), waiting_since => integer(),
+                      at => integer()}.
+-type wait_time() :: non_neg_integer() | {in, Ms :: non_neg_integer()}
+                   | {at, integer() | map()} | map().
+%% A delay in ms, a Unix time in ms, or Elixir's `DateTime'.
 -type work() :: #{kind := job | message | projection,
-                  status := running | waiting | queued | held | failed,
+                  status := running | waiting | queued | held | failed | awaiting,
+                  wait => term(), waits_for => term(), waiting_since => integer(),
                   limit => binary(), tenant => binary(), queued_at => integer(),
                   since := integer(), failures := non_neg_integer(), at => integer(),
                   reason => binary(), name => term(), id => binary(), call => term(),
@@ -391,6 +401,40 @@ step(Name, Fun) -> step(Name, Fun, []).
 -spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result),
            quorate:opts(#{save_error => boolean()})) -> Result.
 step(Name, Fun, Options) -> quorate_server_in_job:step(Name, Fun, Options).
+
+%% @equiv await(Name, #{})
+-spec await(Name :: term()) -> {ok, Value :: term()} | timeout.
+await(Name) -> await(Name, #{}).
+
+%% @doc In a job's own process: returns the value of a signal, which a callback gives with the
+%% action `signal'. The signal has the name of the wait by default. If it isn't there yet, the run
+%% ends, and the job starts again from its first line when the signal or the timeout has come. The
+%% result is saved like that of a step. docs/guides/workflows.md is the guide.
+-spec await(Name :: term(), quorate:opts(#{timeout => wait_time() | infinity, signal => term()})) ->
+          {ok, Value :: term()} | timeout.
+await(Name, Options) -> quorate_server_in_wait:await(Name, Options).
+
+%% @doc In a job's own process: continues after a delay or at a time, and never earlier. The run
+%% that first reaches the sleep fixes its end. It ends the run as {@link await/2} does.
+-spec sleep(Name :: term(), wait_time()) -> ok.
+sleep(Name, Time) -> quorate_server_in_wait:sleep(Name, Time).
+
+%% @doc In a callback: returns the status of this server's job, and what it waits for. `undefined':
+%% there is no such job, or it has ended, so a signal would be dropped. Elsewhere it raises
+%% `not_in_callback'.
+-spec job_info(Name :: term()) -> job_info() | undefined.
+job_info(Name) -> quorate_server_waits:job_info(Name).
+
+%% @doc In `handle_async/3': returns the `id' of the job whose result it has got. For the result of
+%% a task, and elsewhere, it returns `undefined'.
+-spec ended_job() -> ended_job() | undefined.
+ended_job() -> quorate_server_results:ended_job().
+
+%% @doc Returns the idempotency key that the step with this name gets in the job with this id,
+%% whether or not the step has run.
+-spec idempotency_key(JobId :: binary(), Step :: term()) -> binary().
+idempotency_key(JobId, Step) when is_binary(JobId) ->
+    quorate_server_in_job:idempotency_key(JobId, quorate_untrusted:key(Step)).
 
 %% @doc In a job and the processes that it has spawned: returns whether its server is about to stop,
 %% move or sleep, and so will cut the job short if it takes too long. Elsewhere it returns `false'.

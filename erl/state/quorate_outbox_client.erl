@@ -171,8 +171,9 @@ counts_in([]) ->
 read(Id, Restore) ->
     with_outbox(Id, Restore, fun(Outbox, Decode) ->
         Now = quorate_server_table:now(),
-        Rows = [{Number, maps:merge(progress(Now, Item), Row)}
+        Rows = [{Number, maps:merge(maps:merge(progress(Now, Item), Wait), Row)}
                 || {Key, Item} <- quorate_outbox:items(Outbox),
+                   Wait <- [quorate_outbox:describe_wait(Now, Item, Decode)],
                    {Number, Row} <- rows(Id, Key, Item, Decode)],
         [Row || {_, Row} <- lists:keysort(1, Rows)]
     end).

@@ -8,7 +8,7 @@
 
 -export([new/0, configure/1, is_on/0, take_counts/0, current/0]).
 -export([with/2, adopt/2, request/3, member_call/2, serve/4, event/3]).
--export([share/1, shared/3, pass_on/2]).
+-export([share/1, shared/3, pass_on/2, end_job/0]).
 
 -import(quorate_trace_context, [new_span_id/0, new_trace_id/0]).
 
@@ -35,6 +35,8 @@
 -define(SUCCEEDED, 1).
 -define(FAILED, 2).
 -define(SHARED, '$quorate_trace_shared').
+%% In the dictionary of a job's task: its open span.
+-define(JOB, '$quorate_trace_job').
 
 -spec new() -> ok.
 new() ->
@@ -167,6 +169,15 @@ serve({_, _, true} = Parent, What, Id, Fun) ->
 serve(Context, _, _, Fun) ->
     adopt(Context, Fun).
 
+%% @doc Ends the span of a job whose function won't return, because it waits.
+-spec end_job() -> ok.
+end_job() ->
+    _ = case erase(?JOB) of
+            undefined -> ok;
+            Open -> close(Open, ok)
+        end,
+    ok.
+
 %% @doc Records a user's event.
 -spec event(binary(), atom() | binary(), term()) -> ok | {error, busy}.
 event(Operation, Type, Metadata) ->
@@ -269,6 +280,7 @@ sharing(Contexts) -> Contexts.
 
 within(Parent, Span, Fun) ->
     #open{own = Own, in_sdk = InSdk} = Open = open(Parent, Span, []),
+    _ = case Span of #{name := <<"job">>, kind := server} -> put(?JOB, Open); #{} -> undefined end,
     close_after([Open], fun() -> Fun(Own, InSdk) end, fun(Result) -> Result end).
 
 %% Members don't export a span with the attribute `exporter'. Below a root that the SDK has dropped

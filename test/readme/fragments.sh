@@ -135,6 +135,25 @@ END
     run_elixir long-jobs-elixir long-jobs.block
 }
 
+# The sleep of a day is cut to a millisecond.
+page_workflows() {
+    check_page 3 -- 'elixir '{workflow,reminder,compensation}
+    parse reminder
+    parse compensation
+    cat >workflows.block <<END
+# iex -S mix
+defmodule Shop.Mailer, do: def(ask_for_approval!(_cents, _key), do: :ok)
+defmodule Shop.Provider, do: def(refund!(_cents, idempotency_key: _key), do: :ok)
+$(block 'elixir workflow' | sed 's/:timer.hours(24)/1/')
+Shop.Refund.call!(1, {:request, 250})
+Shop.Refund.call!(1, {:decide, :approved})
+# A moment later:
+Shop.Refund.peek!(1)
+# => :refunded
+END
+    run_elixir workflows-elixir workflows.block
+}
+
 # The model hangs after two tokens. A further call tells when the server has them.
 page_streams() {
     check_page 4 'elixir late' -- 'elixir '{chat,steps,follow}

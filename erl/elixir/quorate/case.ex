@@ -157,9 +157,10 @@ defmodule Quorate.Case do
   Waits until the tasks, jobs, messages and projections of this test's servers are done, with all
   that they cause, and their results are saved. Raises after `timeout` milliseconds.
 
-  It doesn't wait for held work, or for the pause after a failed attempt; `advance/1` ends that. An
-  attempt that `crash!/2` interrupts has failed too. With the option `skip_pauses: true` it ends all
-  pauses and snoozes itself, and raises for work that has failed 25 times in a row.
+  It doesn't wait for held work, for a job that waits in `Quorate.Server.await/2` or sleeps, or for
+  the pause after a failed attempt; `advance/1` ends timeouts, sleeps and pauses. An attempt that
+  `crash!/2` interrupts has failed too. With the option `skip_pauses: true` it ends all pauses and
+  snoozes itself, but no wait, and raises for work that has failed 25 times in a row.
   """
   @spec await_tasks(pos_integer()) :: :ok
   def await_tasks(timeout \\ @wait_ms) do

@@ -76,6 +76,7 @@ defmodule Quorate.Server do
           | {:async, term(), (() -> term())}
           | {:job, term(), {module(), atom(), [term()]}}
           | {:job, term(), {module(), atom(), [term()]}, :quorate_server.job_options()}
+          | {:signal, job :: term(), signal :: term(), value :: term()}
           | {:send, server(), term()}
           | {:send, server(), term(), :quorate_server.attempt_options()}
           | {:cancel_task, term()}
@@ -498,6 +499,55 @@ defmodule Quorate.Server do
   @spec step(term(), (() -> result) | (String.t() -> result), save_error: boolean()) :: result
         when result: term()
   defdelegate step(name, fun, options), to: :quorate_server
+
+  @doc """
+  In a job's own process: returns the value of a signal, which a callback gives with the action
+  `:signal`. If the signal isn't there yet, the run ends, and the job starts again from its first
+  line when the signal or the timeout has come. The result is saved like that of a step. See
+  [Workflows](workflows.md).
+
+    * `:timeout`: milliseconds from the run that first reaches the wait, a `DateTime`, or
+      `:infinity`, the default.
+    * `:signal`: the name of the signal, by default that of the wait.
+
+  #{Quorate.Manual.section("## Errors of waits")}
+  """
+  @spec await(term(), timeout: :quorate_server.wait_time() | :infinity, signal: term()) ::
+          {:ok, term()} | :timeout
+  defdelegate await(name, options \\ []), to: :quorate_server
+
+  @doc """
+  In a job's own process: continues after this many milliseconds, or at this `DateTime`, and never
+  earlier. The run that first reaches the sleep fixes its end. It ends the run as `await/2` does.
+  """
+  @spec sleep(term(), :quorate_server.wait_time()) :: :ok
+  defdelegate sleep(name, time), to: :quorate_server
+
+  @doc """
+  In a callback: returns the `:status` of this server's job, and what it waits for. With `nil` there
+  is no such job, or it has ended, so a signal would be dropped.
+  """
+  @spec job_info(term()) :: :quorate_server.job_info() | nil
+  def job_info(name) do
+    with :undefined <- :quorate_server.job_info(name), do: nil
+  catch
+    :error, :not_in_callback ->
+      raise ArgumentError, "job_info/1 works only in a callback of a server"
+  end
+
+  @doc """
+  In `c:handle_async/3`: returns the `:id` of the job whose result it has got, for
+  `idempotency_key/2`. For the result of a task, and elsewhere, it returns `nil`.
+  """
+  @spec ended_job() :: :quorate_server.ended_job() | nil
+  def ended_job, do: with(:undefined <- :quorate_server.ended_job(), do: nil)
+
+  @doc """
+  Returns the idempotency key that the step with this name gets in the job with this id, whether or
+  not the step has run. Use it to undo a step whose outcome is unknown.
+  """
+  @spec idempotency_key(String.t(), term()) :: String.t()
+  defdelegate idempotency_key(job_id, step), to: :quorate_server
 
   @doc """
   In a job and its tasks: returns whether its server is about to stop, move or sleep, and so will

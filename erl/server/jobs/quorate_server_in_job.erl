@@ -10,9 +10,8 @@
 -include("quorate_server_run.hrl").
 
 -export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/3]).
--export([format_error/2]).
+-export([idempotency_key/2, ask/2, format_error/2]).
 
--define(NAME_MAX, 1024).
 %% A write is also refused for the change of a caller that shares it, and a result is costly.
 -define(SAVES_MAX, 3).
 -define(LOOK_MS, 20).
@@ -64,7 +63,7 @@ step(Name, Fun, Options) when is_function(Fun, 0) ->
 step(Name, Fun, Options) when is_function(Fun, 1) ->
     SavesError = saves_error(Options),
     Key = quorate_untrusted:key(Name),
-    byte_size(Key) =< ?NAME_MAX orelse fail({badarg, step_name}),
+    byte_size(Key) =< quorate_outbox:name_max() orelse fail({badarg, step_name}),
     case quorate_server_run:find() of
         #run{job = {_, _}} = Run ->
             case ask({open, Key}, Run) of
@@ -78,6 +77,21 @@ step(Name, Fun, Options) when is_function(Fun, 1) ->
     end;
 step(_, _, _) ->
     fail({badarg, step_function}).
+
+%% @doc See {@link quorate_server:idempotency_key/2}.
+-spec idempotency_key(JobId :: binary(), EncodedStep :: binary()) -> binary().
+idempotency_key(Id, Key) -> binary:encode_hex(erlang:md5([Id, Key])).
+
+%% @doc Sends a request about a step or a wait. There is no timeout: the server answers, or exits if
+%% it can't write.
+-spec ask(quorate_server_steps:request(), quorate_server_run:run()) -> {ok | error, term()}.
+ask(Request, #run{server = Server, task = Task}) ->
+    Ref = monitor(process, Server),
+    Server ! {?OUTBOX, {step, Task, {self(), Ref}, Request}},
+    receive
+        {Ref, Answer} -> true = demonitor(Ref, [flush]), Answer;
+        {'DOWN', Ref, process, _, _} -> {error, run_ended}
+    end.
 
 %% @doc Explains the errors of a step, for erl_error and Elixir's `ErlangError'.
 -spec format_error(term(), erlang:stacktrace()) -> #{general => binary()}.
@@ -131,7 +145,7 @@ without_arguments(Stack) ->
     Stack.
 
 execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} = Run) ->
-    Call = fun() -> call(Fun, binary:encode_hex(erlang:md5([Id, Key])), SavesError) end,
+    Call = fun() -> call(Fun, idempotency_key(Id, Key), SavesError) end,
     try
         {{Kind, Term} = Outcome, HasEvents} = quorate_server_run:in_step(Run, Call),
         erlang:external_size(Term) =< quorate_server_outbox:size_max()
@@ -153,15 +167,6 @@ save(Request, Run, Left) ->
         Answer -> Answer
     end.
 
-%% There is no timeout: the server answers, or exits if it can't write.
-ask(Request, #run{server = Server, task = Task}) ->
-    Ref = monitor(process, Server),
-    Server ! {?OUTBOX, {step, Task, {self(), Ref}, Request}},
-    receive
-        {Ref, Answer} -> true = demonitor(Ref, [flush]), Answer;
-        {'DOWN', Ref, process, _, _} -> {error, run_ended}
-    end.
-
 reason({not_saved, Why}, Name) -> {step_not_saved, Name, Why};
 reason(run_ended, _) -> not_in_job;
 reason(Why, Name) -> {Why, Name}.
@@ -178,7 +183,7 @@ explain({badarg, step_function}) ->
 explain({badarg, step_options}) ->
     "the only option of a step is save_error, which is true or false";
 explain({repeated_step, _}) ->
-    "this run already has a step with this name; in a loop, add the index to the name";
+    "this run already has a step or a wait with this name; in a loop, add the index to the name";
 explain({step_too_large, _}) ->
     "the result doesn't fit into the 16 MiB of the server's outbox; store it elsewhere, and "
     "return its address";

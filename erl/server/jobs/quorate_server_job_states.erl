@@ -8,6 +8,7 @@
 %%   queued     waits for a permit of its limit, since `queued_at'
 %%   running    an attempt is counted. Its run starts after that write; if the server then finds
 %%              no run, a crash has interrupted it
+%%   awaiting   has a `wait' for a signal or a time (quorate_server_waits)
 %%   finished   has a `result', and waits for handle_async/3, whose write removes the job
 %%   failed     has given up, and stays with its steps until an operator decides
 %%   held       belongs to an earlier state that has returned (quorate_outbox_return)
@@ -20,9 +21,10 @@
 
 -export([new/3, replacing/2, state/1, move/3, check/3, runs/1]).
 
--type state() :: scheduled | queued | running | finished | failed | held.
+-type state() :: scheduled | queued | running | awaiting | finished | failed | held.
 -type move() :: queue | count | withdraw | cut | retry | {keep, Reason :: term()}
               | {abandon, Result :: binary()}
+              | {await, quorate_outbox:wait()} | {end_wait, Result :: binary()}
               | {save_step, Name :: binary(), quorate_server_steps:outcome()}
               | {snooze, Ms :: non_neg_integer()} | {fail, Reason :: term()}
               | {give_up, Reason :: term(), Result :: binary()} | {succeed, Result :: binary()}
@@ -37,6 +39,10 @@
          {withdraw,  running,   scheduled}, % the server is to stop, so the run doesn't start
          {cut,       running,   scheduled}, % a stop has ended the run
          {snooze,    running,   scheduled},
+         {await,     running,   awaiting},
+         {end_wait,  awaiting,  scheduled},
+         {end_wait,  running,   running},   % the signal was there before the wait
+         {end_wait,  held,      held},
          {fail,      running,   scheduled},
          {give_up,   running,   finished},  % the last attempt has failed
          {keep,      running,   failed},    % the same, with `on_failure => keep'
@@ -46,12 +52,14 @@
          {abandon,   failed,    finished},  % by an operator, so that handle_async/3 gets the error
          {abandon,   scheduled, finished},
          {abandon,   queued,    finished},
+         {abandon,   awaiting,  finished},
          {postpone,  scheduled, scheduled}, % the state can't be loaded, or the outbox is full
          {postpone,  queued,    scheduled},
          {postpone,  finished,  finished},  % also when handle_async/3 fails
          {release,   held,      scheduled}, % by an operator
          {release,   held,      finished},
          {release,   held,      failed},
+         {release,   held,      awaiting},
          {release,   scheduled, scheduled},
          {release,   finished,  finished}]).
 
@@ -79,6 +87,7 @@ state(#{at := failed}) -> failed;
 state(#{result := _}) -> finished;
 state(#{at := queued}) -> queued;
 state(#{at := running}) -> running;
+state(#{at := awaiting}) -> awaiting;
 state(#{at := At}) when is_integer(At) -> scheduled.
 
 %% @doc Returns the item after a move. Raises if the table doesn't allow that move. `queued_at'
@@ -119,6 +128,15 @@ change({save_step, Name, {Kind, Bytes, HasEvents}}, _, Before) ->
         true -> put_step(step_events, Name, true, Job);
         false -> Job
     end;
+%% Reaching a wait is progress too, and so is passing it.
+change({await, Wait}, _, Job) ->
+    maps:without([reason, error], Job#{at := awaiting, wait => Wait, attempts := 0, failures := 0});
+change({end_wait, Result}, Now, #{wait := #{name := Name}} = Before) ->
+    case put_step(steps, Name, Result, maps:remove(wait, Before)) of
+        #{at := awaiting} = Job -> quorate_outbox:postpone(Now, 0, Job#{woke_at => Now});
+        #{at := running} = Job -> Job#{attempts := 1, failures := 0};
+        #{at := held} = Job -> Job
+    end;
 change(withdraw, Now, Job) ->
     uncount(Job#{at := Now, runs => runs(Job) - 1});
 change(cut, Now, Job) ->
@@ -155,5 +173,5 @@ uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
 put_step(Field, Name, Value, Job) -> Job#{Field => (maps:get(Field, Job, #{}))#{Name => Value}}.
 
 finish(Result, Now, Job) ->
-    maps:without([steps, step_errors, step_events, error, failed_at],
+    maps:without([steps, step_errors, step_events, error, failed_at, signals, wait],
                  Job#{at := Now, result => Result}).

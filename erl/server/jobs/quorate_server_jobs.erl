@@ -145,12 +145,13 @@ time_out_due(Server) ->
                          At =< Now]).
 
 %% @doc Moves results from memory into the outbox, as far as they fit by now (see store/3). Fails
-%% the attempts that were counted and have neither a run nor such a result, as after a crash.
+%% the attempts that were counted and have neither a run nor such a result, as after a crash. Ends
+%% the waits whose time is over.
 -spec review(#server{}) -> #server{}.
 review(Before) ->
     Items = quorate_outbox:items(quorate_server_outbox:get(Before)),
     Server = store_results(lists:sum([byte_size(Bytes) || {_, #{result := Bytes}} <- Items]),
-                           Before),
+                           quorate_server_waits:expire(Items, Before)),
     case in_state(running, Items) of
         [] ->
             Server;
@@ -237,7 +238,10 @@ count_cut(_, _, Server) ->
 
 ended({ok, {?SNOOZE, Ms}}, Key, Item, Server) ->
     save_now(note_item(Key, move({snooze, Ms}, Item), Server));
+ended({ok, {?WAIT, Wait}}, Key, Item, Server) ->
+    quorate_server_waits:park(Wait, Key, Item, Server);
 ended({ok, _} = Result, Key, Item, #server{id = Id} = Server) ->
+    ok = quorate_server_waits:warn_untaken(Key, Item, Server),
     case fits(Result) of
         true ->
             store(Key, move({succeed, encode(Result)}, Item), Server);

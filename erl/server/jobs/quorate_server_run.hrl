@@ -29,3 +29,5 @@
 
 %% Tags what the function of a job returns after quorate_server:snooze/1.
 -define(SNOOZE, '$quorate_snooze').
+%% Tags the result of a run that has reached a wait.
+-define(WAIT, '$quorate_wait').

@@ -12,9 +12,10 @@
 
 -include("../quorate_server.hrl").
 
--export([kill/1, kill_own/0, kill_orphans/1]).
+-export([kill/1, kill_own/0, kill_orphans/1, has_tasks/0]).
 
 -define(WAIT_MS, 5000).
+-define(LOOK_MS, 50).
 
 -record(process, {parent :: pid() | undefined,
                   callers :: [term()],
@@ -53,7 +54,30 @@ kill_orphans(Task) ->
                                is_orphan(describe(Pid), Task)]
                end, none).
 
+%% @doc In the task of a run: returns whether it has started linked processes that are still at
+%% work, apart from OTP behaviours.
+-spec has_tasks() -> boolean().
+has_tasks() ->
+    Until = quorate_deadline:in(?WAIT_MS),
+    {parent, Server} = process_info(self(), parent),
+    lists:any(fun(Link) -> is_task(describe(Link)) andalso stays(Link, Until) end,
+              links(self()) -- [Server]).
+
 %% Internals
+
+is_task(#process{kind = plain} = Process) -> is_started_by(Process, #{self() => true});
+is_task(_) -> false.
+
+%% A task that has just delivered its result still has to exit, which takes a while on a busy node.
+stays(Pid, Until) ->
+    Monitor = monitor(process, Pid),
+    receive
+        {'DOWN', Monitor, process, _, _} -> false
+    after ?LOOK_MS ->
+        true = demonitor(Monitor, [flush]),
+        process_info(Pid, status) =:= {status, waiting} orelse quorate_deadline:left(Until) =:= 0
+            orelse stays(Pid, Until)
+    end.
 
 kill_trees(FindRoots, Spared) ->
     Scope = quorate_server_table:scope(),

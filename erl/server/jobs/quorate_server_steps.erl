@@ -9,6 +9,8 @@
 %%
 %% Saved exceptions are under `step_errors', so that a worker of 0.6.0 doesn't take them for
 %% results. `step_events' has the saved steps that have published kept events.
+%%
+%% A wait is opened like a step, and quorate_server_waits saves its result among the steps.
 -module(quorate_server_steps).
 
 -include("../quorate_server.hrl").
@@ -17,10 +19,11 @@
 
 -export([handle/4, save_waiting/1]).
 
--export_type([outcome/0]).
+-export_type([outcome/0, request/0]).
 
 -type outcome() :: {value | error, Encoded :: binary(), HasEvents :: boolean()}.
--type request() :: {open | abandon, Name :: binary()} | {save, Name :: binary(), outcome()}.
+-type request() :: {open | abandon, Name :: binary()} | {save, Name :: binary(), outcome()}
+                 | {wait, Name :: binary(), quorate_server_waits:request()}.
 
 -define(STEPS_MAX, 10000).
 -define(SMALL_RESULT, 1024).
@@ -34,7 +37,8 @@ handle(Task, From, Request, Server) ->
         {{#run{steps = Names} = Run, _}, {abandon, Name}} ->
             Noted = abandoned(Name, Run),
             quorate_server_tasks:update(Noted#run{steps = maps:remove(Name, Names)}, Server);
-        {{Run, Item}, {open, Name}} -> open(Name, From, Run, Item, Server);
+        {{Run, Item}, {open, Name}} -> open(Name, step, From, Run, Item, Server);
+        {{Run, Item}, {wait, Name, Wait}} -> open(Name, Wait, From, Run, Item, Server);
         {{Run, Item}, {save, Name, Result}} -> save(Name, Result, From, Run, Item, Server)
     end.
 
@@ -62,23 +66,30 @@ find(Task, Server) ->
             none
     end.
 
-open(Name, From, #run{steps = Names} = Run, Item, Server) ->
+open(Name, What, From, #run{steps = Names} = Run, Item, Server) ->
     Count = map_size(maps:get(steps, Item, #{})) + map_size(maps:get(step_errors, Item, #{})),
     case {is_taken(maps:get(Name, Names, none)), saved(Name, Item)} of
         {true, _} ->
             reply(From, {error, repeated_step}, Server);
         {false, {Kind, Bytes}} ->
-            Value = quorate_server_loader:update(quorate_etf:decode(Bytes), Server),
             HasEvents = is_map_key(Name, maps:get(step_events, Item, #{})),
-            reply(From, {ok, {{Kind, Value}, HasEvents}}, put_name(Run, Name, done, Server));
+            reply(From, {ok, {{Kind, decode(Bytes, Server)}, HasEvents}},
+                  put_name(Run, Name, done, Server));
         {false, none} when Count >= ?STEPS_MAX; map_size(Names) >= ?STEPS_MAX ->
             reply(From, {error, too_many_steps}, Server);
+        {false, none} when What =/= step ->
+            case lists:any(fun is_executing/1, maps:values(Names)) of
+                true -> reply(From, {error, beside_tasks}, Server);
+                false -> open_wait(Name, What, From, Run, Item, Server)
+            end;
         {false, none} ->
             case used(Server) < quorate_server_outbox:size_max() of
                 true -> open_new(Name, From, Run, Item, Server);
                 false -> reply(From, {error, outbox_full}, Server)
             end
     end.
+
+decode(Bytes, Server) -> quorate_server_loader:update(quorate_etf:decode(Bytes), Server).
 
 saved(Name, Item) ->
     case Item of
@@ -89,28 +100,52 @@ saved(Name, Item) ->
 
 open_new(Name, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
     ok = quorate_server_warnings:of_step_name(quorate_etf:decode(Name), Server#server.module),
-    case allow_steps({Key, Item}, Server) of
+    case allow(steps, {Key, Item}, Server) of
         {ok, Allowed} -> reply(From, {ok, new}, put_name(opened(Name, Run), Name, Pid, Allowed));
         {{error, Reason}, Refused} -> reply(From, {error, {not_saved, Reason}}, Refused)
     end.
 
-%% A step whose process was killed, as after the timeout of a Task, may be tried again.
-is_taken(none) -> false;
-is_taken(done) -> true;
-is_taken(Pid) -> is_process_alive(Pid).
+open_wait(Name, Wait, {Pid, _} = From, #run{job = {Key, _} = Job} = Run, Item, Before) ->
+    ok = quorate_server_warnings:of_step_name(quorate_etf:decode(Name), Before#server.module),
+    Opened = case allow(signals, {Key, Item}, Before) of
+                 {ok, Allowed} -> quorate_server_waits:open(Name, Wait, Job, Allowed);
+                 {{error, Reason}, Refused} -> {{error, {not_saved, Reason}}, Refused}
+             end,
+    case Opened of
+        {{error, _} = Error, Server} ->
+            reply(From, Error, Server);
+        {Outcome, Server} ->
+            Passed = put_name(saving(Name, Pid, opened(Name, Run)), Name, done, Server),
+            answer_wait(Outcome, From, Run, Passed)
+    end.
 
-%% An item with steps needs the sandbox option `job_options', which members of earlier releases
-%% refuse. That has to show before the step is executed, and must not fail the open batch.
-allow_steps({_, #{steps := _}}, Server) ->
+answer_wait({ended, Bytes}, From, Run, Server) ->
+    ok = quorate_server_run:note_progress(Run),
+    Answer = {ok, {{value, decode(Bytes, Server)}, false}},
+    quorate_server_batch:answer({From, wrapped}, Answer, Server);
+answer_wait({waits, _} = Waits, From, _, Server) ->
+    reply(From, {ok, Waits}, Server).
+
+%% A step whose process was killed, as after the timeout of a Task, may be tried again.
+is_taken(Opener) -> Opener =:= done orelse is_executing(Opener).
+
+is_executing(Opener) -> is_pid(Opener) andalso is_process_alive(Opener).
+
+%% An item with `steps' or `signals' needs a sandbox option that members of earlier releases refuse.
+%% That has to show before the step is executed or the run ends, and must not fail the open batch.
+allow(Field, {_, Item}, Server) when is_map_key(Field, Item) ->
     {ok, Server};
-allow_steps({Key, _}, #server{data = #data{store = Store}} = Before) ->
-    case quorate_server_value:has_job_options(Store) of
+allow(Field, {Key, _}, #server{data = #data{store = Store}} = Before) ->
+    case has_option(Field, Store) of
         true ->
             {ok, Before};
         false ->
             {_, Server} = quorate_server_actions:commit(Before),
-            quorate_server_actions:commit(change(Key, fun(Job) -> Job#{steps => #{}} end, Server))
+            quorate_server_actions:commit(change(Key, fun(Job) -> Job#{Field => #{}} end, Server))
     end.
+
+has_option(steps, Store) -> quorate_server_value:has_job_options(Store);
+has_option(signals, Store) -> quorate_server_value:has_job_states(Store).
 
 save(Name, {_, Result, _} = Outcome, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
     {Max, Error} = limit(Result),

@@ -106,7 +106,7 @@ cancel_all(Why, #server{id = Id, tasks = #tasks{names = Names} = Tasks} = Server
     end,
     publish(Server#server{tasks = lists:foldl(fun kill_named/2, Tasks, maps:keys(Names))}).
 
-%% @doc Between two batches: closes the ended runs, except those whose job is unfinished.
+%% @doc Between two batches: closes the ended runs, except those whose job is about to continue.
 -spec close_saved(#server{}) -> #server{}.
 close_saved(#server{tasks = #tasks{ended = Ended}} = Server) when map_size(Ended) =:= 0 ->
     Server;
@@ -187,7 +187,7 @@ execute(Fun) ->
     end.
 
 is_over(none) -> true;
-is_over(Job) -> quorate_server_job_states:state(Job) =:= failed.
+is_over(Job) -> lists:member(quorate_server_job_states:state(Job), [failed, awaiting]).
 
 jobs_in(#run{job = none}) -> 0;
 jobs_in(#run{}) -> 1.

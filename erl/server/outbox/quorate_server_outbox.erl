@@ -7,8 +7,8 @@
 %% state, such as a new job, and begins a batch. {@link note/2} is for progress, such as a delivered
 %% message, and causes no write: the next write has it, and if it gets lost, an attempt is repeated.
 %%
-%% The limits are a count and a size of jobs and messages. A callback whose actions would exceed
-%% them fails (admit/4), which slows a server down to the pace of its work.
+%% The limits are a count and a size of jobs, messages and signals. A callback whose actions
+%% would exceed them fails (admit/4), which slows a server down to the pace of its work.
 -module(quorate_server_outbox).
 -compile({no_auto_import, [get/1]}).
 
@@ -28,6 +28,7 @@
 
 -define(COUNT_MAX, 1000).
 -define(SIZE_MAX, (16 * 1024 * 1024)).
+-define(SMALL_SIGNAL, 1024).
 -define(REASON_MAX, 16384).
 
 -spec new() -> attempts().
@@ -77,8 +78,8 @@ fail(Key, Reason, Max, Server) ->
             save_now(note_item(Key, Checked, Server))
     end.
 
-%% @doc Encodes the jobs and messages in the result of a callback. Raises for those that could never
-%% be carried out.
+%% @doc Encodes the jobs, messages and signals in the result of a callback. Raises for those that
+%% could never be carried out.
 -spec prepare(module(), quorate_server_callback:result()) -> quorate_server_callback:result().
 prepare(_, {_, _, []} = Result) -> Result;
 prepare(Module, {Reply, Next, Actions}) -> {Reply, Next, [encode(Each, Module) || Each <- Actions]}.
@@ -89,7 +90,8 @@ prepare(Module, {Reply, Next, Actions}) -> {Reply, Next, [encode(Each, Module) |
 -spec admit(Callback :: atom(), [tuple()], quorate_server_callback:context(), #server{}) ->
           ok | {error, busy | {not_saved, {limit, limit()}}}.
 admit(Callback, Actions, Meta, #server{id = Id} = Server) ->
-    case [payload(Action) || Action <- Actions, lists:member(element(1, Action), [job, send])] of
+    case [payload(Action) || Action <- Actions,
+                             lists:member(element(1, Action), [job, send, signal])] of
         [] ->
             ok;
         Added ->
@@ -181,6 +183,10 @@ encode({send, {Module, _} = To, Message, Max}, _) ->
         {error, Reason} ->
             error({cannot_send, To, Reason})
     end;
+%% The value is stored as the result of the wait that takes it.
+encode({signal, Job, Signal, Value}, _) ->
+    {signal, quorate_untrusted:key(Job), quorate_untrusted:key(Signal),
+     quorate_untrusted:encode({ok, Value})};
 encode(Action, _) ->
     Action.
 
@@ -203,9 +209,11 @@ factor(Callback, _) ->
     factor(Callback).
 
 payload({send, _, _, Bytes, _}) -> byte_size(Bytes);
+payload({signal, _, Signal, Result}) -> byte_size(Signal) + byte_size(Result);
 payload(Job) -> byte_size(quorate_untrusted:key(element(2, Job))) + byte_size(element(3, Job)).
 
-%% Returns the sizes of the jobs and messages that leave the outbox through this callback.
+%% Returns the sizes of the jobs, messages and signals that leave the outbox through this callback.
+%% A small signal that ends a wait counts among them, because a full outbox may need it to drain.
 freed(Actions, Meta, Server) ->
     Names = [quorate_untrusted:key(element(2, Action))
              || Action <- Actions, lists:member(element(1, Action), [job, cancel_task])],
@@ -213,9 +221,14 @@ freed(Actions, Meta, Server) ->
     Sizes = [byte_size(Name) + byte_size(Call) +
              iolist_size([maps:values(maps:get(Field, Job, #{})) || Field <- [steps, step_errors]])
              || {Name, #{call := Call} = Job} <- Jobs],
+    Kept = [byte_size(Result) || {_, #{signals := Signals}} <- Jobs,
+                                 Results <- maps:values(Signals), Result <- Results],
+    Taken = [byte_size(Signal) + ?SMALL_SIGNAL
+             || {Job, Signal} <- lists:usort([{J, S} || {signal, J, S, _} <- Actions]),
+                quorate_server_waits:is_awaited(Job, Signal, Server)],
     case Meta of
-        #{message := {own, Size}} -> [Size | Sizes];
-        #{} -> Sizes
+        #{message := {own, Size}} -> [Size | Sizes ++ Kept ++ Taken];
+        #{} -> Sizes ++ Kept ++ Taken
     end.
 
 %% An empty outbox takes whatever has passed the checks of admit/4.
@@ -234,8 +247,8 @@ fits(Used, Growth, Max) -> Growth =< 0 orelse Used + Growth =< Max.
 
 never_fits(Callback, Id, Limit, Wanted, Max) ->
     Unit = case Limit of
-               outbox_count -> "jobs and messages";
-               outbox_size -> "bytes of jobs and messages"
+               outbox_count -> "jobs, messages and signals";
+               outbox_size -> "bytes of jobs, messages and signals"
            end,
     logger:error("quorate: ~ts of server ~ts failed, because it returned ~b ~ts, and the limit of "
                  "the outbox is ~b; the state is unchanged",

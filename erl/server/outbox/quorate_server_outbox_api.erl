@@ -87,6 +87,9 @@ reproject(Failed) ->
 change(release, _, {Key, #{failed_at := _} = Job}, Outbox) ->
     quorate_outbox:put(Key, quorate_server_job_states:check(release, Job, Job#{at := failed}),
                        Outbox);
+change(release, _, {Key, #{wait := _} = Job}, Outbox) ->
+    quorate_outbox:put(Key, quorate_server_job_states:check(release, Job, Job#{at := awaiting}),
+                       Outbox);
 %% quorate_server_sender:release/1 also lets the server exceed its limits, if the item is a queue
 %% that is stuck in a cycle of full outboxes.
 change(release, Now, {Key, Item}, Outbox) ->

@@ -11,11 +11,13 @@
 
 -include("../quorate_server_process.hrl").
 
--export([expect_failure/2, handle/3]).
+-export([expect_failure/2, handle/3, ended_job/0]).
 
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
 -define(PAUSE_MAX_MS, 3600000).
+%% In the server's dictionary while `handle_async/3' has the result of a job.
+-define(ENDED, '$quorate_ended_job').
 
 %% @doc Counts a failure in advance, before the batch with the callback begins. A success removes
 %% the item anyway. If the write is refused, or the callback crashes the process, there is no later
@@ -39,6 +41,10 @@ handle({Key, Item}, Run, Before) ->
             Before
     end.
 
+%% @doc See {@link quorate_server:ended_job/0}.
+-spec ended_job() -> quorate_server:ended_job() | undefined.
+ended_job() -> get(?ENDED).
+
 %% Internals
 
 is_waiting(Key, Server) ->
@@ -47,9 +53,13 @@ is_waiting(Key, Server) ->
         _ -> false
     end.
 
-run({job, Name}, #{result := Result}, Run, Server) ->
-    Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)], #{repeats => true},
-        Server);
+run({job, Name}, #{result := Result} = Job, Run, #server{id = Id} = Server) ->
+    _ = put(?ENDED, #{id => quorate_outbox:job_id(Id, Job),
+                      key => map_get(key, Server#server.arguments)}),
+    Handled = Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)],
+                  #{repeats => true}, Server),
+    _ = erase(?ENDED),
+    Handled;
 run(_, #{to := To, messages := [First | _], result := Reason}, Run, Server) ->
     Message = quorate_outbox:message_bytes(First),
     Args = [quorate_etf:decode(To), decode(Message, Server), quorate_etf:decode(Reason)],

@@ -29,13 +29,13 @@
 %% unknown.
 -spec run(atom(), quorate_server_callback:context(), fun(() -> Value), #server{}) ->
           {{ok, Value} | {error, quorate_server:reason()}, #server{}}.
-run(What, Meta, Fun, #server{batch = Batch} = Before) ->
+run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Before) ->
     case Batch of
         none -> ok;
-        _ -> quorate_server_nested:before_callback(fun() -> quorate_server_batch:commit(Before) end)
+        _ -> quorate_server_nested:before_callback(fun() -> write(Before) end)
     end,
     ok = quorate_server_nested:forget_calls(),
-    Result = quorate_server_callback:run(What, Meta, Fun),
+    Result = call(What, Meta, Fun, quorate_server_value:outbox(Store)),
     Committed = case quorate_server_nested:after_callback() of
                     none -> {ok, Before};
                     Nested -> committed(Nested)
@@ -53,8 +53,9 @@ run(What, Meta, Fun, #server{batch = Batch} = Before) ->
         {_, {{error, Reason}, Server}} -> {{error, {not_saved, Reason}}, revoke_replies(Server)}
     end.
 
-%% @doc Adds the result of a callback to the batch. Timers, jobs and messages are saved with the
-%% state; replies and the other actions wait for the write. A task replaces a job of the same name.
+%% @doc Adds the result of a callback to the batch. Timers, jobs, signals and messages are saved
+%% with the state; replies and the other actions wait for the write. A task replaces a job of the
+%% same name.
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
 carry_out({_, Next, Actions}, Meta, Server) ->
@@ -71,6 +72,7 @@ carry_out({_, Next, Actions}, Meta, Server) ->
                    ({timer, _, _, _} = Timer, S) -> quorate_server_timers:action(Timer, S);
                    ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);
                    ({job, _, _, _} = Job, S) -> quorate_server_jobs:add(Job, Meta, S);
+                   ({signal, _, _, _} = Signal, S) -> quorate_server_waits:signal(Signal, S);
                    ({send, _, _, _, _} = Send, S) -> quorate_server_sender:add(Send, S);
                    (Task, S) when element(1, Task) =:= async; element(1, Task) =:= cancel_task ->
                         effect(Task, Meta, quorate_server_jobs:cancel(element(2, Task), S));
@@ -80,9 +82,16 @@ carry_out({_, Next, Actions}, Meta, Server) ->
 %% @doc Writes the batch. The caller runs its effects. Exits if the outcome of the write is unknown.
 -spec commit(#server{}) -> {ok | {error, term()}, #server{}}.
 commit(#server{id = Id} = Server) ->
-    committed(quorate_trace:shared(save, Id, fun() -> quorate_server_batch:commit(Server) end)).
+    committed(quorate_trace:shared(save, Id, fun() -> write(Server) end)).
 
 %% Internals
+
+call(What, Meta, Fun, none) ->
+    quorate_server_callback:run(What, Meta, Fun);
+call(What, Meta, Fun, Outbox) ->
+    quorate_server_waits:with_jobs(Outbox, fun() -> call(What, Meta, Fun, none) end).
+
+write(Server) -> quorate_server_batch:commit(quorate_server_timers:follow_waits(Server)).
 
 has_work(Name, Server) ->
     quorate_server_tasks:exists(Name, Server) orelse quorate_server_jobs:exists(Name, Server).

@@ -6,7 +6,7 @@
 %% the result of a callback is checked and brought into one form.
 -module(quorate_server_callback).
 
--export([become/4, run/3, report/3, result/3, start_task/3, describe/1]).
+-export([become/4, run/3, report/3, result/3, start_task/3, end_task/2, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
@@ -98,6 +98,16 @@ start_task(What, About, Fun) ->
                        ok = quorate_server_table:adopt_scope(Scope),
                        Server ! {?MODULE, self(), task_result(run(What, Context, Fun))}
                end).
+
+%% @doc In the task of a job that is about to exit without returning: closes its spans, and reports
+%% this value as its result.
+-spec end_task(Server :: pid(), term()) -> ok.
+end_task(Server, Value) ->
+    ok = quorate_server_telemetry:end_job(),
+    ok = quorate_trace:end_job(),
+    Server ! {?MODULE, self(), {ok, Value}},
+    true = unlink(Server),
+    ok.
 
 %% @doc Returns an exception as text for the log, in Elixir's words where Elixir runs.
 -spec describe(exception()) -> unicode:chardata().

@@ -8,9 +8,13 @@
 -include("../quorate_server.hrl").
 
 -export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
+-export([end_job/0]).
 
 -type identity() :: {module(), Key :: binary()} | undefined.
 -type ending() :: {stop | exception, Metadata :: map()}.
+
+%% In the dictionary of a job's task: its open span.
+-define(JOB, '$quorate_job_span').
 
 %% @doc Names the server for the spans of the calling process.
 -spec identify(identity()) -> ok.
@@ -44,6 +48,14 @@ task(Kind, Metadata, Fun) ->
     case quorate_telemetry_handlers:any() of
         true -> span(Kind, Metadata, Fun);
         false -> Fun()
+    end.
+
+%% @doc Ends the span of a job whose function won't return, because it waits.
+-spec end_job() -> ok.
+end_job() ->
+    case erase(?JOB) of
+        {Began, Metadata} -> finish(job, Began, Metadata, {stop, #{}});
+        undefined -> ok
     end.
 
 %% @doc Runs the write of a value with this many bytes.
@@ -109,6 +121,7 @@ span(Name, {Module, Key}, Given, Fun, Ending) ->
     ok = quorate_telemetry:execute([quorate, server, Name, start],
                                    #{monotonic_time => Began, system_time => erlang:system_time()},
                                    Metadata),
+    _ = case Name of job -> put(?JOB, {Began, Metadata}); _ -> undefined end,
     try Fun() of
         Result ->
             ok = finish(Name, Began, Metadata, Ending(Result)),

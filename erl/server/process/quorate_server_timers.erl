@@ -11,7 +11,7 @@
 -include("../quorate_server_process.hrl").
 
 -export([action/2, resumed/2, arm/1, pause/1, has_rung/1, next_due/1, handled/3, failed/3]).
--export([rung/1, touch/1, expire/2, is_own/1]).
+-export([rung/1, touch/1, expire/2, is_own/1, follow_waits/1, delay_start/0]).
 
 %% The key of the timer of `delete_after'. Its message is the value of the option.
 -define(DELETE, '$delete_after').
@@ -113,12 +113,26 @@ failed(Name, Timer, Server) -> change(Name, quorate_timers:failed(unix_ms(), Tim
 -spec touch(#server{}) -> #server{}.
 touch(#server{options = #{delete_after := Ms}, data = #data{state = {loaded, _}}} = Server) ->
     Due = delay_start() + Ms + 1,
-    case is_postponed(Due, Ms, timers(Server)) orelse not quorate_server_batch:has_state(Server) of
+    case is_postponed(Due, Ms, timers(Server)) orelse not quorate_server_batch:has_state(Server)
+        orelse has_waits(Server) of
         true -> Server;
         false when Server#server.batch =:= none -> delete_at(Due + Ms div 10, Ms, Server);
         false -> delete_at(Due, Ms, Server)
     end;
 touch(Server) ->
+    Server.
+
+%% @doc Before a write: suspends `delete_after' while a job that has waited is unfinished, and
+%% restarts it with the end of the last such job. Without the timer, nothing wakes the server.
+-spec follow_waits(#server{}) -> #server{}.
+follow_waits(#server{options = #{delete_after := Ms}, batch = #batch{}, data = Data} = Server) ->
+    HadWaits = quorate_outbox:has_waits(quorate_server_value:saved_outbox(Data#data.store)),
+    case {has_waits(Server), HadWaits andalso quorate_server_batch:has_state(Server)} of
+        {true, _} -> change(?DELETE, cancel, Server);
+        {false, true} -> delete_at(delay_start() + Ms + 1, Ms, Server);
+        {false, false} -> Server
+    end;
+follow_waits(Server) ->
     Server.
 
 %% @doc Returns whether a timer is that of `delete_after'.
@@ -129,8 +143,10 @@ is_own(Name) -> Name =:= ?DELETE.
 %% the timer was set, and then the state stays.
 -spec expire(quorate_timers:timer(), #server{}) -> #server{}.
 expire(Timer, #server{options = #{delete_after := Ms}, data = Data} = Server) ->
-    case {quorate_timers:interval(Timer), quorate_timers:message(Timer)} of
-        {once, Before} when Ms > Before ->
+    case {has_waits(Server), quorate_timers:interval(Timer), quorate_timers:message(Timer)} of
+        {true, _, _} ->
+            change(?DELETE, cancel, Server);
+        {_, once, Before} when Ms > Before ->
             delete_at(quorate_timers:at(Timer) + Ms - Before, Ms, Server);
         _ ->
             Forgotten = quorate_server_requests:forget_replies(Data#data.requests),
@@ -139,17 +155,20 @@ expire(Timer, #server{options = #{delete_after := Ms}, data = Data} = Server) ->
 expire(_, Server) ->
     change(?DELETE, cancel, Server).
 
-%% Internals
-
-unix_ms() -> quorate_server_table:now().
-
-%% The time from which delays count. quorate_timers rounds them up by a millisecond, which is taken
-%% back for a manual clock: a test's clock that stands still until it is advanced.
+%% @doc Returns the time from which delays count. quorate_timers rounds them up by a millisecond,
+%% which is taken back for a manual clock: a test's clock that stands still until it is advanced.
+-spec delay_start() -> integer().
 delay_start() ->
     case quorate_server_table:is_manual() of
         true -> unix_ms() - 1;
         false -> unix_ms()
     end.
+
+%% Internals
+
+unix_ms() -> quorate_server_table:now().
+
+has_waits(Server) -> quorate_outbox:has_waits(quorate_server_outbox:get(Server)).
 
 timers(#server{data = #data{store = Store}}) -> quorate_server_value:timers(Store).
 

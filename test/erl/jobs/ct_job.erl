@@ -34,6 +34,19 @@ finish(Run, Fun) ->
 
 snooze(Run) -> finish(Run, fun() -> quorate_server:snooze(0) end).
 
+%% Returns the arguments of the log messages whose format has this text.
+logged(Text, Fun) ->
+    Filter = fun(#{msg := {[_ | _] = Format, Args}}, Test) ->
+                     _ = string:find(Format, Text) =/= nomatch andalso (Test ! {logged, Args}),
+                     ignore;
+                (_, _) ->
+                     ignore
+             end,
+    ok = logger:set_primary_config(level, warning),
+    ok = logger:add_primary_filter(?MODULE, {Filter, self()}),
+    try Fun() after logger:remove_primary_filter(?MODULE) end,
+    fun Take() -> receive {logged, Args} -> [Args | Take()] after 0 -> [] end end().
+
 %% Jobs that need no messages, for isolated servers
 
 %% Returns the runs that have executed two steps, if its first run fails between them.

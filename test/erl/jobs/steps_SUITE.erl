@@ -6,7 +6,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_outbox, [act/3, await/3, id/1]).
--import(ct_job, [job/2, next/1, do/2, step/3, finish/2, snooze/1]).
+-import(ct_job, [job/2, next/1, do/2, step/3, finish/2, snooze/1, logged/2]).
 
 -define(QUICK, [{backoff, 1}]).
 
@@ -362,19 +362,6 @@ a_timer_replaces_work(Config) -> quorate_ct:on(?config(node, Config), fun() ->
                                {task, {async, j, fun() -> ct_job:run(Self, j) end}}]],
     ok = quorate_server:delete({?MODULE, 1})
 end).
-
-%% Returns the arguments of the log messages whose format has this text.
-logged(Text, Fun) ->
-    Filter = fun(#{msg := {[_ | _] = Format, Args}}, Test) ->
-                     _ = string:find(Format, Text) =/= nomatch andalso (Test ! {logged, Args}),
-                     ignore;
-                (_, _) ->
-                     ignore
-             end,
-    ok = logger:set_primary_config(level, warning),
-    ok = logger:add_primary_filter(?MODULE, {Filter, self()}),
-    try Fun() after logger:remove_primary_filter(?MODULE) end,
-    fun Take() -> receive {logged, Args} -> [Args | Take()] after 0 -> [] end end().
 
 isolated(Config) -> on(Config, fun() ->
     ct_outbox:set(table, ?config(priv_dir, Config)),

@@ -87,7 +87,10 @@ jobs(Config) ->
         ok = change("job", 1, [{job, mail, {?MODULE, second_attempt, []}}]),
         {exception, #{id := Id} = First} = span(job, "job"),
         ?assertMatch(#{name := mail, attempt := 1, reason := {badmatch, #{id := Id}}}, First),
-        ?assertMatch({stop, #{name := mail, attempt := 2, id := Id}}, span(job, "job"))
+        ?assertMatch({stop, #{name := mail, attempt := 2, id := Id}}, span(job, "job")),
+        ok = change("job", 2, [{job, waits, {quorate_server, await, [signal]}}]),
+        ?assertMatch({stop, #{name := waits}}, span(job, "job")),
+        ok = change("job", 3, [{cancel_task, waits}])
     end).
 
 second_attempt() -> #{attempt := 2} = quorate_server:job().

@@ -1,0 +1,180 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The waits of jobs, and the signals that end them. A part of the server's process;
+%% quorate_server_in_wait is the job's side, and test/models/signals.py checks these rules.
+%%
+%% A job's item has the `signals' that no wait has taken yet, and while the job is `awaiting' or
+%% held, its `wait'. The result of a wait is saved as a step, in the same write that removes its
+%% signal. So a signal is taken once, and all runs get the same result.
+%%
+%% One function, decide/2, ends a wait. It runs when a run asks, again when that run has ended,
+%% since a signal may have come in between, and then at each signal and at the deadline.
+-module(quorate_server_waits).
+
+-include("../quorate_server_process.hrl").
+
+-export([open/4, park/4, signal/2, expire/2, is_awaited/3, warn_untaken/3]).
+-export([with_jobs/2, job_info/1]).
+
+-export_type([request/0]).
+
+%% Without a `signal' it is a sleep.
+-type request() :: #{time := {in | at, integer()} | infinity, signal => binary()}.
+
+%% In the server's dictionary: the outbox during a callback, and the last warning.
+-define(CALLBACK, '$quorate_callback_outbox').
+-define(WARNED, '$quorate_signal_warning').
+
+%% @doc A run has reached a wait without a saved result. `ended': its result is in the open batch.
+%% `waits': the run has to end with this wait, for {@link park/4}.
+-spec open(Name :: binary(), request(), quorate_server_jobs:job(), #server{}) ->
+          {{ended, Result :: binary()} | {waits, quorate_outbox:wait()}
+           | {error, run_ended | negative_time}, #server{}}.
+open(Name, #{time := Time} = Request, {Key, _} = Job, Server) ->
+    Now = quorate_server_table:now(),
+    case {quorate_server_outbox:find_job(Job, Server), deadline(Time)} of
+        {none, _} ->
+            {{error, run_ended}, Server};
+        {_, error} ->
+            {{error, negative_time}, Server};
+        {Item, Until} ->
+            Wait = (maps:with([signal], Request))#{name => Name, since => Now, until => Until},
+            case decide(Now, with_signals(Item#{wait => Wait})) of
+                #{wait := _} ->
+                    {{waits, Wait}, Server};
+                #{steps := #{Name := Result}} = Ended ->
+                    {{ended, Result}, put_item(Key, Ended, Server)}
+            end
+    end.
+
+%% @doc Takes the end of a run that waits. The state is saved too, even if it is still that of
+%% `init/1', because a server without a saved state never sleeps.
+-spec park(quorate_outbox:wait(), quorate_outbox:key(), quorate_outbox:item(), #server{}) ->
+          #server{}.
+park(Wait, Key, Item, Server) ->
+    Now = quorate_server_table:now(),
+    Parked = decide(Now, quorate_server_job_states:move({await, Wait}, Now, with_signals(Item))),
+    quorate_server_batch:keep_state(
+      quorate_server_outbox:save_now(quorate_server_outbox:note_item(Key, Parked, Server))).
+
+%% @doc Carries out the action `signal'. A signal that comes after the deadline doesn't end that
+%% wait, even if the server has yet to notice the deadline.
+-spec signal({signal, Job :: binary(), Signal :: binary(), Result :: binary()}, #server{}) ->
+          #server{}.
+signal({signal, Name, Signal, Result}, Server) ->
+    Now = quorate_server_table:now(),
+    case unfinished(Name, quorate_server_outbox:get(Server)) of
+        none ->
+            ok = warn("drops the signal ~0tP, because it has no unfinished job ~0tP; a callback "
+                      "can check that with job_info/1", Signal, Name, Server),
+            Server;
+        Item ->
+            #{signals := Signals} = Job = decide(Now, with_signals(Item)),
+            ok = case Signals of
+                     #{Signal := _} ->
+                         warn("got a second signal ~0tP for the job ~0tP, and keeps it for a "
+                              "further wait; send each signal once, or number their names",
+                              Signal, Name, Server);
+                     #{} ->
+                         ok
+                 end,
+            Kept = Job#{signals := Signals#{Signal => maps:get(Signal, Signals, []) ++ [Result]}},
+            put_item({job, Name}, decide(Now, Kept), Server)
+    end.
+
+%% @doc Ends the waits whose deadline has come. That is saved with the job's next attempt.
+-spec expire([{quorate_outbox:key(), quorate_outbox:item()}], #server{}) -> #server{}.
+expire(Items, Server) ->
+    case [Pair || {_, #{at := awaiting}} = Pair <- Items] of
+        [] ->
+            Server;
+        Waiting ->
+            Now = quorate_server_table:now(),
+            lists:foldl(fun({Key, #{wait := #{until := Until}} = Job}, S) when Until =< Now ->
+                                quorate_server_outbox:note_item(Key, decide(Now, Job), S);
+                           (_, S) ->
+                                S
+                        end, Server, Waiting)
+    end.
+
+%% @doc Returns whether a wait would take this signal at once.
+-spec is_awaited(Job :: binary(), Signal :: binary(), #server{}) -> boolean().
+is_awaited(Name, Signal, Server) ->
+    case quorate_server_outbox:find({job, Name}, Server) of
+        #{wait := #{signal := Signal, until := Until}} -> Until > quorate_server_table:now();
+        _ -> false
+    end.
+
+%% @doc For a job that has returned its result.
+-spec warn_untaken(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> ok.
+warn_untaken({job, Name}, Item, Server) ->
+    case [Signal || {Signal, [_ | _]} <- maps:to_list(maps:get(signals, Item, #{}))] of
+        [] -> ok;
+        [Signal | _] -> warn("drops the signal ~0tP, because the job ~0tP has ended without "
+                             "waiting for it", Signal, Name, Server)
+    end.
+
+%% In a callback
+
+%% @doc Runs a callback, which may read the server's jobs.
+-spec with_jobs(quorate_outbox:outbox(), fun(() -> Result)) -> Result.
+with_jobs(Outbox, Callback) ->
+    _ = put(?CALLBACK, Outbox),
+    try Callback() after erase(?CALLBACK) end.
+
+%% @doc See {@link quorate_server:job_info/1}.
+-spec job_info(Name :: term()) -> quorate_server:job_info() | undefined.
+job_info(Name) ->
+    quorate_server_nested:is_server() orelse error(not_in_callback),
+    Outbox = case get(?CALLBACK) of undefined -> none; Found -> Found end,
+    case unfinished(quorate_untrusted:key(Name), Outbox) of
+        none ->
+            undefined;
+        Item ->
+            Now = quorate_server_table:now(),
+            Wait = quorate_outbox:describe_wait(Now, Item, fun quorate_etf:decode/1),
+            Wait#{status => quorate_outbox:status(Now, Item)}
+    end.
+
+%% Internals
+
+deadline(infinity) -> infinity;
+deadline(Time) -> quorate_timers:time(Time, quorate_server_timers:delay_start()).
+
+unfinished(Name, Outbox) ->
+    case quorate_outbox:find({job, Name}, Outbox) of
+        #{result := _} -> none;
+        Item -> Item
+    end.
+
+with_signals(Job) -> maps:merge(#{signals => #{}}, Job).
+
+%% A wait with the name of its signal leaves an empty list, by which a second signal is noticed.
+decide(Now, #{wait := #{name := Name, until := Until} = Wait, signals := Signals} = Job) ->
+    Signal = maps:get(signal, Wait, none),
+    case Signals of
+        #{Signal := [Result]} when Signal =/= Name ->
+            end_wait(Result, Now, Job#{signals := maps:remove(Signal, Signals)});
+        #{Signal := [Result | Later]} ->
+            end_wait(Result, Now, Job#{signals := Signals#{Signal := Later}});
+        #{} when Until > Now -> Job;
+        #{} when Signal =:= none -> end_wait(quorate_untrusted:encode(ok), Now, Job);
+        #{} -> end_wait(quorate_untrusted:encode(timeout), Now, Job)
+    end;
+decide(_, Job) ->
+    Job.
+
+end_wait(Result, Now, Job) -> quorate_server_job_states:move({end_wait, Result}, Now, Job).
+
+put_item(Key, Item, Server) ->
+    quorate_server_outbox:note_item(Key, Item, quorate_server_batch:open(Server)).
+
+%% A warning that equals the one before is left out, so that a repeated call can't flood the log.
+warn(Text, Signal, Name, #server{id = Id}) ->
+    Warning = erlang:phash2({Text, Signal, Name}),
+    case put(?WARNED, Warning) of
+        Warning -> ok;
+        _ -> logger:warning("quorate: server ~ts " ++ Text,
+                            [quorate_log:text(Id), quorate_etf:decode(Signal), 20,
+                             quorate_etf:decode(Name), 20])
+    end.
