@@ -59,6 +59,9 @@ try jobs_get_no_share erl/base/quorate_leaving.erl \
 try saved_steps_run_again erl/server/jobs/quorate_server_steps.erl \
     's/#{steps := #{Name := Bytes}} ->/#{steps := #{Name := Bytes}} when Bytes =:= <<>> ->/' \
     agent/crash 'executed the saved step'
+try early_signals_are_dropped erl/server/jobs/quorate_server_waits.erl \
+    's/put_item({job, Name}, decide(Now, Kept), Server)/put_item({job, Name}, maps:update(signals, Signals, decide(Now, Kept)), Server)/' \
+    agent/crash 'has missed its signal'
 try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
     agent/crash 'pages: '

@@ -3,9 +3,10 @@ defmodule AgentChaos do
   @moduledoc """
   `make chaos AGENT=1`. In each round 24 chats ask at once, their jobs wait at different stages, and
   the node of a streaming job has a fault. Then the jobs finish, and the ledger is checked. Beside
-  them, other jobs keep three limits full (`AgentChaos.Limits`).
+  them, other jobs keep three limits full (`AgentChaos.Limits`), and orders wait for signals
+  (`AgentChaos.Orders`).
   """
-  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Store}
+  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Orders, Store}
   alias Assistant.{Account, Chat}
 
   @faults ~w(stop drain overrun move crash disconnect flap freeze kill outage restart)
@@ -61,6 +62,7 @@ defmodule AgentChaos do
 
     {_, %{node: victim}} = Enum.find(Enum.shuffle(held), &streams?/1)
     others = Nodes.all() -- [victim]
+    orders = Orders.start(id)
     digests = Enum.map(tenants, &schedule_digest(&1, victim))
     Nodes.call(victim, Quorate, :sleep, [id(Account, hd(tenants))])
     struck = for {chat, %{node: ^victim}} <- held, do: chat
@@ -74,6 +76,7 @@ defmodule AgentChaos do
     check(id, fault, accounts(hd(others), chats) ++ digests(hd(others), id, digests))
     details = %{name: fault, at: at, victim: victim, limiter: limiter, node: hd(others)}
     check(id, fault, Limits.finish(id, details))
+    check(id, fault, Orders.finish(id, orders))
     Mode.await_effect(hd(others), {Chat, hd(struck)})
     report(id, fault, began)
   end
@@ -284,7 +287,7 @@ defmodule AgentChaos do
     IO.puts(
       "#{fault}: #{length(runs)} runs for #{@answers} answers, " <>
         "#{map_size(Check.notices(entries))} pages, #{length(gaps)} with a gap, " <>
-        "#{Limits.summary(id)}, " <>
+        "#{Limits.summary(id)}, #{Orders.summary(id)}, " <>
         "#{div(Ledger.now() - began, 1000)} s"
     )
   end

@@ -65,6 +65,50 @@ defmodule AgentChaos.Check do
     for {page, why} <- gaps ++ wrong, do: "pages: #{inspect(page)} got #{why}"
   end
 
+  @doc """
+  A signal is kept until one wait takes it, and each wait has the same result in every run. A job
+  records a deadline before it asks for the wait, so the real deadline is never earlier.
+  """
+  def waits(entries) do
+    results = for {:result, order, name, result, _} <- entries, do: {{order, name}, result}
+
+    waits =
+      for {:result, order, name, result, at} <- entries do
+        {_, _, _, signal, due} = Enum.find(entries, &match?({:reached, ^order, ^name, _, _}, &1))
+        %{order: order, name: name, signal: signal, result: result, due: due, at: at}
+      end
+
+    takers = for %{result: {:ok, _}} = wait <- waits, do: {{wait.order, wait.signal}, wait.name}
+
+    lost =
+      for %{result: :timeout, order: order, signal: signal} = wait <- waits,
+          {:signaled, ^order, ^signal, _, at} <- entries,
+          at < wait.due,
+          do: "signals: the wait #{wait.name} of #{order} has missed its signal"
+
+    early =
+      for wait <- waits,
+          wait.result in [:ok, :timeout] and wait.at < wait.due,
+          do: "signals: the wait #{wait.name} of #{wait.order} has ended early"
+
+    Enum.uniq(lost ++ early) ++
+      ambiguous("signals: several results of a wait", results) ++
+      ambiguous("signals: several waits for one signal", takers)
+  end
+
+  @doc "An approved order is charged and shipped with one key each, and a rejected order is undone."
+  def order(entries, order, decision) do
+    calls = for {:effect, ^order, effect, key} <- entries, uniq: true, do: {effect, key}
+    undone = for {:undo, key} <- calls, do: key
+
+    left =
+      for {effect, key} <- calls, effect in [:charge, :shipment], key not in undone, do: effect
+
+    if left == if(decision == :approved, do: [:charge, :shipment], else: []),
+      do: [],
+      else: ["signals: the #{decision} order #{order} has the effects #{inspect(left)}"]
+  end
+
   def notices(entries) do
     pairs = for {:page, page, notice} <- entries, do: {page, notice}
     Enum.group_by(pairs, &elem(&1, 0), &elem(&1, 1))

@@ -17,7 +17,7 @@ defmodule AgentChaos.Host do
     )
 
     # An isolated server may send out only the atoms that its node has.
-    for module <- [Assistant.Account, Assistant.Chat, AgentChaos.Worker, Ledger],
+    for module <- [Assistant.Account, Assistant.Chat, AgentChaos.Worker, Shop.Order, Ledger],
         do: Code.ensure_loaded!(module)
 
     {:ok, _} = Application.ensure_all_started(:quorate, :permanent)

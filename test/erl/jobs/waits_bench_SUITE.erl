@@ -54,7 +54,7 @@ many_waiting_jobs(Config) ->
     [First | _] = Old = ct_fleet:form(Context, ["old1", "old2", "old3"], []),
     {FillMs, true} = quorate_ct:take_time(fun() ->
         call_all(Old, Count, {job, j, {?MODULE, wait, []}}),
-        quorate_ct:await(asleep, fun() -> awake(First) =:= {0, Count} end, ?WAIT_MS)
+        await_asleep(First, Count)
     end),
     Before = length(lines(starts)),
     Earliest = on(First, fun() -> earliest_timer(Count) end) - os:system_time(millisecond),
@@ -67,9 +67,9 @@ many_waiting_jobs(Config) ->
     Woken = length(lines(starts)) - Before,
     {SignalMs, true} = quorate_ct:take_time(fun() ->
         call_all(New, Count, {signal, j, go, ok}),
-        quorate_ct:await(continued, fun() -> length(lines(steps)) >= Count end, ?WAIT_MS)
+        await_asleep(hd(New), Count)
     end),
-    true = quorate_ct:await(asleep, fun() -> awake(hd(New)) =:= {0, Count} end, ?WAIT_MS),
+    true = quorate_ct:await(continued, fun() -> length(lines(steps)) >= Count end, ?WAIT_MS),
     Steps = lines(steps),
     say("a rolling deployment of ~b ms has woken ~b servers; after signals for ~b ms, ~b jobs have "
         "continued ~b times (target: once each)",
@@ -124,6 +124,9 @@ call_all(Nodes, Count, Action) ->
         quorate_ct:call(Node, test_release, each, [Call, Keys, ?CALLERS], ?WAIT_MS)
     end,
     each(Share, lists:enumerate(Nodes), length(Nodes)).
+
+await_asleep(Node, Count) ->
+    quorate_ct:await(asleep, fun() -> awake(Node) =:= {0, Count} end, ?WAIT_MS).
 
 awake(Node) ->
     Name = atom_to_binary(?MODULE),
