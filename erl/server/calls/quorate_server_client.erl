@@ -54,11 +54,7 @@
 call(Server, Request, Options) -> request(Server, {call, Request}, Options).
 
 -spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
-cast(Server, Request, Options) ->
-    case prepare(Server, {cast, Request}, Options) of
-        {ok, Call} -> without_reply(observed(<<"cast">>, Call, fun request/1));
-        {error, Reason} -> {error, Reason}
-    end.
+cast(Server, Request, Options) -> without_reply(request(Server, {cast, Request}, Options)).
 
 -spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
 delete(Server, Options) ->
@@ -79,26 +75,15 @@ outbox(#{module := Module} = Address, Operation, Creates, Ms) ->
 %% @doc Sends a cast on the node of its server, unless the mailbox is full.
 -spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
 deliver(Pid, Message, MaxQueue) ->
-    case quorate_server_max_queue:is_full(Pid, MaxQueue) of
-        false ->
+    case quorate_server_max_queue:admit(Pid, MaxQueue) of
+        {ok, Id} ->
             %% Through the gate, or a server that is falling asleep would drop it.
-            case enter_gate(Pid) of
+            case quorate_gate:look(Id, Pid) of
                 {alive, Way} -> {quorate_gate:send(Way, Pid, {'$gen_cast', Message}), {ok, ok}};
                 _ -> {error, {ended, noproc}}
             end;
-        true -> {ok, {error, busy}};
+        full -> {ok, {error, busy}};
         noproc -> {error, {ended, noproc}}
-    end.
-
-enter_gate(Pid) ->
-    case process_info(Pid, group_leader) of
-        {group_leader, Leader} ->
-            case quorate_node_table:context(Leader) of
-                {ok, Id, _} -> quorate_gate:look(Id, Pid);
-                error -> ended
-            end;
-        undefined ->
-            ended
     end.
 
 %% Internals: arguments
@@ -108,10 +93,11 @@ without_reply({error, Reason}) -> {error, Reason}.
 
 request(Server, Body, Options) ->
     case prepare(Server, Body, Options) of
-        {ok, Call} when Body =:= delete -> observed(<<"delete">>, Call, fun request/1);
+        {ok, #call{body = delete} = Call} -> observed(<<"delete">>, Call);
+        {ok, #call{body = {cast, _}} = Call} -> observed(<<"cast">>, Call);
         {ok, #call{address = Address} = Call} ->
             Counted = quorate_server_metrics:begin_call(Address),
-            quorate_server_metrics:end_call(Counted, observed(<<"call">>, Call, fun request/1));
+            quorate_server_metrics:end_call(Counted, observed(<<"call">>, Call));
         {error, Reason} -> {error, Reason}
     end.
 
@@ -132,19 +118,19 @@ from_server(#call{address = #{id := Id}, until = Until} = Call) ->
     quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end).
 
 %% Runs a request inside its telemetry span and its trace span.
-observed(Name, #call{address = Address, body = Body} = Call, Run) ->
+observed(Name, #call{address = Address, body = Body} = Call) ->
     case quorate_telemetry_handlers:any() of
-        true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call, Run) end);
-        false -> traced(Name, Call, Run)
+        true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call) end);
+        false -> traced(Name, Call)
     end.
 
-traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call, Run) ->
-    quorate_trace:request(Name, Id,
-                          fun(none) -> Run(Call);
-                             (Trace) -> Run(Call#call{meta = quorate_trace:pass_on(Trace, Meta)})
-                          end);
-traced(Name, #call{traceparent = Given} = Call, Run) ->
-    quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}, Run) end).
+traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call) ->
+    Run = fun(none) -> request(Call);
+             (Trace) -> request(Call#call{meta = quorate_trace:pass_on(Trace, Meta)})
+          end,
+    quorate_trace:request(Name, Id, Run);
+traced(Name, #call{traceparent = Given} = Call) ->
+    quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}) end).
 
 prepare(Server, Body, Options) ->
     case quorate_server_options:address(Server) of
@@ -359,8 +345,7 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
     case quorate_server_options:read(Module) of
         {ok, Options} ->
             {Spec, Given} = quorate_server_options:new_sandbox(Address, Options),
-            Timeout = max(1, left(Call)),
-            Needed = (needed(Call, Given))#{timeout => Timeout},
+            Needed = (needed(Call, Given))#{timeout => max(1, left(Call))},
             case quorate_creation:ensure_server(Id, Spec, Needed) of
                 %% Sends without a pause, since an idle server without a state is removed again.
                 {ok, _} -> started(create, Call);
@@ -447,13 +432,11 @@ await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place
     end.
 
 again(Reason, #call{pause_ms = Pause} = Call) ->
-    Next = Call#call{pause_ms = longer(Pause), absence = check},
+    Next = Call#call{pause_ms = min(2 * Pause + 1, ?PAUSE_MAX_MS), absence = check},
     case left(Call) > Pause of
         true -> receive after Pause -> attempt(Next) end;
         false -> give_up(Reason, Call)
     end.
-
-longer(Pause) -> min(2 * Pause + 1, ?PAUSE_MAX_MS).
 
 give_up(Reason, #call{unknown = none}) -> {error, Reason};
 give_up(_, #call{unknown = Unknown}) -> {error, Unknown}.

@@ -6,64 +6,59 @@
 %% long request ids; its row is marked, and its stored value tells.
 -module(quorate_server_keys).
 
--export([list/2]).
+-export([list/2, range/3]).
 
 -define(PAGE, 1000).
 -define(ASK_MS, 3000).
+-define(NO_LIMIT, (1 bsl 58)).
 
 -spec list(term(), term()) -> {ok, [binary()]} | {error, quorate_server:reason()}.
-list(Module, Options) when is_atom(Module) ->
-    case {quorate_server_options:prefix(Module, quorate_server_table:scope()),
-          options(Options, <<>>, infinity)} of
-        {{ok, Prefix}, {ok, After, Limit}} ->
-            try pages(Prefix, <<Prefix/binary, After/binary>>, Limit, [])
+list(Module, Options) ->
+    case range(Module, Options, #{limit => ?NO_LIMIT}) of
+        {ok, Prefix, #{'after' := After, limit := Limit}} when is_integer(Limit), Limit > 0 ->
+            try {ok, pages(Prefix, After, Limit)}
             catch throw:{error, Reason} -> {error, Reason}
             end;
-        {{error, Reason}, _} -> {error, Reason};
-        {_, {error, What}} -> {error, {badarg, What}}
+        {ok, _, _} -> {error, {badarg, limit}};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Checks the arguments of a listing. Returns the prefix of the module's ids, and the options,
+%% in which `after' has become an id.
+-spec range(term(), term(), Defaults :: map()) -> {ok, binary(), map()} | {error, {badarg, term()}}.
+range(Module, Given, Defaults) when is_atom(Module) ->
+    case {quorate_server_options:prefix(Module, quorate_server_table:scope()),
+          quorate_server_options:with_defaults(Given, Defaults#{'after' => nil})} of
+        {{ok, Prefix}, {ok, #{'after' := After} = Options}} ->
+            case after_key(After) of
+                {ok, Key} -> {ok, Prefix, Options#{'after' := <<Prefix/binary, Key/binary>>}};
+                error -> {error, {badarg, key}}
+            end;
+        {{ok, _}, Error} -> Error;
+        {Error, _} -> Error
     end;
-list(_, _) ->
+range(_, _, _) ->
     {error, {badarg, module}}.
 
 %% Internals
 
-options(#{} = Options, After, Limit) ->
-    options(maps:to_list(Options), After, Limit);
-options([], After, Limit) ->
-    {ok, After, Limit};
-options([{limit, Limit} | Rest], After, _) when is_integer(Limit), Limit > 0 ->
-    options(Rest, After, Limit);
-options([{'after', None} | Rest], After, Limit) when None =:= nil; None =:= undefined ->
-    options(Rest, After, Limit);
-options([{'after', Key} | Rest], _, Limit) ->
-    case quorate_server_options:key(Key) of
-        {ok, After} -> options(Rest, After, Limit);
-        error -> {error, key}
-    end;
-options([{limit, _} | _], _, _) -> {error, limit};
-options([{Key, _} | _], _, _) -> {error, {unknown_option, Key}};
-options(_, _, _) -> {error, options}.
+after_key(None) when None =:= nil; None =:= undefined -> {ok, <<>>};
+after_key(Key) -> quorate_server_options:key(Key).
 
-pages(_, _, 0, Pages) ->
-    {ok, lists:append(lists:reverse(Pages))};
-pages(Prefix, After, Limit, Pages) ->
+pages(Prefix, After, Limit) ->
     Asked = min(Limit, ?PAGE),
     case quorate:sandboxes(#{prefix => Prefix, 'after' => After, limit => Asked,
                              consistency => linearizable}) of
         Rows when is_list(Rows) ->
             Size = byte_size(Prefix),
             Keys = [Key || <<_:Size/binary, Key/binary>> <- with_state(Rows)],
-            case length(Rows) < Asked of
-                true -> pages(Prefix, After, 0, [Keys | Pages]);
-                false -> pages(Prefix, maps:get(id, lists:last(Rows)), less(Limit, length(Keys)),
-                               [Keys | Pages])
+            case length(Rows) < Asked orelse length(Keys) =:= Limit of
+                true -> Keys;
+                false -> Keys ++ pages(Prefix, map_get(id, lists:last(Rows)), Limit - length(Keys))
             end;
         {error, Reason} ->
-            {error, Reason}
+            throw({error, Reason})
     end.
-
-less(infinity, _) -> infinity;
-less(Limit, Count) -> Limit - Count.
 
 %% The servers of a worker that doesn't answer count as having a state.
 with_state(Rows) ->

@@ -8,24 +8,26 @@
 %% sender wait for the proxy to have them counted.
 -module(quorate_server_max_queue).
 
--export([is_full/2]).
+-export([admit/2]).
 
 -define(COUNT_MS, 3000).
 
--spec is_full(pid(), Max :: pos_integer()) -> boolean() | noproc.
-is_full(Pid, Max) ->
+%% @doc Returns the id of the server if its mailbox has space.
+-spec admit(pid(), Max :: pos_integer()) -> {ok, quorate:id()} | full | noproc.
+admit(Pid, Max) ->
     case lengths(Pid) of
-        {Here, Inside} when Here < Max, Here + Inside >= Max ->
+        {_, Here, Inside} when Here < Max, Here + Inside >= Max ->
             ok = count(Pid),
-            reaches(lengths(Pid), Max);
+            compare(lengths(Pid), Max);
         Lengths ->
-            reaches(Lengths, Max)
+            compare(Lengths, Max)
     end.
 
 %% Internals
 
-reaches({Here, Inside}, Max) -> Here + Inside >= Max;
-reaches(noproc, _) -> noproc.
+compare({Id, Here, Inside}, Max) when Here + Inside < Max -> {ok, Id};
+compare({_, _, _}, _) -> full;
+compare(noproc, _) -> noproc.
 
 %% Returns the length of the mailbox here, and at most how many messages wait inside the virtual
 %% machine of an isolated server. The group leader identifies the sandbox.
@@ -33,8 +35,8 @@ lengths(Pid) ->
     case process_info(Pid, [message_queue_len, group_leader]) of
         [{_, Length}, {_, Leader}] ->
             case quorate_node_table:context(Leader) of
-                {ok, Id, _} -> {Length, quorate_server_table:passed(Id, Pid)};
-                error -> {Length, 0}
+                {ok, Id, _} -> {Id, Length, quorate_server_table:passed(Id, Pid)};
+                error -> noproc
             end;
         undefined ->
             noproc

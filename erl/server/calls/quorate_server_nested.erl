@@ -167,21 +167,12 @@ from_server({error, Reason}, _, _) ->
 
 %% A cycle is a deadlock only if two looks in a row find the same calls, each with its own
 %% reference, and all their servers are blocked in a `receive'.
-deadlock(Edge, Before) ->
-    case cycle(Edge) of
-        [_ | _] = Path ->
-            case Path =:= Before andalso lists:all(fun({_, _, IsBlocked}) -> IsBlocked end, Path) of
-                true -> [Server || {Server, _, _} <- Path];
-                false -> receive after ?CONFIRM_MS -> deadlock(Edge, Path) end
-            end;
-        [] ->
-            none
-    end.
-
-cycle({Id, Target, Until}) ->
-    case quorate_deadline:now_ms() < Until of
-        true -> follow(Target, Id, Until, []);
-        false -> []
+deadlock({Id, Target, Until} = Edge, Before) ->
+    Path = follow(Target, Id, Until, []),
+    case {Path, lists:all(fun({_, _, IsBlocked}) -> IsBlocked end, Path)} of
+        {[], _} -> none;
+        {Before, true} -> [Server || {Server, _, _} <- Path];
+        _ -> receive after ?CONFIRM_MS -> deadlock(Edge, Path) end
     end.
 
 %% Follows the published calls from server to server. Returns the path if it leads back to `Id'.
@@ -190,11 +181,13 @@ follow(Id, Id, _, Path) ->
 follow(_, _, _, Path) when length(Path) >= ?CYCLE_MAX ->
     [];
 follow(Server, Id, Until, Path) ->
-    case wait(Server, max(1, min(?LOOK_MS, Until - quorate_deadline:now_ms()))) of
+    case wait(Server, min(?LOOK_MS, quorate_deadline:left(Until))) of
         {{Ref, Next}, IsBlocked} -> follow(Next, Id, Until, [{Server, Ref, IsBlocked} | Path]);
         {none, _} -> []
     end.
 
+wait(_, 0) ->
+    {none, false};
 wait(Id, Timeout) ->
     case quorate:whereis_name({quorate_sandbox, Id, Timeout}) of
         undefined ->

@@ -35,18 +35,17 @@
 -opaque stream() :: #stream{}.
 
 -spec new(term(), term()) -> {ok, stream()} | {error, quorate_server:reason()}.
-new(Module, Options) when is_atom(Module) ->
-    Scope = quorate_server_table:scope(),
-    case [quorate_server_options:prefix(Module, Scope), first(quorate_input:options(Options)),
-          quorate_server_view:vsn(Module)] of
-        [{ok, Prefix}, {ok, After}, {ok, Vsn}] ->
-            {ok, #stream{module = Module, vsn = Vsn, scope = Scope, prefix = Prefix,
-                         'after' = <<Prefix/binary, After/binary>>}};
-        Results ->
-            hd([Error || {error, _} = Error <- Results])
-    end;
-new(_, _) ->
-    {error, {badarg, module}}.
+new(Module, Options) ->
+    case quorate_server_keys:range(Module, Options, #{}) of
+        {ok, Prefix, #{'after' := After}} ->
+            case quorate_server_view:vsn(Module) of
+                {ok, Vsn} -> {ok, #stream{module = Module, vsn = Vsn, prefix = Prefix,
+                                          'after' = After, scope = quorate_server_table:scope()}};
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
 
 %% @doc Returns a value that was read, and skips servers without a saved state. When none is left it
 %% reads the next group, and when the page is used up it lists the next page.
@@ -84,19 +83,6 @@ next(#stream{prefix = Prefix, 'after' = After} = Stream) ->
     end.
 
 %% Internals
-
-first(#{} = Options) ->
-    case {maps:keys(Options) -- ['after'], maps:get('after', Options, nil)} of
-        {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}};
-        {[], None} when None =:= nil; None =:= undefined -> {ok, <<>>};
-        {[], Given} ->
-            case quorate_server_options:key(Given) of
-                {ok, Key} -> {ok, Key};
-                error -> {error, {badarg, key}}
-            end
-    end;
-first(_) ->
-    {error, {badarg, options}}.
 
 read(Ids) ->
     Caller = self(),

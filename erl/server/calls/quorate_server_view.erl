@@ -4,7 +4,7 @@
 %% waking the server. `peek', `stream' and the relays of subscriptions use it.
 -module(quorate_server_view).
 
--export([peek/2, prepare/2, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
+-export([peek/2, prepare/3, vsn/1, read/2, will_last/3, of_stored/3, of_state/2, guarded/1]).
 -export([is_saved/2, read_lasting/2, load/3]).
 
 -export_type([stored/0]).
@@ -23,17 +23,17 @@
 %% @doc See {@link quorate_server:peek/2}.
 -spec peek(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
 peek(Server, Options) ->
-    case prepare(Server, Options) of
-        {ok, #{module := Module} = Address, Timeout} -> peek(vsn(Module), Address, Timeout);
+    case prepare(Server, Options, #{}) of
+        {ok, #{module := Module} = Address, #{timeout := Ms}} -> peek(vsn(Module), Address, Ms);
         {error, Reason} -> {error, Reason}
     end.
 
 %% @doc Returns whether a server has a saved state. Runs none of its code.
 -spec is_saved(term(), term()) -> {ok, boolean()} | {error, quorate_server:reason()}.
 is_saved(Server, Options) ->
-    case prepare(Server, Options) of
-        {ok, #{id := Id}, Timeout} ->
-            case read_lasting(Id, quorate_deadline:in(Timeout)) of
+    case prepare(Server, Options, #{}) of
+        {ok, #{id := Id}, #{timeout := Ms}} ->
+            case read_lasting(Id, quorate_deadline:in(Ms)) of
                 {ok, #{value := Value}} -> {ok, Value =/= undefined};
                 {error, Reason} -> {error, Reason}
             end;
@@ -41,22 +41,19 @@ is_saved(Server, Options) ->
             {error, Reason}
     end.
 
-%% @doc Checks a server, and a timeout or options with a timeout.
--spec prepare(term(), term()) ->
-          {ok, quorate_server_options:address(), pos_integer()} | {error, {badarg, term()}}.
-prepare(Server, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
-    prepare(Server, #{timeout => Timeout});
-prepare(Server, Given) ->
-    case {quorate_server_options:address(Server), quorate_input:options(Given)} of
-        {{ok, Address}, #{} = Options} ->
-            case {maps:keys(Options) -- [timeout], maps:get(timeout, Options, ?TIMEOUT_MS)} of
-                {[], Ms} when is_integer(Ms), Ms > 0; Ms =:= infinity ->
-                    {ok, Address, min(Ms, ?TIMEOUT_MAX_MS)};
-                {[], _} -> {error, {badarg, timeout}};
-                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
-            end;
-        {{error, Reason}, _} -> {error, Reason};
-        _ -> {error, {badarg, options}}
+%% @doc Checks a server, and a timeout or options. Those beside `timeout' need `Defaults'.
+-spec prepare(term(), term(), Defaults :: map()) ->
+          {ok, quorate_server_options:address(), Options :: map()} | {error, {badarg, term()}}.
+prepare(Server, Timeout, Defaults) when is_integer(Timeout); Timeout =:= infinity ->
+    prepare(Server, #{timeout => Timeout}, Defaults);
+prepare(Server, Given, Defaults) ->
+    case {quorate_server_options:address(Server),
+          quorate_server_options:with_defaults(Given, Defaults#{timeout => ?TIMEOUT_MS})} of
+        {{ok, Address}, {ok, #{timeout := Ms} = Options}} when is_integer(Ms), Ms > 0 ->
+            {ok, Address, Options#{timeout := min(Ms, ?TIMEOUT_MAX_MS)}};
+        {{ok, _}, {ok, _}} -> {error, {badarg, timeout}};
+        {{ok, _}, Error} -> Error;
+        {Error, _} -> Error
     end.
 
 %% @doc Returns the version of a module's states, if its code may run on this node.
@@ -90,14 +87,9 @@ read(Id, Timeout) ->
 -spec read_lasting(quorate:id(), quorate_deadline:deadline()) ->
           {ok, stored()} | {error, quorate:reason()}.
 read_lasting(Id, Until) ->
-    case quorate_server_watchers:owner(Id) of
-        none ->
-            case running(Id, owner_ms(Until)) of
-                {Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
-                none -> read_after(none, Id, Until)
-            end;
-        Owner ->
-            read_after(Owner, Id, Until)
+    case locate(Id, owner_ms(Until)) of
+        {elsewhere, Node, Epoch} -> read_beside(Id, Node, Epoch, Until);
+        Owner -> read_after(Owner, Id, Until)
     end.
 
 %% @doc Returns whether a version that was just read can't be lost any more. A read may see a write
@@ -200,21 +192,22 @@ read_after(Owner, Id, Until) ->
 owner_ms(Until) -> min(?OWNER_MS, 1 + quorate_deadline:left(Until) div 4).
 
 owner(Id, Ms) ->
-    case quorate_server_watchers:owner(Id) of
-        none -> other_owner(running(Id, Ms), Id, Ms);
+    case locate(Id, Ms) of
+        {elsewhere, Node, _} -> await_owner(ask_owner(Node, Id), Ms);
         Owner -> Owner
     end.
 
-other_owner({Node, _}, Id, Ms) ->
-    await_owner(ask_owner(Node, Id), Ms);
-other_owner(none, _, _) ->
-    none.
+locate(Id, Ms) ->
+    case quorate_server_watchers:owner(Id) of
+        none -> running(Id, Ms);
+        Owner -> Owner
+    end.
 
 %% A server may write while the log still has it as `starting'.
 running(Id, Ms) ->
     case quorate_client:sandbox(Id, #{consistency => local, timeout => Ms}) of
         {ok, #{status := Status, worker := Node, epoch := Epoch}}
-          when Status =:= running; Status =:= starting -> {Node, Epoch};
+          when Status =:= running; Status =:= starting -> {elsewhere, Node, Epoch};
         _ -> none
     end.
 

@@ -100,10 +100,7 @@ load_new(Meta, #server{data = #data{store = Store}} = Server) ->
 %% Takes the digest of the module's code first, so that a change during the load is noticed. The
 %% caller's module is a hint, in case the stored module was renamed.
 read(Meta, #server{id = Id, arguments = Arguments} = Server) ->
-    Module = case Meta of
-                 #{module := Hint} -> quorate_server_finder:find(Id, Arguments, [Hint]);
-                 #{} -> quorate_server_finder:find(Id, Arguments)
-             end,
+    Module = quorate_server_finder:find(Id, Arguments, maps:values(maps:with([module], Meta))),
     Digest = quorate_server_reload:digest(Module),
     case quorate_server_options:read(Module) of
         {ok, Options} ->

@@ -29,7 +29,7 @@ explain(Syntax, Key) ->
 
 %% The error doesn't tell whose options were read, so each kind may stand in the other's place.
 instead(Key) ->
-    OfServers = quorate_server_options:names(),
+    OfServers = quorate_server_option_table:names(server),
     Known = OfServers ++ [Name || {Name, _} <- rows(call) ++ rows(other)],
     case {habit(Key), quorate_wording:near(Key, Known)} of
         {none, {ok, Key}} ->

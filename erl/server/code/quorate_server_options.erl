@@ -6,7 +6,7 @@
 -module(quorate_server_options).
 
 -export([read/1, max_queue/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
--export([new_sandbox/2, name/2, names/0, check_for_cluster/1]).
+-export([new_sandbox/2, name/2, check_for_cluster/1, with_defaults/2]).
 
 -import(quorate_server_option_table, [find/2, column/2]).
 
@@ -64,9 +64,18 @@ check_for_cluster(Given) ->
         [Key | _] -> {error, {badarg, Key}}
     end.
 
-%% @doc Returns the options that users set.
--spec names() -> [atom()].
-names() -> quorate_server_option_table:names(server).
+%% @doc Completes the options of a function. An option without a default is unknown.
+-spec with_defaults(Given :: term(), Defaults :: map()) -> {ok, map()} | {error, {badarg, term()}}.
+with_defaults(Given, Defaults) ->
+    case quorate_input:options(Given) of
+        #{} = Options ->
+            case maps:keys(Options) -- maps:keys(Defaults) of
+                [] -> {ok, maps:merge(Defaults, Options)};
+                [Key | _] -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        _ ->
+            {error, {badarg, options}}
+    end.
 
 %% @doc Returns the name that these unchecked options give a module's servers.
 -spec name(Options :: term(), module()) -> {ok, binary()} | error.
@@ -142,11 +151,8 @@ changes(Before, Options) ->
 
 read(Module, Defaults) ->
     case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
-        true ->
-            Checked = check(given(Module), Defaults),
-            with_timers(Module, with_outbox(Module, in_app(Module, Checked)));
-        false ->
-            {error, {no_code, Module}}
+        true -> for_module(Module, check(quorate_input:server_options(Module), Defaults));
+        false -> {error, {no_code, Module}}
     end.
 
 is_loaded(Module) ->
@@ -154,29 +160,29 @@ is_loaded(Module) ->
 
 %% A release has the code and the `vsn' of its application's modules only. A deployment would not
 %% see that any other server has raised its `vsn', and a rollback would give old code its states.
-in_app(Module, {ok, #{app := App}} = Checked) ->
-    case quorate_release:lacks(App, Module) of
-        true -> {error, {badarg, {module_not_in_app, Module, App}}};
-        false -> Checked
+for_module(Module, {ok, Options}) ->
+    App = maps:get(app, Options, nil),
+    case {App =/= nil andalso quorate_release:lacks(App, Module),
+          is_map_key(project, Options) andalso not erlang:function_exported(Module, project, 3)} of
+        {true, _} -> {error, {badarg, {module_not_in_app, Module, App}}};
+        {_, true} -> {error, {badarg, project}};
+        _ -> {ok, with_timers(Module, with_outbox(Options))}
     end;
-in_app(_, Checked) ->
-    Checked.
+for_module(_, Error) ->
+    Error.
 
 %% The option `outbox' keeps a sandbox away from workers of releases without outboxes, which also
 %% don't know `project' or a policy with `send'. Other servers get it from new_sandbox/2, or with
 %% their first job or message.
-with_outbox(Module, {ok, #{project := true} = Options}) ->
-    case erlang:function_exported(Module, project, 3) of
-        true -> {ok, Options#{outbox => true}};
-        false -> {error, {badarg, project}}
-    end;
-with_outbox(_, {ok, #{isolation := Policy} = Options}) ->
+with_outbox(#{project := true} = Options) ->
+    Options#{outbox => true};
+with_outbox(#{isolation := Policy} = Options) ->
     case quorate_policy:parse(Policy) of
-        {ok, #{send := _}} -> {ok, Options#{outbox => true}};
-        _ -> {ok, Options}
+        {ok, #{send := _}} -> Options#{outbox => true};
+        _ -> Options
     end;
-with_outbox(_, Checked) ->
-    Checked.
+with_outbox(Options) ->
+    Options.
 
 for_work(Module) ->
     Has = fun(Callback, Arity) -> erlang:function_exported(Module, Callback, Arity) end,
@@ -187,25 +193,21 @@ for_work(Module) ->
     end.
 
 %% The first timer would add this option, too, but with one more round trip.
-with_timers(Module, {ok, Options}) ->
+with_timers(Module, Options) ->
     case erlang:function_exported(Module, handle_timer, 3)
          orelse is_map_key(delete_after, Options) orelse is_map_key(outbox, Options) of
-        true -> {ok, Options#{timers => true}};
-        false -> {ok, Options}
-    end;
-with_timers(_, Error) ->
-    Error.
+        true -> Options#{timers => true};
+        false -> Options
+    end.
 
 is_on(Key, Value) -> maps:find(off, find(server, Key)) =/= {ok, Value}.
 
 of_sandbox(Options) -> maps:intersect(column(server, for), Options).
 
-given(Module) -> quorate_input:server_options(Module).
-
 module_name(Module) ->
     case is_loaded(Module) of
         true ->
-            case name(given(Module), Module) of
+            case name(quorate_input:server_options(Module), Module) of
                 {ok, _} = Name -> Name;
                 error -> {error, {badarg, name}}
             end;

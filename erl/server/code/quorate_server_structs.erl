@@ -111,8 +111,9 @@ fill(Map, _) ->
 
 find(Struct, Renames) ->
     case defaults(Struct) of
-        none -> first(new_names(Struct, Renames));
-        Defaults -> Defaults
+        none -> hd([Defaults || Name <- new_names(Struct, Renames),
+                                #{} = Defaults <- [defaults(Name)]] ++ [none]);
+        Own -> Own
     end.
 
 suffix(Name, Struct) ->
@@ -121,14 +122,6 @@ suffix(Name, Struct) ->
         <<Name:(byte_size(Name))/binary, ".", Rest/binary>> -> [<<".", Rest/binary>>];
         _ -> []
     end.
-
-first([Name | Rest]) ->
-    case defaults(Name) of
-        #{} = Defaults -> Defaults;
-        _ -> first(Rest)
-    end;
-first([]) ->
-    none.
 
 defaults(Module) ->
     try Module:'__struct__'()

@@ -45,16 +45,11 @@ publish(Event) ->
 %% @doc See {@link quorate_server:publish/2}.
 -spec publish(term(), term()) -> ok | {error, {badarg, term()}}.
 publish(Event, Given) ->
-    case quorate_input:map(Given) of
-        #{} = Options ->
-            case {maps:keys(Options) -- [keep], maps:get(keep, Options, false)} of
-                {[], true} -> quorate_server_run:keep(Event);
-                {[], false} -> publish(Event);
-                {[], _} -> {error, {badarg, keep}};
-                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
-            end;
-        _ ->
-            {error, {badarg, options}}
+    case quorate_server_options:with_defaults(Given, #{keep => false}) of
+        {ok, #{keep := true}} -> quorate_server_run:keep(Event);
+        {ok, #{keep := false}} -> publish(Event);
+        {ok, _} -> {error, {badarg, keep}};
+        {error, Reason} -> {error, Reason}
     end.
 
 %% Internals

@@ -88,17 +88,13 @@
 %% @doc See {@link quorate_server:subscribe/2}.
 -spec subscribe(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
 subscribe(Server, Given) ->
-    {Replay, Options} = case quorate_input:map(Given) of
-                            #{replay := _} = Map -> maps:take(replay, Map);
-                            _ -> {false, Given}
-                        end,
-    case quorate_server_view:prepare(Server, Options) of
-        {ok, _, _} when not is_boolean(Replay) ->
-            {error, {badarg, replay}};
-        {ok, Address, Timeout} ->
+    case quorate_server_view:prepare(Server, Given, #{replay => false}) of
+        {ok, Address, #{timeout := Timeout, replay := Replay}} when is_boolean(Replay) ->
             Until = quorate_deadline:in(Timeout),
             ok = quorate_mode:await_member(Timeout),
             join(Address, Replay, Until);
+        {ok, _, _} ->
+            {error, {badarg, replay}};
         {error, Reason} ->
             {error, Reason}
     end.

@@ -51,7 +51,8 @@ forward(Event, _) ->
 
 all_are_covered(Config) -> on(Config, fun() ->
     Cases = [Name || {_, _, Names} <- groups(), Name <- Names],
-    ?assertEqual([], quorate_server_options:names() -- (Cases ++ [Key || {Key, _} <- stored()]))
+    Names = quorate_server_option_table:names(server),
+    ?assertEqual([], Names -- (Cases ++ [Key || {Key, _} <- stored()]))
 end).
 
 %% The sandbox carries these out, which other suites test. The last value is that after the removal.
