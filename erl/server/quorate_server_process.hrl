@@ -54,7 +54,7 @@
                  waiting = #{} :: #{call_ref() => {Until :: integer(), [caller()]}},
                  alarm = none :: #alarm{} | none,         % for durable timers
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.
-                 tick :: reference() | {rest, reference()} | undefined,
+                 tick :: {work | rest, reference()} | undefined,
                  is_used = true :: boolean(),             % since the last tick
                  used_at :: integer(),
                  is_deleted = false :: boolean(),

@@ -8,6 +8,7 @@
 %% state is from newer code, the server moves to a worker that can load it, and callers get `retry'.
 -module(quorate_server_loader).
 
+-include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
 -export([start/2, load/2, update/2, update_call/2]).
@@ -131,7 +132,7 @@ adopt({Module, Code, Options, State, Store}, #server{id = Id} = Server) ->
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
     ok = quorate_server_warnings:of_module(Module, Options),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
-    ok = quorate_server_telemetry:identify({Module, map_get(key, Arguments)}),
+    _ = put(?IDENTITY, {Module, map_get(key, Arguments)}),
     Adopted = Server#server{module = Module, code = Code, options = Options, arguments = Arguments},
     quorate_server_batch:note_store(quorate_server_value:configure(Options, Store),
                                     quorate_server_batch:note_state({loaded, State}, Adopted)).

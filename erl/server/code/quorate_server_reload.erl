@@ -70,11 +70,13 @@ check_structs(State, #server{code = #code{module = Module} = Code} = Server) ->
 
 %% @doc Returns what is stored of a state, with its version. Fails if the module has got another
 %% `vsn', since its new save/1 expects another shape of the state.
--spec save(State :: term(), code()) ->
-          {ok, {non_neg_integer(), Saved :: term()}} | {error, Reason :: term()}.
-save(State, #code{has_save = false, vsn = Vsn}) ->
+-spec save({loaded, State :: term()} | unloaded, code() | undefined) ->
+          {ok, {non_neg_integer(), Saved :: term()} | unloaded} | {error, Reason :: term()}.
+save(unloaded, _) ->
+    {ok, unloaded};
+save({loaded, State}, #code{has_save = false, vsn = Vsn}) ->
     {ok, {Vsn, State}};
-save(State, #code{module = Module, vsn = Vsn} = Code) ->
+save({loaded, State}, #code{module = Module, vsn = Vsn} = Code) ->
     Result = try {ok, {Vsn, Module:save(State)}}
              catch Class:Reason:Stack ->
                  Exception = {exception, Class, Reason, Stack},

@@ -46,7 +46,7 @@
 take({deliver, Sender, Epoch, Ticket, Messages}, Meta, Run, Before) ->
     Position = position(Sender, Before),
     IsCurrent = (Position =/= none andalso quorate_outbox:sender_epoch(Position) =:= Epoch)
-        orelse maps:find(Sender, tickets(Before)) =:= {ok, Ticket},
+        orelse maps:find(Sender, Before#server.tickets) =:= {ok, Ticket},
     case Position =:= none andalso is_full(Sender, Before) of
         true ->
             {{error, busy}, Before};
@@ -63,15 +63,18 @@ take({deliver, Sender, Epoch, Ticket, Messages}, Meta, Run, Before) ->
 -spec confirmed(quorate_outbox:sender(), quorate:epoch(), quorate_outbox:serial(), #server{}) ->
           #server{}.
 confirmed(Sender, Epoch, Number, Server) ->
-    case is_confirmed(position(Sender, Server), Epoch, Number) of
+    Position = position(Sender, Server),
+    %% A confirmation that arrives late says nothing of the messages or the owners after it.
+    case Position =/= none andalso last_number(Position) =< Number
+        andalso quorate_outbox:sender_epoch(Position) =< Epoch of
         true -> forget(Sender, Server);
         false -> Server
     end.
 
 %% @doc Returns whether this server has taken a message of a sender, or could take a late copy.
 -spec knows(quorate_outbox:sender(), #server{}) -> boolean().
-knows(Sender, Server) ->
-    position(Sender, Server) =/= none orelse is_map_key(Sender, tickets(Server)).
+knows(Sender, #server{tickets = Tickets} = Server) ->
+    position(Sender, Server) =/= none orelse is_map_key(Sender, Tickets).
 
 %% @doc Begins to ask the senders whose confirmations are overdue.
 -spec check(Now :: integer(), #server{}) -> #server{}.
@@ -196,15 +199,9 @@ last_number(Position) ->
     {Number, _} = quorate_outbox:last_taken(Position),
     Number.
 
-%% A confirmation that arrives late says nothing of the messages or the owners after it.
-is_confirmed(none, _, _) ->
-    false;
-is_confirmed(Position, Epoch, Number) ->
-    last_number(Position) =< Number andalso quorate_outbox:sender_epoch(Position) =< Epoch.
-
-forget(Sender, Server) ->
+forget(Sender, #server{tickets = Tickets} = Server) ->
     note(fun(#{senders := All} = Outbox) -> Outbox#{senders := maps:remove(Sender, All)} end,
-         put_tickets(maps:remove(Sender, tickets(Server)), Server)).
+         Server#server{tickets = maps:remove(Sender, Tickets)}).
 
 check_later(Position) ->
     quorate_outbox:checked(next_check(quorate_outbox:check_count(Position) + 1), Position).
@@ -217,18 +214,11 @@ is_full({Id, _}, Server) ->
     map_size(Senders) >= ?SENDERS_MAX
         orelse length([Id || {Other, _} <- maps:keys(Senders), Other =:= Id]) >= ?STREAMS_MAX.
 
-tickets(#server{tickets = Tickets}) -> Tickets.
-
-put_tickets(Tickets, Server) -> Server#server{tickets = Tickets}.
-
 %% A sender gets the same ticket again. Otherwise a late copy of an old delivery would replace the
 %% ticket that the sender is using.
-issue(Sender, Server) ->
-    case tickets(Server) of
-        #{Sender := Ticket} ->
-            {{ok, {ticket, Ticket}}, Server};
-        Tickets when map_size(Tickets) >= 2 * ?SENDERS_MAX ->
-            issue(Sender, put_tickets(#{}, Server));
-        Tickets ->
-            issue(Sender, put_tickets(Tickets#{Sender => quorate_server_requests:new_id()}, Server))
-    end.
+issue(Sender, #server{tickets = Tickets} = Server) when is_map_key(Sender, Tickets) ->
+    {{ok, {ticket, map_get(Sender, Tickets)}}, Server};
+issue(Sender, #server{tickets = Tickets} = Server) when map_size(Tickets) >= 2 * ?SENDERS_MAX ->
+    issue(Sender, Server#server{tickets = #{}});
+issue(Sender, #server{tickets = Tickets} = Server) ->
+    issue(Sender, Server#server{tickets = Tickets#{Sender => quorate_server_requests:new_id()}}).

@@ -82,27 +82,31 @@ done(Key, Sent, {ok, {ok, #{last := Last, refused := IsRefused} = Receipt}}, Bef
     Server = plan_confirmation(Key, Receipt, Removed),
     Queue = find(Key, Server),
     case {IsRefused andalso begins_with(Last, Queue), Receipt} of
+        _ when Queue =:= none -> Server;
         {true, _} ->
             Reason = maps:get(error, Queue, quorate_untrusted:encode(refused)),
             note_item(Key, Queue#{result => Reason}, Server);
-        {false, #{waits_for := Ids}} -> wait_for(Key, Ids, Server);
-        {false, #{postponed := Reason}} -> outage(Key, Reason, Server);
+        {false, #{waits_for := Ids}} -> wait_for(Key, Queue, Ids, Server);
+        {false, #{postponed := Reason}} -> outage(Key, Queue, Reason, Server);
         {false, #{error := Reason}} ->
             %% A receiver of an earlier release reports errors that pass in this way too.
             case quorate_server_errors:passes(Reason) of
-                true -> outage(Key, Reason, Server);
-                false -> count_attempt(Key, Reason, Server)
+                true -> outage(Key, Queue, Reason, Server);
+                false -> count_attempt(Key, Queue, Reason, Server)
             end;
-        {false, _} when Taken =:= [] -> outage(Key, busy, Server);
+        {false, _} when Taken =:= [] -> outage(Key, Queue, busy, Server);
         {false, _} -> Server
     end;
-done(Key, Sent, {ok, {error, Reason}}, Server) ->
-    case is_caused_by_first(Reason, Sent, find(Key, Server)) of
-        true -> count_attempt(Key, Reason, Server);
-        false -> outage(Key, Reason, Server)
-    end;
-done(Key, _, {exit, Reason}, Server) ->
-    outage(Key, Reason, Server).
+done(Key, Sent, Failure, Server) ->
+    case {find(Key, Server), Failure} of
+        {none, _} -> Server;
+        {Queue, {exit, Reason}} -> outage(Key, Queue, Reason, Server);
+        {Queue, {ok, {error, Reason}}} ->
+            case is_caused_by_first(Reason, Sent, Queue) of
+                true -> count_attempt(Key, Queue, Reason, Server);
+                false -> outage(Key, Queue, Reason, Server)
+            end
+    end.
 
 %% @doc Removes the messages of a queue up to a number.
 -spec remove(quorate_outbox:key(), quorate_outbox:serial(), quorate_outbox:outbox()) ->
@@ -205,26 +209,19 @@ is_caused_by_first(Reason, [_], Queue) ->
 is_caused_by_first(_, _, _) ->
     false.
 
-wait_for(Key, Ids, #server{id = Id} = Before) ->
-    Server = outage(Key, busy, Before),
-    case {find(Key, Server), lists:member(Id, Ids)} of
-        {none, _} -> Server;
-        {Queue, false} -> note_item(Key, Queue#{waits_for => Ids}, Server);
-        {Queue, true} ->
-            note_item(Key, Queue#{waits_for => Ids, reason := <<"outbox_cycle">>}, Server)
+wait_for(Key, Queue, Ids, #server{id = Id} = Before) ->
+    Server = outage(Key, Queue, busy, Before),
+    Waiting = (find(Key, Server))#{waits_for => Ids},
+    case lists:member(Id, Ids) of
+        true -> note_item(Key, Waiting#{reason := <<"outbox_cycle">>}, Server);
+        false -> note_item(Key, Waiting, Server)
     end.
 
 %% Pauses a queue without counting an attempt.
-outage(Key, Reason, Server) ->
-    case find(Key, Server) of
-        none ->
-            Server;
-        Queue ->
-            ok = warn(Key, Queue, Reason, Server),
-            Postponed = maps:remove(waits_for, Queue#{is_postponed => true}),
-            quorate_server_outbox:fail(Key, shown(Reason), ?OUTAGE_PAUSE_MS,
-                                       note_item(Key, Postponed, Server))
-    end.
+outage(Key, Queue, Reason, Server) ->
+    ok = warn(Key, Queue, Reason, Server),
+    Noted = note_item(Key, maps:remove(waits_for, Queue#{is_postponed => true}), Server),
+    quorate_server_outbox:fail(Key, shown(Reason), ?OUTAGE_PAUSE_MS, Noted).
 
 %% The third failure in a row is logged: most outages are over before it.
 warn({send, Receiver, _}, #{failures := 2}, Reason, #server{id = Id}) ->
@@ -244,19 +241,14 @@ shown({ended, Exit} = Reason) ->
 shown(Reason) ->
     Reason.
 
-count_attempt(Key, Reason, Server) ->
+count_attempt(Key, #{attempts := Attempts} = Queue, Reason, Server) ->
     Now = quorate_server_table:now(),
-    case find(Key, Server) of
-        #{attempts := Attempts} = Queue ->
-            Failed = quorate_outbox:failed(Reason, Now, ?HOUR_MS,
-                                           maps:without([is_postponed, waits_for], Queue)),
-            Counted = Failed#{attempts := Attempts + 1,
-                              error => quorate_server_outbox:encode_reason(Reason)},
-            Pause = pause(Counted, Server),
-            save_now(note_item(Key, quorate_outbox:postpone(Now, Pause, Counted), Server));
-        none ->
-            Server
-    end.
+    Failed = quorate_outbox:failed(Reason, Now, ?HOUR_MS,
+                                   maps:without([is_postponed, waits_for], Queue)),
+    Counted = Failed#{attempts := Attempts + 1,
+                      error => quorate_server_outbox:encode_reason(Reason)},
+    Pause = pause(Counted, Server),
+    save_now(note_item(Key, quorate_outbox:postpone(Now, Pause, Counted), Server)).
 
 %% A message gets only one attempt if a policy forbids it, or if the outbox is half full and the
 %% receiver has just refused a message: one bad receiver must not stop the messages to the others.

@@ -190,20 +190,13 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
             {{error, Reason}, unknown}
     end.
 
-write(#server{data = #data{state = unloaded}} = Server) ->
-    write(unloaded, Server);
-write(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
+write(#server{code = Code, data = #data{state = State, requests = Requests} = Data}) ->
     case quorate_server_reload:save(State, Code) of
-        {ok, Saved} -> write(Saved, Server);
-        {error, Reason} -> quorate_server_telemetry:write(0, fun() -> {refused, Reason} end)
+        {ok, Saved} ->
+            quorate_server_value:write(Saved, Requests, Data#data.must_write, Data#data.store);
+        {error, Reason} ->
+            quorate_server_telemetry:write(0, fun() -> {refused, Reason} end)
     end.
-
-write(State, #server{data = Data}) ->
-    How = case Data#data.must_write of
-              true -> always;
-              false -> if_changed
-          end,
-    quorate_server_value:write(State, Data#data.requests, How, Data#data.store).
 
 explain(unsupported) ->
     "unsupported; its options, timers or outbox need a newer cluster version: finish the upgrade";
@@ -253,24 +246,20 @@ release(CallRef, Result, #server{waiting = Waiting} = Server) ->
 %% @doc Adds the replies that were given with gen_server:reply/2 to the batch. A deletion ends the
 %% batch before it reads them, and would then tell their callers that no reply comes.
 -spec take_replies(#server{}) -> #server{}.
-take_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
-    Server;
-take_replies(Server) ->
-    receive
-        {{?LATER, CallRef}, Reply} -> take_replies(answer_later(CallRef, Reply, Server))
-    after 0 ->
-        Server
-    end.
+take_replies(Server) -> fold_replies(fun answer_later/3, Server).
 
 %% @doc Turns the replies that a failed callback has given with gen_server:reply/2 into errors. They
 %% may tell of a change that the failure has undone.
 -spec revoke_replies(#server{}) -> #server{}.
-revoke_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
-    Server;
 revoke_replies(Server) ->
+    fold_replies(fun(CallRef, _, S) -> release(CallRef, {error, {ended, callback_failed}}, S) end,
+                 Server).
+
+fold_replies(_, #server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
+    Server;
+fold_replies(Take, Server) ->
     receive
-        {{?LATER, CallRef}, _} ->
-            revoke_replies(release(CallRef, {error, {ended, callback_failed}}, Server))
+        {{?LATER, CallRef}, Reply} -> fold_replies(Take, Take(CallRef, Reply, Server))
     after 0 ->
         Server
     end.

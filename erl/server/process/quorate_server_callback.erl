@@ -6,6 +6,8 @@
 %% the result of a callback is checked and brought into one form.
 -module(quorate_server_callback).
 
+-include("../quorate_server.hrl").
+
 -export([become/4, run/3, report/3, result/3, start_task/3, end_task/2, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
@@ -34,7 +36,7 @@ become(Id, Module, Key, Scope) ->
             Pids -> put('$callers', Pids)
         end,
     _ = put('$process_label', {Module, Key}),
-    ok = quorate_server_telemetry:identify({Module, Key}),
+    _ = put(?IDENTITY, {Module, Key}),
     logger:set_process_metadata(#{sandbox => Id}).
 
 %% @doc Runs a function, and logs its exception under the name `What'.
@@ -91,9 +93,9 @@ start_task(What, About, Fun) ->
                                            logger => logger:get_process_metadata()}),
     Label = get('$process_label'),
     Server = self(),
-    Identity = quorate_server_telemetry:identity(),
+    Identity = get(?IDENTITY),
     spawn_link(fun() ->
-                       ok = quorate_server_telemetry:identify(Identity),
+                       _ = put(?IDENTITY, Identity),
                        _ = put('$process_label', {What, Label}),
                        ok = quorate_server_table:adopt_scope(Scope),
                        Server ! {?MODULE, self(), task_result(run(What, Context, Fun))}

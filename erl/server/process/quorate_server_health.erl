@@ -22,10 +22,6 @@
 -define(RECEIVER_MAX, 100).
 %% The reason of a timer's last failure, while any timer has failures.
 -define(TIMER, '$quorate_timer_failure').
-%% What was reported of the timers.
--define(REPORTED, '$quorate_timer_finding').
-%% What was reported of the last load.
--define(LOAD, '$quorate_load_finding').
 %% The work that a timer keeps replacing: `jobs', and `{task, Name}'.
 -define(REPLACED, '$quorate_replaced_work').
 
@@ -38,9 +34,9 @@ timer_failed(Reason) ->
 %% @doc Notes the outcome of a load. A failing `init/1' is not reported: a caller may just have used
 %% an invalid key, and no saved state is at risk.
 -spec loaded(init | load, ok | {error | retry, term()}, quorate:id()) -> ok.
-loaded(_, ok, Id) -> tell(?LOAD, undefined, Id, load);
+loaded(_, ok, Id) -> tell(load, undefined, Id);
 loaded(init, {error, {exception, _, _, _}}, _) -> ok;
-loaded(_, {error, Reason}, Id) -> tell(?LOAD, quorate_reason:kind(Reason), Id, load);
+loaded(_, {error, Reason}, Id) -> tell(load, quorate_reason:kind(Reason), Id);
 loaded(_, {retry, _}, _) -> ok.
 
 %% @doc Runs when the server begins to wait for a message. Checks the timers the `first' time, and
@@ -49,7 +45,7 @@ loaded(_, {retry, _}, _) -> ok.
 -spec waits(first | again, #server{}) -> ok.
 waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted}) ->
     case IsDeleted of
-        true -> tell(?LOAD, undefined, Id, load);
+        true -> tell(load, undefined, Id);
         false -> ok
     end,
     case get(?TIMER) of
@@ -58,7 +54,7 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
         Known ->
             Timers = quorate_timers:list(quorate_server_value:timers(Store)),
             case lists:max([0 | [Failures || #{failures := Failures} <- Timers]]) of
-                0 -> _ = erase(?TIMER), tell(?REPORTED, undefined, Id, timer);
+                0 -> _ = erase(?TIMER), tell(timer, undefined, Id);
                 Most -> failing(Most, case Known of undefined -> earlier; _ -> Known end, Id)
             end
     end.
@@ -74,13 +70,13 @@ outbox(Now, Outbox, Id) ->
     end,
     Counts = [Count || {_, #{replaced := Count}} <- Items],
     ok = replaced(jobs, lists:max([0 | Counts]) >= ?REPLACED_MIN, Id),
-    lists:foreach(fun(Kind) -> tell({?MODULE, Kind}, maps:get(Kind, Problems, undefined), Id, Kind)
-                  end, [work, held, projection]).
+    lists:foreach(fun(Kind) -> tell(Kind, maps:get(Kind, Problems, undefined), Id) end,
+                  [work, held, projection]).
 
 %% @doc Notes that the outbox can't be saved.
 -spec outbox_refused(Reason :: term(), quorate:id()) -> ok.
 outbox_refused(Reason, Id) ->
-    tell({?MODULE, work}, quorate_reason:kind({not_saved, Reason}), Id, work).
+    tell(work, quorate_reason:kind({not_saved, Reason}), Id).
 
 %% @doc Notes that a timer has replaced unfinished work, for the `Count'th time in a row.
 -spec timer_replaced(Timer :: term(), {job | task, Name :: term()}, pos_integer(), quorate:id()) ->
@@ -112,11 +108,11 @@ replaced(Work, IsReplaced, Id) ->
     Others = lists:delete(Work, case get(?REPLACED) of undefined -> []; Known -> Known end),
     All = case IsReplaced of true -> [Work | Others]; false -> Others end,
     _ = put(?REPLACED, All),
-    tell({?MODULE, replaced}, case lists:sort(All) of
-                                  [] -> undefined;
-                                  [jobs | _] -> <<"job">>;
-                                  [{task, _} | _] -> <<"task">>
-                              end, Id, replaced).
+    case lists:sort(All) of
+        [] -> tell(replaced, undefined, Id);
+        [jobs | _] -> tell(replaced, <<"job">>, Id);
+        [{task, _} | _] -> tell(replaced, <<"task">>, Id)
+    end.
 
 warn_held(Count, Id) ->
     logger:warning("quorate: server ~ts holds ~b jobs or messages of an earlier state, which may "
@@ -156,13 +152,12 @@ kind({send, _, _}) -> <<"message">>.
 
 failing(Failures, Reason, Id) ->
     _ = put(?TIMER, Reason),
-    tell(?REPORTED, case Failures >= ?FAILURES_MIN of true -> Reason; false -> undefined end,
-         Id, timer).
+    tell(timer, case Failures >= ?FAILURES_MIN of true -> Reason; false -> undefined end, Id).
 
 %% Reports a finding, or clears it if `Text' is `undefined', but only if that is a change. The first
 %% success also clears what a crashed process of this ownership has reported.
-tell(Key, Text, Id, Kind) ->
-    case put(Key, {told, Text}) of
+tell(Kind, Text, Id) ->
+    case put({?MODULE, Kind}, {told, Text}) of
         {told, Text} -> ok;
         _ when Text =:= undefined -> (quorate_host:findings()):clear(Id, Kind);
         _ -> (quorate_host:findings()):report(Id, Kind, Text)

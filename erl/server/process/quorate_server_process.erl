@@ -35,8 +35,8 @@
 -define(TIMERS_MAX, 64).
 -define(TIMERS_MS, 100).
 -define(TICK_MAX_MS, 5000).
-%% The message of the longer ticks of an unused server.
--define(REST, '$quorate_server_rest').
+%% The message of the timer in the field `tick'.
+-define(TICK, '$quorate_server_tick').
 -define(HIBERNATE_MS, 5000).
 %% The first call grows the heap to this size anyway, with a garbage collection for each step.
 -define(HEAP_WORDS, 987).
@@ -146,11 +146,9 @@ next_message() ->
 
 %% The worker takes any activity of the process for use, also hibernating. With a short
 %% `sleep_after' that would noticeably delay the sleep.
-hibernate_after(SleepAfter, #server{tick = Tick})
-  when not is_reference(Tick), SleepAfter > 10 * ?HIBERNATE_MS ->
-    ?HIBERNATE_MS;
-hibernate_after(_, _) ->
-    infinity.
+hibernate_after(_, #server{tick = {work, _}}) -> infinity;
+hibernate_after(SleepAfter, _) when SleepAfter > 10 * ?HIBERNATE_MS -> ?HIBERNATE_MS;
+hibernate_after(_, _) -> infinity.
 
 %% ?REQUEST tags what comes from quorate_server_client; other calls and casts are `plain' ones of
 %% gen_server. ?LATER tags a gen_server:reply/2 to the `From' of a callback.
@@ -182,15 +180,11 @@ handle({'EXIT', Pid, Reason} = Message, Server) ->
         false when Reason =:= normal -> Server;
         false -> unless_full(handle_info, Message, Server)
     end;
-handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
+handle({timeout, Tick, ?TICK}, #server{tick = {_, Tick}} = Server) ->
     tick(Server#server{tick = undefined});
-handle({timeout, Tick, ?REST}, #server{tick = {rest, Tick}} = Server) ->
-    tick(Server#server{tick = undefined});
-handle({timeout, _, ?REST}, Server) ->
-    Server;
 handle({timeout, Alarm, ?ALARM}, #server{alarm = #alarm{timer = Alarm}} = Server) ->
     ring(Server);
-handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
+handle({timeout, _Cancelled, Own}, Server) when Own =:= ?TICK; Own =:= ?ALARM ->
     Server;
 %% The worker needs capacity: the server sleeps or, if it has no saved state, may be removed.
 handle({quorate_reclaimer, MayRemove}, Server) when is_boolean(MayRemove) ->
@@ -210,16 +204,14 @@ handle({quorate_sandbox, end_if_idle, Offer}, #server{parent = Parent} = Server)
         false -> Parent ! {in_use, Offer}, Server
     end;
 handle({system, From, Request}, #server{parent = Parent} = Server) ->
-    Loaded = case Request =:= get_state orelse is_replace(Request) of
-                 true -> element(2, load(#{}, Server));
-                 false -> Server
+    Loaded = case Request of
+                 get_state -> element(2, load(#{}, Server));
+                 {replace_state, _} -> element(2, load(#{}, Server));
+                 _ -> Server
              end,
     sys:handle_system_msg(Request, From, Parent, ?MODULE, [], settle(Loaded));
 handle(Message, Server) ->
     unless_full(handle_info, Message, Server).
-
-is_replace({replace_state, _}) -> true;
-is_replace(_) -> false.
 
 is_full(#server{options = #{max_queue := Max}}) ->
     {message_queue_len, Length} = process_info(self(), message_queue_len),
@@ -548,12 +540,11 @@ keep_awake(IsWorking, #server{tick = undefined, options = #{sleep_after := Sleep
     case IsWorking orelse is_removable(Server) of
         true ->
             Ms = min(SleepAfter, 4 * ?TICK_MAX_MS) div 4,
-            Server#server{tick = case rest_ms(Server) of
-                                     Rest when Rest > Ms ->
-                                         {rest, erlang:start_timer(Rest, self(), ?REST)};
-                                     _ ->
-                                         erlang:start_timer(Ms, self(), tick)
-                                 end};
+            {Kind, Wait} = case rest_ms(Server) of
+                               Rest when Rest > Ms -> {rest, Rest};
+                               _ -> {work, Ms}
+                           end,
+            Server#server{tick = {Kind, erlang:start_timer(Wait, self(), ?TICK)}};
         false ->
             Server
     end;

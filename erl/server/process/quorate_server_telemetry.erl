@@ -7,23 +7,15 @@
 
 -include("../quorate_server.hrl").
 
--export([identify/1, identity/0, call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
+-export([call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
 -export([end_job/0]).
 
+%% Under ?IDENTITY in the process dictionary: the server that the spans of the process name.
 -type identity() :: {module(), Key :: binary()} | undefined.
 -type ending() :: {stop | exception, Metadata :: map()}.
 
 %% In the dictionary of a job's task: its open span.
 -define(JOB, '$quorate_job_span').
-
-%% @doc Names the server for the spans of the calling process.
--spec identify(identity()) -> ok.
-identify(Identity) ->
-    _ = put(?IDENTITY, Identity),
-    ok.
-
--spec identity() -> identity().
-identity() -> get(?IDENTITY).
 
 %% @doc Runs a request with all its attempts. The caller has checked that there are handlers.
 -spec call(quorate_server_options:address(), term(), fun(() -> Result)) -> Result.
@@ -34,21 +26,14 @@ call(#{module := Module, key := Key}, Body, Fun) ->
 -spec callback(atom(), quorate_server_callback:context(), fun(() -> Result)) -> Result.
 callback(What, _, Fun) when What =:= options; What =:= async; What =:= job ->
     Fun();
-callback(What, Context, Fun) ->
-    case quorate_telemetry_handlers:any() of
-        false -> Fun();
-        true when What =:= handle_timer ->
-            span(timer, #{name => maps:get(timer, Context, undefined)}, Fun);
-        true -> span(callback, #{callback => What}, Fun)
-    end.
+callback(handle_timer, Context, Fun) ->
+    own_span(timer, #{name => maps:get(timer, Context, undefined)}, Fun, fun returned/1);
+callback(What, _, Fun) ->
+    own_span(callback, #{callback => What}, Fun, fun returned/1).
 
 %% @doc Runs the function of a task, or one attempt of a job.
 -spec task(task | job, map(), fun(() -> Result)) -> Result.
-task(Kind, Metadata, Fun) ->
-    case quorate_telemetry_handlers:any() of
-        true -> span(Kind, Metadata, Fun);
-        false -> Fun()
-    end.
+task(Kind, Metadata, Fun) -> own_span(Kind, Metadata, Fun, fun returned/1).
 
 %% @doc Ends the span of a job whose function won't return, because it waits.
 -spec end_job() -> ok.
@@ -60,11 +45,7 @@ end_job() ->
 
 %% @doc Runs the write of a value with this many bytes.
 -spec write(non_neg_integer(), fun(() -> Result)) -> Result.
-write(Size, Fun) ->
-    case quorate_telemetry_handlers:any() of
-        true -> span(write, get(?IDENTITY), #{size => Size}, Fun, fun written/1);
-        false -> Fun()
-    end.
+write(Size, Fun) -> own_span(write, #{size => Size}, Fun, fun written/1).
 
 %% @doc Tells that a job or a projection has got its permit after this many ms.
 -spec permit(For :: tuple(), non_neg_integer()) -> ok.
@@ -103,6 +84,8 @@ answered({error, Reason} = Error) ->
     {stop, #{result => quorate_telemetry:result(Error), error => Reason}};
 answered(_) -> {stop, #{result => ok}}.
 
+returned(_) -> {stop, #{}}.
+
 written({ok, _}) -> {stop, #{}};
 written({_, {exception, Class, Reason, Stack}}) -> exception(Class, Reason, Stack);
 written({_, Reason}) -> exception(exit, {not_saved, Reason}, []).
@@ -110,7 +93,11 @@ written({_, Reason}) -> exception(exit, {not_saved, Reason}, []).
 exception(Class, Reason, Stack) ->
     {exception, #{kind => Class, reason => Reason, stacktrace => Stack}}.
 
-span(Name, Metadata, Fun) -> span(Name, get(?IDENTITY), Metadata, Fun, fun(_) -> {stop, #{}} end).
+own_span(Name, Metadata, Fun, Ending) ->
+    case quorate_telemetry_handlers:any() of
+        true -> span(Name, get(?IDENTITY), Metadata, Fun, Ending);
+        false -> Fun()
+    end.
 
 -spec span(atom(), identity(), map(), fun(() -> Result), fun((Result) -> ending())) -> Result.
 span(_, undefined, _, Fun, _) ->

@@ -27,10 +27,11 @@
 
 %% @doc Carries out the action `timer' or `cancel'.
 -spec action(quorate_server:action(), #server{}) -> #server{}.
-action(Action, #server{data = #data{renewals = Renewals} = Data} = Server) ->
+action(Action, Before) ->
     Name = name(Action),
-    #server{data = Changed} = Next = change(Name, timer(Action, Data), Server),
-    Next#server{data = Changed#data{renewals = maps:remove(Name, Renewals)}}.
+    Timer = timer(Action, maps:get(Name, timers(Before), none)),
+    #server{data = #data{renewals = Renewals} = Data} = Server = change(Name, Timer, Before),
+    Server#server{data = Data#data{renewals = maps:remove(Name, Renewals)}}.
 
 %% @doc Returns the actions of resume/2 that may be carried out now. An action that would replace a
 %% due timer is held back, since that timer may be why the server was woken. It is kept in
@@ -209,16 +210,14 @@ is_same_time(Time, Timer) ->
         (quorate_timers:failures(Timer) =:= 0 andalso New =< quorate_timers:at(Timer) + ?SAME_MS).
 
 %% A periodic timer that is set again unchanged keeps its phase.
-timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->
-    Known = maps:get(Name, quorate_server_value:timers(Store), none),
+timer({timer, _, {every, Ms}, Payload}, Known) ->
     case Known =/= none andalso is_set_as(Ms, Payload, Known) of
         true -> Known;
         false -> quorate_timers:every(Ms, Payload, delay_start())
     end;
 %% A cron timer that is set again with its schedule keeps its time, which may be due already. The
 %% zone was checked with the callback's result.
-timer({timer, Name, {cron, _, _} = Schedule, Payload}, #data{store = Store}) ->
-    Known = maps:get(Name, quorate_server_value:timers(Store), none),
+timer({timer, _, {cron, _, _} = Schedule, Payload}, Known) ->
     case Known =/= none andalso quorate_timers:interval(Known) =:= Schedule of
         true ->
             quorate_timers:with_message(Payload, Known);

@@ -129,20 +129,16 @@ change(Id, Changes, Spec) ->
         false -> changed(Id, Changes, quorate:change_sandbox(Id, Changes))
     end.
 
-changed(Id, Changes, Answer) ->
-    case Answer of
-        {error, forbidden} when is_map_key(isolation, Changes) ->
-            logger:warning("quorate: server ~ts gets only what both its stored isolation policy "
-                           "and that of its code allow; storing the new one with change_sandbox "
-                           "takes the right manage", [quorate_log:text(Id)]),
-            case maps:remove(isolation, Changes) of
-                None when None =:= #{} -> ok;
-                Others -> _ = quorate:change_sandbox(Id, Others), ok
-            end;
-        {error, Reason} when Changes =/= #{} ->
-            logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
-                           "the change to ~0tp failed: ~0tp",
-                           [quorate_log:text(Id), Changes, Reason]);
-        _ ->
-            ok
-    end.
+changed(Id, #{isolation := _} = Changes, {error, forbidden}) ->
+    logger:warning("quorate: server ~ts gets only what both its stored isolation policy and that "
+                   "of its code allow; storing the new one with change_sandbox takes the right "
+                   "manage", [quorate_log:text(Id)]),
+    case maps:remove(isolation, Changes) of
+        None when None =:= #{} -> ok;
+        Others -> _ = quorate:change_sandbox(Id, Others), ok
+    end;
+changed(Id, Changes, {error, Reason}) when Changes =/= #{} ->
+    logger:warning("quorate: server ~ts keeps its earlier options until its next start; the change "
+                   "to ~0tp failed: ~0tp", [quorate_log:text(Id), Changes, Reason]);
+changed(_, _, _) ->
+    ok.

@@ -139,10 +139,9 @@ timers(#store{timers = Timers}) -> Timers.
 %% server without a saved state is removed.
 -spec change_timers(quorate_timers:changes(), store()) -> store().
 change_timers(Changes, #store{timers = Before} = Store) ->
-    case {quorate_timers:change(Changes, Before), is_empty(Store)} of
-        {Before, _} -> Store;
-        {Timers, true} -> Store#store{timers = Timers, has_new_timers = true, baseline = none};
-        {Timers, false} -> Store#store{timers = Timers, has_new_timers = true}
+    case quorate_timers:change(Changes, Before) of
+        Before -> Store;
+        Timers -> keep_state(Store#store{timers = Timers, has_new_timers = true})
     end.
 
 %% @doc The next write has the loaded state, also if that is from `init/1'.
@@ -236,17 +235,17 @@ clear(#store{value = #{} = Value, storage = Storage} = Before) ->
 clear(Store) ->
     clear(Store#store{value = #{}}).
 
-%% @doc Writes the state and the request ids, unless they are stored already and `How' is
-%% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.
+%% @doc Writes the state and the request ids, unless they are stored already and `IsForced' is
+%% false. `refused': nothing was written. `unknown': the write may still take effect.
 -spec write({Vsn :: non_neg_integer(), Saved :: term()} | unloaded,
-            quorate_server_requests:requests(), if_changed | always, store()) ->
+            quorate_server_requests:requests(), IsForced :: boolean(), store()) ->
           {ok, store()} | {refused | unknown, Reason :: term()}.
 write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
     {ok, Store};
-write(State, Requests, How, #store{value = Before} = Store) ->
+write(State, Requests, IsForced, #store{value = Before} = Store) ->
     #store{value = Value} = Next = put_outbox(with_ids_until(Requests, with_state(State, Store))),
     case with_requests(quorate_server_requests:stored(Requests), Value) of
-        Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
+        Before when not IsForced, not Next#store.has_new_timers -> {ok, Next};
         Changed ->
             {Size, Storage} = (quorate_host:storage()):prepare({quorate_server, ?FORMAT, Changed},
                                                                Requests, note_state(Before, Next)),
@@ -383,26 +382,22 @@ warn_transient(Store) ->
         _ -> warn_transient(transient(maps:get(state, Store#store.value, [])), Store)
     end.
 
-warn_transient(none, Store) ->
+warn_transient([], Store) ->
     Store;
-warn_transient(Term, #store{id = Id} = Store) ->
+warn_transient([Term | _], #store{id = Id} = Store) ->
     warn(transient, "quorate: the state of server ~ts contains ~0tp, which is invalid after a "
                     "restart; leave it out in save/1", [quorate_log:text(Id), Term], Store).
 
-transient(Term) when is_pid(Term); is_port(Term) -> Term;
+transient(Term) when is_pid(Term); is_port(Term) -> [Term];
 transient(Fun) when is_function(Fun) ->
     case erlang:fun_info(Fun, type) of
-        {type, local} -> Fun;
-        {type, external} -> none
+        {type, local} -> [Fun];
+        {type, external} -> []
     end;
-transient([Head | Tail]) ->
-    case transient(Head) of
-        none -> transient(Tail);
-        Term -> Term
-    end;
+transient([Head | Tail]) -> transient(Head) ++ transient(Tail);
 transient(Tuple) when is_tuple(Tuple) -> transient(tuple_to_list(Tuple));
 transient(#{} = Map) -> transient(maps:to_list(Map));
-transient(_) -> none.
+transient(_) -> [].
 
 warn(Kind, Format, Args, #store{warned = Warned} = Store) ->
     case lists:member(Kind, Warned) of

@@ -127,17 +127,15 @@ prepare(Value, Requests, #storage{change = Change} = Storage) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
     Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
-    ForTimers = maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)),
-    Needs = with_job_states(Timers, ForTimers, Storage),
-    case with_outbox(Value, Timers, with_job_options(Timers, Needs, Storage), Storage) of
-        Wanted when map_size(Wanted) =:= 0 ->
-            send({Value, Timers}, Until, Storage);
-        #{patches := true} = Wanted ->
-            case chain(Wanted, quorate_deadline:in(?ENABLE_PATCHES_MS), Storage) of
+    case {needs(Value, Timers, Storage), Storage} of
+        {None, #storage{chain = none, may_patch = true}} when None =:= #{}, Size >= ?PATCHED_MIN ->
+            case chain(#{patches => true}, quorate_deadline:in(?ENABLE_PATCHES_MS), Storage) of
                 {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, _} -> send({Value, Timers}, Until, Storage#storage{may_patch = false})
             end;
-        Wanted ->
+        {None, _} when None =:= #{} ->
+            send({Value, Timers}, Until, Storage);
+        {Wanted, _} ->
             case chain(Wanted, Until, Storage) of
                 {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, Reason} -> {refused, Reason}
@@ -213,56 +211,35 @@ mark_long_ids(Storage) ->
 %% Gives a write its full time again, after a change of the options or an outage has used some up.
 at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 
-%% Returns those of the options `timers', `history' and `patches' that the sandbox may lack.
-needs(_, Timers, #storage{chain = none, history = History}) when map_size(Timers) > 0 ->
-    History#{timers => true};
-needs(Size, _, #storage{chain = none, history = History, may_patch = true})
-  when Size >= ?PATCHED_MIN, map_size(History) =:= 0 ->
-    #{patches => true};
-needs(_, _, #storage{chain = none, history = History}) ->
-    History;
-needs(_, Timers, #storage{chain = Chain}) ->
-    case map_size(Timers) =:= 0 orelse quorate_chain_store:has_timers(Chain) of
-        true -> #{};
-        false -> #{timers => true}
-    end.
-
-%% The option `periodic_timers' keeps the sandbox away from workers that can't read such timers.
-needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
-    case MayRepeat orelse not quorate_timers:has_periodic(Timers) of
-        true -> #{};
-        false -> #{periodic_timers => true}
-    end.
-
-%% The option `job_options' keeps the sandbox away from workers that would run its jobs without
-%% their limits or their saved steps. The same workers don't know cron timers.
-with_job_options(Timers, Needs, #storage{has_job_options = false}) ->
-    case quorate_outbox:has_job_options(Timers) orelse quorate_timers:has_cron(Timers) of
-        true -> Needs#{job_options => true};
+%% Returns the options that the value needs, and that the sandbox may lack. Most of them keep the
+%% sandbox away from workers of earlier releases:
+%% - `outbox' from those that can't read an outbox or its timer.
+%% - `periodic_timers' from those that can't read such timers.
+%% - `job_options' from those that would run its jobs without their limits or their saved steps. The
+%%   same workers don't know cron timers.
+%% - `job_states' from those of 0.6.0, which would give the error of a job that is to be kept to
+%%   handle_async/3, and crash on a failed job.
+needs(Value, Timers, #storage{chain = Chain, history = History} = Storage) ->
+    Own = case Chain of none -> History; _ -> #{} end,
+    Needs = maps:merge(Own, timers_need(Timers, Storage)),
+    case has_outbox(Value, Timers) andalso restore(Storage) =:= unknown of
+        true -> Needs#{timers => true, outbox => true};
         false -> Needs
-    end;
-with_job_options(_, Needs, _) ->
-    Needs.
-
-%% The option `job_states' keeps the sandbox away from workers of 0.6.0, which would give the error
-%% of a job that is to be kept to handle_async/3, and crash on a failed job.
-with_job_states(Timers, Needs, #storage{has_job_states = Has}) ->
-    case Has orelse not quorate_outbox:has_job_states(Timers) of
-        true -> Needs;
-        false -> Needs#{job_states => true}
     end.
 
-%% The option `outbox' keeps the sandbox away from workers that can't read an outbox or its timer;
-%% `unknown' means that the sandbox lacks it. `patches' is dropped, since write/4 would take the
-%% whole change for optional.
-with_outbox({_, _, Fields}, Timers, Needs, Storage)
-  when is_map_key(outbox, Fields); is_map_key('$outbox', Timers) ->
-    case restore(Storage) of
-        unknown -> (maps:remove(patches, Needs))#{timers => true, outbox => true};
-        _ -> Needs
-    end;
-with_outbox(_, _, Needs, _) ->
-    Needs.
+timers_need(Timers, _) when map_size(Timers) =:= 0 ->
+    #{};
+timers_need(Timers, #storage{chain = Chain, may_repeat = MayRepeat, has_job_options = HasOptions,
+                             has_job_states = HasStates}) ->
+    Flags = [{timers, Chain =:= none orelse not quorate_chain_store:has_timers(Chain)},
+             {periodic_timers, not MayRepeat andalso quorate_timers:has_periodic(Timers)},
+             {job_options, not HasOptions andalso (quorate_outbox:has_job_options(Timers)
+                                                   orelse quorate_timers:has_cron(Timers))},
+             {job_states, not HasStates andalso quorate_outbox:has_job_states(Timers)}],
+    maps:from_list([Flag || {_, true} = Flag <- Flags]).
+
+has_outbox({_, _, #{outbox := _}}, _) -> true;
+has_outbox(_, Timers) -> is_map_key('$outbox', Timers).
 
 %% Has the members add the `Wanted' options, and opens the chain from the replicas' value.
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
