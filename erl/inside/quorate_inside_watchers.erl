@@ -7,7 +7,7 @@
 -behaviour(quorate_server_watchers).
 -behaviour(quorate_server_kept).
 
--export([is_watched/1, started/1, changed/4, changed/3, event/3, last_change/2]).
+-export([is_watched/1, started/1, changed/4, event/3, last_change/2]).
 -export([keep/3, close/1, read/1]).
 
 %% A longer name of a task is cut, and so refused, since it would not fit into a frame's head.
@@ -18,9 +18,6 @@ is_watched(_) -> persistent_term:get(quorate_is_watched, false).
 
 -spec started(quorate:id()) -> ok.
 started(_) -> ok.
-
--spec changed(quorate:id(), quorate:epoch(), {changed, term()} | deleted) -> ok.
-changed(_, _, Content) -> publish(Content).
 
 -spec changed(quorate:id(), quorate:epoch(), {changed, term()} | deleted, term()) -> ok.
 changed(_, _, Content, _) -> publish(Content).

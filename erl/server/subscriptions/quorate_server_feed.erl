@@ -56,7 +56,7 @@ publish(Event, Given) ->
 
 %% The first argument: the write has left no saved state.
 changed(true, #server{id = Id, epoch = Epoch}) ->
-    (quorate_host:watchers()):changed(Id, Epoch, deleted);
+    (quorate_host:watchers()):changed(Id, Epoch, deleted, fun() -> deleted end);
 changed(false, #server{data = #data{state = unloaded}}) ->
     ok;
 changed(false, #server{id = Id, epoch = Epoch} = Server) ->

@@ -57,11 +57,11 @@ run(#{id := Id, scope := Scope} = Address, Relay, Known) ->
               ok = quorate_server_table:adopt_scope(Scope),
               ok = quorate_server_greeter:add(Relay),
               Announcement = announce(map_get(announce, Known), Id, Relay),
-              #{mark := Mark} = Known,
+              #{mark := Mark, kept := Kept} = Known,
               case is_unchanged(Mark, Id, Relay) of
                   true ->
-                      ok = fetch(Id, case Mark of {runs, Owner} -> Owner; _ -> none end, Relay,
-                                 Known),
+                      Owner = case Mark of {runs, Running} -> Running; _ -> none end,
+                      ok = quorate_server_replay:fetch(Id, Owner, Relay, Kept),
                       unchanged;
                   false ->
                       {ok, refresh(Address, Relay, Announcement, Known)}
@@ -100,7 +100,7 @@ refresh(#{id := Id} = Address, Relay, Announcement, Known) ->
     #{epoch := Epoch} = Sandbox = sandbox(Id),
     Owner = owner(Sandbox, Id, Relay),
     ok = await_announcement(Announcement),
-    ok = fetch(Id, Owner, Relay, Known),
+    ok = quorate_server_replay:fetch(Id, Owner, Relay, map_get(kept, Known)),
     #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
     %% The read may have seen a write that is not acknowledged yet, which a crash of the server
     %% could still lose. In that case will_last/3 checks that the same process still runs.
@@ -126,17 +126,6 @@ refresh(#{id := Id} = Address, Relay, Announcement, Known) ->
                      #{digest := unknown, version := Version} when IsFinal -> same;
                      #{} -> view(changed, Address, Relay, Stored)
                  end}.
-
-fetch(_, _, _, #{kept := none}) ->
-    ok;
-fetch(Id, Owner, Relay, #{kept := Offsets}) ->
-    Where = case Owner of
-                #{sandbox := Sandbox} -> {node, node(Sandbox)};
-                _ -> Owner
-            end,
-    {Lost, IsDone} = quorate_server_replay:fetch(Id, Where, Relay, Offsets),
-    Relay ! {fetch_done, Lost, IsDone},
-    ok.
 
 %% A sleeping server with `has_app' gets no fingerprint, since a rollback would not change it.
 mark(#{status := sleeping, epoch := Epoch}, _, #{has_app := false}) -> {asleep, Epoch};

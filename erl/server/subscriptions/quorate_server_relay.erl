@@ -152,7 +152,9 @@ catch_up(Id, Version, Until) ->
 -spec init(quorate_server_options:address()) -> {ok, #relay{}}.
 init(#{id := Id} = Address) ->
     _ = process_flag(trap_exit, true),
-    ok = leave_application(whereis(kernel_sup)),
+    %% An application that stops kills all processes with its group leader.
+    {group_leader, Kernel} = process_info(whereis(kernel_sup), group_leader),
+    true = group_leader(Kernel, self()),
     _ = put('$process_label', {?MODULE, Id}),
     {ok, after_ms(?VERIFY_MS, #relay{address = Address})}.
 
@@ -208,7 +210,7 @@ handle_info(show, #relay{subscribers = Subscribers} = Relay) when map_size(Subsc
 handle_info(show, Relay) ->
     {noreply, show(Relay#relay{will_show = false})};
 handle_info(resume, Relay) ->
-    Send = fun(Each) -> quorate_server_subscriber:all_kept(runs(Relay), Each) end,
+    Send = fun(Each) -> quorate_server_subscriber:resume(runs(Relay), Each) end,
     {noreply, resume_later(to_all(Send, Relay#relay{will_resume = false}))};
 handle_info(refresh, Relay) ->
     {noreply, recheck(Relay)};
@@ -237,15 +239,6 @@ handle_info({'EXIT', Pid, _}, Relay) ->
     unless_unused(remove(Pid, Relay));
 handle_info(_, Relay) ->
     {noreply, Relay}.
-
-%% An application that stops kills all processes with its group leader.
-leave_application(undefined) ->
-    ok;
-leave_application(Kernel) ->
-    case process_info(Kernel, group_leader) of
-        {group_leader, Leader} -> true = group_leader(Leader, self()), ok;
-        undefined -> ok
-    end.
 
 %% Internals: in the subscriber's process
 
@@ -513,8 +506,7 @@ add({Pid, _} = From, {subscribe, Module, Mailbox, Replay}, {_, View} = Seen,
     true = link(Pid),
     Known = maps:get(Pid, All, quorate_server_subscriber:new(Mailbox, {Module, Key}, Seen)),
     Subscriber = case Replay of
-                     true -> quorate_server_subscriber:kept(
-                               runs(Relay), quorate_server_subscriber:replay(Known));
+                     true -> quorate_server_subscriber:replay(runs(Relay), Known);
                      false -> Known
                  end,
     ok = gen_server:reply(From, {ok, View}),
@@ -568,12 +560,7 @@ show_later(#relay{show_pause = Pause} = Relay) ->
 
 event(Whom, Event, Relay) ->
     Limit = quorate_server_subscriber:limit(Event),
-    to_all(fun(Each) ->
-                   case Whom =:= all orelse not quorate_server_subscriber:replays(Each) of
-                       true -> quorate_server_subscriber:event(Event, Limit, Each);
-                       false -> Each
-                   end
-           end, Relay).
+    to_all(fun(Each) -> quorate_server_subscriber:event(Whom, Event, Limit, Each) end, Relay).
 
 %% A delayed view goes out first, since an event must not overtake it.
 to_all(Send, #relay{will_show = WillShow} = Before) ->

@@ -120,24 +120,26 @@ ending(Name, #run{}, _) -> [{gap, Name}, {ended, Name}].
 events(Log) -> [quorate_etf:decode(Event) || <<Size:32, Event:Size/binary>> <= Log].
 
 %% @doc In a refresh: has the stores of the owner and of the known runs send the relay what it
-%% lacks, and waits until it has that. `Owner' is `none' if the server doesn't run. Returns the runs
-%% that are lost with their node, and whether the others are complete now.
--spec fetch(quorate:id(), Owner :: {node, node()} | none | unknown, Relay :: pid(), offsets()) ->
-          {Lost :: [quorate_server_kept:run_id()], IsDone :: boolean()}.
+%% lacks, and waits until it has that. `Owner' is `none' if the server doesn't run. Then tells the
+%% relay which runs are lost with their node, and whether the others are complete now.
+-spec fetch(quorate:id(), quorate_server_watchers:owner() | none | unknown, Relay :: pid(),
+            offsets() | none) -> ok.
+fetch(_, _, _, none) ->
+    ok;
 fetch(Id, Owner, Relay, Offsets) ->
+    Own = case Owner of
+              #{sandbox := Sandbox} -> #{node(Sandbox) => []};
+              _ -> #{}
+          end,
     ByNode = maps:groups_from_list(fun({_, _, Store}) -> node(Store) end, maps:keys(Offsets)),
-    Nodes = case Owner of
-                {node, Node} -> maps:merge(#{Node => []}, ByNode);
-                _ -> ByNode
-            end,
     Failed = maps:filter(fun(Each, Runs) -> ask(Each, Id, Relay, maps:with(Runs, Offsets)) =/= ok
-                         end, Nodes),
-    case Owner of
-        unknown -> {[], map_size(Failed) =:= 0};
-        none -> {lists:append(maps:values(Failed)), true};
-        {node, Own} -> {lists:append(maps:values(maps:remove(Own, Failed))),
-                        not is_map_key(Own, Failed)}
-    end.
+                         end, maps:merge(Own, ByNode)),
+    Lost = case Owner of
+               unknown -> #{};
+               _ -> maps:without(maps:keys(Own), Failed)
+           end,
+    Relay ! {fetch_done, lists:append(maps:values(Lost)), Lost =:= Failed},
+    ok.
 
 %% Internals
 

@@ -8,8 +8,8 @@
 %% in the relay instead (quorate_server_replay), and then go out together.
 -module(quorate_server_subscriber).
 
--export([new/3, limit/1, show/3, event/3, is_behind/1, recount/1]).
--export([replay/1, replays/1, kept/2, all_kept/2, lags/1, tell/2]).
+-export([new/3, limit/1, show/3, event/4, is_behind/1, recount/1]).
+-export([replay/2, resume/2, lags/1, tell/2]).
 
 -export_type([subscriber/0, limit/0]).
 
@@ -20,8 +20,7 @@
                      seen :: quorate_server_watchers:content() | {initial, term()},
                      is_behind = false :: boolean(),
                      %% At most this many views and events are unread.
-                     views = 0 :: non_neg_integer(),
-                     events = 0 :: non_neg_integer(),
+                     unread = #{views => 0, events => 0} :: #{atom() => non_neg_integer()},
                      has_lost = false :: boolean(),
                      %% With `replay': how far it has got in each run, and whether it lacks events.
                      offsets = none :: #{Name :: term() => non_neg_integer()} | none,
@@ -64,45 +63,32 @@ show(Content, _, #subscriber{seen = Seen} = Subscriber)
     Subscriber#subscriber{seen = Content, is_behind = false};
 show(Content, Limit, Before) ->
     case admit(Limit, Before) of
-        {ok, #subscriber{views = Count} = Subscriber} ->
-            send(Content, Limit, Subscriber#subscriber{seen = Content, is_behind = false,
-                                                       views = Count + 1});
+        {ok, Subscriber} ->
+            send(Content, Limit, Subscriber#subscriber{seen = Content, is_behind = false});
         {full, Subscriber} ->
             Subscriber#subscriber{is_behind = true}
     end.
 
 %% @doc Sends an event. It is dropped at a limit, and while the subscriber is behind, since an event
 %% must not overtake the view that came before it.
--spec event({event, term()}, limit(), subscriber()) -> subscriber().
-event(Event, Limit, Before) ->
+-spec event(all | without_replay, {event, term()}, limit(), subscriber()) -> subscriber().
+event(without_replay, _, _, #subscriber{offsets = #{}} = Subscriber) ->
+    Subscriber;
+event(_, Event, Limit, Before) ->
     case admit(Limit, Before) of
-        {ok, #subscriber{events = Count, is_behind = false} = Subscriber} ->
-            send(Event, Limit, Subscriber#subscriber{events = Count + 1});
-        {_, Subscriber} ->
-            lost(Subscriber)
+        {ok, #subscriber{is_behind = false} = Subscriber} -> send(Event, Limit, Subscriber);
+        {_, Subscriber} -> lost(Subscriber)
     end.
 
 %% @doc Has the subscriber follow the runs, from now until it leaves.
--spec replay(subscriber()) -> subscriber().
-replay(#subscriber{offsets = none} = Subscriber) -> Subscriber#subscriber{offsets = #{}};
-replay(Subscriber) -> Subscriber.
+-spec replay(quorate_server_replay:runs(), subscriber()) -> subscriber().
+replay(Runs, #subscriber{offsets = none} = New) -> kept(Runs, New#subscriber{offsets = #{}});
+replay(Runs, Subscriber) -> kept(Runs, Subscriber).
 
--spec replays(subscriber()) -> boolean().
-replays(#subscriber{offsets = Offsets}) -> Offsets =/= none.
-
-%% @doc Sends what the subscriber lacks of these runs. At a limit, or while it lacks the view, it
-%% lags instead, and the relay tries again later.
--spec kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
-kept(_, #subscriber{offsets = none} = Subscriber) ->
-    Subscriber;
-kept(Runs, #subscriber{is_behind = true, lags = Lags} = Subscriber) ->
-    Subscriber#subscriber{lags = Lags orelse map_size(Runs) > 0};
-kept(Runs, Subscriber) ->
-    maps:fold(fun(Name, Run, Each) -> advance(Name, Run, ?KEPT_MAX, Each) end, Subscriber, Runs).
-
-%% @doc As {@link kept/2}, for all runs.
--spec all_kept(quorate_server_replay:runs(), subscriber()) -> subscriber().
-all_kept(Runs, Subscriber) -> kept(Runs, Subscriber#subscriber{lags = false}).
+%% @doc Sends a subscriber that lags what it lacks of all runs.
+-spec resume(quorate_server_replay:runs(), subscriber()) -> subscriber().
+resume(_, #subscriber{offsets = none} = Subscriber) -> Subscriber;
+resume(Runs, Subscriber) -> kept(Runs, Subscriber#subscriber{lags = false}).
 
 -spec lags(subscriber()) -> boolean().
 lags(#subscriber{lags = Lags}) -> Lags.
@@ -124,6 +110,13 @@ is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
 recount(#subscriber{mailbox = Mailbox}) -> quorate_server_unread:allow_search(Mailbox).
 
 %% Internals
+
+%% Sends what the subscriber lacks of these runs. At a limit, or while it lacks the view, it lags
+%% instead, and the relay tries again later.
+kept(Runs, #subscriber{is_behind = true, lags = Lags} = Subscriber) ->
+    Subscriber#subscriber{lags = Lags orelse map_size(Runs) > 0};
+kept(Runs, Subscriber) ->
+    maps:fold(fun(Name, Run, Each) -> advance(Name, Run, ?KEPT_MAX, Each) end, Subscriber, Runs).
 
 %% Sends the rest of a run if that fits, and in any case its end to those who know the run.
 end_run(Name, Run, Before) ->
@@ -159,16 +152,15 @@ advance(Name, Run, From, Max, #subscriber{offsets = Offsets} = Before) ->
     end.
 
 send_kept(Notices, Subscriber) ->
-    lists:foldl(fun(Notice, #subscriber{events = Count} = Each) ->
+    lists:foldl(fun(Notice, Each) ->
                         Bytes = quorate_server_unread:memory(Notice),
-                        send(Notice, #limit{kind = events, count = ?KEPT_MAX, bytes = Bytes},
-                             Each#subscriber{events = Count + 1})
+                        send(Notice, #limit{kind = events, count = ?KEPT_MAX, bytes = Bytes}, Each)
                 end, Subscriber, Notices).
 
-send(Notice, #limit{kind = Kind, bytes = Bytes}, #subscriber{server = Server} = Subscriber) ->
-    ok = quorate_server_unread:send({quorate_server, Server, Notice}, Kind, Bytes,
-                                     Subscriber#subscriber.mailbox),
-    Subscriber.
+send(Notice, #limit{kind = Kind, bytes = Bytes},
+     #subscriber{server = Server, mailbox = Mailbox, unread = Unread} = Subscriber) ->
+    ok = quorate_server_unread:send({quorate_server, Server, Notice}, Kind, Bytes, Mailbox),
+    Subscriber#subscriber{unread = Unread#{Kind := map_get(Kind, Unread) + 1}}.
 
 admit(Limit, Subscriber) -> admit(Limit, Subscriber, [fun measure/2, fun search/2]).
 
@@ -181,21 +173,16 @@ admit(Limit, Subscriber, Ways) ->
         {false, []} -> {full, Subscriber}
     end.
 
-is_below(#limit{kind = Kind, count = Max}, #subscriber{mailbox = Mailbox} = Subscriber) ->
-    unread(Kind, Subscriber) < Max andalso not quorate_server_unread:is_full(Kind, Mailbox).
+is_below(#limit{kind = Kind, count = Max}, #subscriber{mailbox = Mailbox, unread = Unread}) ->
+    map_get(Kind, Unread) < Max andalso not quorate_server_unread:is_full(Kind, Mailbox).
 
-unread(views, #subscriber{views = Count}) -> Count;
-unread(events, #subscriber{events = Count}) -> Count.
-
-measure(_, #subscriber{mailbox = Mailbox, views = Views, events = Events} = Subscriber) ->
+measure(_, #subscriber{mailbox = Mailbox, unread = Unread} = Subscriber) ->
     Max = quorate_server_unread:measure(Mailbox),
-    Subscriber#subscriber{views = min(Views, Max), events = min(Events, Max)}.
+    Subscriber#subscriber{unread = maps:map(fun(_, Count) -> min(Count, Max) end, Unread)}.
 
 search(Limit, #subscriber{mailbox = Mailbox, server = Server} = Subscriber) ->
-    IsEnough = fun(Counts) -> is_below(Limit, counted(Counts, Subscriber)) end,
-    counted(quorate_server_unread:search(Server, IsEnough, Mailbox), Subscriber).
-
-counted(#{views := Views, events := Events}, Subscriber) ->
-    Subscriber#subscriber{views = Views, events = Events};
-counted(later, Subscriber) ->
-    Subscriber.
+    IsEnough = fun(Unread) -> is_below(Limit, Subscriber#subscriber{unread = Unread}) end,
+    case quorate_server_unread:search(Server, IsEnough, Mailbox) of
+        later -> Subscriber;
+        Unread -> Subscriber#subscriber{unread = Unread}
+    end.

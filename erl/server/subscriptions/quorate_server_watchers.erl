@@ -26,7 +26,6 @@
 %% What a server calls through quorate_host.
 -callback is_watched(quorate:id()) -> boolean().
 -callback started(quorate:id()) -> ok.
--callback changed(quorate:id(), quorate:epoch(), content()) -> ok.
 -callback changed(quorate:id(), quorate:epoch(), content(), Before :: fun(() -> content())) -> ok.
 -callback event(quorate:id(), quorate:epoch(), term()) -> ok.
 -callback last_change(quorate:id(), quorate:epoch()) -> quorate:version() | '$quorate_version'.
@@ -80,9 +79,7 @@ greet(Node) -> gen_server:cast(?MODULE, {greet, Node}).
 
 %% @doc Has the server on this node send its next view whole to the calling relay.
 -spec resend(node()) -> ok.
-resend(Node) ->
-    _ = send([{?MODULE, Node}], {resend, self()}),
-    ok.
+resend(Node) -> tell([{?MODULE, Node}], {resend, self()}).
 
 %% @doc Describes a server of this node. Other nodes call it.
 -spec owner(quorate:id()) -> owner() | none.
@@ -115,9 +112,7 @@ is_watched(Id) ->
 %% @doc Has the relays refresh at the start of a server, since the previous owner may have died
 %% between a write and its notice.
 -spec started(quorate:id()) -> ok.
-started(Id) ->
-    _ = send(relays(Id), refresh),
-    ok.
+started(Id) -> tell(relays(Id), refresh).
 
 -spec changed(quorate:id(), quorate:epoch(), content()) -> ok.
 changed(Id, Epoch, Content) -> changed(Id, Epoch, Content, fun() -> deleted end).
@@ -133,7 +128,7 @@ changed(Id, Epoch, Content, Before) ->
                 none;
             #notice{content = Content, relays = Rows, large = Known} = Last ->
                 Version = version(Id, Epoch),
-                _ = send([Relay || {Relay, _} <- Rows], {unchanged, Known, Version}),
+                ok = tell([Relay || {Relay, _} <- Rows], {unchanged, Known, Version}),
                 put(?LAST, Last#notice{large = Version});
             Last ->
                 put(?LAST, notify(Rows, version(Id, Epoch), Content, Last, Before))
@@ -149,22 +144,17 @@ last_change(Id, Epoch) ->
     end.
 
 -spec event(quorate:id(), quorate:epoch(), term()) -> ok.
-event(Id, Epoch, Event) ->
-    _ = send(relays(Id), {event, Epoch, Event}),
-    ok.
+event(Id, Epoch, Event) -> tell(relays(Id), {event, Epoch, Event}).
 
 %% @doc Sends a part of a run's kept events, and to relays of earlier releases its encoded event.
 -spec kept(quorate:id(), Part :: #{run := {quorate:epoch(), _, _}, _ => _}, binary() | none) -> ok.
 kept(Id, #{run := {Epoch, _, _}} = Part, Event) ->
     Rows = rows(Id),
-    _ = send([Relay || {Relay, Kind} <- Rows, Kind =/= old], {kept, Part}),
-    _ = case [Relay || {Relay, old} <- Rows] of
-            [_ | _] = Old when Event =/= none ->
-                send(Old, {event, Epoch, quorate_etf:decode(Event)});
-            _ ->
-                []
-        end,
-    ok.
+    ok = tell([Relay || {Relay, Kind} <- Rows, Kind =/= old], {kept, Part}),
+    case [Relay || {Relay, old} <- Rows, Event =/= none] of
+        [] -> ok;
+        Old -> tell(Old, {event, Epoch, quorate_etf:decode(Event)})
+    end.
 
 %% @doc Returns the version of the last acknowledged write of a server on this node.
 -spec version(quorate:id(), quorate:epoch()) -> quorate:version().
@@ -267,10 +257,10 @@ add(_, Relay, _, Relays) when is_map_key(Relay, Relays) ->
     Relays;
 add(Id, Relay, Kind, Relays) ->
     Added = insert(Id, Relay, Kind, Relays),
-    _ = case owner(Id) of
-            none -> [];
-            #{} -> send([Relay], refresh)
-        end,
+    case owner(Id) of
+        none -> ok;
+        #{} -> tell([Relay], refresh)
+    end,
     Added.
 
 insert(Id, Relay, Kind, Relays) ->
@@ -316,8 +306,9 @@ base(#notice{image = Image}, _) -> Image.
 image(deleted) -> none;
 image(Content) -> quorate_server_view_patch:new(Content).
 
-send_rows(Rows, Message) -> [Row || {Relay, _} = Row <- Rows, send([Relay], Message) =/= []].
+tell(Receivers, Message) -> lists:foreach(fun(To) -> send(To, Message) end, Receivers).
 
-%% Returns the receivers whose connections took the message.
-send(Receivers, Message) ->
-    [To || To <- Receivers, erlang:send(To, Message, [noconnect, nosuspend]) =:= ok].
+%% Returns the rows of the relays whose connections took the message.
+send_rows(Rows, Message) -> [Row || {Relay, _} = Row <- Rows, send(Relay, Message) =:= ok].
+
+send(To, Message) -> erlang:send(To, Message, [noconnect, nosuspend]).
