@@ -135,10 +135,11 @@ traced(Name, #call{traceparent = Given} = Call) ->
 prepare(Server, Body, Options) ->
     case quorate_server_options:address(Server) of
         {ok, #{id := Id, module := Module} = Address} ->
-            Meta = with_context(case quorate_server_relay:is_subscribed(Id) of
-                                    true -> #{module => Module, subscriber => true};
-                                    false -> #{module => Module}
-                                end),
+            Own = case quorate_server_relay:is_subscribed(Id) of
+                      true -> #{module => Module, subscriber => true};
+                      false -> #{module => Module}
+                  end,
+            Meta = with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Own)),
             Now = quorate_deadline:now_ms(),
             Call = #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS},
             Pairs = pairs(Options),
@@ -159,9 +160,6 @@ keep_longer({ok, #call{meta = #{keep_for := _}}} = Result, Pairs) ->
 keep_longer(Result, _) ->
     Result.
 
-with_context(Meta) ->
-    with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Meta)).
-
 with(_, undefined, Meta) -> Meta;
 with(Key, Value, Meta) -> Meta#{Key => Value}.
 
@@ -175,18 +173,16 @@ options([], _, Call) ->
 options([{Key, Value} | Rest], Now, #call{body = Body} = Call) ->
     case quorate_server_option_table:find(call, Key) of
         #{type := Type} when element(1, Body) =:= call; Key =:= timeout; Key =:= traceparent ->
-            case option(quorate_server_option_table:accepts(Type, Value), Key, Value, Now, Call) of
-                #call{} = Next -> options(Rest, Now, Next);
-                error -> {error, {badarg, Key}}
+            case quorate_server_option_table:accepts(Type, Value)
+                andalso (Key =/= request_id orelse erlang:external_size(Value) =< ?ID_MAX) of
+                true -> options(Rest, Now, option(Key, Value, Now, Call));
+                false -> {error, {badarg, Key}}
             end;
         _ ->
             {error, {badarg, {unknown_option, Key}}}
     end;
 options(_, _, _) ->
     {error, {badarg, options}}.
-
-option(true, Key, Value, Now, Call) -> option(Key, Value, Now, Call);
-option(false, _, _, _, _) -> error.
 
 %% The server gets an option in `meta' under its own name, unless a clause says otherwise.
 option(timeout, Ms, Now, #call{meta = Meta} = Call) ->
@@ -206,10 +202,7 @@ option(request_id, true, Now, Call) ->
     option(request_id, quorate_server_requests:new_id(), Now, Call);
 option(request_id, Id, _, #call{meta = Meta} = Call) ->
     Issued = quorate_server_requests:issued(Id, os:system_time(millisecond)),
-    case erlang:external_size(Id) =< ?ID_MAX of
-        true -> Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
-        false -> error
-    end;
+    Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
 option(Key, Value, _, #call{meta = Meta} = Call) ->
     Call#call{meta = Meta#{Key => Value}}.
 

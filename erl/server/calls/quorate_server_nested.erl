@@ -13,7 +13,7 @@
 -module(quorate_server_nested).
 
 -export([become_server/1, is_server/0, before_callback/1, after_callback/0, call/3]).
--export([forget_calls/0, track/1, attempted/1, cause/1, has_effect/0, answer/2]).
+-export([track/1, attempted/1, cause/1, has_effect/0, answer/2]).
 
 -include("../quorate_server.hrl").
 
@@ -41,9 +41,11 @@ become_server(Id) ->
 -spec is_server() -> boolean().
 is_server() -> get(?SERVER) =/= undefined.
 
-%% @doc Leaves the function that commits the batch, in case the callback calls a server.
--spec before_callback(fun(() -> {ok | {error, term()}, Committed :: term()})) -> ok.
+%% @doc Forgets the calls of the last callback, and leaves the function that commits the open batch,
+%% in case the next callback calls a server.
+-spec before_callback(fun(() -> {ok | {error, term()}, Committed :: term()}) | undefined) -> ok.
 before_callback(Commit) ->
+    _ = erase(?CALLS),
     _ = put(?COMMIT, Commit),
     ok.
 
@@ -62,12 +64,6 @@ call(Target, Until, Call) ->
         Target -> {error, {deadlock, [Target, Target]}};
         Id -> from_server(commit(get(?COMMIT)), {Id, Target, Until}, Call)
     end.
-
-%% @doc Runs before each callback.
--spec forget_calls() -> ok.
-forget_calls() ->
-    _ = erase(?CALLS),
-    ok.
 
 %% @doc Notes the result of a call or a cast.
 -spec track(fun(() -> Result)) -> Result.

@@ -90,10 +90,8 @@ search(Name) ->
         Modules -> Modules
     end.
 
-await(undefined) ->
-    ok;
-await(Pid) ->
-    Ref = erlang:monitor(process, Pid),
+await(Process) ->
+    Ref = erlang:monitor(process, Process),
     receive {'DOWN', Ref, process, _, _} -> ok end.
 
 %% Builds the index from names to modules. The registered name is the lock: a second process only
@@ -104,7 +102,7 @@ index_alone() ->
             Now = quorate_deadline:now_ms(),
             Now < persistent_term:get({?MODULE, until}, Now) orelse index(Now)
     catch
-        error:badarg -> await(whereis(?MODULE))
+        error:badarg -> await(?MODULE)
     end.
 
 index(Began) ->

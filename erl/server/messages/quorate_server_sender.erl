@@ -142,15 +142,10 @@ waits_for(#server{id = Id} = Server) ->
 -spec confirm(#server{}) -> #server{}.
 confirm(#server{id = Id, epoch = Epoch, confirmations = Planned, data = Data} = Server) ->
     Saved = quorate_server_value:saved_outbox(Data#data.store),
-    Keep = fun({send, _, Stream} = Key, {Pid, Last}) ->
-        quorate_outbox:find(Key, Saved) =/= none orelse
-            begin
-                _ = erlang:send(Pid, {?OUTBOX, {confirm, {Id, Stream}, Epoch, Last}},
-                                [noconnect, nosuspend]),
-                false
-            end
-    end,
-    Server#server{confirmations = maps:filter(Keep, Planned)}.
+    Due = [Key || Key <- maps:keys(Planned), quorate_outbox:find(Key, Saved) =:= none],
+    _ = [erlang:send(Pid, {?OUTBOX, {confirm, {Id, Stream}, Epoch, Last}}, [noconnect, nosuspend])
+         || {send, _, Stream} = Key <- Due, {Pid, Last} <- [map_get(Key, Planned)]],
+    Server#server{confirmations = maps:without(Due, Planned)}.
 
 %% @doc Returns whether no receiver has yet to be told that its messages were removed.
 -spec has_confirmed(#server{}) -> boolean().

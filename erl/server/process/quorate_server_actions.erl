@@ -30,11 +30,11 @@
 -spec run(atom(), quorate_server_callback:context(), fun(() -> Value), #server{}) ->
           {{ok, Value} | {error, quorate_server:reason()}, #server{}}.
 run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Before) ->
-    case Batch of
-        none -> ok;
-        _ -> quorate_server_nested:before_callback(fun() -> write(Before) end)
-    end,
-    ok = quorate_server_nested:forget_calls(),
+    Commit = case Batch of
+                 none -> undefined;
+                 _ -> fun() -> write(Before) end
+             end,
+    ok = quorate_server_nested:before_callback(Commit),
     Result = call(What, Meta, Fun, quorate_server_value:outbox(Store)),
     Committed = case quorate_server_nested:after_callback() of
                     none -> {ok, Before};

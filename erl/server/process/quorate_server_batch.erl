@@ -228,14 +228,11 @@ wait(CallRef, Caller, Meta, #server{waiting = Waiting} = Server) ->
     Server#server{waiting = Waiting#{CallRef => {Later, [Caller | Callers]}}}.
 
 -spec answer_later(call_ref(), term(), #server{}) -> #server{}.
-answer_later(CallRef, Reply, #server{waiting = Waiting} = Before) ->
-    #data{requests = Requests} = Before#server.data,
-    Server = case {CallRef, is_map_key(CallRef, Waiting)} of
-                 {{id, Id}, true} ->
-                     put_requests(quorate_server_requests:reply(Id, Reply, Requests), Before);
-                 _ ->
-                     Before
-             end,
+answer_later({id, Id} = CallRef, Reply, #server{waiting = Waiting, data = Data} = Server)
+  when is_map_key(CallRef, Waiting) ->
+    Requests = quorate_server_requests:reply(Id, Reply, Data#data.requests),
+    release(CallRef, {ok, Reply}, put_requests(Requests, Server));
+answer_later(CallRef, Reply, Server) ->
     release(CallRef, {ok, Reply}, Server).
 
 release(CallRef, Result, #server{waiting = Waiting} = Server) ->

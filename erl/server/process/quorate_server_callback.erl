@@ -63,7 +63,10 @@ run(What, Context, Fun) ->
 %% @doc Logs and counts an exception.
 -spec report(atom(), context(), exception()) -> ok.
 report(What, Context, Exception) ->
-    ok = log(What, Context, Exception),
+    Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<"?">>),
+    logger:error("quorate: ~ts of server ~ts failed~ts~n~ts",
+                 [What, quorate_log:text(Id), sequel(What, Context), describe(Exception)],
+                 #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}),
     (quorate_host:worker()):count_exception(What, Exception).
 
 %% @doc Returns the result of a callback in one form. Raises `bad_return' for an invalid one.
@@ -176,12 +179,6 @@ format(Class, Reason, Stack) ->
         true -> apply(Elixir, format, [Class, Reason, Stack]);
         false -> erl_error:format_exception(Class, Reason, Stack)
     end.
-
-log(What, Context, Exception) ->
-    Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<"?">>),
-    logger:error("quorate: ~ts of server ~ts failed~ts~n~ts",
-                 [What, quorate_log:text(Id), sequel(What, Context), describe(Exception)],
-                 #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}).
 
 %% Says which work has failed, and what follows.
 sequel(job, #{task := Name, run := Run}) ->

@@ -53,9 +53,11 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
             ok;
         Known ->
             Timers = quorate_timers:list(quorate_server_value:timers(Store)),
+            Reason = case Known of undefined -> earlier; _ -> Known end,
             case lists:max([0 | [Failures || #{failures := Failures} <- Timers]]) of
                 0 -> _ = erase(?TIMER), tell(timer, undefined, Id);
-                Most -> failing(Most, case Known of undefined -> earlier; _ -> Known end, Id)
+                Few when Few < ?FAILURES_MIN -> _ = put(?TIMER, Reason), tell(timer, undefined, Id);
+                _ -> _ = put(?TIMER, Reason), tell(timer, Reason, Id)
             end
     end.
 
@@ -149,10 +151,6 @@ problem(_, _, _) ->
 kind(project) -> <<"projection">>;
 kind({job, _}) -> <<"job">>;
 kind({send, _, _}) -> <<"message">>.
-
-failing(Failures, Reason, Id) ->
-    _ = put(?TIMER, Reason),
-    tell(timer, case Failures >= ?FAILURES_MIN of true -> Reason; false -> undefined end, Id).
 
 %% Reports a finding, or clears it if `Text' is `undefined', but only if that is a change. The first
 %% success also clears what a crashed process of this ownership has reported.

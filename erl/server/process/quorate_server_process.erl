@@ -524,13 +524,11 @@ run_effect({deleted, #{dropped := Items}}, #server{data = #data{store = Store}} 
 
 %% Internals: sleeping and removal
 
-sleep_if_done(#server{is_stopping = true} = Server) ->
-    case is_working(Server) of
-        true -> Server;
-        false -> run_effect({sleep, #{}}, Server#server{is_stopping = false})
-    end;
-sleep_if_done(Server) ->
-    Server.
+sleep_if_done(#server{is_stopping = IsStopping} = Server) ->
+    case IsStopping andalso not is_working(Server) of
+        true -> run_effect({sleep, #{}}, Server#server{is_stopping = false});
+        false -> Server
+    end.
 
 %% The worker puts a server to sleep when its process has been inactive, so a tick keeps it awake. A
 %% server ticks while it has tasks, waiting callers or paused timers, and while it has no saved

@@ -196,9 +196,7 @@ sets(Action) -> element(1, Action) =:= timer.
 %% Whether resume/2 only sets the timer that is due again, as it does when it derives a deadline
 %% from the state. The time of a timer with failures is that of its next attempt, and can't be
 %% compared.
-is_same({timer, _, {every, _}, _}, _) ->
-    false;
-is_same({timer, _, {cron, _, _}, _}, _) ->
+is_same({timer, _, Time, _}, _) when element(1, Time) =:= every; element(1, Time) =:= cron ->
     false;
 is_same({timer, _, Time, Payload}, Timer) ->
     is_set_as(once, Payload, Timer) andalso is_same_time(Time, Timer).

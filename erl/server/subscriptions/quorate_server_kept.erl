@@ -194,10 +194,9 @@ part(At, Bytes, #log{id = Run, name = Name, size = Size, status = Status}) ->
     #{run => Run, name => Name, at => At, bytes => Bytes, size => Size, is_kept => true,
       status => Status}.
 
-rest(At, #log{bytes = Bytes} = Log) when At < byte_size(Bytes) ->
-    part(At, binary_part(Bytes, At, byte_size(Bytes) - At), Log);
-rest(At, Log) ->
-    part(At, <<>>, Log).
+rest(At, #log{bytes = Bytes} = Log) ->
+    {_, Rest} = split_binary(Bytes, min(At, byte_size(Bytes))),
+    part(At, Rest, Log).
 
 close(Id, Key, Version, #store{ended = Ended, used = Used} = Store) ->
     case find(Id, Key, Store) of

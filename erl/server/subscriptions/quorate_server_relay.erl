@@ -77,7 +77,7 @@
                 served = [] :: [waiter()],                  % by this refresh
                 waiting = [] :: [waiter()],                 % for the next refresh
                 pause = ?PAUSE_MIN_MS :: pos_integer(),
-                timer :: reference() | undefined,
+                timer :: reference(),
                 %% To "show" is to send the current view to the subscribers that lack it. True while
                 %% a `show' message is on its way, because some are behind.
                 will_show = false :: boolean(),
@@ -156,7 +156,7 @@ init(#{id := Id} = Address) ->
     {group_leader, Kernel} = process_info(whereis(kernel_sup), group_leader),
     true = group_leader(Kernel, self()),
     _ = put('$process_label', {?MODULE, Id}),
-    {ok, after_ms(?VERIFY_MS, #relay{address = Address})}.
+    {ok, #relay{address = Address, timer = erlang:start_timer(?VERIFY_MS, self(), refresh)}}.
 
 -spec handle_call(term(), gen_server:from(), #relay{}) ->
           {reply, term(), #relay{}} | {noreply, #relay{}} | {stop, normal, #relay{}}.
@@ -405,11 +405,9 @@ verify_in(Ms, Relay) -> after_ms(Ms - erlang:phash2(make_ref(), Ms div 4), Relay
 back_off(Max, #relay{pause = Pause} = Relay) ->
     after_ms(min(Pause, Max), Relay#relay{pause = min(2 * Pause, Max)}).
 
-after_ms(Ms, #relay{timer = undefined} = Relay) ->
-    Relay#relay{timer = erlang:start_timer(Ms, self(), refresh)};
 after_ms(Ms, #relay{timer = Timer} = Relay) ->
     _ = erlang:cancel_timer(Timer),
-    after_ms(Ms, Relay#relay{timer = undefined}).
+    Relay#relay{timer = erlang:start_timer(Ms, self(), refresh)}.
 
 log(Kind, Text, #relay{address = #{id := Id}, logged = Logged} = Relay) ->
     case lists:member(Kind, Logged) of
@@ -544,10 +542,7 @@ show(#relay{content = Content, subscribers = Before} = Relay) ->
 
 show_to(Pid, #relay{will_show = true, content = Content, subscribers = All} = Relay)
   when is_map_key(Pid, All) ->
-    #{Pid := Subscriber} = All,
-    ok = quorate_server_subscriber:recount(Subscriber),
-    Shown = quorate_server_subscriber:show(Content, quorate_server_subscriber:limit(Content),
-                                           Subscriber),
+    Shown = quorate_server_subscriber:show_now(Content, map_get(Pid, All)),
     Relay#relay{subscribers = All#{Pid := Shown}};
 show_to(_, Relay) ->
     Relay.

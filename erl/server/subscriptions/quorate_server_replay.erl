@@ -207,11 +207,9 @@ ask_store(Node, Id, Relay, Offsets) ->
     Ref = erlang:monitor(process, Store, [{alias, demonitor}]),
     Tag = {Ref, maps:keys(Offsets)},
     Store ! {fetch, Id, Relay, Tag, Offsets},
-    Result = receive
-                 {Ref, fetched} -> ok;
-                 {'DOWN', Ref, process, _, noproc} when map_size(Offsets) =:= 0 -> ok;
-                 {'DOWN', Ref, process, _, _} -> error
-             after ?FETCH_MS -> error
-             end,
-    true = erlang:demonitor(Ref, [flush]),
-    Result.
+    receive
+        {Ref, fetched} -> ok;
+        {'DOWN', Ref, process, _, noproc} when map_size(Offsets) =:= 0 -> ok;
+        {'DOWN', Ref, process, _, _} -> error
+    after ?FETCH_MS -> error
+    end.

@@ -8,7 +8,7 @@
 %% in the relay instead (quorate_server_replay), and then go out together.
 -module(quorate_server_subscriber).
 
--export([new/3, limit/1, show/3, event/4, is_behind/1, recount/1]).
+-export([new/3, limit/1, show/3, event/4, is_behind/1, show_now/2]).
 -export([replay/2, resume/2, lags/1, tell/2]).
 
 -export_type([subscriber/0, limit/0]).
@@ -105,9 +105,11 @@ tell(News, Subscriber) ->
 -spec is_behind(subscriber()) -> boolean().
 is_behind(#subscriber{is_behind = IsBehind}) -> IsBehind.
 
-%% @doc Lets the next message search the mailbox at once, if its length has changed.
--spec recount(subscriber()) -> ok.
-recount(#subscriber{mailbox = Mailbox}) -> quorate_server_unread:allow_search(Mailbox).
+%% @doc As {@link show/3}, but may search the mailbox at once, if its length has changed.
+-spec show_now(quorate_server_watchers:content(), subscriber()) -> subscriber().
+show_now(Content, #subscriber{mailbox = Mailbox} = Subscriber) ->
+    ok = quorate_server_unread:allow_search(Mailbox),
+    show(Content, limit(Content), Subscriber).
 
 %% Internals
 

@@ -214,17 +214,14 @@ update(IsChanged, Ids, #requests{short = Short, long = Long} = Requests) ->
                       long = update_table(IsChanged, Ids, Long)}.
 
 update_table(IsChanged, Ids, #table{groups = Before}) ->
-    Groups = lists:flatmap(fun(Group) ->
-                                   case IsChanged(Group) of
-                                       true -> update_group(Group, Ids);
-                                       false -> [Group]
-                                   end
-                           end, Before),
+    Groups = [New || Group <- Before, New <- update_group(IsChanged(Group), Group, Ids)],
     #table{groups = Groups, count = lists:sum([Count || #group{count = Count} <- Groups]),
            bytes = lists:sum([byte_size(Bytes) || #group{bytes = Bytes} <- Groups])}.
 
-%% Encodes a group again, without the ids that are gone.
-update_group(#group{ids = Own} = Group, Ids) ->
+%% Encodes a changed group again, without the ids that are gone.
+update_group(false, Group, _) ->
+    [Group];
+update_group(true, #group{ids = Own} = Group, Ids) ->
     case [{Id, map_get(Id, Ids)} || Id <- Own, is_map_key(Id, Ids)] of
         [] ->
             [];
