@@ -5,7 +5,7 @@
 -module(quorate_limit).
 
 -export([name/1, tenant/1, parse/1, parse_all/1, longest_period/1, warn_of_mistakes/2]).
--export([check_stored/2]).
+-export([check_stored/2, period_ms/1]).
 
 -export_type([name/0, tenant/0, limit/0, bounds/0]).
 
@@ -70,10 +70,15 @@ check_stored(<<"job_limits.", _/binary>> = Key, Value) when Value =/= <<>> ->
 check_stored(_, _) ->
     ok.
 
+%% @doc Returns the period of the rate, or 0 without a rate.
+-spec period_ms(#{rate => {pos_integer(), pos_integer()}, _ => _}) -> non_neg_integer().
+period_ms(#{rate := {_, Ms}}) -> Ms;
+period_ms(#{}) -> 0.
+
 %% @doc Returns 0 for a limit without a rate.
 -spec longest_period(limit()) -> non_neg_integer().
-longest_period(#{per_tenant := Bounds} = Limit) -> max(period_of(Limit), period_of(Bounds));
-longest_period(Limit) -> period_of(Limit).
+longest_period(#{per_tenant := Bounds} = Limit) -> max(period_ms(Limit), period_ms(Bounds));
+longest_period(Limit) -> period_ms(Limit).
 
 %% @doc Logs what is valid in a definition, but probably not meant.
 -spec warn_of_mistakes(name(), Given :: term()) -> ok.
@@ -82,9 +87,6 @@ warn_of_mistakes(Name, Given) ->
                   lists:flatmap(fun mistakes/1, maps:to_list(quorate_input:map(Given)))).
 
 %% Internals
-
-period_of(#{rate := {_, Ms}}) -> Ms;
-period_of(#{}) -> 0.
 
 mistakes({Key, nil}) ->
     [io_lib:format("~0tp is nil, so it sets no bound; is an environment variable missing?", [Key])];

@@ -174,9 +174,6 @@ allows(#{}, _, _) -> true.
 
 %% Internals: rates
 
-period(#{rate := {_, Ms}}) -> Ms;
-period(#{}) -> 0.
-
 count_start(Now, #queue{limit = #{rate := _}, started = Started, starts = Starts} = Queue) ->
     Queue#queue{started = Started + 1, starts = insert(Now, Starts)};
 count_start(_, Queue) ->
@@ -206,7 +203,7 @@ add_started(Name, Count, Queue) ->
     put_tenant(Name, Tenant#tenant{started = Started + Count}, Queue).
 
 expire(Now, #queue{limit = Limit, starts = Starts, started = Started} = Queue) ->
-    Ended = Now - period(Limit),
+    Ended = Now - quorate_limit:period_ms(Limit),
     case queue:peek(Starts) of
         {value, At} when At =< Ended ->
             expire(Now, Queue#queue{starts = queue:drop(Starts), started = Started - 1});
@@ -215,7 +212,7 @@ expire(Now, #queue{limit = Limit, starts = Starts, started = Started} = Queue) -
     end.
 
 expire_tenants(Now, #queue{limit = Limit, tenant_starts = Starts} = Queue) ->
-    Ended = Now - period(per_tenant(Limit)),
+    Ended = Now - quorate_limit:period_ms(per_tenant(Limit)),
     case queue:peek(Starts) of
         {value, {At, Name}} when At =< Ended ->
             expire_tenants(Now, add_started(Name, -1,
@@ -228,10 +225,11 @@ next_expiry(_, #queue{waiting = 0}) ->
     infinity;
 next_expiry(Now, #queue{limit = Limit, starts = Starts, tenant_starts = TenantStarts}) ->
     Total = case queue:peek(Starts) of
-                {value, At} -> At + period(Limit) - Now;
+                {value, At} -> At + quorate_limit:period_ms(Limit) - Now;
                 empty -> infinity
             end,
     case queue:peek(TenantStarts) of
-        {value, {First, _}} -> min(Total, First + period(per_tenant(Limit)) - Now);
+        {value, {First, _}} ->
+            min(Total, First + quorate_limit:period_ms(per_tenant(Limit)) - Now);
         empty -> Total
     end.

@@ -167,14 +167,15 @@ review(#state{ticks = Ticks} = State) ->
     State#state{ticks = Ticks + 1}.
 
 check_stall(#state{key = {_, _, Name}, ticks = Ticks, queue = Queue} = State) ->
-    Now = quorate_deadline:now_ms(),
-    Running = [{Now - At, Work}
-               || #claim{granted_at = At, work = Work} <- maps:values(State#state.running)],
     case Ticks >= State#state.quiet_until andalso quorate_limit_queue:has_waiting(Queue)
-        andalso quorate_limit_stall:check(Name, State#state.limit, Running, Queue) of
+        andalso quorate_limit_stall:check(Name, State#state.limit, running_ages(State), Queue) of
         true -> State#state{quiet_until = Ticks + ?QUIET_TICKS};
         false -> State
     end.
+
+running_ages(#state{running = Running}) ->
+    Now = quorate_deadline:now_ms(),
+    [{Now - At, Work} || #claim{granted_at = At, work = Work} <- maps:values(Running)].
 
 %% If this node no longer knows the limit, the limiter moves to a node that does.
 grant(#state{awaited = [_ | _]} = State) ->

@@ -5,6 +5,9 @@
 -behaviour(quorate_server).
 -compile([export_all, nowarn_export_all]).
 
+%% For which nothing may start.
+-define(QUIET_MS, 300).
+
 options() -> #{name => "Former"}.
 
 init(_) -> {ok, []}.
@@ -31,6 +34,20 @@ job(Tag, Options) -> {job, Tag, {?MODULE, ask, [self(), Tag]}, Options}.
 
 started() ->
     receive {started, Tag, Pid, Job} -> {Tag, Pid, Job} after 30000 -> error(nothing_started) end.
+
+%% Exactly this many start.
+started(Count) ->
+    Started = [started() || _ <- lists:seq(1, Count)],
+    receive {started, Tag, _, _} -> error({also_started, Tag}) after ?QUIET_MS -> Started end.
+
+%% Until the limiter runs, and this many jobs have their places in its queue.
+await_places(Count) ->
+    true = quorate_ct:await({places, Count}, fun() ->
+        Limiter = limiter(),
+        is_pid(Limiter) andalso
+            map_get(waiting, quorate_limit_queue:usage(element(3, sys:get_state(Limiter))))
+                =:= Count
+    end).
 
 finish({_, Pid, _}) -> Pid ! fun() -> ok end.
 

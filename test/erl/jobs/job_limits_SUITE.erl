@@ -8,10 +8,7 @@
 
 -import(ct_outbox, [act/3, call/2, set/2, id/1, await/3, finding/2]).
 -import(quorate_server, [set_limit/2]).
--import(ct_limits, [ask/2, finish/1, job/2, limiter/0, started/0]).
-
-%% For which nothing may start.
--define(QUIET_MS, 300).
+-import(ct_limits, [ask/2, await_places/1, finish/1, job/2, limiter/0, started/0, started/1]).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -74,11 +71,6 @@ init(Key) -> ct_outbox:init(Key).
 handle_call(Request, From, Items) -> ct_outbox:handle_call(Request, From, Items).
 project(Key, _, _) -> ask(ct_outbox:configured(test, none), binary_to_integer(Key)).
 
-%% Exactly this many start.
-started(Count) ->
-    Started = [started() || _ <- lists:seq(1, Count)],
-    receive {started, Tag, _, _} -> error({also_started, Tag}) after ?QUIET_MS -> Started end.
-
 fail({_, Pid, _}) -> Pid ! fun() -> exit(no_good) end.
 
 work(Key) -> element(2, {ok, _} = quorate_server:work(ct_outbox:server(Key))).
@@ -87,12 +79,6 @@ until(What, Check) -> true = quorate_ct:await(What, Check).
 
 %% Servers ask for their permits after they have replied, so not in the order of the calls.
 not_started(Keys, Started) -> Keys -- [Key || {Key, _, _} <- Started].
-
-%% Until this many jobs have their places in the queue of the limiter, which is running.
-await_places(Count) ->
-    until({places, Count}, fun() ->
-        map_get(waiting, quorate_limit_queue:usage(element(3, sys:get_state(limiter())))) =:= Count
-    end).
 
 %% Returns the pause after which the only job of a server is repeated.
 pause(Key) ->

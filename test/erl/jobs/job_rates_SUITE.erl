@@ -8,10 +8,7 @@
 
 -import(ct_outbox, [act/3, call/2, id/1]).
 -import(quorate_server, [set_limit/2]).
--import(ct_limits, [finish/1, job/2, started/0]).
-
-%% For which nothing may start.
--define(QUIET_MS, 300).
+-import(ct_limits, [await_places/1, finish/1, job/2, started/0, started/1]).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -49,19 +46,6 @@ await_log(Part) ->
     after 70000 ->
         error({not_logged, Part})
     end.
-
-%% Exactly this many start.
-started(Count) ->
-    Started = [started() || _ <- lists:seq(1, Count)],
-    receive {started, Tag, _, _} -> error({also_started, Tag}) after ?QUIET_MS -> Started end.
-
-await_places(Count) ->
-    true = quorate_ct:await({places, Count}, fun() ->
-        Limiter = ct_limits:limiter(),
-        is_pid(Limiter) andalso
-            map_get(waiting, quorate_limit_queue:usage(element(3, sys:get_state(Limiter))))
-                =:= Count
-    end).
 
 restart() ->
     ok = application:stop(quorate),
