@@ -7,6 +7,8 @@
 %%   case IsKnown andalso find() of            a `case` whose value is a boolean or data
 %%   _ = IsDone orelse act()                   an operator in place of `case`, in ?STRICT
 %%
+%% It also finds the old `catch Expr`, which OTP 29 deprecates.
+%%
 %% The arguments are the Erlang source files.
 -mode(compile).
 
@@ -49,6 +51,8 @@ check({'case', Anno, Value, Clauses}) ->
 check({match, Anno, {var, _, '_'}, {op, _, Operator, _, _}})
   when Operator =:= 'andalso'; Operator =:= 'orelse' ->
     [{Anno, ?OPERATOR}];
+check({'catch', Anno, _}) ->
+    [{Anno, "the old `catch Expr`, which OTP 29 deprecates; use `try`"}];
 check(_) ->
     [].
 

@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# No Erlang comprehension in place of `case`, and no `case` that mixes booleans with data.
+# No Erlang comprehension in place of `case`, no `case` that mixes booleans with data, and no old
+# `catch Expr`.
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/common.sh"
 

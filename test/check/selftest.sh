@@ -320,6 +320,8 @@ for plain in '[X || X <- A, {ok, Y} <- [B(X)], Y > 0]' '[X || {X, true} <- [{a, 
     erlang_with "$plain"
     accepts idioms
 done
+erlang_with 'try A() catch _:_ -> B end'
+accepts idioms
 for condition in '[B || A]' '[X || {ok, X} <- [A]]' '[X || A, {ok, Xs} <- [B], X <- Xs]' \
     '<< <<B>> || A >>' 'fun() -> {ok, [[X || B] || X <- A]} end'; do
     erlang_with "$condition"
@@ -334,6 +336,8 @@ fresh
 mkdir "$work/tree/erl/server"
 append erl/server/one.erl 'one(A, B) -> _ = A orelse B(), ok.'
 refuses 'one.erl:1: .andalso. or .orelse. in place of' idioms
+erlang_with '{B, catch A()}'
+refuses 'one.erl:3: the old .catch Expr.' idioms
 erlang_with 'case A of'
 refuses 'one.erl:3: syntax error' idioms
 
