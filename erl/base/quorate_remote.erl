@@ -90,11 +90,10 @@ exit_reason(Reason) ->
 %% Quorate stops on this node.
 -spec monitor(target(), Tag :: term()) -> reference().
 monitor(Target, Tag) ->
-    Node = node_of(Target),
-    case whereis(?SERVER) of
-        Server when is_pid(Server), Node =/= node() ->
-            Ref = erlang:monitor(process, Server, [{alias, reply_demonitor}, {tag, Tag}]),
-            ok = gen_server:cast(Server, {Node, {monitor, self(), Ref, Tag, Target}}),
+    case watcher(node_of(Target)) of
+        Watcher when is_pid(Watcher) ->
+            Ref = erlang:monitor(process, Watcher, [{alias, reply_demonitor}, {tag, Tag}]),
+            Watcher ! {monitor, self(), Ref, Tag, Target},
             Ref;
         _ ->
             erlang:monitor(process, Target, [{tag, Tag}])
@@ -219,6 +218,9 @@ queued() ->
         undefined -> [];
         Nodes -> Nodes
     end.
+
+watcher(Node) when Node =:= node() -> none;
+watcher(Node) -> ask({watcher, Node}).
 
 ask(Request) ->
     try gen_server:call(?SERVER, Request, infinity)

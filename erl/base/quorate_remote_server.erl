@@ -6,6 +6,9 @@
 %% Each sender has its own queue, whose first message is in a process that sends it. So the senders
 %% get the same share of a busy connection as if they blocked. The limit applies to all queues for a
 %% node together. When the connection is lost, so are the messages.
+%%
+%% The watcher of a node, which has the monitors there, is not linked to this process. Their owners
+%% could not tell which monitors they have lost, so the watcher outlives a restart.
 -module(quorate_remote_server).
 -behaviour(gen_server).
 
@@ -40,8 +43,9 @@ start_link() ->
 -spec init([]) -> {ok, #state{}}.
 init([]) -> {ok, #state{}}.
 
--spec handle_call({add, node(), item(), pos_integer()} | {progress, node()}, gen_server:from(),
-                  #state{}) -> {reply, ok | sent | moving | stalled, #state{}}.
+-spec handle_call({add, node(), item(), pos_integer()} | {progress | watcher, node()},
+                  gen_server:from(), #state{}) ->
+          {reply, ok | sent | moving | stalled | pid(), #state{}}.
 handle_call({add, Node, Item, Max}, {Sender, _}, #state{backlogs = Backlogs} = State) ->
     case maps:get(Node, Backlogs, #backlog{moved_at = quorate_deadline:now_ms()}) of
         #backlog{bytes = Bytes} = Backlog when Bytes < Max ->
@@ -56,19 +60,17 @@ handle_call({progress, Node}, {Sender, _}, #state{backlogs = Backlogs} = State) 
     case Backlogs of
         #{Node := #backlog{queues = #{Sender := _}} = Backlog} -> {reply, progress(Backlog), State};
         #{} -> {reply, sent, State}
+    end;
+%% If the node has no process left, this process gets the request, and reports a lost connection.
+handle_call({watcher, Node}, _, #state{watchers = All} = State) ->
+    try watcher(Node, All) of
+        {Watcher, Count} ->
+            {reply, Watcher, State#state{watchers = All#{Node => {Watcher, Count + 1}}}}
+    catch
+        error:system_limit -> {reply, self(), State}
     end.
 
 -spec handle_cast({node(), tuple()}, #state{}) -> {noreply, #state{}}.
-handle_cast({Node, {monitor, _, Ref, Tag, Target} = Request}, #state{watchers = All} = State) ->
-    try watcher(Node, All) of
-        {Watcher, Count} ->
-            Watcher ! Request,
-            {noreply, State#state{watchers = All#{Node => {Watcher, Count + 1}}}}
-    catch
-        error:system_limit ->
-            _ = erlang:send_after(?RETRY_MS, self(), {unwatched, Ref, Tag, Target}),
-            {noreply, State}
-    end;
 handle_cast({Node, {demonitor, _} = Request}, #state{watchers = All} = State) ->
     _ = case All of
             #{Node := {Watcher, _}} -> Watcher ! Request;
@@ -90,14 +92,22 @@ handle_info({{sent, Node, Sender}, _, process, _, _}, #state{backlogs = Backlogs
 handle_info({retry, Node, Sender, Item}, State) ->
     ok = send(Node, Sender, Item),
     {noreply, State};
+handle_info({monitor, _, Ref, Tag, Target}, State) ->
+    _ = erlang:send_after(?RETRY_MS, self(), {unwatched, Ref, Tag, Target}),
+    {noreply, State};
 handle_info({unwatched, Ref, Tag, Target}, State) ->
     Ref ! {Tag, Ref, process, Target, noconnection},
     {noreply, State};
-%% Unless a further request is on its way to the watcher.
-handle_info({idle, Node, {Watcher, _} = Idle}, #state{watchers = All} = State)
-  when map_get(Node, All) =:= Idle ->
-    Watcher ! stop,
-    {noreply, State#state{watchers = maps:remove(Node, All)}};
+handle_info({idle, Node, {Watcher, Count}}, #state{watchers = All} = State) ->
+    case All of
+        #{Node := {Watcher, Asked}} when Asked > Count -> % a further request is on its way to it
+            {noreply, State};
+        #{} ->
+            Watcher ! stop,
+            {noreply, forget_watcher(Node, Watcher, State)}
+    end;
+handle_info({{watcher, Node}, _, process, Watcher, _}, State) ->
+    {noreply, forget_watcher(Node, Watcher, State)};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -160,11 +170,25 @@ put_backlog(Node, #backlog{bytes = 0}, #state{backlogs = Backlogs} = State) ->
 put_backlog(Node, Backlog, #state{backlogs = Backlogs} = State) ->
     State#state{backlogs = Backlogs#{Node => Backlog}}.
 
-watcher(Node, All) when is_map_key(Node, All) -> map_get(Node, All);
-watcher(Node, _) -> {spawn_opt(?MODULE, watch, [Node, 0, #{}], [link, {priority, high}]), 0}.
+watcher(Node, All) when is_map_key(Node, All) ->
+    map_get(Node, All);
+watcher(Node, _) ->
+    Options = [{monitor, [{tag, {watcher, Node}}]}, {priority, high}],
+    {Watcher, _} = spawn_opt(?MODULE, watch, [Node, 0, #{}], Options),
+    {Watcher, 0}.
+
+%% The node may have a later watcher.
+forget_watcher(Node, Watcher, #state{watchers = All} = State) ->
+    case All of
+        #{Node := {Watcher, _}} -> State#state{watchers = maps:remove(Node, All)};
+        #{} -> State
+    end.
 
 unwatch(Ref, Node, Count, Monitors) ->
     lists:foreach(fun erlang:demonitor/1, maps:get(Ref, Monitors, [])),
     Left = maps:remove(Ref, Monitors),
-    _ = map_size(Left) =:= 0 andalso (?MODULE ! {idle, Node, {self(), Count}}),
-    ?MODULE:watch(Node, Count, Left).
+    case {map_size(Left), whereis(?MODULE)} of
+        {0, undefined} -> ok;
+        {0, Server} -> Server ! {idle, Node, {self(), Count}}, ?MODULE:watch(Node, Count, Left);
+        _ -> ?MODULE:watch(Node, Count, Left)
+    end.

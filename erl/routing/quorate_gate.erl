@@ -16,15 +16,15 @@
 %% '''
 -module(quorate_gate).
 
--export([known/3, look/2, send/3, leave/1, was_dead/3, close/2, await_callers/1]).
+-export([known/3, look/2, send/3, share/1, leave/1, was_dead/3, close/2, await_callers/1]).
 -export([admit/3, proxy/3]).
 
 -export_type([way/0]).
 
 %% `direct': nobody counts it, since the node of the process is of an older release, or can't be
-%% asked.
+%% asked. `shared': see share/1.
 -type way() :: direct | {here, quorate_node_table:counters()} | {route, quorate_routes:route()}
-             | {proxy, pid()}.
+             | {proxy, pid()} | {shared, quorate_routes:route(), HasLeft :: atomics:atomics_ref()}.
 
 %% The longest time for which a move waits for callers. One may be frozen, or was killed.
 -define(CALLERS_MAX_MS, 1000).
@@ -79,10 +79,20 @@ send(Way, Pid, Message) ->
     _ = erlang:send(Pid, Message, [noconnect]), % allowed: local, or in a carrier
     leave(Way).
 
+%% @doc Returns a way that a caller and its carrier may both leave, and that counts only the first.
+-spec share(way()) -> way().
+share({route, Route}) -> {shared, Route, atomics:new(1, [])};
+share(Way) -> Way.
+
 %% @doc Leaves without sending. A proxy leaves when it is not used.
 -spec leave(way()) -> ok.
 leave({here, Counters}) -> quorate_node_table:count_callers(Counters, -1);
 leave({route, Route}) -> quorate_routes:leave(Route);
+leave({shared, Route, HasLeft}) ->
+    case atomics:exchange(HasLeft, 1, 1) of
+        0 -> quorate_routes:leave(Route);
+        1 -> ok
+    end;
 leave(_) -> ok.
 
 %% @doc Returns true if a request provably was not delivered, although the monitor that was set

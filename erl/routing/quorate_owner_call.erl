@@ -147,9 +147,10 @@ carried(Pid, Way, Request, Until, Watched) ->
 
 by_carrier(Pid, Way, Request, Until, Watched) ->
     Ref = make_ref(),
-    try spawn_opt(quorate_route_calls, carry, [self(), Ref, Pid, Way, Request],
+    Shared = quorate_gate:share(Way),
+    try spawn_opt(quorate_route_calls, carry, [self(), Ref, Pid, Shared, Request],
                   [{monitor, [{tag, Ref}]}]) of
-        {_, _} = Carrier -> await(Ref, {Pid, Carrier}, Way, Until, Watched)
+        {Carrier, Monitor} -> await(Ref, {Pid, {Carrier, Monitor, Shared}}, Way, Until, Watched)
     catch
         error:system_limit -> monitored(Pid, Way, Request, Until, Watched)
     end.
@@ -191,7 +192,7 @@ down(Way, Reason, Until) ->
         false -> {down, Reason}
     end.
 
-dismiss({Carrier, Monitor}) ->
+dismiss({Carrier, Monitor, _}) ->
     Carrier ! answered,
     true = erlang:demonitor(Monitor, [flush]),
     ok.
@@ -199,8 +200,9 @@ dismiss({Carrier, Monitor}) ->
 give_up(Ref, none) ->
     true = erlang:demonitor(Ref, [flush]),
     receive {[alias | Ref], Reply} -> {reply, Reply} after 0 -> timeout end;
-give_up(Ref, {Carrier, Monitor}) ->
+give_up(Ref, {Carrier, Monitor, Shared}) ->
     true = exit(Carrier, kill),
+    ok = quorate_gate:leave(Shared), % a full connection may have blocked the carrier
     Result = receive
                  {Ref, _, process, _, {Carrier, Reply}} -> {reply, Reply};
                  {[[alias | _] | Ref], Reply} -> {reply, Reply}

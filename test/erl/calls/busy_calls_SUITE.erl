@@ -16,7 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [calls_share_a_monitor, a_notice_overtakes_the_replies, calls_behind_a_delete,
      a_crash_after_a_revocation, the_holder_exits, a_timeout, killed_callers_leave_nothing,
-     deferred_replies, large_replies, many_ids, a_lost_connection].
+     deferred_replies, large_replies, many_ids, monitors_outlive_their_server, a_lost_connection,
+     a_timeout_on_a_full_connection].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(busy_calls),
@@ -69,9 +70,7 @@ callers() -> [Pid || {_, Pid, _} <- ets:tab2list(?TABLE)].
 %% Those that have a monitor of their own, which another process has set for them.
 monitoring(Server, Pids) ->
     [Pid || Pid <- Pids,
-            lists:any(fun(Other) -> Other =:= whereis(quorate_remote_server)
-                                        orelse lists:member(Server, monitored(Other))
-                      end, monitored(Pid))].
+            lists:any(fun(Other) -> lists:member(Server, monitored(Other)) end, monitored(Pid))].
 
 monitored(Pid) ->
     [Other || {_, Monitors} <- [process_info(Pid, monitors)], {process, Other} <- Monitors,
@@ -146,8 +145,52 @@ large_replies(Config) -> on(Config, fun ct_busy_calls:large_replies/1).
 
 many_ids(Config) -> on(Config, fun ct_busy_calls:many_ids/1).
 
+monitors_outlive_their_server(Config) -> on(Config, fun([_, B]) ->
+    Target = spawn(B, timer, sleep, [infinity]),
+    Ref = quorate_remote:monitor(Target, down),
+    Old = whereis(quorate_remote_server),
+    exit(Old, kill),
+    await(new, fun() -> not lists:member(whereis(quorate_remote_server), [Old, undefined]) end),
+    exit(Target, kill),
+    receive {down, Ref, process, Reported, _} -> ?assertEqual(Target, Reported) end
+end).
+
 a_lost_connection(Config) -> waiting(Config, fun(Server, Calls) ->
     Node = node(Server),
     true = disconnect_node(Node),
     ?assertEqual([{error, {ended, {nodedown, Node}}}], lists:usort(results(Calls)))
 end).
+
+%% The carrier is killed before it has sent. If it still counted as a sender, a move would wait for
+%% it, and the route could never leave the cache.
+a_timeout_on_a_full_connection(Config) ->
+    [_, #{os_pid := OsPid}] = ?config(workers, Config),
+    Id = on(Config, fun([_, B]) ->
+        {ok, 1} = call(1, {add, 0}),
+        ct_busy_calls:move(B),
+        await(route, fun() ->
+            {ok, _} = call(1, items),
+            ets:member(quorate_routes, ct_busy_calls:id())
+        end),
+        ct_busy_calls:id()
+    end),
+    ok = quorate_ct:signal(OsPid, "STOP"),
+    try
+        on(Config, fun([_, B]) ->
+            [{route, Id, _, Senders, _, Session}] = ets:lookup(quorate_routes, Id),
+            Filler = fill_connection(B),
+            %% Moves the end of the session beyond the test.
+            ok = atomics:put(Session, 1, quorate_deadline:in(5000)),
+            ?assertEqual({error, timeout}, ct_server:call(1, items, #{timeout => 100})),
+            exit(Filler, kill),
+            ?assertEqual(0, atomics:get(Senders, 1))
+        end)
+    after
+        ok = quorate_ct:signal(OsPid, "CONT")
+    end.
+
+fill_connection(Node) ->
+    Ballast = <<0:(32 bsl 20)/unit:8>>,
+    Filler = spawn(fun() -> [{nobody, Node} ! Ballast || _ <- [1, 2]] end),
+    await(full, fun() -> process_info(Filler, status) =:= {status, suspended} end),
+    Filler.
