@@ -353,6 +353,7 @@ check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
     ok = chaos_timers:check(Work, maps:get(client, Context),
                             fun(Id) -> chaos_backup:must_restore(Id, FirstBackup, Context) end),
     ok = chaos_bank:check(Work, maps:get(client, Context)),
+    ok = chaos_updates:check(Work, maps:get(client, Context)),
     [recovers(Id, Ids, Context) || #{id := Id} <- Rows],
     #{stale := Stale} = Late = chaos_check:state(Sink, Work, chaos_log:faults()),
     chaos_log:say("sink: ~b writes accepted, ~b refused as stale; ~0p", [Accepted, Stale, Late]),

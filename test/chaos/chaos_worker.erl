@@ -45,7 +45,9 @@ main([Host, Calls, Sink, Journal | Members]) ->
     Releases = spawn_link(chaos_release, client, []),
     Timers = spawn_link(chaos_timers, client, []),
     Bank = spawn_link(chaos_bank, client, []),
-    rest([Config, Releases, Timers, Bank, spawn_link(chaos_server, client, [Host]) | Clients]).
+    Updates = spawn_link(chaos_updates, client, [Host]),
+    Servers = spawn_link(chaos_server, client, [Host]),
+    rest([Config, Releases, Timers, Bank, Updates, Servers | Clients]).
 
 %% Makes quorate_connection send the calls of this node in batches, as under a high load.
 batch_calls() ->

@@ -53,6 +53,9 @@ try copy_is_applied erl/server/messages/quorate_server_receiver.erl 's/when Numb
 try later_change_counts_as_projected erl/server/outbox/quorate_server_projection.erl \
     's/when Later =\/= Number/when Later < Number/' \
     bank 'the table'
+try update_skips_awake_servers erl/server/updates/quorate_server_sweep.erl \
+    's/^read(Id, _) -> .*/read(_, _) -> {ok, #{value => undefined}}./' \
+    updates not_changed
 try jobs_get_no_share erl/base/quorate_leaving.erl \
     's/^reserve_ms() -> .*/reserve_ms() -> element(1, read())./' \
     agent/stop 'was cut before'
