@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The phases of test/bench/keys. CPU time includes that of PostgreSQL.
 -module(keys_bench).
--export([main/1, beside/2, number/2, row/3, watch/2]).
+-export([main/1, beside/2, number/2, p99/1, row/3, watch/2]).
 -import(keys_cluster, [key/1, ask/2, sleep/1, settle/1, await/1, heap/1, sum/2, members_cpu/1]).
 
 -define(PHASES, [backup, verify, calls, restart, copy, copy_busy, adopt, restore]).
@@ -16,6 +16,9 @@
 main([Keys, "3", "members", "recover"]) ->
     os:putenv("BENCH_SERVER", "keys_dormant"),
     keys_cluster:delete(keys_recovery:run(filled(1, list_to_integer(Keys), 3, members)));
+main([Keys, Members, Store, "update"]) ->
+    Cluster = filled(1, list_to_integer(Keys), list_to_integer(Members), list_to_atom(Store)),
+    keys_cluster:delete(keys_updates:run(Cluster));
 main([Keys, Members, Store | Phases]) ->
     Cluster = filled(1, list_to_integer(Keys), list_to_integer(Members), list_to_atom(Store)),
     Chosen = [P || P <- ?PHASES, Phases =:= [] orelse lists:member(atom_to_list(P), Phases)],
