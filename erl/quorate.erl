@@ -523,9 +523,9 @@ sandboxes() -> read(quorate, sandboxes, []).
 
 %% @doc Lists sandboxes, sorted by id: at most `limit', only ids after `after', only ids that
 %% begin with `prefix', only those on `worker'. Reads this member's copy, unless `consistency'
-%% is `linearizable'.
+%% is `linearizable'. With `failed_jobs' it lists the servers that may have failed or failing jobs.
 -spec sandboxes(#{limit => pos_integer(), 'after' => any_id(), worker => node(),
-                  prefix => binary() | atom() | string(),
+                  prefix => binary() | atom() | string(), failed_jobs => true,
                   consistency => local | linearizable, timeout => time_limit()}) ->
           [sandbox()] | {error, reason()}.
 sandboxes(Options) -> traced(Options, fun quorate_client:sandboxes/1).

@@ -99,6 +99,9 @@
         0)                                                                     \
     ONE(HEAVIEST, 1, QUORATE, "heaviest", 0, LOCAL, READ, A(0), 0)             \
     ONE(SERVER_MODULES, 1, QUORATE, "server_modules", 0, LOCAL, READ, A(0), 0) \
+    /* Checks the right for a change of many servers, and audits it. */        \
+    ONE(ANNOUNCE_ACTION, 1, QUORATE, "announce_action", 2, LOCAL, STATE,       \
+        A(ID, META), 0)                                                        \
     /* A path of the HTTP API, for Quorate.Dashboard. */                       \
     ONE(DASHBOARD, 1, QUORATE, "dashboard", 1, LOCAL, READ, A(META), 0)        \
     BOTH(HISTORY, 1, QUORATE, "history", 0, LOCAL, READ, A(0),                 \

@@ -204,6 +204,7 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(LIMIT, "limit"), AS_U32_IN(&request->limit, 1, API_LIMIT_MAX)},
         {IF(AFTER, "after"), AS_ARGUMENT(read_after)},
         {IF(PREFIX, "prefix"), AS_CALL(read_prefix, request)},
+        {IF(PREFIX, "failed_jobs"), AS_SWITCH(&request->only_marked)},
         {IF(WORKER, "worker"), AS_NODE(&request->worker)},
         {IF(ADDRESS, "address"), AS_ARGUMENT(read_address)},
         {IF(REQUIRED, "required"),
@@ -268,10 +269,15 @@ int arguments_options(struct bytes raw, struct api_request *request,
     arguments_need_version(
         request, noted.needs_version_6 ? OUTBOX_JOB_OPTIONS_SINCE : 0);
     arguments_need_version(request,
-                           noted.needs_version_7 ? OUTBOX_JOB_STATES_SINCE : 0);
+                           noted.needs_version_7 || request->only_marked
+                               ? OUTBOX_JOB_STATES_SINCE
+                               : 0);
     request->how = noted.resolves != 0 ? COPY_RESOLVE : COPY_TAKE;
     if (request->traceparent.size > 0) {
         request->traceparent = pair_with(raw, request->traceparent);
+    }
+    if (rv == 0 && request->only_marked && request->worker.size > 0) {
+        return arguments_fail(reason, "worker");
     }
     /* One that exists may have checkpoints already. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&

@@ -121,7 +121,8 @@ struct api_request {
     enum placement_profile profile; /* CREATE_SANDBOX, SELECT */
     uint8_t rf;                     /* 1..7 */
     uint8_t priority;               /* 0..9 */
-    bool sleeps; /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
+    bool sleeps;      /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
+    bool only_marked; /* SANDBOXES: the option `failed_jobs` */
     bool stays_in_memory; /* a local SANDBOX reads no evicted entry */
 
     uint64_t epoch; /* REPLICATE_STATE, DELETE_STATE, KEEP_COPY, RESTORED */

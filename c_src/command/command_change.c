@@ -13,6 +13,7 @@
 #include "etf/term.h"
 #include "registry/custom.h"
 #include "registry/isolation.h"
+#include "registry/job_marks.h"
 #include "registry/options.h"
 #include "registry/policy.h"
 #include "registry/relocations.h"
@@ -166,6 +167,25 @@ static int next_spec(const struct apply *apply, const struct sandbox *sandbox,
     return buf_error(spec);
 }
 
+/* The mark `none` removes the option, so that no index has the sandbox. */
+static int merge(const struct apply *apply, struct bytes present,
+                 struct bytes changes, struct buf *merged)
+{
+    struct buf all;
+    int rv;
+
+    if (!apply_has_version(apply, COMMAND_VERSION_7) ||
+        !term_has(changes, JOB_MARK_KEY) ||
+        job_mark_of(changes) != JOB_MARK_NONE) {
+        return options_merge(present, changes, merged);
+    }
+    buf_init(&all, REGISTRY_OPTIONS_SIZE_MAX);
+    rv = options_merge(present, changes, &all);
+    rv = rv == 0 ? options_without(buf_bytes(&all), JOB_MARK_KEY, merged) : rv;
+    buf_close(&all);
+    return rv;
+}
+
 static int change_both(struct apply *apply, struct sandbox *sandbox,
                        struct bytes changes)
 {
@@ -184,7 +204,7 @@ static int change_both(struct apply *apply, struct sandbox *sandbox,
     }
     buf_close(&spec);
     buf_init(&merged, REGISTRY_OPTIONS_SIZE_MAX);
-    rv = rv == 0 ? options_merge(sandbox->options, changes, &merged) : rv;
+    rv = rv == 0 ? merge(apply, sandbox->options, changes, &merged) : rv;
     rv = rv == 0 ? change(apply, sandbox, buf_bytes(&merged)) : rv;
     buf_close(&merged);
     if (rv != 0) {
@@ -320,8 +340,8 @@ int apply_change(struct apply *apply)
     apply->result->sandbox = sandbox;
     /* Only the present owner knows the jobs of a server. */
     if (apply_has_version(apply, COMMAND_VERSION_7) &&
-        term_has(changes, "job_status") &&
-        term_u64(term_at(term_get(changes, "job_status"), 1)) !=
+        term_has(changes, JOB_MARK_KEY) &&
+        term_u64(term_at(term_get(changes, JOB_MARK_KEY), 1)) !=
             sandbox->epoch) {
         return ERR_STALE_EPOCH;
     }

@@ -8,6 +8,7 @@
 #include "command/modes.h"
 #include "registry/alarms.h"
 #include "registry/iterator.h"
+#include "registry/job_marks.h"
 #include "registry/releases.h"
 #include "registry/servers.h"
 #include "registry/sleeping.h"
@@ -75,22 +76,32 @@ static struct bucket *bucket_of(const struct apply *apply,
                 ->buckets[store][evicted_bucket_of(id)];
 }
 
+static uint32_t tally_kinds(const struct apply *apply)
+{
+    return apply_has_version(apply, COMMAND_VERSION_7) ? TALLY_KINDS
+                                                       : TALLY_FAILED;
+}
+
 /* Counts an entry as evicted, with 1, or as loaded, with -1. */
 static int count(struct apply *apply, const struct entry *entry, int change)
 {
     const struct sandbox named = {.id = entry->id,
                                   .spec = entry->record.sandbox.spec};
+    bool has_failed =
+        job_mark_of(entry->record.sandbox.options) == JOB_MARK_FAILED;
     const struct tally_key keys[TALLY_KINDS] = {
         {entry->store, TALLY_SET, .number = entry->set},
         {entry->store, TALLY_MODULE, .name = registry_module_of(&named)},
         {entry->store, TALLY_APP,
          .name = releases_app_of(entry->record.sandbox.options)},
         {entry->store, TALLY_DEPLOYMENT, .number = entry->deployment},
-        {entry->store, TALLY_ALARMS, .number = 0}};
+        {entry->store, TALLY_ALARMS, .number = 0},
+        {entry->store, TALLY_FAILED,
+         .name = has_failed ? job_marks_module(entry->id) : bytes_of(NULL, 0)}};
     uint32_t bucket = evicted_bucket_of(entry->id);
     int rv = 0;
 
-    for (size_t i = 0; rv == 0 && i < TALLY_KINDS; i++) {
+    for (size_t i = 0; rv == 0 && i < tally_kinds(apply); i++) {
         if (keys[i].name.size > 0 || keys[i].number != 0 ||
             (keys[i].kind == TALLY_ALARMS && entry->alarm_ms != 0)) {
             rv =
@@ -194,7 +205,8 @@ static int evict(struct apply *apply, struct sandbox *sandbox, uint64_t hash,
     if (entry.set == 0 || !sandbox->is_marked ||
         marked_store(sandbox) != entry.store ||
         evicted_count(registry) >= EVICTED_COUNT_MAX ||
-        registry->evicted->tally_count > EVICTED_TALLIES_MAX - TALLY_KINDS ||
+        registry->evicted->tally_count >
+            EVICTED_TALLIES_MAX - tally_kinds(apply) ||
         (entry_hash(buf_bytes(item)) != hash &&
          !COMMAND_IS_MUTATED(EVICT_CHANGED))) {
         return 0;

@@ -120,7 +120,8 @@ static struct slots slots_of_request(const struct entry_message *request)
     case ENTRIES_READ:
         return (struct slots){.first = request->read.is_repair ? 1 : 0};
     case ENTRIES_SCAN:
-        return (struct slots){.first = request->scan.old_cursor};
+        return (struct slots){.flag = request->scan.only_marked,
+                              .first = request->scan.old_cursor};
     case ENTRIES_BUCKET:
         return (struct slots){.first = request->bucket.number};
     case ENTRIES_ALARMS:
@@ -163,6 +164,7 @@ static void take_request(const struct slots *slots,
         break;
     case ENTRIES_SCAN:
         request->scan.old_cursor = slots->first;
+        request->scan.only_marked = slots->flag;
         break;
     case ENTRIES_BUCKET:
         request->bucket.number = slots->first;

@@ -115,6 +115,7 @@ struct entry_message {
         } read;
         struct {
             uint64_t old_cursor; /* a round sends it, but no store reads it */
+            bool only_marked;    /* registry/job_marks.h; 0.6.0 ignores it */
         } scan;
         struct {
             uint64_t number;

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "registry/alarms.h"
+#include "registry/job_marks.h"
 #include "registry/conflict_copies.h"
 #include "registry/database.h"
 #include "registry/kept_states.h"
@@ -293,7 +294,7 @@ int evicted_put_replicas(struct registry *registry, struct evicted_set *set,
 
 static bool has_name(enum tally_kind kind)
 {
-    return kind == TALLY_MODULE || kind == TALLY_APP;
+    return kind == TALLY_MODULE || kind == TALLY_APP || kind == TALLY_FAILED;
 }
 
 static struct bytes encode_key(struct tally_key key, uint8_t room[KEY_SIZE_MAX])
@@ -394,6 +395,8 @@ int evicted_add(struct registry *registry, struct tally_key key,
         rv = add_to_set(registry, key, bucket, change);
     } else if (key.kind == TALLY_MODULE) {
         registry_count_evicted_servers(registry, key.name, change);
+    } else if (key.kind == TALLY_FAILED) {
+        job_marks_count_failed(registry, key.name, change);
     }
     if (tally->total == 0) {
         tree_remove(&evicted->tallies, tally);

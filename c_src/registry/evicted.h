@@ -59,6 +59,7 @@ enum tally_kind {
     TALLY_APP,        /* by name: releases.h */
     TALLY_DEPLOYMENT, /* by number */
     TALLY_ALARMS,     /* number 0: those with an alarm */
+    TALLY_FAILED,     /* by module: job_marks.h; since cluster version 7 */
     TALLY_KINDS
 };
 

@@ -9,6 +9,7 @@
 #include "registry/custom.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
+#include "registry/job_marks.h"
 #include "registry/relocations.h"
 
 /* Options end at a key that is no atom. */
@@ -156,12 +157,14 @@ static void put_options(struct registry *registry, struct sandbox *sandbox,
 {
     count_in_group(registry, sandbox, false);
     groups_leave(registry, sandbox);
+    job_marks_remove(registry, sandbox);
     registry_free_options(sandbox);
     sandbox->options = next->options;
     sandbox->owns_options = true;
     sandbox->has_changed = true;
     sandbox->has_group = next->has_group;
     options_note_chain(sandbox);
+    job_marks_add(registry, sandbox);
     count_in_group(registry, sandbox, true);
 }
 

@@ -15,8 +15,8 @@ bool options_are_demanding(struct bytes options);
 
 /* Returns whether a sandbox is chained: it has `history`, `timers`,
  * `patches` or `app`, with any value. Then its stored value may be a chain
- * (state/chain.h), which only its owner's node may write. No change removes a
- * key, so it stays chained. */
+ * (state/chain.h), which only its owner's node may write. No change removes
+ * such a key, so it stays chained. */
 bool options_are_chained(struct bytes options);
 
 /* Returns whether earlier states are kept. */

@@ -12,6 +12,7 @@
 #include "registry/evicted.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
+#include "registry/job_marks.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
 #include "registry/tables.h"
@@ -33,6 +34,7 @@ static void init_trees(struct registry *registry)
     tree_init(&registry->names_by_name,
               offsetof(struct registered_name, by_name));
     registry_init_servers(registry);
+    job_marks_init(registry);
 }
 
 void registry_init(struct registry *registry, uint64_t seed)
@@ -64,6 +66,7 @@ void registry_close(struct registry *registry)
     if (registry == NULL) {
         return;
     }
+    job_marks_close(registry); /* its keys are those of the sandboxes */
     troubles_close(registry);
     alarms_close(registry);
     evicted_close(registry);

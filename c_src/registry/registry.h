@@ -215,6 +215,9 @@ struct registry {
     struct tree names_by_name;
     struct tree server_modules;   /* of struct server_module: servers.h */
     struct server_counts servers; /* of all modules */
+    struct tree job_marks;        /* job_marks.h */
+    struct tree failed_modules;   /* idem */
+    uint32_t unindexed_marks;     /* not in `job_marks`, for lack of memory */
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
     uint32_t unplaced_count; /* in all of them */

@@ -11,6 +11,7 @@
 #include "registry/database.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
+#include "registry/job_marks.h"
 #include "registry/options.h"
 #include "registry/owners.h"
 #include "registry/releases.h"
@@ -208,6 +209,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
         return rv;
     }
     tree_add(&registry->sandboxes_by_id, sandbox);
+    job_marks_add(registry, sandbox);
     registry_count_server(registry, sandbox);
     registry_iterator_born(registry, &sandbox->item, false);
     *ret_sandbox = sandbox;
@@ -402,6 +404,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     replica_sets_drop(&registry->replica_sets, &replica_set);
     sandbox->next = NULL;
     registry_uncount_server(registry, sandbox);
+    job_marks_remove(registry, sandbox);
     tree_remove(&registry->sandboxes_by_id, sandbox);
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
 }

@@ -153,7 +153,21 @@ rows(other) ->
          meaning => "`publish/2` keeps the event for such subscribers until this run is over"}},
      %% Of keys/2, stream/2 and revert/3, whose documentation has them.
      {limit, #{type => positive}},
-     {'after', #{type => custom, expected => "a key"}},
+     {'after', #{type => custom, expected => "a key, or for jobs the :next of a result"}},
+     %% Of jobs/2 and the actions on jobs.
+     {status, #{type => custom,
+         expected => "one or several of :failed, :failing, :waiting, :queued and :awaiting, and "
+             "only for jobs/2 also :running, :held or :finished"}},
+     {function, #{type => custom,
+         expected => "a module, {Module, Function}, {Module, Function, Arity}, or that as text"}},
+     {error, #{type => custom, expected => "the kind of an error, as an atom or a string"}},
+     {id, #{type => custom, expected => "the id of a job, with 32 hexadecimal digits"}},
+     {older_than, #{type => custom, expected => "a number of milliseconds"}},
+     {newer_than, #{type => custom, expected => "a number of milliseconds"}},
+     {summary, #{type => boolean}},
+     {call, #{type => custom,
+         expected => "a function that takes and returns {Module, Function, Args}"}},
+     {max_queued, #{type => positive}},
      %% Of update_all/3 and upgrade/2, whose guide has them.
      {dry_run, #{type => boolean, implied => false}},
      {concurrency, #{type => {integer, 1, 1024}, implied => 32,

@@ -7,6 +7,7 @@
 
 -export([read/3, read/4, repeatable/4, write/4, once/4, timeout/1, no_member/0]).
 -export([sandbox/2, sandboxes/1, check_epoch/2, sleep/1, wake/2, recover_state/2]).
+-export([announce_action/2]).
 -export([whereis/1, whereis/2, names/1, token/1]).
 
 -define(TIMEOUT_MS, 5000).
@@ -62,6 +63,18 @@ sandbox(Id, Options) -> read(quorate, sandbox, [Id, Options], Options).
 sandboxes(Options) ->
     case read(quorate, sandboxes, [Options], Options) of
         {error, {badarg, {unknown_option, prefix}}} -> by_prefix(Options);
+        Answer -> Answer
+    end.
+
+%% @doc Has a member check this node's right to change states, and record an operator's action on
+%% these servers in its audit log. Local mode and members of earlier releases have no such record.
+-spec announce_action(Servers :: binary(), #{action := atom(), filter => binary(),
+                                             changed => non_neg_integer()}) ->
+          ok | {error, quorate:reason()}.
+announce_action(Servers, About) ->
+    case read(quorate, announce_action, [Servers, About]) of
+        {error, unsupported} -> ok;
+        {error, {undef, _}} -> ok;
         Answer -> Answer
     end.
 

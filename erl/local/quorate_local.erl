@@ -261,8 +261,8 @@ read(sandbox, [Id | Options], #state{sandboxes = All}) ->
     _ = options(Options, [consistency, in_memory]),
     {ok, quorate_local_sandboxes:get(Id, All)};
 read(sandboxes, Options, #state{sandboxes = All}) ->
-    quorate_local_sandboxes:list(options(Options, [limit, 'after', prefix, worker, consistency]),
-                                 All);
+    Keys = [limit, 'after', prefix, worker, consistency, failed_jobs],
+    quorate_local_sandboxes:list(options(Options, Keys), All);
 read(move_sandbox, [Id | _], #state{sandboxes = All}) ->
     _ = quorate_local_sandboxes:get(Id, All),
     {error, unknown_worker};

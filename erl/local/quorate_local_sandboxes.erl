@@ -358,8 +358,9 @@ row(#entry{id = Id, epoch = Epoch, status = Status, pid = Pid, is_pinned = IsPin
 take({Id, Entry, Iterator}, Left, Prefix, Options)
   when Left > 0, binary_part(Id, 0, byte_size(Prefix)) =:= Prefix ->
     #{worker := Worker} = Row = row(Entry),
+    IsWanted = not is_map_key(failed_jobs, Options) orelse has_job_mark(Entry),
     case maps:get(worker, Options, Worker) of
-        Worker ->
+        Worker when IsWanted ->
             [maps:merge(Row, maps:with([long_request_ids], Entry#entry.options))
              | take(gb_trees:next(Iterator), Left - 1, Prefix, Options)];
         _ ->
@@ -367,6 +368,9 @@ take({Id, Entry, Iterator}, Left, Prefix, Options)
     end;
 take(_, _, _, _) ->
     [].
+
+has_job_mark(#entry{options = #{job_status := {Mark, _}}}) -> Mark =/= none;
+has_job_mark(#entry{}) -> false.
 
 tell(Answer, #entry{waiting = Waiting} = Entry) ->
     lists:foreach(fun(From) -> gen_server:reply(From, Answer) end, Waiting),

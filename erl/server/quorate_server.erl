@@ -41,6 +41,8 @@
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2]).
+-export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
+         discard_jobs/2]).
 -export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
 -export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
@@ -53,6 +55,8 @@
 -export_type([notice/0, stream/0, wait_time/0, job_info/0, ended_job/0]).
 -export_type([update_function/0, update_options/0, update_report/0, update_failure/0,
               update_error/0]).
+-export_type([job_servers/0, job_query/0, listed_job/0, job_page/0,
+              job_summary/0, job_changes/0]).
 
 -type notice() :: {quorate_server, {module(), Key :: binary()},
                    {changed, View :: term()} | {event, term()} | deleted
@@ -145,6 +149,28 @@
                       | {different_code | unreachable, [node()]}
                       | {stopped, Why :: term(), update_report()} | reason().
 -type servers() :: server() | quorate:id() | module() | all.
+-type job_servers() :: servers() | {name, binary()}.
+%% With `name', the servers whose ids begin with that name and a slash. This needs no code.
+-type job_query() :: #{atom() => term()} | [{atom(), term()}].
+%% The filters `status', `name', `function', `error', `older_than', `newer_than' and `id', and the
+%% options of the function. docs/reference/job-queries.md has them all.
+-type listed_job() :: #{server := quorate:id(), key := binary(), id := binary(), name := term(),
+                        label := binary(), function := binary(), call := term(), status := atom(),
+                        attempts := non_neg_integer(), failures := non_neg_integer(),
+                        since := integer(), steps := [term()], reason => binary(), error => term(),
+                        failed_at => integer(), atom() => term()}.
+-type job_page() :: #{jobs := [listed_job()], next := binary() | undefined,
+                      errors := [{quorate:id(), reason()}]}.
+-type job_summary() :: #{count := non_neg_integer(),
+                         groups := [#{module := binary(), label := binary(), function := binary(),
+                                      status := atom(), reason => binary(), count := pos_integer(),
+                                      since := integer()}],
+                         functions := [#{function := binary(), count := pos_integer(),
+                                         missing := boolean()}],
+                         next := binary() | undefined, errors := [{quorate:id(), reason()}]}.
+-type job_changes() :: #{matched | changed | skipped | error_count := non_neg_integer(),
+                         next := binary() | undefined, errors := [{quorate:id(), reason()}]}.
+%% Unless `next' is `undefined', the call has ended early, and the option `after' continues it.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
                 | {not_saved, term()} | expired | reply_lost | isolated | {deadlock, [quorate:id()]}
@@ -490,6 +516,48 @@ discard_work(Servers) -> discard_work(Servers, held).
           {ok, non_neg_integer()} | {error, reason()}.
 discard_work(Servers, Status) ->
     only_outside(discard_work, fun() -> quorate_server_work:change(discard, Servers, Status) end).
+
+%% @equiv jobs(Servers, #{})
+-spec jobs(job_servers()) -> {ok, job_page()} | {error, reason()}.
+jobs(Servers) -> jobs(Servers, #{}).
+
+%% @doc Returns a page of the jobs that match the filters, or with `summary' their counts by kind
+%% and by function. It wakes no server. An index has the jobs with the `status' `failed' or
+%% `failing'; any other query reads each server's state.
+-spec jobs(job_servers(), job_query()) -> {ok, job_page() | job_summary()} | {error, reason()}.
+jobs(Servers, Query) ->
+    only_outside(jobs, fun() -> quorate_server_job_list:list(Servers, Query) end).
+
+%% @equiv retry_jobs(Servers, #{})
+-spec retry_jobs(job_servers()) -> {ok, job_changes()} | {error, reason()}.
+retry_jobs(Servers) -> retry_jobs(Servers, #{}).
+
+%% @doc Continues the failed jobs, or those that match the filters, after their saved steps and with
+%% the same idempotency keys. The option `call' maps each job's `{Module, Function, Args}' to a new
+%% one. It never runs held work.
+-spec retry_jobs(job_servers(), job_query()) -> {ok, job_changes()} | {error, reason()}.
+retry_jobs(Servers, Query) ->
+    only_outside(retry_jobs, fun() -> quorate_server_job_actions:run(retry, Servers, Query) end).
+
+%% @equiv fail_jobs(Servers, #{})
+-spec fail_jobs(job_servers()) -> {ok, job_changes()} | {error, reason()}.
+fail_jobs(Servers) -> fail_jobs(Servers, #{}).
+
+%% @doc Ends the failed jobs, or those that match the filters, and gives `handle_async/3' their last
+%% error, or else `abandoned'.
+-spec fail_jobs(job_servers(), job_query()) -> {ok, job_changes()} | {error, reason()}.
+fail_jobs(Servers, Query) ->
+    only_outside(fail_jobs, fun() -> quorate_server_job_actions:run(fail, Servers, Query) end).
+
+%% @equiv discard_jobs(Servers, #{})
+-spec discard_jobs(job_servers()) -> {ok, job_changes()} | {error, reason()}.
+discard_jobs(Servers) -> discard_jobs(Servers, #{}).
+
+%% @doc Drops the failed jobs, or those that match the filters, without a callback.
+-spec discard_jobs(job_servers(), job_query()) -> {ok, job_changes()} | {error, reason()}.
+discard_jobs(Servers, Query) ->
+    only_outside(discard_jobs,
+                 fun() -> quorate_server_job_actions:run(discard, Servers, Query) end).
 
 %% @doc Has `project/3' called again for one server or all servers of a module, with a new version.
 %% Wakes each server, and returns once all have saved that request.

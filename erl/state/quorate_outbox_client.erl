@@ -9,6 +9,7 @@
 -module(quorate_outbox_client).
 
 -export([request/2, read/1, read_saved/1, counts/1, log_deleted/2, is_removed/3, knows/2]).
+-export([jobs/1, describe_job/3]).
 
 -define(READ_MS, 5000).
 -define(SAVE_MS, 1000).
@@ -49,6 +50,31 @@ read_as_next_owner(Id) ->
         {error, not_found} -> {ok, [], undefined};
         {error, Reason} -> {error, Reason}
     end.
+
+%% @doc Returns the saved jobs of a server as its next owner would find them, and the function that
+%% makes terms of their binaries.
+-spec jobs(quorate:id()) ->
+          {ok, {[{quorate_outbox:key(), quorate_outbox:item()}], fun((binary()) -> term()) | none}}
+        | {error, quorate:reason()}.
+jobs(Id) ->
+    case jobs(Id, none) of
+        {ok, {[_ | _], _}} = Saved ->
+            case quorate_chain_store:read(Id, 0, ?READ_MS) of
+                {ok, _, #{restored := Restore}} -> jobs(Id, Restore);
+                {error, Reason} when Reason =/= not_found -> {error, Reason};
+                _ -> Saved
+            end;
+        Other ->
+            Other
+    end.
+
+%% @doc Returns one of these jobs as {@link read/1} lists it.
+-spec describe_job(quorate:id(), {quorate_outbox:key(), quorate_outbox:item()},
+                   fun((binary()) -> term())) -> quorate_server:work().
+describe_job(Id, {Key, Job}, Decode) ->
+    [{_, Row}] = rows(Id, Key, Job, Decode),
+    Now = quorate_server_table:now(),
+    maps:merge(maps:merge(progress(Now, Job), quorate_outbox:describe_wait(Now, Job, Decode)), Row).
 
 %% @doc Counts the work of a sandbox that is about to be deleted.
 -spec counts(term()) -> quorate_outbox:counts() | none | {unknown, quorate:reason()}.
@@ -177,6 +203,19 @@ read(Id, Restore) ->
                    {Number, Row} <- rows(Id, Key, Item, Decode)],
         [Row || {_, Row} <- lists:keysort(1, Rows)]
     end).
+
+jobs(Id, Restore) ->
+    Take = fun(Outbox, Decode) ->
+        {[checked(Job) || {{job, _}, _} = Job <- quorate_outbox:items(Outbox)], Decode}
+    end,
+    case with_outbox(Id, Restore, Take) of
+        {ok, Jobs, _} -> {ok, Jobs};
+        {error, Reason} -> {error, Reason}
+    end.
+
+checked({_, #{since := Since, attempts := Attempts, failures := Failures}} = Job)
+  when is_integer(Since), is_integer(Attempts), is_integer(Failures) ->
+    Job.
 
 %% An isolated server runs untrusted code, which can store any term as its outbox.
 with_outbox(Id, Restore, Fun) ->

@@ -65,6 +65,9 @@ try saved_steps_run_again erl/server/jobs/quorate_server_steps.erl \
 try early_signals_are_dropped erl/server/jobs/quorate_server_waits.erl \
     's/put_item({job, Name}, decide(Now, Kept), Server)/put_item({job, Name}, maps:update(signals, Signals, decide(Now, Kept)), Server)/' \
     agent/crash 'has missed its signal'
+try retry_drops_steps erl/server/jobs/quorate_server_job_states.erl \
+    's/without(\[failed_at, error, reason\]/without([failed_at, error, reason, steps]/' \
+    agent/crash 'has repeated its step'
 try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
     agent/crash 'pages: '

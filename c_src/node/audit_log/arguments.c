@@ -156,6 +156,12 @@ static const struct field options[] = {{.key = "node", .put = put_value},
                                        {.key = "isolation", .put = put_policy},
                                        {.key = NULL}};
 
+static const struct field action_fields[] = {
+    {.key = "action", .put = put_value},
+    {.key = "filter", .put = put_value},
+    {.key = "changed", .put = put_value},
+    {.key = NULL}};
+
 static const struct field config_options[] = {
     {.key = "label", .put = put_value},  {.key = "delete", .put = put_keys},
     {.key = "expect", .put = put_value}, {.key = "validate", .put = put_value},
@@ -258,6 +264,8 @@ static void put_argument(struct buf *text, const struct api_function *function,
 
     if (is_shown(argument) || function->type == API_STORE_MIGRATE) {
         put_value(text, raw);
+    } else if (function->type == API_ANNOUNCE_ACTION) {
+        put_fields(text, raw, action_fields);
     } else if (argument == API_ARG_MFA) {
         put_function(text, raw);
     } else if (argument == API_ARG_OPTIONS) {

@@ -274,7 +274,7 @@ static bool answer_at_once(struct node *node, struct link *link,
                          &why);
     rv = rv == 0 ? check(node, link, call, &api, &why) : rv;
     /* With the option `consistency` it may be a linearizable read. */
-    if (rv == 0 && (api.route != API_LOCAL ||
+    if (rv == 0 && (api.route != API_LOCAL || access_is_audited(link, &api) ||
                     !handler_answer(node, &api, result_begin(node)))) {
         buf_close(&why);
         return false;

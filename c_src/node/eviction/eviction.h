@@ -77,7 +77,8 @@ struct eviction_query {
     uint32_t bucket;
     uint32_t limit;           /* for each store; 0: as many as possible */
     bool skips[ENTRY_STORES]; /* stores that are left out */
-    bool accepts_loss;        /* also reads buckets that aren't sound */
+    bool only_marked;  /* a walk has only those of registry/job_marks.h */
+    bool accepts_loss; /* also reads buckets that aren't sound */
 };
 
 /* All evicted sandboxes of the query up to the id `last`, in order. There may

@@ -101,6 +101,7 @@ static void ask(struct node *node, struct read *read)
             .prefix = query->prefix,
             .has_bucket = query->has_bucket && read->found == NULL,
             .bucket = query->bucket,
+            .only_marked = query->only_marked,
             .limit = query->limit,
             .done = answered};
         buf_init(&job->items, ITEMS_SIZE_MAX);

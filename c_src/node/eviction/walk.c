@@ -3,19 +3,30 @@
  * so that listings and backups see both as one sequence. */
 #include "node/eviction/walk.h"
 
+#include "registry/job_marks.h"
+
+static const struct sandbox *find_loaded(const struct sandbox_walk *walk,
+                                         struct bytes id, bool is_inclusive)
+{
+    const struct tree *ids = &walk->registry->sandboxes_by_id;
+
+    if (walk->only_marked) {
+        return job_marks_find(walk->registry, id, is_inclusive);
+    }
+    return is_inclusive ? tree_from(ids, id) : tree_after(ids, id);
+}
+
 void sandbox_walk_begin(struct sandbox_walk *walk,
                         const struct registry *registry,
                         const struct eviction_query *query,
                         const struct eviction_page *page)
 {
-    const struct tree *ids = &registry->sandboxes_by_id;
-
-    *walk = (struct sandbox_walk){
-        .registry = registry,
-        .prefix = query->prefix,
-        .loaded = bytes_compare(query->after, query->prefix) < 0
-                      ? tree_from(ids, query->prefix)
-                      : tree_after(ids, query->after)};
+    *walk = (struct sandbox_walk){.registry = registry,
+                                  .prefix = query->prefix,
+                                  .only_marked = query->only_marked};
+    walk->loaded = bytes_compare(query->after, query->prefix) < 0
+                       ? find_loaded(walk, query->prefix, true)
+                       : find_loaded(walk, query->after, false);
     if (page != NULL) {
         walk->page = *page;
     }
@@ -36,6 +47,12 @@ const struct sandbox *sandbox_walk_next(struct sandbox_walk *walk)
 {
     const struct sandbox *loaded = walk->loaded;
 
+    while (walk->only_marked && walk->page.count > 0 &&
+           job_mark_of(walk->page.entries->record.sandbox.options) ==
+               JOB_MARK_NONE) {
+        walk->page.entries++;
+        walk->page.count--;
+    }
     if (walk->page.count > 0 &&
         (loaded == NULL ||
          bytes_compare(walk->page.entries->id, loaded->id) < 0)) {
@@ -46,6 +63,6 @@ const struct sandbox *sandbox_walk_next(struct sandbox_walk *walk)
     if (loaded == NULL || !is_in_range(walk, loaded->id)) {
         return NULL;
     }
-    walk->loaded = tree_after(&walk->registry->sandboxes_by_id, loaded->id);
+    walk->loaded = find_loaded(walk, loaded->id, false);
     return loaded;
 }

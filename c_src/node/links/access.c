@@ -92,7 +92,8 @@ static bool replaces_state(const struct api_request *api)
 bool access_is_audited(const struct link *link, const struct api_request *api)
 {
     return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api) ||
-           sets_policy(api) || replaces_state(api);
+           sets_policy(api) || replaces_state(api) ||
+           api->type == API_ANNOUNCE_ACTION;
 }
 
 bool access_allows_call(struct node *node, const struct link *link,

@@ -10,6 +10,7 @@
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
 #include "registry/conflict_copies.h"
+#include "registry/job_marks.h"
 #include "registry/troubles.h"
 
 /* --- Workers -------------------------------------------------------------- */
@@ -250,6 +251,18 @@ void check_work_failing(const struct node *node, struct findings *findings)
 
     while ((agent = agents_next(node, &position)) != NULL) {
         add_servers(findings, agent, &agent->work_failing);
+    }
+}
+
+void check_jobs_failed(const struct node *node, struct findings *findings)
+{
+    const struct tree *modules = &node->machine.registry.failed_modules;
+
+    for (const struct failed_module *module = tree_from(modules, bytes_of("", 0));
+         module != NULL; module = tree_after(modules, module->name)) {
+        findings_add(findings, bytes_of(NULL, 0), "%llu %s of the module %s",
+                     (unsigned long long)module->servers, module->servers == 1 ? "server" : "servers",
+                     sandboxes_label(&(struct sandbox){.id = module->name}).text);
     }
 }
 

@@ -446,6 +446,14 @@
           "whole error. Fix the job, `handle_async` or the receiver. For an "  \
           "`outbox_cycle`, call "                                              \
           "`Quorate.Server.release_work(sender, :waiting)`.")                  \
+    CHECK(jobs_failed, CLUSTER, WARNING, 0,                                    \
+          "Servers of a module have jobs that have given up, and are kept by " \
+          "`on_failure: :keep`.",                                              \
+          "The jobs stay with their steps, and don't run. `handle_async` "     \
+          "has not seen their errors.",                                        \
+          "`Quorate.Server.jobs(module, status: :failed)` lists them. Fix "    \
+          "the cause, and call `retry_jobs`, or else `fail_jobs` or "          \
+          "`discard_jobs`.")                                                   \
     CHECK(work_held, MEMBER, WARNING, 0,                                       \
           "An earlier state of a server has returned with jobs or messages, "  \
           "which may have been carried out before.",                           \

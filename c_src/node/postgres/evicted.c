@@ -112,10 +112,12 @@ static uint32_t put_other(const struct entry_job *job, struct pg_job *statement)
             .from = job->alarm_ms,
             .until = job->until_ms < INT64_MAX ? job->until_ms : INT64_MAX};
     } else {
-        statement->range = (struct pg_range){
-            .order = job->has_bucket ? PG_BY_BUCKET : PG_BY_ID,
-            .count = job->limit,
-            .from = job->bucket};
+        enum pg_order by_id = job->only_marked ? PG_MARKED_BY_ID : PG_BY_ID;
+
+        statement->range =
+            (struct pg_range){.order = job->has_bucket ? PG_BY_BUCKET : by_id,
+                              .count = job->limit,
+                              .from = job->bucket};
         buf_put_bytes(&statement->entry, job->prefix);
     }
     return 1;

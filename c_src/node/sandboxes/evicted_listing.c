@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * quorate:sandboxes() while some are evicted. Callers take a short list for the
- * end, so it reads pages until it has `limit` rows, or answers with an error.
+ * quorate:sandboxes() while some are evicted, or for marked servers. Callers
+ * take a short list for the end, so it reads pages until it has `limit` rows,
+ * or answers with an error.
  */
 #include "api/results.h"
 #include "base/err.h"
@@ -76,7 +77,7 @@ static void was_scanned(struct node *node, void *arg, int rv,
 bool evicted_listing_try(struct node *node, const struct api_request *api,
                          struct buf *result)
 {
-    if (api->worker.size == 0 && eviction_has_any(node)) {
+    if (api->only_marked || (api->worker.size == 0 && eviction_has_any(node))) {
         return false;
     }
     listings_put(node, api, result);
@@ -101,6 +102,7 @@ void evicted_listing_start(struct node *node, struct request *request)
     listing->query = (struct eviction_query){
         .after = request->api.after,
         .prefix = request->api.prefix,
+        .only_marked = request->api.only_marked,
         .limit = (uint32_t)size_min(request->api.limit, ENTRY_JOB_ITEMS_MAX)};
     buf_init(&listing->rows, (size_t)request->api.limit * ROW_SIZE_MAX);
     request_phase(node, request, PHASE_REPLICAS);

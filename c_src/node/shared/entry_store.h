@@ -35,6 +35,9 @@ struct entry_job {
     struct bytes prefix; /* SCAN: only ids that begin with it */
     bool has_bucket;     /* SCAN: only ids of `bucket` */
     uint32_t bucket;
+    /* SCAN without a bucket: the store may leave out the entries without a mark
+     * (registry/job_marks.h), and so include some that have been replaced. */
+    bool only_marked;
     uint32_t limit; /* SCAN ALARMS: 1 to ENTRY_JOB_ITEMS_MAX items */
     uint64_t alarm_ms;
     uint64_t until_ms;

@@ -29,6 +29,7 @@ static const char look_sql[] =
     " LEFT JOIN quorate.names n USING (key, owner)"
     " LEFT JOIN quorate.progress p ON p.key = c.key"
     " WHERE 'quorate.partition_support'::regclass IS NOT NULL"
+    " AND 'quorate.mark_support'::regclass IS NOT NULL"
     " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
 
 int pg_run_locking(struct pg_link *link, const char *sql,

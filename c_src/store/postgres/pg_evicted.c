@@ -52,6 +52,11 @@ static const char *add_range(const struct pg_job *job,
     for (size_t i = prefix.size; i < REGISTRY_ID_SIZE_MAX; i++) {
         buf_put_u8(last, UINT8_MAX);
     }
+    if (job->range.order == PG_MARKED_BY_ID) {
+        pg_add_number(parameters, job->range.count);
+        pg_add_number(parameters, job->size);
+        return "SELECT quorate.scan_marked($1, $2, $3, $4, $5)";
+    }
     pg_add_number(parameters, job->range.order);
     pg_add_number(parameters, job->range.from);
     pg_add_number(parameters, job->range.until);

@@ -94,7 +94,7 @@ enum pg_job_type {
     PG_LOSSES,
 };
 
-enum pg_order { PG_BY_ID, PG_BY_BUCKET, PG_BY_ALARM };
+enum pg_order { PG_BY_ID, PG_BY_BUCKET, PG_BY_ALARM, PG_MARKED_BY_ID };
 
 struct pg_range {
     enum pg_order order;

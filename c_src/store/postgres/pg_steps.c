@@ -4,6 +4,7 @@
  * changes. */
 #include "store/postgres/pg_steps.h"
 
+#include "registry/job_marks.h"
 #include "store/postgres/pg_schema.h"
 
 #include <stddef.h>
@@ -201,6 +202,39 @@ const char *const pg_step_progress[] = {
     " FOR EACH STATEMENT EXECUTE FUNCTION quorate.note_deletion();"
     "CREATE TRIGGER truncated AFTER TRUNCATE ON quorate.states"
     " FOR EACH STATEMENT EXECUTE FUNCTION quorate.note_deletion();",
+
+    NULL,
+};
+
+#define IS_MARKED " position('" JOB_MARK_KEY "'::bytea IN item) > 0"
+
+/* Finds the entries whose options may have a mark (registry/job_marks.h). The
+ * table has no rows. Building the index blocks evictions, so that of a large
+ * table is left to its operator. */
+const char *const pg_step_marks[] = {
+    "CREATE TABLE quorate.mark_support ();"
+
+    "IF NOT EXISTS (SELECT FROM quorate.evicted OFFSET 2000000) THEN"
+    " CREATE INDEX IF NOT EXISTS evicted_marks"
+    "  ON quorate.evicted (key, owner, id) WHERE" IS_MARKED ";"
+    "END IF;"
+
+    /* As quorate.scan_evicted(). */
+    "CREATE OR REPLACE FUNCTION quorate.scan_marked(b bigint[], low bytea, "
+    "high bytea,"
+    " most bigint, size bigint) RETURNS SETOF bytea"
+    " SET enable_sort = off" FUNCTION "DECLARE c refcursor; t bytea;"
+    "BEGIN"
+    " PERFORM quorate.enter(b, false);"
+    " OPEN c FOR SELECT item FROM quorate.evicted e WHERE" OWN
+    "  AND e.id BETWEEN low AND high AND" IS_MARKED " ORDER BY e.id;"
+    " WHILE most > 0 AND size > 0 LOOP"
+    "  FETCH c INTO t;"
+    "  EXIT WHEN NOT FOUND;"
+    "  RETURN NEXT t;"
+    "  most := most - 1; size := size - 4 - length(t);"
+    " END LOOP;"
+    "END $f$;",
 
     NULL,
 };

@@ -33,6 +33,8 @@ static struct entry_walk walk_of(const struct entry_message *request)
         walk.key.number = request->changes.after;
     } else if (request->kind == ENTRIES_UNCHECKED) {
         walk.key.table = BY_UNCHECKED;
+    } else if (request->kind == ENTRIES_SCAN && request->scan.only_marked) {
+        walk.key.table = BY_MARK;
     }
     if (bytes_compare(request->prefix, request->id) > 0) {
         walk.key.id = request->prefix;
@@ -94,7 +96,10 @@ static void scrub(struct entry_txn *txn, const struct entry *entry)
 
     if (!entry_row_get(txn, entry->id, &row) ||
         row.hash != entry_hash(entry->item) || row.time != time.number ||
-        (time.number != 0 && !entry_key_get(txn, time, &value))) {
+        (time.number != 0 && !entry_key_get(txn, time, &value)) ||
+        (entry_is_marked(entry) &&
+         !entry_key_get(txn, (struct entry_key){BY_MARK, 0, entry->id},
+                        &value))) {
         note_damage(txn, entry->id);
     }
 }

@@ -5,6 +5,7 @@
  *   b group:8 id      ──> struct entry_row; finds the ids of a bucket
  *   c change:64       ──> id; the last change of each id
  *   h                 ──> struct entry_head
+ *   j id              entries with a mark: registry/job_marks.h
  *   n                 ──> its `newest`, which earlier releases don't know
  *   t version:64 id   tombstones
  *   u id              unchecked items
@@ -16,6 +17,7 @@
 #define QUORATE_STORE_STATE_ENTRY_TABLE_H
 
 #include "base/err.h"
+#include "registry/job_marks.h"
 #include "store/state/entry_db.h"
 #include "store/state/read_ahead.h"
 #include "store/state/state_db_env.h"
@@ -30,6 +32,7 @@ enum entry_table {
     BY_GROUP = 'b',
     BY_CHANGE = 'c',
     ENTRY_HEAD = 'h',
+    BY_MARK = 'j',
     ENTRY_NEWEST = 'n',
     BY_TOMBSTONE = 't',
     BY_UNCHECKED = 'u',
@@ -81,6 +84,12 @@ static inline struct entry_key entry_time_key(const struct entry *entry)
     return entry->is_tombstone
                ? (struct entry_key){BY_TOMBSTONE, entry->version, entry->id}
                : (struct entry_key){BY_ALARM, entry->alarm_ms, entry->id};
+}
+
+static inline bool entry_is_marked(const struct entry *entry)
+{
+    return !entry->is_tombstone &&
+           job_mark_of(entry->record.sandbox.options) != JOB_MARK_NONE;
 }
 
 /* Bytes are borrowed until the next change. */

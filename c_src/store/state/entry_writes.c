@@ -26,6 +26,7 @@ static void remove_item(struct entry_txn *txn, struct bytes id)
         txn->head.count--;
     }
     entry_key_delete(txn, (struct entry_key){BY_UNCHECKED, 0, id});
+    entry_key_delete(txn, (struct entry_key){BY_MARK, 0, id});
     entry_key_delete(txn, (struct entry_key){BY_ID, 0, id});
 }
 
@@ -45,6 +46,10 @@ static void add_item(struct entry_txn *txn, const struct entry *entry)
                   bytes_of("", 0));
     if (time.number != 0) {
         entry_key_put(txn, time, bytes_of("", 0));
+    }
+    if (entry_is_marked(entry)) {
+        entry_key_put(txn, (struct entry_key){BY_MARK, 0, entry->id},
+                      bytes_of("", 0));
     }
     txn->head.digest += row.hash;
     txn->head.count++;

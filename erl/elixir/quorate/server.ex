@@ -619,6 +619,46 @@ defmodule Quorate.Server do
     do: for_servers(servers, &:quorate_server.discard_work(&1, status))
 
   @doc """
+  Returns a page of the jobs of a server, an id, a module or `:all`, without waking any server. With
+  `summary: true` it counts them by kind and by function. [Job queries](job-queries.md) has the
+  filters and the results.
+
+      Quorate.Server.jobs(Shop.Order, status: :failed, error: KeyError)
+  """
+  @spec jobs(:quorate_server.job_servers(), keyword() | map()) ::
+          {:ok, map()} | {:error, reason()}
+  def jobs(servers, options \\ []), do: for_jobs(servers, &:quorate_server.jobs(&1, options))
+
+  @doc """
+  Continues the [failed jobs](jobs.md#keeping-failed-jobs), or those that match the
+  [filters](job-queries.md), after their saved steps and with the same idempotency keys. It never
+  runs held work. With `call:` each job gets another function or other arguments:
+
+      Quorate.Server.retry_jobs(Shop.Order, call: fn {module, :ship, args} -> {module, :send, args} end)
+  """
+  @spec retry_jobs(:quorate_server.job_servers(), keyword() | map()) ::
+          {:ok, map()} | {:error, reason()}
+  def retry_jobs(servers, options \\ []),
+    do: for_jobs(servers, &:quorate_server.retry_jobs(&1, options))
+
+  @doc """
+  Ends the failed jobs, or those that match the [filters](job-queries.md), and gives
+  `handle_async/3` their last error, or else `:abandoned`.
+  """
+  @spec fail_jobs(:quorate_server.job_servers(), keyword() | map()) ::
+          {:ok, map()} | {:error, reason()}
+  def fail_jobs(servers, options \\ []),
+    do: for_jobs(servers, &:quorate_server.fail_jobs(&1, options))
+
+  @doc """
+  Drops the failed jobs, or those that match the [filters](job-queries.md), without a callback.
+  """
+  @spec discard_jobs(:quorate_server.job_servers(), keyword() | map()) ::
+          {:ok, map()} | {:error, reason()}
+  def discard_jobs(servers, options \\ []),
+    do: for_jobs(servers, &:quorate_server.discard_jobs(&1, options))
+
+  @doc """
   Has `project/3` called again for one server or all servers of a module, with a new version.
   Wakes each server, and returns once all have saved that request.
   """
@@ -686,6 +726,11 @@ defmodule Quorate.Server do
 
   defp ok!({:ok, value}, _server), do: value
   defp ok!({:error, reason}, server), do: raise(Quorate.Error, reason: reason, server: server)
+
+  defp for_jobs(servers, fun) do
+    with {:ok, %{next: :undefined} = result} <- for_servers(servers, fun),
+         do: {:ok, %{result | next: nil}}
+  end
 
   defp for_servers({_, _} = server, fun), do: server |> check_key() |> fun.() |> checked(server)
   defp for_servers(servers, fun), do: servers |> fun.() |> checked({servers, nil})

@@ -52,9 +52,15 @@ habit(queue) -> "give the action :job the option :limit";
 habit(unique) -> "a server has one job of each name, and a call may have a :request_id";
 habit(limit) -> "it is an option of the action :job, and of keys/2";
 habit('after') -> "it is an option of keys/2 and stream/2";
-habit(Key) when Key =:= dry_run; Key =:= max_failures; Key =:= progress ->
-    "it is an option of update_all/3";
+habit(max_failures) -> "it is an option of update_all/3";
 habit(concurrency) -> "it is an option of a limit for jobs, and of update_all/3";
+habit(Key) when Key =:= status; Key =:= function; Key =:= error; Key =:= id; Key =:= older_than;
+                Key =:= newer_than ->
+    "it is a filter of jobs/2, and of the actions on jobs";
+habit(summary) -> "it is an option of jobs/2";
+habit(Key) when Key =:= call; Key =:= max_queued -> "it is an option of retry_jobs/2";
+habit(Key) when Key =:= dry_run; Key =:= progress ->
+    "it is an option of update_all/3, and of the actions on jobs";
 habit(exact) -> "it is an option of revert/3";
 habit(keep) -> "it is an option of publish/2";
 habit(replay) -> "it is an option of subscribe/2";

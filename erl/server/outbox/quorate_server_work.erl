@@ -5,7 +5,7 @@
 %% to do.
 -module(quorate_server_work).
 
--export([list/1, held/1, change/3, reproject/1, await/2, skip_pauses/1]).
+-export([list/1, held/1, change/3, reproject/1, await/2, skip_pauses/1, ask/2]).
 
 -type error() :: {error, quorate_server:reason()}.
 
@@ -52,6 +52,18 @@ await(_, _) ->
 %% @doc For a test: attempts the waiting work of a server now.
 -spec skip_pauses(quorate:id()) -> {ok, non_neg_integer()} | error().
 skip_pauses(Id) -> ask(Id, skip_pauses).
+
+%% @doc Has a server change its outbox, and returns the count that it answers. The module in the
+%% address only names the queue for capacity, since no server is created.
+-spec ask(quorate:id(), Operation :: term()) -> {ok, non_neg_integer()} | error().
+ask(Id, Operation) ->
+    Address = #{id => Id, module => ?MODULE, key => <<>>, scope => <<>>},
+    case quorate_server_client:outbox(Address, Operation, false, ?CALL_MS) of
+        {ok, Count} when is_integer(Count) -> {ok, Count};
+        {ok, _} -> {error, {unsafe_reply, malformed}};
+        {error, not_found} -> {ok, 0};
+        {error, Reason} -> {error, Reason}
+    end.
 
 %% Internals
 
@@ -126,16 +138,6 @@ if_any(Status, Id, None, Fun) ->
             end;
         {error, Reason} ->
             {error, Reason}
-    end.
-
-%% The module only names the queue for capacity, since no server is created.
-ask(Id, Operation) ->
-    Address = #{id => Id, module => ?MODULE, key => <<>>, scope => <<>>},
-    case quorate_server_client:outbox(Address, Operation, false, ?CALL_MS) of
-        {ok, Count} when is_integer(Count) -> {ok, Count};
-        {ok, _} -> {error, {unsafe_reply, malformed}};
-        {error, not_found} -> {ok, 0};
-        {error, Reason} -> {error, Reason}
     end.
 
 sum(Servers, Fun) -> fold(Servers, Fun, fun erlang:'+'/2, 0).

@@ -4,9 +4,9 @@ defmodule AgentChaos do
   `make chaos AGENT=1`. In each round 24 chats ask at once, their jobs wait at different stages, and
   the node of a streaming job has a fault. Then the jobs finish, and the ledger is checked. Beside
   them, other jobs keep three limits full (`AgentChaos.Limits`), and orders wait for signals
-  (`AgentChaos.Orders`).
+  (`AgentChaos.Orders`). Failed jobs are retried (`AgentChaos.Retries`).
   """
-  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Orders, Store}
+  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Orders, Retries, Store}
   alias Assistant.{Account, Chat}
 
   @faults ~w(stop drain overrun move crash disconnect flap freeze kill outage restart)
@@ -54,6 +54,7 @@ defmodule AgentChaos do
     Nodes.mend()
     Ledger.record(id, {:round, fault})
     Limits.start(id)
+    operator = Retries.start(id)
     tenants = for n <- 1..@tenants, do: "#{id}-tenant-#{n}"
     chats = for tenant <- tenants, {hold, n} <- Enum.with_index(@holds), do: {tenant, n, hold}
     each(tenants, &Nodes.call(&2, Assistant, :top_up, [&1, @credit]))
@@ -77,6 +78,7 @@ defmodule AgentChaos do
     details = %{name: fault, at: at, victim: victim, limiter: limiter, node: hd(others)}
     check(id, fault, Limits.finish(id, details))
     check(id, fault, Orders.finish(id, orders))
+    check(id, fault, Retries.finish(id, operator, hd(others)))
     Mode.await_effect(hd(others), {Chat, hd(struck)})
     report(id, fault, began)
   end
@@ -287,7 +289,7 @@ defmodule AgentChaos do
     IO.puts(
       "#{fault}: #{length(runs)} runs for #{@answers} answers, " <>
         "#{map_size(Check.notices(entries))} pages, #{length(gaps)} with a gap, " <>
-        "#{Limits.summary(id)}, #{Orders.summary(id)}, " <>
+        "#{Limits.summary(id)}, #{Orders.summary(id)}, #{Retries.summary(id)}, " <>
         "#{div(Ledger.now() - began, 1000)} s"
     )
   end

@@ -205,6 +205,24 @@ defmodule AgentChaos.Check do
         do: "steps: a job of #{key} has both refunded and shipped"
   end
 
+  @doc "A retried job continues after the steps that it has passed, with the same idempotency keys."
+  def retries(entries) do
+    passed_in =
+      Enum.group_by(
+        for({:passed, step} <- entries, do: step),
+        &{&1.key, &1.number},
+        & &1.run
+      )
+
+    repeated =
+      for {:executes, %{key: key, number: number, run: run}, _, _} <- entries,
+          Enum.any?(Map.get(passed_in, {key, number}, []), &(&1 < run)),
+          do: "retries: the retried run #{run} of #{key} has repeated its step #{number}"
+
+    keys = for {:executes, step, key, _} <- entries, do: {{step.key, step.number}, key}
+    repeated ++ ambiguous("retries: several idempotency keys", keys)
+  end
+
   defp shares(entries, {max, max_of_tenant}) do
     tenants = Enum.group_by(entries, &elem(&1, 1).tenant)
 

@@ -159,6 +159,7 @@ static const struct {
     {"health_checker", "probes", 0, API_PROBES, API_LOCAL},
     {"quorate", "heaviest", 0, API_HEAVIEST, API_LOCAL},
     {"quorate", "server_modules", 0, API_SERVER_MODULES, API_LOCAL},
+    {"quorate", "announce_action", 2, API_ANNOUNCE_ACTION, API_LOCAL},
     {"quorate", "dashboard", 1, API_DASHBOARD, API_LOCAL},
     {"quorate", "replicas", 0, API_REPLICA_SETS, API_LOCAL},
     {"isolation_enforcer", "violations", 0, API_VIOLATIONS, API_LOCAL},

@@ -241,6 +241,7 @@ static struct entry_message request_of(const struct entry_job *job,
         request.bucket.number = job->bucket;
     } else if (job->kind == ENTRY_SCAN) {
         request.kind = ENTRIES_SCAN;
+        request.scan.only_marked = job->only_marked;
     } else if (job->kind == ENTRY_ALARMS) {
         request.kind = ENTRIES_ALARMS;
         request.alarms.after_ms = job->alarm_ms;

@@ -36,7 +36,8 @@ defmodule Mix.Tasks.Quorate.Gen.Server do
       @moduledoc \"""
       A durable process for each key. See `Quorate.Server`.
       \"""
-      use Quorate.Server
+      # A job that gives up is kept, so that Quorate.Server.retry_jobs/2 can continue it.
+      use Quorate.Server, on_failure: :keep
 
       def add(key, item), do: call!(key, {:add, item})
       def items(key), do: call!(key, :items)

@@ -1,0 +1,199 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Retries, fails or discards the jobs that match a query, in the operator's process. It reads
+%% the jobs without waking their servers, and then asks each server to change those that are still
+%% as they were read (quorate_server_failures).
+%%
+%% A retried job with a limit waits in its limiter's queue, which also serves the new jobs of the
+%% application. So only `max_queued' retried jobs may have yet to start, and the stored values of
+%% their servers tell when they have.
+-module(quorate_server_job_actions).
+
+-export([run/3]).
+
+%% The changes for one server, and those of its jobs that will then wait for a limit.
+-record(order, {choices :: [quorate_server_failures:choice()],
+                queued :: [queued()]}).
+-type queued() :: {quorate_server_jobs:job(), Runs :: non_neg_integer()}.
+
+-record(run, {action :: quorate_server_failures:action(),
+              query :: quorate_server_job_query:query(),
+              matched = 0 :: non_neg_integer(),
+              changed = 0 :: non_neg_integer(),
+              skipped = 0 :: non_neg_integer(),
+              queued = [] :: [{quorate:id(), [queued()]}], % the one to look at next comes first
+              report_at :: integer()}).
+
+-define(REPORT_MS, 1000).
+-define(CALL_MS, 5000).
+-define(LOOK_MAX, 32). % servers
+-define(LOOK_MS, 50).
+
+-spec run(quorate_server_failures:action(), term(), term()) ->
+          {ok, quorate_server:job_changes()} | {error, quorate_server:reason()}.
+run(Action, Servers, Options) ->
+    case quorate_server_job_query:parse(Action, Servers, Options) of
+        {ok, Query} ->
+            case announce(Action, Query, #{}) of
+                ok -> scan(#run{action = Action, query = Query,
+                                report_at = quorate_deadline:in(?REPORT_MS)});
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Internals
+
+announce(Action, #{dry_run := false, audit := true, servers := {_, Target}} = Query, Outcome) ->
+    quorate_client:announce_action(case Target of <<>> -> <<"all">>; _ -> Target end,
+                                   Outcome#{action => Action,
+                                            filter => quorate_server_job_query:describe(Query)});
+announce(_, _, _) ->
+    ok.
+
+scan(#run{action = Action, query = Query} = Start) ->
+    case quorate_server_job_scan:fold(Query, fun(_, Found) -> Found end, fun take/3, Start) of
+        {ok, Ending, #run{changed = Changed} = Run} ->
+            _ = announce(Action, Query, #{changed => Changed}), % the changes are made in any case
+            {ok, result(Ending, Run)};
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+result(#{errors := Errors} = Ending, #run{matched = Matched, changed = Changed} = Run) ->
+    Ending#{matched => Matched, changed => Changed, skipped => Run#run.skipped,
+            error_count => length(Errors)}.
+
+%% A server with a stale mark gets an empty order, which wakes it to correct that mark.
+take(All, Ending, #run{action = Action, query = Query} = Before) ->
+    Found = [Pair || {_, #{jobs := [_ | _]}} = Pair <- All],
+    Jobs = [Job || {_, #{jobs := Pairs}} <- Found, {_, Job} <- Pairs],
+    Run = Before#run{matched = Before#run.matched + length(Jobs),
+                     skipped = Before#run.skipped + length([J || J <- Jobs, not is_changeable(J)])},
+    {Planned, Errors} = plan(Found, Action, Query),
+    Orders = [{Id, Order} || {Id, Own} <- Planned, Order <- Own]
+        ++ [{Id, #order{choices = [], queued = []}} || {Id, #{is_stale := true}} <- All],
+    case Query of
+        #{dry_run := true} -> {continue, Errors, report(Ending, Run)};
+        #{} -> send(Orders, Ending, Errors, Run)
+    end.
+
+is_changeable(Job) ->
+    not lists:member(quorate_server_job_states:state(Job), [running, finished, held]).
+
+%% Internals: orders
+
+%% The option `call' is the user's code, which may raise or hang.
+plan(Found, Action, #{call := _} = Query) ->
+    Plan = fun(_, Jobs) ->
+        {ok, Timer} = timer:kill_after(?CALL_MS),
+        try quorate_server_view:guarded(fun() -> {ok, orders(Jobs, Action, Query)} end)
+        after timer:cancel(Timer)
+        end
+    end,
+    quorate_server_job_scan:concurrently(Plan, Found);
+plan(Found, Action, Query) ->
+    {[{Id, orders(Jobs, Action, Query)} || {Id, Jobs} <- Found], []}.
+
+orders(#{jobs := Jobs, decode := Decode}, Action, #{max_queued := Max} = Query) ->
+    Chosen = [{Job, {{Key, Number}, seen(Job), new_call(Job, Decode, Query)}}
+              || {Key, #{number := Number} = Job} <- Jobs, is_changeable(Job)],
+    case iolist_size([Call || {_, {_, _, Call}} <- Chosen, is_binary(Call)])
+        =< quorate_server_outbox:size_max() of
+        true -> [order(Part, Action) || Part <- parts(Chosen, Max)];
+        false -> error({limit, outbox_size})
+    end.
+
+order(Chosen, Action) ->
+    #order{choices = [Choice || {_, Choice} <- Chosen],
+           queued = [{Job, Runs} || {#{limit := _}, {Job, {State, Runs}, _}} <- Chosen,
+                                    Action =:= retry, lists:member(State, [failed, scheduled])]}.
+
+seen(Job) -> {quorate_server_job_states:state(Job), quorate_server_job_states:runs(Job)}.
+
+parts([], _) -> [];
+parts(List, Max) ->
+    {Part, Rest} = lists:split(min(Max, length(List)), List),
+    [Part | parts(Rest, Max)].
+
+new_call(#{call := Bytes}, Decode, #{call := Change}) ->
+    Call = case quorate_untrusted:open(Decode(Bytes)) of
+               {ok, Opened} -> Opened;
+               {error, Why} -> error({isolated, Why})
+           end,
+    case Change(Call) of
+        {Module, Name, Args} = New when is_atom(Module), is_atom(Name), length(Args) >= 0 ->
+            quorate_untrusted:encode(New);
+        Other ->
+            error({bad_call, Other})
+    end;
+new_call(_, _, _) ->
+    same.
+
+%% If the time is over while orders wait, a later call begins with this group again.
+send([], Ending, Errors, Run) ->
+    {continue, Errors, report(Ending, Run)};
+send(Orders, #{next := Next} = Ending, Errors, #run{query = Query, queued = Queued} = Run) ->
+    Free = map_get(max_queued, Query) - lists:sum([length(Jobs) || {_, Jobs} <- Queued]),
+    case {fitting(Orders, Free), quorate_deadline:now_ms() < map_get(until, Query)} of
+        {{[], _}, true} ->
+            send(Orders, Ending, Errors, report(Ending, look(Run)));
+        {{[], _}, false} ->
+            {{stop, Next}, Errors, Run};
+        {{Now, Later}, _} ->
+            {Failed, Sent} = carry_out(Now, Run),
+            send(Later, Ending, Errors ++ Failed, Sent)
+    end.
+
+fitting([{_, #order{queued = Jobs}} = First | Rest], Free) when length(Jobs) =< Free ->
+    {Now, Later} = fitting(Rest, Free - length(Jobs)),
+    {[First | Now], Later};
+fitting(Orders, _) ->
+    {[], Orders}.
+
+%% After an error the jobs may be queued too.
+carry_out(Orders, #run{action = Action, changed = Changed, skipped = Skipped} = Run) ->
+    Ask = fun(Id, #order{choices = Choices}) ->
+        case quorate_server_work:ask(Id, {jobs, Action, Choices}) of
+            {ok, Count} -> {ok, {max(0, min(Count, length(Choices))), length(Choices)}};
+            {error, Reason} -> {error, Reason}
+        end
+    end,
+    {Answers, Errors} = quorate_server_job_scan:concurrently(Ask, Orders),
+    {Errors,
+     Run#run{changed = Changed + lists:sum([Count || {_, {Count, _}} <- Answers]),
+             skipped = Skipped + lists:sum([Asked - Count || {_, {Count, Asked}} <- Answers]),
+             queued = Run#run.queued
+                 ++ [{Id, Jobs} || {Id, #order{queued = [_ | _] = Jobs}} <- Orders]}}.
+
+%% Internals: waiting
+
+%% Forgets those jobs of the next servers that have started, and pauses if none has.
+look(#run{queued = Queued} = Run) ->
+    {Next, Others} = lists:split(min(?LOOK_MAX, length(Queued)), Queued),
+    {Answers, []} = quorate_server_job_scan:concurrently(fun still_queued/2, Next),
+    case [Pair || {_, [_ | _]} = Pair <- Answers] of
+        Next -> receive after ?LOOK_MS -> Run#run{queued = Others ++ Next} end;
+        Left -> Run#run{queued = Others ++ Left}
+    end.
+
+still_queued(Id, Jobs) ->
+    case quorate_outbox_client:jobs(Id) of
+        {ok, {Stored, _}} ->
+            Waiting = maps:from_list([{{Key, Number}, quorate_server_job_states:runs(Job)}
+                                      || {Key, #{number := Number, at := At} = Job} <- Stored,
+                                         At =:= queued orelse is_integer(At)]),
+            {ok, [Pair || {Job, Runs} = Pair <- Jobs, maps:find(Job, Waiting) =:= {ok, Runs}]};
+        {error, corrupt} -> {ok, []};
+        {error, _} -> {ok, Jobs}
+    end.
+
+report(Ending, #run{query = #{progress := Progress}, report_at = At} = Run) ->
+    case quorate_deadline:left(At) of
+        0 ->
+            _ = Progress(result(Ending, Run)),
+            Run#run{report_at = quorate_deadline:in(?REPORT_MS)};
+        _ ->
+            Run
+    end.

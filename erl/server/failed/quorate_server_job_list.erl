@@ -1,0 +1,118 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc {@link quorate_server:jobs/2}: a page of the jobs that match a query, or a summary of all.
+-module(quorate_server_job_list).
+
+-export([list/2]).
+
+%% Further groups and functions only count toward the total.
+-define(GROUPS_MAX, 1000).
+
+-spec list(term(), term()) ->
+          {ok, quorate_server:job_page() | quorate_server:job_summary()}
+        | {error, quorate_server:reason()}.
+list(Servers, Options) ->
+    case quorate_server_job_query:parse(list, Servers, Options) of
+        {ok, #{summary := true} = Query} -> summary(Query);
+        {ok, Query} -> page(Query);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% Internals: pages
+
+%% One job beyond the limit shows that there is another page.
+page(#{limit := Limit} = Query) ->
+    Describe = fun(Id, #{jobs := Jobs, decode := Decode}) ->
+        [row(Id, Job, Decode) || Job <- lists:sublist(Jobs, Limit + 1)]
+    end,
+    Take = fun(Found, _, Before) ->
+        case Before ++ [Row || {_, Rows} <- Found, Row <- Rows] of
+            All when length(All) > Limit ->
+                #{server := Id, id := JobId} = lists:nth(Limit, All),
+                {{stop, quorate_server_job_query:cursor(Id, JobId)}, [], lists:sublist(All, Limit)};
+            All ->
+                {continue, [], All}
+        end
+    end,
+    case quorate_server_job_scan:fold(Query, Describe, Take, []) of
+        {ok, Ending, Jobs} -> {ok, Ending#{jobs => Jobs}};
+        {error, Reason} -> {error, Reason}
+    end.
+
+row(Id, {_, Job} = Pair, Decode) ->
+    Steps = maps:merge(maps:get(steps, Job, #{}), maps:get(step_errors, Job, #{})),
+    Work = maps:remove(kind, quorate_outbox_client:describe_job(Id, Pair, Decode)),
+    Error = maps:map(fun(_, Bytes) -> Decode(Bytes) end, maps:with([error], Job)),
+    Row = lists:foldl(fun(More, Before) -> maps:merge(Before, More) end, Work,
+                      [maps:remove(module, group(Id, Pair)), maps:with([failed_at], Job), Error]),
+    Row#{server => Id, key => element(2, split(Id)),
+         steps => lists:sort([Decode(Name) || Name <- maps:keys(Steps)])}.
+
+%% Returns the name of a server's module, and its key.
+split(Id) ->
+    Scope = quorate_server_table:scope(),
+    Size = byte_size(Scope),
+    Own = case Id of
+              <<Scope:Size/binary, Rest/binary>> -> Rest;
+              _ -> Id
+          end,
+    [Name, Key] = binary:split(Own, <<"/">>),
+    {Name, Key}.
+
+%% Internals: summaries
+
+summary(Query) ->
+    Describe = fun(Id, #{jobs := Jobs}) ->
+        [{group(Id, Pair), quorate_job_text:call(Call), Since}
+         || {_, #{call := Call, since := Since}} = Pair <- Jobs]
+    end,
+    Take = fun(Found, _, Sums) ->
+        {continue, [], lists:foldl(fun add/2, Sums, [Job || {_, Jobs} <- Found, Job <- Jobs])}
+    end,
+    case quorate_server_job_scan:fold(Query, Describe, Take, {0, #{}, #{}}) of
+        {ok, Ending, {Total, Groups, Functions}} ->
+            {ok, Ending#{
+                   count => Total,
+                   groups => largest_first([Group#{count => Count, since => Since}
+                                            || {Group, {Count, Since}} <- maps:to_list(Groups)]),
+                   functions => largest_first([#{function => quorate_job_text:function(Name),
+                                                 count => Count, missing => is_missing(Name)}
+                                               || {Name, {Count, _}} <- maps:to_list(Functions)])}};
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+group(Id, {{job, Name}, #{call := Call} = Job}) ->
+    Reason = maps:map(fun(_, Text) -> quorate_untrusted:text(Text, 255) end,
+                      maps:with([reason], Job)),
+    Reason#{module => element(1, split(Id)), label => quorate_job_text:label(Name),
+            function => quorate_job_text:function(quorate_job_text:call(Call)),
+            status => quorate_server_job_scan:status(Job)}.
+
+%% A finished job doesn't need its function any more.
+add({#{status := finished} = Group, _, Since}, {Total, Groups, Functions}) ->
+    {Total + 1, count(Group, Since, Groups), Functions};
+add({Group, Function, Since}, {Total, Groups, Functions}) ->
+    {Total + 1, count(Group, Since, Groups), count(Function, Since, Functions)}.
+
+count(Key, Since, Sums) ->
+    case Sums of
+        #{Key := {Count, Oldest}} -> Sums#{Key := {Count + 1, min(Since, Oldest)}};
+        #{} when map_size(Sums) < ?GROUPS_MAX -> Sums#{Key => {1, Since}};
+        #{} -> Sums
+    end.
+
+largest_first(Rows) -> [Row || {_, Row} <- lists:sort([{-N, Row} || #{count := N} = Row <- Rows])].
+
+%% The names may be from an isolated server, so only a module that exists becomes an atom.
+is_missing({ModuleName, FunctionName, Arity}) ->
+    try
+        Module = case code:where_is_file(unicode:characters_to_list([ModuleName, ".beam"])) of
+                     non_existing -> binary_to_existing_atom(ModuleName);
+                     _ -> binary_to_atom(ModuleName)
+                 end,
+        _ = code:ensure_loaded(Module),
+        not erlang:function_exported(Module, binary_to_existing_atom(FunctionName), Arity)
+    catch
+        error:_ -> true
+    end.
