@@ -79,7 +79,8 @@ uint64_t registry_failed_servers(const struct registry *registry,
 void job_marks_init(struct registry *registry)
 {
     tree_init(&registry->job_marks, offsetof(struct marked, by_id));
-    tree_init(&registry->failed_modules, offsetof(struct failed_module, by_name));
+    tree_init(&registry->failed_modules,
+              offsetof(struct failed_module, by_name));
     registry->unindexed_marks = 0;
 }
 
@@ -109,7 +110,8 @@ void job_marks_count_failed(struct registry *registry, struct bytes module,
         found = mem_alloc(sizeof(*found) + module.size);
         if (found != NULL) {
             memcpy(found + 1, module.data, module.size);
-            *found = (struct failed_module){.name = bytes_of(found + 1, module.size)};
+            *found = (struct failed_module){
+                .name = bytes_of(found + 1, module.size)};
             tree_add(&registry->failed_modules, found);
         }
     }

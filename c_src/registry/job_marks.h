@@ -37,10 +37,8 @@ const struct sandbox *job_marks_find(const struct registry *registry,
  * it is added. */
 void job_marks_init(struct registry *registry);
 void job_marks_close(struct registry *registry);
-void job_marks_add(struct registry *registry,
-                            const struct sandbox *sandbox);
-void job_marks_remove(struct registry *registry,
-                               const struct sandbox *sandbox);
+void job_marks_add(struct registry *registry, const struct sandbox *sandbox);
+void job_marks_remove(struct registry *registry, const struct sandbox *sandbox);
 void job_marks_count_failed(struct registry *registry, struct bytes module,
                             int64_t change);
 

@@ -58,6 +58,7 @@ an_old_member_refuses_the_job(Config) ->
 %% A new cluster has yet to raise its version.
 start(Options, Temporary) ->
     Job = {job, j, {ct_job, needs_fix, [bug]}, Options},
-    quorate_ct:retry(version, [unsupported | Temporary], fun() -> ct_outbox:call(1, {[], [Job]}) end).
+    quorate_ct:retry(version, [unsupported | Temporary],
+                     fun() -> ct_outbox:call(1, {[], [Job]}) end).
 
 old(Path) -> upgrade_release:path("7aebba5e", Path).

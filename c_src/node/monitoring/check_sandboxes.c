@@ -258,11 +258,14 @@ void check_jobs_failed(const struct node *node, struct findings *findings)
 {
     const struct tree *modules = &node->machine.registry.failed_modules;
 
-    for (const struct failed_module *module = tree_from(modules, bytes_of("", 0));
+    for (const struct failed_module *module =
+             tree_from(modules, bytes_of("", 0));
          module != NULL; module = tree_after(modules, module->name)) {
-        findings_add(findings, bytes_of(NULL, 0), "%llu %s of the module %s",
-                     (unsigned long long)module->servers, module->servers == 1 ? "server" : "servers",
-                     sandboxes_label(&(struct sandbox){.id = module->name}).text);
+        findings_add(
+            findings, bytes_of(NULL, 0), "%llu %s of the module %s",
+            (unsigned long long)module->servers,
+            module->servers == 1 ? "server" : "servers",
+            sandboxes_label(&(struct sandbox){.id = module->name}).text);
     }
 }
 

@@ -19,6 +19,9 @@ main([Keys, "3", "members", "recover"]) ->
 main([Keys, Members, Store, "update"]) ->
     Cluster = filled(1, list_to_integer(Keys), list_to_integer(Members), list_to_atom(Store)),
     keys_cluster:delete(keys_updates:run(Cluster));
+main([Keys, "1", Store, "jobs"]) ->
+    os:putenv("BENCH_SERVER", "keys_jobs"),
+    keys_cluster:delete(keys_jobs:run(filled(1, list_to_integer(Keys), 1, list_to_atom(Store))));
 main([Keys, Members, Store | Phases]) ->
     Cluster = filled(1, list_to_integer(Keys), list_to_integer(Members), list_to_atom(Store)),
     Chosen = [P || P <- ?PHASES, Phases =:= [] orelse lists:member(atom_to_list(P), Phases)],

@@ -194,7 +194,8 @@ end).
 pages(Config) -> on(Config, fun() ->
     fail(lists:seq(10, 45)),
     act(10, [], [buggy(N, ?KEEP) || N <- lists:seq(1, 9)]),
-    All = ?awaitMatch(Jobs when length(Jobs) =:= 45, listed(all, #{status => failed})),
+    ?awaitMatch(45, length(keys(#{status => failed}))),
+    All = listed(all, []),
     Pages = fun Pages(Options) ->
         case jobs(ct_outbox, Options) of
             {ok, #{jobs := Last, next := undefined}} -> Last;
@@ -225,8 +226,8 @@ bad_input(Config) -> on(Config, fun() ->
                            {{status, held}, status}, {{status, []}, status}, {{id, <<"7">>}, id},
                            {{call, fun fix/1}, {unknown_option, call}}, {{function, 1}, function},
                            {{older_than, -1}, older_than}, {{dry_run, yes}, dry_run}]],
-    ?assertMatch({_, _}, binary:match(quorate_server:format_error({badarg, {unknown_option, staus}}),
-                                      <<"status">>)),
+    Help = quorate_server:format_error({badarg, {unknown_option, staus}}),
+    ?assertMatch({_, _}, binary:match(Help, <<"status">>)),
     ?assertEqual({error, {badarg, {no_module, ct_outbx}}}, retry_jobs(ct_outbx, [])),
     ?assertMatch({ok, #{matched := 0}}, discard_jobs(all, #{name => other})),
     ?assertMatch({ok, #{changed := 0, errors := [{_, {exception, error, {bad_call, ok}, _}}]}},

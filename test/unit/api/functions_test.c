@@ -375,6 +375,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "accept",
                                          "adopt",
                                          "start_empty",
+                                         "announce_action",
                                          "write_chain"};
 
     (void)state;
