@@ -90,7 +90,18 @@ defmodule Quorate.MixProject do
       elixirc_paths: ["erl/elixir"],
       elixirc_options: [warnings_as_errors: strict?()],
       # Mix tasks and tests run where Mix and ExUnit are; a release must not depend on them.
-      xref: [exclude: [ExUnit.Callbacks, Mix, Mix.Generator, Mix.Project, Mix.Task]],
+      xref: [
+        exclude: [
+          ExUnit,
+          ExUnit.AssertionError,
+          ExUnit.Callbacks,
+          ExUnit.OnExitHandler,
+          Mix,
+          Mix.Generator,
+          Mix.Project,
+          Mix.Task
+        ]
+      ],
       test_paths: ["test/elixir"],
       deps: [],
       name: "Quorate",
@@ -149,6 +160,7 @@ defmodule Quorate.MixProject do
         Quorate.Case,
         Quorate.Dashboard,
         Quorate.Error,
+        Quorate.Explore,
         Quorate.History,
         Quorate.LiveView,
         Quorate.Projection,

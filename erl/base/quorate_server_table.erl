@@ -14,6 +14,7 @@
 -export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2]).
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
+-export([put_scheduler/1, scheduler/1]).
 -export([now/0, is_manual/0, offset/0, put_offset/1]).
 
 -export_type([wait/0, server/0]).
@@ -176,7 +177,23 @@ scope_users(Scope) -> lists:append(ets:match(?SCOPES, {'$1', Scope})).
 delete_scope(Scope) ->
     true = ets:match_delete(?SCOPES, {'_', Scope}),
     true = ets:delete(?SCOPES, {offset, Scope}),
+    true = ets:delete(?SCOPES, {scheduler, Scope}),
     ok.
+
+%% @doc Makes the calling process the scheduler of an explored test (quorate_explore_hooks).
+-spec put_scheduler(Scope :: binary()) -> ok.
+put_scheduler(Scope) ->
+    true = ets:insert(?SCOPES, {{scheduler, Scope}, self()}),
+    ok.
+
+-spec scheduler(Scope :: binary()) -> pid() | undefined.
+scheduler(Scope) ->
+    try ets:lookup(?SCOPES, {scheduler, Scope}) of
+        [{_, Pid}] -> Pid;
+        [] -> undefined
+    catch
+        error:badarg -> undefined % The application has stopped.
+    end.
 
 %% @doc Returns whether the scope of the calling process is from Quorate.Case (`exunit'), or from a
 %% test with this option.

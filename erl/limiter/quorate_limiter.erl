@@ -38,6 +38,7 @@ start_link(Key, Client) -> gen_server:start_link(?MODULE, {Key, Client}, []).
 -spec init({quorate_limit_sup:key(), pid()}) -> {ok, #state{}, {continue, pid()}}.
 init({{_, Scope, _} = Key, Client}) ->
     ok = quorate_server_table:adopt_scope(Scope),
+    ok = quorate_explore_hooks:join(Scope, limiter),
     _ = erlang:send_after(?TICK_MS, self(), tick),
     Saver = case Key of
                 {job, <<>>, Name} -> quorate_limit_saver:new(Name);
@@ -204,7 +205,10 @@ grant_saved(#state{saver = Before, limit = Limit} = State) ->
 
 grant_next(Before) ->
     {Ms, State} = quorate_limit_claims:grant(Before),
-    arm(Ms, State).
+    case quorate_explore_hooks:is_explored() of
+        true -> ok = quorate_explore_hooks:note({rate, Ms, {timeout, none, rate}}), State;
+        false -> arm(Ms, State)
+    end.
 
 arm(Ms, #state{key = {_, Scope, _}, timer = Before} = State) ->
     _ = Before =:= none orelse erlang:cancel_timer(Before, [{async, true}, {info, false}]),

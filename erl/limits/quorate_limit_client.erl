@@ -48,7 +48,8 @@ follow(Key, Limiter, Epoch) ->
     end.
 
 -spec init(quorate_limit_sup:key()) -> {ok, #state{}}.
-init(Key) ->
+init({_, Scope, _} = Key) ->
+    ok = quorate_explore_hooks:join(Scope, limiter),
     ok = quorate_limit_sup:put_client(Key),
     self() ! search,
     _ = erlang:send_after(?TICK_MS, self(), tick),

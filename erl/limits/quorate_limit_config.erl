@@ -46,6 +46,7 @@ set_limit(Given, Definition) ->
         {ok, Limit} ->
             with_name(Given, fun(Scope, Name) ->
                 ok = quorate_limit:warn_of_mistakes(Name, Definition),
+                ok = quorate_explore_hooks:note(Scope, {config, key(Scope, Name)}),
                 changed(quorate_config_sync:set(#{key(Scope, Name) => Limit}))
             end);
         {error, Why} ->

@@ -16,7 +16,7 @@
 -export_type([sandboxes/0]).
 
 -record(entry, {id :: quorate:id(),
-              number :: pos_integer(),            % names its files
+              number :: quorate_local_store:key(), % names its files
               spec :: binary(),
               options :: map(),
               epoch :: quorate:epoch(),
@@ -101,9 +101,8 @@ create(Function, AnyId, Spec, Given, From, #sandboxes{entries = Entries} = Befor
             wake(Id, From, Before);
         {none, _} ->
             {Number, All} = next_epoch(Before),
-            Entry = #entry{id = Id, number = Number, spec = Bytes, options = Options,
-                           epoch = Number,
-                       status = unplaced, waiting = [From]},
+            Entry = #entry{id = Id, number = quorate_local_store:key(Id, Number), spec = Bytes,
+                           options = Options, epoch = Number, status = unplaced, waiting = [From]},
             {later, start(saved(Entry, All), All)}
     end.
 

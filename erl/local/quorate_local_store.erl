@@ -12,18 +12,22 @@
 %%
 %% Each file is `<<"QLM", 1, Crc32:32, Term/binary>>', and is replaced by a rename after an
 %% fsync. A temporary directory gets no fsync. c_src/cli/backup/load.c writes this format too.
+%%
+%% The servers of an explored test last for milliseconds, and are kept only in memory.
 -module(quorate_local_store).
 
 -export([open/1, close/1, reset/1, dir/1, next_epoch/1, last_epoch/1]).
--export([put_sandbox/3, delete_sandbox/2, put_state/4, state/2, delete_state/2]).
+-export([key/2, put_sandbox/3, delete_sandbox/2, put_state/4, state/2, delete_state/2]).
 -export([config/1, put_config/2]).
 
--export_type([store/0, place/0]).
+-export_type([store/0, place/0, key/0]).
 
 -type place() :: {durable | temporary, file:filename_all()}.
+-type key() :: pos_integer() | {memory, pos_integer()}.
 
 -record(store, {dir :: file:filename_all(),
                 syncs :: boolean(),
+                memory :: ets:table(),
                 lock :: quorate_local_lock:lock(),
                 config :: map() | none,            % as it was read at the start
                 epoch :: quorate:epoch(),          % the last one granted
@@ -81,24 +85,46 @@ next_epoch(#store{epoch = Epoch} = Store) ->
 -spec last_epoch(store()) -> quorate:epoch().
 last_epoch(#store{epoch = Epoch}) -> Epoch.
 
--spec put_sandbox(pos_integer(), map(), store()) -> ok | {error, term()}.
+%% @doc Returns the key of a sandbox that is created under this epoch.
+-spec key(quorate:id(), pos_integer()) -> key().
+key(Id, Epoch) ->
+    case quorate_explore_hooks:is_explored(Id) of
+        true -> {memory, Epoch};
+        false -> Epoch
+    end.
+
+-spec put_sandbox(key(), map(), store()) -> ok | {error, term()}.
+put_sandbox({memory, _}, _, _) -> ok;
 put_sandbox(Number, Record, Store) -> write(name(Number, ".sandbox"), Record, Store).
 
 %% @doc A state without its sandbox is removed at the next start.
--spec delete_sandbox(pos_integer(), store()) -> ok | {error, term()}.
+-spec delete_sandbox(key(), store()) -> ok | {error, term()}.
+delete_sandbox({memory, _} = Key, Store) ->
+    delete_state(Key, Store);
 delete_sandbox(Number, Store) ->
     case delete(name(Number, ".sandbox"), Store) of
         ok -> _ = delete_state(Number, Store), ok;
         {error, Reason} -> {error, Reason}
     end.
 
--spec put_state(pos_integer(), quorate:version(), binary(), store()) -> ok | {error, term()}.
-put_state(Number, Version, Bytes, Store) -> write(name(Number, ".state"), {Version, Bytes}, Store).
+-spec put_state(key(), quorate:version(), binary(), store()) -> ok | {error, term()}.
+put_state({memory, _} = Key, Version, Bytes, #store{memory = Table}) ->
+    true = ets:insert(Table, {Key, {Version, Bytes}}),
+    ok;
+put_state(Number, Version, Bytes, Store) ->
+    write(name(Number, ".state"), {Version, Bytes}, Store).
 
--spec state(pos_integer(), store()) -> {ok, {quorate:version(), binary()}} | {error, term()}.
-state(Number, #store{dir = Dir}) -> read(filename:join(Dir, name(Number, ".state"))).
+-spec state(key(), store()) -> {ok, {quorate:version(), binary()}} | {error, term()}.
+state({memory, _} = Key, #store{memory = Table}) ->
+    case ets:lookup(Table, Key) of
+        [{_, State}] -> {ok, State};
+        [] -> {error, not_found}
+    end;
+state(Number, #store{dir = Dir}) ->
+    read(filename:join(Dir, name(Number, ".state"))).
 
--spec delete_state(pos_integer(), store()) -> ok | {error, term()}.
+-spec delete_state(key(), store()) -> ok | {error, term()}.
+delete_state({memory, _} = Key, #store{memory = Table}) -> true = ets:delete(Table, Key), ok;
 delete_state(Number, Store) -> delete(name(Number, ".state"), Store).
 
 %% @doc Returns the configuration that the directory had when it was opened.
@@ -146,7 +172,7 @@ locked({ok, Lock}, Kind, Dir) ->
              || N <- Numbers(".state") -- Numbers(".sandbox")],
         Last = lists:max([wall_epoch(), Epoch | Numbers(".sandbox")]),
         {ok, #store{dir = Dir, syncs = Kind =:= durable, lock = Lock, epoch = Last,
-                    reserved = Last, config = Config}, Sandboxes}
+                    reserved = Last, config = Config, memory = ets:new(?MODULE, [])}, Sandboxes}
     catch
         throw:{Path, Reason} ->
             ok = quorate_local_lock:release(Lock),

@@ -15,6 +15,8 @@
 -define(OUTBOX, '$outbox').
 %% In the dictionaries of a server's process and of its tasks.
 -define(IDENTITY, '$quorate_server_identity').
+%% quorate_explore_hooks:is_explored/0, without the cost of a function call for each request.
+-define(IS_EXPLORED, (get('$quorate_explore') =/= undefined)).
 
 %% With these reasons a server exits after it has answered every request that it has read. So a
 %% caller that sees one of them knows that its request didn't run.

@@ -159,4 +159,10 @@ try no_record_is_no_state c_src/node/workers/seals.c \
     old_files_SUITE old_states_are_lost
 try progress_ignored c_src/node/membership/progress.c 's/ && start < known->stored/ \&\& start == UINT64_MAX/' \
     old_files_SUITE one_old_volume_without_eviction
+try last_message_taken_again erl/server/messages/quorate_server_receiver.erl \
+    's/when Number =< Last ->/when Number < Last ->/' \
+    explore_SUITE messages_arrive_once
+try step_answered_before_its_write erl/server/jobs/quorate_server_steps.erl \
+    's/Open = quorate_server_batch:open(\(.*\)),$/Open = \1,/' \
+    explore_SUITE saved_steps_stay
 conclude

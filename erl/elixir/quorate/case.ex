@@ -68,6 +68,9 @@ defmodule Quorate.Case do
 
   @doc false
   @spec __set_up__(keyword(), map()) :: (() -> :ok)
+  # Each schedule of Quorate.Explore has its keys and its clock already.
+  def __set_up__(_options, %{quorate_explore: :inside}), do: fn -> :ok end
+
   def __set_up__(options, tags) do
     flags = for {key, name} <- @flags, flag?(key, Map.get(tags, key, options[key])), do: name
     clean_up = __isolate__(options[:clock], tags[:clock], flags)
@@ -164,7 +167,12 @@ defmodule Quorate.Case do
   """
   @spec await_tasks(pos_integer()) :: :ok
   def await_tasks(timeout \\ @wait_ms) do
-    case :quorate_server_clock.await_tasks(timeout) do
+    result =
+      if explored?(),
+        do: :quorate_explore.await_tasks(),
+        else: :quorate_server_clock.await_tasks(timeout)
+
+    case result do
       :ok -> :ok
       {:error, {:busy, ids}} -> raise still_working(ids, timeout)
       {:error, {:failing, id, work}} -> raise failing(id, work)
@@ -180,7 +188,9 @@ defmodule Quorate.Case do
   """
   @spec advance(non_neg_integer()) :: :ok
   def advance(ms) do
-    with {:error, reason} <- :quorate_server_clock.advance(ms),
+    clock = if explored?(), do: :quorate_explore, else: :quorate_server_clock
+
+    with {:error, reason} <- clock.advance(ms),
          do: raise("the clock of the servers could not be advanced: #{inspect(reason)}")
   end
 
@@ -222,6 +232,8 @@ defmodule Quorate.Case do
     ok!(Quorate.replicate_state(id, ok!(Quorate.sandbox(id), id).epoch, value), id)
     :ok
   end
+
+  defp explored?, do: :quorate_explore_hooks.is_explored(:quorate_server_table.scope())
 
   defp flag?(_key, value) when value in [nil, true, false], do: value
 

@@ -39,6 +39,7 @@
                meta :: map(),
                until :: integer(),
                traceparent = none :: term(),
+               has_turn = false :: boolean(),
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
                %% How `not_found' is established. `guess': the nearest member's answer suffices,
                %% since the creation checks it. `check': the answer has to be certain.
@@ -117,7 +118,13 @@ from_server(#call{body = {cast, _}} = Call) ->
 from_server(#call{address = #{id := Id}, until = Until} = Call) ->
     quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end).
 
-%% Runs a request inside its telemetry span and its trace span.
+%% Runs a request inside its telemetry span and its trace span. In a test it may first have to
+%% wait for its turn.
+observed(Name, #call{address = #{scope := Scope} = Address, has_turn = false} = Call)
+  when Scope =/= <<>> ->
+    quorate_explore_hooks:request(Address, Call#call.body, Call#call.meta, fun(Waited) ->
+        observed(Name, Call#call{has_turn = true, until = Call#call.until + Waited})
+    end);
 observed(Name, #call{address = Address, body = Body} = Call) ->
     case quorate_telemetry_handlers:any() of
         true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call) end);

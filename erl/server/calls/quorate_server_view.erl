@@ -24,8 +24,11 @@
 -spec peek(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
 peek(Server, Options) ->
     case prepare(Server, Options, #{}) of
-        {ok, #{module := Module} = Address, #{timeout := Ms}} -> peek(vsn(Module), Address, Ms);
-        {error, Reason} -> {error, Reason}
+        {ok, #{module := Module} = Address, #{timeout := Ms}} ->
+            quorate_explore_hooks:request(Address, peek, #{},
+                                          fun(_) -> peek(vsn(Module), Address, Ms) end);
+        {error, Reason} ->
+            {error, Reason}
     end.
 
 %% @doc Returns whether a server has a saved state. Runs none of its code.

@@ -19,7 +19,7 @@
 %% @doc Calls the function of a job, in the task of its run.
 -spec attempt({module(), atom(), [term()]}, timeout()) -> term().
 attempt({Module, Function, Args}, Timeout) ->
-    ok = watch(Timeout),
+    ok = watch(quorate_explore_hooks:timeout(Timeout)),
     try apply(Module, Function, Args)
     catch throw:{?SNOOZE, _} = Snooze -> Snooze
     end.
@@ -147,7 +147,9 @@ without_arguments(Stack) ->
 execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} = Run) ->
     Call = fun() -> call(Fun, idempotency_key(Id, Key), SavesError) end,
     try
-        {{Kind, Term} = Outcome, HasEvents} = quorate_server_run:in_step(Run, Call),
+        {{Kind, Term} = Outcome, HasEvents} =
+            quorate_explore_hooks:step(Run#run.id, Name,
+                                       fun() -> quorate_server_run:in_step(Run, Call) end),
         erlang:external_size(Term) =< quorate_server_outbox:size_max()
             orelse fail({step_too_large, Name}),
         case save({save, Key, {Kind, quorate_untrusted:encode(Term), HasEvents}}, Run,

@@ -55,9 +55,11 @@ add({send, Id, To, Bytes, Max}, Server) ->
 -spec start({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
 start({{send, Receiver, Stream} = Key, Queue}, #server{id = Id, epoch = Epoch} = Server) ->
     #{to := To, messages := [First | _] = All, failures := Failures} = Queue,
+    IsAlone = Failures > 0 orelse is_map_key(has_refused, Queue)
+        orelse quorate_explore_hooks:is_explored(),
     Messages = case has_no_attempt_left(Queue, Server) andalso takes_back(Server) of
                    true -> [{quorate_outbox:message_number(First), refuse}];
-                   false when Failures > 0; is_map_key(has_refused, Queue) -> take([First], 1, 0);
+                   false when IsAlone -> take([First], 1, 0);
                    false -> take(All, ?DELIVERY_COUNT, ?DELIVERY_BYTES)
                end,
     {Module, ToKey} = quorate_etf:decode(To),
@@ -65,8 +67,9 @@ start({{send, Receiver, Stream} = Key, Queue}, #server{id = Id, epoch = Epoch} =
                          scope => quorate_server_table:scope()},
                  sender => {Id, Stream}, epoch => Epoch, messages => Messages,
                  timeout => ?TIMEOUT_MS bsl min(Failures, 4)},
-    quorate_server_outbox:spawn_attempt(fun() -> (quorate_host:delivery()):deliver(Delivery) end,
-                                        Key, [Number || {Number, _} <- Messages], Server).
+    Deliver = fun() -> (quorate_host:delivery()):deliver(Delivery) end,
+    Attempt = fun() -> quorate_explore_hooks:delivery(Delivery, Deliver) end,
+    quorate_server_outbox:spawn_attempt(Attempt, Key, [Number || {Number, _} <- Messages], Server).
 
 %% @doc Notes the end of the delivery of these messages. The receipt has the `last' message that the
 %% receiver has taken or `refused', and why it has stopped there: its outbox is full (`waits_for'),

@@ -177,6 +177,7 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
     case write(Server) of
         {ok, Store} ->
             ok = quorate_server_table:put_empty(Id, quorate_server_value:is_empty(Store)),
+            ok = quorate_explore_hooks:saved(),
             ok = quorate_server_feed:committed(Store, Server),
             lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
                           lists:reverse(Replies)),

@@ -67,6 +67,7 @@ report(What, Context, Exception) ->
     logger:error("quorate: ~ts of server ~ts failed~ts~n~ts",
                  [What, quorate_log:text(Id), sequel(What, Context), describe(Exception)],
                  #{crash_reason => crash_reason(quorate_server_mistakes:hide_state(Exception))}),
+    ok = quorate_explore_hooks:note({raised, What, Exception}),
     (quorate_host:worker()):count_exception(What, Exception).
 
 %% @doc Returns the result of a callback in one form. Raises `bad_return' for an invalid one.
@@ -101,7 +102,9 @@ start_task(What, About, Fun) ->
                        _ = put(?IDENTITY, Identity),
                        _ = put('$process_label', {What, Label}),
                        ok = quorate_server_table:adopt_scope(Scope),
-                       Server ! {?MODULE, self(), task_result(run(What, Context, Fun))}
+                       Run = fun() -> task_result(run(What, Context, Fun)) end,
+                       Server ! {?MODULE, self(),
+                                 quorate_explore_hooks:task(Scope, What, About, Run)}
                end).
 
 %% @doc In the task of a job that is about to exit without returning: closes its spans, and reports
@@ -110,7 +113,7 @@ start_task(What, About, Fun) ->
 end_task(Server, Value) ->
     ok = quorate_server_telemetry:end_job(),
     ok = quorate_trace:end_job(),
-    Server ! {?MODULE, self(), {ok, Value}},
+    Server ! {?MODULE, self(), quorate_explore_hooks:end_run({ok, Value})},
     true = unlink(Server),
     ok.
 
@@ -169,7 +172,7 @@ callers(Callers) -> Callers.
 is_users({Module, _, _, _}) ->
     not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
                               quorate_server_value, quorate_server_telemetry,
-                              quorate_server_tasks]);
+                              quorate_server_tasks, quorate_explore_hooks]);
 is_users(_) ->
     true.
 

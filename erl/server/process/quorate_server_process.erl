@@ -56,6 +56,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = quorate_server_callback:become(Id, Module, Key, Scope),
     ok = quorate_server_nested:become_server(Id),
     ok = quorate_server_table:adopt_scope(Scope),
+    ok = quorate_explore_hooks:join(Scope, {server, Arguments#{id => Id}, Parent}),
     Store = quorate_server_value:new(Context),
     %% The last write of a crashed process may still arrive. A newer write supersedes it.
     %% So after a restart `must_write' holds back all replies until that write.
@@ -120,6 +121,10 @@ await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
     Server = keep_awake(IsWorking, Before),
     HasRung = quorate_server_timers:has_rung(Server),
     ok = quorate_server_idle:waits(IsWorking, Server),
+    case ?IS_EXPLORED of
+        true -> quorate_explore_hooks:idle((Server#server.data)#data.store);
+        false -> ok
+    end,
     receive
         Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
     after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
@@ -129,8 +134,10 @@ await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
         end
     end.
 
+%% In an explored test, what shares a write must not depend on the time.
 next_for_batch(#batch{count = Count, began = Began}) ->
-    case Count < ?BATCH_MAX andalso quorate_deadline:now_ms() - Began < ?BATCH_MS of
+    case Count < ?BATCH_MAX andalso quorate_deadline:now_ms() - Began < ?BATCH_MS
+        andalso not ?IS_EXPLORED of
         true -> next_message();
         false -> none
     end.
@@ -378,7 +385,7 @@ fire_due(Left, Until, Before) ->
     case quorate_server_timers:next_due(Before) of
         {Name, Timer} ->
             {Began, Server} = begin_timer(Name, Timer, Before),
-            case Began =:= ok andalso quorate_deadline:now_ms() < Until of
+            case Began =:= ok andalso quorate_deadline:now_ms() < Until andalso not ?IS_EXPLORED of
                 true -> fire_due(Left - 1, Until, Server);
                 false -> settle(Server)
             end;
@@ -470,7 +477,11 @@ callback(Callback, Args, Meta, Before) ->
 %% is unknown.
 run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, State}}} = Before) ->
     Run = fun() ->
-                  Returned = apply(Module, Callback, Args ++ [State]),
+                  Returned = case ?IS_EXPLORED of
+                                 false -> apply(Module, Callback, Args ++ [State]);
+                                 true ->
+                                     quorate_explore_hooks:callback(Module, Callback, Args, State)
+                             end,
                   Checked = quorate_server_callback:result(Module, Callback, Returned),
                   quorate_server_outbox:prepare(Module, Checked)
           end,

@@ -231,7 +231,7 @@ timer({cancel, _}, _) ->
 change(Name, Change, Server) -> quorate_server_batch:change_timers(#{Name => Change}, Server).
 
 %% Sets the alarm. A manual clock doesn't reach a timer by waiting, so the alarm then waits its
-%% longest.
+%% longest. In an explored test the scheduler also says when a timer that is due may fire.
 start(At, Ms, #server{alarm = Alarm, options = #{sleep_after := SleepAfter}} = Server) ->
     _ = case Alarm of
             #alarm{timer = Earlier} -> erlang:cancel_timer(Earlier);
@@ -241,7 +241,8 @@ start(At, Ms, #server{alarm = Alarm, options = #{sleep_after := SleepAfter}} = S
                infinity -> ?LOOK_MS;
                _ -> 2 * SleepAfter + ?LOOK_MS
            end,
-    Wait = case Ms > 0 andalso At =/= paused andalso quorate_server_table:is_manual() of
+    Wait = case At =/= paused andalso quorate_server_table:is_manual()
+               andalso (Ms > 0 orelse quorate_explore_hooks:is_explored()) of
                true -> Look;
                false -> min(Ms, Look)
            end,

@@ -9,7 +9,7 @@
 %% The wait is limited, since a test may also block a projection on purpose.
 -module(quorate_server_interrupt).
 
--export([crash/1, await_queries/1, await_projection/1]).
+-export([crash/1, await_queries/1, await_projection/1, is_in_query/1]).
 
 %% Together about three seconds. Looks are counted, so that a stalled machine doesn't use them up.
 -define(LOOKS, 600).
@@ -37,6 +37,16 @@ await_projection(Pid) ->
         true -> await_exit(Pid, ?LOOKS);
         false -> ok
     end.
+
+%% @doc Unlike `current_stacktrace', a backtrace has all frames, and so a transaction around deep
+%% calls.
+-spec is_in_query(pid()) -> boolean().
+is_in_query(Pid) ->
+    has_database() andalso
+        case process_info(Pid, backtrace) of
+            {backtrace, Text} -> binary:match(Text, <<" ('Elixir.DBConnection">>) =/= nomatch;
+            undefined -> false
+        end.
 
 %% Internals
 
@@ -88,7 +98,7 @@ resume(Pid) ->
     catch error:badarg -> false
     end.
 
-is_busy(Pid) -> is_projection(Pid) orelse has_database() andalso is_in_query(Pid).
+is_busy(Pid) -> is_projection(Pid) orelse is_in_query(Pid).
 
 is_projection(Pid) ->
     case process_info(Pid, dictionary) of
@@ -102,10 +112,3 @@ is_projection(Pid) ->
     end.
 
 has_database() -> erlang:module_loaded('Elixir.DBConnection').
-
-%% Unlike `current_stacktrace', this text has all frames, and so a transaction around deep calls.
-is_in_query(Pid) ->
-    case process_info(Pid, backtrace) of
-        {backtrace, Text} -> binary:match(Text, <<" ('Elixir.DBConnection">>) =/= nomatch;
-        undefined -> false
-    end.

@@ -4,9 +4,6 @@ defmodule Assistant.Chat do
   use Quorate.Server
   alias Assistant.{Account, Mock}
 
-  # The most that one answer can cost.
-  @max_tokens 200
-
   defstruct [:key, :current, turns: []]
 
   @impl true
@@ -15,7 +12,7 @@ defmodule Assistant.Chat do
   @impl true
   def handle_call({:ask, tenant, prompt}, _from, %{current: nil} = chat) do
     turn = %{number: length(chat.turns) + 1, tenant: tenant, prompt: prompt}
-    reserve = {:send, {Account, tenant}, {:reserve, chat.key, turn.number, @max_tokens}}
+    reserve = {:send, {Account, tenant}, {:reserve, chat.key, turn.number, max_tokens()}}
     {:reply, :ok, %{chat | current: turn}, [reserve]}
   end
 
@@ -55,8 +52,11 @@ defmodule Assistant.Chat do
         show({:tool, call, result})
       end
 
-    results ++ Enum.map(Mock.stream(prompt, results, @max_tokens), &show({:token, &1}))
+    results ++ Enum.map(Mock.stream(prompt, results, max_tokens()), &show({:token, &1}))
   end
+
+  # The most that one answer can cost.
+  defp max_tokens, do: Application.get_env(:assistant, :max_tokens, 200)
 
   defp show(event) do
     Quorate.Server.publish(event, keep: true)

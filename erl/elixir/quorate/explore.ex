@@ -1,0 +1,191 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Explore do
+  @moduledoc """
+  Runs a test in every order of events with up to a number of faults, such as a delayed message or
+  a crash, and tells the story of the first order that fails.
+
+      defmodule Shop.OrderTest do
+        use Quorate.Case, async: true
+        import Quorate.Explore
+
+        explore "the last item is sold once", faults: 2 do
+          Shop.Stock.add("lamp", 1)
+          concurrently([fn -> Shop.Order.place(1, "lamp") end, fn -> Shop.Order.place(2, "lamp") end])
+          assert Enum.count([1, 2], &(Shop.Order.status(&1) == :paid)) <= 1
+        end
+      end
+
+  One such order is a *schedule*. Each schedule is like a test of its own: it has a new process, new
+  keys and a manual clock, and runs the module's `setup` and `on_exit` callbacks. So it also has its
+  own mocks and its own SQL sandbox. The servers are the real ones, in local mode.
+
+  [Exploring schedules](exploring.md) explains the faults, and follows a bug from its report to its
+  fix. In Erlang, use `:quorate_explore`.
+  """
+
+  @compile {:no_warn_undefined, [ExUnit, ExUnit.AssertionError, ExUnit.OnExitHandler]}
+  @on_exit_ms 60_000
+
+  @doc """
+  Defines a test that runs its body in every schedule, those with the fewest faults first.
+
+  A schedule fails if the body raises, if a callback, a task, a job or a projection raises, or if
+  work can never finish. Otherwise the test prints what it has covered. It has the tag `:explore`.
+  As with `ExUnit.Case.test/3`, a pattern for the context may precede the block.
+
+  ## Options
+
+    * `:faults` - the most faults in one schedule. The default is 1.
+    * `:budget` - stops after this many milliseconds, or `:infinity`. The default is 30,000.
+    * `:seed` - the order of the schedules with the same number of faults. The default is ExUnit's
+      seed, so that runs whose budget ends cover different schedules.
+    * `:replay` - runs only this schedule, given as the text from a report.
+    * `:allow` - the exceptions that the servers' code may raise: a list of their modules, or a
+      function that gets the exception, or `{:exit, reason}` or `{:throw, value}`.
+    * `:without` - kinds of faults to leave out: `:delay`, `:crash`, `:sleep`, `:timer`, `:fail` and
+      `:repeat`.
+    * `:interrupt_calls` - if `true`, a crash may also make a call of the test itself fail.
+    * `:timeout` - a schedule fails if nothing happens for this many milliseconds. The default is
+      10,000.
+    * `:max_events` - a schedule fails after this many events. The default is 10,000.
+  """
+  defmacro explore(name, options \\ [], block) do
+    case options do
+      {:%{}, _, _} -> define(name, [], options, block)
+      _ -> define(name, options, quote(do: _), block)
+    end
+  end
+
+  @doc "As `explore/3`, with a pattern for the context."
+  defmacro explore(name, options, context, block), do: define(name, options, context, block)
+
+  @doc """
+  Runs each function in a process of its own, as clients of the servers, and returns their results.
+
+  It returns once the functions have returned and the servers have finished all their tasks, jobs,
+  messages and projections. It raises if a function does. Only for the body of `explore/3`.
+  """
+  @spec concurrently([(() -> result)]) :: [result] when result: term()
+  def concurrently(functions) do
+    unless :quorate_explore_hooks.is_explored(:quorate_server_table.scope()),
+      do: raise("concurrently/1 works only in the body of explore/3")
+
+    :quorate_explore.concurrently(functions)
+  end
+
+  defp define(name, options, pattern, block) do
+    {body, rest} = Keyword.pop!(block, :do)
+
+    {inline, clauses} =
+      Enum.split_with(rest, fn {key, _} -> key not in ~w(rescue catch after)a end)
+
+    body = if clauses == [], do: body, else: quote(do: try(unquote([do: body] ++ clauses)))
+
+    quote do
+      require ExUnit.Case
+
+      unless Module.has_attribute?(__MODULE__, :quorate_explores) do
+        Module.put_attribute(__MODULE__, :quorate_explores, true)
+        @before_compile Quorate.Explore
+      end
+
+      @tag explore: true, quorate_explore: :outside, timeout: :infinity
+      ExUnit.Case.test unquote(name), context do
+        options = unquote(options) ++ unquote(inline)
+        Quorate.Explore.__run__(context, options, fn unquote(pattern) -> unquote(body) end)
+      end
+    end
+  end
+
+  # The `setup` callbacks run in each schedule instead of around them. ExUnit has no public way to
+  # do that, and a SQL sandbox or a named process can exist only once.
+  @doc false
+  defmacro __before_compile__(_env) do
+    quote do
+      defoverridable __ex_unit__: 2
+      def __ex_unit__(:setup, %{quorate_explore: :outside} = context), do: context
+      def __ex_unit__(kind, context), do: super(kind, context)
+    end
+  end
+
+  @doc false
+  @spec __run__(map(), keyword(), (map() -> term())) :: :ok
+  def __run__(%{module: module} = context, options, body) do
+    setup = fn ->
+      :ok = ExUnit.OnExitHandler.register(self())
+
+      module.__ex_unit__(
+        :setup,
+        Map.merge(context, %{quorate_explore: :inside, test_pid: self()})
+      )
+    end
+
+    options =
+      %{seed: ExUnit.configuration()[:seed] || 0}
+      |> Map.merge(Map.new(options))
+      |> Map.update(:allow, allow([]), &allow/1)
+      |> Map.merge(%{setup: setup, cleanup: &run_on_exit/1})
+
+    case run(body, options) do
+      {:ok, _} = result ->
+        name = String.replace_prefix("#{context.test}", "test ", "")
+        IO.puts("\nexplore #{inspect(name)}: #{:quorate_explore.format(result)}")
+
+      {:error, failure} ->
+        report(failure)
+    end
+  end
+
+  defp run(body, options) do
+    :quorate_explore.run(body, options)
+  catch
+    :error, :not_local_mode ->
+      raise "explore/3 needs Quorate in local mode; start the application :quorate on a node " <>
+              "without a name, or run these tests with --exclude explore"
+
+    :error, {:badarg, {:unknown_option, key}} ->
+      raise ArgumentError, "explore/3 has no option #{inspect(key)}"
+
+    :error, {:badarg, key} ->
+      raise ArgumentError, "invalid option of explore/3: #{inspect([{key, options[key]}])}"
+  end
+
+  defp allow(modules) when is_list(modules),
+    do: allow(&(is_exception(&1) and &1.__struct__ in modules))
+
+  defp allow(fun) when is_function(fun, 1) do
+    fn kind, reason, stack ->
+      try do
+        !!fun.(exception(kind, reason, stack))
+      rescue
+        FunctionClauseError -> false
+      end
+    end
+  end
+
+  defp allow(other), do: other
+
+  # The second clause is the exit of a linked task that has raised.
+  defp exception(:error, reason, stack), do: Exception.normalize(:error, reason, stack)
+  defp exception(:exit, {error, stack}, _) when is_exception(error) and is_list(stack), do: error
+  defp exception(kind, reason, _stack), do: {kind, reason}
+
+  defp run_on_exit(pid) do
+    with {kind, reason, stack} <- ExUnit.OnExitHandler.run(pid, @on_exit_ms),
+         do: :erlang.raise(if(kind in [:error, :throw], do: kind, else: :exit), reason, stack)
+  end
+
+  # ExUnit shows the code and the two sides of a failed assertion below the story.
+  @spec report(:quorate_explore.failure()) :: no_return()
+  defp report(
+         %{cause: {_, :error, %{__struct__: ExUnit.AssertionError} = error, stack}} = failure
+       ) do
+    story = IO.chardata_to_string(:quorate_explore_story.failure(failure))
+    reraise %{error | message: story <> "\n" <> to_string(error.message)}, stack
+  end
+
+  defp report(failure) do
+    message = :quorate_explore.format({:error, failure})
+    reraise ExUnit.AssertionError, [message: message], []
+  end
+end

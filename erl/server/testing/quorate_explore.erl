@@ -1,0 +1,296 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Runs a test of servers in every schedule with up to a number of faults, and tells the story
+%% of the first schedule that fails. It needs local mode. The guide "Exploring schedules" explains
+%% the faults and the options; `Quorate.Explore' is the same for ExUnit.
+%%
+%% ```
+%% never_overdrawn(_Config) ->
+%%     quorate_explore:explore(fun() ->
+%%         ok = account:top_up(1, 5),
+%%         quorate_explore:concurrently([fun() -> order:place(1, 3) end,
+%%                                       fun() -> order:place(2, 3) end]),
+%%         ?assert(account:credit(1) >= 0)
+%%     end, #{faults => 2}).
+%% '''
+%%
+%% Each schedule runs the function in a new process, with keys and a clock of its own.
+-module(quorate_explore).
+
+-export([explore/2, run/2, format/1, concurrently/1, await_tasks/0, advance/1]).
+
+-export_type([body/0, options/0, coverage/0, failure/0, cause/0]).
+
+-type body() :: fun(() -> term()) | fun((Context :: term()) -> term()).
+%% A function with an argument gets the result of `setup'.
+-type options() :: #{faults => non_neg_integer(),
+                     budget => timeout(),
+                     seed => integer(),
+                     replay => unicode:chardata(),
+                     without => [delay | crash | sleep | timer | fail | repeat],
+                     interrupt_calls => boolean(),
+                     allow => fun((error | exit | throw, term(), erlang:stacktrace()) -> boolean()),
+                     timeout => pos_integer(),
+                     max_events => pos_integer(),
+                     setup => fun(() -> Context :: term()),
+                     cleanup => fun((Test :: pid()) -> term())}.
+%% `setup' runs without faults in the process of each schedule, and `cleanup' in the caller after
+%% that process has exited.
+-type coverage() :: #{schedules := pos_integer(), faults := non_neg_integer(),
+                      repeated := non_neg_integer(),
+                      partial => {Done :: non_neg_integer(), Total :: non_neg_integer()},
+                      replayed => binary()}.
+%% All schedules with up to `faults' faults hold. `partial': the budget has ended among those with
+%% one more. `repeated' counts the runs that differed from an earlier run of the same events.
+-type failure() :: #{cause := cause(), replay := binary(), faults := non_neg_integer(),
+                     schedules := pos_integer(), recurs := boolean(), story := [term()]}.
+%% {@link format/1} words the story.
+-type cause() :: {Where :: test | tuple(), error | exit | throw, term(), erlang:stacktrace()}
+               | {stuck, Ms :: pos_integer(), Unfinished :: [term()]}
+               | {endless, Events :: pos_integer(), Unfinished :: [term()]}
+               | {not_deterministic, term(), term()} | no_such_schedule.
+
+-record(search, {body :: body(),
+                 options :: options(),
+                 until :: quorate_deadline:deadline() | infinity,
+                 places = #{} :: quorate_explore_watch:places(),
+                 schedules = 0 :: non_neg_integer(),
+                 repeated = 0 :: non_neg_integer(),
+                 %% The schedules of this level that can take a further fault, and in how many ways.
+                 next = [] :: [{quorate_explore_schedule:plan(), pos_integer()}]}).
+
+%% A stall of the machine can make one run differ, but hardly so many in a row.
+-define(TRIES, 3).
+
+%% @doc As {@link run/2}, for a test case: prints the result, and raises after a failure.
+-spec explore(body(), options()) -> ok.
+explore(Body, Options) ->
+    Result = run(Body, Options),
+    io:format("~ts~n", [format(Result)]),
+    case Result of
+        {ok, _} -> ok;
+        {error, Failure} -> error({schedule_failed, maps:with([cause, replay], Failure)})
+    end.
+
+%% @doc Explores the schedules, those with the fewest faults first. Raises `{badarg, Option}' for a
+%% wrong option, and `not_local_mode' in a cluster.
+-spec run(body(), options()) -> {ok, coverage()} | {error, failure()}.
+run(Body, Given) when is_function(Body, 0); is_function(Body, 1) ->
+    #{budget := Budget} = Options = options(Given),
+    case quorate:status() of
+        #{mode := local} -> ok;
+        _ -> error(not_local_mode)
+    end,
+    ok = quorate_explore_watch:prepare(),
+    _ = logger:add_primary_filter(?MODULE, {fun quorate_explore_hooks:filter_log/2, none}),
+    Until = case Budget of infinity -> infinity; _ -> quorate_deadline:in(Budget) end,
+    Search = #search{body = Body, options = Options, until = Until},
+    try
+        case Options of
+            #{replay := Text} -> replay(quorate_explore_faults:decode(Text), ?TRIES, Search);
+            #{} -> {Result, Next} = attempt([], Search), levels(0, count([], Result, Next))
+        end
+    catch
+        throw:{?MODULE, Failure} -> {error, Failure}
+    end.
+
+%% @doc Returns a result of {@link run/2} as text.
+-spec format({ok, coverage()} | {error, failure()}) -> binary().
+format({ok, Coverage}) ->
+    binary(quorate_explore_story:coverage(Coverage));
+format({error, #{cause := Cause} = Failure}) ->
+    binary([quorate_explore_story:failure(Failure), $\n, quorate_explore_story:cause(Cause)]).
+
+%% @doc Runs each function in a process of its own, as clients of the servers. Returns their results
+%% once they have returned and the servers have finished their work. Raises if one of them does.
+-spec concurrently([fun(() -> Result)]) -> [Result].
+concurrently(Functions) when is_list(Functions) ->
+    Scope = scope(),
+    Test = self(),
+    Callers = [Test | case get('$callers') of undefined -> []; Known -> Known end],
+    Tag = make_ref(),
+    Pids = [spawn_link(fun() -> Test ! {Tag, self(), client(Number, Fun, Scope, Callers)} end)
+            || {Number, Fun} <- lists:enumerate(Functions)],
+    Results = maps:from_list([result(Tag) || _ <- Pids]),
+    ok = await_tasks(),
+    [map_get(Pid, Results) || Pid <- Pids].
+
+%% @doc Waits until the servers have finished their tasks, jobs, messages and projections.
+-spec await_tasks() -> ok.
+await_tasks() -> quorate_explore_hooks:pass(scope(), await).
+
+%% @doc Moves the clock of the servers. Timers fire in order, and their work runs on the way.
+-spec advance(non_neg_integer()) -> ok.
+advance(Ms) when is_integer(Ms), Ms >= 0 -> quorate_explore_hooks:pass(scope(), {advance, Ms}).
+
+%% Internals: in the test
+
+scope() ->
+    Scope = quorate_server_table:scope(),
+    quorate_explore_hooks:is_explored(Scope) orelse error(not_in_explore),
+    Scope.
+
+client(Number, Fun, Scope, Callers) ->
+    _ = put('$callers', Callers),
+    ok = quorate_explore_hooks:pass(Scope, {client, Number}),
+    try {ok, Fun()}
+    catch Class:Reason:Stack -> {Class, Reason, Stack}
+    end.
+
+result(Tag) ->
+    receive
+        {Tag, Pid, {ok, Value}} -> {Pid, Value};
+        {Tag, _, {Class, Reason, Stack}} -> erlang:raise(Class, Reason, Stack)
+    end.
+
+%% Internals: options
+
+options(Given) when is_list(Given) ->
+    options(maps:from_list(Given));
+options(Given) ->
+    maps:foreach(fun(Key, Value) -> is_valid(Key, Value) orelse error({badarg, Key}) end, Given),
+    maps:merge(#{faults => 1, budget => 30000, seed => 0, without => [], interrupt_calls => false,
+                 allow => fun(_, _, _) -> false end, timeout => 10000, max_events => 10000,
+                 setup => fun() -> ok end, cleanup => fun(_) -> ok end}, Given).
+
+is_valid(faults, Count) -> is_integer(Count) andalso Count >= 0;
+is_valid(budget, Ms) -> Ms =:= infinity orelse is_valid(timeout, Ms);
+is_valid(seed, Seed) -> is_integer(Seed);
+is_valid(replay, Text) -> quorate_explore_faults:decode(Text) =/= error;
+is_valid(without, Kinds) ->
+    is_list(Kinds) andalso lists:usort(Kinds) -- [delay, crash, sleep, timer, fail, repeat] =:= [];
+is_valid(interrupt_calls, Flag) -> is_boolean(Flag);
+is_valid(allow, Fun) -> is_function(Fun, 3);
+is_valid(timeout, Ms) -> is_integer(Ms) andalso Ms > 0;
+is_valid(max_events, Count) -> is_integer(Count) andalso Count > 0;
+is_valid(setup, Fun) -> is_function(Fun, 0);
+is_valid(cleanup, Fun) -> is_function(Fun, 1);
+is_valid(Key, _) -> error({badarg, {unknown_option, Key}}).
+
+binary(Text) -> <<_/binary>> = unicode:characters_to_binary(Text).
+
+%% Internals: the search
+
+replay({ok, Plan} = Decoded, Tries, Before) ->
+    case attempt(Plan, Before) of
+        {#{outcome := ok}, _} ->
+            {ok, #{schedules => 1, faults => 0, repeated => 0,
+                   replayed => quorate_explore_faults:encode(Plan)}};
+        {_, Search} when Tries > 1 -> replay(Decoded, Tries - 1, Search);
+        {Result, Search} -> fail(no_such_schedule, Plan, Result, false, Search)
+    end.
+
+%% All schedules with this many faults hold. Each of the next level adds a fault to one of them,
+%% after its last fault.
+levels(Faults, #search{options = #{faults := Max}, next = Next} = Search)
+  when Faults =:= Max; Next =:= [] ->
+    {ok, coverage(Max, Search)};
+levels(Faults, #search{next = Parents, schedules = Before} = Search) ->
+    case expand_all(shuffle(lists:reverse(Parents), Search), Search#search{next = []}) of
+        {complete, Next} ->
+            levels(Faults + 1, Next);
+        {budget, #search{schedules = Count} = Next} ->
+            Total = lists:sum([Ways || {_, Ways} <- Parents]),
+            {ok, (coverage(Faults, Next))#{partial => {Count - Before, Total}}}
+    end.
+
+coverage(Faults, #search{schedules = Count, repeated = Repeated}) ->
+    #{schedules => Count, faults => Faults, repeated => Repeated}.
+
+expand_all([], Search) ->
+    {complete, Search};
+expand_all([{Plan, _} | Rest], Before) ->
+    case expand(Plan, ?TRIES, Before) of
+        {complete, Search} -> expand_all(Rest, Search);
+        Stopped -> Stopped
+    end.
+
+%% The parent runs again, so that only plans are kept. Each child must begin as this run did.
+expand(Plan, Tries, Before) ->
+    {#{points := Points} = Parent, Search} = attempt(Plan, Before),
+    Outcome = case Parent of
+                  #{outcome := ok} ->
+                      children(shuffle(further(Plan, Points), Search), Points, Search);
+                  #{outcome := diverged} ->
+                      {differs, {not_deterministic, none, last_line(Points)}, Search}
+              end,
+    case Outcome of
+        {differs, _, #search{repeated = Repeated, places = Places}} when Tries > 1 ->
+            expand(Plan, Tries - 1, Search#search{repeated = Repeated + 1, places = Places});
+        {differs, Cause, Last} -> fail(Cause, Plan, Parent, false, Last);
+        _ -> Outcome
+    end.
+
+children([], _, Search) ->
+    {complete, Search};
+children([Plan | Rest], Expected, #search{until = Until} = Before) ->
+    case quorate_deadline:now_ms() < Until of
+        true ->
+            case child(Plan, Expected, ?TRIES, Before) of
+                {ok, Search} -> children(Rest, Expected, Search);
+                Differs -> Differs
+            end;
+        false ->
+            {budget, Before}
+    end.
+
+child(Plan, Expected, Tries, Before) ->
+    {#{points := Points} = Result, #search{repeated = Repeated} = Search} = attempt(Plan, Before),
+    {At, _} = lists:last(Plan),
+    case difference(lists:sublist(Expected, At + 1), Points) of
+        none -> {ok, count(Plan, Result, Search)};
+        _ when Tries =:= ?TRIES ->
+            child(Plan, Expected, Tries - 1, Search#search{repeated = Repeated + 1});
+        Cause -> {differs, Cause, Search}
+    end.
+
+difference([], _) -> none;
+difference([{Shape, Faults, _} | Expected], [{Shape, Faults, _} | Points]) ->
+    difference(Expected, Points);
+difference([{_, _, First} | _], Points) ->
+    {not_deterministic, First, last_line(lists:sublist(Points, 1))}.
+
+last_line([]) -> none;
+last_line(Points) -> element(3, lists:last(Points)).
+
+further(Plan, Points) ->
+    After = lists:max([-1 | [At || {At, _} <- Plan]]),
+    Numbered = lists:zip(lists:seq(0, length(Points) - 1), Points),
+    [Plan ++ [{At, Fault}] || {At, {_, Faults, _}} <- Numbered, At > After, Fault <- Faults].
+
+count(Plan, #{points := Points}, #search{options = #{faults := Max}, next = Next} = Before) ->
+    Search = Before#search{schedules = Before#search.schedules + 1},
+    case length(further(Plan, Points)) of
+        Ways when Ways > 0, length(Plan) < Max -> Search#search{next = [{Plan, Ways} | Next]};
+        _ -> Search
+    end.
+
+shuffle(List, #search{options = #{seed := 0}}) ->
+    List;
+shuffle(List, #search{options = #{seed := Seed}}) ->
+    [Each || {_, Each} <- lists:keysort(1, [{erlang:phash2({Seed, Each}), Each} || Each <- List])].
+
+%% Runs a schedule. A failure ends the search, after a second run has shown whether it recurs.
+attempt(Plan, Before) ->
+    case schedule(Plan, Before) of
+        {#{outcome := {failed, Cause}} = Result, Search} ->
+            fail(Cause, Plan, Result, recurs(Plan, Search), Search);
+        Other ->
+            Other
+    end.
+
+recurs(_, #search{options = #{replay := _}}) ->
+    true;
+recurs(Plan, Search) ->
+    {#{outcome := Outcome}, _} = schedule(Plan, Search),
+    is_tuple(Outcome).
+
+schedule(Plan, #search{body = Body, places = Before, options = Options} = Search) ->
+    #{places := Places} = Result = quorate_explore_schedule:run(Body, Plan, Before, Options),
+    {Result, Search#search{places = Places}}.
+
+-spec fail(cause(), quorate_explore_schedule:plan(), quorate_explore_schedule:result(), boolean(),
+           #search{}) -> no_return().
+fail(Cause, Plan, #{story := Story}, Recurs, #search{schedules = Count}) ->
+    throw({?MODULE, #{cause => Cause, replay => quorate_explore_faults:encode(Plan),
+                      faults => length(Plan), schedules => Count + 1, recurs => Recurs,
+                      story => Story}}).

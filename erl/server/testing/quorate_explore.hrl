@@ -1,0 +1,46 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The state of one schedule. Private to quorate_explore_schedule and quorate_explore_faults.
+
+%% A process that waits for its turn. The event `due' has no process: it is a server's turn to
+%% look at the clock.
+-record(gate, {pid = none :: pid() | none,
+               ref = none :: reference() | none,
+               event :: term(),
+               owner :: quorate:id() | test,
+               in_query = false :: boolean(),
+               delayed_at = none :: non_neg_integer() | none}).
+
+%% A call that is under way. `may_repeat': it is sent again if its server crashes.
+-record(call, {owner :: quorate:id() | test,
+               target :: quorate:id(),
+               may_repeat :: boolean(),
+               in_query :: boolean(),
+               until :: integer()}).
+
+-record(schedule, {options :: quorate_explore:options(),
+                   scope :: binary(),
+                   body :: pid(),
+                   watch :: quorate_explore_watch:watch(),
+                   servers :: quorate_explore_servers:servers(),
+                   names = #{} :: #{pid() => quorate_explore_story:who()},
+                   gates = [] :: [#gate{}],               % the oldest first
+                   %% The processes in await_tasks/0, and in advance/1 with the time to reach.
+                   waiters = [] :: [{integer() | await, #gate{}}],
+                   calls = #{} :: #{pid() => #call{}},
+                   runs = #{} :: #{pid() => quorate:id()}, % tasks, jobs, projections, deliveries
+                   %% The timeouts of jobs, and the times at which a rate allows more.
+                   alarms = #{} :: #{pid() => {integer(), timeout | {rate, Message :: term()}}},
+                   %% The servers that have done something since their crash, or their sleep, was
+                   %% last a choice. Until they do more, that fault would have the same effect.
+                   to_crash = [] :: [quorate:id()],
+                   to_sleep = [] :: [quorate:id()],
+                   has_crashed = false :: boolean(),
+                   is_set_up = false :: boolean(),
+                   config_keys = [] :: [binary()],        % to delete at the end
+                   plan :: quorate_explore_schedule:plan(),
+                   count = 0 :: non_neg_integer(),        % of the points
+                   points = [] :: [quorate_explore_schedule:point()], % newest first
+                   story = [] :: [quorate_explore_story:line()],      % newest first
+                   clock_at = 0 :: non_neg_integer(),     % the point since which the clock waits
+                   until :: quorate_deadline:deadline(),  % for the next point
+                   outcome = none :: quorate_explore_schedule:outcome() | none}).

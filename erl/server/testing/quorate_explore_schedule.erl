@@ -1,0 +1,521 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Runs a test once, in a scope of its own, with the faults of a plan. The scheduler is a
+%% process that repeats three things: it waits until the test's processes have settled
+%% (quorate_explore_watch), takes in what they have reported, and lets one event happen.
+%%
+%% Each such decision is a *point*. Without a fault, the oldest gate opens, and a delayed gate only
+%% if no other is left. Without gates, the clock moves to the end of the next pause. Without pauses
+%% or other work, a process that waits for the servers continues.
+-module(quorate_explore_schedule).
+
+-include("../quorate_server.hrl").
+-include("quorate_explore.hrl").
+
+-export([run/4]).
+
+-export_type([plan/0, point/0, outcome/0, result/0]).
+
+-type plan() :: [{Point :: non_neg_integer(), quorate_explore_faults:fault()}].
+%% The shape has no data of the user's, which may have times or generated ids.
+-type point() :: {Shape :: term(), [quorate_explore_faults:fault()], quorate_explore_story:line()}.
+%% `diverged': a fault of the plan was not possible.
+-type outcome() :: ok | diverged | {failed, quorate_explore:cause()}.
+-type result() :: #{outcome := outcome(), points := [point()],
+                    story := [quorate_explore_story:line()],
+                    places := quorate_explore_watch:places()}.
+
+%% A process that polls must not hold up a delayed event or the clock for ever.
+-define(DELAY_POINTS, 200).
+-define(CALL_MS, 5000).
+-define(STOP_MS, 60000).
+-define(LOOK_MS, 20).
+
+-spec run(fun(), plan(), quorate_explore_watch:places(), quorate_explore:options()) -> result().
+run(Body, Plan, Places, #{cleanup := Cleanup} = Options) ->
+    Scope = iolist_to_binary(io_lib:format("manual-~b-~b+explore~s:",
+                                           [os:system_time(millisecond),
+                                            erlang:unique_integer([positive]),
+                                            case Options of #{replay := _} -> "+"; _ -> "" end])),
+    Caller = self(),
+    Callers = [Caller | case get('$callers') of undefined -> []; Known -> Known end],
+    Start = fun() -> test(Scope, Callers, Body, Options) end,
+    {Pid, Monitor} =
+        spawn_opt(fun() -> Caller ! {self(), schedule(Scope, Start, Plan, Places, Options)} end,
+                  [link, monitor, {min_heap_size, 32768}]),
+    receive {'DOWN', Monitor, process, _, Reason} -> normal = Reason end,
+    true = unlink(Pid),
+    receive {'EXIT', Pid, _} -> ok after 0 -> ok end,
+    receive {Pid, {Result, Leftovers}} -> clean_up(Scope, Cleanup, Leftovers, Result) end.
+
+%% Internals: beginning and end
+
+schedule(Scope, Start, Plan, Places, Options) ->
+    ok = quorate_server_table:adopt_scope(Scope),
+    ok = quorate_server_table:put_scheduler(Scope),
+    Body = spawn(Start),
+    Watch = quorate_explore_watch:await(infinity, quorate_explore_watch:new(Places)),
+    S = loop(#schedule{options = Options, scope = Scope, body = Body, watch = Watch, plan = Plan,
+                       servers = quorate_explore_servers:new(), names = #{Body => test},
+                       until = deadline(Options)}),
+    %% As in ExUnit, the processes that are linked to the test end with it.
+    true = exit(Body, shutdown),
+    {_, _, Ended} = quorate_explore_watch:settle(quorate_deadline:in(1000), S#schedule.watch),
+    true = exit(Body, kill),
+    {#{outcome => S#schedule.outcome, points => lists:reverse(S#schedule.points),
+       story => lists:reverse(S#schedule.story), places => quorate_explore_watch:places(Ended)},
+     {Body, quorate_explore_watch:own(Ended), S#schedule.config_keys}}.
+
+test(Scope, Callers, Body, #{setup := Setup}) ->
+    _ = put('$callers', Callers),
+    ok = quorate_server_table:put_scope(self(), Scope),
+    ok = quorate_explore_hooks:join(Scope, test),
+    Outcome = try
+                  Context = Setup(),
+                  ok = quorate_explore_hooks:note(set_up),
+                  _ = case is_function(Body, 0) of true -> Body(); false -> Body(Context) end,
+                  quorate_explore_hooks:pass(Scope, await)
+              catch
+                  Class:Reason:Stack -> {failed, {test, Class, Reason, Stack}}
+              end,
+    _ = process_flag(trap_exit, false),
+    ok = quorate_explore_hooks:note({ended, Outcome}),
+    receive after infinity -> ok end.
+
+%% A process with a name may be shared with other tests.
+clean_up(Scope, Cleanup, {Body, Own, ConfigKeys}, #{outcome := Outcome} = Result) ->
+    ok = delete_servers(Scope),
+    try Cleanup(Body) of
+        _ -> Result
+    catch
+        Class:Reason:Stack when Outcome =:= ok ->
+            Result#{outcome := {failed, {test, Class, Reason, Stack}}};
+        _:_ ->
+            Result
+    after
+        lists:foreach(fun(Pid) -> true = exit(Pid, shutdown) end,
+                      [Pid || Pid <- Own, process_info(Pid, registered_name) =:= []]),
+        lists:foreach(fun quorate_config_sync:delete/1, lists:usort(ConfigKeys)),
+        quorate_server_table:delete_scope(Scope)
+    end.
+
+%% After a failure, the remaining work may still create servers.
+delete_servers(Scope) ->
+    case quorate:sandboxes(#{prefix => Scope}) of
+        [_ | _] = Rows ->
+            Requests = [erpc:send_request(node(), quorate_client, once,
+                                          [quorate, stop_sandbox, [Id], ?STOP_MS])
+                        || #{id := Id} <- Rows],
+            lists:foreach(fun erpc:receive_response/1, Requests),
+            delete_servers(Scope);
+        _ ->
+            ok
+    end.
+
+deadline(#{timeout := Ms}) -> quorate_deadline:in(Ms).
+
+loop(#schedule{outcome = none, until = Until} = Before) ->
+    {Result, Events, Watch} = quorate_explore_watch:settle(Until, Before#schedule.watch),
+    S = take(Events, Before#schedule{watch = Watch}),
+    case {S#schedule.outcome, Result, quorate_explore_servers:follow(S#schedule.servers)} of
+        {none, timeout, _} -> loop(give_up(S));
+        {none, settled, changing} -> loop(wait(1, S));
+        {none, settled, {Asleep, Servers}} ->
+            loop(decide(add_due(Asleep, S#schedule{servers = Servers})));
+        _ -> S
+    end;
+loop(S) ->
+    S.
+
+%% Internals: what the processes report
+
+%% The processes have run at the same time, so their reports get an order that is the same in each
+%% run. The notes of servers precede those of the test, which they may have caused.
+take(Events, Before) ->
+    Named = lists:foldl(fun name/2, Before, Events),
+    Keyed = [{order(Event, Named), Event} || {_, _, What} = Event <- Events,
+                                             not is_tuple(What) orelse element(1, What) =/= exit
+                                                 orelse element(1, Event) =:= Named#schedule.body],
+    S = lists:foldl(fun event/2, Named, [Event || {_, Event} <- lists:keysort(1, Keyed)]),
+    IsAlive = fun(Pid, _) -> is_process_alive(Pid) end,
+    S#schedule{gates = [Gate || #gate{pid = Pid} = Gate <- S#schedule.gates,
+                                Pid =:= none orelse is_process_alive(Pid)],
+               waiters = [Waiter || {_, #gate{pid = Pid}} = Waiter <- S#schedule.waiters,
+                                    is_process_alive(Pid)],
+               calls = maps:filter(IsAlive, S#schedule.calls),
+               runs = maps:filter(IsAlive, S#schedule.runs),
+               alarms = maps:filter(IsAlive, S#schedule.alarms)}.
+
+name({Pid, _, {join, {server, Address, _}}}, #schedule{names = Names, servers = Servers} = S) ->
+    S#schedule{names = Names#{Pid => {server, Address}},
+               servers = quorate_explore_servers:started(Address, Pid, Servers)};
+name({Pid, _, {client, Number}}, #schedule{names = Names} = S) ->
+    S#schedule{names = Names#{Pid => {client, Number}}};
+name({Pid, _, {start, What, Name}}, S) ->
+    name_run(Pid, {What, Name}, S);
+name({Pid, _, {deliver, _, _, _}}, S) ->
+    name_run(Pid, delivery, S);
+name(_, S) ->
+    S.
+
+name_run(Pid, What, #schedule{names = Names, runs = Runs, servers = Servers} = S) ->
+    Id = owner(Pid, S),
+    S#schedule{names = Names#{Pid => {What, quorate_explore_servers:address(Id, Servers)}},
+               runs = Runs#{Pid => Id}}.
+
+%% A server starts its deliveries in the order of their receivers' keys, which may be random.
+order({Pid, Gate, Event}, #schedule{watch = Watch, servers = Servers} = S) ->
+    Number = case owner(Pid, S) of
+                 test when Gate =:= note -> last;
+                 test -> 0;
+                 Id -> quorate_explore_servers:number(Id, Servers)
+             end,
+    Path = lists:reverse([Order || {_, Order} <- quorate_explore_watch:lineage(Pid, Watch)]),
+    case Event of
+        {deliver, _, Serial, _} -> {true, Number, Serial};
+        _ -> {Gate =/= note, Number, Path}
+    end.
+
+owner(Pid, #schedule{watch = Watch, names = Names}) ->
+    {Root, _} = lists:last(quorate_explore_watch:lineage(Pid, Watch)),
+    case Names of
+        #{Root := {server, #{id := Id}}} -> Id;
+        #{} -> test
+    end.
+
+who(Pid, #schedule{watch = Watch, names = Names}) ->
+    Lineage = quorate_explore_watch:lineage(Pid, Watch),
+    case [Each || {Each, _} <- Lineage, is_map_key(Each, Names)] of
+        [Pid | _] -> map_get(Pid, Names);
+        [Ancestor | _] -> {child, map_get(Ancestor, Names)};
+        [] -> other
+    end.
+
+event({Pid, note, Note}, S) ->
+    note(Note, Pid, S);
+event({Pid, Ref, await}, #schedule{waiters = Waiters} = S) ->
+    Gate = #gate{pid = Pid, ref = Ref, event = await, owner = owner(Pid, S)},
+    S#schedule{waiters = Waiters ++ [{await, Gate}]};
+event({Pid, Ref, Event}, #schedule{gates = Gates} = Before) ->
+    Gate = #gate{pid = Pid, ref = Ref, event = Event, owner = owner(Pid, Before),
+                 in_query = quorate_server_interrupt:is_in_query(Pid)},
+    arrived(Gate, Before#schedule{gates = Gates ++ [Gate]}).
+
+%% The reply to a call is not saved until it is given, so such a call can't be sent again.
+arrived(#gate{event = {ran, _, true}, owner = Id}, #schedule{calls = Calls} = S) ->
+    S#schedule{calls = maps:map(fun(_, #call{target = To} = Call) when To =:= Id ->
+                                        Call#call{may_repeat = false};
+                                   (_, Call) ->
+                                        Call
+                                end, Calls)};
+arrived(#gate{event = {ran, _, false}}, S) ->
+    S;
+arrived(#gate{event = {finish, _, Result}, pid = Pid, owner = Id}, S) ->
+    active(Id, tell({who(Pid, S), {returns, Result}},
+                    S#schedule{alarms = maps:remove(Pid, S#schedule.alarms)}));
+arrived(#gate{owner = Owner}, S) ->
+    active(Owner, S).
+
+active(test, S) ->
+    S;
+active(Id, #schedule{to_crash = ToCrash, to_sleep = ToSleep} = S) ->
+    S#schedule{to_crash = lists:usort([Id | ToCrash]), to_sleep = lists:usort([Id | ToSleep])}.
+
+note({idle, Store}, Pid, #schedule{servers = Servers} = S) ->
+    S#schedule{servers = quorate_explore_servers:idle(owner(Pid, S), Store, Servers)};
+note({returned, Result}, Pid, #schedule{calls = Calls} = S) ->
+    tell({who(Pid, S), {returned, Result}}, S#schedule{calls = maps:remove(Pid, Calls)});
+note({callback, _, _} = Callback, Pid, S) ->
+    tell({who(Pid, S), Callback}, S);
+note({raised, What, {exception, Class, Reason, Stack}}, Pid, Before) ->
+    Who = who(Pid, Before),
+    S = tell({Who, {raised, What, Class, Reason}}, Before),
+    case is_expected(Class, Reason, Stack, S) of
+        true -> S;
+        false -> finish({failed, {{Who, What}, Class, Reason, Stack}}, S)
+    end;
+note({timeout, Ms}, Pid, #schedule{alarms = Alarms} = S) ->
+    S#schedule{alarms = Alarms#{Pid => {quorate_server_table:now() + Ms, timeout}}};
+note({rate, infinity, _}, Pid, #schedule{alarms = Alarms} = S) ->
+    S#schedule{alarms = maps:remove(Pid, Alarms)};
+note({rate, Ms, Message}, Pid, #schedule{alarms = Alarms} = S) ->
+    S#schedule{alarms = Alarms#{Pid => {quorate_server_table:now() + max(1, Ms), {rate, Message}}}};
+note({config, Key}, _, #schedule{config_keys = Keys} = S) ->
+    S#schedule{config_keys = [Key | Keys]};
+note(set_up, _, S) ->
+    S#schedule{is_set_up = true, to_crash = [], to_sleep = []};
+note({ended, ok}, _, #schedule{plan = [_ | _]} = S) ->
+    finish(diverged, S);
+note({ended, Outcome}, _, S) ->
+    finish(Outcome, S);
+note({exit, Reason}, _, S) ->
+    finish({failed, {test, exit, Reason, []}}, S);
+note({join, _}, _, S) ->
+    S.
+
+%% Code may raise for the error of a call: if a fault has crashed the server, or if a callback has
+%% raised there, which was judged already.
+is_expected(Class, Reason, Stack, #schedule{options = #{allow := Allow}} = S) ->
+    IsPassedOn = fun({exception, _, _, Frames}) -> is_list(Frames);
+                    ({ended, _}) -> S#schedule.has_crashed;
+                    (reply_lost) -> S#schedule.has_crashed;
+                    (_) -> false
+                 end,
+    contains(IsPassedOn, Reason) orelse Allow(Class, Reason, Stack).
+
+contains(Fun, Term) ->
+    Fun(Term) orelse case Term of
+                         [Head | Tail] -> contains(Fun, Head) orelse contains(Fun, Tail);
+                         _ when is_tuple(Term) -> contains(Fun, tuple_to_list(Term));
+                         #{} -> contains(Fun, maps:values(Term));
+                         _ -> false
+                     end.
+
+finish(Outcome, #schedule{outcome = none} = S) -> S#schedule{outcome = Outcome};
+finish(_, S) -> S.
+
+tell(Line, #schedule{story = Story} = S) -> S#schedule{story = [Line | Story]}.
+
+%% A server that has fallen asleep with work is woken by the real clock, which the test has left.
+add_due(Asleep, #schedule{servers = Servers, gates = Gates} = S) ->
+    Now = quorate_server_table:now(),
+    Working = [Id || {Id, _, running, _} <- quorate_explore_servers:work(Now, Servers),
+                     lists:member(Id, Asleep)],
+    Free = [Id || Id <- quorate_explore_servers:due(Now, Servers), not is_in_callback(Id, S)],
+    S#schedule{gates = Gates ++ due_gates(Working ++ Free, S)}.
+
+is_in_callback(Id, #schedule{servers = Servers, gates = Gates, calls = Calls} = S) ->
+    Pid = quorate_explore_servers:process(Id, Servers),
+    is_pid(Pid) andalso
+        (lists:keymember(Pid, #gate.pid, Gates) orelse is_map_key(Pid, Calls)
+         orelse lists:member(Pid, quorate_explore_watch:unsure(S#schedule.watch))).
+
+due_gates(Ids, #schedule{gates = Gates}) ->
+    [#gate{event = due, owner = Id}
+     || Id <- lists:uniq(Ids) -- [Owner || #gate{event = due, owner = Owner} <- Gates]].
+
+%% Internals: decisions
+
+decide(#schedule{count = Count, options = #{max_events := Count}} = S) ->
+    finish({failed, {endless, Count, unfinished(S)}}, S);
+decide(#schedule{count = Count, plan = Plan} = Before) ->
+    Goal = goal(Before),
+    S = case Goal of none -> Before#schedule{clock_at = Count}; _ -> Before end,
+    case next(Goal, S) of
+        blocked ->
+            wait(?LOOK_MS, S);
+        Next ->
+            Gate = case Next of #gate{} -> Next; _ -> none end,
+            Faults = quorate_explore_faults:possible(Gate, S),
+            Line = line(Next, S),
+            Point = {shape(Next, S), Faults, Line},
+            Counted = S#schedule{count = Count + 1, points = [Point | S#schedule.points],
+                                 until = deadline(S#schedule.options)},
+            case Plan of
+                [{Count, Fault} | Rest] ->
+                    case lists:member(Fault, Faults) of
+                        true -> inject(Fault, Gate, Line, Counted#schedule{plan = Rest});
+                        false -> finish(diverged, Counted)
+                    end;
+                _ ->
+                    go(Next, tell(Line, offered(Next, Faults, Counted)))
+            end
+    end.
+
+offered(Next, Faults, #schedule{servers = Servers, to_crash = ToCrash, to_sleep = ToSleep} = S) ->
+    Slept = [quorate_explore_servers:id(Number, Servers) || {sleep, Number} <- Faults],
+    S#schedule{to_crash = case is_urgent(Next) of true -> ToCrash; false -> [] end,
+               to_sleep = ToSleep -- Slept}.
+
+next(Goal, #schedule{gates = Gates, count = Count, clock_at = ClockAt} = S) ->
+    {Fresh, Delayed} = lists:partition(fun(#gate{delayed_at = At}) -> At =:= none end, Gates),
+    Overdue = [Gate || #gate{delayed_at = At} = Gate <- Delayed, Count - At >= ?DELAY_POINTS],
+    case {lists:filter(fun is_urgent/1, Fresh) ++ Overdue, Fresh ++ Delayed} of
+        {[Gate | _], _} -> Gate;
+        {[], [Gate | _]} when Count - ClockAt < ?DELAY_POINTS -> Gate;
+        _ when Goal =/= none -> Goal;
+        _ -> without_goal(S)
+    end.
+
+is_urgent(#gate{event = saved}) -> true;
+is_urgent(#gate{event = {ran, _, _}}) -> true;
+is_urgent(#gate{in_query = InQuery}) -> InQuery;
+is_urgent(_) -> false.
+
+%% What the clock has to do. For advance/1 it stops at each time on the way.
+goal(#schedule{waiters = Waiters, servers = Servers, alarms = Alarms}) ->
+    Now = quorate_server_table:now(),
+    Times = quorate_explore_servers:times(Now, Servers),
+    case lists:keysort(1, [Waiter || {At, _} = Waiter <- Waiters, is_integer(At)]) of
+        [{At, Gate} | _] when At =< Now ->
+            {resume, Gate};
+        [{At, _} | _] ->
+            {clock, lists:min([At | [element(1, Each) || Each <- Times ++ maps:values(Alarms)]])};
+        [] ->
+            earliest([At || {At, pause, _} <- Times]
+                     ++ [At || {At, {rate, _}} <- maps:values(Alarms)], none)
+    end.
+
+%% If nothing else can happen, a timer may answer a call, or a job that hangs may time out.
+without_goal(#schedule{waiters = Waiters, servers = Servers, calls = Calls, alarms = Alarms} = S) ->
+    Now = quorate_server_table:now(),
+    Unsure = [Pid || Pid <- quorate_explore_watch:unsure(S#schedule.watch), is_work(Pid, S)],
+    IsDone = Unsure =:= [] andalso map_size(S#schedule.runs) =:= 0
+        andalso quorate_explore_servers:work(Now, Servers) =:= []
+        andalso [Id || #call{owner = Id} <- maps:values(Calls), Id =/= test] =:= [],
+    Latest = lists:max([Now | [Until || #call{until = Until} <- maps:values(Calls)]]),
+    case Waiters of
+        [{await, Gate} | _] when IsDone -> {resume, Gate};
+        _ when Unsure =/= [] -> blocked;
+        _ -> earliest([At || {At, _, _} <- quorate_explore_servers:times(Now, Servers), At < Latest]
+                      ++ [At || {At, timeout} <- maps:values(Alarms), Waiters =/= []
+                                    orelse map_size(Calls) > 0], blocked)
+    end.
+
+is_work(Pid, S) ->
+    case who(Pid, S) of
+        {child, {server, _}} -> false;
+        _ -> owner(Pid, S) =/= test
+    end.
+
+earliest([], None) -> None;
+earliest(Times, _) -> {clock, lists:min(Times)}.
+
+wait(Ms, #schedule{watch = Watch, until = Until} = S) ->
+    case quorate_deadline:left(Until) of
+        0 -> give_up(S);
+        _ -> S#schedule{watch = quorate_explore_watch:await(Ms, Watch)}
+    end.
+
+give_up(#schedule{alarms = Alarms, options = Options} = S) ->
+    case earliest([At || {At, timeout} <- maps:values(Alarms)], none) of
+        {clock, At} -> move_clock(At, S#schedule{until = deadline(Options)});
+        none -> finish({failed, {stuck, map_get(timeout, Options), unfinished(S)}}, S)
+    end.
+
+unfinished(#schedule{servers = Servers, waiters = Waiters, names = Names} = S) ->
+    Work = quorate_explore_servers:work(quorate_server_table:now(), Servers),
+    Waiting = [Pid || {_, #gate{pid = Pid}} <- Waiters],
+    [{{server, quorate_explore_servers:address(Id, Servers)}, {work, Key, Status, Item}}
+     || {Id, Key, Status, Item} <- Work]
+        ++ [{who(Pid, S), {waits, Stack}}
+            || Pid <- maps:keys(Names) -- Waiting,
+               {current_stacktrace, Stack} <- [process_info(Pid, current_stacktrace)]].
+
+line(#gate{pid = none, event = Event, owner = Id}, #schedule{servers = Servers}) ->
+    {{server, quorate_explore_servers:address(Id, Servers)}, Event};
+line(#gate{pid = Pid, event = Event}, S) ->
+    {who(Pid, S), Event};
+line({resume, #gate{pid = Pid}}, S) ->
+    {who(Pid, S), resumes};
+line({clock, At}, _) ->
+    {other, {clock, At - quorate_server_table:now()}}.
+
+shape(#gate{owner = test, event = Event}, _) ->
+    shape(Event);
+shape(#gate{owner = Id, event = Event}, #schedule{servers = Servers}) ->
+    {quorate_explore_servers:number(Id, Servers), shape(Event)};
+shape({Kind, _}, _) ->
+    Kind.
+
+shape({request, #{module := Module}, {Kind, Request}, _}) -> {Kind, Module, tag(Request)};
+shape({deliver, #{module := Module}, _, _}) -> {deliver, Module};
+shape({Kind, Detail}) -> {Kind, tag(Detail)};
+shape({Kind, Detail, More}) -> {Kind, tag(Detail), tag(More)};
+shape(Event) -> tag(Event).
+
+tag(Atom) when is_atom(Atom) -> Atom;
+tag(Tuple) when is_atom(element(1, Tuple)) -> element(1, Tuple);
+tag(_) -> '_'.
+
+%% Internals: events and faults
+
+go({clock, At}, S) ->
+    move_clock(At, S);
+go({resume, Gate}, #schedule{waiters = Waiters} = S) ->
+    open(Gate, go, S#schedule{waiters = lists:keydelete(Gate, 2, Waiters)});
+go(#gate{event = due, owner = Id} = Gate, #schedule{scope = Scope, watch = Watch} = S) ->
+    Request = {?REQUEST, {clock, quorate_server_table:offset()}, #{}},
+    Pid = spawn(fun() -> tell_time(Id, Request, Scope) end),
+    remove(Gate, S#schedule{watch = await_join(Pid, Watch)});
+go(#gate{event = {advance, Ms}} = Gate, #schedule{waiters = Waiters} = S) ->
+    remove(Gate, S#schedule{waiters = Waiters ++ [{quorate_server_table:now() + Ms, Gate}]});
+go(#gate{event = {request, #{id := Id} = Address, Body, Options}, pid = Pid} = Gate,
+   #schedule{servers = Servers, calls = Calls} = S) ->
+    Call = #call{owner = Gate#gate.owner, target = Id, in_query = Gate#gate.in_query,
+                 may_repeat = is_map_key(id, Options) orelse is_map_key(idempotent, Options)
+                     orelse lists:member(tag(Body), [cast, peek]),
+                 until = quorate_server_table:now() + maps:get(timeout, Options, ?CALL_MS)},
+    open(Gate, go, S#schedule{servers = quorate_explore_servers:name(Address, Servers),
+                              calls = Calls#{Pid => Call}});
+go(#gate{event = {ran, _, _}} = Gate, S) ->
+    open(Gate, go, S);
+go(#gate{owner = Owner} = Gate, S) ->
+    open(Gate, go, active(Owner, S)).
+
+open(#gate{pid = Pid, ref = Ref} = Gate, Verdict, #schedule{watch = Watch} = S) ->
+    remove(Gate, S#schedule{watch = quorate_explore_watch:release(Pid, Ref, Verdict, Watch)}).
+
+remove(Gate, #schedule{gates = Gates} = S) -> S#schedule{gates = lists:delete(Gate, Gates)}.
+
+%% The call also wakes the server. It is repeated if a fault crashes the server.
+tell_time(Id, Request, Scope) ->
+    ok = quorate_explore_hooks:join(Scope, clock),
+    case quorate:call(Id, Request, ?STOP_MS) of
+        {error, {ended, _}} -> timer:sleep(1), tell_time(Id, Request, Scope);
+        _ -> ok
+    end.
+
+await_join(Pid, Watch) ->
+    case lists:member(Pid, quorate_explore_watch:own(Watch)) of
+        true -> Watch;
+        false -> await_join(Pid, quorate_explore_watch:await(infinity, Watch))
+    end.
+
+move_clock(At, #schedule{servers = Servers, alarms = Alarms, gates = Gates} = Before) ->
+    Now = quorate_server_table:now(),
+    Ids = [Id || {Time, _, Id} <- quorate_explore_servers:times(Now, Servers), Time =< At],
+    ok = quorate_server_table:put_offset(quorate_server_table:offset() + At - Now),
+    Rung = maps:filter(fun(_, {Time, _}) -> Time =< At end, Alarms),
+    S = Before#schedule{gates = due_gates(Ids, Before) ++ Gates, clock_at = Before#schedule.count,
+                        alarms = maps:without(maps:keys(Rung), Alarms)},
+    maps:fold(fun(Pid, {_, {rate, Message}}, Acc) -> Pid ! Message, Acc;
+                 (Pid, {_, timeout}, Acc) -> time_out(Pid, tell({who(Pid, Acc), times_out}, Acc))
+              end, S, Rung).
+
+%% Has the server kill the attempt to which a process belongs.
+time_out(Pid, #schedule{watch = Watch, runs = Runs, servers = Servers} = S) ->
+    _ = [Server ! {?OUTBOX, {timeout, Task}}
+         || {Task, _} <- quorate_explore_watch:lineage(Pid, Watch), is_map_key(Task, Runs),
+            Server <- [quorate_explore_servers:process(map_get(Task, Runs), Servers)]],
+    S.
+
+inject(delay, Gate, Line, #schedule{gates = Gates, count = Count} = S) ->
+    Delayed = lists:delete(Gate, Gates) ++ [Gate#gate{delayed_at = Count}],
+    tell({fault, delay, Line}, S#schedule{gates = Delayed});
+inject(overtake, _, _, #schedule{servers = Servers} = S) ->
+    Now = quorate_server_table:now(),
+    {At, pause, _} = lists:keyfind(pause, 2, quorate_explore_servers:times(Now, Servers)),
+    move_clock(At, tell({fault, overtake, {other, {clock, At - Now}}}, S));
+inject(fail, #gate{event = {save_step, _}, pid = Pid}, Line, S) ->
+    time_out(Pid, tell({fault, fail, Line}, S));
+inject(Verdict, #gate{owner = Id} = Gate, Line, S) when Verdict =:= fail; Verdict =:= repeat ->
+    open(Gate, Verdict, active(Id, tell({fault, Verdict, Line}, S)));
+inject({timer, Number}, _, _, #schedule{servers = Servers} = S) ->
+    {At, What, Id} = lists:nth(Number, quorate_explore_faults:timers(S)),
+    Who = {server, quorate_explore_servers:address(Id, Servers)},
+    move_clock(At, tell({fault, timer, {Who, {What, At - quorate_server_table:now()}}}, S));
+inject({Kind, Number}, Gate, {_, Event}, #schedule{servers = Servers} = Before) ->
+    Id = quorate_explore_servers:id(Number, Servers),
+    Moment = case is_urgent(Gate) of true -> Event; false -> none end,
+    Line = {fault, Kind, {{server, quorate_explore_servers:address(Id, Servers)}, Moment}},
+    S = tell(Line, Before#schedule{to_crash = Before#schedule.to_crash -- [Id],
+                                   to_sleep = Before#schedule.to_sleep -- [Id]}),
+    case Kind of
+        crash ->
+            true = exit(quorate_explore_servers:process(Id, Servers), kill),
+            S#schedule{has_crashed = true};
+        sleep ->
+            _ = quorate:sleep(Id),
+            S#schedule{servers = quorate_explore_servers:leaving(Id, Servers)}
+    end.

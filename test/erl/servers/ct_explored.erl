@@ -1,0 +1,137 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Small correct applications with their tests, for explore_SUITE and test/bench/explore.
+-module(ct_explored).
+-behaviour(quorate_server).
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_explore, [concurrently/1, await_tasks/0, advance/1]).
+
+correct() -> [transfers, steps, parallel_steps, expiry, limits, nested, subscription, projection].
+
+run(Name, Options) when is_atom(Name) ->
+    run(fun ?MODULE:Name/0, Options);
+run(Test, Options) ->
+    quorate_explore:run(Test, Options).
+
+call(Key, Request) ->
+    {ok, Reply} = quorate_server:call(server(Key), Request, #{request_id => true}),
+    Reply.
+
+server(Key) when is_atom(Key) -> {?MODULE, atom_to_binary(Key)};
+server(Key) -> {?MODULE, Key}.
+
+act(Key, Actions) -> call(Key, {act, Actions}).
+
+log(Key) ->
+    {ok, Log} = quorate_server:peek(server(Key)),
+    Log.
+
+%% The world outside is the mailbox of the test.
+effect(What) ->
+    [Test] = quorate_server_table:scope_users(quorate_server_table:scope()),
+    Test ! {effect, What}.
+
+effects() ->
+    {messages, Messages} = process_info(self(), messages),
+    [What || {effect, What} <- Messages].
+
+%% The tests. Some keys are random, as those from a database would be.
+
+transfers() ->
+    [A, B] = [rand:uniform(1 bsl 50) || _ <- [a, b]],
+    concurrently([fun() -> act(A, [send(B, 1), send(c, 2), send(B, 3)]) end,
+                  fun() -> act(B, [send(c, {forward, A, 4})]) end]),
+    ?assertEqual([[4], [1, 3], [2]], [log(Key) || Key <- [A, B, c]]).
+
+%% A step may run again, but never after the next one has begun.
+steps() ->
+    act(a, [{job, pay, {?MODULE, in_order, [[charge, ship]]}}]),
+    await_tasks(),
+    ?assertEqual(lists:sort(effects()), effects()),
+    ?assertMatch([{charge, _}, {ship, _}], lists:usort(effects())),
+    ?assertEqual([{pay, {ok, done}}], log(a)).
+
+parallel_steps() ->
+    act(a, [{job, ask, {?MODULE, at_once, [[x, y]]}, #{timeout => 60000}}]),
+    await_tasks(),
+    ?assertMatch([{x, _}, {y, _}], lists:usort(effects())),
+    ?assertEqual([{ask, {ok, [x, y]}}], log(a)).
+
+expiry() ->
+    act(a, [{timer, expire, {in, 900000}, none}, {timer, tick, {every, 600000}, none}]),
+    [Paid, ok] = concurrently([fun() -> call(a, pay) end, fun() -> advance(1000) end]),
+    advance(900000),
+    ?assertEqual([Paid], log(a)).
+
+limits() ->
+    ok = quorate_server:set_limit(one, #{concurrency => 1}),
+    ok = quorate_server:set_limit(slow, #{rate => {1, minute}}),
+    Job = fun(Limit) -> {job, Limit, {?MODULE, in_order, [[]]}, #{limit => Limit}} end,
+    concurrently([fun() -> act(Key, [Job(one), Job(slow)]) end || Key <- [a, b]]),
+    [?assertEqual([{one, {ok, done}}, {slow, {ok, done}}], lists:sort(log(Key))) || Key <- [a, b]].
+
+nested() ->
+    ?assertEqual([ok, ok, ok], concurrently([fun() -> call(a, {through, c, 1}) end,
+                                             fun() -> call(a, {through, c, 2}) end,
+                                             fun() -> call(b, later) end])),
+    ?assertEqual([1, 2], lists:sort(log(c))).
+
+subscription() ->
+    call(a, {add, 1}),
+    {ok, [1]} = quorate_server:subscribe(server(a)),
+    act(b, [send(a, 2)]),
+    await_tasks(),
+    call(a, {add, 3}),
+    receive {quorate_server, _, {changed, [1, 2, 3]}} -> ok end.
+
+projection() ->
+    concurrently([fun() -> {ok, ok} = quorate_server:call({ct_explored_row, 1}, add) end
+                  || _ <- [1, 2]]),
+    ?assertMatch({_, 2}, lists:max(effects())).
+
+send(Key, Message) -> {send, server(Key), Message}.
+
+%% The jobs
+
+in_order(Names) ->
+    [quorate_server:step(Name, fun(Key) -> effect({Name, Key}) end) || Name <- Names],
+    done.
+
+at_once(Names) ->
+    Job = self(),
+    Callers = [Job | get('$callers')],
+    Step = fun(Name) ->
+        put('$callers', Callers),
+        quorate_server:step(Name, fun(Key) -> timer:sleep(1), effect({Name, Key}), Name end)
+    end,
+    Pids = [spawn_link(fun() -> Job ! {self(), Step(Name)} end) || Name <- Names],
+    [receive {Pid, Result} -> Result end || Pid <- Pids].
+
+%% The server, whose state is a log
+
+init(_) -> {ok, []}.
+
+handle_call({act, Actions}, _, Log) ->
+    {reply, ok, Log, Actions};
+handle_call({add, Entry}, _, Log) ->
+    {reply, ok, Log ++ [Entry]};
+handle_call(pay, _, []) ->
+    {reply, paid, [paid], [{cancel, expire}]};
+handle_call(pay, _, [expired] = Log) ->
+    {reply, expired, Log};
+handle_call({through, Key, Entry}, _, Log) ->
+    {ok, ok} = quorate_server:call(server(Key), {add, Entry}, #{request_id => Entry}),
+    {reply, ok, Log};
+handle_call(later, From, Log) ->
+    put(caller, From),
+    {noreply, Log, [{timer, answer, {in, 100}, none}]}.
+
+handle_cast({forward, Key, Entry}, Log) -> {noreply, Log, [send(Key, Entry)]};
+handle_cast(Entry, Log) -> {noreply, Log ++ [Entry]}.
+
+handle_async(Name, Result, Log) -> {noreply, Log ++ [{Name, Result}]}.
+
+handle_timer(expire, _, Log) -> {noreply, Log ++ [expired]};
+handle_timer(answer, _, Log) -> {noreply, Log, [{reply, get(caller), ok}]};
+handle_timer(tick, _, Log) -> {noreply, Log}.

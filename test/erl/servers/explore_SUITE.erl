@@ -1,0 +1,180 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% quorate_explore, on one node in local mode. test/elixir/servers/explore_test.exs has what ExUnit
+%% adds, and test/erl/mutations.sh plants bugs in Quorate for the first two cases.
+-module(explore_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_explored, [run/2, server/1, call/2, act/2, log/1, effect/1, effects/0]).
+-import(quorate_explore, [concurrently/1, await_tasks/0]).
+
+suite() ->
+    [{timetrap, {seconds, 120}}].
+
+all() ->
+    [messages_arrive_once, saved_steps_stay, correct_applications_hold, each_fault_is_found,
+     a_failure_replays, exceptions, unfinished_work, not_deterministic, budget, wrong_use,
+     nothing_is_left].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(?MODULE),
+    Boot = quorate_ct:node(Context, "explored", #{name => false}),
+    Settings = [{member, "local"}, {data_dir, filename:join(maps:get(work, Context), "data")}],
+    [{context, Context}, {node, ct_nodes:run_application(Boot, Settings)} | Config].
+
+end_per_suite(Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+on(Config, Fun) -> quorate_ct:call(?config(node, Config), erlang, apply, [Fun, []], infinity).
+
+messages_arrive_once(Config) -> on(Config, fun() -> holds(transfers) end).
+
+saved_steps_stay(Config) -> on(Config, fun() -> holds(steps) end).
+
+correct_applications_hold(Config) ->
+    Names = ct_explored:correct() -- [transfers, steps],
+    on(Config, fun() -> lists:foreach(fun holds/1, Names) end).
+
+holds(Name) ->
+    Result = run(Name, #{budget => infinity}),
+    ?assertMatch({ok, #{faults := 1, schedules := Count}} when Count > 5, Result,
+                 {Name, quorate_explore:format(Result)}).
+
+%% Each test relies on something that one kind of fault disproves.
+each_fault_is_found(Config) ->
+    on(Config, fun() ->
+        Tests = [{delay, "this is delayed", fun() ->
+                      concurrently([fun() -> call(a, {add, N}) end || N <- [1, 2]]),
+                      ?assertEqual([1, 2], log(a))
+                  end},
+                 {crash, "crashes", fun() ->
+                      ok = quorate_server:cast(server(a), 1),
+                      await_tasks(),
+                      ?assertEqual([1], log(a))
+                  end},
+                 {sleep, "falls asleep", fun() ->
+                      call(a, {add, 1}),
+                      Epoch = epoch(a),
+                      call(a, {add, 2}),
+                      ?assertEqual(Epoch, epoch(a))
+                  end},
+                 {timer, "15 min pass, and the timer expire", fun() ->
+                      act(a, [{timer, expire, {in, 900000}, none}]),
+                      ?assertEqual(paid, call(a, pay))
+                  end},
+                 {fail, "is killed after the step charge has run", fun charges_once/0},
+                 {repeat, "runs again with the same version", fun() ->
+                      {ok, ok} = quorate_server:call({ct_explored_row, 1}, add),
+                      await_tasks(),
+                      ?assertMatch([_], effects())
+                  end}],
+        Kinds = [Kind || {Kind, _, _} <- Tests],
+        [begin
+             ?assertMatch({ok, _}, run(Test, #{without => Kinds})),
+             ?assertMatch(#{faults := 1, recurs := true, cause := {test, error, _, _}},
+                          fails(Test, #{without => Kinds -- [Kind], faults => 2}, Text))
+         end || {Kind, Text, Test} <- Tests],
+        Plain = fun() -> {ok, ok} = quorate_server:call(server(a), {add, 1}) end,
+        ?assertMatch({ok, _}, run(Plain, #{})),
+        fails(Plain, #{interrupt_calls => true}, "gets the error {ended,killed}")
+    end).
+
+epoch(Key) ->
+    {ok, #{id := Id}} = quorate_server_options:address(server(Key)),
+    {ok, #{epoch := Epoch}} = quorate:sandbox(Id),
+    Epoch.
+
+charges_once() ->
+    act(a, [{job, pay, {ct_explored, in_order, [[charge]]}}]),
+    await_tasks(),
+    ?assertMatch([_], effects()).
+
+fails(Test, Options, Text) ->
+    Result = run(Test, Options),
+    Report = quorate_explore:format(Result),
+    ?assertNotEqual(nomatch, string:find(Report, Text), Report),
+    {error, Failure} = Result,
+    Failure.
+
+a_failure_replays(Config) ->
+    on(Config, fun() ->
+        Story = fun(Failure) -> quorate_explore_story:failure(Failure#{schedules := 1}) end,
+        #{replay := Plan} = Failure = fails(fun charges_once/0, #{}, "FAULT"),
+        [?assertEqual(Story(Failure), Story(fails(fun charges_once/0, #{replay => Plan}, Plan)))
+         || _ <- lists:seq(1, 50)],
+        ?assertMatch({ok, #{replayed := Plan}}, run(steps, #{replay => Plan})),
+        fails(steps, #{replay => "crash9@3"}, "doesn't exist any more"),
+        fails(steps, #{replay => "delay@900"}, "doesn't exist any more")
+    end).
+
+exceptions(Config) ->
+    on(Config, fun() ->
+        Call = fun() -> {error, _} = quorate_server:call(server(a), unknown) end,
+        Job = fun() -> act(a, [{job, j, {erlang, error, [declined]}}]) end,
+        fails(Call, #{}, "The callback handle_call of ct_explored \"a\" raised"),
+        fails(Job, #{}, "The job j of ct_explored \"a\" raised"),
+        Allow = #{allow => fun(error, Reason, _) -> Reason =:= declined end},
+        ?assertMatch({ok, _}, run(Job, Allow)),
+        fails(Call, Allow, "handle_call"),
+        fails(fun() -> spawn_link(erlang, exit, [boom]), timer:sleep(infinity) end, #{}, "boom"),
+        fails(fun() -> ok end, #{cleanup => fun(_) -> error(unmet) end}, "unmet")
+    end).
+
+unfinished_work(Config) ->
+    on(Config, fun() ->
+        Job = fun(Call, Options) -> fun() -> act(a, [{job, j, Call, Options}]) end end,
+        Hangs = {timer, sleep, [infinity]},
+        fails(Job(Hangs, #{}), #{timeout => 500}, "has the job j, which is running"),
+        fails(Job({quorate_server, snooze, [1000]}, #{}), #{max_events => 300},
+              "has not finished after 300 events"),
+        TimesOut = fun() ->
+            (Job(Hangs, #{timeout => 3600000, max_attempts => 2}))(),
+            await_tasks(),
+            ?assertEqual([{j, {exit, timeout}}], log(a))
+        end,
+        ?assertMatch({ok, _}, run(TimesOut, #{faults => 0}))
+    end).
+
+not_deterministic(Config) ->
+    on(Config, fun() ->
+        Runs = counters:new(1, []),
+        Next = fun() -> ok = counters:add(Runs, 1, 1), counters:get(Runs, 1) end,
+        Grows = fun() -> [call(a, {add, N}) || N <- lists:seq(1, Next() rem 2 + 1)], log(a) end,
+        fails(Grows, #{}, "two runs continued differently"),
+        Last = Next(),
+        ?assertMatch(#{recurs := false},
+                     fails(fun() -> true = Next() > Last + 1 end, #{}, "did not recur"))
+    end).
+
+%% The body of each schedule outlasts the budget.
+budget(Config) ->
+    on(Config, fun() ->
+        Test = fun() -> timer:sleep(5), ct_explored:steps() end,
+        {ok, #{schedules := All}} = run(Test, #{}),
+        {ok, Coverage} = run(Test, #{budget => 1, faults => 2}),
+        ?assertEqual(#{schedules => 1, faults => 0, partial => {0, All - 1}, repeated => 0},
+                     Coverage),
+        ?assertMatch(<<"the budget has ended after 1 schedule: all without a fault, and 0 of",
+                       _/binary>>, quorate_explore:format({ok, Coverage}))
+    end).
+
+wrong_use(Config) ->
+    on(Config, fun() ->
+        ?assertError({badarg, {unknown_option, fault}}, run(steps, #{fault => 1})),
+        [?assertError({badarg, Key}, run(steps, #{Key => Value}))
+         || {Key, Value} <- [{faults, -1}, {replay, "crash@1"}, {replay, 3}, {without, [crashes]}]],
+        ?assertError(not_in_explore, concurrently([])),
+        ?assertError({schedule_failed, _}, quorate_explore:explore(fun() -> error(no) end, #{}))
+    end).
+
+nothing_is_left(Config) ->
+    on(Config, fun() ->
+        Before = processes(),
+        {ok, _} = run(fun() -> spawn(timer, sleep, [infinity]), ct_explored:limits() end,
+                      #{faults => 0}),
+        quorate_ct:await(no_new_process, fun() -> processes() -- Before =:= [] end),
+        ?assertEqual([], quorate:sandboxes()),
+        ?assertEqual([], ets:tab2list(quorate_server_scopes)),
+        ?assertMatch(#{keys := []}, quorate_config_sync:list())
+    end).
