@@ -41,21 +41,16 @@
 -define(RETRY_MS, 15000).
 -define(PAUSE_MS, 100).
 
-%% @doc Returns the counts, beginning with `Counts', together with `failed' and `samples'.
+%% @doc Returns the counts, beginning with `Counts', together with `failed' and `samples'. The
+%% module's options must be valid.
 -spec run(module(), visit(), Counts :: map(), options()) ->
-          {ok, map()} | {error, {stopped, Why :: term(), map()} | {badarg, term()}}.
+          {ok, map()} | {error, {stopped, Why :: term(), map()}}.
 run(Module, Visit, Counts, #{'after' := After} = Options) ->
     Scope = quorate_server_table:scope(),
-    case quorate_server_options:prefix(Module, Scope) of
-        {ok, Prefix} ->
-            page(#sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit,
-                        options = Options,
-                        report = Counts#{failed => [], samples => [], last => After},
-                        tell_at = quorate_deadline:in(?TELL_MS),
-                        log_at = quorate_deadline:in(?LOG_MS)});
-        {error, Reason} ->
-            {error, Reason}
-    end.
+    {ok, Prefix} = quorate_server_options:prefix(Module, Scope),
+    page(#sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit, options = Options,
+                report = Counts#{failed => [], samples => [], last => After},
+                tell_at = quorate_deadline:in(?TELL_MS), log_at = quorate_deadline:in(?LOG_MS)}).
 
 %% Internals
 

@@ -8,7 +8,6 @@
 
 -type result() :: {ok, quorate_server:update_report()} | {error, quorate_server:update_error()}.
 
--define(OPTIONS, [dry_run, concurrency, 'after', timeout, max_failures, progress]).
 -define(TIMEOUT_MAX_MS, 3600000).
 %% Beside the time of the function, a server gets this long: enough for a failover.
 -define(ASK_MS, 30000).
@@ -35,8 +34,7 @@ versions(Module) ->
                 {ok, #{failed := []} = Report} -> {ok, maps:without([failed, samples], Report)};
                 {ok, Report} -> unreadable(Report);
                 {error, {stopped, max_failures, Report}} -> unreadable(Report);
-                {error, {stopped, Reason, _}} -> {error, Reason};
-                {error, Reason} -> {error, Reason}
+                {error, {stopped, Reason, _}} -> {error, Reason}
             end;
         {error, Reason} ->
             {error, Reason}
@@ -52,14 +50,14 @@ is_callable(Function) ->
 
 %% Returns the options with their defaults, and with the module's `vsn'.
 prepare(Name, Module, Given) when is_atom(Module) ->
-    Defaults = maps:from_list([{Key, quorate_server_option_table:implied(other, Key)}
-                               || Key <- [dry_run, concurrency, timeout, max_failures]]),
-    Base = Defaults#{name => Name, 'after' => undefined, progress => fun(_) -> ok end,
-                     check => fun() -> ok end},
-    case {quorate_input:options(Given), quorate_server_view:vsn(Module)} of
-        {#{} = Options, {ok, Vsn}} -> options(maps:to_list(Options), Base#{vsn => Vsn});
-        {#{}, {error, Reason}} -> {error, Reason};
-        _ -> {error, {badarg, options}}
+    Implied = maps:with([dry_run, concurrency, timeout, max_failures],
+                        quorate_server_option_table:column(other, implied)),
+    Defaults = Implied#{'after' => undefined, progress => fun(_) -> ok end},
+    case {quorate_server_options:with_defaults(Given, Defaults), quorate_server_view:vsn(Module)} of
+        {{ok, Options}, {ok, Vsn}} ->
+            options(maps:to_list(Options), #{name => Name, vsn => Vsn, check => fun() -> ok end});
+        {{ok, _}, {error, Reason}} -> {error, Reason};
+        {{error, Reason}, _} -> {error, Reason}
     end;
 prepare(_, _, _) ->
     {error, {badarg, module}}.
@@ -67,14 +65,9 @@ prepare(_, _, _) ->
 options([], #{timeout := Ms} = Options) ->
     {ok, Options#{timeout := min(Ms, ?TIMEOUT_MAX_MS)}};
 options([{Key, Given} | Rest], Options) ->
-    case lists:member(Key, ?OPTIONS) of
-        true ->
-            case option(Key, Given) of
-                {ok, Value} -> options(Rest, Options#{Key := Value});
-                error -> {error, {badarg, Key}}
-            end;
-        false ->
-            {error, {badarg, {unknown_option, Key}}}
+    case option(Key, Given) of
+        {ok, Value} -> options(Rest, Options#{Key => Value});
+        error -> {error, {badarg, Key}}
     end.
 
 option('after', None) when None =:= nil; None =:= undefined -> {ok, undefined};
@@ -96,29 +89,36 @@ update(Name, Module, Change, Given) ->
         {ok, Options} ->
             Check = fun() -> quorate_server_update_check:run(Module, Change) end,
             case Check() of
-                ok -> logged(Module, Change, Options#{check := Check});
+                ok -> audited(Module, Change, Options#{check := Check});
                 {error, Reason} -> {error, Reason}
             end;
         {error, Reason} ->
             {error, Reason}
     end.
 
-logged(Module, Change, #{name := Name} = Options) ->
-    logger:notice("quorate: ~ts of ~ts begins", [Name, Module]),
-    Result = sweep(Module, Change, Options),
-    case Result of
-        {ok, Report} ->
-            logger:notice("quorate: ~ts of ~ts is done: ~ts", [Name, Module, summary(Report)]);
-        {error, {stopped, Why, #{last := Last} = Report}} ->
-            logger:warning("quorate: ~ts of ~ts has stopped with ~0tp after the key ~0tp: ~ts",
-                           [Name, Module, Why, Last, summary(Report)]);
-        {error, _} ->
-            ok
-    end,
-    Result.
+%% A member checks this node's right to change states, and records the run in its audit log.
+audited(Module, Change, #{name := Name} = Options) ->
+    {ok, Prefix} = quorate_server_options:prefix(Module, quorate_server_table:scope()),
+    Announce = fun(About) -> quorate_client:announce_action(Prefix, About#{action => Name}) end,
+    case Announce(#{}) of
+        ok ->
+            logger:notice("quorate: ~ts of ~ts begins", [Name, Module]),
+            Result = sweep(Module, Change, Options),
+            {Level, Ending, #{same := Same, changed := Changed, failed := Failed}} = ending(Result),
+            logger:log(Level, "quorate: ~ts of ~ts ~ts: ~b changed, ~b unchanged, ~b failed",
+                       [Name, Module, Ending, Changed, Same, length(Failed)]),
+            _ = Announce(#{changed => Changed}), % the changes are made in any case
+            Result;
+        {error, Reason} ->
+            {error, Reason}
+    end.
 
-summary(#{same := Same, changed := Changed, failed := Failed}) ->
-    io_lib:format("~b changed, ~b unchanged, ~b failed", [Changed, Same, length(Failed)]).
+ending({ok, #{failed := []} = Report}) ->
+    {notice, "is done", Report};
+ending({ok, Report}) ->
+    {warning, "is done", Report};
+ending({error, {stopped, Why, #{last := Last} = Report}}) ->
+    {warning, io_lib:format("has stopped with ~0tp after the key ~0tp", [Why, Last]), Report}.
 
 sweep(Module, Change, Options) ->
     Plan = (maps:with([vsn, timeout, dry_run], Options))#{change => Change},

@@ -267,7 +267,10 @@ evicted_servers(Config) ->
         _ = await_evicted(),
         ?assertEqual(report(2, 2), update(?FIX)),
         _ = await_evicted(),
-        ?assertEqual(Fine, sandbox(2))
+        ?assertEqual(Fine, sandbox(2)),
+        Words = [<<"evicted_servers/,">>, <<"action=update_all">>, <<"changed=2">>],
+        ?awaitMatch([_], [Text || #{result := <<"ok">>, arguments := Text} <- quorate:audit_log(),
+                                  Words -- string:lexemes(Text, " ") =:= []])
     end),
     _ = configure_all(#{options => #{vsn => 2}}, Config),
     quorate_ct:on(?config(node, Config), fun() ->
