@@ -58,6 +58,13 @@ defmodule ShopTest do
     assert {Shop.status(1), Mock.effects(1)} == {{:canceled, :rejected}, [mail: :please_approve]}
   end
 
+  test "an order that an operator gives up is undone" do
+    place_and_pay(500)
+    assert {:ok, %{changed: 1}} = Server.fail_jobs({Order, 1}, status: :awaiting)
+    await_tasks()
+    assert {Shop.status(1), Mock.effects(1)} == {{:canceled, :failed}, [mail: :please_approve]}
+  end
+
   defp place_and_pay(cents) do
     :ok = Shop.place(1, cents)
     :ok = Shop.payment_webhook(1, :paid)

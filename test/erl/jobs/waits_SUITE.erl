@@ -21,7 +21,7 @@ groups() ->
     [{local, [], [a_signal_wakes_the_job, a_signal_is_kept, a_signal_while_the_run_ends,
                   a_late_signal, a_sleep_of_a_year, a_real_sleep, the_run_ends_from_outside,
                   no_place_and_no_attempt, delete_after, replaced_and_cancelled, a_failed_job,
-                  signals_that_no_wait_takes, a_full_outbox, bad_waits, in_callbacks]},
+                  an_operator, signals_that_no_wait_takes, a_full_outbox, bad_waits, in_callbacks]},
      {member, [], [a_signal_wakes_the_job, a_real_sleep, a_revert, isolated]}].
 
 init_per_group(local, Config) ->
@@ -224,7 +224,24 @@ a_failed_job(Config) -> on(Config, fun() ->
     await(work, 1, [{job, failed}]),
     signal(1, j, a, kept),
     ?assertEqual([{job, failed}], ct_outbox:work(1)),
-    ?assertMatch(#{outbox := #{work := Work}} when map_size(Work) =:= 1, ct_outbox:value(1))
+    ?assertMatch({ok, #{changed := 1}}, quorate_server:retry_jobs(id(1))),
+    ?assertEqual({ok, kept}, do(element(1, next(j)), fun() -> quorate_server:await(a) end))
+end).
+
+an_operator(Config) -> on(Config, fun() ->
+    Now = quorate_server:now(),
+    Awaiting = #{status => awaiting},
+    [begin act(Key, [], [job(j, [{await, [a, #{signal => s}]}])]), reached(Key, a) end
+     || Key <- [1, 2]],
+    ?assertMatch({ok, #{jobs := [#{wait := a, waits_for := s, waiting_since := Now}, _]}},
+                 quorate_server:jobs(ct_outbox, Awaiting)),
+    Fixed = fun({Module, run, [Calls]}) -> {Module, run, [Calls ++ [{sleep, [b, 0]}]]} end,
+    {ok, #{changed := 1}} = quorate_server:retry_jobs(id(1), Awaiting#{call => Fixed}),
+    ?assertEqual([{job, awaiting}], ct_outbox:work(1)),
+    signal(1, j, s, go),
+    await(items, 1, [{j, {ok, [{ok, go}, ok]}}]),
+    {ok, #{changed := 1}} = quorate_server:fail_jobs(ct_outbox, Awaiting),
+    await(items, 2, [{j, {exit, abandoned}}])
 end).
 
 signals_that_no_wait_takes(Config) -> on(Config, fun() ->
