@@ -53,13 +53,16 @@ announce(_, _, _) ->
     ok.
 
 scan(#run{action = Action, query = Query} = Start) ->
-    case quorate_server_job_scan:fold(Query, fun(_, Found) -> Found end, fun take/3, Start) of
+    case quorate_server_job_scan:fold(Query, fun without_steps/2, fun take/3, Start) of
         {ok, Ending, #run{changed = Changed} = Run} ->
             _ = announce(Action, Query, #{changed => Changed}), % the changes are made in any case
             {ok, result(Ending, Run)};
         {error, Reason} ->
             {error, Reason}
     end.
+
+without_steps(_, #{jobs := Jobs} = Found) ->
+    Found#{jobs := [{Key, maps:without([steps, step_errors], Job)} || {Key, Job} <- Jobs]}.
 
 result(#{errors := Errors} = Ending, #run{matched = Matched, changed = Changed} = Run) ->
     Ending#{matched => Matched, changed => Changed, skipped => Run#run.skipped,

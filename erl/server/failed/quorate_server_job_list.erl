@@ -109,7 +109,7 @@ is_missing({ModuleName, FunctionName, Arity}) ->
     try
         Module = case code:where_is_file(unicode:characters_to_list([ModuleName, ".beam"])) of
                      non_existing -> binary_to_existing_atom(ModuleName);
-                     _ -> binary_to_atom(ModuleName)
+                     File -> proplists:get_value(module, beam_lib:info(File))
                  end,
         _ = code:ensure_loaded(Module),
         not erlang:function_exported(Module, binary_to_existing_atom(FunctionName), Arity)

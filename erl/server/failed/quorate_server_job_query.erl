@@ -77,11 +77,12 @@ cursor(Id, JobId) -> <<JobId/binary, Id/binary>>.
 
 is_none(Value) -> Value =:= nil orelse Value =:= undefined.
 
+%% `group': how many servers are read at a time. Those that an action then wakes share their writes.
 defaults(list) ->
-    #{'after' => {<<>>, ?ALL_JOBS}, limit => 100, summary => false};
+    #{'after' => {<<>>, ?ALL_JOBS}, limit => 100, summary => false, group => 32};
 defaults(_) ->
     #{'after' => {<<>>, ?ALL_JOBS}, status => [failed], dry_run => false, audit => true,
-      progress => fun(_) -> ok end, max_queued => 1000}.
+      progress => fun(_) -> ok end, max_queued => 1000, group => 128}.
 
 options(list) -> [limit, summary];
 options(retry) -> [call, max_queued | options(discard)];

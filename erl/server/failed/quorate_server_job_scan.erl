@@ -27,7 +27,6 @@
                ending :: ending()}).
 
 -define(PAGE, 1000).
--define(GROUP, 32).
 %% With so many errors the others would most likely fail too.
 -define(ERRORS_MAX, 100).
 %% Calls are repeated for this long, so that the election of a leader doesn't end a long scan.
@@ -90,7 +89,7 @@ scan(#scan{ids = []} = Scan, Reduce, Take, Acc) ->
     end;
 scan(#scan{query = Query, ids = Ids, ending = #{errors := Earlier} = Before} = Scan, Reduce, Take,
      Acc) ->
-    {Group, Rest} = lists:split(min(?GROUP, length(Ids)), Ids),
+    {Group, Rest} = lists:split(min(map_get(group, Query), length(Ids)), Ids),
     IsIndexed = Scan#scan.is_indexed,
     {Values, Unread} = concurrently(fun(Id, _) -> read(Id, Query, IsIndexed, Reduce) end,
                                     [{Id, none} || Id <- Group]),

@@ -17,10 +17,10 @@ run(#{keys := Keys} = Filled) ->
         quorate_server:set_limit(l, #{concurrency => ?CONCURRENCY})
     end),
     fail(Filled, Keys - ?LAST, ?LAST, ?LAST),
-    first_page("failed jobs in memory", Filled),
+    first_page("1,000 failed jobs", Filled),
     {Us, ok} = timer:tc(fun() -> fail(Filled, Keys - Jobs, Jobs - ?LAST, Jobs) end),
     row("failing", "~b more jobs in ~.1f s", [Jobs - ?LAST, Us / 1.0e6]),
-    first_page("failed jobs, mostly evicted", Filled),
+    first_page("all failed jobs", Filled),
     Wakes = count(wakes),
     C = restart(Filled),
     timer:sleep(?IDLE_MS),

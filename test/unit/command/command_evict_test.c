@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The races of evictions are in test/sim/evicting.c. */
 #include "command/entry.h"
+#include "etf/build.h"
 #include "machine.h"
 #include "registry/alarms.h"
+#include "registry/job_marks.h"
 #include "registry/kept_states.h"
 #include "registry/options.h"
 
@@ -128,6 +130,52 @@ static void it_is_counted_and_comes_back(void **state)
     assert_int_equal(sandbox_of(f, ID)->created_epoch, LEASE + 1);
     assert_int_equal(registry_states_at(registry, 8), 1);
     assert_int_equal(registry->evicted->tally_count, 0);
+}
+
+static int mark_jobs(struct fixture *f, const char *id, const char *mark,
+                     uint64_t epoch)
+{
+    struct term_map map;
+
+    buf_clear(&f->trace);
+    map = term_map_begin(&f->trace);
+    pair_bool(&map, "timers", true);
+    TERM_PUT_TUPLE(pair_key(&map, JOB_MARK_KEY), OF_ATOM(mark), OF_U64(epoch));
+    return run(f, (struct command){COMMAND_CHANGE, .id = text(id),
+                                   .checked = now(f),
+                                   .sandbox.options = buf_bytes(&f->trace)});
+}
+
+static void failed_jobs_are_counted_also_in_snapshots(void **state)
+{
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    struct item item;
+    uint64_t epoch;
+
+    assert_ok(run(f, (struct command){COMMAND_RAISE,
+                                      .cluster.version = COMMAND_VERSION_7}));
+    item = given_evicted(f, "m/1");
+    assert_ok(load(f, "m/1", &item));
+    epoch = sandbox_of(f, "m/1")->epoch;
+    assert_err(mark_jobs(f, "m/1", "failed", epoch - 1), ERR_STALE_EPOCH);
+    assert_ok(mark_jobs(f, "m/1", "failing", epoch));
+    assert_int_equal(registry_failed_servers(registry, text("m")), 0);
+    assert_ok(mark_jobs(f, "m/1", "failed", epoch));
+    through_a_snapshot(f, NULL);
+    assert_int_equal(registry_failed_servers(registry, text("m")), 1);
+    assert_ptr_equal(job_marks_find(registry, text("m/"), true),
+                     sandbox_of(f, "m/1"));
+
+    item = evict(f, "m/1");
+    assert_int_equal(registry_failed_servers(registry, text("m")), 1);
+    assert_null(job_marks_find(registry, text("m/"), true));
+    assert_ok(load(f, "m/1", &item));
+    assert_int_equal(registry_failed_servers(registry, text("m")), 1);
+
+    assert_ok(mark_jobs(f, "m/1", "none", epoch));
+    assert_int_equal(registry_failed_servers(registry, text("m")), 0);
+    assert_false(term_has(sandbox_of(f, "m/1")->options, JOB_MARK_KEY));
 }
 
 static void a_damaged_entry_is_refused(void **state)
@@ -390,6 +438,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(the_format_never_changes),
         TEST(it_is_counted_and_comes_back),
+        TEST(failed_jobs_are_counted_also_in_snapshots),
         TEST(a_damaged_entry_is_refused),
         TEST(only_one_store_has_an_entry),
         TEST(only_an_empty_bucket_is_voided),
