@@ -34,6 +34,7 @@
 
 -define(PAGE, 5000).
 -define(SAMPLES_MAX, 10).
+-define(WHOLE_REASONS_MAX, 100).
 -define(TELL_MS, 1000).
 -define(LOG_MS, 10000).
 -define(READ_MS, 5000).
@@ -62,7 +63,7 @@ page(#sweep{prefix = Prefix, report = #{last := Last}} = Sweep) ->
     Range = #{prefix => Prefix, 'after' => After, limit => ?PAGE, consistency => linearizable},
     case retry(fun() -> quorate_client:sandboxes(Range) end) of
         {error, Reason} -> stopped(Reason, Sweep);
-        Rows -> rounds([{Id, Status} || #{id := Id, status := Status} <- Rows],
+        Rows -> rounds([maps:with([id, status, epoch], Row) || Row <- Rows],
                        length(Rows) < ?PAGE, Sweep)
     end.
 
@@ -90,23 +91,30 @@ stopped(Why, Sweep) -> {error, {stopped, Why, report(Sweep)}}.
 report(#sweep{report = #{failed := Failed, samples := Samples} = Report}) ->
     Report#{failed := lists:reverse(Failed), samples := lists:reverse(Samples)}.
 
-start_visit({Id, Status}, #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit}) ->
+start_visit(#{id := Id} = Row,
+            #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit}) ->
     {_, Key} = split_binary(Id, byte_size(Prefix)),
     Address = #{id => Id, module => Module, key => Key, scope => Scope},
-    {Key, quorate_remote:start(fun() -> visit(Visit, Address, Status) end)}.
+    {Key, quorate_remote:start(fun() -> visit(Visit, Address, Row) end)}.
 
-visit(Visit, #{id := Id, scope := Scope} = Address, Status) ->
+visit(Visit, #{scope := Scope} = Address, Row) ->
     ok = quorate_server_table:adopt_scope(Scope),
-    case retry(fun() -> read(Id, Status) end) of
+    case retry(fun() -> read(Row) end) of
         {ok, #{is_isolated := true}} -> {error, isolated};
         {ok, #{value := undefined}} -> gone;
         {ok, Stored} -> Visit(Address, Stored);
         {error, Reason} -> {error, Reason}
     end.
 
-%% A server that is awake may have a write under way, which its restart could still undo.
-read(Id, sleeping) -> quorate_server_view:read(Id, ?READ_MS);
-read(Id, _) -> quorate_server_view:read_lasting(Id, quorate_deadline:in(?READ_MS)).
+%% A server that is awake may have a write under way, which its restart could still undo. One that
+%% has woken since it was listed writes in a later epoch.
+read(#{id := Id, status := sleeping, epoch := Listed}) ->
+    case quorate_server_view:read(Id, ?READ_MS) of
+        {ok, #{version := {Epoch, _}}} when Epoch > Listed -> read(#{id => Id});
+        Result -> Result
+    end;
+read(#{id := Id}) ->
+    quorate_server_view:read_lasting(Id, quorate_deadline:in(?READ_MS)).
 
 await_visit({Key, Task}, #sweep{report = Report} = Sweep) ->
     Outcome = quorate_server_view:guarded(fun() -> quorate_remote:await(Task, infinity) end),
@@ -123,8 +131,18 @@ count(Key, {sample, Before, After}, #sweep{report = #{samples := Samples} = Repo
            end,
     count(Key, {ok, changed}, Sweep#sweep{report = Report#{samples := Kept}});
 count(Key, {error, Reason}, #sweep{report = #{failed := Failed} = Report} = Sweep) ->
-    Sweep#sweep{report = Report#{failed := [{Key, Reason} | Failed]},
-                failures = Sweep#sweep.failures + 1}.
+    Failures = Sweep#sweep.failures + 1,
+    Kept = case Failures =< ?WHOLE_REASONS_MAX of
+               true -> Reason;
+               false -> without_details(Reason)
+           end,
+    Sweep#sweep{report = Report#{failed := [{Key, Kept} | Failed]}, failures = Failures}.
+
+%% An exception and its stack trace may contain the whole state.
+without_details({exception, Class, Reason, _}) ->
+    {exception, Class, quorate_reason:short(Reason), []};
+without_details(Reason) ->
+    Reason.
 
 tell_if_due(#sweep{tell_at = At, options = #{progress := Progress, check := Check}} = Sweep) ->
     case quorate_deadline:left(At) of

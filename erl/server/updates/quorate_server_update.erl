@@ -11,6 +11,8 @@
 -define(TIMEOUT_MAX_MS, 3600000).
 %% Beside the time of the function, a server gets this long: enough for a failover.
 -define(ASK_MS, 30000).
+%% One attempt gets less, because a frozen node doesn't answer while its successor could.
+-define(ATTEMPT_MS, 5000).
 -define(PAUSE_MS, 50).
 
 -spec update_all(term(), term(), term()) -> result().
@@ -171,9 +173,9 @@ change(#{id := Id} = Address, #{timeout := Ms} = Plan) ->
     ask(Address, Request, ?PAUSE_MS, quorate_deadline:in(?ASK_MS + Ms)).
 
 %% An attempt with an unknown outcome is repeated too: if it has changed the state, the next attempt
-%% finds nothing to do.
-ask(Address, Request, Pause, Until) ->
-    Ms = min(quorate_deadline:timeout(Until), ?TIMEOUT_MAX_MS),
+%% finds nothing to do. If none succeeds, its error stays, since it says that the state may differ.
+ask(Address, {update, #{timeout := FunctionMs}} = Request, Pause, Until) ->
+    Ms = lists:min([quorate_deadline:timeout(Until), ?ATTEMPT_MS + FunctionMs, ?TIMEOUT_MAX_MS]),
     case quorate_server_client:outbox(Address, Request, false, Ms) of
         {ok, Count} when Count =:= same; Count =:= changed ->
             {ok, Count};
@@ -182,12 +184,24 @@ ask(Address, Request, Pause, Until) ->
         {error, not_found} ->
             gone;
         {error, Reason} ->
-            case is_temporary(Reason) andalso quorate_deadline:left(Until) > 2 * Pause of
-                true -> receive after Pause -> ask(Address, Request, 2 * Pause, Until) end;
-                false -> {error, Reason}
+            IsTemporary = is_unknown(Reason)
+                orelse quorate_deadline:is_temporary(Reason, server_call),
+            case IsTemporary andalso quorate_deadline:left(Until) > 2 * Pause of
+                true ->
+                    ok = timer:sleep(Pause),
+                    later(Reason, ask(Address, Request, 2 * Pause, Until));
+                false ->
+                    {error, Reason}
             end
     end.
 
-is_temporary({ended, _}) -> true;
-is_temporary(Reason) ->
-    Reason =:= timeout orelse quorate_deadline:is_temporary(Reason, server_call).
+later(Earlier, {error, _} = Error) ->
+    case is_unknown(Earlier) of
+        true -> {error, Earlier};
+        false -> Error
+    end;
+later(_, Outcome) ->
+    Outcome.
+
+is_unknown({ended, _}) -> true;
+is_unknown(Reason) -> Reason =:= timeout.

@@ -20,6 +20,7 @@ all() -> [{group, local}, {group, member}, {group, cluster}].
 groups() ->
     Cases = [only_changed_servers_wake, a_change_is_an_ordinary_write, the_current_state_counts,
              no_key_is_created, failing_functions, a_function_hangs_in_the_server,
+             an_unknown_outcome_is_reported, many_failures_hold_no_states,
              a_stopped_run_continues, concurrency_is_bounded, versions_and_upgrade,
              an_upgrade_breaks_no_state, wrong_arguments],
     [{local, [], Cases}, {member, [], Cases},
@@ -167,6 +168,30 @@ a_function_hangs_in_the_server(Config) -> on_node(Config, fun() ->
     receive {hangs, Hung} -> ?assertNot(is_process_alive(Hung)) end,
     ?assertEqual({error, {different_code, [node()]}}, Ask(Request#{vsn := 2})),
     ?assertEqual({Pid, {ok, [bad]}}, {ct_server:pid(1), call(1, items)})
+end).
+
+%% The function runs twice in the caller, and then once for each attempt in the server.
+an_unknown_outcome_is_reported(Config) -> on_node(Config, fun() ->
+    _ = fill([bad]),
+    {Pid, Runs} = {ct_server:pid(1), atomics:new(1, [])},
+    Function = fun(Key, Items) ->
+                   case atomics:add_get(Runs, 1, 1) of
+                       Run when Run < 3 -> fix(Key, Items, good);
+                       3 -> exit(Pid, kill), timer:sleep(infinity);
+                       _ -> error(bug)
+                   end
+               end,
+    ?assertMatch({ok, #{failed := [{<<"1">>, {ended, _}}]}}, update(Function)),
+    ?assertEqual(4, atomics:get(Runs, 1))
+end).
+
+many_failures_hold_no_states(Config) -> on_node(Config, fun() ->
+    _ = fill(lists:duplicate(101, binary:copy(<<"x">>, 2000))),
+    {ok, #{failed := [First | _] = Failed}} =
+        update(fun(_, State) -> error({bug, State}) end, #{max_failures => infinity}),
+    ?assertEqual(101, length(Failed)),
+    ?assertMatch({_, {exception, error, {bug, [_]}, [_ | _]}}, First),
+    ?assert(erlang:external_size(lists:last(Failed)) < 2000)
 end).
 
 a_stopped_run_continues(Config) -> on_node(Config, fun() ->
