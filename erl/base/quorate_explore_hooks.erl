@@ -116,11 +116,15 @@ end_run(Result) -> finish(get(?SCHEDULER), job, fun() -> Result end).
 %% @doc Runs the function of a step.
 -spec step(ServerId :: binary(), Name :: term(), fun(() -> Result)) -> Result.
 step(Id, Name, Run) ->
-    Scheduler = scheduler(Id),
-    go = ask(Scheduler, {step, Name}),
-    Result = Run(),
-    go = ask(Scheduler, {save_step, Name}),
-    Result.
+    case scheduler(Id) of
+        undefined ->
+            Run(); % takes none of the eight frames of a stack trace
+        Scheduler ->
+            go = ask(Scheduler, {step, Name}),
+            Result = Run(),
+            go = ask(Scheduler, {save_step, Name}),
+            Result
+    end.
 
 %% @doc Returns the timeout that a job has to watch itself. That of an explored job follows the
 %% scheduler's clock.

@@ -52,7 +52,7 @@ run(What, Context, Fun) ->
         {ok, quorate_server_telemetry:callback(What, Context, Fun)}
     catch
         Class:Reason:Stack ->
-            Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
+            Exception = {exception, Class, Reason, users_frames(Stack)},
             ok = report(What, Context, Exception),
             ok = (quorate_host:worker()):count_failure(failed_calls),
             {error, Exception}
@@ -168,11 +168,16 @@ metadata(Metadata) -> Metadata.
 callers(undefined) -> [];
 callers(Callers) -> Callers.
 
-%% A stack trace is cut at the first frame of Quorate's own modules.
+%% A stack trace is cut at the first frame of Quorate's own modules. The hook of a step lies between
+%% two frames of the user, so hooks are only left out.
+users_frames(Stack) ->
+    [Frame || Frame <- lists:takewhile(fun is_users/1, Stack),
+              element(1, Frame) =/= quorate_explore_hooks].
+
 is_users({Module, _, _, _}) ->
     not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
                               quorate_server_value, quorate_server_telemetry,
-                              quorate_server_tasks, quorate_explore_hooks]);
+                              quorate_server_tasks]);
 is_users(_) ->
     true.
 

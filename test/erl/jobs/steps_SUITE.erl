@@ -3,6 +3,7 @@
 -module(steps_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_outbox, [act/3, await/3, id/1]).
@@ -20,7 +21,7 @@ groups() ->
                   an_ended_run_saves_nothing, repeated_names, bad_input,
                   a_full_outbox, small_results_in_a_full_outbox, a_refused_write,
                   a_saved_error, a_rescued_step_is_logged, a_gap_for_a_saved_step,
-                  an_existing_job_is_kept, giving_up_is_logged]},
+                  an_existing_job_is_kept, giving_up_is_logged, a_stack_trace_reaches_the_job]},
      {member, [], [a_saved_step_is_not_repeated, isolated, a_timer_replaces_work]}].
 
 init_per_group(local, Config) ->
@@ -82,6 +83,15 @@ idempotency_keys(Config) -> on(Config, fun() ->
     snooze(J),
     ?assertEqual(First, Key(element(1, next(j)), a))
 end).
+
+a_stack_trace_reaches_the_job(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, [{max_attempts, 1}])]),
+    finish(element(1, next(j)), fun failing_step/0),
+    [{j, {exit, {failed, Stack}}}] = ?awaitMatch([_], ct_outbox:items(1)),
+    ?assertMatch([_], [Frame || {?MODULE, failing_step, 0, _} = Frame <- Stack])
+end).
+
+failing_step() -> {never, quorate_server:step(a, fun() -> error(failed) end)}.
 
 progress_resets_the_attempts(Config) -> on(Config, fun() ->
     act(1, [], [job(j, [{max_attempts, 2} | ?QUICK])]),
