@@ -92,7 +92,7 @@ plan(Found, Action, #{call := _} = Query) ->
     Plan = fun(_, Jobs) ->
         {ok, Timer} = timer:kill_after(?CALL_MS),
         try quorate_server_view:guarded(fun() -> {ok, orders(Jobs, Action, Query)} end)
-        after timer:cancel(Timer)
+        after _ = timer:cancel(Timer)
         end
     end,
     quorate_server_job_scan:concurrently(Plan, Found);

@@ -15,7 +15,8 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [a_rollback, restores, a_final_backup, a_recovery, surviving_replicas, a_merge].
+all() -> [a_rollback, restores, a_failed_job, a_final_backup, a_recovery, surviving_replicas,
+          a_merge].
 
 init_per_testcase(Case, Config) ->
     Context = quorate_ct:start(Case),
@@ -95,6 +96,29 @@ restores(Before) ->
     {Next, Restored} = cluster("r", ["--await-restore", "true"], Before),
     _ = backup(["restore", "--cluster", Cluster], Restored),
     on(Next, fun check_held/0).
+
+%% The job may have been retried after the backup, so it runs only after a release and a retry.
+a_failed_job(Before) ->
+    {Worker, Config} = cluster("q", [], Before),
+    on(Worker, fun() ->
+        act(1, [], [{job, j, {ct_job, needs_fix, [bug]}, [{on_failure, keep}, {max_attempts, 1}]}]),
+        await(work, 1, [{job, failed}]),
+        ct_outbox:sleep(1)
+    end),
+    _ = backup(["create"], Config),
+    #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = backup(["list"], Config),
+    stop(Worker, Config),
+    {Next, Restored} = cluster("r", ["--await-restore", "true"], Before),
+    _ = backup(["restore", "--cluster", Cluster], Restored),
+    on(Next, fun() ->
+        Retry = #{call => fun({Module, Function, _}) -> {Module, Function, [fixed]} end},
+        ?assertMatch({ok, #{jobs := [#{status := held}]}}, quorate_server:jobs(all)),
+        ?assertMatch({ok, #{matched := 0}}, quorate_server:retry_jobs(all, Retry)),
+        ?assertEqual({ok, 1}, quorate_server:release_work(all)),
+        await(findings, jobs_failed, [<<"1 server of the module ct_outbox">>]),
+        ?assertMatch({ok, #{changed := 1}}, quorate_server:retry_jobs(all, Retry)),
+        await(items, 1, [{j, {ok, 1}}])
+    end).
 
 %% Only its first restore loses nothing.
 a_final_backup(Before) ->
