@@ -7,7 +7,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([with_default/2, max_attempts/2, gave_up/4, log_dropped/3, change/3]).
+-export([with_default/2, gave_up/4, log_dropped/3, change/3]).
 
 -export_type([action/0, choice/0]).
 
@@ -24,19 +24,6 @@ with_default(Fields, #server{options = Options}) ->
         keep -> Fields#{on_failure => keep};
         handle_async -> maps:remove(on_failure, Fields)
     end.
-
-%% @doc Returns after which attempt a running job gives up. Further attempts don't bring a missing
-%% function back, so a job that is kept has none.
--spec max_attempts(quorate_outbox:item(), #server{}) -> pos_integer().
-max_attempts(#{on_failure := keep, call := Call, max := Max}, Server) ->
-    {Module, Function, Args} = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
-    _ = code:ensure_loaded(Module),
-    case erlang:function_exported(Module, Function, length(Args)) of
-        true -> Max;
-        false -> 1
-    end;
-max_attempts(#{max := Max}, _) ->
-    Max.
 
 %% @doc Counts and publishes the end of a job's last attempt. `Item' is the job after that.
 -spec gave_up(quorate_outbox:key(), quorate_outbox:item(), Error :: term(), #server{}) -> ok.

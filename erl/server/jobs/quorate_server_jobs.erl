@@ -209,7 +209,7 @@ run({{job, Encoded}, _} = Job, #{call := Call, attempts := Attempt} = Item, Meta
     About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
     Timeout = maps:get(timeout, Item, infinity),
     Run = (quorate_server_run:new(Id, Epoch, Name))#run{
-            job = Job, max_attempts = quorate_server_failures:max_attempts(Item, Server),
+            job = Job, max_attempts = max_attempts(Item, Server),
             is_kept = is_map_key(on_failure, Item), deadline = test_deadline(Timeout),
             about = About#{run => quorate_server_job_states:runs(Item), key => Key}},
     Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
@@ -259,7 +259,19 @@ ended({exit, Reason}, Key, Item, Server) ->
 
 is_last_attempt(none, _) -> false;
 is_last_attempt(#{attempts := Attempts} = Item, Server) ->
-    Attempts >= quorate_server_failures:max_attempts(Item, Server).
+    Attempts >= max_attempts(Item, Server).
+
+%% Returns after which attempt a running job gives up. Further attempts don't bring a missing
+%% function back, so a job that is kept has none.
+max_attempts(#{on_failure := keep, call := Call, max := Max}, Server) ->
+    {Module, Function, Args} = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
+    _ = code:ensure_loaded(Module),
+    case erlang:function_exported(Module, Function, length(Args)) of
+        true -> Max;
+        false -> 1
+    end;
+max_attempts(#{max := Max}, _) ->
+    Max.
 
 give_up(Reason, Key, #{on_failure := keep} = Item, Server) ->
     Failed = move({keep, cause(Reason)}, with_error(Reason, Item)),
