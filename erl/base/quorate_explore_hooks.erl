@@ -9,7 +9,7 @@
 
 -export([is_explored/0, is_explored/1, join/2, pass/2, note/1, note/2]).
 -export([request/4, callback/4, saved/0, idle/1, task/4, end_run/1, step/3, timeout/1]).
--export([delivery/2, filter_log/2]).
+-export([delivery/2, sleep/2, filter_log/2]).
 
 -export_type([verdict/0]).
 
@@ -143,6 +143,14 @@ delivery(#{to := #{id := Id} = To, messages := [{Number, Message} | _]}, Run) ->
     Result = Run(),
     go = ask(Scheduler, {receipt, To}),
     Result.
+
+%% @doc Gives a server time to react. In an explored test that is over once all have settled.
+-spec sleep(ServerId :: binary(), Ms :: pos_integer()) -> ok.
+sleep(Id, Ms) ->
+    case is_explored(Id) of
+        true -> pass(Id, settled);
+        false -> timer:sleep(Ms)
+    end.
 
 %% @doc A filter for Logger. Faults cause Quorate's warnings by the thousand, so only a replay,
 %% whose scope ends differently, shows them.

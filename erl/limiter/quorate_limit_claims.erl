@@ -262,6 +262,6 @@ tell_grant(#claim{client = Client, permit = Pid}) ->
 %% If this fails, the timer of the server's outbox wakes it later.
 wake(Id) ->
     case quorate:call(Id, quorate_outbox_client:request(save, #{}), ?WAKE_MS) of
-        {ok, _} -> timer:sleep(?ASK_MS);
+        {ok, _} -> quorate_explore_hooks:sleep(Id, ?ASK_MS);
         {error, _} -> ok
     end.

@@ -58,8 +58,9 @@
                  %% The schedules of this level that can take a further fault, and in how many ways.
                  next = [] :: [{quorate_explore_schedule:plan(), pos_integer()}]}).
 
-%% A stall of the machine can make one run differ, but hardly so many in a row.
+%% A stall of the machine can make a run differ, but hardly three in a row, or two of ten.
 -define(TRIES, 3).
+-define(SAMPLES, 10).
 
 %% @doc As {@link run/2}, for a test case: prints the result, and raises after a failure.
 -spec explore(body(), options()) -> ok.
@@ -214,33 +215,33 @@ expand(Plan, Tries, Before) ->
                       {differs, {not_deterministic, none, last_line(Points)}, Search}
               end,
     case Outcome of
-        {differs, _, #search{repeated = Repeated, places = Places}} when Tries > 1 ->
-            expand(Plan, Tries - 1, Search#search{repeated = Repeated + 1, places = Places});
-        {differs, Cause, Last} -> fail(Cause, Plan, Parent, false, Last);
-        _ -> Outcome
+        {differs, Cause, #search{repeated = Repeated} = Last} ->
+            case Tries > 1 andalso is_stable(Plan, Last) of
+                true -> expand(Plan, Tries - 1, Search#search{repeated = Repeated + 1});
+                false -> fail(Cause, Plan, Parent, false, Last)
+            end;
+        _ ->
+            Outcome
     end.
+
+is_stable(Plan, Search) ->
+    Runs = [[{Shape, Faults} || {Shape, Faults, _} <- Points]
+            || _ <- lists:seq(1, ?SAMPLES), {#{points := Points}, _} <- [attempt(Plan, Search)]],
+    lists:any(fun(Run) -> length([Other || Other <- Runs, Other =/= Run]) =< 1 end, Runs).
 
 children([], _, Search) ->
     {complete, Search};
 children([Plan | Rest], Expected, #search{until = Until} = Before) ->
     case quorate_deadline:now_ms() < Until of
         true ->
-            case child(Plan, Expected, ?TRIES, Before) of
-                {ok, Search} -> children(Rest, Expected, Search);
-                Differs -> Differs
+            {#{points := Points} = Result, Search} = attempt(Plan, Before),
+            {At, _} = lists:last(Plan),
+            case difference(lists:sublist(Expected, At + 1), Points) of
+                none -> children(Rest, Expected, count(Plan, Result, Search));
+                Cause -> {differs, Cause, Search}
             end;
         false ->
             {budget, Before}
-    end.
-
-child(Plan, Expected, Tries, Before) ->
-    {#{points := Points} = Result, #search{repeated = Repeated} = Search} = attempt(Plan, Before),
-    {At, _} = lists:last(Plan),
-    case difference(lists:sublist(Expected, At + 1), Points) of
-        none -> {ok, count(Plan, Result, Search)};
-        _ when Tries =:= ?TRIES ->
-            child(Plan, Expected, Tries - 1, Search#search{repeated = Repeated + 1});
-        Cause -> {differs, Cause, Search}
     end.
 
 difference([], _) -> none;

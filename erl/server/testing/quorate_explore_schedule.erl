@@ -76,11 +76,14 @@ test(Scope, Callers, Body, #{setup := Setup}) ->
                   _ = case is_function(Body, 0) of true -> Body(); false -> Body(Context) end,
                   quorate_explore_hooks:pass(Scope, await)
               catch
-                  Class:Reason:Stack -> {failed, {test, Class, Reason, Stack}}
+                  Class:Reason:Stack ->
+                      {failed, {test, Class, Reason, lists:filter(fun is_users/1, Stack)}}
               end,
     _ = process_flag(trap_exit, false),
     ok = quorate_explore_hooks:note({ended, Outcome}),
     receive after infinity -> ok end.
+
+is_users({Module, _, _, _}) -> Module =/= ?MODULE andalso Module =/= quorate_explore.
 
 %% A process with a name may be shared with other tests.
 clean_up(Scope, Cleanup, {Body, Own, ConfigKeys}, #{outcome := Outcome} = Result) ->
@@ -95,7 +98,10 @@ clean_up(Scope, Cleanup, {Body, Own, ConfigKeys}, #{outcome := Outcome} = Result
     after
         lists:foreach(fun(Pid) -> true = exit(Pid, shutdown) end,
                       [Pid || Pid <- Own, process_info(Pid, registered_name) =:= []]),
-        lists:foreach(fun quorate_config_sync:delete/1, lists:usort(ConfigKeys)),
+        _ = case ConfigKeys of
+                [] -> none;
+                _ -> quorate_config_sync:delete(lists:usort(ConfigKeys))
+            end,
         quorate_server_table:delete_scope(Scope)
     end.
 
@@ -132,11 +138,8 @@ loop(S) ->
 %% The processes have run at the same time, so their reports get an order that is the same in each
 %% run. The notes of servers precede those of the test, which they may have caused.
 take(Events, Before) ->
-    Named = lists:foldl(fun name/2, Before, Events),
-    Keyed = [{order(Event, Named), Event} || {_, _, What} = Event <- Events,
-                                             not is_tuple(What) orelse element(1, What) =/= exit
-                                                 orelse element(1, Event) =:= Named#schedule.body],
-    S = lists:foldl(fun event/2, Named, [Event || {_, Event} <- lists:keysort(1, Keyed)]),
+    {Notes, Gates} = lists:partition(fun({_, Gate, _}) -> Gate =:= note end, Events),
+    S = in_order(Gates, in_order(Notes, lists:foldl(fun name/2, Before, Events))),
     IsAlive = fun(Pid, _) -> is_process_alive(Pid) end,
     S#schedule{gates = [Gate || #gate{pid = Pid} = Gate <- S#schedule.gates,
                                 Pid =:= none orelse is_process_alive(Pid)],
@@ -145,6 +148,10 @@ take(Events, Before) ->
                calls = maps:filter(IsAlive, S#schedule.calls),
                runs = maps:filter(IsAlive, S#schedule.runs),
                alarms = maps:filter(IsAlive, S#schedule.alarms)}.
+
+in_order(Events, S) ->
+    Sorted = lists:keysort(1, [{order(Event, S), Event} || Event <- Events]),
+    lists:foldl(fun({_, Event}, Acc) -> event(Event, Acc) end, S, Sorted).
 
 name({Pid, _, {join, {server, Address, _}}}, #schedule{names = Names, servers = Servers} = S) ->
     S#schedule{names = Names#{Pid => {server, Address}},
@@ -163,17 +170,21 @@ name_run(Pid, What, #schedule{names = Names, runs = Runs, servers = Servers} = S
     S#schedule{names = Names#{Pid => {What, quorate_explore_servers:address(Id, Servers)}},
                runs = Runs#{Pid => Id}}.
 
-%% A server starts its deliveries in the order of their receivers' keys, which may be random.
+%% A server starts its work in the order of keys, which may be random, or of permits, which race. So
+%% messages and jobs go in the order in which callbacks have added them.
 order({Pid, Gate, Event}, #schedule{watch = Watch, servers = Servers} = S) ->
-    Number = case owner(Pid, S) of
-                 test when Gate =:= note -> last;
-                 test -> 0;
-                 Id -> quorate_explore_servers:number(Id, Servers)
-             end,
     Path = lists:reverse([Order || {_, Order} <- quorate_explore_watch:lineage(Pid, Watch)]),
-    case Event of
-        {deliver, _, Serial, _} -> {true, Number, Serial};
-        _ -> {Gate =/= note, Number, Path}
+    case owner(Pid, S) of
+        test when Gate =:= note -> {last, 0, Path};
+        test -> {0, 0, Path};
+        Id ->
+            Rank = case Event of
+                       {deliver, _, Serial, _} -> Serial;
+                       {start, job, Name} -> quorate_explore_servers:job_number(Id, Name, Servers);
+                       {start, project, _} -> 1;
+                       _ -> 0
+                   end,
+            {quorate_explore_servers:number(Id, Servers), Rank, Path}
     end.
 
 owner(Pid, #schedule{watch = Watch, names = Names}) ->
@@ -193,6 +204,8 @@ who(Pid, #schedule{watch = Watch, names = Names}) ->
 
 event({Pid, note, Note}, S) ->
     note(Note, Pid, S);
+event({Pid, Ref, settled}, #schedule{gates = Gates} = S) ->
+    S#schedule{gates = [#gate{pid = Pid, ref = Ref, event = settled, owner = test} | Gates]};
 event({Pid, Ref, await}, #schedule{waiters = Waiters} = S) ->
     Gate = #gate{pid = Pid, ref = Ref, event = await, owner = owner(Pid, S)},
     S#schedule{waiters = Waiters ++ [{await, Gate}]};
@@ -248,9 +261,9 @@ note({ended, ok}, _, #schedule{plan = [_ | _]} = S) ->
     finish(diverged, S);
 note({ended, Outcome}, _, S) ->
     finish(Outcome, S);
-note({exit, Reason}, _, S) ->
+note({exit, Reason}, Body, #schedule{body = Body} = S) ->
     finish({failed, {test, exit, Reason, []}}, S);
-note({join, _}, _, S) ->
+note({Kind, _}, _, S) when Kind =:= exit; Kind =:= join ->
     S.
 
 %% Code may raise for the error of a call: if a fault has crashed the server, or if a callback has
@@ -296,6 +309,8 @@ due_gates(Ids, #schedule{gates = Gates}) ->
 
 %% Internals: decisions
 
+decide(#schedule{gates = [#gate{event = settled} = Gate | _]} = S) ->
+    open(Gate, go, S);
 decide(#schedule{count = Count, options = #{max_events := Count}} = S) ->
     finish({failed, {endless, Count, unfinished(S)}}, S);
 decide(#schedule{count = Count, plan = Plan} = Before) ->
@@ -508,7 +523,9 @@ inject({timer, Number}, _, _, #schedule{servers = Servers} = S) ->
 inject({Kind, Number}, Gate, {_, Event}, #schedule{servers = Servers} = Before) ->
     Id = quorate_explore_servers:id(Number, Servers),
     Moment = case is_urgent(Gate) of true -> Event; false -> none end,
-    Line = {fault, Kind, {{server, quorate_explore_servers:address(Id, Servers)}, Moment}},
+    Runs = lists:sort([who(Pid, Before) || {Pid, Of} <- maps:to_list(Before#schedule.runs),
+                                           Of =:= Id]),
+    Line = {fault, Kind, {{server, quorate_explore_servers:address(Id, Servers)}, {Moment, Runs}}},
     S = tell(Line, Before#schedule{to_crash = Before#schedule.to_crash -- [Id],
                                    to_sleep = Before#schedule.to_sleep -- [Id]}),
     case Kind of

@@ -5,19 +5,20 @@
 -module(quorate_explore_servers).
 
 -export([new/0, name/2, started/3, idle/3, leaving/2, follow/1]).
--export([number/2, id/2, process/2, address/2, is_saved/2, times/2, due/2, work/2]).
+-export([number/2, id/2, process/2, address/2, is_saved/2, job_number/3]).
+-export([times/2, due/2, work/2]).
 
 -export_type([servers/0, time/0]).
 
--record(server, {number :: pos_integer(),     % the same in each run, unlike its key
-                 address :: quorate_server_options:address(),
-                 pid = none :: pid() | none,
-                 is_leaving = false :: boolean(),
-                 timers = #{} :: quorate_timers:timers(),
-                 items = [] :: [{quorate_outbox:key(), quorate_outbox:item()}],
-                 is_saved = true :: boolean()}).
+-record(known, {number :: pos_integer(),     % the same in each run, unlike its key
+                address :: quorate_server_options:address(),
+                pid = none :: pid() | none,
+                is_leaving = false :: boolean(),
+                timers = #{} :: quorate_timers:timers(),
+                items = [] :: [{quorate_outbox:key(), quorate_outbox:item()}],
+                is_saved = true :: boolean()}).
 
--opaque servers() :: #{quorate:id() => #server{}}.
+-opaque servers() :: #{quorate:id() => #known{}}.
 %% `pause': work waits for its next attempt. `wait': a job's sleep, or its wait for a signal, ends.
 %% `expiry': the time of `delete_after'.
 -type time() :: {At :: integer(), pause | {timer | wait, Name :: term()} | expiry, quorate:id()}.
@@ -28,30 +29,30 @@ new() -> #{}.
 %% @doc Gives a server its number when it is first mentioned.
 -spec name(quorate_server_options:address(), servers()) -> servers().
 name(#{id := Id} = Address, All) ->
-    maps:merge(#{Id => #server{number = map_size(All) + 1, address = Address}}, All).
+    maps:merge(#{Id => #known{number = map_size(All) + 1, address = Address}}, All).
 
 -spec started(quorate_server_options:address(), pid(), servers()) -> servers().
 started(#{id := Id} = Address, Pid, Before) ->
     #{Id := Server} = All = name(Address, Before),
-    All#{Id := Server#server{pid = Pid, is_leaving = false}}.
+    All#{Id := Server#known{pid = Pid, is_leaving = false}}.
 
 -spec idle(quorate:id(), quorate_server_value:store(), servers()) -> servers().
 idle(Id, Store, All) ->
     Server = map_get(Id, All),
-    All#{Id := Server#server{timers = maps:remove('$outbox', quorate_server_value:timers(Store)),
-                             items = quorate_outbox:items(quorate_server_value:outbox(Store)),
-                             is_saved = not quorate_server_value:has_unsaved_outbox(Store)}}.
+    All#{Id := Server#known{timers = maps:remove('$outbox', quorate_server_value:timers(Store)),
+                            items = quorate_outbox:items(quorate_server_value:outbox(Store)),
+                            is_saved = not quorate_server_value:has_unsaved_outbox(Store)}}.
 
 %% @doc Notes that a server was told to sleep.
 -spec leaving(quorate:id(), servers()) -> servers().
-leaving(Id, All) -> All#{Id := (map_get(Id, All))#server{is_leaving = true}}.
+leaving(Id, All) -> All#{Id := (map_get(Id, All))#known{is_leaving = true}}.
 
 %% @doc Finds out what has become of the servers that have exited. `changing': one of them is not
 %% yet restarted, asleep or removed. Otherwise returns those that have just fallen asleep.
 -spec follow(servers()) -> {[quorate:id()], servers()} | changing.
 follow(All) ->
     Fates = [{Id, fate(Id, Server)}
-             || {Id, #server{pid = Pid, is_leaving = IsLeaving} = Server} <- maps:to_list(All),
+             || {Id, #known{pid = Pid, is_leaving = IsLeaving} = Server} <- maps:to_list(All),
                 is_pid(Pid), IsLeaving orelse not is_process_alive(Pid)],
     case lists:keymember(changing, 2, Fates) of
         true -> changing;
@@ -60,20 +61,27 @@ follow(All) ->
     end.
 
 -spec number(quorate:id(), servers()) -> pos_integer().
-number(Id, All) -> (map_get(Id, All))#server.number.
+number(Id, All) -> (map_get(Id, All))#known.number.
 
 -spec id(pos_integer(), servers()) -> quorate:id().
-id(Number, All) -> hd([Id || {Id, #server{number = Own}} <- maps:to_list(All), Own =:= Number]).
+id(Number, All) -> hd([Id || {Id, #known{number = Own}} <- maps:to_list(All), Own =:= Number]).
 
 -spec process(quorate:id(), servers()) -> pid() | none.
-process(Id, All) -> (map_get(Id, All))#server.pid.
+process(Id, All) -> (map_get(Id, All))#known.pid.
 
 -spec address(quorate:id(), servers()) -> quorate_server_options:address().
-address(Id, All) -> (map_get(Id, All))#server.address.
+address(Id, All) -> (map_get(Id, All))#known.address.
 
 %% @doc Returns whether a crash would lose no progress of the server's outbox.
 -spec is_saved(quorate:id(), servers()) -> boolean().
-is_saved(Id, All) -> (map_get(Id, All))#server.is_saved.
+is_saved(Id, All) -> (map_get(Id, All))#known.is_saved.
+
+-spec job_number(quorate:id(), Name :: term(), servers()) -> quorate_outbox:serial() | unknown.
+job_number(Id, Name, All) ->
+    case lists:keyfind({job, quorate_untrusted:key(Name)}, 1, (map_get(Id, All))#known.items) of
+        {_, #{number := Number}} -> Number;
+        false -> unknown
+    end.
 
 %% @doc Returns what becomes due after this time, the earliest first.
 -spec times(Now :: integer(), servers()) -> [time()].
@@ -85,31 +93,31 @@ times(Now, All) ->
 %% @doc Returns the servers that have a timer to fire.
 -spec due(Now :: integer(), servers()) -> [quorate:id()].
 due(Now, All) ->
-    [Id || {Id, #server{timers = Timers}} <- in_order(All), quorate_timers:earliest(Timers) =< Now].
+    [Id || {Id, #known{timers = Timers}} <- in_order(All), quorate_timers:earliest(Timers) =< Now].
 
 %% @doc Returns the work that has to finish. Held, failed and awaiting jobs need not.
 -spec work(Now :: integer(), servers()) ->
           [{quorate:id(), quorate_outbox:key(), running | queued | waiting, quorate_outbox:item()}].
 work(Now, All) ->
-    [{Id, Key, Status, Item} || {Id, #server{items = Items}} <- in_order(All), {Key, Item} <- Items,
+    [{Id, Key, Status, Item} || {Id, #known{items = Items}} <- in_order(All), {Key, Item} <- Items,
                                 Status <- [quorate_outbox:status(Now, Item)],
                                 lists:member(Status, [running, queued, waiting])].
 
 %% Internals
 
 in_order(All) ->
-    lists:sort(fun({_, A}, {_, B}) -> A#server.number =< B#server.number end, maps:to_list(All)).
+    lists:sort(fun({_, A}, {_, B}) -> A#known.number =< B#known.number end, maps:to_list(All)).
 
-fate(Id, #server{pid = Pid, number = Number, address = Address} = Server) ->
+fate(Id, #known{pid = Pid, number = Number, address = Address} = Server) ->
     case {quorate:sandbox(Id), is_process_alive(Pid)} of
-        {{error, not_found}, _} -> {gone, #server{number = Number, address = Address}};
-        {{ok, #{status := sleeping}}, _} -> {sleeps, Server#server{pid = none, is_leaving = false}};
+        {{error, not_found}, _} -> {gone, #known{number = Number, address = Address}};
+        {{ok, #{status := sleeping}}, _} -> {sleeps, Server#known{pid = none, is_leaving = false}};
         {{ok, #{moving := true}}, _} -> changing;
-        {{ok, #{status := running}}, true} -> {stays, Server#server{is_leaving = false}};
+        {{ok, #{status := running}}, true} -> {stays, Server#known{is_leaving = false}};
         _ -> changing
     end.
 
-times_of(Now, #server{timers = Timers, items = Items}) ->
+times_of(Now, #known{timers = Timers, items = Items}) ->
     [{quorate_timers:at(Timer), kind(Name, Timer)} || {Name, Timer} <- maps:to_list(Timers)]
         ++ [{At, pause} || {_, #{at := At} = Item} <- Items,
                            quorate_outbox:status(Now, Item) =:= waiting]

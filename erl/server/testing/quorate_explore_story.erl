@@ -94,7 +94,21 @@ numbered([{Number, {Mark, Text}} | Rest], _) ->
     [io_lib:format("~3b. ", [Number]), case Mark of fault -> "FAULT: "; event -> "" end, Text, $\n
      | numbered(Rest, Number + 1)].
 
-texts(Lines) -> join([Line || Line <- Lines, is_told(Line)]).
+texts(Lines) -> join([Line || Line <- repetitions(Lines, #{}), is_told(Line)]).
+
+%% A message is delivered again after a crash. The receiver ignores it if it has saved its effect.
+repetitions([{{delivery, From}, {deliver, To, Number, Bytes}} = Line | Rest], Seen)
+  when is_binary(Bytes) ->
+    Told = case Rest of
+               [{_, {callback, handle_cast, _}} | _] -> Line;
+               _ when is_map_key({From, Number}, Seen) -> {{server, To}, {ignores, Bytes}};
+               _ -> Line
+           end,
+    [Told | repetitions(Rest, Seen#{{From, Number} => true})];
+repetitions([Line | Rest], Seen) ->
+    [Line | repetitions(Rest, Seen)];
+repetitions([], _) ->
+    [].
 
 %% A reply that follows its call at once is on the line of the call.
 join([{Who, {request, _, Body, _}} = Line, {Who, {returned, Result}} | Rest]) ->
@@ -132,6 +146,7 @@ does(_, {request, To, {call, Request}, _}) -> ["calls ", server(To), " with ", t
 does(_, {request, To, {cast, Request}, _}) -> ["casts ", term(Request), " to ", server(To)];
 does(_, {request, To, peek, _}) -> ["peeks at ", server(To)];
 does(_, {request, To, delete, _}) -> ["deletes ", server(To)];
+does(_, {ignores, Bytes}) -> ["ignores a second delivery of ", term(quorate_etf:decode(Bytes))];
 does(_, {returned, Result}) -> ["gets ", reply(Result)];
 does(_, {callback, handle_timer, [Name, _]}) -> ["handles the timer ", term(Name)];
 does(_, {callback, handle_async, [Name, Result]}) ->
@@ -168,10 +183,16 @@ fault(fail, {Who, {save_step, Name}}) ->
 fault(fail, {Who, _}) -> [who(Who), " fails after it has done its work"];
 fault(repeat, {Who, _}) -> [who(Who), " runs again with the same version"];
 fault(sleep, {Who, _}) -> [who(Who), " falls asleep"];
-fault(crash, {Who, none}) -> [who(Who), " crashes"];
-fault(crash, {Who, saved}) -> [who(Who), " crashes after its write, before replies and effects"];
-fault(crash, {Who, {ran, Callback, _}}) ->
-    [who(Who), " crashes after ", atom_to_list(Callback), " has run, and before its write"].
+fault(crash, {Who, {Moment, Runs}}) ->
+    [who(Who), " crashes", moment(Moment),
+     case [run(Run) || {{_, _} = Run, _} <- Runs] of
+         [] -> "";
+         Lost -> [", which interrupts ", lists:join(" and ", Lost)]
+     end].
+
+moment(none) -> "";
+moment(saved) -> " after its write, before any reply, task, job or after_save";
+moment({ran, Callback, _}) -> [" after ", atom_to_list(Callback), " has run, before its write"].
 
 unfinished(Lines) ->
     [["  ", who(Who), " ", Text, $\n] || {Who, What} <- Lines, Text <- left(What)].
@@ -197,10 +218,12 @@ who(test) -> "the test";
 who({client, Number}) -> ["client ", integer_to_list(Number)];
 who(other) -> "a process";
 who({child, Who}) -> ["a process of ", who(Who)];
-who({{job, Name}, Server}) -> ["the job ", term(Name), " of ", server(Server)];
-who({{async, Name}, Server}) -> ["the task ", term(Name), " of ", server(Server)];
-who({{project, _}, Server}) -> ["the projection of ", server(Server)];
+who({{_, _} = Run, Server}) -> [run(Run), " of ", server(Server)];
 who({_, Server}) -> server(Server).
+
+run({job, Name}) -> ["the job ", term(Name)];
+run({async, Name}) -> ["the task ", term(Name)];
+run({project, _}) -> "the projection".
 
 code({server, _} = Who, What) -> [the_code(What), " of ", who(Who)];
 code(Who, _) -> who(Who).

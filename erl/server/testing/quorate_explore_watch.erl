@@ -132,17 +132,25 @@ lose_patience(_, _, Watch) ->
 
 %% Outsiders come first, since they may pass their messages on to members.
 look(#watch{outsiders = Outsiders, members = Members} = Watch) when map_size(Outsiders) =:= 0 ->
-    Free = [{Pid, Known, process_info(Pid, [status, reductions])}
-            || {Pid, Known} <- maps:to_list(Members), Known =/= held],
-    case [Pid || {Pid, _, [{status, Status}, _]} <- Free, Status =/= waiting] of
-        [] -> look(Free, [], Watch#watch{unsure = []});
-        [_ | _] -> {running, Watch}
+    case statuses(maps:to_list(Members), []) of
+        running -> {running, Watch};
+        Waiting -> look(Waiting, [], Watch#watch{unsure = []})
     end;
 look(#watch{outsiders = Outsiders} = Before) ->
     {Pid, Kind, _} = maps:next(maps:iterator(Outsiders)),
     case look_outside(Pid, Kind, Before#watch{outsiders = maps:remove(Pid, Outsiders)}) of
         busy -> {{outsider, Pid}, Before};
         Watch -> look(Watch)
+    end.
+
+statuses([], Waiting) ->
+    Waiting;
+statuses([{_, held} | Rest], Waiting) ->
+    statuses(Rest, Waiting);
+statuses([{Pid, Known} | Rest], Waiting) ->
+    case process_info(Pid, [status, reductions]) of
+        [{status, Status}, _] when Status =/= waiting -> running;
+        Info -> statuses(Rest, [{Pid, Known, Info} | Waiting])
     end.
 
 look([], Places, Watch) ->
@@ -229,11 +237,12 @@ judge(Pid, Place, #watch{callees = Callees, members = Members} = Watch) ->
     end.
 
 kind({erlang, hibernate, _}) -> still;
+kind({gen_server, _, _}) -> still;
 kind({quorate_server_process, await_message, _}) -> still;
 kind({quorate_server_in_job, ask, _}) -> still;
 kind({quorate_permit, next, _}) -> still;
 kind({Module, _, _}) ->
-    Kinds = [{still, [gen_server, gen_statem, gen_event, proc_lib, erpc, 'Elixir.Task',
+    Kinds = [{still, [gen_statem, gen_event, proc_lib, erpc, 'Elixir.Task',
                       'Elixir.Task.Supervised', quorate_explore, quorate_explore_hooks,
                       quorate_explore_schedule, quorate_group_leader]},
              {call, [gen, quorate_owner_call, quorate_remote, quorate_route_calls]},

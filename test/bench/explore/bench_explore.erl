@@ -6,8 +6,8 @@
 
 -define(BUDGET_MS, 2000).
 
-main([Text]) ->
-    Wanted = list_to_integer(Text),
+main([Count, Seconds]) ->
+    Wanted = {list_to_integer(Count), quorate_deadline:in(1000 * list_to_integer(Seconds))},
     {ok, _} = application:ensure_all_started(quorate),
     Busy = spawn(fun Spin() -> Spin() end),
     Began = erlang:monotonic_time(second),
@@ -28,8 +28,8 @@ main([Text]) ->
 
 failures(Results) -> [Result || {error, _} = Result <- Results].
 
-explore(Name, Wanted, Total, Seed) ->
-    case counters:get(Total, 1) < Wanted of
+explore(Name, {Count, Until} = Wanted, Total, Seed) ->
+    case counters:get(Total, 1) < Count andalso quorate_deadline:left(Until) > 0 of
         true ->
             Result = ct_explored:run(Name, #{faults => 3, budget => ?BUDGET_MS, seed => Seed}),
             ok = counters:add(Total, 1, map_get(schedules, element(2, Result))),

@@ -38,8 +38,8 @@ correct_applications_hold(Config) ->
 
 holds(Name) ->
     Result = run(Name, #{budget => infinity}),
-    ?assertMatch({ok, #{faults := 1, schedules := Count}} when Count > 5, Result,
-                 {Name, quorate_explore:format(Result)}).
+    io:format("~p: ~ts~n", [Name, quorate_explore:format(Result)]),
+    ?assertMatch({ok, #{faults := 1, schedules := Count}} when Count > 5, Result, Name).
 
 %% Each test relies on something that one kind of fault disproves.
 each_fault_is_found(Config) ->
