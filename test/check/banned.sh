@@ -98,11 +98,14 @@ banned "it blocks on a full connection, whatever its timeout; use quorate_remote
 # To balance such a process, a scheduler walks the whole queue of normal processes, again and again.
 banned "killing many sandboxes would take quadratic time; use pauses" \
     'priority[,:] *:?low' "${erl_files[@]}" "${ex_files[@]}"
+# An explored test prints what it has covered, whatever the level of the log.
+mapfile -t quiet_erl < <(printf '%s\n' "${erl_files[@]}" | grep -v -e '^$' -e '/quorate_explore\.erl$')
+mapfile -t quiet_ex < <(printf '%s\n' "${ex_files[@]}" | grep -v -e '^$' -e '/explore\.ex$')
 banned "use logger" "$(calls 'io:format|io:fwrite|erlang:display')" \
-    "${erl_files[@]}"
+    "${quiet_erl[@]}"
 banned "atoms are never freed; make no atom of what somebody sends" \
     '(String\.to_atom|binary_to_atom|List\.to_atom)' "${ex_files[@]}"
-banned "use Logger" '(IO\.(puts|inspect))' "${ex_files[@]}"
+banned "use Logger" '(IO\.(puts|inspect))' "${quiet_ex[@]}"
 
 # The arguments of a call of logger end where its parentheses close.
 while IFS= read -r hit; do
