@@ -165,4 +165,10 @@ try last_message_taken_again erl/server/messages/quorate_server_receiver.erl \
 try step_answered_before_its_write erl/server/jobs/quorate_server_steps.erl \
     's/Open = quorate_server_batch:open(\(.*\)),$/Open = \1,/' \
     explore_SUITE saved_steps_stay
+try no_second_look_for_the_signal erl/server/jobs/quorate_server_waits.erl \
+    's/Parked = decide(Now, \(.*\)),$/Parked = \1,/' \
+    explore_SUITE signals_arrive_once
+try taken_signal_stays erl/server/jobs/quorate_server_waits.erl \
+    's/Job#{signals := maps:remove(Signal, Signals)}/Job/' \
+    explore_SUITE signals_arrive_once
 conclude

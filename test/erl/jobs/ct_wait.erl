@@ -10,6 +10,15 @@ job(Name, Calls, Options) -> {job, Name, {?MODULE, run, [Calls]}, Options}.
 
 run(Calls) -> [apply(quorate_server, Function, Args) || {Function, Args} <- Calls].
 
+%% The last wait finds a signal only if that was doubled.
+remind() ->
+    Await = fun(Name, Ms) -> quorate_server:await(Name, #{signal => answer, timeout => Ms}) end,
+    Answers = case Await(first, 3600000) of
+                  timeout -> [timeout, Await(second, infinity)];
+                  Answer -> [Answer]
+              end,
+    Answers ++ [Await(last, 0)].
+
 signal(Key, Job, Signal, Value) -> ct_outbox:act(Key, [], [{signal, Job, Signal, Value}]).
 
 %% Waits until the only job of a server has reached this wait, and returns its row.

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% quorate_explore, on one node in local mode. test/elixir/servers/explore_test.exs has what ExUnit
-%% adds, and test/erl/mutations.sh plants bugs in Quorate for the first two cases.
+%% adds, and test/erl/mutations.sh plants bugs in Quorate for the first three cases.
 -module(explore_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -13,9 +13,9 @@ suite() ->
     [{timetrap, {seconds, 120}}].
 
 all() ->
-    [messages_arrive_once, saved_steps_stay, correct_applications_hold, each_fault_is_found,
-     a_failure_replays, exceptions, unfinished_work, not_deterministic, budget, wrong_use,
-     nothing_is_left].
+    [messages_arrive_once, saved_steps_stay, signals_arrive_once, signals_with_three_faults,
+     correct_applications_hold, each_fault_is_found, a_failure_replays, exceptions, unfinished_work,
+     not_deterministic, budget, wrong_use, nothing_is_left].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(?MODULE),
@@ -31,6 +31,32 @@ on(Config, Fun) -> quorate_ct:call(?config(node, Config), erlang, apply, [Fun, [
 messages_arrive_once(Config) -> on(Config, fun() -> holds(transfers) end).
 
 saved_steps_stay(Config) -> on(Config, fun() -> holds(steps) end).
+
+signals_arrive_once(Config) ->
+    on(Config, fun() ->
+        signals_hold(1),
+        Late = quorate_explore:run(fun() -> [{ok, yes} | _] = signal_and_waits() end,
+                                   #{faults => 2}),
+        ?assertMatch({match, _}, re:run(quorate_explore:format(Late), "and the wait first in"))
+    end).
+
+signals_with_three_faults(Config) ->
+    ct:pal("~ts", [on(Config, fun() -> quorate_explore:format(signals_hold(3)) end)]).
+
+signals_hold(Faults) ->
+    Once = fun() -> ?assertEqual([{ok, yes}], signal_and_waits() -- [timeout, timeout]) end,
+    Result = quorate_explore:run(Once, #{faults => Faults, budget => infinity}),
+    ?assertMatch({ok, #{faults := Faults}}, Result, quorate_explore:format(Result)),
+    Result.
+
+%% Returns the results of three waits for one signal. The second wait follows only a timeout.
+signal_and_waits() ->
+    Server = {ct_outbox, 1},
+    [{ok, ok} = quorate_server:call(Server, {[], [Action]}, #{request_id => true})
+     || Action <- [{job, j, {ct_wait, remind, []}}, {signal, j, answer, yes}]],
+    await_tasks(),
+    [{j, {ok, Results}}] = ct_outbox:items(Server),
+    Results.
 
 correct_applications_hold(Config) ->
     Names = ct_explored:correct() -- [transfers, steps],
