@@ -44,13 +44,15 @@ transfers() ->
                   fun() -> act(B, [send(c, {forward, A, 4})]) end]),
     ?assertEqual([[4], [1, 3], [2]], [log(Key) || Key <- [A, B, c]]).
 
-%% A step may run again, but never after the next one has begun.
+%% A step may run again, but never after the next one has begun. A server without a state would
+%% save each change at once, and so hide a missing write.
 steps() ->
+    call(a, {add, placed}),
     act(a, [{job, pay, {?MODULE, in_order, [[charge, ship]]}}]),
     await_tasks(),
     ?assertEqual(lists:sort(effects()), effects()),
     ?assertMatch([{charge, _}, {ship, _}], lists:usort(effects())),
-    ?assertEqual([{pay, {ok, done}}], log(a)).
+    ?assertEqual([placed, {pay, {ok, done}}], log(a)).
 
 parallel_steps() ->
     act(a, [{job, ask, {?MODULE, at_once, [[x, y]]}, #{timeout => 60000}}]),

@@ -112,6 +112,7 @@ epoch(Key) ->
     Epoch.
 
 charges_once() ->
+    call(a, {add, placed}),
     act(a, [{job, pay, {ct_explored, in_order, [[charge]]}}]),
     await_tasks(),
     ?assertMatch([_], effects()).
