@@ -65,6 +65,24 @@ defmodule ShopTest do
     assert {Shop.status(1), Mock.effects(1)} == {{:canceled, :failed}, [mail: :please_approve]}
   end
 
+  test "the order is also undone if its cancellation is given up" do
+    place_and_pay(500)
+    :sys.suspend(Mock)
+    on_exit(fn -> :sys.resume(Mock) end)
+    assert {:ok, %{changed: 1}} = Server.fail_jobs({Order, 1}, status: :awaiting)
+    await_job(:running)
+    crash!(Order, 1)
+    await_job(:waiting)
+    assert {:ok, %{changed: 1}} = Server.fail_jobs({Order, 1}, status: :waiting)
+    :sys.resume(Mock)
+    await_tasks()
+    assert {Shop.status(1), Mock.effects(1)} == {{:canceled, :failed}, [mail: :please_approve]}
+  end
+
+  defp await_job(status) do
+    with {:ok, %{jobs: []}} <- Server.jobs({Order, 1}, status: status), do: await_job(status)
+  end
+
   defp place_and_pay(cents) do
     :ok = Shop.place(1, cents)
     :ok = Shop.payment_webhook(1, :paid)

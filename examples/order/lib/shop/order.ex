@@ -31,8 +31,10 @@ defmodule Shop.Order do
   def handle_async(:fulfill, {:ok, status}, order), do: {:noreply, %{order | status: status}}
 
   # An operator has given the failed job up with fail_jobs/2. Its last step may have had an effect.
+  # If the job that cancels is given up too, the next one still undoes the first job's steps.
   def handle_async(:fulfill, {:exit, _reason}, order) do
-    undo = {Fulfillment, :cancel, [Server.ended_job().id, :failed]}
+    order = Map.put_new(order, :first_job, Server.ended_job().id)
+    undo = {Fulfillment, :cancel, [order.first_job, :failed]}
     {:noreply, order, [{:job, :fulfill, undo, on_failure: :keep}]}
   end
 end
