@@ -24,7 +24,7 @@
 parse(Use, Servers, Options) ->
     try
         Given = case quorate_input:map(Options) of
-                    #{} = Map -> maps:filter(fun(_, Value) -> not is_none(Value) end, Map);
+                    #{} = Map -> maps:filter(fun(Key, Value) -> is_given(Use, Key, Value) end, Map);
                     _ -> throw({badarg, options})
                 end,
         Checked = maps:map(fun(Key, Value) -> check(Use, Key, Value) end, Given),
@@ -61,7 +61,8 @@ matches(#{'after' := After} = Query, Id, {{job, Name}, Job}, Status) ->
 is_indexed(#{status := Statuses}) -> Statuses -- [failed, failing] =:= [];
 is_indexed(#{}) -> false.
 
-%% @doc Returns the filters as text for logs. Of a name it has only the label.
+%% @doc Returns the filters as text for logs. Of a name it has only a label that is an atom, since
+%% anything else may be personal data.
 -spec describe(query()) -> binary().
 describe(Query) ->
     Words = [[atom_to_binary(Key), $:, text(Key, Value)]
@@ -75,7 +76,15 @@ cursor(Id, JobId) -> <<JobId/binary, Id/binary>>.
 
 %% Internals
 
-is_none(Value) -> Value =:= nil orelse Value =:= undefined.
+%% An action must not take a missing value for no filter, or it would change all jobs.
+is_given(Use, Key, Value) ->
+    IsKnown = lists:member(Key, [timeout, 'after' | ?FILTERS] ++ options(Use)),
+    case {IsKnown, Value =:= nil orelse Value =:= undefined} of
+        {false, _} -> throw({badarg, {unknown_option, Key}});
+        {true, false} -> true;
+        {true, true} when Use =:= list; Key =:= 'after' -> false;
+        {true, true} -> throw({badarg, Key})
+    end.
 
 %% `group': how many servers are read at a time. Those that an action then wakes share their writes.
 defaults(list) ->
@@ -103,10 +112,6 @@ value({ok, Value}) -> Value;
 value({error, Reason}) -> throw(Reason).
 
 check(Use, Key, Value) ->
-    case lists:member(Key, [timeout, 'after' | ?FILTERS] ++ options(Use)) of
-        true -> ok;
-        false -> throw({badarg, {unknown_option, Key}})
-    end,
     try read(Key, Value, Use)
     catch error:_ -> throw({badarg, Key})
     end.
@@ -163,7 +168,11 @@ is_function_of(Parts, {<<"Elixir.", Module/binary>>, Name, Arity}) ->
 is_function_of(Parts, Function) ->
     lists:prefix(Parts, tuple_to_list(Function)).
 
-text(name, {Encoded, _}) -> quorate_job_text:label(Encoded);
+text(name, {Encoded, _}) ->
+    case quorate_etf:decode(Encoded) of
+        Name when is_atom(Name); is_atom(element(1, Name)) -> quorate_job_text:label(Encoded);
+        _ -> <<"(hidden)">>
+    end;
 text(Key, Values) when is_list(Values) -> lists:join($,, [text(Key, Each) || Each <- Values]);
 text(_, Number) when is_integer(Number) -> integer_to_binary(Number);
 text(_, Word) when is_atom(Word) -> atom_to_binary(Word);

@@ -24,6 +24,7 @@
                is_indexed :: boolean(),
                ids :: [quorate:id()],          % the rest of the page
                page_end :: binary() | last,    % the id after which the next page begins
+               has_taken = false :: boolean(), % a group, so there is a result to return
                ending :: ending()}).
 
 -define(PAGE, 1000).
@@ -82,10 +83,15 @@ concurrently(Fun, Inputs) ->
 
 scan(#scan{ids = [], page_end = last, ending = Ending}, _, _, Acc) ->
     {ok, Ending#{next := undefined}, Acc};
-scan(#scan{ids = []} = Scan, Reduce, Take, Acc) ->
+scan(#scan{ids = [], query = #{servers := {prefix, Prefix}}, ending = Ending} = Scan, Reduce, Take,
+     Acc) ->
     case next_page(Scan) of
-        {ok, Next} -> scan(Next, Reduce, Take, Acc);
-        {error, Reason} -> {error, Reason}
+        {ok, Next} ->
+            scan(Next, Reduce, Take, Acc);
+        {error, Reason} when Scan#scan.has_taken ->
+            {ok, Ending#{errors := map_get(errors, Ending) ++ [{Prefix, Reason}]}, Acc};
+        {error, Reason} ->
+            {error, Reason}
     end;
 scan(#scan{query = Query, ids = Ids, ending = #{errors := Earlier} = Before} = Scan, Reduce, Take,
      Acc) ->
@@ -103,7 +109,8 @@ scan(#scan{query = Query, ids = Ids, ending = #{errors := Earlier} = Before} = S
         {_, #{servers := {id, _}}, [{_, Reason} | _]} -> {error, Reason};
         {{stop, Next}, _, _} -> {ok, Ending#{next := Next}, Taken};
         {continue, _, _} when HasMore, IsOver -> {ok, Ending, Taken};
-        {continue, _, _} -> scan(Scan#scan{ids = Rest, ending = Ending}, Reduce, Take, Taken)
+        {continue, _, _} ->
+            scan(Scan#scan{ids = Rest, has_taken = true, ending = Ending}, Reduce, Take, Taken)
     end.
 
 %% Only ids with a slash can be those of servers.

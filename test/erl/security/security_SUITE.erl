@@ -6,6 +6,7 @@
 -module(security_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(WAIT_MS, 10000).
@@ -101,6 +102,10 @@ a_client_reads_and_runs_sandboxes(Config) ->
                                 [<<"g">>, Epoch, stolen])),
     ?assertEqual({error, not_found},
                  quorate_ct:ask(Guest, M, {state_replicator, recover_state}, [<<"g">>])),
+    _ = quorate_ct:attach(Guest, Members, #{sandboxes => 0}),
+    [?awaitMatch({error, forbidden}, quorate_ct:call(Guest, quorate_server, Function, Args))
+     || {Function, Args} <- [{retry_jobs, [all]}, {fail_jobs, [all]}, {discard_jobs, [all]},
+                             {update_all, [ct_outbox, fun(_, State) -> State end, #{}]}]],
     ?assertEqual(ok, quorate_ct:ask(Guest, M, {quorate, stop_sandbox}, [<<"g">>])),
     ok = quorate_ct:clear(Context, client(Config), Members, [Worker]),
     ok = quorate_ct:kill_node(Context, Guest).
