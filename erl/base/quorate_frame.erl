@@ -24,7 +24,7 @@
 -type message() :: booted | {proof, Read :: atom(), Socket :: atom()} | started | no_code
                  | {suspended, boolean()} | state | {no_state, atom()} | active | receiver | sleep
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
-                 | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
+                 | has_pins | renew_job_mark | {failed, failed_calls | failed_checkpoints | no_code}
                  | {exception, quorate_exception:summary()}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
@@ -135,7 +135,7 @@ head(Bytes) -> quorate_untrusted:decode(Bytes).
 is_message(publish, _) -> true;
 is_message(Word, _) when is_atom(Word) ->
     lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
-                        check_epoch, has_pins, idle]);
+                        check_epoch, has_pins, renew_job_mark, idle]);
 is_message({keep, Run, Name}, _) -> ?IS_COUNT(Run) andalso is_binary(Name);
 is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?IS_COUNT(Run);
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);

@@ -6,7 +6,7 @@
 -behaviour(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
--export([state/1, restore/1, prepare/3, has_job_options/1, has_job_states/1]).
+-export([state/1, restore/1, prepare/3, has_job_options/1, has_job_states/1, renew_job_mark/1]).
 
 %% What the next write has to tell the worker.
 -type storage() :: inside | deleted | same_state.
@@ -39,6 +39,9 @@ has_job_options(_) -> false.
 
 -spec has_job_states(storage()) -> false.
 has_job_states(_) -> false.
+
+-spec renew_job_mark(storage()) -> ok | {error, term()}.
+renew_job_mark(_) -> quorate_inside:request(renew_job_mark, <<>>).
 
 -spec has_pins(storage()) -> boolean().
 has_pins(_) -> quorate_inside:request(has_pins, <<>>).

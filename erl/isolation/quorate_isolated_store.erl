@@ -89,6 +89,8 @@ carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate
     {IsMoving, Store#store{may_relocate = not IsMoving}};
 carry_out(has_pins, _, #store{server = {Storage, _}} = Store) ->
     {quorate_server_writer:has_pins(Storage), Store};
+carry_out(renew_job_mark, _, #store{server = {Storage, _}} = Store) ->
+    {quorate_server_writer:renew_job_mark(Storage), Store};
 carry_out(recover, _, #store{id = Id} = Store) ->
     {quorate:recover_state(Id), Store};
 carry_out(check_epoch, _, #store{id = Id, epoch = Epoch} = Store) ->

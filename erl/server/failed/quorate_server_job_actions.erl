@@ -68,7 +68,7 @@ result(#{errors := Errors} = Ending, #run{matched = Matched, changed = Changed} 
     Ending#{matched => Matched, changed => Changed, skipped => Run#run.skipped,
             error_count => length(Errors)}.
 
-%% A server with a stale mark gets an empty order, which wakes it to correct that mark.
+%% A server with a stale mark gets an empty order, which has it correct that mark.
 take(All, Ending, #run{action = Action, query = Query} = Before) ->
     Found = [Pair || {_, #{jobs := [_ | _]}} = Pair <- All],
     Jobs = [Job || {_, #{jobs := Pairs}} <- Found, {_, Job} <- Pairs],

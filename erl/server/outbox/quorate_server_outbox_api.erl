@@ -51,6 +51,12 @@ handle(skip_pauses, Server) ->
            end,
     {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> quorate_outbox:map(Skip, Outbox) end,
                                            Server)};
+%% An action sends no jobs if it has found the server marked for no reason.
+handle({jobs, _, []}, #server{data = #data{store = Store}} = Server) ->
+    case quorate_server_value:renew_job_mark(Store) of
+        ok -> {{ok, 0}, Server};
+        {error, Reason} -> {{error, Reason}, Server}
+    end;
 handle({jobs, Action, Choices}, Server) ->
     quorate_server_failures:change(Action, Choices, Server);
 %% Attempts now (`release') or drops (`discard') all items with a status, such as `held' or
@@ -66,7 +72,8 @@ handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= d
                                                 Outbox, Pairs) end,
             Count = case {How, Status} of
                         {discard, waiting} -> length(Pairs);
-                        _ -> quorate_outbox:count([Item || {_, Item} <- Pairs])
+                        _ -> quorate_outbox:count([Item || {_, Item} <- Pairs, How =:= release
+                                                           orelse not is_map_key(failed_at, Item)])
                     end,
             logger:notice("quorate: server ~ts ~tss ~b ~ts jobs, messages or projections",
                           [quorate_log:text(Id), How, Count, Status]),
@@ -83,8 +90,8 @@ reproject({ok, Server}) ->
 reproject(Failed) ->
     Failed.
 
-%% A job that had failed before it was held runs only after retry_jobs/2.
-change(release, _, {Key, #{failed_at := _} = Job}, Outbox) ->
+%% A job that had failed before it was held is failed again, and waits for an action on jobs.
+change(_, _, {Key, #{failed_at := _} = Job}, Outbox) ->
     quorate_outbox:put(Key, quorate_server_job_states:check(release, Job, Job#{at := failed}),
                        Outbox);
 change(release, _, {Key, #{wait := _} = Job}, Outbox) ->

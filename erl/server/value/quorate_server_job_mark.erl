@@ -7,53 +7,91 @@
 %% The mark `failed' is set before the write that has a failed job, and cleared after the write that
 %% has none, so that no crash can hide such a job. The mark has the owner's epoch, since members
 %% must refuse that of a former owner.
+%%
+%% Changing a mark needs a leader, and writes must work without one. So a separate process, the
+%% setter, makes any change that follows a write, and repeats it until the members accept it. Each
+%% change first ends the previous setter, which keeps the changes in order.
 -module(quorate_server_job_mark).
 
--export([of_options/1, before_write/4, follow/3]).
+-export([new/1, of_options/1, before_write/4, follow/3, renew/2]).
 
--export_type([mark/0]).
+-export_type([marker/0]).
 
-%% `unknown': the outcome of the last change is.
--type mark() :: none | failing | failed | unknown.
+-type mark() :: none | failing | failed.
+%% The mark that the sandbox has, or that this setter is to give it.
+-opaque marker() :: {mark(), Setter :: pid() | none}.
 -type owner() :: {quorate:id(), quorate:epoch()}.
 
--define(FOLLOW_MS, 2000).
+-define(CALL_MS, 2000).
+-define(PAUSE_MIN_MS, 250).
+-define(PAUSE_MAX_MS, 30000).
+
+-spec new(Options :: map()) -> marker().
+new(Options) -> {of_options(Options), none}.
 
 -spec of_options(map()) -> mark().
 of_options(#{job_status := {Mark, _}}) -> Mark;
 of_options(#{}) -> none.
 
 %% @doc Takes the counts of the outbox that is about to be written.
--spec before_write(Counts :: map(), mark(), owner(), Timeout :: pos_integer()) ->
-          {ok, mark()} | {error, term()}.
-before_write(#{failed := _}, Mark, Owner, Timeout) when Mark =/= failed ->
+-spec before_write(Counts :: map(), marker(), owner(), Timeout :: pos_integer()) ->
+          {ok, marker()} | {error, term()}.
+before_write(#{failed := _}, {Mark, Setter}, Owner, Timeout) when Mark =/= failed; is_pid(Setter) ->
+    ok = stop(Setter),
     case set(failed, Owner, Timeout) of
-        ok -> {ok, failed};
+        ok -> {ok, {failed, none}};
         {error, Reason} -> {error, Reason}
     end;
-before_write(_, Mark, _, _) ->
-    {ok, Mark}.
+before_write(_, Marker, _, _) ->
+    {ok, Marker}.
 
-%% @doc Takes the counts of the stored outbox. After a failure the next write or start tries again.
-%% Below cluster version 7 there are no marks, and listings read all servers.
--spec follow(Counts :: map(), mark(), owner()) -> mark().
-follow(Counts, Mark, Owner) ->
+%% @doc Takes the counts of the stored outbox, and never waits.
+-spec follow(Counts :: map(), marker(), owner()) -> marker().
+follow(Counts, {Mark, Previous} = Marker, Owner) ->
     case wanted(Counts) of
         Mark ->
-            Mark;
+            Marker;
         Wanted ->
-            case set(Wanted, Owner, ?FOLLOW_MS) of
-                ok -> Wanted;
-                {error, unsupported} when Wanted =/= failed -> Wanted;
-                {error, _} -> unknown
-            end
+            Writer = self(),
+            {Wanted, spawn(fun() ->
+                                   Monitor = monitor(process, Writer),
+                                   ok = stop(Previous),
+                                   set_after(0, Wanted, Owner, Monitor)
+                           end)}
     end.
+
+%% @doc Sets the mark again. A call that has timed out may have replaced it later.
+-spec renew(marker(), owner()) -> ok | {error, term()}.
+renew({Mark, _}, Owner) -> set(Mark, Owner, ?CALL_MS).
 
 %% Internals
 
 wanted(#{failed := _}) -> failed;
 wanted(#{failing := _}) -> failing;
 wanted(#{}) -> none.
+
+%% Lets the setter finish a call that it has begun.
+stop(none) ->
+    ok;
+stop(Setter) ->
+    Monitor = monitor(process, Setter),
+    Setter ! stop,
+    receive {'DOWN', Monitor, process, _, _} -> ok end.
+
+%% Below cluster version 7 the members refuse marks, so there is none to clear. Any other mark is
+%% set once the version has risen.
+set_after(PauseMs, Mark, Owner, WriterMonitor) ->
+    receive
+        stop -> ok;
+        {'DOWN', WriterMonitor, process, _, _} -> ok
+    after PauseMs ->
+        case set(Mark, Owner, ?CALL_MS) of
+            ok -> ok;
+            {error, unsupported} when Mark =:= none -> ok;
+            {error, _} -> set_after(min(2 * PauseMs + ?PAUSE_MIN_MS, ?PAUSE_MAX_MS), Mark, Owner,
+                                    WriterMonitor)
+        end
+    end.
 
 set(Mark, {Id, Epoch}, Timeout) ->
     case quorate_client:repeatable(quorate, change_sandbox, [Id, #{job_status => {Mark, Epoch}}],

@@ -25,7 +25,7 @@
 -export([configure/2, timers/1, change_timers/2, has_pins/1, keep_state/1, is_kept/1]).
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
          has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
--export([save/2, saved_vsn/1, upgrade/2]).
+-export([save/2, saved_vsn/1, upgrade/2, renew_job_mark/1]).
 
 -export_type([store/0]).
 
@@ -198,6 +198,9 @@ has_job_options(#store{storage = Storage}) -> (quorate_host:storage()):has_job_o
 
 -spec has_job_states(store()) -> boolean().
 has_job_states(#store{storage = Storage}) -> (quorate_host:storage()):has_job_states(Storage).
+
+-spec renew_job_mark(store()) -> ok | {error, term()}.
+renew_job_mark(#store{storage = Storage}) -> (quorate_host:storage()):renew_job_mark(Storage).
 
 -spec requests(store()) -> quorate_server_requests:requests().
 requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);

@@ -15,6 +15,7 @@
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, write_timers/2, has_job_options/1, has_job_states/1]).
+-export([renew_job_mark/1]).
 
 -export_type([storage/0]).
 
@@ -25,6 +26,7 @@
 -callback restore(Storage :: term()) -> quorate_outbox:restore() | unknown.
 -callback has_job_options(Storage :: term()) -> boolean().
 -callback has_job_states(Storage :: term()) -> boolean().
+-callback renew_job_mark(Storage :: term()) -> ok | {error, term()}.
 -callback has_pins(Storage :: term()) -> boolean().
 -callback configure(Options :: map(), Storage :: term()) -> Storage :: term().
 -callback delete_history(Storage :: term()) -> Storage :: term().
@@ -41,7 +43,7 @@
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   has_job_options :: boolean(), % idem, `job_options'
                   has_job_states :: boolean(), % idem, `job_states'
-                  job_mark :: quorate_server_job_mark:mark(),
+                  job_mark :: quorate_server_job_mark:marker(),
                   has_long_ids :: boolean(), % idem, `long_request_ids'
                   change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
@@ -68,7 +70,7 @@ new(#{id := Id, epoch := Epoch} = Context) ->
                         may_repeat = is_map_key(periodic_timers, Context),
                         has_job_options = is_map_key(job_options, Context),
                         has_job_states = is_map_key(job_states, Context),
-                        job_mark = quorate_server_job_mark:of_options(Context),
+                        job_mark = quorate_server_job_mark:new(Context),
                         has_long_ids = is_map_key(long_request_ids, Context)}).
 
 %% @doc Returns the stored value. An isolated server has to decode it first.
@@ -92,6 +94,10 @@ has_job_options(#storage{has_job_options = Has}) -> Has.
 %% @doc The same for `job_states'.
 -spec has_job_states(storage()) -> boolean().
 has_job_states(#storage{has_job_states = Has}) -> Has.
+
+-spec renew_job_mark(storage()) -> ok | {error, term()}.
+renew_job_mark(#storage{id = Id, epoch = Epoch, job_mark = Marker}) ->
+    quorate_server_job_mark:renew(Marker, {Id, Epoch}).
 
 -spec has_pins(storage()) -> boolean().
 has_pins(#storage{chain = none}) -> false;

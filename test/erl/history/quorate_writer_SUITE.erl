@@ -12,7 +12,8 @@
 all() ->
     [a_refused_write_is_repeated, a_loaded_write_is_acknowledged, a_loaded_write_is_not_repeated,
      another_write_with_that_number_was_loaded, a_refused_checkpoint_is_not_acknowledged,
-     patches_leave_time_for_a_plain_write].
+     patches_leave_time_for_a_plain_write, a_mark_is_set_in_the_background,
+     the_mark_failed_comes_last].
 
 %% A plain sandbox with the state `old'.
 init_per_testcase(_, Config) ->
@@ -86,6 +87,31 @@ patches_leave_time_for_a_plain_write(_) ->
     {ok, _} = serve(Server),
     ?assertEqual(large, stored()),
     ?assert(Ms =< 5000).
+
+%% No call is answered until follow/3 has returned.
+a_mark_is_set_in_the_background(_) ->
+    Marker = follow(#{failing => 1}, quorate_server_job_mark:new(#{})),
+    [begin
+         {From, {_, [?ID, #{job_status := {failing, ?EPOCH}}]}} = take(change_sandbox),
+         ?assertEqual(Marker, follow(#{failing => 1}, Marker)),
+         ok = gen_server:reply(From, Answer)
+     end || Answer <- [{error, no_quorum}, {error, unsupported}, ok]].
+
+%% Or a repeated change to `none' would hide the failed job.
+the_mark_failed_comes_last(_) ->
+    {_, Setter} = Marker = follow(#{}, quorate_server_job_mark:new(#{job_status => {failed, 1}})),
+    {First, {_, [_, #{job_status := {none, _}}]}} = take(change_sandbox),
+    Writer = run(fun() ->
+        quorate_server_job_mark:before_write(#{failed => 1}, Marker, {?ID, ?EPOCH}, ?WAIT_MS)
+    end),
+    true = quorate_ct:await(stop, fun() -> process_info(Setter, messages) =/= {messages, []} end),
+    ok = gen_server:reply(First, {error, no_quorum}),
+    {Second, {_, [_, #{job_status := {failed, _}}]}} = take(change_sandbox),
+    ?assertNot(is_process_alive(Setter)),
+    ok = gen_server:reply(Second, ok),
+    {ok, _} = serve(Writer).
+
+follow(Counts, Marker) -> quorate_server_job_mark:follow(Counts, Marker, {?ID, ?EPOCH}).
 
 %% Callers
 

@@ -18,7 +18,8 @@ all() -> [{group, local}, {group, member}, {group, evicted}].
 groups() ->
     [{local, [], [a_failed_job_stays, a_missing_function, the_default_of_a_server,
                   a_retry_continues, failing_and_discarding, filters, pages, a_summary, bad_input,
-                  a_job_that_has_changed, few_are_queued, a_revert_holds_the_job]},
+                  a_page_that_fails, a_job_that_has_changed, few_are_queued,
+                  a_revert_holds_the_job]},
      {member, [], [a_failed_job_stays, a_retry_continues, pages, a_stale_mark, the_audit_log,
                    isolated]},
      {evicted, [], [both_stores_and_a_restart]}].
@@ -99,7 +100,8 @@ a_failed_job_stays(Config) -> on(Config, fun() ->
      || Function <- [release_work, discard_work], Status <- [held, waiting]],
     ?assertEqual({[], sleeping}, {ct_outbox:items(1), ct_outbox:status(1)}),
     act(1, [], [{cancel_task, j}]),
-    ?assertEqual({[], none}, {ct_outbox:work(1), mark(1)})
+    ?assertEqual([], ct_outbox:work(1)),
+    ?awaitMatch(none, mark(1))
 end).
 
 a_missing_function(Config) -> on(Config, fun() ->
@@ -127,7 +129,8 @@ isolated(Config) -> on(Config, fun() ->
                     error := {'$quorate_isolated', _}}], listed(ct_outbox, #{status => failed})),
     finding(<<"1">>),
     ?assertEqual(1, changed(retry_jobs(ct_outbox, #{call => fun fix/1}))),
-    await(items, 1, [plain, {j, {ok, 1}}])
+    await(items, 1, [plain, {j, {ok, 1}}]),
+    correct_a_mark(1)
 end).
 
 a_retry_continues(Config) -> on(Config, fun() ->
@@ -149,7 +152,7 @@ a_retry_continues(Config) -> on(Config, fun() ->
     ?assertEqual({one, FirstKey}, {ct_job:step(Second, a, two), Key(Second)}),
     ct_job:finish(Second, fun() -> done end),
     await(items, 1, [{j, {ok, done}}]),
-    ?assertEqual([], quorate:sandboxes(#{failed_jobs => true, consistency => linearizable}))
+    ?awaitMatch([], quorate:sandboxes(#{failed_jobs => true, consistency => linearizable}))
 end).
 
 failing_and_discarding(Config) -> on(Config, fun() ->
@@ -225,16 +228,29 @@ bad_input(Config) -> on(Config, fun() ->
      || {Option, What} <- [{{staus, failed}, {unknown_option, staus}}, {{status, faild}, status},
                            {{status, held}, status}, {{status, []}, status}, {{id, <<"7">>}, id},
                            {{call, fun fix/1}, {unknown_option, call}}, {{function, 1}, function},
-                           {{older_than, -1}, older_than}, {{dry_run, yes}, dry_run}]],
+                           {{older_than, -1}, older_than}, {{dry_run, yes}, dry_run},
+                           {{id, nil}, id}, {{name, undefined}, name}, {{dry_run, nil}, dry_run},
+                           {{staus, nil}, {unknown_option, staus}}]],
+    ?assertEqual({error, {badarg, {unknown_option, staus}}}, jobs(all, #{staus => nil})),
     Help = quorate_server:format_error({badarg, {unknown_option, staus}}),
     ?assertMatch({_, _}, binary:match(Help, <<"status">>)),
     ?assertEqual({error, {badarg, {no_module, ct_outbx}}}, retry_jobs(ct_outbx, [])),
-    ?assertMatch({ok, #{matched := 0}}, discard_jobs(all, #{name => other})),
+    ?assertMatch({ok, #{matched := 0}}, discard_jobs(all, #{name => other, 'after' => nil})),
     ?assertMatch({ok, #{changed := 0, errors := [{_, {exception, error, {bad_call, ok}, _}}]}},
                  retry_jobs(all, #{call => fun(_) -> ok end})),
     ?assertEqual({error, timeout},
                  retry_jobs(id(1), #{call => fun(_) -> timer:sleep(infinity) end})),
     ?assertMatch([#{status := failed, steps := [first]}], listed(all, []))
+end).
+
+%% The id in this cursor is too long, so after that server the next page can't be listed.
+a_page_that_fails(Config) -> on(Config, fun() ->
+    Id = <<"ct_outbox/", (binary:copy(<<"x">>, 5000))/binary>>,
+    After = quorate_server_job_query:cursor(Id, binary:copy(<<"0">>, 32)),
+    {ok, #{changed := 0, next := Next, errors := Errors}} =
+        retry_jobs(ct_outbox, #{'after' => After}),
+    ?assertMatch({<<"ct_outbox/">>, {badarg, _}}, lists:last(Errors)),
+    ?assertMatch({error, {badarg, _}}, retry_jobs(ct_outbox, #{'after' => Next}))
 end).
 
 %% Between the read and the change, one job ends, and the other runs and fails again.
@@ -286,6 +302,10 @@ a_revert_holds_the_job(Config) -> on(Config, fun() ->
     await(work, 1, [{job, held}]),
     ?assertEqual(0, changed(retry_jobs(id(1), #{status => [failed, failing, waiting]}))),
     ?assertEqual({ok, 1}, quorate_server:release_work(all)),
+    ?assertMatch([#{steps := [first]}], listed(all, #{status => failed})),
+    ok = quorate_server:revert({ct_outbox, 1}, Version),
+    await(work, 1, [{job, held}]),
+    ?assertEqual({ok, 0}, quorate_server:discard_work(all)),
     ?assertMatch([#{steps := [first]}], listed(all, #{status => failed}))
 end).
 
@@ -293,15 +313,20 @@ end).
 a_stale_mark(Config) -> on(Config, fun() ->
     act(1, [], [buggy(j, ?KEEP)]),
     ?awaitMatch(1, changed(discard_jobs(all, []))),
+    correct_a_mark(1),
     ct_outbox:sleep(1),
-    {ok, #{epoch := Epoch}} = quorate:sandbox(id(1)),
-    Mark = fun(By) -> quorate:change_sandbox(id(1), #{job_status => {failed, By}}) end,
+    correct_a_mark(1)
+end).
+
+correct_a_mark(Key) ->
+    ?awaitMatch([], ct_outbox:findings(jobs_failed)),
+    {ok, #{epoch := Epoch}} = quorate:sandbox(id(Key)),
+    Mark = fun(By) -> quorate:change_sandbox(id(Key), #{job_status => {failed, By}}) end,
     ?assertMatch({error, _}, Mark(Epoch - 1)),
     ok = Mark(Epoch),
     finding(<<"1">>),
     ?assertEqual(0, changed(retry_jobs(all, []))),
-    ?awaitMatch([], ct_outbox:findings(jobs_failed))
-end).
+    ?awaitMatch([], ct_outbox:findings(jobs_failed)).
 
 the_audit_log(Config) -> on(Config, fun() ->
     fail([1]),
@@ -309,7 +334,13 @@ the_audit_log(Config) -> on(Config, fun() ->
     Words = string:lexemes(<<"ct_outbox/, action=discard changed=1 filter=function:ct_job">>, " "),
     ?awaitMatch([_], [Text || #{function := <<"quorate:announce_action">>, result := <<"ok">>,
                                 arguments := Text} <- quorate:audit_log(),
-                              Words -- string:lexemes(Text, " ") =:= []])
+                              Words -- string:lexemes(Text, " ") =:= []]),
+    [0 = changed(discard_jobs(all, #{name => Name}))
+     || Name <- [<<"private">>, {<<"private">>, 1}, {invite, <<"private">>}]],
+    Logged = fun(Part) -> [Text || #{arguments := Text} <- quorate:audit_log(),
+                                   binary:match(Text, Part) =/= nomatch] end,
+    ?awaitMatch([_, _], Logged(<<"name:invite">>)),
+    ?assertEqual([], Logged(<<"private">>))
 end).
 
 %% The keys 1 to 3 are on the members, and 4 to 6 in PostgreSQL. 3 and 6 have no failed job.
