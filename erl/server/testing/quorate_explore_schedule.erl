@@ -39,9 +39,9 @@ run(Body, Plan, Places, #{cleanup := Cleanup} = Options) ->
                                             case Options of #{replay := _} -> "+"; _ -> "" end])),
     Caller = self(),
     Callers = [Caller | case get('$callers') of undefined -> []; Known -> Known end],
-    Start = fun() -> test(Scope, Callers, Body, Options) end,
+    Test = [Scope, Callers, Body, Options],
     {Pid, Monitor} =
-        spawn_opt(fun() -> Caller ! {self(), schedule(Scope, Start, Plan, Places, Options)} end,
+        spawn_opt(fun() -> Caller ! {self(), schedule(Scope, Test, Plan, Places, Options)} end,
                   [link, monitor, {min_heap_size, 32768}]),
     receive {'DOWN', Monitor, process, _, Reason} -> normal = Reason end,
     true = unlink(Pid),
@@ -50,10 +50,10 @@ run(Body, Plan, Places, #{cleanup := Cleanup} = Options) ->
 
 %% Internals: beginning and end
 
-schedule(Scope, Start, Plan, Places, Options) ->
+schedule(Scope, Test, Plan, Places, Options) ->
     ok = quorate_server_table:adopt_scope(Scope),
     ok = quorate_server_table:put_scheduler(Scope),
-    Body = spawn(Start),
+    Body = spawn(erlang, apply, [fun test/4, Test]),
     Watch = quorate_explore_watch:await(infinity, quorate_explore_watch:new(Places)),
     S = loop(#schedule{options = Options, scope = Scope, body = Body, watch = Watch, plan = Plan,
                        servers = quorate_explore_servers:new(), names = #{Body => test},
@@ -66,6 +66,7 @@ schedule(Scope, Start, Plan, Places, Options) ->
        story => lists:reverse(S#schedule.story), places => quorate_explore_watch:places(Ended)},
      {Body, quorate_explore_watch:own(Ended), S#schedule.config_keys}}.
 
+-spec test(Scope :: binary(), Callers :: [pid()], Body :: function(), map()) -> no_return().
 test(Scope, Callers, Body, #{setup := Setup}) ->
     _ = put('$callers', Callers),
     ok = quorate_server_table:put_scope(self(), Scope),

@@ -247,8 +247,9 @@ duration(Ms) ->
                orelse Ms >= Unit andalso Ms rem Unit =:= 0]).
 
 term(Term) ->
+    Elixir = 'Elixir.Kernel', % not there in an Erlang project, so xref must not look for it
     short(case is_elixir() of
-              true -> apply('Elixir.Kernel', inspect, [Term, [{limit, 12}, {width, infinity}]]);
+              true -> apply(Elixir, inspect, [Term, [{limit, 12}, {width, infinity}]]);
               false -> io_lib:format("~0tP", [Term, 16])
           end).
 
@@ -259,8 +260,9 @@ short(Text) ->
     end.
 
 frame({Module, Function, Arity, Place} = Frame) ->
+    Elixir = 'Elixir.Exception',
     case is_elixir() of
-        true -> apply('Elixir.Exception', format_stacktrace_entry, [Frame]);
+        true -> apply(Elixir, format_stacktrace_entry, [Frame]);
         false -> io_lib:format("~tp:~tp/~b, line ~p", [Module, Function, Arity,
                                                        proplists:get_value(line, Place)])
     end.
