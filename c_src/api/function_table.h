@@ -104,6 +104,10 @@
         A(ID, META), 0)                                                        \
     /* A path of the HTTP API, for Quorate.Dashboard. */                       \
     ONE(DASHBOARD, 1, QUORATE, "dashboard", 1, LOCAL, READ, A(META), 0)        \
+    /* For `quorate jobs` and Quorate.Dashboard; a worker answers. */          \
+    ONE(ASK_ABOUT_JOBS, 1, QUORATE, "ask_about_jobs", 1, STATE, READ, A(META), \
+        0)                                                                     \
+    ONE(CHANGE_JOBS, 1, QUORATE, "change_jobs", 1, STATE, STATE, A(META), 0)   \
     BOTH(HISTORY, 1, QUORATE, "history", 0, LOCAL, READ, A(0),                 \
          API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
     ONE(VIOLATIONS, 1, ISOLATION, "violations", 0, LOCAL, READ, A(0), 0)       \

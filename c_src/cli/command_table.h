@@ -24,6 +24,14 @@
 #define SELECTS TAKES(BACKUP) TAKES(SANDBOX) TAKES(PREFIX)
 /* What to deploy, and to which sandboxes. */
 #define DEPLOYS TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
+/* Which jobs. */
+#define FILTERS                                                    \
+    TAKES(STATUS)                                                  \
+    TAKES(JOB_NAME)                                                \
+    TAKES(FUNCTION)                                                \
+    TAKES(ERROR) TAKES(OLDER_THAN) TAKES(NEWER_THAN) TAKES(JOB_ID) \
+        TAKES(AFTER)
+#define CHANGES_JOBS ASKS FILTERS TAKES(DRY_RUN) TAKES(YES)
 
 /* cppcheck's preprocessor expands the arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */
@@ -131,6 +139,20 @@
         "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT),                           \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
+    ASK(JOBS_LIST, "jobs list", jobs_list_run, jobs_list_question,             \
+        "[MODULE|ID]", 1, ASKS FILTERS TAKES(LIMIT) TAKES(SUMMARY),            \
+        "list the jobs of servers",                                            \
+        "quorate jobs list Shop.Order --status failed -t q1@10.0.0.1")         \
+    ASK(JOBS_RETRY, "jobs retry", jobs_change_run, jobs_change_question,       \
+        "[MODULE|ID]", 1, CHANGES_JOBS,                                        \
+        "continue failed jobs after their saved steps",                        \
+        "quorate jobs retry Shop.Order --error KeyError -t q1@10.0.0.1")       \
+    ASK(JOBS_FAIL, "jobs fail", jobs_change_run, jobs_change_question,         \
+        "[MODULE|ID]", 1, CHANGES_JOBS, "give their errors to handle_async/3", \
+        "quorate jobs fail Shop.Order/42 --name charge -t q1@10.0.0.1")        \
+    ASK(JOBS_DISCARD, "jobs discard", jobs_change_run, jobs_change_question,   \
+        "[MODULE|ID]", 1, CHANGES_JOBS, "drop failed jobs without a callback", \
+        "quorate jobs discard --older-than 30d --dry-run -t q1@10.0.0.1")      \
     ASK(CONFLICT_LIST, "conflict list", backup_job_run,                        \
         conflict_list_question, "[ID]", 1, ASKS TAKES(PREFIX) TAKES(BACKUP),   \
         "list the conflict copies", "quorate conflict list -t q1@10.0.0.1")    \
@@ -408,23 +430,24 @@
         "show this text, or the help of a command", "quorate help [COMMAND]")
 
 /* The first words of commands that have two: word, help. */
-#define CLI_GROUPS(GROUP)                                             \
-    GROUP("alert", "alerts to Alertmanager, webhooks and Slack")      \
-    GROUP("member", "add and remove members, change the leader")      \
-    GROUP("cluster", "cluster version and merging")                   \
-    GROUP("sandbox", "one sandbox")                                   \
-    GROUP("state", "earlier versions of the state of a sandbox")      \
-    GROUP("conflict", "the states that conflicts and restores left")  \
-    GROUP("worker", "cordon, drain and label a worker")               \
-    GROUP("config", "the configuration that all nodes share")         \
-    GROUP("deploy", "canary and blue-green releases")                 \
-    GROUP("backup", "backups, restores and drills")                   \
-    GROUP("store", "states in PostgreSQL")                            \
-    GROUP("security", "check the cluster, and revoke certificates")   \
-    GROUP("isolation", "the policies that are enforced for ids")      \
-    GROUP("pki", "certificates for TLS between the nodes")            \
-    GROUP("cookie", "the secret that all nodes of a cluster share")   \
-    GROUP("recover", "recover from the permanent loss of a majority") \
+#define CLI_GROUPS(GROUP)                                              \
+    GROUP("alert", "alerts to Alertmanager, webhooks and Slack")       \
+    GROUP("member", "add and remove members, change the leader")       \
+    GROUP("cluster", "cluster version and merging")                    \
+    GROUP("sandbox", "one sandbox")                                    \
+    GROUP("state", "earlier versions of the state of a sandbox")       \
+    GROUP("jobs", "list, retry, fail and discard the jobs of servers") \
+    GROUP("conflict", "the states that conflicts and restores left")   \
+    GROUP("worker", "cordon, drain and label a worker")                \
+    GROUP("config", "the configuration that all nodes share")          \
+    GROUP("deploy", "canary and blue-green releases")                  \
+    GROUP("backup", "backups, restores and drills")                    \
+    GROUP("store", "states in PostgreSQL")                             \
+    GROUP("security", "check the cluster, and revoke certificates")    \
+    GROUP("isolation", "the policies that are enforced for ids")       \
+    GROUP("pki", "certificates for TLS between the nodes")             \
+    GROUP("cookie", "the secret that all nodes of a cluster share")    \
+    GROUP("recover", "recover from the permanent loss of a majority")  \
     GROUP("log", "inspect the replicated log; set the log level")
 
 #endif

@@ -65,7 +65,8 @@
         "the records that shorten the log, reset it, or only have a vote")     \
     OPTION(LIMIT, limit, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,              \
            "the most rows to show (default 100)",                              \
-           "`log inspect`, `config history`: the most rows to show, 1 to "     \
+           "`log inspect`, `config history`, `jobs list`: the most rows to "   \
+           "show, 1 to "                                                       \
            "100000; `audit`: up to 10000; default 100. `deploy plan`: the "    \
            "most ids to show; default 10")                                     \
     OPTION(POSITION, position, 0, TEXT, "TERM:INDEX", NULL, 0,                 \
@@ -218,6 +219,47 @@
            "wait for the result, for --timeout",                               \
            "`deploy`: wait for the result; the [exit "                         \
            "code](../guides/releases.md#in-a-pipeline) tells it")              \
+    OPTION(STATUS, status, 0, TEXT, "STATUS,...", NULL, 0,                     \
+           "failed, failing, waiting, awaiting, queued, ...",                  \
+           "`jobs`: only jobs with these statuses, separated by commas: "      \
+           "`failed`, `failing`, `waiting`, `awaiting`, `queued`, and for "    \
+           "`list` also `running`, `held` and `finished`. Default: all for "   \
+           "`list`, otherwise `failed`")                                       \
+    OPTION(JOB_NAME, name, 0, TEXT, "NAME", NULL, 0,                           \
+           "only jobs with this name",                                         \
+           "`jobs`: only jobs with this name, or with a tuple that begins "    \
+           "with it")                                                          \
+    OPTION(FUNCTION, function, 0, TEXT, "FUNCTION", NULL, 0,                   \
+           "such as Billing, or Billing.charge/1",                             \
+           "`jobs`: only jobs of this module or function, such as `Billing`, " \
+           "`Billing.charge/1` or `billing:charge`")                           \
+    OPTION(                                                                    \
+        ERROR, error, 0, TEXT, "KIND", NULL, 0,                                \
+        "the kind of the last error, such as KeyError",                        \
+        "`jobs`: only jobs whose last error is of this kind, as the column "   \
+        "`ERROR` shows it")                                                    \
+    OPTION(OLDER_THAN, older_than, 0, TEXT, "AGE", NULL, 0,                    \
+           "only jobs above this age, such as 2h",                             \
+           "`jobs`: only jobs older than this, such as `2h`; a retry resets "  \
+           "the age")                                                          \
+    OPTION(NEWER_THAN, newer_than, 0, TEXT, "AGE", NULL, 0,                    \
+           "only jobs below this age, such as 30m",                            \
+           "`jobs`: only jobs newer than this, such as `30m`")                 \
+    OPTION(JOB_ID, id, 0, TEXT, "JOB", NULL, 0, "only the job with this id",   \
+           "`jobs`: only the job with this id, which `-o json` shows")         \
+    OPTION(AFTER, after, 0, TEXT, "POSITION", NULL, 0,                         \
+           "continue where an earlier command ended",                          \
+           "`jobs`: continue at the position that an earlier command has "     \
+           "printed")                                                          \
+    OPTION(SUMMARY, summary, 0, FLAG, NULL, NULL, 0,                           \
+           "count by function, status and error",                              \
+           "`jobs list`: count the jobs by function, status and error, and "   \
+           "name the functions that are missing")                              \
+    OPTION(DRY_RUN, dry_run, 0, FLAG, NULL, NULL, 0, "only count the jobs",    \
+           "`jobs retry`, `fail`, `discard`: only count the jobs")             \
+    OPTION(YES, yes, 0, FLAG, NULL, NULL, 0, "don't ask after the count",      \
+           "`jobs retry`, `fail`, `discard`: don't ask after the count; "      \
+           "required without a terminal")                                      \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

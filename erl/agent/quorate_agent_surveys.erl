@@ -18,7 +18,7 @@
 -type envelope() :: {Origin :: term(), Number :: term(), Worker :: term(), term()}.
 
 -spec asked(envelope(), #state{}) -> #state{}.
-asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leaving} = State) ->
+asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = Leaving} = State) ->
     Agent = self(),
     Answer = fun(Term) -> Agent ! {survey, {answer, setelement(4, Envelope, Term)}}, ok end,
     _ = case Question of
@@ -38,6 +38,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
             {server, Id} ->
                 gen_server:cast(quorate_server_reporter, {details, Id, Answer});
+            {jobs, Right, Request} ->
+                gen_server:cast(quorate_job_console, {jobs, Right, Request, Survey, Answer});
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->

@@ -26,6 +26,8 @@
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
                  | has_pins | renew_job_mark | {failed, failed_calls | failed_checkpoints | no_code}
                  | {exception, quorate_exception:summary()}
+                 | {gave_up, Job :: binary(), Function :: binary(), Reason :: binary(),
+                    Attempts :: non_neg_integer()}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | publish | {keep, Run :: non_neg_integer(), Name :: binary()}
@@ -144,6 +146,8 @@ is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkp
 %% Names the keys, so that their atoms exist before such a frame is decoded.
 is_message({exception, #{callback := _, kind := _, frames := _, message := _} = Summary}, _) ->
     quorate_exception:is_summary(Summary);
+is_message({gave_up, Job, Function, Reason, Attempts}, _) ->
+    ?IS_NAME(Job) andalso ?IS_NAME(Function) andalso ?IS_NAME(Reason) andalso ?IS_COUNT(Attempts);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);

@@ -4,7 +4,7 @@
 %% asleep, or falls asleep as usual.
 -module(quorate_server_details).
 
--export([read/1, state/2, may_be_isolated/1]).
+-export([read/1, state/2, may_be_isolated/1, label/1]).
 
 -define(READ_MS, 3000).
 -define(ROWS_MAX, 100).
@@ -54,6 +54,16 @@ may_be_isolated(Id) ->
     catch throw:{error, Reason} -> Reason =/= not_found
     end.
 
+%% @doc Returns as much of a name as has no data of the user's: an atom, or a tuple's leading atom.
+-spec label(term()) -> binary() | undefined.
+label(Name) ->
+    case quorate_untrusted:open(Name) of
+        {ok, Atom} when is_atom(Atom) -> quorate_reason:kind(Atom);
+        {ok, Tuple} when is_atom(element(1, Tuple)) ->
+            <<"{", (quorate_reason:kind(element(1, Tuple)))/binary, ", ...}">>;
+        _ -> undefined
+    end.
+
 %% Internals
 
 found({ok, Value}) -> Value;
@@ -88,7 +98,7 @@ tasks(Id) ->
 outbox(Id) ->
     case quorate_outbox_client:read_saved(Id) of
         {ok, Work, _} ->
-            [(maps:filter(fun is_shown/2, Item))#{
+            [(maps:merge(maps:filter(fun is_shown/2, Item), awaited(Item)))#{
                kind => Kind, status => Status, name => work_label(Item)}
              || #{kind := Kind, status := Status} = Item <- Work];
         Error ->
@@ -96,7 +106,10 @@ outbox(Id) ->
     end.
 
 is_shown(limit, Name) -> quorate_limit:name(Name) =:= {ok, Name};
-is_shown(Key, N) -> lists:member(Key, [since, failures, at, queued_at]) andalso is_integer(N).
+is_shown(Key, N) ->
+    lists:member(Key, [since, failures, at, queued_at, waiting_since]) andalso is_integer(N).
+
+awaited(Item) -> maps:map(fun(_, Name) -> label(Name) end, maps:with([wait, waits_for], Item)).
 
 work_label(#{name := Name}) ->
     label(Name);
@@ -112,14 +125,6 @@ versions(Id) ->
     [(maps:with([time, size], Row))#{version => version(Version)}
      || #{version := Version} = Row
             <- rows(quorate_history_client:versions(Id, #{timeout => ?READ_MS}))].
-
-label(Name) ->
-    case quorate_untrusted:open(Name) of
-        {ok, Atom} when is_atom(Atom) -> quorate_reason:kind(Atom);
-        {ok, Tuple} when is_atom(element(1, Tuple)) ->
-            <<"{", (quorate_reason:kind(element(1, Tuple)))/binary, ", ...}">>;
-        _ -> undefined
-    end.
 
 stored(Id, At) ->
     Read = case At of

@@ -430,6 +430,14 @@ message({exception, Summary}, _, _, #proxy{id = Id, start = {quorate_server, _, 
     _ = [quorate_server_metrics:exception(Id, Summary#{message := <<>>})
          || #{scope := <<>>} <- Args],
     Proxy;
+message({gave_up, Job, Function, Reason, Attempts}, _, _,
+        #proxy{id = Id, start = {quorate_server, _, [#{scope := Scope} | _]}} = Proxy) ->
+    case Scope of
+        <<>> -> ok = quorate_server_gave_up:add(Id, #{id => Job, function => Function,
+                                                      reason => Reason, attempts => Attempts});
+        _ -> ok
+    end,
+    Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;

@@ -230,6 +230,64 @@ END
     run_elixir waiting-work-elixir waiting.block
 }
 
+# A node with an embedded member, which the shell blocks ask. Each deployment replaces the module.
+page_bad-deployment() {
+    check_page 9 'elixir '{dry_run,repair,retry,versions} -- 'elixir '{order,fixed} 'sh '{look,decide,plain}
+    local name
+    for name in look decide plain; do block "sh $name" >"bad-$name.sh"; done
+    cat >bad-deployment.block <<END
+# iex --name bad@127.0.0.1 --cookie secret -S mix
+Code.put_compiler_option(:ignore_module_conflict, true)
+env = [{"QUORATE_TARGET", "quorate-bad@127.0.0.1"}, {"RELEASE_COOKIE", "secret"}]
+sh = &System.cmd("bash", &1, env: env, stderr_to_stdout: true)
+failed = fn -> with {:ok, page} <- Quorate.Server.jobs(Shop.Order, status: :failed), do: length(page.jobs) end
+Agent.start(fn -> 0 end, name: Shop.Payments)
+defmodule Shop.Payments, do: def(charge!(_key), do: Agent.update(Shop.Payments, &(&1 + 1)))
+defmodule Shop.Carrier do
+  def ship!(<<_::binary-5>>), do: :parcel
+  def ship!(zip), do: raise(ArgumentError, "no such zip code: #{zip}")
+end
+$(block 'elixir order' | sed 's/on_failure: :keep/&, sleep_after: 600_000/; s/\[zip\]}/&, max_attempts: 1/')
+for number <- 1..50, do: Shop.Order.call!(number, {:place, if(number <= 4, do: "02134", else: "94103")})
+# A moment later:
+failed.()
+# => 4
+# A moment later:
+elem(sh.(["-c", "quorate health"]), 0) =~ "jobs_failed"
+# => true
+{seen, 0} = sh.(["-eu", "bad-look.sh"])
+for text <- [~r/4 +Shop.Order +fulfil +Shop.Order.fulfil.1 +failed +ArgumentError/, "no such zip code: 2134"], do: seen =~ text
+# => [true, true]
+# A moment later:
+Enum.count(Quorate.Server.stream(Shop.Order), &match?({_, %{status: :shipped}}, &1))
+# => 46
+$(block 'elixir fixed')
+$(block 'elixir dry_run')
+$(block 'elixir repair')
+{_, 0} = sh.(["-eu", "bad-decide.sh"])
+# A moment later:
+{Shop.Order.peek!(4).status, failed.()}
+# => {:to_refund, 3}
+{retried, 0} = sh.(["-eu", "bad-plain.sh"])
+retried =~ ~r/3 jobs match.*changed +3/s
+# => true
+# A moment later:
+failed.()
+# => 3
+$(block 'elixir retry')
+# A moment later:
+for number <- 1..3, do: Shop.Order.peek!(number).status
+# => [:shipped, :shipped, :shipped]
+Agent.get(Shop.Payments, & &1)
+# => 50
+$(block 'elixir versions')
+$(block 'elixir fixed' | sed '/def load(1/d')
+Shop.Order.peek!(50)
+# => %{status: :shipped, address: %{zip: "94103"}}
+END
+    run_elixir bad-deployment-story bad-deployment.block
+}
+
 page_alerts() {
     check_page 2 -- elixir json
     (umask 077 && echo http://127.0.0.1:1/ | tee slack_url >heartbeat_url)

@@ -194,6 +194,18 @@ static const struct field store_options[] = {
     {.key = "force", .put = put_value},
     {.key = NULL}};
 
+static const struct field job_request[] = {
+    {.key = "do", .put = put_value},
+    {.key = "servers", .put = put_value},
+    {.key = "status", .put = put_value},
+    {.key = "name", .put = put_value},
+    {.key = "function", .put = put_value},
+    {.key = "error", .put = put_value},
+    {.key = "id", .put = put_value},
+    {.key = "older_than", .put = put_value},
+    {.key = "newer_than", .put = put_value},
+    {.key = NULL}};
+
 /* The modules with maps of their own. */
 static const struct module {
     const char *name;
@@ -266,6 +278,8 @@ static void put_argument(struct buf *text, const struct api_function *function,
         put_value(text, raw);
     } else if (function->type == API_ANNOUNCE_ACTION) {
         put_fields(text, raw, action_fields);
+    } else if (function->type == API_CHANGE_JOBS) {
+        put_fields(text, raw, job_request);
     } else if (argument == API_ARG_MFA) {
         put_function(text, raw);
     } else if (argument == API_ARG_OPTIONS) {

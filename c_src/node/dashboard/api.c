@@ -207,6 +207,7 @@ static const struct path paths[] = {
     {"servers", .page = dashboard_servers},
     {"server-keys", .page = dashboard_server_keys},
     {"server", .page = dashboard_server},
+    {"jobs", .page = dashboard_jobs},
     {"traces", .page = dashboard_traces},
     {"violations", .page = page_violations},
     {"events", .page = dashboard_events},

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Pages that show evicted sandboxes. Such a page is pending until the entries
  * are read. It is then written a second time, with the entries, and kept until
- * its request is repeated. */
+ * its request is repeated. A page that a worker answers waits in the same way.
+ */
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/dashboard/internal.h"
@@ -105,34 +106,65 @@ static void was_found(struct node *node, void *arg, int rv,
     was_scanned(node, arg, rv, &page);
 }
 
-/* Without a limit it finds the id `prefix`. */
-static int begin_read(struct node *node, const struct http_request *request,
-                      const struct eviction_query *query)
+struct page_read *dashboard_defer(struct node *node,
+                                  const struct http_request *request)
 {
     struct page_read *read;
     size_t count = 0;
-    uint8_t *room;
-    int rv;
 
     LIST_FOREACH (link, &node->dashboard->reads) {
         count++;
     }
     read = count < READS_MAX ? mem_alloc(sizeof(*read)) : NULL;
     if (read == NULL) {
-        return ERR_BUSY;
+        return NULL;
     }
     memcpy(read->request.target, request->target, request->target_size);
     read->request.target_size = request->target_size;
-    read->query = *query;
-    room = read->prefix;
-    read->query.prefix = bytes_copy_to(&room, query->prefix);
-    read->query.after.size = size_min(query->after.size, REGISTRY_ID_SIZE_MAX);
     read->is_reading = true;
     read->until_ms = node->now_ms + READ_MS;
     read->answer.status = 200;
     buf_init(&read->items, ITEMS_SIZE_MAX);
     buf_init(&read->answer.body, HTTP_BODY_SIZE_MAX);
     list_append(&node->dashboard->reads, &read->link);
+    return read;
+}
+
+struct http_answer *dashboard_resume(struct node *node, struct page_read *read)
+{
+    if (read->has_answer) {
+        return NULL;
+    }
+    read->has_answer = true;
+    read->until_ms = node->now_ms + KEPT_MS;
+    return &read->answer;
+}
+
+void dashboard_release(struct page_read *read)
+{
+    read->is_reading = false;
+}
+
+void dashboard_discard(void *read)
+{
+    free_read(read);
+}
+
+/* Without a limit it finds the id `prefix`. */
+static int begin_read(struct node *node, const struct http_request *request,
+                      const struct eviction_query *query)
+{
+    struct page_read *read = dashboard_defer(node, request);
+    uint8_t *room;
+    int rv;
+
+    if (read == NULL) {
+        return ERR_BUSY;
+    }
+    read->query = *query;
+    room = read->prefix;
+    read->query.prefix = bytes_copy_to(&room, query->prefix);
+    read->query.after.size = size_min(query->after.size, REGISTRY_ID_SIZE_MAX);
     rv = query->limit == 0
              ? eviction_find(node, query->prefix, was_found, read)
              : eviction_scan(node, &read->query, was_scanned, read);

@@ -10,6 +10,9 @@
 #include "node/shared/parts.h"
 #include "registry/id_buf.h"
 
+struct page_read;
+struct request;
+
 enum {
     /* Sandboxes that one request examines, so that the loop is never blocked
      * for long. */
@@ -71,6 +74,19 @@ bool dashboard_find(struct node *node, const struct http_request *request,
                     struct http_answer *answer, struct bytes id,
                     struct dashboard_sandbox *ret) MUST_USE;
 
+/* Lets a page wait for something else; NULL: too many pages wait. The caller
+ * ends the wait with dashboard_release(), or drops the page with
+ * dashboard_discard(). Before that, dashboard_resume() returns the answer to
+ * write, or NULL if the page was overdue and has an answer. */
+struct page_read *dashboard_defer(struct node *node,
+                                  const struct http_request *request);
+struct http_answer *dashboard_resume(struct node *node, struct page_read *read);
+void dashboard_release(struct page_read *read);
+void dashboard_discard(void *read);
+
+/* The handler of quorate:ask_about_jobs/1 and quorate:change_jobs/1. */
+void dashboard_start_jobs(struct node *node, struct request *request);
+
 /* Answers a request whose page was pending. False: it is a new request. */
 bool dashboard_take_page(struct node *node, const struct http_request *request,
                          struct http_answer *answer);
@@ -102,6 +118,8 @@ void dashboard_server_keys(struct node *node,
                            struct http_answer *answer);
 void dashboard_server(struct node *node, const struct http_request *request,
                       struct http_answer *answer);
+void dashboard_jobs(struct node *node, const struct http_request *request,
+                    struct http_answer *answer);
 void dashboard_traces(struct node *node, const struct http_request *request,
                       struct http_answer *answer);
 void dashboard_sandboxes(struct node *node, const struct http_request *request,

@@ -149,6 +149,8 @@ static void tick(struct node *node)
 
 static const struct handler handlers[] = {
     {.type = API_DASHBOARD, .try_answer = put_page, .at_read = await_page},
+    {.type = API_ASK_ABOUT_JOBS, .start = dashboard_start_jobs},
+    {.type = API_CHANGE_JOBS, .start = dashboard_start_jobs},
     {0},
 };
 

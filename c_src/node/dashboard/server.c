@@ -22,7 +22,8 @@ enum {
 
 static const char fields[] =
     "error size vsn version counts timers tasks outbox versions name at every "
-    "cron zone failures since kind status time limit queued_at";
+    "cron zone failures since kind status time limit queued_at waits_for "
+    "waiting_since wait";
 
 static void answered(struct node *node, void *user, struct bytes worker,
                      struct bytes answer)

@@ -93,7 +93,7 @@ bool access_is_audited(const struct link *link, const struct api_request *api)
 {
     return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api) ||
            sets_policy(api) || replaces_state(api) ||
-           api->type == API_ANNOUNCE_ACTION;
+           api->type == API_ANNOUNCE_ACTION || api->type == API_CHANGE_JOBS;
 }
 
 bool access_allows_call(struct node *node, const struct link *link,

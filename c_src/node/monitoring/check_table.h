@@ -451,9 +451,9 @@
           "`on_failure: :keep`.",                                              \
           "The jobs stay with their steps, and don't run. `handle_async` "     \
           "has not seen their errors.",                                        \
-          "`Quorate.Server.jobs(module, status: :failed)` lists them. Fix "    \
-          "the cause, and call `retry_jobs`, or else `fail_jobs` or "          \
-          "`discard_jobs`.")                                                   \
+          "`quorate jobs list --status failed` lists them. Fix "               \
+          "the cause, and run `quorate jobs retry`, or else `fail` or "        \
+          "`discard`. `Quorate.Server` has the same as functions.")            \
     CHECK(work_held, MEMBER, WARNING, 0,                                       \
           "An earlier state of a server has returned with jobs or messages, "  \
           "which may have been carried out before.",                           \

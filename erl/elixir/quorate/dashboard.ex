@@ -9,26 +9,31 @@ defmodule Quorate.Dashboard do
         forward "/quorate", Quorate.Dashboard
       end
 
-  **It has no login of its own**, so put it behind yours. It changes nothing, and wakes no server.
-  In local mode it shows only the servers.
+  **It has no login of its own**, so put it behind yours. Looking at it changes nothing, and wakes
+  no server. In local mode it shows only the servers and their jobs.
 
   ## Options
 
-    * `:states` - with `true` it also shows the state of a server, its earlier states, and the
-      messages of exceptions. A state goes through `load/2` and `Inspect`, so hidden fields stay
-      hidden. Where that is not possible, only its size is shown. The default is `false`.
+    * `:states` - with `true` it also shows the state of a server, its earlier states, the
+      arguments of jobs, and the messages of exceptions. A state goes through `load/2` and
+      `Inspect`, so hidden fields stay hidden. Where that is not possible, only its size is shown.
+      The default is `false`.
+
+    * `:actions` - with `true` the page of jobs has buttons that retry, fail or discard jobs. Everyone
+      who passes your login can use them. Requests from other sites are refused, and each action
+      enters the [audit log](audit-log.md). The default is `false`.
 
     * `:csp_nonce_assign_key` - the assign with the nonce of your content security policy. The
       dashboard sends a strict policy of its own, so this is needed only if a proxy or a
       `before_send` callback enforces a policy without `'self'`.
   """
 
-  alias Quorate.Dashboard.{API, Files}
+  alias Quorate.Dashboard.{Actions, API, Files}
 
   # Plug is no dependency of Quorate.
   @compile {:no_warn_undefined, Plug.Conn}
 
-  @type options :: [states: boolean(), csp_nonce_assign_key: atom()]
+  @type options :: [states: boolean(), actions: boolean(), csp_nonce_assign_key: atom()]
 
   # As in c_src/http/site.c.
   @policy "default-src 'self'; base-uri 'none'; form-action 'none'; " <>
@@ -45,10 +50,11 @@ defmodule Quorate.Dashboard do
   @doc "Checks the options. Raises `ArgumentError` for an invalid option."
   @spec init(options()) :: options()
   def init(options) do
-    options = Keyword.validate!(options, states: false, csp_nonce_assign_key: nil)
+    options = Keyword.validate!(options, states: false, actions: false, csp_nonce_assign_key: nil)
 
-    if not is_boolean(options[:states]),
-      do: raise(ArgumentError, ":states must be true or false, got: #{inspect(options[:states])}")
+    for {key, value} <- Keyword.take(options, [:states, :actions]), not is_boolean(value) do
+      raise ArgumentError, "#{inspect(key)} must be true or false, got: #{inspect(value)}"
+    end
 
     options
   end
@@ -60,14 +66,26 @@ defmodule Quorate.Dashboard do
     respond(conn, status, headers, body)
   end
 
-  defp answer(%{method: method}, _) when method not in ["GET", "HEAD"],
-    do: {405, [{"allow", "GET, HEAD"} | @text], "The dashboard is read-only.\n"}
+  defp answer(%{method: method} = conn, options) when method not in ["GET", "HEAD"] do
+    cond do
+      !options[:actions] or method != "POST" or conn.path_info != ["api"] ->
+        {405, [{"allow", "GET, HEAD"} | @text], "The dashboard is read-only.\n"}
+
+      Actions.own_page?(conn.req_headers, conn.host) ->
+        {200, @json, API.act(conn.query_string, options[:states])}
+
+      true ->
+        {403, @text, "The request is not from the dashboard's own page.\n"}
+    end
+  end
 
   defp answer(%{path_info: []} = conn, options) do
     page =
       Files.page(base(conn.request_path), conn.assigns[options[:csp_nonce_assign_key]],
         mode: if(API.local?(), do: "local", else: "cluster"),
-        states: options[:states]
+        states: options[:states],
+        actions: options[:actions],
+        csrf: if(options[:actions], do: Actions.csrf_token())
       )
 
     {200, [{"content-type", "text/html; charset=utf-8"}], page}

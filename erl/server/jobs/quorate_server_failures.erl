@@ -30,10 +30,15 @@ with_default(Fields, #server{options = Options}) ->
 gave_up({job, Name}, #{call := Call, attempts := Attempts, reason := Reason} = Item, Error,
         #server{id = Id}) ->
     ok = (quorate_host:stops()):count_failed(Id),
-    quorate_server_telemetry:gave_up(
-      Attempts, #{name => quorate_etf:decode(Name), id => quorate_outbox:job_id(Id, Item),
-                  function => quorate_job_text:function(quorate_job_text:call(Call)),
-                  reason => Reason, error => Error, kept => is_map_key(on_failure, Item)}).
+    Job = #{name => quorate_etf:decode(Name), id => quorate_outbox:job_id(Id, Item),
+            function => quorate_job_text:function(quorate_job_text:call(Call)),
+            reason => Reason, error => Error},
+    IsKept = is_map_key(on_failure, Item),
+    case IsKept of
+        true -> ok;
+        false -> ok = (quorate_host:worker()):note_gave_up(Id, Job#{attempts => Attempts})
+    end,
+    quorate_server_telemetry:gave_up(Attempts, Job#{kept => IsKept}).
 
 %% @doc Logs the failed jobs among items that are about to be dropped.
 -spec log_dropped([{quorate_outbox:key(), quorate_outbox:item() | none}], Cause :: string(),

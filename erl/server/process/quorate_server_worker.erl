@@ -6,12 +6,14 @@
 -module(quorate_server_worker).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, begin_timer/3]).
+-export([note_gave_up/2]).
 
 -callback relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 -callback follow(quorate:id(), Arguments :: map(), module(), Options :: map()) -> ok.
 -callback may_run(quorate:id(), Arguments :: map(), module(), Options :: map()) -> boolean().
 -callback count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 -callback count_exception(atom(), quorate_server_callback:exception()) -> ok.
+-callback note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
 -callback begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
 
 -define(ASK_MS, 1000).
@@ -80,6 +82,14 @@ count_exception(Callback, Exception) ->
             quorate_server_metrics:exception(Id, quorate_exception:summary(Callback, Exception));
         _ ->
             ok
+    end.
+
+%% @doc Notes a job that has given up and is not kept, for the dashboard, except in a test.
+-spec note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
+note_gave_up(Id, Job) ->
+    case quorate_server_table:scope() of
+        <<>> -> quorate_server_gave_up:add(Id, Job);
+        _ -> ok
     end.
 
 %% @doc Notes that the callback of a timer is about to run. `crashed': the previous process of this

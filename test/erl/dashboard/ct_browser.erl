@@ -3,7 +3,7 @@
 %% The browser resolves no names, except that `rebound.test' is its own loopback.
 -module(ct_browser).
 
--export([start/2, stop/1, get/4]).
+-export([start/2, stop/1, get/4, post/4]).
 -export([open/2, click/2, type/3, press/2, run/3, await/2, await/3, texts/2]).
 -export([hide/1, show/1, emulate/3, screenshot/2, errors/1, devtools/3]).
 
@@ -182,6 +182,11 @@ driver(Ns, Method, Path, Body) ->
           {100..599, #{binary() => binary()}, binary()} | {error, term()}.
 get(Ns, Port, Path, Fields) ->
     request(Ns, Port, "GET", Path, Fields, <<>>).
+
+-spec post(string(), inet:port_number(), iodata(), [{string(), iodata()}]) ->
+          {100..599, #{binary() => binary()}, binary()} | {error, term()}.
+post(Ns, Port, Path, Fields) ->
+    request(Ns, Port, "POST", Path, Fields, <<>>).
 
 request(Ns, Port, Method, Path, Fields, Body) ->
     Options = [binary, {active, false}, {packet, http_bin}, {netns, "/run/netns/" ++ Ns}],

@@ -126,13 +126,13 @@ every_view_is_a_click_away(Config) ->
     Size = lists:sum([byte_size(element(3, {200, _, _} = get(Config, ["/", File], [])))
                       || File <- filelib:wildcard("*", www())]),
     ct:pal("the files have ~b bytes", [Size]),
-    ?assert(Size > 0 andalso Size =< 125000).
+    ?assert(Size > 0 andalso Size =< 135000).
 
 the_keyboard_is_enough(Config) ->
     B = open(Config, ""),
     _ = [begin ct_browser:press(B, integer_to_list(N rem 10)), await_view(B, Title) end
-         || {N, {_, Title}} <- lists:enumerate(tabs())],
-    ct_browser:press(B, "6"),
+         || {N, {_, Title}} <- lists:enumerate(lists:sublist(tabs(), 10))],
+    ct_browser:press(B, "7"),
     await_view(B, "Sandboxes"),
     ct_browser:press(B, "/R-042"),
     true = await(B, "texts('.rows .id:not(.muted)').join() === 'Shop.Cart/user-042'"),
@@ -325,8 +325,11 @@ the_reference_names_every_field(Config) ->
 paths(Config) ->
     {404, _, Json} = get(Config, "/api/", []),
     #{<<"message">> := <<"there is /api/", Names/binary>>} = ct_json:decode(Json),
-    [binary_to_list(Name) ++ "?id=Shop.Cart%2Fuser-007"
+    [binary_to_list(Name) ++ parameters(Name)
      || Name <- binary:split(Names, <<" /api/">>, [global])].
+
+parameters(<<"jobs">>) -> "?status=failed";
+parameters(_) -> "?id=Shop.Cart%2Fuser-007".
 
 other_origins_read_nothing(Config) ->
     B = browser(Config),
@@ -521,8 +524,8 @@ screenshots(B, State) ->
 %% Helpers
 
 tabs() ->
-    [{"", "Overview"}, {"servers", "Servers"}, {"findings", "Findings"},
-     {"network", "Network"}, {"workers", "Workers"},
+    [{"", "Overview"}, {"servers", "Servers"}, {"jobs", "Jobs"},
+     {"findings", "Findings"}, {"network", "Network"}, {"workers", "Workers"},
      {"sandboxes", "Sandboxes"}, {"events", "Events"}, {"capacity", "Capacity"},
      {"operations", "Operations"}, {"config", "Config"}].
 

@@ -10,10 +10,10 @@
 
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
--include("quorate_test.hrl").
 
 -import(ct_browser, [await/2, await/3, click/2, texts/2]).
 -import(ct_dashboard_shop, [call/2, on/3, open/3, screenshot/2, sleep/1]).
+-import(ct_dashboard_shop, [api/3, await_texts/3, check_api/2, get/3, has/2]).
 
 -define(HOSTS, [1, 2, 3]).
 -define(MEMBER, {9470, "/"}).
@@ -34,64 +34,9 @@ all() ->
      the_plug_is_the_same_dashboard, local_mode]
         ++ [measure || os:getenv("QUORATE_MEASURE") =/= false] ++ [the_plug_outlives_a_member].
 
-init_per_suite(Config) ->
-    case test_net:build("qs" ++ os:getpid(), ?HOSTS) of
-        {ok, Net} -> start(quorate_ct:start(dashboard_servers), Net, Config);
-        {error, Why} -> ct_net:skip(Why)
-    end.
+init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_servers, <<"shop.exs">>, Config).
 
-start(Context, Net, Config) ->
-    _ = [ct_net:start_member(Context, Net, I, ?HOSTS, ["--http-listen", "127.0.0.1:9470"])
-         || I <- ?HOSTS],
-    Elixir = os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null") ++ "/ebin",
-    Nodes = [start_node(Context, Net, I) || I <- [1, 2]],
-    Local = quorate_ct:node(Context, "laptop", #{name => false, netns => test_net:ns(Net, 1)}),
-    Modules = quorate_ct:call(Local, ?MODULE, compile, [Elixir, quorate_ct:top()], infinity),
-    _ = [quorate_ct:call(Node, ?MODULE, load, [Elixir, Modules], infinity) || Node <- Nodes],
-    _ = [quorate_ct:attach(Node, [#{node => list_to_atom(ct_net:member(J))}
-                                  || J <- [I | ?HOSTS -- [I]]], #{})
-         || {I, Node} <- lists:enumerate(Nodes)],
-    Whole = [{context, Context}, {net, Net}, {web, hd(Nodes)}, {caller, lists:last(Nodes)},
-             {local, Local}, {browser, ct_browser:start(Context, test_net:ns(Net, 1))} | Config],
-    ok = on(Whole, web, fun() -> 'Elixir.Web':start(element(1, ?PLUG)) end),
-    ok = on(Whole, local, fun() ->
-        ok = application:load(quorate),
-        ok = application:set_env([{quorate, [{member, local}, {data_dir, temporary}]}]),
-        {ok, _} = application:ensure_all_started(quorate),
-        'Elixir.Web':start(element(1, ?LOCAL))
-    end),
-    true = quorate_ct:await(workers, fun() ->
-        #{<<"workers">> => 2, <<"members_up">> => 3,
-          <<"cluster_version">> => ?NEWEST_VERSION} =:=
-            maps:with([<<"workers">>, <<"members_up">>, <<"cluster_version">>],
-                      api(Whole, ?MEMBER, "status"))
-    end, 60000),
-    Whole.
-
-%% Unlike those of ct_net, these nodes find each other.
-start_node(Context, Net, I) ->
-    Entries = [[Name, "=", test_net:address(J), Port]
-               || J <- ?HOSTS, {Name, Port} <- [{ct_net:member(J), ":4370"},
-                                                {["shop@", test_net:address(J)], ":4380"}]],
-    quorate_ct:node(Context, "shop",
-                    #{netns => test_net:ns(Net, I), place => #{host => test_net:address(I)},
-                      args => ["-epmd_module", "quorate_epmd"],
-                      env => [{"QUORATE_EPMD_NODES", lists:flatten(lists:join(",", Entries))}]}).
-
-compile(Elixir, Top) ->
-    [] = load(Elixir, []),
-    lists:append(['Elixir.Code':compile_file(filename:join([Top, "test/erl/dashboard", File]))
-                  || File <- [<<"web.exs">>, <<"shop.exs">>]]).
-
-load(Elixir, Modules) ->
-    true = code:add_pathz(Elixir),
-    {ok, _} = application:ensure_all_started(elixir),
-    [{module, _} = code:load_binary(Module, "", Beam) || {Module, Beam} <- Modules].
-
-end_per_suite(Config) ->
-    ok = ct_browser:stop(?config(browser, Config)),
-    ok = quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)),
-    test_net:tear_down(?config(net, Config)).
+end_per_suite(Config) -> ct_dashboard_shop:stop(Config).
 
 end_per_testcase(_, Config) ->
     case ct_browser:errors(?config(browser, Config)) of
@@ -276,7 +221,7 @@ the_plug_is_the_same_dashboard(Config) ->
     B = open(Config, ?PLUG, ""),
     Tabs = await(B, "$('.hero') && [...document.querySelectorAll('.tabs a')].map((a) => "
                     "[a.hash, a.firstChild.data])"),
-    ?assertEqual(11, length(Tabs)),
+    ?assertEqual(12, length(Tabs)),
     _ = [await(B, "(location.hash = args[0], !!$(`main[data-view=${args[1]}] h1`))", Tab)
          || Tab <- Tabs],
     true = await(B, "$('.brand img').naturalWidth > 0 && "
@@ -302,7 +247,7 @@ local_mode(Config) ->
     ok = on(Config, local, fun() -> ok = ct_dashboard_shop:busy_server(), sleeping_server() end),
     B = open(Config, ?LOCAL, ""),
     click(B, ".modules a.id"),
-    ?assertEqual([<<"Servers">>], texts(B, ".tabs a")),
+    ?assertEqual([<<"Servers">>, <<"Jobs">>], texts(B, ".tabs a")),
     true = await(B, "texts('.choices a')[2] === 'Asleep1'"),
     click(B, ".keys a[href$=busy]"),
     await_busy_server(B),
@@ -327,17 +272,6 @@ the_plug_outlives_a_member(Config) ->
 
 ns(Config, I) -> test_net:ns(?config(net, Config), I).
 
-await_texts(B, Selector, Texts) ->
-    true = await(B, "JSON.stringify(texts(args[0])) === JSON.stringify(args[1])",
-                 [list_to_binary(Selector), Texts]).
-
-get(Config, {Port, Base}, Path) ->
-    ct_browser:get(ns(Config, 1), Port, [string:trim(Base, trailing, "/"), "/", Path], []).
-
-api(Config, Site, Path) ->
-    {200, _, Json} = get(Config, Site, ["api/", Path]),
-    ct_json:decode(Json).
-
 %% The page, too, asks again after a timeout.
 state(Config, Id) ->
     quorate_ct:await(state, fun() ->
@@ -352,15 +286,3 @@ metric(Config, I, Name, Module) ->
         {match, [Value]} -> binary_to_integer(Value);
         nomatch -> 0
     end.
-
-has(Text, Parts) -> binary:match(iolist_to_binary(Text), Parts) =/= nomatch.
-
-%% A member's answers have nothing of the state, and only fields that the reference names.
-check_api(Config, Paths) ->
-    {ok, Page} = file:read_file(filename:join(quorate_ct:top(), "docs/reference/http-api.md")),
-    lists:foreach(fun(Path) ->
-        {200, _, Json} = get(Config, ?MEMBER, ["api/", Path]),
-        ?assertNot(has(Json, [<<"in-the-state">>, ?HIDDEN, <<"coupon">>])),
-        ?assertEqual([], [Key || Key <- ct_dashboard:keys(ct_json:decode(Json)),
-                                 not has(Page, [<<"`", Key/binary, "`">>])])
-    end, Paths).

@@ -1,8 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-# For dashboard_servers_SUITE: stand-ins for Plug.Conn and for a Phoenix endpoint.
+# Stand-ins for Plug and for a Phoenix endpoint.
+defmodule Plug.CSRFProtection do
+  def get_csrf_token, do: "a/token+"
+end
+
 defmodule Plug.Conn do
   defstruct [:method, :request_path, :path_info, :query_string, :req_headers, :socket] ++
-              [resp_headers: [], assigns: %{}, private: %{}, state: :unset, halted: false]
+              [
+                host: "127.0.0.1",
+                resp_headers: [],
+                assigns: %{},
+                private: %{},
+                state: :unset,
+                halted: false
+              ]
 
   def put_private(conn, key, value), do: put_in(conn.private[key], value)
 
@@ -82,6 +93,17 @@ defmodule Web do
         states: true,
         csp_nonce_assign_key: :nonce
       )
+
+  # A pipeline with `protect_from_forgery`.
+  defp route(%{path_info: ["actions" | rest]} = conn, true) do
+    if conn.method == "GET" or
+         {"x-csrf-token", Plug.CSRFProtection.get_csrf_token()} in conn.req_headers,
+       do: forward(conn, rest, actions: true, states: true),
+       else: conn |> send_resp(403, "Invalid CSRF token") |> halt()
+  end
+
+  defp route(%{path_info: ["unprotected" | rest]} = conn, true),
+    do: forward(conn, rest, actions: true)
 
   defp route(conn, _),
     do: conn |> put_resp_header("location", "/login") |> send_resp(302, "Sign in") |> halt()

@@ -161,6 +161,8 @@ static const struct {
     {"quorate", "server_modules", 0, API_SERVER_MODULES, API_LOCAL},
     {"quorate", "announce_action", 2, API_ANNOUNCE_ACTION, API_LOCAL},
     {"quorate", "dashboard", 1, API_DASHBOARD, API_LOCAL},
+    {"quorate", "ask_about_jobs", 1, API_ASK_ABOUT_JOBS, API_STATE},
+    {"quorate", "change_jobs", 1, API_CHANGE_JOBS, API_STATE},
     {"quorate", "replicas", 0, API_REPLICA_SETS, API_LOCAL},
     {"isolation_enforcer", "violations", 0, API_VIOLATIONS, API_LOCAL},
     {"isolation_enforcer", "violations", 1, API_SANDBOX_VIOLATIONS, API_LOCAL},

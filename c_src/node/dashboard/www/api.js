@@ -4,9 +4,10 @@
 const TIMEOUT_MS = 4000;
 const RETRY_MS = 1000;
 
-// Quorate.Dashboard sets `base`, `mode` and `states`. A member sets none of them.
+// Quorate.Dashboard sets `base`, `mode`, `states`, `actions` and `csrf`. A member sets none of them.
 export const plug = {...document.documentElement.dataset};
 export const showsStates = plug.states === 'true';
+export const allowsActions = plug.actions === 'true';
 
 // A browser that blocks cookies also blocks these, and then nothing outlives the page.
 export function storage(name) {
@@ -34,20 +35,32 @@ function headers() {
 
 const failure = (status, message) => Object.assign(new Error(message), {status});
 
+async function fetchPlug(search, options) {
+  const response = await fetch(`${plug.base}api?${new URLSearchParams(search)}`,
+    {...options, redirect: 'manual', signal: AbortSignal.timeout(3 * TIMEOUT_MS)});
+  if (response.status >= 500) throw failure(response.status, `The application answers with status ${response.status}.`);
+  if (!response.ok || !/json/.test(response.headers.get('Content-Type'))) {
+    throw failure(403, 'The application refuses the request. Reload the page to sign in.');
+  }
+  return response.json();
+}
+
+function bodyOf([status, body]) {
+  if (status !== 200) throw failure(status, body.message);
+  return body;
+}
+
+// An action on jobs. Under the page's referrer policy, the Origin of a POST may be `null`.
+export const post = async (params) => bodyOf(await fetchPlug({jobs: query(params).slice(1)},
+  {method: 'POST', referrerPolicy: 'same-origin', headers: {'X-Quorate-Action': '1', 'X-CSRF-Token': plug.csrf}}));
+
 let batch = null;
 
 // The Plug gets the requests of one moment together, and asks the same member while it answers.
 async function send(targets) {
   await new Promise((resume) => setTimeout(resume));
   if (batch && batch.targets === targets) batch = null;
-  const search = new URLSearchParams([['member', plug.member || ''], ...targets.map((each) => ['get[]', each])]);
-  const response = await fetch(`${plug.base}api?${search}`,
-    {redirect: 'manual', signal: AbortSignal.timeout(3 * TIMEOUT_MS)});
-  if (response.status >= 500) throw failure(response.status, `The application answers with status ${response.status}.`);
-  if (!response.ok || !/json/.test(response.headers.get('Content-Type'))) {
-    throw failure(403, 'The application refuses the request. Reload the page to sign in.');
-  }
-  const {member, answers} = await response.json();
+  const {member, answers} = await fetchPlug([['member', plug.member || ''], ...targets.map((each) => ['get[]', each])]);
   if (member) Object.assign(plug, {member});
   return answers;
 }
@@ -58,13 +71,11 @@ async function askPlug(target) {
     batch = {targets, answers: send(targets)};
   }
   const index = batch.targets.push(target) - 1;
-  const [status, body] = (await batch.answers)[index];
-  if (status !== 200) throw failure(status, body.message);
-  return body;
+  return bodyOf((await batch.answers)[index]);
 }
 
 // An error has the `status` of the answer, if there was one.
-async function request(name, params) {
+export async function request(name, params) {
   if (plug.base) return askPlug(name + query(params));
   const response = await fetch(`api/${name}${query(params)}`,
     {headers: headers(), signal: AbortSignal.timeout(TIMEOUT_MS)});
@@ -73,6 +84,9 @@ async function request(name, params) {
   const message = isJson ? (await response.json()).message : await response.text();
   throw failure(response.status, message);
 }
+
+// The parameters that continue a request about jobs whose answer is `pending`.
+export const pollOf = ({run, worker}) => ({run, worker: encodeURIComponent(worker)});
 
 // Runs `task(get)` again and again; it returns the pause before its next run. The function
 // that is returned abandons the current run, and begins the next unless the page is hidden.

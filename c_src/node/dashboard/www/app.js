@@ -2,18 +2,20 @@
 // The frame of the page, and what it requests when.
 //
 // A view has a `path`, a `title`, and `render(data, cluster, params)`. `cluster` has what all
-// views need. `load(get, params, previous data)` gets the view's own data, every second or after
-// `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
-// `parent` has no tab. With `keepsPlace`, its next page doesn't scroll to the top.
+// views need. `load(get, params, previous data, cluster)` gets the view's own data, every second
+// or after `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
+// `parent` has no tab. With `keepsPlace`, its next page doesn't scroll to the top. A view
+// opens at its element of the class `subject`, if it has one.
 
-import {plug, poller, session, storage} from './api.js';
+import {allowsActions, plug, poller, session, storage} from './api.js';
 import capacity from './capacity.js';
 import config from './config.js';
 import deployments from './deployments.js';
 import {h, patch} from './dom.js';
 import events from './events.js';
-import findings from './findings.js';
+import findings, {jobsLinkOf, merged} from './findings.js';
 import {duration, time} from './format.js';
+import jobs from './jobs.js';
 import serverModule from './module.js';
 import network from './network.js';
 import operations from './operations.js';
@@ -26,8 +28,8 @@ import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
 const isLocal = plug.mode === 'local';
-const VIEWS = isLocal ? [servers, serverModule, server] : [overview, servers, serverModule, server, findings, network,
-  workers, sandboxes, sandbox, violations, events, capacity, operations, config, deployments];
+const VIEWS = isLocal ? [servers, serverModule, server, jobs] : [overview, servers, serverModule, server, jobs,
+  findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations, config, deployments];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
 const PLUG_MS = 2000; // Each request passes the application's login, and is a line in its log.
@@ -82,7 +84,8 @@ function banner() {
   if (!cluster || !page || [overview, findings].includes(page.view)) return null;
   const {tone, title} = verdictOf(cluster);
   return tone !== 'ok' && show(tone, `${title}.`,
-    !cluster.status.quorum && 'This page may be out of date. ', more(link('findings'), 'What to do'));
+    !cluster.status.quorum && 'This page may be out of date. ',
+    page.view !== jobs && cluster.health.findings.slice(0, 1).map(jobsLinkOf), more(link('findings'), 'What to do'));
 }
 
 function signIn() {
@@ -123,9 +126,9 @@ function draw() {
     h('main.inner', {class: cluster && state.error && 'stale', 'data-view': cluster && page && page.view.title},
       isLocked() ? signIn() : content(state)),
     h('footer.inner', cluster && [
-      muted(`Quorate ${cluster.status.version} (${cluster.status.commit})`
+      muted(`Quorate ${cluster.status.version}${cluster.status.commit ? ` (${cluster.status.commit})` : ''}`
         + ` · up for ${duration(cluster.status.uptime_ms)}`),
-      muted(plug.base ? 'Read-only' : 'Read-only, from this member’s memory')]),
+      !allowsActions && muted(plug.base ? 'Read-only' : 'Read-only, from this member’s memory')]),
   ]);
 }
 
@@ -142,7 +145,9 @@ async function loadCluster(get) {
       Math.abs(Date.now() - before.loaded) > 1000 - PROBE_MS / 2) {
     const [status, health, members, partitions] =
       await Promise.all([get('status'), get('health'), get('members'), probed || get('partitions')]);
-    Object.assign(state, {cluster: {status, health, members, partitions, loaded: Date.now()}, error: null});
+    const cluster = {status, health, members, partitions, loaded: Date.now()};
+    health.findings = merged(health.findings, cluster);
+    Object.assign(state, {cluster, error: null});
     draw();
   }
   return plug.base ? PLUG_MS : PROBE_MS;
@@ -154,10 +159,12 @@ async function loadPage(get) {
   const isSameView = before && before.view === view;
   const {member} = plug;
   const data = view.load &&
-    await view.load(get, params, isSameView && before.member === member ? before.data : undefined);
+    await view.load(get, params, isSameView && before.member === member ? before.data : undefined, state.cluster);
   Object.assign(state, {page: {view, params, data, member}});
   draw();
   if (before && (!isSameView || (before.params.after !== params.after && !view.keepsPlace))) scrollTo(0, 0);
+  const subject = !isSameView && document.querySelector('.subject');
+  if (subject) subject.scrollIntoView({block: 'nearest'});
   return (view.pauseMs ? view.pauseMs(data) : 1000) * (plug.base ? PLUG_MS / 1000 : 1);
 }
 
@@ -188,7 +195,7 @@ function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   const field = document.querySelector('input[type=search]');
   const numbered = TABS[event.key === '0' ? 9 : event.key - 1];
-  if (event.target.localName === 'input') {
+  if (['input', 'select'].includes(event.target.localName)) {
     if (event.key === 'Escape') event.target.blur();
   } else if (event.key === '/' && field) {
     event.preventDefault();
@@ -205,6 +212,7 @@ document.documentElement.dataset.theme = storage('localStorage').theme || '';
 document.addEventListener('keydown', onKey);
 document.addEventListener('visibilitychange', refresh);
 window.addEventListener('redraw', draw);
+window.addEventListener('reload', pollPage);
 window.addEventListener('hashchange', () => {
   readAddress();
   pollPage();

@@ -15,7 +15,7 @@ export async function loadMessages(get, exceptions, before = {}) {
     .map(async (each) => [keyOf(each), before[keyOf(each)] ?? await load(each)])));
 }
 
-function frame(text) {
+export function frame(text) {
   const [, call, place] = text.match(/^(.*?)(?: \(([^(]*)\))?$/s);
   return h('li.id', call, ' ', muted(place));
 }

@@ -43,6 +43,8 @@ const CHECKS = {
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
   timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],
   servers_not_loading: ['Servers can’t load their states', 'servers'],
+  work_failing: ['Jobs or messages keep failing'],
+  jobs_failed: ['Jobs of MODULE have failed', null, 'quorate jobs list --status failed --summary'],
   calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
   sandbox_calls_failing: ['Calls to sandboxes fail', null, 'quorate trace'],
   starts_failing: ['Starts of sandboxes fail', 'events'],
@@ -72,7 +74,7 @@ function describe({name, advice}) {
   return CHECKS[name] || [words(name), null, ...(advice.match(/(?<=`)quorate [a-z]+(?=`)/g) || [])];
 }
 
-const moduleOf = (finding) => (finding.detail.match(/^\d+ of .*?, to the module (.+)$/) || [])[1];
+const moduleOf = (finding) => (finding.detail.match(/^\d+ (?:of .*?, to|servers? of) the module (.+)$/) || [])[1];
 
 export function titleOf(finding, cluster) {
   const {about} = finding;
@@ -96,21 +98,53 @@ export function commandsOf(finding, cluster) {
   });
 }
 
+// Findings that differ only in what they were seen on become the first of them, with the others
+// in `all`. Workers report up to three servers each, so one bug would fill the page.
+export function merged(findings, cluster) {
+  const groups = new Map();
+  for (const finding of findings) {
+    const key = JSON.stringify([finding.name, finding.severity, finding.advice, titleOf(finding, cluster),
+      commandsOf(finding, cluster)]);
+    groups.set(key, [...(groups.get(key) || []), finding]);
+  }
+  return [...groups.values()].map((all) => ({...all[0], all, since: Math.max(...all.map((each) => each.since))}));
+}
+
+export function jobsLinkOf(finding) {
+  const {name, all = []} = finding;
+  const module = moduleOf(finding) || '?';
+  const open = (params) => more(link('jobs', params), 'Open the jobs');
+  if (name === 'jobs_failed') return open({servers: !module.includes('?') && encodeURIComponent(module)});
+  return name === 'work_failing' && all.some((each) => each.detail.startsWith('job: ')) && open({status: 'failing'});
+}
+
+// The module of the servers that can't load, if they all have the same.
+function failingModule({name, all = []}) {
+  const names = new Set(all.map((each) => (each.detail.match(/ in "([^"/?]+)\//) || [])[1]));
+  return name === 'servers_not_loading' && names.size === 1 && [...names][0];
+}
+
 export function linkOf(finding) {
-  const id = sandboxOf(finding);
+  const id = (finding.all || []).length <= 1 && sandboxOf(finding);
   const view = describe(finding)[1];
   const name = moduleOf(finding);
+  const failing = failingModule(finding);
+  if (jobsLinkOf(finding)) return jobsLinkOf(finding);
+  if (failing) return more(link('module', {name: encodeURIComponent(failing), status: 'failing'}), 'Open the keys');
   if (name && !name.includes('?')) return more(link('module', {name: encodeURIComponent(name)}), 'Open the module');
   if (id) return more(link('sandbox', {id: encodeURIComponent(id)}), 'Open the sandbox');
   return view && more(`#/${view}`, `Open ${words(view.split('?')[0])}`);
 }
 
 function findingCard(finding, cluster) {
+  const {all = [finding]} = finding;
+  const about = (each) => [each.about && nodeName(each.about), each.detail && h('span.text', each.detail)];
   return h('article.card.finding', {'data-name': finding.name},
     h('header', finding.severity !== 'note' && mark(finding.severity), h('h2', titleOf(finding, cluster)),
       muted(`for ${duration(finding.since)}`)),
-    h('p.about', h('code', finding.name), finding.about && nodeName(finding.about),
-      finding.detail && h('span.text', finding.detail)),
+    h('p.about', h('code', finding.name), about(finding)),
+    all.length > 1 && h('details.reports',
+      h('summary', plural(all.length - 1, 'more report')), all.slice(1).map((each) => h('p.about', about(each)))),
     h('.columns',
       h('div', h('h3', 'What it means'), h('p', prose(finding.meaning))),
       h('div', h('h3', 'What Quorate does'), h('p', prose(finding.action))),

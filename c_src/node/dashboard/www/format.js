@@ -36,6 +36,9 @@ export function time(ms) {
 export const words = (name) =>
   name.replace(/_/g, ' ').replace(/^(http|tls|cpu)\b|^./, (begin) => begin.toUpperCase());
 
+// The message of a worker is written for the command line.
+export const sentence = (text) => text.replace(/^./, (first) => first.toUpperCase()).replace(/([^.?])$/, '$1.');
+
 // The part of a member's name that tells it from the other members.
 export function shortName(name, members) {
   const parts = name.split('@');

@@ -5,7 +5,7 @@ import {plug} from './api.js';
 import {h} from './dom.js';
 import {count, textOf, time, words} from './format.js';
 import {statusOf} from './sandboxes.js';
-import {loadServer, serverCards} from './server.js';
+import {loadFailing, loadServer, serverCards} from './server.js';
 import {traces} from './traces.js';
 import {violationTable} from './violations.js';
 import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
@@ -72,12 +72,14 @@ const view = {
   path: 'sandbox',
   parent: 'sandboxes',
   title: 'Sandbox',
-  async load(get, params, before) {
+  async load(get, params, before, cluster) {
     const {id} = params;
     // A busy sandbox has many spans, so they are requested less often.
     const isFresh = before && before.id === id && Math.abs(Date.now() - before.traced) < TRACES_MS;
-    const [data, violations, spans, server] = await Promise.all([get('sandbox', {id}), get('violations', {id}),
-      isFresh ? before.spans : get('traces', {id}), loadServer(get, params, before && before.server)]);
+    const [data, violations, spans, server, [broken]] = await Promise.all([get('sandbox', {id}),
+      get('violations', {id}), isFresh ? before.spans : get('traces', {id}),
+      loadServer(get, params, before && before.server), loadFailing(get, cluster, {prefix: id, limit: 1})]);
+    if (data.sandbox && broken && broken.server === data.sandbox.id) data.sandbox.loadError = broken.reason;
     return {...data, id, violations, spans, server, traced: isFresh ? before.traced : Date.now()};
   },
   pauseMs: ({server}) => (server.status === 'pending' ? 150 : 1000),

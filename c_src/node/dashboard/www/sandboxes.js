@@ -12,6 +12,7 @@ const TONES = {
 };
 
 export function statusOf(sandbox, {partitions}) {
+  if (sandbox.loadError) return h('span.labels', pill('critical', 'Can’t load'), h('span.label.id', sandbox.loadError));
   // Without a majority the registry can't change, although the owner has stopped.
   const isSilent = partitions.missing.includes(sandbox.worker);
   const isUnsure = sandbox.worker && (isSilent || !partitions.quorum);

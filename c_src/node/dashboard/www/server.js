@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // What the page of a sandbox has if the sandbox is a server.
 
-import {showsStates} from './api.js';
+import {plug, pollOf, showsStates} from './api.js';
 import {h} from './dom.js';
 import {bytes, count, duration, latency, time, words} from './format.js';
-import {card, empty, link, muted, none, pill, table} from './widgets.js';
+import {card, empty, link, more, muted, none, pill, table} from './widgets.js';
 
 const HIDDEN = {
   isolated: 'This server is isolated, so its code doesn’t run here.',
@@ -16,6 +16,21 @@ const HIDDEN = {
   not_found: 'This version is no longer kept.',
 };
 
+// The servers that can't load their states. Only workers know them, so they are asked only if the
+// health has that finding, or can't tell.
+export async function loadFailing(get, cluster, params) {
+  const {findings = [], more: left = 0} = cluster ? cluster.health : {};
+  if (plug.mode !== 'local' && left === 0 && !findings.some(({name}) => name === 'servers_not_loading')) return [];
+  try {
+    let answer = await get('jobs', {...params, do: 'not_loading'});
+    while (answer.status === 'pending') answer = await get('jobs', pollOf(answer));
+    return answer.servers;
+  } catch (error) {
+    if (!error.status || error.status === 401) throw error;
+    return []; // The page is more use than this error, and the finding is in its banner.
+  }
+}
+
 // A state is read again only when the server has another version.
 export async function loadServer(get, {id, version}, before) {
   const server = await get('server', {id});
@@ -26,22 +41,27 @@ export async function loadServer(get, {id, version}, before) {
   return {...server, shown, state: isKnown ? before.state : await get('state', {id, version})};
 }
 
-const label = ({name}) => (name ? h('span.id', name.replace(/^\$/, '')) : muted('name hidden'));
+export const label = ({name}) => (name ? h('span.id', name.replace(/^\$/, '')) : muted('name hidden'));
 const failures = (row) => (row.failures > 0 ? pill('warning', count(row.failures)) : none());
-const ago = ({since}) => (since ? duration(Date.now() - since) : none());
+export const ago = ({since}) => (since ? duration(Date.now() - since) : none());
 const due = ({at}) => h('span', {title: time(at)}, at > Date.now() ? `in ${duration(at - Date.now())}` : 'now');
 
-function workStatus(row) {
+export function workStatus(row) {
+  if (row.status === 'awaiting') {
+    const isSleep = row.waits_for === undefined;
+    return [pill('idle', isSleep ? 'Sleeping' : 'Awaiting'), ' ', label({name: isSleep ? row.wait : row.waits_for}),
+      muted(` since ${time(row.waiting_since)}`, row.at && [isSleep ? ' · ends ' : ' · times out ', due(row)])];
+  }
   if (row.queued_at) return ['Waits for ', h('span.id', row.limit || 'its turn'), ' · ', ago({since: row.queued_at})];
-  if (row.status === 'waiting') return ['Retry ', due(row)];
-  return pill(row.status === 'held' ? 'warning' : 'ok', words(row.status));
+  if (row.status === 'waiting') return [pill('idle', 'Waiting'), muted(' next attempt ', due(row))];
+  return pill({held: 'warning', failed: 'critical'}[row.status] || 'ok', words(row.status));
 }
 
-function list(details, key, note, columns) {
+function list(details, key, note, columns, aside) {
   const rows = details[key];
   const total = details.counts[key];
   return h('section.card.list', {class: key},
-    h('header', h('h2', words(key)), total > rows.length && muted(`${rows.length} of ${count(total)}`)),
+    h('header', h('h2', words(key)), total > rows.length && muted(`${rows.length} of ${count(total)}`), aside),
     rows.length > 0 ? h('div', table(columns, rows)) : h('p.muted', note));
 }
 
@@ -84,7 +104,9 @@ export function serverCards(server, params) {
         ['Work', (row) => [words(row.kind), row.kind === 'message' ? ' to ' : ' ',
           row.kind !== 'projection' && label(row)]],
         ['Status', workStatus],
-        ['Age', ago], ['Failures', failures, 'number']]),
+        ['Age', ago], ['Failures', failures, 'number']],
+      details.outbox.some((row) => row.kind === 'job') &&
+        more(link('jobs', {servers: params.id, status: 'all'}), 'Open the jobs')),
       list(details, 'versions', ['Earlier versions are kept with the option ', h('code', 'history'), '.'],
         [['Version', versionCell], ['Saved', (row) => time(row.time)],
           ['Size', (row) => bytes(row.size), 'number']])),

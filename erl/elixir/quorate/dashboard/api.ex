@@ -8,6 +8,7 @@ defmodule Quorate.Dashboard.API do
 
   @batch_max 16
   @timeout 1500
+  @statuses %{badarg: 400, forbidden: 403, not_found: 404}
 
   @spec local?() :: boolean()
   def local?, do: :quorate_node_table.members() == [:local]
@@ -31,6 +32,13 @@ defmodule Quorate.Dashboard.API do
     JSON.encode(%{member: List.first(members), answers: answers})
   end
 
+  # The parameters are a query within the query, because Plug refuses ids that are not UTF-8.
+  @spec act(query :: String.t(), states? :: boolean()) :: iodata()
+  def act(query, states?) do
+    params = URI.decode_query(URI.decode_query(query)["jobs"] || "")
+    JSON.encode(jobs(:change, params, states?))
+  end
+
   defp members(wanted),
     do: Enum.sort_by(:quorate_node_table.members(), &(Atom.to_string(&1) != wanted))
 
@@ -44,6 +52,9 @@ defmodule Quorate.Dashboard.API do
 
       name in ["state", "message"] ->
         {outcome(States.get(name, params)), members}
+
+      name == "jobs" ->
+        {jobs(:read, params, states?), members}
 
       members == [:local] ->
         {outcome(Local.get(name, params)), members}
@@ -60,6 +71,13 @@ defmodule Quorate.Dashboard.API do
       {:error, {:undef, _}} -> ask(target, others, "The members run an earlier release.")
       {:error, reason} -> ask(target, others, "No member answers: #{inspect(reason)}.")
       {status, json} -> {[status, {:json, json}], members}
+    end
+  end
+
+  defp jobs(right, params, states?) do
+    case :quorate_job_console.call(right, Map.put(params, "details", states?)) do
+      {:ok, body} -> [200, body]
+      {:error, {kind, message}} -> refuse(Map.get(@statuses, kind, 503), kind, message)
     end
   end
 

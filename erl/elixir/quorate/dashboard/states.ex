@@ -52,9 +52,17 @@ defmodule Quorate.Dashboard.States do
 
   defp show(id, at) do
     case :quorate_server_details.state(id, at) do
-      {:ok, state} -> if known?(state), do: text(state), else: %{hidden: :unknown_struct}
+      {:ok, state} -> show_term(state)
       {:error, reason} -> %{hidden: :quorate_reason.kind(reason)}
     end
+  catch
+    _, _ -> %{hidden: :failed}
+  end
+
+  # Also for the terms of jobs, in quorate_job_rows.
+  @spec show_term(term()) :: %{text: String.t()} | %{hidden: atom()}
+  def show_term(term) do
+    if known?(term), do: text(term), else: %{hidden: :unknown_struct}
   catch
     _, _ -> %{hidden: :failed}
   end

@@ -1,0 +1,220 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The requests of quorate_job_console: checks what a person has typed, and calls the functions
+%% of quorate_server. docs/internals/internal-calls.md describes them.
+-module(quorate_job_requests).
+
+-export([keys/1, read/2, is_action/1, run/2, explain/1]).
+%% For other workers.
+-export([known_here/1]).
+
+-export_type([request/0]).
+
+-type request() :: #{do := atom(), details := boolean(), atom() => term()}.
+-type error() :: {error, {Kind :: atom(), Message :: binary()}}.
+
+-define(FILTERS, [status, name, function, error, id, older_than, newer_than]).
+-define(KEYS, [do, servers, 'after', prefix, after_id, limit, details, run, worker | ?FILTERS]).
+-define(SEARCHES, [list, summary, count, gave_up, not_loading]).
+-define(ACTIONS, [retry, fail, discard]).
+-define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
+%% Keeps an answer below the 1 MiB that members take.
+-define(ROWS_MAX, 100).
+-define(ASK_MS, 1000).
+
+%% @doc Converts the names of parameters to atoms.
+-spec keys(#{binary() => Value}) -> {ok, #{atom() => Value}} | error().
+keys(Params) ->
+    try {ok, atom_keys(maps:to_list(Params))}
+    catch throw:{error, _} = Error -> Error
+    end.
+
+%% @doc Checks a request, and throws an error(). `http' is the query of a member's HTTP API.
+-spec read(http | read | change, term()) -> request().
+read(http, Query) when is_binary(Query) ->
+    Pairs = [pair(binary:split(Part, <<"=">>))
+             || Part <- binary:split(Query, <<"&">>, [global, trim_all])],
+    read(read, (atom_keys(Pairs))#{details => false});
+read(Right, #{} = Given) ->
+    Known = case Right of
+                change -> [stop | ?ACTIONS];
+                _ -> ?SEARCHES
+            end,
+    %% A filter that is ignored would select more jobs.
+    case maps:keys(Given) -- ?KEYS of
+        [] -> ok;
+        [Key | _] -> refuse({"unknown parameter ~ts", [{key, Key}]})
+    end,
+    Request = maps:map(fun value/2, maps:filter(fun(_, Value) -> Value =/= <<>> end, Given)),
+    case word("request", maps:get(do, Request, <<"list">>), Known) of
+        stop when not is_map_key(run, Request) -> refuse({"stop needs a run", []});
+        Do -> maps:merge(#{details => false, servers => all}, Request#{do => Do})
+    end;
+read(_, _) ->
+    refuse({"the request must be a map", []}).
+
+-spec is_action(request()) -> boolean().
+is_action(#{do := Do}) -> lists:member(Do, ?ACTIONS).
+
+%% @doc Carries out a request. A count or an action reports its progress about once a second.
+-spec run(request(), fun((map()) -> ok)) -> {ok, map()} | error().
+run(#{servers := Servers} = Request, Report) ->
+    try
+        ok = check_exists(Servers),
+        {ok, run(Request, maps:with(['after' | ?FILTERS], Request), Report)}
+    catch
+        throw:{error, _} = Error -> Error
+    end.
+
+%% @doc Puts an error of the cluster or of quorate_server into words.
+-spec explain(term()) -> error().
+explain(forbidden) ->
+    {error, {forbidden, <<"the role of this node doesn't allow it">>}};
+explain({badarg, status}) ->
+    {error, {badarg, <<"running, finished and held jobs can't be changed here; release_work and "
+                       "discard_work are for held jobs">>}};
+explain({badarg, Key}) when is_atom(Key) ->
+    {error, {badarg, <<"the value of ", (atom_to_binary(Key))/binary, " is invalid">>}};
+explain(Reason) ->
+    {error, {unavailable, <<"the cluster answers ", (quorate_reason:kind(Reason))/binary,
+                            "; see the health findings">>}}.
+
+%% @doc Returns the first rows of what only this node knows.
+-spec known_here(request()) -> [map()] | [{quorate:id(), Reason :: binary()}].
+known_here(#{do := gave_up, servers := Servers, details := HasDetails}) ->
+    Jobs = [Job || #{server := Id} = Job <- quorate_server_gave_up:list(), selects(Servers, Id)],
+    [quorate_job_rows:job(Job, HasDetails) || Job <- lists:sublist(Jobs, ?ROWS_MAX)];
+known_here(#{do := not_loading} = Request) ->
+    Prefix = maps:get(prefix, Request, <<>>),
+    After = maps:get(after_id, Request, <<>>),
+    lists:sublist([Row || {Id, _} = Row <- quorate_server_findings:list(load), Id > After,
+                          binary:longest_common_prefix([Id, Prefix]) =:= byte_size(Prefix)],
+                  ?ROWS_MAX).
+
+%% Internals: reading
+
+-spec refuse(quorate_wording:text()) -> no_return().
+refuse(Text) -> throw({error, {badarg, quorate_wording:say(erlang, Text)}}).
+
+pair([Name]) -> {Name, <<>>};
+pair([Name, Value]) -> {Name, decode(Value, <<>>)}.
+
+%% An id need not be UTF-8, which uri_string requires.
+decode(<<$%, Hex:2/binary, Rest/binary>>, Text) ->
+    try binary:decode_hex(Hex) of
+        Byte -> decode(Rest, <<Text/binary, Byte/binary>>)
+    catch
+        error:badarg -> refuse({"the query has an invalid percent-encoding", []})
+    end;
+decode(<<Byte, Rest/binary>>, Text) -> decode(Rest, <<Text/binary, Byte>>);
+decode(<<>>, Text) -> Text.
+
+atom_keys(Pairs) ->
+    maps:from_list([{word("parameter", Name, ?KEYS), Value} || {Name, Value} <- Pairs]).
+
+word(What, Text, Known) ->
+    case [Word || Word <- Known, atom_to_binary(Word) =:= Text] of
+        [Word] -> Word;
+        [] -> refuse({"unknown " ++ What ++ " ~ts; ~ts",
+                      [{key, Text}, quorate_wording:suggestion(Text, Known)]})
+    end.
+
+value(details, IsWanted) ->
+    IsWanted =:= true;
+value(Key, Text) when not is_binary(Text) ->
+    refuse({"~ts must be text, not ~ts", [{value, Key}, {value, Text}]});
+value(status, Text) ->
+    Lower = unicode:characters_to_binary(string:lowercase(binary_to_list(Text))),
+    [word("status", string:trim(Each), ?STATUSES)
+     || Each <- binary:split(Lower, <<",">>, [global])];
+value(Key, Text) when Key =:= older_than; Key =:= newer_than; Key =:= limit ->
+    try binary_to_integer(Text) of
+        Number when Number > 0 -> Number;
+        _ -> refuse({"~ts must be positive", [{value, Key}]})
+    catch
+        error:badarg -> refuse({"~ts must be a number, not ~ts", [{value, Key}, {key, Text}]})
+    end;
+value('after', Text) ->
+    try binary:decode_hex(Text)
+    catch error:badarg -> refuse({"after must be the value of next in an earlier answer", []})
+    end;
+value(servers, <<"Elixir.", Name/binary>>) -> value(servers, Name);
+value(servers, <<"all">>) -> all;
+value(servers, Text) ->
+    case binary:split(Text, <<"/">>) of
+        [_, Key] when Key =/= <<>> -> Text;
+        [Name | _] -> {name, Name}
+    end;
+value(_, Text) ->
+    Text.
+
+%% Internals: running
+
+found({ok, Value}) -> Value;
+found({error, Reason}) -> throw(explain(Reason)).
+
+%% Or a misspelled module would look like a module without jobs.
+check_exists(all) ->
+    ok;
+check_exists({name, Name}) ->
+    case quorate:sandboxes(#{prefix => <<Name/binary, "/">>, limit => 1}) of
+        [] -> refuse({"no server has the module ~ts", [{key, Name}]});
+        _ -> ok
+    end;
+check_exists(Id) ->
+    case quorate_client:sandbox(Id, #{}) of
+        {error, not_found} -> refuse({"no server has the id ~ts", [{key, Id}]});
+        _ -> ok
+    end.
+
+run(#{do := list, servers := Servers, details := HasDetails} = Request, Filters, _) ->
+    #{jobs := Jobs} = Page = found(quorate_server:jobs(Servers, Filters#{limit => limit(Request)})),
+    (rest(Page))#{jobs => [quorate_job_rows:job(Job, HasDetails) || Job <- Jobs]};
+run(#{do := summary, servers := Servers, details := HasDetails}, Filters, _) ->
+    #{count := Count, groups := Groups, functions := Functions} = Summary =
+        found(quorate_server:jobs(Servers, Filters#{summary => true})),
+    (rest(Summary))#{count => Count, functions => Functions,
+                     groups => [quorate_job_rows:group(Group, HasDetails) || Group <- Groups]};
+run(#{do := gave_up} = Request, _, _) ->
+    {Jobs, Silent} = ask_workers(Request),
+    Newest = lists:sort(fun(#{failed_at := This}, #{failed_at := That}) -> This >= That end, Jobs),
+    #{jobs => lists:sublist(Newest, limit(Request)), silent => Silent};
+run(#{do := not_loading} = Request, _, _) ->
+    {Found, Silent} = ask_workers(Request),
+    Page = lists:sublist(lists:ukeysort(1, Found), limit(Request)),
+    #{servers => lists:map(fun quorate_job_rows:server/1, Page), silent => Silent};
+run(#{do := Do, servers := Servers}, Filters, Report) ->
+    Options = Filters#{audit => false, progress => fun(Progress) -> Report(counts(Progress)) end},
+    counts(found(case Do of
+                     count -> quorate_server:discard_jobs(Servers, Options#{dry_run => true});
+                     retry -> quorate_server:retry_jobs(Servers, Options);
+                     fail -> quorate_server:fail_jobs(Servers, Options);
+                     discard -> quorate_server:discard_jobs(Servers, Options)
+                 end)).
+
+limit(Request) -> min(maps:get(limit, Request, ?ROWS_MAX), ?ROWS_MAX).
+
+counts(Result) ->
+    maps:merge(rest(Result), maps:with([matched, changed, skipped, error_count], Result)).
+
+rest(#{next := Next, errors := Errors}) ->
+    #{next => case Next of
+                  undefined -> undefined;
+                  _ -> binary:encode_hex(Next)
+              end,
+      errors => [quorate_job_rows:server({Id, quorate_reason:kind(Why)}) || {Id, Why} <- Errors]}.
+
+%% Returns the rows of all workers, and the workers that have not answered.
+ask_workers(Request) ->
+    Nodes = case quorate:workers() of
+                {error, Reason} -> throw(explain(Reason));
+                Workers -> [Node || #{name := Node, up := true} <- Workers]
+            end,
+    Answers = lists:zip(Nodes, quorate_remote:multicall(Nodes, ?MODULE, known_here, [Request],
+                                                        ?ASK_MS)),
+    {lists:append([Rows || {_, {ok, Rows}} <- Answers]),
+     [Node || {Node, {Class, _}} <- Answers, Class =/= ok]}.
+
+selects(all, _) -> true;
+selects({name, Name}, Id) -> quorate_server_metrics:module(Id) =:= Name;
+selects(Wanted, Id) -> Wanted =:= Id.

@@ -1,0 +1,390 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The page of jobs in a real browser, and `quorate jobs', for the application of orders.exs.
+%%
+%%   QUORATE_SCREENSHOTS=DIR   also saves pictures, in light and dark
+-module(dashboard_jobs_SUITE).
+-compile([export_all, nowarn_export_all]).
+
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+
+-import(ct_browser, [await/2, click/2, texts/2]).
+-import(ct_dashboard_shop, [api/3, await_texts/3, check_api/2, get/3, has/2, on/3, open/3]).
+
+-define(MEMBER, {9470, "/"}).
+-define(PLUG, {4000, "/admin/quorate"}).
+-define(ACTIONS, {4000, "/actions"}).
+-define(LOCAL, {4001, "/actions"}).
+-define(TARGET, " -t q1@10.77.1.2=10.77.1.2:4370").
+-define(ORDER, 'Elixir.Shop.Order').
+-define(ADDRESS, <<"<img src=x>in-the-state">>).
+-define(ONCE, [{max_attempts, 1}]).
+
+suite() ->
+    [{timetrap, {minutes, 3}}].
+
+all() ->
+    [a_failed_job_is_retried_from_the_banner, personal_data_needs_states, filters_and_pages,
+     other_sites_are_refused, commands_list_jobs, commands_change_jobs,
+     the_result_of_a_filter_is_changed, an_action_is_stopped, equal_findings_become_one,
+     a_wait_is_shown, a_key_that_cannot_load, an_isolated_job_gives_up, local_mode].
+
+init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_jobs, <<"orders.exs">>, Config).
+
+end_per_suite(Config) -> ct_dashboard_shop:stop(Config).
+
+end_per_testcase(_, Config) ->
+    case ct_browser:errors(?config(browser, Config)) of
+        [] -> ok;
+        Errors -> {fail, Errors}
+    end.
+
+%% Cases
+
+%% Leaves 30 failed jobs `fulfil', 2 without their function, and 1 that gave up.
+a_failed_job_is_retried_from_the_banner(Config) ->
+    ok = on(Config, caller, fun() ->
+        ok = place(lists:seq(10, 39) ++ [<<"1 #?/%41 ", 255>>]),
+        _ = [ok = start(Key, {job, invoice, {'Elixir.Shop.Billing', invoice, [Key]}})
+             || Key <- [50, 51]],
+        start(60, {job, notify, {?ORDER, notify, [#{to => ?ADDRESS}]},
+                   [{on_failure, handle_async} | ?ONCE]})
+    end),
+    await_count(Config, caller, failed, 33),
+    B = open(Config, ?ACTIONS, "servers"),
+    await_texts(B, ".banner strong", [<<"Jobs of Shop.Order have failed.">>]),
+    screenshots(B, "banner"),
+    click(B, ".banner a[href*=jobs]"),
+    await_texts(B, ".jobs h2", [<<"33 failed jobs">>]),
+    true = await(B, "texts('.gave-up .failure').join().startsWith('KeyError key :email')"),
+    true = await(B, "texts('main .banner strong').join() === 'Shop.Billing.invoice/1 is missing'"),
+    click(B, ".job .toggle"),
+    await_texts(B, ".details pre", [<<"[\"", ?ADDRESS/binary, "\", #Shop.Card<...>]">>,
+                                    <<"ArgumentError no such address: ", ?ADDRESS/binary>>]),
+    ?assertEqual([], texts(B, "main img")),
+    screenshots(B, "failed"),
+    ok = fix(Config, true),
+    click(B, ".job [name=retry]"),
+    true = await(B, "!!$('.action[data-phase=asking]')"),
+    screenshots(B, "asking"),
+    ?assertEqual(33, count(Config, caller, failed)),
+    click(B, ".action .primary"),
+    await_texts(B, ".action h2", [<<"1 job retried">>]),
+    await_texts(B, ".jobs h2", [<<"32 failed jobs">>]),
+    await_state(Config, caller, <<"1 #?/%41 ", 255>>, {shipped, 1}),
+    click(B, ".action button"),
+    ok = fix(Config, false),
+    ?assertMatch([#{<<"peer">> := <<"shop@10.77.1.2">>, <<"result">> := <<"ok">>,
+                    <<"arguments">> := <<_/binary>>}], audited(Config, <<"do=retry">>)).
+
+personal_data_needs_states(Config) ->
+    Requests = ["jobs?status=failed", "jobs?do=summary", "jobs?do=gave_up", "jobs?do=not_loading",
+                "jobs?status=failed&details=true"],
+    check_api(Config, Requests),
+    _ = [begin
+             {200, _, Json} = get(Config, ?PLUG, ["api/", Request]),
+             ?assertNot(has(Json, [<<"in-the-state">>, <<"arguments">>]))
+         end || Request <- Requests],
+    B = ?config(browser, Config),
+    _ = [begin
+             B = open(Config, Site, "jobs?x;reboot="),
+             click(B, ".job .toggle"),
+             await_texts(B, ".details .label", [<<"charge">>, <<"{reserve, ...}">>]),
+             true = await(B, "!!$('.gave-up .failure') && !$('.buttons button')"),
+             ?assertEqual([<<"ArgumentError">>], texts(B, "pre")),
+             ?assertMatch([<<"quorate jobs retry -t ", _/binary>>], texts(B, ".command code"))
+         end || Site <- [?PLUG, ?MEMBER]],
+    B = open(Config, {4000, "/unprotected"}, "jobs"),
+    true = await(B, "!!$('.summary') && !!$('.job .buttons button')"),
+    screenshots(B, "manual").
+
+filters_and_pages(Config) ->
+    B = open(Config, ?MEMBER, "jobs"),
+    true = await(B, "texts('.job').length === 25"),
+    click(B, ".jobs footer .more"),
+    await_texts(B, ".job header a", ids([35, 36, 37, 38, 39, 50, 51])),
+    click(B, ".summary a[href*=invoice]"),
+    await_texts(B, ".job header a", ids([50, 51])),
+    screenshots(B, "member"),
+    ct_browser:emulate(B, 360, light),
+    ?assert(ct_browser:run(B, "document.documentElement.scrollWidth", []) =< 360),
+    ct_dashboard:screenshot(B, "jobs-phone"),
+    ct_browser:emulate(B, 1280, light),
+    Enter = fun(Field, Text) ->
+        ct_browser:type(B, ["[name=", Field, "]"], Text),
+        ct_browser:press(B, [16#E007])
+    end,
+    Enter("error", "KeyError"),
+    await_texts(B, ".empty strong", [<<"No failed jobs">>]),
+    Enter("servers", "Shop.Oder"),
+    await_texts(B, ".empty p", [<<"No server has the module \"Shop.Oder\".">>]),
+    _ = [?assertMatch({Status, _, _}, get(Config, Site, ["api/jobs?", Query]))
+         || Site <- [?MEMBER, ?ACTIONS],
+            {Status, Query} <- [{400, "stauts=failed"}, {400, "status=faild"}, {400, "limit=x"},
+                                {400, "after=z"}, {400, "older_than=-1"}, {400, "do=discard"},
+                                {400, "do=stop&run=1"}, {404, "run=1"}]].
+
+other_sites_are_refused(Config) ->
+    Post = fun(Base, Id, Fields) ->
+        Path = [Base, "/api?jobs=do%3Ddiscard%26servers%3DShop.Order/", Id],
+        element(1, ct_browser:post(ct_dashboard:ns(Config, 1), 4000, Path, Fields))
+    end,
+    Marked = {"X-Quorate-Action", "1"},
+    Own = {"Sec-Fetch-Site", "same-origin"},
+    _ = [?assertEqual(403, Post("/unprotected", "38", Fields))
+         || Fields <- [[], [Own], [Marked], [Marked, {"Sec-Fetch-Site", "same-site"}],
+                       [Marked, {"Sec-Fetch-Site", "cross-site"}, {"Origin", "http://127.0.0.1"}],
+                       [Marked, {"Origin", "null"}], [Marked, {"Origin", "http://127.0.0.1:81"}]]],
+    ?assertEqual(405, Post("/admin/quorate", "38", [Marked, Own])),
+    ?assertEqual(32, count(Config, caller, failed)),
+    ?assertEqual(200, Post("/unprotected", "38", [Marked, Own])),
+    ?assertEqual(200, Post("/unprotected", "39", [Marked, {"Origin", "http://127.0.0.1"}])),
+    await_count(Config, caller, failed, 30).
+
+commands_list_jobs(Config) ->
+    #{<<"schema">> := <<"quorate.jobs/1">>, <<"jobs">> := [First, _], <<"next">> := Next} =
+        json(Config, "list Shop.Order --status Failed,failing --name :fulfil --limit 2"),
+    ?assertMatch(#{<<"server">> := <<"Shop.Order/10">>, <<"step_count">> := 2,
+                   <<"reason">> := <<"ArgumentError">>, <<"message">> := <<"no such", _/binary>>},
+                 First),
+    Servers = fun(Words) ->
+        [Id || #{<<"server">> := Id} <- map_get(<<"jobs">>, json(Config, Words))]
+    end,
+    ?assertEqual(ids([12]), Servers(["list --status failed --limit 1 --after ", Next])),
+    ?assertEqual(ids([50, 51]), Servers("list --function Shop.Billing --newer-than 1h")),
+    ?assertEqual(ids([10]), Servers(["list --id ", map_get(<<"id">>, First)])),
+    ?assertEqual([], Servers("list --older-than 1h")),
+    {0, Table, _} = jobs(Config, "list --summary -o table"),
+    ct:log("~ts~n~ts", [Table, element(2, jobs(Config, "list --limit 2 -o table"))]),
+    ?assertMatch({match, _}, re:run(Table, "\n28 +Shop.Order +fulfil .*in all: 30\n"
+                                           "Shop.Billing.invoice/1 is missing", [dotall])),
+    _ = [begin
+             {64, <<>>, Message} = jobs(Config, Words),
+             ?assert(has(Message, [Hint]), Message)
+         end || {Words, Hint} <- [{"list --status faild", <<"did you mean failed?">>},
+                                  {"list --stauts failed", <<"did you mean '--status'?">>},
+                                  {"retry Shop.Oder --yes", <<"no server has the module">>},
+                                  {"retry Shop.Order/9 --yes", <<"no server has the id">>},
+                                  {"discard --older-than 5 --yes", <<"give a unit">>},
+                                  {"discard --error ' ' --yes", <<"empty">>},
+                                  {"discard '' --yes", <<"empty">>},
+                                  {"discard --status held --yes", <<"release_work">>},
+                                  {"discard </dev/null", <<"30 jobs match; nothing was">>}]].
+
+commands_change_jobs(Config) ->
+    ?assertMatch(#{<<"matched">> := 30, <<"changed">> := 0}, json(Config, "discard --dry-run")),
+    ?assertMatch(#{<<"matched">> := 0}, json(Config, "discard --error Nothing --yes")),
+    %% The name of a command has that of its host.
+    AsClient = fun(Words) ->
+        ct_dashboard:shell(Config, ["unshare --uts sh -c \"hostname viewer && '",
+                                    quorate_ct:program(), "' jobs ", Words, ?TARGET, "\""])
+    end,
+    ?assertMatch({0, _, _}, AsClient("list")),
+    {78, <<>>, Refusal} = AsClient("discard --yes"),
+    ?assert(has(Refusal, [<<"the right to change states">>]), Refusal),
+    ?assertEqual(30, count(Config, caller, failed)),
+    ?assertMatch(#{<<"changed">> := 1}, json(Config, "fail Shop.Order/50 --yes")),
+    await_state(Config, caller, 50, refunded),
+    ?assertMatch(#{<<"changed">> := 1}, json(Config, "discard --function Shop.Billing --yes")),
+    await_state(Config, caller, 51, placed),
+    ?assertMatch([#{<<"arguments">> := <<"do=fail servers=Shop.Order/50">>}],
+                 audited(Config, <<"do=fail">>)).
+
+the_result_of_a_filter_is_changed(Config) ->
+    ok = fix(Config, true),
+    B = open(Config, ?ACTIONS, "jobs?name=fulfil"),
+    click(B, ".jobs > header [name=discard]"),
+    await_texts(B, ".action h2", [<<"Discard 28 jobs?">>]),
+    screenshots(B, "discard"),
+    click(B, ".action button"),
+    click(B, ".jobs > header [name=retry]"),
+    await_texts(B, ".action h2", [<<"Retry 28 jobs?">>]),
+    click(B, ".action .primary"),
+    await_texts(B, ".action h2", [<<"28 jobs retried">>]),
+    await_texts(B, ".empty strong", [<<"No failed jobs">>]),
+    screenshots(B, "done"),
+    await_state(Config, caller, 37, {shipped, 1}),
+    click(B, ".action button"),
+    fix(Config, false).
+
+%% An action takes fewer than 300 servers at a time. The first server is
+%% suspended until the stop has arrived.
+an_action_is_stopped(Config) ->
+    ok = on(Config, caller, fun() -> place(lists:seq(7000, 7299)) end),
+    await_count(Config, caller, failed, 300),
+    _ = on(Config, caller, fun() ->
+        {ok, #{pid := Pid}} = quorate:sandbox(<<"Shop.Order/7000">>),
+        ok = sys:suspend(Pid),
+        spawn(fun() -> resume_after_stop(Pid) end)
+    end),
+    {75, Output, _} = ct_dashboard:shell(Config, [
+        "coproc { exec '", quorate_ct:program(), "' jobs discard --yes", ?TARGET, " 2>&1; }\n"
+        "pid=$COPROC_PID; exec 5<&${COPROC[0]}\n"
+        "while read -r line <&5 && [[ $line != *' of 300' ]]; do :; done\n"
+        "kill -TERM $pid\n"
+        "cat <&5; wait $pid"]),
+    ct:log("~ts", [Output]),
+    {match, [Changed, Next]} = re:run(Output, "\"changed\":(\\d+).*continue with --after (\\w+)",
+                                      [dotall, {capture, [1, 2], binary}]),
+    Left = 300 - binary_to_integer(Changed),
+    ?assert(Left > 0),
+    ?assertEqual(Left, count(Config, caller, failed)),
+    ?assertMatch(#{<<"changed">> := Left}, json(Config, ["discard --yes --after ", Next])).
+
+%% The worker answers the stop after a second, so its record is then complete.
+resume_after_stop(Pid) ->
+    true = quorate_ct:await(stop, fun() ->
+        Records = quorate_call:repeatable(quorate, audit_log, [], 5000),
+        [] =/= [Each || #{arguments := <<"do=stop">>, result := <<"ok">>} = Each <- Records]
+    end),
+    sys:resume(Pid).
+
+equal_findings_become_one(Config) ->
+    ok = on(Config, caller, fun() ->
+        lists:foreach(fun(Key) ->
+            ok = start(Key, {job, notify, {?ORDER, notify, [#{}]},
+                             [{backoff, 500}, {max_attempts, 10000}]})
+        end, lists:seq(80, 85))
+    end),
+    await_count(Config, caller, failing, 6),
+    B = open(Config, ?ACTIONS, "findings"),
+    true = await(B, "texts('.reports .about').length >= 2 && !$('[data-name=jobs_failed]')"),
+    ?assertEqual([<<"Jobs or messages keep failing">>], texts(B, "[data-name=work_failing] h2")),
+    screenshots(B, "findings"),
+    click(B, "[data-name=work_failing] .more"),
+    await_texts(B, ".job header a", ids(lists:seq(80, 85))),
+    screenshots(B, "failing"),
+    true = quorate_ct:await(discarded, fun() ->
+        _ = json(Config, "discard --status failing --yes"),
+        count(Config, caller, failing) =:= 0
+    end).
+
+a_wait_is_shown(Config) ->
+    _ = [ok = on(Config, caller, fun() -> start(90, {job, Name, {?ORDER, Name, []}}) end)
+         || Name <- [approve, cool_off]],
+    await_count(Config, caller, awaiting, 2),
+    AreShown = "/Awaiting approval since .* times out in 3 days/.test($('main').textContent) &&"
+               "/Sleeping cool_off since .* ends in 24 h/.test($('main').textContent)",
+    B = open(Config, ?MEMBER, "server?id=Shop.Order%2F90"),
+    true = await(B, AreShown),
+    click(B, ".outbox .more"),
+    true = await(B, ["!!$('.job') && ", AreShown]),
+    screenshots(B, "awaiting"),
+    check_api(Config, ["jobs?status=awaiting", "server?id=Shop.Order%2F90"]),
+    {0, Table, _} = jobs(Config, "list --status awaiting -o table"),
+    ?assert(has(Table, [<<"awaiting approval since 20">>]), Table).
+
+%% Its error stays inside.
+an_isolated_job_gives_up(Config) ->
+    ok = on(Config, caller, fun() ->
+        {ok, 1} = ct_count_server:call(9, add),
+        ok = quorate:change_sandbox(<<"ct_count_server/9">>, #{isolation => #{priority => normal}}),
+        Node = {run, fun(_, Count) -> {reply, node(), Count} end},
+        true = quorate_ct:await(isolated,
+                                fun() -> ct_count_server:call(9, Node) =:= {ok, nonode@nohost} end),
+        Jobs = [{job, Name, {erlang, exit, [{sold_out, ?ADDRESS}]}, [{on_failure, Name} | ?ONCE]}
+                || Name <- [keep, handle_async]],
+        {ok, ok} = ct_count_server:call(9, {run, fun(_, Count) -> {reply, ok, Count, Jobs} end}),
+        ok
+    end),
+    _ = [quorate_ct:await(Query, fun() ->
+             Answer = api(Config, ?ACTIONS, ["jobs?servers=ct_count_server&", Query]),
+             ?assertNot(has(term_to_binary(Answer), [<<"in-the-state">>])),
+             Jobs = maps:get(<<"jobs">>, Answer, []),
+             [<<"sold_out">>] =:= [Why || #{<<"reason">> := Why} <- Jobs]
+         end) || Query <- ["do=gave_up", "status=failed"]],
+    ok = on(Config, caller, fun() -> quorate:stop_sandbox(<<"ct_count_server/9">>) end).
+
+a_key_that_cannot_load(Config) ->
+    ok = set(Config, loads_fail, true),
+    {error, _} = on(Config, caller, fun() ->
+        ct_dashboard_shop:sleep(<<"Shop.Order/11">>),
+        quorate_server:call({?ORDER, 11}, get, 60000)
+    end),
+    B = open(Config, ?MEMBER, "findings"),
+    click(B, "[data-name=servers_not_loading] .more"),
+    await_texts(B, ".keys a", [<<"11">>]),
+    click(B, ".choices a"),
+    true = await(B, "texts('.keys tr').length > 20 && texts('.keys .critical').length === 1"),
+    screenshots(B, "keys"),
+    click(B, ".keys tr:has(.critical) a"),
+    await_texts(B, "h1 .pill", [<<"Can’t load"/utf8>>]),
+    ok = set(Config, loads_fail, false),
+    await_state(Config, caller, 11, {shipped, 1}),
+    await_texts(B, "h1 .pill", [<<"Running">>]).
+
+local_mode(Config) ->
+    ok = on(Config, local, fun() -> place([1, 2]) end),
+    await_count(Config, local, failed, 2),
+    ok = fix(Config, true),
+    B = open(Config, ?LOCAL, ""),
+    click(B, ".tabs a[href$=jobs]"),
+    await_texts(B, ".jobs h2", [<<"2 failed jobs">>]),
+    ?assertMatch(#{<<"jobs">> := [], <<"silent">> := []}, api(Config, ?LOCAL, "jobs?do=gave_up")),
+    click(B, ".job [name=fail]"),
+    click(B, ".action .danger"),
+    await_state(Config, local, 1, refunded),
+    await_texts(B, ".jobs h2", [<<"1 failed job">>]),
+    click(B, ".jobs > header [name=retry]"),
+    click(B, ".action .primary"),
+    await_state(Config, local, 2, {shipped, 1}).
+
+%% Helpers
+
+place(Keys) ->
+    Call = {?ORDER, fulfil, [?ADDRESS, 'Elixir.Shop.Card':'__struct__'()]},
+    lists:foreach(fun(Key) -> ok = start(Key, {job, fulfil, Call, ?ONCE}) end, Keys).
+
+start(Key, Job) ->
+    {ok, Reply} = quorate_server:call({?ORDER, Key}, {act, [Job]}, 60000),
+    Reply.
+
+fix(Config, IsFixed) -> set(Config, fixed, IsFixed).
+
+set(Config, Key, Value) ->
+    Set = fun() -> application:set_env(shop, Key, Value) end,
+    lists:foreach(fun(Node) -> on(Config, Node, Set) end, [web, caller, local]).
+
+ids(Keys) -> [<<"Shop.Order/", (integer_to_binary(Key))/binary>> || Key <- Keys].
+
+count(Config, Node, Status) ->
+    Query = #{status => Status, limit => 1000},
+    {ok, #{jobs := Jobs}} =
+        on(Config, Node, fun() -> quorate_server:jobs(?ORDER, Query) end),
+    length(Jobs).
+
+await_count(Config, Node, Status, Count) ->
+    true = quorate_ct:await({Status, Count}, fun() -> count(Config, Node, Status) =:= Count end).
+
+await_state(Config, Node, Key, State) ->
+    true = quorate_ct:await({Key, State}, fun() ->
+        on(Config, Node, fun() -> quorate_server:call({?ORDER, Key}, get) end) =:= {ok, State}
+    end).
+
+jobs(Config, Words) ->
+    ct_dashboard:shell(Config, ["quorate jobs ", Words, ?TARGET]).
+
+json(Config, Words) ->
+    {0, Json, _} = jobs(Config, Words),
+    ct_json:decode(Json).
+
+audited(Config, Text) ->
+    quorate_ct:await(audited, fun() ->
+        {0, Json, _} = ct_dashboard:shell(Config, ["quorate audit", ?TARGET]),
+        Rows = [Row || #{<<"function">> := <<"quorate:change_jobs">>, <<"result">> := <<"ok">>,
+                         <<"arguments">> := Arguments} = Row
+                           <- map_get(<<"audit">>, ct_json:decode(Json)), has(Arguments, [Text])],
+        Rows =/= [] andalso {true, Rows}
+    end).
+
+screenshots(B, Name) ->
+    case os:getenv("QUORATE_SCREENSHOTS") of
+        false ->
+            ok;
+        _ ->
+            lists:foreach(fun(Scheme) ->
+                ct_browser:emulate(B, 1280, Scheme),
+                _ = ct_browser:run(B, "scrollTo(0, 0)", []),
+                ct_dashboard:screenshot(B, ["jobs-", Name, "-", atom_to_list(Scheme)])
+            end, [dark, light])
+    end.

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+# The application of dashboard_jobs_SUITE.
+defmodule Shop.Card do
+  @derive {Inspect, except: [:number]}
+  defstruct number: "hidden-field"
+end
+
+defmodule Shop.Order do
+  use Quorate.Server, on_failure: :keep
+  alias Quorate.Server
+
+  def init(_key), do: {:ok, :new}
+  def save(state), do: state
+
+  def load(1, state),
+    do: if(Application.get_env(:shop, :loads_fail), do: raise("in-the-state"), else: state)
+
+  def handle_call({:act, actions}, _from, _state), do: {:reply, :ok, :placed, actions}
+  def handle_call(:get, _from, state), do: {:reply, state, state}
+
+  def handle_async(_name, {:ok, result}, _state), do: {:noreply, result}
+  def handle_async(_name, {:exit, _}, _state), do: {:noreply, :refunded}
+
+  # Returns the run that has charged the card.
+  def fulfil(address, _card) do
+    charged = Server.step(:charge, fn -> Server.job().run end)
+    Server.step({:reserve, address}, fn -> :ok end)
+    Application.get_env(:shop, :fixed) || raise ArgumentError, "no such address: #{address}"
+    {:shipped, charged}
+  end
+
+  def approve, do: Server.await(:approval, timeout: :timer.hours(72))
+  def cool_off, do: Server.sleep(:cool_off, :timer.hours(24))
+
+  def notify(fields), do: Map.fetch!(fields, :email)
+end
