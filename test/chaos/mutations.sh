@@ -54,7 +54,7 @@ try later_change_counts_as_projected erl/server/outbox/quorate_server_projection
     's/when Later =\/= Number/when Later < Number/' \
     bank 'the table'
 try update_skips_awake_servers erl/server/updates/quorate_server_sweep.erl \
-    's/^read(Id, _) -> .*/read(_, _) -> {ok, #{value => undefined}}./' \
+    's/quorate_server_view:read_lasting(.*/{ok, #{value => undefined, id => Id}}./' \
     updates not_changed
 try jobs_get_no_share erl/base/quorate_leaving.erl \
     's/^reserve_ms() -> .*/reserve_ms() -> element(1, read())./' \
