@@ -20,7 +20,7 @@ all() -> [{group, local}, {group, cluster}].
 groups() ->
     Cases = [invalid_actions, a_full_outbox, messages_in_order, a_failing_receiver, undelivered,
              without_the_callback, late_copies, a_sender_that_is_gone, a_revert,
-             a_reverted_receiver, dropped_work],
+             a_reverted_receiver, dropped_work, undelivered_to_a_deleted_sender],
     [{local, [], Cases ++ [many_senders]},
      {cluster, [], Cases ++ [options_in_advance, moves_and_crashes, findings, isolated,
                              isolated_and_stuck]}].
@@ -117,6 +117,17 @@ undelivered(Config) -> on(Config, fun() ->
     act(3, [], [{send, {ct_outbox, 2}, unsavable, ?ONCE}]),
     await(work, 3, []),
     ?assertMatch([{undelivered, _, unsavable, {not_saved, _}}], items(3))
+end).
+
+undelivered_to_a_deleted_sender(Config) -> on(Config, fun() ->
+    set(failing, [undelivered]),
+    act(1, [sent], [{send, {ct_outbox, 2}, poison, ?ONCE}]),
+    await(work, 1, [{message, waiting}]),
+    ok = quorate_server:delete({ct_outbox, 1}, 30000),
+    set(failing, []),
+    {ok, _} = quorate_server:release_work(id(1), waiting),
+    await(work, 1, []),
+    ?assertMatch([{undelivered, <<"2">>, poison, _}], items(1))
 end).
 
 without_the_callback(Config) -> on(Config, fun() ->

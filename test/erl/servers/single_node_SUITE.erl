@@ -19,6 +19,7 @@ all() ->
 groups() ->
     Cases = [durable_before_the_reply, waiting_calls_share_a_write, exceptions, failing_init,
              no_exit_reason_deletes, sleeps_when_idle, request_ids, request_ids_are_bounded,
+             a_failed_call_leaves_no_request_id,
              later_replies, state_that_cannot_be_saved, versions, options_follow_the_code, actions,
              deleting_and_listing, deadlocks, a_held_reply_is_no_deadlock, flood, wrong_arguments,
              plain_messages, sandboxes, failed_starts, checkpoints_and_sleep,
@@ -151,6 +152,12 @@ request_ids(Config) -> on_node(Config, fun() ->
     ?assertEqual({error, reply_lost}, call(1, {add, a}, #{request_id => <<"x">>})),
     ?assertEqual({ok, []}, quorate_server:keys(ct_server)),
     ?assertEqual({ok, []}, call(1, items))
+end).
+
+a_failed_call_leaves_no_request_id(Config) -> on_node(Config, fun() ->
+    ?assertMatch({error, {exception, error, bug, _}},
+                 call(1, {run, fun(_, _) -> error(bug) end}, #{request_id => <<"x">>})),
+    ?assertEqual({ok, 1}, call(1, {add, a}, #{request_id => <<"x">>}))
 end).
 
 request_ids_are_bounded(Config) -> on_node(Config, fun() ->
