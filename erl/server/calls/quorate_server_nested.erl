@@ -7,9 +7,9 @@
 %% its targets are making. If they lead back, the request is not sent. Of two servers that call
 %% each other at the same moment, at least one sees the cycle, since both publish first.
 %%
-%% A callback usually raises if its call fails, and the exception hides whether that error passes.
-%% So the process notes what has become of the calls of the running callback, and passes that on to
-%% a caller that is a server too.
+%% A callback usually raises if its call fails, and the exception hides whether that error is
+%% temporary. So the process notes what has become of the calls of the running callback, and passes
+%% that on to a caller that is a server too.
 -module(quorate_server_nested).
 
 -export([become_server/1, is_server/0, before_callback/1, after_callback/0, call/3]).

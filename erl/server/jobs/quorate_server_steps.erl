@@ -168,9 +168,10 @@ limit(Result) when byte_size(Result) =< ?SMALL_RESULT ->
 limit(_) ->
     {quorate_server_outbox:size_max(), step_too_large}.
 
-%% A step that begins after another step has raised shows that the job has caught the exception. A
-%% later run may get a result there instead, unless the step is tried again, or is inside a step
-%% that gets saved.
+%% The next three functions find the occasion for a warning. A step that begins after another step
+%% has raised shows that the job has caught the exception. A later run may get a result there
+%% instead, unless the step is tried again, or is inside a step that gets saved. The field `raised'
+%% has the step that raised, its process, and the steps that have begun since.
 abandoned(Name, #run{raised = none, steps = Names} = Run) when is_pid(map_get(Name, Names)) ->
     Run#run{raised = {Name, map_get(Name, Names), #{}}};
 abandoned(_, Run) ->

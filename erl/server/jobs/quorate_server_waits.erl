@@ -149,7 +149,8 @@ unfinished(Name, Outbox) ->
 
 with_signals(Job) -> maps:merge(#{signals => #{}}, Job).
 
-%% A wait with the name of its signal leaves an empty list, by which a second signal is noticed.
+%% If the wait and its signal have the same name, the emptied list stays, so that a second signal of
+%% that name can be logged.
 decide(Now, #{wait := #{name := Name, until := Until} = Wait, signals := Signals} = Job) ->
     Signal = maps:get(signal, Wait, none),
     case Signals of

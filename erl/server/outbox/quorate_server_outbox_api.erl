@@ -51,7 +51,8 @@ handle(skip_pauses, Server) ->
            end,
     {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> quorate_outbox:map(Skip, Outbox) end,
                                            Server)};
-%% An action sends no jobs if it has found the server marked for no reason.
+%% `retry_jobs' and its like name no jobs if the server's job mark says that some have failed, but
+%% none has. The mark is then corrected.
 handle({jobs, _, []}, #server{data = #data{store = Store}} = Server) ->
     case quorate_server_value:renew_job_mark(Store) of
         ok -> {{ok, 0}, Server};
@@ -59,8 +60,8 @@ handle({jobs, _, []}, #server{data = #data{store = Store}} = Server) ->
     end;
 handle({jobs, Action, Choices}, Server) ->
     quorate_server_failures:change(Action, Choices, Server);
-%% Attempts now (`release') or drops (`discard') all items with a status, such as `held' or
-%% `waiting'.
+%% Attempts now (`release') or drops (`discard') all items with a status: `held', or `waiting' for
+%% those that pause before their next attempt.
 handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
     Now = quorate_server_table:now(),
     case [Pair || {_, Item} = Pair <- quorate_outbox:items(quorate_server_outbox:get(Server)),

@@ -39,7 +39,8 @@
 -define(RESULTS_MAX, 64).
 -define(LOAD_PAUSE_MAX_MS, 60000).
 %% The wall clock may be set, so a long wait is interrupted to read it again. That makes the process
-%% look busy, so it happens this much later than twice `sleep_after', when an idle server sleeps.
+%% look busy, so it happens only after twice `sleep_after' and this time, when an idle server
+%% has long been asleep.
 -define(LOOK_MS, 60000).
 
 %% @doc `idle': nothing has changed since the last step, or the outbox pauses after a refused write.

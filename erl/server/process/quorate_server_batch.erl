@@ -28,7 +28,8 @@
 -spec open(#server{}) -> #server{}.
 open(#server{data = Data} = Server) -> change(Data, Server).
 
-%% @doc Replaces the store without beginning a batch. The next write has its changes.
+%% @doc Replaces the record of the stored value (quorate_server_value) without beginning a batch.
+%% The next write has its changes.
 -spec note_store(quorate_server_value:store(), #server{}) -> #server{}.
 note_store(Store, #server{data = Data} = Server) -> Server#server{data = Data#data{store = Store}}.
 
@@ -149,8 +150,9 @@ send({From, plain}, Result) ->
     ok = quorate_server_metrics:plain_call(Result),
     quorate_remote:reply(From, case Result of {ok, Reply} -> Reply; {_, Why} -> {error, Why} end).
 
-%% @doc Returns the reason with which the server exits. If that can't say that the unread requests
-%% haven't run, since a reply waits for a stalled connection, their callers are told directly.
+%% @doc Returns the reason with which the server exits. Some reasons tell callers that their
+%% requests have not run. That would mislead a caller whose reply still waits for a stalled
+%% connection. So then the reason is another, and each unread request is told to try again.
 -spec exit_reason(term()) -> term().
 exit_reason(Wanted) ->
     case quorate_remote:exit_reason(Wanted) of

@@ -19,8 +19,8 @@
 -define(ASK_MS, 1000).
 
 %% @doc Begins a move to a worker that has the module with this `vsn' or a later one. Returns
-%% whether there is such a worker. A server whose application has a release with a schema is never
-%% moved here, since it could only move to the same code.
+%% whether there is such a worker. If the application's release declares a schema, there is none:
+%% the members then place the server only on workers of that release, until a deployment moves it.
 -spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 relocate(Id, Module, Vsn) ->
     Nodes = case quorate_deployment_table:origin(Id) of

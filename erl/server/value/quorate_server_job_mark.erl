@@ -2,7 +2,8 @@
 %% @private
 %% @doc Keeps the sandbox option `job_status' in line with the stored outbox. By that mark the
 %% members count and list the servers with failed or failing jobs, without reading any state
-%% (docs/internals/outbox.md#failed-jobs). A part of quorate_server_writer.
+%% (docs/internals/outbox.md#failed-jobs). A failed job has given up. A failing job has failed
+%% three times in a row, and is still attempted. A part of quorate_server_writer.
 %%
 %% The mark `failed' is set before the write that has a failed job, and cleared after the write that
 %% has none, so that no crash can hide such a job. The mark has the owner's epoch, since members
