@@ -184,12 +184,10 @@ run(#{do := not_loading} = Request, _, _) ->
     Page = lists:sublist(lists:ukeysort(1, Found), limit(Request)),
     #{servers => lists:map(fun quorate_job_rows:server/1, Page), silent => Silent};
 run(#{do := Do, servers := Servers}, Filters, Report) ->
-    Options = Filters#{audit => false, progress => fun(Progress) -> Report(counts(Progress)) end},
+    Options = Filters#{progress => fun(Progress) -> Report(counts(Progress)) end},
     counts(found(case Do of
                      count -> quorate_server:discard_jobs(Servers, Options#{dry_run => true});
-                     retry -> quorate_server:retry_jobs(Servers, Options);
-                     fail -> quorate_server:fail_jobs(Servers, Options);
-                     discard -> quorate_server:discard_jobs(Servers, Options)
+                     _ -> quorate_server_job_actions:run_for_member(Do, Servers, Options)
                  end)).
 
 limit(Request) -> min(maps:get(limit, Request, ?ROWS_MAX), ?ROWS_MAX).

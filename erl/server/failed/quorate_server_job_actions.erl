@@ -9,7 +9,7 @@
 %% their servers tell when they have.
 -module(quorate_server_job_actions).
 
--export([run/3]).
+-export([run/3, run_for_member/3]).
 
 %% The changes for one server, and those of its jobs that will then wait for a limit.
 -record(order, {choices :: [quorate_server_failures:choice()],
@@ -33,32 +33,46 @@
           {ok, quorate_server:job_changes()} | {error, quorate_server:reason()}.
 run(Action, Servers, Options) ->
     case quorate_server_job_query:parse(Action, Servers, Options) of
-        {ok, Query} ->
-            case announce(Action, Query, #{}) of
-                ok -> scan(#run{action = Action, query = Query,
-                                report_at = quorate_deadline:in(?REPORT_MS)});
-                {error, Reason} -> {error, Reason}
-            end;
-        {error, Reason} ->
-            {error, Reason}
+        {ok, #{dry_run := true} = Query} -> scan(Action, Query);
+        {ok, Query} -> audited(Action, Query);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc For a request of the command line or the dashboard. The member that has passed it on has
+%% checked the right of its caller, and has recorded it under that caller's name.
+-spec run_for_member(quorate_server_failures:action(), term(), term()) ->
+          {ok, quorate_server:job_changes()} | {error, quorate_server:reason()}.
+run_for_member(Action, Servers, Options) ->
+    case quorate_server_job_query:parse(Action, Servers, Options) of
+        {ok, Query} -> scan(Action, Query);
+        {error, Reason} -> {error, Reason}
     end.
 
 %% Internals
 
-announce(Action, #{dry_run := false, audit := true, servers := {_, Target}} = Query, Outcome) ->
+%% A member checks this node's right to change states, and records the action in its audit log.
+audited(Action, Query) ->
+    case announce(Action, Query, #{}) of
+        ok -> announce_result(Action, Query, scan(Action, Query));
+        {error, Reason} -> {error, Reason}
+    end.
+
+announce_result(Action, Query, {ok, #{changed := Changed}} = Result) ->
+    _ = announce(Action, Query, #{changed => Changed}), % the changes are made in any case
+    Result;
+announce_result(_, _, Error) ->
+    Error.
+
+announce(Action, #{servers := {_, Target}} = Query, Outcome) ->
     quorate_client:announce_action(case Target of <<>> -> <<"all">>; _ -> Target end,
                                    Outcome#{action => Action,
-                                            filter => quorate_server_job_query:describe(Query)});
-announce(_, _, _) ->
-    ok.
+                                            filter => quorate_server_job_query:describe(Query)}).
 
-scan(#run{action = Action, query = Query} = Start) ->
+scan(Action, Query) ->
+    Start = #run{action = Action, query = Query, report_at = quorate_deadline:in(?REPORT_MS)},
     case quorate_server_job_scan:fold(Query, fun without_steps/2, fun take/3, Start) of
-        {ok, Ending, #run{changed = Changed} = Run} ->
-            _ = announce(Action, Query, #{changed => Changed}), % the changes are made in any case
-            {ok, result(Ending, Run)};
-        {error, Reason} ->
-            {error, Reason}
+        {ok, Ending, Run} -> {ok, result(Ending, Run)};
+        {error, Reason} -> {error, Reason}
     end.
 
 without_steps(_, #{jobs := Jobs} = Found) ->

@@ -90,12 +90,12 @@ is_given(Use, Key, Value) ->
 defaults(list) ->
     #{'after' => {<<>>, ?ALL_JOBS}, limit => 100, summary => false, group => 32};
 defaults(_) ->
-    #{'after' => {<<>>, ?ALL_JOBS}, status => [failed], dry_run => false, audit => true,
+    #{'after' => {<<>>, ?ALL_JOBS}, status => [failed], dry_run => false,
       progress => fun(_) -> ok end, max_queued => 1000, group => 128}.
 
 options(list) -> [limit, summary];
 options(retry) -> [call, max_queued | options(discard)];
-options(_) -> [dry_run, progress, audit].
+options(_) -> [dry_run, progress].
 
 servers(all) ->
     {prefix, quorate_server_table:scope()};
@@ -132,8 +132,7 @@ read(timeout, Ms, _) when is_integer(Ms), Ms > 0, Ms < 1 bsl 32; Ms =:= infinity
 read(limit, Count, _) when is_integer(Count), Count > 0 -> min(Count, 10000);
 read(max_queued, Count, _) when is_integer(Count), Count > 0 -> Count;
 read(Key, Fun, _) when Key =:= call orelse Key =:= progress, is_function(Fun, 1) -> Fun;
-read(Key, Is, _) when Key =:= summary orelse Key =:= dry_run orelse Key =:= audit, is_boolean(Is) ->
-    Is.
+read(Key, Is, _) when Key =:= summary orelse Key =:= dry_run, is_boolean(Is) -> Is.
 
 status(Given, Use) ->
     Known = case Use of list -> ?STATUSES; _ -> ?CHANGEABLE end,
