@@ -194,11 +194,18 @@ static const struct field store_options[] = {
     {.key = "force", .put = put_value},
     {.key = NULL}};
 
+/* The name of a job may be personal data. */
+static void put_hidden(struct buf *text, struct bytes raw)
+{
+    (void)raw;
+    buf_printf(text, "(hidden)");
+}
+
 static const struct field job_request[] = {
     {.key = "do", .put = put_value},
     {.key = "servers", .put = put_value},
     {.key = "status", .put = put_value},
-    {.key = "name", .put = put_value},
+    {.key = "name", .put = put_hidden},
     {.key = "function", .put = put_value},
     {.key = "error", .put = put_value},
     {.key = "id", .put = put_value},

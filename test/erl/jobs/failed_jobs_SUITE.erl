@@ -338,9 +338,12 @@ the_audit_log(Config) -> on(Config, fun() ->
                               Words -- string:lexemes(Text, " ") =:= []]),
     [0 = changed(discard_jobs(all, #{name => Name}))
      || Name <- [<<"private">>, {<<"private">>, 1}, {invite, <<"private">>}]],
+    _ = quorate_client:once(quorate, change_jobs, [#{do => <<"fail">>, name => <<"private">>}],
+                            30000),
     Logged = fun(Part) -> [Text || #{arguments := Text} <- quorate:audit_log(),
                                    binary:match(Text, Part) =/= nomatch] end,
     ?awaitMatch([_, _], Logged(<<"name:invite">>)),
+    ?awaitMatch([_], Logged(<<"name=(hidden)">>)),
     ?assertEqual([], Logged(<<"private">>))
 end).
 
