@@ -15,7 +15,7 @@ all() -> [{group, local}, {group, cluster}].
 groups() ->
     Cases = [a_job_is_repeated, a_job_ends, a_crash_counts_and_a_stop_does_not, a_saved_result,
              cancelled_jobs],
-    [{local, [], Cases}, {cluster, [], Cases}].
+    [{local, [], Cases ++ [a_result_too_large]}, {cluster, [], Cases}].
 
 init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
 
@@ -67,6 +67,15 @@ a_saved_result(Config) -> on(Config, fun() ->
     kill(1),
     set(failing, []),
     await(items, 1, [asked, {j, {ok, 42}}]),
+    receive {job, _, Again} -> error({ran_again, Again}) after 0 -> ok end
+end).
+
+%% The job has attempts left, but they would only return the same result.
+a_result_too_large(Config) -> on(Config, fun() ->
+    act(1, [], [job(j, 5)]),
+    element(1, attempt()) ! fun() -> <<0:((16 bsl 20) + 1)/unit:8>> end,
+    await(items, 1, [{j, {exit, {limit, size}}}]),
+    await(work, 1, []),
     receive {job, _, Again} -> error({ran_again, Again}) after 0 -> ok end
 end).
 
