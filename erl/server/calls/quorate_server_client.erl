@@ -118,8 +118,8 @@ from_server(#call{body = {cast, _}} = Call) ->
 from_server(#call{address = #{id := Id}, until = Until} = Call) ->
     quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end).
 
-%% Runs a request inside its telemetry span and its trace span. In a test it may first have to
-%% wait for its turn.
+%% Runs a request inside its telemetry span and its trace span. In an explored test it first waits
+%% for its turn, which doesn't count toward its timeout.
 observed(Name, #call{address = #{scope := Scope} = Address, has_turn = false} = Call)
   when Scope =/= <<>> ->
     quorate_explore_hooks:request(Address, Call#call.body, Call#call.meta, fun(Waited) ->
@@ -264,7 +264,8 @@ send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
                   {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
                   _ -> {?REQUEST, Body, Meta}
               end,
-    %% Without an id each copy would run, so a slow server gets no copies.
+    %% Without an id each copy would run. So a `watched' call is not sent again to a slow server,
+    %% only once that process has lost the sandbox.
     IsWatched = is_map_key(idempotent, Meta) andalso not is_map_key(id, Meta),
     case quorate_lookup:own_child(Id) of
         undefined ->

@@ -3,7 +3,8 @@
 %% @doc Lists the keys of a module's servers that have a saved state. The cluster lists the
 %% sandboxes by the prefix of their ids. A running server may have no state yet, or none any more,
 %% so its worker is asked for those, and they are left out. So is a server that sleeps only to keep
-%% long request ids; its row is marked, and its stored value tells.
+%% long request ids; its sandbox has the option `long_request_ids', and then its stored value is
+%% read to see whether it has a state by now.
 -module(quorate_server_keys).
 
 -export([list/2, range/3]).

@@ -27,7 +27,8 @@ explain(Syntax, Key) ->
 
 %% Internals
 
-%% The error doesn't tell whose options were read, so each kind may stand in the other's place.
+%% Suggests what was meant. The error doesn't say which function got the option, so an option that
+%% exists elsewhere is taken to be in the wrong place.
 instead(Key) ->
     OfServers = quorate_server_option_table:names(server),
     Known = OfServers ++ [Name || {Name, _} <- rows(call) ++ rows(other)],
@@ -42,7 +43,7 @@ instead(Key) ->
         {Text, _} -> {"; " ++ Text, []}
     end.
 
-%% Options of GenServer, of child specifications and of Oban.
+%% Options that users know from GenServer, child specifications, Oban or other functions of Quorate.
 habit(mode) -> "a server is always strong, since its replies have to be durable";
 habit(restart) -> "a server is always restarted; :restarts limits how often on one worker";
 habit(shutdown) -> "a server has saved its state before each reply, and needs no time to stop";

@@ -3,9 +3,10 @@
 %% @doc Chooses the isolation policy with which a worker starts an isolated server, when the policy
 %% in the server's code differs from the stored policy.
 %%
-%% To store the code's policy, it sends the specification along. By that the members tell this
-%% change from an operator's, and never let it allow more than the policy that is enforced for the
-%% id.
+%% An operator can enforce a policy for an id, which the code must not loosen
+%% (docs/guides/isolation.md#enforced-policies). So the code's policy is stored together with the
+%% specification: by that the members tell this change from an operator's, and let it allow no more
+%% than the enforced policy.
 -module(quorate_server_policy).
 
 -export([for_start/3]).

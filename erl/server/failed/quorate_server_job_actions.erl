@@ -5,17 +5,18 @@
 %% as they were read (quorate_server_failures).
 %%
 %% A retried job with a limit waits in its limiter's queue, which also serves the new jobs of the
-%% application. So only `max_queued' retried jobs may have yet to start, and the stored values of
-%% their servers tell when they have.
+%% application. So at most `max_queued' retried jobs wait there at a time. To learn which of them
+%% have started, it polls the stored values of their servers.
 -module(quorate_server_job_actions).
 
 -export([run/3, run_for_member/3]).
 
-%% The changes for one server, and those of its jobs that will then wait for a limit.
+%% One request to a server: the jobs to change, and those of them that will then wait for a limit.
 -record(order, {choices :: [quorate_server_failures:choice()],
                 queued :: [queued()]}).
 -type queued() :: {quorate_server_jobs:job(), Runs :: non_neg_integer()}.
 
+%% The progress of one call of run/3; unrelated to the run of a job.
 -record(run, {action :: quorate_server_failures:action(),
               query :: quorate_server_job_query:query(),
               matched = 0 :: non_neg_integer(),
@@ -82,7 +83,8 @@ result(#{errors := Errors} = Ending, #run{matched = Matched, changed = Changed} 
     Ending#{matched => Matched, changed => Changed, skipped => Run#run.skipped,
             error_count => length(Errors)}.
 
-%% A server with a stale mark gets an empty order, which has it correct that mark.
+%% Acts on one group of servers from the scan. A server that has a job mark, but no failed or
+%% failing job, gets an empty order, which has it correct that mark.
 take(All, Ending, #run{action = Action, query = Query} = Before) ->
     Found = [Pair || {_, #{jobs := [_ | _]}} = Pair <- All],
     Jobs = [Job || {_, #{jobs := Pairs}} <- Found, {_, Job} <- Pairs],
@@ -148,7 +150,8 @@ new_call(#{call := Bytes}, Decode, #{call := Change}) ->
 new_call(_, _, _) ->
     same.
 
-%% If the time is over while orders wait, a later call begins with this group again.
+%% Sends the orders that fit under `max_queued', and waits for room for the others. At the timeout
+%% it returns the position before this group, so that a later call leaves none of them out.
 send([], Ending, Errors, Run) ->
     {continue, Errors, report(Ending, Run)};
 send(Orders, #{next := Next} = Ending, Errors, #run{query = Query, queued = Queued} = Run) ->
@@ -169,7 +172,7 @@ fitting([{_, #order{queued = Jobs}} = First | Rest], Free) when length(Jobs) =< 
 fitting(Orders, _) ->
     {[], Orders}.
 
-%% After an error the jobs may be queued too.
+%% A request that has failed may still have taken effect, so its jobs count as queued too.
 carry_out(Orders, #run{action = Action, changed = Changed, skipped = Skipped} = Run) ->
     Ask = fun(Id, #order{choices = Choices}) ->
         case quorate_server_work:ask(Id, {jobs, Action, Choices}) of

@@ -5,7 +5,8 @@
 
 -export([list/2]).
 
-%% Further groups and functions only count toward the total.
+%% A summary counts jobs by function, and in groups (group/2). This limits the size of both lists;
+%% jobs that would need a further row only count toward the total.
 -define(GROUPS_MAX, 1000).
 
 -spec list(term(), term()) ->

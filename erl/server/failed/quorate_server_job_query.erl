@@ -56,13 +56,13 @@ matches(#{'after' := After} = Query, Id, {{job, Name}, Job}, Status) ->
              end,
     {Id, JobId} > After andalso lists:all(Passes, maps:to_list(maps:with(?FILTERS, Query))).
 
-%% @doc Returns whether only servers with a mark (quorate_server_job_mark) can have such jobs.
+%% @doc Returns whether only servers with a job mark (quorate_server_job_mark) can have such jobs.
 -spec is_indexed(query()) -> boolean().
 is_indexed(#{status := Statuses}) -> Statuses -- [failed, failing] =:= [];
 is_indexed(#{}) -> false.
 
-%% @doc Returns the filters as text for logs. Of a name it has only a label that is an atom, since
-%% anything else may be personal data.
+%% @doc Returns the filters as text for logs. A job's name shows only if it is an atom, or as the
+%% atom that begins its tuple, since anything else may be personal data.
 -spec describe(query()) -> binary().
 describe(Query) ->
     Words = [[atom_to_binary(Key), $:, text(Key, Value)]
@@ -76,7 +76,7 @@ cursor(Id, JobId) -> <<JobId/binary, Id/binary>>.
 
 %% Internals
 
-%% An action must not take a missing value for no filter, or it would change all jobs.
+%% A listing ignores a filter that is `nil'. An action refuses it, or it would change all jobs.
 is_given(Use, Key, Value) ->
     IsKnown = lists:member(Key, [timeout, 'after' | ?FILTERS] ++ options(Use)),
     case {IsKnown, Value =:= nil orelse Value =:= undefined} of

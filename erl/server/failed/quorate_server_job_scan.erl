@@ -1,19 +1,22 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Reads the jobs of many servers from their stored values, in the order of their ids, and
-%% wakes none. For failed and failing jobs the members list only the marked servers. Its memory is
-%% bounded: one page of ids, and the values of one group of concurrent reads.
+%% wakes none. For failed and failing jobs the members list only the servers with a job mark, which
+%% makes the scan `indexed'. Its memory is bounded: one page of ids, and the values of one group of
+%% concurrent reads.
 -module(quorate_server_job_scan).
 
 -export([fold/4, status/1, concurrently/2]).
 
 -export_type([found/0, ending/0, errors/0]).
 
-%% `jobs' are those that match, by their ids. `is_stale': the server has a mark for no reason.
+%% `jobs' are those that match, sorted by their ids. `decode' decodes their stored terms.
+%% `is_stale': the server has a job mark, but no failed or failing job.
 -type found() :: #{jobs := [{quorate_outbox:key(), quorate_outbox:item()}],
                    decode := fun((binary()) -> term()) | none,
                    is_stale := boolean()}.
 -type errors() :: [{quorate:id(), quorate_server:reason()}].
+%% How a scan has ended. `next' is the option `after' that continues it, unless it is complete.
 -type ending() :: #{next := binary() | undefined, errors := errors()}.
 %% Gets the results of a group, and how the scan would end before that group. It returns the errors
 %% that it has met, and where to continue if it stops within the group.
@@ -57,7 +60,7 @@ status(Job) ->
     case {quorate_server_job_states:state(Job),
           quorate_outbox:status(quorate_server_table:now(), Job)} of
         {finished, _} -> finished;
-        %% A due job enters its queue without a write.
+        %% A due job enters its limiter's queue without a write, so it is still stored as scheduled.
         {scheduled, running} when is_map_key(limit, Job) -> queued;
         {_, Status} -> Status
     end.
@@ -133,7 +136,7 @@ next_page(#scan{query = #{servers := {prefix, Prefix}}, page_end = After} = Scan
             {error, Reason}
     end.
 
-%% An isolated server can store any term as a job.
+%% An isolated server can store any term as a job, so an exception here means `corrupt'.
 read(Id, Query, IsMarked, Reduce) ->
     case retry(fun() -> quorate_outbox_client:jobs(Id) end) of
         {ok, {All, Decode}} ->

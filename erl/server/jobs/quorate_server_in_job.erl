@@ -12,7 +12,8 @@
 -export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/3]).
 -export([idempotency_key/2, ask/2, format_error/2]).
 
-%% A write is also refused for the change of a caller that shares it, and a result is costly.
+%% How often the write of a step is tried. A refusal may be due to another change in the same batch,
+%% and giving up would execute the step again.
 -define(SAVES_MAX, 3).
 -define(LOOK_MS, 20).
 
@@ -138,7 +139,7 @@ call(Fun, IdempotencyKey, SavesError) ->
         Class:Reason:Stack when SavesError -> {error, {Class, Reason, without_arguments(Stack)}}
     end.
 
-%% They may be large, or contain secrets.
+%% The arguments in a stack trace are not saved, since they may be large or contain secrets.
 without_arguments([{Module, Function, Args, Place} | Rest]) when length(Args) >= 0 ->
     [{Module, Function, length(Args), proplists:delete(error_info, Place)} | Rest];
 without_arguments(Stack) ->

@@ -176,7 +176,8 @@ key(Name) -> {job, quorate_untrusted:key(Name)}.
 has_job(_, none) -> false;
 has_job(Name, Outbox) -> quorate_outbox:find(key(Name), Outbox) =/= none.
 
-%% The count is saved, since the server may sleep or move between two firings.
+%% Counts how often in a row a timer has replaced this job before it could finish, for a health
+%% finding. The count is saved, since the server may sleep or move between two firings.
 count_replaced(Name, #{timer := Timer}, Fields, #server{id = Id} = Server) ->
     case find(key(Name), Server) of
         none ->
@@ -262,7 +263,7 @@ is_last_attempt(#{attempts := Attempts} = Item, Server) ->
     Attempts >= max_attempts(Item, Server).
 
 %% Returns after which attempt a running job gives up. Further attempts don't bring a missing
-%% function back, so a job that is kept has none.
+%% function back, so a kept job then gives up at once.
 max_attempts(#{on_failure := keep, call := Call, max := Max}, Server) ->
     {Module, Function, Args} = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
     _ = code:ensure_loaded(Module),

@@ -161,8 +161,8 @@ save(Name, {_, Result, _} = Outcome, {Pid, _} = From, #run{job = {Key, _}} = Run
             reply(From, {error, Error}, Server)
     end.
 
-%% The outbox may have filled while the step ran, and its result is paid for. So a small one may use
-%% twice the limit, as the callbacks that drain the outbox do.
+%% The outbox may have filled while the step ran, and refusing the result would repeat the step's
+%% effects. So a small result may use twice the limit, as the callbacks that drain the outbox do.
 limit(Result) when byte_size(Result) =< ?SMALL_RESULT ->
     {2 * quorate_server_outbox:size_max(), outbox_full};
 limit(_) ->

@@ -161,7 +161,7 @@ is_to_cancel(Task, #server{effects = Effects} = Server) ->
             false
     end.
 
-%% @doc The cleanup after a test cancels tasks as a matter of course.
+%% @doc Returns whether the server's test is over. Cancelled tasks are then normal, and not logged.
 -spec has_test_ended() -> boolean().
 has_test_ended() ->
     quorate_server_table:has_flag(exunit)

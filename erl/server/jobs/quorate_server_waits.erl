@@ -25,8 +25,8 @@
 -define(CALLBACK, '$quorate_callback_outbox').
 -define(WARNED, '$quorate_signal_warning').
 
-%% @doc A run has reached a wait without a saved result. `ended': its result is in the open batch.
-%% `waits': the run has to end with this wait, for {@link park/4}.
+%% @doc A run has reached a wait without a saved result. `ended': the wait is over already, and its
+%% result is in the open batch. `waits': the run has to end, and then {@link park/4} gets the wait.
 -spec open(Name :: binary(), request(), quorate_server_jobs:job(), #server{}) ->
           {{ended, Result :: binary()} | {waits, quorate_outbox:wait()}
            | {error, run_ended | negative_time}, #server{}}.
@@ -47,8 +47,8 @@ open(Name, #{time := Time} = Request, {Key, _} = Job, Server) ->
             end
     end.
 
-%% @doc Takes the end of a run that waits. The state is saved too, even if it is still that of
-%% `init/1', because a server without a saved state never sleeps.
+%% @doc Makes a job `awaiting' once its run has ended at a wait. The state is saved too, even if it
+%% is still that of `init/1', because a server without a saved state never sleeps.
 -spec park(quorate_outbox:wait(), quorate_outbox:key(), quorate_outbox:item(), #server{}) ->
           #server{}.
 park(Wait, Key, Item, Server) ->
@@ -105,7 +105,7 @@ is_awaited(Name, Signal, Server) ->
         _ -> false
     end.
 
-%% @doc For a job that has returned its result.
+%% @doc Warns if a job has returned its result and left a signal that no wait has taken.
 -spec warn_untaken(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> ok.
 warn_untaken({job, Name}, Item, Server) ->
     case [Signal || {Signal, [_ | _]} <- maps:to_list(maps:get(signals, Item, #{}))] of
@@ -116,7 +116,8 @@ warn_untaken({job, Name}, Item, Server) ->
 
 %% In a callback
 
-%% @doc Runs a callback, which may read the server's jobs.
+%% @doc Runs a callback with the outbox in the process dictionary, where {@link job_info/1} reads
+%% it.
 -spec with_jobs(quorate_outbox:outbox(), fun(() -> Result)) -> Result.
 with_jobs(Outbox, Callback) ->
     _ = put(?CALLBACK, Outbox),
@@ -149,6 +150,7 @@ unfinished(Name, Outbox) ->
 
 with_signals(Job) -> maps:merge(#{signals => #{}}, Job).
 
+%% Ends the job's wait with its oldest signal, or at its deadline; otherwise the job stays as it is.
 %% If the wait and its signal have the same name, the emptied list stays, so that a second signal of
 %% that name can be logged.
 decide(Now, #{wait := #{name := Name, until := Until} = Wait, signals := Signals} = Job) ->

@@ -168,7 +168,7 @@ request(Now, {Key, Item}, #server{id = Id, arguments = #{scope := Scope}} = Serv
     put_permit(Key, Permit, without([obstacle], Key, Server)).
 
 %% Returns the limit and the tenant of a request. Projections that have failed are a tenant of their
-%% own.
+%% own, so that they can't crowd out the others.
 purpose(project, #{failures := Failures}, #server{options = Options}) ->
     Implied = quorate_server_option_table:implied(server, project_concurrency),
     {{project, maps:get(project_concurrency, Options, Implied)},

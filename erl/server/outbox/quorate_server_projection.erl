@@ -108,7 +108,8 @@ project(Module, Arguments) ->
         Other -> error({bad_return, {Module, project, Other}})
     end.
 
-%% In a test, as after a failover.
+%% With the test option `repeat_projections', project/3 gets each version twice, as after a
+%% failover.
 repeat(Module, Arguments) ->
     try project(Module, Arguments)
     catch Class:Reason:Stack ->

@@ -13,8 +13,8 @@
 
 -export_type([run/0]).
 
-%% Loads the state, and runs a callback with these arguments before it.
-%% It is passed as a function, because the process that has it calls the modules that need it.
+%% Loads the state, and runs a callback with these arguments before it. quorate_server_process
+%% passes it as a function, so that its parts needn't call back into that module.
 -type run() :: fun((atom(), [term()], quorate_server_callback:context(), #server{}) ->
                        {{ok, quorate_server_callback:result()} | {error | retry, term()},
                         #server{}}).

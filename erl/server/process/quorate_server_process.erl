@@ -283,8 +283,8 @@ deduplicate(Request, Caller, #{id := Tagged} = Meta, Before) ->
 deduplicate(Request, Caller, Meta, Server) ->
     call(Request, Caller, Meta, Server).
 
-%% `keep_for' also applies to a repetition, since the first call may have come without it. If the id
-%% doesn't fit, the error must not say that the call had no effect.
+%% `keep_for' also applies to a repetition, since the first call may have come without it. If the
+%% server has too many long request ids, the error must not say that the call had no effect.
 prolong(Outcome, Caller, #{id := Tagged, keep_for := Ms} = Meta, Server) ->
     #server{options = Options, data = #data{requests = Before}} = Server,
     Time = os:system_time(millisecond) + Ms,
@@ -598,8 +598,9 @@ tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
     Ticked = remove_if(IsDue, Server#server{is_used = false, used_at = UsedAt}),
     sleep_if(IsDue orelse (Server#server.is_deleted andalso UsedAt < Now), Ticked).
 
-%% A server without a state sleeps through the time of its long request ids. The write sets the
-%% timer that wakes it for its removal, in case an earlier release has left that out.
+%% A server without a state can't be removed until its long request ids expire, which may take days,
+%% so it sleeps until then. The write sets the timer that wakes it for its removal, in case an
+%% earlier release has left that out.
 sleep_if(IsDue, #server{data = #data{requests = Requests}} = Before) ->
     case IsDue andalso is_removable(Before) andalso not is_working(Before)
         andalso quorate_server_requests:long_until(Requests) > os:system_time(millisecond) of

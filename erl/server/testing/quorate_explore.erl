@@ -39,8 +39,9 @@
                       repeated := non_neg_integer(),
                       partial => {Done :: non_neg_integer(), Total :: non_neg_integer()},
                       replayed => binary()}.
-%% All schedules with up to `faults' faults hold. `partial': the budget has ended among those with
-%% one more. `repeated' counts the runs that differed from an earlier run of the same events.
+%% All schedules with up to `faults' faults pass. `partial': the time in `budget' has ended among
+%% those with one more. `repeated' counts the runs that differed from an earlier run of the same
+%% events.
 -type failure() :: #{cause := cause(), replay := binary(), faults := non_neg_integer(),
                      schedules := pos_integer(), recurs := boolean(), story := [term()]}.
 %% {@link format/1} words the story.
@@ -49,6 +50,10 @@
                | {endless, Events :: pos_integer(), Unfinished :: [term()]}
                | {not_deterministic, term(), term()} | no_such_schedule.
 
+%% docs/internals/server-code.md#exploring defines plan, point and shape. Level N of the search has
+%% the plans with N faults, each a child of the plan without its last fault. `places' are where
+%% processes were found to wait without a timeout, so that later schedules needn't find that out
+%% again.
 -record(search, {body :: body(),
                  options :: options(),
                  until :: quorate_deadline:deadline() | infinity,
@@ -58,7 +63,8 @@
                  %% The schedules of this level that can take a further fault, and in how many ways.
                  next = [] :: [{quorate_explore_schedule:plan(), pos_integer()}]}).
 
-%% A stall of the machine can make a run differ, but hardly three in a row, or two of ten.
+%% A stall of the machine can make a run differ. So a test counts as not deterministic only if three
+%% tries in a row differ, or two of ten sample runs of one plan do.
 -define(TRIES, 3).
 -define(SAMPLES, 10).
 
@@ -180,8 +186,8 @@ replay({ok, Plan} = Decoded, Tries, Before) ->
         {Result, Search} -> fail(no_such_schedule, Plan, Result, false, Search)
     end.
 
-%% All schedules with this many faults hold. Each of the next level adds a fault to one of them,
-%% after its last fault.
+%% All schedules with this many faults have passed. Each of the next level adds a fault to one of
+%% them, after its last fault.
 levels(Faults, #search{options = #{faults := Max}, next = Next} = Search)
   when Faults =:= Max; Next =:= [] ->
     {ok, coverage(Max, Search)};
@@ -205,7 +211,9 @@ expand_all([{Plan, _} | Rest], Before) ->
         Stopped -> Stopped
     end.
 
-%% The parent runs again, so that only plans are kept. Each child must begin as this run did.
+%% Runs the children of a plan. The plan itself runs again first, since keeping the points of all
+%% plans would cost memory. Up to its last fault, each child must have the same shapes and possible
+%% faults as that run.
 expand(Plan, Tries, Before) ->
     {#{points := Points} = Parent, Search} = attempt(Plan, Before),
     Outcome = case Parent of

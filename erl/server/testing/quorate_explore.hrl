@@ -1,8 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The state of one schedule. Private to quorate_explore_schedule and quorate_explore_faults.
 
-%% A process that waits for its turn. The event `due' has no process: it is a server's turn to
-%% look at the clock.
+%% A gate: a process that waits for its turn. `owner' is the server or the test for which it works.
+%% `in_query': it has the test's database connection. The event `due' has no process: it is a
+%% server's turn to look at the clock.
 -record(gate, {pid = none :: pid() | none,
                ref = none :: reference() | none,
                event :: term(),

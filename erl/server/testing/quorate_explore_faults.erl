@@ -10,13 +10,15 @@
 
 -export_type([fault/0]).
 
-%% `overtake' delays everything until the next attempt of work that pauses.
+%% `delay' puts the next event behind the others, and `overtake' delays all until paused work is
+%% due. `fail' fails a run, `repeat' repeats a projection, and `timer' moves the clock to a timer.
 -type fault() :: delay | overtake | fail | repeat | {crash | sleep | timer, pos_integer()}.
 
 %% @doc Returns the faults that can happen in place of the next event.
 -spec possible(Next :: #gate{} | none, #schedule{}) -> [fault()].
 possible(Next, #schedule{options = #{without := Without}, calls = Calls, gates = Gates} = S) ->
-    %% All processes of a test share one connection, which a transaction blocks and a kill closes.
+    %% All processes of a test share one database connection, which a transaction blocks and a kill
+    %% closes. So there is no fault during a query.
     InQuery = lists:keymember(true, #call.in_query, maps:values(Calls))
         orelse lists:keymember(true, #gate.in_query, Gates),
     case S#schedule.is_set_up andalso not InQuery of
@@ -33,7 +35,8 @@ is_idle(Id, #schedule{gates = Gates, runs = Runs, calls = Calls}) ->
          orelse lists:any(fun(#call{owner = From, target = To}) -> From =:= Id orelse To =:= Id end,
                           maps:values(Calls))).
 
-%% @doc Returns the timers and waits that a fault can end. No fault lets `delete_after' pass.
+%% @doc Returns the timers and waits that a fault can end. No fault moves the clock beyond a
+%% `delete_after', which would delete a state.
 -spec timers(#schedule{}) -> [quorate_explore_servers:time()].
 timers(#schedule{servers = Servers}) ->
     Times = lists:takewhile(fun({_, Kind, _}) -> Kind =/= expiry end,
@@ -80,7 +83,7 @@ decode_word(Word) ->
 at(#gate{event = Event, owner = Id}, S) when Event =:= saved; element(1, Event) =:= ran ->
     crashes([Id], S);
 at(Next, #schedule{servers = Servers, to_crash = ToCrash, to_sleep = ToSleep} = S) ->
-    %% The crash of an idle server that has saved everything is like its sleep.
+    %% The crash of an idle server that has saved everything is like its sleep, and so is left out.
     Exposed = [Id || Id <- ToCrash,
                      not (is_idle(Id, S) andalso quorate_explore_servers:is_saved(Id, Servers))],
     of_gate(Next, S) ++ crashes(Exposed, S)

@@ -17,7 +17,9 @@
 -export_type([plan/0, point/0, outcome/0, result/0]).
 
 -type plan() :: [{Point :: non_neg_integer(), quorate_explore_faults:fault()}].
-%% The shape has no data of the user's, which may have times or generated ids.
+%% A decision: its event's shape, the faults that were possible instead, and its line in the report.
+%% Runs are compared by shapes, which leave out the user's data, since times and ids in it may
+%% differ.
 -type point() :: {Shape :: term(), [quorate_explore_faults:fault()], quorate_explore_story:line()}.
 %% `diverged': a fault of the plan was not possible.
 -type outcome() :: ok | diverged | {failed, quorate_explore:cause()}.
@@ -86,7 +88,8 @@ test(Scope, Callers, Body, #{setup := Setup}) ->
 
 is_users({Module, _, _, _}) -> Module =/= ?MODULE andalso Module =/= quorate_explore.
 
-%% A process with a name may be shared with other tests.
+%% Ends the processes that the schedule has started, except registered ones: other tests may share
+%% them.
 clean_up(Scope, Cleanup, {Body, Own, ConfigKeys}, #{outcome := Outcome} = Result) ->
     ok = delete_servers(Scope),
     try Cleanup(Body) of
@@ -290,7 +293,8 @@ finish(_, S) -> S.
 
 tell(Line, #schedule{story = Story} = S) -> S#schedule{story = [Line | Story]}.
 
-%% A server that has fallen asleep with work is woken by the real clock, which the test has left.
+%% Adds a gate `due' for each server with a due timer, or that has fallen asleep with work. The
+%% cluster would wake those by the real clock, which differs from the test's.
 add_due(Asleep, #schedule{servers = Servers, gates = Gates} = S) ->
     Now = quorate_server_table:now(),
     Working = [Id || {Id, _, running, _} <- quorate_explore_servers:work(Now, Servers),
@@ -353,6 +357,7 @@ next(Goal, #schedule{gates = Gates, count = Count, clock_at = ClockAt} = S) ->
         _ -> without_goal(S)
     end.
 
+%% These continue first: a server in the middle of a batch, and a process that blocks the database.
 is_urgent(#gate{event = saved}) -> true;
 is_urgent(#gate{event = {ran, _, _}}) -> true;
 is_urgent(#gate{in_query = InQuery}) -> InQuery;

@@ -3,11 +3,12 @@
 %% @doc Finds the moment at which no process of a schedule can continue without the scheduler. Runs
 %% in the scheduler's process, and reads all its messages.
 %%
-%% Other tests keep the node busy, so only the *members* count: the test, its servers and limiters,
-%% and the processes that these start, which a trace reports. They have settled if each waits at a
-%% place that only another member can make it leave, and none has sent a message or exited since
-%% before that look. A member that sleeps, or waits for a database or for any other process outside
-%% the schedule, will continue, and is waited for. So is an outside process that has got a message.
+%% Other tests keep the node busy, so only the *members* count (unrelated to those of a cluster):
+%% the test, its servers and limiters, and the processes that these start, which a trace reports.
+%% They have settled if each waits at a place that only another member can make it leave, and none
+%% has sent a message or exited since before that look. A member that sleeps, or waits for a
+%% database or for any other process outside the schedule, will continue, and is waited for. So is
+%% an outside process that has got a message.
 %%
 %% An error here can make two runs of a schedule differ, which quorate_explore notices. It can't
 %% fail a test, because the scheduler also asks whether the servers have work left.
@@ -18,7 +19,8 @@
 -export_type([watch/0, places/0, event/0]).
 
 -type event() :: {pid(), Gate :: reference() | note, term()}.
-%% The functions with a `receive' that was found not to end automatically.
+%% A place is the function in which a process waits. At these places a process has stayed for
+%% ?RECEIVE_LOOKS, so their `receive' is taken to have no timeout, and is no longer waited for.
 -type places() :: #{mfa() => true}.
 
 -record(watch, {%% `held': at a gate, or in an endless sleep. Otherwise where it last waited,
@@ -130,7 +132,8 @@ lose_patience({unknown, Place}, Count, #watch{places = All} = Watch) when Count 
 lose_patience(_, _, Watch) ->
     Watch.
 
-%% Outsiders come first, since they may pass their messages on to members.
+%% Outsiders, the other processes that got a member's message, come first, since they may pass their
+%% messages on to members.
 look(#watch{outsiders = Outsiders, members = Members} = Watch) when map_size(Outsiders) =:= 0 ->
     case statuses(maps:to_list(Members), []) of
         running -> {running, Watch};
@@ -171,7 +174,8 @@ look([{Pid, Known, Info} | Rest], Places, #watch{slow = Slow, unsure = Unsure} =
             end
     end.
 
-%% The question for the function wakes the process, and so is asked only if it has run.
+%% Asking for `current_function' wakes a process, so that is done only if it has run since the last
+%% look.
 place(_, _, undefined) ->
     exited;
 place(_, {Reductions, Place}, [_, {reductions, Reductions}]) ->
@@ -182,8 +186,9 @@ place(Pid, _, _) ->
         _ -> running
     end.
 
-%% An exit is reported before its signals are sent. `trace_delivered' returns once each scheduler
-%% has left the process that it was running; it wakes them all, and so is not used without need.
+%% An exit is reported before its signals are sent. `trace_delivered' returns once each of the VM's
+%% schedulers has left the process that it was running; it wakes them all, and so is not used
+%% without need.
 confirm(Places, #watch{has_exit = true} = Watch) ->
     Ref = erlang:trace_delivered(all),
     receive {trace_delivered, all, Ref} -> confirm(Places, Watch#watch{has_exit = false}) end;
@@ -227,7 +232,9 @@ caller(Dictionary, #watch{members = Members, parents = Parents}) ->
         _ -> none
     end.
 
-%% The test's own `receive' usually waits for what the scheduler is holding back.
+%% `still': only a member can wake the process. `busy': it will continue by itself. `unknown': it is
+%% in a `receive' of other code. The test's own `receive' is still, since it usually waits for what
+%% the scheduler is holding back.
 judge(Pid, Place, #watch{callees = Callees, members = Members} = Watch) ->
     case kind(Place) of
         call when is_map_key(map_get(Pid, Callees), Members) -> still;

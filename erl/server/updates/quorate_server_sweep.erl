@@ -5,7 +5,8 @@
 %%
 %% It works in rounds of `concurrency' keys, each in a process of its own. Nothing is under way
 %% between two rounds, so a report is exact up to its `last' key. It keeps only one page of ids, the
-%% states of one round, and the report.
+%% states of one round, and the report. These sweeps and rounds are unrelated to those of evicted
+%% sandboxes.
 -module(quorate_server_sweep).
 
 -export([run/4]).
@@ -17,7 +18,8 @@
                      concurrency := pos_integer(), max_failures := pos_integer() | infinity,
                      progress := fun((map()) -> term()),
                      check := fun(() -> ok | {error, term()}), atom() => term()}.
-%% `gone': the key has no saved state. A `sample' also counts as `changed'.
+%% `Count' names the counter to raise, such as `same' or a `vsn'. A `sample' is a change that a dry
+%% run would make, and counts as `changed'. `gone': the key has no saved state.
 -type outcome() :: {ok, Count :: term()} | {sample, Before :: term(), After :: term()} | gone
                  | {error, term()}.
 -type visit() :: fun((quorate_server_options:address(), quorate_server_view:stored()) -> outcome()).
@@ -106,8 +108,9 @@ visit(Visit, #{scope := Scope} = Address, Row) ->
         {error, Reason} -> {error, Reason}
     end.
 
-%% A server that is awake may have a write under way, which its restart could still undo. One that
-%% has woken since it was listed writes in a later epoch.
+%% A server that is awake may have a write under way, which its restart could still undo, so it
+%% needs the costlier read_lasting/2. A later epoch shows that a server has woken since it was
+%% listed.
 read(#{id := Id, status := sleeping, epoch := Listed}) ->
     case quorate_server_view:read(Id, ?READ_MS) of
         {ok, #{version := {Epoch, _}}} when Epoch > Listed -> read(#{id => Id});

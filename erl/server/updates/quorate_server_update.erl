@@ -11,7 +11,7 @@
 -define(TIMEOUT_MAX_MS, 3600000).
 %% Beside the time of the function, a server gets this long: enough for a failover.
 -define(ASK_MS, 30000).
-%% One attempt gets less, because a frozen node doesn't answer while its successor could.
+%% One attempt gets less, because a frozen node doesn't answer while the next owner could.
 -define(ATTEMPT_MS, 5000).
 -define(PAUSE_MS, 50).
 
@@ -25,7 +25,7 @@ update_all(Module, Function, Options) ->
 -spec upgrade(term(), term()) -> result().
 upgrade(Module, Options) -> update(upgrade, Module, upgrade, Options).
 
-%% @doc One state that can't be read fails the count, since it may be the last of an old version.
+%% @doc Fails if any state can't be read, since that state may be the last one with an old `vsn'.
 -spec versions(term()) -> {ok, #{non_neg_integer() => pos_integer()}}
                         | {error, {unreadable, binary(), term()} | quorate_server:reason()}.
 versions(Module) ->

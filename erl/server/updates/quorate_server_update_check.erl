@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Refuses `update_all' and `upgrade' while a deployment is unfinished. Older code would undo a
-%% repair or fail on an upgraded state, and a rollback could drop the writes.
+%% @doc Refuses `update_all' and `upgrade' while a deployment is unfinished, or the workers' code
+%% differs. Older code could bring back what the update has corrected, or fail on an upgraded state,
+%% and a rollback could drop the writes.
 -module(quorate_server_update_check).
 
 -export([run/2]).

@@ -55,7 +55,8 @@ carry_out(upgrade, #server{options = #{vsn := Vsn}, data = #data{store = Before}
         same ->
             {{ok, same}, Server}
     end;
-%% As quorate_server:delete/1, since saved replies may contain parts of the state.
+%% Drops the saved replies as quorate_server:delete/1 does, since they may contain parts of the
+%% state.
 carry_out({ok, {_, delete, []} = Result}, #server{data = #data{requests = Requests}} = Before) ->
     Forgotten = quorate_server_requests:forget_replies(Requests),
     Server = quorate_server_batch:put_requests(Forgotten, Before),
@@ -68,7 +69,8 @@ carry_out({ok, {_, _, Actions} = Result}, Server) ->
 carry_out({error, Reason}, Server) ->
     {{error, Reason}, Server}.
 
-%% After `retry' the server moves to another worker. A deleted server is removed instead.
+%% A server that was woken only for the update sleeps again, so that an update doesn't fill the
+%% workers. The exceptions: after `retry' it moves to another worker, and if deleted it is removed.
 sleep_again(#{was_asleep := true}, {{Tag, _} = Answer, Server}) when Tag =/= retry ->
     case quorate_server_batch:has_state(Server) of
         true -> {Answer, quorate_server_batch:effect(sleep_when_done, #{}, Server)};

@@ -34,7 +34,7 @@ new(Options) -> {of_options(Options), none}.
 of_options(#{job_status := {Mark, _}}) -> Mark;
 of_options(#{}) -> none.
 
-%% @doc Takes the counts of the outbox that is about to be written.
+%% @doc Sets the mark `failed' if the outbox that is about to be written counts a failed job.
 -spec before_write(Counts :: map(), marker(), owner(), Timeout :: pos_integer()) ->
           {ok, marker()} | {error, term()}.
 before_write(#{failed := _}, {Mark, Setter}, Owner, Timeout) when Mark =/= failed; is_pid(Setter) ->
@@ -46,7 +46,7 @@ before_write(#{failed := _}, {Mark, Setter}, Owner, Timeout) when Mark =/= faile
 before_write(_, Marker, _, _) ->
     {ok, Marker}.
 
-%% @doc Takes the counts of the stored outbox, and never waits.
+%% @doc Starts a setter if the counts of the stored outbox need another mark. Never waits.
 -spec follow(Counts :: map(), marker(), owner()) -> marker().
 follow(Counts, {Mark, Previous} = Marker, Owner) ->
     case wanted(Counts) of
@@ -61,7 +61,7 @@ follow(Counts, {Mark, Previous} = Marker, Owner) ->
                            end)}
     end.
 
-%% @doc Sets the mark again. A call that has timed out may have replaced it later.
+%% @doc Sets the mark again, since an earlier change that timed out may have been applied after it.
 -spec renew(marker(), owner()) -> ok | {error, term()}.
 renew({Mark, _}, Owner) -> set(Mark, Owner, ?CALL_MS).
 

@@ -199,9 +199,9 @@ outbox_counts(#{'$outbox' := Timer}) ->
 outbox_counts(#{}) ->
     #{}.
 
-%% Without counts the outbox's timer is that of a server that has only long request ids, and will
-%% sleep. The option `long_request_ids' has quorate_server_keys look for its state. Members of an
-%% earlier release refuse it, which must not fail the write.
+%% A server without a state sleeps until its long request ids expire; its outbox's timer then has no
+%% counts. It gets the option `long_request_ids', so that quorate_server_keys doesn't take it for a
+%% server with a state. Members of an earlier release refuse it, which must not fail the write.
 mark_long_ids(#storage{id = Id, has_long_ids = false} = Storage) ->
     case timers(Storage) of
         #{'$outbox' := {_, Counts, _}} when Counts =:= #{} ->
@@ -293,8 +293,9 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
         {error, {badarg, Reason}} -> {refused, Reason}
     end.
 
-%% Nothing is written without its mark. But the mark may arrive after all, and only a new process
-%% learns of that.
+%% A failed job is written only after its job mark is set. If that fails, the members may still
+%% apply the mark later. So the result is `unknown': the server restarts, and reads its options
+%% again.
 mark_and_flush(Timers, Until, #storage{id = Id, epoch = Epoch, job_mark = Before} = Storage) ->
     Counts = outbox_counts(Timers),
     case retry(fun(Ms) -> quorate_server_job_mark:before_write(Counts, Before, {Id, Epoch}, Ms) end,
