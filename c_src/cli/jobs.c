@@ -255,6 +255,22 @@ static enum cli_exit act(struct client *client,
     return jobs_has_status(client, "stopped") ? CLI_EXIT_TEMPFAIL : code;
 }
 
+/* More jobs may have failed while the question was open. */
+static enum cli_exit count_again(struct client *client,
+                                 const struct jobs_request *count,
+                                 uint64_t confirmed)
+{
+    enum cli_exit code = jobs_carry_out(client, count);
+
+    if (code == CLI_EXIT_OK &&
+        term_get_u64(jobs_result(client), "matched") > confirmed) {
+        jobs_tell(jobs_result(client), "{#matched} jobs match now; nothing was "
+                                       "changed; repeat the command");
+        return CLI_EXIT_USAGE;
+    }
+    return code;
+}
+
 static enum cli_exit change(struct client *client)
 {
     const struct options *options = client->options;
@@ -281,8 +297,13 @@ static enum cli_exit change(struct client *client)
     if (action.total == 0 || options->local.dry_run > 0) {
         return print(client, &jobs_change_question, jobs_result(client));
     }
-    return is_confirmed(options, &action) ? act(client, &action)
-                                          : CLI_EXIT_USAGE;
+    if (!is_confirmed(options, &action)) {
+        return CLI_EXIT_USAGE;
+    }
+    if (options->local.yes == 0) {
+        code = count_again(client, &count, action.total);
+    }
+    return code == CLI_EXIT_OK ? act(client, &action) : code;
 }
 
 int jobs_change_run(const struct options *options)

@@ -4,11 +4,13 @@
 #include "base/err.h"
 #include "cli/refusal.h"
 #include "cli/render.h"
+#include "settings/text.h"
 #include "settings/value.h"
 
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { TEXT_FILTERS = 6, TEXT_SIZE_MAX = 4096 };
 
@@ -59,7 +61,7 @@ static int read_age(const char *option, const char *text, uint64_t *ret_ms,
     return 0;
 }
 
-/* The worker takes an empty filter for none, and would select more jobs. */
+/* In a search the worker takes an empty filter for none. */
 int jobs_read_words(struct options *options, struct buf *error)
 {
     const struct options_local *local = &options->local;
@@ -127,12 +129,27 @@ bool jobs_has_status(const struct client *client, const char *status)
     return term_is(term_get(jobs_result(client), "status"), status);
 }
 
+/* Ids are users' text, which must not control the terminal. */
+static void mask_unprintable(struct buf *text)
+{
+    for (size_t at = 0, size; at < text->size; at += size) {
+        uint32_t character;
+
+        size = text_first_character(bytes_of(text->data + at, text->size - at),
+                                    &character);
+        if (character == TEXT_NO_CHARACTER || !text_is_printable(character)) {
+            memset(text->data + at, '?', size);
+        }
+    }
+}
+
 void jobs_tell(struct bytes map, const char *form)
 {
     struct buf text;
 
     buf_init(&text, TEXT_SIZE_MAX);
     cells_fill(&text, map, form);
+    mask_unprintable(&text);
     print_sentence(&text);
     buf_close(&text);
 }
@@ -207,7 +224,9 @@ enum cli_exit jobs_carry_out(struct client *client,
         catch_signals();
     }
     put_filters(&map, &client->options->local);
-    pair_binary(&map, "after", request->after);
+    if (request->after.size > 0) {
+        pair_binary(&map, "after", request->after);
+    }
     put_number(&map, "limit", request->limit);
     code = send_call(client);
     while (code == CLI_EXIT_OK && jobs_has_status(client, "pending")) {

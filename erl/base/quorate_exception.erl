@@ -21,7 +21,8 @@
 -spec summary(Callback :: atom(), {exception, error | exit | throw, term(), list()}) -> summary().
 summary(Callback, {exception, Class, Reason, Stack}) ->
     Frames = [frame(Module, Function, Arguments, Location)
-              || {Module, Function, Arguments, Location} <- lists:sublist(Stack, ?FRAMES_MAX)],
+              || {Module, Function, Arguments, Location} <- lists:sublist(Stack, ?FRAMES_MAX),
+                 is_atom(Module), is_atom(Function)],
     #{callback => atom_to_binary(Callback),
       kind => quorate_reason:kind({exception, Class, in_elixir(Class, Reason, Stack), []}),
       frames => [text(Frame, ?TEXT_MAX) || Frame <- Frames],

@@ -5,7 +5,7 @@
 %% the jobs of an isolated server.
 -module(quorate_job_text).
 
--export([call/1, function/1, label/1, atom/1]).
+-export([call/1, function/1, label/1, is_string/1, atom/1]).
 
 -export_type([function_name/0]).
 
@@ -36,6 +36,11 @@ function({Module, Function, Arity}) ->
 -spec label(binary()) -> binary().
 label(<<131, 104, Size, First/binary>>) when Size > 0 -> leading(First);
 label(<<131, Term/binary>>) -> leading(Term).
+
+%% @doc Returns whether the label of an encoded name is a string, which may be personal data.
+-spec is_string(binary()) -> boolean().
+is_string(<<131, 104, Size, Tag, _/binary>>) when Size > 0 -> Tag =:= 109;
+is_string(<<131, Tag, _/binary>>) -> Tag =:= 109.
 
 %% @doc Returns an atom as people write it.
 -spec atom(atom()) -> binary().

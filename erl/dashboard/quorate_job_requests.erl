@@ -48,7 +48,9 @@ read(Right, #{} = Given) ->
     Request = maps:map(fun value/2, maps:filter(fun(_, Value) -> Value =/= <<>> end, Given)),
     case word("request", maps:get(do, Request, <<"list">>), Known) of
         stop when not is_map_key(run, Request) -> refuse({"stop needs a run", []});
-        Do -> maps:merge(#{details => false, servers => all}, Request#{do => Do})
+        Do ->
+            ok = check_narrow(Do, Given),
+            maps:merge(#{details => false, servers => all}, Request#{do => Do})
     end;
 read(_, _) ->
     refuse({"the request must be a map", []}).
@@ -96,6 +98,20 @@ known_here(#{do := not_loading} = Request) ->
 -spec refuse(quorate_wording:text()) -> no_return().
 refuse(Text) -> throw({error, {badarg, quorate_wording:say(erlang, Text)}}).
 
+%% An action, and its count, would select more jobs than were meant if they ignored a parameter.
+check_narrow(Do, Given) ->
+    Check = fun(Key, _) when Key =:= limit; Key =:= prefix; Key =:= after_id ->
+                    refuse({"~ts doesn't take ~ts", [{value, Do}, {value, Key}]});
+               (Key, <<>>) ->
+                    refuse({"~ts is empty; give a value, or leave it out", [{value, Key}]});
+               (_, _) ->
+                    ok
+            end,
+    case lists:member(Do, [count | ?ACTIONS]) of
+        true -> maps:foreach(Check, Given);
+        false -> ok
+    end.
+
 pair([Name]) -> {Name, <<>>};
 pair([Name, Value]) -> {Name, decode(Value, <<>>)}.
 
@@ -142,8 +158,10 @@ value(servers, <<"Elixir.", Name/binary>>) -> value(servers, Name);
 value(servers, <<"all">>) -> all;
 value(servers, Text) ->
     case binary:split(Text, <<"/">>) of
-        [_, Key] when Key =/= <<>> -> Text;
-        [Name | _] -> {name, Name}
+        [Name] -> {name, Name};
+        [_, <<>>] -> refuse({"the key in ~ts is empty; for the whole module, leave out the slash",
+                             [{key, Text}]});
+        [_, _] -> Text
     end;
 value(_, Text) ->
     Text.

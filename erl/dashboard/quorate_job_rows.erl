@@ -22,7 +22,7 @@ job(#{server := Id} = Job, HasDetails) ->
 %% @doc For a group of the summary. Its label may be a string of the user's.
 -spec group(#{label := binary(), atom() => term()}, HasDetails :: boolean()) -> map().
 group(#{label := Label} = Group, HasDetails) ->
-    Name = case HasDetails orelse is_atom_name(Label) of
+    Name = case HasDetails orelse not is_map_key(is_string, Group) of
                true -> quorate_untrusted:text(Label, ?NAME_MAX);
                false -> undefined
            end,
@@ -42,18 +42,13 @@ escape(Byte) when Byte >= $a, Byte =< $z; Byte >= $A, Byte =< $Z; Byte >= $0, By
 escape(Byte) ->
     <<$%, (binary:encode_hex(<<Byte>>))/binary>>.
 
-is_atom_name(Text) ->
-    try is_atom(binary_to_existing_atom(Text))
-    catch error:_ -> false
-    end.
-
 field(Key, Name, HasDetails) when Key =:= name; Key =:= wait; Key =:= waits_for ->
     #{Key => name(Name, HasDetails)};
 field(steps, Steps, HasDetails) ->
     #{step_count => length(Steps),
       steps => [name(Step, HasDetails) || Step <- lists:sublist(Steps, ?STEPS_MAX)]};
-field(call, {_, _, Arguments}, true) ->
-    #{arguments => text(Arguments, ?ARGUMENTS_MAX)};
+field(call, {_, _, Arguments}, true) when length(Arguments) >= 0 ->
+    #{arguments => arguments(Arguments)};
 field(error, Error, HasDetails) when not is_tuple(Error); Error =:= {}; not ?MARKED(Error) ->
     failure(Error, HasDetails);
 field(Key, Text, _) when is_binary(Text), Key =:= id; is_binary(Text), Key =:= function;
@@ -73,7 +68,17 @@ name(Name, HasDetails) when not HasDetails; is_atom(Name); ?MARKED(Name) ->
 name(Name, true) ->
     text(Name, ?NAME_MAX).
 
-failure({Reason, [{_, _, _, _} | _] = Stack}, HasDetails) when length(Stack) > 0 ->
+%% One by one, since a list of small integers would be shown as characters.
+arguments(Arguments) ->
+    Texts = [text(Argument, ?ARGUMENTS_MAX) || Argument <- Arguments],
+    case lists:member(undefined, Texts) of
+        true -> undefined;
+        false -> quorate_untrusted:text(iolist_to_binary([$[, lists:join(", ", Texts), $]]),
+                                        ?ARGUMENTS_MAX)
+    end.
+
+failure({Reason, [{Module, Function, _, _} | _] = Stack}, HasDetails)
+  when is_atom(Module), is_atom(Function), length(Stack) > 0 ->
     failure(error, Reason, Stack, HasDetails);
 failure(Reason, HasDetails) ->
     failure(exit, Reason, [], HasDetails).
@@ -95,14 +100,12 @@ text(Term, Max) ->
         andalso code:ensure_loaded(?STATES) =:= {module, ?STATES},
     Shown = case HasElixir of
                 true -> elixir(show_term, [Term]);
-                false -> #{text => io_lib:format("~0tP", [Term, 30], [{chars_limit, Max}])}
+                false -> #{text => unicode:characters_to_binary(
+                                     io_lib:format("~0tP", [Term, 30], [{chars_limit, Max}]))}
             end,
     case Shown of
-        #{text := Text} ->
-            <<_/binary>> = Bytes = unicode:characters_to_binary(Text),
-            quorate_untrusted:text(Bytes, Max);
-        #{} ->
-            undefined
+        #{text := <<Bytes/binary>>} -> quorate_untrusted:text(Bytes, Max);
+        #{} -> undefined
     end.
 
 elixir(Function, Args) -> apply(?STATES, Function, Args).

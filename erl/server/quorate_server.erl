@@ -164,7 +164,7 @@
 -type job_summary() :: #{count := non_neg_integer(),
                          groups := [#{module := binary(), label := binary(), function := binary(),
                                       status := atom(), reason => binary(), count := pos_integer(),
-                                      since := integer()}],
+                                      since := integer(), is_string => true}],
                          functions := [#{function := binary(), count := pos_integer(),
                                          missing := boolean()}],
                          next := binary() | undefined, errors := [{quorate:id(), reason()}]}.

@@ -18,7 +18,7 @@ enum { CALL_MS = 4000, PAGE_MS = 2400 };
 
 static const char no_answer[] =
     "no worker has answered; this needs a running worker of Quorate 0.7 or "
-    "later";
+    "later; during an upgrade, finish that first";
 
 /* Without `arguments` and `message`, which workers don't send here anyway. */
 static const char fields[] =
@@ -28,7 +28,8 @@ static const char fields[] =
     "functions missing matched";
 
 /* Only the worker that has begun a run knows it. A new run goes to any worker
- * that can answer, preferably to one that runs servers. NULL: there is none. */
+ * that can answer, preferably to one that runs servers. Below cluster version 7
+ * the log doesn't say which workers can answer. NULL: there is none. */
 static const struct worker *choose_worker(struct node *node,
                                           struct bytes wanted)
 {

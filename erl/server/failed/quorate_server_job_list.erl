@@ -86,9 +86,13 @@ summary(Query) ->
 group(Id, {{job, Name}, #{call := Call} = Job}) ->
     Reason = maps:map(fun(_, Text) -> quorate_untrusted:text(Text, 255) end,
                       maps:with([reason], Job)),
-    Reason#{module => element(1, split(Id)), label => quorate_job_text:label(Name),
-            function => quorate_job_text:function(quorate_job_text:call(Call)),
-            status => quorate_server_job_scan:status(Job)}.
+    Group = Reason#{module => element(1, split(Id)), label => quorate_job_text:label(Name),
+                    function => quorate_job_text:function(quorate_job_text:call(Call)),
+                    status => quorate_server_job_scan:status(Job)},
+    case quorate_job_text:is_string(Name) of
+        true -> Group#{is_string => true};
+        false -> Group
+    end.
 
 %% A finished job doesn't need its function any more.
 add({#{status := finished} = Group, _, Since}, {Total, Groups, Functions}) ->

@@ -82,9 +82,9 @@ personal_data_needs_states(Config) ->
                 "jobs?status=failed&details=true"],
     check_api(Config, Requests),
     _ = [begin
-             {200, _, Json} = get(Config, ?PLUG, ["api/", Request]),
-             ?assertNot(has(Json, [<<"in-the-state">>, <<"arguments">>]))
-         end || Request <- Requests],
+             Answer = term_to_binary(answer(Config, Site, Request)),
+             ?assertNot(has(Answer, [<<"in-the-state">>, <<"arguments">>]))
+         end || Site <- [?PLUG, ?MEMBER], Request <- Requests],
     B = ?config(browser, Config),
     _ = [begin
              B = open(Config, Site, "jobs?x;reboot="),
@@ -96,7 +96,16 @@ personal_data_needs_states(Config) ->
          end || Site <- [?PLUG, ?MEMBER]],
     B = open(Config, {4000, "/unprotected"}, "jobs"),
     true = await(B, "!!$('.summary') && !!$('.job .buttons button')"),
-    screenshots(B, "manual").
+    screenshots(B, "manual"),
+    %% A string that equals an atom, and errors that resemble stack traces.
+    Odd = [{job, <<"fulfil">>, {erlang, exit, [{unreachable, [{10, 0, 0, 1}]}]}, ?ONCE},
+           {job, odd, {erlang, exit, [{unreachable, [{m, f, 0, []}, {10, 0, 0, 1}]}]}, ?ONCE}],
+    _ = [ok = on(Config, caller, fun() -> start(70, Job) end) || Job <- Odd],
+    await_count(Config, caller, failed, 34),
+    ?assertMatch(#{<<"jobs">> := [_, _]}, answer(Config, ?ACTIONS, "jobs?servers=Shop.Order/70")),
+    #{<<"groups">> := Groups} = answer(Config, ?PLUG, "jobs?do=summary&servers=Shop.Order/70"),
+    ?assertEqual([<<"odd">>], [Name || #{<<"name">> := <<Name/binary>>} <- Groups]),
+    ?assertMatch(#{<<"changed">> := 2}, json(Config, "discard Shop.Order/70 --yes")).
 
 filters_and_pages(Config) ->
     B = open(Config, ?MEMBER, "jobs"),
@@ -122,6 +131,7 @@ filters_and_pages(Config) ->
          || Site <- [?MEMBER, ?ACTIONS],
             {Status, Query} <- [{400, "stauts=failed"}, {400, "status=faild"}, {400, "limit=x"},
                                 {400, "after=z"}, {400, "older_than=-1"}, {400, "do=discard"},
+                                {400, "do=count&name="}, {400, "do=count&limit=1"},
                                 {400, "do=stop&run=1"}, {404, "run=1"}]].
 
 other_sites_are_refused(Config) ->
@@ -135,6 +145,10 @@ other_sites_are_refused(Config) ->
          || Fields <- [[], [Own], [Marked], [Marked, {"Sec-Fetch-Site", "same-site"}],
                        [Marked, {"Sec-Fetch-Site", "cross-site"}, {"Origin", "http://127.0.0.1"}],
                        [Marked, {"Origin", "null"}], [Marked, {"Origin", "http://127.0.0.1:81"}]]],
+    _ = [?assertMatch({error, {badarg, _}}, on(Config, web, fun() ->
+             quorate_job_console:call(change, #{<<"do">> => <<"discard">>, Key => Value})
+         end)) || {Key, Value} <- [{<<"limit">>, <<"1">>}, {<<"prefix">>, <<"a">>},
+                                   {<<"after_id">>, <<"a">>}, {<<"servers">>, <<>>}]],
     ?assertEqual(405, Post("/admin/quorate", "38", [Marked, Own])),
     ?assertEqual(32, count(Config, caller, failed)),
     ?assertEqual(200, Post("/unprotected", "38", [Marked, Own])),
@@ -153,6 +167,10 @@ commands_list_jobs(Config) ->
     ?assertEqual(ids([12]), Servers(["list --status failed --limit 1 --after ", Next])),
     ?assertEqual(ids([50, 51]), Servers("list --function Shop.Billing --newer-than 1h")),
     ?assertEqual(ids([10]), Servers(["list --id ", map_get(<<"id">>, First)])),
+    ?assertMatch(#{<<"jobs">> := [#{<<"arguments">> := <<"[50]">>}]},
+                 json(Config, "list Shop.Order/50")),
+    {64, <<>>, Unknown} = jobs(Config, "list 'Shop.Order/\e[2J'"),
+    ?assertNot(has(Unknown, [<<"\e">>]), Unknown),
     ?assertEqual([], Servers("list --older-than 1h")),
     {0, Table, _} = jobs(Config, "list --summary -o table"),
     ct:log("~ts~n~ts", [Table, element(2, jobs(Config, "list --limit 2 -o table"))]),
@@ -168,6 +186,7 @@ commands_list_jobs(Config) ->
                                   {"discard --older-than 5 --yes", <<"give a unit">>},
                                   {"discard --error ' ' --yes", <<"empty">>},
                                   {"discard '' --yes", <<"empty">>},
+                                  {"discard Shop.Order/ --yes", <<"empty">>},
                                   {"discard --status held --yes", <<"release_work">>},
                                   {"discard </dev/null", <<"30 jobs match; nothing was">>}]].
 
@@ -183,40 +202,61 @@ commands_change_jobs(Config) ->
     {78, <<>>, Refusal} = AsClient("discard --yes"),
     ?assert(has(Refusal, [<<"the right to change states">>]), Refusal),
     ?assertEqual(30, count(Config, caller, failed)),
-    ?assertMatch(#{<<"changed">> := 1}, json(Config, "fail Shop.Order/50 --yes")),
+    ?assertMatch(#{<<"changed">> := 1}, json(Config, "fail Shop.Order/50 --name invoice --yes")),
     await_state(Config, caller, 50, refunded),
     ?assertMatch(#{<<"changed">> := 1}, json(Config, "discard --function Shop.Billing --yes")),
     await_state(Config, caller, 51, placed),
-    ?assertMatch([#{<<"arguments">> := <<"do=fail servers=Shop.Order/50">>}],
-                 audited(Config, <<"do=fail">>)).
+    ?assertMatch([#{<<"arguments">> := <<"do=fail servers=Shop.Order/50 name=(hidden)">>}],
+                 audited(Config, <<"do=fail">>)),
+    %% A job fails while the command waits for the answer on a terminal.
+    [Screen, Go] = [filename:join(?config(priv_dir, Config), File) || File <- ["screen", "go"]],
+    Shell = start_shell(Config, [
+        "{ for i in {1..600}; do [ -e '", Go, "' ] && break; sleep 0.1; done; echo y; } | ",
+        "script -qefc \"'", quorate_ct:program(), "' jobs discard", ?TARGET, "\" '", Screen, "'"]),
+    true = quorate_ct:await(asked, fun() ->
+        filelib:is_file(Screen) andalso has(element(2, file:read_file(Screen)), [<<"[y/N]">>])
+    end),
+    ok = on(Config, caller, fun() -> place([40]) end),
+    await_count(Config, caller, failed, 29),
+    ok = file:write_file(Go, <<>>),
+    {64, Output, _} = await_shell(Shell),
+    ?assert(has(Output, [<<"29 jobs match now">>]), Output),
+    ?assertEqual(29, count(Config, caller, failed)).
 
 the_result_of_a_filter_is_changed(Config) ->
-    ok = fix(Config, true),
     B = open(Config, ?ACTIONS, "jobs?name=fulfil"),
     click(B, ".jobs > header [name=discard]"),
-    await_texts(B, ".action h2", [<<"Discard 28 jobs?">>]),
+    await_texts(B, ".action h2", [<<"Discard 29 jobs?">>]),
     screenshots(B, "discard"),
+    ok = on(Config, caller, fun() -> place([41]) end),
+    await_count(Config, caller, failed, 30),
+    click(B, ".action .danger"),
+    await_texts(B, ".action h2", [<<"Discard 30 jobs?">>]),
+    ok = fix(Config, true),
     click(B, ".action button"),
     click(B, ".jobs > header [name=retry]"),
-    await_texts(B, ".action h2", [<<"Retry 28 jobs?">>]),
+    await_texts(B, ".action h2", [<<"Retry 30 jobs?">>]),
     click(B, ".action .primary"),
-    await_texts(B, ".action h2", [<<"28 jobs retried">>]),
+    await_texts(B, ".action h2", [<<"30 jobs retried">>]),
     await_texts(B, ".empty strong", [<<"No failed jobs">>]),
     screenshots(B, "done"),
     await_state(Config, caller, 37, {shipped, 1}),
     click(B, ".action button"),
     fix(Config, false).
 
-%% An action takes fewer than 300 servers at a time. The first server is
-%% suspended until the stop has arrived.
+%% An action takes fewer than 300 servers at a time, and is held at the first of them.
 an_action_is_stopped(Config) ->
+    ct_browser:open(?config(browser, Config), "about:blank"), % or it keeps searching these jobs
     ok = on(Config, caller, fun() -> place(lists:seq(7000, 7299)) end),
     await_count(Config, caller, failed, 300),
-    _ = on(Config, caller, fun() ->
+    Server = on(Config, caller, fun() ->
+        {ok, _} = quorate_server:call({?ORDER, 7000}, get, 60000),
         {ok, #{pid := Pid}} = quorate:sandbox(<<"Shop.Order/7000">>),
         ok = sys:suspend(Pid),
-        spawn(fun() -> resume_after_stop(Pid) end)
+        Pid
     end),
+    Holders = [on(Config, Node, fun() -> spawn(fun() -> hold_action(Server) end) end)
+               || Node <- [web, caller]],
     {75, Output, _} = ct_dashboard:shell(Config, [
         "coproc { exec '", quorate_ct:program(), "' jobs discard --yes", ?TARGET, " 2>&1; }\n"
         "pid=$COPROC_PID; exec 5<&${COPROC[0]}\n"
@@ -224,6 +264,7 @@ an_action_is_stopped(Config) ->
         "kill -TERM $pid\n"
         "cat <&5; wait $pid"]),
     ct:log("~ts", [Output]),
+    _ = on(Config, caller, fun() -> [exit(Holder, kill) || Holder <- Holders] end),
     {match, [Changed, Next]} = re:run(Output, "\"changed\":(\\d+).*continue with --after (\\w+)",
                                       [dotall, {capture, [1, 2], binary}]),
     Left = 300 - binary_to_integer(Changed),
@@ -231,13 +272,27 @@ an_action_is_stopped(Config) ->
     ?assertEqual(Left, count(Config, caller, failed)),
     ?assertMatch(#{<<"changed">> := Left}, json(Config, ["discard --yes --after ", Next])).
 
-%% The worker answers the stop after a second, so its record is then complete.
-resume_after_stop(Pid) ->
-    true = quorate_ct:await(stop, fun() ->
-        Records = quorate_call:repeatable(quorate, audit_log, [], 5000),
-        [] =/= [Each || #{arguments := <<"do=stop">>, result := <<"ok">>} = Each <- Records]
-    end),
-    sys:resume(Pid).
+%% Runs on each worker. A suspended server holds an action only until its request times out, so the
+%% action's own process is then suspended until the stop has arrived. The worker answers the stop
+%% after a second, so the report of progress at which the action ends is then due.
+hold_action(Server) ->
+    [Action] = quorate_ct:await(action, fun() ->
+        Pids = [element(2, Run) || Run <- maps:values(sys:get_state(quorate_job_console)),
+                                   is_pid(element(2, Run)), element(3, Run)],
+        Pids =/= [] andalso {true, Pids}
+    end, 120000),
+    true = quorate_ct:await(request, fun() ->
+        Messages = erpc:call(node(Server), erlang, process_info, [Server, messages]),
+        has(term_to_binary(Messages), [<<"discard">>])
+    end, 120000),
+    true = erlang:suspend_process(Action),
+    ok = sys:resume(Server),
+    true = quorate_ct:await(stop, fun is_stop_recorded/0, 120000),
+    erlang:resume_process(Action).
+
+is_stop_recorded() ->
+    Records = quorate_call:repeatable(quorate, audit_log, [], 5000),
+    [] =/= [Each || #{arguments := <<"do=stop">>, result := <<"ok">>} = Each <- Records].
 
 equal_findings_become_one(Config) ->
     ok = on(Config, caller, fun() ->
@@ -288,7 +343,7 @@ an_isolated_job_gives_up(Config) ->
         ok
     end),
     _ = [quorate_ct:await(Query, fun() ->
-             Answer = api(Config, ?ACTIONS, ["jobs?servers=ct_count_server&", Query]),
+             Answer = answer(Config, ?ACTIONS, ["jobs?servers=ct_count_server&", Query]),
              ?assertNot(has(term_to_binary(Answer), [<<"in-the-state">>])),
              Jobs = maps:get(<<"jobs">>, Answer, []),
              [<<"sold_out">>] =:= [Why || #{<<"reason">> := Why} <- Jobs]
@@ -320,7 +375,8 @@ local_mode(Config) ->
     B = open(Config, ?LOCAL, ""),
     click(B, ".tabs a[href$=jobs]"),
     await_texts(B, ".jobs h2", [<<"2 failed jobs">>]),
-    ?assertMatch(#{<<"jobs">> := [], <<"silent">> := []}, api(Config, ?LOCAL, "jobs?do=gave_up")),
+    ?assertMatch(#{<<"jobs">> := [], <<"silent">> := []},
+                 answer(Config, ?LOCAL, "jobs?do=gave_up")),
     click(B, ".job [name=fail]"),
     click(B, ".action .danger"),
     await_state(Config, local, 1, refunded),
@@ -360,6 +416,22 @@ await_state(Config, Node, Key, State) ->
     true = quorate_ct:await({Key, State}, fun() ->
         on(Config, Node, fun() -> quorate_server:call({?ORDER, Key}, get) end) =:= {ok, State}
     end).
+
+%% Follows a request to its end.
+answer(Config, Site, Path) ->
+    case api(Config, Site, Path) of
+        #{<<"status">> := <<"pending">>, <<"run">> := Run, <<"worker">> := Worker} ->
+            answer(Config, Site, ["jobs?run=", Run, "&worker=", Worker]);
+        Answer ->
+            Answer
+    end.
+
+start_shell(Config, Script) ->
+    Test = self(),
+    spawn_link(fun() -> Test ! {self(), ct_dashboard:shell(Config, Script)} end).
+
+await_shell(Pid) ->
+    receive {Pid, Result} -> Result end.
 
 jobs(Config, Words) ->
     ct_dashboard:shell(Config, ["quorate jobs ", Words, ?TARGET]).

@@ -41,17 +41,33 @@ async function advance(action, phase, start, nextPhase) {
   }
 }
 
+const countJobs = (action) =>
+  advance(action, 'counting', () => request('jobs', {...action.filter, do: 'count'}), 'asking');
+
 async function begin(verb, filter, job) {
   const action = {verb, filter, job};
   current = action;
-  await advance(action, 'counting', () => request('jobs', {...filter, do: 'count'}), 'asking');
+  await countJobs(action);
+  ask(action);
+}
+
+function ask(action) {
   action.total = action.answer.matched;
   const button = document.querySelector('.action button');
   if (button) button.focus();
 }
 
+// More jobs may have failed while the question was open. It is then asked again.
 async function confirm() {
   const action = current;
+  await countJobs(action);
+  if (action !== current || action.phase === 'error') return;
+  if (action.answer.matched > action.total) {
+    action.hasGrown = true;
+    redraw();
+    ask(action);
+    return;
+  }
   await advance(action, 'running', () => post({...action.filter, do: action.verb}), 'done');
   done++;
   window.dispatchEvent(new Event('reload'));
@@ -80,7 +96,7 @@ const leftOut = ({errors = []}) => errors.length > 0 && h('p.warning.text',
   errors.length > 3 && ' and more', '. Repeat the action for these servers.');
 
 // Returns the tone, the title, the text and the buttons.
-function content({verb, job, phase, answer, error, mayContinue, total}) {
+function content({verb, job, phase, answer, error, mayContinue, total, hasGrown}) {
   const [, participle, effect] = ACTIONS[verb];
   const {matched = 0, changed = 0, errors = []} = answer;
   const closer = button('Close', close);
@@ -105,7 +121,7 @@ function content({verb, job, phase, answer, error, mayContinue, total}) {
   }
   if (matched === 0) return ['warning', 'No job matches any more', leftOut(answer), closer];
   return [null, `${words(verb)} ${job ? `this job of ${job.server}` : plural(matched, 'job')}?`,
-    [h('p.muted', effect), leftOut(answer)],
+    [hasGrown && h('p.warning', 'More jobs match now. Nothing was changed.'), h('p.muted', effect), leftOut(answer)],
     [button('Cancel', close), button(words(verb), confirm, verb === 'retry' ? 'primary' : 'primary danger')]];
 }
 
