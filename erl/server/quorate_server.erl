@@ -372,7 +372,8 @@ revert(Server, At) -> revert(Server, At, #{}).
 
 %% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
 %% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
-%% a virtual machine. `exact' refuses a time, or `previous', whose version may have been dropped.
+%% a virtual machine. The history drops some versions, and such a version gives `{thinned,
+%% Nearest}'. With `exact', so does a time or `previous' whose version may have been dropped.
 -spec revert(server(), quorate:at(),
              timeout() | quorate:opts(#{timeout => timeout(), exact => boolean()})) ->
           ok | {error, reason()}.
@@ -394,6 +395,7 @@ revert_to_version(Server, At, Options) ->
     %% A version without a state is refused: after that revert the server would count as deleted,
     %% and be removed with its history.
     case state_at(Server, At) of
+        %% `At' is a version, and the history has only an earlier one.
         {ok, _, #{version := Found, exact := false}} when is_integer(element(1, At)) ->
             {error, {thinned, Found}};
         {ok, _, #{version := Version}} ->

@@ -87,7 +87,8 @@ deliver(#{to := #{id := Id} = To, messages := Encoded} = Delivery, Decode) ->
 recall(Receiver, Sender, Epoch, Number) ->
     case quorate_outbox_client:knows(Receiver, Sender) of
         {ok, true} ->
-            %% The module only names the queue for capacity, since no server is created.
+            %% No server is created, so the module is a placeholder. It only selects the queue in
+            %% which the call waits if no worker has room to wake the receiver.
             To = #{id => Receiver, module => ?MODULE, key => <<>>, scope => <<>>},
             offer(#{to => To, creates => false, sender => Sender, epoch => Epoch,
                     timeout => ?ASK_MS}, [{Number, refuse}], none, ?TICKETS_MAX);

@@ -218,7 +218,8 @@ event({Pid, Ref, Event}, #schedule{gates = Gates} = Before) ->
                  in_query = quorate_server_interrupt:is_in_query(Pid)},
     arrived(Gate, Before#schedule{gates = Gates ++ [Gate]}).
 
-%% The reply to a call is not saved until it is given, so such a call can't be sent again.
+%% `{ran, _, true}': handle_call/3 has returned `noreply'. A reply is not saved until it is given,
+%% so after a crash that call can't be sent again.
 arrived(#gate{event = {ran, _, true}, owner = Id}, #schedule{calls = Calls} = S) ->
     S#schedule{calls = maps:map(fun(_, #call{target = To} = Call) when To =:= Id ->
                                         Call#call{may_repeat = false};
