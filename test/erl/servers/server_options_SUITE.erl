@@ -18,7 +18,7 @@ groups() ->
     Cases = [stored_options, store, profile, app, history],
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
                            max_request_ids, max_long_request_ids, delete_after, project,
-                           project_concurrency]},
+                           project_concurrency, on_failure]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
 init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
@@ -282,6 +282,23 @@ project_concurrency(Config) -> on(Config, fun() ->
                                  {#{}, 4}]]
 end).
 
+%% A job keeps the value that the option had when it was added.
+on_failure(Config) -> on(Config, fun() ->
+    Add = fun(Name) ->
+        Job = {job, Name, {erlang, exit, [bug]}, [{max_attempts, 1}]},
+        {ok, ok} = call(1, fun(State) -> {reply, ok, State, [Job]} end, #{})
+    end,
+    change(#{on_failure => keep}),
+    Add(kept),
+    ct_outbox:await(work, server(1), [{job, failed}]),
+    [begin
+         change(Options),
+         Add(Name),
+         true = await({handled, Name}, fun() -> state(1) =:= {ok, {Name, {exit, bug}}} end)
+     end || {Name, Options} <- [{first, #{on_failure => handle_async}}, {second, #{}}]],
+    ?assertEqual([{job, failed}], ct_outbox:work(server(1)))
+end).
+
 %% Helpers
 
 %% Recompiles the module on all workers.
@@ -291,6 +308,7 @@ options(Options) ->
                  "load(Vsn, Saved) -> case maps:get(vsn, options(), 1) of Vsn -> Saved;"
                  "                        _ -> {loaded, Vsn, Saved} end.",
                  "handle_call(Fun, _, State) -> Fun(State).",
+                 "handle_async(Name, Result, _) -> {noreply, {Name, Result}}.",
                  "handle_cast(_, State) -> {noreply, State}."],
     Project = ["project(_, Change, _) ->"
                "    server_options_SUITE ! {project, self(), Change}, receive go -> ok end."

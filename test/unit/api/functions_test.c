@@ -378,6 +378,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "adopt",
                                          "start_empty",
                                          "announce_action",
+                                         "change_jobs",
                                          "write_chain"};
 
     (void)state;

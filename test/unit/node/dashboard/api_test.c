@@ -51,7 +51,11 @@ static void every_path_answers(void **state)
         at += strlen("/api/");
         (void)snprintf(path, sizeof(path), "%.*s?id=a", (int)strcspn(at, " \""),
                        at);
-        assert_non_null(strchr("[{", get(f, path, 200)[0]));
+        if (strcmp(path, "jobs?id=a") == 0) { /* only a worker can answer */
+            assert_has(get(f, path, 503), "\"error\":");
+        } else {
+            assert_non_null(strchr("[{", get(f, path, 200)[0]));
+        }
     }
     assert_true(count > 10);
     assert_has(get(f, "status", 200), "\"quorum\":true");
