@@ -17,20 +17,17 @@
 #ifndef QUORATE_CLI_COMMAND_TABLE_H
 #define QUORATE_CLI_COMMAND_TABLE_H
 
-#define ASKS    TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
+#define ASKS         TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
 /* Commands that open a backup repository, but ask no member. */
-#define OPENS   TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
+#define OPENS        TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
 /* Which backup, and which of its sandboxes. */
-#define SELECTS TAKES(BACKUP) TAKES(SANDBOX) TAKES(PREFIX)
+#define SELECTS      TAKES(BACKUP) TAKES(SANDBOX) TAKES(PREFIX)
 /* What to deploy, and to which sandboxes. */
-#define DEPLOYS TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
+#define DEPLOYS      TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
 /* Which jobs. */
-#define FILTERS                                                    \
-    TAKES(STATUS)                                                  \
-    TAKES(JOB_NAME)                                                \
-    TAKES(FUNCTION)                                                \
-    TAKES(ERROR) TAKES(OLDER_THAN) TAKES(NEWER_THAN) TAKES(JOB_ID) \
-        TAKES(AFTER)
+#define BY_KIND      TAKES(STATUS) TAKES(JOB_NAME) TAKES(FUNCTION) TAKES(ERROR)
+#define BY_AGE       TAKES(OLDER_THAN) TAKES(NEWER_THAN)
+#define FILTERS      BY_KIND BY_AGE TAKES(JOB_ID) TAKES(AFTER)
 #define CHANGES_JOBS ASKS FILTERS TAKES(DRY_RUN) TAKES(YES)
 
 /* cppcheck's preprocessor expands the arguments too early. */

@@ -63,7 +63,7 @@ async function confirm() {
   await countJobs(action);
   if (action !== current || action.phase === 'error') return;
   if (action.answer.matched > action.total) {
-    action.hasGrown = true;
+    Object.assign(action, {hasGrown: true});
     redraw();
     ask(action);
     return;
