@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/inline.h"
 #include "base/mem.h"
 #include "base/numbers.h"
 
@@ -41,21 +42,11 @@ void buf_clear(struct buf *buf)
     buf->error = 0;
 }
 
-uint8_t *buf_reserve(struct buf *buf, size_t size)
+NEVER_INLINED static uint8_t *grow(struct buf *buf, size_t size)
 {
     size_t capacity;
     uint8_t *data;
 
-    if (buf->error != 0) {
-        return NULL;
-    }
-    if (size > buf->size_max - buf->size) {
-        buf->error = ERR_LIMIT;
-        return NULL;
-    }
-    if (buf->data != NULL && size <= buf->capacity - buf->size) {
-        return buf->data + buf->size;
-    }
     capacity = buf->capacity < CAPACITY_MIN ? CAPACITY_MIN : buf->capacity;
     while (capacity < buf->size + size) {
         capacity = capacity > SIZE_MAX / 2 ? SIZE_MAX : capacity * 2;
@@ -73,13 +64,28 @@ uint8_t *buf_reserve(struct buf *buf, size_t size)
     return buf->data + buf->size;
 }
 
+uint8_t *buf_reserve(struct buf *buf, size_t size)
+{
+    if (buf->error != 0) {
+        return NULL;
+    }
+    if (size > buf->size_max - buf->size) {
+        buf->error = ERR_LIMIT;
+        return NULL;
+    }
+    if (buf->data != NULL && size <= buf->capacity - buf->size) {
+        return buf->data + buf->size;
+    }
+    return grow(buf, size);
+}
+
 void buf_commit(struct buf *buf, size_t size)
 {
     ensure(size <= buf->capacity - buf->size);
     buf->size += size;
 }
 
-void buf_put(struct buf *buf, const void *data, size_t size)
+INLINES_ALL void buf_put(struct buf *buf, const void *data, size_t size)
 {
     uint8_t *room = buf_reserve(buf, size);
 

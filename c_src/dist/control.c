@@ -6,6 +6,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/inline.h"
 #include "dist/control_scan.h"
 #include "dist/frame.h"
 #include "dist/options.h"
@@ -382,8 +383,8 @@ int control_decode_beginning(struct bytes beginning, uint64_t flags,
 
 /* --- Encoding ------------------------------------------------------------- */
 
-size_t control_begin(struct buf *out, uint64_t flags, uint8_t op,
-                     uint32_t arity)
+INLINES_ALL size_t control_begin(struct buf *out, uint64_t flags, uint8_t op,
+                                 uint32_t arity)
 {
     const uint8_t head[] = {CONTROL_PASS_THROUGH, ETF_VERSION,
                             TAG_SMALL_TUPLE,      (uint8_t)arity,

@@ -4,6 +4,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/inline.h"
 
 /* The length field of an unfinished frame is 0, or this value if it was
  * dropped. */
@@ -62,7 +63,7 @@ void frame_end(struct buf *out, size_t begin)
     frame_end_without(out, begin, 0);
 }
 
-void frame_end_without(struct buf *out, size_t begin, size_t absent)
+INLINES_ALL void frame_end_without(struct buf *out, size_t begin, size_t absent)
 {
     size_t size;
 

@@ -3,6 +3,7 @@
 #include "dist/signal.h"
 
 #include "base/ensure.h"
+#include "base/inline.h"
 #include "dist/control.h"
 #include "dist/flags.h"
 #include "dist/frame.h"
@@ -11,8 +12,8 @@
 
 enum { PID_NUMBERS_SIZE = 12 }; /* id, serial, creation: the end of a pid */
 
-void signal_put_pid(const struct inbox *inbox, uint32_t id, uint32_t serial,
-                    struct buf *out)
+INLINES_ALL void signal_put_pid(const struct inbox *inbox, uint32_t id,
+                                uint32_t serial, struct buf *out)
 {
     struct etf_pid pid = {.node = inbox->node,
                           .id = id,
@@ -152,10 +153,11 @@ size_t signal_begin_exit(const struct inbox *inbox,
     return begin;
 }
 
-size_t signal_begin_down(const struct inbox *inbox,
-                         const struct inbox_peer *peer,
-                         const struct signal_from *from, struct bytes to,
-                         struct bytes reference, struct buf *out)
+INLINES_ALL size_t signal_begin_down(const struct inbox *inbox,
+                                     const struct inbox_peer *peer,
+                                     const struct signal_from *from,
+                                     struct bytes to, struct bytes reference,
+                                     struct buf *out)
 {
     size_t begin = begin_reasoned(peer, CONTROL_MONITOR_P_EXIT,
                                   CONTROL_PAYLOAD_MONITOR_P_EXIT, 5, out);

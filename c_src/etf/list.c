@@ -2,6 +2,7 @@
  * Iterates over a proper list in any encoding: NIL, bytes (STRING), elements
  * with a tail (LIST), or several of these, since a tail may be any of them. */
 #include "base/ensure.h"
+#include "base/inline.h"
 #include "etf/reader.h"
 #include "etf/wire.h"
 
@@ -68,7 +69,7 @@ static int read_element(const struct etf_list *list, struct bytes *ret_raw)
     return 0;
 }
 
-int etf_list_next(struct etf_list *list, bool *ret_more)
+INLINES_ALL int etf_list_next(struct etf_list *list, bool *ret_more)
 {
     struct bytes raw;
     int rv;

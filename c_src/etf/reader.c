@@ -4,6 +4,7 @@
 #include "etf/reader.h"
 
 #include "base/ensure.h"
+#include "base/inline.h"
 #include "etf/utf8.h"
 #include "etf/wire.h"
 
@@ -93,7 +94,7 @@ int etf_read_atom(struct etf_reader *reader, struct bytes *ret_name)
     return rv;
 }
 
-bool etf_take_atom(struct etf_reader *reader, const char *name)
+INLINES_ALL bool etf_take_atom(struct etf_reader *reader, const char *name)
 {
     struct cursor cursor = reader->cursor;
     struct bytes actual;

@@ -10,6 +10,7 @@
 #include "etf/validate.h"
 
 #include "base/ensure.h"
+#include "base/inline.h"
 #include "etf/reader.h"
 #include "etf/validate_leaf.h"
 #include "etf/wire.h"
@@ -307,10 +308,6 @@ static int close_frames(const struct scan *scan)
     }
     return 0;
 }
-
-/* Every frame passes such a function. Left to the compiler, the inlining in it
- * would depend on the size of the rest of the program. */
-#define INLINES_ALL __attribute__((flatten))
 
 /* Validates elements until the end of the term or of `work`. */
 INLINES_ALL static int scan_elements(struct scan *scan, size_t work)

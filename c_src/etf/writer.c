@@ -5,6 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/inline.h"
 #include "etf/limits.h"
 #include "etf/reader.h"
 #include "etf/utf8.h"
@@ -128,7 +129,7 @@ void etf_put_double(struct buf *buf, double value)
     ENCODE(buf, NUMBER_SIZE_MAX, ei_encode_double, value);
 }
 
-void etf_put_binary(struct buf *buf, struct bytes bytes)
+INLINES_ALL void etf_put_binary(struct buf *buf, struct bytes bytes)
 {
     const void *data = bytes.size == 0 ? "" : (const void *)bytes.data;
 
