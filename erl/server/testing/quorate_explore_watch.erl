@@ -232,7 +232,7 @@ caller(Dictionary, #watch{members = Members, parents = Parents}) ->
         _ -> none
     end.
 
-%% `still': only a member can wake the process. `busy': it will continue by itself. `unknown': it is
+%% `still': only a member can wake the process. `busy': it needs no message. `unknown': it is
 %% in a `receive' of other code. The test's own `receive' is still, since it usually waits for what
 %% the scheduler is holding back.
 judge(Pid, Place, #watch{callees = Callees, members = Members} = Watch) ->
