@@ -17,6 +17,33 @@ THE RULES
 ASSUMED  Within `adopt_after`, a cluster that reaches the database sends a heartbeat. One that
          reaches neither the database nor the new cluster keeps running, but can't save.
 
+With `postgres_failover` any member may take over, and `peers` is not asked. Two further models
+have those rules. Cuts between nodes, cuts from the database and frozen nodes need no steps of
+their own there: time passes freely, and each other step may be late or never happen. The log may
+renew any lease at any time, as a majority that returns would.
+
+THE RULES ON LEASES (model `leases`)
+  record    Each beat records how long a successor must wait. That time shrinks no faster than
+            time passes.
+  limit     No lease ends later than that time after the sending of the last acknowledged beat.
+            A follower counts from the sending of its last read that lacked the beat.
+  log       The limit is in the log, and so binds a member without the setting too.
+  absent    A lease doesn't wait for a member that is down.
+  wait      A successor waits for the longer of the recorded time and its own.
+  release   The log records a release only while no worker has a lease, and grants none
+            afterwards. Then the beat says so, and a successor doesn't wait. The log grants
+            leases again after a later beat has withdrawn that.
+
+THE RULES ON EVIDENCE (model `evidence`)
+  obstacle  The record says if a state is on the members. Nobody takes over then.
+  object    A survivor that sees that the database has gone back doesn't take over, and says so
+            in the record, which stops new nodes too.
+  first     A member sets its files aside only after it has fenced, or has seen a later owner.
+            An owner from a database that has gone back is not a later owner.
+  one       Only the member whose fence is the last one can claim the rows.
+
+ASSUMED  Clocks run at the same rate. A worker's own clock ends its lease.
+
 Run: adoption.py [NAME ...]
 """
 import sys
@@ -102,7 +129,176 @@ def wrong(state, broken):
     return state.problem
 
 
+# --- postgres_failover: leases -----------------------------------------------------------------
+
+LONG, SHORT, TERM = 3, 2, 1  # waits that a leader may want, and the length of a lease
+OWN_WAIT = 1                 # the successor's setting
+
+
+class Timed(NamedTuple):
+    is_follower: bool         # the member that grants the lease
+    wait: int = LONG          # in the record
+    age: int = 0              # of the record
+    is_marked: bool = False   # the record says that the cluster has released the rows
+    is_fenced: bool = False
+    is_released: bool = False  # in the log
+    flight: tuple = None      # a beat: its age, and the recorded wait once it is committed
+    read_age: int = 0         # of the follower's last read
+    has_news: bool = False    # there was a beat after that read
+    limit: int = 0            # what is left of the time in which leases must end
+    lease: int = 0
+    is_down: bool = False     # the member
+    still: int = None         # for which the successor has watched this beat
+
+
+def tick(s, broken):
+    def older(age):
+        return None if age is None else min(age + 1, LONG)
+
+    waits = s.is_down and broken == "a lease waits for its member"
+    return s._replace(age=older(s.age), read_age=older(s.read_age), still=older(s.still),
+                      flight=s.flight and (older(s.flight[0]), s.flight[1]),
+                      limit=max(0, s.limit - 1), lease=s.lease if waits else max(0, s.lease - 1))
+
+
+def commits(s, broken):
+    for wanted in (LONG, SHORT):
+        wait = wanted if broken == "the wait shrinks at once" else max(wanted, s.wait - s.age)
+        for is_marked in {False, s.is_released}:
+            keeps = s.is_marked and broken == "the mark outlives its beat"
+            yield f"a beat is committed, with the wait {wait}", s._replace(
+                wait=wait, age=0, is_marked=is_marked or keeps, still=None, has_news=True,
+                flight=(s.flight[0], wait))
+
+
+def leader_steps(s, broken):
+    if s.flight is None:
+        yield "the leader sends a beat", s._replace(flight=(0, None))
+        return
+    age, wait = s.flight
+    if wait is None and not s.is_fenced:
+        yield from commits(s, broken)
+    elif wait is None:
+        limit = s.wait if broken == "a refused beat counts" else s.limit
+        yield "the beat is refused", s._replace(flight=None, limit=limit)
+    else:
+        since = 0 if broken == "counts from the answer" else age
+        limit = s.limit if s.is_follower else max(s.limit, wait - since)
+        yield "the leader gets the answer", s._replace(flight=None, limit=limit)
+        if s.is_released and (not s.is_marked or broken == "the mark outlives its beat"):
+            yield "the log grants leases again", s._replace(flight=None, limit=limit,
+                                                            is_released=False)
+
+
+def member_steps(s, broken):
+    if s.is_follower and not s.is_fenced:
+        since = 0 if broken == "counts from the read" else s.read_age
+        limit = max(s.limit, s.wait - since) if s.has_news else s.limit
+        yield "the follower reads", s._replace(limit=limit, read_age=0, has_news=False)
+    is_free = broken == "no limit on leases" or (
+        s.is_follower and broken == "only the setting binds")
+    if (is_free or s.limit >= TERM) and (not s.is_released or broken == "grants after a release"):
+        yield "the member renews the lease", s._replace(lease=TERM)
+    if s.flight is None and (s.lease == 0 or broken == "releases despite a lease"):
+        yield "the log records a release", s._replace(is_released=True)
+
+
+def timed_steps(s, broken):
+    yield "time passes", tick(s, broken)
+    yield "the member exits or starts", s._replace(is_down=not s.is_down, limit=0, read_age=LONG)
+    yield from leader_steps(s, broken)
+    if not s.is_down:
+        yield from member_steps(s, broken)
+    if s.is_fenced:
+        return
+    if s.still is None:
+        yield "a successor reads", s._replace(still=0)
+    wait = OWN_WAIT if broken == "waits only its own time" else max(OWN_WAIT, s.wait)
+    if s.still is not None and (s.is_marked or s.still >= wait):
+        yield "the successor fences, and starts the sandboxes", s._replace(is_fenced=True)
+
+
+def timed_wrong(s, broken):
+    return "two live owners" if s.is_fenced and s.lease > 0 else None
+
+
+# --- postgres_failover: evidence ---------------------------------------------------------------
+
+class Row(NamedTuple):
+    owner: str = "old"
+    generation: int = 1
+    obstacle: str = None
+    lacks_commits: bool = False
+
+
+class Evidence(NamedTuple):
+    row: Row = Row()
+    # Two members of the cluster, and a new node: "member", "new", "fenced", "runs", "left".
+    nodes: tuple = ("member", "member", "new")
+    has_local_state: bool = False
+    is_seen: bool = False  # a survivor has noticed the lost commits
+    problem: str = None
+
+
+def become(s, i, phase):
+    return s._replace(nodes=s.nodes[:i] + (phase,) + s.nodes[i + 1:])
+
+
+def survivor_steps(s, i, broken):
+    row = s.row
+    if row.lacks_commits and row.generation <= 1 and not s.is_seen:
+        obstacle = row.obstacle if broken == "the objection stays private" else "gone back"
+        yield "objects", s._replace(row=row._replace(obstacle=obstacle), is_seen=True)
+    is_later = row.owner != "old" and (row.generation >= 1 or broken == "follows any owner")
+    if is_later or broken == "sets its files aside first":
+        is_alive = row.owner == "old" or row.generation < 1
+        problem = "a member discards the log of the owner" if is_alive else s.problem
+        yield "sets its files aside", become(s, i, "left")._replace(problem=problem)
+
+
+def node_steps(s, i, broken):
+    row, phase = s.row, s.nodes[i]
+    if phase == "member":
+        yield from survivor_steps(s, i, broken)
+    notices = phase == "member" and row.lacks_commits and broken != "compares nothing"
+    is_free = row.obstacle is None or (row.obstacle, broken) == ("local", "ignores local states")
+    if phase in ("member", "new", "left") and is_free and not notices and row.generation < 2:
+        problem = s.problem
+        if s.has_local_state:
+            problem = "a state on the members is lost"
+        elif row.lacks_commits and (s.is_seen or phase == "member"):
+            problem = "a survivor knew of lost commits"
+        yield "fences", become(s, i, "fenced")._replace(row=row._replace(owner=i), problem=problem)
+    if phase == "fenced" and (row.owner == i or broken == "claims after any fence"):
+        yield "claims", become(s, i, "runs")._replace(row=Row(i, 2))
+
+
+def evidence_steps(s, broken):
+    if s.row == Row():
+        yield "a state is on the members", s._replace(has_local_state=True,
+                                                      row=Row(obstacle="local"))
+        yield "the database loses commits", s._replace(row=Row(lacks_commits=True))
+        yield "it goes back to an earlier owner", s._replace(row=Row("older", 0, None, True))
+    for i in range(len(s.nodes)):
+        for name, after in node_steps(s, i, broken):
+            yield f"node {i} {name}", after
+
+
+def evidence_wrong(s, broken):
+    return "two successors run" if s.nodes.count("runs") > 1 else s.problem
+
+
 if __name__ == "__main__":
-    sys.exit(main(("adoption", State(), steps, wrong, (
-        "creates before it has read", "an outage counts as silence", "peers is not asked",
-        "fences any owner", "a fenced cluster keeps running"))))
+    sys.exit(main(
+        ("adoption", State(), steps, wrong, (
+            "creates before it has read", "an outage counts as silence", "peers is not asked",
+            "fences any owner", "a fenced cluster keeps running")),
+        ("leases", Timed(is_follower=False), timed_steps, timed_wrong, (
+            "no limit on leases", "counts from the answer", "a refused beat counts",
+            "a lease waits for its member", "waits only its own time", "the wait shrinks at once",
+            "releases despite a lease", "grants after a release", "the mark outlives its beat")),
+        ("leases of a follower", Timed(is_follower=True), timed_steps, timed_wrong, (
+            "counts from the read", "only the setting binds")),
+        ("evidence", Evidence(), evidence_steps, evidence_wrong, (
+            "ignores local states", "compares nothing", "the objection stays private",
+            "sets its files aside first", "follows any owner", "claims after any fence"))))
