@@ -106,6 +106,9 @@ static const struct advice general[] = {
      "the member can't use PostgreSQL; `quorate store status` shows why"},
     {"badarg", "no_postgres", CLI_EXIT_CONFIG,
      "the leader has no PostgreSQL URL; give all members postgres_url_file"},
+    {"badarg", "postgres_failover", CLI_EXIT_CONFIG,
+     "a takeover would lose states on the members; first remove "
+     "postgres_failover from all members"},
     {"not_connected", "", CLI_EXIT_CONFIG,
      "this member doesn't reach PostgreSQL; run `quorate store status` on it"},
     {"not_suspect", NULL, CLI_EXIT_CONFIG,

@@ -193,6 +193,7 @@ static void put_result(const struct verify_show *show,
     pair_u64(&map, "provisional", counts->provisional);
     pair_u64(&map, "clusters", counts->clusters);
     pair_u64(&map, "taken_over", counts->taken_over);
+    pair_u64(&map, "postgres_takeovers", counts->succeeded);
     inner = pair_map(&map, "proven");
     for (int i = 0; i < PROOF_BASES; i++) {
         pair_u64(&inner, proof_basis_name((enum proof_basis)i),
@@ -282,6 +283,10 @@ static void put_people(const struct verify_show *show,
                    "%" PRIu64 " clusters, of which %" PRIu64
                    " merged into another cluster\n",
                    counts->clusters, counts->taken_over);
+    }
+    if (counts->succeeded > 0) {
+        buf_printf(text, "%" PRIu64 " takeovers through PostgreSQL\n",
+                   counts->succeeded);
     }
     if (counts->kept > 0) {
         buf_printf(text, "%" PRIu64 " states are on a majority of disks\n",

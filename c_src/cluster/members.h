@@ -41,7 +41,8 @@ enum member_flag {
     MEMBER_UNCOVERED = 128,
     /* Its copy of the states has failed, and not succeeded since. From cluster
      * version 7. */
-    MEMBER_CANNOT_COPY = 256
+    MEMBER_CANNOT_COPY = 256,
+    MEMBER_FAILS_OVER = 512 /* it has `postgres_failover` */
 };
 
 struct member {

@@ -6,7 +6,8 @@
  *
  * Each step names the generation that its proposer has seen, so a step that is
  * late or repeated changes nothing. An adoption counts as a restore: nothing is
- * created or placed until it ends. */
+ * created or placed until it ends. SUCCEED is the ADOPT_BEGIN of a takeover
+ * under the rule on leases (node/postgres/lease_rule.c). */
 #include "base/ascii.h"
 #include "base/err.h"
 #include "command/apply.h"
@@ -56,7 +57,9 @@ static void end_adoption(struct apply *apply)
     if (machine->database.is_adopting) {
         machine->database.is_adopting = false;
         machine->backups.phase = BACKUPS_RUNNING;
-        machine->backups.restored_ms = apply->command->database.number;
+        if (machine->database.succeeded_ms == 0) {
+            machine->backups.restored_ms = apply->command->database.number;
+        }
     }
 }
 
@@ -98,6 +101,25 @@ int apply_database(struct apply *apply)
     return 0;
 }
 
+int apply_lease_rule(struct apply *apply)
+{
+    struct database *database = &apply->machine->database;
+    enum lease_rule rule = (enum lease_rule)apply->command->database.rule;
+
+    if (database->key == 0) {
+        return ERR_NOT_FOUND;
+    }
+    if (apply->command->epoch != database->generation) {
+        return ERR_STALE_EPOCH;
+    }
+    if (rule == LEASE_RULE_RELEASED &&
+        registry_count_leases(&apply->machine->registry) > 0) {
+        return ERR_IN_USE;
+    }
+    database->rule = rule;
+    return 0;
+}
+
 /* --- Adoption ------------------------------------------------------------- */
 
 int apply_adopt_begin(struct apply *apply)
@@ -134,6 +156,25 @@ int apply_adopt_begin(struct apply *apply)
                bytes_of_string("postgres"));
     backups->ancestors[0] = step->ancestor;
     backups->ancestor_count = step->ancestor != 0;
+    return 0;
+}
+
+/* The successor continues a cluster that has run, so it waits for no further
+ * members, and `delete_after` doesn't begin again. */
+int apply_succeed(struct apply *apply)
+{
+    const struct command_database *step = &apply->command->database;
+    struct command_machine *machine = apply->machine;
+    int rv = machine->database.key == 0 ? apply_adopt_begin(apply) : ERR_EXISTS;
+
+    if (rv != 0) {
+        return rv;
+    }
+    machine->database.rule = LEASE_RULE_ON;
+    machine->database.succeeded_ms = step->time_ms;
+    machine->backups.restored_ms = step->restored_ms;
+    machine->is_bootstrapped = true;
+    machine->awaited_members = 0;
     return 0;
 }
 

@@ -169,6 +169,9 @@ static const struct field replica_item[] = {
         U8(database.is_synchronous, 0, 1),                                    \
         U64(database.number, 0, UINT64_MAX),                                  \
         U64(database.ancestor, 0, UINT64_MAX)
+#define RULE U8(database.rule, LEASE_RULE_OFF, LEASE_RULE_RELEASED)
+#define SUCCESSION \
+    U64(database.time_ms, 1, INT64_MAX), U64(database.restored_ms, 0, INT64_MAX)
 
 #define OFFERED BYTES(deployment.releases, 1, RELEASE_OFFER_SIZE_MAX)
 #define OFFER_RUN                                            \

@@ -213,16 +213,19 @@ enum database_action {
     DATABASE_ADOPTED,
 };
 
-/* DATABASE ADOPT_BEGIN: see struct database. */
+/* DATABASE ADOPT_BEGIN SUCCEED LEASE_RULE: see struct database. */
 struct command_database {
     uint64_t key;
     uint64_t owner;
     uint64_t system;
     /* NOTE: the beat. ADOPTED: Unix time, ms. ADOPT_BEGIN: the former owner. */
     uint64_t number;
-    uint64_t ancestor; /* ADOPT_BEGIN: id of the lost cluster, or 0 */
+    uint64_t ancestor;    /* ADOPT_BEGIN: id of the lost cluster, or 0 */
+    uint64_t time_ms;     /* SUCCEED: Unix time */
+    uint64_t restored_ms; /* SUCCEED: the predecessor's; see struct backups */
     uint32_t timeline;
     uint8_t is_synchronous;
+    uint8_t rule;   /* enum lease_rule */
     uint8_t action; /* enum database_action */
 };
 

@@ -212,6 +212,11 @@
     /* A step about states whose entries are lost. */                          \
     ROW(KEPT_STATES, 87, 6, kept_states, (EPOCH, KEPT_STEP), NOTHING, CHANGES) \
     /* A quarantined sandbox is to run once more. */                           \
-    ROW(TRIAL, 88, 6, trial, (ID, EPOCH), SANDBOX, CHANGES)
+    ROW(TRIAL, 88, 6, trial, (ID, EPOCH), SANDBOX, CHANGES)                    \
+    /* Whether leases depend on the beat, in the generation EPOCH. */          \
+    ROW(LEASE_RULE, 89, 7, lease_rule, (EPOCH, RULE), NOTHING, ENDS)           \
+    /* ADOPT_BEGIN of a cluster that has taken over under that rule. */        \
+    ROW(SUCCEED, 90, 7, succeed, (EPOCH, DATABASE_STEP, SUCCESSION), NOTHING,  \
+        CHANGES)
 
 #endif

@@ -54,6 +54,12 @@ static inline bool mode_is_adopting(const struct command_machine *machine)
     return machine->database.is_adopting;
 }
 
+/* It has taken over from an earlier cluster, by `postgres_failover`. */
+static inline bool mode_is_successor(const struct command_machine *machine)
+{
+    return machine->database.succeeded_ms != 0;
+}
+
 /* Returns whether sandboxes may get owners: the cluster is not stopped for a
  * merge or a final backup, and is not being restored. */
 static inline bool mode_may_place(const struct command_machine *machine)

@@ -92,6 +92,12 @@ static const struct field missed_from_fields[] = {
     {0},
 };
 
+static const struct field lease_rule_fields[] = {
+    FIELD_U8_IN(command_machine, database.rule, 0, LEASE_RULE_RELEASED),
+    FIELD_U64(command_machine, database.succeeded_ms),
+    {0},
+};
+
 static void put_releases(const struct command_machine *machine,
                          struct buf *bytes, const void *item)
 {
@@ -184,7 +190,8 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
         .take = take_takeover)                                            \
     ROW(115, sizeof(struct backups_repositories),                         \
         .fields = repositories_fields)                                    \
-    ROW(140, 8, .fields = missed_from_fields)
+    ROW(140, 8, .fields = missed_from_fields)                             \
+    ROW(170, 9, .fields = lease_rule_fields)
 
 #define AS_EXTRA(tag, size_max, ...) {tag, __VA_ARGS__},
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};

@@ -67,6 +67,7 @@ enum journal_type {
     JOURNAL_DEATH = 35, /* all processes of a worker's run have ended */
     JOURNAL_KILLED = 36,
     JOURNAL_PLACED = 37, /* the leader's choice of a worker, with its reason */
+    JOURNAL_SUCCEEDED = 38, /* this cluster has taken over from `other` */
 
     /* Records about states. */
     JOURNAL_ACCEPTED = 48,     /* by this replica */

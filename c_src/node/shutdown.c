@@ -7,12 +7,14 @@
  * replicas (cluster/voter_plan.h). An Erlang node announces at SIGTERM, and
  * asks its member to exit after its applications have stopped. The last steps
  * save the others seconds: the member gives back the leases of workers that
- * have ended, and transfers the leadership. */
+ * have ended, and transfers the leadership. With `postgres_failover`, the last
+ * member releases the database. */
 
 #include "cluster/descriptor.h"
 #include "node/consensus/consensus.h"
 #include "node/internal.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 #include "node/states/states.h"
 #include "node/workers/agents.h"
 #include "registry/evicted.h"
@@ -319,7 +321,8 @@ void shutdown_turn(struct node *node)
     }
     if (stopping->due_ms != 0 &&
         (node->now_ms >= stopping->due_ms || !consensus_has_quorum(node) ||
-         (!has_more_to_give_back(node) && !is_to_step_down(node)))) {
+         (!has_more_to_give_back(node) && !postgres_is_handing_over(node) &&
+          !is_to_step_down(node)))) {
         end(node);
     } else if (may_exit &&
                node->lifecycle->tick_due_ms > node->now_ms + LOOK_AGAIN_MS) {

@@ -15,6 +15,7 @@
 #include "node/internal.h"
 #include "node/links/secrets.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -121,6 +122,7 @@ void supervisor_tick(struct node *node)
     if (node->own_worker != OWN_WORKER_ELSEWHERE || !node->is_ready ||
         node->is_leaving || !node->self->is_expected ||
         membership_is_outdated(node) || !consensus_has_quorum(node) ||
+        !postgres_allows_lease(node, NULL) ||
         node->machine.applied_index < consensus_commit_index(node) ||
         node->now_ms < supervisor->invite_ms) {
         return;

@@ -20,6 +20,13 @@
 
 enum state_store { STORE_ANY, STORE_MEMBERS, STORE_POSTGRES };
 
+/* Whether leases depend on the beat in the database (`postgres_failover`). */
+enum lease_rule {
+    LEASE_RULE_OFF,
+    LEASE_RULE_ON,
+    LEASE_RULE_RELEASED, /* no worker has a lease, and none gets a lease */
+};
+
 struct database_server {
     uint64_t system;     /* its system identifier */
     uint32_t timeline;   /* grows with each promotion */
@@ -45,6 +52,9 @@ struct database {
     /* The first epoch that this log may have missed, until a recovery has
      * adopted the sandboxes from then; else 0. Since cluster version 6. */
     uint64_t missed_from;
+    /* These two since cluster version 7. */
+    enum lease_rule rule;
+    uint64_t succeeded_ms; /* Unix time of this cluster's takeover; 0: none */
 };
 
 /* Returns whether a sandbox may have been created in the part of the log that a

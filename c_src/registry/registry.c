@@ -383,3 +383,15 @@ void registry_check(const struct registry *registry)
     }
     ensure(named_count == registry->names.count);
 }
+
+uint64_t registry_count_leases(const struct registry *registry)
+{
+    const struct worker *worker;
+    size_t position = 0;
+    uint64_t count = 0;
+
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        count += worker->lease != 0;
+    }
+    return count;
+}

@@ -283,6 +283,9 @@ enum sandbox_mode registry_mode_of(struct bytes options);
 
 /* Return the names of the atoms; static texts. */
 const char *registry_mode_name(enum sandbox_mode mode);
+
+/* Returns the number of workers that have a lease. */
+uint64_t registry_count_leases(const struct registry *registry);
 const char *registry_serves_name(enum worker_serves serves);
 const char *registry_standing_name(enum worker_standing standing);
 

@@ -10,6 +10,8 @@
 /* Largest difference between the rates of two clocks (docs/guarantees.md). */
 enum { CLOCK_DRIFT_PERCENT = 1 };
 
+enum { FAILOVER_ADOPT_AFTER_MS = 15000 };
+
 /* Finds this member in the list of members; or returns NULL. */
 static const struct settings_member *find_self(const struct settings *settings)
 {
@@ -248,6 +250,44 @@ static int check_times(const struct settings *settings, struct buf *error)
     return 0;
 }
 
+static bool is_default(const struct settings *settings, const char *name)
+{
+    size_t count;
+    const struct setting *schema = settings_schema(&count);
+
+    return settings->origins[settings_find(bytes_of_string(name)) - schema] ==
+           SETTINGS_DEFAULT;
+}
+
+/* Sets the defaults that follow from `postgres_failover`, and checks the rest.
+ * Only an Erlang node can lead its member to the successor of its cluster. */
+static int check_failover(struct settings *settings, struct buf *error)
+{
+    const char *need = NULL;
+
+    if (is_default(settings, "state_store")) {
+        settings->state_store = SETTINGS_STORE_POSTGRES;
+    }
+    if (is_default(settings, "adopt_after_ms")) {
+        settings->adopt_after_ms = FAILOVER_ADOPT_AFTER_MS;
+    }
+    if (settings->state_store != SETTINGS_STORE_POSTGRES) {
+        need = "all states in PostgreSQL; set state_store to postgres";
+    } else if (settings->adopt_after_ms == 0) {
+        need = "a time after which a node takes over; remove adopt_after, or "
+               "give a time above 0";
+    } else if (!settings->supervised || settings->voters == 0 ||
+               settings->member_count > 0 || settings->join_count > 0) {
+        need = "embedded members that form their cluster automatically, "
+               "without `members` and `join`";
+    }
+    if (need != NULL) {
+        buf_printf(error, "postgres_failover needs %s", need);
+        return ERR_BADARG;
+    }
+    return 0;
+}
+
 int settings_check(struct settings *settings, struct buf *error)
 {
     const struct settings_member *self = find_self(settings);
@@ -285,6 +325,9 @@ int settings_check(struct settings *settings, struct buf *error)
     }
     if (rv == 0) {
         rv = check_times(settings, error);
+    }
+    if (rv == 0 && settings->postgres_failover) {
+        rv = check_failover(settings, error);
     }
     return rv;
 }

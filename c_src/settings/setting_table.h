@@ -305,7 +305,12 @@
           "adopt a cluster this long silent; 0: never",                        \
           "a held cluster [adopts the states](postgres-recovery.md) once "     \
           "it has seen no heartbeat of the earlier cluster for this time; 0: " \
-          "never")                                                             \
+          "never; 15 s with `postgres_failover`")                              \
+    VALUE(BOOL, postgres_failover, START, "false", 0, 0,                       \
+          "any node that reaches PostgreSQL can take over",                    \
+          "whether [any one node](one-or-two-nodes.md) that reaches the "      \
+          "database takes over when its cluster is gone; sandboxes then stop " \
+          "during a long outage of the database")                              \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
           "size limit of all states on disk; a multiple of 4 KiB")             \

@@ -72,6 +72,7 @@ struct proof_counts {
     uint64_t runs;
     uint64_t clusters;
     uint64_t taken_over; /* clusters that merged into another one */
+    uint64_t succeeded;  /* clusters that took over through PostgreSQL */
     uint64_t sandboxes;  /* of all clusters */
     uint64_t claims;     /* ownerships granted */
     uint64_t intervals;  /* times of sandboxes on workers */

@@ -280,6 +280,11 @@ static void check_pair(struct proof *proof, const struct proof_span *before,
         break;
     case PROOF_UNKNOWN:
         finding.kind = PROOF_UNDECIDED;
+        if (before->subject->cluster->successor != NULL &&
+            before->subject != after->subject) {
+            finding.reason = "the second owner began after a takeover through "
+                             "PostgreSQL, whose wait is in no journal";
+        }
         break;
     }
     if (is_one_journal(before, after) ||
@@ -344,23 +349,27 @@ static bool check_outlived(struct proof *proof, const struct proof_span *span)
 }
 
 /* Checks the owners in a cluster that merged into another one: all had ended
- * by then, and the last one also before the next one began over there. */
+ * by then, and the last one also before the next one began over there. After a
+ * takeover through PostgreSQL only the latter is checked. */
 static void check_last_owners(struct proof *proof,
                               const struct proof_subject *subject,
                               const struct proof_span *last,
                               const struct proof_span *strict)
 {
-    const struct proof_span *next = proof_next_owner(proof, subject);
+    const struct proof_span *next;
     bool is_over = true;
 
     if (subject->cluster->target == NULL) {
-        return;
-    }
-    LIST_FOREACH (item, &subject->spans) {
-        const struct proof_span *span =
-            LIST_ENTRY(item, struct proof_span, link);
+        next = proof_owner_in_successor(proof, subject);
+    } else {
+        next = proof_next_owner(proof, subject);
+        LIST_FOREACH (item, &subject->spans) {
+            const struct proof_span *span =
+                LIST_ENTRY(item, struct proof_span, link);
 
-        is_over = (span->epoch == 0 || check_outlived(proof, span)) && is_over;
+            is_over =
+                (span->epoch == 0 || check_outlived(proof, span)) && is_over;
+        }
     }
     if (is_over && last != NULL && next != NULL) {
         check_pair(proof, last, next, true);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Which cluster a record belongs to, and clusters that merge into others. */
+ * Which cluster a record belongs to, and clusters that merge into others or are
+ * taken over. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
@@ -93,6 +94,7 @@ void proof_count_clusters(struct proof *proof)
     while ((cluster = map_next(&proof->clusters, &at)) != NULL) {
         proof->counts.clusters += cluster->is_seen;
         proof->counts.taken_over += cluster->is_seen && cluster->target != NULL;
+        proof->counts.succeeded += cluster->successor != NULL;
     }
 }
 
@@ -245,6 +247,41 @@ const struct proof_span *proof_next_owner(const struct proof *proof,
 
         next = there == NULL ? NULL : first_after(there, cluster->admitted);
         cluster = cluster->target;
+    }
+    return next;
+}
+
+/* --- Takeovers through PostgreSQL ----------------------------------------- */
+
+int proof_add_takeover(struct proof *proof, const struct journal_record *record)
+{
+    struct proof_cluster *predecessor = get(proof, record->other);
+
+    if (predecessor == NULL) {
+        return ERR_NOMEM;
+    }
+    for (const struct proof_cluster *later = proof->run->cluster; later != NULL;
+         later = later->successor) {
+        if (later == predecessor) {
+            return ERR_MALFORMED;
+        }
+    }
+    predecessor->successor = proof->run->cluster;
+    return 0;
+}
+
+const struct proof_span *
+proof_owner_in_successor(const struct proof *proof,
+                         const struct proof_subject *subject)
+{
+    const struct proof_span *next = NULL;
+
+    for (const struct proof_cluster *later = subject->cluster->successor;
+         next == NULL && later != NULL; later = later->successor) {
+        const struct proof_subject *there =
+            proof_find_subject(proof, later, subject->id);
+
+        next = there == NULL ? NULL : first_after(there, 0);
     }
     return next;
 }

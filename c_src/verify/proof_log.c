@@ -279,6 +279,8 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     case JOURNAL_REMAINED:
     case JOURNAL_STOPPED:
         return proof_add_merge(proof, record, place);
+    case JOURNAL_SUCCEEDED:
+        return proof_add_takeover(proof, record);
     case JOURNAL_IMPORTED:
     case JOURNAL_ACCEPTED:
     case JOURNAL_PROMISED:

@@ -29,6 +29,8 @@ struct proof_cluster {
     const struct proof_cluster *target;
     uint64_t admitted;      /* entry of the host's log */
     struct list admissions; /* struct proof_order: when it was applied */
+    /* The one that has taken over from it through PostgreSQL; NULL: none. */
+    const struct proof_cluster *successor;
 };
 
 /* Returns the entry by which a cluster had ended permanently; 0: not read. */
@@ -287,6 +289,14 @@ void proof_count_clusters(struct proof *proof);
  * another one. NULL: none. */
 const struct proof_span *proof_next_owner(const struct proof *proof,
                                           const struct proof_subject *subject);
+
+/* Adds the record of a takeover through PostgreSQL; and returns the first owner
+ * of a sandbox after such takeovers, or NULL. */
+int proof_add_takeover(struct proof *proof,
+                       const struct journal_record *record) MUST_USE;
+const struct proof_span *
+proof_owner_in_successor(const struct proof *proof,
+                         const struct proof_subject *subject);
 
 /* proof_worker.c: adds a record of a worker. */
 int proof_add_worker(struct proof *proof, const struct journal_record *record,

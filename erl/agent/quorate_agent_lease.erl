@@ -112,6 +112,7 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              capacity => State#state.capacity, os => State#state.os,
              running => quorate_sandbox_table:running(Table),
              provisional => quorate_sandbox_table:provisional(Table),
+             limited_leases => true,
              surveys => true, chains => true, periodic_timers => true, config => true,
              job_options => true, job_states => true, serves => State#state.serves,
              zone => State#state.zone},

@@ -30,7 +30,8 @@
 %% A member that is the only one of its cluster, and is run by this node, may need longer to
 %% restart than the lease lasts. Nobody can end the lease while that member is down, so the
 %% lease waits (`absent'), from the exit until the member leads again. Then it lasts as if it
-%% had been renewed at that moment.
+%% had been renewed at that moment. A `limited' lease never waits, since another node may take
+%% over through the database.
 -module(quorate_lease).
 
 -export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
@@ -70,6 +71,7 @@
          interval = ?ATTACH_RETRY_MS :: pos_integer(),
          until = infinity :: clock() | infinity, % infinity: holds no lease
          absent = no :: no | starts | ready,  % the only member is down, so the lease waits
+         is_limited = false :: boolean(),
          heard = 0 :: clock(),             % the member's last sign of life
          next :: clock() | infinity}).     % when to send the next message
 
@@ -192,7 +194,8 @@ on(leave, _, #lease{phase = attached, member = Member, incarnation = I} = Lease)
     {[{detach, Member, I}],
      Lease#lease{phase = left, id = undefined, home = undefined, until = infinity,
                  absent = no, next = infinity}};
-on({member_exited, Member}, _, #lease{home = Member, members = [Member]} = Lease) ->
+on({member_exited, Member}, _,
+   #lease{home = Member, members = [Member], is_limited = false} = Lease) ->
     {[], Lease#lease{absent = starts}};
 on({member_failed, _}, _, Lease) ->
     {[], Lease#lease{absent = no}};
@@ -228,7 +231,8 @@ on({renewed, #{lease := Id, clock := Clock} = Body}, Now, #lease{id = Id} = Leas
                   #{names := Updates} -> [{names, Updates, Clock + Lease#lease.ttl}];
                   #{} -> []
               end,
-    {Actions, Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until), heard = Now}};
+    {Actions, Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until), heard = Now,
+                          is_limited = is_map_key(limited, Body)}};
 on({members, #{incarnation := I, members := Members} = Body}, Now,
    #lease{incarnation = I, phase = attached, own = Own, member = Member} = Lease) ->
     Known = order(Own, Member, Members, []),
@@ -319,7 +323,7 @@ attached(Body, Now, Lease) ->
                          cluster = maps:get(cluster, Body, 0),
                          floor = floor(Id, Lease), interval = Interval,
                          until = later(Clock + Ttl, Lease#lease.until), absent = no,
-                         heard = Now, next = Next}};
+                         is_limited = is_map_key(limited, Body), heard = Now, next = Next}};
         _ ->
             {[], Lease}
     end.

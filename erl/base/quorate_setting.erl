@@ -66,6 +66,7 @@ kind(peers) -> {list, text};
 kind(peers_timeout) -> milliseconds;
 kind(size) -> size;
 kind(await_replicas) -> boolean;
+kind(postgres_failover) -> boolean;
 kind(on_stop) -> {word, [auto, stay, leave]};
 kind(stop_timeout) -> milliseconds;
 kind(adopt_after) -> milliseconds;

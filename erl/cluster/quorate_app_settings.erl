@@ -27,6 +27,7 @@
 %%   state_store  members or postgres: where new sandboxes keep their states
 %%   postgres_durability  server, or service: a managed service keeps all commits
 %%   adopt_after  ms without a heartbeat, after which a new cluster adopts an earlier one's states
+%%   postgres_failover  true: any one node that reaches the database takes over
 %%   cluster      its name: only clusters with the same name merge
 %%   cluster_size  a new cluster creates nothing before it has this many nodes
 %%   found        false: the embedded member joins a cluster, and never bootstraps
@@ -63,14 +64,15 @@
                   stop_timeout, isolation, releases, time_zone_database]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
-                  state_store]).
+                  state_store, postgres_failover]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
          await_replicas,
-         on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability]).
+         on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability,
+         postgres_failover]).
 -define(SIZE_MAX, 1000).
 -define(ZONE_SIZE_MAX, 255).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name, optional]).
@@ -336,6 +338,10 @@ with_store(#{postgres_durability := By} = Settings, Own) when By =:= server; By 
                add_option(postgres_durability, By, Own));
 with_store(#{postgres_durability := Other}, _) ->
     invalid("postgres_durability is server or service, not ~0tp", [Other]);
+with_store(#{postgres_failover := IsOn} = Settings, Own) when is_boolean(IsOn) ->
+    with_store(maps:remove(postgres_failover, Settings), add_option(postgres_failover, IsOn, Own));
+with_store(#{postgres_failover := Other}, _) ->
+    invalid("postgres_failover is true or false, not ~0tp", [Other]);
 with_store(#{state_store := Store}, Own) when Store =:= members; Store =:= postgres ->
     add_option(state_store, Store, Own);
 with_store(#{state_store := Other}, _) ->

@@ -92,6 +92,7 @@ init(Member) ->
 -spec handle_continue(started, #state{}) -> {noreply, #state{}}.
 handle_continue(started, #state{member = #{name := Name}} = State) ->
     ok = quorate_agent:member_ready(Name),
+    ok = quorate_neighbours:member_ready(),
     ok = tell_stopping(State),
     {noreply, State}.
 

@@ -26,6 +26,9 @@
 %%
 %% An empty source without other members or workers copies nothing, and the target keeps no
 %% record of it. That is how most new nodes join.
+%%
+%% With `postgres_failover', a cluster whose states another cluster has taken over has nothing to
+%% copy either. Each of its members joins that successor.
 -module(quorate_merge).
 
 -export([decide/2, rank/1, for_peers/1, look/1, is_look/1, has_rules/1, reach/1]).
@@ -54,6 +57,9 @@
                   members => non_neg_integer(),
                   ancestors => [binary()], % clusters whose backup it was restored from
                   recovered_from => [binary()], % its ids before recoveries
+                  %% With `postgres_failover': its rows, and what the rule on leases allows.
+                  failover => #{key | generation := non_neg_integer(),
+                                state := off | serves | lapsed},
                   %% Added by the node: it was set up by a list of members; it waits for peers.
                   is_listed => boolean(), is_new => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), target := node(), mine := look(), theirs := look(),
@@ -80,6 +86,12 @@
 %% have several voters, and an operator has to decide; or one was restored from the other.
 -spec decide(Ours :: look(), Theirs :: look()) -> decision().
 decide(#{cluster := Same}, #{cluster := Same}) -> same;
+decide(#{failover := _, phase := works}, #{failover := #{state := lapsed}}) -> later;
+decide(#{failover := #{key := Key}} = Mine, #{failover := #{key := Key}} = Other) when Key =/= 0 ->
+    case was_succeeded(Mine, Other) of
+        true -> merges;
+        false -> stays
+    end;
 decide(#{stray := true}, #{cluster := Theirs} = Other) when Theirs =/= none ->
     if_running(Other);
 decide(Mine, Other) ->
@@ -125,7 +137,8 @@ is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Target
                           [Leads, HasGrown, Quorum, IsUnjoined
                            | maps:values(maps:with([is_listed, has_data, may_vote], Look))])
         andalso is_binary(Identity) andalso are_records(Merged)
-        andalso are_binaries(ancestors(Look)) andalso are_binaries(recovered_from(Look));
+        andalso are_binaries(ancestors(Look)) andalso are_binaries(recovered_from(Look))
+        andalso is_failover(maps:get(failover, Look, none));
 is_look(_) ->
     false.
 
@@ -147,9 +160,10 @@ reach(#{member := Member, look := #{identity := Identity}}) ->
 %% source resumes, or the target doesn't answer.
 -spec run(plan()) -> result().
 run(#{mine := #{stray := IsUnjoined} = Mine, theirs := Theirs} = Plan) ->
-    case IsUnjoined orelse was_merged(Mine, Theirs) of
-        true -> follow(Plan);
-        false -> continue(Plan)
+    case {was_succeeded(Mine, Theirs), IsUnjoined orelse was_merged(Mine, Theirs)} of
+        {true, _} -> join(Plan#{mine := Mine#{leads := false}}); % it has no conflict copy to bring
+        {false, true} -> follow(Plan);
+        {false, false} -> continue(Plan)
     end.
 
 %% @doc Resumes a cluster whose merge nobody continues, since this node or its member restarted.
@@ -182,6 +196,19 @@ are_records(Rest) ->
 
 are_binaries([Binary | Others]) when is_binary(Binary) -> are_binaries(Others);
 are_binaries(Rest) -> Rest =:= [].
+
+is_failover(#{key := Key, generation := Generation, state := State}) ->
+    is_integer(Key) andalso is_integer(Generation) andalso is_atom(State);
+is_failover(Other) ->
+    Other =:= none.
+
+%% Whether their cluster has taken over our rows. A member that is cut off from the database
+%% learns it only in this way.
+was_succeeded(#{failover := #{key := Key, generation := Ours, state := lapsed}},
+              #{failover := #{key := Key, generation := Theirs, state := serves}}) ->
+    Theirs > Ours;
+was_succeeded(_, _) ->
+    false.
 
 ancestors(Look) -> maps:get(ancestors, Look, []).
 
@@ -216,6 +243,8 @@ decide_living(#{phase := waits, host := Target}, #{cluster := Theirs} = Other) -
         true -> merges;
         false -> later
     end;
+decide_living(#{failover := #{state := lapsed}}, _) ->
+    later;
 decide_living(Mine, Other) ->
     case share_past(Mine, Other) of
         true -> apart;

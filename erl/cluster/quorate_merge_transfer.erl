@@ -114,7 +114,16 @@ staying(Rows) ->
                            Status =/= stopping],
     [Id || {_, Id} <- lists:sort(Aged)].
 
+rows(#{own := Own, mine := #{failover := _}}) ->
+    %% A held cluster with `postgres_failover' answers no listing.
+    case quorate_call:at(Own, cluster_merger, look, [], ?CALL_MS) of
+        #{has_data := false, failover := #{key := 0}} -> [];
+        _ -> all_rows(Own)
+    end;
 rows(#{own := Own}) ->
+    all_rows(Own).
+
+all_rows(Own) ->
     rows(Own, #{limit => ?PAGE}, ?PAGES_MAX).
 
 rows(_, _, 0) ->

@@ -6,7 +6,7 @@
 -module(quorate_neighbours).
 -behaviour(gen_server).
 
--export([start_link/1]).
+-export([start_link/1, member_ready/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([run/1, seek/2]).
 
@@ -58,6 +58,11 @@
 start_link(Settings) ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, Settings, []).
 
+%% @doc Says that the embedded member has started, maybe in another cluster.
+-spec member_ready() -> ok.
+member_ready() ->
+    gen_server:cast(?MODULE, member_ready).
+
 -spec init(settings()) -> {ok, #state{}}.
 init(#{wait_ms := WaitMs} = Settings) ->
     ok = net_kernel:monitor_nodes(true),
@@ -80,6 +85,8 @@ handle_cast({cluster, Node, #{member := Member, name := Name, look := Look} = In
     end;
 handle_cast(caller_waits, #state{wait = Wait} = State) when Wait =/= over ->
     {noreply, State#state{wait = quorate_bootstrap:caller_waits(Wait, quorate_deadline:now_ms())}};
+handle_cast(member_ready, #state{look = #{failover := _}} = State) ->
+    {noreply, tell_soon(State)};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -131,6 +138,7 @@ tell(#state{settings = #{own := Own, name := Name}} = State) ->
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
                      ok = introduce(Seeing),
+                     ok = follow_member(Own, Look),
                      consider(log_awaited(log_if_alone(wait(review(Seeing)))))
              end,
     arm(delay(State1), State1).
@@ -143,6 +151,8 @@ look(#state{settings = #{own := Own, is_listed := IsListed}, wait = Wait} = Stat
 
 log_if_alone(#state{has_looked = false, wait = over, look = Look} = State) ->
     case Look of
+        #{failover := _} ->
+            ok; % the database holds any other cluster
         #{leads := true, has_grown := false, is_listed := false, awaits := 0} ->
             logger:notice("quorate: until this node is connected to the others, they may run "
                           "sandboxes of the same ids; the setting cluster_size prevents that");
@@ -164,6 +174,8 @@ delay(#state{wait = Wait}) when Wait =/= over ->
     ?TELL_WAITING_MS;
 delay(#state{look = undefined}) ->
     ?TELL_MS; % the member may come back in another cluster
+delay(#state{look = #{failover := #{state := lapsed}}}) ->
+    ?TELL_WAITING_MS; % others wait for this cluster to serve
 delay(#state{active_until = Until, look = Look} = State) ->
     Decisions = lists:usort([Decision || {Decision, _, _} <- discovered(State)]) -- [same],
     IsActive = quorate_deadline:now_ms() < Until orelse has_to_seek(State)
@@ -198,13 +210,27 @@ introduce(#state{settings = #{own := Own}, look = #{quorum := false}} = State) -
 introduce(_) ->
     ok.
 
+%% A successor accepts the workers of its predecessor. A node that has missed several takeovers is
+%% bound to an earlier cluster, so its next lease has to bind it again.
+follow_member(Own, #{cluster := Cluster, failover := #{state := serves}}) ->
+    Bound = quorate_node_table:cluster(),
+    IsOutdated = is_integer(Bound) andalso Bound > 0
+        andalso Bound =/= binary_to_integer(Cluster, 16) andalso not quorate_lease_end:is_ahead(),
+    case IsOutdated of
+        true -> quorate_agent:merged(Bound, Own);
+        false -> ok
+    end;
+follow_member(_, _) ->
+    ok.
+
 %% Internals: the wait for peers
 
 wait(#state{wait = over} = State) ->
     State;
 wait(#state{merge = Merge} = State) ->
     Discovered = discovered(State),
-    HasJoined = [ok || {same, _, Look} <- Discovered, is_established(Look)] =/= [],
+    HasJoined = is_successor(State#state.look)
+        orelse [ok || {same, _, Look} <- Discovered, is_established(Look)] =/= [],
     HasTarget = Merge =/= undefined
         orelse [ok || {Decision, _, Look} <- Discovered,
                       Decision =:= merges orelse is_established(Look)] =/= [],
@@ -213,6 +239,10 @@ wait(#state{merge = Merge} = State) ->
         undefined -> State; % it starts after this process, and would miss the end of the wait
         _ -> step_wait(HasJoined, Facts, State)
     end.
+
+%% The database shows that there is no other cluster, whatever the peers say.
+is_successor(#{failover := #{state := serves}, ancestors := [_ | _]}) -> true;
+is_successor(_) -> false.
 
 step_wait(HasJoined, Facts, #state{wait = Wait, look = Mine, peers = Peers} = State) ->
     Next = quorate_bootstrap:step(Facts, quorate_deadline:now_ms(), Wait),
@@ -281,6 +311,8 @@ discovered(#state{settings = #{name := Name}, look = Mine, others = Others}) ->
         Theirs =:= Name].
 
 %% The unjoined member of an established node joins only the node's cluster, or its successor.
+decide(#{failover := _} = Mine, #{failover := #{state := serves}} = Look, _) ->
+    quorate_merge:decide(Mine, Look);
 decide(#{stray := true} = Mine, #{cluster := Theirs, wards := Merged} = Look, Bound)
   when is_integer(Bound), Bound > 0 ->
     Cluster = iolist_to_binary(io_lib:format("~16.16.0b", [Bound])),

@@ -48,6 +48,9 @@ bool handler_answer(struct node *node, const struct api_request *api,
 {
     const struct handler *handler = handler_of(node, api);
 
+    if (routes_lacks_sandboxes(node, api)) {
+        return false;
+    }
     if (evicted_is_asked(node, api)) {
         if (api->stays_in_memory) {
             results_put_error(result, "not_in_memory");

@@ -154,6 +154,8 @@ void answer_forwarded(struct node *node, const struct request *request);
  * a leader. */
 void routes_member_lost(struct node *node, uint64_t member);
 void routes_tick(struct node *node);
+bool routes_lacks_sandboxes(const struct node *node,
+                            const struct api_request *api);
 
 void retries_tick(struct node *node); /* keeps the own session open */
 /* Gives a request id to a call of this member that changes something. */

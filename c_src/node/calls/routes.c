@@ -71,6 +71,48 @@ void request_fail_or_park(struct node *node, struct request *request, int err)
     }
 }
 
+/* With `postgres_failover`, a cluster has to find out which sandboxes exist,
+ * and may have to adopt them. Until then an id would look new, and a listing
+ * would be incomplete. */
+bool routes_lacks_sandboxes(const struct node *node,
+                            const struct api_request *api)
+{
+    const struct database *database = &node->machine.database;
+
+    return node->settings->postgres_failover &&
+           (database->key == 0 || database->is_adopting) &&
+           (api->id.size > 0 || api->type == API_SANDBOXES) &&
+           api->function->right != RIGHT_MANAGE;
+}
+
+/* Returns whether a successor may have made the answer wrong. Operators can
+ * still inspect and manage the cluster. */
+static bool may_be_superseded(const struct node *node,
+                              const struct api_request *api)
+{
+    enum security_right right = api->function->right;
+
+    return !node_may_serve(node, 0) && api->route != API_LOCAL &&
+           api->type != API_STATUS && right != RIGHT_MANAGE &&
+           right != RIGHT_AGENT &&
+           (right != RIGHT_READ || api->route == API_READ || api->id.size > 0);
+}
+
+/* Returns true if the call waits for the database, or has failed. */
+static bool awaits_database(struct node *node, struct request *request)
+{
+    if (!routes_lacks_sandboxes(node, &request->api) &&
+        !may_be_superseded(node, &request->api)) {
+        return false;
+    }
+    if (node->is_database_down && consensus_has_quorum(node)) {
+        request_fail_or_park(node, request, ERR_STORE);
+    } else {
+        park(node, request);
+    }
+    return true;
+}
+
 /* Returns whether a new cluster has its members, so that its leader is about to
  * complete the bootstrap. */
 static bool has_first_members(const struct node *node)
@@ -107,6 +149,9 @@ static bool is_read(const struct node *node, const struct request *request)
 
 static void go_on_after_read(struct node *node, struct request *request)
 {
+    if (awaits_database(node, request)) {
+        return;
+    }
     if (is_read(node, request) && request->api.type != API_STATUS &&
         node_awaits_members(node)) {
         /* Other nodes may be another new cluster, with a majority as well. */
@@ -281,6 +326,9 @@ void request_start(struct node *node, struct request *request)
 
     if (request->api.since > node->machine.version) {
         check_version(node, request);
+        return;
+    }
+    if (awaits_database(node, request)) {
         return;
     }
     if (is_read(node, request)) {

@@ -293,6 +293,14 @@ static void record_restored(struct node *node, uint64_t index)
     journal_add(node->recorder->journal, &record);
 }
 
+void recorder_succeeded(struct node *node, uint64_t epoch, uint64_t predecessor)
+{
+    const struct journal_record record = {
+        .type = JOURNAL_SUCCEEDED, .index = epoch, .other = predecessor};
+
+    journal_add(node->recorder->journal, &record);
+}
+
 void recorder_ordered(struct node *node, enum journal_type type,
                       const struct recorder_run *run, struct bytes id,
                       uint64_t epoch)

@@ -20,7 +20,7 @@ enum {
 
 /* These files have no data of sandboxes, and say what the others are. */
 static const char *const labels[] = {ASIDE_DROPPED_FILE, ASIDE_REDUNDANT_FILE,
-                                     "identity"};
+                                     ASIDE_SUCCEEDED_FILE, "identity"};
 
 enum { LABEL_COUNT = sizeof(labels) / sizeof(labels[0]) };
 
@@ -75,8 +75,11 @@ static void add_if_marked(const char *dir, const char *path, DIR *folder,
         faccessat(dirfd(folder), ASIDE_REDUNDANT_FILE, F_OK, 0) == 0;
     bool is_dropped =
         faccessat(dirfd(folder), ASIDE_DROPPED_FILE, F_OK, 0) == 0;
+    bool is_succeeded =
+        faccessat(dirfd(folder), ASIDE_SUCCEEDED_FILE, F_OK, 0) == 0;
 
-    if ((!is_redundant && !is_dropped) || files->count == ASIDE_MARKED_MAX ||
+    if ((!is_redundant && !is_dropped && !is_succeeded) ||
+        files->count == ASIDE_MARKED_MAX ||
         rejoin_read_descriptor(path, "identity", &old) != 0) {
         return;
     }
@@ -89,7 +92,8 @@ static void add_if_marked(const char *dir, const char *path, DIR *folder,
                                   .index = old.directory.index,
                                   .was_alone = old.directory.count <= 1,
                                   .is_redundant = is_redundant,
-                                  .is_dropped = is_dropped};
+                                  .is_dropped = is_dropped,
+                                  .is_succeeded = is_succeeded};
     }
 }
 

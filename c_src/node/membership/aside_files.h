@@ -12,6 +12,7 @@
 
 /* Marks in a data directory, which are set aside with its other files. */
 #define ASIDE_REDUNDANT_FILE "state.redundant" /* no vote and no replica */
+#define ASIDE_SUCCEEDED_FILE "state.succeeded" /* no state, and a successor */
 #define ASIDE_DROPPED_FILE   "dropped"         /* the member was removed */
 
 enum { ASIDE_MARKED_MAX = 16 };
@@ -25,6 +26,7 @@ struct aside_folder {
     bool was_alone; /* in its cluster */
     bool is_redundant;
     bool is_dropped;
+    bool is_succeeded;
 };
 
 struct aside_files {

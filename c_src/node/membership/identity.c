@@ -134,28 +134,40 @@ static void add_first_voter(struct descriptor *descriptor, const char *name,
     descriptor->voter_count++;
 }
 
-void identity_make(const struct settings *settings,
-                   struct descriptor *ret_descriptor)
+void identity_make_alone(const struct settings *settings, uint64_t cluster,
+                         struct descriptor *ret_descriptor)
 {
     struct descriptor *descriptor = ret_descriptor;
     struct bytes own = bytes_of_string(settings->name);
 
-    *descriptor = (struct descriptor){.id = 0};
+    *descriptor = (struct descriptor){.cluster = cluster};
     descriptor->version = COMMAND_VERSION_FIRST;
     memcpy(descriptor->name, settings->name, sizeof(descriptor->name));
     descriptor->instance = identity_new_instance();
-    if (settings->join_count > 0 ||
-        (!settings->found && settings->member_count == 0)) {
+    if (cluster == 0) {
         descriptor->id = members_id_of_added(own, descriptor->instance);
         return;
     }
     descriptor->id = members_id_of(own);
+    add_first_voter(descriptor, settings->name, "");
+}
+
+void identity_make(const struct settings *settings,
+                   struct descriptor *ret_descriptor)
+{
+    struct descriptor *descriptor = ret_descriptor;
+
+    if (settings->member_count == 0) {
+        bool waits = settings->join_count > 0 || !settings->found;
+
+        identity_make_alone(settings, waits ? 0 : random_number(), descriptor);
+        return;
+    }
+    identity_make_alone(settings, 0, descriptor);
+    descriptor->id = members_id_of(bytes_of_string(settings->name));
     for (uint32_t i = 0; i < settings->member_count; i++) {
         add_first_voter(descriptor, settings->members[i].name,
                         settings->members[i].address.text);
-    }
-    if (settings->member_count == 0) {
-        add_first_voter(descriptor, settings->name, "");
     }
     descriptor->cluster =
         descriptor->voter_count == 1 ? random_number() : cluster_of(descriptor);
@@ -344,7 +356,8 @@ int identity_check(const struct node *node, struct buf *error)
     }
     if (membership_is_waiting(node)) {
         if (node->settings->join_count == 0 &&
-            (node->members.count > 1 || !node->settings->found)) {
+            (node->members.count > 1 || !node->settings->found ||
+             node->settings->postgres_failover)) {
             return 0; /* it knows the members, or is told of them (rejoin.h) */
         }
         if (node->settings->join_count == 0) {

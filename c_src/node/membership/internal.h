@@ -172,6 +172,9 @@ uint64_t identity_new_instance(void);
 /* Creates the identity of a member with an empty data directory. */
 void identity_make(const struct settings *settings,
                    struct descriptor *ret_descriptor);
+/* That of the only voter of this cluster; with 0, of a member that waits. */
+void identity_make_alone(const struct settings *settings, uint64_t cluster,
+                         struct descriptor *ret_descriptor);
 
 /* Returns whether the data directory is durably bound to its cluster. Must be
  * called before anything of a cluster enters the log. */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The clusters that this cluster continues. A node names its cluster in each
  * call and attach, and a member serves it only if that is the member's cluster,
- * was merged into it, or was the cluster before a recovery. Otherwise a member
- * that has come back under a known name with an empty disk would answer from
- * its own new cluster. */
+ * was merged into it, or was the cluster before a recovery or a takeover.
+ * Otherwise a member that has come back under a known name with an empty disk
+ * would answer from its own new cluster. */
 #include "node/membership/lineage.h"
 
 #include "node/membership/internal.h"
@@ -65,6 +65,10 @@ bool membership_continues(const struct node *node, uint64_t cluster)
         if (cluster == node->membership->recovered_from[i]) {
             return true;
         }
+    }
+    if (mode_is_successor(&node->machine) &&
+        backups_has_ancestor(&node->machine.backups, cluster)) {
+        return true; /* the leases of its predecessor have ended */
     }
     return lineage_has_merged(node, cluster);
 }

@@ -22,7 +22,9 @@ int membership_open(struct node *node, struct consensus_config *ret_config,
 
 int membership_verify(struct node *node, struct buf *error)
 {
-    node->self->flags = node->settings->vote ? 0 : MEMBER_NO_VOTE;
+    node->self->flags =
+        (uint16_t)((node->settings->vote ? 0 : MEMBER_NO_VOTE) |
+                   (node->settings->postgres_failover ? MEMBER_FAILS_OVER : 0));
     versions_open(node);
     lineage_open(node);
     progress_open(node);

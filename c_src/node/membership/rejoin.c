@@ -92,6 +92,24 @@ int rejoin_begin_alone(struct node *node)
     return save(node, &next);
 }
 
+int rejoin_begin_successor(struct node *node, uint64_t cluster)
+{
+    struct descriptor next;
+
+    identity_make_alone(node->settings, cluster, &next);
+    return save(node, &next);
+}
+
+void rejoin_mark_succeeded(const char *dir)
+{
+    char path[PATH_SIZE_MAX];
+
+    path_of(dir, ASIDE_SUCCEEDED_FILE, path);
+    if (sys_write_file(path, bytes_of_string("\n")) != 0) {
+        (void)unlink(path); /* the files then stay */
+    }
+}
+
 void rejoin_mark_dropped(const char *dir)
 {
     char path[PATH_SIZE_MAX];

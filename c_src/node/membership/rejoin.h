@@ -29,6 +29,13 @@ int rejoin_begin(struct node *node, const struct descriptor *of) MUST_USE;
 /* The same for a new cluster of this member alone, as on an empty disk. */
 int rejoin_begin_alone(struct node *node) MUST_USE;
 
+/* The same for the successor of a takeover, whatever `found` says: as the only
+ * member of this new cluster, or with 0 as a member that waits to join. */
+int rejoin_begin_successor(struct node *node, uint64_t cluster) MUST_USE;
+
+/* Marks files without any state, whose cluster has a successor. */
+void rejoin_mark_succeeded(const char *dir);
+
 /* At the start, before the identity is read: moves the old files aside if a
  * rejoin has begun. Returns whether there is a new identity, in
  * `ret_descriptor`, or an error with a sentence. ERR_NOT_FOUND: there is

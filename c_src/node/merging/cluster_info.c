@@ -102,16 +102,19 @@ bool merging_is_unjoined(const struct node *node)
     return true;
 }
 
-static uint64_t count_leases(const struct registry *registry)
+/* Appends #{key, generation, state}: the rows that the log names, and whether
+ * the rule on leases lets this member serve. */
+static void put_failover(const struct node *node, struct buf *result)
 {
-    const struct worker *worker;
-    size_t position = 0;
-    uint64_t count = 0;
+    const struct database *database = &node->machine.database;
+    struct term_map map = term_map_begin(result);
 
-    while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        count += worker->lease != 0;
-    }
-    return count;
+    pair_u64(&map, "key", database->key);
+    pair_u64(&map, "generation", database->generation);
+    pair_atom(&map, "state",
+              database->rule == LEASE_RULE_OFF ? "off"
+              : node_may_serve(node, 0)        ? "serves"
+                                               : "lapsed");
 }
 
 static void put_info(struct node *node, const struct api_request *api,
@@ -150,13 +153,16 @@ static void put_info(struct node *node, const struct api_request *api,
     bootstrap_put(node, pair_key(&map, "founders"));
     pair_bool(&map, "stray", merging_is_unjoined(node));
     pair_bool(&map, "leads", consensus_is_leader(node));
-    pair_u64(&map, "leases", count_leases(&node->machine.registry));
+    pair_u64(&map, "leases", registry_count_leases(&node->machine.registry));
     pair_bool(&map, "quorum", consensus_has_quorum(node));
     pair_u64(&map, "epoch",
              command_epoch(&node->machine, node->machine.applied_index));
     put_sources(&node->machine.sources, true, pair_key(&map, "wards"));
     put_sources(&node->machine.sources, false, pair_key(&map, "attempts"));
     put_past(node, &map);
+    if (node->settings->postgres_failover) {
+        put_failover(node, pair_key(&map, "failover"));
+    }
     put_identity(node, pair_key(&map, "identity"));
 }
 

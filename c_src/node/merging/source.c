@@ -7,12 +7,14 @@
 #include "node/membership/rejoin.h"
 #include "node/merging/internal.h"
 #include "node/postgres/postgres.h"
+#include "node/states/states.h"
 #include "registry/evicted.h"
 
 enum {
     /* This long after the last step the merge counts as abandoned, and the
      * cluster resumes. */
     GIVEN_UP_MS = 60000,
+    EXIT_IOERR = 74,
 };
 
 /* --- The steps ------------------------------------------------------------ */
@@ -133,14 +135,45 @@ static void give_up(struct node *node)
     }
 }
 
+/* Lets the files of a cluster that has a successor be deleted later, unless
+ * they may have the only copy of a state. */
+static void mark_succeeded(struct node *node)
+{
+    if (states_store_is_empty(node)) {
+        rejoin_mark_succeeded(node->settings->data_dir);
+    }
+}
+
+/* Restarts this member after it has won or lost a takeover. */
+static void leave_for_successor(struct node *node, uint64_t cluster)
+{
+    int rv = rejoin_begin_successor(node, cluster);
+
+    if (rv != 0) {
+        node_fail(node, EXIT_IOERR, "begin_anew_failed", err_text(rv));
+        return;
+    }
+    mark_succeeded(node);
+    log_line(LOG_WARN, "begins_anew",
+             "why=\"%s; this member moves its files aside, and %s\"",
+             cluster != 0 ? "it has taken over the states in PostgreSQL"
+                          : "the states in PostgreSQL have a later owner",
+             cluster != 0 ? "begins a new cluster" : "joins that cluster");
+    restart_as_new_member(node);
+}
+
 void source_tick(struct node *node)
 {
     struct merging *merging = node->merging;
+    uint64_t cluster;
+    enum postgres_move move = postgres_next_move(node, &cluster);
 
     if (merging->is_restarting) {
         /* A tick later, so that the caller got its answer. */
         node->is_stopping = true;
         loop_stop(node->loop);
+    } else if (move != POSTGRES_STAYS && !node->is_leaving) {
+        leave_for_successor(node, move == POSTGRES_SUCCEEDS ? cluster : 0);
     } else if (node->machine.outgoing.phase != MERGE_STOPPING &&
                !is_empty_and_waiting(node)) {
         merging->suspended_ms = 0;
@@ -187,13 +220,16 @@ static void join(struct node *node, struct request *request)
         merging_answer(node, request, 0);
         return;
     }
-    if (rv == 0 && !may_join(node)) {
+    if (rv == 0 && !may_join(node) && !postgres_may_follow(node)) {
         rv = ERR_BUSY;
     }
     rv = rv == 0 ? rejoin_begin(node, &of) : rv;
     if (rv != 0) {
         request_fail(node, request, rv);
         return;
+    }
+    if (node->settings->postgres_failover) {
+        mark_succeeded(node);
     }
     request_ok(node, request);
     log_line(LOG_INFO, "cluster_gone_over", "into=%s members=%u", of.name,

@@ -5,6 +5,8 @@
 
 #define CLUSTER bytes_of(NULL, 0)
 
+enum { TAKEOVER_NOTED_MS = 24 * 3600 * 1000 };
+
 /* A member without a URL matters only once the cluster has states there. */
 void check_postgres_unavailable(const struct node *node,
                                 struct findings *findings)
@@ -42,5 +44,28 @@ void check_postgres_refuses(const struct node *node, struct findings *findings)
 {
     if (postgres_refusal(node) != NULL) {
         findings_add(findings, node->self->name, "%s", postgres_refusal(node));
+    }
+}
+
+void check_postgres_failover_blocked(const struct node *node,
+                                     struct findings *findings)
+{
+    const char *obstacle = postgres_failover_obstacle(node);
+
+    if (obstacle != NULL) {
+        findings_add(findings, node->self->name, "%s", obstacle);
+    }
+}
+
+void check_postgres_taken_over(const struct node *node,
+                               struct findings *findings)
+{
+    uint64_t at_ms = node->machine.database.succeeded_ms;
+    uint64_t age_ms = u64_max(sys_wall_ms(), at_ms) - at_ms;
+
+    if (at_ms != 0 && age_ms < TAKEOVER_NOTED_MS) {
+        findings_add(findings, CLUSTER, "from the cluster %016llx, %llu s ago",
+                     (unsigned long long)node->machine.backups.ancestors[0],
+                     (unsigned long long)age_ms / 1000);
     }
 }

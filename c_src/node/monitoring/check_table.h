@@ -83,6 +83,13 @@
         "PostgreSQL answers this member, but has refused a write or a read.",  \
         "Such calls return `no_space` or `store_unavailable`.",                \
         "Free disk space on the server, or grant the missing privilege.")      \
+    CHECK(postgres_failover_blocked, MEMBER, WARNING, 3000,                    \
+          "This member has `postgres_failover`, but no node would take over "  \
+          "from its cluster.",                                                 \
+          "If the cluster loses its majority, it waits for a person.",         \
+          "Remove the cause that the finding names. If the majority is "       \
+          "gone, start the missing members again, or start a new cluster "     \
+          "and run `quorate store adopt`.")                                    \
     CHECK(member_down, CLUSTER, WARNING, 0,                                    \
           "The host of this member answers, but no member listens "            \
           "there.",                                                            \
@@ -609,6 +616,13 @@
           "added to the cluster.",                                             \
           "It catches up automatically.",                                      \
           "Wait. Add a new member with `quorate member add`.")                 \
+    CHECK(postgres_taken_over, CLUSTER, NOTE, 0,                               \
+          "Within the last day, this cluster has taken over the states in "    \
+          "PostgreSQL from an earlier cluster.",                               \
+          "All states and the configuration continue. Processes with names "   \
+          "have ended, and labels and cordons are gone.",                      \
+          "Set labels and cordons again. The event `postgres_taking_over` "    \
+          "in the log has the cause.")                                         \
     CHECK(files_set_aside, CLUSTER, NOTE, 0,                                   \
           "This member keeps files from before a removal, a merge or a "       \
           "recovery. They take disk space, and may have erased data.",         \

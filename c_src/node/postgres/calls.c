@@ -118,6 +118,8 @@ static void migrate(struct node *node, struct request *request)
         request_badarg(node, request, "store");
     } else if (node->postgres->store == NULL) {
         request_badarg(node, request, "no_postgres");
+    } else if (!is_in && rule_applies(node)) {
+        request_badarg(node, request, "postgres_failover");
     } else if (!postgres_is_available(node)) {
         request_fail(node, request, watch_is_down(node) ? ERR_STORE : ERR_BUSY);
     } else if (member == NULL && node->machine.database.target ==

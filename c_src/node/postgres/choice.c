@@ -66,6 +66,11 @@ bool postgres_is_lacking(const struct node *node, struct bytes options)
     return node->postgres->store == NULL && store_in(options) == STORE_POSTGRES;
 }
 
+bool postgres_forbids_store(const struct node *node, struct bytes options)
+{
+    return rule_applies(node) && store_in(options) == STORE_MEMBERS;
+}
+
 static bool takes_new_states(const struct node *node)
 {
     return postgres_is_available(node) && !postgres_may_know_more(node);
@@ -73,6 +78,10 @@ static bool takes_new_states(const struct node *node)
 
 bool postgres_holds_creation(struct node *node, struct request *request)
 {
+    if (postgres_forbids_store(node, request->api.options)) {
+        request_badarg(node, request, "postgres_failover");
+        return true;
+    }
     if (!postgres_may_be_held(node) &&
         (!choice_is_wanted(node, request->api.options) ||
          takes_new_states(node))) {

@@ -7,7 +7,8 @@
  *
  * With `adopt_after_ms` the leader fences the predecessor in the database
  * before its log changes. So the loser of two adopters is still a held cluster,
- * and can join the winner. */
+ * and can join the winner. If both clusters have `postgres_failover`,
+ * succession.c decides instead. */
 #include "node/postgres/internal.h"
 
 #include <inttypes.h>
@@ -50,7 +51,8 @@ bool postgres_is_held(const struct node *node)
  * run until their leases expire. */
 static uint64_t needed_ms(const struct node *node)
 {
-    uint64_t ms = node->settings->adopt_after_ms;
+    uint64_t ms = u64_max(node->settings->adopt_after_ms,
+                          node->postgres->hold.first.terms.wait_ms);
 
     ms = ms > ACTIVE_MS ? ms : ACTIVE_MS;
     return ms > node->settings->ttl_leader_ms ? ms
@@ -63,6 +65,12 @@ static const char *find_obstacle(const struct node *node)
     const struct hold *hold = &node->postgres->hold;
     const struct database_server *now = &node->postgres->watch.look.server;
 
+    if (succession_applies(node)) {
+        return succession_why(node);
+    }
+    if (hold->first.terms.obstacle == PG_OBSTACLE_GONE_BACK) {
+        return "a member has seen that the database may lack commits";
+    }
     if (node->settings->await_restore) {
         return "await_restore is set";
     }
@@ -102,7 +110,7 @@ void hold_plan(struct node *node, struct pg_probe *probe)
 {
     if (node->settings->adopt_after_ms > 0 && postgres_is_held(node) &&
         postgres_leads(node) && consensus_has_quorum(node) &&
-        find_obstacle(node) == NULL) {
+        !succession_applies(node) && find_obstacle(node) == NULL) {
         probe->action = PG_ACTION_FENCE;
         probe->subject = node->postgres->hold.first;
         probe->former_owner = rng_next(&node->rng) | 1;
@@ -123,13 +131,6 @@ static void adopt(struct node *node, const struct pg_cluster *row)
 }
 
 /* --- What the probes show ------------------------------------------------- */
-
-static bool stands_still(const struct pg_cluster *was,
-                         const struct pg_cluster *now)
-{
-    return was->key == now->key && was->owner == now->owner &&
-           was->generation == now->generation && was->beat == now->beat;
-}
 
 static void describe(struct node *node)
 {
@@ -181,9 +182,14 @@ void hold_probed(struct node *node, const struct pg_probe *look)
             hold->first = *row;
         }
     }
+    if (hold->count == 0 && node->machine.database.key == 0 &&
+        succession_find_row(node) != NULL) {
+        hold->count = 1;
+        hold->first = *succession_find_row(node);
+    }
     hold->still_ms =
         hold->count > 0 && hold->read_ms != 0 &&
-                stands_still(&was, &hold->first)
+                row_stands_still(&was, &hold->first)
             ? hold->still_ms + size_min(node->now_ms - hold->read_ms, STEP_MS)
             : 0;
     hold->read_ms = node->now_ms;

@@ -59,6 +59,34 @@ struct hold {
     char why[PG_WHY_SIZE_MAX];
 };
 
+/* The cluster's row at the last probe that has read it. */
+struct sighting {
+    struct pg_cluster row; /* key 0: none */
+    struct database_server server;
+    uint64_t sent_ms;    /* of that probe */
+    uint64_t arrived_us; /* its answer, by loop_clock_us() */
+};
+
+struct rule {
+    uint64_t sent_ms; /* of the probe that is under way */
+    struct sighting last;
+    bool is_proposing;
+    bool is_releasing; /* this member is the last one, and about to exit */
+    bool has_lapsed;   /* as last logged */
+};
+
+struct succession {
+    struct sighting last;     /* of the row that this member would take over */
+    bool is_read;             /* by the last probe */
+    uint64_t still_ms;        /* for which its beat was seen to stand still */
+    struct pg_cluster newest; /* that this member has ever seen of that row */
+    bool has_gone_back;
+    uint64_t candidate; /* the id of the cluster that it would begin */
+    uint64_t led_ms;    /* when it last knew a leader */
+    bool is_proposing;
+    enum postgres_move move;
+};
+
 /* A pass over the rows, in the order of their ids. */
 struct listing {
     bool is_asking;
@@ -151,6 +179,8 @@ struct postgres {
     char warning[PG_WHY_SIZE_MAX]; /* of the server; the last that was logged */
     struct hold hold;
     struct watch watch;
+    struct rule rule;
+    struct succession succession;
     struct row_entries row_entries;
     struct evicted_tasks evicted;
     struct adoption adoption;
@@ -193,6 +223,45 @@ void hold_probed(struct node *node, const struct pg_probe *look); /* or NULL */
 extern const struct handler dismiss_handlers[];
 void dismiss_plan(struct node *node, struct pg_probe *probe);
 void dismiss_probed(struct node *node, const struct pg_probe *probe);
+
+/* lease_rule.c */
+bool rule_applies(const struct node *node);
+/* Returns what this member's log and links say about a takeover. */
+enum pg_obstacle rule_find_obstacle(const struct node *node);
+void rule_plan(struct node *node, struct pg_probe *probe);
+void rule_probed(struct node *node, const struct pg_probe *look);
+void rule_tick(struct node *node);
+
+/* succession.c */
+/* Returns the row that this member would take over, or NULL. */
+const struct pg_cluster *succession_find_row(const struct node *node);
+/* Returns whether the rules for takeovers decide, in place of hold.c. */
+bool succession_applies(const struct node *node);
+/* Returns why this member doesn't take over now, or NULL. */
+const char *succession_why(const struct node *node);
+void succession_plan(struct node *node, struct pg_probe *probe);
+void succession_probed(struct node *node, const struct pg_job *job);
+
+static inline bool row_stands_still(const struct pg_cluster *was,
+                                    const struct pg_cluster *now)
+{
+    return was->key == now->key && was->owner == now->owner &&
+           was->generation == now->generation && was->beat == now->beat;
+}
+
+static inline bool row_is_behind(const struct pg_cluster *row,
+                                 const struct pg_cluster *other)
+{
+    return row->key == other->key && (row->generation != other->generation
+                                          ? row->generation < other->generation
+                                          : row->beat < other->beat);
+}
+
+static inline bool server_is_same(const struct database_server *a,
+                                  const struct database_server *b)
+{
+    return a->system == b->system && a->timeline == b->timeline;
+}
 
 /* absence.c: returns whether an id with a state but no entry may be evicted,
  * although its bucket counts as sound. */

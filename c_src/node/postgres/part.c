@@ -16,8 +16,11 @@ int postgres_check(const struct settings *settings, struct buf *error)
         if (settings->state_store != SETTINGS_STORE_POSTGRES) {
             return 0;
         }
-        buf_printf(error, "state_store is postgres, but there is no URL; set "
-                          "postgres_url_file or " PG_URL_VARIABLE);
+        buf_printf(error,
+                   "%s, but there is no URL; set postgres_url_file "
+                   "or " PG_URL_VARIABLE,
+                   settings->postgres_failover ? "postgres_failover is set"
+                                               : "state_store is postgres");
         return ERR_BADARG;
     }
     rv = pg_url_read(settings->postgres_url_file, &url, error);
@@ -144,7 +147,9 @@ static void tick(struct node *node)
         membership_roles(consensus_membership(node), node->self->id) == 0;
 
     node->has_database = postgres_is_available(node);
+    node->is_database_down = watch_is_down(node);
     notice_leadership(node);
+    rule_tick(node);
     /* A spare member has no workers, and must not use up a connection. */
     if (node->postgres->store != NULL && !is_spare) {
         watch_tick(node);

@@ -15,6 +15,8 @@
  *   choice.c    which store a state belongs in
  *   adopt.c     takes over the rows of a lost cluster
  *   hold.c      keeps a new cluster from starting without earlier states
+ *   lease_rule.c  `postgres_failover`: no lease outlasts the beat for long
+ *   succession.c  ... so that any member can take over
  *   dismiss.c   lets it start without them
  *   calls.c     status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -95,6 +97,37 @@ bool postgres_may_be_held(const struct node *node);
 /* The check of readiness; `source` is the node. */
 bool postgres_is_ready(const void *source, struct buf *why);
 
+/* --- Takeovers (`postgres_failover`) -------------------------------------- */
+
+/* Returns whether a lease must end by the worker's clock, even while its member
+ * is down. */
+bool postgres_limits_leases(const struct node *node);
+
+/* Returns whether this member may tell a worker now that its lease was granted
+ * or renewed. `worker` is NULL if the log doesn't know it. */
+bool postgres_allows_lease(const struct node *node,
+                           const struct worker *worker);
+
+/* Lets the next cluster take over at once, if this member is the last. Returns
+ * whether that is still under way, and so is to be called again. */
+bool postgres_is_handing_over(struct node *node);
+
+/* What this member has to restart as, on empty files. */
+enum postgres_move {
+    POSTGRES_STAYS,
+    POSTGRES_SUCCEEDS, /* the cluster `ret_cluster`, which has won the rows */
+    POSTGRES_FOLLOWS,  /* a member that waits to join the successor */
+};
+enum postgres_move postgres_next_move(const struct node *node,
+                                      uint64_t *ret_cluster);
+
+/* Returns whether this member may join a successor of which it has only heard
+ * from another node. */
+bool postgres_may_follow(const struct node *node);
+
+/* Returns why no node would take over if the beat stopped, or NULL. */
+const char *postgres_failover_obstacle(const struct node *node);
+
 /* --- The choice of the store; on the leader ------------------------------- */
 
 /* Returns whether the new state of this call goes into the database. */
@@ -106,6 +139,9 @@ bool postgres_refuses_start(const struct node *node,
 
 /* Returns whether options ask for a database, and this member has none. */
 bool postgres_is_lacking(const struct node *node, struct bytes options);
+
+/* Returns whether options ask for the members, which a takeover would lose. */
+bool postgres_forbids_store(const struct node *node, struct bytes options);
 
 /* Returns true if a call can't create its sandbox now. It has then failed, or
  * is started again once the database is ready. */

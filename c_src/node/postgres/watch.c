@@ -369,6 +369,25 @@ static void judge_failure(struct node *node)
     }
 }
 
+/* Returns the pause after a probe with this action. Under the rule on leases
+ * each renewal needs a recent beat, so the leader's first beat is urgent. */
+static uint32_t pause_ticks(const struct node *node, enum pg_action done)
+{
+    const struct watch *watch = &node->postgres->watch;
+
+    if (watch->status != POSTGRES_READY) {
+        return watch->action == PG_ACTION_CLAIM && done != PG_ACTION_CLAIM
+                   ? 0
+                   : RETRY_TICKS;
+    }
+    if (!rule_applies(node)) {
+        return TICKS_A_SECOND;
+    }
+    return watch->action == PG_ACTION_BEAT && done != PG_ACTION_BEAT
+               ? 0
+               : RETRY_TICKS;
+}
+
 void watch_probed(struct node *node, const struct pg_job *job)
 {
     const struct database *database = &node->machine.database;
@@ -395,6 +414,7 @@ void watch_probed(struct node *node, const struct pg_job *job)
         watch->look = *job->probe;
     }
     hold_probed(node, watch->has_look ? &watch->look : NULL);
+    succession_probed(node, job);
     if (job->rv != 0) {
         judge_failure(node);
         watch->wait_ticks = RETRY_TICKS;
@@ -410,12 +430,8 @@ void watch_probed(struct node *node, const struct pg_job *job)
     } else {
         judge(node, &job->binding);
     }
-    if (watch->status == POSTGRES_READY) {
-        watch->wait_ticks = TICKS_A_SECOND;
-    } else if (watch->action != PG_ACTION_CLAIM ||
-               job->probe->action == PG_ACTION_CLAIM) {
-        watch->wait_ticks = RETRY_TICKS;
-    }
+    watch->wait_ticks = pause_ticks(node, job->probe->action);
+    rule_probed(node, &watch->look);
 }
 
 static void probe(struct node *node)
@@ -446,7 +462,9 @@ static void probe(struct node *node)
         beat_plan(node, job->probe);
     }
     hold_plan(node, job->probe);
+    succession_plan(node, job->probe);
     dismiss_plan(node, job->probe);
+    rule_plan(node, job->probe);
     job->probe->name = node->settings->postgres_cluster;
     /* If the cluster has states, a missing schema is created only on an
      * operator's request, since it would conflict with the restore of a

@@ -170,6 +170,10 @@ static void moving_change(struct node *node, struct request *request)
         request_badarg(node, request, "no_checkpoint");
         return;
     }
+    if (postgres_forbids_store(node, request->api.options)) {
+        request_badarg(node, request, "postgres_failover");
+        return;
+    }
     if (postgres_is_lacking(node, request->api.options)) {
         request_badarg(node, request, "no_postgres");
         return;

@@ -80,8 +80,13 @@ struct node {
     struct rng rng;
     uint64_t now_ms; /* time of this turn */
     uint64_t started_ms;
-    bool has_database; /* PostgreSQL was available at the last tick */
-    bool is_ready;     /* caught up with the log since the start */
+    bool has_database;     /* PostgreSQL was available at the last tick */
+    bool is_database_down; /* calls don't wait for it; as of the last tick */
+    /* Under the rule on leases, no successor of the database's owner
+     * `limit_owner` begins before `limit_ms` (node/postgres/lease_rule.c). */
+    uint64_t limit_owner;
+    uint64_t limit_ms;
+    bool is_ready;   /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
     bool begins_anew; /* member_run() then opens it again */
@@ -168,6 +173,18 @@ static inline bool node_awaits_restore(const struct node *node)
            node->machine.backups.restored_ms == 0 &&
            node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
            registry_has_no_sandbox(&node->machine.registry);
+}
+
+/* Returns whether this member may answer for its cluster, and no other cluster
+ * can take over within this time. Always true without the rule on leases. */
+static inline bool node_may_serve(const struct node *node, uint64_t for_ms)
+{
+    const struct database *database = &node->machine.database;
+
+    return database->rule == LEASE_RULE_OFF ||
+           (database->rule == LEASE_RULE_ON && !database->is_adopting &&
+            node->limit_owner == database->owner &&
+            node->now_ms + for_ms < node->limit_ms);
 }
 
 /* Returns whether the search for peers is complete, and has found no other

@@ -11,6 +11,7 @@
  *     majority of its replicas connected. That must be the log of the same
  *     cluster: a recovered cluster may lack states that these files have.
  *
+ * Files without any state go once the successor of their cluster serves.
  * Of a member that was removed without the mark, the latest files stay. Each
  * member tells the others what stays, for health and for erasures. */
 #include "base/err.h"
@@ -152,6 +153,11 @@ static uint64_t find_redundant(const struct node *node)
         const struct aside_folder *folder = &files->marked[i];
         bool is_own = folder->cluster == membership_descriptor(node)->cluster;
 
+        if (folder->is_succeeded && node->is_ready &&
+            node->machine.database.rule == LEASE_RULE_ON &&
+            node_may_serve(node, 0)) {
+            return folder->instance;
+        }
         /* A member that was alone has the mark only if it had no sandbox. */
         if (is_named(node, folder->id) || (!is_own && !folder->was_alone)) {
             continue;
@@ -258,6 +264,13 @@ int set_aside_receive(struct node *node, struct link *link,
 const char *states_set_aside(const struct node *node)
 {
     return node->states->set_aside.files.text;
+}
+
+/* An empty store has a size too, so it must be new and never written. */
+bool states_store_is_empty(const struct node *node)
+{
+    return node->states->set_aside.is_store_new &&
+           state_db_figures(node->states->db)->requests == 0;
 }
 
 /* --- Events --------------------------------------------------------------- */

@@ -62,4 +62,7 @@ bool states_are_ready(const struct node *node, struct buf *why);
 /* Returns paths and sizes of the files that are set aside here; "": none. */
 const char *states_set_aside(const struct node *node);
 
+/* Returns whether this member's store is known to have no state. */
+bool states_store_is_empty(const struct node *node);
+
 #endif

@@ -257,6 +257,7 @@ static void send_attached(struct node *node, const struct agent *agent)
     spans_put_settings(node, pair_key(&map, "tracing"));
     put_members(node, agent, &map);
     agents_put_outboxes(node, &map);
+    agents_put_limit(node, &map);
     agent_send(node, agent, "attached");
 }
 
@@ -355,7 +356,9 @@ void agents_event(struct node *node, const struct command_event *event)
             }
             return;
         }
-        if (worker->renewed_clock == agent->attach_clock) {
+        /* An agent that gets no answer attaches again. */
+        if (worker->renewed_clock == agent->attach_clock &&
+            agent_may_get_lease(node, agent)) {
             agent->lease = worker->lease;
             agent_renewed(agent, worker->renewed_clock);
             log_line(LOG_INFO, "worker_attached", "worker=%.*s lease=%llu",

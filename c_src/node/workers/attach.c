@@ -16,6 +16,7 @@
 #include "etf/build.h"
 #include "node/links/access.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
 
@@ -232,6 +233,20 @@ bool workers_is_refused(const struct node *node, const struct worker *worker)
            node->now_ms - local->refused_last_ms < WARN_AGAIN_MS;
 }
 
+/* An older worker would keep its lease while its only member is down. */
+static void refuse_too_old(struct node *node, struct link *link,
+                           struct bytes pid)
+{
+    if (node->now_ms >= node->workers->too_old_ms) {
+        node->workers->too_old_ms = node->now_ms + WARN_AGAIN_MS;
+        log_line(LOG_WARN, "attach_refused",
+                 "worker=%.*s cause=too_old why=\"postgres_failover needs "
+                 "workers of 0.7.0 or later\"",
+                 (int)link->inbox_peer.name.size, link->inbox_peer.name.data);
+    }
+    refuse(node, link, pid, "too_old");
+}
+
 /* --- Attaching ------------------------------------------------------------ */
 
 /* In the log a limit of 0 means no limit, so such a worker gets SERVES_NONE. */
@@ -445,6 +460,14 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     }
     if (node_awaits_members(node) && !mode_awaits_members(&node->machine)) {
         refuse(node, link, message.pid, "busy"); /* AWAIT comes first */
+        return;
+    }
+    if (node->settings->postgres_failover && !message.ends_leases) {
+        refuse_too_old(node, link, message.pid);
+        return;
+    }
+    if (!postgres_allows_lease(node, worker)) {
+        refuse(node, link, message.pid, "busy");
         return;
     }
     if (worker != NULL && is_another(worker, &message)) {

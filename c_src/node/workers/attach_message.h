@@ -25,6 +25,7 @@ struct attach_message {
     bool reads_chains;
     bool repeats_timers;
     bool has_job_options;
+    bool ends_leases; /* by its own clock, if a lease is `limited` */
     bool has_job_states;
     enum worker_serves serves;
     struct bytes running;     /* raw list */

@@ -22,6 +22,7 @@ enum saving { SAVING_NOT_BEGUN, SAVING_BEGUN, SAVING_DONE };
 struct workers {
     struct map agents; /* struct agent, by worker name */
     uint64_t renew_due_ms;
+    uint64_t too_old_ms; /* attach.c: when it may warn of such a worker again */
     uint64_t loads_due_ms;
     uint64_t loads_wrong;      /* reports with a figure that can't be true */
     uint64_t loads_jumped;     /* with one that the next report took back */
@@ -192,6 +193,10 @@ void name_updates_put(struct node *node, const struct agent *agent,
 bool agents_can_extend(const struct node *node);
 /* Returns the committed extension. */
 uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
+/* The rule on leases (node/postgres/lease_rule.c): whether the agent may be
+ * told of a grant or a renewal now, and the key `limited` of these messages. */
+bool agent_may_get_lease(const struct node *node, const struct agent *agent);
+void agents_put_limit(const struct node *node, struct term_map *map);
 /* Adds `outboxes => true` if new servers may get an outbox in advance. */
 void agents_put_outboxes(struct node *node, struct term_map *map);
 /* Does what agent_renewed() does, and informs the agent. `index`: the entry

@@ -11,6 +11,7 @@
  * This is correct if no entry before the renewal can end the lease. */
 #include "cluster/worker_process.h"
 #include "etf/build.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -68,12 +69,30 @@ void agents_put_outboxes(struct node *node, struct term_map *map)
     }
 }
 
+bool agent_may_get_lease(const struct node *node, const struct agent *agent)
+{
+    return postgres_allows_lease(
+        node, registry_worker(&node->machine.registry, agent->worker));
+}
+
+void agents_put_limit(const struct node *node, struct term_map *map)
+{
+    if (postgres_limits_leases(node)) {
+        pair_bool(map, "limited", true);
+    }
+}
+
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index)
 {
-    struct term_map map = term_map_begin(result_begin(node));
+    struct term_map map;
 
+    if (!agent_may_get_lease(node, agent)) {
+        return;
+    }
+    map = term_map_begin(result_begin(node));
     agent_renewed(agent, clock);
+    agents_put_limit(node, &map);
     if (agents_can_extend(node) && index != 0) {
         pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     }
@@ -137,8 +156,9 @@ static bool look_at_entry(struct node *node, uint64_t index)
     }
     batch = cursor_of(left);
     while (command_decode(&batch, &command) == 0) {
-        if (command.type == COMMAND_RECOVER) {
-            return false; /* ends all leases */
+        if (command.type == COMMAND_RECOVER ||
+            command.type == COMMAND_LEASE_RULE) {
+            return false; /* ends or limits all leases */
         }
         look_at(node, &command, command_epoch(&node->machine, index));
     }

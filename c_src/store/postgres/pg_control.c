@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The statements about the server and about whole clusters. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "store/postgres/internal.h"
 #include "store/postgres/pg_schema.h"
@@ -24,10 +25,14 @@ static const char look_sql[] =
     " c.system_id, c.timeline, c.key <> $2 AND quorate.precedes(c, $4) AS "
     "holds,"
     " n.name, p.epoch, CASE WHEN p.generation = c.generation AND c.beat = 0"
-    "  THEN p.beat END"
+    "  THEN p.beat END,"
+    " n.name = $4, t.epoch, t.obstacle, t.wait_ms, t.released, t.synchronous,"
+    " t.restored_ms"
     " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
     " LEFT JOIN quorate.names n USING (key, owner)"
     " LEFT JOIN quorate.progress p ON p.key = c.key"
+    " LEFT JOIN quorate.terms t ON t.key = c.key AND t.owner = c.owner"
+    "  AND t.generation = c.generation"
     " WHERE 'quorate.partition_support'::regclass IS NOT NULL"
     " AND 'quorate.mark_support'::regclass IS NOT NULL"
     " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
@@ -54,6 +59,61 @@ int pg_run_locking(struct pg_link *link, const char *sql,
     return rv;
 }
 
+#define CLAIM_SQL \
+    "SELECT quorate.claim($1, $2, $3, $4), quorate.put_name($1, $5)"
+#define BEAT_SQL                                                              \
+    "SELECT quorate.prune_evicted($1), quorate.beat($1, $2, $3, $4, $5, $6)," \
+    " quorate.put_name($1, $7)"
+
+/* In the order that quorate.put_terms() expects. False: there are none. */
+static bool add_terms(struct pg_parameters *parameters,
+                      const struct pg_probe *probe)
+{
+    const struct pg_terms *terms = &probe->subject.terms;
+    const uint64_t numbers[] = {terms->epoch,          terms->obstacle,
+                                terms->wait_ms,        terms->is_released,
+                                terms->is_synchronous, terms->restored_ms,
+                                probe->subject.beat,   probe->passed_ms};
+    const size_t count = sizeof(numbers) / sizeof(numbers[0]);
+    struct buf *array;
+
+    if (terms->wait_ms == 0) {
+        return false;
+    }
+    array = pg_add_numbers(parameters, count);
+    for (size_t i = 0; i < count; i++) {
+        pg_put_number(array, numbers[i]);
+    }
+    return true;
+}
+
+/* Adds the parameters of an action about a row that may be another cluster's,
+ * and returns its statement. */
+static const char *add_subject(struct pg_parameters *parameters,
+                               const struct pg_probe *probe)
+{
+    const struct pg_cluster *subject = &probe->subject;
+
+    pg_add_number(parameters, subject->key);
+    pg_add_number(parameters, subject->owner);
+    if (probe->action == PG_ACTION_DROP) {
+        return "SELECT quorate.drop($1, $2, $3)";
+    }
+    pg_add_number(parameters, subject->generation);
+    if (probe->action == PG_ACTION_OBJECT) {
+        return "SELECT quorate.put_objection($1, $2, $3, $4)";
+    }
+    pg_add_number(parameters, subject->beat);
+    pg_add_number(parameters, probe->former_owner);
+    if (probe->action == PG_ACTION_FENCE) {
+        return "SELECT quorate.fence($1, $2, $3, $4, $5, $6)";
+    }
+    ensure(probe->action == PG_ACTION_SUCCEED);
+    pg_add_number(parameters, subject->server.system);
+    pg_add_number(parameters, subject->server.timeline);
+    return "SELECT quorate.succeed($1, $2, $3, $4, $5, $6, $7, $8)";
+}
+
 static int act(struct pg_link *link, const struct pg_job *job)
 {
     const struct pg_probe *probe = job->probe;
@@ -66,37 +126,30 @@ static int act(struct pg_link *link, const struct pg_job *job)
     pg_parameters_init(&parameters);
     pg_add_binding(&parameters, &job->binding);
     if (probe->action == PG_ACTION_CLAIM) {
-        sql = "SELECT quorate.claim($1, $2, $3, $4), quorate.put_name($1, $5)";
         pg_add_number(&parameters, subject->cluster);
         pg_add_number(&parameters, probe->former_owner);
         pg_add_number(&parameters, subject->epoch);
         (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
+        sql = add_terms(&parameters, probe) ? CLAIM_SQL
+                  ", quorate.put_terms($1, $6)"
+                                            : CLAIM_SQL;
     } else if (probe->action == PG_ACTION_BEAT) {
-        sql = "SELECT quorate.prune_evicted($1),"
-              " quorate.beat($1, $2, $3, $4, $5, $6),"
-              " quorate.put_name($1, $7)";
         pg_add_number(&parameters, subject->epoch);
         pg_add_number(&parameters, subject->states);
         pg_add_number(&parameters, subject->elsewhere);
         pg_add_number(&parameters, subject->merges_into);
         pg_add_number(&parameters, probe->horizon);
         (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
+        sql = add_terms(&parameters, probe) ? BEAT_SQL
+                  ", quorate.put_terms($1, $8)"
+                                            : BEAT_SQL;
     } else if (probe->action == PG_ACTION_DISMISS) {
         sql = "SELECT quorate.dismiss($1, $2, $3)";
         pg_add_number(&parameters, probe->dismissed);
         (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
-    } else if (probe->action == PG_ACTION_FENCE) {
-        sql = "SELECT quorate.fence($1, $2, $3, $4, $5, $6)";
-        key = subject->key;
-        pg_add_number(&parameters, subject->key);
-        pg_add_number(&parameters, subject->owner);
-        pg_add_number(&parameters, subject->generation);
-        pg_add_number(&parameters, subject->beat);
-        pg_add_number(&parameters, probe->former_owner);
     } else {
-        sql = "SELECT quorate.drop($1, $2, $3)";
-        pg_add_number(&parameters, subject->key);
-        pg_add_number(&parameters, subject->owner);
+        sql = add_subject(&parameters, probe);
+        key = probe->action == PG_ACTION_DROP ? key : subject->key;
     }
     rv = pg_run_locking(link, sql, &parameters, key, NULL);
     pg_parameters_close(&parameters);
@@ -126,7 +179,14 @@ static void take_look(const struct pg_result *result, struct pg_probe *probe)
             .silent_ms = pg_number(result, i, 13),
             .server = {.system = pg_number(result, i, 14),
                        .timeline = (uint32_t)pg_number(result, i, 15)},
-            .is_predecessor = pg_number(result, i, 16) != 0};
+            .is_predecessor = pg_number(result, i, 16) != 0,
+            .is_namesake = pg_number(result, i, 20) != 0,
+            .terms = {.epoch = pg_number(result, i, 21),
+                      .obstacle = pg_number(result, i, 22),
+                      .wait_ms = pg_number(result, i, 23),
+                      .is_released = pg_number(result, i, 24) != 0,
+                      .is_synchronous = pg_number(result, i, 25) != 0,
+                      .restored_ms = pg_number(result, i, 26)}};
         pg_copy_line(pg_bytes(result, i, 17), probe->clusters[i].name,
                      PG_NAME_SIZE_MAX);
     }

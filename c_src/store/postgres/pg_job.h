@@ -29,6 +29,27 @@ struct pg_binding {
     bool trusts_service; /* to keep commits, whatever the server says */
 };
 
+/* Why no other cluster may take over. The numbers are stored. */
+enum pg_obstacle {
+    PG_OBSTACLE_NO_RULE = 0, /* leases don't depend on the beat */
+    PG_OBSTACLE_NONE = 1,
+    PG_OBSTACLE_MEMBER = 2, /* a member lacks `postgres_failover` */
+    PG_OBSTACLE_STATES = 3, /* on the members */
+    PG_OBSTACLE_BUSY = 4,   /* a merge, a restore or a final backup */
+    PG_OBSTACLE_GONE_BACK = 5,
+};
+
+/* The terms of a takeover, which a leader records with each beat: a row of
+ * quorate.terms. All zeros without a row for this owner and generation. */
+struct pg_terms {
+    uint64_t epoch; /* of the leader's log; earlier ones don't replace it */
+    uint64_t obstacle;
+    uint64_t wait_ms;     /* for which a successor has to watch the beat */
+    bool is_released;     /* no worker has a lease, so it needn't wait */
+    bool is_synchronous;  /* by the log */
+    uint64_t restored_ms; /* see struct backups */
+};
+
 /* A row of quorate.clusters. */
 struct pg_cluster {
     uint64_t key;
@@ -46,7 +67,9 @@ struct pg_cluster {
     uint64_t silent_ms;   /* since its last beat, by the server's clock */
     struct database_server server; /* that it has used last */
     bool is_predecessor; /* its states hold a new cluster of the probe's name */
+    bool is_namesake;    /* it has the probe's name */
     char name[PG_NAME_SIZE_MAX]; /* "": none */
+    struct pg_terms terms;
 };
 
 enum pg_action {
@@ -56,17 +79,22 @@ enum pg_action {
     PG_ACTION_DROP,  /* deletes some rows of a cluster that has ended */
     PG_ACTION_FENCE, /* replaces a predecessor's owner, unless it has beaten */
     PG_ACTION_DISMISS, /* records that states hold no cluster of this name */
+    PG_ACTION_SUCCEED, /* FENCE, if the terms and the server are as watched */
+    PG_ACTION_OBJECT,  /* records that the database has gone back */
 };
 
 struct pg_probe {
     enum pg_action action;
-    struct pg_cluster subject; /* BEAT: its numbers; DROP, FENCE: which */
-    uint64_t former_owner;     /* CLAIM; FENCE: the owner until that claim */
-    uint64_t dismissed;        /* DISMISS: a key; 0: all predecessors */
-    const char *name;          /* of this cluster; borrowed */
-    bool may_create;           /* the schema; else ERR_NOT_FOUND without it */
-    uint64_t horizon;          /* BEAT: see pg_row.h; 0: unchanged */
-    bool reconnects;           /* the URL may lead to another server by now */
+    /* BEAT: its numbers. BEAT, CLAIM: its terms, if they have a `wait_ms`.
+     * Otherwise: which cluster. */
+    struct pg_cluster subject;
+    uint64_t passed_ms;    /* BEAT: since `subject.beat` was read */
+    uint64_t former_owner; /* CLAIM; FENCE, SUCCEED: the owner until then */
+    uint64_t dismissed;    /* DISMISS: a key; 0: all predecessors */
+    const char *name;      /* of this cluster; borrowed */
+    bool may_create;       /* the schema; else ERR_NOT_FOUND without it */
+    uint64_t horizon;      /* BEAT: see pg_row.h; 0: unchanged */
+    bool reconnects;       /* the URL may lead to another server by now */
     /* Results. */
     bool has_acted;
     struct database_server server;

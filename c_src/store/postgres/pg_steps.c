@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The steps of the schema for evicted sandboxes, for noticing losses, and for
- * partitioned tables. The rules of pg_schema.c apply: a released step never
- * changes. */
+ * The steps of the schema for evicted sandboxes, for noticing losses, for
+ * partitioned tables, and for takeovers. The rules of pg_schema.c apply: a
+ * released step never changes. */
 #include "store/postgres/pg_steps.h"
 
 #include "registry/job_marks.h"
@@ -321,6 +321,64 @@ const char *const pg_step_partitions[] = {
     "    EXISTS (SELECT FROM quorate.states WHERE key = k));"
     " END LOOP;"
     DELETE_SOME("quorate.evicted", "key = k AND owner = o LIMIT 5000")
+    "END $f$;",
+
+    NULL,
+};
+
+/* Added like `names`. The columns are those of struct pg_terms, and the numbers
+ * of obstacles those of enum pg_obstacle. */
+const char *const pg_step_terms[] = {
+    "PERFORM set_config('lock_timeout', '2s', true);"
+
+    "CREATE TABLE quorate.terms ("
+    " key bigint PRIMARY KEY REFERENCES quorate.clusters ON DELETE CASCADE,"
+    " owner bigint NOT NULL, generation bigint NOT NULL, epoch bigint NOT NULL,"
+    " obstacle bigint NOT NULL, wait_ms bigint NOT NULL,"
+    " released boolean NOT NULL, synchronous boolean NOT NULL,"
+    " restored_ms bigint NOT NULL) WITH (" VACUUM ");",
+
+    /* Follows a beat or a claim. Members rely on the recorded wait, so it
+     * shrinks only by the time that has passed since the previous beat. */
+    "CREATE FUNCTION quorate.put_terms(b bigint[], t bigint[])"
+    " RETURNS void" FUNCTION "DECLARE passed bigint;"
+    "BEGIN"
+    " SELECT CASE WHEN beat = t[7] + 1 THEN t[8] ELSE 0 END INTO passed"
+    "  FROM quorate.clusters"
+    "  WHERE key = b[2] AND owner = b[3] AND generation = b[4];"
+    " IF NOT FOUND THEN RETURN; END IF;"
+    " INSERT INTO quorate.terms AS o VALUES (b[2], b[3], b[4], t[1], t[2],"
+    "   t[3], t[4] > 0, t[5] > 0, t[6]) ON CONFLICT (key) DO UPDATE"
+    "  SET owner = b[3], generation = b[4], epoch = t[1], obstacle = t[2],"
+    "   wait_ms = greatest(t[3],"
+    "    CASE WHEN o.owner = b[3] THEN o.wait_ms - passed END),"
+    "   released = t[4] > 0, synchronous = t[5] > 0, restored_ms = t[6]"
+    "  WHERE o.owner <> b[3] OR o.generation <> b[4] OR o.epoch <= t[1];"
+    "END $f$;",
+
+    /* The terms pass to the fresh owner, since it may be lost before its claim.
+     * Without the release, others leave it time for that claim. */
+    "CREATE FUNCTION quorate.succeed(b bigint[], k bigint, o bigint, g bigint,"
+    " watched bigint, fresh bigint, system bigint, line bigint)"
+    " RETURNS void" FUNCTION "DECLARE s record;"
+    "BEGIN"
+    " s := quorate.server(b[1]);"
+    " IF s.system_id <> system OR s.timeline <> line THEN RETURN; END IF;"
+    " PERFORM pg_advisory_xact_lock(k);"
+    " PERFORM FROM quorate.terms WHERE key = k AND owner = o"
+    "  AND generation = g AND obstacle = 1 FOR UPDATE;"
+    " IF NOT FOUND THEN RETURN; END IF;"
+    " PERFORM quorate.fence(b, k, o, g, watched, fresh);"
+    " UPDATE quorate.terms SET owner = fresh, released = false WHERE key = k"
+    "  AND EXISTS (SELECT FROM quorate.clusters"
+    "   WHERE key = k AND owner = fresh);"
+    "END $f$;"
+
+    "CREATE FUNCTION quorate.put_objection(b bigint[], k bigint, o bigint,"
+    " g bigint) RETURNS void" FUNCTION "BEGIN"
+    " PERFORM quorate.server(b[1]);"
+    " UPDATE quorate.terms SET obstacle = 5"
+    "  WHERE key = k AND owner = o AND generation = g;"
     "END $f$;",
 
     NULL,

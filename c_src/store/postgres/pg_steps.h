@@ -25,5 +25,6 @@ extern const char *const pg_step_eviction[];
 extern const char *const pg_step_progress[];
 extern const char *const pg_step_partitions[];
 extern const char *const pg_step_marks[];
+extern const char *const pg_step_terms[];
 
 #endif

@@ -156,8 +156,11 @@ static struct command full_command(enum command_type t)
                                            .record = text("the record"),
                                            .job = BACKUPS_DRILL,
                                            .has_failed = 1};
-    } else if (is_one_of(t, " database adopt_begin ")) {
+    } else if (is_one_of(t, " database adopt_begin succeed lease_rule ")) {
         c.database = (struct command_database){.key = MEMBER,
+                                               .time_ms = 3000,
+                                               .restored_ms = 4000,
+                                               .rule = LEASE_RULE_RELEASED,
                                                .owner = INSTANCE,
                                                .system = CLOCK,
                                                .number = 1000,

@@ -158,6 +158,60 @@ static void a_recovery_keeps_the_states_and_fences(void **state)
     assert_true(f->machine.database.generation > generation + FLOOR);
 }
 
+static int set_rule(struct fixture *f, enum lease_rule rule)
+{
+    return step(f, (struct command){.type = COMMAND_LEASE_RULE,
+                                    .epoch = f->machine.database.generation,
+                                    .database.rule = (uint8_t)rule});
+}
+
+static void raise_to_7(struct fixture *f)
+{
+    assert_ok(step(f, (struct command){.type = COMMAND_RAISE,
+                                       .cluster.version = COMMAND_VERSION_7}));
+}
+
+static void a_lease_prevents_the_release(void **state)
+{
+    struct fixture *f = *state;
+
+    raise_to_7(f);
+    assert_int_equal(set_rule(f, LEASE_RULE_ON), ERR_NOT_FOUND);
+    assert_ok(act(f, DATABASE_BIND, 0));
+    assert_ok(set_rule(f, LEASE_RULE_RELEASED));
+    assert_ok(set_rule(f, LEASE_RULE_ON));
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_ATTACH,
+                                 .worker = text("w"),
+                                 .agent.incarnation = text("0123456789abcdef"),
+                                 .agent.member = 1}));
+    assert_int_equal(set_rule(f, LEASE_RULE_RELEASED), ERR_IN_USE);
+    assert_int_equal(f->machine.database.rule, LEASE_RULE_ON);
+}
+
+static void a_successor_continues_its_predecessor(void **state)
+{
+    struct fixture *f = *state;
+    const struct command succeed = {.type = COMMAND_SUCCEED,
+                                    .epoch = FLOOR,
+                                    .database = {.key = KEY,
+                                                 .owner = OWNER,
+                                                 .number = FORMER,
+                                                 .time_ms = 2000,
+                                                 .restored_ms = 1000}};
+
+    raise_to_7(f);
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_AWAIT, .cluster.awaited = 3}));
+    assert_ok(step(f, succeed));
+    assert_false(mode_awaits_members(&f->machine));
+    assert_int_equal(f->machine.database.rule, LEASE_RULE_ON);
+    assert_int_equal(step(f, succeed), ERR_EXISTS);
+    assert_ok(act(f, DATABASE_ADOPTED, f->machine.database.generation));
+    assert_true(mode_may_place(&f->machine));
+    assert_int_equal(f->machine.backups.restored_ms, 1000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +222,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(adoption_keeps_births_and_raises_epochs,
                                         set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(a_recovery_keeps_the_states_and_fences,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(a_lease_prevents_the_release, set_up,
+                                        tear_down_machine),
+        cmocka_unit_test_setup_teardown(a_successor_continues_its_predecessor,
                                         set_up, tear_down_machine),
     };
 

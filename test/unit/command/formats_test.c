@@ -147,8 +147,14 @@ static void a_snapshot_of_version_5(void **state)
     f->machine.takeover = (struct takeover){1, 2, 3, 4, .leavers = {5}};
     f->machine.repositories =
         (struct backups_repositories){{{1, 2, "/b", "n"}}, 1};
-    f->machine.database = (struct database){
-        1, 2, 3, 4, {5, 6, true}, 7, false, true, STORE_POSTGRES, 0};
+    f->machine.database = (struct database){.key = 1,
+                                            .owner = 2,
+                                            .former_owner = 3,
+                                            .generation = 4,
+                                            .server = {5, 6, true},
+                                            .beat = 7,
+                                            .is_adopting = true,
+                                            .target = STORE_POSTGRES};
     through_a_snapshot(f, NULL);
     assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
     assert_ok(command_snapshot_make(&snapshot, 1 << 20));

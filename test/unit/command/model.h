@@ -688,6 +688,8 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_IMPORT_END:
     case COMMAND_DATABASE:
     case COMMAND_ADOPT_BEGIN:
+    case COMMAND_SUCCEED:
+    case COMMAND_LEASE_RULE:
     case COMMAND_ADOPT:
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
     case COMMAND_TAKE_OVER:

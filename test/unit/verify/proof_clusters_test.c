@@ -109,6 +109,48 @@ static void take_over(struct world *world, uint64_t end, uint64_t until)
     starting(world, 305, A2, 3, 3100);
 }
 
+/* The predecessor's owner ends at this time, and the successor's first owner
+ * begins at 3100. */
+static void succeed(struct world *world, const char *host, uint64_t end)
+{
+    source_log(world);
+    host_log(world);
+    outgoing(world, JOURNAL_SUCCEEDED, 300, SOURCE);
+    claimed(world, 305, 0, "w2", A2, 3);
+    world->cluster = SOURCE;
+    file(world, W1, "w1", host);
+    starting(world, 5, A1, 3, 1000);
+    ended(world, 5, end, 3500);
+    world->cluster = TARGET;
+    file(world, W2, "w2", "host1");
+    starting(world, 305, A2, 3, 3100);
+}
+
+static void takeover_on_one_clock_is_proven(void **state)
+{
+    struct world *world = *state;
+
+    succeed(world, "host1", 2900);
+    expect_nothing(world);
+    assert_int_equal(world->counts.succeeded, 1);
+    assert_int_equal(world->counts.bases[PROOF_BY_CLOCK], 1);
+}
+
+static void owner_beside_its_successor_is_a_violation(void **state)
+{
+    succeed(*state, "host1", 3400);
+    expect(*state, PROOF_VIOLATION, "overlap",
+           "two owners ran at the same time");
+}
+
+static void takeover_on_two_clocks_is_undecided(void **state)
+{
+    succeed(*state, "host2", 2900);
+    expect(*state, PROOF_UNDECIDED, "overlap",
+           "the second owner began after a takeover through PostgreSQL, whose "
+           "wait is in no journal");
+}
+
 static void owner_that_ended_before_is_proven(void **state)
 {
     struct world *world = *state;
@@ -357,6 +399,9 @@ int main(void)
         TEST(owners_of_one_cluster_are),
         TEST(grant_of_another_cluster_does_not_count),
         TEST(owner_that_ended_before_is_proven),
+        TEST(takeover_on_one_clock_is_proven),
+        TEST(owner_beside_its_successor_is_a_violation),
+        TEST(takeover_on_two_clocks_is_undecided),
         TEST(owner_that_ran_on_is_a_violation),
         TEST(owner_without_an_end_is_a_violation),
         TEST(owner_that_woke_up_is_late),

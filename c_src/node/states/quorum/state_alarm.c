@@ -39,10 +39,12 @@ static bool may_go_back(const struct node *node, const struct sandbox *sandbox,
 
 /* Returns the time from which a restored server's `delete_after` counts again:
  * the end of the restore. During the restore it is the present, so the alarm
- * may be early; the owner knows the right time. */
+ * may be early; the owner knows the right time. A takeover is no restore. */
 static uint64_t restored_ms(const struct node *node)
 {
-    return mode_is_restoring(&node->machine)
+    return mode_is_restoring(&node->machine) &&
+                   !(mode_is_adopting(&node->machine) &&
+                     mode_is_successor(&node->machine))
                ? sys_wall_ms()
                : node->machine.backups.restored_ms;
 }

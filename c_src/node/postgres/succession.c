@@ -1,0 +1,405 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * With `postgres_failover`, a member takes over once it has watched the beat
+ * stand still for as long as the terms say (lease_rule.c), with or without a
+ * quorum. test/models/adoption.py checks the rules.
+ *
+ *   watch ──> fence ──> restart as a new cluster ──> SUCCEED ──> adoption
+ *               └─ lost ──> restart as a member that joins the winner
+ *
+ * The fence makes the id of that new cluster the owner of the row. So the new
+ * cluster recognizes the row as its own, and doesn't wait again. The leader of
+ * a held cluster fences with the id that it has, and needs no restart. */
+#include "node/journal/recorder.h"
+#include "node/postgres/internal.h"
+
+#include <inttypes.h>
+
+enum {
+    STEP_MS = 1000, /* one probe vouches for no more time than this */
+    LEADERLESS_MS = 3000,
+    LEADER_FIRST_MS = 2000,
+};
+
+/* --- The row -------------------------------------------------------------- */
+
+/* A cluster without states has names, so it holds a new cluster too. Such rows
+ * are also left over from clusters that were merged, so the last beat
+ * decides. */
+static const struct pg_cluster *find_predecessor(const struct pg_probe *look)
+{
+    const struct pg_cluster *found = NULL;
+
+    for (uint32_t i = 0; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+
+        if (row->is_predecessor) {
+            return row;
+        }
+        if (row->is_namesake && row->states == 0 &&
+            row->terms.obstacle == PG_OBSTACLE_NONE &&
+            (found == NULL || row->silent_ms < found->silent_ms)) {
+            found = row;
+        }
+    }
+    return found;
+}
+
+/* After a restart without a quorum, the log may not be applied far enough to
+ * name the row. */
+const struct pg_cluster *succession_find_row(const struct node *node)
+{
+    const struct postgres *postgres = node->postgres;
+    const struct pg_probe *look = &postgres->watch.look;
+
+    if (!node->settings->postgres_failover) {
+        return NULL;
+    }
+    if (node->machine.database.key != 0) {
+        return watch_own_row(node);
+    }
+    for (uint32_t i = 0; postgres->cluster != 0 && i < look->count; i++) {
+        if (look->clusters[i].owner == postgres->cluster ||
+            look->clusters[i].cluster == postgres->cluster) {
+            return &look->clusters[i];
+        }
+    }
+    return postgres->hold.starts_empty ? NULL : find_predecessor(look);
+}
+
+static const struct pg_cluster *watched_row(const struct node *node)
+{
+    return &node->postgres->succession.last.row;
+}
+
+bool succession_applies(const struct node *node)
+{
+    return watched_row(node)->terms.obstacle != PG_OBSTACLE_NO_RULE;
+}
+
+static bool is_own_cluster(const struct node *node)
+{
+    return watched_row(node)->cluster == node->postgres->cluster;
+}
+
+static bool has_won(const struct node *node)
+{
+    return node->machine.database.key == 0 &&
+           watched_row(node)->owner == node->postgres->cluster;
+}
+
+/* --- The evidence --------------------------------------------------------- */
+
+static bool may_lack_commits(const struct node *node,
+                             const struct database_server *was,
+                             bool was_synchronous)
+{
+    const struct database_server *now = &node->postgres->succession.last.server;
+
+    return now->system != was->system || now->timeline < was->timeline ||
+           (now->timeline > was->timeline && !was_synchronous &&
+            !postgres_trusts_service(node));
+}
+
+/* Compares the row with what this member knew before it read the row. A later
+ * generation means that a leader has judged the server since. */
+static bool find_gone_back(const struct node *node,
+                           const struct pg_binding *known)
+{
+    const struct pg_cluster *row = watched_row(node);
+    uint64_t beat = row->generation == known->generation ? row->beat : 0;
+
+    if (row_is_behind(row, &node->postgres->succession.newest)) {
+        return true;
+    }
+    return known->key == row->key && row->generation <= known->generation &&
+           !postgres_log_is_outdated(node) &&
+           (node->machine.database.is_suspect || beat < known->beat ||
+            may_lack_commits(node, &known->server,
+                             known->server.is_synchronous));
+}
+
+static const char *text_of(uint64_t obstacle)
+{
+    switch (obstacle) {
+    case PG_OBSTACLE_NONE:
+        return NULL;
+    case PG_OBSTACLE_NO_RULE:
+        return "the leader lacks postgres_failover, or the cluster version is "
+               "below 7";
+    case PG_OBSTACLE_MEMBER:
+        return "a member lacks postgres_failover";
+    case PG_OBSTACLE_STATES:
+        return "states are on the members; run `quorate store migrate "
+               "postgres`, and remove the option `store`";
+    case PG_OBSTACLE_BUSY:
+        return "the cluster is merging, being restored, or stopped for a final "
+               "backup";
+    case PG_OBSTACLE_GONE_BACK:
+        return "a member has seen that the database may lack commits";
+    default:
+        return "the cluster has recorded a reason that this release doesn't "
+               "know";
+    }
+}
+
+/* Returns what stands against a takeover by any member, or NULL. */
+static const char *find_obstacle(const struct node *node)
+{
+    const struct postgres *postgres = node->postgres;
+    const struct pg_cluster *row = watched_row(node);
+
+    if (postgres->succession.has_gone_back) {
+        return text_of(PG_OBSTACLE_GONE_BACK);
+    }
+    if (row->terms.obstacle != PG_OBSTACLE_NONE) {
+        return text_of(row->terms.obstacle);
+    }
+    if (may_lack_commits(node, &row->server, row->terms.is_synchronous)) {
+        return "the server has changed, and may lack commits";
+    }
+    if (node->machine.database.key != 0) {
+        /* The log may be newer than the last beat. */
+        return node->is_ready ? text_of(rule_find_obstacle(node)) : NULL;
+    }
+    if (is_own_cluster(node) || has_won(node)) {
+        return NULL;
+    }
+    if (node->settings->await_restore) {
+        return "await_restore is set";
+    }
+    return postgres->hold.count > 1 ? "there are several such clusters" : NULL;
+}
+
+const char *postgres_failover_obstacle(const struct node *node)
+{
+    return !node->postgres->succession.is_read || postgres_is_held(node) ||
+                   (node_awaits_members(node) && !succession_applies(node))
+               ? NULL
+               : find_obstacle(node);
+}
+
+/* The members of a cluster that has stopped may all be starting again, and
+ * would lose their names and labels by a takeover. So only a new node makes use
+ * of a release. The leader of a held cluster goes first, since it needs no
+ * restart. */
+static bool has_waited(const struct node *node)
+{
+    const struct pg_terms *terms = &watched_row(node)->terms;
+    uint64_t ms = terms->is_released && !is_own_cluster(node)
+                      ? 0
+                      : u64_max(terms->wait_ms, node->settings->adopt_after_ms);
+
+    if (postgres_is_held(node) && !consensus_is_leader(node)) {
+        ms += LEADER_FIRST_MS;
+    }
+    return node->postgres->succession.still_ms >= ms;
+}
+
+const char *succession_why(const struct node *node)
+{
+    const char *obstacle = find_obstacle(node);
+
+    if (obstacle != NULL) {
+        return obstacle;
+    }
+    if (!node->settings->vote || !node->settings->postgres_hold) {
+        return "this member has no vote, or a temporary data directory";
+    }
+    if (node->is_leaving) {
+        return "this member is stopping";
+    }
+    return has_won(node) || has_waited(node)
+               ? NULL
+               : "its heartbeat has not stood still for that long";
+}
+
+/* --- The takeover --------------------------------------------------------- */
+
+static bool may_adopt_here(const struct node *node)
+{
+    return postgres_is_held(node) && postgres_leads(node) &&
+           consensus_has_quorum(node) && !mode_is_merging(&node->machine) &&
+           node->machine.version >= COMMAND_VERSION_7;
+}
+
+/* A leader beats or adopts instead, and the only voter is about to lead. But a
+ * held cluster may wait in vain for the target of its merge. */
+static bool may_restart(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    bool is_only_voter =
+        now->voter_count == 1 && now->voters[0] == node->self->id;
+
+    return !(consensus_is_leader(node) || is_only_voter) ||
+           (postgres_is_held(node) && mode_is_merging(&node->machine));
+}
+
+void succession_plan(struct node *node, struct pg_probe *probe)
+{
+    struct succession *succession = &node->postgres->succession;
+    const struct pg_cluster *row = watched_row(node);
+    bool is_here = may_adopt_here(node);
+
+    if (!succession->is_read || probe->action != PG_ACTION_NONE) {
+        return;
+    }
+    if (succession->has_gone_back && row->terms.wait_ms > 0 &&
+        row->terms.obstacle != PG_OBSTACLE_GONE_BACK) {
+        probe->action = PG_ACTION_OBJECT;
+        probe->subject = *row;
+        return;
+    }
+    /* A member whose leader is about to adopt leaves that to the leader. */
+    if (succession_why(node) != NULL || !(is_here || may_restart(node)) ||
+        (has_won(node) && (is_here || !has_waited(node)))) {
+        return;
+    }
+    if (succession->candidate == 0) {
+        succession->candidate = rng_next(&node->rng) | 1;
+    }
+    probe->action = PG_ACTION_SUCCEED;
+    probe->subject = *row;
+    probe->subject.server = succession->last.server;
+    probe->former_owner =
+        is_here ? node->postgres->cluster : succession->candidate;
+}
+
+static void succeeded(struct node *node, void *arg,
+                      const struct command_result *result)
+{
+    (void)arg;
+    node->postgres->succession.is_proposing = false;
+    /* If it is lost, the next probe repeats it. */
+    if (result != NULL && result->rv == 0) {
+        recorder_succeeded(node, node->machine.backups.since,
+                           node->machine.backups.ancestors[0]);
+    }
+}
+
+static void succeed(struct node *node)
+{
+    struct succession *succession = &node->postgres->succession;
+    const struct pg_cluster *row = watched_row(node);
+    struct command command = adopt_beginning(node, row);
+
+    command.type = COMMAND_SUCCEED;
+    command.database.time_ms = u64_max(1, sys_wall_ms());
+    command.database.restored_ms = u64_min(row->terms.restored_ms, INT64_MAX);
+    succession->is_proposing =
+        consensus_propose(node, &command, succeeded, NULL) == 0;
+    if (succession->is_proposing) {
+        log_line(LOG_WARN, "postgres_adopting",
+                 "cluster=%016" PRIx64 " key=%016" PRIx64 " lost_on_members=0",
+                 row->cluster, row->key);
+    }
+}
+
+/* --- Members whose cluster has ended -------------------------------------- */
+
+/* Such states would only be left in the files that are set aside. */
+static bool has_states_on_members(const struct node *node)
+{
+    return node->is_ready && postgres_count_others(node) > 0;
+}
+
+bool postgres_may_follow(const struct node *node)
+{
+    return node->settings->postgres_failover && !node_may_serve(node, 0) &&
+           !has_states_on_members(node);
+}
+
+/* Returns whether the row belongs to a later cluster than this member's. */
+static bool is_superseded(const struct node *node)
+{
+    const struct succession *succession = &node->postgres->succession;
+    const struct database *database = &node->machine.database;
+    const struct pg_cluster *row = watched_row(node);
+
+    if (succession->has_gone_back || has_states_on_members(node)) {
+        return false;
+    }
+    if (database->key != 0) {
+        return postgres_log_is_outdated(node) ||
+               (row->owner != database->owner &&
+                row->owner != database->former_owner);
+    }
+    /* A member without a log joins another cluster as it is. */
+    return succession_applies(node) && !is_own_cluster(node) &&
+           !has_won(node) && consensus_membership(node)->voter_count > 0 &&
+           node->now_ms >=
+               u64_max(succession->led_ms, node->started_ms) + LEADERLESS_MS;
+}
+
+enum postgres_move postgres_next_move(const struct node *node,
+                                      uint64_t *ret_cluster)
+{
+    *ret_cluster = node->postgres->succession.candidate;
+    return node->postgres->succession.move;
+}
+
+/* --- What the probes show ------------------------------------------------- */
+
+static void watch_row(struct node *node, const struct pg_cluster *row,
+                      const struct pg_job *job)
+{
+    struct succession *succession = &node->postgres->succession;
+    const struct sighting was = succession->last;
+    uint64_t now_us = loop_clock_us(); /* the turn may be older than the read */
+    bool is_still = succession->is_read && row_stands_still(&was.row, row) &&
+                    server_is_same(&was.server, &job->probe->server);
+
+    succession->still_ms =
+        is_still ? succession->still_ms +
+                       u64_min((now_us - was.arrived_us) / 1000, STEP_MS)
+                 : 0;
+    succession->last = (struct sighting){
+        .row = *row, .server = job->probe->server, .arrived_us = now_us};
+    succession->is_read = true;
+    succession->has_gone_back = find_gone_back(node, &job->binding);
+    if (!row_is_behind(row, &succession->newest)) {
+        succession->newest = *row;
+    }
+}
+
+static void log_fence(const struct node *node, const struct pg_probe *look)
+{
+    log_line(LOG_WARN, "postgres_taking_over",
+             "cluster=%016" PRIx64 " successor=%016" PRIx64
+             " cause=%s silent_ms=%" PRIu64,
+             look->subject.cluster, look->former_owner,
+             look->subject.terms.is_released ? "released" : "no_heartbeat",
+             node->postgres->succession.still_ms);
+}
+
+void succession_probed(struct node *node, const struct pg_job *job)
+{
+    struct succession *succession = &node->postgres->succession;
+    const struct pg_cluster *row = job->rv != 0 || job->probe->is_stalled
+                                       ? NULL
+                                       : succession_find_row(node);
+
+    if (consensus_leader(node) != 0) {
+        succession->led_ms = node->now_ms;
+    }
+    if (row == NULL) {
+        succession->is_read = false;
+        succession->still_ms = 0;
+        if (job->rv == 0 && !job->probe->is_stalled) {
+            succession->last = (struct sighting){.sent_ms = 0};
+        }
+        return;
+    }
+    if (job->probe->action == PG_ACTION_SUCCEED &&
+        row->owner == job->probe->former_owner) {
+        log_fence(node, job->probe);
+    }
+    watch_row(node, row, job);
+    if (succession->candidate != 0 && row->owner == succession->candidate) {
+        succession->move = POSTGRES_SUCCEEDS;
+    } else if (is_superseded(node)) {
+        succession->move = POSTGRES_FOLLOWS;
+    } else if (has_won(node) && may_adopt_here(node) &&
+               !succession->is_proposing && succession_why(node) == NULL) {
+        succeed(node);
+    }
+}

@@ -1,0 +1,213 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The setting `postgres_failover'. test/deploy has the faults of the network.
+-module(postgres_failover_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [await/2, on/2]).
+-import(ct_database, [restart/2, replace/3, ask/4, await_status/3, await_readiness/2, command/3,
+                      fill/2, sql/2, server/1]).
+
+-define(SETTINGS, [{postgres_failover, true}, {adopt_after, "5s"}]).
+-define(SERVER, {ct_server, 1}).
+
+suite() -> [{timetrap, {seconds, 180}}].
+
+all() ->
+    [the_standby_survives, a_clean_stop, leases_end_without_the_database, wrong_settings,
+     obstacles_are_findings, the_database_has_gone_back].
+
+init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
+
+end_per_testcase(_, Config) -> ct_database:close(Config).
+
+the_standby_survives(Config) ->
+    {Voter, Standby, Box} = two(Config, "a", "b"),
+    Go = ct_database:path(Config, "go"),
+    {ok, _} = quorate_ct:call(Voter, quorate_config_sync, set, [#{<<"color">> => <<"red">>}]),
+    {ok, ok} = on(Standby, fun() ->
+        ct_server:run(1, fun(_, Items) ->
+            {reply, ok, Items, [{job, slow, {?MODULE, await_file, [Go]}}]}
+        end)
+    end),
+    {Named, Subscriber} = on(Standby, fun() -> {named(), subscriber()} end),
+    Old = cluster(Standby),
+    ok = lose(Config, Voter),
+    ok = ct_nodes:kept(Standby, Box),
+    await(succeeded, fun() -> cluster(Standby) =/= Old end),
+    ok = ct_nodes:kept(Standby, Box),
+    ?assertNot(is_alive(Standby, Named)),
+    ok = file:write_file(Go, <<>>),
+    await(job_has_finished, fun() -> not is_alive(Standby, Subscriber) end),
+    ?assertEqual({ok, [{slow, {ok, true}}]}, on(Standby, fun() -> ct_server:call(1, items) end)),
+    ?assertMatch({ok, <<"red">>, _},
+                 quorate_ct:call(Standby, quorate_config_sync, get, [<<"color">>])),
+    await_finding(Standby, notes, postgres_taken_over, binary_to_list(Old)),
+    await(deleted, fun() -> filelib:wildcard(files(Config, "b", "before-*")) =:= [] end),
+    ok = ct_database:stop(Standby),
+    {_, Output} = command(Config, Standby, ["verify" | filelib:wildcard(files(Config, "b", ""))]),
+    ?assertNotEqual(nomatch, string:find(Output, "1 takeovers through PostgreSQL"), Output).
+
+%% Only a release lets the next node start before the hour is over.
+a_clean_stop(Config) ->
+    Node = start(Config, "c", [{adopt_after, "1h"}]),
+    Box = fill(Node, kept),
+    await_terms(Config, "obstacle = 1"),
+    Old = cluster(Node),
+    ok = ct_nodes:kept(restart(Node, []), Box),
+    ?assertEqual(Old, cluster(Node)),
+    await_terms(Config, "NOT released"),
+    ok = ct_nodes:kept(replace(Config, Node, [{cluster_size, 3}]), Box),
+    await_readiness(Node, ok),
+    ?assertEqual(<<"0">>, sql(Config, "SELECT restored_ms FROM quorate.terms")),
+    %% A node that is lost releases nothing, and its time counts for the next node.
+    ok = lose(Config, Node),
+    Next = start(Config, "d", [{cluster_size, 1}]),
+    await_status(Next, held, "heartbeat"),
+    {Id, _} = Box,
+    ?assertEqual({error, no_quorum}, ask(Next, quorate, sandbox, [Id, #{timeout => 7000}])),
+    ?assertEqual({error, no_quorum}, ask(Next, quorate, sandboxes, [#{timeout => 200}])),
+    await_status(Next, held, "heartbeat").
+
+leases_end_without_the_database(Config) ->
+    Node = start(Config, "e", []),
+    {Id, _} = Box = fill(Node, kept),
+    await_terms(Config, "obstacle = 1"),
+    Old = cluster(Node),
+    Pid = ct_nodes:owner(Node, Id),
+    {ok, #{epoch := Epoch}} = ask(Node, quorate, sandbox, [Id]),
+    ok = test_postgres:stop(server(Config)),
+    await(stopped, fun() -> not is_alive(Node, Pid) end),
+    await(refused, fun() ->
+        quorate_ct:call(Node, quorate, check_epoch, [Id, Epoch]) =:= {error, store_unavailable}
+    end),
+    _ = test_postgres:start(server(Config)),
+    ok = ct_nodes:kept(Node, Box),
+    ?assertEqual(Old, cluster(Node)),
+    %% Without the setting, an outage stops nothing again.
+    ok = ct_nodes:kept(restart(Node, [{postgres_failover, false}]), Box),
+    await_terms(Config, "obstacle = 0"),
+    ?assertMatch({ok, _}, quorate_ct:retry(created, [{badarg, postgres_failover}], fun() ->
+        create(Node, <<"local">>, members)
+    end)).
+
+wrong_settings(Config) ->
+    Node = ct_nodes:boot(?config(context, Config), "f"),
+    Start = fun(Settings) ->
+        on(Node, fun() ->
+            _ = process_flag(trap_exit, true),
+            {error, Text} = quorate_sup:start_link([{postgres_failover, true} | Settings]),
+            Text
+        end)
+    end,
+    Log = filename:join(maps:get(work, ?config(context, Config)), "f.log"),
+    [begin
+         _ = Start(Settings),
+         await(Part, fun() -> string:find(element(2, file:read_file(Log)), Part) =/= nomatch end)
+     end || {Settings, Part} <- [{[{state_store, members}], "set state_store to postgres"},
+                                 {[{adopt_after, 0}], "give a time above 0"},
+                                 {[{join, [{'q@127.0.0.1', {"127.0.0.1", 1}}]}],
+                                  "form their cluster automatically"}]].
+
+obstacles_are_findings(Config) ->
+    Node = start(Config, "g", [{postgres_failover, false}]),
+    {Id, _} = fill(Node, kept),
+    {ok, _} = create(Node, <<"local">>, members),
+    await_finding(restart(Node, ?SETTINGS), findings, postgres_failover_blocked, "on the members"),
+    await_terms(Config, "obstacle = 3"),
+    Refused = {error, {badarg, postgres_failover}},
+    ?assertEqual(Refused, create(Node, <<"other">>, members)),
+    ?assertEqual(Refused, ask(Node, quorate, change_sandbox, [Id, #{store => members}])),
+    ?assertMatch({78, _}, command(Config, Node, ["store", "migrate", "members"])),
+    ok = ask(Node, quorate, stop_sandbox, [<<"local">>]),
+    await_terms(Config, "obstacle = 1"),
+    Other = ct_database:start(Config, "h", []),
+    ok = ct_nodes:connect([Node, Other]),
+    await_finding(Node, findings, postgres_failover_blocked, "lacks postgres_failover"),
+    await_terms(Config, "obstacle = 2"),
+    _ = [ok = lose(Config, Lost) || Lost <- [Node, Other]],
+    await_status(start(Config, "i", []), held, "lacks postgres_failover").
+
+%% The survivor also keeps a new node from taking over, until an operator decides.
+the_database_has_gone_back(Config) ->
+    {Voter, Standby, Box} = two(Config, "j", "k"),
+    Old = binary_to_list(cluster(Voter)),
+    await(noted, fun() -> sql(Config, "SELECT beat > 20 FROM quorate.clusters WHERE states > 0")
+                              =:= <<"t">> end),
+    ok = lose(Config, Voter),
+    sql(Config, "UPDATE quorate.clusters SET beat = 2"),
+    await_finding(Standby, findings, postgres_failover_blocked, "may lack commits"),
+    New = start(Config, "l", []),
+    await_status(New, held, "may lack commits"),
+    ?assertMatch({0, _}, command(Config, New, ["store", "adopt", "--cluster", Old, "--force"])),
+    ok = ct_nodes:connect([New, Standby]),
+    true = ct_nodes:await_one([New, Standby]),
+    ok = ct_nodes:kept(Standby, Box).
+
+%% Helpers
+
+start(Config, Name, Settings) -> ct_database:start(Config, Name, ?SETTINGS ++ Settings).
+
+two(Config, First, Second) ->
+    Voter = start(Config, First, []),
+    Box = fill(Voter, kept),
+    Standby = start(Config, Second, [{peers, "127.0.0.1"}]),
+    true = ct_nodes:await_one([Voter, Standby]),
+    ok = ct_nodes:await_member(Standby, [Voter]),
+    true = await_readiness(Standby, ok),
+    await_terms(Config, "obstacle = 1"),
+    {Voter, Standby, Box}.
+
+%% The member is stopped first, since it would release the database after the end of its node.
+lose(Config, Node) ->
+    Member = on(Node, fun() ->
+        {state, _, Port, _, _, _} = sys:get_state(quorate_member),
+        element(2, erlang:port_info(Port, os_pid))
+    end),
+    ok = quorate_ct:signal(Member, "STOP"),
+    ok = quorate_ct:kill_node(?config(context, Config), Node),
+    quorate_ct:signal(Member, "KILL").
+
+cluster(Node) -> maps:get(cluster, ct_nodes:look(Node)).
+
+is_alive(Node, Pid) -> quorate_ct:call(Node, erlang, is_process_alive, [Pid]).
+
+files(Config, Name, Pattern) ->
+    filename:join([ct_database:path(Config, Name ++ "-home"), ".local/share/quorate/*", Pattern]).
+
+create(Node, Id, Store) ->
+    ask(Node, quorate, create_sandbox, [Id, ct_counter:spec(), #{store => Store}]).
+
+await_terms(Config, Condition) ->
+    await(Condition, fun() ->
+        sql(Config, ["SELECT count(*) FROM quorate.terms WHERE ", Condition]) =:= <<"1">>
+            orelse timer:sleep(200)
+    end).
+
+await_finding(Node, Key, Name, Part) ->
+    await({Name, Part}, fun() ->
+        case ask(Node, health_checker, perform_health_check, []) of
+            #{Key := All} ->
+                Text = io_lib:format("~0p", [[Found || #{name := N} = Found <- All, N =:= Name]]),
+                string:find(Text, Part) =/= nomatch;
+            _ ->
+                false
+        end
+    end).
+
+await_file(Path) -> await(Path, fun() -> filelib:is_regular(Path) end).
+
+named() ->
+    Pid = spawn(fun() -> receive stop -> ok end end),
+    yes = quorate:register_name(named, Pid),
+    Pid.
+
+%% Exits when the view has the result of the job.
+subscriber() ->
+    Parent = self(),
+    Pid = spawn(fun() ->
+        Parent ! {self(), quorate_server:subscribe(?SERVER)},
+        receive {quorate_server, _, {changed, [{slow, _}]}} -> ok end
+    end),
+    receive {Pid, {ok, _}} -> Pid end.
