@@ -55,7 +55,8 @@ Long series
                   from SEED; takes root; SHORT=1: some seconds
   make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
   make chaos ZONES=1   clusters start in RUNS random orders, and lose each zone
-  make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
+  make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults;
+                       FAILOVER=chaos or targets: takeovers through PostgreSQL
   make chaos AGENT=1   the jobs, steps and streams of examples/agent, with faults;
                        also with EVICT=1, STORE=postgres or ISOLATION=1
   make chaos FORM=1    nodes that are started and connected at random, RUNS times
@@ -473,7 +474,7 @@ erl-mutations: deps-long all erl $B/libquorate_shell.a
 	    '$B/libquorate_shell.a $B/libquorate_core.a $(LLHTTP_ARCHIVE) $(LDLIBS)'
 chaos-mutations: deps-chaos deps-postgres all erl
 	$(Q)test/chaos/mutations.sh
-deploy-mutations: deps-chaos all erl
+deploy-mutations: deps-chaos deps-postgres all erl
 	$(Q)test/deploy/mutations.sh
 unit-mutations: unit-programs
 	$(Q)test/unit/mutations.sh
@@ -599,7 +600,7 @@ check-release: $(TESTED)
 	    env $(runner) $@ check release
 models: deps-models
 	$(Q)ONLY=$(or $(ONLY),models) $(runner) $@ check release
-demo chaos: $(if $(filter postgres,$(STORE)),deps-postgres)
+demo chaos: $(if $(filter postgres,$(STORE))$(FAILOVER),deps-postgres)
 demo: all erl
 	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' STORE='$(STORE)' \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run

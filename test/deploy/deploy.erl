@@ -3,7 +3,7 @@
 %% each that the cluster is whole, that no sandbox had two owners, and that no write is lost.
 -module(deploy).
 
--export([build_network/0, main/0]).
+-export([build_network/0, main/0, number/2, chosen/3]).
 
 -define(HOSTS_MIN, 7).
 
@@ -20,7 +20,7 @@ main() ->
     ok = file:write_file(work("ledger"), <<>>),
     ok = file:change_mode(work("ledger"), 8#666),
     ok = test_dns:start(test_net:router(1)),
-    try run(Options) of
+    try run(os:getenv("FAILOVER", ""), Options) of
         Writes ->
             io:format("deploy: seed ~b passed: ~b acknowledged writes~n", [Seed, Writes]),
             halt(0)
@@ -28,8 +28,11 @@ main() ->
         Class:Reason:Stack ->
             _ = chaos_log:violation("~0p", [Reason]),
             _ = Class =:= throw orelse io:format("~p~n", [Stack]),
-            io:format("deploy: FAILED: make chaos DEPLOY=1 SEED=~b~s~n",
-                      [Seed, test_net:by_family("", " IPV6=1")]),
+            io:format("deploy: FAILED: make chaos DEPLOY=1 SEED=~b~s~s~n",
+                      [Seed, test_net:by_family("", " IPV6=1"),
+                       [[" ", Name, "=", os:getenv(Name)]
+                        || os:getenv("FAILOVER", "") =/= "", Name <- ["FAILOVER", "NODES"],
+                           os:getenv(Name) =/= false]]),
             halt(1)
     end.
 
@@ -67,6 +70,12 @@ chosen(Name, All, Seed) ->
             _ = [throw({unknown, Name, Unknown, All}) || Unknown <- Names -- All],
             Names
     end.
+
+run("", Options) ->
+    run(Options);
+run(Mode, Options) ->
+    ok = deploy_failover:run(Mode, Options),
+    check().
 
 run(#{seed := Seed, states := States, is_shipped := IsShipped} = Options) ->
     Orderings = chosen("ORDERINGS", deploy_orderings:all(), Seed),

@@ -4,10 +4,12 @@
 -module(deploy_app).
 -behaviour(application).
 
--export([boot/0, start/2, stop/1, set_stop_ms/1, fill/1, read_all/1, view/0]).
+-export([boot/0, start/2, stop/1, set_stop_ms/1, fill/1, read_all/1, write_all/1, view/0]).
 
 -define(CALL_MS, 250).
 -define(WORKERS, 50).
+-define(WRITE_MS, 1000).
+-define(WRITE_ALL_MS, 120000).
 
 %% The entry point of a pod. DEPLOY_SETTINGS: Quorate's settings, as a term.
 -spec boot() -> ok.
@@ -24,6 +26,7 @@ start(_, _) ->
     {ok, proc_lib:spawn_link(fun() ->
         _ = [spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end)
              || _ <- lists:seq(1, list_to_integer(os:getenv("WRITERS", "1")))],
+        _ = os:getenv("FAILOVER", "") =/= "" andalso spawn_link(fun deploy_bank:pay_forever/0),
         Ms = list_to_integer(os:getenv("DISCOVERY_MS", "500")),
         ok = timer:sleep(Ms),
         discover_forever(listed(), Ms)
@@ -47,13 +50,25 @@ fill(Count) ->
 read_all(Count) ->
     for_all(Count, fun(N) -> quorate:call(deploy_counter:id(N), get) end).
 
+%% Returns as soon as each sandbox has acknowledged a write.
+-spec write_all(pos_integer()) -> [{pos_integer(), non_neg_integer()}].
+write_all(Count) ->
+    for_all(Count, fun(N) ->
+        test_cluster:await({written, N}, fun() ->
+            case quorate:call(deploy_counter:id(N), add, ?WRITE_MS) of
+                {ok, Last} when is_integer(Last) -> {true, {ok, Last}};
+                _ -> false
+            end
+        end, ?WRITE_ALL_MS)
+    end).
+
 %% What this node runs, and what it knows of its cluster.
 -spec view() -> map().
 view() ->
     Member = list_to_atom(lists:concat(["quorate-", node()])),
     {ok, #{cluster := Cluster}} = quorate_merge:look(Member),
     #{cluster => Cluster,
-      owned => [Id || #{id := Id} <- quorate_node_table:list()],
+      owned => [Id || #{id := Id} <- quorate_node_table:list(), deploy_counter:is_id(Id)],
       workers => lists:sort([Name || #{name := Name, up := true} <- quorate:workers()])}.
 
 %% Internals

@@ -4,7 +4,7 @@
 
 -export([new/1, pods/1, add/2, add/3, add_at/2, place/2, restart/2, publish/1, hide/2, terminate/2,
          remove/2, reap/2, kill/2, await/1, await_ready/1, await_whole/1, scale/2, shuffle/1,
-         pick/1]).
+         pick/1, silence/2]).
 
 -export_type([platform/0, place/0]).
 
@@ -61,8 +61,16 @@ publish(#{pods := Pods, hidden := Hidden} = Platform) ->
     Path = filename:join(os:getenv("DEPLOY_WORK"), "service"),
     ok = file:write_file(Path ++ ".new", term_to_binary(names(Pods) -- Hidden)),
     ok = file:rename(Path ++ ".new", Path),
-    ok = test_dns:put("app-nodes.svc.test", [test_net:address(Host) || Host <- hosts(Pods)]),
+    Hosts = hosts(Pods) ++ maps:get(silent, Platform, []),
+    ok = test_dns:put("app-nodes.svc.test", [test_net:address(Host) || Host <- Hosts]),
     Platform.
+
+%% The host of this pod vanishes: it drops all packets, and stays in DNS.
+-spec silence(deploy_pod:pod(), platform()) -> platform().
+silence(#{host := Host} = Pod, #{net := Net} = Platform) ->
+    ok = test_net:link(Net, Host, down),
+    #{free := Free} = Killed = kill(Pod, Platform),
+    publish(Killed#{free := Free -- [Host], silent => [Host | maps:get(silent, Platform, [])]}).
 
 %% Pods of these names are neither discovered nor called.
 -spec hide([node()], platform()) -> platform().
@@ -168,8 +176,12 @@ whole([First | _] = Pods, States) ->
              voters => [IsUp || {IsUp, _} <- Voters],
              replicas => replicas(Replicas)},
     Wanted = #{clusters => 1, workers => [names(Pods)], owners => {States, States},
-               voters => lists:duplicate(min(?VOTERS, length(Pods)), true), replicas => complete},
+               voters => voters(length(Pods), map_get(voters, Seen)), replicas => complete},
     Seen =:= Wanted orelse {not_whole, maps:to_list(Seen) -- maps:to_list(Wanted)}.
+
+%% Two pods have one voter, or are what is left of three.
+voters(2, Seen) -> Seen;
+voters(Pods, _) -> lists:duplicate(min(?VOTERS, Pods), true).
 
 replicas(Rows) ->
     case [Row || #{states := States, complete := Complete} = Row <- Rows, Complete < States] of

@@ -7,12 +7,13 @@ cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
 
 prepare() {
-    cp -a "$top"/{erl,test,deploy,packaging,priv} .
-    mkdir _build
+    cp -a "$top"/{Makefile,.ci,c_src,erl,test,deploy,packaging,priv} .
+    mkdir -p _build/c
     cp -a "$top/_build/prod" _build
+    cp -a "$top/_build/c/plain" _build/c
 }
 
-# The test is an ordering, and the case is the fault after it; 0 means none.
+# The test is an ordering or `failover`, and the case is the fault after it; 0 means none.
 has_case() {
     local name
 
@@ -23,6 +24,12 @@ has_case() {
 
 # A new pod needs time to start a sandbox before it is discovered, also on a busy machine.
 run_test() {
+    if [ "$1" = failover ]; then
+        build_application && make DEPS=no priv/quorate &&
+            TMPDIR=$copy SEED=1 NODES=2 WAIT=60 FAILOVER=chaos FAULTS=$2 \
+                QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin test/deploy/run
+        return
+    fi
     build_application &&
         TMPDIR=$copy SEED=2 SHIPPED=0 WAIT=60 DISCOVERY_MS=8000 ORDERINGS=$1 FAULTS=$2 \
             QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin test/deploy/run
@@ -44,4 +51,6 @@ try calls_not_bound erl/client/quorate_call.erl \
     0 empty_disk
 try leases_not_bound erl/agent/quorate_agent_lease.erl \
     's/cluster => quorate_lease:cluster(State#state.lease)/cluster => 0/' 0 empty_disk
+try leases_ignore_the_beat c_src/node/postgres/lease_rule.c \
+    's/return node_may_serve(node, term_ms);/return term_ms > 0;/' failover isolate
 conclude
