@@ -99,7 +99,7 @@ check_settings() {
         finding "flags: the sources do not have: $flag"
     done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
         # Those are flags of iex, Mix tasks, rebar3, apt, tar, tail and docker.
-        grep -v -x -e '--node' -e '--cookie' -e '--no-ecto' -e '--docker' \
+        grep -v -x -e '--node' -e '--cookie' -e '--no-ecto' -e '--docker' -e '--platform' \
             -e '--no-install-recommends' -e '--no-overwrite-dir' -e '--strip-components' \
             -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' -e '--pid' -e '--suite' || true)
 }

@@ -54,6 +54,27 @@ defmodule Quorate.GenReleaseTest do
     assert Enum.map(@files, &File.read!/1) == once
   end
 
+  test "a platform gets the settings for PostgreSQL, once" do
+    System.put_env(%{"DATABASE_URL" => "postgres://db", "RENDER_DISCOVERY_SERVICE" => "shop"})
+    on_exit(fn -> Enum.each(~w(DATABASE_URL RENDER_DISCOVERY_SERVICE), &System.delete_env/1) end)
+
+    for {platform, more} <- [{"render", [peers: "shop"]}, {"gigalixir", []}, {"ecs", []}] do
+      File.rm_rf!("config")
+      Generator.run(["--platform", platform])
+      once = File.read!("config/runtime.exs")
+      Generator.run(["--platform", platform])
+      assert File.read!("config/runtime.exs") == once
+      assert Config.Reader.read!("config/runtime.exs", env: :dev) == []
+
+      assert Config.Reader.read!("config/runtime.exs", env: :prod) ==
+               [quorate: [postgres_url: "postgres://db", postgres_failover: true] ++ more]
+    end
+
+    assert_raise Mix.Error, ~r/render, gigalixir or ecs/, fn ->
+      Generator.run(["--platform", "fly"])
+    end
+  end
+
   test "the environment's name wins over the address of the host" do
     Generator.run([])
     assert node_name("echo fd00::1 10.0.0.7", nil) == "shop@10.0.0.7\n"

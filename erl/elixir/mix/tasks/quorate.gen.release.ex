@@ -14,6 +14,9 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   | `rel/env.sh.eex` | a long node name with the host's address, unless the environment has a name |
   | `Dockerfile`, if there is one | the data directory `/data`; with Quorate from git, also the packages that compile and run its daemon |
 
+  With `--platform render`, `gigalixir` or `ecs`, it also adds the settings for nodes without volumes
+  to `config/runtime.exs`; see the guide "One or two nodes with PostgreSQL".
+
   What a file has already stays as it is, so the task can run again. If it can't change a file, it
   changes the others, prints what to add by hand, and fails. It warns of the node name that
   `fly launch` writes, which you have to replace.
@@ -51,8 +54,30 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   If the cluster already runs, read "Fly.io" in the guide "Phoenix in production" first.
   """
 
+  @platforms %{
+    "render" => {~s[,\n    peers: System.get_env("RENDER_DISCOVERY_SERVICE")], ""},
+    "gigalixir" =>
+      {"", "\nConnect the nodes with libcluster, as Gigalixir's guide to clustering describes.\n"},
+    "ecs" => {"", "    DNS_CLUSTER_QUERY       SERVICE.NAMESPACE of the service discovery\n"}
+  }
+
   @impl true
-  def run([]) do
+  def run(arguments) do
+    case OptionParser.parse(arguments, strict: [platform: :string]) do
+      {[], [], []} ->
+        generate(nil)
+
+      {[platform: platform], [], []} when is_map_key(@platforms, platform) ->
+        generate(platform)
+
+      _ ->
+        Mix.raise(
+          "mix quorate.gen.release takes no arguments except --platform render, gigalixir or ecs"
+        )
+    end
+  end
+
+  defp generate(platform) do
     app = Mix.Project.config()[:app]
 
     if File.exists?("mix.exs") and has?(File.read!("mix.exs"), ~s(build_path: "../../_build")) do
@@ -62,6 +87,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     problems =
       change("mix.exs", &add_step(&1, app)) ++
         change("rel/env.sh.eex", &add_name/1) ++
+        if(platform, do: change("config/runtime.exs", &add_failover(&1, platform)), else: []) ++
         if File.exists?("Dockerfile"), do: change("Dockerfile", &add_to_image/1), else: []
 
     if problems != [], do: Mix.raise(Enum.join(problems, "\n"))
@@ -71,13 +97,38 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     Give each node these variables:
 
         RELEASE_COOKIE          one secret for all nodes and builds
-        DNS_CLUSTER_QUERY       a name with the addresses of all nodes
-        QUORATE_CLUSTER_SIZE=3
-        QUORATE_FOUND=false     after the first deployment
+    #{variables(platform)}\
     """)
   end
 
-  def run(_), do: Mix.raise("mix quorate.gen.release takes no arguments")
+  defp variables(nil) do
+    """
+        DNS_CLUSTER_QUERY       a name with the addresses of all nodes
+        QUORATE_CLUSTER_SIZE=3
+        QUORATE_FOUND=false     after the first deployment
+    """
+  end
+
+  defp variables(platform) do
+    "    DATABASE_URL            the URL of PostgreSQL\n" <> elem(@platforms[platform], 1)
+  end
+
+  defp add_failover(text, platform) do
+    settings = """
+    # Any one node that reaches the database serves all keys, and needs no volume.
+    if config_env() == :prod do
+      config :quorate,
+        postgres_url: System.fetch_env!("DATABASE_URL"),
+        postgres_failover: true#{elem(@platforms[platform], 0)}
+    end
+    """
+
+    cond do
+      has?(text, "postgres_failover:") -> {:ok, text}
+      text == "" -> {:ok, "import Config\n\n" <> settings}
+      true -> {:ok, String.trim_trailing(text) <> "\n\n" <> settings}
+    end
+  end
 
   # Returns the problems. `edit` sees plain line ends, and the file keeps its own.
   defp change(path, edit) do
