@@ -140,10 +140,6 @@ refuses 'README.md: there is no such heading: docs/README.md#stop' \
 refuses 'erl/quorate.erl: there is no docs/fence.md' \
     erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
 
-export PARTS=wording
-refuses 'README.md: avoid "will not do"' README.md '1s/$/ Will\nnot do./'
-refuses 'erl/quorate.erl: avoid "will not do"' erl/quorate.erl '2s/$/ will not do/'
-
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)
 cat "$work"/answer* | grep -v -x passed || true

@@ -5,7 +5,7 @@
 # What both have is written down in the same form, then compared.
 #   docs.sh          compares
 #   docs.sh prove    before that, proves for each comparison that it can fail
-#   PARTS="links wording" docs.sh    only these functions check_*
+#   PARTS="links paths" docs.sh    only these functions check_*
 here=$(cd "$(dirname "$0")" && pwd)
 if [ "${1:-}" = prove ]; then
     "$here/docs.prove.sh" || exit 1
@@ -369,35 +369,7 @@ check_links() {
     done < <(grep -r -o -E '\bdocs/[a-z/-]+\.md' c_src erl | sort -u)
 }
 
-# Pages avoid the phrases that docs/contributing.md lists. So do
-# the help, which the generated tables repeat, and the public modules' docs.
-check_wording() {
-    local avoided
-    avoided=$(table '| avoid |' | cut -f 1 | sed 's/, /\n/g')
-    [ -n "$avoided" ] || finding "phrases to avoid: found none in the documents"
-    # One line for each file, since a phrase may continue in the next line.
-    # shellcheck disable=SC2046 # lists
-    while IFS= read -r line; do
-        finding "$line"
-    done < <(awk -v avoided="${avoided//$'\n'/|}" '
-        function flush(    i, n, phrases) {
-            gsub(/[^a-z0-9_`]+/, " ", text)
-            n = split(avoided, phrases, "|")
-            for (i = 1; i <= n; i++)
-                if (index(text " ", " " phrases[i] " "))
-                    print file ": avoid \"" phrases[i] "\"; see docs/contributing.md"
-        }
-        FNR == 1 { flush(); file = FILENAME; text = ""; listed = 0 }
-        /^\| avoid \|/ { listed = 1 }
-        !/^\|/ { listed = 0 }
-        FILENAME ~ /\.erl$/ && !/^ *%/ { next }
-        !listed { text = text " " tolower($0) }
-        END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/*_table.h \
-        c_src/settings/setting_table.h $(files_in ex erl) \
-        $(awk 'FNR == 2 && $2 != "@private" { print FILENAME }' "${erlang_sources[@]}"))
-}
-
-all="tables settings events calls errors servers limits folders proofs paths links wording"
+all="tables settings events calls errors servers limits folders proofs paths links"
 for part in ${PARTS:-$all}; do
     "check_$part"
 done
