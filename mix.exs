@@ -156,16 +156,13 @@ defmodule Quorate.MixProject do
   defp groups_for_modules do
     [
       Servers: [Quorate.Server],
-      "Working with servers": [
+      "In most applications": [
         Quorate.Case,
         Quorate.Dashboard,
-        Quorate.Error,
-        Quorate.Explore,
-        Quorate.History,
         Quorate.LiveView,
-        Quorate.Projection,
-        Quorate.View
+        Quorate.Projection
       ],
+      "More for servers": [Quorate.Error, Quorate.Explore, Quorate.History, Quorate.View],
       Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor],
       Operations: [
         Quorate.ConfigSync,

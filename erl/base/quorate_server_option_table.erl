@@ -20,11 +20,7 @@
 
 -spec rows(table()) -> [{atom(), row()}].
 rows(server) ->
-    [{name, #{type => custom, shown => "the module",
-         expected => "a string or an atom without a slash",
-         meaning => "the first part of each server's id; no slash. Set it when you [rename the "
-             "module](changing-servers.md#renaming-a-module)"}},
-     {vsn, #{type => {integer, 0, infinity}, default => 1, expected => "an integer of 0 or more",
+    [{vsn, #{type => {integer, 0, infinity}, default => 1, expected => "an integer of 0 or more",
          meaning => "the [version of the state](changing-servers.md#a-new-shape-of-the-state)"}},
      {sleep_after, #{type => custom, for => sandbox, default => 300000,
          expected => "at least 100 milliseconds, or :infinity",
@@ -33,17 +29,6 @@ rows(server) ->
          expected => "a positive number of milliseconds, or :infinity",
          meaning => "[deletes](timers.md#deleting-idle-servers) a server that got no call, cast or "
              "message for this long"}},
-     {max_queue, #{type => positive, default => 10000,
-         meaning => "with this many waiting messages, calls and casts get `:busy`, and other "
-             "messages are dropped"}},
-     {keep_request_ids, #{type => positive, default => 60000,
-         expected => "a positive number of milliseconds",
-         meaning => "how long a [request id](servers.md#request-ids) is kept"}},
-     {max_request_ids, #{type => positive, default => 10000,
-         meaning => "with this many kept ids, a call with a new id gets `:busy`"}},
-     {max_long_request_ids, #{type => positive, default => 10000,
-         meaning => "the limit for the ids of [calls with the option](servers.md#webhooks) "
-             "`keep_for`"}},
      {on_failure, #{type => {one_of, [keep, handle_async]}, implied => handle_async,
          expected => ":keep or :handle_async",
          meaning => "the default for its jobs. With `:keep`, a job that gives up [stays, and can "
@@ -55,6 +40,21 @@ rows(server) ->
      {project, #{type => boolean, off => false,
          expected => "a boolean; a projection needs true, and project/3",
          meaning => "copies the view into [a table of your application](projections.md)"}},
+     {name, #{type => custom, shown => "the module",
+         expected => "a string or an atom without a slash",
+         meaning => "the first part of each server's id; no slash. Set it when you [rename the "
+             "module](changing-servers.md#renaming-a-module)"}},
+     {max_queue, #{type => positive, default => 10000,
+         meaning => "with this many waiting messages, calls and casts get `:busy`, and other "
+             "messages are dropped"}},
+     {keep_request_ids, #{type => positive, default => 60000,
+         expected => "a positive number of milliseconds",
+         meaning => "how long a [request id](servers.md#request-ids) is kept"}},
+     {max_request_ids, #{type => positive, default => 10000,
+         meaning => "with this many kept ids, a call with a new id gets `:busy`"}},
+     {max_long_request_ids, #{type => positive, default => 10000,
+         meaning => "the limit for the ids of [calls with the option](servers.md#webhooks) "
+             "`keep_for`"}},
      {project_concurrency, #{type => positive, implied => 4,
          meaning => "how many projections of the module run [at a "
              "time](projections.md#a-few-at-a-time) on a node"}},
@@ -95,7 +95,7 @@ rows(server) ->
      {budget, #{type => custom, for => sandbox, undo => #{},
          expected => "a positive limit for :memory (MiB), :processes, :messages or :reductions, "
              "and as :action one of :report, :restart and :stop",
-         meaning => "[limits](budgets.md) that catch leaks and loops. They are no security "
+         meaning => "[limits](budgets.md) that catch leaks and loops. They are not a security "
              "boundary"}},
      {isolation, #{type => custom, for => sandbox, off => false, shown => "none",
          meaning => "a policy that [confines](isolation.md) code that you don't trust"}},
@@ -106,9 +106,10 @@ rows(call) ->
     [{timeout, #{type => {or_infinity, positive}, implied => 5000,
          expected => "a positive number of milliseconds, or :infinity",
          meaning => "how long the caller waits. `:infinity` is one hour"}},
-     {request_id, #{type => custom, expected => "true, or a term of at most 255 bytes",
-         meaning => "`true`, or [an id](servers.md#request-ids) of up to 255 bytes. The call is "
-             "then retried until its timeout, and takes effect once"}},
+     {request_id, #{type => custom,
+         expected => "true, a string of at most 249 bytes, or a term that encodes to at most 255",
+         meaning => "`true`, or [an id](servers.md#request-ids), such as a string of up to 249 "
+             "bytes. The call is then retried until its timeout, and takes effect once"}},
      {keep_for, #{type => {integer, 1, 3650 * 24 * 3600000},
          expected => "a positive number of milliseconds, up to ten years, beside a :request_id",
          meaning => "keeps the request id for at least this long, up to ten years. Use it for "

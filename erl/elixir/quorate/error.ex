@@ -50,7 +50,10 @@ defmodule Quorate.Error do
   def bad_argument(:name), do: ":name is a string or an atom without a slash"
   def bad_argument(:timeout), do: ":timeout is a positive number of milliseconds, or :infinity"
   def bad_argument(:sleep_after), do: ":sleep_after is at least 100 milliseconds, or :infinity"
-  def bad_argument(:request_id), do: ":request_id is true, or a term of at most 255 bytes"
+
+  def bad_argument(:request_id),
+    do:
+      ":request_id is true, a string of at most 249 bytes, or a term that encodes to at most 255"
 
   def bad_argument(:idempotent), do: ":idempotent is true or false"
 
