@@ -6,15 +6,19 @@
 %%
 %% A meta trace of the functions that spawn reports each new process. Unlike the tracing of a
 %% process, it needs no trace flags, so users can trace any process with any tracer, on OTP 25
-%% too. Helpers examine the new processes in batches; until then they are candidates for every key.
+%% too. Helpers examine the new processes after each search, or when a batch is full; until then
+%% they are candidates for every key.
 %%
-%% Small nodes have no index, since a scan is cheap there. The index is dropped when
+%% Listing the processes of even a small node costs as much as indexing a batch, since the runtime
+%% walks its whole process table. So a small node has an index while searches are frequent. The
+%% index is dropped when
 %%
 %% ```
 %%   a user changes or clears one of these trace patterns (users' patterns are never replaced)
 %%   spawn_request starts a local process: its result doesn't tell the pid
 %%   a process becomes sensitive: it is not traced any more
 %%   processes are spawned faster than this server can follow
+%%   a small node spawns a whole batch between two searches
 %% '''
 %%
 %% A later stop builds it again, at most once in 5 s.
@@ -28,8 +32,9 @@
 -define(PROCESSES_MIN, 2000).
 -define(CHECK_SIZE_MS, 1000).
 -define(REBUILD_MS, 5000).
+%% Between two searches that make a small node build the index.
+-define(FREQUENT_MS, 1000).
 -define(BATCH, 250).
--define(BATCH_MS, 20).
 -define(BACKLOG_MAX, 50000).
 -define(ANSWER_MS, 1000).
 %% The index is built again when it has this many rows more than twice the number of processes.
@@ -53,6 +58,7 @@
         {table :: ets:table(),
          is_complete = false :: boolean(),
          built :: integer() | undefined,
+         scanned :: integer() | undefined,      % the last search without the index
          may_be_sensitive :: boolean(),         % a process of some sandbox
          new = [] :: [pid()],
          new_count = 0 :: non_neg_integer(),
@@ -67,11 +73,7 @@ start_link() ->
 %% @doc Returns at least the processes whose group leader or parent is one of the keys.
 -spec candidates([pid()]) -> [pid()].
 candidates(Keys) ->
-    Answer = case erlang:system_info(process_count) >= ?PROCESSES_MIN of
-                 true -> ask(Keys);
-                 false -> all
-             end,
-    case Answer of
+    case ask(Keys) of
         {ok, Pids} -> Pids;
         _ -> processes()
     end.
@@ -85,18 +87,21 @@ init([]) ->
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, term(), #state{}} | {noreply, #state{}}.
-handle_call({candidates, Keys}, _, #state{is_complete = true} = State) ->
+handle_call({candidates, Keys}, From, #state{is_complete = true} = State) ->
     case is_traced(?SPAWNS ++ ?SENSITIVE) of
-        true -> {reply, lookup(Keys, State), State};
-        false -> {reply, all, drop(State)}
-    end;
-handle_call({candidates, _}, From, #state{built = Built} = State) ->
-    case Built =:= undefined orelse quorate_deadline:now_ms() - Built >= ?REBUILD_MS of
         true ->
-            gen_server:reply(From, all),
-            {noreply, build(State)};
+            gen_server:reply(From, lookup(Keys, State)),
+            {noreply, examine_new(State)};
         false ->
-            {reply, all, State}
+            {reply, all, drop(State)}
+    end;
+handle_call({candidates, _}, From, #state{built = Built, scanned = Scanned} = Before) ->
+    gen_server:reply(From, all),
+    State = Before#state{scanned = quorate_deadline:now_ms()},
+    IsUseful = is_large() orelse is_within(?FREQUENT_MS, Scanned),
+    case IsUseful andalso not is_within(?REBUILD_MS, Built) of
+        true -> {noreply, build(State)};
+        false -> {noreply, State}
     end;
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
@@ -108,8 +113,10 @@ handle_cast(_, State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info({trace_ts, _, call, {erlang, process_flag, _}, _}, State) ->
     {noreply, drop(State#state{may_be_sensitive = true})};
-handle_info(check_size, #state{built = undefined} = State) ->
-    case erlang:system_info(process_count) >= ?PROCESSES_MIN of
+handle_info(check_size, #state{is_complete = IsComplete} = State) ->
+    case is_large() of
+        true when IsComplete ->
+            {noreply, State};
         true ->
             {noreply, build(State)};
         false ->
@@ -130,8 +137,6 @@ handle_info({trace_ts, _, call, {erlang, group_leader, [Leader, Pid]}, _}, State
   when is_pid(Pid), node(Pid) =:= node() ->
     true = ets:insert(State#state.table, {{Leader, Pid}}),
     {noreply, State};
-handle_info(examine, State) ->
-    {noreply, examine_new(State)};
 handle_info({'EXIT', Helper, Reason}, #state{batches = Batches} = State)
   when is_map_key(Helper, Batches) ->
     case Reason of
@@ -152,6 +157,11 @@ examine(Pids, Table, MayBeSensitive) ->
     ok.
 
 %% Internals
+
+is_large() -> erlang:system_info(process_count) >= ?PROCESSES_MIN.
+
+is_within(_, undefined) -> false;
+is_within(Ms, At) -> quorate_deadline:now_ms() - At < Ms.
 
 %% Trace messages may be under way. A scheduler in native code delays them.
 ask(Keys) ->
@@ -193,12 +203,12 @@ rows(Pid, MayBeSensitive) ->
             []
     end.
 
-add(Pid, #state{new = New, new_count = Count} = State) ->
-    _ = Count =:= 0 andalso erlang:send_after(?BATCH_MS, self(), examine),
-    State1 = State#state{new = [Pid | New], new_count = Count + 1},
-    case Count + 1 < ?BATCH of
-        true -> State1;
-        false -> examine_new(State1)
+add(Pid, #state{new = New, new_count = Count} = State) when Count + 1 < ?BATCH ->
+    State#state{new = [Pid | New], new_count = Count + 1};
+add(Pid, #state{new = New} = State) ->
+    case is_large() of
+        true -> examine_new(State#state{new = [Pid | New]});
+        false -> drop(State)
     end.
 
 examine_new(#state{table = Table, new = New, batches = Batches} = State) ->

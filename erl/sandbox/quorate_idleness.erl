@@ -37,6 +37,8 @@
 %% A garbage collection makes a read cost more.
 -define(READS_MAX, 5).
 -define(PARKED_MAX_MS, 3600000).
+%% The most that the sleep of a server is late, so that it coincides with that of others.
+-define(ROUND_MAX_MS, 100).
 
 -record(watch,
         {id :: quorate:id(),
@@ -216,9 +218,8 @@ without_timer(#watch{timer = Timer} = Watch) ->
 restart_timer(#watch{timer = undefined} = Watch) -> Watch;
 restart_timer(Watch) -> start_timer(without_timer(Watch)).
 
-start_timer(#watch{timer = undefined, 'after' = After, since = Since} = Watch)
-  when is_integer(After) ->
-    Left = max(1, Since + After - quorate_deadline:now_ms()),
+start_timer(#watch{timer = undefined, 'after' = After} = Watch) when is_integer(After) ->
+    Left = max(1, due(Watch) - quorate_deadline:now_ms()),
     Ms = case Watch#watch.parked of
              undefined when Watch#watch.use =:= none -> min(Left, look_ms(Watch));
              _ -> min(Left, ?PARKED_MAX_MS)
@@ -226,6 +227,14 @@ start_timer(#watch{timer = undefined, 'after' = After, since = Since} = Watch)
     Watch#watch{timer = erlang:start_timer(Ms, self(), look)};
 start_timer(Watch) ->
     Watch.
+
+%% Servers that sleep at the same moment share a search for leftover processes, a write of the
+%% journal and a log entry. Until then they answer calls, so nobody waits for that.
+due(#watch{'after' = After, since = Since, use = none}) ->
+    Since + After;
+due(#watch{'after' = After, since = Since}) ->
+    Step = min(After div 20, ?ROUND_MAX_MS),
+    Step * ceil((Since + After) / Step).
 
 look_ms(#watch{'after' = infinity}) -> ?LOOK_MAX_MS;
 look_ms(#watch{'after' = After}) -> min(?LOOK_MAX_MS, After div 2).

@@ -18,6 +18,7 @@ suite() ->
 all() ->
     [starts_wait_for_the_budget, an_overrun_halts_the_node, an_overrun_may_be_logged_only,
      capacity_follows_the_process_limit, a_stop_scans_no_processes,
+     a_small_node_has_an_index_while_it_stops_sandboxes,
      hidden_descendants_are_found, users_can_trace, idle_sandboxes_do_no_work,
      changes_of_parked_sandboxes_are_saved, parked_sandboxes_sleep_when_due].
 
@@ -115,6 +116,23 @@ a_stop_scans_no_processes(Config) ->
         Scans = scans(fun() -> test_crowd:stop("s", 20) end),
         {Scans, lists:filter(fun is_process_alive/1, Descendants)}
     end)).
+
+a_small_node_has_an_index_while_it_stops_sandboxes(Config) ->
+    IsTraced = fun() -> erlang:trace_info({erlang, spawn, 3}, meta) =/= {meta, false} end,
+    Stop = fun() -> test_crowd:stop("s", 1) end,
+    ok = on(patient(Config), fun() ->
+        ?assertNot(IsTraced()),
+        ok = await_index(),
+        Indexed = descendants(1),
+        ?assertEqual(0, scans(Stop)),
+        ?assertEqual([], lists:filter(fun is_process_alive/1, Indexed)),
+        %% Many spawns without a stop cost more than a scan.
+        Scanned = descendants(1),
+        _ = test_crowd:spawn_idle(300),
+        true = quorate_ct:await(untraced, fun() -> not IsTraced() end),
+        ?assertNotEqual(0, scans(Stop)),
+        ?assertEqual([], lists:filter(fun is_process_alive/1, Scanned))
+    end).
 
 %% The trace of spawns doesn't see these processes.
 hidden_descendants_are_found(Config) ->
