@@ -7,8 +7,8 @@
 %% their tasks also keep it in their dictionaries. Once the scheduler has exited, nothing waits.
 -module(quorate_explore_hooks).
 
--export([is_explored/0, is_explored/1, join/2, pass/2, note/1, note/2]).
--export([request/4, callback/4, saved/0, idle/1, task/4, end_run/1, step/3, timeout/1]).
+-export([is_explored/0, is_explored/1, join/2, pass/2, take_turn/1, note/1, note/2]).
+-export([request/4, again/2, callback/4, saved/0, idle/1, task/4, end_run/1, step/3, timeout/1]).
 -export([delivery/2, sleep/2, filter_log/2]).
 
 -export_type([verdict/0]).
@@ -45,6 +45,11 @@ pass(Id, Event) ->
     go = ask(scheduler(Id), Event),
     ok.
 
+%% @doc For a process that may have been released together with others: waits until it is the only
+%% one to run. Unlike at a gate, no fault can happen here.
+-spec take_turn(IdOrScope :: binary()) -> ok.
+take_turn(Id) -> pass(Id, turn).
+
 %% @doc Reports an event of a server or its task.
 -spec note(Event :: term()) -> ok.
 note(Event) -> tell(get(?SCHEDULER), Event).
@@ -52,21 +57,26 @@ note(Event) -> tell(get(?SCHEDULER), Event).
 -spec note(IdOrScope :: binary(), Event :: term()) -> ok.
 note(Id, Event) -> tell(scheduler(Id), Event).
 
-%% @doc Makes a request to a server. `Run' gets the milliseconds that it has waited for its turn.
--spec request(address(), Body :: term(), Meta :: map(), Run :: fun((integer()) -> Result)) ->
+%% @doc Makes a request to a server. `Run' learns whether the test is explored. Then the scheduler
+%% keeps the request's timeout, since the time in which others have their turns must not count.
+-spec request(address(), Body :: term(), Meta :: map(), Run :: fun((boolean()) -> Result)) ->
           Result.
 request(#{id := Id} = Address, Body, Meta, Run) ->
     case scheduler(Id) of
         undefined ->
-            Run(0);
+            Run(false);
         Scheduler ->
-            Since = quorate_deadline:now_ms(),
             Options = maps:with([id, idempotent, timeout], Meta),
             go = ask(Scheduler, {request, Address, Body, Options}),
-            Result = Run(quorate_deadline:now_ms() - Since),
+            Result = Run(true),
             ok = tell(Scheduler, {returned, Result}),
+            go = ask(Scheduler, turn),
             Result
     end.
+
+%% @doc Before a request is sent again after a pause. `fail': its time is over.
+-spec again(address(), PauseMs :: non_neg_integer()) -> verdict().
+again(#{id := Id} = Address, Pause) -> ask(scheduler(Id), {again, Address, Pause}).
 
 %% @doc Runs a callback of an explored server, which may then crash before it has saved the result.
 -spec callback(module(), atom(), [term()], State :: term()) -> term().

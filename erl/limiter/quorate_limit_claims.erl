@@ -87,7 +87,7 @@ release_all(Client, State) -> lists:foldl(fun release/2, State, running_of(Clien
 %% @doc Grants all that the limit allows now. Returns after how long a rate may allow more.
 -spec grant(#state{}) -> {pos_integer() | infinity, #state{}}.
 grant(#state{queue = Before, waiting = Waiting} = State) ->
-    Now = quorate_deadline:now_ms() + quorate_server_table:offset(),
+    Now = rate_time(quorate_server_table:offset()),
     case quorate_limit_queue:take(Now, Before) of
         {ok, {_, Key}, Queue} ->
             {Claim, Others} = maps:take(Key, Waiting),
@@ -214,8 +214,14 @@ count_start(Pid, Before) ->
             none -> give_back(Pid, Before);
             Start -> save(Start, [], give_back(Pid, Before))
         end,
-    At = quorate_deadline:now_ms() + Offset,
-    State#state{queue = quorate_limit_queue:count(Tenant, At, Queue)}.
+    State#state{queue = quorate_limit_queue:count(Tenant, rate_time(Offset), Queue)}.
+
+%% `Offset' is how far a test has advanced its clock. In an explored test only that time passes.
+rate_time(Offset) ->
+    case quorate_explore_hooks:is_explored() of
+        true -> Offset;
+        false -> quorate_deadline:now_ms() + Offset
+    end.
 
 count_reserved(Pid, #state{running = Running} = State) ->
     case map_get(Pid, Running) of

@@ -98,9 +98,22 @@ await_definition(#permit{limit = {job, Scope, Name}} = Permit) ->
 
 %% `Reports' are the events for the owner, each with the time of waiting after which it is due.
 ask(#permit{limit = Limit, work = Work} = Permit, Reports) ->
+    Ordered = in_turn(Work),
     Client = quorate_limit_sup:client(Limit),
-    ok = quorate_limit_client:ask(Client, Work),
+    ok = quorate_limit_client:ask(Client, Ordered),
     await_answer(Permit, Client, monitor(process, Client), Reports).
+
+%% A limiter orders its queue by `since'. In an explored test that is the order of the turns,
+%% however many of them fall into one millisecond.
+in_turn(#{id := Id} = Work) ->
+    case quorate_explore_hooks:is_explored(Id) of
+        true ->
+            ok = quorate_explore_hooks:take_turn(Id),
+            Turn = erlang:unique_integer([monotonic, positive]),
+            Work#{since := os:system_time(millisecond) + Turn};
+        false ->
+            Work
+    end.
 
 await_answer(#permit{since = Since} = Permit, Client, Monitor, Reports) ->
     Ms = case Reports of
@@ -141,10 +154,10 @@ hold(Permit) ->
     _ = next(infinity, Permit),
     hold(Permit).
 
-next(Ms, #permit{owner = Owner}) ->
+next(Ms, #permit{owner = Owner, work = #{id := Id}}) ->
     receive
-        release -> exit(normal);
-        {'DOWN', _, process, Owner, _} -> exit(shutdown);
+        release -> ok = quorate_explore_hooks:take_turn(Id), exit(normal);
+        {'DOWN', _, process, Owner, _} -> ok = quorate_explore_hooks:take_turn(Id), exit(shutdown);
         Message -> Message
     after Ms ->
         timeout

@@ -301,8 +301,12 @@ plain(#entry{options = Options} = Entry) ->
     quorate_chain:is_chained(Options) andalso throw({error, not_owner}),
     Entry.
 
-await_alarm(#entry{status = sleeping, alarm = Alarm} = Entry) when is_integer(Alarm) ->
-    in(max(0, min(?LOOK_MS, Alarm - os:system_time(millisecond))), Entry);
+%% The servers of an explored test are woken by its scheduler, which has its own clock.
+await_alarm(#entry{id = Id, status = sleeping, alarm = Alarm} = Entry) when is_integer(Alarm) ->
+    case quorate_explore_hooks:is_explored(Id) of
+        true -> in(never, Entry);
+        false -> in(max(0, min(?LOOK_MS, Alarm - os:system_time(millisecond))), Entry)
+    end;
 await_alarm(Entry) ->
     in(never, Entry).
 

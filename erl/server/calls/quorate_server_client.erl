@@ -39,7 +39,7 @@
                meta :: map(),
                until :: integer(),
                traceparent = none :: term(),
-               has_turn = false :: boolean(),
+               is_explored = unknown :: boolean() | unknown,
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
                %% How `not_found' is established. `guess': the nearest member's answer suffices,
                %% since the creation checks it. `check': the answer has to be certain.
@@ -109,6 +109,8 @@ request(#call{meta = Meta} = Call) ->
         true ->
             Nested = Call#call{meta = Meta#{nested => true}},
             quorate_server_nested:track(fun() -> from_server(Nested) end);
+        false when Call#call.is_explored ->
+            attempt(Call);
         false ->
             attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
     end.
@@ -119,12 +121,14 @@ from_server(#call{address = #{id := Id}, until = Until} = Call) ->
     quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end).
 
 %% Runs a request inside its telemetry span and its trace span. In an explored test it first waits
-%% for its turn, which doesn't count toward its timeout.
-observed(Name, #call{address = #{scope := Scope} = Address, has_turn = false} = Call)
+%% for its turn, and the scheduler keeps its timeout.
+observed(Name, #call{address = #{scope := Scope} = Address, is_explored = unknown} = Call)
   when Scope =/= <<>> ->
-    quorate_explore_hooks:request(Address, Call#call.body, Call#call.meta, fun(Waited) ->
-        observed(Name, Call#call{has_turn = true, until = Call#call.until + Waited})
-    end);
+    Run = fun(false) -> observed(Name, Call#call{is_explored = false});
+             (true) -> observed(Name, Call#call{is_explored = true, attempt_ms = ?TIMEOUT_MAX_MS,
+                                                until = quorate_deadline:in(?TIMEOUT_MAX_MS)})
+          end,
+    quorate_explore_hooks:request(Address, Call#call.body, Call#call.meta, Run);
 observed(Name, #call{address = Address, body = Body} = Call) ->
     case quorate_telemetry_handlers:any() of
         true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call) end);
@@ -396,10 +400,10 @@ wake(#call{address = #{id := Id}} = Call) ->
     end.
 
 started(_, #call{queued = none} = Call) ->
-    again(timeout, Call#call{pause_ms = 0});
+    after_pause(timeout, Call#call{pause_ms = 0});
 started(How, #call{address = #{module := Module}} = Call) ->
     _ = quorate_capacity_queue:succeeded({Module, How}),
-    again(timeout, Call#call{pause_ms = 0}).
+    after_pause(timeout, Call#call{pause_ms = 0}).
 
 %% With almost no time left, another attempt would end with `timeout'. That tells the caller that
 %% the request may have run, although it certainly didn't.
@@ -432,7 +436,18 @@ await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place
         {false, _} -> give_up(Reason, Call)
     end.
 
-again(Reason, #call{pause_ms = Pause} = Call) ->
+%% The exit of a server has all its callers repeat their requests, which in an explored test must
+%% not race.
+again(Reason, #call{is_explored = true, address = Address, pause_ms = Pause} = Call) ->
+    case quorate_explore_hooks:again(Address, Pause) of
+        go -> after_pause(Reason, Call);
+        fail -> give_up(Reason, Call)
+    end;
+again(Reason, #call{address = #{id := Id}} = Call) ->
+    ok = quorate_explore_hooks:take_turn(Id),
+    after_pause(Reason, Call).
+
+after_pause(Reason, #call{pause_ms = Pause} = Call) ->
     Next = Call#call{pause_ms = min(2 * Pause + 1, ?PAUSE_MAX_MS), absence = check},
     case left(Call) > Pause of
         true -> receive after Pause -> attempt(Next) end;

@@ -86,12 +86,19 @@ idempotency_key(Id, Key) -> binary:encode_hex(erlang:md5([Id, Key])).
 %% @doc Sends a request about a step or a wait. There is no timeout: the server answers, or exits if
 %% it can't write.
 -spec ask(quorate_server_steps:request(), quorate_server_run:run()) -> {ok | error, term()}.
-ask(Request, #run{server = Server, task = Task}) ->
+ask(Request, #run{id = Id, server = Server, task = Task}) ->
     Ref = monitor(process, Server),
     Server ! {?OUTBOX, {step, Task, {self(), Ref}, Request}},
     receive
-        {Ref, Answer} -> true = demonitor(Ref, [flush]), Answer;
-        {'DOWN', Ref, process, _, _} -> {error, run_ended}
+        {Ref, Answer} ->
+            true = demonitor(Ref, [flush]),
+            ok = case Answer of
+                     {ok, new} -> ok; % a gate follows
+                     _ -> quorate_explore_hooks:take_turn(Id)
+                 end,
+            Answer;
+        {'DOWN', Ref, process, _, _} ->
+            {error, run_ended}
     end.
 
 %% @doc Explains the errors of a step, for erl_error and Elixir's `ErlangError'.

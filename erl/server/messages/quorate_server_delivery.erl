@@ -134,6 +134,7 @@ offer(#{to := To, sender := {Id, _} = Sender, epoch := Epoch, timeout := Ms} = D
     Request = {deliver, Sender, Epoch, Ticket, Messages},
     case quorate_server_client:outbox(To, Request, map_get(creates, Delivery), Ms) of
         {ok, {ticket, New}} ->
+            ok = quorate_explore_hooks:take_turn(Id),
             case quorate_client:check_epoch(Id, Epoch) of
                 {ok, current} -> offer(Delivery, Messages, New, Left - 1);
                 {error, Reason} -> {error, Reason}

@@ -521,7 +521,11 @@ run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
     %% In an isolated virtual machine only the module `quorate' reaches the worker.
-    case quorate_sleeper:sleep(Id, is_working(Server)) of
+    Asked = case ?IS_EXPLORED of
+                true -> quorate_explore_hooks:note(sleepy);
+                false -> quorate_sleeper:sleep(Id, is_working(Server))
+            end,
+    case Asked of
         ok -> Server;
         _ -> _ = spawn(quorate, sleep, [Id]), Server
     end;

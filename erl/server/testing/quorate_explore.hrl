@@ -11,12 +11,16 @@
                in_query = false :: boolean(),
                delayed_at = none :: non_neg_integer() | none}).
 
-%% A call that is under way. `may_repeat': it is sent again if its server crashes.
+%% A call that is under way. `may_repeat': it is sent again if its server crashes. `left': the rest
+%% of its timeout, toward which only its pauses count, and the real time in which nothing else can
+%% happen. `since': from when a timer may answer it, by the test's clock.
 -record(call, {owner :: quorate:id() | test,
                target :: quorate:id(),
                may_repeat :: boolean(),
                in_query :: boolean(),
-               until :: integer()}).
+               point :: non_neg_integer(),
+               left :: integer(),
+               since :: integer()}).
 
 -record(schedule, {options :: quorate_explore:options(),
                    scope :: binary(),
@@ -35,6 +39,7 @@
                    %% last a choice. Until they do more, that fault would have the same effect.
                    to_crash = [] :: [quorate:id()],
                    to_sleep = [] :: [quorate:id()],
+                   sleepy = [] :: [pid()],                % the servers that have asked to sleep
                    has_crashed = false :: boolean(),
                    is_set_up = false :: boolean(),
                    config_keys = [] :: [binary()],        % to delete at the end

@@ -7,6 +7,9 @@
 %% Each such decision is a *point*. Without a fault, the oldest gate opens, and a delayed gate only
 %% if no other is left. Without gates, the clock moves to the end of the next pause. Without pauses
 %% or other work, a process that waits for the servers continues.
+%%
+%% One event may release several processes: a crash all callers of a server, for example. Each of
+%% them then waits for a *turn*. Turns are given one at a time, in a fixed order, and are no points.
 -module(quorate_explore_schedule).
 
 -include("../quorate_server.hrl").
@@ -124,9 +127,8 @@ delete_servers(Scope) ->
 
 deadline(#{timeout := Ms}) -> quorate_deadline:in(Ms).
 
-loop(#schedule{outcome = none, until = Until} = Before) ->
-    {Result, Events, Watch} = quorate_explore_watch:settle(Until, Before#schedule.watch),
-    S = take(Events, Before#schedule{watch = Watch}),
+loop(#schedule{outcome = none} = Before) ->
+    {Result, S} = settle([], [], Before),
     case {S#schedule.outcome, Result, quorate_explore_servers:follow(S#schedule.servers)} of
         {none, timeout, _} -> loop(give_up(S));
         {none, settled, changing} -> loop(wait(1, S));
@@ -137,13 +139,26 @@ loop(#schedule{outcome = none, until = Until} = Before) ->
 loop(S) ->
     S.
 
+%% Gives out turns until none is wanted, and then takes in all that was reported.
+settle(Waiting, Earlier, #schedule{until = Until} = Before) ->
+    {Result, New, Watch} = quorate_explore_watch:settle(Until, Before#schedule.watch),
+    S = lists:foldl(fun name/2, Before#schedule{watch = Watch}, New),
+    {Turns, Events} = lists:partition(fun({_, _, Event}) -> Event =:= turn end, New),
+    case Waiting ++ sorted(Turns, S) of
+        [{Pid, Ref, turn} | Rest] ->
+            settle(Rest, Earlier ++ Events,
+                   S#schedule{watch = quorate_explore_watch:release(Pid, Ref, go, Watch)});
+        [] ->
+            {Result, take(Earlier ++ Events, S)}
+    end.
+
 %% Internals: what the processes report
 
 %% The processes have run at the same time, so their reports get an order that is the same in each
 %% run. The notes of servers precede those of the test, which they may have caused.
 take(Events, Before) ->
     {Notes, Gates} = lists:partition(fun({_, Gate, _}) -> Gate =:= note end, Events),
-    S = in_order(Gates, in_order(Notes, lists:foldl(fun name/2, Before, Events))),
+    S = in_order(Gates, in_order(Notes, Before)),
     IsAlive = fun(Pid, _) -> is_process_alive(Pid) end,
     S#schedule{gates = [Gate || #gate{pid = Pid} = Gate <- S#schedule.gates,
                                 Pid =:= none orelse is_process_alive(Pid)],
@@ -151,11 +166,15 @@ take(Events, Before) ->
                                     is_process_alive(Pid)],
                calls = maps:filter(IsAlive, S#schedule.calls),
                runs = maps:filter(IsAlive, S#schedule.runs),
-               alarms = maps:filter(IsAlive, S#schedule.alarms)}.
+               alarms = maps:filter(IsAlive, S#schedule.alarms),
+               sleepy = lists:filter(fun erlang:is_process_alive/1, S#schedule.sleepy)}.
 
-in_order(Events, S) ->
-    Sorted = lists:keysort(1, [{order(Event, S), Event} || Event <- Events]),
-    lists:foldl(fun({_, Event}, Acc) -> event(Event, Acc) end, S, Sorted).
+in_order(Events, S) -> lists:foldl(fun event/2, S, sorted(Events, S)).
+
+sorted([_, _ | _] = Events, S) ->
+    [Event || {_, Event} <- lists:keysort(1, [{order(Event, S), Event} || Event <- Events])];
+sorted(Events, _) ->
+    Events.
 
 name({Pid, _, {join, {server, Address, _}}}, #schedule{names = Names, servers = Servers} = S) ->
     S#schedule{names = Names#{Pid => {server, Address}},
@@ -176,16 +195,17 @@ name_run(Pid, What, #schedule{names = Names, runs = Runs, servers = Servers} = S
 
 %% A server starts its work in the order of keys, which may be random, or of permits, which race. So
 %% messages and jobs go in the order in which callbacks have added them.
-order({Pid, Gate, Event}, #schedule{watch = Watch, servers = Servers} = S) ->
-    Path = lists:reverse([Order || {_, Order} <- quorate_explore_watch:lineage(Pid, Watch)]),
+order({Pid, Gate, Event}, #schedule{watch = Watch, servers = Servers, names = Names} = S) ->
+    {Lineage, Path} = lists:unzip(lists:reverse(quorate_explore_watch:lineage(Pid, Watch))),
     case owner(Pid, S) of
         test when Gate =:= note -> {last, 0, Path};
         test -> {0, 0, Path};
         Id ->
-            Rank = case Event of
-                       {deliver, _, Serial, _} -> Serial;
-                       {start, job, Name} -> quorate_explore_servers:job_number(Id, Name, Servers);
-                       {start, project, _} -> 1;
+            Rank = case {Event, [maps:get(Each, Names, other) || Each <- tl(Lineage)]} of
+                       {{deliver, _, Serial, _}, _} -> Serial;
+                       {_, [{{job, Name}, _} | _]} ->
+                           quorate_explore_servers:job_number(Id, Name, Servers);
+                       {_, [{{project, _}, _} | _]} -> 1;
                        _ -> 0
                    end,
             {quorate_explore_servers:number(Id, Servers), Rank, Path}
@@ -221,8 +241,9 @@ event({Pid, Ref, Event}, #schedule{gates = Gates} = Before) ->
 %% `{ran, _, true}': handle_call/3 has returned `noreply'. A reply is not saved until it is given,
 %% so after a crash that call can't be sent again.
 arrived(#gate{event = {ran, _, true}, owner = Id}, #schedule{calls = Calls} = S) ->
+    Now = quorate_server_table:now(),
     S#schedule{calls = maps:map(fun(_, #call{target = To} = Call) when To =:= Id ->
-                                        Call#call{may_repeat = false};
+                                        Call#call{may_repeat = false, since = Now};
                                    (_, Call) ->
                                         Call
                                 end, Calls)};
@@ -260,6 +281,8 @@ note({rate, Ms, Message}, Pid, #schedule{alarms = Alarms} = S) ->
     S#schedule{alarms = Alarms#{Pid => {quorate_server_table:now() + max(1, Ms), {rate, Message}}}};
 note({config, Key}, _, #schedule{config_keys = Keys} = S) ->
     S#schedule{config_keys = [Key | Keys]};
+note(sleepy, Pid, #schedule{sleepy = Sleepy} = S) ->
+    S#schedule{sleepy = lists:uniq(Sleepy ++ [Pid])};
 note(set_up, _, S) ->
     S#schedule{is_set_up = true, to_crash = [], to_sleep = []};
 note({ended, ok}, _, #schedule{plan = [_ | _]} = S) ->
@@ -319,12 +342,18 @@ decide(#schedule{gates = [#gate{event = settled} = Gate | _]} = S) ->
     open(Gate, go, S);
 decide(#schedule{count = Count, options = #{max_events := Count}} = S) ->
     finish({failed, {endless, Count, unfinished(S)}}, S);
-decide(#schedule{count = Count, plan = Plan} = Before) ->
+decide(#schedule{sleepy = Sleepy} = S) ->
+    case [Pid || Pid <- Sleepy, quorate_explore_faults:is_idle(owner(Pid, S), S)] of
+        [Pid | _] -> sleep(owner(Pid, S), S#schedule{sleepy = Sleepy -- [Pid]});
+        [] -> point(S)
+    end.
+
+point(#schedule{count = Count, plan = Plan} = Before) ->
     Goal = goal(Before),
     S = case Goal of none -> Before#schedule{clock_at = Count}; _ -> Before end,
     case next(Goal, S) of
         blocked ->
-            wait(?LOOK_MS, S);
+            blocked(S);
         Next ->
             Gate = case Next of #gate{} -> Next; _ -> none end,
             Faults = quorate_explore_faults:possible(Gate, S),
@@ -385,7 +414,7 @@ without_goal(#schedule{waiters = Waiters, servers = Servers, calls = Calls, alar
     IsDone = Unsure =:= [] andalso map_size(S#schedule.runs) =:= 0
         andalso quorate_explore_servers:work(Now, Servers) =:= []
         andalso [Id || #call{owner = Id} <- maps:values(Calls), Id =/= test] =:= [],
-    Latest = lists:max([Now | [Until || #call{until = Until} <- maps:values(Calls)]]),
+    Latest = lists:max([Now | [At + Ms || #call{since = At, left = Ms} <- maps:values(Calls)]]),
     case Waiters of
         [{await, Gate} | _] when IsDone -> {resume, Gate};
         _ when Unsure =/= [] -> blocked;
@@ -402,6 +431,24 @@ is_work(Pid, S) ->
 
 earliest([], None) -> None;
 earliest(Times, _) -> {clock, lists:min(Times)}.
+
+%% Only a process outside the schedule can still answer a call, so timeouts run in real time.
+blocked(#schedule{calls = Calls, until = Until, options = Options, watch = Watch} = S) ->
+    Waited = map_get(timeout, Options) - quorate_deadline:left(Until),
+    case lists:sort([{Left, Point, Pid}
+                     || {Pid, #call{left = Left, point = Point}} <- maps:to_list(Calls),
+                        Left =< Waited, awaits_server(Pid, S)]) of
+        [{Ms, _, Pid} | _] ->
+            Spend = fun(_, Call) -> Call#call{left = Call#call.left - max(0, Ms)} end,
+            S#schedule{watch = quorate_explore_watch:answer(Pid, {error, timeout}, Watch),
+                       calls = maps:map(Spend, Calls), until = deadline(Options)};
+        [] ->
+            wait(?LOOK_MS, S)
+    end.
+
+awaits_server(Pid, #schedule{calls = Calls, servers = Servers, watch = Watch}) ->
+    #{Pid := #call{target = Id}} = Calls,
+    quorate_explore_watch:callee(Pid, Watch) =:= quorate_explore_servers:process(Id, Servers).
 
 wait(Ms, #schedule{watch = Watch, until = Until} = S) ->
     case quorate_deadline:left(Until) of
@@ -467,9 +514,15 @@ go(#gate{event = {request, #{id := Id} = Address, Body, Options}, pid = Pid} = G
     Call = #call{owner = Gate#gate.owner, target = Id, in_query = Gate#gate.in_query,
                  may_repeat = is_map_key(id, Options) orelse is_map_key(idempotent, Options)
                      orelse lists:member(tag(Body), [cast, peek]),
-                 until = quorate_server_table:now() + maps:get(timeout, Options, ?CALL_MS)},
+                 point = S#schedule.count, left = maps:get(timeout, Options, ?CALL_MS),
+                 since = quorate_server_table:now()},
     open(Gate, go, S#schedule{servers = quorate_explore_servers:name(Address, Servers),
                               calls = Calls#{Pid => Call}});
+go(#gate{event = {again, _, Pause}, pid = Pid} = Gate, #schedule{calls = Calls} = S) ->
+    #{Pid := #call{left = Before} = Call} = Calls,
+    Left = Before - max(1, Pause),
+    open(Gate, case Left > 0 of true -> go; false -> fail end,
+         S#schedule{calls = Calls#{Pid := Call#call{left = Left}}});
 go(#gate{event = {ran, _, _}} = Gate, S) ->
     open(Gate, go, S);
 go(#gate{owner = Owner} = Gate, S) ->
@@ -484,8 +537,11 @@ remove(Gate, #schedule{gates = Gates} = S) -> S#schedule{gates = lists:delete(Ga
 tell_time(Id, Request, Scope) ->
     ok = quorate_explore_hooks:join(Scope, clock),
     case quorate:call(Id, Request, ?STOP_MS) of
-        {error, {ended, _}} -> timer:sleep(1), tell_time(Id, Request, Scope);
-        _ -> ok
+        {error, {ended, _}} ->
+            ok = quorate_explore_hooks:take_turn(Scope),
+            tell_time(Id, Request, Scope);
+        _ ->
+            ok
     end.
 
 await_join(Pid, Watch) ->
@@ -501,9 +557,11 @@ move_clock(At, #schedule{servers = Servers, alarms = Alarms, gates = Gates} = Be
     Rung = maps:filter(fun(_, {Time, _}) -> Time =< At end, Alarms),
     S = Before#schedule{gates = due_gates(Ids, Before) ++ Gates, clock_at = Before#schedule.count,
                         alarms = maps:without(maps:keys(Rung), Alarms)},
-    maps:fold(fun(Pid, {_, {rate, Message}}, Acc) -> Pid ! Message, Acc;
-                 (Pid, {_, timeout}, Acc) -> time_out(Pid, tell({who(Pid, Acc), times_out}, Acc))
-              end, S, Rung).
+    lists:foldl(fun ring/2, S,
+                sorted([{Pid, note, Alarm} || {Pid, {_, Alarm}} <- maps:to_list(Rung)], S)).
+
+ring({Pid, _, {rate, Message}}, S) -> Pid ! Message, S;
+ring({Pid, _, timeout}, S) -> time_out(Pid, tell({who(Pid, S), times_out}, S)).
 
 %% Has the server kill the attempt to which a process belongs.
 time_out(Pid, #schedule{watch = Watch, runs = Runs, servers = Servers} = S) ->
@@ -540,6 +598,9 @@ inject({Kind, Number}, Gate, {_, Event}, #schedule{servers = Servers} = Before) 
             true = exit(quorate_explore_servers:process(Id, Servers), kill),
             S#schedule{has_crashed = true};
         sleep ->
-            _ = quorate:sleep(Id),
-            S#schedule{servers = quorate_explore_servers:leaving(Id, Servers)}
+            sleep(Id, S)
     end.
+
+sleep(Id, #schedule{servers = Servers} = S) ->
+    _ = quorate:sleep(Id),
+    S#schedule{servers = quorate_explore_servers:leaving(Id, Servers)}.

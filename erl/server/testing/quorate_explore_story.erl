@@ -146,6 +146,7 @@ does(_, {request, To, {call, Request}, _}) -> ["calls ", server(To), " with ", t
 does(_, {request, To, {cast, Request}, _}) -> ["casts ", term(Request), " to ", server(To)];
 does(_, {request, To, peek, _}) -> ["peeks at ", server(To)];
 does(_, {request, To, delete, _}) -> ["deletes ", server(To)];
+does(_, {again, To, _}) -> ["repeats its request to ", server(To)];
 does(_, {ignores, Bytes}) -> ["ignores a second delivery of ", term(quorate_etf:decode(Bytes))];
 does(_, {returned, Result}) -> ["gets ", reply(Result)];
 does(_, {callback, handle_timer, [Name, _]}) -> ["handles the timer ", term(Name)];

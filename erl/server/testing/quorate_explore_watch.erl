@@ -14,7 +14,8 @@
 %% fail a test, because the scheduler also asks whether the servers have work left.
 -module(quorate_explore_watch).
 
--export([prepare/0, new/1, settle/2, await/2, release/4, lineage/2, unsure/1, places/1, own/1]).
+-export([prepare/0, new/1, settle/2, await/2, release/4, answer/3]).
+-export([callee/2, lineage/2, unsure/1, places/1, own/1]).
 
 -export_type([watch/0, places/0, event/0]).
 
@@ -28,7 +29,8 @@
                 members = #{} :: #{pid() => held | new | {non_neg_integer(), mfa()}},
                 parents = #{} :: #{pid() => {pid(), Order :: term()}},
                 roots = #{} :: #{pid() => Role :: term()},       % the members that have joined
-                callees = #{} :: #{pid() => pid() | undefined},  % of the last call of a member
+                %% The last call of each member.
+                calls = #{} :: #{pid() => {Callee :: pid() | undefined, gen_server:from()}},
                 outsiders = #{} :: #{pid() => recipient | supervisor},
                 slow = #{} :: #{pid() => true},                  % no longer waited for
                 unsure = [] :: [pid()],
@@ -72,6 +74,21 @@ await(Ms, Watch) -> receive Message -> take(Message, Watch) after Ms -> Watch en
 release(Pid, Gate, Verdict, #watch{members = Members} = Watch) ->
     Pid ! {Gate, Verdict},
     Watch#watch{members = Members#{Pid => new}}.
+
+%% @doc Answers the last call of a member in place of its callee, whose answer is then dropped.
+-spec answer(pid(), Reply :: term(), watch()) -> watch().
+answer(Pid, Reply, #watch{calls = Calls} = Watch) ->
+    #{Pid := {_, From}} = Calls,
+    ok = gen_server:reply(From, Reply),
+    Watch#watch{calls = maps:remove(Pid, Calls)}.
+
+%% @doc Returns the process that a member has called last.
+-spec callee(pid(), watch()) -> pid() | undefined.
+callee(Pid, #watch{calls = Calls}) ->
+    case Calls of
+        #{Pid := {Callee, _}} -> Callee;
+        #{} -> undefined
+    end.
 
 %% @doc Returns a process and its ancestors, up to one that has joined. Each has its place among its
 %% siblings, which is the same in each run.
@@ -235,10 +252,9 @@ caller(Dictionary, #watch{members = Members, parents = Parents}) ->
 %% `still': only a member can wake the process. `busy': it needs no message. `unknown': it is
 %% in a `receive' of other code. The test's own `receive' is still, since it usually waits for what
 %% the scheduler is holding back.
-judge(Pid, Place, #watch{callees = Callees, members = Members} = Watch) ->
+judge(Pid, Place, #watch{members = Members} = Watch) ->
     case kind(Place) of
-        call when is_map_key(map_get(Pid, Callees), Members) -> still;
-        call -> busy;
+        call -> case is_map_key(callee(Pid, Watch), Members) of true -> still; false -> busy end;
         unknown -> case role(Pid, Watch) of test -> still; _ -> unknown end;
         Kind -> Kind
     end.
@@ -288,8 +304,12 @@ news({quorate_explore_hooks, Pid, note, Event}, Watch) ->
     event({Pid, note, Event}, Watch);
 news({quorate_explore_hooks, Pid, Gate, Event}, Before) ->
     #watch{members = Members, slow = Slow} = Watch = adopt(Pid, Before),
-    event({Pid, Gate, Event}, Watch#watch{members = Members#{Pid => held},
-                                          slow = maps:remove(Pid, Slow)});
+    %% The others can't settle while they wait for the database connection that this process has.
+    case Event =:= turn andalso quorate_server_interrupt:is_in_query(Pid) of
+        true -> release(Pid, Gate, go, Watch);
+        false -> event({Pid, Gate, Event}, Watch#watch{members = Members#{Pid => held},
+                                                       slow = maps:remove(Pid, Slow)})
+    end;
 news({trace, Pid, spawn, Child, _}, #watch{members = Members, parents = Parents} = Watch)
   when node(Child) =:= node() ->
     Watch#watch{members = maps:merge(#{Child => new}, Members),
@@ -298,8 +318,8 @@ news({trace, Pid, exit, Reason}, Watch) ->
     event({Pid, note, {exit, Reason}}, exited(Pid, Watch));
 news({trace, Pid, call, {_, sleep, [infinity]}}, #watch{members = Members} = Watch) ->
     Watch#watch{members = Members#{Pid => held}};
-news({trace, Pid, send, {'$gen_call', _, Request}, To}, #watch{callees = Callees} = Before) ->
-    Watch = Before#watch{callees = Callees#{Pid => process(To)}},
+news({trace, Pid, send, {'$gen_call', From, Request}, To}, #watch{calls = Calls} = Before) ->
+    Watch = Before#watch{calls = Calls#{Pid => {process(To), From}}},
     case Request of
         _ when element(1, Request) =:= start_task; element(1, Request) =:= start_child ->
             outsider(process(To), supervisor, Watch);

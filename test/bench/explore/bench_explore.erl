@@ -13,18 +13,21 @@ main([Count, Seconds]) ->
     Began = erlang:monotonic_time(second),
     Total = counters:new(1, []),
     Requests = [{Name, erpc:send_request(node(), fun() -> explore(Name, Wanted, Total, 1) end)}
-                || Name <- ct_explored:correct()],
+                || Name <- names(string:lexemes(os:getenv("NAMES", ""), " "))],
     Rows = [{Name, erpc:receive_response(Request)} || {Name, Request} <- Requests],
     exit(Busy, kill),
     Sum = fun(Key, Results) -> lists:sum([map_get(Key, Each) || {ok, Each} <- Results]) end,
     All = lists:append([Results || {_, Results} <- Rows]),
-    [io:format("~-15s ~7b schedules, ~b runs repeated, ~b false failures~n",
+    [io:format("~-18s ~7b schedules, ~b runs repeated, ~b false failures~n",
                [Name, Sum(schedules, Results), Sum(repeated, Results), length(failures(Results))])
      || {Name, Results} <- Rows ++ [{all, All}]],
     io:format("in ~b s~n", [erlang:monotonic_time(second) - Began]),
     Failures = lists:sublist(failures(All), 3),
     [io:format("~n~ts~n", [quorate_explore:format(Each)]) || Each <- Failures],
     halt(min(1, length(Failures))).
+
+names([]) -> ct_explored:correct();
+names(Words) -> lists:map(fun erlang:list_to_atom/1, Words).
 
 failures(Results) -> [Result || {error, _} = Result <- Results].
 

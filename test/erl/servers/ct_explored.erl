@@ -7,7 +7,11 @@
 
 -import(quorate_explore, [concurrently/1, await_tasks/0, advance/1]).
 
-correct() -> [transfers, steps, parallel_steps, expiry, limits, nested, subscription, projection].
+correct() ->
+    [transfers, steps, parallel_steps, expiry, limits, nested, subscription, projection | races()].
+
+%% In each of these, one event releases several processes, or the real time could decide an order.
+races() -> [repeated_calls, tickets, answered_together, one_limit, sleeps].
 
 run(Name, Options) when is_atom(Name) ->
     run(fun ?MODULE:Name/0, Options);
@@ -92,6 +96,44 @@ projection() ->
                   || _ <- [1, 2]]),
     ?assertMatch({_, 2}, lists:max(effects())).
 
+%% A crash of a server that waits for another has three calls sent again.
+repeated_calls() ->
+    concurrently([fun() -> call(a, {through, c, N}) end || N <- [1, 2, 3]]),
+    ?assertEqual([1, 2, 3], lists:sort(log(c))).
+
+%% Two senders wait for their tickets while the receiver waits for another server.
+tickets() ->
+    concurrently([fun() -> act(b, [send(a, 1)]) end, fun() -> act(d, [send(a, 2)]) end,
+                  fun() -> call(a, {ask, c, later}) end]),
+    ?assertEqual([1, 2], lists:sort(log(a))).
+
+%% The next calls depend on which client continues first.
+answered_together() ->
+    Order = atomics:new(1, []),
+    call(b, {add, 0}),
+    Client = fun(Own) ->
+        ok = call(a, meet),
+        case atomics:add_get(Order, 1, 1) of Own -> call(b, {add, Own}); _ -> act(b, []) end
+    end,
+    concurrently([fun() -> Client(Own) end || Own <- [1, 2]]),
+    ?assert(lists:member(lists:sort(log(b)), [[0], [0, 1, 2]])).
+
+one_limit() ->
+    ok = quorate_server:set_limit(one, #{concurrency => 1}),
+    Job = fun(Name) -> {job, Name, {?MODULE, in_order, [[]]}, #{limit => one}} end,
+    Keys = [rand:uniform(1 bsl 50) || _ <- [a, b]],
+    concurrently([fun() -> act(Key, [Job(x), Job(y)]) end || Key <- Keys]),
+    [?assertEqual([{x, {ok, done}}, {y, {ok, done}}], lists:sort(log(Key))) || Key <- Keys].
+
+%% By the real clock, the timer is due while the server sleeps.
+sleeps() ->
+    call(a, {add, 1}),
+    call(a, {stop, [{timer, expire, {in, 1}, none}]}),
+    call(b, {add, 1}),
+    advance(1),
+    await_tasks(),
+    ?assertEqual([1, expired], log(a)).
+
 send(Key, Message) -> {send, server(Key), Message}.
 
 %% The jobs
@@ -116,6 +158,8 @@ init(_) -> {ok, []}.
 
 handle_call({act, Actions}, _, Log) ->
     {reply, ok, Log, Actions};
+handle_call({stop, Actions}, _, Log) ->
+    {stop, normal, ok, Log, Actions};
 handle_call({add, Entry}, _, Log) ->
     {reply, ok, Log ++ [Entry]};
 handle_call(pay, _, []) ->
@@ -125,6 +169,13 @@ handle_call(pay, _, [expired] = Log) ->
 handle_call({through, Key, Entry}, _, Log) ->
     {ok, ok} = quorate_server:call(server(Key), {add, Entry}, #{request_id => Entry}),
     {reply, ok, Log};
+handle_call({ask, Key, Request}, _, Log) ->
+    {reply, quorate_server:call(server(Key), Request), Log};
+handle_call(meet, From, Log) ->
+    case erase(caller) of
+        undefined -> put(caller, From), {noreply, Log};
+        First -> {reply, ok, Log, [{reply, First, ok}]}
+    end;
 handle_call(later, From, Log) ->
     put(caller, From),
     {noreply, Log, [{timer, answer, {in, 100}, none}]}.

@@ -7,7 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_explored, [run/2, server/1, call/2, act/2, log/1, effect/1, effects/0]).
--import(quorate_explore, [concurrently/1, await_tasks/0]).
+-import(quorate_explore, [concurrently/1, await_tasks/0, advance/1]).
 
 suite() ->
     [{timetrap, {seconds, 120}}].
@@ -15,7 +15,8 @@ suite() ->
 all() ->
     [messages_arrive_once, saved_steps_stay, signals_arrive_once, signals_with_three_faults,
      correct_applications_hold, each_fault_is_found, a_failure_replays, exceptions, unfinished_work,
-     not_deterministic, budget, wrong_use, nothing_is_left].
+     repeated_calls_take_turns, released_processes_take_turns, timeouts_of_calls,
+     sleep_ignores_real_time, not_deterministic, budget, wrong_use, nothing_is_left].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(?MODULE),
@@ -59,7 +60,7 @@ signal_and_waits() ->
     Results.
 
 correct_applications_hold(Config) ->
-    Names = ct_explored:correct() -- [transfers, steps],
+    Names = ct_explored:correct() -- [transfers, steps | ct_explored:races()],
     on(Config, fun() -> lists:foreach(fun holds/1, Names) end).
 
 holds(Name) ->
@@ -161,6 +162,61 @@ unfinished_work(Config) ->
             ?assertEqual([{j, {exit, timeout}}], log(a))
         end,
         ?assertMatch({ok, _}, run(TimesOut, #{faults => 0}))
+    end).
+
+%% The server crashes after the first call's callback, with the second call in its mailbox. The
+%% first client has created the server, and so pauses longer before it repeats its call.
+repeated_calls_take_turns(Config) ->
+    on(Config, fun() ->
+        Gives = fun(Plan, Log) ->
+            Test = fun() ->
+                concurrently([fun() -> call(a, {ask, c, {add, N}}) end || N <- [1, 2]]),
+                ?assertEqual(Log, log(c))
+            end,
+            ?assertMatch({ok, _}, run(Test, #{replay => Plan}))
+        end,
+        [Gives("crash1@7", [1, 1, 2]) || _ <- lists:seq(1, 10)],
+        Gives("crash1@7 delay@8", [1, 2, 1])
+    end).
+
+%% One write answers both clients, and the first is slower.
+released_processes_take_turns(Config) ->
+    on(Config, fun() ->
+        Test = fun() ->
+            concurrently([fun() -> ok = call(a, meet), timer:sleep(Ms), effect(Ms) end
+                          || Ms <- [20, 0]]),
+            ?assertEqual([20, 0], effects())
+        end,
+        ?assertMatch({ok, _}, run(Test, #{faults => 0})),
+        [?assertMatch({ok, #{repeated := 0}}, run(Name, #{without => [crash, sleep, fail, timer]}))
+         || Name <- [tickets, one_limit]]
+    end).
+
+%% A timeout runs only while nothing else can happen.
+timeouts_of_calls(Config) ->
+    on(Config, fun() ->
+        Meet = fun() -> quorate_server:call(server(a), meet, 20) end,
+        Slow = fun() -> timer:sleep(50), call(a, meet) end,
+        Late = fun() -> call(b, {add, 1}), Slow() end,
+        Tests = [fun() -> ?assertEqual([{ok, ok}, ok], concurrently([Meet, Late])) end,
+                 fun() -> ?assertEqual({error, timeout}, Meet()) end],
+        [?assertMatch({ok, _}, run(Test, #{faults => 0})) || Test <- Tests]
+    end).
+
+sleep_ignores_real_time(Config) ->
+    on(Config, fun() ->
+        Test = fun() ->
+            call(a, {add, 1}),
+            Epoch = epoch(a),
+            call(a, {stop, [{timer, expire, {in, 20}, none}]}),
+            await_tasks(),
+            timer:sleep(50),
+            {ok, #{id := Id}} = quorate_server_options:address(server(a)),
+            ?assertMatch({ok, #{status := sleeping, epoch := Epoch}}, quorate:sandbox(Id)),
+            advance(20),
+            ?assertEqual([1, expired], log(a))
+        end,
+        ?assertMatch({ok, _}, run(Test, #{faults => 0}))
     end).
 
 not_deterministic(Config) ->
