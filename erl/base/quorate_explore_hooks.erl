@@ -19,6 +19,7 @@
 %% Keys of the process dictionary. The first is also in quorate_server.hrl.
 -define(SCHEDULER, '$quorate_explore').
 -define(HAS_RUN, '$quorate_explore_callback').
+-define(REPORTED, '$quorate_explore_reported').
 
 %% @doc For a server or its task.
 -spec is_explored() -> boolean().
@@ -99,10 +100,13 @@ saved() ->
     end.
 
 %% @doc Reports the timers and the outbox of an explored server that has handled all its messages.
--spec idle(Store :: term()) -> ok.
-idle(Store) ->
+-spec idle(Summary :: term()) -> ok.
+idle(Summary) ->
     _ = erase(?HAS_RUN),
-    note({idle, Store}).
+    case put(?REPORTED, Summary) of
+        Summary -> ok;
+        _ -> note({idle, Summary})
+    end.
 
 %% @doc Runs a task, an attempt of a job or a projection, in its process.
 -spec task(Scope :: binary(), async | job | project, About :: map(), fun(() -> Result)) ->

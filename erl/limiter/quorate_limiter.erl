@@ -119,8 +119,10 @@ handle_info(_, State) ->
 %% Internals: clients
 
 collect(Nodes, Epoch, #state{key = Key} = State) ->
-    Answers = quorate_remote:multicall(lists:usort([node() | Nodes]), quorate_limit_client, follow,
-                                       [Key, self(), Epoch], ?COLLECT_MS),
+    %% A local erpc with a timeout would invalidate quorate_process_index.
+    Answers = [{ok, quorate_limit_client:follow(Key, self(), Epoch)}
+               | quorate_remote:multicall(lists:usort(Nodes) -- [node()], quorate_limit_client,
+                                          follow, [Key, self(), Epoch], ?COLLECT_MS)],
     Clients = [Client || {ok, Client} <- Answers, is_pid(Client)],
     lists:foldl(fun add_client/2, State#state{awaited = Clients}, Clients).
 

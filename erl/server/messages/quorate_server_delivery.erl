@@ -115,7 +115,7 @@ receipt(Receipt) -> Receipt#{pid => self()}.
 why_killed(Id) ->
     case quorate_locator:await(Id, ?ASK_MS) of
         {ok, #{pid := Pid}} when is_pid(Pid) ->
-            try quorate_remote:erpc(node(Pid), quorate_server_table, has_crashed, [Id], ?ASK_MS) of
+            try has_crashed(node(Pid), Id) of
                 true -> killed;
                 false -> {shutdown, new_owner}
             catch
@@ -125,6 +125,12 @@ why_killed(Id) ->
         _ ->
             {shutdown, no_owner}
     end.
+
+%% A local erpc with a timeout would invalidate quorate_process_index.
+has_crashed(Node, Id) when Node =:= node() ->
+    quorate_server_table:has_crashed(Id);
+has_crashed(Node, Id) ->
+    quorate_remote:erpc(Node, quorate_server_table, has_crashed, [Id], ?ASK_MS).
 
 %% Runs the exchange in the diagram above, at most `Left' times.
 offer(_, _, _, 0) ->

@@ -122,7 +122,9 @@ await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
     HasRung = quorate_server_timers:has_rung(Server),
     ok = quorate_server_idle:waits(IsWorking, Server),
     case ?IS_EXPLORED of
-        true -> quorate_explore_hooks:idle((Server#server.data)#data.store);
+        true ->
+            Store = (Server#server.data)#data.store,
+            quorate_explore_hooks:idle(quorate_explore_servers:summary(Store));
         false -> ok
     end,
     receive

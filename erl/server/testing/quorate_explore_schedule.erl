@@ -116,10 +116,9 @@ clean_up(Scope, Cleanup, {Body, Own, ConfigKeys}, #{outcome := Outcome} = Result
 delete_servers(Scope) ->
     case quorate:sandboxes(#{prefix => Scope}) of
         [_ | _] = Rows ->
-            Requests = [erpc:send_request(node(), quorate_client, once,
-                                          [quorate, stop_sandbox, [Id], ?STOP_MS])
-                        || #{id := Id} <- Rows],
-            lists:foreach(fun erpc:receive_response/1, Requests),
+            Stop = fun(Id) -> quorate_client:once(quorate, stop_sandbox, [Id], ?STOP_MS) end,
+            Tasks = [quorate_remote:start(fun() -> Stop(Id) end) || #{id := Id} <- Rows],
+            lists:foreach(fun(Task) -> quorate_remote:await(Task, infinity) end, Tasks),
             delete_servers(Scope);
         _ ->
             ok
@@ -260,8 +259,8 @@ active(test, S) ->
 active(Id, #schedule{to_crash = ToCrash, to_sleep = ToSleep} = S) ->
     S#schedule{to_crash = lists:usort([Id | ToCrash]), to_sleep = lists:usort([Id | ToSleep])}.
 
-note({idle, Store}, Pid, #schedule{servers = Servers} = S) ->
-    S#schedule{servers = quorate_explore_servers:idle(owner(Pid, S), Store, Servers)};
+note({idle, Summary}, Pid, #schedule{servers = Servers} = S) ->
+    S#schedule{servers = quorate_explore_servers:idle(owner(Pid, S), Summary, Servers)};
 note({returned, Result}, Pid, #schedule{calls = Calls} = S) ->
     tell({who(Pid, S), {returned, Result}}, S#schedule{calls = maps:remove(Pid, Calls)});
 note({callback, _, _} = Callback, Pid, S) ->

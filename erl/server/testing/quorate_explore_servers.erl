@@ -4,24 +4,28 @@
 %% the work that each had when it was last idle. That stays true while a server sleeps.
 -module(quorate_explore_servers).
 
--export([new/0, name/2, started/3, idle/3, leaving/2, follow/1]).
+-export([new/0, name/2, started/3, summary/1, idle/3, leaving/2, follow/1]).
 -export([number/2, id/2, process/2, address/2, is_saved/2, job_number/3]).
 -export([times/2, due/2, work/2]).
 
--export_type([servers/0, time/0]).
+-export_type([servers/0, summary/0, time/0]).
 
 -record(known, {number :: pos_integer(),     % the same in each run, unlike its key
                 address :: quorate_server_options:address(),
                 pid = none :: pid() | none,
                 is_leaving = false :: boolean(),
-                timers = #{} :: quorate_timers:timers(),
+                times = [] :: [{At :: integer(), kind()}],
+                first_timer = infinity :: integer() | infinity,
                 items = [] :: [{quorate_outbox:key(), quorate_outbox:item()}],
                 is_saved = true :: boolean()}).
 
 -opaque servers() :: #{quorate:id() => #known{}}.
 %% `pause': work waits for its next attempt. `wait': a job's sleep, or its wait for a signal, ends.
 %% `expiry': the time of `delete_after'.
--type time() :: {At :: integer(), pause | {timer | wait, Name :: term()} | expiry, quorate:id()}.
+-type kind() :: pause | {timer | wait, Name :: term()} | expiry.
+-type time() :: {At :: integer(), kind(), quorate:id()}.
+-opaque summary() :: {quorate_timers:timers(), [{quorate_outbox:key(), quorate_outbox:item()}],
+                      IsSaved :: boolean()}.
 
 -spec new() -> servers().
 new() -> #{}.
@@ -36,12 +40,20 @@ started(#{id := Id} = Address, Pid, Before) ->
     #{Id := Server} = All = name(Address, Before),
     All#{Id := Server#known{pid = Pid, is_leaving = false}}.
 
--spec idle(quorate:id(), quorate_server_value:store(), servers()) -> servers().
-idle(Id, Store, All) ->
+%% @doc In a server: returns what the scheduler needs of its stored value. It is copied to the
+%% scheduler and into the trace, so the user's data is left out.
+-spec summary(quorate_server_value:store()) -> summary().
+summary(Store) ->
+    {maps:remove('$outbox', quorate_server_value:timers(Store)),
+     [{Key, maps:without([call, steps, step_errors, messages, result, signals], Item)}
+      || {Key, Item} <- quorate_outbox:items(quorate_server_value:outbox(Store))],
+     not quorate_server_value:has_unsaved_outbox(Store)}.
+
+-spec idle(quorate:id(), summary(), servers()) -> servers().
+idle(Id, {Timers, Items, IsSaved}, All) ->
     Server = map_get(Id, All),
-    All#{Id := Server#known{timers = maps:remove('$outbox', quorate_server_value:timers(Store)),
-                            items = quorate_outbox:items(quorate_server_value:outbox(Store)),
-                            is_saved = not quorate_server_value:has_unsaved_outbox(Store)}}.
+    All#{Id := Server#known{times = times_of(Timers, Items), items = Items, is_saved = IsSaved,
+                            first_timer = quorate_timers:earliest(Timers)}}.
 
 %% @doc Notes that a server was told to sleep.
 -spec leaving(quorate:id(), servers()) -> servers().
@@ -86,27 +98,27 @@ job_number(Id, Name, All) ->
 %% @doc Returns what becomes due after this time, the earliest first.
 -spec times(Now :: integer(), servers()) -> [time()].
 times(Now, All) ->
-    Times = [{At, Kind, Id} || {Id, Server} <- in_order(All), {At, Kind} <- times_of(Now, Server),
-                               At > Now],
-    lists:keysort(1, Times).
+    lists:keysort(1, [{At, Kind, Id}
+                      || #known{address = #{id := Id}, times = Times} <- in_order(All),
+                         {At, Kind} <- Times, At > Now]).
 
 %% @doc Returns the servers that have a timer to fire.
 -spec due(Now :: integer(), servers()) -> [quorate:id()].
 due(Now, All) ->
-    [Id || {Id, #known{timers = Timers}} <- in_order(All), quorate_timers:earliest(Timers) =< Now].
+    [Id || #known{address = #{id := Id}, first_timer = At} <- in_order(All), At =< Now].
 
 %% @doc Returns the work that has to finish. Held, failed and awaiting jobs need not.
 -spec work(Now :: integer(), servers()) ->
           [{quorate:id(), quorate_outbox:key(), running | queued | waiting, quorate_outbox:item()}].
 work(Now, All) ->
-    [{Id, Key, Status, Item} || {Id, #known{items = Items}} <- in_order(All), {Key, Item} <- Items,
-                                Status <- [quorate_outbox:status(Now, Item)],
-                                lists:member(Status, [running, queued, waiting])].
+    [{Id, Key, Status, Item}
+     || #known{address = #{id := Id}, items = Items} <- in_order(All), {Key, Item} <- Items,
+        Status <- [quorate_outbox:status(Now, Item)],
+        lists:member(Status, [running, queued, waiting])].
 
 %% Internals
 
-in_order(All) ->
-    lists:sort(fun({_, A}, {_, B}) -> A#known.number =< B#known.number end, maps:to_list(All)).
+in_order(All) -> lists:keysort(#known.number, maps:values(All)).
 
 fate(Id, #known{pid = Pid, number = Number, address = Address} = Server) ->
     case {quorate:sandbox(Id), is_process_alive(Pid)} of
@@ -117,10 +129,9 @@ fate(Id, #known{pid = Pid, number = Number, address = Address} = Server) ->
         _ -> changing
     end.
 
-times_of(Now, #known{timers = Timers, items = Items}) ->
+times_of(Timers, Items) ->
     [{quorate_timers:at(Timer), kind(Name, Timer)} || {Name, Timer} <- maps:to_list(Timers)]
-        ++ [{At, pause} || {_, #{at := At} = Item} <- Items,
-                           quorate_outbox:status(Now, Item) =:= waiting]
+        ++ [{At, pause} || {_, #{at := At}} <- Items, is_integer(At)]
         ++ [{At, {wait, quorate_etf:decode(Name)}}
             || {_, #{at := awaiting, wait := #{name := Name, until := At}}} <- Items,
                is_integer(At)].

@@ -6,9 +6,9 @@
 %% Other tests keep the node busy, so only the *members* count (unrelated to those of a cluster):
 %% the test, its servers and limiters, and the processes that these start, which a trace reports.
 %% They have settled if each waits at a place that only another member can make it leave, and none
-%% has sent a message or exited since before that look. A member that sleeps, or waits for a
-%% database or for any other process outside the schedule, will continue, and is waited for. So is
-%% an outside process that has got a message.
+%% has run since before that look. A member that sleeps, or waits for a database or for any other
+%% process outside the schedule, will continue, and is waited for. So is an outside process that has
+%% got a message.
 %%
 %% An error here can make two runs of a schedule differ, which quorate_explore notices. It can't
 %% fail a test, because the scheduler also asks whether the servers have work left.
@@ -24,9 +24,10 @@
 %% ?RECEIVE_LOOKS, so their `receive' is taken to have no timeout, and is no longer waited for.
 -type places() :: #{mfa() => true}.
 
--record(watch, {%% `held': at a gate, or in an endless sleep. Otherwise where it last waited,
-                %% which is true as long as it has the same count of reductions.
-                members = #{} :: #{pid() => held | new | {non_neg_integer(), mfa()}},
+-record(watch, {%% `held': at a gate, or in an endless sleep. `still': it hasn't run since judge/3
+                %% said so. Otherwise where it last stopped, if the trace has reported that.
+                members = #{} :: #{pid() => held | still | new | mfa()},
+                running = #{} :: #{pid() => true},               % or exiting, by the trace
                 parents = #{} :: #{pid() => {pid(), Order :: term()}},
                 roots = #{} :: #{pid() => Role :: term()},       % the members that have joined
                 %% The last call of each member.
@@ -41,7 +42,7 @@
 
 -opaque watch() :: #watch{}.
 
--define(FLAGS, [procs, send, call, set_on_spawn]).
+-define(FLAGS, [procs, send, call, running, exiting, set_on_spawn]).
 -define(SPINS, 20).
 %% Looks are a millisecond or two apart. They are counted, so that a stalled machine doesn't use
 %% them up. A `receive' in the user's code gets the shorter time, in case it has a timeout.
@@ -117,8 +118,8 @@ own(#watch{members = Members} = Watch) ->
 
 settle(Until, Spins, Looks, Before) ->
     case look(read(Before#watch{has_news = false})) of
-        {{still, Places}, Looked} ->
-            case confirm(Places, Looked) of
+        {still, Looked} ->
+            case confirm(Looked) of
                 {true, Watch} -> {settled, Watch};
                 {false, Watch} -> pause(running, Until, Spins, Looks, Watch)
             end;
@@ -130,6 +131,8 @@ pause(Obstacle, Until, Spins, Looks, #watch{has_news = HasNews} = Watch) ->
     case quorate_deadline:left(Until) of
         0 ->
             {timeout, Watch};
+        _ when Obstacle =:= traced ->
+            settle(Until, ?SPINS, Looks, await_trace(Watch));
         _ when HasNews; Spins > 0 ->
             true = erlang:yield(),
             settle(Until, case HasNews of true -> ?SPINS; false -> Spins - 1 end, Looks, Watch);
@@ -140,6 +143,17 @@ pause(Obstacle, Until, Spins, Looks, #watch{has_news = HasNews} = Watch) ->
                    Looks#{Obstacle => Count}, Next)
     end.
 
+%% Somebody may have ended the trace of a member.
+await_trace(#watch{running = Running} = Watch) ->
+    receive
+        Message -> take(Message, Watch)
+    after 1 ->
+        Watch#watch{running = maps:filter(fun(Pid, _) -> is_active(Pid) end, Running),
+                    has_exit = true}
+    end.
+
+is_active(Pid) -> not lists:member(process_info(Pid, status), [{status, waiting}, undefined]).
+
 lose_patience({busy, Pid}, Count, #watch{slow = Slow} = Watch) when Count >= ?BUSY_LOOKS ->
     Watch#watch{slow = Slow#{Pid => true}};
 lose_patience({outsider, Pid}, Count, #watch{outsiders = All} = Watch) when Count >= ?BUSY_LOOKS ->
@@ -149,13 +163,13 @@ lose_patience({unknown, Place}, Count, #watch{places = All} = Watch) when Count 
 lose_patience(_, _, Watch) ->
     Watch.
 
-%% Outsiders, the other processes that got a member's message, come first, since they may pass their
-%% messages on to members.
+%% Outsiders, the other processes that got a member's message, come before the members, since they
+%% may pass their messages on. `traced': a member runs or is about to, so the trace will have news.
+look(#watch{running = Running} = Watch) when map_size(Running) > 0 ->
+    {traced, Watch};
 look(#watch{outsiders = Outsiders, members = Members} = Watch) when map_size(Outsiders) =:= 0 ->
-    case statuses(maps:to_list(Members), []) of
-        running -> {running, Watch};
-        Waiting -> look(Waiting, [], Watch#watch{unsure = []})
-    end;
+    look([Member || {_, Known} = Member <- maps:to_list(Members), Known =/= held, Known =/= still],
+         Watch#watch{unsure = []});
 look(#watch{outsiders = Outsiders} = Before) ->
     {Pid, Kind, _} = maps:next(maps:iterator(Outsiders)),
     case look_outside(Pid, Kind, Before#watch{outsiders = maps:remove(Pid, Outsiders)}) of
@@ -163,66 +177,52 @@ look(#watch{outsiders = Outsiders} = Before) ->
         Watch -> look(Watch)
     end.
 
-statuses([], Waiting) ->
-    Waiting;
-statuses([{_, held} | Rest], Waiting) ->
-    statuses(Rest, Waiting);
-statuses([{Pid, Known} | Rest], Waiting) ->
-    case process_info(Pid, [status, reductions]) of
-        [{status, Status}, _] when Status =/= waiting -> running;
-        Info -> statuses(Rest, [{Pid, Known, Info} | Waiting])
-    end.
-
-look([], Places, Watch) ->
-    {{still, Places}, Watch};
-look([{Pid, Known, Info} | Rest], Places, #watch{slow = Slow, unsure = Unsure} = Watch) ->
-    case place(Pid, Known, Info) of
+look([], Watch) ->
+    {still, Watch};
+look([{Pid, Known} | Rest], #watch{members = Members, slow = Slow, unsure = Unsure} = Watch) ->
+    case place(Pid, Known, process_info(Pid, status)) of
         exited ->
-            {running, exited(Pid, Watch)};
-        running ->
-            {running, Watch};
-        Place ->
-            Noted = [{Pid, Place} | Places],
+            {running, Watch#watch{members = maps:remove(Pid, Members), has_exit = true}};
+        {_, _, _} = Place ->
             case judge(Pid, Place, Watch) of
-                still -> look(Rest, Noted, Watch#watch{slow = maps:remove(Pid, Slow)});
+                still when Known =:= new -> look(Rest, Watch#watch{slow = maps:remove(Pid, Slow)});
+                still -> look(Rest, Watch#watch{members = Members#{Pid := still},
+                                                slow = maps:remove(Pid, Slow)});
                 busy when not is_map_key(Pid, Slow) -> {{busy, Pid}, Watch};
                 unknown when not is_map_key(Place, Watch#watch.places) -> {{unknown, Place}, Watch};
-                _ -> look(Rest, Noted, Watch#watch{unsure = [Pid | Unsure]})
-            end
+                _ -> look(Rest, Watch#watch{unsure = [Pid | Unsure]})
+            end;
+        Obstacle ->
+            {Obstacle, Watch}
     end.
 
-%% Asking for `current_function' wakes a process, so that is done only if it has run since the last
-%% look.
+%% Asking for `current_function' wakes a process, which costs more than its trace.
 place(_, _, undefined) ->
     exited;
-place(_, {Reductions, Place}, [_, {reductions, Reductions}]) ->
-    Place;
-place(Pid, _, _) ->
+place(_, _, {status, runnable}) ->
+    traced;
+place(Pid, new, {status, waiting}) ->
     case process_info(Pid, [status, current_function]) of
         [{status, waiting}, {current_function, {_, _, _} = Place}] -> Place;
         _ -> running
-    end.
+    end;
+place(_, Place, {status, waiting}) ->
+    Place;
+place(_, _, _) ->
+    running.
 
-%% An exit is reported before its signals are sent. `trace_delivered' returns once each of the VM's
-%% schedulers has left the process that it was running; it wakes them all, and so is not used
-%% without need.
-confirm(Places, #watch{has_exit = true} = Watch) ->
+%% A member whose exit the trace hasn't reported may have yet to send its exit signals.
+%% `trace_delivered' returns once each of the VM's schedulers has left the process that it was
+%% running; it wakes them all, and so is not used without need.
+confirm(#watch{has_exit = true} = Watch) ->
     Ref = erlang:trace_delivered(all),
-    receive {trace_delivered, all, Ref} -> confirm(Places, Watch#watch{has_exit = false}) end;
-confirm(Places, Before) ->
-    Known = [{Pid, {Reductions, Place}}
-             || {Pid, Place} <- Places,
-                [{_, waiting}, {_, Reductions}] <- [process_info(Pid, [status, reductions])]],
-    case read(Before#watch{has_news = false}) of
-        #watch{has_news = false, members = Members} = Watch ->
-            {length(Known) =:= length(Places),
-             Watch#watch{members = maps:merge(Members, maps:from_list(Known))}};
-        Watch ->
-            {false, Watch}
-    end.
-
-exited(Pid, #watch{members = Members} = Watch) ->
-    Watch#watch{members = maps:remove(Pid, Members), has_exit = true}.
+    receive {trace_delivered, all, Ref} -> confirm(Watch#watch{has_exit = false}) end;
+confirm(#watch{members = Members} = Before) ->
+    Woken = [Pid || {Pid, Known} <- maps:to_list(Members), Known =/= held,
+                    process_info(Pid, status) =/= {status, waiting}],
+    Watch = read(Before#watch{members = maps:merge(Members, maps:from_keys(Woken, new)),
+                              has_news = false}),
+    {Woken =:= [] andalso not Watch#watch.has_news, Watch}.
 
 %% A supervisor outside the schedule may have started a task for a member.
 look_outside(Pid, _, #watch{members = Members} = Watch) when is_map_key(Pid, Members) ->
@@ -261,14 +261,16 @@ judge(Pid, Place, #watch{members = Members} = Watch) ->
 
 kind({erlang, hibernate, _}) -> still;
 kind({gen_server, _, _}) -> still;
+kind({gen, _, _}) -> call;
+kind({quorate_group_leader, _, _}) -> still;
 kind({quorate_server_process, await_message, _}) -> still;
 kind({quorate_server_in_job, ask, _}) -> still;
 kind({quorate_permit, next, _}) -> still;
 kind({Module, _, _}) ->
     Kinds = [{still, [gen_statem, gen_event, proc_lib, erpc, 'Elixir.Task',
                       'Elixir.Task.Supervised', quorate_explore, quorate_explore_hooks,
-                      quorate_explore_schedule, quorate_group_leader]},
-             {call, [gen, quorate_owner_call, quorate_remote, quorate_route_calls]},
+                      quorate_explore_schedule]},
+             {call, [quorate_owner_call, quorate_remote, quorate_route_calls]},
              {busy, [timer, 'Elixir.Process', 'Elixir.System', 'Elixir.DBConnection.Holder', os, io,
                      code_server, erts_internal, prim_inet, inet, socket, file]}],
     case {[Kind || {Kind, Modules} <- Kinds, lists:member(Module, Modules)],
@@ -310,12 +312,24 @@ news({quorate_explore_hooks, Pid, Gate, Event}, Before) ->
         false -> event({Pid, Gate, Event}, Watch#watch{members = Members#{Pid => held},
                                                        slow = maps:remove(Pid, Slow)})
     end;
+news({trace, Pid, in, _}, #watch{running = Running} = Watch) ->
+    Watch#watch{running = Running#{Pid => true}};
+news({trace, Pid, out, Place}, #watch{members = Members, running = Running} = Watch) ->
+    Watch#watch{running = maps:remove(Pid, Running),
+                members = case {Members, Place} of
+                              {#{Pid := held}, _} -> Members;
+                              {_, {_, _, _}} -> Members#{Pid => Place};
+                              _ -> Members#{Pid => new}
+                          end};
 news({trace, Pid, spawn, Child, _}, #watch{members = Members, parents = Parents} = Watch)
   when node(Child) =:= node() ->
     Watch#watch{members = maps:merge(#{Child => new}, Members),
                 parents = Parents#{Child => {Pid, erlang:unique_integer([monotonic])}}};
-news({trace, Pid, exit, Reason}, Watch) ->
-    event({Pid, note, {exit, Reason}}, exited(Pid, Watch));
+news({trace, Pid, exit, Reason}, #watch{members = Members, running = Running} = Watch) ->
+    event({Pid, note, {exit, Reason}},
+          Watch#watch{members = maps:remove(Pid, Members), running = Running#{Pid => true}});
+news({trace, Pid, out_exited, _}, #watch{running = Running} = Watch) ->
+    Watch#watch{running = maps:remove(Pid, Running)};
 news({trace, Pid, call, {_, sleep, [infinity]}}, #watch{members = Members} = Watch) ->
     Watch#watch{members = Members#{Pid => held}};
 news({trace, Pid, send, {'$gen_call', From, Request}, To}, #watch{calls = Calls} = Before) ->
