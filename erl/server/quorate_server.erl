@@ -141,6 +141,7 @@
                                          progress => fun((update_report()) -> term())}).
 -type update_report() :: #{same := non_neg_integer(), changed := non_neg_integer(),
                            failed := [{Key :: binary(), update_failure()}],
+                           failed_count := non_neg_integer(),
                            samples := [{Key :: binary(), Before :: term(), After :: term()}],
                            last => binary() | undefined}.
 %% An unfinished run has `last', the key after which it can continue.

@@ -17,18 +17,13 @@
 -define(GROUP_MAX, 256).
 -define(GROUP_BYTES, 4194304).
 -define(READ_MS, 5000).
-%% Reads are repeated for this long, so that the election of a leader doesn't end a long iteration.
--define(RETRY_MS, 15000).
--define(PAUSE_MS, 100).
 
-%% `after': the id after which the next page begins. `ids': the rest of the page. `group': how many
-%% of them to read next. `read': values that have yet to be returned.
+%% `group': how many servers to read next. `read': values that have yet to be returned.
 -record(stream, {module :: module(),
                  vsn :: non_neg_integer(),
                  scope :: binary(),
                  prefix :: binary(),
-                 'after' :: quorate:id() | done,
-                 ids = [] :: [quorate:id()],
+                 pages :: quorate_server_pages:pages(),
                  group = ?GROUP_MIN :: pos_integer(),
                  read = [] :: [{quorate:id(), quorate:result(quorate_server_view:stored())}]}).
 
@@ -39,16 +34,20 @@ new(Module, Options) ->
     case quorate_server_keys:range(Module, Options, #{}) of
         {ok, Prefix, #{'after' := After}} ->
             case quorate_server_view:vsn(Module) of
-                {ok, Vsn} -> {ok, #stream{module = Module, vsn = Vsn, prefix = Prefix,
-                                          'after' = After, scope = quorate_server_table:scope()}};
-                {error, Reason} -> {error, Reason}
+                {ok, Vsn} ->
+                    Range = #{prefix => Prefix, limit => ?PAGE},
+                    {ok, #stream{module = Module, vsn = Vsn, prefix = Prefix,
+                                 pages = quorate_server_pages:new(Range, After, id),
+                                 scope = quorate_server_table:scope()}};
+                {error, Reason} ->
+                    {error, Reason}
             end;
         {error, Reason} ->
             {error, Reason}
     end.
 
 %% @doc Returns a value that was read, and skips servers without a saved state. When none is left it
-%% reads the next group, and when the page is used up it lists the next page.
+%% reads the next group.
 -spec next(stream()) ->
           {binary(), {ok, term()} | {error, quorate_server:reason()}, stream()} | done
         | {error, quorate:reason()}.
@@ -61,36 +60,18 @@ next(#stream{read = [{Id, Result} | Rest], module = Module, prefix = Prefix} = S
               {ok, Stored} -> quorate_server_view:of_stored(Address, Stream#stream.vsn, Stored);
               {error, Reason} -> {error, Reason}
           end, Stream#stream{read = Rest}};
-next(#stream{ids = [_ | _] = Ids, group = Size} = Stream) ->
-    Group = lists:sublist(Ids, Size),
-    Read = read(Group),
-    Fitting = ?GROUP_BYTES * length(Group) div erlang:external_size(Read),
-    next(Stream#stream{ids = lists:nthtail(length(Group), Ids), read = Read,
-                       group = max(?GROUP_MIN, lists:min([?GROUP_MAX, 4 * Size, Fitting]))});
-next(#stream{'after' = done}) ->
-    done;
-next(#stream{prefix = Prefix, 'after' = After} = Stream) ->
-    Options = #{prefix => Prefix, 'after' => After, limit => ?PAGE, consistency => linearizable},
-    case retry(fun() -> quorate_client:sandboxes(Options) end) of
-        {error, Reason} ->
-            {error, Reason};
-        Rows ->
-            Ids = [Id || #{id := Id} <- Rows],
-            next(Stream#stream{ids = Ids, 'after' = case length(Ids) < ?PAGE of
-                                                        true -> done;
-                                                        false -> lists:last(Ids)
-                                                    end})
+next(#stream{pages = Before, group = Size} = Stream) ->
+    case quorate_server_pages:next(Size, Before) of
+        {ok, Ids, Pages} ->
+            Read = lists:zip(Ids, quorate_server_pages:concurrently(fun read/1, Ids)),
+            Fitting = ?GROUP_BYTES * length(Ids) div erlang:external_size(Read),
+            next(Stream#stream{pages = Pages, read = Read,
+                               group = max(?GROUP_MIN,
+                                           lists:min([?GROUP_MAX, 4 * Size, Fitting]))});
+        DoneOrError ->
+            DoneOrError
     end.
 
 %% Internals
 
-read(Ids) ->
-    Caller = self(),
-    Read = fun(Id) -> retry(fun() -> quorate_server_view:read(Id, ?READ_MS) end) end,
-    Readers = [{Id, spawn_monitor(fun() -> Caller ! {self(), Read(Id)} end)} || Id <- Ids],
-    [receive
-         {Pid, Result} -> true = erlang:demonitor(Ref, [flush]), {Id, Result};
-         {'DOWN', Ref, process, _, Reason} -> {Id, {error, {ended, Reason}}}
-     end || {Id, {Pid, Ref}} <- Readers].
-
-retry(Call) -> quorate_deadline:retry(Call, repeatable, ?PAUSE_MS, quorate_deadline:in(?RETRY_MS)).
+read(Id) -> quorate_server_pages:retry(fun() -> quorate_server_view:read(Id, ?READ_MS) end).

@@ -106,12 +106,14 @@ is_changeable(Job) ->
 %% The option `call' is the user's code, which may raise or hang.
 plan(Found, Action, #{call := _} = Query) ->
     Plan = fun(_, Jobs) ->
-        {ok, Timer} = timer:kill_after(?CALL_MS),
-        try quorate_server_view:guarded(fun() -> {ok, orders(Jobs, Action, Query)} end)
-        after _ = timer:cancel(Timer)
+        _ = process_flag(trap_exit, true),
+        case quorate_server_change:within(?CALL_MS, fun() -> orders(Jobs, Action, Query) end) of
+            {error, function_timeout} -> {error, timeout};
+            {error, Reason} -> {error, Reason};
+            Orders -> {ok, Orders}
         end
     end,
-    quorate_server_job_scan:concurrently(Plan, Found);
+    quorate_server_job_scan:each(Plan, Found);
 plan(Found, Action, Query) ->
     {[{Id, orders(Jobs, Action, Query)} || {Id, Jobs} <- Found], []}.
 
@@ -180,7 +182,7 @@ carry_out(Orders, #run{action = Action, changed = Changed, skipped = Skipped} = 
             {error, Reason} -> {error, Reason}
         end
     end,
-    {Answers, Errors} = quorate_server_job_scan:concurrently(Ask, Orders),
+    {Answers, Errors} = quorate_server_job_scan:each(Ask, Orders),
     {Errors,
      Run#run{changed = Changed + lists:sum([Count || {_, {Count, _}} <- Answers]),
              skipped = Skipped + lists:sum([Asked - Count || {_, {Count, Asked}} <- Answers]),
@@ -192,7 +194,7 @@ carry_out(Orders, #run{action = Action, changed = Changed, skipped = Skipped} = 
 %% Forgets those jobs of the next servers that have started, and pauses if none has.
 look(#run{queued = Queued} = Run) ->
     {Next, Others} = lists:split(min(?LOOK_MAX, length(Queued)), Queued),
-    {Answers, []} = quorate_server_job_scan:concurrently(fun still_queued/2, Next),
+    {Answers, []} = quorate_server_job_scan:each(fun still_queued/2, Next),
     case [Pair || {_, [_ | _]} = Pair <- Answers] of
         Next -> receive after ?LOOK_MS -> Run#run{queued = Others ++ Next} end;
         Left -> Run#run{queued = Others ++ Left}

@@ -30,60 +30,57 @@
                 visit :: visit(),
                 options :: options(),
                 report :: map(), % with the newest failure and sample first
-                failures = 0 :: non_neg_integer(),
                 tell_at :: quorate_deadline:deadline(),
                 log_at :: quorate_deadline:deadline()}).
 
 -define(PAGE, 5000).
 -define(SAMPLES_MAX, 10).
+-define(FAILED_MAX, 1000).
 -define(WHOLE_REASONS_MAX, 100).
 -define(TELL_MS, 1000).
 -define(LOG_MS, 10000).
 -define(READ_MS, 5000).
-%% Reads are repeated for this long, so that the election of a leader doesn't end a long sweep.
--define(RETRY_MS, 15000).
--define(PAUSE_MS, 100).
 
-%% @doc Returns the counts, beginning with `Counts', together with `failed' and `samples'. The
-%% module's options must be valid.
+%% @doc Returns the counts, beginning with `Counts', together with `failed', `failed_count' and
+%% `samples'. The module's options must be valid.
 -spec run(module(), visit(), Counts :: map(), options()) ->
           {ok, map()} | {error, {stopped, Why :: term(), map()}}.
 run(Module, Visit, Counts, #{'after' := After} = Options) ->
     Scope = quorate_server_table:scope(),
     {ok, Prefix} = quorate_server_options:prefix(Module, Scope),
-    page(#sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit, options = Options,
-                report = Counts#{failed => [], samples => [], last => After},
-                tell_at = quorate_deadline:in(?TELL_MS), log_at = quorate_deadline:in(?LOG_MS)}).
+    First = case After of
+                undefined -> Prefix;
+                _ -> <<Prefix/binary, After/binary>>
+            end,
+    Range = #{prefix => Prefix, limit => ?PAGE},
+    rounds(quorate_server_pages:new(Range, First, [id, status, epoch]),
+           #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit, options = Options,
+                  report = Counts#{failed => [], failed_count => 0, samples => [], last => After},
+                  tell_at = quorate_deadline:in(?TELL_MS), log_at = quorate_deadline:in(?LOG_MS)}).
 
 %% Internals
 
-page(#sweep{prefix = Prefix, report = #{last := Last}} = Sweep) ->
-    After = case Last of
-                undefined -> Prefix;
-                _ -> <<Prefix/binary, Last/binary>>
-            end,
-    Range = #{prefix => Prefix, 'after' => After, limit => ?PAGE, consistency => linearizable},
-    case retry(fun() -> quorate_client:sandboxes(Range) end) of
-        {error, Reason} -> stopped(Reason, Sweep);
-        Rows -> rounds([maps:with([id, status, epoch], Row) || Row <- Rows],
-                       length(Rows) < ?PAGE, Sweep)
+rounds(Before, #sweep{options = #{concurrency := Size, progress := Progress}} = Sweep) ->
+    case quorate_server_pages:next(Size, Before) of
+        {ok, Rows, Pages} ->
+            round(Rows, Pages, Sweep);
+        done ->
+            _ = Progress(report(Sweep)),
+            {ok, maps:remove(last, report(Sweep))};
+        {error, Reason} ->
+            stopped(Reason, Sweep)
     end.
 
-rounds([], false, Sweep) ->
-    page(Sweep);
-rounds([], true, #sweep{options = #{progress := Progress}} = Sweep) ->
-    _ = Progress(report(Sweep)),
-    {ok, maps:remove(last, report(Sweep))};
-rounds(_, _, #sweep{failures = Failures, options = #{max_failures := Max}} = Sweep)
-  when is_integer(Max), Failures >= Max ->
+round(_, _, #sweep{report = #{failed_count := Count}, options = #{max_failures := Max}} = Sweep)
+  when is_integer(Max), Count >= Max ->
     stopped(max_failures, Sweep);
-rounds(Rows, IsLastPage, #sweep{options = #{concurrency := Size}} = Before) ->
+round(Rows, Pages, #sweep{visit = Visit} = Before) ->
     case tell_if_due(Before) of
         {ok, Sweep} ->
-            Round = lists:sublist(Rows, Size),
-            Visits = [start_visit(Row, Sweep) || Row <- Round],
-            rounds(lists:nthtail(length(Round), Rows), IsLastPage,
-                   lists:foldl(fun await_visit/2, Sweep, Visits));
+            Servers = [{address(Row, Sweep), Row} || Row <- Rows],
+            Outcomes = quorate_server_pages:concurrently(fun(Each) -> visit(Visit, Each) end,
+                                                         Servers),
+            rounds(Pages, lists:foldl(fun visited/2, Sweep, lists:zip(Servers, Outcomes)));
         {error, Reason} ->
             stopped(Reason, Before)
     end.
@@ -93,15 +90,12 @@ stopped(Why, Sweep) -> {error, {stopped, Why, report(Sweep)}}.
 report(#sweep{report = #{failed := Failed, samples := Samples} = Report}) ->
     Report#{failed := lists:reverse(Failed), samples := lists:reverse(Samples)}.
 
-start_visit(#{id := Id} = Row,
-            #sweep{module = Module, scope = Scope, prefix = Prefix, visit = Visit}) ->
+address(#{id := Id}, #sweep{module = Module, scope = Scope, prefix = Prefix}) ->
     {_, Key} = split_binary(Id, byte_size(Prefix)),
-    Address = #{id => Id, module => Module, key => Key, scope => Scope},
-    {Key, quorate_remote:start(fun() -> visit(Visit, Address, Row) end)}.
+    #{id => Id, module => Module, key => Key, scope => Scope}.
 
-visit(Visit, #{scope := Scope} = Address, Row) ->
-    ok = quorate_server_table:adopt_scope(Scope),
-    case retry(fun() -> read(Row) end) of
+visit(Visit, {Address, Row}) ->
+    case quorate_server_pages:retry(fun() -> read(Row) end) of
         {ok, #{is_isolated := true}} -> {error, isolated};
         {ok, #{value := undefined}} -> gone;
         {ok, Stored} -> Visit(Address, Stored);
@@ -119,8 +113,7 @@ read(#{id := Id, status := sleeping, epoch := Listed}) ->
 read(#{id := Id}) ->
     quorate_server_view:read_lasting(Id, quorate_deadline:in(?READ_MS)).
 
-await_visit({Key, Task}, #sweep{report = Report} = Sweep) ->
-    Outcome = quorate_server_view:guarded(fun() -> quorate_remote:await(Task, infinity) end),
+visited({{#{key := Key}, _}, Outcome}, #sweep{report = Report} = Sweep) ->
     count(Key, Outcome, Sweep#sweep{report = Report#{last := Key}}).
 
 count(_, gone, Sweep) ->
@@ -133,13 +126,14 @@ count(Key, {sample, Before, After}, #sweep{report = #{samples := Samples} = Repo
                false -> Samples
            end,
     count(Key, {ok, changed}, Sweep#sweep{report = Report#{samples := Kept}});
-count(Key, {error, Reason}, #sweep{report = #{failed := Failed} = Report} = Sweep) ->
-    Failures = Sweep#sweep.failures + 1,
-    Kept = case Failures =< ?WHOLE_REASONS_MAX of
-               true -> Reason;
-               false -> without_details(Reason)
+count(Key, {error, Reason}, #sweep{report = Report} = Sweep) ->
+    #{failed := Failed, failed_count := Count} = Report,
+    Kept = if
+               Count < ?WHOLE_REASONS_MAX -> [{Key, Reason} | Failed];
+               Count < ?FAILED_MAX -> [{Key, without_details(Reason)} | Failed];
+               true -> Failed
            end,
-    Sweep#sweep{report = Report#{failed := [{Key, Kept} | Failed]}, failures = Failures}.
+    Sweep#sweep{report = Report#{failed := Kept, failed_count := Count + 1}}.
 
 %% An exception and its stack trace may contain the whole state.
 without_details({exception, Class, Reason, _}) ->
@@ -163,12 +157,10 @@ tell_if_due(#sweep{tell_at = At, options = #{progress := Progress, check := Chec
 log_if_due(#sweep{log_at = At, report = Report, options = #{name := Name}} = Sweep) ->
     case quorate_deadline:left(At) of
         0 ->
-            Counts = maps:without([last, samples], Report#{failed := Sweep#sweep.failures}),
+            Counts = maps:without([last, samples, failed], Report),
             logger:notice("quorate: ~ts of ~ts has reached the key ~0tp: ~0tp",
                           [Name, Sweep#sweep.module, map_get(last, Report), Counts]),
             Sweep#sweep{log_at = quorate_deadline:in(?LOG_MS)};
         _ ->
             Sweep
     end.
-
-retry(Call) -> quorate_deadline:retry(Call, repeatable, ?PAUSE_MS, quorate_deadline:in(?RETRY_MS)).

@@ -33,7 +33,8 @@ versions(Module) ->
         {ok, Options} ->
             Visit = fun(_, Stored) -> saved_vsn(Stored) end,
             case quorate_server_sweep:run(Module, Visit, #{}, Options) of
-                {ok, #{failed := []} = Report} -> {ok, maps:without([failed, samples], Report)};
+                {ok, #{failed := []} = Report} ->
+                    {ok, maps:without([failed, failed_count, samples], Report)};
                 {ok, Report} -> unreadable(Report);
                 {error, {stopped, max_failures, Report}} -> unreadable(Report);
                 {error, {stopped, Reason, _}} -> {error, Reason}
@@ -106,9 +107,10 @@ audited(Module, Change, #{name := Name} = Options) ->
         ok ->
             logger:notice("quorate: ~ts of ~ts begins", [Name, Module]),
             Result = sweep(Module, Change, Options),
-            {Level, Ending, #{same := Same, changed := Changed, failed := Failed}} = ending(Result),
+            {Level, Ending, Report} = ending(Result),
+            #{same := Same, changed := Changed, failed_count := Failed} = Report,
             logger:log(Level, "quorate: ~ts of ~ts ~ts: ~b changed, ~b unchanged, ~b failed",
-                       [Name, Module, Ending, Changed, Same, length(Failed)]),
+                       [Name, Module, Ending, Changed, Same, Failed]),
             _ = Announce(#{changed => Changed}), % the changes are made in any case
             Result;
         {error, Reason} ->

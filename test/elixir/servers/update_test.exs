@@ -41,7 +41,7 @@ defmodule Quorate.UpdateTest do
     assert Cart.peek!(2).notes == ["1"]
 
     assert Server.upgrade(Cart, @options) ==
-             {:ok, %{same: 2, changed: 1, failed: [], samples: []}}
+             {:ok, %{same: 2, changed: 1, failed: [], failed_count: 0, samples: []}}
 
     assert Server.versions(Cart) == {:ok, %{2 => 3}}
   end

@@ -48,7 +48,8 @@ update(Function) -> update(Function, #{}).
 update(Function, Options) ->
     quorate_server:update_all(ct_server, Function, maps:merge(#{timeout => ?MS}, Options)).
 
-report(Same, Changed) -> {ok, #{same => Same, changed => Changed, failed => [], samples => []}}.
+report(Same, Changed) ->
+    {ok, #{same => Same, changed => Changed, failed => [], failed_count => 0, samples => []}}.
 
 %% The keys count from 1.
 fill(Items) -> [{ok, 1} = call(Key, {add, Item}) || {Key, Item} <- lists:enumerate(Items)].
@@ -63,7 +64,7 @@ only_changed_servers_wake(Config) -> on_node(Config, fun() ->
     lists:foreach(fun ct_single_node:sleep/1, [1, 2]),
     Look = fun(Key) -> {sandbox(Key), quorate_server:timers(server(Key))} end,
     [{#{epoch := Epoch}, {ok, [_]} = Timers}, Fine, Awake] = Before = lists:map(Look, [1, 2, 3]),
-    ?assertEqual({ok, #{same => 1, changed => 2, failed => [],
+    ?assertEqual({ok, #{same => 1, changed => 2, failed => [], failed_count => 0,
                         samples => [{<<"1">>, [bad], [good]}, {<<"3">>, [bad], [good]}]}},
                  update(?FIX, #{dry_run => true})),
     ?assertEqual({Before, [bad]}, {lists:map(Look, [1, 2, 3]), saved(1)}),
@@ -186,10 +187,10 @@ an_unknown_outcome_is_reported(Config) -> on_node(Config, fun() ->
 end).
 
 many_failures_hold_no_states(Config) -> on_node(Config, fun() ->
-    _ = fill(lists:duplicate(101, binary:copy(<<"x">>, 2000))),
-    {ok, #{failed := [First | _] = Failed}} =
+    _ = fill(lists:duplicate(1002, binary:copy(<<"x">>, 2000))),
+    {ok, #{failed := [First | _] = Failed, failed_count := 1002}} =
         update(fun(_, State) -> error({bug, State}) end, #{max_failures => infinity}),
-    ?assertEqual(101, length(Failed)),
+    ?assertEqual(1000, length(Failed)),
     ?assertMatch({_, {exception, error, {bug, [_]}, [_ | _]}}, First),
     ?assert(erlang:external_size(lists:last(Failed)) < 2000)
 end).
