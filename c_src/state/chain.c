@@ -4,10 +4,13 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "base/mem.h"
+#include "state/chain_content.h"
 
 enum {
     FORMAT = 1,
     FLAG_GAP = 1,
+    CAPACITY_MIN = 8, /* records */
     EXTRA_TIMERS = 1,
     EXTRA_REVERT = 2,
     EXTRA_RELEASE = 3,
@@ -15,8 +18,6 @@ enum {
     EXTRA_REQUIRED = 128, /* readers must know the tags from here on */
     EXTRA_SIZE = 12, /* of the value of EXTRA_TIMERS, and of EXTRA_RELEASE */
 };
-
-#define OPERATION_INSERT UINT32_C(0x80000000)
 
 static const uint8_t magic[] = {CHAIN_MARK, 'Q', 'H'};
 
@@ -115,7 +116,27 @@ static bool is_grounded(const struct chain *chain)
            chain->records[chain->count - 1].kind != CHAIN_FROM_NEXT;
 }
 
-int chain_read(struct bytes value, struct chain *ret_chain)
+static int reserve_record(struct chain *chain)
+{
+    uint32_t capacity = chain->count == 0 ? CAPACITY_MIN : 2 * chain->count;
+    struct chain_record *records;
+
+    if (chain->count == CHAIN_RECORDS_MAX) {
+        return ERR_CORRUPT;
+    }
+    if (chain->count < chain->capacity) {
+        return 0;
+    }
+    records = mem_realloc(chain->records, capacity * sizeof(*records));
+    if (records == NULL) {
+        return ERR_NOMEM;
+    }
+    chain->records = records;
+    chain->capacity = capacity;
+    return 0;
+}
+
+int chain_read(struct bytes value, struct chain *chain)
 {
     struct fields fields = fields_of(value);
     struct bytes mark = take_bytes(&fields, sizeof(magic));
@@ -124,14 +145,20 @@ int chain_read(struct bytes value, struct chain *ret_chain)
     if (fields.rv != 0 || !bytes_equal(mark, bytes_of(magic, sizeof(magic)))) {
         return ERR_CORRUPT;
     }
-    ret_chain->count = 0;
+    chain->count = 0;
     while (rv == 0 && fields_more(&fields)) {
-        rv =
-            ret_chain->count == CHAIN_RECORDS_MAX
-                ? ERR_CORRUPT
-                : read_record(&fields, &ret_chain->records[ret_chain->count++]);
+        rv = reserve_record(chain);
+        if (rv == 0) {
+            rv = read_record(&fields, &chain->records[chain->count++]);
+        }
     }
-    return rv == 0 && !is_grounded(ret_chain) ? ERR_CORRUPT : rv;
+    return rv == 0 && !is_grounded(chain) ? ERR_CORRUPT : rv;
+}
+
+void chain_close(struct chain *chain)
+{
+    mem_free(chain->records);
+    *chain = (struct chain){0};
 }
 
 /* --- Finding a record ----------------------------------------------------- */
@@ -177,69 +204,15 @@ int chain_find(const struct chain *chain, struct state_version stored,
 
 /* --- Folding -------------------------------------------------------------- */
 
-/* Returns the whole record that the patches of this one begin with. */
-static uint32_t find_whole(const struct chain *chain, uint32_t index)
-{
-    while (chain->records[index].kind != CHAIN_WHOLE) {
-        index = chain->records[index].kind == CHAIN_FROM_NEXT ? index + 1
-                                                              : index - 1;
-    }
-    return index;
-}
-
-static uint32_t towards(uint32_t from, uint32_t to)
-{
-    return from < to ? from + 1 : from - 1;
-}
-
 uint64_t chain_work(const struct chain *chain, uint32_t index)
 {
     uint64_t work = content_size(&chain->records[index]);
 
-    for (uint32_t i = find_whole(chain, index); i != index;
-         i = towards(i, index)) {
-        work += content_size(&chain->records[i]);
+    while (chain->records[index].kind != CHAIN_WHOLE) {
+        index = chain_base_of(chain, index);
+        work += content_size(&chain->records[index]);
     }
     return work;
-}
-
-/* Reads the next operation of a patch, and returns the bytes that it adds:
- * none if it is invalid. */
-static struct bytes read_operation(struct fields *patch, struct bytes base)
-{
-    uint32_t size = take_u32(patch);
-    uint32_t offset;
-
-    if ((size & OPERATION_INSERT) != 0) {
-        return take_bytes(patch, size & ~OPERATION_INSERT);
-    }
-    offset = take_u32(patch);
-    return patch->rv == 0 && offset < base.size && size <= base.size - offset
-               ? bytes_of(base.data + offset, size)
-               : bytes_of(NULL, 0);
-}
-
-/* Appends the content of a record. `base` is that of its neighbour. */
-static int put_content(const struct chain_record *record, struct bytes base,
-                       struct buf *out)
-{
-    struct fields patch = fields_of(record->body);
-    size_t left = content_size(record);
-
-    if (record->kind == CHAIN_WHOLE) {
-        buf_put_bytes(out, record->body);
-        return buf_error(out);
-    }
-    while (fields_more(&patch)) {
-        struct bytes bytes = read_operation(&patch, base);
-
-        if (bytes.size == 0 || bytes.size > left) {
-            return ERR_CORRUPT;
-        }
-        buf_put_bytes(out, bytes);
-        left -= bytes.size;
-    }
-    return left == 0 ? buf_error(out) : ERR_CORRUPT;
 }
 
 static void put_format(struct buf *out)
@@ -261,18 +234,9 @@ static void put_head(const struct chain_record *record, size_t body_size,
 
 int chain_extract(const struct chain *chain, uint32_t index, struct buf *single)
 {
-    uint32_t at = find_whole(chain, index);
-    struct bytes base = chain->records[at].body;
-    struct buf turns[2];
-    int rv = 0;
+    struct chain_content *content = chain_content_new(chain);
+    int rv = content == NULL ? ERR_NOMEM : chain_content_seek(content, index);
 
-    buf_init(&turns[0], CHAIN_SIZE_MAX);
-    buf_init(&turns[1], CHAIN_SIZE_MAX);
-    while (rv == 0 && at != index && (at = towards(at, index)) != index) {
-        buf_clear(&turns[at % 2]);
-        rv = put_content(&chain->records[at], base, &turns[at % 2]);
-        base = buf_bytes(&turns[at % 2]);
-    }
     if (rv == 0) {
         struct chain_record whole = chain->records[index];
 
@@ -280,10 +244,10 @@ int chain_extract(const struct chain *chain, uint32_t index, struct buf *single)
         whole.follows_gap = false;
         put_format(single);
         put_head(&whole, content_size(&whole), single);
-        rv = put_content(&chain->records[index], base, single);
+        chain_content_put(content, 0, (uint32_t)content_size(&whole), single);
+        rv = buf_error(single);
     }
-    buf_close(&turns[0]);
-    buf_close(&turns[1]);
+    chain_content_free(content);
     return rv;
 }
 
@@ -322,7 +286,7 @@ void chain_put_timers(struct buf *value, const struct chain_record *newest,
         buf_put_u32(value, newest->state_size);
         buf_put_u32(value, 0);
     }
-    buf_put_u32(value, OPERATION_INSERT | (uint32_t)timers.size);
+    buf_put_u32(value, CHAIN_OPERATION_INSERT | (uint32_t)timers.size);
     buf_put_bytes(value, timers);
 }
 
@@ -341,18 +305,18 @@ static void put_other_extras(struct bytes extras, struct buf *out)
 /* Appends the operations that build the state of a record, whose content is
  * known and valid. What they copied from the base's timers, they now insert. */
 static void put_state_patch(const struct chain_record *record,
-                            const uint8_t *content, uint32_t base_state_size,
-                            struct buf *out)
+                            const struct chain_content *content,
+                            uint32_t base_state_size, struct buf *out)
 {
     struct fields patch = fields_of(record->body);
 
     for (uint32_t at = 0; at < record->state_size && fields_more(&patch);) {
         uint32_t word = take_u32(&patch);
-        uint32_t size = (uint32_t)size_min(word & ~OPERATION_INSERT,
+        uint32_t size = (uint32_t)size_min(word & ~CHAIN_OPERATION_INSERT,
                                            record->state_size - at);
         uint32_t offset = base_state_size;
 
-        if ((word & OPERATION_INSERT) != 0) {
+        if ((word & CHAIN_OPERATION_INSERT) != 0) {
             take_bytes(&patch, size);
         } else {
             offset = take_u32(&patch);
@@ -362,46 +326,42 @@ static void put_state_patch(const struct chain_record *record,
             buf_put_u32(out, size);
             buf_put_u32(out, offset);
         } else {
-            buf_put_u32(out, OPERATION_INSERT | size);
-            buf_put(out, content + at, size);
+            buf_put_u32(out, CHAIN_OPERATION_INSERT | size);
+            chain_content_put(content, at, size, out);
         }
         at += size;
     }
 }
 
 static int put_state_body(const struct chain *chain, uint32_t index,
-                          struct buf *body)
+                          struct chain_content *content, struct buf *body)
 {
     const struct chain_record *record = &chain->records[index];
     const struct chain_record *base;
-    struct buf single;
     int rv;
 
     if (record->kind == CHAIN_WHOLE) {
         buf_put(body, record->body.data, record->state_size);
         return buf_error(body);
     }
-    base = record->kind == CHAIN_FROM_NEXT ? record + 1 : record - 1;
+    base = &chain->records[chain_base_of(chain, index)];
     if (record->timers_size == 0 && base->timers_size == 0) {
         buf_put_bytes(body, record->body);
         return buf_error(body);
     }
-    buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
-    rv = chain_extract(chain, index, &single);
+    rv = chain_content_seek(content, index);
     if (rv == 0) {
-        put_state_patch(record,
-                        single.data + single.size - content_size(record),
-                        base->state_size, body);
+        put_state_patch(record, content, base->state_size, body);
     }
-    buf_close(&single);
     return rv != 0 ? rv : buf_error(body);
 }
 
 int chain_without_timers(const struct chain *chain, struct buf *value)
 {
+    struct chain_content *content = chain_content_new(chain);
     struct buf extras;
     struct buf body;
-    int rv = 0;
+    int rv = content == NULL ? ERR_NOMEM : 0;
 
     buf_init(&extras, UINT16_MAX);
     buf_init(&body, CHAIN_SINGLE_SIZE_MAX);
@@ -413,7 +373,7 @@ int chain_without_timers(const struct chain *chain, struct buf *value)
         buf_clear(&body);
         put_other_extras(record.extras, &extras);
         rv = buf_error(&extras);
-        rv = rv != 0 ? rv : put_state_body(chain, i, &body);
+        rv = rv != 0 ? rv : put_state_body(chain, i, content, &body);
         record.extras = buf_bytes(&extras);
         record.timers_size = 0;
         put_head(&record, body.size, value);
@@ -421,5 +381,6 @@ int chain_without_timers(const struct chain *chain, struct buf *value)
     }
     buf_close(&extras);
     buf_close(&body);
+    chain_content_free(content);
     return rv != 0 ? rv : buf_error(value);
 }

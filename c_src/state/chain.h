@@ -22,7 +22,7 @@
 
 enum {
     CHAIN_MARK = 0xC8,
-    CHAIN_RECORDS_MAX = 256,
+    CHAIN_RECORDS_MAX = 8192,          /* members of 0.6.0 read 256 */
     CHAIN_SIZE_MAX = 64 * 1024 * 1024, /* bytes; also of each content */
     CHAIN_SINGLE_SIZE_MAX = CHAIN_SIZE_MAX + 128 * 1024, /* chain_extract() */
 };
@@ -51,7 +51,8 @@ struct chain_record {
 
 struct chain {
     uint32_t count; /* at least 1 */
-    struct chain_record records[CHAIN_RECORDS_MAX];
+    uint32_t capacity;
+    struct chain_record *records; /* owned */
 };
 
 /* Names a record. */
@@ -66,9 +67,18 @@ static inline bool chain_is(struct bytes value)
     return value.size > 0 && value.data[0] == CHAIN_MARK;
 }
 
-/* Reads the heads of all records, but no patch. ERR_CORRUPT; ERR_UNSUPPORTED: a
- * later release has written it. */
-int chain_read(struct bytes value, struct chain *ret_chain) MUST_USE;
+/* Reads the heads of all records, but no patch, into a chain that is zeroed or
+ * has been read before. The caller closes it, also after an error. ERR_CORRUPT,
+ * ERR_NOMEM; ERR_UNSUPPORTED: a later release has written it. */
+int chain_read(struct bytes value, struct chain *chain) MUST_USE;
+void chain_close(struct chain *chain);
+
+/* Returns the record to whose content the patch of this record applies. */
+static inline uint32_t chain_base_of(const struct chain *chain, uint32_t index)
+{
+    return chain->records[index].kind == CHAIN_FROM_NEXT ? index + 1
+                                                         : index - 1;
+}
 
 /* Finds the record that was current at `at`. `stored` is the version of the
  * whole value, which a seal raises without a record. `*ret_is_exact` is false
@@ -78,7 +88,7 @@ int chain_find(const struct chain *chain, struct state_version stored,
                struct chain_at at, uint32_t *ret_index,
                bool *ret_is_exact) MUST_USE;
 
-/* Returns how many bytes chain_extract() copies. */
+/* Returns how many bytes chain_extract() copies at most. */
 uint64_t chain_work(const struct chain *chain, uint32_t index);
 
 /* Fills an empty buffer with a chain of this record only, whose content is

@@ -3,7 +3,6 @@
 
 #include "base/err.h"
 #include "base/map.h"
-#include "base/mem.h"
 #include "etf/match.h"
 #include "etf/writer.h"
 
@@ -138,43 +137,42 @@ static int append(struct buf *value, const struct chain *chain,
 
 int timers_return(struct buf *value, uint64_t returned_ms)
 {
-    struct chain *chain = mem_alloc(sizeof(*chain));
+    struct chain chain = {0};
     struct returned_timers read;
     struct bytes timers;
     struct buf single;
-    int rv = chain == NULL ? ERR_NOMEM : chain_read(buf_bytes(value), chain);
+    int rv = chain_read(buf_bytes(value), &chain);
 
     buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
     rv = rv != 0
              ? rv
-             : timers_read_newest(chain, returned_ms, &single, &timers, &read);
+             : timers_read_newest(&chain, returned_ms, &single, &timers, &read);
     if (rv == 0 && read.outdated.size > 0) {
-        rv = append(value, chain, timers, &read);
+        rv = append(value, &chain, timers, &read);
     }
     buf_close(&single);
-    mem_free(chain);
+    chain_close(&chain);
     return rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? 0 : rv;
 }
 
 int timers_remove(struct buf *value)
 {
-    struct chain *chain;
+    struct chain chain = {0};
     struct buf changed;
     int rv;
 
     if (!chain_is(buf_bytes(value))) {
         return 0;
     }
-    chain = mem_alloc(sizeof(*chain));
     buf_init(&changed, value->size_max);
-    rv = chain == NULL ? ERR_NOMEM : chain_read(buf_bytes(value), chain);
-    rv = rv != 0 ? rv : chain_without_timers(chain, &changed);
+    rv = chain_read(buf_bytes(value), &chain);
+    rv = rv != 0 ? rv : chain_without_timers(&chain, &changed);
     if (rv == 0) {
         buf_clear(value);
         buf_put_bytes(value, buf_bytes(&changed));
         rv = buf_error(value);
     }
     buf_close(&changed);
-    mem_free(chain);
+    chain_close(&chain);
     return rv;
 }

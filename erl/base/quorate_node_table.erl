@@ -37,7 +37,7 @@
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1]).
--export([cluster/0, put_cluster/1, has_outboxes/0, put_outboxes/1]).
+-export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
 -export([put_creator/2, creator/2, delete_creator/1]).
@@ -102,12 +102,22 @@ put_cluster(Cluster) ->
 %% @doc Returns whether the member has said that the cluster and all of its workers support the
 %% sandbox options of outboxes.
 -spec has_outboxes() -> boolean().
-has_outboxes() ->
-    lookup(outboxes) =:= [{outboxes, true}].
+has_outboxes() -> is_supported(outboxes).
 
--spec put_outboxes(boolean()) -> ok.
-put_outboxes(HasOutboxes) ->
-    insert({outboxes, HasOutboxes}).
+%% @doc The same for long chains (quorate_history:lengthen/1).
+-spec has_long_chains() -> boolean().
+has_long_chains() -> is_supported(long_chains).
+
+%% @doc Takes both facts from the member's message `attached' or `renewed'.
+-spec put_support(Message :: term()) -> ok.
+put_support(Message) ->
+    insert({support, [Key || Key <- [outboxes, long_chains], is_map_key(Key, Message)]}).
+
+is_supported(Feature) ->
+    case lookup(support) of
+        [{_, Features}] -> lists:member(Feature, Features);
+        [] -> false
+    end.
 
 %% @doc Returns a word of the line `peers' in c_src/node/supervisor.c.
 -spec peer_search() -> atom().

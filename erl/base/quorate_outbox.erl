@@ -17,6 +17,7 @@
 -export([corrected/2, has_job_states/1, is_failing/1]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([has_waits/1, signal_count/1, describe_wait/3, name_max/0]).
+-export([summary/1, differs_only_in_steps/2]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
          messages/1]).
@@ -24,7 +25,7 @@
          checked/2]).
 
 -export_type([outbox/0, key/0, item/0, serial/0, message/0, sender/0, position/0, restore/0,
-              counts/0, wait/0]).
+              counts/0, wait/0, summary/0]).
 
 -type time() :: integer(). % Unix time in ms
 %% Numbers jobs, messages and projections. With the owner's epoch in it, it never repeats.
@@ -68,6 +69,15 @@
                     senders := #{sender() => position()}}.
 -type counts() :: #{jobs | messages | projections | held := non_neg_integer(),
                     failed | failing => pos_integer(), job_options | job_states => true}.
+
+%% What a write has to know of all items. The times at which running, queued and held items wake
+%% their server depend on the time of the write, so it has the newest of each kind.
+-record(summary, {counts = #{jobs => 0, messages => 0, projections => 0, held => 0} :: counts(),
+                  earliest = infinity :: time() | infinity,
+                  newest = #{} :: #{running | queued | held => time()},
+                  has_waits = false :: boolean()}).
+
+-opaque summary() :: #summary{}.
 
 -define(RETRY_MS, 1000).
 %% A sleeping server with held work wakes this often, to report it to the health checks again.
@@ -204,15 +214,13 @@ has_message(Key, Number, Outbox) ->
 is_empty(#{work := Work, senders := Senders}) -> map_size(Work) + map_size(Senders) =:= 0;
 is_empty(none) -> true.
 
-%% @doc Returns the number of jobs, messages and kept signals, and their bytes.
--spec usage(outbox() | none) -> {non_neg_integer(), non_neg_integer()}.
-usage(#{work := All}) ->
-    Work = maps:remove(project, All),
-    Items = maps:values(Work),
-    {count(Items) + lists:sum([signal_count(Job) || #{signals := _} = Job <- Items]),
-     erlang:external_size(Work)};
+%% @doc Returns the number of jobs, messages and kept signals.
+-spec usage(outbox() | none) -> non_neg_integer().
+usage(#{work := Work}) ->
+    Items = maps:values(maps:remove(project, Work)),
+    count(Items) + lists:sum([signal_count(Job) || #{signals := _} = Job <- Items]);
 usage(none) ->
-    {0, 0}.
+    0.
 
 %% @doc Counts each message of a queue.
 -spec count([item()]) -> non_neg_integer().
@@ -223,8 +231,16 @@ count(Items) -> lists:sum([length(maps:get(messages, Item, [Item])) || Item <- I
 signal_count(Job) -> lists:sum([length(Kept) || Kept <- maps:values(maps:get(signals, Job, #{}))]).
 
 %% @doc Returns whether an unfinished job has had a wait or a signal.
--spec has_waits(outbox() | none) -> boolean().
-has_waits(Outbox) -> lists:any(fun({_, Item}) -> is_map_key(signals, Item) end, items(Outbox)).
+-spec has_waits(summary()) -> boolean().
+has_waits(#summary{has_waits = HasWaits}) -> HasWaits.
+
+%% @doc Returns whether a job that had steps has got others, and is otherwise the same.
+-spec differs_only_in_steps(item() | none, item()) -> boolean().
+differs_only_in_steps(#{steps := _} = Before, #{steps := _} = Job) ->
+    Fields = [steps, step_errors, step_events],
+    maps:without(Fields, Before) =:= maps:without(Fields, Job);
+differs_only_in_steps(_, _) ->
+    false.
 
 %% @doc Returns the keys with which listings show the wait of a job, unless its time is over.
 -spec describe_wait(time(), item(), Decode :: fun((binary()) -> term())) -> map().
@@ -278,21 +294,20 @@ next(Now, Outbox) ->
     Times = [due_at(Item) || {_, Item} <- items(Outbox)] ++ checks(Outbox),
     lists:min([infinity | [At || At <- Times, is_integer(At), At > Now]]).
 
+-spec summary(outbox() | none) -> summary().
+summary(none) ->
+    #summary{};
+summary(#{work := Work} = Outbox) ->
+    maps:fold(fun summarize/3, #summary{earliest = lists:min([infinity | checks(Outbox)])}, Work).
+
 %% @doc Returns the timer that wakes the server for its outbox. Its message has the {@link
 %% counts()}, which can so be read without the state.
--spec timer(time(), outbox()) -> quorate_timers:timer() | none.
-timer(Now, Outbox) ->
-    Items = [Item || {_, Item} <- items(Outbox)],
-    case [wake_at(Now, Item) || Item <- Items] ++ checks(Outbox) of
-        [] ->
-            none;
-        Times ->
-            Counts = #{jobs => count([Job || #{call := _} = Job <- Items]),
-                       messages => count([Queue || #{messages := _} = Queue <- Items]),
-                       projections => case find(project, Outbox) of none -> 0; _ -> 1 end,
-                       held => count([Held || #{at := held} = Held <- Items])},
-            quorate_timers:once(lists:min(Times),
-                                note_job_options(Items, lists:foldl(fun note_job/2, Counts, Items)))
+-spec timer(time(), summary()) -> quorate_timers:timer() | none.
+timer(Now, #summary{counts = Counts, earliest = Earliest, newest = Newest}) ->
+    case lists:min([Earliest | [Now + wait_ms(Kind, Now - Since)
+                                || {Kind, Since} <- maps:to_list(Newest)]]) of
+        infinity -> none;
+        At -> quorate_timers:once(At, Counts)
     end.
 
 %% @doc Returns whether the server with these timers needs the sandbox option `job_options'.
@@ -378,34 +393,54 @@ needs_option(Option, #{'$outbox' := Timer}) ->
 needs_option(_, #{}) ->
     false.
 
-note_job(Item, Before) ->
-    Counts = case needs_job_states(Item) of
-                 true -> Before#{job_states => true};
-                 false -> Before
-             end,
-    case {Item, is_failing(Item)} of
-        {#{at := failed}, _} -> add_one(failed, Counts);
-        {_, true} -> add_one(failing, Counts);
-        {_, false} -> Counts
+summarize(Key, Item, #summary{counts = Before, has_waits = HasWaits} = Summary) ->
+    Counts = note_options(Item, count_state(Item, count_kind(Key, Item, Before))),
+    note_time(Item, Summary#summary{counts = Counts,
+                                    has_waits = HasWaits orelse is_map_key(signals, Item)}).
+
+count_kind(project, _, Counts) -> add(projections, 1, Counts);
+count_kind(_, #{call := _}, Counts) -> add(jobs, 1, Counts);
+count_kind(_, #{messages := Messages}, Counts) -> add(messages, length(Messages), Counts);
+count_kind(_, _, Counts) -> Counts.
+
+count_state(#{at := held} = Item, Counts) ->
+    add(held, count([Item]), Counts);
+count_state(#{at := failed}, Counts) ->
+    add(failed, 1, Counts);
+count_state(Item, Counts) ->
+    case is_failing(Item) of
+        true -> add(failing, 1, Counts);
+        false -> Counts
     end.
 
-add_one(Key, Counts) -> Counts#{Key => maps:get(Key, Counts, 0) + 1}.
+add(Key, Count, Counts) -> Counts#{Key => maps:get(Key, Counts, 0) + Count}.
 
-needs_job_states(#{on_failure := keep}) -> true;
-needs_job_states(Item) -> is_map_key(signals, Item).
+note_options(Item, Counts) when map_get(on_failure, Item) =:= keep; is_map_key(signals, Item) ->
+    note_job_options(Item, Counts#{job_states => true});
+note_options(Item, Counts) ->
+    note_job_options(Item, Counts).
 
-note_job_options([Item | _], Counts)
+note_job_options(Item, Counts)
   when is_map_key(limit, Item); is_map_key(timeout, Item); is_map_key(backoff, Item);
        is_map_key(steps, Item) ->
     Counts#{job_options => true};
-note_job_options([_ | Items], Counts) -> note_job_options(Items, Counts);
-note_job_options([], Counts) -> Counts.
+note_job_options(_, Counts) ->
+    Counts.
 
-wake_at(Now, #{at := queued, queued_at := At}) ->
-    Now + shortened(min(max(?RUNNING_MS, Now - At), ?QUEUED_MAX_MS));
-wake_at(_, #{at := failed}) -> ?NEVER;
-wake_at(Now, #{at := held}) -> Now + ?HELD_MS;
-wake_at(_, #{at := awaiting} = Job) -> min(due_at(Job), ?NEVER);
-wake_at(Now, #{at := running, since := Since} = Job) ->
-    Now + max(?RUNNING_MS, Now - max(Since, maps:get(woke_at, Job, Since)));
-wake_at(_, #{at := At}) -> At.
+note_time(#{at := queued, queued_at := At}, Summary) -> note_newest(queued, At, Summary);
+note_time(#{at := held}, Summary) -> note_newest(held, 0, Summary);
+note_time(#{at := running, since := Since} = Job, Summary) ->
+    note_newest(running, max(Since, maps:get(woke_at, Job, Since)), Summary);
+note_time(#{at := failed}, Summary) -> note_earliest(?NEVER, Summary);
+note_time(#{at := awaiting} = Job, Summary) -> note_earliest(min(due_at(Job), ?NEVER), Summary);
+note_time(#{at := At}, Summary) -> note_earliest(At, Summary).
+
+note_newest(Kind, Since, #summary{newest = Newest} = Summary) ->
+    Summary#summary{newest = Newest#{Kind => max(Since, maps:get(Kind, Newest, Since))}}.
+
+note_earliest(At, #summary{earliest = Earliest} = Summary) ->
+    Summary#summary{earliest = min(At, Earliest)}.
+
+wait_ms(queued, Age) -> shortened(min(max(?RUNNING_MS, Age), ?QUEUED_MAX_MS));
+wait_ms(held, _) -> ?HELD_MS;
+wait_ms(running, Age) -> max(?RUNNING_MS, Age).

@@ -7,6 +7,7 @@
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, has_job_options/1, has_job_states/1, renew_job_mark/1]).
+-export([measure/3]).
 
 %% What the next write has to tell the worker.
 -type storage() :: inside | deleted | same_state.
@@ -54,6 +55,9 @@ delete_history(_) -> deleted.
 
 -spec same_state(storage()) -> same_state.
 same_state(_) -> same_state.
+
+-spec measure(quorate_outbox:outbox(), [term()], Storage) -> {non_neg_integer(), Storage}.
+measure(#{work := Work}, _, Storage) -> {erlang:external_size(Work), Storage}.
 
 -spec prepare({quorate_server, 1, map()}, term(), Storage) -> {non_neg_integer(), Storage}.
 prepare({_, _, Fields}, _, Storage) -> {erlang:external_size(Fields), Storage}.

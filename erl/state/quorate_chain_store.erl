@@ -16,7 +16,7 @@
 
 -export([open/4, load/4, read/3, configure/2, encode/1]).
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
--export([origin/1, check/2, has_pins/1, restore/1, restore_in/1]).
+-export([origin/1, check/2, has_pins/1, restore/1, restore_in/1, is_too_short/1, lengthen/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
 
 -export_type([store/0, change/0]).
@@ -181,6 +181,15 @@ check(Origin, #store{release = Release}) -> quorate_chain_release:check(Origin, 
 -spec has_pins(store()) -> boolean().
 has_pins(#store{release = Release}) -> quorate_chain_release:has_pins(Release).
 
+%% @doc See {@link quorate_history:is_too_short/1}.
+-spec is_too_short(store()) -> boolean().
+is_too_short(#store{history = History}) -> quorate_history:is_too_short(History).
+
+%% @doc See {@link quorate_history:lengthen/1}.
+-spec lengthen(store()) -> store().
+lengthen(#store{history = History} = Store) ->
+    Store#store{history = quorate_history:lengthen(History)}.
+
 %% @doc Adds a version, for the next {@link flush/2}. After an error nothing has changed.
 -spec put(change(), store()) -> {ok, store()} | {error, quorate:reason()}.
 put(#{seq := Seq} = Change, #store{epoch = Epoch, version = {Epoch, Last}} = Store)
@@ -308,12 +317,12 @@ pin(#store{epoch = Epoch, history = History, release = Release} = Store) ->
     Store#store{history = Pinned, release = Next}.
 
 same_state(#{same_state := true}, Timers, #store{history = History, timers = Before}) ->
-    case quorate_history:heads(History) of
-        [Head | _] ->
+    case quorate_history:newest_head(History) of
+        none ->
+            <<>>;
+        Head ->
             IsSame = quorate_timers:as_set(Timers) =:= quorate_timers:as_set(Before),
-            quorate_chain:same_state_extra(Head, IsSame);
-        [] ->
-            <<>>
+            quorate_chain:same_state_extra(Head, IsSame)
     end;
 same_state(_, _, _) ->
     <<>>.

@@ -14,7 +14,7 @@
 
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
 -export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2, forget/1]).
--export([timers/1]).
+-export([timers/1, newest_head/1, is_too_short/1, lengthen/1]).
 
 -export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
@@ -33,6 +33,8 @@
                   size = 0 :: non_neg_integer(),         % of those
                   compacted = {0, 0} :: {Size :: non_neg_integer(), At :: integer()},
                   appended = 0 :: non_neg_integer(),     % records since then
+                  is_long = false :: boolean(),          % see lengthen/1
+                  folds = 0 :: number(), % how often a reader copies the content, if it is long
                   is_due = true :: boolean()}).          % the next write must be a compaction
 
 -opaque history() :: #history{}.
@@ -51,6 +53,10 @@
 -define(RECORDS_MIN, 16).
 -define(RECORDS_MAX, 128).
 -define(FOLD_MAX, (512 * ?MIB)).
+%% A long chain gets a record for each ?RECORD_SHARE bytes, which is then the mean cost of its
+%% compactions. With the earlier versions they must not exceed CHAIN_RECORDS_MAX of state/chain.h.
+-define(RECORD_SHARE, (2 * ?KIB)).
+-define(LONG_RECORDS_MAX, 8000).
 
 %% @doc Checks the option `history' as the members do.
 -spec is_option(term()) -> boolean().
@@ -83,7 +89,9 @@ open({Version, <<131, Value/binary>> = Term}, Limits, Now) ->
         plain ->
             #history{limits = Limits, newest = {head(Version, Now, {Term, <<>>}, <<>>), Term}};
         Records ->
-            try fold(Records, #history{limits = Limits})
+            try fold(Records, #history{limits = Limits}) of
+                #history{newest = {Head, Content}} = History ->
+                    History#history{newest = {Head, quorate_patch:flatten(Content)}}
             catch error:_ -> error(badarg)
             end
     end.
@@ -113,9 +121,13 @@ newest(#history{newest = {#{version := Version} = Head, Content}}) ->
 newest(#history{newest = none}) ->
     none.
 
+-spec newest_head(history()) -> quorate_chain:head() | none.
+newest_head(#history{newest = {Head, _}}) -> Head;
+newest_head(#history{newest = none}) -> none.
+
 %% @doc Returns the timers of the newest version, without joining the parts of its state.
 -spec timers(history()) -> binary().
-timers(#history{newest = {_, [_ | _] = Parts}}) -> element(2, lists:last(Parts));
+timers(#history{newest = {_, {_, [{state, _}, {timers, Timers}]}}}) -> Timers;
 timers(#history{newest = {Head, Content}}) -> element(2, split(Head, Content));
 timers(#history{newest = none}) -> <<>>.
 
@@ -134,17 +146,28 @@ add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
     (follow(Record, Content, History))#history{
       parts = lists:reverse(quorate_chain:encode(Record), Stored),
       size = Size + quorate_chain:size(Record), appended = Appended + 1,
+      folds = folds(Record, History),
       is_due = IsDue orelse is_large(Record, History)}.
 
 %% @doc Returns whether the next write should be a compaction instead of an append.
 -spec is_to_compact(Now :: integer(), history()) -> boolean().
-is_to_compact(Now, #history{newest = {Head, _}, compacted = {Size, At}} = History) ->
-    #history{limits = Limits, appended = Appended, size = Total} = History,
+is_to_compact(Now, #history{limits = Limits, size = Total, compacted = {Size, At}} = History) ->
     History#history.is_due
         orelse Total > min(?CHAIN_MAX, Size + max(Size, ?SIZE_DEFAULT_MIN))
-        orelse Appended >= ?RECORDS_MAX
-        orelse (Appended >= ?RECORDS_MIN andalso Appended * content_size(Head) >= ?FOLD_MAX)
+        orelse is_full(History)
         orelse (Limits =/= none andalso 4 * (Now - At) > map_get(max_age, Limits)).
+
+%% @doc Returns whether the chain has all the records that it may have, but a long chain would not.
+-spec is_too_short(history()) -> boolean().
+is_too_short(#history{is_long = false} = History) ->
+    is_full(History) andalso not is_full(lengthen(History));
+is_too_short(_) ->
+    false.
+
+%% @doc Allows a large content thousands of records between two compactions. Members of 0.6.0 can't
+%% read such a chain, and its workers would copy the content for each record.
+-spec lengthen(history()) -> history().
+lengthen(History) -> History#history{is_long = true}.
 
 %% @doc Stores the newest version whole, and thins the earlier ones.
 -spec compact(Now :: integer(), history()) -> history().
@@ -171,7 +194,7 @@ compact(Now, #history{limits = Limits, newest = {Head, Newest}, older = All} = H
         ++ [quorate_chain:magic()],
     Size = iolist_size(Parts),
     History#history{newest = {Thinned, Newest}, older = Kept, parts = Parts, size = Size,
-                    compacted = {Size, Now}, appended = 0, is_due = false}.
+                    compacted = {Size, Now}, appended = 0, folds = 0, is_due = false}.
 
 %% @doc Returns the size of the stored value. There is none before the first compaction.
 -spec size(history()) -> non_neg_integer().
@@ -205,7 +228,21 @@ head(Version, Time, {State, Timers}, Extras) ->
 
 content_size(#{state_size := State, timers_size := Timers}) -> State + Timers.
 
-join({Parts, Timers}) when is_list(Parts) -> Parts ++ [{timers, Timers}];
+is_full(#history{appended = Appended}) when Appended < ?RECORDS_MIN ->
+    false;
+is_full(#history{is_long = false, newest = {Head, _}, appended = Appended}) ->
+    Appended >= ?RECORDS_MAX orelse Appended * content_size(Head) >= ?FOLD_MAX;
+is_full(#history{newest = {Head, _}, appended = Appended, compacted = {Size, _}, folds = Folds}) ->
+    Share = max(Size, content_size(Head)) div ?RECORD_SHARE,
+    Appended >= max(?RECORDS_MAX, min(Share, ?LONG_RECORDS_MAX))
+        orelse Folds * content_size(Head) >= ?FOLD_MAX.
+
+folds({_, {previous, Patch}}, #history{is_long = true, folds = Folds}) ->
+    Folds + quorate_patch:joins(Patch);
+folds(_, #history{folds = Folds}) ->
+    Folds.
+
+join({{_, _} = Parts, Timers}) -> quorate_patch:parts([{state, Parts}, {timers, Timers}]);
 join({State, <<>>}) -> State;
 join({State, Timers}) -> <<State/binary, Timers/binary>>.
 
@@ -224,9 +261,9 @@ fold([{Head, {next, Patch}} | [{_, {Kind, _}} | _] = Rest], History) when Kind =
 fold([{#{state_size := StateSize, timers_size := TimersSize}, Body} = Record | Rest], History) ->
     Content = case {Body, History#history.newest} of
                   {{whole, Whole}, _} -> binary:copy(Whole);
-                  {{previous, Patch}, {_, Base}} -> quorate_patch:apply(Patch, Base)
+                  {{previous, Patch}, {_, Base}} -> quorate_patch:splice(Patch, Base)
               end,
-    true = byte_size(Content) =:= StateSize + TimersSize,
+    true = quorate_patch:size(Content) =:= StateSize + TimersSize,
     fold(Rest, follow(Record, Content, History));
 fold([], History) ->
     History.

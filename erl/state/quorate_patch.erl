@@ -11,15 +11,17 @@
 %% anchor, some bytes of the new binary that are in the base, at doubling distances.
 -module(quorate_patch).
 -compile({no_auto_import, [apply/2, size/1]}).
+-compile({inline, [size/1]}).
 
--export([diff/2, apply/2, invert/2, compose/2, size/1, flatten/1]).
+-export([diff/2, apply/2, splice/2, invert/2, compose/2, joins/1]).
+-export([parts/1, size/1, flatten/1]).
 
 -export_type([patch/0, bytes/0, parts/0]).
 
 -type patch() :: binary().
-%% A binary in parts, each with a unique name. A part is compared only with the base's part of the
-%% same name, which takes no time if both are the same term.
--type parts() :: [{Name :: term(), binary()}].
+%% A binary as a tree of parts, whose names ascend in each list. A part is compared only with the
+%% base's part of the same name, which takes no time if both are the same term.
+-type parts() :: {Size :: non_neg_integer(), [{Name :: term(), bytes()}]}.
 -type bytes() :: binary() | parts().
 -type operation() :: {Offset :: non_neg_integer(), Size :: non_neg_integer()} | binary().
 
@@ -35,14 +37,19 @@
 -define(OVERHEAD, 12).
 %% Equal blocks are skipped first: the functions of `binary' compare one byte at a time.
 -define(BLOCK, 2048).
+%% A smaller part is inserted without a comparison.
+-define(COMPARED_MIN, 64).
+%% From this size a base is spliced, into at most as many pieces as in state/chain_content.c.
+-define(SPLICED_MIN, 65536).
+-define(PIECES_MAX, 1024).
 
 %% @doc Returns a patch that makes `New' of `Base', or `none' if it would not save half the bytes.
 -spec diff(Base :: bytes(), New :: bytes()) -> {ok, patch()} | none.
-diff(Base, New) when is_list(Base), is_list(New) ->
-    Patch = encode(diff_parts(Base, New, 0)),
-    case 2 * byte_size(Patch) > size(New) of
+diff({_, _} = Base, {Size, _} = New) ->
+    Patch = join(lists:reverse(diff_part(Base, New, 0, []))),
+    case 2 * iolist_size(Patch) > Size of
         true -> none;
-        false -> {ok, Patch}
+        false -> {ok, iolist_to_binary(Patch)}
     end;
 diff(Base, New) ->
     case diff({flatten(Base), flatten(New)}, 0, 0, {0, 0}, []) of
@@ -50,13 +57,16 @@ diff(Base, New) ->
         Operations -> {ok, encode(Operations)}
     end.
 
+-spec parts([{Name :: term(), bytes()}]) -> parts().
+parts(Parts) -> {total_size(Parts, 0), Parts}.
+
 -spec size(bytes()) -> non_neg_integer().
-size(Bytes) when is_binary(Bytes) -> byte_size(Bytes);
-size(Parts) -> size(Parts, 0).
+size({Size, _}) -> Size;
+size(Bytes) -> byte_size(Bytes).
 
 -spec flatten(bytes()) -> binary().
 flatten(Bytes) when is_binary(Bytes) -> Bytes;
-flatten(Parts) -> iolist_to_binary([Bytes || {_, Bytes} <- Parts]).
+flatten(Parts) -> iolist_to_binary(iodata(Parts)).
 
 %% @doc Raises an error if the patch doesn't fit the base.
 -spec apply(patch(), Base :: binary()) -> binary().
@@ -65,6 +75,26 @@ apply(Patch, Base) ->
                           {Offset, Size} -> binary_part(Base, Offset, Size);
                           Bytes -> Bytes
                       end || Operation <- decode(Patch)]).
+
+%% @doc As {@link apply/2}, for a series of patches. The result for a large base is a list of pieces
+%% of the base and the patch, which is copied only when it gets too long. `Base' is a binary, or an
+%% earlier result.
+-spec splice(patch(), Base :: bytes()) -> bytes().
+splice(Patch, Base) when byte_size(Base) < ?SPLICED_MIN ->
+    apply(Patch, Base);
+splice(Patch, Base) when is_binary(Base) ->
+    splice(Patch, {byte_size(Base), [{0, Base}]});
+splice(Patch, {_, Pieces} = Base) ->
+    Operations = decode(Patch),
+    case length(Pieces) + length(Operations) > ?PIECES_MAX of
+        true -> apply(Patch, flatten(Base));
+        false -> {lists:sum([size_of(Each) || Each <- Operations]),
+                  pieces(Operations, Pieces, 0, Pieces)}
+    end.
+
+%% @doc Estimates how often a reader has to join its pieces because of this patch: at most once.
+-spec joins(patch()) -> float().
+joins(Patch) -> min(length(decode(Patch)), ?PIECES_MAX) / ?PIECES_MAX.
 
 %% @doc Returns the patch that makes `Base' of the result of `Patch'.
 -spec invert(patch(), Base :: bytes()) -> patch().
@@ -85,37 +115,74 @@ compose(First, Second) ->
 
 %% Internals: parts
 
-size([{_, Bytes} | Rest], Size) -> size(Rest, Size + byte_size(Bytes));
-size([], Size) -> Size.
+total_size([{_, Bytes} | Rest], Size) -> total_size(Rest, Size + size(Bytes));
+total_size([], Size) -> Size.
 
-%% `At' is the position in the base.
-diff_parts([{Name, Same} | Base], [{Name, Same} | New], At) ->
-    [{At, byte_size(Same)} | diff_parts(Base, New, At + byte_size(Same))];
-diff_parts([{Name, Old} | Base], [{Name, Bytes} | New], At) ->
-    Operations = case diff({Old, Bytes}, 0, 0, {0, 0}, []) of
-                     none -> [Bytes];
-                     Found -> [shift(Operation, At) || Operation <- Found]
-                 end,
-    Operations ++ diff_parts(Base, New, At + byte_size(Old));
-diff_parts(Base, [{Name, Bytes} | Rest] = New, At) ->
-    case lists:splitwith(fun({Each, _}) -> Each =/= Name end, Base) of
-        {_, []} -> [Bytes | diff_parts(Base, Rest, At)];
-        {Removed, Kept} -> diff_parts(Kept, New, At + size(Removed))
-    end;
-diff_parts(_, [], _) ->
-    [].
+iodata({_, Parts}) -> [iodata(Bytes) || {_, Bytes} <- Parts];
+iodata(Bytes) -> Bytes.
+
+%% Adds to `Operations', which has the last first. `At' is the position in the base.
+diff_part({_, Base}, {_, New}, At, Operations) ->
+    diff_parts(Base, New, At, At, Operations);
+diff_part(_, New, _, Operations) when byte_size(New) < ?COMPARED_MIN ->
+    [New | Operations];
+diff_part(Base, New, At, Operations) ->
+    Bytes = flatten(New),
+    case diff({flatten(Base), Bytes}, 0, 0, {0, 0}, []) of
+        none -> [Bytes | Operations];
+        Found -> lists:reverse([shift(Operation, At) || Operation <- Found], Operations)
+    end.
+
+%% The base from `From' to `At' has yet to be copied.
+diff_parts([{_, Same} | Base], [{_, Same} | New], From, At, Operations) ->
+    diff_parts(Base, New, From, At + size(Same), Operations);
+diff_parts([{Name, Old} | Base], [{Name, Bytes} | New], From, At, Operations) ->
+    End = At + size(Old),
+    diff_parts(Base, New, End, End, diff_part(Old, Bytes, At, copy(From, At, Operations)));
+diff_parts([{Removed, Old} | Base], [{Name, _} | _] = New, From, At, Operations)
+  when Removed < Name ->
+    End = At + size(Old),
+    diff_parts(Base, New, End, End, copy(From, At, Operations));
+diff_parts(Base, [{_, Added} | New], From, At, Operations) ->
+    diff_parts(Base, New, At, At, [flatten(Added) | copy(From, At, Operations)]);
+diff_parts(_, [], From, At, Operations) ->
+    copy(From, At, Operations).
+
+copy(At, At, Operations) -> Operations;
+copy(From, To, [{Offset, Size} | Earlier]) when Offset + Size =:= From ->
+    [{Offset, To - Offset} | Earlier];
+copy(From, To, Operations) -> [{From, To - From} | Operations].
 
 shift({Offset, Size}, By) -> {Offset + By, Size};
 shift(Bytes, _) -> Bytes.
 
 %% Returns a list of binaries.
 range(Bytes, At, Size) when is_binary(Bytes) -> [binary_part(Bytes, At, Size)];
+range({_, Parts}, At, Size) -> range(Parts, At, Size);
 range(_, _, 0) -> [];
-range([{_, Bytes} | Rest], At, Size) when At >= byte_size(Bytes) ->
-    range(Rest, At - byte_size(Bytes), Size);
 range([{_, Bytes} | Rest], At, Size) ->
-    Taken = min(Size, byte_size(Bytes) - At),
-    [binary_part(Bytes, At, Taken) | range(Rest, 0, Size - Taken)].
+    case size(Bytes) - At of
+        Left when Left =< 0 -> range(Rest, -Left, Size);
+        Left -> range(Bytes, At, min(Size, Left)) ++ range(Rest, 0, max(0, Size - Left))
+    end.
+
+%% `Here' are those of `All' pieces from the position `At' on. Most copies ascend.
+pieces([{Offset, _} | _] = Operations, _, At, All) when Offset < At ->
+    pieces(Operations, All, 0, All);
+pieces([{Offset, Size} | Rest] = Operations, [{_, Bytes} = Piece | Later] = Here, At, All) ->
+    End = At + byte_size(Bytes),
+    if Offset >= End ->
+           pieces(Operations, Later, End, All);
+       Offset + Size =< End ->
+           [{0, binary_part(Bytes, Offset - At, Size)} | pieces(Rest, Here, At, All)];
+       true ->
+           [case Offset of At -> Piece; _ -> {0, binary_part(Bytes, Offset - At, End - Offset)} end
+            | pieces([{End, Offset + Size - End} | Rest], Later, End, All)]
+    end;
+pieces([<<_/binary>> = Inserted | Rest], Here, At, All) ->
+    [{0, Inserted} | pieces(Rest, Here, At, All)];
+pieces([], _, _, _) ->
+    [].
 
 %% Internals: diff. `B' and `N' are positions in the base and the new binary.
 

@@ -31,6 +31,7 @@ void backup_states_close(struct backup_states *states)
 {
     import_close(&states->import);
     mem_free(states->releases);
+    chain_close(&states->chain);
     buf_close(&states->single);
 }
 

@@ -61,7 +61,8 @@ struct workers {
     enum saving saving;
     struct checkpoint_problem missing; /* final checkpoints */
     uint64_t missing_s;                /* Unix time of the last one */
-    bool has_old_worker;               /* renewals.c */
+    bool have_job_options;             /* renewals.c: all of them */
+    bool have_job_states;              /* idem */
     uint64_t old_worker_due_ms;        /* when that is checked again */
 };
 
@@ -197,7 +198,8 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
  * told of a grant or a renewal now, and the key `limited` of these messages. */
 bool agent_may_get_lease(const struct node *node, const struct agent *agent);
 void agents_put_limit(const struct node *node, struct term_map *map);
-/* Adds `outboxes => true` if new servers may get an outbox in advance. */
+/* Adds `outboxes => true` if new servers may get an outbox in advance, and
+ * `long_chains => true` if servers may write long chains. */
 void agents_put_outboxes(struct node *node, struct term_map *map);
 /* Does what agent_renewed() does, and informs the agent. `index`: the entry
  * that renews it, if all entries before are applied; else 0. */

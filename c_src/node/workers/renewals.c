@@ -34,38 +34,45 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
                : 0;
 }
 
-static bool has_old_worker(const struct registry *registry)
+static bool do_all_workers(const struct registry *registry,
+                           bool (*support)(struct bytes process))
 {
     const struct worker *worker;
     size_t position = 0;
 
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        if (worker->lease != 0 &&
-            !worker_process_has_job_options(worker->process)) {
-            return true;
+        if (worker->lease != 0 && !support(worker->process)) {
+            return false;
         }
     }
-    return false;
+    return true;
 }
 
-/* The option `outbox` must not cost a server that never uses it anything. But
- * before version 6 a recovery would wake the server, older workers can't run
- * it, and a cluster that has never had several voters may still have to merge
- * into an older cluster. */
+/* Says which sandbox options a server may take before it needs them, because
+ * they rule out no worker.
+ *
+ * The option `outbox` must not cost a server that never uses it anything. But
+ * before version 6 a recovery would wake the server, and a cluster that has
+ * never had several voters may still have to merge into an older cluster. */
 void agents_put_outboxes(struct node *node, struct term_map *map)
 {
+    const struct registry *registry = &node->machine.registry;
     struct workers *workers = node->workers;
 
-    if (node->machine.version < COMMAND_VERSION_6 ||
-        !node->machine.outgoing.has_grown) {
-        return;
-    }
     if (node->now_ms >= workers->old_worker_due_ms) {
-        workers->has_old_worker = has_old_worker(&node->machine.registry);
+        workers->have_job_options =
+            do_all_workers(registry, worker_process_has_job_options);
+        workers->have_job_states =
+            do_all_workers(registry, worker_process_has_job_states);
         workers->old_worker_due_ms = node->now_ms + WORKERS_LOOK_MS;
     }
-    if (!workers->has_old_worker) {
+    if (node->machine.version >= COMMAND_VERSION_6 &&
+        node->machine.outgoing.has_grown && workers->have_job_options) {
         pair_bool(map, "outboxes", true);
+    }
+    if (node->machine.version >= COMMAND_VERSION_7 &&
+        workers->have_job_states) {
+        pair_bool(map, "long_chains", true);
     }
 }
 

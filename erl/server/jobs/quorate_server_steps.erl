@@ -83,7 +83,7 @@ open(Name, What, From, #run{steps = Names} = Run, Item, Server) ->
                 false -> open_wait(Name, What, From, Run, Item, Server)
             end;
         {false, none} ->
-            case used(Server) < quorate_server_outbox:size_max() of
+            case quorate_server_outbox:used_bytes(Server) < quorate_server_outbox:size_max() of
                 true -> open_new(Name, From, Run, Item, Server);
                 false -> reply(From, {error, outbox_full}, Server)
             end
@@ -149,14 +149,14 @@ has_option(signals, Store) -> quorate_server_value:has_job_states(Store).
 
 save(Name, {_, Result, _} = Outcome, {Pid, _} = From, #run{job = {Key, _}} = Run, Item, Server) ->
     {Max, Error} = limit(Result),
-    case used(Server) + byte_size(Name) + byte_size(Result) =< Max of
+    case quorate_server_outbox:used_bytes(Server) + byte_size(Name) + byte_size(Result) =< Max of
         true ->
             ok = quorate_server_run:note_progress(Run),
             Saved = quorate_server_job_states:move({save_step, Name, Outcome},
                                                    quorate_server_table:now(), Item),
             Open = quorate_server_batch:open(put_name(saving(Name, Pid, Run), Name, done, Server)),
             quorate_server_batch:answer({From, wrapped}, {ok, ok},
-                                        quorate_server_outbox:note_item(Key, Saved, Open));
+                                        quorate_server_outbox:note_step(Key, Name, Saved, Open));
         false ->
             reply(From, {error, Error}, Server)
     end.
@@ -195,8 +195,6 @@ saving(_, Pid, #run{raised = {_, Pid, _}} = Run) ->
     Run#run{raised = none};
 saving(_, _, Run) ->
     Run.
-
-used(Server) -> element(2, quorate_outbox:usage(quorate_server_outbox:get(Server))).
 
 change(Key, Change, Server) ->
     case quorate_server_outbox:find(Key, Server) of

@@ -43,7 +43,8 @@ open(Name, #{time := Time} = Request, {Key, _} = Job, Server) ->
                 #{wait := _} ->
                     {{waits, Wait}, Server};
                 #{steps := #{Name := Result}} = Ended ->
-                    {{ended, Result}, put_item(Key, Ended, Server)}
+                    Open = quorate_server_batch:open(Server),
+                    {{ended, Result}, quorate_server_outbox:note_step(Key, Name, Ended, Open)}
             end
     end.
 
@@ -51,11 +52,11 @@ open(Name, #{time := Time} = Request, {Key, _} = Job, Server) ->
 %% is still that of `init/1', because a server without a saved state never sleeps.
 -spec park(quorate_outbox:wait(), quorate_outbox:key(), quorate_outbox:item(), #server{}) ->
           #server{}.
-park(Wait, Key, Item, Server) ->
+park(#{name := Name} = Wait, Key, Item, Server) ->
     Now = quorate_server_table:now(),
     Parked = decide(Now, quorate_server_job_states:move({await, Wait}, Now, with_signals(Item))),
     quorate_server_batch:keep_state(
-      quorate_server_outbox:save_now(quorate_server_outbox:note_item(Key, Parked, Server))).
+      quorate_server_outbox:save_now(quorate_server_outbox:note_step(Key, Name, Parked, Server))).
 
 %% @doc Carries out the action `signal'. A signal that comes after the deadline doesn't end that
 %% wait, even if the server has yet to notice the deadline.
@@ -79,7 +80,7 @@ signal({signal, Name, Signal, Result}, Server) ->
                          ok
                  end,
             Kept = Job#{signals := Signals#{Signal => maps:get(Signal, Signals, []) ++ [Result]}},
-            put_item({job, Name}, decide(Now, Kept), Server)
+            note_decided({job, Name}, Item, decide(Now, Kept), quorate_server_batch:open(Server))
     end.
 
 %% @doc Ends the waits whose deadline has come. That is saved with the job's next attempt.
@@ -91,7 +92,7 @@ expire(Items, Server) ->
         Waiting ->
             Now = quorate_server_table:now(),
             lists:foldl(fun({Key, #{wait := #{until := Until}} = Job}, S) when Until =< Now ->
-                                quorate_server_outbox:note_item(Key, decide(Now, Job), S);
+                                note_decided(Key, Job, decide(Now, Job), S);
                            (_, S) ->
                                 S
                         end, Server, Waiting)
@@ -169,8 +170,10 @@ decide(_, Job) ->
 
 end_wait(Result, Now, Job) -> quorate_server_job_states:move({end_wait, Result}, Now, Job).
 
-put_item(Key, Item, Server) ->
-    quorate_server_outbox:note_item(Key, Item, quorate_server_batch:open(Server)).
+note_decided(Key, #{wait := #{name := Name}}, Job, Server) ->
+    quorate_server_outbox:note_step(Key, Name, Job, Server);
+note_decided(Key, _, Job, Server) ->
+    quorate_server_outbox:note_item(Key, Job, Server).
 
 %% A warning that equals the one before is left out, so that a repeated call can't flood the log.
 warn(Text, Signal, Name, #server{id = Id}) ->

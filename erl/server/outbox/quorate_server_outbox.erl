@@ -17,6 +17,7 @@
 
 -export([new/0, get/1, find/2, find_job/2, change/2, note/2, note_item/3, save_now/1, fail/4]).
 -export([prepare/2, admit/4, is_half_full/1, size_max/0, is_working/1, module/1, encode_reason/1]).
+-export([note_step/4, measure/1, used_bytes/1]).
 -export([started/4, spawn_attempt/4, is_attempt/2, take_attempt/2, kill_attempts/2]).
 
 -export_type([attempts/0]).
@@ -57,6 +58,22 @@ note(Fun, #server{data = #data{store = Store}} = Server) ->
 
 -spec note_item(quorate_outbox:key(), quorate_outbox:item(), #server{}) -> #server{}.
 note_item(Key, Item, Server) -> note(fun(All) -> quorate_outbox:put(Key, Item, All) end, Server).
+
+%% @doc As {@link note_item/3}, for a job that may have got a step of this name.
+-spec note_step(quorate_outbox:key(), Name :: binary(), quorate_outbox:item(), #server{}) ->
+          #server{}.
+note_step(Key, Name, Job, #server{data = #data{store = Store}} = Server) ->
+    quorate_server_batch:note_store(quorate_server_value:put_step(Key, Name, Job, Store), Server).
+
+%% @doc Measures the changes so far, so that {@link used_bytes/1} doesn't do so again for each
+%% callback of a batch.
+-spec measure(#server{}) -> #server{}.
+measure(#server{data = #data{store = Store}} = Server) ->
+    quorate_server_batch:note_store(element(2, quorate_server_value:measure([], Store)), Server).
+
+-spec used_bytes(#server{}) -> non_neg_integer().
+used_bytes(#server{data = #data{store = Store}}) ->
+    element(1, quorate_server_value:measure([], Store)).
 
 %% @doc Has what was noted saved before any further attempt begins. `seen = none' makes
 %% quorate_server_scheduler look at the outbox again.
@@ -111,8 +128,7 @@ size_max() -> ?SIZE_MAX.
 
 -spec is_half_full(#server{}) -> boolean().
 is_half_full(Server) ->
-    {Count, Size} = quorate_outbox:usage(get(Server)),
-    2 * Count >= ?COUNT_MAX orelse 2 * Size >= ?SIZE_MAX.
+    2 * quorate_outbox:usage(get(Server)) >= ?COUNT_MAX orelse 2 * used_bytes(Server) >= ?SIZE_MAX.
 
 %% @doc Returns whether an attempt is under way, or the outbox pauses after a refused write.
 -spec is_working(#server{}) -> boolean().
@@ -234,11 +250,12 @@ freed(Actions, Meta, Server) ->
 %% An empty outbox takes whatever has passed the checks of admit/4.
 admit_now(Callback, Meta, Added, Freed, #server{id = Id} = Server) ->
     Outbox = get(Server),
-    {Count, Size} = quorate_outbox:usage(Outbox),
+    Count = quorate_outbox:usage(Outbox),
     Factor = factor(Callback, Outbox),
     case Count =:= 0
         orelse fits(Count, length(Added) - length(Freed), Factor * ?COUNT_MAX)
-               andalso fits(Size, lists:sum(Added) - lists:sum(Freed), Factor * ?SIZE_MAX) of
+               andalso fits(used_bytes(Server), lists:sum(Added) - lists:sum(Freed),
+                            Factor * ?SIZE_MAX) of
         true -> ok;
         false -> refuse(Callback, Meta, Id, Count)
     end.

@@ -129,7 +129,9 @@ state(_, Outbox, #server{attempts = #attempts{seen = Seen}} = Server) ->
 %% `seen = none' forces the next step. The tasks are part of it, since a refused write may bring
 %% back a job whose task has ended.
 seen(Outbox, #server{options = Options, data = #data{store = Store}} = Server) ->
-    {Outbox, quorate_server_value:saved_outbox(Store), Options, quorate_server_tasks:count(Server)}.
+    {quorate_server_value:outline(Outbox, Store),
+     quorate_server_value:outline(quorate_server_value:saved_outbox(Store), Store),
+     Options, quorate_server_tasks:count(Server)}.
 
 is_unsaved(#server{data = #data{store = Store}}) -> quorate_server_value:has_unsaved_outbox(Store).
 

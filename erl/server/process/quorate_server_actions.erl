@@ -41,7 +41,8 @@ run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Befor
                     Nested -> committed(Nested)
                 end,
     case {Result, Committed} of
-        {{ok, {_, Next, [_ | _] = Actions}}, {ok, Server}} ->
+        {{ok, {_, Next, [_ | _] = Actions}}, {ok, Ran}} ->
+            Server = quorate_server_outbox:measure(Ran),
             %% A deletion makes space, since it ends the jobs.
             After = case Next of delete -> delete(Server); _ -> Server end,
             case quorate_server_outbox:admit(What, Actions, Meta, After) of

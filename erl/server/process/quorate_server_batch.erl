@@ -183,8 +183,10 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
             ok = quorate_server_feed:committed(Store, Server),
             lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
                           lists:reverse(Replies)),
+            Requests = quorate_server_requests:saved(Data#data.requests),
             {ok, Server#server{batch = none, committed = length(Server#server.effects),
-                               data = Data#data{store = Store, must_write = false}}};
+                               data = Data#data{store = Store, requests = Requests,
+                                                must_write = false}}};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
                          "state: ~ts", [quorate_log:text(Id), explain(Reason)]),

@@ -127,7 +127,7 @@ touch(Server) ->
 %% restarts it with the end of the last such job. Without the timer, nothing wakes the server.
 -spec follow_waits(#server{}) -> #server{}.
 follow_waits(#server{options = #{delete_after := Ms}, batch = #batch{}, data = Data} = Server) ->
-    HadWaits = quorate_outbox:has_waits(quorate_server_value:saved_outbox(Data#data.store)),
+    HadWaits = quorate_server_value:has_waits(saved, Data#data.store),
     case {has_waits(Server), HadWaits andalso quorate_server_batch:has_state(Server)} of
         {true, _} -> change(?DELETE, cancel, Server);
         {false, true} -> delete_at(delay_start() + Ms + 1, Ms, Server);
@@ -169,7 +169,7 @@ delay_start() ->
 
 unix_ms() -> quorate_server_table:now().
 
-has_waits(Server) -> quorate_outbox:has_waits(quorate_server_outbox:get(Server)).
+has_waits(#server{data = #data{store = Store}}) -> quorate_server_value:has_waits(now, Store).
 
 timers(#server{data = #data{store = Store}}) -> quorate_server_value:timers(Store).
 

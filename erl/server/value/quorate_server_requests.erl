@@ -13,13 +13,13 @@
 %% the stored value, so earlier releases keep it as long, and answer its repetitions. Long ids have
 %% limits of their own, so that they can't block other calls for days.
 %%
-%% The ids are stored as a map, whose encoding may have its pairs in any order. They are kept
-%% encoded in groups, in the order of their arrival, so a write or an expiry changes few groups.
+%% The ids are stored as a map. They are also listed in groups, in the order of their arrival, so
+%% that an expiry reads few of them.
 -module(quorate_server_requests).
 
 -export([new_id/0, issued/2, kind/1]).
 -export([new/1, stored/1, find/5, put/5, prolong/4, reply/3, forget_replies/1, expire/3]).
--export([is_empty/1, long_until/1, parts/1]).
+-export([is_empty/1, long_until/1, changed/1, saved/1]).
 
 -export_type([requests/0, stored/0, outcome/0, kind/0]).
 
@@ -30,12 +30,11 @@
 -type kind() :: short | long.
 -type error() :: expired | busy | {not_saved, {limit, long_request_ids}}.
 
--record(group, {number :: pos_integer(),
-                ids :: [term(), ...], % the newest first
+-record(group, {ids :: [term(), ...], % the newest first
                 count :: pos_integer(),
                 oldest :: time(),
                 newest :: time(),
-                bytes :: binary()}).
+                bytes :: non_neg_integer()}).
 
 %% The ids of one kind. In shared groups a few long ids would keep many small groups alive.
 -record(table, {groups = [] :: [#group{}], % the newest first
@@ -45,7 +44,7 @@
 -record(requests, {ids = #{} :: #{term() => {time(), outcome()}},
                    short = #table{} :: #table{},
                    long = #table{} :: #table{},
-                   added = 0 :: non_neg_integer(), % numbers the groups
+                   changed = [] :: [term()], % ids, since the last write
                    horizon = 0 :: time(),
                    expired_at = 0 :: time()}).
 
@@ -54,9 +53,7 @@
 %% Limits the ids of one kind with their replies, since the stored value contains all of them.
 -define(BYTES_MAX, 8 * 1024 * 1024).
 -define(EXPIRE_EVERY_MS, 100).
--define(GROUP_BYTES, 4096).
--define(SMALL_TUPLE_EXT, 104).
--define(MAP_EXT, 116).
+-define(GROUP_MAX, 64). % ids
 
 %% @doc Returns `qr-TIME-RANDOM'. Doesn't touch the caller's random seed, which tests repeat.
 -spec new_id() -> binary().
@@ -108,7 +105,7 @@ find({Id, Issued}, Kind, Now, #{keep_request_ids := Keep} = Options, Requests) -
 put({Id, Issued}, Kind, Time, Outcome, #requests{ids = Ids} = Requests)
   when not is_map_key(Id, Ids) ->
     Known = {max(Issued, Time), Outcome},
-    add(Kind, {Id, Known}, Requests#requests{ids = Ids#{Id => Known}}).
+    add(Kind, {Id, Known}, note([Id], Requests#requests{ids = Ids#{Id => Known}})).
 
 %% @doc Keeps a known id as a long one, beyond the later of both times. `same': it is kept beyond
 %% `Issued' already, as after an earlier copy of the same call.
@@ -131,7 +128,7 @@ reply(Id, Reply, #requests{ids = Ids} = Requests) ->
         #{Id := {Time, none}} ->
             update(fun(#group{ids = Own, oldest = Oldest, newest = Newest}) ->
                            Oldest =< Time andalso Time =< Newest andalso lists:member(Id, Own)
-                   end, Ids#{Id := {Time, {ok, Reply}}}, Requests);
+                   end, Ids#{Id := {Time, {ok, Reply}}}, note([Id], Requests));
         #{} ->
             Requests
     end.
@@ -147,11 +144,15 @@ expire(Now, _, #requests{expired_at = At} = Requests) when abs(Now - At) < ?EXPI
 expire(Now, #{keep_request_ids := Keep}, #requests{ids = All, horizon = Horizon} = Requests) ->
     Limit = Now - Keep,
     HasOld = fun(#group{oldest = Oldest}) -> Oldest < Limit end,
-    {Old, Times} = lists:unzip([{Id, Time} || Group <- groups(Requests), HasOld(Group),
-                                              Id <- Group#group.ids,
-                                              {Time, _} <- [map_get(Id, All)], Time < Limit]),
-    update(HasOld, maps:without(Old, All),
-           Requests#requests{expired_at = Now, horizon = lists:max([Horizon | Times])}).
+    case lists:unzip([{Id, Time} || #group{oldest = Oldest, ids = Own} <- groups(Requests),
+                                    Oldest < Limit, Id <- Own,
+                                    {Time, _} <- [map_get(Id, All)], Time < Limit]) of
+        {[], []} ->
+            Requests#requests{expired_at = Now};
+        {Old, Times} ->
+            Expired = Requests#requests{expired_at = Now, horizon = lists:max([Horizon | Times])},
+            update(HasOld, maps:without(Old, All), note(Old, Expired))
+    end.
 
 -spec is_empty(requests()) -> boolean().
 is_empty(#requests{ids = Ids}) -> map_size(Ids) =:= 0.
@@ -161,21 +162,17 @@ is_empty(#requests{ids = Ids}) -> map_size(Ids) =:= 0.
 long_until(#requests{long = #table{groups = Groups}}) ->
     lists:max([0 | [Newest || #group{newest = Newest} <- Groups]]).
 
-%% @doc Returns {@link stored/1} as an external term without the version byte, in named parts: a
-%% head, and the bytes of each group. A write then neither encodes nor compares unchanged groups.
-%% `few': there is at most one group, and the caller encodes the ids as usual.
--spec parts(requests()) -> quorate_patch:parts() | few.
-parts(#requests{horizon = Horizon, ids = Ids} = Requests) ->
-    case groups(Requests) of
-        [_, _ | _] = Groups ->
-            Head = <<?SMALL_TUPLE_EXT, 2, (encode(Horizon))/binary, ?MAP_EXT, (map_size(Ids)):32>>,
-            [{horizon, Head}
-             | lists:reverse([{N, Bytes} || #group{number = N, bytes = Bytes} <- Groups])];
-        _ ->
-            few
-    end.
+%% @doc Returns the ids that have changed since {@link saved/1}, as hints for their encoding.
+-spec changed(requests()) -> [term()].
+changed(#requests{changed = Changed}) -> Changed.
+
+-spec saved(requests()) -> requests().
+saved(#requests{changed = []} = Requests) -> Requests;
+saved(Requests) -> Requests#requests{changed = []}.
 
 %% Internals
+
+note(Ids, #requests{changed = Changed} = Requests) -> Requests#requests{changed = Ids ++ Changed}.
 
 admit(short, #{max_request_ids := Max}, #requests{short = #table{count = Count, bytes = Bytes}})
   when Count >= Max; Bytes >= ?BYTES_MAX ->
@@ -189,54 +186,46 @@ admit(_, _, _) ->
 
 groups(#requests{short = #table{groups = Short}, long = #table{groups = Long}}) -> Short ++ Long.
 
-add(short, Pair, #requests{short = Table, added = Added} = Requests) ->
-    Requests#requests{short = append(Pair, Added + 1, Table), added = Added + 1};
-add(long, Pair, #requests{long = Table, added = Added} = Requests) ->
-    Requests#requests{long = append(Pair, Added + 1, Table), added = Added + 1}.
+add(short, Pair, #requests{short = Table} = Requests) ->
+    Requests#requests{short = append(Pair, Table)};
+add(long, Pair, #requests{long = Table} = Requests) ->
+    Requests#requests{long = append(Pair, Table)}.
 
-append({Id, {Time, _}} = Pair, Number, #table{groups = Groups, count = Count, bytes = Size}) ->
-    New = encode_pair(Pair),
+append({Id, {Time, _}} = Pair, #table{groups = Groups, count = Count, bytes = Total}) ->
+    Size = size_of(Pair),
     Next = case Groups of
                [#group{ids = Ids, oldest = Oldest, newest = Newest, bytes = Bytes} = Last | Older]
-                 when byte_size(Bytes) < ?GROUP_BYTES ->
-                   [Last#group{ids = [Id | Ids], count = Last#group.count + 1,
-                               oldest = min(Time, Oldest), newest = max(Time, Newest),
-                               bytes = iolist_to_binary([Bytes, New])} | Older];
+                 when Last#group.count < ?GROUP_MAX ->
+                   [#group{ids = [Id | Ids], count = Last#group.count + 1, bytes = Bytes + Size,
+                           oldest = min(Time, Oldest), newest = max(Time, Newest)} | Older];
                _ ->
-                   [#group{number = Number, ids = [Id], count = 1, oldest = Time, newest = Time,
-                           bytes = New} | Groups]
+                   [#group{ids = [Id], count = 1, oldest = Time, newest = Time, bytes = Size}
+                    | Groups]
            end,
-    #table{groups = Next, count = Count + 1, bytes = Size + byte_size(New)}.
+    #table{groups = Next, count = Count + 1, bytes = Total + Size}.
 
 %% Replaces the ids, which differ only in the groups that `IsChanged' accepts.
 update(IsChanged, Ids, #requests{short = Short, long = Long} = Requests) ->
     Requests#requests{ids = Ids, short = update_table(IsChanged, Ids, Short),
                       long = update_table(IsChanged, Ids, Long)}.
 
-update_table(IsChanged, Ids, #table{groups = Before}) ->
-    Groups = [New || Group <- Before, New <- update_group(IsChanged(Group), Group, Ids)],
-    #table{groups = Groups, count = lists:sum([Count || #group{count = Count} <- Groups]),
-           bytes = lists:sum([byte_size(Bytes) || #group{bytes = Bytes} <- Groups])}.
+update_table(IsChanged, Ids, #table{groups = Groups, count = Count, bytes = Bytes}) ->
+    update_groups(Groups, IsChanged, Ids, [], Count, Bytes).
 
-%% Encodes a changed group again, without the ids that are gone.
-update_group(false, Group, _) ->
-    [Group];
-update_group(true, #group{ids = Own} = Group, Ids) ->
-    case [{Id, map_get(Id, Ids)} || Id <- Own, is_map_key(Id, Ids)] of
-        [] ->
-            [];
-        Pairs ->
-            Bytes = iolist_to_binary([encode_pair(Pair) || Pair <- lists:reverse(Pairs)]),
-            Times = [Time || {_, {Time, _}} <- Pairs],
-            [Group#group{ids = [Id || {Id, _} <- Pairs], count = length(Pairs), bytes = Bytes,
-                         oldest = lists:min(Times), newest = lists:max(Times)}]
-    end.
+update_groups([Old | Older], IsChanged, Ids, Newer, Count, Bytes) ->
+    case IsChanged(Old) of
+        false ->
+            update_groups(Older, IsChanged, Ids, [Old | Newer], Count, Bytes);
+        true ->
+            %% One group, or none if all of its ids are gone.
+            Pairs = [{Id, map_get(Id, Ids)} || Id <- Old#group.ids, is_map_key(Id, Ids)],
+            #table{groups = New} = Left = lists:foldr(fun append/2, #table{}, Pairs),
+            update_groups(Older, IsChanged, Ids, New ++ Newer,
+                          Count - Old#group.count + Left#table.count,
+                          Bytes - Old#group.bytes + Left#table.bytes)
+    end;
+update_groups([], _, _, Newer, Count, Bytes) ->
+    #table{groups = lists:reverse(Newer), count = Count, bytes = Bytes}.
 
-%% A pair in an encoded map is its key followed by its value: an encoded 2-tuple without its header.
-encode_pair(Pair) ->
-    <<?SMALL_TUPLE_EXT, 2, KeyAndValue/binary>> = encode(Pair),
-    KeyAndValue.
-
-encode(Term) ->
-    <<131, Bytes/binary>> = term_to_binary(Term, [{minor_version, 2}]),
-    Bytes.
+%% In the stored map a pair lacks the version byte and the header of the tuple.
+size_of(Pair) -> byte_size(term_to_binary(Pair, [{minor_version, 2}])) - 3.

@@ -26,6 +26,7 @@
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
          has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
 -export([save/2, saved_vsn/1, upgrade/2, renew_job_mark/1]).
+-export([put_step/4, measure/2, outline/2, has_waits/2]).
 
 -export_type([store/0]).
 
@@ -40,6 +41,10 @@
                 baseline = none :: {ok, term()} | none,
                 outbox = none :: quorate_outbox:outbox() | none,
                 saved_outbox = none :: quorate_outbox:outbox() | none,
+                %% The outbox after its last step, and its outline: see outline/2.
+                stepped = none :: {quorate_outbox:outbox(), quorate_outbox:outbox()} | none,
+                %% The outline of the outbox at the last write, and its summary.
+                summary = none :: {quorate_outbox:outbox(), quorate_outbox:summary()} | none,
                 %% The saved time of the outbox's timer, which is not among `timers'.
                 wakes_at = infinity :: integer() | infinity,
                 %% While no state is saved: the latest time of a long request id. Otherwise 0.
@@ -95,6 +100,39 @@ saved_outbox(#store{saved_outbox = Outbox}) -> Outbox.
 change_outbox(Change, Before) ->
     #store{outbox = Outbox} = Store = with_outbox(Before),
     Store#store{outbox = Change(Outbox)}.
+
+%% @doc Changes a job that may have got a step of this name. With that name, neither the write nor
+%% the limits have to read the other steps.
+-spec put_step(quorate_outbox:key(), Name :: binary(), quorate_outbox:item(), store()) -> store().
+put_step(Key, Name, Job, #store{outbox = #{} = Before} = Store) ->
+    Outbox = quorate_outbox:put(Key, Job, Before),
+    Stepped = case quorate_outbox:differs_only_in_steps(quorate_outbox:find(Key, Before), Job) of
+                  true -> {Outbox, outline(Before, Store)};
+                  false -> none
+              end,
+    element(2, measure([Key, Name], Store#store{outbox = Outbox, stepped = Stepped})).
+
+%% @doc Returns the bytes of the work in the outbox. With the returned store, the next call or write
+%% reads only later changes. `Hints' are keys that may have changed (quorate_server_parts).
+-spec measure(Hints :: [term()], store()) -> {non_neg_integer(), store()}.
+measure(_, #store{outbox = none} = Store) ->
+    {0, Store};
+measure(Hints, #store{outbox = Outbox, storage = Before} = Store) ->
+    {Size, Storage} = (quorate_host:storage()):measure(Outbox, Hints, Before),
+    {Size, Store#store{storage = Storage}}.
+
+%% @doc Returns the outbox, possibly without its latest steps. A step alone doesn't change the
+%% outline, so nothing has to look at all the other work again.
+-spec outline(quorate_outbox:outbox() | none, store()) -> quorate_outbox:outbox() | none.
+outline(Outbox, #store{stepped = {Outbox, Outline}}) -> Outline;
+outline(Outbox, _) -> Outbox.
+
+%% @doc Returns whether an unfinished job has had a wait or a signal.
+-spec has_waits(now | saved, store()) -> boolean().
+has_waits(now, #store{outbox = Outbox} = Store) ->
+    quorate_outbox:has_waits(summary(Outbox, Store));
+has_waits(saved, #store{saved_outbox = Outbox} = Store) ->
+    quorate_outbox:has_waits(summary(Outbox, Store)).
 
 %% @doc Sets the outbox to that in the stored value, which drops its unsaved changes. After an
 %% earlier state has returned, the outbox is rebuilt, with held work or a new stream, and counts as
@@ -334,15 +372,31 @@ with_ids_until(Requests, #store{ids_until = Before} = Store) ->
                 has_new_timers = Store#store.has_new_timers orelse Until =/= Before}.
 
 %% While the outbox has a timer, the ids need none: the write that ends its work adds theirs.
-all_timers(#store{outbox = Outbox, timers = Timers, ids_until = Until}) ->
-    case outbox_timer(Outbox) of
+all_timers(#store{timers = Timers, ids_until = Until} = Store) ->
+    case outbox_timer(Store) of
         none when Until =:= 0 -> Timers;
         none -> Timers#{?OUTBOX => quorate_timers:once(Until + ?EARLY_MS, #{})};
         Timer -> Timers#{?OUTBOX => Timer}
     end.
 
-outbox_timer(none) -> none;
-outbox_timer(Outbox) -> quorate_outbox:timer(quorate_server_table:now(), Outbox).
+outbox_timer(#store{outbox = none}) ->
+    none;
+outbox_timer(#store{outbox = Outbox} = Store) ->
+    quorate_outbox:timer(quorate_server_table:now(), summary(Outbox, Store)).
+
+summary(Outbox, #store{summary = Known} = Store) ->
+    Outline = outline(Outbox, Store),
+    case Known of
+        {Outline, Summary} -> Summary;
+        _ -> quorate_outbox:summary(Outbox)
+    end.
+
+%% Also lets go of an outdated `stepped', which may hold the steps of a job that has ended.
+keep_summary(#store{outbox = none} = Store) ->
+    Store;
+keep_summary(#store{outbox = Outbox, stepped = Stepped} = Store) ->
+    Store#store{summary = {outline(Outbox, Store), summary(Outbox, Store)},
+                stepped = case Stepped of {Outbox, _} -> Stepped; _ -> none end}.
 
 wakes_at(#{?OUTBOX := Timer}) -> quorate_timers:at(Timer);
 wakes_at(#{}) -> infinity.
@@ -353,8 +407,8 @@ with_requests(Requests, Value) -> Value#{requests => Requests}.
 checked(Size, _) when Size > ?SIZE_MAX ->
     {refused, {limit, size}};
 checked(Size, #store{value = Value, storage = Storage} = Before) ->
-    Timers = all_timers(Before),
-    Store = warn_transient(warn_big(Size, Before)),
+    Store = warn_transient(warn_big(Size, keep_summary(Before))),
+    Timers = all_timers(Store),
     case (quorate_host:storage()):write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
         {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false,
                                           wakes_at = wakes_at(Timers)}};
@@ -372,8 +426,8 @@ warn_dropped(_, _) ->
     ok.
 
 warn_big(Size, #store{id = Id} = Store) when Size > ?MIB ->
-    warn(big, "quorate: server ~ts encodes and compares ~b KiB with each change; keep states "
-              "below 1 MiB, for example by using more keys",
+    warn(big, "quorate: server ~ts stores ~b KiB, which makes its wakes and the changes of a large "
+              "state slow; keep states below 1 MiB, for example by using more keys",
          [quorate_log:text(Id), Size div 1024], Store);
 warn_big(_, Store) ->
     Store.

@@ -15,7 +15,7 @@
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
 -export([state/1, restore/1, prepare/3, write_timers/2, has_job_options/1, has_job_states/1]).
--export([renew_job_mark/1]).
+-export([renew_job_mark/1, measure/3]).
 
 -export_type([storage/0]).
 
@@ -31,6 +31,8 @@
 -callback configure(Options :: map(), Storage :: term()) -> Storage :: term().
 -callback delete_history(Storage :: term()) -> Storage :: term().
 -callback same_state(Storage :: term()) -> Storage :: term().
+-callback measure(quorate_outbox:outbox(), Hints :: [term()], Storage :: term()) ->
+              {Size :: non_neg_integer(), Storage :: term()}.
 -callback prepare(Value :: tuple(), Requests :: term(), Storage :: term()) ->
               {Size :: non_neg_integer(), Storage :: term()}.
 -callback write(Value :: tuple(), pos_integer(), quorate_timers:timers(), Storage :: term()) ->
@@ -45,6 +47,7 @@
                   has_job_states :: boolean(), % idem, `job_states'
                   job_mark :: quorate_server_job_mark:marker(),
                   has_long_ids :: boolean(), % idem, `long_request_ids'
+                  encoding = quorate_server_encoding:new() :: quorate_server_encoding:encoding(),
                   change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
@@ -60,7 +63,6 @@
 %% Patches are optional, and must leave time for a plain write.
 -define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
 -define(MARK_MS, 2000).
--define(MAP_EXT, 116).
 -define(PAUSE_MS, 100).
 -define(OUTAGE_PAUSE_MS, 250).
 
@@ -122,9 +124,18 @@ same_state(#storage{change = Change} = Storage) ->
           {Size :: non_neg_integer(), storage()}.
 prepare({_, _, Fields}, _, #storage{chain = none} = Storage) ->
     {erlang:external_size(Fields), Storage};
-prepare(Value, Requests, #storage{change = Change} = Storage) ->
-    State = encode(Value, quorate_server_requests:parts(Requests)),
-    {quorate_patch:size(State), Storage#storage{change = Change#{state => State}}}.
+prepare(Value, Requests, #storage{change = Change, encoding = Before} = Storage) ->
+    {State, Encoding} =
+        quorate_server_encoding:encode(Value, quorate_server_requests:changed(Requests), Before),
+    {quorate_patch:size(State),
+     Storage#storage{change = Change#{state => State}, encoding = Encoding}}.
+
+%% @doc See {@link quorate_server_encoding:measure/3}.
+-spec measure(quorate_outbox:outbox(), Hints :: [term()], storage()) ->
+          {Size :: non_neg_integer(), storage()}.
+measure(Outbox, Hints, #storage{encoding = Before} = Storage) ->
+    {Size, Encoding} = quorate_server_encoding:measure(Outbox, Hints, Before),
+    {Size, Storage#storage{encoding = Encoding}}.
 
 %% @doc Adds the sandbox options that the value needs, and writes. Only `patches' is optional: if it
 %% can't be added, the write stays plain. `refused': nothing was written. `unknown': the write may
@@ -159,24 +170,6 @@ write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
 
 %% Internals
 
-%% Encodes the value in the external term format. A busy server remembers thousands of request ids,
-%% which are too costly to encode and compare in each write. So quorate_server_requests keeps them
-%% encoded, as "parts": named binaries, which a patch compares by name. With `few' ids there are no
-%% parts, and the value is encoded as a whole.
-%%
-%% Otherwise the value is encoded without `requests', and that pair is appended to its map, which is
-%% the last element of the tuple: the map's count grows by one, and the key and the parts follow.
-encode(Value, few) ->
-    quorate_chain_store:encode(Value);
-encode({Tag, Format, Fields}, Requests) ->
-    %% The bytes before the map. An empty map takes 5 bytes: its tag and its count.
-    HeadSize = byte_size(quorate_chain_store:encode({Tag, Format, #{}})) - 5,
-    <<Head:HeadSize/binary, ?MAP_EXT, Count:32, Pairs/binary>> =
-        quorate_chain_store:encode({Tag, Format, maps:remove(requests, Fields)}),
-    <<131, Key/binary>> = quorate_chain_store:encode(requests),
-    [{head, <<Head:HeadSize/binary, ?MAP_EXT, (Count + 1):32>>}, {fields, Pairs}, {key, Key}
-     | Requests].
-
 %% Publishes the number of items in the outbox for the dashboard, and marks failed jobs. The counts
 %% are checked, since an isolated server can store anything there.
 count_work(#storage{id = Id, epoch = Epoch, waiting = Before, job_mark = Mark} = Storage) ->
@@ -205,9 +198,7 @@ outbox_counts(#{}) ->
 mark_long_ids(#storage{id = Id, has_long_ids = false} = Storage) ->
     case timers(Storage) of
         #{'$outbox' := {_, Counts, _}} when Counts =:= #{} ->
-            Answer = quorate_client:repeatable(quorate, change_sandbox,
-                                               [Id, #{long_request_ids => true}], ?MARK_MS),
-            Storage#storage{has_long_ids = Answer =:= ok};
+            Storage#storage{has_long_ids = add_option(long_request_ids, Id)};
         #{} ->
             Storage
     end;
@@ -288,10 +279,25 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
                  #{} -> Given#{state => quorate_chain_store:encode(Value), timers => Timers}
              end,
     case quorate_chain_store:put(Change, Chain) of
-        {ok, Next} -> mark_and_flush(Timers, Until, Storage#storage{chain = Next, change = #{}});
+        {ok, Next} ->
+            mark_and_flush(Timers, Until, lengthen(Storage#storage{chain = Next, change = #{}}));
         {error, {badarg, state}} -> {refused, {limit, size}};
         {error, {badarg, Reason}} -> {refused, Reason}
     end.
+
+%% Avoids the compaction of a large value by a long chain, if all workers can read that. The option
+%% `job_states' keeps those of 0.6.0 away afterwards. After a refusal the chain is compacted, so the
+%% next attempt comes many writes later.
+lengthen(#storage{id = Id, chain = Chain, has_job_states = HasOption} = Storage) ->
+    case quorate_chain_store:is_too_short(Chain) andalso quorate_node_table:has_long_chains()
+        andalso (HasOption orelse add_option(job_states, Id)) of
+        true -> Storage#storage{chain = quorate_chain_store:lengthen(Chain), has_job_states = true};
+        false -> Storage
+    end.
+
+%% For an option without which the write can proceed.
+add_option(Option, Id) ->
+    quorate_client:repeatable(quorate, change_sandbox, [Id, #{Option => true}], ?MARK_MS) =:= ok.
 
 %% A failed job is written only after its job mark is set. If that fails, the members may still
 %% apply the mark later. So the result is `unknown': the server restarts, and reads its options

@@ -8,8 +8,8 @@
 
 all() ->
     [patches, small_changes_are_small_patches, kept_versions_are_right, older_versions_are_sparser,
-     limits, a_wiped_state_is_kept, later_formats, request_ids_in_parts,
-     a_request_id_is_a_small_patch, fillers_displace_no_state].
+     limits, a_wiped_state_is_kept, later_formats, values_of_a_server,
+     a_request_id_is_a_small_patch, long_chains, fillers_displace_no_state].
 
 init_per_testcase(_, Config) ->
     _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
@@ -77,21 +77,88 @@ kept_versions_are_right(_) ->
         Limits <- [none, #{max_age => infinity}, #{max_age => 100000, max_size => 1000000}]],
     ok.
 
-%% Ids arrive, get their replies, and expire in another order, while the state in each kept version
-%% decodes to the ids of its time.
-request_ids_in_parts(_) ->
-    [lists:foldl(fun(Seq, {Before, All, Written}) ->
-         Requests = change_requests(rand:uniform(200), Seq, Before),
-         {History, Stored} = write(Seq, Seq, requests_state(Requests), Written),
-         Versions = All#{{1, Seq} => quorate_server_requests:stored(Requests)},
-         [?assert(map_get(Version, Versions) =:= quorate_etf:decode(State))
+%% The state, the request ids and the outbox of a server change at random. Some writes are refused,
+%% some get wrong hints, and now and then the next owner begins with the stored value. Each kept
+%% version decodes to the value of its time.
+values_of_a_server(_) ->
+    [lists:foldl(fun(Seq, {Before, All}) ->
+         Changed = lists:foldl(fun(_, Server) -> change_server(rand:uniform(100), Seq, Server) end,
+                               Before, lists:seq(1, rand:uniform(3))),
+         {Value, #{written := {History, Stored}} = Saved} = save(Seq, Changed),
+         Versions = All#{{1, Seq} => Value},
+         ?assert(Value =:= value_at(1, History)),
+         [?assert(map_get(Version, Versions) =:= value_at(Place, Each))
           || Seq rem 97 =:= 0, Each <- [History, open(Stored, Limits)],
              {Place, #{version := Version}} <- lists:enumerate(quorate_history:heads(Each)),
-             Place rem 10 =:= 1, {State, _} <- [quorate_history:content(Place, Each)]],
-         {Requests, Versions, {History, Stored}}
-     end, {quorate_server_requests:new(none), #{}, new(Limits)}, lists:seq(1, 1500))
+             Place rem 20 =:= 1],
+         {case rand:uniform(150) of
+              1 -> wake(open(Stored, Limits), Stored);
+              Dice when Dice < 10 -> Before;
+              Dice when Dice < 20 -> Changed#{encoding := map_get(encoding, Saved)};
+              _ -> Saved
+          end, Versions}
+     end, {server(#{}, new(Limits)), #{}}, lists:seq(1, 500))
      || Limits <- [none, #{max_age => infinity}]],
     ok.
+
+server(Fields, {History, Stored}) ->
+    #{fields => maps:without([requests, outbox], Fields), encoding => quorate_server_encoding:new(),
+      requests => quorate_server_requests:new(maps:get(requests, Fields, none)),
+      outbox => maps:get(outbox, Fields, quorate_outbox:new({1, 0}, none)),
+      written => {quorate_history:lengthen(History), Stored}}.
+
+wake(History, Stored) ->
+    {quorate_server, 1, Fields} = value_at(1, History),
+    server(Fields, {History, Stored}).
+
+value_at(Place, History) -> quorate_etf:decode(element(1, quorate_history:content(Place, History))).
+
+save(Seq, #{fields := Fields, outbox := Outbox, requests := Requests} = Server) ->
+    All = Fields#{outbox => Outbox, requests => quorate_server_requests:stored(Requests)},
+    Value = {quorate_server, 1, maps:filter(fun(_, Field) -> Field =/= none end, All)},
+    Hints = quorate_server_requests:changed(Requests),
+    {Bytes, Encoding} = quorate_server_encoding:encode(Value, Hints, map_get(encoding, Server)),
+    {Value, Server#{encoding := Encoding, requests := quorate_server_requests:saved(Requests),
+                    written := write(Seq, Seq, Bytes, map_get(written, Server))}}.
+
+change_server(1, _, Server) ->
+    Fields = pick([#{}, #{vsn => 1, state => small}, #{vsn => 2, state => rand:bytes(70000)},
+                   #{vsn => 2, state => [], later => lists:seq(1, 1000)}]),
+    Server#{fields := Fields};
+change_server(Dice, _, #{fields := #{state := <<_/binary>> = State} = Fields} = Server)
+  when Dice < 10 ->
+    Server#{fields := Fields#{state := edit(State)}};
+change_server(Dice, Seq, #{requests := Requests} = Server) when Dice < 40 ->
+    Server#{requests := change_requests(rand:uniform(200), Seq, Requests)};
+change_server(Dice, Seq, #{outbox := Before, encoding := Encoding} = Server) ->
+    %% Keys that are equal for `==' are different keys.
+    Name = pick([Seq, float(Seq), rand:uniform(Seq), integer_to_binary(Seq)]),
+    Key = {job, case Dice rem 4 of 0 -> rand:uniform(40); _ -> 1 end},
+    Outbox = case {rand:uniform(100), quorate_outbox:find(Key, Before)} of
+                 {1, _} -> quorate_outbox:remove(Key, Before);
+                 {2, _} -> Before#{senders := maps:from_keys(lists:seq(1, rand:uniform(900)), 1)};
+                 {_, none} -> quorate_outbox:put(Key, #{steps => #{}, messages => []}, Before);
+                 {Change, Item} -> quorate_outbox:put(Key, change_item(Change, Name, Item), Before)
+             end,
+    {Size, Measured} =
+        quorate_server_encoding:measure(Outbox, pick([[Key, Name], [Key], [Name, 1]]), Encoding),
+    Exact = erlang:external_size(map_get(work, Outbox)),
+    ?assert(abs(Size - Exact) =< 10 + Exact div 10),
+    Server#{outbox := Outbox, encoding := pick([Measured, Measured, Encoding])}.
+
+change_item(Dice, Name, #{steps := Steps} = Item) when Dice < 50 ->
+    Item#{steps := Steps#{Name => rand:bytes(rand:uniform(1000))}};
+change_item(Dice, Name, #{steps := Steps} = Item) when Dice < 55 ->
+    Item#{steps := maps:remove(Name, Steps)};
+change_item(Dice, _, #{messages := Messages} = Item) when Dice < 85 ->
+    Item#{messages := Messages ++ [pick([same, rand:bytes(rand:uniform(1000))])]};
+change_item(Dice, _, #{messages := Messages} = Item) when Dice < 90 ->
+    Item#{messages := pick([lists:reverse(Messages), lists:sublist(Messages, 5),
+                            lists:nthtail(min(2, length(Messages)), Messages)])};
+change_item(_, Name, Item) ->
+    Item#{other => pick([Name, [], [1 | improper], lists:seq(1, 1000), #{1 => <<0:20000>>}])}.
+
+pick(List) -> lists:nth(rand:uniform(length(List)), List).
 
 change_requests(1, _, Requests) ->
     quorate_server_requests:forget_replies(Requests);
@@ -109,23 +176,49 @@ change_requests(Dice, Seq, Requests) when Dice < 50 ->
 change_requests(Dice, Seq, Requests) ->
     Outcome = case Dice of 50 -> {ok, rand:bytes(9000)}; _ when Dice < 100 -> none;
                            _ -> {ok, rand:bytes(Dice)} end,
-    quorate_server_requests:put({-Seq, 100 * (Seq + rand:uniform(50))},
-                                element(1 + Seq rem 2, {short, long}), 0, Outcome, Requests).
-
-requests_state(Requests) ->
-    case quorate_server_requests:parts(Requests) of
-        few -> term_to_binary(quorate_server_requests:stored(Requests));
-        Parts -> [{version, <<131>>} | Parts]
+    Id = pick([-Seq, -Seq, -float(Seq)]),
+    case quorate_server_requests:stored(Requests) of
+        {_, #{Id := _}} -> Requests;
+        _ -> add_request(Id, Seq, Outcome, Requests)
     end.
+
+add_request(Id, Seq, Outcome, Requests) ->
+    quorate_server_requests:put({Id, 100 * (Seq + rand:uniform(50))},
+                                element(1 + Seq rem 2, {short, long}), 0, Outcome, Requests).
 
 %% Of 5,000 ids one expires, and one is new.
 a_request_id_is_a_small_patch(_) ->
     Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, short, N, {ok, N}, R) end,
     Before = lists:foldl(Put, quorate_server_requests:new(none), lists:seq(1, 5000)),
     After = Put(5002, quorate_server_requests:expire(5002, #{keep_request_ids => 5000}, Before)),
-    [Base, New] = [requests_state(Each) || Each <- [Before, After]],
-    ?assertMatch(Changed when length(Changed) =:= 3, New -- Base),
+    Encode = fun(Requests, Encoding) ->
+        Value = {quorate_server, 1, #{requests => quorate_server_requests:stored(Requests)}},
+        quorate_server_encoding:encode(Value, [], Encoding)
+    end,
+    {[Base, New], _} = lists:mapfoldl(Encode, quorate_server_encoding:new(), [Before, After]),
     ?assertMatch({ok, Patch} when byte_size(Patch) < 200, quorate_patch:diff(Base, New)).
+
+%% A chain of 1 MB has 128 appended records, or 500 if it is long. Its reader joins its pieces
+%% several times.
+long_chains(_) ->
+    Limits = #{max_age => infinity},
+    Write = fun(Seq, {State, All, {History, Stored}}) ->
+        Next = edit(State),
+        {Next, All#{{1, Seq} => erlang:crc32(Next)}, write(Seq, Seq, Next, {History, Stored})}
+    end,
+    {State, All, {Short, Stored}} =
+        lists:foldl(Write, {rand:bytes(1000000), #{}, new(Limits)}, lists:seq(1, 128)),
+    ?assertNot(quorate_history:is_too_short(Short)),
+    ?assert(quorate_history:is_too_short(quorate_history:add({{1, 129}, 0}, {State, <<>>}, <<>>,
+                                                             Short))),
+    {_, Versions, {_, Long}} =
+        lists:foldl(Write, {State, All, {quorate_history:lengthen(Short), Stored}},
+                    lists:seq(129, 450)),
+    History = open(Long, Limits),
+    ?assertEqual(450, length(quorate_history:heads(History))),
+    [?assertEqual(map_get({1, 451 - Place}, Versions),
+                  erlang:crc32(element(1, quorate_history:content(Place, History))))
+     || Place <- [1, 2, 450]].
 
 check(History, Newest, Versions) ->
     [#{version := {1, Newest}} | Older] = Heads = quorate_history:heads(History),

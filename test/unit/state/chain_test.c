@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
+#include "base/rng.h"
 #include "lib/test.h"
 #include "state/chain.h"
 
@@ -26,7 +27,7 @@ static void put(struct buf *out, enum chain_kind kind, uint64_t seq,
 
 static void begin(struct buf *out)
 {
-    buf_init(out, 1 << 16);
+    buf_init(out, 1 << 22);
     buf_put_bytes(out, TEXT("\310QH\1"));
 }
 
@@ -62,6 +63,76 @@ static void patches_apply_in_both_directions(void **state)
             bytes_equal(single.records[0].body, bytes_of_string(contents[i])));
         buf_close(&bytes);
     }
+    buf_close(&value);
+}
+
+/* Appends an operation that copies a range, and its effect. */
+static void put_copy(struct bytes base, uint32_t offset, uint32_t end,
+                     struct buf *patch, struct buf *result)
+{
+    if (end > offset) {
+        buf_put_u32(patch, end - offset);
+        buf_put_u32(patch, offset);
+        buf_put(result, base.data + offset, end - offset);
+    }
+}
+
+/* Each patch cuts the content twice, swaps its ends, and inserts a number. So
+ * the pieces are joined many times. The last byte of each content is a timer.
+ */
+static void thousands_of_patches_apply(void **state)
+{
+    static struct chain bare;
+    struct buf contents[2];
+    struct buf value;
+    struct buf other;
+    struct rng rng;
+
+    (void)state;
+    rng_init(&rng, 1);
+    buf_init(&contents[0], 1 << 20);
+    buf_init(&contents[1], 1 << 20);
+    buf_init(&other, 1 << 22);
+    begin(&value);
+    buf_put_bytes(&contents[1], TEXT("hello"));
+    put(&value, CHAIN_WHOLE, 1, 5, TEXT("hello"));
+    for (uint32_t seq = 2; seq <= 3000; seq++) {
+        struct bytes base = buf_bytes(&contents[(seq - 1) % 2]);
+        struct buf *next = &contents[seq % 2];
+        uint32_t second = (uint32_t)rng_below(&rng, base.size);
+        uint32_t first = (uint32_t)rng_below(&rng, second + 1);
+
+        buf_clear(&other);
+        buf_clear(next);
+        put_copy(base, second, (uint32_t)base.size, &other, next);
+        put_copy(base, first, second, &other, next);
+        buf_put_bytes(&other, TEXT(INSERT("\4")));
+        buf_put_u32(&other, seq);
+        buf_put_u32(next, seq);
+        put_copy(base, 0, first, &other, next);
+        put(&value, CHAIN_FROM_PREVIOUS, seq, (uint32_t)next->size,
+            buf_bytes(&other));
+    }
+    assert_ok(chain_read(buf_bytes(&value), &chain));
+    buf_clear(&other);
+    assert_ok(chain_extract(&chain, chain.count - 1, &other));
+    assert_memory_equal(other.data + other.size - contents[0].size,
+                        contents[0].data, contents[0].size);
+
+    for (uint32_t i = 0; i < chain.count; i++) {
+        chain.records[i].state_size--;
+        chain.records[i].timers_size = 1;
+    }
+    buf_clear(&other);
+    assert_ok(chain_without_timers(&chain, &other));
+    assert_ok(chain_read(buf_bytes(&other), &bare));
+    buf_clear(&value);
+    assert_ok(chain_extract(&bare, bare.count - 1, &value));
+    assert_memory_equal(value.data + value.size - (contents[0].size - 1),
+                        contents[0].data, contents[0].size - 1);
+    buf_close(&contents[0]);
+    buf_close(&contents[1]);
+    buf_close(&other);
     buf_close(&value);
 }
 
@@ -195,6 +266,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(patches_apply_in_both_directions),
+        cmocka_unit_test(thousands_of_patches_apply),
         cmocka_unit_test(records_are_found),
         cmocka_unit_test(states_stay_without_their_timers),
         cmocka_unit_test(bad_patches_are_corrupt),

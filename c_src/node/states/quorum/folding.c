@@ -36,6 +36,7 @@ static void free_fold(struct fold *fold)
 {
     blob_release(fold->value);
     blob_release(fold->folded.single);
+    chain_close(&fold->chain);
     mem_free(fold);
 }
 
@@ -153,8 +154,10 @@ static bool is_full(const struct states *states)
     size_t size = 0;
 
     LIST_FOREACH (link, &states->folds) {
-        size += sizeof(struct fold) +
-                blob_bytes(LIST_ENTRY(link, struct fold, link)->value).size;
+        const struct fold *fold = LIST_ENTRY(link, struct fold, link);
+
+        size += sizeof(*fold) + blob_bytes(fold->value).size +
+                fold->chain.capacity * sizeof(struct chain_record);
     }
     return size > STATE_OPERATION_BYTES_MAX;
 }

@@ -15,7 +15,6 @@
 #include "api/results.h"
 #include "api/stored.h"
 #include "base/err.h"
-#include "base/mem.h"
 #include "etf/build.h"
 #include "node/states/quorum/quorum.h"
 #include "node/states/shared/data.h"
@@ -48,21 +47,20 @@ static void answer_history(struct node *node, struct request *request,
                            const struct state_completion *done)
 {
     struct buf *result = result_begin(node);
-    struct chain *chain = NULL;
+    struct chain chain = {0};
     int rv = done->rv;
 
     if (rv == 0 && chain_is(done->value)) {
-        chain = mem_alloc(sizeof(*chain));
-        rv = chain == NULL ? ERR_NOMEM : chain_read(done->value, chain);
+        rv = chain_read(done->value, &chain);
     }
     if (rv != 0) {
         results_put_error_code(result, rv);
-    } else if (chain == NULL) {
+    } else if (chain.count == 0) {
         etf_put_nil(term_tagged(result, "ok"));
     } else {
-        stored_put_history(term_tagged(result, "ok"), chain);
+        stored_put_history(term_tagged(result, "ok"), &chain);
     }
-    mem_free(chain);
+    chain_close(&chain);
     request_finish(node, request);
 }
 

@@ -12,7 +12,6 @@
  * That runs in the event loop here, so big chains are not folded. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "base/mem.h"
 #include "etf/reader.h"
 #include "node/states/quorum/quorum.h"
 #include "node/states/shared/data.h"
@@ -139,16 +138,15 @@ struct states_alarm states_read_alarm(const struct node *node,
 {
     struct states_alarm alarm = {.at_ms = STATES_ALARM_AT_ONCE,
                                  .has_outbox_work = true};
-    struct chain *chain;
+    struct chain chain = {0};
 
     if (!chain_is(value)) {
         return (struct states_alarm){.at_ms = 0};
     }
-    chain = mem_alloc(sizeof(*chain));
-    if (chain != NULL && chain_read(value, chain) == 0) {
-        alarm = read_chain(node, sandbox, chain);
+    if (chain_read(value, &chain) == 0) {
+        alarm = read_chain(node, sandbox, &chain);
     }
-    mem_free(chain);
+    chain_close(&chain);
     return alarm;
 }
 

@@ -125,7 +125,7 @@ static void a_renewal_is_of_its_run(void **state)
     assert_int_equal(agent_of(f)->load.value.figures[LOAD_CPU], 500);
 }
 
-static bool is_told_of_outboxes(struct fixture *f, struct remote *worker)
+static bool is_told(struct fixture *f, struct remote *worker, const char *text)
 {
     remote_forget(worker);
     f->node->workers->old_worker_due_ms = 0;
@@ -133,7 +133,7 @@ static bool is_told_of_outboxes(struct fixture *f, struct remote *worker)
                 "#{incarnation => \"%s\", clock => %llu}", WORKER_RUN,
                 (unsigned long long)worker_of(f)->renewed_clock + 1);
     await(f, remote_heard(worker, "renewed") != NULL);
-    return strstr(remote_heard(worker, "renewed"), "outboxes=>true") != NULL;
+    return strstr(remote_heard(worker, "renewed"), text) != NULL;
 }
 
 static void outboxes_need_a_grown_cluster_of_new_workers(void **state)
@@ -142,16 +142,18 @@ static void outboxes_need_a_grown_cluster_of_new_workers(void **state)
     struct remote *worker = fixture_connect(f, 0, NAME, 0);
 
     fixture_keep_leases(f);
-    await(f, f->node->machine.version >= COMMAND_VERSION_6);
+    await(f, f->node->machine.version >= COMMAND_VERSION_7);
     worker_attach(worker, WORKER_RUN, 1000, "[]",
                   ", chains => true, periodic_timers => true, "
-                  "job_options => true");
+                  "job_options => true, job_states => true");
     await(f, remote_heard(worker, "attached") != NULL);
-    assert_false(is_told_of_outboxes(f, worker));
+    assert_false(is_told(f, worker, "outboxes=>true"));
     f->node->machine.outgoing.has_grown = true;
-    assert_true(is_told_of_outboxes(f, worker));
+    assert_true(is_told(f, worker, "outboxes=>true"));
+    assert_true(is_told(f, worker, "long_chains=>true"));
     (void)fixture_worker(f, 1, "old@127.0.0.1", "[]");
-    assert_false(is_told_of_outboxes(f, worker));
+    assert_false(is_told(f, worker, "long_chains=>true"));
+    assert_false(is_told(f, worker, "outboxes=>true"));
 }
 
 /* The answer to the first attach has crossed the second attach. */

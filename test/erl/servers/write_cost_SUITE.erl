@@ -1,0 +1,194 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% A write costs what it changes, whatever else its server has stored. Each case makes the same
+%% writes beside 20 KB and beside STEPS (1,000) KB, and counts the server's reductions and the bytes
+%% that it sends. They are enough to include a compaction. The CPU time is only printed, in a line
+%% that begins with `bench:'.
+-module(write_cost_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(FEW, 20).
+-define(BYTES_MAX, 5000).
+%% Of the 1,000 that an outbox takes.
+-define(ITEMS_MAX, 900).
+
+suite() -> [{timetrap, {minutes, 5}}].
+
+all() ->
+    [a_step_beside_steps, a_step_beside_a_state, a_step_beside_failed_jobs, a_write_beside_steps,
+     a_write_beside_messages, a_write_beside_signals, an_id_beside_long_ids, with_a_history].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(write_cost),
+    [Port] = quorate_ct:free_ports(1),
+    [Member] = Members = quorate_ct:members(Context, ["q"], ct_metrics:listen(Port)),
+    Node = quorate_ct:worker(Context, "w", Members, #{}),
+    _ = quorate_ct:await_worker(Node, Member, Node),
+    true = quorate_ct:await(long_chains, fun() ->
+        quorate_ct:call(Node, quorate_node_table, has_long_chains, [])
+    end),
+    ok = quorate_ct:call(Node, logger, set_primary_config, [level, critical]),
+    [{context, Context}, {node, Node}, {http, Port},
+     {os_pids, [Pid || #{os_pid := Pid} <- [Node, Member]]} | Config].
+
+end_per_suite(Config) -> ct_cluster:stop(Config).
+
+a_step_beside_steps(Config) -> compare(?FUNCTION_NAME, fun steps/2, step, Config).
+
+a_step_beside_a_state(Config) ->
+    compare(?FUNCTION_NAME, fun(Key, KB) -> call(Key, {put, rand:bytes(1000 * KB)}) end, step,
+            Config).
+
+a_step_beside_failed_jobs(Config) ->
+    Options = #{on_failure => keep, max_attempts => 1},
+    Fill = fun(Key, KB) ->
+        Count = add(Key, KB, fun(N, Bytes) -> {job, N, {?MODULE, fail, [Bytes]}, Options} end),
+        true = quorate_ct:await(failed, fun() ->
+            {ok, [#{message := Counts}]} = quorate:timers(id(Key)),
+            maps:get(failed, Counts, 0) =:= Count
+        end)
+    end,
+    compare(?FUNCTION_NAME, Fill, step, Config).
+
+a_write_beside_steps(Config) -> compare(?FUNCTION_NAME, fun steps/2, write, Config).
+
+a_write_beside_messages(Config) ->
+    Send = fun(Key) -> fun(_, Bytes) -> {send, {?MODULE, <<Key/binary, "-stuck">>}, Bytes} end end,
+    compare(?FUNCTION_NAME, fun(Key, KB) -> add(Key, KB, Send(Key)) end, write, Config).
+
+a_write_beside_signals(Config) ->
+    Fill = fun(Key, KB) ->
+        _ = run(Key),
+        add(Key, KB, fun(N, Bytes) -> {signal, j, N, Bytes} end)
+    end,
+    compare(?FUNCTION_NAME, Fill, write, Config).
+
+%% The ids of the measured writes expire while they run. After a pause a call may get `expired'.
+an_id_beside_long_ids(Config) ->
+    Fill = fun(Key, KB) ->
+        [call(Key, {echo, rand:bytes(780)}, #{request_id => N, keep_for => 3600000})
+         || N <- lists:seq(1, KB)]
+    end,
+    compare(?FUNCTION_NAME, Fill, id, Config).
+
+%% Both the member and the next owner fold the long chain.
+with_a_history(Config) ->
+    Count = kilobytes(),
+    Fill = fun(Key, KB) ->
+        call(Key, {put, first}),
+        ok = quorate:change_sandbox(id(Key), #{history => true}),
+        steps(Key, KB)
+    end,
+    Key = compare(?FUNCTION_NAME, Fill, step, Config),
+    quorate_ct:on(?config(node, Config), fun() ->
+        {ok, Versions} = quorate:state_history(id(Key)),
+        {ok, Stored, #{job_states := true}} = quorate_chain_store:read(id(Key), 0, 60000),
+        History = quorate_history:open(Stored, #{max_age => infinity}, 0),
+        ?assertEqual(length(Versions), length(quorate_history:heads(History))),
+        [begin
+             {ok, Value, _} = quorate:state_at(id(Key), Version),
+             {Bytes, _} = quorate_history:content(Place, History),
+             ?assert(Value =:= quorate_etf:decode(Bytes))
+         end || {Place, #{version := Version}} <- lists:enumerate(Versions),
+                Place < 3 orelse Place rem (Count div 10) =:= 0],
+        exit(call(Key, pid), kill),
+        call(Key, {count, 0}, #{idempotent => true}),
+        {ok, {_, _, #{outbox := Outbox}}, _} = quorate:recover_state(id(Key)),
+        #{steps := Steps} = quorate_outbox:find({job, quorate_untrusted:key(j)}, Outbox),
+        ?assert(Steps =:= maps:from_list([{quorate_untrusted:key(N),
+                                           quorate_untrusted:encode(result(N))}
+                                          || N <- lists:seq(1, Count)]))
+    end).
+
+%% Returns the key of the large server.
+compare(Case, Fill, Kind, Config) ->
+    Large = kilobytes(),
+    [{_, Few}, {Key, Many}] =
+        [begin
+             Each = <<(atom_to_binary(Case))/binary, (integer_to_binary(KB))/binary>>,
+             {Each, quorate_ct:on(?config(node, Config), fun() ->
+                 _ = Fill(Each, KB),
+                 measure(operation(Kind, Each), KB div 2 + 200, Each, Config)
+             end)}
+         end || KB <- [?FEW, Large]],
+    ct:pal("bench: ~s, ~b KB: ~w; ~b KB: ~w; CPU ~.2f times",
+           [Case, ?FEW, Few, Large, Many, map_get(cpu_us, Many) / map_get(cpu_us, Few)]),
+    ?assert(map_get(reductions, Many) =< 2 * map_get(reductions, Few)),
+    ?assert(map_get(bytes, Many) =< ?BYTES_MAX),
+    Key.
+
+measure(Operation, Count, Key, Config) ->
+    Pid = call(Key, pid),
+    Read = fun() ->
+        #{reductions => element(2, process_info(Pid, reductions)),
+          cpu_us => 1000 * ct_os:cpu_ms(?config(os_pids, Config)),
+          bytes => ct_metrics:metric("quorate_state_appended_bytes_total ", Config)
+                       + ct_metrics:metric("quorate_state_compacted_bytes_total ", Config)}
+    end,
+    Operation(1, 2),
+    Before = Read(),
+    Operation(3, Count + 2),
+    maps:map(fun(What, After) -> round((After - map_get(What, Before)) / Count) end, Read()).
+
+operation(write, Key) ->
+    fun(From, To) -> [call(Key, {count, N}) || N <- lists:seq(From, To)] end;
+operation(id, Key) ->
+    fun(From, To) ->
+        [quorate_server:call({?MODULE, Key}, {count, N}, #{request_id => -N, timeout => 60000})
+         || N <- lists:seq(From, To)]
+    end;
+%% In a second job, since a job has at most 10,000 steps. The outbox takes 16 MiB of both.
+operation(step, Key) ->
+    call(Key, [ct_job:job(second, [])]),
+    {Run, _} = ct_job:next(second),
+    fun(From, To) -> steps(Run, From, To) end.
+
+%% Filling a server
+
+kilobytes() -> list_to_integer(os:getenv("STEPS", "1000")).
+
+run(Key) ->
+    call(Key, [ct_job:job(j, [])]),
+    element(1, ct_job:next(j)).
+
+steps(Key, KB) -> steps(run(Key), 1, KB).
+
+steps(Run, From, To) ->
+    ok = ct_job:do(Run, fun() ->
+        lists:foreach(fun(N) -> quorate_server:step(N, fun() -> result(N) end) end,
+                      lists:seq(From, To))
+    end).
+
+result(N) -> element(1, rand:bytes_s(1000, rand:seed_s(exsss, N))).
+
+add(Key, KB, Action) ->
+    Count = min(KB div 4, ?ITEMS_MAX),
+    call(Key, [Action(N, rand:bytes(1000 * KB div Count)) || N <- lists:seq(1, Count)]),
+    Count.
+
+id(Key) -> quorate_server:id({?MODULE, Key}).
+
+call(Key, Request) -> call(Key, Request, #{}).
+
+call(Key, Request, Options) ->
+    {ok, Reply} = quorate_server:call({?MODULE, Key}, Request, Options#{timeout => 60000}),
+    Reply.
+
+%% The server
+
+options() -> #{keep_request_ids => 200}.
+
+init(_) -> {ok, {0, none}}.
+
+handle_call({count, N}, _, {_, Data}) -> {reply, ok, {N, Data}};
+handle_call({put, Data}, _, {N, _}) -> {reply, ok, {N, Data}};
+handle_call({echo, Reply}, _, State) -> {reply, Reply, State};
+handle_call(pid, _, State) -> {reply, self(), State};
+handle_call(Actions, _, State) -> {reply, ok, State, Actions}.
+
+handle_cast(_, _) -> receive after infinity -> ok end.
+
+handle_async(_, _, State) -> {noreply, State}.
+
+fail(_) -> exit(failed).
