@@ -19,6 +19,8 @@
 -type config() :: #{dir := file:filename_all(), size := pos_integer()} | off.
 -type type() :: open | close | gap | lease | starting | running | ended | fenced | gone | live.
 
+-compile({inline, [at/2]}).
+
 -define(VERSION, 3).
 -define(WORKER, 2).
 -define(PARTS, 4).
@@ -86,7 +88,7 @@ encode(Type, Clock, Fields) ->
 %% @doc Returns the CRC-32C (Castagnoli) of a binary.
 -spec crc32c(binary()) -> non_neg_integer().
 crc32c(Bytes) ->
-    crc32c(Bytes, 16#ffffffff, table()).
+    crc32c(Bytes, 16#ffffffff, tables()).
 
 -spec init(config()) -> {ok, #state{} | off}.
 init(off) ->
@@ -180,21 +182,30 @@ code(fenced) -> 12;
 code(taken_over) -> 13;
 code(_) -> 0.
 
-crc32c(<<Byte, Rest/binary>>, Crc, Table) ->
-    crc32c(Rest, (Crc bsr 8) bxor element(((Crc bxor Byte) band 16#ff) + 1, Table), Table);
+%% Slicing-by-4: each table is for a byte that one more byte follows.
+crc32c(<<Word:32/little, Rest/binary>>, Crc, {T0, T1, T2, T3} = Tables) ->
+    X = Crc bxor Word,
+    crc32c(Rest, at(X, T3) bxor at(X bsr 8, T2) bxor at(X bsr 16, T1) bxor at(X bsr 24, T0),
+           Tables);
+crc32c(<<Byte, Rest/binary>>, Crc, {T0, _, _, _} = Tables) ->
+    crc32c(Rest, (Crc bsr 8) bxor at(Crc bxor Byte, T0), Tables);
 crc32c(<<>>, Crc, _) ->
     Crc bxor 16#ffffffff.
 
+at(Bits, Table) -> element((Bits band 16#ff) + 1, Table).
+
 %% A persistent term, which is computed once and read without copying.
-table() ->
-    case persistent_term:get({?MODULE, crc32c}, undefined) of
+tables() ->
+    case persistent_term:get({?MODULE, tables}, undefined) of
         undefined ->
-            Table = list_to_tuple([entry(N, 8) || N <- lists:seq(0, 255)]),
-            ok = persistent_term:put({?MODULE, crc32c}, Table),
-            Table;
-        Table ->
-            Table
+            Tables = {table(8), table(16), table(24), table(32)},
+            ok = persistent_term:put({?MODULE, tables}, Tables),
+            Tables;
+        Tables ->
+            Tables
     end.
+
+table(Bits) -> list_to_tuple([entry(N, Bits) || N <- lists:seq(0, 255)]).
 
 entry(Crc, 0) -> Crc;
 entry(Crc, Bits) when Crc band 1 =:= 1 -> entry((Crc bsr 1) bxor 16#82f63b78, Bits - 1);

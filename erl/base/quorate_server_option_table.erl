@@ -189,9 +189,19 @@ find(Table, Name) ->
 -spec names(table()) -> [atom()].
 names(Table) -> [Name || {Name, #{meaning := _}} <- rows(Table)].
 
-%% @doc Returns a field of the rows that have it, by the names of their options.
+%% @doc Returns a field of the rows that have it, by the names of their options. Each start of
+%% a server needs several columns, so they are kept.
 -spec column(table(), Field :: atom()) -> #{atom() => term()}.
-column(Table, Field) -> maps:from_list([{Name, Value} || {Name, #{Field := Value}} <- rows(Table)]).
+column(Table, Field) ->
+    Key = {?MODULE, Table, Field},
+    case persistent_term:get(Key, none) of
+        none ->
+            Column = maps:from_list([{Name, Value} || {Name, #{Field := Value}} <- rows(Table)]),
+            ok = persistent_term:put(Key, Column),
+            Column;
+        Column ->
+            Column
+    end.
 
 -spec implied(table(), Name :: atom()) -> term().
 implied(Table, Name) -> map_get(implied, find(Table, Name)).

@@ -82,7 +82,7 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
 %% Usually linked already; linking again changes nothing.
 started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
     true = link(Pid),
-    ok = quorate_origin:pass_on(Id, Pid),
+    ok = pass_on_origin(Pid, State),
     Child = quorate_spec:adapt(State#state.child, Pid),
     Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
     State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
@@ -93,6 +93,13 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     {min_heap_size, Words} = erlang:system_info(min_heap_size),
     _ = process_flag(min_heap_size, Words),
     {noreply, watch(State1), hibernate}.
+
+%% A server takes these values itself.
+pass_on_origin(_, #state{child = #{start := {quorate_server, start_link, _}}, options = Options})
+  when not is_map_key(isolation, Options) ->
+    ok;
+pass_on_origin(Pid, #state{id = Id}) ->
+    quorate_origin:pass_on(Id, Pid).
 
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->

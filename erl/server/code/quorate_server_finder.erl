@@ -26,9 +26,9 @@ find(_, #{found := Module}, _) ->
     Module; % by the worker of an isolated server, which has read its policy
 find(Id, #{module := Stored} = Arguments, Hints) ->
     Name = name(Id, Arguments),
-    case [Module || Module <- lists:uniq([Stored | Hints]), has_name(Module, Name)] of
-        [Module | _] -> Module;
-        [] -> choose(Id, Stored, search(Name))
+    case lists:search(fun(Module) -> has_name(Module, Name) end, [Stored | Hints]) of
+        {value, Module} -> Module;
+        false -> choose(Id, Stored, search(Name))
     end.
 
 %% @doc As {@link find/2}, but a recent search that has missed the module is repeated at once. An

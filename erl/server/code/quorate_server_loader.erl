@@ -126,10 +126,13 @@ read_state(Module, Digest, #{vsn := Vsn} = Options, Server) ->
 %% Installs what was loaded, and has the sandbox's stored module and options follow the code. The
 %% server keeps the arguments that its sandbox is being changed to, so the next load changes the
 %% sandbox only if the code has changed again.
-adopt({Module, Code, Options, State, Store}, #server{id = Id} = Server) ->
-    ok = (quorate_host:worker()):follow(Id, Server#server.arguments, Module, Options),
-    Renamed = quorate_server_options:rename(Module, Server#server.arguments),
-    {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
+adopt({Module, Code, Options, State, Store}, #server{id = Id, arguments = Before} = Server) ->
+    Renamed = quorate_server_options:rename(Module, Before),
+    Arguments = quorate_server_options:arguments(Renamed, Options),
+    ok = case Arguments of
+             Before -> ok;
+             _ -> (quorate_host:worker()):follow(Id, Before, Module, Options)
+         end,
     ok = quorate_server_warnings:of_module(Module, Options),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
     _ = put(?IDENTITY, {Module, map_get(key, Arguments)}),

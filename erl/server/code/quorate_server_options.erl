@@ -6,7 +6,7 @@
 -module(quorate_server_options).
 
 -export([read/1, max_queue/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
--export([new_sandbox/2, name/2, check_for_cluster/1, with_defaults/2]).
+-export([new_sandbox/2, arguments/2, name/2, check_for_cluster/1, with_defaults/2]).
 
 -import(quorate_server_option_table, [find/2, column/2]).
 
@@ -43,15 +43,8 @@ check(Given) -> check(Given, column(server, default)).
 
 check(Given, Defaults) ->
     case quorate_input:options(Given) of
-        #{} = Map ->
-            case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(server, Key, Value)] of
-                [] -> {ok, maps:merge(Defaults, maps:filter(fun is_on/2, Map))};
-                [isolation | _] ->
-                    {error, {badarg, element(2, quorate_policy:parse(map_get(isolation, Map)))}};
-                [Key | _] -> {error, {badarg, wrong_option(Key)}}
-            end;
-        _ ->
-            {error, {badarg, options}}
+        #{} = Map -> add_options(maps:to_list(Map), Defaults);
+        _ -> {error, {badarg, options}}
     end.
 
 %% @doc Makes the cluster's simple checks of options in advance, and ignores the other options. Only
@@ -59,7 +52,7 @@ check(Given, Defaults) ->
 -spec check_for_cluster([{atom(), term()}]) -> ok | {error, {badarg, atom()}}.
 check_for_cluster(Given) ->
     case [Key || {Key, Value} <- maps:to_list(quorate_input:options(Given)),
-                 not is_valid(cluster, Key, Value)] of
+                 not is_valid(cluster, find(server, Key), Key, Value)] of
         [] -> ok;
         [Key | _] -> {error, {badarg, Key}}
     end.
@@ -116,11 +109,16 @@ key(Key) -> text(Key).
 -spec sandbox(#{module := module(), key := binary(), scope := binary(), _ => _}, options()) ->
           {quorate:spec(), map()}.
 sandbox(Address, Options) ->
-    Given = of_sandbox(Options),
-    Arguments = (maps:with([module, key, scope, former], Address))#{options => Given},
+    #{options := Given} = Arguments = arguments(Address, Options),
     {#{start => {quorate_server, start_link, [Arguments]}, restart => permanent,
        shutdown => 30000},
      Given#{checkpoint => manual}}.
+
+%% @doc Returns the arguments in that specification.
+-spec arguments(#{module := module(), key := binary(), scope := binary(), _ => _}, options()) ->
+          arguments().
+arguments(Address, Options) ->
+    (maps:with([module, key, scope, former], Address))#{options => of_sandbox(Options)}.
 
 %% @doc As {@link sandbox/2}, for a creation. A server whose callbacks show that it uses jobs or
 %% messages gets their options now, since adding them later takes 20 network trips. They are not in
@@ -200,9 +198,19 @@ with_timers(Module, Options) ->
         false -> Options
     end.
 
-is_on(Key, Value) -> maps:find(off, find(server, Key)) =/= {ok, Value}.
+add_options([], Options) ->
+    {ok, Options};
+add_options([{Key, Value} | Rest], Options) ->
+    Row = find(server, Key),
+    case {is_valid(server, Row, Key, Value), Row} of
+        {true, #{off := Value}} -> add_options(Rest, Options);
+        {true, _} -> add_options(Rest, Options#{Key => Value});
+        {false, _} -> {error, {badarg, wrong_option(Row, Key, Value)}}
+    end.
 
-of_sandbox(Options) -> maps:intersect(column(server, for), Options).
+of_sandbox(Options) ->
+    For = column(server, for),
+    maps:from_list([Pair || {Key, _} = Pair <- maps:to_list(Options), is_map_key(Key, For)]).
 
 module_name(Module) ->
     case is_loaded(Module) of
@@ -242,8 +250,8 @@ text(_) ->
     error.
 
 %% The server and the cluster each check their own options. Only the server refuses unknown ones.
-is_valid(Checker, Key, Value) ->
-    case {Checker, find(server, Key)} of
+is_valid(Checker, Row, Key, Value) ->
+    case {Checker, Row} of
         {_, none} -> Checker =:= cluster;
         {server, #{for := cluster}} -> true;
         {server, #{type := Type}} -> has_type(Type, Key, Value);
@@ -262,8 +270,6 @@ has_type(custom, sleep_after, Ms) ->
 has_type(custom, restarts, Limit) -> element(1, quorate_spec:restarts(#{restarts => Limit})) =:= ok;
 has_type(Type, _, Value) when Type =/= custom -> quorate_server_option_table:accepts(Type, Value).
 
-wrong_option(Key) ->
-    case find(server, Key) of
-        none -> {unknown_option, Key};
-        _ -> Key
-    end.
+wrong_option(none, Key, _) -> {unknown_option, Key};
+wrong_option(_, isolation, Policy) -> element(2, quorate_policy:parse(Policy));
+wrong_option(_, Key, _) -> Key.

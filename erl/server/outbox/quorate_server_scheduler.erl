@@ -97,7 +97,14 @@ join_batch(#server{attempts = Attempts} = Before) ->
 
 %% @doc Ends all attempts, and saves the outbox with the time at which the server has to wake.
 -spec stop(#server{}) -> #server{}.
-stop(#server{attempts = #attempts{running = Running}} = Before) ->
+stop(#server{batch = Batch} = Server) ->
+    case Batch =:= none andalso quorate_server_outbox:get(Server) =:= none
+        andalso not quorate_server_jobs:is_working(Server) of
+        true -> Server;
+        false -> stop_work(Server)
+    end.
+
+stop_work(#server{attempts = #attempts{running = Running}} = Before) ->
     lists:foreach(fun quorate_server_interrupt:await_projection/1,
                   [Pid || {Pid, {project, _}} <- maps:to_list(Running)]),
     Take = fun(Pid, S) ->
