@@ -6,7 +6,8 @@
  * for a node that dies now.
  *
  * Such a caller may next ask about the server, or put it to sleep. So those
- * calls wait for STARTED while the server is starting, for about a second. */
+ * calls wait for STARTED while the server is starting, for about a second.
+ * While no call waits for it, STARTED waits a moment to share an entry. */
 #include "api/results.h"
 #include "etf/term.h"
 #include "node/calls/internal.h"
@@ -54,8 +55,12 @@ static bool wants_process(const struct api_request *api)
 
 void starts_note(struct node *node, struct request *request)
 {
-    if (wants_process(&request->api)) {
-        list_append(list_of(node, request->api.id), &request->start_link);
+    if (!wants_process(&request->api)) {
+        return;
+    }
+    list_append(list_of(node, request->api.id), &request->start_link);
+    if (consensus_is_leader(node)) {
+        consensus_hurry(node); /* it may be too late for the early answer */
     }
 }
 
@@ -89,6 +94,7 @@ void requests_submitted(struct node *node, const struct command *command)
     const struct sandbox *sandbox;
     struct list *requests;
     struct list *next;
+    bool has_answered = false;
 
     if (command->type != COMMAND_STARTED) {
         return;
@@ -107,7 +113,11 @@ void requests_submitted(struct node *node, const struct command *command)
             wants_process(&request->api) &&
             bytes_equal(request->api.id, sandbox->id)) {
             answer(node, request, sandbox, command->report.pid);
+            has_answered = true;
         }
+    }
+    if (has_answered) {
+        consensus_let_wait(node);
     }
 }
 
@@ -135,6 +145,7 @@ bool starts_hold(struct node *node, struct request *request)
     }
     list_append(list_of(node, request->api.id), &request->start_link);
     list_append(&node->calls->held, &request->queue);
+    consensus_hurry(node);
     return true;
 }
 

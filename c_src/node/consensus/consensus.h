@@ -75,6 +75,13 @@ int consensus_propose(struct node *node, const struct command *command,
  * repeats it if it matters. */
 void consensus_submit(struct node *node, const struct command *command);
 
+/* Lets the command that the leader has just added wait some milliseconds, to
+ * share an entry with the next command, if such commands are frequent. */
+void consensus_let_wait(struct node *node);
+
+/* Tells the leader that a caller needs such a command now. */
+void consensus_hurry(struct node *node);
+
 /* Proposes the gathered commands. Returns the index whose application includes
  * all that this member has proposed. */
 uint64_t consensus_settle(struct node *node);

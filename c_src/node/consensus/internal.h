@@ -16,8 +16,10 @@
 enum {
     CONSENSUS_BATCH_SIZE_MAX = 512 * 1024, /* bytes of one proposed entry */
     CONSENSUS_ENTRIES_IN_FLIGHT = 2,       /* proposed, not committed */
-    CONSENSUS_TIMED_ENTRIES = 4,           /* more than can be in flight */
-    CONSENSUS_LATE_TURNS_MAX = 8,          /* see log.c, must_read_first() */
+    CONSENSUS_WAIT_MS = 10,                /* see consensus_let_wait() */
+    CONSENSUS_FREQUENT_MS = 25,   /* between such commands, or none waits */
+    CONSENSUS_TIMED_ENTRIES = 4,  /* more than can be in flight */
+    CONSENSUS_LATE_TURNS_MAX = 8, /* see log.c, must_read_first() */
 };
 
 /* A caller that waits for a proposed command to be applied. */
@@ -54,6 +56,10 @@ struct consensus {
 
     struct buf batch; /* commands to propose */
     uint32_t batch_count;
+    uint32_t waiting_count; /* of these, the commands that may wait */
+    uint64_t batch_due_ms;  /* when they stop waiting */
+    uint64_t frequent_until_ms;
+    bool is_hurried; /* until the next entry, or the leader is told */
     bool is_refused; /* Raft has refused a batch; the parts don't know yet */
     struct buf outgoing;         /* commands for the leader, another member */
     struct list batch_proposals; /* struct proposal */
@@ -100,6 +106,10 @@ int consensus_step(struct node *node, struct raft_event *event,
 /* --- propose.c ------------------------------------------------------------ */
 
 void consensus_propose_batch(struct node *node);
+/* Returns whether the batch has only commands that may still wait. */
+bool consensus_batch_waits(const struct node *node);
+/* Sends the leader what another member has gathered for it. */
+void consensus_send_outgoing(struct node *node);
 /* Tells the parts if Raft has refused a batch. No part may be on the stack. */
 void consensus_report_refusal(struct node *node);
 /* Proposes a batch from another member: 0 or ERR_MALFORMED. */

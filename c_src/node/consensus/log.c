@@ -274,11 +274,20 @@ void consensus_drain(struct node *node)
     }
 }
 
+/* Raft refuses proposals during a transfer of the leadership. */
+static void propose_waiting(struct node *node)
+{
+    if (consensus_batch_waits(node)) {
+        consensus_propose_batch(node);
+    }
+}
+
 int consensus_transfer(struct node *node, uint64_t member_id)
 {
     struct raft_event event = {.type = RAFT_HANDOVER, .successor = member_id};
     struct raft_effects effects;
 
+    propose_waiting(node);
     return consensus_step(node, &event, &effects);
 }
 
@@ -287,6 +296,7 @@ void consensus_step_down(struct node *node)
     struct raft_event event = {.type = RAFT_HANDOVER};
     struct raft_effects effects;
 
+    propose_waiting(node);
     /* Refused if a transfer is in progress, or there is no other voter. */
     (void)consensus_step(node, &event, &effects);
 }
@@ -346,19 +356,12 @@ void consensus_flush(struct node *node)
 
     start_reads(node);
     if (node->consensus->proposed_index <
-        committed + CONSENSUS_ENTRIES_IN_FLIGHT) {
+            committed + CONSENSUS_ENTRIES_IN_FLIGHT &&
+        !consensus_batch_waits(node)) {
         consensus_propose_batch(node);
     }
     consensus_report_refusal(node);
-    if (node->consensus->outgoing.size > 0 && !consensus_is_leader(node)) {
-        uint64_t leader = raft_leader(node->consensus->raft);
-
-        if (leader != 0 && buf_error(&node->consensus->outgoing) == 0) {
-            links_send_member(node, leader, "commands",
-                              buf_bytes(&node->consensus->outgoing));
-        }
-    }
-    buf_clear(&node->consensus->outgoing);
+    consensus_send_outgoing(node);
 }
 
 /* --- The part ------------------------------------------------------------- */
@@ -381,9 +384,22 @@ static int receive_commands(struct node *node, struct link *link,
     return consensus_submit_batch(node, batch);
 }
 
+static int receive_hurry(struct node *node, struct link *link,
+                         struct bytes content, struct blob *shared)
+{
+    (void)link;
+    (void)content;
+    (void)shared;
+    if (consensus_is_leader(node)) {
+        consensus_hurry(node);
+    }
+    return 0;
+}
+
 static const struct member_message messages[] = {
     {.kind = "raft", .is_binary = true, .receive = receive_raft},
     {.kind = "commands", .is_binary = true, .receive = receive_commands},
+    {.kind = "hurry", .is_binary = true, .receive = receive_hurry},
     {.kind = NULL},
 };
 

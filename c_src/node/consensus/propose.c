@@ -16,6 +16,8 @@ static void clear_batch(struct consensus *consensus)
 {
     buf_clear(&consensus->batch);
     consensus->batch_count = 0;
+    consensus->waiting_count = 0;
+    consensus->is_hurried = false;
 }
 
 /* Raft may refuse the batch, for example during a transfer of the leadership.
@@ -133,6 +135,61 @@ void consensus_submit(struct node *node, const struct command *command)
     if (consensus_propose(node, command, NULL, NULL) != 0) {
         node->counters.dropped_commands++;
     }
+}
+
+/* Members of earlier versions would not ask the leader to hurry. */
+static bool may_wait(const struct node *node)
+{
+    return node->machine.version >= COMMAND_VERSION_7;
+}
+
+void consensus_let_wait(struct node *node)
+{
+    struct consensus *consensus = node->consensus;
+    bool is_frequent = node->now_ms < consensus->frequent_until_ms;
+
+    consensus->frequent_until_ms = node->now_ms + CONSENSUS_FREQUENT_MS;
+    if (!is_frequent || !may_wait(node) || !consensus_is_leader(node) ||
+        consensus->waiting_count == consensus->batch_count) {
+        return;
+    }
+    if (consensus->waiting_count == 0) {
+        consensus->batch_due_ms = node->now_ms + CONSENSUS_WAIT_MS;
+    }
+    consensus->waiting_count++;
+}
+
+void consensus_hurry(struct node *node)
+{
+    node->consensus->is_hurried = may_wait(node);
+}
+
+bool consensus_batch_waits(const struct node *node)
+{
+    const struct consensus *consensus = node->consensus;
+
+    return consensus->waiting_count > 0 &&
+           consensus->waiting_count == consensus->batch_count &&
+           !consensus->is_hurried && node->now_ms < consensus->batch_due_ms;
+}
+
+void consensus_send_outgoing(struct node *node)
+{
+    struct consensus *consensus = node->consensus;
+    uint64_t leader = raft_leader(consensus->raft);
+
+    if (leader != 0 && !consensus_is_leader(node)) {
+        if (consensus->outgoing.size > 0 &&
+            buf_error(&consensus->outgoing) == 0) {
+            links_send_member(node, leader, "commands",
+                              buf_bytes(&consensus->outgoing));
+        }
+        if (consensus->is_hurried) {
+            links_send_member(node, leader, "hurry", bytes_of(NULL, 0));
+            consensus->is_hurried = false;
+        }
+    }
+    buf_clear(&consensus->outgoing);
 }
 
 int consensus_submit_batch(struct node *node, struct bytes batch)

@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Answers the questions of consensus.h from the engine's state. */
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "node/consensus/internal.h"
 
 #include <string.h>
 
 uint64_t consensus_deadline_ms(const struct node *node)
 {
-    return raft_deadline_ms(node->consensus->raft);
+    uint64_t due_ms = raft_deadline_ms(node->consensus->raft);
+
+    return consensus_batch_waits(node)
+               ? u64_min(due_ms, node->consensus->batch_due_ms)
+               : due_ms;
 }
 
 bool consensus_is_leader(const struct node *node)

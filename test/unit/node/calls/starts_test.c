@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The caller of a server doesn't wait until the log has its start. */
 #include "node/calls/internal.h"
+#include "node/consensus/internal.h"
 #include "node/shared/locals.h"
 #include "unit/node/fixture.h"
 
@@ -155,6 +156,86 @@ static void a_read_waits_for_the_start_but_not_for_ever(void **state)
                "status=>running");
 }
 
+/* Returns once STARTED waits at the leader, and for longer than any test. Any
+ * other command would take it along, so the cluster has to be complete. */
+static void given_waiting_start(const struct scene *scene)
+{
+    struct node *leader = node_of(scene, scene->leader);
+
+    await(scene->f, leader->machine.outgoing.has_grown &&
+                        leader->machine.directory.count == FIXTURE_MEMBERS);
+    leader->consensus->frequent_until_ms = UINT64_MAX;
+    (void)ensure_it(scene, scene->client, SERVER);
+    await(scene->f, has_waiters(scene));
+    report_start(scene);
+    await(scene->f, !has_waiters(scene));
+    leader->consensus->batch_due_ms = UINT64_MAX;
+    assert_true(consensus_batch_waits(leader));
+}
+
+static void a_rare_start_does_not_wait(void **state)
+{
+    struct scene scene = given_cluster(*state);
+
+    (void)ensure_it(&scene, scene.client, SERVER);
+    await(scene.f, has_waiters(&scene));
+    report_start(&scene);
+    await(scene.f, !has_waiters(&scene));
+    assert_false(consensus_batch_waits(node_of(&scene, scene.leader)));
+}
+
+static void the_start_waits_for_a_while(void **state)
+{
+    struct scene scene = given_cluster(*state);
+    struct node *leader = node_of(&scene, scene.leader);
+    uint64_t index;
+
+    given_waiting_start(&scene);
+    index = leader->consensus->proposed_index;
+    fixture_turn(scene.f);
+    assert_int_equal(leader->consensus->proposed_index, index);
+
+    leader->consensus->batch_due_ms = leader->now_ms + 1;
+    assert_true(consensus_deadline_ms(leader) <= leader->now_ms + 1);
+    await(scene.f, find(&scene, scene.third)->status == SANDBOX_RUNNING);
+}
+
+static void the_start_shares_the_next_entry(void **state)
+{
+    struct scene scene = given_cluster(*state);
+    const struct node *leader = node_of(&scene, scene.leader);
+    uint64_t index;
+
+    given_waiting_start(&scene);
+    index = leader->consensus->proposed_index;
+    (void)remote_ask(scene.client, "quorate", "create_sandbox",
+                     "[\"other\", {m, f, []}, " PATIENT "]");
+    await(scene.f, find(&scene, scene.leader)->status == SANDBOX_RUNNING);
+    assert_non_null(
+        registry_sandbox(&leader->machine.registry, bytes_of_string("other")));
+    assert_int_equal(leader->consensus->proposed_index, index + 1);
+}
+
+static void a_read_at_a_follower_ends_the_wait(void **state)
+{
+    struct scene scene = given_cluster(*state);
+
+    given_waiting_start(&scene);
+    assert_has(ask(scene.f, scene.client, "quorate", "sandbox",
+                   "[\"m/1\", #{timeout => 600000}]"),
+               "status=>running");
+}
+
+static void a_late_caller_ends_the_wait(void **state)
+{
+    struct scene scene = given_cluster(*state);
+
+    given_waiting_start(&scene);
+    assert_has(ask(scene.f, scene.client, "quorate", "wake",
+                   "[\"m/1\", #{timeout => 5000}]"),
+               "status=>running");
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -164,6 +245,11 @@ int main(void)
         TEST(the_leader_answers_before_the_commit),
         TEST(other_sandboxes_wait_for_the_log),
         TEST(a_read_waits_for_the_start_but_not_for_ever),
+        TEST(a_rare_start_does_not_wait),
+        TEST(the_start_waits_for_a_while),
+        TEST(the_start_shares_the_next_entry),
+        TEST(a_read_at_a_follower_ends_the_wait),
+        TEST(a_late_caller_ends_the_wait),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
