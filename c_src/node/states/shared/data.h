@@ -144,7 +144,7 @@ struct states {
     struct holder holder;
     struct transfer transfer;
     struct standby standby;
-    struct succession succession;
+    struct standby_succession succession;
     struct set_aside set_aside;
     uint64_t predecessor; /* readiness.c: the outdated member it waits for */
     bool is_awaiting;     /* readiness.c: its check has not passed yet */

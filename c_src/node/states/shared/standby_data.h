@@ -73,7 +73,7 @@ struct standby {
 /* --- takeover.c ----------------------------------------------------------- */
 
 /* The takeover that is open or due, as this member sees it. */
-struct succession {
+struct standby_succession {
     uint64_t from; /* 0, like `to`: none */
     uint64_t to;
     uint64_t number;   /* in the log; 0: not begun */

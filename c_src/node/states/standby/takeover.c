@@ -117,11 +117,11 @@ static uint64_t find_successor(const struct node *node, uint64_t from)
 /* Returns the takeover that is open in the log; else the one that is due for a
  * leaver without a vote, with the number 0. None begins while the leaver of a
  * cancelled takeover is still leaving. */
-static struct succession find_succession(const struct node *node)
+static struct standby_succession find_succession(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
     const struct takeover *open = &node->machine.takeover;
-    struct succession found = {
+    struct standby_succession found = {
         .from = open->from, .to = open->to, .number = open->number};
 
     if (node->machine.version < COMMAND_VERSION_5 ||
@@ -139,7 +139,7 @@ static struct succession find_succession(const struct node *node)
 
 static void propose(struct node *node, enum takeover_step step)
 {
-    struct succession *succession = &node->states->succession;
+    struct standby_succession *succession = &node->states->succession;
     const struct command command = {.type = COMMAND_TAKE_OVER,
                                     .epoch = succession->number,
                                     .takeover = {.from = succession->from,
@@ -178,7 +178,7 @@ static bool is_of_leaver(const struct node *node,
  * FINISH needs an exact copy, so the next tick repeats the transfer. */
 static void transferred(struct node *node, int rv)
 {
-    struct succession *succession = &node->states->succession;
+    struct standby_succession *succession = &node->states->succession;
 
     /* follow() stops the transfer when the succession changes. */
     ensure(succession->to == node->self->id);
@@ -197,7 +197,7 @@ static void transferred(struct node *node, int rv)
  * life. */
 static void succeed(struct node *node)
 {
-    struct succession *succession = &node->states->succession;
+    struct standby_succession *succession = &node->states->succession;
 
     ensure(!node->states->standby.is_copying);
     if (node->states->transfer.phase == TRANSFER_IDLE) {
@@ -222,8 +222,8 @@ static void succeed(struct node *node)
  * becomes the successor. */
 static void follow(struct node *node)
 {
-    struct succession *succession = &node->states->succession;
-    struct succession found = find_succession(node);
+    struct standby_succession *succession = &node->states->succession;
+    struct standby_succession found = find_succession(node);
 
     if (found.from == succession->from && found.to == succession->to &&
         found.number == succession->number) {
@@ -247,7 +247,7 @@ static void follow(struct node *node)
 /* Returns why the leader gives up a takeover, or 0. */
 static int find_failure(const struct node *node)
 {
-    const struct succession *succession = &node->states->succession;
+    const struct standby_succession *succession = &node->states->succession;
 
     if (!member_leaves(members_by_id(&node->members, succession->from)) ||
         !replica_sets_has_majority(node, &succession->to, 1)) {
@@ -258,7 +258,7 @@ static int find_failure(const struct node *node)
 
 void takeover_tick(struct node *node)
 {
-    struct succession *succession = &node->states->succession;
+    struct standby_succession *succession = &node->states->succession;
 
     if (!node->is_ready || node->machine.takeover.is_finishing) {
         return;
