@@ -189,9 +189,7 @@ start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
     _ = erlang:monitor(process, Sandbox),
     ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_fence:sandbox(State#state.fence, Leader, Sandbox),
-    Keys = [spec, options, state, state_lost, restore, restored_at, deployment, traceparent,
-            has_crashed],
-    ok = quorate_sandbox:start(Sandbox, maps:with(Keys, Order)),
+    ok = quorate_sandbox:start(Sandbox, Order),
     Sandbox.
 
 note_may_sleep(#{id := Id, may_sleep := true}, Table) ->

@@ -225,10 +225,15 @@ start_helper(Pids, #reap{helpers = Helpers, is_urgent = IsUrgent} = Reap) ->
     end.
 
 -spec examine([pid()], atomics:atomics_ref()) -> [seen()].
-examine(Pids, Position) ->
-    [{Pid, Leader, Parent}
-     || Pid <- Pids, Info <- [process_info(Pid, [group_leader, parent])],
-        atomics:add(Position, 1, 1) =:= ok, [{_, Leader}, {_, Parent}] <- [Info]].
+examine([], _) ->
+    [];
+examine([Pid | Rest], Position) ->
+    Info = process_info(Pid, [group_leader, parent]),
+    ok = atomics:add(Position, 1, 1),
+    case Info of
+        [{_, Leader}, {_, Parent}] -> [{Pid, Leader, Parent} | examine(Rest, Position)];
+        undefined -> examine(Rest, Position)
+    end.
 
 %% A killed process exits when it is scheduled, which busy processes of a higher priority may
 %% prevent. A process that is being examined is scheduled with the priority of the helper.
