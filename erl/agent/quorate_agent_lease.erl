@@ -15,7 +15,9 @@
 %% @doc Passes an event to the lease.
 -spec step(term(), #state{}) -> #state{}.
 step(Event, #state{lease = Lease} = State) ->
-    {Effects, Lease1} = quorate_lease:step(Event, quorate_os:clock(), Lease),
+    Now = quorate_os:clock(),
+    {Effects, Lease1} = quorate_lease:step(Event, Now, Lease),
+    ok = note_outage(lists:keymember(kill_all, 1, Effects), Now, State),
     ok = publish_cluster(quorate_lease:cluster(Lease), quorate_lease:cluster(Lease1)),
     State1 = lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects),
     arm(fence(note_budget(Event, State1))).
@@ -91,6 +93,15 @@ fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
             ok = publish_end(quorate_lease:until(Lease), left(Until), Lease),
             State#state{fenced_until = Now}
     end.
+
+%% If this node has hung, one of its jobs may have caused the end of the lease.
+note_outage(true, Now, #state{lease = Lease, table = Table}) ->
+    case quorate_node_table:is_limited() andalso quorate_lease:is_asking(Now, Lease) of
+        true -> quorate_outages:add(quorate_sandbox_table:running(Table));
+        false -> ok
+    end;
+note_outage(false, _, _) ->
+    ok.
 
 publish_cluster(Same, Same) -> ok;
 publish_cluster(undecided, 0) -> quorate_node_table:put_cluster(attaching);

@@ -36,6 +36,7 @@
 
 -export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
          member/1, home/1, holders/1, members/1, incarnation/1, cluster/1]).
+-export([is_asking/2]).
 
 -export_type([lease/0, event/0, effect/0, clock/0, incarnation/0]).
 
@@ -183,6 +184,10 @@ incarnation(#lease{incarnation = Incarnation}) -> Incarnation.
 %% its member is older and didn't tell.
 -spec cluster(lease()) -> non_neg_integer() | undecided.
 cluster(#lease{cluster = Cluster}) -> Cluster.
+
+%% @doc Returns whether this node has kept asking for its lease until now. One that hangs has not.
+-spec is_asking(clock(), lease()) -> boolean().
+is_asking(Now, #lease{next = Next, ttl = Ttl}) -> is_integer(Next) andalso Now < Next + Ttl div 3.
 
 %% Internals
 

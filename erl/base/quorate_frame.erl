@@ -34,6 +34,7 @@
                  | {kept, read | close, Run :: non_neg_integer()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
+                 | {had_outage, quorate:epoch()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
@@ -169,6 +170,7 @@ is_message({write, #{} = Options, Timers, Received}, _) ->
 is_message({timers, Timers}, _) -> are_timers(Timers);
 is_message({tasks, {Oldest, Newest, HasJobs}}, _) ->
     ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest) andalso is_boolean(HasJobs);
+is_message({had_outage, Epoch}, _) -> is_integer(Epoch) andalso Epoch < 1 bsl 64;
 is_message({jobs, What}, _) -> lists:member(What, [is_stopping, may_begin, was_cut, has_failed]);
 is_message({tasks, none}, _) -> true;
 is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->

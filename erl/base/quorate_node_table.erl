@@ -11,6 +11,8 @@
 %%   cluster                 the id of the cluster that this node is bound to
 %%   peer_search             what the search for other clusters has found
 %%   outboxes                whether new servers may get an outbox in advance
+%%   outages                 how many outages have ended sandboxes of this node (quorate_outages)
+%%   {outage, Id, Epoch}     the number of the outage that has ended this sandbox
 %%   is_booting              whether the system is starting
 %%   {created, Id}           or called as a server, by a process of this node, meanwhile
 %%   {creator, Id}           the context of a process that is creating it (quorate_origin)
@@ -38,6 +40,7 @@
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
+-export([is_limited/0, add_outage/2, has_outage/2]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
 -export([put_creator/2, creator/2, delete_creator/1]).
@@ -108,16 +111,32 @@ has_outboxes() -> is_supported(outboxes).
 -spec has_long_chains() -> boolean().
 has_long_chains() -> is_supported(long_chains).
 
-%% @doc Takes both facts from the member's message `attached' or `renewed'.
+%% @doc Returns whether the member has said that leases depend on the heartbeat in PostgreSQL.
+-spec is_limited() -> boolean().
+is_limited() -> is_supported(limited).
+
+%% @doc Takes these facts from the member's message `attached' or `renewed'.
 -spec put_support(Message :: term()) -> ok.
 put_support(Message) ->
-    insert({support, [Key || Key <- [outboxes, long_chains], is_map_key(Key, Message)]}).
+    insert({support, [Key || Key <- [outboxes, long_chains, limited], is_map_key(Key, Message)]}).
 
 is_supported(Feature) ->
     case lookup(support) of
         [{_, Features}] -> lists:member(Feature, Features);
         [] -> false
     end.
+
+%% @doc Adds the sandboxes of an outage, and keeps those of this many outages.
+-spec add_outage([{quorate:id(), quorate:epoch()}], Kept :: pos_integer()) -> ok.
+add_outage(Sandboxes, Kept) ->
+    Number = ets:update_counter(?TABLE, outages, 1, {outages, 0}),
+    _ = ets:match_delete(?TABLE, {{outage, '_', '_'}, Number - Kept}),
+    true = ets:insert(?TABLE, [{{outage, Id, Epoch}, Number} || {Id, Epoch} <- Sandboxes]),
+    ok.
+
+-spec has_outage(quorate:id(), quorate:epoch()) -> boolean().
+has_outage(Id, Epoch) ->
+    lookup({outage, Id, Epoch}) =/= [].
 
 %% @doc Returns a word of the line `peers' in c_src/node/supervisor.c.
 -spec peer_search() -> atom().

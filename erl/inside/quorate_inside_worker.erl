@@ -12,6 +12,7 @@
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
 -export([note_gave_up/2]).
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
+-export([had_outage/2]).
 -export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
 
 %% As quorate_server_worker
@@ -50,6 +51,9 @@ is_stopping(_) -> quorate_inside:request({jobs, is_stopping}, <<>>).
 
 -spec may_begin_job(quorate:id()) -> boolean().
 may_begin_job(_) -> quorate_inside:request({jobs, may_begin}, <<>>).
+
+-spec had_outage(quorate:id(), quorate:epoch()) -> boolean().
+had_outage(_, Epoch) -> quorate_inside:request({had_outage, Epoch}, <<>>).
 
 -spec count_cut(quorate:id()) -> ok.
 count_cut(_) -> quorate_inside:tell({jobs, was_cut}).

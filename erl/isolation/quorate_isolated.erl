@@ -120,7 +120,8 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                             exit(normal)
                     end,
     {Store, Server} = quorate_isolated_store:new(Child, Context),
-    Order = Server#{child => Child, context => maps:with([id, epoch, state, version], Context),
+    Order = Server#{child => Child,
+                    context => maps:with([id, epoch, state, version, written_by], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),
                     state_max => quorate_policy:state_max(Policy),
                     load_max => quorate_isolated_vm:load_max(Policy, Vm),
@@ -372,6 +373,7 @@ modules(#proxy{start = {Module, _, _}}) ->
 %% A connection uses ports of the host, and the others ask the cluster for much.
 cost_us({connect, _, _, _}) -> ?COSTLY_US;
 cost_us({relocate, _}) -> ?COSTLY_US;
+cost_us({had_outage, _}) -> ?COSTLY_US;
 cost_us({outbox, {removed, Senders}}) -> ?COSTLY_US * (1 + length(Senders) div 4);
 cost_us({outbox, {recall, _}}) -> ?COSTLY_US;
 cost_us({kept, read, _}) -> ?COSTLY_US;
@@ -441,6 +443,8 @@ message({gave_up, Job, Function, Reason, Attempts}, _, _,
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;
+message({had_outage, Epoch}, Number, _, #proxy{id = Id} = Proxy) ->
+    send({answer, Number, quorate_server_stops:had_outage(Id, Epoch)}, Proxy);
 message({jobs, is_stopping}, Number, _, #proxy{id = Id} = Proxy) ->
     send({answer, Number, quorate_server_stops:is_stopping(Id)}, Proxy);
 message({jobs, may_begin}, Number, _, #proxy{id = Id} = Proxy) ->

@@ -65,7 +65,8 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
     ok = quorate_node_table:put_role(Id, Epoch, Role),
     case {Role, Start} of
         {server, {chain, Store}} ->
-            maps:merge(Context#{chain => Store},
+            maps:merge(Context#{chain => Store,
+                                written_by => quorate_chain_store:written_by(Store)},
                        maps:with([periodic_timers, job_options, job_states, job_status,
                                   long_request_ids], Options));
         {open, {chain, Store}} when is_map_key(isolation, Options) ->

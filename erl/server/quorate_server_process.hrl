@@ -45,6 +45,7 @@
                  parent :: pid(),
                  id :: quorate:id(),
                  epoch :: quorate:epoch(),
+                 written_by :: non_neg_integer(), % the epoch of the value at the start, or 0
                  data :: #data{},
                  batch = none :: #batch{} | none,
                  effects = [] :: [{term(), quorate_server_callback:context()}], % newest first

@@ -18,6 +18,7 @@
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
 -export([origin/1, check/2, has_pins/1, restore/1, restore_in/1, is_too_short/1, lengthen/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
+-export([written_by/1]).
 
 -export_type([store/0, change/0]).
 
@@ -129,6 +130,14 @@ version(#store{version = Version} = Store) ->
     case content(Store) of
         {<<>>, _} -> undefined;
         _ -> Version
+    end.
+
+%% @doc Returns the epoch of the owner that has written the newest state; 0 without one.
+-spec written_by(store()) -> quorate:epoch().
+written_by(#store{history = History}) ->
+    case quorate_history:newest(History) of
+        {{Epoch, _}, _} -> Epoch;
+        none -> 0
     end.
 
 %% @doc Returns whether the newest state has this version. After a start it has two: the version

@@ -157,7 +157,7 @@ review(Before) ->
             Server;
         Counted ->
             Alive = [Job || #run{job = Job} <- quorate_server_tasks:jobs(Server)],
-            lists:foldl(fun interrupted/2, Server, Counted -- (Alive ++ unstored(Before)))
+            end_lost(Counted -- (Alive ++ unstored(Before)), Server)
     end.
 
 %% @doc Ends the attempts at a graceful stop. Those without a stored result don't count.
@@ -287,6 +287,17 @@ with_error(Reason, #{on_failure := keep} = Item) ->
     Item#{error => quorate_server_outbox:encode_reason(Reason)};
 with_error(_, Item) ->
     Item.
+
+%% The owner that has written the loaded value has counted these attempts. If an outage of the
+%% database has ended it, they are cut short, as by a graceful stop.
+end_lost([_ | _] = Jobs, #server{id = Id, epoch = Epoch, written_by = Writer} = Server)
+  when Writer < Epoch ->
+    case (quorate_host:stops()):had_outage(Id, Writer) of
+        true -> lists:foldl(fun cut/2, Server, Jobs);
+        false -> lists:foldl(fun interrupted/2, Server, Jobs)
+    end;
+end_lost(Jobs, Server) ->
+    lists:foldl(fun interrupted/2, Server, Jobs).
 
 interrupted({Key, _} = Job, #server{id = Id} = Server) ->
     Item = find_job(Job, Server),

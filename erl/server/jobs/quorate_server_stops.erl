@@ -5,10 +5,12 @@
 -module(quorate_server_stops).
 
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
+-export([had_outage/2]).
 
 -callback put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 -callback is_stopping(quorate:id()) -> boolean().
 -callback may_begin_job(quorate:id()) -> boolean().
+-callback had_outage(quorate:id(), quorate:epoch()) -> boolean().
 -callback count_cut(quorate:id()) -> ok.
 -callback count_failed(quorate:id()) -> ok.
 
@@ -26,6 +28,10 @@ is_stopping(Id) -> quorate_task_wait:is_stopping(Id).
 may_begin_job(Id) ->
     ok = quorate_task_table:expect_job(Id),
     not is_stopping(Id).
+
+%% @doc Returns whether the owner with this epoch was stopped by an outage, and has not crashed.
+-spec had_outage(quorate:id(), quorate:epoch()) -> boolean().
+had_outage(Id, Epoch) -> quorate_outages:has_ended(Id, Epoch).
 
 %% @doc Counts a job that a stop has cut short, except in a test.
 -spec count_cut(quorate:id()) -> ok.

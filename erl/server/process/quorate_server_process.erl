@@ -67,6 +67,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = (quorate_host:watchers()):started(Id),
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
+                     written_by = maps:get(written_by, Context, 0),
                      module = Module, options = Defaults, data = Data,
                      attempts = quorate_server_outbox:new(), tasks = quorate_server_tasks:new(),
                      is_deleted = quorate_server_value:awaits_removal(Store),
