@@ -44,21 +44,37 @@ static bool keeps_lease(const struct apply *apply)
                                                   sizeof(worker->incarnation)));
 }
 
+/* Returns whether a command has to wait for the end of an adoption. The
+ * adoption may still come to a row, or come to it again. Once the cluster runs,
+ * only an entry or a tombstone in the database shows that a row was adopted. */
+static bool disturbs_adoption(const struct registry *registry,
+                              enum command_type type)
+{
+    if (type == COMMAND_DISCARD || type == COMMAND_DISCARD_ALL) {
+        return true;
+    }
+    return registry->is_incomplete
+               ? type == COMMAND_MOVE || type == COMMAND_VOID_ENTRIES ||
+                     type == COMMAND_BACKUP_STOP
+               : type == COMMAND_STOP;
+}
+
 bool apply_backups_allow(const struct apply *apply, bool only_ends)
 {
     const struct backups *backups = &apply->machine->backups;
     const struct command *command = apply->command;
+    const struct registry *registry = &apply->machine->registry;
     enum command_type type = command->type;
 
     if (is_about_merge(type)) {
         /* A source runs nothing until apply_admit() has answered it. */
         return !backups_has_ancestor(backups, command->merge.cluster) &&
-               (backups->phase == BACKUPS_RUNNING || type == COMMAND_ADMIT);
+               ((backups->phase == BACKUPS_RUNNING &&
+                 !registry->is_incomplete) ||
+                type == COMMAND_ADMIT);
     }
-    /* The adoption may still come to the row, or come to it again. */
     if (apply->machine->database.is_adopting &&
-        (type == COMMAND_STOP || type == COMMAND_DISCARD ||
-         type == COMMAND_DISCARD_ALL)) {
+        disturbs_adoption(registry, type)) {
         return false;
     }
     if (backups->phase == BACKUPS_STOPPED) {

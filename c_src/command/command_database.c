@@ -7,11 +7,14 @@
  * Each step names the generation that its proposer has seen, so a step that is
  * late or repeated changes nothing. An adoption counts as a restore: nothing is
  * created or placed until it ends. SUCCEED is the ADOPT_BEGIN of a takeover
- * under the rule on leases (node/postgres/lease_rule.c). */
+ * under the rule on leases (node/postgres/lease_rule.c). Such a cluster runs
+ * from ADOPT_OPEN on, while its registry is still incomplete
+ * (test/models/open_adoption.py). */
 #include "base/ascii.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "command/modes.h"
 
 static void bind(struct apply *apply)
 {
@@ -56,6 +59,7 @@ static void end_adoption(struct apply *apply)
     machine->database.missed_from = 0;
     if (machine->database.is_adopting) {
         machine->database.is_adopting = false;
+        machine->registry.is_incomplete = false;
         machine->backups.phase = BACKUPS_RUNNING;
         if (machine->database.succeeded_ms == 0) {
             machine->backups.restored_ms = apply->command->database.number;
@@ -178,19 +182,45 @@ int apply_succeed(struct apply *apply)
     return 0;
 }
 
-/* A sandbox keeps its creation epoch, so that its row counts as it is. */
+/* From now on an unknown id is treated like an id that may be evicted, so the
+ * table for evictions has to exist. */
+int apply_adopt_open(struct apply *apply)
+{
+    struct command_machine *machine = apply->machine;
+    struct registry *registry = &machine->registry;
+
+    if (apply->command->epoch != machine->database.generation ||
+        !mode_is_successor(machine) || !mode_is_adopting_first(machine)) {
+        return ERR_STALE_EPOCH;
+    }
+    if (registry->evicted == NULL &&
+        evicted_open(registry, apply->index) != 0) {
+        return ERR_NOMEM;
+    }
+    evicted_fence(registry->evicted, apply->index);
+    registry->is_incomplete = true;
+    machine->backups.phase = BACKUPS_RUNNING;
+    return 0;
+}
+
+/* A sandbox keeps its creation epoch, so that its row counts as it is. A
+ * cluster that runs may have removed the sandbox since the row was read. It may
+ * also have created it, in a part of its log that a recovery has lost. */
 static int adopt_sandbox(struct apply *apply,
                          const struct backup_record *record)
 {
+    const struct registry *registry = &apply->machine->registry;
+    bool has_run = apply->command->backup.run == 0 || registry->is_incomplete;
     int rv;
 
-    if (registry_sandbox(&apply->machine->registry, record->id) != NULL) {
+    if (registry_sandbox(registry, record->id) != NULL ||
+        (registry->is_incomplete &&
+         evicted_removal(registry, record->id) != NULL)) {
         return 0;
     }
     if (record->created_epoch == 0 ||
-        record->created_epoch >= (apply->command->backup.run == 0
-                                      ? apply->index
-                                      : apply->machine->backups.since) ||
+        record->created_epoch >=
+            (has_run ? apply->index : apply->machine->backups.since) ||
         record->sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
@@ -243,6 +273,9 @@ int apply_adopt(struct apply *apply)
     }
     if (record.kind == BACKUP_SANDBOX) {
         return adopt_sandbox(apply, &record);
+    }
+    if (apply->machine->registry.is_incomplete) {
+        return ERR_IN_USE; /* the copy may have been restored and dropped */
     }
     if (registry_copy(&apply->machine->registry, record.created_epoch) !=
         NULL) {

@@ -346,7 +346,8 @@ int apply_load(struct apply *apply)
 
 /* --- Removals ------------------------------------------------------------- */
 
-/* After a loss, a store may have entries whose MARK or tombstone is lost. */
+/* After a loss, a store may have entries whose MARK or tombstone is lost.
+ * During an adoption, the tombstone keeps the row from being adopted again. */
 void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
@@ -358,6 +359,7 @@ void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox)
         return;
     }
     if (sandbox->is_marked ||
+        (registry->is_incomplete && store == ENTRIES_DATABASE) ||
         (sandbox->created_epoch <= registry->evicted->doubted &&
          bucket_of(apply, store, sandbox->id)->floor <
              registry->evicted->doubted &&

@@ -305,9 +305,10 @@ int apply_admit(struct apply *apply)
      * source. Before version 4 apply_is_allowed() lets the source wait. */
     bool is_running = apply->machine->outgoing.phase == MERGE_NONE ||
                       COMMAND_IS_MUTATED(SOURCE_WORKS);
-    /* During a final backup or a restore only empty clusters join: new nodes.
-     */
-    bool may_add = apply->machine->backups.phase == BACKUPS_RUNNING ||
+    /* During a final backup, a restore or an adoption only empty clusters join:
+     * new nodes. */
+    bool may_add = (apply->machine->backups.phase == BACKUPS_RUNNING &&
+                    !apply->machine->registry.is_incomplete) ||
                    command->merge.count == 0;
     int rv;
 

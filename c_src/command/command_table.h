@@ -217,6 +217,8 @@
     ROW(LEASE_RULE, 89, 7, lease_rule, (EPOCH, RULE), NOTHING, ENDS)           \
     /* ADOPT_BEGIN of a cluster that has taken over under that rule. */        \
     ROW(SUCCEED, 90, 7, succeed, (EPOCH, DATABASE_STEP, SUCCESSION), NOTHING,  \
-        CHANGES)
+        CHANGES)                                                               \
+    /* A successor serves while it adopts, in the generation EPOCH. */         \
+    ROW(ADOPT_OPEN, 91, 7, adopt_open, (EPOCH), NOTHING, CHANGES)
 
 #endif

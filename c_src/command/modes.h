@@ -54,6 +54,13 @@ static inline bool mode_is_adopting(const struct command_machine *machine)
     return machine->database.is_adopting;
 }
 
+/* It adopts, and runs nothing yet. Only a successor ends this before it has all
+ * sandboxes; its registry is then incomplete. */
+static inline bool mode_is_adopting_first(const struct command_machine *machine)
+{
+    return machine->database.is_adopting && !machine->registry.is_incomplete;
+}
+
 /* It has taken over from an earlier cluster, by `postgres_failover`. */
 static inline bool mode_is_successor(const struct command_machine *machine)
 {

@@ -98,6 +98,11 @@ static const struct field lease_rule_fields[] = {
     {0},
 };
 
+static const struct field incomplete_fields[] = {
+    FIELD_BOOL(command_machine, registry.is_incomplete),
+    {0},
+};
+
 static void put_releases(const struct command_machine *machine,
                          struct buf *bytes, const void *item)
 {
@@ -191,7 +196,8 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
     ROW(115, sizeof(struct backups_repositories),                         \
         .fields = repositories_fields)                                    \
     ROW(140, 8, .fields = missed_from_fields)                             \
-    ROW(170, 9, .fields = lease_rule_fields)
+    ROW(170, 9, .fields = lease_rule_fields)                              \
+    ROW(171, 1, .fields = incomplete_fields)
 
 #define AS_EXTRA(tag, size_max, ...) {tag, __VA_ARGS__},
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};

@@ -102,7 +102,7 @@ uint64_t evicted_count(const struct registry *registry)
 bool registry_has_no_sandbox(const struct registry *registry)
 {
     return registry->sandboxes.count == 0 && evicted_count(registry) == 0 &&
-           kept_count(registry) == 0;
+           kept_count(registry) == 0 && !registry->is_incomplete;
 }
 
 enum entry_store evicted_store_of(const struct sandbox *sandbox)

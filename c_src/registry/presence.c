@@ -28,9 +28,10 @@ static enum presence presence_in(const struct registry *registry,
     const struct bucket *members = &evicted->buckets[ENTRIES_MEMBERS][bucket];
     const struct bucket *database = &evicted->buckets[ENTRIES_DATABASE][bucket];
     bool is_kept = kept_state(registry, id) != NULL;
+    bool is_empty = bucket_is_empty(members) && bucket_is_empty(database) &&
+                    !registry->is_incomplete;
 
-    if (!is_kept && ((bucket_is_empty(members) && bucket_is_empty(database)) ||
-                     evicted_removal(registry, id) != NULL)) {
+    if (!is_kept && (is_empty || evicted_removal(registry, id) != NULL)) {
         return PRESENCE_ABSENT;
     }
     if (!is_current(evicted, bucket, missed)) {

@@ -246,6 +246,9 @@ struct registry {
     struct heap unread_alarms; /* ... here, with the time ALARM_UNREAD */
     struct releases *releases; /* releases.h; owned; NULL: none was offered */
     struct evicted *evicted;   /* evicted.h; owned; or NULL */
+    /* The database has sandboxes that are not adopted yet, and in no count.
+     * Since cluster version 7. */
+    bool is_incomplete;
     struct registry_iterator walk;
 };
 

@@ -154,7 +154,8 @@ static void at_read(struct node *node, struct request *request)
         }
     }
     /* The log lacks sandboxes that the database has. */
-    if (postgres_log_is_outdated(node) || postgres_may_know_more(node)) {
+    if (postgres_log_is_outdated(node) || postgres_may_know_more(node) ||
+        node->machine.registry.is_incomplete) {
         request_fail(node, request,
                      postgres_log_is_outdated(node) ? ERR_STORE : ERR_BUSY);
         return;

@@ -79,10 +79,13 @@ static void put_status(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     const struct backups *backups = &node->machine.backups;
+    /* No backup can be made before the end of an adoption. */
+    enum backups_phase phase =
+        mode_is_adopting(&node->machine) ? BACKUPS_RESTORING : backups->phase;
     struct term_map map = term_map_begin(result);
 
     (void)api;
-    pair_atom(&map, "phase", phase_name(backups->phase));
+    pair_atom(&map, "phase", phase_name(phase));
     pair_bool(&map, "awaits_restore",
               node_awaits_restore(node) || postgres_is_held(node));
     put_last(&map, "last_backup", &backups->last[BACKUPS_CREATE]);

@@ -510,10 +510,13 @@ static void tick(struct node *node)
         bool is_read = request->api.route == API_READ;
         bool is_untouched = request->is_parked && !request->is_unknown;
         bool has_quorum = consensus_has_quorum(node);
+        int rv = is_untouched || (is_read && !has_quorum) ? ERR_NO_QUORUM
+                                                          : ERR_TIMEOUT;
+        bool awaits_adoption = has_quorum &&
+                               node->machine.registry.is_incomplete &&
+                               routes_lacks_sandboxes(node, &request->api);
 
-        request_fail(node, request,
-                     is_untouched || (is_read && !has_quorum) ? ERR_NO_QUORUM
-                                                              : ERR_TIMEOUT);
+        request_fail(node, request, awaits_adoption ? ERR_BUSY : rv);
     }
     retries_tick(node);
     routes_tick(node);

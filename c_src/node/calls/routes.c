@@ -73,12 +73,16 @@ void request_fail_or_park(struct node *node, struct request *request, int err)
 
 /* With `postgres_failover`, a cluster has to find out which sandboxes exist,
  * and may have to adopt them. Until then an id would look new, and a listing
- * would be incomplete. */
+ * would be incomplete. While the registry is incomplete, a call about one id
+ * has that id adopted (evicted.c), so only listings wait. */
 bool routes_lacks_sandboxes(const struct node *node,
                             const struct api_request *api)
 {
     const struct database *database = &node->machine.database;
 
+    if (node->machine.registry.is_incomplete) {
+        return api->type == API_SANDBOXES && api->worker.size == 0;
+    }
     return node->settings->postgres_failover &&
            (database->key == 0 || database->is_adopting) &&
            (api->id.size > 0 || api->type == API_SANDBOXES) &&

@@ -51,8 +51,7 @@ uint64_t eviction_soon_ms(const struct node *node);
 
 /* --- Reads, on any member. A result agrees with the registry as it is during
  * the callback. Errors: those of a store; ERR_STATE_LOST; ERR_BUSY while a
- * bucket is unchecked. ------------------------------------------------------
- */
+ * bucket is unchecked, and for a scan while the registry is incomplete. --- */
 
 /* `entry` NULL and `rv` 0: the id is in the registry, or has no sandbox. */
 typedef void eviction_found_fn(struct node *node, void *arg, int rv,

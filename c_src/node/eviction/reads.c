@@ -65,7 +65,8 @@ static void answered(struct node *node, struct entry_job *job, int rv)
 }
 
 /* Returns whether a store may have a result, by the log's counts. The count of
- * an unchecked or lost (`unsound`) bucket proves nothing. */
+ * an unchecked or lost (`unsound`) bucket proves nothing. The counts also lack
+ * the rows that are not adopted yet, for which a find has to look. */
 static bool needs(const struct registry *registry, const struct read *read,
                   enum entry_store store)
 {
@@ -75,6 +76,10 @@ static bool needs(const struct registry *registry, const struct read *read,
         (read->found != NULL &&
          !evicted_may_have(registry, read->query.after))) {
         return false;
+    }
+    if (read->found != NULL && store == ENTRIES_DATABASE &&
+        registry->is_incomplete) {
+        return true;
     }
     return read->query.has_bucket
                ? !bucket_is_empty(&evicted->buckets[store][read->query.bucket])
@@ -329,12 +334,13 @@ static int check_missed(const struct registry *registry,
 }
 
 /* Returns why a scan may lack sandboxes. */
-static int check_buckets(const struct evicted *evicted,
+static int check_buckets(const struct registry *registry,
                          const struct eviction_query *query)
 {
+    const struct evicted *evicted = registry->evicted;
     uint32_t first = query->has_bucket ? query->bucket : 0;
     uint32_t end = query->has_bucket ? first + 1 : EVICTED_BUCKETS;
-    int rv = 0;
+    int rv = registry->is_incomplete ? ERR_BUSY : 0;
 
     for (size_t store = 0; evicted != NULL && store < ENTRY_STORES; store++) {
         if (query->skips[store] || evicted->unsound[store] == 0) {
@@ -370,7 +376,7 @@ static void deliver(struct node *node, struct read *read)
         if (read->found != NULL && page.count == 0) {
             rv = check_missed(registry, read);
         } else if (read->found == NULL && !read->query.accepts_loss) {
-            rv = check_buckets(registry->evicted, &read->query);
+            rv = check_buckets(registry, &read->query);
         }
         finish(node, read, rv, &page);
     }

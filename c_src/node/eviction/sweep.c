@@ -110,6 +110,7 @@ void eviction_sweep(struct node *node, struct eviction_sweep *sweep)
     if (sweep->pending == 0 && node->now_ms >= sweep->due_ms &&
         eviction_leads(node) && eviction_has_room(node) &&
         !eviction_is_nearly_full(node) &&
+        !node->machine.registry.is_incomplete &&
         eviction_scan(node, &query, scanned, sweep) == 0) {
         sweep->pending = 1;
     }

@@ -57,6 +57,15 @@ void check_postgres_failover_blocked(const struct node *node,
     }
 }
 
+void check_postgres_adopting(const struct node *node, struct findings *findings)
+{
+    if (node->machine.registry.is_incomplete) {
+        findings_add(findings, CLUSTER, "%llu of about %llu states",
+                     (unsigned long long)postgres_count(node),
+                     (unsigned long long)postgres_count_expected(node));
+    }
+}
+
 void check_postgres_taken_over(const struct node *node,
                                struct findings *findings)
 {

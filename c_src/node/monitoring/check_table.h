@@ -616,6 +616,13 @@
           "added to the cluster.",                                             \
           "It catches up automatically.",                                      \
           "Wait. Add a new member with `quorate member add`.")                 \
+    CHECK(postgres_adopting, CLUSTER, NOTE, 0,                                 \
+          "After a takeover, this cluster is still adopting the states in "    \
+          "PostgreSQL.",                                                       \
+          "All keys answer. Listings wait, backups are refused, counts are "   \
+          "too low, and timers may be late.",                                  \
+          "Wait. If the count stands still, run `quorate store status` and "   \
+          "`quorate capacity`.")                                               \
     CHECK(postgres_taken_over, CLUSTER, NOTE, 0,                               \
           "Within the last day, this cluster has taken over the states in "    \
           "PostgreSQL from an earlier cluster.",                               \

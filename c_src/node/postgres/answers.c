@@ -104,7 +104,8 @@ static bool defer(struct node *node, struct request *request)
 static bool defer_deployment(struct node *node, struct request *request)
 {
     if (request->is_settled || is_error(buf_bytes(&node->result.term), 0) ||
-        !postgres_leads(node) || postgres_count(node) == 0) {
+        !postgres_leads(node) ||
+        (postgres_count(node) == 0 && !node->machine.registry.is_incomplete)) {
         return false;
     }
     tables_mark_changed(node);

@@ -54,7 +54,9 @@ void beat_plan(struct node *node, struct pg_probe *probe)
     if (mode_is_merging(&node->machine)) {
         subject->merges_into = node->machine.outgoing.cluster;
     }
-    if (node->now_ms >= watch->horizon_ms) {
+    /* An adoption needs the tombstones of the sandboxes that were removed. */
+    if (node->now_ms >= watch->horizon_ms &&
+        !node->machine.registry.is_incomplete) {
         probe->horizon = watch->horizon;
         watch->horizon = subject->epoch - 1;
         watch->horizon_ms = node->now_ms + HORIZON_MS;

@@ -314,6 +314,7 @@ void postgres_end_pass(struct node *node)
 
     migration->is_due &=
         migration->is_spoilt || is_sweeping(node) ||
+        node->machine.registry.is_incomplete ||
         (target != STORE_ANY &&
          others > migration->staying + count_evicted_behind(node));
     migration->is_spoilt = false;

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The database as a store of the entries of evicted sandboxes
  * (node/shared/entry_store.h). The reads of a turn are one statement. A job is
- * repeated until its deadline, so that calls outwait a short outage. */
+ * repeated until its deadline, so that calls outwait a short outage.
+ *
+ * While the registry is incomplete, a read may find a row that is not adopted
+ * yet. It then has that row adopted, and ends once the registry has the id. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
@@ -11,6 +14,7 @@
 enum {
     READS_MAX = 256, /* in a statement */
     STATEMENTS_MAX = 4,
+    ADOPT_MS = 500, /* after which an ADOPT counts as lost */
 };
 
 struct task {
@@ -18,6 +22,8 @@ struct task {
     struct entry_job *job;
     uint64_t deadline_ms;
     const struct pg_job *statement; /* while it is sent */
+    uint64_t checked;               /* of its ADOPT, which is repeated ... */
+    uint64_t again_ms;              /* ... at this time */
 };
 
 static int start(struct node *node, struct entry_job *job)
@@ -81,9 +87,12 @@ static uint32_t count_blocks(struct bytes blocks)
 /* --- Statements ----------------------------------------------------------- */
 
 /* Each returns the number of tasks that the statement serves. */
-static uint32_t put_reads(const struct list *waiting, struct pg_job *statement)
+static uint32_t put_reads(const struct node *node, const struct list *waiting,
+                          struct pg_job *statement)
 {
-    statement->type = PG_FIND_EVICTED;
+    statement->type =
+        node->machine.registry.is_incomplete ? PG_FIND_ROWS : PG_FIND_EVICTED;
+    statement->logged = eviction_epoch(node);
     LIST_FOREACH (link, waiting) {
         buf_put_block(&statement->entry,
                       LIST_ENTRY(link, struct task, link)->job->id);
@@ -137,7 +146,7 @@ static void send_queue(struct node *node, struct evicted_queue *queue)
             return;
         }
         count = task->job->kind == ENTRY_READ
-                    ? put_reads(&queue->waiting, statement)
+                    ? put_reads(node, &queue->waiting, statement)
                     : put_other(task->job, statement);
         if (buf_error(&statement->entry) != 0) {
             pg_job_free(statement);
@@ -156,8 +165,38 @@ static void send_queue(struct node *node, struct evicted_queue *queue)
     }
 }
 
+/* Ends the reads whose rows are adopted. Nothing answers an ADOPT, so a read is
+ * repeated if its command is overdue, or its bucket has changed. */
+static void follow_adoptions(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct evicted_tasks *tasks = &node->postgres->evicted;
+    struct list *first;
+    struct list all;
+
+    list_init(&all);
+    list_append_all(&all, &tasks->adopting);
+    while ((first = list_take_first(&all)) != NULL) {
+        struct task *task = LIST_ENTRY(first, struct task, link);
+
+        if (registry_sandbox(registry, task->job->id) != NULL) {
+            finish(node, task, 0);
+            loop_wake(node->loop);
+        } else if (node->now_ms >= task->deadline_ms) {
+            finish(node, task, ERR_TIMEOUT);
+        } else if (node->now_ms >= task->again_ms ||
+                   !evicted_is_current(registry, task->job->id,
+                                       task->checked)) {
+            list_append(&tasks->reads.waiting, first);
+        } else {
+            list_append(&tasks->adopting, first);
+        }
+    }
+}
+
 void evicted_tasks_send(struct node *node)
 {
+    follow_adoptions(node);
     if (postgres_is_available(node)) {
         send_queue(node, &node->postgres->evicted.reads);
         send_queue(node, &node->postgres->evicted.others);
@@ -168,16 +207,11 @@ void evicted_tasks_send(struct node *node)
 
 /* ERR_NOT_FOUND: the id has a state, and its entry may be lost. */
 static int take_item(const struct node *node, struct entry_job *job,
-                     struct fields *answer)
+                     struct bytes item, struct bytes row)
 {
-    struct bytes item = take_block(answer, 0, SIZE_MAX);
-    struct bytes row = take_block(answer, 0, SIZE_MAX);
     struct entry entry = {.is_tombstone = true};
 
     ensure(job->kind == ENTRY_READ);
-    if (answer->rv != 0) {
-        return ERR_STORE;
-    }
     if (item.size > 0 &&
         (entry_decode(item, &entry) != 0 || !bytes_equal(entry.id, job->id))) {
         return ERR_CORRUPT;
@@ -197,11 +231,11 @@ static int take_item(const struct node *node, struct entry_job *job,
                : 0;
 }
 
-static void finish_read(struct node *node, struct task *task,
-                        struct fields *answer)
+static void finish_read(struct node *node, struct task *task, struct bytes item,
+                        struct bytes row)
 {
     struct entry_job *job = task->job;
-    int rv = take_item(node, job, answer);
+    int rv = take_item(node, job, item, row);
 
     if (rv != ERR_NOT_FOUND) {
         finish(node, task, rv);
@@ -210,6 +244,45 @@ static void finish_read(struct node *node, struct task *task,
     list_remove(&task->link);
     mem_free(task);
     absence_prove(node, job);
+}
+
+static void take_found(struct node *node, struct task *task,
+                       struct fields *answer)
+{
+    struct bytes item = take_block(answer, 0, SIZE_MAX);
+    struct bytes row = take_block(answer, 0, SIZE_MAX);
+
+    if (answer->rv != 0) {
+        finish(node, task, ERR_STORE);
+    } else {
+        finish_read(node, task, item, row);
+    }
+}
+
+static void take_row(struct node *node, struct task *task,
+                     struct fields *answer)
+{
+    struct pg_listed listed;
+    int rv;
+
+    if (!pg_job_next(&answer->cursor, &listed)) {
+        finish(node, task, ERR_STORE);
+        return;
+    }
+    if (listed.id.size == 0 || !node->machine.registry.is_incomplete ||
+        !adopt_is_due(node, &listed)) {
+        finish_read(node, task, listed.item, listed.entry);
+        return;
+    }
+    task->checked = task->statement->logged;
+    task->again_ms = node->now_ms + ADOPT_MS;
+    rv = adopt_called(node, &listed, task->checked);
+    if (rv != 0) {
+        finish(node, task, rv);
+        return;
+    }
+    list_remove(&task->link);
+    list_append(&node->postgres->evicted.adopting, &task->link);
 }
 
 static int take_page(struct entry_job *job, struct bytes items)
@@ -242,7 +315,9 @@ void evicted_tasks_done(struct node *node, const struct pg_job *statement)
         } else if (statement->rv != 0 || statement->type == PG_PUT_EVICTED) {
             finish(node, task, statement->rv);
         } else if (statement->type == PG_FIND_EVICTED) {
-            finish_read(node, task, &answer);
+            take_found(node, task, &answer);
+        } else if (statement->type == PG_FIND_ROWS) {
+            take_row(node, task, &answer);
         } else {
             finish(node, task,
                    take_page(task->job, buf_bytes(&statement->answer)));
@@ -283,6 +358,7 @@ void evicted_tasks_open(struct evicted_tasks *tasks)
     list_init(&tasks->reads.sent);
     list_init(&tasks->others.waiting);
     list_init(&tasks->others.sent);
+    list_init(&tasks->adopting);
 }
 
 void evicted_tasks_close(struct evicted_tasks *tasks)
@@ -293,6 +369,7 @@ void evicted_tasks_close(struct evicted_tasks *tasks)
     list_append_all(all, &tasks->reads.sent);
     list_append_all(all, &tasks->others.waiting);
     list_append_all(all, &tasks->others.sent);
+    list_append_all(all, &tasks->adopting);
     while ((first = list_take_first(all)) != NULL) {
         mem_free(LIST_ENTRY(first, struct task, link));
     }

@@ -218,7 +218,7 @@ bool postgres_is_ready(const void *source, struct buf *why)
         buf_printf(why, "another cluster has adopted its states in PostgreSQL");
     } else if (postgres_log_is_outdated(node)) {
         buf_printf(why, "%s", WHY_LOG_IS_OUTDATED);
-    } else if (mode_is_adopting(&node->machine)) {
+    } else if (mode_is_adopting_first(&node->machine)) {
         buf_printf(why, "it is adopting the states in PostgreSQL");
     } else {
         return true;

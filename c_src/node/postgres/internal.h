@@ -122,10 +122,22 @@ struct evicted_queue {
 struct evicted_tasks {
     struct evicted_queue reads;
     struct evicted_queue others;
+    struct list adopting; /* reads that wait for the ADOPT of their rows */
+};
+
+/* Which rows a pass of an adoption takes. A successor makes several passes. */
+enum adoption_pass {
+    PASS_TABLES, /* and conflict copies */
+    PASS_AWAKE,
+    PASS_TIMERS, /* sleeping sandboxes that may have timers or jobs */
+    PASS_REST,
+    PASS_ALL, /* the only pass of any other cluster; as `next`: none */
 };
 
 struct adoption {
     uint64_t generation; /* that all this is about; 0: it begins again */
+    enum adoption_pass pass;
+    enum adoption_pass next; /* the first that has a row which this pass left */
     struct listing listing;
     struct listing page; /* the beginning of the rows that are under way */
     uint32_t pending;    /* proposals, and rows that are being set aside */
@@ -390,10 +402,19 @@ extern const struct handler adopt_handlers[];
  * NULL. */
 const char *adopt_find_row(const struct node *node, struct bytes name,
                            const struct pg_cluster **ret_row);
+struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
+
+/* adopt_rows.c */
+#define ADOPT_IN_DOUBT "w\016state_in_doubt" /* the term `state_in_doubt` */
 /* Returns the record with which a row is adopted. False: it is damaged. */
 bool adopt_read_row(struct node *node, const struct pg_listed *listed,
                     struct backup_record *ret_record);
-struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
+/* Returns whether the row of a sandbox has yet to be adopted. */
+bool adopt_is_due(const struct node *node, const struct pg_listed *listed);
+/* Submits the ADOPT of such a row, which was read after the epoch `checked`.
+ * ERR_STATE_LOST: it is damaged. ERR_LIMIT: the registry is full. */
+int adopt_called(struct node *node, const struct pg_listed *listed,
+                 uint64_t checked) MUST_USE;
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
 

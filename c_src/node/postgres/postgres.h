@@ -76,6 +76,8 @@ const char *postgres_refusal(const struct node *node);
 
 /* Returns the number of states in the database. */
 uint64_t postgres_count(const struct node *node);
+/* During an adoption: the number that the former owner had; 0 if unknown. */
+uint64_t postgres_count_expected(const struct node *node);
 
 /* Returns whether another cluster has adopted this cluster's states. */
 bool postgres_was_adopted(const struct node *node);

@@ -227,6 +227,20 @@ static void mark_sandbox(struct node *node, const struct command_event *event)
     }
 }
 
+/* The row of an adopted sandbox has its entry already. A restore marks the rows
+ * of a whole page. */
+static bool is_being_imported(const struct node *node,
+                              const struct command_event *event)
+{
+    const struct command_machine *machine = &node->machine;
+
+    return mode_is_adopting_first(machine) ||
+           (event->type == EVENT_IMPORTED &&
+            (mode_is_restoring(machine) ||
+             (mode_is_adopting(machine) &&
+              event->sandbox->created_epoch < machine->backups.since)));
+}
+
 void row_entries_event(struct node *node, const struct command_event *event)
 {
     const struct sandbox *sandbox = event->sandbox;
@@ -234,9 +248,7 @@ void row_entries_event(struct node *node, const struct command_event *event)
     struct replica_set replica_set;
 
     if (sandbox != NULL) {
-        if (changes_entry(event) && !mode_is_adopting(&node->machine) &&
-            !(event->type == EVENT_IMPORTED &&
-              mode_is_restoring(&node->machine)) &&
+        if (changes_entry(event) && !is_being_imported(node, event) &&
             is_in_database(sandbox->replicas, sandbox->replica_count,
                            sandbox->next)) {
             mark_sandbox(node, event);
@@ -259,11 +271,12 @@ void row_entries_event(struct node *node, const struct command_event *event)
     }
 }
 
-/* During an adoption the log lacks most of the rows. */
+/* During an adoption the log lacks most of the rows. If the registry counts as
+ * incomplete, may_be_evicted() protects them. */
 static bool may_write(const struct node *node)
 {
     return postgres_is_available(node) && consensus_applying(node) == 0 &&
-           !mode_is_adopting(&node->machine);
+           !mode_is_adopting_first(&node->machine);
 }
 
 /* After some errors the row stays as it is, until the next scan. */
@@ -412,8 +425,9 @@ static void continue_scan(struct node *node)
     struct row_entries *entries = &node->postgres->row_entries;
 
     if (node->postgres->is_leading && may_write(node) &&
-        !entries->scan.is_asking && node->now_ms >= entries->scan_ms &&
-        entries->count < MARKS_MAX / 2 && entries->salvaging == 0) {
+        !mode_is_adopting(&node->machine) && !entries->scan.is_asking &&
+        node->now_ms >= entries->scan_ms && entries->count < MARKS_MAX / 2 &&
+        entries->salvaging == 0) {
         if (entries->scan.after.size == 0) {
             entries->began_ms = node->now_ms;
             entries->unsound = salvage_count_unsound(node);

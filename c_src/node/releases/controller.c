@@ -428,8 +428,9 @@ void releases_turn(struct node *node)
         return;
     }
     part->due_ms = node->now_ms + TURN_MS;
-    if (!mode_may_place(&node->machine) || mode_holds_leases(&node->machine)) {
-        rollouts_reset(node); /* nothing runs, and no deadline counts */
+    if (!mode_may_place(&node->machine) || mode_holds_leases(&node->machine) ||
+        registry->is_incomplete) {
+        rollouts_reset(node); /* not everything runs, so no deadline counts */
         return;
     }
     follow_log(node);

@@ -182,7 +182,8 @@ static inline bool node_may_serve(const struct node *node, uint64_t for_ms)
     const struct database *database = &node->machine.database;
 
     return database->rule == LEASE_RULE_OFF ||
-           (database->rule == LEASE_RULE_ON && !database->is_adopting &&
+           (database->rule == LEASE_RULE_ON &&
+            !mode_is_adopting_first(&node->machine) &&
             node->limit_owner == database->owner &&
             node->now_ms + for_ms < node->limit_ms);
 }

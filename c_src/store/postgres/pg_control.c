@@ -239,18 +239,35 @@ static int act_and_look(struct pg_link *link, struct pg_job *job)
     return look(link, job);
 }
 
+/* Members of all releases share the functions, which lack two of these
+ * columns. */
+static const char find_rows_sql[] =
+    "SELECT s.id, s.entry, s.record, (SELECT e.item FROM quorate.evicted e"
+    "  WHERE e.key = b[2] AND e.owner = b[3] AND e.id = u.i), s.in_doubt"
+    " FROM (SELECT $1::bigint[] AS b, quorate.enter($1, false) OFFSET 0) c"
+    " CROSS JOIN unnest($2::bytea[]) WITH ORDINALITY u (i, n)"
+    " LEFT JOIN LATERAL (SELECT id, entry, record, in_doubt FROM quorate.states"
+    "  WHERE key = b[2] AND id = u.i AND birth <> 0 OFFSET 0) s ON true"
+    " ORDER BY u.n";
+
 static int list(struct pg_link *link, struct pg_job *job)
 {
+    const char *sql = "SELECT * FROM quorate.list_with_items($1, $2, $3)";
     struct pg_parameters parameters;
     struct pg_result *result;
     int rv;
 
     pg_parameters_init(&parameters);
     pg_add_binding(&parameters, &job->binding);
-    (void)pg_add_bytes(&parameters, job->id);
-    pg_add_number(&parameters, LIST_ROWS_MAX);
-    rv = pg_run(link, "SELECT * FROM quorate.list_with_items($1, $2, $3)",
-                &parameters, PG_BATCH_SIZE_MAX, &result);
+    if (job->type == PG_FIND_ROWS) {
+        sql = find_rows_sql;
+        buf_put_bytes(pg_add_byte_strings(&parameters, job->range.count),
+                      buf_bytes(&job->entry));
+    } else {
+        (void)pg_add_bytes(&parameters, job->id);
+        pg_add_number(&parameters, LIST_ROWS_MAX);
+    }
+    rv = pg_run(link, sql, &parameters, PG_BATCH_SIZE_MAX, &result);
     pg_parameters_close(&parameters);
     if (rv != 0) {
         return rv;
@@ -310,7 +327,7 @@ int pg_control_run(struct pg_link *link, struct pg_job *job)
 {
     if (job->type == PG_PROBE) {
         job->rv = act_and_look(link, job);
-    } else if (job->type == PG_LIST) {
+    } else if (job->type == PG_LIST || job->type == PG_FIND_ROWS) {
         job->rv = list(link, job);
     } else if (job->type == PG_SET_ASIDE) {
         job->rv = set_aside(link, job);

@@ -114,6 +114,8 @@ enum pg_job_type {
     /* `answer` gets two blocks for each id in `entry`: its item; and with
      * `is_in_doubt`, or if that is no entry, the entry of its state */
     PG_FIND_EVICTED,
+    /* The same, with the answer of PG_LIST. Without a row, its id is empty. */
+    PG_FIND_ROWS,
     /* `answer` gets about `size` bytes after `id`, with the prefix `entry` */
     PG_SCAN_EVICTED,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64

@@ -37,7 +37,10 @@ static int adopt(struct fixture *f, struct backup_record record)
         .replicas = {DATABASE_REPLICA},
         .checked =
             f->machine.registry.evicted == NULL ? 0 : f->machine.applied_index,
-        .backup.run = f->machine.registry.evicted == NULL ? OWNER : 0};
+        .backup.run = f->machine.registry.evicted == NULL ||
+                              f->machine.registry.is_incomplete
+                          ? OWNER
+                          : 0};
     struct buf encoded;
     int rv;
 
@@ -212,6 +215,59 @@ static void a_successor_continues_its_predecessor(void **state)
     assert_int_equal(f->machine.backups.restored_ms, 1000);
 }
 
+static int open_adoption(struct fixture *f)
+{
+    return step(f, (struct command){.type = COMMAND_ADOPT_OPEN,
+                                    .epoch = f->machine.database.generation});
+}
+
+static void only_a_successor_opens_its_adoption(void **state)
+{
+    struct fixture *f = *state;
+
+    raise_to_7(f);
+    assert_ok(begin(f));
+    assert_int_equal(open_adoption(f), ERR_STALE_EPOCH);
+    assert_false(mode_may_place(&f->machine));
+}
+
+static void an_open_adoption_proves_no_absence(void **state)
+{
+    const struct backup_record copy = {
+        .kind = BACKUP_COPY, .id = text("a"), .created_epoch = BIRTH + 1};
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+
+    raise_to_7(f);
+    assert_ok(
+        step(f, (struct command){
+                    .type = COMMAND_SUCCEED,
+                    .epoch = FLOOR,
+                    .database = {.key = KEY, .owner = OWNER, .time_ms = 1}}));
+    assert_ok(open_adoption(f));
+    assert_int_equal(open_adoption(f), ERR_STALE_EPOCH);
+    assert_true(mode_may_place(&f->machine));
+    assert_false(registry_has_no_sandbox(registry));
+    assert_int_equal(registry_presence(registry, text("a"), 0),
+                     PRESENCE_UNREAD);
+    assert_int_equal(adopt(f, copy), ERR_IN_USE);
+    assert_int_not_equal(
+        step(f, (struct command){.type = COMMAND_BACKUP_STOP, .backup.run = 1}),
+        0);
+
+    /* A late ADOPT doesn't undo a removal. */
+    assert_ok(adopt(f, sandbox_record(BIRTH)));
+    assert_non_null(registry_sandbox(registry, text("a")));
+    assert_ok(step(f, (struct command){.type = COMMAND_STOP, .id = text("a")}));
+    assert_non_null(evicted_removal(registry, text("a")));
+    assert_ok(adopt(f, sandbox_record(BIRTH)));
+    assert_null(registry_sandbox(registry, text("a")));
+
+    assert_ok(act(f, DATABASE_ADOPTED, f->machine.database.generation));
+    assert_int_equal(registry_presence(registry, text("b"), 0),
+                     PRESENCE_ABSENT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -226,6 +282,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_lease_prevents_the_release, set_up,
                                         tear_down_machine),
         cmocka_unit_test_setup_teardown(a_successor_continues_its_predecessor,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(only_a_successor_opens_its_adoption,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(an_open_adoption_proves_no_absence,
                                         set_up, tear_down_machine),
     };
 
