@@ -32,10 +32,16 @@ defmodule Quorate.LiveView do
 
     * `:create`: with `false`, a key without a saved state raises, and Phoenix answers 404
     * `:forward`: the notices that also reach your `handle_info/2`, after the assign has changed: a
-      list of `:changed`, `:event` and `:deleted`, and with `:replay` of `:started`, `:kept`, `:gap`
-      and `:ended`. By default there are none, so events are dropped.
-    * `:replay`: a second assign, for the [kept events](streams.md): a map from the name of each
-      running task or job to the list of its events. After a gap the list stops growing.
+      list of `:changed`, `:event` and `:deleted`, and with `:streams` or `:replay` of `:started`,
+      `:kept`, `:gap` and `:ended`. By default there are none, so events are dropped.
+    * `:streams`: LiveView streams for the [kept events](streams.md#in-a-liveview) of tasks and jobs.
+      With `[partial: :answer]`, the events of the job `:answer` are appended to `@streams.partial`,
+      in items of the form `%{id: id, events: list}`. The page renders and sends only the new events.
+      The stream is cleared when a run starts or ends, and stops growing after a gap. Each call of
+      this function fills it again with the events so far.
+    * `:replay`: a second assign, with a map from the name of each running task or job to the list
+      of its kept events. After a gap the list stops growing. Each event makes the page render and
+      send the whole list again, so prefer `:streams` for tokens.
     * `:timeout`: for each read, in milliseconds (5,000)
 
   Raises a `Quorate.Error` if the view can't be read. It doesn't work in a LiveComponent, which gets
@@ -50,14 +56,18 @@ defmodule Quorate.LiveView do
 
     entry = Map.put(options, :server, server)
 
-    if Phoenix.LiveView.connected?(socket) do
-      socket |> subscribe(name, entry) |> assign_runs(entry)
-    else
-      socket |> Phoenix.Component.assign(name, read(server, entry.timeout)) |> assign_runs(entry)
-    end
+    socket =
+      if Phoenix.LiveView.connected?(socket),
+        do: subscribe(socket, name, entry),
+        else: Phoenix.Component.assign(socket, name, read(server, entry.timeout))
+
+    socket |> assign_runs(entry) |> fill_streams(entry)
   end
 
-  @doc "Stops following the server of an assign, if it has one. The assign keeps its last view."
+  @doc """
+  Stops following the server of an assign, if it has one. The assign keeps its last view, and its
+  streams keep their items.
+  """
   @spec unfollow(socket(), atom()) :: socket()
   def unfollow(socket, name) do
     case followed(socket) do
@@ -82,9 +92,11 @@ defmodule Quorate.LiveView do
   end
 
   defp add_replay(socket, old, entry) do
-    if entry.replay && !old.replay, do: subscribe!(entry)
+    if replays?(entry) and not replays?(old), do: subscribe!(entry)
     socket
   end
+
+  defp replays?(entry), do: entry.replay != nil or entry.streams != []
 
   defp attach_hook(%{private: %{quorate_followed: _}} = socket), do: socket
 
@@ -97,9 +109,7 @@ defmodule Quorate.LiveView do
 
     socket =
       if kind in @of_runs and entries != [] do
-        runs = socket |> runs(server) |> update_runs(notice)
-        socket = put_runs(socket, Map.put(all_runs(socket), server, runs))
-        Enum.reduce(entries, socket, fn {_, entry}, socket -> assign_runs(socket, entry) end)
+        show_run(socket, server, Keyword.values(entries), notice)
       else
         Enum.reduce(entries, socket, fn {name, _}, socket -> show(socket, name, notice) end)
       end
@@ -115,26 +125,67 @@ defmodule Quorate.LiveView do
   defp show(socket, name, :deleted), do: assign_current(socket, name)
   defp show(socket, _name, {:event, _}), do: socket
 
-  # Events after a gap are left out, so that a page shows only the true beginning of an answer.
-  defp update_runs(runs, {:started, name}), do: Map.put(runs, name, {:ok, []})
-  defp update_runs(runs, {:ended, name}), do: Map.delete(runs, name)
+  defp show_run(socket, server, entries, notice) do
+    job = elem(notice, 1)
+    {change, runs} = update_runs(runs(socket, server), notice)
+    streams = for entry <- entries, {stream, ^job} <- entry.streams, do: stream
+    socket = put_runs(socket, Map.put(all_runs(socket), server, runs))
+    entries |> Enum.reduce(socket, &assign_runs(&2, &1)) |> update_streams(streams, change)
+  end
+
+  # A run has its events newest first, so that adding some doesn't copy the others. Events after a
+  # gap are left out, so that a page shows only the true beginning of an answer.
+  defp update_runs(runs, {:started, job}), do: {:clear, Map.put(runs, job, {:ok, []})}
+  defp update_runs(runs, {:ended, job}), do: {:clear, Map.delete(runs, job)}
 
   defp update_runs(runs, notice) do
-    name = elem(notice, 1)
+    job = elem(notice, 1)
 
     case {runs, notice} do
-      {%{^name => {:ok, events}}, {:kept, _, more}} -> %{runs | name => {:ok, events ++ more}}
-      {%{^name => {:ok, events}}, {:gap, _}} -> %{runs | name => {:gap, events}}
-      _ -> runs
+      {%{^job => {:ok, events}}, {:kept, _, more}} ->
+        {{:append, more}, %{runs | job => {:ok, Enum.reverse(more, events)}}}
+
+      {%{^job => {:ok, events}}, {:gap, _}} ->
+        {:none, %{runs | job => {:gap, events}}}
+
+      _ ->
+        {:none, runs}
     end
   end
 
   defp assign_runs(socket, %{replay: nil}), do: socket
 
   defp assign_runs(socket, %{replay: assign, server: server}) do
-    lists = Map.new(runs(socket, server), fn {name, {_, events}} -> {name, events} end)
+    lists =
+      Map.new(runs(socket, server), fn {job, {_, events}} -> {job, Enum.reverse(events)} end)
+
     Phoenix.Component.assign(socket, assign, lists)
   end
+
+  defp update_streams(socket, _streams, :none), do: socket
+
+  defp update_streams(socket, streams, :clear),
+    do: Enum.reduce(streams, socket, &Phoenix.LiveView.stream(&2, &1, [], reset: true))
+
+  defp update_streams(socket, streams, {:append, events}) do
+    item = %{id: last_item(socket) + 1, events: events}
+    socket = Phoenix.LiveView.put_private(socket, :quorate_last_item, item.id)
+    Enum.reduce(streams, socket, &Phoenix.LiveView.stream_insert(&2, &1, item))
+  end
+
+  # After a forwarded notice the last item may not be rendered yet, and a reset doesn't remove such
+  # an item. An item with the same id replaces it.
+  defp fill_streams(socket, %{streams: streams, server: server}) do
+    id = last_item(socket)
+
+    Enum.reduce(streams, socket, fn {stream, job}, socket ->
+      {_, events} = Map.get(runs(socket, server), job, {:ok, []})
+      items = if id == 0, do: [], else: [%{id: id, events: Enum.reverse(events)}]
+      Phoenix.LiveView.stream(socket, stream, items, reset: true)
+    end)
+  end
+
+  defp last_item(socket), do: Map.get(socket.private, :quorate_last_item, 0)
 
   defp runs(socket, server), do: Map.get(all_runs(socket), server, %{})
   defp all_runs(socket), do: Map.get(socket.private, :quorate_runs, %{})
@@ -144,7 +195,7 @@ defmodule Quorate.LiveView do
     do: Phoenix.Component.assign(socket, name, subscribe!(Map.fetch!(followed(socket), name)))
 
   defp subscribe!(%{server: server} = entry) do
-    options = [timeout: entry.timeout, replay: entry.replay != nil]
+    options = [timeout: entry.timeout, replay: replays?(entry)]
     :quorate_server_relay.hold(Server.id(server), fn -> Server.subscribe!(server, options) end)
   end
 
@@ -206,8 +257,10 @@ defmodule Quorate.LiveView do
           "a LiveComponent gets no messages; call follow/4 in its LiveView, and pass the assign on"
   end
 
-  defp check(%{private: _, assigns: _}, name, options) when is_atom(name) and is_list(options) do
-    options = Keyword.validate!(options, create: true, forward: [], replay: nil, timeout: 5000)
+  defp check(%{private: _, assigns: _} = socket, name, options)
+       when is_atom(name) and is_list(options) do
+    defaults = [create: true, forward: [], replay: nil, streams: [], timeout: 5000]
+    options = Keyword.validate!(options, defaults)
 
     if options[:replay] == name,
       do: raise(ArgumentError, ":replay needs an assign of its own, got: #{inspect(name)}")
@@ -216,11 +269,19 @@ defmodule Quorate.LiveView do
       raise ArgumentError, "#{inspect(key)} is #{expected}, got: #{inspect(value)}"
     end
 
+    others = socket |> followed() |> Map.delete(name) |> Enum.flat_map(&elem(&1, 1).streams)
+    check_unique(for {stream, _job} <- options[:streams] ++ others, do: stream)
     Map.new(options)
   end
 
   defp check(_socket, _name, _options),
     do: raise(ArgumentError, "expected follow(socket, :assign, {module, key}, options)")
+
+  defp check_unique(streams) do
+    with [stream | _] <- streams -- Enum.uniq(streams) do
+      raise ArgumentError, "each job needs its own stream, but #{inspect(stream)} is used twice"
+    end
+  end
 
   defp expected(:create, value), do: unless(is_boolean(value), do: "a boolean")
 
@@ -231,6 +292,13 @@ defmodule Quorate.LiveView do
 
   defp expected(:replay, value) do
     unless is_atom(value) and not is_boolean(value), do: "the name of an assign, such as :partial"
+  end
+
+  defp expected(:streams, value) do
+    pair? = &match?({stream, _job} when is_atom(stream) or is_binary(stream), &1)
+
+    unless is_list(value) and Enum.all?(value, pair?),
+      do: "a list of streams with the names of their jobs, such as [partial: :answer]"
   end
 
   defp expected(:timeout, value) do

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Quorate doesn't depend on LiveView. These stand in for the four functions that it calls.
+# Quorate doesn't depend on LiveView. These stand in for the functions that it calls.
 defmodule Phoenix.LiveView do
   @moduledoc false
   @after_compile __MODULE__
@@ -7,6 +7,18 @@ defmodule Phoenix.LiveView do
 
   def connected?(socket), do: socket.transport_pid != nil
   def put_private(socket, key, value), do: put_in(socket.private[key], value)
+
+  # As in LiveView, a stream has only the changes since the last render, and a reset keeps those.
+  def stream(socket, name, items, reset: true) do
+    socket = put_in(socket.streams[name], %{pending(socket, name) | reset?: true})
+    Enum.reduce(items, socket, &stream_insert(&2, name, &1))
+  end
+
+  def stream_insert(socket, name, %{id: id} = item),
+    do:
+      update_in(socket.streams[name].items, &(Enum.reject(&1, fn i -> i.id == id end) ++ [item]))
+
+  defp pending(socket, name), do: Map.get(socket.streams, name, %{reset?: false, items: []})
 
   def attach_hook(socket, id, :handle_info, hook) do
     if List.keymember?(socket.hooks, id, 0), do: raise(ArgumentError, "hook already attached")
@@ -93,6 +105,83 @@ defmodule Quorate.LiveViewTest do
     assert socket.assigns.partial == %{}
   end
 
+  test "a stream gets each event once, from a late start through a crash to the saved answer" do
+    Chat.call!(1, {:ask, self()}, @slow)
+    Enum.each(["a", "b"], &tell_job/1)
+    assert_receive {:job, job}, 60_000
+    options = [streams: [partial: :answer]] ++ @slow
+    assert socket(nil) |> follow(:chat, {Chat, 1}, options) |> shown(:partial) == []
+
+    socket = socket() |> follow(:chat, {Chat, 1}, @slow) |> follow(:chat, {Chat, 1}, options)
+    socket = socket |> render() |> until(&(shown(&1, :partial) == ["a", "b"]))
+    send(job, "c")
+    assert {:halt, socket} = next(socket)
+    assert %{reset?: false, items: [%{events: ["c"]}]} = socket.streams.partial
+    assert shown(socket, :partial) == ["a", "b", "c"]
+
+    assert_receive {:job, ^job}, 60_000
+    crash!(Chat, 1)
+    tell_job("x")
+    socket = until(socket, &("x" in shown(&1, :partial)))
+    assert shown(socket, :partial) == ["x"]
+
+    tell_job(:done)
+    assert until(socket, &(shown(&1, :partial) == [])).assigns.chat == [["x"]]
+  end
+
+  test "each stream has the events of its own job and key, up to a gap" do
+    streams = [{"second", {:tool, 2}}, first: {:tool, 1}]
+
+    socket =
+      socket()
+      |> follow(:one, {Chat, 1}, [streams: streams, replay: :lists] ++ @slow)
+      |> follow(:two, {Chat, 2}, [streams: [other: {:tool, 1}]] ++ @slow)
+      |> notify(1, started: {:tool, 1}, started: {:tool, 2}, started: :unshown)
+      |> notify(2, started: {:tool, 1})
+      |> notify(1, [{:kept, {:tool, 1}, [:a]}, {:kept, {:tool, 2}, [:b]}, {:kept, :unshown, [:c]}])
+      |> notify(2, [{:kept, {:tool, 1}, [:d]}, {:kept, {:tool, 1}, [:e, :f]}])
+      |> notify(1, [{:gap, {:tool, 1}}, {:kept, {:tool, 1}, [:hole]}, {:kept, {:tool, 2}, [:g]}])
+
+    all = &for(stream <- [:first, "second", :other], do: shown(&1, stream))
+    assert all.(socket) == [[:a], [:b, :g], [:d, :e, :f]]
+    assert socket.assigns.lists == %{{:tool, 1} => [:a], {:tool, 2} => [:b, :g], unshown: [:c]}
+    assert all.(notify(socket, 1, started: {:tool, 1})) == [[], [:b, :g], [:d, :e, :f]]
+    assert all.(notify(socket, 2, ended: {:tool, 1})) == [[:a], [:b, :g], []]
+
+    assert_raise ArgumentError, ~r/:other is used twice/, fn ->
+      follow(socket, :three, {Chat, 3}, streams: [other: :answer])
+    end
+  end
+
+  test "another call fills a stream again, even before its last item is rendered" do
+    options = [streams: [partial: :answer], forward: [:kept]] ++ @slow
+    socket = follow(socket(), :chat, {Chat, 1}, options)
+    socket = notify(socket, 1, [{:started, :answer}, {:kept, :answer, ["a"]}])
+    {:cont, socket} = hook(socket, {:quorate_server, {Chat, "1"}, {:kept, :answer, ["b"]}})
+
+    assert socket |> follow(:chat, {Chat, 2}, options) |> shown(:partial) == []
+    socket = follow(%{socket | page: %{}}, :chat, {Chat, 1}, options)
+    assert socket |> notify(1, [{:kept, :answer, ["c"]}]) |> shown(:partial) == ["a", "b", "c"]
+  end
+
+  test "the cost of an event for a stream doesn't grow with the events before it" do
+    socket = follow(socket(), :chat, {Chat, 1}, [streams: [partial: :answer]] ++ @slow)
+
+    [{reductions, bytes}, {late_reductions, late_bytes}] =
+      for earlier <- [200, 50_000] do
+        notices = [{:started, :answer}, {:kept, :answer, List.duplicate("token", earlier)}]
+        socket = notify(socket, 1, notices)
+        event = {:quorate_server, {Chat, "1"}, {:kept, :answer, ["token"]}}
+        {:halt, %{streams: sent, assigns: assigns}} = hook(socket, event)
+        # The least of several counts, because a garbage collection adds reductions.
+        counts = for _ <- 1..10, do: reductions(fn -> hook(socket, event) end)
+        {Enum.min(counts), :erlang.external_size({sent, assigns})}
+      end
+
+    assert late_reductions <= 1.2 * reductions
+    assert late_bytes == bytes
+  end
+
   test "kept events outside their place raise" do
     for {message, fun} <- [
           {~r/only in a task or a job/, fn -> Quorate.Server.publish(1, keep: true) end},
@@ -100,6 +189,9 @@ defmodule Quorate.LiveViewTest do
           {~r/only in a callback/, fn -> Quorate.Server.kept_events(:answer) end},
           {~r/true or false/, fn -> Chat.subscribe(1, replay: :all) end},
           {~r/name of an assign/, fn -> follow(socket(), :chat, {Chat, 1}, replay: true) end},
+          {~r/:streams is a list/,
+           fn -> follow(socket(), :chat, {Chat, 1}, streams: :partial) end},
+          {~r/used twice/, fn -> follow(socket(), :chat, {Chat, 1}, streams: [a: 1, a: 2]) end},
           {~r/of its own/, fn -> follow(socket(), :chat, {Chat, 1}, replay: :chat) end}
         ],
         do: assert_raise(ArgumentError, message, fun)
@@ -263,7 +355,46 @@ defmodule Quorate.LiveViewTest do
   end
 
   defp socket(transport \\ self()),
-    do: %{assigns: %{}, private: %{}, hooks: [], transport_pid: transport}
+    do: %{
+      assigns: %{},
+      private: %{},
+      hooks: [],
+      transport_pid: transport,
+      streams: %{},
+      page: %{}
+    }
+
+  # Applies the changes of the streams to `page`, as a browser does. An id is on a page only once.
+  defp render(socket) do
+    page =
+      Map.new(socket.streams, fn {name, %{reset?: reset?, items: items}} ->
+        before = if reset?, do: [], else: Map.get(socket.page, name, [])
+        {name, Enum.reduce(items, before, &List.keystore(&2, &1.id, 0, {&1.id, &1.events}))}
+      end)
+
+    streams = Map.new(page, fn {name, _} -> {name, %{reset?: false, items: []}} end)
+    %{socket | page: page, streams: streams}
+  end
+
+  defp shown(socket, stream), do: Enum.flat_map(render(socket).page[stream], &elem(&1, 1))
+
+  defp until(socket, done?) do
+    socket = render(socket)
+    if done?.(socket), do: socket, else: socket |> next() |> elem(1) |> until(done?)
+  end
+
+  defp notify(socket, key, notices) do
+    Enum.reduce(notices, render(socket), fn notice, socket ->
+      socket |> hook({:quorate_server, {Chat, "#{key}"}, notice}) |> elem(1) |> render()
+    end)
+  end
+
+  defp reductions(fun) do
+    {:reductions, before} = Process.info(self(), :reductions)
+    fun.()
+    {:reductions, now} = Process.info(self(), :reductions)
+    now - before
+  end
 
   defp next(socket) do
     assert_receive {:quorate_server, _, _} = message
