@@ -354,6 +354,10 @@ for tenant <- ["demo", "poor"], do: Assistant.Chat.ask(tenant, tenant, "hello")
 # A moment later:
 {Assistant.Account.peek!("demo"), for(turn <- Assistant.Chat.peek!("poor").turns, do: turn.status)}
 # => {%{credit: 9997}, [:no_credit]}
+Assistant.Account.cast("poor", {:settle, "a chat of the first page", 4})
+Assistant.Account.top_up("poor", 1, "a cent")
+Assistant.Account.peek!("poor")
+# => %{credit: 1}
 END
     run_elixir phoenix-credit credit.block
 }
@@ -463,8 +467,8 @@ END
 }
 
 page_phoenix-production() {
-    check_page 6 -- 'sh nodes' 'sh rolling' 'elixir split'
-    { block 'sh nodes' && block 'sh rolling'; } >production.sh
+    check_page 7 -- 'sh '{nodes,restart,rolling} 'elixir split'
+    { block 'sh nodes' && block 'sh restart' && block 'sh rolling'; } >production.sh
     expect 0 phoenix-production-syntax bash -n production.sh
     cat >split.block <<END
 # iex -S mix
@@ -478,6 +482,7 @@ Split.Before.call!("demo", 70)
 
 defmodule Split.Account do
 $(block 'elixir split' | sed 's/^./  &/')
+  def project(_tenant, _change, _version), do: :ok
 end
 
 Split.Account.peek("demo")
