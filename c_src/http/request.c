@@ -151,27 +151,54 @@ void http_request_init(struct http_request *request)
     request->parser.data = request;
 }
 
+static bool needs_input(const struct http_request *request)
+{
+    return !request->is_whole && request->refusal == 0;
+}
+
+static void parse(struct http_request *request, const char *data, size_t size)
+{
+    if (llhttp_execute(&request->parser, data, size) != HPE_OK &&
+        needs_input(request)) {
+        request->refusal = STATUS_BAD_REQUEST;
+    }
+}
+
+/* The versions of llhttp disagree about the following input, so it never
+ * reaches them. A lone CR and a folded line are refused, since a proxy may read
+ * other fields in them. A bare LF and a target with UTF-8, as `nc` and `curl`
+ * send them, are rewritten. */
+static void read_byte(struct http_request *request, uint8_t byte)
+{
+    static const char hex[] = "0123456789ABCDEF";
+    uint8_t last = request->last_byte;
+
+    request->last_byte = byte;
+    if ((last == '\r' && byte != '\n') ||
+        (last == '\n' && (byte == ' ' || byte == '\t'))) {
+        request->refusal = STATUS_BAD_REQUEST;
+    } else if (byte == '\n') {
+        request->is_in_fields = request->target_size > 0;
+        parse(request, "\r\n", 2);
+    } else if (byte >= 0x80 && !request->is_in_fields) {
+        parse(request, (const char[]){'%', hex[byte / 16], hex[byte % 16]}, 3);
+    } else if (byte != '\r') {
+        parse(request, (const char *)&byte, 1);
+    }
+}
+
 size_t http_request_read(struct http_request *request, struct bytes input)
 {
-    size_t room = HTTP_HEAD_SIZE_MAX - request->head_size;
-    size_t size = size_min(input.size, room);
-    const char *data = (const char *)input.data;
-    llhttp_errno_t error;
+    size_t size = 0;
 
-    ensure(!request->is_whole);
-    ensure(request->refusal == 0);
-    if (size == 0) {
-        return 0;
+    ensure(needs_input(request));
+    while (size < input.size && needs_input(request)) {
+        read_byte(request, input.data[size++]);
+        request->head_size++;
+        if (request->head_size == HTTP_HEAD_SIZE_MAX && needs_input(request)) {
+            request->refusal = STATUS_HEAD_TOO_LARGE;
+        }
     }
-    error = llhttp_execute(&request->parser, data, size);
-    if (request->is_whole) {
-        size = (size_t)(llhttp_get_error_pos(&request->parser) - data);
-    } else if (error != HPE_OK && request->refusal == 0) {
-        request->refusal = STATUS_BAD_REQUEST;
-    } else if (request->refusal == 0 && size == room) {
-        request->refusal = STATUS_HEAD_TOO_LARGE;
-    }
-    request->head_size += size;
     return size;
 }
 

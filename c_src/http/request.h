@@ -27,6 +27,8 @@ struct http_request {
     bool is_head;       /* the answer has no body */
     bool is_kept_alive; /* another request may follow */
     bool has_authorization;
+    bool is_in_fields; /* the request line has ended */
+    uint8_t last_byte;
     uint16_t target_size;
     uint16_t authorization_size;
     uint8_t field_size;

@@ -19,6 +19,11 @@ static const struct example refused[] = {
     {"GET / HTTP/1.1\r\nAuthorization: Bearer a\r\n"
      "Authorization: Bearer b\r\n\r\n",
      400},
+    /* CVE-2023-30589, CVE-2025-23167 and CVE-2024-27982 of llhttp */
+    {"GET / HTTP/1.1\r\nX:\rxAuthorization: Bearer a\r\n\r\n", 400},
+    {"GET / HTTP/1.1\r\nHost: x\r\n\rX", 400},
+    {"GET / HTTP/1.1\r\nHost: x\r\n Content-Length: 5\r\n\r\n", 400},
+    {"GET / HTTP/1.1\nHost: x\n\tContent-Length: 5\n\n", 400},
     {"POST /metrics HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc", 405},
     {"DELETE /metrics HTTP/1.1\r\n\r\n", 405},
     {"CONNECT a:1 HTTP/1.1\r\n\r\n", 405},
@@ -110,6 +115,29 @@ static void of_two_requests_the_first_ends_where_the_second_begins(void **state)
     assert_int_equal(http_request_token(&request).size, 0);
 }
 
+static void requests_typed_by_hand_are_taken(void **state)
+{
+    static const char *const texts[] = {
+        "GET /readyz?id=\xc3\xa4 HTTP/1.0\n\n",
+        "\nGET /readyz?id=\xc3\xa4 HTTP/1.1\nHost: x\nEmpty:\n\n",
+        "GET /readyz?id=%C3%A4 HTTP/1.1\r\nX: \xc3\xa4\r\n\n",
+        "GET /readyz?id=%C3%A4 HTTP/1.1\nConnection: close\n\r\n",
+    };
+    char room[HTTP_TARGET_SIZE_MAX];
+    struct http_request request;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        size_t size = strlen(texts[i]);
+
+        assert_int_equal(read_pieces(&request, texts[i], size, size), size);
+        assert_true(request.is_whole);
+        assert_true(bytes_is(http_request_path(&request), "/readyz"));
+        assert_true(
+            bytes_is(http_request_value(&request, "id", room), "\xc3\xa4"));
+    }
+}
+
 static void too_much_is_refused_before_it_is_all_there(void **state)
 {
     static char text[4 * HTTP_HEAD_SIZE_MAX];
@@ -158,6 +186,7 @@ int main(void)
         cmocka_unit_test(a_request_is_read_in_any_pieces),
         cmocka_unit_test(
             of_two_requests_the_first_ends_where_the_second_begins),
+        cmocka_unit_test(requests_typed_by_hand_are_taken),
         cmocka_unit_test(too_much_is_refused_before_it_is_all_there),
         cmocka_unit_test(the_largest_head_is_taken),
     };
