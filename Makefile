@@ -214,6 +214,8 @@ endif
 EI = $(if $(wildcard $(ERL_ROOT)/usr/include/ei.h),$(ERL_ROOT)/usr,$(firstword \
     $(patsubst %/include/ei.h,%,$(wildcard \
     $(ERL_ROOT)/lib/erl_interface-*/include/ei.h)) $(ERL_ROOT)/usr))
+EI_VERSION = $(or $(patsubst erl_interface-%,%,$(notdir $(lastword $(sort $(wildcard \
+    $(ERL_ROOT)/lib/erl_interface-*))))),unknown)
 # Debian 12 has the parser of HTTP as C sources, others as a library.
 LLHTTP := /usr/share/llhttp
 CPPFLAGS += -D_GNU_SOURCE -Ic_src -isystem $(EI)/include \
@@ -290,7 +292,7 @@ $B/commit: FORCE
 	$(call remember,"$$(packaging/commit.sh)")
 $B/c_src/base/version.o: erl/quorate.app.src $B/commit
 $B/c_src/base/version.o: private HOT = -DQUORATE_RELEASE='"$(VERSION)"' \
-    -DQUORATE_COMMIT="\"$$(cat $B/commit)\""
+    -DQUORATE_COMMIT="\"$$(cat $B/commit)\"" -DQUORATE_EI='"$(EI_VERSION)"'
 # The files of the dashboard are part of the program, as arrays of bytes: without
 # indentation and lines of comments, but with the same line numbers.
 $B/www.list: FORCE
@@ -404,7 +406,7 @@ $(UNIT_ARCHIVE): $(UNIT_OBJECTS) $(UNIT_ARCHIVE).list
 # replace functions of the C library or take arguments, so each is a program of its own.
 UNIT_APART := $(filter $(addprefix $B/test/unit/,$(addsuffix _test,base/mem io/peers_crossing \
     node/random store/snapshot/snapshots $(addprefix store/wal/wal_,cut direct failure) \
-    $(addprefix store/state/state_,db_disk pacing power recent values))),$(UNIT_TESTS))
+    $(addprefix store/state/state_,db_disk format pacing power recent values))),$(UNIT_TESTS))
 UNIT_LINKS := $(filter-out $(UNIT_APART),$(UNIT_TESTS))
 UNIT_SHARED := $(addsuffix tests,$(sort $(dir $(UNIT_LINKS))))
 $(UNIT_LINKS:%=%.o): private CPPFLAGS += -DUNIT_NAME='"$(basename $(@F))"'

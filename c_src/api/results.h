@@ -72,6 +72,7 @@ struct results_status {
     struct bytes leader;     /* empty: not known */
     const char *quorum;      /* true, false */
     const char *store;       /* of states: ok, no_space, io, corrupt */
+    const char *pacing;      /* of commits: active, idle, or why never */
     const char *consistency; /* linearizable, local */
     const struct metric *const *metrics; /* metrics/metrics.h */
     const void *source;                  /* that they are read from */

@@ -28,6 +28,7 @@ static const char *const order[] = {
     "workers_hung",
     "workers_killed",
     "store",
+    "pacing",
     "sandboxes",
     "sandboxes_failed",
     "sandboxes_sleeping",
@@ -70,6 +71,7 @@ static bool put_text(struct term_map *map, const struct results_status *status,
         {"leader", .node = &status->leader},
         {"quorum", .atom = status->quorum},
         {"store", .atom = status->store},
+        {"pacing", .atom = status->pacing},
         {"consistency", .atom = status->consistency},
     };
 

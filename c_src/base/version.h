@@ -7,5 +7,7 @@
 extern const char version_release[];
 /* As packaging/commit.sh prints it. */
 extern const char version_commit[];
+/* Of erl_interface, which has no function for it. */
+extern const char version_ei[];
 
 #endif

@@ -421,8 +421,9 @@
         TAKES(CONFIG) TAKES(OUTPUT),                                           \
         "show and check the settings of a member",                             \
         "quorate settings --config /etc/quorate/quorate.conf")                 \
-    RUN(VERSION, "version", version_run, NULL, 0, TAKES(OUTPUT),               \
-        "show the version of this program", "quorate version")                 \
+    RUN(VERSION, "version", version_run, NULL, 0,                              \
+        TAKES(OUTPUT) TAKES(VERBOSE), "show the version of this program",      \
+        "quorate version")                                                     \
     RUN(HELP, "help", help_run, "[COMMAND]", 0, /* none */,                    \
         "show this text, or the help of a command", "quorate help [COMMAND]")
 

@@ -104,6 +104,9 @@
     OPTION(RELEASE, release, 0, FLAG, NULL, NULL, 0,                           \
            "let the cluster version be raised",                                \
            "`cluster version`: let the version be raised again")               \
+    OPTION(VERBOSE, verbose, 0, FLAG, NULL, NULL, 0,                           \
+           "also show the linked libraries",                                   \
+           "`version`: also show the linked libraries and their versions")     \
     OPTION(ONCE, once, 0, FLAG, NULL, NULL, 0, "print one page and exit",      \
            "`top`: print one page and exit")                                   \
     OPTION(SORT, sort, 0, WORD, "memory|reductions|messages|state|cpu", NULL,  \

@@ -392,6 +392,7 @@ static int run(const struct settings *settings, bool *ret_begins_anew)
 
     *ret_begins_anew = false;
     if (node == NULL) {
+        log_line(LOG_ERROR, "start_failed", "why=\"%s\"", err_text(ERR_NOMEM));
         return EXIT_SOFTWARE;
     }
     if (!settings->supervised) {

@@ -314,6 +314,10 @@
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
           "size limit of all states on disk; a multiple of 4 KiB")             \
+    VALUE(BOOL, pace_commits, START, "true", 0, 0,                             \
+          "spread the writes of commits on a slow disk",                       \
+          "on a slow disk, spread the writes of a commit over time; "          \
+          "`pacing` in `quorate status` says whether that applies")            \
     VALUE(SIZE, snapshot_log_size, START, "64MiB", 1 * SETTING_MIB,            \
           16384 * SETTING_MIB, "the minimum log size between two snapshots",   \
           "minimum size of the log between two snapshots; never less than "    \

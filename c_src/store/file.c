@@ -4,6 +4,7 @@
 #include "base/err.h"
 
 #include <errno.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 int file_read_at(int fd, uint8_t *data, size_t size, uint64_t offset)
@@ -43,4 +44,17 @@ bool file_write_at(int fd, struct bytes bytes, uint64_t offset)
         done += (size_t)count;
     }
     return true;
+}
+
+bool file_system_is_one_of(const char *path, const uint32_t *types)
+{
+    struct statfs system;
+
+    if (statfs(path, &system) != 0) {
+        return false;
+    }
+    while (*types != 0 && *types != (uint32_t)system.f_type) {
+        types++;
+    }
+    return *types != 0;
 }

@@ -79,13 +79,14 @@ void holder_init(struct node *node)
 
 int holder_open(struct node *node, struct buf *error)
 {
-    const struct entry_db_config config = {.dir = node->settings->data_dir,
-                                           .size_max =
-                                               node->settings->state_map_size,
-                                           .instance = rng_next(&node->rng),
-                                           .ready = wake,
-                                           .damaged = note_damaged,
-                                           .arg = node};
+    const struct entry_db_config config = {
+        .dir = node->settings->data_dir,
+        .size_max = node->settings->state_map_size,
+        .instance = rng_next(&node->rng),
+        .never_paces = !node->settings->pace_commits,
+        .ready = wake,
+        .damaged = note_damaged,
+        .arg = node};
 
     /* Tickets match answers to requests. They begin at a random number, since
      * an answer may be for the process before a restart. */

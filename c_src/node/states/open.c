@@ -33,6 +33,8 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
     struct state_db_config config = {.dir = node->settings->data_dir,
                                      .map_size = node->settings->state_map_size,
                                      .is_batched = true,
+                                     .never_paces =
+                                         !node->settings->pace_commits,
                                      .ready = wake,
                                      .changed = changed,
                                      .ready_arg = node};

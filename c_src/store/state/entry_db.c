@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "io/sys.h"
+#include "store/clock.h"
 #include "store/state/entry_table.h"
 #include "store/state/state_db_txn.h"
 #include "store/thread.h"
@@ -97,6 +98,9 @@ static int open_file(struct entry_db *db, struct buf *error)
     int rv = state_env_open_file(&db->env, db->config.dir, file_name, MAP_SPARE,
                                  error);
 
+    if (db->config.never_paces) {
+        pacing_disable(&db->env.pacing);
+    }
     db->is_open = rv == 0;
     return rv;
 }
@@ -418,6 +422,11 @@ struct entry_db_status entry_db_status(struct entry_db *db)
     status = db->status;
     (void)pthread_mutex_unlock(&db->lock);
     return status;
+}
+
+bool entry_db_is_paced(const struct entry_db *db)
+{
+    return db->is_open && clock_now_us() < db->env.pacing.until_us;
 }
 
 /* --- Opening and closing -------------------------------------------------- */

@@ -14,6 +14,7 @@ struct entry_db_config {
     const char *dir;   /* borrowed; locked by the caller */
     uint64_t size_max; /* bytes in use from which on entries are refused */
     uint64_t instance; /* a random number */
+    bool never_paces;  /* see pacing.h */
     void (*ready)(void *arg); /* an answer can be taken */
     void (*damaged)(void *arg, struct bytes id);
     void *arg;
@@ -63,5 +64,8 @@ int entry_db_run(struct entry_db *db, const struct entry_message *request,
                  struct buf *out, struct entry_message *ret_answer) MUST_USE;
 
 struct entry_db_status entry_db_status(struct entry_db *db);
+
+/* Returns whether the next commit would be paced. */
+bool entry_db_is_paced(const struct entry_db *db);
 
 #endif

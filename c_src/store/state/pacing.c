@@ -3,10 +3,12 @@
 
 #include "base/ensure.h"
 #include "base/numbers.h"
+#include "store/file.h"
+#include "store/state/lmdb_leak.h"
+#include "store/state/lmdb_version.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 
 enum {
     /* The disk is measured again after so many times the slow commit, so slow
@@ -19,33 +21,62 @@ enum {
     NODE_IS_TABLE = 2, /* LMDB's F_SUBDATA */
 };
 
-/* The beginning of MDB_txn in LMDB 0.9.24. */
-struct leaking_txn {
-    void *relatives[2];
-    size_t next_page;
-    size_t id;
-    MDB_env *env;
-    void *page_lists[2];
-    int loose_count;
-    size_t *spilled; /* from malloc(), after a word for its capacity */
-};
-
-static int lmdb_version(void)
-{
-    int major = 0;
-    int minor = 0;
-    int patch = 0;
-
-    (void)mdb_version(&major, &minor, &patch);
-    return MDB_VERINT(major, minor, patch);
-}
-
-/* spill() depends on the order of two checks in mdb_cursor_put(). Numbers from
- * 0.9.70 on are those of development branches. */
+/* spill() depends on the order of two checks in mdb_cursor_put(), so each new
+ * version has to be read before it is added here. */
 static bool can_spill(void)
 {
-    return lmdb_version() >= MDB_VERINT(0, 9, 24) &&
-           lmdb_version() < MDB_VERINT(0, 9, 70);
+    int patch_min = lmdb_leak_workaround() != NULL ? 24 : 25;
+
+    return lmdb_version() >= MDB_VERINT(0, 9, patch_min) &&
+           lmdb_version() <= MDB_VERINT(0, 9, 36);
+}
+
+/* On these, sync_file_range() succeeds and writes nothing. */
+static bool can_write_back(const char *dir)
+{
+    static const uint32_t types[] = {0x794c7630 /* overlayfs */,
+                                     0x61756673 /* aufs */,
+                                     0xf15f /* eCryptfs */,
+                                     0x01021994 /* tmpfs */,
+                                     0x858458f6 /* ramfs */,
+                                     0x2fc12fc1 /* ZFS */,
+                                     0 /* the end */};
+
+    return !file_system_is_one_of(dir, types);
+}
+
+void pacing_init(struct pacing *pacing, const char *dir)
+{
+    if (!can_spill()) {
+        pacing->mode = PACING_UNSUPPORTED_LMDB;
+    } else if (!can_write_back(dir)) {
+        pacing->mode = PACING_UNSUPPORTED_FILE_SYSTEM;
+    } else {
+        pacing->mode = PACING_ALLOWED;
+    }
+}
+
+void pacing_disable(struct pacing *pacing)
+{
+    pacing->mode = PACING_DISABLED;
+    pacing->until_us = 0;
+}
+
+const char *pacing_status(const struct pacing *pacing, uint64_t now_us)
+{
+    enum pacing_mode mode = pacing->mode;
+
+    switch (mode) {
+    case PACING_DISABLED:
+        return "disabled";
+    case PACING_UNSUPPORTED_LMDB:
+        return "unsupported_lmdb";
+    case PACING_UNSUPPORTED_FILE_SYSTEM:
+        return "unsupported_file_system";
+    case PACING_ALLOWED:
+        break;
+    }
+    return now_us < pacing->until_us ? "active" : "idle";
 }
 
 static void stop(struct pacing *pacing)
@@ -108,7 +139,7 @@ static int spill(MDB_txn *txn, MDB_dbi dbi)
 }
 
 /* A failed write is reported only once: here, and then not by the commit. */
-static int write_back(MDB_txn *txn)
+static int write_back(struct pacing *pacing, MDB_txn *txn)
 {
     mdb_filehandle_t fd;
     int status = mdb_env_get_fd(mdb_txn_env(txn), &fd);
@@ -119,7 +150,12 @@ static int write_back(MDB_txn *txn)
         status = errno;
     }
     /* In a sandbox without this call, the commit writes all pages. */
-    return status == ENOSYS || status == EPERM ? 0 : status;
+    if (status == ENOSYS || status == EPERM) {
+        pacing->mode = PACING_UNSUPPORTED_FILE_SYSTEM;
+        stop(pacing);
+        return 0;
+    }
+    return status;
 }
 
 int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi, size_t keep)
@@ -132,7 +168,7 @@ int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi, size_t keep)
         pacing->first = (pacing->first + 1) % PACING_CHANGES_MAX;
     }
     status = spill(txn, dbi);
-    status = status == 0 ? write_back(txn) : status;
+    status = status == 0 ? write_back(pacing, txn) : status;
     if (status != 0) {
         stop(pacing);
     }
@@ -151,19 +187,10 @@ void pacing_flushed(struct pacing *pacing, uint64_t duration_us)
     }
 }
 
-/* LMDB 0.9.24, which Debian 12 and Ubuntu 22.04 have, never frees a
- * transaction's list of spilled pages, of 1 MiB (ITS#9155). Without the list it
- * takes them for pages of an earlier commit: it copies one that it changes, and
- * frees the old one. */
 void pacing_before_end(const struct pacing *pacing, MDB_txn *txn)
 {
-    struct leaking_txn *inside = (struct leaking_txn *)txn;
-
-    if (pacing->was_on && lmdb_version() == MDB_VERINT(0, 9, 24) &&
-        inside->id == mdb_txn_id(txn) && inside->env == mdb_txn_env(txn) &&
-        inside->spilled != NULL) {
-        free(inside->spilled - 1); /* allowed: it is LMDB's */
-        inside->spilled = NULL;
+    if (pacing->was_on) {
+        lmdb_leak_free(txn);
     }
 }
 
@@ -173,7 +200,8 @@ void pacing_end(struct pacing *pacing, uint64_t commit_us, uint64_t now_us)
     pacing->is_on = false;
     if (!pacing->was_on && commit_us >= PACING_SLOW_US &&
         pacing->change_count >= PACING_CHANGES_MIN &&
-        pacing->change_count <= PACING_CHANGES_MAX && can_spill()) {
+        pacing->change_count <= PACING_CHANGES_MAX &&
+        pacing->mode == PACING_ALLOWED) {
         pacing->slow_us = commit_us;
         pacing->until_us =
             now_us + u64_min(commit_us * PACED_FACTOR, PACED_MAX_US);

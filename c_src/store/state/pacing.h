@@ -31,9 +31,17 @@ enum {
     PACING_CHANGES_MAX = 2048,
 };
 
+enum pacing_mode {
+    PACING_ALLOWED,
+    PACING_DISABLED, /* by the setting */
+    PACING_UNSUPPORTED_LMDB,
+    PACING_UNSUPPORTED_FILE_SYSTEM, /* or a kernel without sync_file_range() */
+};
+
 struct pacing {
-    uint64_t until_us; /* transactions that begin before are paced */
-    uint64_t slow_us;  /* duration of the commit that caused it */
+    _Atomic enum pacing_mode mode;
+    _Atomic uint64_t until_us; /* transactions that begin before are paced */
+    uint64_t slow_us;          /* duration of the commit that caused it */
     /* The rest is about the transaction under way. */
     bool is_on;           /* it is paced */
     bool was_on;          /* ... or was, so its commit tells nothing */
@@ -45,6 +53,15 @@ struct pacing {
     size_t count;
     MDB_cursor *held[PACING_CHANGES_MAX]; /* LMDB frees them with their txn */
 };
+
+/* Finds out whether a file in `dir` can be paced. `pacing` must be zeroed. */
+void pacing_init(struct pacing *pacing, const char *dir);
+
+void pacing_disable(struct pacing *pacing);
+
+/* Returns an atom: `active`, `idle` while no commit is slow, or the reason why
+ * commits are never paced. Any thread may call it. */
+const char *pacing_status(const struct pacing *pacing, uint64_t now_us);
 
 /* To be called when a write transaction has begun. */
 void pacing_begin(struct pacing *pacing, uint64_t now_us);

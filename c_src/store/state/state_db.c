@@ -295,6 +295,9 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
         destroy(db);
         return rv;
     }
+    if (config->never_paces) {
+        pacing_disable(&db->writer.env.pacing);
+    }
     db->is_ahead = state_writer_is_dirty(&db->writer);
     rv = thread_start(&db->thread, write_loop, db);
     if (rv != 0) {
@@ -535,6 +538,11 @@ int state_db_trouble(const struct state_db *db, uint64_t *ret_unreadable)
 {
     *ret_unreadable = unreadable_count();
     return atomic_load(&db->trouble);
+}
+
+const char *state_db_pacing(const struct state_db *db)
+{
+    return pacing_status(&db->writer.env.pacing, clock_now_us());
 }
 
 const struct state_db_figures *state_db_figures(const struct state_db *db)

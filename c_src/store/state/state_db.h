@@ -42,6 +42,7 @@ struct state_db_config {
     uint64_t map_size; /* limit of the store in bytes */
     bool is_batched;   /* the caller calls state_db_release(); else each request
                           does */
+    bool never_paces;  /* see pacing.h */
     state_db_ready_cb *ready;
     state_db_change_cb *changed; /* may be NULL */
     void *ready_arg;             /* for both */
@@ -55,7 +56,7 @@ int state_db_require(const char *dir, struct buf *error) MUST_USE;
 /* Returns whether it is certain that `dir` has no file of a store. */
 bool state_db_is_absent(const char *dir);
 
-/* Opens the store. ERR_CORRUPT, ERR_UNSUPPORTED (another format version),
+/* Opens the store. ERR_CORRUPT, ERR_UNSUPPORTED (another format, also of LMDB),
  * ERR_NO_SPACE, ERR_NOMEM, ERR_IO, with a line for people in `error`. */
 int state_db_open(const struct state_db_config *config, struct buf *error,
                   struct state_db **ret_db) MUST_USE;
@@ -127,6 +128,9 @@ int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
  * that could not be read since the start. */
 int state_db_trouble(const struct state_db *db,
                      uint64_t *ret_unreadable) MUST_USE;
+
+/* As pacing_status(). */
+const char *state_db_pacing(const struct state_db *db);
 
 /* Since the start, but for the size; written by the writer thread. */
 struct state_db_figures {

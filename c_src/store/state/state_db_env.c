@@ -4,6 +4,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/fields.h"
+#include "store/file.h"
+#include "store/state/lmdb_version.h"
 #include "store/state/state_places.h"
 #include "store/state/state_values_mutation.h"
 #include "store/unreadable.h"
@@ -15,7 +17,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -226,18 +227,9 @@ static bool copies_on_write(const char *dir)
 {
     static const uint32_t types[] = {0x9123683e /* btrfs */,
                                      0x2fc12fc1 /* ZFS */,
-                                     0xca451a4e /* bcachefs */};
-    struct statfs system;
+                                     0xca451a4e /* bcachefs */, 0};
 
-    if (statfs(dir, &system) != 0) {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
-        if ((uint32_t)system.f_type == types[i]) {
-            return true;
-        }
-    }
-    return false;
+    return file_system_is_one_of(dir, types);
 }
 
 /* LMDB maps its lock file for writing, which raises SIGBUS if a file system
@@ -320,6 +312,10 @@ int state_env_open_file(struct state_env *env, const char *dir,
                                   (size_t)map_size / page_size * page_size};
     memcpy(env->dir, dir, dir_size);
     (void)snprintf(env->path, sizeof(env->path), "%s/%s", dir, name);
+    if (lmdb_has_other_format(env->path, error)) {
+        return ERR_UNSUPPORTED;
+    }
+    pacing_init(&env->pacing, dir);
     env->reserve = env->map_size / RESERVE_SHARE / page_size * page_size;
     if (env->reserve < RESERVE_MIN) {
         env->reserve = RESERVE_MIN;

@@ -55,7 +55,12 @@ version(Config) ->
     ?assertMatch({match, _}, re:run(Commit, "^([0-9a-f]{8,}(-dirty)?|unknown)$")),
     Line = <<"quorate ", Version/binary, " (commit ", Commit/binary, ")\n">>,
     ?assertEqual({0, Line, <<>>}, run(Config, ["version"])),
-    ?assertEqual({0, Line, <<>>}, run(Config, ["--version"])).
+    ?assertEqual({0, Line, <<>>}, run(Config, ["--version"])),
+    {0, Verbose, <<>>} = run(Config, ["version", "--verbose"]),
+    {0, VerboseJson, <<>>} = run(Config, ["version", "--verbose", "-o", "json"]),
+    #{<<"libraries">> := Libraries} = ct_json:decode(VerboseJson),
+    [?assertMatch({match, _}, re:run(Verbose, ["\n", Name, " (?=\\d)", map_get(Name, Libraries)]))
+     || Name <- [<<"LMDB">>, <<"llhttp">>, <<"libuv">>, <<"OpenSSL">>, <<"erl_interface">>]].
 
 help(Config) ->
     [begin

@@ -206,13 +206,17 @@ newer_format(Config) ->
          quorate_ct:says(Text, "start_failed", [Path]),
          ok = file:write_file(Path, Good)
      end || {File, Newer} <- [{"0000000000000001.wal", fun newer_log/1},
-                              {"identity", fun newer_identity/1}]],
+                              {"identity", fun newer_identity/1},
+                              {"state.mdb", fun newer_lmdb/1}]],
     still_serves(Config, Member).
 
 %% With its checksum right.
 newer_log(<<Magic:8/binary, 2:32, Fields:44/binary, _:32, Rest/binary>>) ->
     Header = <<Magic/binary, 3:32, Fields/binary>>,
     <<Header/binary, (crc32c(Header)):32, Rest/binary>>.
+
+%% The head of a page of LMDB 1.0 has one more number.
+newer_lmdb(Bytes) -> <<0:64, Bytes/binary>>.
 
 newer_identity(<<"quorate ", _, "\n", Rest/binary>>) ->
     <<"quorate 4\n", Rest/binary>>.

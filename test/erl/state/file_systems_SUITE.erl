@@ -13,7 +13,7 @@ suite() ->
 
 all() ->
     [a_full_store_is_a_finding_until_states_are_deleted, a_small_address_space_lowers_the_limit,
-     without_fallocate, a_full_btrfs].
+     without_fallocate, a_full_btrfs, power_cuts, status_says_why_commits_are_not_paced].
 
 init_per_testcase(_, Config) ->
     [{context, quorate_ct:start(hosts)} | Config].
@@ -73,6 +73,58 @@ a_full_btrfs(Config) ->
     await(IsRead),
     ok = restart(Member, Worker, Config),
     await(IsRead).
+
+power_cuts(Config) ->
+    {Member, Worker} = start(on_disk("ext4", Config), Config),
+    Context = ?config(context, Config),
+    lists:foreach(fun(Count) ->
+        Saved = quorate_ct:on(Worker, fun() -> [write({Count, N}) || N <- lists:seq(1, Count)] end),
+        ok = quorate_ct:kill_member(Context, Member),
+        ok = cut_power(mount_point(Config)),
+        _ = quorate_ct:await_leader(Worker, [quorate_ct:start_member(Context, Member)]),
+        [await(fun() -> has_state(Worker, Id, State) end) || {Id, State} <- Saved]
+    end, [20, 150]).
+
+write({Round, N}) ->
+    Id = integer_to_binary(1000 * Round + N),
+    Ensure = fun() -> quorate:ensure_sandbox(Id, test_crowd:spec()) end,
+    {ok, #{epoch := Epoch}} = quorate_ct:retry(created, [no_capacity], Ensure),
+    State = rand:bytes(2 * N * N),
+    {ok, _} = quorate:replicate_state(Id, Epoch, State),
+    {Id, State}.
+
+%% ext4 stops without writing its cache or its journal: EXT4_IOC_SHUTDOWN with NOLOGFLUSH.
+cut_power(Mount) ->
+    Cached = filename:join(Mount, "cached"),
+    ok = file:write_file(Cached, "only in the cache"),
+    Shutdown = "import fcntl, os, struct, sys; "
+               "fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack(\"I\", 2))",
+    ?assertEqual("mounted\n",
+                 os:cmd(lists:concat(["mountpoint -q ", Mount, " && python3 -c '", Shutdown, "' ",
+                                      Mount, " && umount ", Mount, " && mount -o loop ", Mount,
+                                      ".image ", Mount, " && echo mounted"]))),
+    ?assertNotEqual({ok, <<"only in the cache">>}, file:read_file(Cached)),
+    _ = file:delete(Cached),
+    ok.
+
+has_state(Worker, Id, State) ->
+    case quorate_ct:call(Worker, quorate, recover_state, [Id]) of
+        {ok, Found, _} -> ?assertEqual(State, Found), true;
+        {error, _} -> false
+    end.
+
+status_says_why_commits_are_not_paced(Config) ->
+    Mount = mount_point(Config),
+    ok = file:make_dir(Mount),
+    "" = os:cmd("mount -t tmpfs none " ++ Mount),
+    Pacing = fun(Node, Member) ->
+        map_get(pacing, quorate_ct:ask(Node, Member, {quorate, status}, []))
+    end,
+    {#{args := Args} = Member, Worker} =
+        start((member([], Config))#{dir := filename:join(Mount, "q1")}, Config),
+    ?assertEqual(unsupported_file_system, Pacing(Worker, Member)),
+    ok = restart(Member#{args := ["--pace-commits=false" | Args]}, Worker, Config),
+    ?assertEqual(disabled, Pacing(Worker, Member)).
 
 %% Internals
 

@@ -153,6 +153,7 @@ static void members_and_workers_are_maps(void **state)
                                           .leader = bytes_of_string("q@h"),
                                           .quorum = "true",
                                           .store = "ok",
+                                          .pacing = "idle",
                                           .consistency = "linearizable",
                                           .metrics = metrics};
     struct buf buf;
@@ -189,6 +190,7 @@ static void members_and_workers_are_maps(void **state)
     assert_term(&buf,
                 "#{name=>q@h,version=>\"0.1.0\",commit=>\"0a96b0c1\","
                 "role=>leader,leader=>q@h,term=>1,quorum=>true,store=>ok,"
+                "pacing=>idle,"
                 "consistency=>linearizable,fresh=>1,links=>#{up=>1,closed=>1},"
                 "snapshot=>#{index=>1},member_versions=>#{}}");
     buf_close(&buf);

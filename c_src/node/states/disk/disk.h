@@ -10,6 +10,9 @@
 /* Returns an atom: `ok`, or the problem of the store. */
 const char *states_store(const struct node *node);
 
+/* Returns an atom: whether either store paces its commits, or why not. */
+const char *states_pacing(const struct node *node);
+
 /* The files of states and of entries here. Each has the limit `size_max`. */
 struct states_file {
     uint64_t used_size;  /* of the fuller file */

@@ -30,6 +30,13 @@ const char *states_store(const struct node *node)
     return err_atom(node->states->db_trouble);
 }
 
+const char *states_pacing(const struct node *node)
+{
+    return entry_db_is_paced(node->states->holder.db)
+               ? "active"
+               : state_db_pacing(node->states->db);
+}
+
 struct states_file states_file(const struct node *node)
 {
     const struct states *states = node->states;

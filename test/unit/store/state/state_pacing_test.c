@@ -9,9 +9,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <sys/resource.h>
+#include <sys/statfs.h>
 
 enum {
     KEYS = 1000,
@@ -26,12 +29,20 @@ enum {
 static atomic_bool is_slow;    /* the next flushes */
 static atomic_int write_backs; /* so far */
 static atomic_int write_back_error;
+static int file_system = EXT4_SUPER_MAGIC;
 static struct state_writer writer;
 static uint64_t versions[KEYS]; /* 0: absent */
 static size_t sizes[KEYS];
 static uint64_t last_version;
 
-/* These two take the place of the C library's, for LMDB too. */
+/* These three take the place of the C library's, for LMDB too. */
+int statfs(const char *path, struct statfs *ret_system)
+{
+    (void)path;
+    *ret_system = (struct statfs){.f_type = (unsigned)file_system};
+    return 0;
+}
+
 int fdatasync(int fd)
 {
     (void)fd;
@@ -329,6 +340,42 @@ static void a_full_disk_loses_nothing(void **state)
     assert_all_after_a_start(fixture);
 }
 
+/* LMDB allocates 1 MiB for each transaction that spills. */
+static void paced_commits_leak_no_memory(void **state)
+{
+#ifdef __GLIBC__
+    struct mallinfo2 before = mallinfo2();
+    struct mallinfo2 after;
+
+    for (size_t round = 0; round < 20; round++) {
+        change_scattered(*state);
+        assert_false(state_writer_pace(&writer, STATE_PACED_MS - 200));
+        assert_ok(state_writer_settle(&writer));
+    }
+    after = mallinfo2();
+    assert_true(after.uordblks + after.hblkhd <
+                before.uordblks + before.hblkhd + 4 * 1024 * 1024);
+#else
+    (void)state;
+    skip();
+#endif
+}
+
+static void it_stays_off_without_the_system_call(void **state)
+{
+    struct fixture *fixture = *state;
+
+    change_scattered(fixture);
+    assert_string_equal(pacing_status(&writer.env.pacing, 0), "active");
+    atomic_store(&write_back_error, ENOSYS);
+    assert_false(state_writer_pace(&writer, STATE_DIRTY_MS));
+    atomic_store(&write_back_error, 0);
+    assert_false(state_writer_is_paced(&writer));
+    assert_string_equal(pacing_status(&writer.env.pacing, 0),
+                        "unsupported_file_system");
+    assert_all_after_a_start(fixture);
+}
+
 /* --- When it begins and ends ---------------------------------------------- */
 
 static bool is_paced_after(size_t changes, uint64_t commit_us,
@@ -403,6 +450,21 @@ static void the_state_store_paces_and_then_commits(void **state)
     atomic_store(&is_slow, false);
 }
 
+static void the_state_store_has_a_switch(void **state)
+{
+    struct fixture *fixture = *state;
+    const struct state_db_config config = {.dir = fixture->dir,
+                                           .map_size = MAP_SIZE,
+                                           .never_paces = true,
+                                           .ready = on_ready,
+                                           .ready_arg = fixture};
+
+    assert_string_equal(state_db_pacing(fixture->db), "idle");
+    state_db_close(fixture->db);
+    assert_ok(state_db_open(&config, NULL, &fixture->db));
+    assert_string_equal(state_db_pacing(fixture->db), "disabled");
+}
+
 static int bury(struct entry_db *db, uint64_t version)
 {
     struct entry_message request = {.kind = ENTRIES_WRITE};
@@ -452,6 +514,36 @@ static void the_entry_store_paces_and_reports_errors(void **state)
     dir_empty(fixture->dir);
 }
 
+/* Returns the calls of sync_file_range() after a slow commit. */
+static int write_backs_of(const struct fixture *fixture, bool never_paces)
+{
+    const struct entry_db_config config = {.dir = fixture->dir,
+                                           .size_max = UINT64_MAX,
+                                           .instance = 7,
+                                           .never_paces = never_paces};
+    struct entry_db *db = NULL;
+
+    assert_ok(entry_db_open(&config, NULL, &db));
+    atomic_store(&write_backs, 0);
+    atomic_store(&is_slow, true);
+    assert_ok(bury(db, 1));
+    assert_ok(bury(db, 2));
+    atomic_store(&is_slow, false);
+    assert_int_equal(entry_db_is_paced(db), atomic_load(&write_backs) > 0);
+    entry_db_close(db);
+    dir_empty(fixture->dir);
+    return atomic_load(&write_backs);
+}
+
+static void it_stays_off_by_the_switch_and_on_overlayfs(void **state)
+{
+    assert_int_not_equal(write_backs_of(*state, false), 0);
+    assert_int_equal(write_backs_of(*state, true), 0);
+    file_system = OVERLAYFS_SUPER_MAGIC;
+    assert_int_equal(write_backs_of(*state, false), 0);
+    file_system = EXT4_SUPER_MAGIC;
+}
+
 #define WRITER_TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up_writer, tear_down_writer)
 
@@ -463,10 +555,14 @@ int main(void)
         WRITER_TEST(random_changes_are_all_stored),
         WRITER_TEST(a_failed_write_back_loses_nothing),
         WRITER_TEST(a_full_disk_loses_nothing),
+        WRITER_TEST(paced_commits_leak_no_memory),
+        WRITER_TEST(it_stays_off_without_the_system_call),
         cmocka_unit_test(only_slow_commits_of_a_moderate_size_start_it),
         cmocka_unit_test(it_ends_if_the_disk_falls_behind),
         TEST(the_state_store_paces_and_then_commits),
+        TEST(the_state_store_has_a_switch),
         TEST(the_entry_store_paces_and_reports_errors),
+        TEST(it_stays_off_by_the_switch_and_on_overlayfs),
     };
 
     return cmocka_run_group_tests_name("state_pacing", tests, NULL, NULL);
