@@ -82,7 +82,8 @@ Releasing
                   and dist-test, from a new seed; it continues after an interruption
   make dist       the Hex package with programs for x86-64 and arm64, and archives
                   for standalone members, in _build/dist/out
-  make dist-test  installs them on a Debian without a compiler; takes root
+  make dist-test  tests the programs, and installs them on a Debian without a
+                  compiler; takes root
   make deb        a Debian package, in _build/deb
   make packages-test  projects that depend on Quorate, its package and its service,
                   with a full build of the program
@@ -249,7 +250,7 @@ $B/flags: FORCE
 	$(call remember,'$(CC) $(CPPFLAGS) $(CFLAGS)')
 # A text in the place of an archive tells the linker where to look.
 LLHTTP_ARCHIVE := $B/libllhttp.a
-$(LLHTTP_ARCHIVE): | deps-build
+$(LLHTTP_ARCHIVE): $B/flags | deps-build
 	@mkdir -p $(@D)/llhttp
 	$(Q)if [ -e $(LLHTTP)/llhttp.c ]; then \
 	    for part in api http llhttp; do \
@@ -378,6 +379,7 @@ deb: deps-package all
 dist: deps-dist
 	+$(Q)packaging/dist.sh $(VERSION)
 dist-test: dist erl
+	+$(Q)test/dist/shipped $(VERSION)
 	$(Q)test/dist/run $(VERSION)
 
 # --- Unit tests --------------------------------------------------------------

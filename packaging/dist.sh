@@ -19,19 +19,17 @@ fail() {
     exit 1
 }
 
-# OpenSSL stays shared: it gets the system's security fixes, and libpq and libcurl would load a
-# second copy. libseccomp is on every system that has apt or systemd, and only the keeper needs it.
 compile() { # ARCHITECTURE
-    local triple=$1-linux-gnu root=$dist/$1/root objects=$dist/$1/plain debian=amd64
-    [ "$1" = x86_64 ] || debian=arm64
-    [ -d "$root" ] || packaging/sysroot.sh "$debian" "$root"
-    CPPFLAGS="-isystem $root/usr/include -isystem $root/usr/include/$triple" \
-        LDFLAGS="-L$root/usr/lib/$triple" \
-        make -s DEPS=no MODE=plain LTO=yes BUILD="$dist/$1" CC="$triple-gcc" \
-        ERL_ROOT="$root/usr/lib/erlang" EXTRA_CFLAGS='-g0 -fno-fat-lto-objects' \
-        LDLIBS='-l:libuv_a.a -l:liblmdb.a -lssl -lcrypto -lei -lm' \
-        "$objects/quorate" "$objects/quorate-keeper"
-    install -D -t "$programs/$1" -s --strip-program="$triple-strip" "$objects"/quorate{,-keeper}
+    local objects=$dist/$1/plain
+    packaging/dist_make.sh "$1" "$objects"/quorate{,-keeper}
+    install -D -t "$programs/$1" -s --strip-program="$1-linux-gnu-strip" "$objects"/quorate{,-keeper}
+}
+
+# Only the code for LMDB's private struct has this text (c_src/store/state/lmdb_leak.c).
+check_lmdb() { # PROGRAM
+    local mark='workaround for ITS#9155'
+    grep -q -F "$mark" c_src/store/state/lmdb_leak.c || fail "lmdb_leak.c no longer has: $mark"
+    ! grep -q -F "$mark" "$1" || fail "$1 has the workaround for LMDB 0.9.24"
 }
 
 check_needs() { # PROGRAM
@@ -46,12 +44,10 @@ check_needs() { # PROGRAM
 licenses() { # ROOT
     local package
     echo "The programs contain Quorate (Apache-2.0), and these libraries as Debian builds them."
-    for package in libuv1-dev liblmdb-dev erlang-dev; do
+    for package in libuv1-dev liblmdb-dev libllhttp-dev erlang-dev; do
         printf '\n=== %s\n\n' "$(grep "^$package" "$1/packages")"
         cat "$1/usr/share/doc/$package/copyright"
     done
-    printf '\n=== %s\n\n' "$(dpkg-query -W node-llhttp)"
-    cat /usr/share/doc/node-llhttp/copyright
     printf '\n=== Apache-2.0\n\n'
     cat LICENSE
 }
@@ -74,6 +70,7 @@ for architecture in "${architectures[@]}"; do
 done
 for program in "$programs"/*/*; do
     check_needs "$program"
+    check_lmdb "$program"
 done
 (cd "$programs" && sha256sum -- */* >SHA256SUMS)
 packaging/commit.sh >"$programs/COMMIT"
