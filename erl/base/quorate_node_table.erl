@@ -50,6 +50,9 @@
 
 -export_type([row/0, counters/0]).
 
+%% Each call and each write runs several of these.
+-compile({inline, [lookup/1, lookup_sandbox/1, is_booting/0, writes/2, index/1]}).
+
 %% Of a sandbox: its writes (quorate_writer), and those who are about to call it (quorate_gate).
 -opaque counters() :: atomics:atomics_ref().
 
@@ -163,7 +166,9 @@ put_booting(false) ->
 
 -spec is_booting() -> boolean().
 is_booting() ->
-    lookup(is_booting) =/= [].
+    try ets:member(?TABLE, is_booting)
+    catch error:badarg -> false
+    end.
 
 %% @doc Notes, while this node is starting, that one of its processes is about to create a
 %% sandbox, or to call a server.
@@ -230,15 +235,15 @@ delete_child(Id, Leader) ->
 
 %% @doc Returns the child of a sandbox of this node. It may have ended.
 -spec child(quorate:any_id()) -> {ok, pid(), quorate_sandbox_table:mode()} | error.
+child(Id) when is_binary(Id) ->
+    case lookup({child, Id}) of
+        [{_, _, Child, Mode}] -> {ok, Child, Mode};
+        [] -> error
+    end;
 child(AnyId) ->
     case id(AnyId) of
-        {ok, Id} ->
-            case lookup({child, Id}) of
-                [{_, _, Child, Mode}] -> {ok, Child, Mode};
-                [] -> error
-            end;
-        error ->
-            error
+        {ok, Id} -> child(Id);
+        error -> error
     end.
 
 %% @doc Returns the process that runs a sandbox on this node, and the epoch.
@@ -514,6 +519,8 @@ delete_match(Pattern) ->
         error:badarg -> ok
     end.
 
+lookup_sandbox(Id) when is_binary(Id) ->
+    lookup({id, Id});
 lookup_sandbox(AnyId) ->
     case id(AnyId) of
         {ok, Id} -> lookup({id, Id});

@@ -14,6 +14,9 @@
 
 -import(quorate_wording, [kind/1, suggestion/2]).
 
+%% Each call runs these.
+-compile({inline, [split/2]}).
+
 %% March 1973 in Unix milliseconds. A smaller number is a delay, or a time in seconds.
 -define(TIME_MIN, 100000000000).
 %% September 2001 in Unix seconds.

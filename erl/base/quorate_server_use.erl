@@ -9,6 +9,9 @@
 
 -export_type([use/0, state/0, offer/0]).
 
+%% Each call runs these.
+-compile({inline, [own/0]}).
+
 -opaque use() :: atomics:atomics_ref().
 -opaque offer() :: atomics:atomics_ref().
 %% `working': it has tasks or waiting callers. `{has_ids, Ms}': it has no state, but may have to

@@ -13,6 +13,9 @@
 
 -export_type([since/0, library/0]).
 
+%% Each call to a member runs this.
+-compile({inline, [known/0]}).
+
 %% Start time of a measurement; `off': no handlers.
 -type since() :: integer() | off.
 %% Including the applications it needs.

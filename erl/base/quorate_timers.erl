@@ -176,6 +176,8 @@ decode(<<>>) -> #{};
 decode(Bytes) -> quorate_etf:decode(Bytes).
 
 -spec earliest(timers()) -> pos_integer() | infinity.
+earliest(Timers) when map_size(Timers) =:= 0 ->
+    infinity;
 earliest(Timers) ->
     maps:fold(fun(_, Timer, Earliest) -> min(at(Timer), Earliest) end, infinity, Timers).
 

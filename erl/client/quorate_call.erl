@@ -14,6 +14,9 @@
 -export([repeatable/4, repeatable/5, once/4, timed/5, at/5, connected/2]).
 -export([connect/1]).
 
+%% Each call to a member runs these.
+-compile({inline, [call/3, first/4, attempt/3, attempt_at/3]}).
+
 -define(CONNECT_MS, 2000).
 -define(UNDECIDED_LOOK_MS, 20).
 %% A member answers within the deadline. Its answer needs time to travel.

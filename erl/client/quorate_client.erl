@@ -10,6 +10,9 @@
 -export([announce_action/2]).
 -export([whereis/1, whereis/2, names/1, token/1]).
 
+%% Each write runs this.
+-compile({inline, [answer/1]}).
+
 -define(TIMEOUT_MS, 5000).
 -define(ID_SIZE_MAX, 255).
 

@@ -29,6 +29,9 @@
 
 -export_type([pending/0]).
 
+%% Each call to a member runs these.
+-compile({inline, [way/2, from/2, send/5, encode/1]}).
+
 %% Counts the calls under way; `none': this member gets each one alone.
 -type pending() :: atomics:atomics_ref() | none.
 %% The cluster that a call is for; 0: any.

@@ -23,6 +23,9 @@
 
 -export_type([where/0]).
 
+%% Each call runs these.
+-compile({inline, [is_in_memory/0, valid_child/1, while_leased/1]}).
+
 -type where() :: memory | cluster.
 
 %% @doc Sets where to look: `cluster' means never in memory.

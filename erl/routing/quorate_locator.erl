@@ -9,7 +9,7 @@
 %% they are asked again until the owner changes.
 -module(quorate_locator).
 
--export([known/2, process/2, await/2, await/3, await_way/5]).
+-export([known/2, process/2, await/2, await/3, ask_way/5]).
 
 %% The first pause between two questions. It is short, since most starts and moves take
 %% milliseconds.
@@ -40,7 +40,11 @@ process(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
                     end
             end,
     Until = quorate_deadline:in(Timeout),
-    case await_way(any, Id, Until, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
+    Way = case Known() of
+              none -> ask_way(any, Id, Until, Known, fun(Pid) -> look_and_cache(Id, Pid) end);
+              Found -> Found
+          end,
+    case Way of
         {ok, Pid, _} -> Pid;
         {error, _} -> undefined
     end;
@@ -61,16 +65,13 @@ await(Id, Sandbox, Until) ->
     sandbox(consider(Sandbox, {Id, Until, fun look/1}, ?PAUSE_MIN_MS)).
 
 %% @doc As {@link await/2}, and returns the process and a way to it: the way that `Known' has
-%% without the members, or that `Look' finds; `direct' if the process's node doesn't answer.
+%% after asking the members, or that `Look' finds; `direct' if the process's node doesn't answer.
 %% `not_in_memory', only for a guess: the server is evicted or doesn't exist.
--spec await_way(quorate_routes:kind(), quorate:any_id(), quorate_deadline:deadline(),
-                fun(() -> {ok, pid(), Way} | none), look()) ->
+-spec ask_way(quorate_routes:kind(), quorate:any_id(), quorate_deadline:deadline(),
+              fun(() -> {ok, pid(), Way} | none), look()) ->
           {ok, pid(), Way} | {error, not_in_memory | quorate:reason()}.
-await_way(Kind, Id, Until, Known, Look) ->
-    case Known() of
-        none -> way(Kind, guess(Kind, Id, Until), Known, {Id, Until, Look});
-        Found -> Found
-    end.
+ask_way(Kind, Id, Until, Known, Look) ->
+    way(Kind, guess(Kind, Id, Until), Known, {Id, Until, Look}).
 
 %% Internals
 

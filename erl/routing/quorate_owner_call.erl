@@ -33,11 +33,18 @@ call(_, _, _) ->
 
 %% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls). `not_sent': the
 %% time was over before an owner was found. `not_in_memory', only with `guess': the server is
-%% evicted or doesn't exist.
+%% evicted or doesn't exist. The caller has found that this node doesn't run the server.
 -spec call_server(quorate:id(), term(), pos_integer(), guess | check) ->
           {ok, term()} | {error, not_sent | not_in_memory | quorate:reason()}.
 call_server(Id, Request, Timeout, Absence) ->
-    deliver({server, Absence}, Id, Request, quorate_deadline:in(Timeout)).
+    Kind = {server, Absence},
+    Until = quorate_deadline:in(Timeout),
+    Owner = case quorate_routes:enter(Kind, Id, Timeout) of
+                {ok, Pid, Route} -> {ok, Pid, {route, Route}};
+                none -> locate(Kind, Id, Until, Timeout)
+            end,
+    deliver_to(Owner, Kind, Id, Until, Until,
+               fun(To, Way) -> send(Kind, To, Way, Request, Until) end).
 
 %% @doc As {@link call_server/4}, for a caller that wants to repeat its request after a failover,
 %% and not because the server is slow. It looks for the owner for `FindMs'. It waits for the reply
@@ -55,7 +62,10 @@ deliver(Kind, Target, Request, Until) ->
     deliver(Kind, Target, Until, Until, fun(Pid, Way) -> send(Kind, Pid, Way, Request, Until) end).
 
 deliver(Kind, Target, FindUntil, Until, Send) ->
-    case owner(Kind, Target, FindUntil) of
+    deliver_to(owner(Kind, Target, FindUntil), Kind, Target, FindUntil, Until, Send).
+
+deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
+    case Owner of
         {ok, Pid, Way} when Pid =:= self() ->
             ok = quorate_gate:leave(Way),
             {error, {ended, calling_self}};
@@ -102,8 +112,14 @@ subject(_, _) ->
 
 owner_of(Kind, Id, Until) ->
     Timeout = quorate_deadline:timeout(Until),
-    quorate_locator:await_way(Kind, Id, Until, fun() -> quorate_gate:known(Kind, Id, Timeout) end,
-                              fun(Pid) -> quorate_gate:look(Id, Pid) end).
+    case quorate_gate:known(Kind, Id, Timeout) of
+        none -> locate(Kind, Id, Until, Timeout);
+        Found -> Found
+    end.
+
+locate(Kind, Id, Until, Timeout) ->
+    quorate_locator:ask_way(Kind, Id, Until, fun() -> quorate_gate:known(Kind, Id, Timeout) end,
+                            fun(Pid) -> quorate_gate:look(Id, Pid) end).
 
 %% The name of a process that has ended is about to be freed, or taken over.
 holder(Name, Until, Pause) ->

@@ -26,6 +26,9 @@
 
 -export_type([mark/0]).
 
+%% Each write runs these.
+-compile({inline, [is_chained/1, write_plain/3, write_next/3, call/3]}).
+
 -type mark() :: non_neg_integer().
 %% The number of the latest write that has begun.
 

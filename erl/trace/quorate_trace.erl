@@ -14,6 +14,10 @@
 
 -export_type([context/0, span/0]).
 
+%% Each call runs these.
+-compile({inline, [config/0, is_on/0, otel/0, context/3, count/2, failure/1, traced_member_call/2,
+                   keep_unanswered/4]}).
+
 -type context() :: quorate_trace_context:context().
 -type span() :: quorate_tracing:span().
 
@@ -205,10 +209,11 @@ share(_) ->
 %% first of their traces, and the others link to that. `Fun' returns `{Outcome, _}'.
 -spec shared(atom(), Id :: term(), fun(() -> Result)) -> Result.
 shared(What, Id, Fun) ->
-    case lists:uniq(lists:reverse(sharing(erase(?SHARED)))) of
-        [] ->
+    case erase(?SHARED) of
+        undefined ->
             Fun();
-        [First | Others] ->
+        Contexts ->
+            [First | Others] = lists:uniq(lists:reverse(Contexts)),
             Span = #{name => atom_to_binary(What), kind => internal, sandbox => Id},
             #open{own = {Trace, OwnId, _} = Own, in_sdk = InSdk} = Open = open(First, Span, []),
             Linked = Span#{links => [#{trace_id => Trace, span_id => OwnId, relation => batch}]},

@@ -13,6 +13,9 @@
 
 -export_type([context/0, otel/0]).
 
+%% Each call runs these.
+-compile({inline, [of_label/0]}).
+
 %% Lower-case hexadecimal ids. Callers send it to servers on nodes of other releases.
 -type context() :: {TraceId :: binary(), SpanId :: binary() | undefined, IsSampled :: boolean()}.
 -type otel() :: {Tracer :: module(), Span :: module(), Ctx :: module(),

@@ -19,6 +19,10 @@
 -export([call/3, cast/3, delete/2, outbox/4]).
 -export([deliver/3]).
 
+%% Each call runs these.
+-compile({inline, [prepare/3, with/3, pairs/1, with_options/3, send/2, noted/2, absence/1,
+                   catch_up/3]}).
+
 -define(TIMEOUT_MS, 5000).
 -define(TIMEOUT_MAX_MS, 3600000).
 %% A call with an id is sent again after this time: its server may be frozen or cut off.
@@ -152,12 +156,21 @@ prepare(Server, Body, Options) ->
                   end,
             Meta = with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Own)),
             Now = quorate_deadline:now_ms(),
-            Call = #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS},
-            Pairs = pairs(Options),
-            keep_longer(options(Pairs, Now, Call), Pairs);
+            with_options(pairs(Options), Now,
+                         #call{address = Address, body = Body, meta = Meta,
+                               until = Now + ?TIMEOUT_MS});
         {error, Reason} ->
             {error, Reason}
     end.
+
+%% Most calls have no option but their timeout.
+with_options([], _, Call) ->
+    {ok, Call};
+with_options([{timeout, Ms}], Now, #call{meta = Meta} = Call)
+  when is_integer(Ms), Ms > 0, Ms =< ?TIMEOUT_MAX_MS ->
+    {ok, Call#call{until = Now + Ms, meta = Meta#{timeout => Ms}}};
+with_options(Pairs, Now, Call) ->
+    keep_longer(options(Pairs, Now, Call), Pairs).
 
 %% Servers of all releases keep an id beyond the time that comes with it. So a later time is all
 %% that an earlier release needs to honour `keep_for'.
@@ -174,6 +187,8 @@ keep_longer(Result, _) ->
 with(_, undefined, Meta) -> Meta;
 with(Key, Value, Meta) -> Meta#{Key => Value}.
 
+pairs(Options) when Options =:= #{} -> [];
+pairs(#{timeout := Timeout} = Options) when map_size(Options) =:= 1 -> [{timeout, Timeout}];
 pairs(#{} = Options) -> maps:to_list(Options);
 pairs(Options) when is_list(Options) -> Options;
 pairs(Timeout) -> [{timeout, Timeout}].
@@ -224,7 +239,8 @@ left(#call{until = Until}) -> Until - quorate_deadline:now_ms().
 attempt(Call) -> attempt(Call, left(Call)).
 
 attempt(#call{attempt_ms = Ms} = Call, Left) ->
-    case noted(send(Call, max(1, min(Ms, Left))), Call) of
+    Timeout = if Left < 1 -> 1; Left < Ms -> Left; true -> Ms end,
+    case noted(send(Call, Timeout), Call) of
         {ok, {ok, Reply}} -> catch_up(Reply, unknown, Call);
         {ok, {ok, Reply, {_, _} = Version}} -> catch_up(Reply, Version, Call);
         {ok, {retry, Reason}} -> again(Reason, Call);

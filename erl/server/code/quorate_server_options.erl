@@ -12,6 +12,9 @@
 
 -export_type([options/0, address/0, arguments/0]).
 
+%% Each call runs these.
+-compile({inline, [module_name/1, is_loaded/1, key/1]}).
+
 -type options() :: #{vsn := non_neg_integer(), sleep_after := pos_integer() | infinity,
                      max_queue := pos_integer(), keep_request_ids := pos_integer(),
                      max_request_ids := pos_integer(), max_long_request_ids := pos_integer(),
@@ -225,15 +228,24 @@ module_name(Module) ->
 
 %% With a slash in a name, two servers could have the same id.
 name(Name) when is_atom(Name), Name =/= nil, Name =/= undefined ->
-    case atom_to_binary(Name) of
-        <<"Elixir.", Text/binary>> -> name(Text);
-        Text -> name(Text)
+    case persistent_term:get({?MODULE, name, Name}, none) of
+        none -> remember_name(Name);
+        Known -> Known
     end;
 name(Name) ->
     case text(Name) of
         {ok, Text} -> without_slash(Text, Text);
         error -> error
     end.
+
+%% Each call needs the name. There are few such atoms, and their results never change.
+remember_name(Name) ->
+    Result = case atom_to_binary(Name) of
+                 <<"Elixir.", Text/binary>> -> name(Text);
+                 Text -> name(Text)
+             end,
+    ok = persistent_term:put({?MODULE, name, Name}, Result),
+    Result.
 
 without_slash(<<>>, Text) -> {ok, Text};
 without_slash(<<$/, _/binary>>, _) -> error;

@@ -11,6 +11,9 @@
 
 -export_type([code/0, digest/0]).
 
+%% Each call runs these.
+-compile({inline, [digest/1]}).
+
 -record(code, {module :: module(),
                digest :: digest(),
                vsn :: non_neg_integer(),
@@ -37,6 +40,8 @@ new(Module, Digest, Vsn, State) ->
               has_save = erlang:function_exported(Module, save, 1)}).
 
 -spec is_current(code()) -> boolean().
+is_current(#code{module = Module, digest = Digest, structs = []}) ->
+    digest(Module) =:= Digest;
 is_current(#code{module = Module, digest = Digest, structs = Structs}) ->
     digest(Module) =:= Digest andalso are_current(Structs).
 
@@ -54,7 +59,10 @@ is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn}) ->
 %% @doc Notes the structs that a changed state has gained, as far as a short search finds them.
 -spec add_structs(#server{}) -> #server{}.
 add_structs(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
-    Server#server{code = add(quorate_server_structs:modules(State, ?TERMS_MAX), Code)};
+    case quorate_server_structs:modules(State, ?TERMS_MAX) of
+        [] -> Server;
+        Modules -> Server#server{code = add(Modules, Code)}
+    end;
 add_structs(Server) ->
     Server.
 

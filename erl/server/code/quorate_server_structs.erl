@@ -69,6 +69,10 @@ search(_, {Left, Modules}) ->
     {Left - 1, Modules}.
 
 search_tuple(Tuple, Index, {Left, _} = Found) when Left =:= 0; Index > tuple_size(Tuple) -> Found;
+search_tuple(Tuple, Index, {Left, Modules})
+  when is_number(element(Index, Tuple)); is_binary(element(Index, Tuple));
+       is_atom(element(Index, Tuple)) ->
+    search_tuple(Tuple, Index + 1, {Left - 1, Modules});
 search_tuple(Tuple, Index, Found) ->
     search_tuple(Tuple, Index + 1, search(element(Index, Tuple), Found)).
 

@@ -22,6 +22,9 @@
 -import(quorate_server_batch,
         [put_state/2, delete/1, effect/3, answer/3, answer_later/3, revoke_replies/1]).
 
+%% Each write runs these.
+-compile({inline, [write/1, committed/1]}).
+
 %% @doc Runs code of the user's. If that calls another server, the open batch is committed first
 %% (quorate_server_nested), and the server continues from the result of that commit. The callback
 %% also fails if that write is refused, or if its jobs and messages don't fit into the outbox. After
@@ -35,7 +38,10 @@ run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Befor
                  _ -> fun() -> write(Before) end
              end,
     ok = quorate_server_nested:before_callback(Commit),
-    Result = call(What, Meta, Fun, quorate_server_value:outbox(Store)),
+    Result = case quorate_server_value:outbox(Store) of
+                 none -> quorate_server_callback:run(What, Meta, Fun);
+                 Outbox -> with_jobs(Outbox, What, Meta, Fun)
+             end,
     Committed = case quorate_server_nested:after_callback() of
                     none -> {ok, Before};
                     Nested -> committed(Nested)
@@ -59,6 +65,8 @@ run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Befor
 %% same name.
 -spec carry_out(quorate_server_callback:result(), quorate_server_callback:context(), #server{}) ->
           #server{}.
+carry_out({_, {state, State}, []}, Meta, Server) when not is_map_key(trace, Meta) ->
+    put_state(State, Server);
 carry_out({_, Next, Actions}, Meta, Server) ->
     ok = quorate_server_warnings:of_cancels(Actions, fun has_work/2, Server),
     Changed = case Next of
@@ -87,10 +95,9 @@ commit(#server{id = Id} = Server) ->
 
 %% Internals
 
-call(What, Meta, Fun, none) ->
-    quorate_server_callback:run(What, Meta, Fun);
-call(What, Meta, Fun, Outbox) ->
-    quorate_server_waits:with_jobs(Outbox, fun() -> call(What, Meta, Fun, none) end).
+with_jobs(Outbox, What, Meta, Fun) ->
+    quorate_server_waits:with_jobs(Outbox,
+                                   fun() -> quorate_server_callback:run(What, Meta, Fun) end).
 
 write(Server) -> quorate_server_batch:commit(quorate_server_timers:follow_waits(Server)).
 

@@ -21,6 +21,9 @@
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 -export([take_replies/1, exit_reason/1]).
 
+%% Each write runs these.
+-compile({inline, [change/2, write/1, publish_empty/3]}).
+
 %% The default timeout of a call.
 -define(CALL_MS, 5000).
 
@@ -114,8 +117,9 @@ answer(Caller, Result, Server) -> answer(Caller, Result, now, Server).
 answer(Caller, Result, _, #server{batch = none, data = #data{must_write = false}} = Server) ->
     ok = send(Caller, Result),
     Server;
-answer(Caller, Result, Ran, #server{data = Data} = Before) ->
-    #server{batch = #batch{replies = Replies} = Batch} = Server = change(Data, Before),
+answer(Caller, Result, Ran, #server{batch = none} = Server) ->
+    answer(Caller, Result, Ran, open(Server));
+answer(Caller, Result, Ran, #server{batch = #batch{replies = Replies} = Batch} = Server) ->
     Server#server{batch = Batch#batch{replies = [{Caller, Result, Ran} | Replies]}}.
 
 %% @doc Answers a call whose callback has failed. A caller with a request id may have sent copies
@@ -175,14 +179,13 @@ refuse_unread() ->
 -spec commit(#server{}) -> {ok, #server{}} | {{error, term()}, #server{} | unknown}.
 commit(#server{batch = none} = Server) ->
     {ok, Server};
-commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server) ->
+commit(#server{id = Id, batch = #batch{replies = Replies} = Batch, data = Data} = Server) ->
     case write(Server) of
         {ok, Store} ->
-            ok = quorate_server_table:put_empty(Id, quorate_server_value:is_empty(Store)),
+            ok = publish_empty(Id, (Batch#batch.before)#data.store, Store),
             ok = quorate_explore_hooks:saved(),
             ok = quorate_server_feed:committed(Store, Server),
-            lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
-                          lists:reverse(Replies)),
+            ok = send_oldest_first(Replies),
             Requests = quorate_server_requests:saved(Data#data.requests),
             {ok, Server#server{batch = none, committed = length(Server#server.effects),
                                data = Data#data{store = Store, requests = Requests,
@@ -194,6 +197,21 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
         {unknown, Reason} ->
             {{error, Reason}, unknown}
     end.
+
+publish_empty(Id, Before, Store) ->
+    IsEmpty = quorate_server_value:is_empty(Store),
+    case quorate_server_value:is_empty(Before) of
+        IsEmpty -> ok;
+        _ -> quorate_server_table:put_empty(Id, IsEmpty)
+    end.
+
+send_oldest_first([{Caller, Result, _}]) ->
+    send(Caller, Result);
+send_oldest_first([{Caller, Result, _} | Earlier]) ->
+    ok = send_oldest_first(Earlier),
+    send(Caller, Result);
+send_oldest_first([]) ->
+    ok.
 
 write(#server{code = Code, data = #data{state = State, requests = Requests} = Data}) ->
     case quorate_server_reload:save(State, Code) of

@@ -12,6 +12,9 @@
 
 -export_type([context/0, result/0, exception/0]).
 
+%% Each call runs these.
+-compile({inline, [enter/1, leave/1, metadata/1]}).
+
 %% Describes the process on whose behalf the code runs. For the log of a failure it may have the
 %% name of a `timer', or of a `task' with the `run' of a job, or say that it `repeats'.
 -type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
@@ -74,6 +77,8 @@ report(What, Context, Exception) ->
 -spec result(module(), atom(), term()) -> result().
 result(Module, Callback, Returned) ->
     case quorate_server_returns:parse(Callback, Returned) of
+        {ok, {_, _, []} = Result} ->
+            Result;
         {ok, {_, _, Actions} = Result} ->
             lists:keymember(timer, 1, Actions)
                 andalso not erlang:function_exported(Module, handle_timer, 3)

@@ -9,6 +9,9 @@
 
 -export([used/1, waits/2, may_go/2, is_idle/2]).
 
+%% Each call runs these.
+-compile({inline, [state/2]}).
+
 %% A server that was used within this time stays. It checks that itself, since quorate_reclaimer
 %% doesn't know when an isolated server has finished its last call.
 -define(IDLE_MS, 100).

@@ -31,6 +31,10 @@
 -import(quorate_server_loader, [load/2]).
 -import(quorate_server_timers, [arm/1, touch/1]).
 
+%% Each call runs these.
+-compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, sleep_if_done/1, is_working/1,
+                   is_removable/1, next_for_batch/1]}).
+
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
 -define(TIMERS_MS, 100).
@@ -268,6 +272,7 @@ request({call, Operation}, Caller, #{id := {?OUTBOX, 0}} = Meta, Before) ->
 request({call, Request}, Caller, Meta, Server) ->
     case is_full(Server) of
         true -> ok = send(Caller, {error, busy}), Server;
+        false when Server#server.is_used -> touch(deduplicate(Request, Caller, Meta, Server));
         false -> touch(deduplicate(Request, Caller, Meta, Server#server{is_used = true}))
     end.
 
@@ -507,6 +512,8 @@ run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, Stat
 %% Commits the batch, and runs its effects.
 settle(Server) -> run_effects(element(2, commit(Server))).
 
+run_effects(#server{effects = [], committed = 0, is_deleted = false} = Server) ->
+    Server;
 run_effects(#server{effects = Effects} = Server) ->
     remove_if_deleted(lists:foldr(fun run_effect/2, Server#server{effects = [], committed = 0},
                                   Effects)).

@@ -10,6 +10,9 @@
 -export([call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
 -export([end_job/0]).
 
+%% Each call runs these.
+-compile({inline, [own_span/4]}).
+
 %% Under ?IDENTITY in the process dictionary: the server that the spans of the process name.
 -type identity() :: {module(), Key :: binary()} | undefined.
 -type ending() :: {stop | exception, Metadata :: map()}.

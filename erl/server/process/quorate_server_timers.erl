@@ -13,6 +13,9 @@
 -export([action/2, resumed/2, arm/1, pause/1, has_rung/1, next_due/1, handled/3, failed/3]).
 -export([rung/1, touch/1, expire/2, is_own/1, follow_waits/1, delay_start/0]).
 
+%% Each write runs these.
+-compile({inline, [timers/1]}).
+
 %% The key of the timer of `delete_after'. Its message is the value of the option.
 -define(DELETE, '$delete_after').
 %% The leader wakes a server by its own clock, which may be this far ahead.

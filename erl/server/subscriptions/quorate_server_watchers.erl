@@ -104,9 +104,11 @@ count() ->
 
 -spec is_watched(quorate:id()) -> boolean().
 is_watched(Id) ->
-    case relays(Id) of
-        [] -> _ = erase(?LAST), false;
-        _ -> true
+    try ets:member(?MODULE, Id) of
+        true -> true;
+        false -> _ = erase(?LAST), false
+    catch
+        error:badarg -> _ = erase(?LAST), false % this process is restarting
     end.
 
 %% @doc Has the relays refresh at the start of a server, since the previous owner may have died

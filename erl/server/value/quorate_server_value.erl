@@ -30,6 +30,11 @@
 
 -export_type([store/0]).
 
+%% Each write runs these.
+-compile({inline, [is_empty/1, with_state/2, changed/2, with_ids_until/2, put_outbox/1,
+                   with_requests/2, note_state/2, checked/2, keep_summary/1, all_timers/1,
+                   wakes_at/1, warn_big/2, warn_transient/1]}).
+
 -record(store, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
                 storage :: term(), % of quorate_host:storage()
@@ -355,6 +360,8 @@ clear_outbox(#store{outbox = #{projected := WasProjected} = Before, projects = P
                          end}.
 
 %% Puts an unsaved outbox into the value. Its timer is written along with it.
+put_outbox(#store{outbox = none} = Store) ->
+    Store;
 put_outbox(#store{value = Value, outbox = Outbox} = Store) ->
     case has_unsaved_outbox(Store) of
         true -> Store#store{value = (maps:remove(returned, Value))#{outbox => Outbox},
@@ -368,10 +375,14 @@ with_ids_until(Requests, #store{ids_until = Before} = Store) ->
                 true -> quorate_server_requests:long_until(Requests);
                 false -> 0
             end,
-    Store#store{ids_until = Until,
-                has_new_timers = Store#store.has_new_timers orelse Until =/= Before}.
+    case Until of
+        Before -> Store;
+        _ -> Store#store{ids_until = Until, has_new_timers = true}
+    end.
 
 %% While the outbox has a timer, the ids need none: the write that ends its work adds theirs.
+all_timers(#store{outbox = none, timers = Timers, ids_until = 0}) ->
+    Timers;
 all_timers(#store{timers = Timers, ids_until = Until} = Store) ->
     case outbox_timer(Store) of
         none when Until =:= 0 -> Timers;

@@ -143,7 +143,7 @@ measure(Outbox, Hints, #storage{encoding = Before} = Storage) ->
 -spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
-    Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
+    Until = quorate_deadline:in(?WRITE_MS + 1000 * Size div ?MIB),
     case {needs(Value, Timers, Storage), Storage} of
         {None, #storage{chain = none, may_patch = true}} when None =:= #{}, Size >= ?PATCHED_MIN ->
             case chain(#{patches => true}, quorate_deadline:in(?ENABLE_PATCHES_MS), Storage) of
@@ -216,6 +216,9 @@ at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 %%   same workers don't know cron timers.
 %% - `job_states' from those of 0.6.0, which would give the error of a job that is to be kept to
 %%   handle_async/3, and crash on a failed job.
+needs({_, _, Fields}, Timers, #storage{history = History})
+  when not is_map_key(outbox, Fields), map_size(Timers) =:= 0, map_size(History) =:= 0 ->
+    #{};
 needs(Value, Timers, #storage{chain = Chain, history = History} = Storage) ->
     Own = case Chain of none -> History; _ -> #{} end,
     Needs = maps:merge(Own, timers_need(Timers, Storage)),
@@ -331,8 +334,15 @@ outwait(Until) ->
 
 %% `Call' gets its timeout.
 retry(Call, Until) ->
-    case quorate_deadline:retry(fun() -> Call(quorate_deadline:timeout(Until)) end,
-                                repeatable, ?PAUSE_MS, Until) of
-        {error, store_unavailable} -> retry(Call, outwait(Until));
-        Result -> Result
+    case Call(quorate_deadline:timeout(Until)) of
+        {error, store_unavailable} ->
+            retry(Call, outwait(Until));
+        {error, Reason} = Error ->
+            case quorate_deadline:is_temporary(Reason, repeatable)
+                andalso quorate_deadline:left(Until) > ?PAUSE_MS of
+                true -> receive after ?PAUSE_MS -> retry(Call, Until) end;
+                false -> Error
+            end;
+        Result ->
+            Result
     end.
