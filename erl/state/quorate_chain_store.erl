@@ -366,9 +366,14 @@ base(#store{bases = [Last | _], behind = none}) ->
 base(#store{bases = Bases, behind = Behind, whole_until = Until} = Store) ->
     %% Appends overtake a large whole write, so another one would only be overtaken again.
     case {base_of(Behind, Store), quorate_deadline:now_ms() < Until} of
-        {none, true} -> lists:last(Bases);
+        {none, true} -> catch_up_base(length(Bases), Bases);
         {Base, _} -> Base
     end.
+
+%% The member names a replica for seconds after it has caught up. So all appends since the whole
+%% write are sent again only when their number has doubled.
+catch_up_base(Count, Bases) when Count band (Count - 1) =:= 0 -> lists:last(Bases);
+catch_up_base(_, [Last | _]) -> Last.
 
 base_of({Epoch, Seq}, #store{epoch = Epoch, bases = Bases}) ->
     case lists:dropwhile(fun({Each, _, _}) -> Each > Seq end, Bases) of

@@ -1,15 +1,15 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A write costs what it changes, whatever else its server has stored. Each case makes the same
 %% writes beside 20 KB and beside STEPS (1,000) KB, and counts the server's reductions and the bytes
-%% that it sends. They are enough to include a compaction. The CPU time is only printed, in a line
-%% that begins with `bench:'.
+%% that its member sends to two other replicas. The writes are enough to include a compaction. The
+%% CPU time is only printed, in a line that begins with `bench:'.
 -module(write_cost_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(FEW, 20).
--define(BYTES_MAX, 5000).
+-define(BYTES_MAX, 10000).
 %% Of the 1,000 that an outbox takes.
 -define(ITEMS_MAX, 900).
 
@@ -21,16 +21,20 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(write_cost),
-    [Port] = quorate_ct:free_ports(1),
-    [Member] = Members = quorate_ct:members(Context, ["q"], ct_metrics:listen(Port)),
+    [Port | Ports] = quorate_ct:free_ports(4),
+    Voters = lists:zip(["q1", "q2", "q3"], Ports),
+    [Member | _] = Members =
+        [quorate_ct:start_member(Context, quorate_ct:member(Context, Name, Voters, Args))
+         || {Name, Args} <- [{"q1", ct_metrics:listen(Port)}, {"q2", []}, {"q3", []}]],
     Node = quorate_ct:worker(Context, "w", Members, #{}),
     _ = quorate_ct:await_worker(Node, Member, Node),
     true = quorate_ct:await(long_chains, fun() ->
         quorate_ct:call(Node, quorate_node_table, has_long_chains, [])
     end),
     ok = quorate_ct:call(Node, logger, set_primary_config, [level, critical]),
-    [{context, Context}, {node, Node}, {http, Port},
-     {os_pids, [Pid || #{os_pid := Pid} <- [Node, Member]]} | Config].
+    _ = quorate_ct:settled(Node, Members),
+    OsPids = [map_get(os_pid, Node) | [ct_os:member_os_pid(Context, Each) || Each <- Members]],
+    [{context, Context}, {node, Node}, {http, Port}, {os_pids, OsPids} | Config].
 
 end_per_suite(Config) -> ct_cluster:stop(Config).
 
@@ -81,10 +85,11 @@ with_a_history(Config) ->
         steps(Key, KB)
     end,
     Key = compare(?FUNCTION_NAME, Fill, step, Config),
-    quorate_ct:on(?config(node, Config), fun() ->
+    Times = quorate_ct:on(?config(node, Config), fun() ->
         {ok, Versions} = quorate:state_history(id(Key)),
         {ok, Stored, #{job_states := true}} = quorate_chain_store:read(id(Key), 0, 60000),
-        History = quorate_history:open(Stored, #{max_age => infinity}, 0),
+        {OpenUs, History} = timer:tc(quorate_history, open, [Stored, #{max_age => infinity}, 0]),
+        {ReadUs, {ok, _, _}} = timer:tc(quorate, recover_state, [id(Key)]),
         ?assertEqual(length(Versions), length(quorate_history:heads(History))),
         [begin
              {ok, Value, _} = quorate:state_at(id(Key), Version),
@@ -98,8 +103,10 @@ with_a_history(Config) ->
         #{steps := Steps} = quorate_outbox:find({job, quorate_untrusted:key(j)}, Outbox),
         ?assert(Steps =:= maps:from_list([{quorate_untrusted:key(N),
                                            quorate_untrusted:encode(result(N))}
-                                          || N <- lists:seq(1, Count)]))
-    end).
+                                          || N <- lists:seq(1, Count)])),
+        [length(Versions), OpenUs div 1000, ReadUs div 1000]
+    end),
+    ct:pal("bench: an owner opens ~b records in ~b ms, and a member reads them in ~b ms", Times).
 
 %% Returns the key of the large server.
 compare(Case, Fill, Kind, Config) ->
@@ -123,8 +130,7 @@ measure(Operation, Count, Key, Config) ->
     Read = fun() ->
         #{reductions => element(2, process_info(Pid, reductions)),
           cpu_us => 1000 * ct_os:cpu_ms(?config(os_pids, Config)),
-          bytes => ct_metrics:metric("quorate_state_appended_bytes_total ", Config)
-                       + ct_metrics:metric("quorate_state_compacted_bytes_total ", Config)}
+          bytes => ct_metrics:metric("quorate_links_sent_bytes_total ", Config)}
     end,
     Operation(1, 2),
     Before = Read(),
