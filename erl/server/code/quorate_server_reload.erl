@@ -7,7 +7,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/1, check_structs/2, save/2]).
+-export([digest/1, new/4, is_current/1, is_same_vsn/1, add_structs/2, check_structs/2, save/2]).
 
 -export_type([code/0, digest/0]).
 
@@ -23,7 +23,7 @@
 -opaque code() :: #code{}.
 -type digest() :: binary() | none. % `none': the module is not loaded
 
-%% After each write, this many terms of the state are searched for new structs.
+%% After each write of a changed state, this many terms of the state are searched for new structs.
 -define(TERMS_MAX, 256).
 
 -spec digest(module()) -> digest().
@@ -57,13 +57,15 @@ is_same_vsn(#code{module = Module, digest = Digest, vsn = Vsn}) ->
                end.
 
 %% @doc Notes the structs that a changed state has gained, as far as a short search finds them.
--spec add_structs(#server{}) -> #server{}.
-add_structs(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
+-spec add_structs(Before :: {loaded, term()} | unloaded, #server{}) -> #server{}.
+add_structs(Same, #server{data = #data{state = Same}} = Server) ->
+    Server;
+add_structs(_, #server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
     case quorate_server_structs:modules(State, ?TERMS_MAX) of
         [] -> Server;
         Modules -> Server#server{code = add(Modules, Code)}
     end;
-add_structs(Server) ->
+add_structs(_, Server) ->
     Server.
 
 %% @doc Runs after an exception, whose cause may be a struct that the short search has missed and

@@ -122,7 +122,7 @@ share_trace(_, _) ->
 committed({{error, Reason}, unknown}) ->
     exit({not_saved, Reason});
 committed({ok, Server}) ->
-    {ok, quorate_server_timers:arm(quorate_server_reload:add_structs(Server))};
+    {ok, quorate_server_timers:arm(Server)};
 committed({Error, Server}) ->
     ok = (quorate_host:worker()):count_failure(failed_checkpoints),
     {Error, quorate_server_timers:pause(Server)}.

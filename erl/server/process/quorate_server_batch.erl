@@ -179,17 +179,18 @@ refuse_unread() ->
 -spec commit(#server{}) -> {ok, #server{}} | {{error, term()}, #server{} | unknown}.
 commit(#server{batch = none} = Server) ->
     {ok, Server};
-commit(#server{id = Id, batch = #batch{replies = Replies} = Batch, data = Data} = Server) ->
+commit(#server{batch = #batch{before = Before, replies = Replies}, data = Data} = Server) ->
+    #server{id = Id, effects = Effects} = Server,
     case write(Server) of
         {ok, Store} ->
-            ok = publish_empty(Id, (Batch#batch.before)#data.store, Store),
+            ok = publish_empty(Id, Before#data.store, Store),
             ok = quorate_explore_hooks:saved(),
             ok = quorate_server_feed:committed(Store, Server),
             ok = send_oldest_first(Replies),
             Requests = quorate_server_requests:saved(Data#data.requests),
-            {ok, Server#server{batch = none, committed = length(Server#server.effects),
-                               data = Data#data{store = Store, requests = Requests,
-                                                must_write = false}}};
+            Saved = Data#data{store = Store, requests = Requests, must_write = false},
+            Next = Server#server{batch = none, committed = length(Effects), data = Saved},
+            {ok, quorate_server_reload:add_structs(Before#data.state, Next)};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
                          "state: ~ts", [quorate_log:text(Id), explain(Reason)]),

@@ -1,15 +1,15 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A write costs what it changes, whatever else its server has stored. Each case makes the same
-%% writes beside 20 KB and beside STEPS (1,000) KB, and counts the server's reductions and the bytes
-%% that its member sends to two other replicas. The writes are enough to include a compaction. The
-%% CPU time is only printed, in a line that begins with `bench:'.
+%% writes beside 20 KB and beside STEPS (1,000) KB, enough of them to include a compaction. It
+%% checks the server's reductions and the bytes of its writes. The CPU time, and the bytes that the
+%% MEMBERS (1) have sent, are only printed, in a line that begins with `bench:'.
 -module(write_cost_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(FEW, 20).
--define(BYTES_MAX, 10000).
+-define(BYTES_MAX, 5000).
 %% Of the 1,000 that an outbox takes.
 -define(ITEMS_MAX, 900).
 
@@ -21,11 +21,13 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(write_cost),
-    [Port | Ports] = quorate_ct:free_ports(4),
-    Voters = lists:zip(["q1", "q2", "q3"], Ports),
+    Count = number("MEMBERS", 1),
+    {Ports, HttpPorts} = lists:split(Count, quorate_ct:free_ports(2 * Count)),
+    Voters = [{lists:concat([q, N]), Port} || {N, Port} <- lists:enumerate(Ports)],
     [Member | _] = Members =
-        [quorate_ct:start_member(Context, quorate_ct:member(Context, Name, Voters, Args))
-         || {Name, Args} <- [{"q1", ct_metrics:listen(Port)}, {"q2", []}, {"q3", []}]],
+        [quorate_ct:start_member(Context,
+                                 quorate_ct:member(Context, Name, Voters, ct_metrics:listen(Http)))
+         || {{Name, _}, Http} <- lists:zip(Voters, HttpPorts)],
     Node = quorate_ct:worker(Context, "w", Members, #{}),
     _ = quorate_ct:await_worker(Node, Member, Node),
     true = quorate_ct:await(long_chains, fun() ->
@@ -34,15 +36,15 @@ init_per_suite(Config) ->
     ok = quorate_ct:call(Node, logger, set_primary_config, [level, critical]),
     _ = quorate_ct:settled(Node, Members),
     OsPids = [map_get(os_pid, Node) | [ct_os:member_os_pid(Context, Each) || Each <- Members]],
-    [{context, Context}, {node, Node}, {http, Port}, {os_pids, OsPids} | Config].
+    [{context, Context}, {node, Node}, {http_ports, HttpPorts}, {os_pids, OsPids} | Config].
 
 end_per_suite(Config) -> ct_cluster:stop(Config).
 
 a_step_beside_steps(Config) -> compare(?FUNCTION_NAME, fun steps/2, step, Config).
 
 a_step_beside_a_state(Config) ->
-    compare(?FUNCTION_NAME, fun(Key, KB) -> call(Key, {put, rand:bytes(1000 * KB)}) end, step,
-            Config).
+    Fill = fun(Key, KB) -> call(Key, {put, [result(N) || N <- lists:seq(1, KB)]}) end,
+    compare(?FUNCTION_NAME, Fill, step, Config).
 
 a_step_beside_failed_jobs(Config) ->
     Options = #{on_failure => keep, max_attempts => 1},
@@ -122,7 +124,7 @@ compare(Case, Fill, Kind, Config) ->
     ct:pal("bench: ~s, ~b KB: ~w; ~b KB: ~w; CPU ~.2f times",
            [Case, ?FEW, Few, Large, Many, map_get(cpu_us, Many) / map_get(cpu_us, Few)]),
     ?assert(map_get(reductions, Many) =< 2 * map_get(reductions, Few)),
-    ?assert(map_get(bytes, Many) =< ?BYTES_MAX),
+    ?assertMatch(#{bytes := Bytes} when Bytes > 0 andalso Bytes =< ?BYTES_MAX, Many),
     Key.
 
 measure(Operation, Count, Key, Config) ->
@@ -130,12 +132,17 @@ measure(Operation, Count, Key, Config) ->
     Read = fun() ->
         #{reductions => element(2, process_info(Pid, reductions)),
           cpu_us => 1000 * ct_os:cpu_ms(?config(os_pids, Config)),
-          bytes => ct_metrics:metric("quorate_links_sent_bytes_total ", Config)}
+          sent => total("quorate_links_sent_bytes_total ", Config),
+          bytes => total("quorate_state_appended_bytes_total ", Config)
+                       + total("quorate_state_compacted_bytes_total ", Config)}
     end,
     Operation(1, 2),
     Before = Read(),
     Operation(3, Count + 2),
     maps:map(fun(What, After) -> round((After - map_get(What, Before)) / Count) end, Read()).
+
+total(Metric, Config) ->
+    lists:sum([ct_metrics:metric(Metric, [{http, Port}]) || Port <- ?config(http_ports, Config)]).
 
 operation(write, Key) ->
     fun(From, To) -> [call(Key, {count, N}) || N <- lists:seq(From, To)] end;
@@ -152,7 +159,9 @@ operation(step, Key) ->
 
 %% Filling a server
 
-kilobytes() -> list_to_integer(os:getenv("STEPS", "1000")).
+kilobytes() -> number("STEPS", 1000).
+
+number(Name, Default) -> list_to_integer(os:getenv(Name, integer_to_list(Default))).
 
 run(Key) ->
     call(Key, [ct_job:job(j, [])]),
