@@ -63,7 +63,7 @@ try saved_steps_run_again erl/server/jobs/quorate_server_steps.erl \
     's/#{steps := #{Name := Bytes}} ->/#{steps := #{Name := Bytes}} when Bytes =:= <<>> ->/' \
     agent/crash 'executed the saved step'
 try early_signals_are_dropped erl/server/jobs/quorate_server_waits.erl \
-    's/put_item({job, Name}, decide(Now, Kept), Server)/put_item({job, Name}, maps:update(signals, Signals, decide(Now, Kept)), Server)/' \
+    's/Item, decide(Now, Kept),/Item, maps:update(signals, Signals, decide(Now, Kept)),/' \
     agent/crash 'has missed its signal'
 try retry_drops_steps erl/server/jobs/quorate_server_job_states.erl \
     's/without(\[failed_at, error, reason\]/without([failed_at, error, reason, steps]/' \

@@ -88,7 +88,7 @@ with_a_history(Config) ->
     end,
     Key = compare(?FUNCTION_NAME, Fill, step, Config),
     Times = quorate_ct:on(?config(node, Config), fun() ->
-        {ok, Versions} = quorate:state_history(id(Key)),
+        Versions = write_until_long(Key, 10),
         {ok, Stored, #{job_states := true}} = quorate_chain_store:read(id(Key), 0, 60000),
         {OpenUs, History} = timer:tc(quorate_history, open, [Stored, #{max_age => infinity}, 0]),
         {ReadUs, {ok, _, _}} = timer:tc(quorate, recover_state, [id(Key)]),
@@ -98,7 +98,7 @@ with_a_history(Config) ->
              {Bytes, _} = quorate_history:content(Place, History),
              ?assert(Value =:= quorate_etf:decode(Bytes))
          end || {Place, #{version := Version}} <- lists:enumerate(Versions),
-                Place < 3 orelse Place rem (Count div 10) =:= 0],
+                Place < 3 orelse Place rem (length(Versions) div 5) =:= 0],
         exit(call(Key, pid), kill),
         call(Key, {count, 0}, #{idempotent => true}),
         {ok, {_, _, #{outbox := Outbox}}, _} = quorate:recover_state(id(Key)),
@@ -109,6 +109,13 @@ with_a_history(Config) ->
         [length(Versions), OpenUs div 1000, ReadUs div 1000]
     end),
     ct:pal("bench: an owner opens ~b records in ~b ms, and a member reads them in ~b ms", Times).
+
+%% Returns the versions of a chain with more records than members of 0.6.0 read.
+write_until_long(Key, Rounds) when Rounds > 0 ->
+    case quorate:state_history(id(Key)) of
+        {ok, Versions} when length(Versions) > 256 -> Versions;
+        {ok, _} -> _ = (operation(write, Key))(1, 100), write_until_long(Key, Rounds - 1)
+    end.
 
 %% Returns the key of the large server.
 compare(Case, Fill, Kind, Config) ->

@@ -92,7 +92,7 @@ static void thousands_of_patches_apply(void **state)
     rng_init(&rng, 1);
     buf_init(&contents[0], 1 << 20);
     buf_init(&contents[1], 1 << 20);
-    buf_init(&other, 1 << 22);
+    buf_init(&other, CHAIN_SIZE_MAX);
     begin(&value);
     buf_put_bytes(&contents[1], TEXT("hello"));
     put(&value, CHAIN_WHOLE, 1, 5, TEXT("hello"));
