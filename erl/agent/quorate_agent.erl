@@ -140,11 +140,13 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad} 
                                               release => fun quorate_fence:release/2}),
     Serves = quorate_boot:serves(),
     ok = quorate_node_table:put_booting(Serves =:= own),
-    Budget = quorate_stop_budget:new(maps:get(cpu, quorate_os:capacity())),
+    #{cpu := Cpu, memory := Mib} = quorate_os:capacity(),
+    Budget = quorate_stop_budget:new(Cpu),
     Admission = quorate_admission:new(MaxLoad, {maps:get(sandboxes, Capacity),
                                                 quorate_stop_budget:processes_max(Budget)},
                                       quorate_cgroup:find(memory)),
     State = #state{lease = Lease, capacity = Capacity, os = quorate_os:identity(),
+                   table = quorate_sandbox_table:new(Mib),
                    zone = maps:get(zone, Arguments, <<>>), serves = Serves,
                    boot = case Serves of
                               own -> quorate_boot:watch();

@@ -114,21 +114,23 @@ carry_out_valid(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = Sta
             Mode = quorate_sandbox_table:mode_of(Order),
             quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
         {replace, Entry} -> replace(Order, quorate_agent_ends:kill(Entry, superseded, State));
+        refuse -> refuse(Order, memory, State);
         start -> admit(Order, State)
     end.
 
 %% Starts a sandbox, or has it start elsewhere if this node has no capacity for it now.
-admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
+admit(Order, #state{table = Table} = State) ->
     Count = quorate_sandbox_table:size(Table),
     {Answer, Admission} = quorate_admission:check(Count, State#state.admission),
     lists:foreach(fun quorate_reclaimer:lacks/1, quorate_admission:scarce(Count + 1, Admission)),
     case Answer of
-        ok ->
-            start_or_hold(Order, State#state{admission = Admission});
-        {lacks, What} ->
-            {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, What}, Table),
-            quorate_agent_reports:report(Report, State#state{admission = Admission, table = Table1})
+        ok -> start_or_hold(Order, State#state{admission = Admission});
+        {lacks, What} -> refuse(Order, What, State#state{admission = Admission})
     end.
+
+refuse(#{id := Id, epoch := Epoch}, Lack, #state{table = Table} = State) ->
+    {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, Lack}, Table),
+    quorate_agent_reports:report(Report, State#state{table = Table1}).
 
 %% An order waits here until the stop budget covers this node's processes, and while the majority
 %% is about to end. Older members ignore `serves' and send all orders at once, so an order for a

@@ -7,14 +7,18 @@
 %% epoch. So exits are remembered for longer than an order can be in transit.
 -module(quorate_sandbox_table).
 
--export([new/0, size/1, start/4, confirm/3, stop/3, add/5, started/3, take_over/3, stopping/2,
-         staying/2, lingering/2, ended/4, refused/4, find/2, current/3, take_all/1, take_others/2,
-         running/1, running/2, forget/2, mode_of/1, update/3]).
+-export([new/0, new/1, size/1, start/4, confirm/3, stop/3, add/5, started/3, take_over/3,
+         stopping/2, staying/2, lingering/2, ended/4, refused/4, find/2, current/3, take_all/1,
+         take_others/2, running/1, running/2, forget/2, mode_of/1, update/3]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
 -export_type([table/0, entry/0, report/0, ending/0, mode/0, terms/0, asked/0]).
 
 -define(REMEMBER_MS, 600000).
+%% Ends that are remembered, about 200 bytes each, and the part of them that is dropped at once.
+-define(ENDS_A_MIB, 50).
+-define(ENDS_MIN, 8000).
+-define(GENERATIONS, 4).
 %% The most provisional sandboxes on this node.
 -define(PROVISIONAL_MAX, 1000).
 %% The most members that can wait for one start. There are fewer members than that.
@@ -38,21 +42,31 @@
 %% `stopped' means that the sandbox is not wanted any more, `handed_over' that it is to restart
 %% elsewhere.
 
+%% Each is forgotten as a whole, since the agent must not spend long on it.
+-record(generation,
+        {ends = #{} :: #{quorate:id() => {quorate:epoch(), ending(), term()}},
+         newest = 0 :: non_neg_integer(),     % their greatest epoch under this lease
+         closed_at :: integer() | undefined}). % noted by the next forget/2
+
 -record(table,
         {entries = #{} :: #{quorate:id() => entry()},
          ids = #{} :: #{pid() => quorate:id()}, % by the process of the sandbox
-         ends = #{} :: ends(),
-         %% Earlier generations, the newest first, with the times at which they were closed. Each is
-         %% forgotten as a whole, since the agent must not spend long on it.
-         older = [] :: [{integer(), ends()}]}).
-
--type ends() :: #{quorate:id() => {quorate:epoch(), ending(), term()}}.
+         open = #generation{} :: #generation{},
+         older = [] :: [#generation{}],       % the newest first
+         ends_max = infinity :: pos_integer() | infinity,
+         %% Ends up to this epoch may have been dropped early, to save memory.
+         dropped = 0 :: non_neg_integer()}).
 
 -opaque table() :: #table{}.
 
 -spec new() -> table().
 new() ->
     #table{}.
+
+%% @doc Returns a table that remembers only as many ends as suit a node with this memory.
+-spec new(Mib :: non_neg_integer()) -> table().
+new(Mib) ->
+    #table{ends_max = max(?ENDS_MIN, Mib * ?ENDS_A_MIB)}.
 
 -spec size(table()) -> non_neg_integer().
 size(#table{entries = Entries}) ->
@@ -66,10 +80,12 @@ mode_of(_) -> strong.
 %% @doc Decides about an order to start. `replace' means that an older epoch still runs here and
 %% must end first. `surrender' means the same for an available sandbox that outlived its lease,
 %% whose state is to be kept. `take_over' means that the running sandbox keeps running under the
-%% new epoch, because it has the epoch `Prior', which the new one follows.
+%% new epoch, because it has the epoch `Prior', which the new one follows. `refuse' means that
+%% the order is so old that its sandbox may have run here, and its end may have been dropped.
 -spec start(quorate:id(), quorate:epoch(), none | quorate:epoch(), table()) ->
-          start | {replace | surrender | take_over, entry()} | {report, report()} | nothing.
-start(Id, Epoch, Prior, #table{entries = Entries} = Table) ->
+          start | refuse | {replace | surrender | take_over, entry()} | {report, report()}
+          | nothing.
+start(Id, Epoch, Prior, #table{entries = Entries, dropped = Dropped} = Table) ->
     case {Entries, last_end(Id, Table)} of
         {#{Id := #{epoch := Epoch, child := Child}}, _} when is_pid(Child) ->
             {report, {started, {Id, Epoch, Child}}};
@@ -83,6 +99,8 @@ start(Id, Epoch, Prior, #table{entries = Entries} = Table) ->
             nothing;
         {#{Id := #{mode := available, stopping := true}}, _} ->
             nothing;
+        _ when Epoch =< Dropped ->
+            refuse;
         {#{Id := #{mode := available, epoch := Prior, child := Child} = Entry}, _}
           when is_pid(Child) ->
             {take_over, Entry};
@@ -135,7 +153,7 @@ stop(Id, Epoch, #table{entries = Entries} = Table) ->
 add(Id, Epoch, Mode, {Sandbox, Leader}, #table{entries = Entries, ids = Ids} = Table) ->
     Entry = #{id => Id, epoch => Epoch, mode => Mode, sandbox => Sandbox, leader => Leader,
             child => undefined, stopping => false, lingers => false},
-    Table#table{entries = Entries#{Id => Entry}, ids = Ids#{Sandbox => Id}}.
+    bound(Table#table{entries = Entries#{Id => Entry}, ids = Ids#{Sandbox => Id}}).
 
 %% @doc Decides about a request for a provisional start. `wait' means that the sandbox is
 %% starting already, and that this member gets the same answer.
@@ -246,20 +264,21 @@ ended(#{id := Id, epoch := Epoch, sandbox := Sandbox}, Kind, Reason, Table) ->
 %% that epoch. It is to start elsewhere.
 -spec refused(quorate:id(), quorate:epoch(), term(), table()) -> {report(), table()}.
 refused(Id, Epoch, Reason, Table) ->
-    {{handed_over, {Id, Epoch, Reason}}, put_end(Id, {Epoch, handed_over, Reason}, Table)}.
+    {{handed_over, {Id, Epoch, Reason}}, bound(put_end(Id, {Epoch, handed_over, Reason}, Table))}.
 
 %% Keeps the end of the latest epoch, and its first reason: a later order to stop doesn't
 %% change it.
-put_end(Id, {Epoch, _, _} = End, #table{ends = Ends} = Table) ->
+put_end(Id, {Epoch, _, _} = End, #table{open = Open} = Table) ->
+    #generation{ends = Ends, newest = Newest} = Open,
     case last_end(Id, Table) of
         {Later, _, _} when Later >= Epoch -> Table;
-        _ -> Table#table{ends = Ends#{Id => End}}
+        _ -> Table#table{open = #generation{ends = Ends#{Id => End}, newest = max(Epoch, Newest)}}
     end.
 
-last_end(Id, #table{ends = Ends, older = Older}) -> first_with(Id, [{open, Ends} | Older]).
+last_end(Id, #table{open = Open, older = Older}) -> first_with(Id, [Open | Older]).
 
 first_with(_, []) -> none;
-first_with(Id, [{_, Ends} | _]) when is_map_key(Id, Ends) -> map_get(Id, Ends);
+first_with(Id, [#generation{ends = Ends} | _]) when is_map_key(Id, Ends) -> map_get(Id, Ends);
 first_with(Id, [_ | Older]) -> first_with(Id, Older).
 
 -spec find(pid(), table()) -> {ok, entry()} | error.
@@ -282,7 +301,7 @@ current(Id, Epoch, #table{entries = Entries}) ->
 take_all(#table{entries = Entries} = Table) ->
     {maps:values(Entries), Table#table{entries = #{}, ids = #{}}}.
 
-%% @doc Removes and returns all sandboxes except those with these group leaders.
+%% @doc Removes and returns all sandboxes except those with these group leaders, when a lease ends.
 -spec take_others([pid()], table()) -> {[entry()], table()}.
 take_others(Leaders, #table{entries = Entries, ids = Ids} = Table) ->
     Wanted = maps:from_keys(Leaders, true),
@@ -290,8 +309,9 @@ take_others(Leaders, #table{entries = Entries, ids = Ids} = Table) ->
                                             is_map_key(Leader, Wanted)
                                     end, maps:to_list(Entries)),
     {[Entry || {_, Entry} <- Taken],
-     Table#table{entries = maps:from_list(Kept),
-                 ids = maps:without([Sandbox || {_, #{sandbox := Sandbox}} <- Taken], Ids)}}.
+     (without_epochs(Table))#table{
+       entries = maps:from_list(Kept),
+       ids = maps:without([Sandbox || {_, #{sandbox := Sandbox}} <- Taken], Ids)}}.
 
 %% @doc Returns the sandboxes that an attach lists. A child that is being restarted has its
 %% last pid. Provisional sandboxes are offered instead.
@@ -307,9 +327,34 @@ running(Id, #table{entries = Entries} = Table) ->
 
 %% @doc Begins a generation of ends, and forgets the old generations.
 -spec forget(integer(), table()) -> table().
-forget(Now, #table{ends = Ends, older = Older} = Table) ->
-    Kept = [Generation || {At, _} = Generation <- Older, Now - At < ?REMEMBER_MS],
-    case map_size(Ends) of
-        0 -> Table#table{older = Kept};
-        _ -> Table#table{ends = #{}, older = [{Now, Ends} | Kept]}
+forget(Now, Table) ->
+    #table{older = Older} = Closed = close(Table),
+    Dated = [case At of undefined -> Generation#generation{closed_at = Now}; _ -> Generation end
+             || #generation{closed_at = At} = Generation <- Older],
+    case [G || #generation{closed_at = At} = G <- Dated, Now - At < ?REMEMBER_MS] of
+        [] -> Closed#table{older = [], dropped = 0};
+        Kept -> Closed#table{older = Kept}
     end.
+
+close(#table{open = #generation{ends = Ends}} = Table) when map_size(Ends) =:= 0 -> Table;
+close(#table{open = Open, older = Older} = Table) ->
+    Table#table{open = #generation{}, older = [Open | Older]}.
+
+%% Drops the oldest generations if there are too many ends.
+bound(#table{open = #generation{ends = Ends}, ends_max = Max} = Table)
+  when is_integer(Max), map_size(Ends) * ?GENERATIONS >= Max ->
+    #table{older = Older, dropped = Dropped} = Closed = close(Table),
+    {Kept, Gone} = split(Max - Max div ?GENERATIONS, Older, []),
+    Closed#table{older = Kept, dropped = lists:max([Dropped | [G#generation.newest || G <- Gone]])};
+bound(Table) ->
+    Table.
+
+split(Room, [#generation{ends = Ends} = Generation | Older], Kept) when Room > 0 ->
+    split(Room - map_size(Ends), Older, [Generation | Kept]);
+split(_, Gone, Kept) ->
+    {lists:reverse(Kept), Gone}.
+
+%% The next lease accepts no order of this lease, and its cluster may have lower epochs.
+without_epochs(#table{open = Open, older = Older} = Table) ->
+    Table#table{open = Open#generation{newest = 0}, dropped = 0,
+                older = [Generation#generation{newest = 0} || Generation <- Older]}.

@@ -21,7 +21,7 @@
          stop_of_nothing_is_answered/1, start_behind_its_stop_is_none/1,
          stop_of_an_older_epoch_spares_a_newer_one/1,
          running_lists_what_has_a_pid/1, ends_are_forgotten_after_a_while/1,
-         forgetting_costs_the_same_for_many_ends/1,
+         forgetting_costs_the_same_for_many_ends/1, a_dropped_end_never_starts_again/1,
          specifications_are_taken_apart/1, wrong_specifications_are_refused/1,
          checkpoint_options_are_checked/1, restart_follows_the_type/1]).
 
@@ -244,6 +244,25 @@ forgetting_costs_the_same_for_many_ends(_) ->
     {_, After} = process_info(self(), reductions),
     ?assertEqual(?TABLE:new(), Forgotten),
     ?assert(After - Before < 10000).
+
+a_dropped_end_never_starts_again(_) ->
+    Run = fun(Epoch, Table) ->
+        Id = integer_to_binary(Epoch),
+        start = ?TABLE:start(Id, Epoch, none, Table),
+        Added = ?TABLE:add(Id, Epoch, strong, {self(), self()}, Table),
+        {ok, Entry} = ?TABLE:current(Id, Epoch, Added),
+        element(2, ?TABLE:ended(Entry, stopped, asleep, Added))
+    end,
+    Many = lists:foldl(Run, ?TABLE:new(160), lists:seq(1, 30000)),
+    Again = fun(Epoch, Table) -> ?TABLE:start(integer_to_binary(Epoch), Epoch, none, Table) end,
+    {Refused, Known} = lists:splitwith(fun(Epoch) -> Again(Epoch, Many) =:= refuse end,
+                                       lists:seq(1, 30000)),
+    ?assert(length(Refused) >= 22000 andalso length(Known) >= 6000),
+    [?assertMatch({report, {stopped, _}}, Again(Epoch, Many)) || Epoch <- Known],
+    ?assertEqual(start, ?TABLE:start(<<"1">>, 30001, none, Many)),
+    %% The next lease may be of a cluster with lower epochs.
+    {[], Next} = ?TABLE:take_others([], Many),
+    ?assertMatch(start, ?TABLE:start(?ID, 9000, none, lists:foldl(Run, Next, lists:seq(1, 8000)))).
 
 specifications_are_taken_apart(_) ->
     Start = {m, f, [1]},
