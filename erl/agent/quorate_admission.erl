@@ -3,6 +3,10 @@
 %% @doc Decides whether this node can take one more sandbox now. The leader decides by load
 %% reports that may be a second old, and by declared resources. So a node without free resources
 %% refuses the start, and another worker gets the sandbox.
+%%
+%% On a small machine, the last percents of the memory are gone before idle servers have freed
+%% theirs. So once its reserve is touched, the node counts as full with the sandboxes that it has
+%% then, so that idle servers sleep. If starts outrun them, the node refuses starts for a moment.
 -module(quorate_admission).
 
 -export([new/3, put_cpu/2, check/2, scarce/2, pressure/2]).
@@ -26,12 +30,23 @@
 -define(PROCESSES_A_SERVER, 3).
 %% Memory is scarce this many percent below its limit.
 -define(MEMORY_MARGIN, 5).
+%% Free bytes. Between these two, the member evicts early (c_src/node/memory/memory.c).
+-define(RESERVE, (56 bsl 20)).
+-define(OUTRUN_BELOW, (20 bsl 20)).
+%% This many servers have too little memory to matter.
+-define(FITTING_MIN, 250).
+%% If idle servers haven't made space within this time, there are none, and only max_load counts.
+-define(OUTRUN_MS, 2000).
 
 -record(admission,
         {max_load :: max_load(),
          sandboxes_max :: non_neg_integer(),
          processes_max :: pos_integer(),
          groups :: [quorate_cgroup:group()],
+         reserve :: non_neg_integer(),
+         %% While the reserve is touched: the sandboxes when that began, and the free bytes.
+         short :: {non_neg_integer(), non_neg_integer()} | undefined,
+         fitted_at :: integer() | undefined, % of the last start that didn't outrun the sleeps
          memory = 0 :: 0..100,
          read_at :: integer() | undefined, % the time of that reading
          warned_at :: integer() | undefined,
@@ -44,6 +59,7 @@
 new(MaxLoad, {SandboxesMax, ProcessesMax}, Groups) ->
     #admission{max_load = maps:merge(#{memory => ?MEMORY_MAX}, MaxLoad),
                sandboxes_max = SandboxesMax, groups = Groups,
+               reserve = case MaxLoad of #{memory := _} -> 0; #{} -> ?RESERVE end,
                processes_max = min(ProcessesMax, quorate_os:processes_max())}.
 
 %% @doc Notes the load of the CPUs. It is measured between two reports to the member.
@@ -54,10 +70,11 @@ put_cpu(Percent, Admission) ->
 %% @doc Returns what this node lacks for a sandbox beside the `Count' that are here.
 -spec check(non_neg_integer(), admission()) -> {ok | {lacks, lack()}, admission()}.
 check(Count, Admission) ->
-    Fresh = refresh(quorate_deadline:now_ms(), Admission),
+    Now = quorate_deadline:now_ms(),
+    Fresh = refresh(Now, Count, Admission),
     Processes = erlang:system_info(process_count),
     case judge({Count, Processes}, Fresh) of
-        ok -> {ok, Fresh};
+        ok -> pace(Now, is_outrun(Count, Fresh), Fresh);
         {lacks, What} -> {{lacks, What}, warn(What, {Count, Processes}, Fresh)}
     end.
 
@@ -69,7 +86,8 @@ scarce(Count, #admission{memory = Memory, max_load = #{memory := Max}} = Admissi
 
 %% @doc Returns how full the node is, and how many idle servers should end.
 -spec pressure(non_neg_integer(), admission()) -> {none | high | full, non_neg_integer()}.
-pressure(Count, #admission{sandboxes_max = Slots, processes_max = Max}) ->
+pressure(Count, #admission{processes_max = Max} = Admission) ->
+    Slots = slots(Admission),
     Processes = erlang:system_info(process_count),
     Has = fun(Part) -> Count * 100 >= Slots * Part orelse Processes * 100 >= Max * Part end,
     {case {Has(?FULL), Has(?HIGH)} of
@@ -81,12 +99,36 @@ pressure(Count, #admission{sandboxes_max = Slots, processes_max = Max}) ->
 
 %% Internals
 
-refresh(Now, #admission{read_at = At, memory = Memory, max_load = #{memory := Max}} = Admission)
+%% The less is left of the reserve, the fewer sandboxes fit.
+slots(#admission{short = undefined, sandboxes_max = Max}) ->
+    Max;
+slots(#admission{short = {Count, Free}, sandboxes_max = Max, reserve = Reserve}) ->
+    min(Max, max(?FITTING_MIN, Count * Free div Reserve)).
+
+is_outrun(Count, #admission{short = {_, Free}} = Admission) ->
+    Free < ?OUTRUN_BELOW andalso Count >= slots(Admission);
+is_outrun(_, #admission{short = undefined}) ->
+    false.
+
+pace(Now, false, Admission) ->
+    {ok, Admission#admission{fitted_at = Now}};
+pace(Now, true, #admission{fitted_at = At} = Admission)
+  when is_integer(At), Now - At < ?OUTRUN_MS ->
+    {{lacks, memory}, Admission};
+pace(_, true, Admission) ->
+    {ok, Admission}.
+
+refresh(Now, _, #admission{read_at = At, memory = Memory, max_load = #{memory := Max}} = Admission)
   when At =/= undefined, Now - At < ?FRESH_MS;
        At =/= undefined, Now - At < ?PERCENT_MS * (Max - Memory) ->
     Admission;
-refresh(Now, #admission{groups = Groups} = Admission) ->
-    Admission#admission{memory = quorate_os:memory_percent(Groups), read_at = Now}.
+refresh(Now, Count, #admission{groups = Groups} = Admission) ->
+    {Percent, Free} = quorate_os:memory(Groups),
+    Admission#admission{memory = Percent, short = short(Count, Free, Admission), read_at = Now}.
+
+short(_, Free, #admission{reserve = Reserve}) when Free >= Reserve -> undefined;
+short(_, Free, #admission{short = {Count, _}}) -> {Count, Free};
+short(Count, Free, #admission{short = undefined}) -> {Count, Free}.
 
 warn(_, _, #admission{warned_at = At, read_at = Now} = Admission)
   when is_integer(At), Now - At < ?WARN_AGAIN_MS ->

@@ -16,6 +16,8 @@
 %% the pressure.
 
 -define(INTERVAL_MS, 500).
+%% A changed limit is noticed within this time.
+-define(LIMITS_MS, 5000).
 
 -record(state, {cpu_groups :: [quorate_cgroup:group()],
                 memory_groups :: [quorate_cgroup:group()],
@@ -28,10 +30,12 @@ start_link() ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    Groups = quorate_cgroup:find(cpu),
+    CpuGroups = quorate_cgroup:find(cpu),
+    MemoryGroups = quorate_cgroup:find(memory),
+    ok = quorate_os_files:hold(?LIMITS_MS),
     _ = erlang:send_after(?INTERVAL_MS, self(), measure),
-    {ok, #state{cpu_groups = Groups, memory_groups = quorate_cgroup:find(memory),
-                cpu = quorate_os:cpu_sample(Groups)}}.
+    {ok, #state{cpu_groups = CpuGroups, memory_groups = MemoryGroups,
+                cpu = quorate_os:cpu_sample(CpuGroups)}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call(_, _, State) ->
@@ -45,11 +49,12 @@ handle_cast(_, State) ->
 handle_info(measure, #state{cpu_groups = CpuGroups, memory_groups = MemoryGroups} = State) ->
     _ = erlang:send_after(?INTERVAL_MS, self(), measure),
     Cpu = quorate_os:cpu_sample(CpuGroups),
+    {Memory, _} = quorate_os:memory(MemoryGroups),
     Pressures = [{cpu_pressure, quorate_cgroup:pressure(cpu, CpuGroups)},
                  {memory_pressure, quorate_cgroup:pressure(memory, MemoryGroups)}],
     Known = maps:from_list([Pair || {_, Percent} = Pair <- Pressures, Percent =/= none]),
     Load = Known#{cpu => quorate_os:cpu_percent(State#state.cpu, Cpu),
-                  memory => quorate_os:memory_percent(MemoryGroups),
+                  memory => Memory,
                   run_queue => run_queue()},
     ok = quorate_node_table:put_load(Load),
     {noreply, State#state{cpu = Cpu}};

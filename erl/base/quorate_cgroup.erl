@@ -24,8 +24,8 @@ find(Resource) -> find(Resource, "/proc/self").
 -spec find(resource(), file:filename()) -> [group()].
 find(Resource, Self) ->
     Controller = atom_to_binary(Resource),
-    directories(groups(Controller, read(filename:join(Self, "cgroup"))),
-                mounts(Controller, read(filename:join(Self, "mountinfo")))).
+    directories(groups(Controller, read(Self, "cgroup")),
+                mounts(Controller, read(Self, "mountinfo"))).
 
 %% @doc Returns the lowest limit in bytes, and how much of it is in use and can't be
 %% reclaimed; `none' without a limit.
@@ -59,28 +59,29 @@ pressure(Resource, Groups) ->
 
 %% "50000 100000" in version 2. No limit is "max" there, and -1 in version 1.
 quota({v2, Dir}) ->
-    [integer(Word) || Word <- words(read(filename:join(Dir, "cpu.max")), [<<" ">>, <<"\n">>])];
+    [integer(Word) || Word <- words(setting(Dir, "cpu.max"), [<<" ">>, <<"\n">>])];
 quota({v1, Dir}) ->
-    [number(filename:join(Dir, File)) || File <- ["cpu.cfs_quota_us", "cpu.cfs_period_us"]].
+    [number(setting(Dir, File)) || File <- ["cpu.cfs_quota_us", "cpu.cfs_period_us"]].
 
 cpu_used({v2, Dir}) ->
-    values(filename:join(Dir, "cpu.stat"), [<<"usage_usec">>]);
+    values(read(Dir, "cpu.stat"), [<<"usage_usec">>]);
 %% If `cpuacct' is mounted elsewhere, this node's own CPU time stands for that of the group.
 cpu_used({v1, Dir}) ->
-    case number(filename:join(Dir, "cpuacct.usage")) of
+    case number(read(Dir, "cpuacct.usage")) of
         {ok, Ns} -> [Ns div 1000];
         error -> own_cpu_us()
     end.
 
 %% The 12th and 13th field after the program's name: user and system time, in 1/100 s.
 own_cpu_us() ->
-    Fields = words(lists:last(words(<<"-", (read("/proc/self/stat"))/binary>>, <<")">>)), <<" ">>),
+    Stat = read("/proc/self", "stat"),
+    Fields = words(lists:last(words(<<"-", Stat/binary>>, <<")">>)), <<" ">>),
     [10000 * lists:sum([Ticks || {N, Field} <- lists:enumerate(Fields), N =:= 12 orelse N =:= 13,
                                  {ok, Ticks} <- [integer(Field)]])].
 
 %% "some avg10=1.50 avg60=..."
 first_pressure([Path | Others]) ->
-    Found = case read(Path) of
+    Found = case quorate_os_files:read(Path) of
                 <<"some avg10=", Rest/binary>> -> integer(hd(binary:split(Rest, <<".">>)));
                 _ -> error
             end,
@@ -137,7 +138,7 @@ above(Path, Root) ->
 %% Version 1 writes "no limit" as a number larger than any memory. Above `memory.high' the kernel
 %% throttles the group.
 limit(Version, Dir) ->
-    [Limit || File <- limit_files(Version), {ok, Limit} <- [number(filename:join(Dir, File))],
+    [Limit || File <- limit_files(Version), {ok, Limit} <- [number(setting(Dir, File))],
               Limit > 0, Limit < 1 bsl 60].
 
 limit_files(v1) -> ["memory.limit_in_bytes"];
@@ -146,7 +147,7 @@ limit_files(v2) -> ["memory.max", "memory.high"].
 %% Subtracts the caches of pages, inodes and names, which the kernel reclaims when memory is needed.
 %% A node that has read many files is not full.
 used(Version, Dir) ->
-    case number(filename:join(Dir, usage_file(Version))) of
+    case number(read(Dir, usage_file(Version))) of
         {ok, Used} -> max(0, Used - lists:sum(reclaimable(Version, Dir)));
         error -> 0
     end.
@@ -156,45 +157,32 @@ usage_file(v2) -> "memory.current".
 
 %% Version 1 doesn't tell which part of the kernel's memory is a cache.
 reclaimable(v1, Dir) ->
-    Kernel = case number(filename:join(Dir, "memory.kmem.usage_in_bytes")) of
+    Kernel = case number(read(Dir, "memory.kmem.usage_in_bytes")) of
                  {ok, Bytes} -> [Bytes];
                  error -> []
              end,
-    Kernel ++ values(filename:join(Dir, "memory.stat"),
+    Kernel ++ values(read(Dir, "memory.stat"),
                      [<<"total_inactive_file">>, <<"total_active_file">>]);
 reclaimable(v2, Dir) ->
-    values(filename:join(Dir, "memory.stat"),
+    values(read(Dir, "memory.stat"),
            [<<"inactive_file">>, <<"active_file">>, <<"slab_reclaimable">>]).
 
 %% Of the lines "key value" with one of these keys.
-values(Path, Keys) ->
-    [Value || Line <- lines(read(Path)), [Key, Text] <- [words(Line, <<" ">>)],
+values(Lines, Keys) ->
+    [Value || Line <- lines(Lines), [Key, Text] <- [words(Line, <<" ">>)],
               lists:member(Key, Keys), {ok, Value} <- [integer(Text)]].
 
-number(Path) ->
-    integer(hd(binary:split(read(Path), <<"\n">>))).
+number(Text) ->
+    integer(hd(binary:split(Text, <<"\n">>))).
 
 integer(Text) ->
     try {ok, binary_to_integer(Text)}
     catch error:badarg -> error % not there, or "max"
     end.
 
-%% A raw read bypasses the file server, which may be slow on a busy node.
-read(Path) ->
-    case file:open(Path, [read, raw, binary]) of
-        {ok, File} ->
-            Text = read_all(File, []),
-            _ = file:close(File),
-            Text;
-        {error, _} ->
-            <<>>
-    end.
+read(Dir, File) -> quorate_os_files:read(filename:join(Dir, File)).
 
-read_all(File, Read) ->
-    case file:read(File, 65536) of
-        {ok, Bytes} -> read_all(File, [Read | Bytes]);
-        _ -> iolist_to_binary(Read)
-    end.
+setting(Dir, File) -> quorate_os_files:read_setting(filename:join(Dir, File)).
 
 lines(Text) -> words(Text, <<"\n">>).
 

@@ -11,15 +11,16 @@
 -module(quorate_os).
 
 -export([clock/0, hold_clock/0, identity/0, capacity/0, processes_max/0, cpu_sample/1,
-         cpu_percent/2, memory_percent/1, memory_percent/2, is_alive/1, is_process/2]).
+         cpu_percent/2, memory/1, memory/2, is_alive/1, is_process/2]).
 
--export_type([identity/0, cpu_sample/0]).
+-export_type([identity/0, cpu_sample/0, memory/0]).
 
 -type identity() :: #{host => binary(), pid => pos_integer(),
                       start_time => non_neg_integer(), boot_id => binary(),
                       pid_namespace => binary()}.
 -opaque cpu_sample() :: {Machine :: {Busy :: non_neg_integer(), Total :: non_neg_integer()},
                          quorate_cgroup:cpu() | none, Microseconds :: integer()}.
+-type memory() :: {Percent :: 0..100, Free :: non_neg_integer() | infinity}.
 
 %% A sandbox has three processes, and a fourth while it takes a checkpoint or moves.
 -define(PROCESSES_A_SANDBOX, 4).
@@ -104,23 +105,21 @@ cpu_percent({{Busy1, Total1}, Group1, At1}, {{Busy2, Total2}, Group2, At2}) ->
             Machine
     end.
 
-%% @doc Returns how much of this node's memory limit is in use, 0 to 100.
--spec memory_percent([quorate_cgroup:group()]) -> 0..100.
-memory_percent(Groups) -> memory_percent(Groups, "/proc").
+%% @doc Returns how much of this node's memory limit is in use, 0 to 100, and how many bytes are
+%% left: of the machine or of the limit, whichever is worse.
+-spec memory([quorate_cgroup:group()]) -> memory().
+memory(Groups) -> memory(Groups, "/proc").
 
-%% @doc As {@link memory_percent/1}, with the files below this directory.
--spec memory_percent([quorate_cgroup:group()], file:filename()) -> 0..100.
-memory_percent(Groups, Proc) ->
+%% @doc As {@link memory/1}, with the files below this directory.
+-spec memory([quorate_cgroup:group()], file:filename()) -> memory().
+memory(Groups, Proc) ->
     Machine = case meminfo(Proc) of
                   #{<<"MemTotal">> := Total, <<"MemAvailable">> := Available} ->
-                      percent(Total - Available - zfs_cache(Proc) div 1024, Total);
+                      {1024 * Total, 1024 * (Total - Available) - zfs_cache(Proc)};
                   #{} ->
-                      0
+                      none
               end,
-    case quorate_cgroup:memory(Groups) of
-        {Limit, Used} -> max(Machine, percent(Used, Limit));
-        none -> Machine
-    end.
+    lists:foldl(fun worse/2, {0, infinity}, [Machine, quorate_cgroup:memory(Groups)]).
 
 %% @doc Returns whether an operating-system process runs, if `/proc' tells. In a container an
 %% ended process may stay listed until its exit status is read.
@@ -169,6 +168,11 @@ memory_total() ->
         _ -> Machine
     end.
 
+worse({Limit, Used}, {Percent, Free}) ->
+    {max(Percent, percent(Used, Limit)), min(Free, max(0, Limit - Used))};
+worse(none, Memory) ->
+    Memory.
+
 percent(_, 0) -> 0;
 percent(Part, Whole) -> max(0, min(100, (100 * Part) div Whole)).
 
@@ -207,19 +211,11 @@ boot_time(_) ->
     Since = erlang:monotonic_time() - erlang:system_info(start_time),
     erlang:convert_time_unit(Since, native, millisecond).
 
-%% A raw read bypasses the file server, which may be slow on a busy node.
 read(Path) ->
-    case file:open(Path, [read, raw, binary]) of
-        {ok, File} ->
-            Result = file:read(File, 65536),
-            _ = file:close(File),
-            read_result(Result);
-        {error, _} ->
-            error
+    case quorate_os_files:read(Path) of
+        <<>> -> error;
+        Text -> {ok, Text}
     end.
-
-read_result({ok, Bytes}) -> {ok, Bytes};
-read_result(_) -> error.
 
 first_line(Path) ->
     case read(Path) of

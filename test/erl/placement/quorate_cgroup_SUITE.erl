@@ -12,7 +12,9 @@ all() ->
     [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups,
      processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group,
      a_cpu_limit_counts_without_cpuacct,
-     caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free].
+     caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free,
+     held_files_show_changes, held_settings_are_read_rarely, a_removed_group_breaks_no_reader,
+     a_small_node_is_full_at_its_reserve].
 
 %% The whole way, from the kernel to what a worker says of itself.
 in_a_real_group(_) ->
@@ -87,9 +89,9 @@ the_cache_of_zfs_is_free(Config) ->
     Arc = filename:join(Proc, "spl/kstat/zfs/arcstats"),
     ok = filelib:ensure_dir(Arc),
     ok = file:write_file(filename:join(Proc, "meminfo"), "MemTotal: 100 kB\nMemAvailable: 2 kB\n"),
-    ?assertEqual(98, quorate_os:memory_percent([], Proc)),
+    ?assertEqual({98, 2048}, quorate_os:memory([], Proc)),
     ok = file:write_file(Arc, "name  type data\nc_min    4    10240\nsize     4    61440\n"),
-    ?assertEqual(48, quorate_os:memory_percent([], Proc)).
+    ?assertEqual({48, 53248}, quorate_os:memory([], Proc)).
 
 a_cpu_limit_counts_without_cpuacct(Config) ->
     Self = files(Config, ?FUNCTION_NAME, "2:cpuacct:/\n1:cpu:/\n", [{"cgroup", "/", "rw,cpu"}],
@@ -130,6 +132,82 @@ pressure_of_the_own_group(Config) ->
                   {"a/memory.pressure", "some avg10=42.97 avg60=3.00 avg300=0.10 total=9\n"
                                         "full avg10=7.00 avg60=1.00 avg300=0.00 total=2\n"}]),
     ?assertEqual(42, quorate_cgroup:pressure(memory, quorate_cgroup:find(memory, Self))).
+
+held_files_show_changes(Config) ->
+    Path = filename:join(?config(priv_dir, Config), "held"),
+    Long = binary:copy(<<"0123456789">>, 20000),
+    ok = quorate_os_files:hold(0),
+    ?assertEqual(<<>>, quorate_os_files:read(Path)),
+    [begin
+         ok = file:write_file(Path, Text),
+         ?assertEqual(Text, quorate_os_files:read_setting(Path))
+     end || Text <- [<<"100">>, Long, <<>>, <<"2">>]],
+    ok = file:delete(Path),
+    ?assertEqual(<<"2">>, quorate_os_files:read(Path), "it is still open").
+
+held_settings_are_read_rarely(Config) ->
+    Write = fun(Max, Current) ->
+        files(Config, ?FUNCTION_NAME, "0::/\n", [{"cgroup2", "/", "rw"}],
+              [{"memory.max", Max}, {"memory.current", Current}])
+    end,
+    Groups = quorate_cgroup:find(memory, Write("512\n", "7\n")),
+    ok = quorate_os_files:hold(3600000),
+    ?assertEqual({512, 7}, quorate_cgroup:memory(Groups)),
+    _ = Write("256\n", "9\n"),
+    ?assertEqual({512, 9}, quorate_cgroup:memory(Groups)),
+    ok = quorate_os_files:hold(0),
+    ?assertEqual({256, 9}, quorate_cgroup:memory(Groups)).
+
+%% The open files of a real group fail once it is removed.
+a_removed_group_breaks_no_reader(_) ->
+    case test_cgroup:new("removed", 64 * ?MIB) of
+        {ok, {_, Dir} = Group} ->
+            Read = fun() -> quorate_os_files:read(filename:join(Dir, "memory.stat")) end,
+            ok = quorate_os_files:hold(0),
+            Before = Read(),
+            ok = file:del_dir(Dir),
+            ?assertNotEqual(<<>>, Before),
+            ?assertEqual(<<>>, Read()),
+            ok = file:make_dir(Dir),
+            Again = Read(),
+            test_cgroup:delete(Group),
+            ?assertNotEqual(<<>>, Again);
+        {error, Reason} ->
+            {skip, lists:concat(["no memory group can be made here: ", Reason])}
+    end.
+
+a_small_node_is_full_at_its_reserve(Config) ->
+    Use = fun(Mib) ->
+        files(Config, ?FUNCTION_NAME, "0::/\n", [{"cgroup2", "/", "rw"}],
+              [{"memory.max", integer_to_list(160 * ?MIB)},
+               {"memory.current", integer_to_list(Mib * ?MIB)}])
+    end,
+    Groups = quorate_cgroup:find(memory, Use(100)),
+    New = fun(MaxLoad) -> quorate_admission:new(MaxLoad, {50000, 1000000}, Groups) end,
+    %% A reading serves for a moment.
+    Await = fun(Count, Admission, Holds) ->
+        quorate_ct:await(read, fun() ->
+            {_, Next} = quorate_admission:check(Count, Admission),
+            Holds(quorate_admission:pressure(Count, Next)) andalso {true, Next}
+        end)
+    end,
+    IsCalm = fun(Pressure) -> Pressure =:= {none, 0} end,
+    Calm = Await(2000, New(#{}), IsCalm),
+    _ = Use(105),
+    Full = Await(2000, Calm, fun({Level, Excess}) -> Level =:= full andalso Excess < 500 end),
+    ?assertEqual([sandboxes], quorate_admission:scarce(2000, Full)),
+    ?assertEqual({none, 0}, quorate_admission:pressure(1500, Full)),
+    _ = Use(142),
+    Fuller = Await(1500, Full, fun({_, Excess}) -> Excess > 500 end),
+    %% Starts wait for the sleeps, but not for long.
+    Checks = fun(Count, Admission) -> element(1, quorate_admission:check(Count, Admission)) end,
+    {ok, Fitted} = quorate_admission:check(500, Fuller),
+    ?assertEqual({lacks, memory}, Checks(1500, Fitted)),
+    true = quorate_ct:await(no_idle_servers, fun() -> Checks(1500, Fitted) =:= ok end),
+    _ = Await(2000, New(#{memory => 95}), IsCalm),
+    _ = Await(100, New(#{}), IsCalm),
+    _ = Use(100),
+    Await(3000, Fuller, IsCalm).
 
 %% Internals
 
