@@ -59,6 +59,9 @@ struct member {
     uint64_t stopping_ms;     /* since when it is known to stop */
     struct location location; /* kept while it is down */
     bool is_next_voter;       /* it is to get a vote, for a better spread */
+    /* The sleeping sandboxes that it has memory for; 0: any number. Kept while
+     * it is down. */
+    uint32_t sleepers_fitting;
 };
 
 /* Returns whether a member is connected, and not about to exit. */

@@ -9,10 +9,10 @@
 /* The source folders with log lines; docs/reference/log-events.md describes
  * them. */
 static const char *const parts[] = {
-    "audit",      "calls",    "configuration", "consensus",  "eviction",
-    "io",         "links",    "membership",    "monitoring", "node",
-    "partitions", "releases", "sandboxes",     "scheduling", "security",
-    "tracing",    "workers",
+    "audit",    "calls",      "configuration", "consensus", "eviction",
+    "io",       "links",      "membership",    "memory",    "monitoring",
+    "node",     "partitions", "releases",      "sandboxes", "scheduling",
+    "security", "tracing",    "workers",
 };
 
 enum { PARTS = sizeof(parts) / sizeof(parts[0]) };

@@ -250,7 +250,7 @@ static int check_times(const struct settings *settings, struct buf *error)
     return 0;
 }
 
-static bool is_default(const struct settings *settings, const char *name)
+bool settings_is_default(const struct settings *settings, const char *name)
 {
     size_t count;
     const struct setting *schema = settings_schema(&count);
@@ -265,10 +265,10 @@ static int check_failover(struct settings *settings, struct buf *error)
 {
     const char *need = NULL;
 
-    if (is_default(settings, "state_store")) {
+    if (settings_is_default(settings, "state_store")) {
         settings->state_store = SETTINGS_STORE_POSTGRES;
     }
-    if (is_default(settings, "adopt_after_ms")) {
+    if (settings_is_default(settings, "adopt_after_ms")) {
         settings->adopt_after_ms = FAILOVER_ADOPT_AFTER_MS;
     }
     if (settings->state_store != SETTINGS_STORE_POSTGRES) {

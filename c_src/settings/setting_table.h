@@ -253,7 +253,9 @@
     VALUE(NUMBER, sleeping_max, START, "50000", 0, 900000,                     \
           "sleeping sandboxes that stay in memory",                            \
           "how many sleeping sandboxes stay in memory before the longest "     \
-          "sleeping are evicted; 0: evict each at once")                       \
+          "sleeping are evicted; 0: evict each at once; if not given, fewer "  \
+          "when a [small member](scaling.md#small-machines) is short of "      \
+          "memory")                                                            \
     VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
           "quarantine sandboxes that take nodes down",                         \
           "while this member leads, find and [quarantine](lifecycle.md) "      \
@@ -321,7 +323,8 @@
     VALUE(SIZE, snapshot_log_size, START, "64MiB", 1 * SETTING_MIB,            \
           16384 * SETTING_MIB, "the minimum log size between two snapshots",   \
           "minimum size of the log between two snapshots; never less than "    \
-          "the size of the last snapshot; a multiple of 4 KiB")                \
+          "the size of the last snapshot; a multiple of 4 KiB; if not given, " \
+          "less on a [small machine](scaling.md#small-machines)")              \
     VALUE(SIZE, audit_log_size, START, "32MiB", 1 * SETTING_MIB,               \
           16384 * SETTING_MIB, "the size limit of the audit log",              \
           "size limit of the [audit log](audit-log.md) of management calls")   \

@@ -163,6 +163,9 @@ int settings_set(struct settings *settings, enum settings_origin origin,
                  struct bytes name, struct bytes value,
                  struct buf *error) MUST_USE;
 
+/* Returns whether a setting, which must exist, was not given. */
+bool settings_is_default(const struct settings *settings, const char *name);
+
 /* Reads the lines of a file: `name = value`, `# comment`. Error texts begin
  * with FILE:LINE:COLUMN. Errors are those of settings_set(), ERR_MALFORMED (no
  * `=`, or a control character), and ERR_EXISTS (a name twice that isn't a

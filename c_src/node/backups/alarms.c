@@ -117,7 +117,7 @@ bool alarms_are_wanted(const struct node *node)
 
     return !mode_is_stopped_or_restoring(&node->machine) ||
            (mode_is_restoring(&node->machine) && node->settings->evict &&
-            evicted_count_all(registry) > node->settings->sleeping_max);
+            evicted_count_all(registry) > node_sleeping_max(node));
 }
 
 void alarm_reads_turn(struct node *node)

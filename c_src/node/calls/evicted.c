@@ -308,7 +308,7 @@ void evicted_calls_tick(struct node *node)
     struct list again;
     struct list *first;
 
-    if (node->machine.registry.sleeping_count > node->settings->sleeping_max) {
+    if (node->machine.registry.sleeping_count > node_sleeping_max(node)) {
         keep_used(node);
     }
     list_init(&again);

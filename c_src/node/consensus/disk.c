@@ -34,7 +34,7 @@ static void wal_full(void *arg, bool is_full)
  * behind. */
 static uint64_t trailing_size(const struct node *node)
 {
-    uint64_t size = node->settings->snapshot_log_size / 4;
+    uint64_t size = node_snapshot_log_size(node) / 4;
 
     return size < TRAILING_SIZE_MAX ? size : TRAILING_SIZE_MAX;
 }

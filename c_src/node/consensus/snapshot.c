@@ -96,7 +96,7 @@ static void follow_shrinking(struct node *node)
     if (count > snapshot->records_peak) {
         snapshot->records_peak = count;
     } else if (snapshot->records_peak - count >= u64_max(count, REMOVED_MIN) &&
-               snapshot->told.last_size > node->settings->snapshot_log_size) {
+               snapshot->told.last_size > node_snapshot_log_size(node)) {
         snapshot->is_wanted = true;
     }
 }
@@ -104,7 +104,7 @@ static void follow_shrinking(struct node *node)
 static bool is_due(const struct node *node)
 {
     const struct consensus_snapshot *snapshot = &node->consensus->snapshot;
-    uint64_t due = node->settings->snapshot_log_size;
+    uint64_t due = node_snapshot_log_size(node);
 
     if (snapshot->told.last_size > due) {
         due = snapshot->told.last_size;

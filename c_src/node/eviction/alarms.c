@@ -99,7 +99,7 @@ static void ask(struct node *node, enum entry_store store)
     bool is_crowded = !eviction_has_room(node) ||
                       eviction_is_nearly_full(node) ||
                       node->machine.registry.sleeping_count >
-                          node->settings->sleeping_max + AHEAD_MAX;
+                          node_sleeping_max(node) + AHEAD_MAX;
 
     /* Start from the earliest alarm in a new term, and after a change of the
      * holders or the database (`valid_from`), which voids earlier reads. */

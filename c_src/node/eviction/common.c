@@ -38,7 +38,7 @@ bool eviction_is_behind(const struct node *node)
 {
     return node->settings->evict &&
            node->machine.registry.sleeping_count >
-               node->settings->sleeping_max + BACKLOG_MAX &&
+               node_sleeping_max(node) + BACKLOG_MAX &&
            node->now_ms < node->eviction->evictor.evicted_ms + STALLED_MS;
 }
 

@@ -290,13 +290,13 @@ static void evict_some(struct node *node)
     struct batch *batch = &node->eviction->evictor.entries;
     struct command command = {.type = COMMAND_MARK};
 
-    if (!node->settings->evict || sleeping <= node->settings->sleeping_max ||
+    if (!node->settings->evict || sleeping <= node_sleeping_max(node) ||
         !command_may_evict(&node->machine) || membership_is_joint(now) ||
         !begin(node, batch)) {
         return;
     }
     wait_for_space(node, batch);
-    choose(node, batch, sleeping - node->settings->sleeping_max);
+    choose(node, batch, sleeping - node_sleeping_max(node));
     command.eviction.items = buf_bytes(&batch->ids);
     /* The voters become the holders, if there are no holders yet. */
     command.replica_count =

@@ -42,9 +42,8 @@ static void loaded(struct node *node, void *arg, int rv,
  * waiting for something else, and then it would never end. */
 static bool is_crowded(const struct node *node)
 {
-    return node->settings->evict &&
-           node->machine.registry.sleeping_count >
-               node->settings->sleeping_max + LOADED_MAX;
+    return node->settings->evict && node->machine.registry.sleeping_count >
+                                        node_sleeping_max(node) + LOADED_MAX;
 }
 
 /* A load changes its bucket, so the comparison of an unchecked bucket would
@@ -86,8 +85,8 @@ static void scanned(struct node *node, void *arg, int rv,
         }
     }
     if (sweep->pending > 1 && is_crowded(node)) {
-        uint64_t excess = node->machine.registry.sleeping_count -
-                          node->settings->sleeping_max;
+        uint64_t excess =
+            node->machine.registry.sleeping_count - node_sleeping_max(node);
 
         sweep->due_ms = node->now_ms + CROWDED_MS * excess / LOADED_MAX;
     }

@@ -116,9 +116,9 @@ static void measure(struct node *node)
         used[i] = usage_of(node, (enum capacity_resource)i).used;
     }
     /* Growth that will be evicted doesn't fill the registry. */
-    used[CAPACITY_SANDBOXES] = u64_minus(
-        used[CAPACITY_SANDBOXES],
-        u64_min(capacity_evictable(node), node->settings->sleeping_max));
+    used[CAPACITY_SANDBOXES] =
+        u64_minus(used[CAPACITY_SANDBOXES],
+                  u64_min(capacity_evictable(node), node_sleeping_max(node)));
     trends_add(&node->monitoring->capacity.trends, sys_wall_s(), used);
 }
 

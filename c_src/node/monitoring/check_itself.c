@@ -7,6 +7,7 @@
 #include "node/links/secrets.h"
 #include "node/links/trust.h"
 #include "node/membership/membership.h"
+#include "node/memory/memory.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
 #include "security/cookies.h"
@@ -43,6 +44,19 @@ void check_version_held(const struct node *node, struct findings *findings)
     if (versions_are_held(node)) {
         findings_add(findings, node->self->name, "version %u",
                      (unsigned)node->machine.version);
+    }
+}
+
+void check_memory_short(const struct node *node, struct findings *findings)
+{
+    struct host_memory memory = memory_measured(node);
+
+    if (memory_is_short(node) && node->self->sleepers_fitting != 0) {
+        findings_add(findings, node->self->name,
+                     "%llu of %llu MiB are free; %u sleeping sandboxes fit",
+                     (unsigned long long)(memory.available >> 20),
+                     (unsigned long long)(memory.limit >> 20),
+                     (unsigned)node->self->sleepers_fitting);
     }
 }
 

@@ -377,6 +377,13 @@
           "For `no_space`, free disk space in the named store, or raise "      \
           "`state_map_size`. Otherwise bring back the missing members, or "    \
           "PostgreSQL; see `quorate store status`.")                           \
+    CHECK(memory_short, MEMBER, NOTE, 0,                                       \
+          "This member has less than 384 MiB of memory, and too little of it " \
+          "is free for further sleeping sandboxes.",                           \
+          "The leader evicts them earlier, unless it has the setting "         \
+          "`sleeping_max` or runs a release before 0.7.0. Evicted sandboxes "  \
+          "can't be used without a majority.",                                 \
+          "Nothing, if that is acceptable. Otherwise add memory.")             \
     CHECK(sandboxes_filling, CLUSTER, WARNING, 0,                              \
           "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
           "it can keep in memory. Evicted sandboxes don't count.",             \

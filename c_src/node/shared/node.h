@@ -38,6 +38,7 @@ struct eviction;
 struct lifecycle;
 struct links;
 struct membership_part;
+struct memory;
 struct merging;
 struct monitoring;
 struct partitions;
@@ -96,6 +97,12 @@ struct node {
     enum peer_search peer_search;
     bool awaits_peers; /* that node has neither joined nor bootstrapped */
 
+    /* Settings that a small memory has lowered (node/memory/); 0: none. */
+    struct {
+        uint64_t snapshot_log_size;
+        uint32_t sleeping_max;
+    } lowered;
+
     struct members members;
     struct member *self;
 
@@ -133,6 +140,7 @@ struct node {
     struct lifecycle *lifecycle; /* member.c */
     struct links *links;
     struct membership_part *membership;
+    struct memory *memory;
     struct merging *merging;
     struct monitoring *monitoring;
     struct partitions *partitions;
@@ -155,6 +163,19 @@ struct node {
     ((node)->cluster_settings.name.is_set      \
          ? (node)->cluster_settings.name.value \
          : (uint32_t)(node)->settings->name)
+
+static inline uint64_t node_snapshot_log_size(const struct node *node)
+{
+    return node->lowered.snapshot_log_size != 0
+               ? node->lowered.snapshot_log_size
+               : node->settings->snapshot_log_size;
+}
+
+static inline uint32_t node_sleeping_max(const struct node *node)
+{
+    return node->lowered.sleeping_max != 0 ? node->lowered.sleeping_max
+                                           : node->settings->sleeping_max;
+}
 
 /* Returns whether this is a new cluster that creates nothing before it has its
  * first members. */

@@ -2,14 +2,17 @@
 %% Starts nodes with default settings, and reads what they and their members have used so far.
 %% The node that runs this module is not distributed, so it adds no messages.
 -module(calls_kit).
--export([start/3, cluster/3, connect/2, call/4, until/2, stop/1, leader/1,
+-export([start/3, start/4, cluster/3, cluster/4, connect/2, call/4, until/2, stop/1, leader/1,
          sample/1, minus/2, metrics/1, process/1, member_pid/1, dir/1]).
 -export([received/0]).
 
 dir(#{name := Name}) -> filename:join(os:getenv("BENCH_DIR"), Name).
 
 %% Settings: of the member, or {existing, Members} for a node without one.
-start(I, Settings, Ebin) ->
+start(I, Settings, Ebin) -> start(I, Settings, Ebin, fun(Node) -> Node end).
+
+%% Booted gets and returns the node before the application starts.
+start(I, Settings, Ebin, Booted) ->
     Name = "n" ++ integer_to_list(I),
     Log = #{config => #{file => dir(#{name => Name}) ++ ".log"}},
     Host = host(integer_to_list(I), os:getenv("BENCH_WIRE")),
@@ -20,7 +23,8 @@ start(I, Settings, Ebin) ->
                        "-pa", os:getenv("BENCH_DIR"),
                        "-pa", Ebin]}),
     Port = list_to_integer(os:getenv("BENCH_HTTP", "24500")) + I,
-    N = #{name => Name, peer => Peer, node => Node, http => Port},
+    N = Booted(#{name => Name, peer => Peer, node => Node, http => Port,
+                 os_pid => peer:call(Peer, os, getpid, [])}),
     Env = case Settings of
               {existing, _} ->
                   [{member, Settings}, {ownership_journal, #{dir => dir(N)}}];
@@ -30,7 +34,7 @@ start(I, Settings, Ebin) ->
           end,
     ok = call(N, application, set_env, [[{quorate, Env}], [{persistent, true}]]),
     {ok, _} = call(N, application, ensure_all_started, [quorate]),
-    N#{os_pid => call(N, os, getpid, [])}.
+    N.
 
 %% The loopback, or a network namespace and a disk of ../trips.
 host(_, false) ->
@@ -42,9 +46,11 @@ host(Digit, Wire) ->
       env => [{"LD_PRELOAD", os:getenv("BENCH_PRELOAD")}, {"BENCH_NODE", Digit}]}.
 
 %% Returns when three members vote (or the only one), and all nodes take work.
-cluster(Numbers, Settings, Ebin) ->
+cluster(Numbers, Settings, Ebin) -> cluster(Numbers, Settings, Ebin, fun(Node) -> Node end).
+
+cluster(Numbers, Settings, Ebin, Booted) ->
     Count = length(Numbers),
-    [First | Rest] = All = [start(I, Settings#{replace_well_ms => 500}, Ebin)
+    [First | Rest] = All = [start(I, Settings#{replace_well_ms => 500}, Ebin, Booted)
                             || I <- Numbers],
     [connect(N, First) || N <- Rest],
     Ready = fun(N) ->

@@ -21,7 +21,8 @@ all() ->
     [voters_are_replaced, one_member_becomes_another, a_member_catches_up, damage_is_repaired,
      a_damaged_only_copy_is_reported, recovery_merges_directories, recovery_shows_a_loss,
      an_old_file_shows_a_loss, survivors_are_accepted, a_full_store_stops_evictions,
-     a_standby_forgets, all_holders_are_lost, an_erasure_reaches_all_members].
+     a_standby_forgets, all_holders_are_lost, an_erasure_reaches_all_members,
+     a_small_member_joins].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -50,6 +51,39 @@ voters_are_replaced(Config) ->
     [join(T, M, A) || M <- New],
     settled(T, New),
     ?assertEqual([maps:get(Id, Counts, 1) || Id <- Ids], read(T, Ids)).
+
+%% The leader has the defaults. The setting of the small member is the least that it asks for.
+a_small_member_joins(Config) ->
+    case test_cgroup:new("member", 200 bsl 20) of
+        {ok, Group} ->
+            try a_small_member_joins(?config(context, Config), Group)
+            after test_cgroup:delete(Group)
+            end;
+        {error, Reason} ->
+            {skip, lists:concat(["no memory group can be made here: ", Reason])}
+    end.
+
+a_small_member_joins(Context, Group) ->
+    [First, Second] = lists:zip(["a", "b"], quorate_ct:free_ports(2)),
+    A = quorate_ct:start_member(Context, quorate_ct:member(Context, "a", [First], [])),
+    B = (quorate_ct:member(Context, "b", [Second], []))#{args := ["--sleeping-max", "5"]},
+    Worker = quorate_ct:worker(Context, "w", [A, B], #{}),
+    ok = quorate_ct:load(Worker, [ct_evicting]),
+    T = #{context => Context, worker => Worker},
+    settled(T, [A]),
+    Ids = ct_evicting:fill(T, [1], 20),
+    add(T, B, A),
+    test_cgroup:enter(Group, quorate_ct:os_pid(Context, "b")),
+    ?awaitMatch(#{memory_limit_bytes := 200 bsl 20, snapshot_log_size := 6 bsl 20}, status(T, B)),
+    ?assertMatch(#{sleeping_max := 50000, sandboxes_evicted := 0}, status(T, A)),
+    ok = test_cgroup:limit(Group, 31 bsl 20),
+    ?awaitMatch(#{sleeping_max := 5, sandboxes_evicted := 15}, status(T, A)),
+    ?awaitMatch(#{notes := [#{name := memory_short}]},
+                ask(T, A, {health_checker, perform_health_check}, [])),
+    quorate_ct:says(quorate_ct:log_of(Context, B), "memory_short", ["limit_mib=31"]),
+    ?assertEqual([1 || _ <- Ids], read(T, Ids)),
+    ok = test_cgroup:limit(Group, 1024 bsl 20),
+    ?awaitMatch(#{sleeping_max := 50000}, status(T, A)).
 
 %% A sandbox that woke without a write has a promise above its version.
 one_member_becomes_another(Config) ->
