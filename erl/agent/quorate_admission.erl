@@ -33,6 +33,7 @@
 %% Free bytes. Between these two, the member evicts early (c_src/node/memory/memory.c).
 -define(RESERVE, (56 bsl 20)).
 -define(OUTRUN_BELOW, (20 bsl 20)).
+-define(BYTES_A_SERVER, 10000). % with a small state
 %% This many servers have too little memory to matter.
 -define(FITTING_MIN, 250).
 %% If idle servers haven't made space within this time, there are none, and only max_load counts.
@@ -99,9 +100,12 @@ pressure(Count, #admission{processes_max = Max} = Admission) ->
 
 %% Internals
 
-%% The less is left of the reserve, the fewer sandboxes fit.
+%% The less is left of the reserve, the fewer sandboxes fit. If the application has touched it
+%% before there were many sandboxes, their number says nothing.
 slots(#admission{short = undefined, sandboxes_max = Max}) ->
     Max;
+slots(#admission{short = {Count, Free}, sandboxes_max = Max}) when Count < ?FITTING_MIN ->
+    min(Max, max(?FITTING_MIN, (Free - ?OUTRUN_BELOW) div ?BYTES_A_SERVER));
 slots(#admission{short = {Count, Free}, sandboxes_max = Max, reserve = Reserve}) ->
     min(Max, max(?FITTING_MIN, Count * Free div Reserve)).
 

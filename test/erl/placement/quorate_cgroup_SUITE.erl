@@ -206,6 +206,9 @@ a_small_node_is_full_at_its_reserve(Config) ->
     true = quorate_ct:await(no_idle_servers, fun() -> Checks(1500, Fitted) =:= ok end),
     _ = Await(2000, New(#{memory => 95}), IsCalm),
     _ = Await(100, New(#{}), IsCalm),
+    _ = Use(110),
+    {ok, Steady} = quorate_admission:check(0, New(#{})),
+    ?assertEqual({none, 0}, quorate_admission:pressure(1000, Steady)),
     _ = Use(100),
     Await(3000, Fuller, IsCalm).
 
