@@ -190,10 +190,10 @@ find(Table, Name) ->
 names(Table) -> [Name || {Name, #{meaning := _}} <- rows(Table)].
 
 %% @doc Returns a field of the rows that have it, by the names of their options. Each start of
-%% a server needs several columns, so they are kept.
+%% a server needs several columns, so they are kept, for each version of this module.
 -spec column(table(), Field :: atom()) -> #{atom() => term()}.
 column(Table, Field) ->
-    Key = {?MODULE, Table, Field},
+    Key = {?MODULE, module_info(md5), Table, Field},
     case persistent_term:get(Key, none) of
         none ->
             Column = maps:from_list([{Name, Value} || {Name, #{Field := Value}} <- rows(Table)]),
