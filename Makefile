@@ -679,7 +679,7 @@ compile_commands.json: FORCE
 .PHONY: clean clean-c help
 clean-c:
 	$(Q)rm -rf $(BUILD) priv/quorate priv/quorate-keeper priv/program-missing \
-	    priv/*.a _build/libquorate_core.a
+	    priv/x86_64 priv/aarch64 priv/*.a _build/libquorate_core.a
 clean: clean-c
 	$(Q)rm -rf _build
 help: export HELP := $(HELP)

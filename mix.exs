@@ -20,9 +20,13 @@ defmodule Mix.Tasks.Compile.QuorateMake do
 
   # Mix compiles a dependency once, but reads its project for each command.
   def check_release do
-    with true <- releases?(System.argv()) and System.get_env("QUORATE_PROGRAM", "") == "",
-         {:ok, reason} <- File.read(Path.join(__DIR__, "priv/program-missing")) do
-      Mix.raise("#{reason}A release needs it. Then run: mix deps.compile quorate --force")
+    with true <- releases?(System.argv()) and System.get_env("QUORATE_PROGRAM") != "none",
+         {:ok, reason} <- File.read(Path.join(__DIR__, "priv/program-missing")),
+         nil <- Process.put({__MODULE__, :has_warned}, true) do
+      Mix.shell().error("""
+      #{reason}quorate: warning: the last build had no program for a member. A release fails at boot \
+      if it needs a member. To build it again, run: mix deps.compile quorate --force\
+      """)
     end
   end
 

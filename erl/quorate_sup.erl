@@ -261,7 +261,7 @@ lacks_program(Settings) ->
     #{is_development := IsDevelopment} = quorate_mode:facts(),
     IsDevelopment andalso setting(member, Settings, embedded) =:= embedded
         andalso setting(daemon_path, Settings, undefined) =:= undefined
-        andalso filelib:is_regular(filename:join([code:priv_dir(quorate), "program-missing"]))
+        andalso quorate_own_programs:why_missing() =/= none
         andalso os:find_executable("quorate") =:= false.
 
 %% Tests print nothing.

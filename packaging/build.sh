@@ -2,13 +2,15 @@
 # SPDX-License-Identifier: Apache-2.0
 # Mix and rebar3 call this to have the member's program in priv. It installs
 # nothing, and ends with them. A package has programs; else one is compiled.
-#   build.sh [ENVIRONMENT]             of Mix, or the profile of rebar3
+# If that is impossible, it only warns. target.sh says which system the program is for.
+#   build.sh [ENVIRONMENT]             of Mix, or the profile of rebar3, or `release`
 #   QUORATE_PROGRAM=compile            compiles it, also in a package
 #   QUORATE_PROGRAM=/path/to/quorate   takes that program and compiles none
 #   QUORATE_PROGRAM=none               leaves priv as it is
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+environment=${1:-}
 program=${QUORATE_PROGRAM:-}
 case $program in
 '' | compile | none) ;;
@@ -25,16 +27,15 @@ case $program in
     ;;
 esac
 
-# While this file exists, development uses local mode, and a release fails with its text.
+# While this file exists, development uses local mode, and a release that needs a member fails at
+# boot with its text.
 missing=priv/program-missing
 known=$(cat "$missing" 2>/dev/null) || true
 rm -f "$missing"
+[ "$program" != none ] || exit 0
+rm -rf priv/x86_64 priv/aarch64
 
-case $program in
-none)
-    exit 0
-    ;;
-/*)
+if [[ $program == /* ]]; then
     # The keeper of isolated sandboxes is optional.
     for suffix in '' -keeper; do
         if [ -x "$program$suffix" ] && ! cmp -s "$program$suffix" "priv/quorate$suffix"; then
@@ -43,14 +44,37 @@ none)
         fi
     done
     exit 0
-    ;;
-esac
+fi
 
-system=$(uname -s)
-if [ "$system" != Linux ]; then
-    echo "quorate: the member's program runs only on Linux, and is not built on" \
-        "$system; under Mix and rebar3 this node uses local mode"
+is_development() {
+    [[ $environment =~ ^(dev|test|default)$ ]]
+}
+
+do_without() { # REASON
+    rm -f priv/quorate priv/quorate-keeper
+    echo "$1" >"$missing"
+    if ! is_development; then
+        printf '%s\n' "$1" "quorate: warning: this build has no program for a member. A release \
+fails at boot if it needs a member" >&2
+    elif [ "$1" != "$known" ]; then
+        printf '%s\n' "$1" "quorate: warning: development and tests use local mode, without a \
+cluster. A release needs the program" >&2
+    fi
     exit 0
+}
+
+host=$(bash packaging/target.sh host)
+named=$(bash packaging/target.sh)
+target=${named:-$host}
+
+# Unless the target is named, a release may get any ERTS (quorate_own_programs).
+if [ -z "$named" ] && [ -d programs ] && [ "$program" != compile ] && [[ $host != *-musl ]]; then
+    bash packaging/shipped.sh others
+fi
+if [[ $target != *-linux-* ]]; then
+    reason="quorate: the member's program runs only on Linux, and this build is for $target"
+    [ ! -d programs ] || reason="$reason. Set TARGET_ARCH to build for Linux"
+    do_without "$reason"
 fi
 
 # The caller may itself be run by make, or by a service that builds, and
@@ -64,13 +88,19 @@ fi
 unfit=
 if [ -d programs ] && [ "$program" != compile ]; then
     # Through bash, since the file system may be mounted with noexec.
-    unfit="quorate: $(bash packaging/shipped.sh)"$'\n' && exit 0
-    # A build on another system may have left them.
-    priv/quorate version >/dev/null 2>&1 || rm -f priv/quorate priv/quorate-keeper
+    unfit="quorate: $(bash packaging/shipped.sh "$target")"$'\n' && exit 0
+fi
+# A build on or for another system may have left them.
+if [ "$target" != "$host" ] || ! priv/quorate version >/dev/null 2>&1; then
+    rm -f priv/quorate priv/quorate-keeper
 fi
 
 can_compile() {
-    if command -v make >/dev/null; then
+    if [ "$target" != "$host" ] && [ "$(bash packaging/target.sh cc)" != "$target" ]; then
+        echo "quorate: the member's program cannot be compiled: set CC to a compiler for $target," \
+            "or QUORATE_PROGRAM to a program for it"
+        return 1
+    elif command -v make >/dev/null; then
         make -s deps-build DEPS=no
     else
         bash packaging/needs.sh
@@ -81,34 +111,17 @@ has_this_version() {
     grep -q -F "{vsn, \"$(priv/quorate version 2>/dev/null | cut -d ' ' -f 2)\"}" erl/quorate.app.src
 }
 
-# rebar3 builds a release in any profile, and doesn't tell its hooks the command.
-is_rebar3_release() {
-    local pid=$PPID words
-    while [ "$pid" -gt 1 ] && words=$(tr '\0' ' ' <"/proc/$pid/cmdline"); do
-        [[ ! $words =~ rebar3\ (.*[\ ,])?(release|tar)[\ ,] ]] || return 0
-        pid=$(sed -n 's/^PPid:\t//p' "/proc/$pid/status")
-    done 2>/dev/null
-    return 1
-}
-
 if ! lacking=$(can_compile 2>&1 </dev/null); then
     reason=$unfit$(grep -v '^make' <<<"$lacking" || echo "$lacking")
     # An earlier build has left it, such as one with QUORATE_PROGRAM.
     if [ "$program" != compile ] && has_this_version; then
         echo "quorate: the member's program can't be compiled here, so priv/quorate stays as it is"
         exit 0
-    elif [ -e priv/quorate ]; then
+    elif [ "$program" = compile ] && { [ -e priv/quorate ] || ! is_development; }; then
         echo "$reason" >&2
         exit 69
     fi
-    echo "$reason" >"$missing"
-    if [[ ${1:-} =~ ^(dev|test|default)$ ]] && ! is_rebar3_release; then
-        [ "$reason" = "$known" ] || printf '%s\n' "$reason" "quorate: warning: development and \
-tests use local mode, without a cluster. A release needs the program" >&2
-        exit 0
-    fi
-    echo "$reason" >&2
-    exit 69
+    do_without "$reason"
 fi
 # Two commands may build at once, such as an editor's and the user's. Where no
 # lock can be had, the build runs without.
@@ -132,4 +145,11 @@ if [ -p /dev/stdin ]; then
     { cat >/dev/null; kill -- "-$make"; } 2>/dev/null 9<&- &
     watch=$!
 fi
-wait "$make"
+wait "$make" && exit 0
+code=$?
+# A cross-compiler often finds this machine's headers, and then lacks the target's libraries.
+if [ "$target" != "$host" ] && [ "$program" != compile ]; then
+    do_without "${unfit}quorate: ${CC:-cc} failed to compile the member's program for $target. Give \
+it the target's libraries with CPPFLAGS and LDFLAGS, or set QUORATE_PROGRAM to a program for it"
+fi
+exit "$code"

@@ -12,9 +12,12 @@ for rel in "$REL_VSN_DIR"/*.rel; do
 done
 RELEASE_NAME=${RELEASE_NAME:-$(basename "$rel" .rel)}
 version=$(tr -d ' \n' <"$rel" | sed -n 's/.*{quorate,"\([^"]*\)".*/\1/p')
-program=$RELEASE_ROOT/lib/quorate-$version/priv/quorate
+priv=$RELEASE_ROOT/lib/quorate-$version/priv
+program=$priv/$(uname -m)/quorate
+[ -x "$program" ] || program=$priv/quorate
 if [ ! -x "$program" ]; then
     echo "quorate: this release has no program $program" >&2
+    [ ! -e "$priv/program-missing" ] || cat "$priv/program-missing" >&2
     exit 69
 fi
 

@@ -26,8 +26,8 @@
 -define(START_AGAIN_MS, 8000).
 -define(BAD_CONFIGURATION, 78).
 -define(BAD_OPTION, 64).
-%% The exit code of the dynamic loader.
--define(NOT_LOADED, 127).
+%% The exit codes of sysexits.h, before which a member always says why it fails.
+-define(IS_EXPLAINED(Status), (is_integer(Status) andalso Status >= 64 andalso Status =< 78)).
 -define(PAUSE_MIN_MS, 100).
 -define(PAUSE_MAX_MS, 5000).
 %% The longest pause at the start of the application, while a caller waits.
@@ -67,11 +67,8 @@ find_program(#{daemon_path := undefined}) ->
     OnPath = os:find_executable("quorate"),
     case {filelib:is_regular(Own), OnPath} of
         {true, _} -> {ok, Own};
-        {false, false} ->
-            {error, format("the member's program was not found: daemon_path is not set, there is "
-                           "no ~ts (`make` builds it), and no quorate on the PATH", [Own])};
-        {false, _} ->
-            {ok, OnPath}
+        {false, false} -> {error, why_no_program(Own)};
+        {false, _} -> {ok, OnPath}
     end;
 find_program(#{daemon_path := Path}) ->
     case filelib:is_regular(Path) of
@@ -260,13 +257,18 @@ log(Line, #state{member = #{name := Name}}) ->
     quorate_member_log:log(Name, Line).
 
 own_program() ->
-    filename:join(priv_dir(code:where_is_file("quorate.app")), "quorate").
+    quorate_own_programs:path("quorate").
 
-%% The folder beside the application's code. code:priv_dir/1 would take any folder on the
-%% code path whose name begins with `quorate-'.
-priv_dir(non_existing) -> "priv";
-priv_dir(File) ->
-    filename:join(filename:dirname(filename:dirname(filename:absname(File))), "priv").
+why_no_program(Own) ->
+    case quorate_own_programs:why_missing() of
+        {ok, Why} ->
+            format("this node needs a member, but was built without the member's program. Build "
+                   "it again with the program, set daemon_path to an installed quorate, or set "
+                   "member to local or {existing, Nodes}. The build said:~n~ts", [Why]);
+        none ->
+            format("the member's program was not found: daemon_path is not set, there is "
+                   "no ~ts (`make` builds it), and no quorate on the PATH", [Own])
+    end.
 
 open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = State) ->
     %% The member creates the directory itself, with access for nobody else.
@@ -292,9 +294,16 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
 
 start(#state{member = #{data_dir := Dir, name := Name}} = State) ->
     case {quorate_obstacles:data_dir(Dir), quorate_data_dir:check_owner(Dir, Name)} of
-        {ok, ok} -> await_ready(open(State));
+        {ok, ok} -> open_first(State);
         {ok, {error, What}} -> {error, text(State, What)};
         {{error, What}, _} -> {error, text(State, What)}
+    end.
+
+open_first(#state{member = #{daemon_path := Program}} = State) ->
+    try open(State) of
+        Opened -> await_ready(Opened)
+    catch
+        error:eacces -> {error, text(State, quorate_obstacles:not_executable(Program))}
     end.
 
 %% Waits for a member at the start of the application. One that exits is started again for a
@@ -320,9 +329,6 @@ await_ready(#state{port = Port} = State, Until) ->
             refused(State, Until);
         {Port, {exit_status, ?BAD_OPTION}} ->
             {error, failed(State, ?BAD_OPTION)};
-        {Port, {exit_status, ?NOT_LOADED}} ->
-            #state{member = #{daemon_path := Program}} = State,
-            {error, text(State, quorate_obstacles:program(Program))};
         {Port, {exit_status, Status}} ->
             exited(Status, State, Until);
         {'EXIT', Port, epipe} ->
@@ -336,7 +342,15 @@ await_ready(#state{port = Port} = State, Until) ->
 exited(Status, State, Until) ->
     case rejoins(Status, State) of
         true -> await_ready(open(after_pause(Status, State)));
-        false -> start_again(State, Status, Until)
+        false -> start_again_if_it_runs(State, Status, Until)
+    end.
+
+start_again_if_it_runs(State, Status, Until) when ?IS_EXPLAINED(Status) ->
+    start_again(State, Status, Until);
+start_again_if_it_runs(#state{member = #{daemon_path := Program}} = State, Status, Until) ->
+    case quorate_obstacles:program(Program) of
+        ok -> start_again(State, Status, Until);
+        {error, What} -> {error, text(State, What)}
     end.
 
 %% Tells the agent whether to keep the lease while the member is down. Nobody can end the
@@ -423,12 +437,14 @@ pause(#state{ready_at = ReadyAt, pause = Pause}) ->
 failed(State, ?BAD_CONFIGURATION) ->
     text(State, "does not accept its configuration (exit code 78); check config :quorate and "
                 "the QUORATE_ variables; " ?WHERE);
+failed(State, Status) when ?IS_EXPLAINED(Status) ->
+    text(State, io_lib:format("stopped with exit code ~b; " ?WHERE, [Status]));
 failed(State, unknown) ->
-    text(State, "has exited; " ?WHERE);
+    text(State, "has exited, and its exit code was lost");
 failed(State, Status) when Status > 128 ->
     text(State, io_lib:format("was killed by signal ~b", [Status - 128]));
-failed(State, Status) ->
-    text(State, io_lib:format("stopped with exit code ~b; " ?WHERE, [Status])).
+failed(#state{member = #{daemon_path := Program}} = State, Status) ->
+    text(State, io_lib:format("stopped with exit code ~b; its program is ~ts", [Status, Program])).
 
 text(#state{member = #{name := Name, data_dir := DataDir}}, What) ->
     format("the member ~ts (data in ~ts) ~ts", [Name, DataDir, What]).

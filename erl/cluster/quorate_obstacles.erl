@@ -6,10 +6,18 @@
 
 -include_lib("kernel/include/file.hrl").
 
--export([data_dir/1, program/1]).
+-export([data_dir/1, program/1, not_executable/1]).
 
 -define(OUTPUT_MS, 5000).
 -define(OUTPUT_SIZE_MAX, 1024).
+%% If a program can't be started, the virtual machine reports errno as its exit code.
+-define(ENOENT, 2).
+-define(ENOEXEC, 8).
+%% The exit code of the dynamic loader.
+-define(NOT_LOADED, 127).
+-define(REBUILD, "; build Quorate again on this kind of system, or for it with TARGET_ARCH and "
+                 "TARGET_ABI (with Mix: mix deps.compile quorate --force), or set daemon_path to "
+                 "an installed quorate").
 
 %% @doc Checks that this user can write to the directory, or create it.
 -spec data_dir(file:filename_all()) -> ok | {error, unicode:chardata()}.
@@ -23,10 +31,36 @@ data_dir(Dir) ->
                                   "HOME; a volume in Kubernetes needs fsGroup)", [Path, Why])}
     end.
 
-%% @doc Says why a program exits with 127. It is run again, for the message of the loader.
--spec program(file:filename_all()) -> unicode:chardata().
+%% @doc Checks that this system can load a program that has failed. It is run again, for the message
+%% of the loader.
+-spec program(file:filename_all()) -> ok | {error, unicode:chardata()}.
 program(Program) ->
-    {_, Output} = quorate_program:run(Program, ["--version"], ?OUTPUT_MS),
+    case quorate_program:run(Program, ["--version"], ?OUTPUT_MS) of
+        {?NOT_LOADED, Output} ->
+            {error, not_loaded(Output)};
+        {?ENOEXEC, <<>>} ->
+            {error, cannot_run(Program, wrong_format(Program))};
+        {?ENOENT, <<>>} ->
+            {error, cannot_run(Program, "its loader is missing, so it is for another C library "
+                                        "(glibc or musl) or another architecture")};
+        {1, Output} ->
+            case re:run(Output, "version `([^']+)' not found", [{capture, [1], list}]) of
+                {match, [Version]} -> {error, cannot_run(Program, ["it needs ", Version])};
+                nomatch -> ok
+            end;
+        _ ->
+            ok
+    end.
+
+%% @doc Explains `eacces' at the start of a program.
+-spec not_executable(file:filename_all()) -> unicode:chardata().
+not_executable(Program) ->
+    io_lib:format("may not execute ~ts; give it the mode 755, on a file system that is mounted "
+                  "without noexec", [Program]).
+
+%% Internals
+
+not_loaded(Output) ->
     case re:run(Output, "\\b(lib[a-z]+)\\.so[.0-9]*", [{capture, all, list}]) of
         {match, [File, Name]} ->
             ["needs the library ", File, "; install it", packages(Name), " (exit code 127)"];
@@ -36,7 +70,15 @@ program(Program) ->
              "; build it on the system that runs it"]
     end.
 
-%% Internals
+cannot_run(Program, Why) ->
+    io_lib:format("can't run ~ts: ~ts" ?REBUILD, [Program, Why]).
+
+wrong_format(Program) ->
+    Own = quorate_own_programs:architecture(),
+    case quorate_own_programs:architecture(Program) of
+        {ok, Other} when Other =/= Own -> ["it is for ", Other, ", and this node runs on ", Own];
+        _ -> "it is damaged, or not a program for Linux"
+    end.
 
 %% A missing directory is created in the nearest directory that exists.
 writable(Path) ->

@@ -88,7 +88,8 @@ keeper(#{}) ->
                  {error, _} -> [];
                  Dir -> [filename:join(Dir, "quorate-keeper")]
              end,
-    case [Path || Path <- InPriv ++ [Own], filelib:is_regular(Path)] of
+    Paths = [quorate_own_programs:path("quorate-keeper") | InPriv] ++ [Own],
+    case [Path || Path <- Paths, filelib:is_regular(Path)] of
         [Path | _] -> to_binary(Path);
         [] ->
             case os:find_executable("quorate-keeper") of

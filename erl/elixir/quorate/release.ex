@@ -7,6 +7,9 @@ defmodule Quorate.Release do
 
   `bin/quorate` finds the embedded member and the cookie as `bin/shop remote` finds the node:
   through `RELEASE_NODE`, `RELEASE_COOKIE`, `env.sh` and `releases/COOKIE`.
+
+  If the release includes an ERTS, the step also removes Quorate's daemons for other architectures,
+  and warns if none is left.
   """
 
   @script Path.expand("../../../packaging/release.sh", __DIR__)
@@ -23,7 +26,45 @@ defmodule Quorate.Release do
     path = Path.join(root, "bin/quorate")
     File.write!(path, @content)
     File.chmod!(path, 0o755)
+    fit_to_erts(release)
     # The step :tar packs only the files that it knows of.
     %{release | overlays: Enum.uniq(["bin/quorate" | overlays])}
+  end
+
+  defp fit_to_erts(%{erts_source: erts, applications: %{quorate: properties}, path: root})
+       when erts != nil do
+    priv = Path.join(root, "lib/quorate-#{properties[:vsn]}/priv")
+
+    with {:ok, target} <- :quorate_own_programs.architecture(Path.join(erts, "bin/beam.smp")),
+         {:ok, names} <- File.ls(priv) do
+      folders = for name <- names, File.dir?(Path.join(priv, name)), do: name
+      if "#{target}" in folders, do: use_programs(priv, "#{target}")
+      Enum.each(folders, &File.rm_rf!(Path.join(priv, &1)))
+      warn_of_unfit(priv, target)
+    end
+  end
+
+  defp fit_to_erts(_release), do: :ok
+
+  defp use_programs(priv, folder) do
+    File.rm(Path.join(priv, "program-missing"))
+
+    for name <- File.ls!(Path.join(priv, folder)),
+        do: File.rename!(Path.join([priv, folder, name]), Path.join(priv, name))
+  end
+
+  # The build has warned already if there is no program at all.
+  defp warn_of_unfit(priv, target) do
+    case :quorate_own_programs.architecture(Path.join(priv, "quorate")) do
+      {:ok, other} when other != target ->
+        IO.warn(
+          "quorate: the member's program is for #{other}, and the release's ERTS for #{target}. " <>
+            "The release fails at boot if it needs a member; see the guide \"Installing\"",
+          []
+        )
+
+      _ ->
+        :ok
+    end
   end
 end

@@ -8,7 +8,9 @@
 
 suite() -> [{timetrap, {seconds, 90}}].
 
-all() -> [a_late_exit_to_rejoin, a_library_is_missing, no_home_directory, ipv6_addresses_as_hosts].
+all() ->
+    [a_late_exit_to_rejoin, a_library_is_missing, the_program_does_not_fit, no_home_directory,
+     ipv6_addresses_as_hosts].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(member_start)} | Config].
@@ -39,6 +41,25 @@ a_library_is_missing(Config) ->
     Node = quorate_ct:node(?config(context, Config), "lacking"),
     fails(Node, [{daemon_path, Program}, {data_dir, work(Config, "lacking-data")}],
           ["liblmdb.so.9", "liblmdb0 on Debian"]).
+
+%% In none of these cases does anything print a cause.
+the_program_does_not_fit(Config) ->
+    {ok, <<Head:18/binary, _:16, Rest/binary>> = Bytes} = file:read_file(quorate_ct:program()),
+    Node = quorate_ct:node(?config(context, Config), "unfit"),
+    Itanium = 50,
+    lists:foreach(fun({Name, Content, Mode, Parts}) ->
+        Program = work(Config, Name),
+        ok = file:write_file(Program, Content),
+        ok = file:change_mode(Program, Mode),
+        fails(Node, [{daemon_path, Program}, {data_dir, work(Config, "unfit-data")}],
+              [Program | Parts])
+    end, [{"foreign", [Head, <<Itanium:16/little>>, Rest], 8#755,
+           ["is for another architecture, and this node runs on", "TARGET_ARCH"]},
+          {"loader", binary:replace(Bytes, <<"/ld-">>, <<"/no-">>), 8#755, ["another C library"]},
+          {"newer", binary:replace(Bytes, <<"GLIBC_2.17">>, <<"GLIBC_9.17">>), 8#755,
+           ["needs GLIBC_9.17"]},
+          {"empty", <<>>, 8#755, ["it is damaged"]},
+          {"plain", Bytes, 8#644, ["mode 755"]}]).
 
 %% No user can create this one, not even root.
 no_home_directory(Config) ->
