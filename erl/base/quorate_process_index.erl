@@ -153,7 +153,7 @@ terminate(_, _) ->
 %% @private
 -spec examine([pid()], ets:table(), boolean()) -> ok.
 examine(Pids, Table, MayBeSensitive) ->
-    true = ets:insert(Table, [Row || Pid <- Pids, Row <- rows(Pid, MayBeSensitive)]),
+    true = ets:insert(Table, rows(Pids, MayBeSensitive)),
     ok.
 
 %% Internals
@@ -176,16 +176,22 @@ ask(Keys) ->
     end.
 
 lookup(Keys, #state{table = Table, new = New, batches = Batches}) ->
-    Found = [Pid || Key <- Keys, Pid <- under(Key, ets:next(Table, {Key, 0}), Table)],
+    Found = lists:foldl(fun(Key, Pids) -> under(Key, {Key, 0}, Table, Pids) end, [], Keys),
     case lists:member(untraced, Found) of
         true -> all;
         false -> {ok, lists:append([Found, New | maps:values(Batches)])}
     end.
 
-under(Key, {Key, Pid} = Row, Table) -> [Pid | under(Key, ets:next(Table, Row), Table)];
-under(_, _, _) -> [].
+under(Key, Before, Table, Pids) ->
+    case ets:next(Table, Before) of
+        {Key, Pid} = Row -> under(Key, Row, Table, [Pid | Pids]);
+        _ -> Pids
+    end.
 
-rows(Pid, MayBeSensitive) ->
+rows([], _) ->
+    [];
+rows([Pid | Rest], MayBeSensitive) ->
+    Rows = rows(Rest, MayBeSensitive),
     case process_info(Pid, [group_leader, parent]) of
         [{_, Leader}, {_, Parent}] ->
             case quorate_node_table:context(Leader) of
@@ -193,14 +199,14 @@ rows(Pid, MayBeSensitive) ->
                     %% The dictionary of a sensitive process appears to be empty.
                     case MayBeSensitive
                         andalso process_info(Pid, dictionary) =:= {dictionary, []} of
-                        true -> [{{Leader, Pid}}, {{Leader, untraced}}];
-                        false -> [{{Leader, Pid}}]
+                        true -> [{{Leader, Pid}}, {{Leader, untraced}} | Rows];
+                        false -> [{{Leader, Pid}} | Rows]
                     end;
                 error ->
-                    [{{Parent, Pid}}]
+                    [{{Parent, Pid}} | Rows]
             end;
         undefined ->
-            []
+            Rows
     end.
 
 add(Pid, #state{new = New, new_count = Count} = State) when Count + 1 < ?BATCH ->
