@@ -51,6 +51,12 @@ compiler() {
     if triple=$(${CC:-cc} -dumpmachine 2>/dev/null) && [ -n "$triple" ]; then of_triple "$triple"; fi
 }
 
+# Build scripts also use this name for a distribution, such as ubuntu.
+case $(echo "${TARGET_OS:-}" | tr '[:upper:]' '[:lower:]') in
+*linux* | *android* | *darwin* | *macos* | *bsd* | *windows*) ;;
+*) TARGET_OS= ;;
+esac
+
 prefix=${CROSSCOMPILE:-${CROSS_COMPILE:-}}
 prefix=${prefix##*/}
 if [ "${1:-}" = host ]; then
