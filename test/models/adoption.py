@@ -17,7 +17,7 @@ THE RULES
 ASSUMED  Within `adopt_after`, a cluster that reaches the database sends a heartbeat. One that
          reaches neither the database nor the new cluster keeps running, but can't save.
 
-With `postgres_failover` any member may take over, and `peers` is not asked. Two further models
+With `postgres_failover` any member may take over, and `peers` is not asked. Further models
 have those rules. Cuts between nodes, cuts from the database and frozen nodes need no steps of
 their own there: time passes freely, and each other step may be late or never happen. The log may
 renew any lease at any time, as a majority that returns would.
@@ -38,9 +38,23 @@ THE RULES ON EVIDENCE (model `evidence`)
   obstacle  The record says if a state is on the members. Nobody takes over then.
   object    A survivor that sees that the database has gone back doesn't take over, and says so
             in the record, which stops new nodes too.
+  recall    A member that restarts without a quorum applies only its snapshot. It also compares
+            the database with the entries that it has stored since.
   first     A member sets its files aside only after it has fenced, or has seen a later owner.
             An owner from a database that has gone back is not a later owner.
   one       Only the member whose fence is the last one can claim the rows.
+
+THE RULES ON TURNING IT ON AND OFF (model `switch`)
+  on        The record allows a takeover only after the log has the rule.
+  off       The log drops the rule only after this leader's record has withdrawn that.
+  late      A beat of an earlier leader doesn't replace a later leader's record.
+  member    The record allows no takeover while a member lacks the setting, even if it is down.
+  no rule   Without such a record nobody adopts, unless the user has set `adopt_after`, which
+            the first model covers. The default that the setting implies doesn't count.
+
+THE RULES ON AN EMPTY DATABASE (model `beginning`)
+  rule      A new cluster has the rule on leases before it has a row, so it needs a beat to serve.
+  claim     It gets its row only if no cluster of that name has one, in one statement.
 
 ASSUMED  Clocks run at the same rate. A worker's own clock ends its lease.
 
@@ -233,8 +247,9 @@ class Row(NamedTuple):
 
 class Evidence(NamedTuple):
     row: Row = Row()
-    # Two members of the cluster, and a new node: "member", "new", "fenced", "runs", "left".
+    # Two members of the cluster, and a new node. Later: "restarted", "fenced", "runs", "left".
     nodes: tuple = ("member", "member", "new")
+    has_snapshot: bool = False  # it covers the entries about the database
     has_local_state: bool = False
     is_seen: bool = False  # a survivor has noticed the lost commits
     problem: str = None
@@ -244,12 +259,18 @@ def become(s, i, phase):
     return s._replace(nodes=s.nodes[:i] + (phase,) + s.nodes[i + 1:])
 
 
+def knows_log(s, i, broken):
+    return s.nodes[i] == "member" or s.has_snapshot or broken != "knows only its snapshot"
+
+
 def survivor_steps(s, i, broken):
-    row = s.row
-    if row.lacks_commits and row.generation <= 1 and not s.is_seen:
+    row, knows = s.row, knows_log(s, i, broken)
+    yield "restarts without a quorum", become(s, i, "restarted")
+    if knows and row.lacks_commits and row.generation <= 1 and not s.is_seen:
         obstacle = row.obstacle if broken == "the objection stays private" else "gone back"
         yield "objects", s._replace(row=row._replace(obstacle=obstacle), is_seen=True)
-    is_later = row.owner != "old" and (row.generation >= 1 or broken == "follows any owner")
+    follows_any = not knows or broken == "follows any owner"
+    is_later = row.owner != "old" and (row.generation >= 1 or follows_any)
     if is_later or broken == "sets its files aside first":
         is_alive = row.owner == "old" or row.generation < 1
         problem = "a member discards the log of the owner" if is_alive else s.problem
@@ -258,16 +279,18 @@ def survivor_steps(s, i, broken):
 
 def node_steps(s, i, broken):
     row, phase = s.row, s.nodes[i]
-    if phase == "member":
+    has_log = phase in ("member", "restarted")
+    if has_log:
         yield from survivor_steps(s, i, broken)
-    notices = phase == "member" and row.lacks_commits and broken != "compares nothing"
+    notices = (has_log and knows_log(s, i, broken) and row.lacks_commits
+               and broken != "compares nothing")
     is_free = row.obstacle is None or (row.obstacle, broken) == ("local", "ignores local states")
-    if phase in ("member", "new", "left") and is_free and not notices and row.generation < 2:
+    if phase not in ("fenced", "runs") and is_free and not notices and row.generation < 2:
         problem = s.problem
         if s.has_local_state:
             problem = "a state on the members is lost"
-        elif row.lacks_commits and (s.is_seen or phase == "member"):
-            problem = "a survivor knew of lost commits"
+        elif row.lacks_commits and (s.is_seen or has_log):
+            problem = "a survivor's log shows lost commits"
         yield "fences", become(s, i, "fenced")._replace(row=row._replace(owner=i), problem=problem)
     if phase == "fenced" and (row.owner == i or broken == "claims after any fence"):
         yield "claims", become(s, i, "runs")._replace(row=Row(i, 2))
@@ -275,6 +298,7 @@ def node_steps(s, i, broken):
 
 def evidence_steps(s, broken):
     if s.row == Row():
+        yield "the members take a snapshot", s._replace(has_snapshot=True)
         yield "a state is on the members", s._replace(has_local_state=True,
                                                       row=Row(obstacle="local"))
         yield "the database loses commits", s._replace(row=Row(lacks_commits=True))
@@ -286,6 +310,81 @@ def evidence_steps(s, broken):
 
 def evidence_wrong(s, broken):
     return "two successors run" if s.nodes.count("runs") > 1 else s.problem
+
+
+# --- postgres_failover: turning it on and off ---------------------------------------------------
+
+LEADERS = 3
+
+
+class Beat(NamedTuple):
+    leader: int
+    allows: bool = False       # a takeover
+    has_lacking: bool = False  # its leader had seen a member without the setting
+
+
+class Switch(NamedTuple):
+    leader: int = 1
+    has_setting: bool = False  # that leader
+    lacking: str = None        # another member without the setting is "up" or "down"
+    has_rule: bool = False     # the log
+    record: Beat = Beat(0)
+    flights: frozenset = frozenset()
+    # A lease was renewed without the rule since the last beat, so it can outlast any wait.
+    is_unlimited: bool = False
+    problem: str = None
+
+
+def switch_leader_steps(s, broken):
+    is_hidden = s.lacking == "down" and broken == "a member that is down doesn't count"
+    is_wanted = s.has_setting and (s.lacking is None or is_hidden)
+    allows = is_wanted and (s.has_rule or broken == "the record comes before the rule")
+    if all(beat.leader != s.leader for beat in s.flights):
+        beat = Beat(s.leader, allows, s.lacking is not None)
+        yield "the leader sends a beat", s._replace(flights=s.flights | {beat})
+    is_own = s.record.leader == s.leader
+    if is_own and is_wanted:
+        yield "the log gets the rule", s._replace(has_rule=True)
+    if not s.has_setting and (is_own or broken == "the log drops the rule first"):
+        yield "the log drops the rule", s._replace(has_rule=False)
+    if not s.has_rule:
+        yield "a lease is renewed", s._replace(is_unlimited=True)
+
+
+def switch_steps(s, broken):
+    yield from switch_leader_steps(s, broken)
+    for has_setting in (False, True) if s.leader < LEADERS else ():
+        yield (f"a leader {'with' if has_setting else 'without'} the setting is elected",
+               s._replace(leader=s.leader + 1, has_setting=has_setting))
+    for lacking in ("up",) if s.lacking is None else ("up", "down", None):
+        yield f"a member without the setting is {lacking or 'removed'}", s._replace(lacking=lacking)
+    for beat in s.flights:
+        is_late = beat.leader < s.record.leader and broken != "a late beat replaces the record"
+        yield f"the beat of leader {beat.leader} is committed", s._replace(
+            flights=s.flights - {beat}, record=s.record if is_late else beat, is_unlimited=False)
+    if s.record.allows or broken == "the implied adopt_after adopts":
+        if s.is_unlimited:
+            yield "a successor has waited, and fences", s._replace(problem="two live owners")
+        elif s.record.has_lacking:
+            yield "a successor has waited, and fences", s._replace(
+                problem="a takeover although a member lacks the setting")
+
+
+# --- postgres_failover: an empty database -------------------------------------------------------
+
+def beginning_steps(clusters, broken):
+    has_row = any(phase in ("claimed", "serves") for phase in clusters)
+    for i, phase in enumerate(clusters):
+        following = {"new": "held" if has_row else "bound", "claimed": "serves",
+                     "bound": "held" if has_row and broken != "each claim succeeds" else "claimed"}
+        if phase in following:
+            yield f"cluster {i}: {following[phase]}", (
+                clusters[:i] + (following[phase],) + clusters[i + 1:])
+
+
+def beginning_wrong(clusters, broken):
+    serving = ("serves", "bound") if broken == "the rule comes after the row" else ("serves",)
+    return "two clusters serve" if sum(phase in serving for phase in clusters) > 1 else None
 
 
 if __name__ == "__main__":
@@ -301,4 +400,11 @@ if __name__ == "__main__":
             "counts from the read", "only the setting binds")),
         ("evidence", Evidence(), evidence_steps, evidence_wrong, (
             "ignores local states", "compares nothing", "the objection stays private",
-            "sets its files aside first", "follows any owner", "claims after any fence"))))
+            "sets its files aside first", "follows any owner", "claims after any fence",
+            "knows only its snapshot")),
+        ("switch", Switch(), switch_steps, lambda s, _: s.problem, (
+            "the record comes before the rule", "the log drops the rule first",
+            "a late beat replaces the record", "a member that is down doesn't count",
+            "the implied adopt_after adopts")),
+        ("beginning", ("new",) * 3, beginning_steps, beginning_wrong, (
+            "each claim succeeds", "the rule comes after the row"))))
