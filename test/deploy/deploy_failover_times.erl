@@ -20,9 +20,7 @@ run(Options) ->
 %% Internals
 
 measure(1, #{database := Database} = Platform) ->
-    {[Next], Replaced} = add(1, remove(pods(Platform), Platform)),
-    await_boot(Next),
-    time("a single node has stopped, and the next has booted", 2, Next, Replaced),
+    {Next, Replaced} = replace(Platform),
     ok = deploy_database:interrupt(Database, 1000 * deploy:number("OUTAGE", 60)),
     time("the database is back after an outage", 10, Next, Replaced),
     [] = [Id || #{id := Id, status := failed} <- deploy_pod:call(Next, quorate, sandboxes, [])],
@@ -57,7 +55,16 @@ measure(3, #{settings := Settings} = Platform) ->
     Quick = await_whole(element(2, add(3, Stopped))),
     await_wait_below(7000, Quick),
     [First, Second, Third] = by_rank(Quick),
-    await_whole(lose("two of three are lost", [First, Second], Third, Quick)).
+    Whole = await_whole(lose("two of three are lost", [First, Second], Third, Quick)),
+    Single = lists:foldl(fun(Pod, P) -> await_whole(remove([Pod], P)) end, Whole, tl(pods(Whole))),
+    await_whole(element(2, replace(Single))).
+
+replace(Platform) ->
+    [#{host := Host} = Pod] = pods(Platform),
+    {[Next], Replaced} = add(1, deploy_platform:silence_host(Host, remove([Pod], Platform))),
+    await_boot(Next),
+    time("a single node has stopped, and the next has booted", 2, Next, Replaced),
+    {Next, Replaced}.
 
 await_wait_below(Ms, #{database := Database}) ->
     await(fun() ->

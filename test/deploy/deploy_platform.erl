@@ -4,7 +4,7 @@
 
 -export([new/1, pods/1, add/2, add/3, add_at/2, place/2, restart/2, publish/1, hide/2, terminate/2,
          remove/2, reap/2, kill/2, await/1, await_ready/1, await_whole/1, scale/2, shuffle/1,
-         pick/1, silence/2]).
+         pick/1, silence/2, silence_host/2]).
 
 -export_type([platform/0, place/0]).
 
@@ -69,8 +69,13 @@ publish(#{pods := Pods, hidden := Hidden} = Platform) ->
 -spec silence(deploy_pod:pod(), platform()) -> platform().
 silence(#{host := Host} = Pod, #{net := Net} = Platform) ->
     ok = test_net:link(Net, Host, down),
-    #{free := Free} = Killed = kill(Pod, Platform),
-    publish(Killed#{free := Free -- [Host], silent => [Host | maps:get(silent, Platform, [])]}).
+    silence_host(Host, kill(Pod, Platform)).
+
+%% The same for a host without a pod.
+-spec silence_host(test_net:host(), platform()) -> platform().
+silence_host(Host, #{net := Net, free := Free} = Platform) ->
+    ok = test_net:link(Net, Host, down),
+    publish(Platform#{free := Free -- [Host], silent => [Host | maps:get(silent, Platform, [])]}).
 
 %% Pods of these names are neither discovered nor called.
 -spec hide([node()], platform()) -> platform().
