@@ -2,6 +2,7 @@
  * Prints the result of a proof. The records of findings are read again from
  * their files, to show all of their fields. */
 #include "base/hex.h"
+#include "base/numbers.h"
 #include "cli/local.h"
 #include "cli/verify.h"
 
@@ -170,6 +171,20 @@ static void put_file(struct buf *out, const struct verify_file *file)
     pair_u64(&map, "torn_bytes", file->torn);
 }
 
+static void put_takeovers(const struct verify_show *show,
+                          const struct proof_counts *counts, struct buf *out)
+{
+    struct term_list list = term_list_begin(out);
+    uint64_t count = counts->succeeded;
+
+    for (uint64_t i = count - u64_min(count, PROOF_TAKEOVERS_MAX); i < count;
+         i++) {
+        put_record(show, term_list_add(&list),
+                   counts->takeovers[i % PROOF_TAKEOVERS_MAX]);
+    }
+    term_list_end(&list);
+}
+
 static void put_result(const struct verify_show *show,
                        const struct proof_counts *counts, struct buf *out)
 {
@@ -194,6 +209,7 @@ static void put_result(const struct verify_show *show,
     pair_u64(&map, "clusters", counts->clusters);
     pair_u64(&map, "taken_over", counts->taken_over);
     pair_u64(&map, "postgres_takeovers", counts->succeeded);
+    put_takeovers(show, counts, pair_key(&map, "takeovers"));
     inner = pair_map(&map, "proven");
     for (int i = 0; i < PROOF_BASES; i++) {
         pair_u64(&inner, proof_basis_name((enum proof_basis)i),
@@ -260,6 +276,25 @@ static void describe_finding(struct buf *text, struct bytes finding)
     }
 }
 
+static void describe_takeovers(const struct verify_show *show,
+                               const struct proof_counts *counts,
+                               struct buf *text)
+{
+    struct buf records;
+
+    buf_printf(text, "%" PRIu64 " takeovers through PostgreSQL\n",
+               counts->succeeded);
+    buf_init(&records, RENDER_SIZE_MAX);
+    put_takeovers(show, counts, &records);
+    cells_fail(text, buf_error(&records));
+    TERM_FOREACH (record, buf_bytes(&records)) {
+        cells_fill(text, record, "  {cluster} took over from {other}: ");
+        put_plain(text, term_get_binary(record, "text"));
+        cells_fill(text, record, "; epochs from {index}\n");
+    }
+    buf_close(&records);
+}
+
 static void put_people(const struct verify_show *show,
                        const struct proof_counts *counts, struct buf *text)
 {
@@ -285,8 +320,7 @@ static void put_people(const struct verify_show *show,
                    counts->clusters, counts->taken_over);
     }
     if (counts->succeeded > 0) {
-        buf_printf(text, "%" PRIu64 " takeovers through PostgreSQL\n",
-                   counts->succeeded);
+        describe_takeovers(show, counts, text);
     }
     if (counts->kept > 0) {
         buf_printf(text, "%" PRIu64 " states are on a majority of disks\n",

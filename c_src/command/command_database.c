@@ -105,14 +105,12 @@ int apply_database(struct apply *apply)
     return 0;
 }
 
+/* A new cluster gets the rule before it binds the database. */
 int apply_lease_rule(struct apply *apply)
 {
     struct database *database = &apply->machine->database;
     enum lease_rule rule = (enum lease_rule)apply->command->database.rule;
 
-    if (database->key == 0) {
-        return ERR_NOT_FOUND;
-    }
     if (apply->command->epoch != database->generation) {
         return ERR_STALE_EPOCH;
     }
@@ -176,6 +174,7 @@ int apply_succeed(struct apply *apply)
     }
     machine->database.rule = LEASE_RULE_ON;
     machine->database.succeeded_ms = step->time_ms;
+    machine->database.was_released = step->was_released != 0;
     machine->backups.restored_ms = step->restored_ms;
     machine->is_bootstrapped = true;
     machine->awaited_members = 0;

@@ -8,6 +8,7 @@
 #include "base/fields.h"
 #include "command/backup_record.h"
 #include "command/command.h"
+#include "command/worker_record.h"
 #include "registry/conflict_copies.h"
 
 #define BYTES(at, min, max) FIELD_BYTES(command, at, min, max)
@@ -157,7 +158,8 @@ static const struct field replica_item[] = {
 #define REPOSITORY_USED                                               \
     U64(backup.run, 0, UINT64_MAX), U64(backup.place, 0, UINT64_MAX), \
         BYTES(backup.location, 1, BACKUPS_LOCATION_SIZE_MAX)
-#define POLICIES BYTES(backup.record, 1, ENFORCED_SIZE_MAX)
+#define POLICIES     BYTES(backup.record, 1, ENFORCED_SIZE_MAX)
+#define WORKER_TABLE BYTES(backup.record, 1, WORKER_TABLE_SIZE_MAX)
 #define ANCESTORS \
     BYTES(backup.ancestors, 0, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t))
 
@@ -170,8 +172,10 @@ static const struct field replica_item[] = {
         U64(database.number, 0, UINT64_MAX),                                  \
         U64(database.ancestor, 0, UINT64_MAX)
 #define RULE U8(database.rule, LEASE_RULE_OFF, LEASE_RULE_RELEASED)
-#define SUCCESSION \
-    U64(database.time_ms, 1, INT64_MAX), U64(database.restored_ms, 0, INT64_MAX)
+#define SUCCESSION                               \
+    U64(database.time_ms, 1, INT64_MAX),         \
+        U64(database.restored_ms, 0, INT64_MAX), \
+        U8(database.was_released, 0, 1)
 
 #define OFFERED BYTES(deployment.releases, 1, RELEASE_OFFER_SIZE_MAX)
 #define OFFER_RUN                                            \

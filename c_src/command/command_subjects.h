@@ -225,8 +225,9 @@ struct command_database {
     uint64_t restored_ms; /* SUCCEED: the predecessor's; see struct backups */
     uint32_t timeline;
     uint8_t is_synchronous;
-    uint8_t rule;   /* enum lease_rule */
-    uint8_t action; /* enum database_action */
+    uint8_t was_released; /* SUCCEED */
+    uint8_t rule;         /* enum lease_rule */
+    uint8_t action;       /* enum database_action */
 };
 
 /* OFFER DEPLOY DEPLOY_STEP DEPLOY_IMPORT */

@@ -219,6 +219,8 @@
     ROW(SUCCEED, 90, 7, succeed, (EPOCH, DATABASE_STEP, SUCCESSION), NOTHING,  \
         CHANGES)                                                               \
     /* A successor serves while it adopts, in the generation EPOCH. */         \
-    ROW(ADOPT_OPEN, 91, 7, adopt_open, (EPOCH), NOTHING, CHANGES)
+    ROW(ADOPT_OPEN, 91, 7, adopt_open, (EPOCH), NOTHING, CHANGES)              \
+    /* The cordons and labels of the predecessor's workers. */                 \
+    ROW(IMPORT_WORKERS, 92, 7, import_workers, (WORKER_TABLE), NOTHING, CHANGES)
 
 #endif

@@ -4,6 +4,7 @@
  * back as it was left. */
 #include "base/err.h"
 #include "command/apply.h"
+#include "command/worker_record.h"
 #include "etf/build.h"
 #include "etf/match.h"
 #include "registry/relocations.h"
@@ -98,4 +99,46 @@ int apply_set_label(struct apply *apply)
         apply_emit_worker(apply, EVENT_WORKER_CHANGED, worker);
     }
     return rv;
+}
+
+/* What an operator has set in this cluster already is newer, and stays. */
+static int import_worker(struct apply *apply,
+                         const struct worker_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct worker *worker = registry_worker(registry, record->name);
+    int rv = 0;
+
+    if (worker == NULL) {
+        rv = registry->workers.count < REGISTRY_WORKERS_MAX
+                 ? registry_add_worker(registry, record->name, &worker)
+                 : ERR_LIMIT;
+    }
+    if (rv == 0 && record->labels.size > 0 &&
+        (worker->labels.size == 0 || worker->has_only_own_labels)) {
+        rv = registry_put_labels(worker, record->labels);
+        worker->has_only_own_labels = false;
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    if (record->is_cordoned && worker->standing_since == 0) {
+        worker->standing = WORKER_CORDONED;
+        worker->standing_since = apply->index;
+    }
+    registry_worker_changed(registry, worker);
+    apply_emit_worker(apply, EVENT_WORKER_CHANGED, worker);
+    return 0;
+}
+
+int apply_import_workers(struct apply *apply)
+{
+    struct fields table = fields_of(apply->command->backup.record);
+    struct worker_record record;
+    int rv = 0;
+
+    while (rv == 0 && worker_record_take(&table, &record)) {
+        rv = import_worker(apply, &record);
+    }
+    return rv == 0 && !fields_end(&table) ? ERR_BADARG : rv;
 }

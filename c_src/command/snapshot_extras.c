@@ -95,6 +95,7 @@ static const struct field missed_from_fields[] = {
 static const struct field lease_rule_fields[] = {
     FIELD_U8_IN(command_machine, database.rule, 0, LEASE_RULE_RELEASED),
     FIELD_U64(command_machine, database.succeeded_ms),
+    FIELD_BOOL(command_machine, database.was_released),
     {0},
 };
 
@@ -196,7 +197,7 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
     ROW(115, sizeof(struct backups_repositories),                         \
         .fields = repositories_fields)                                    \
     ROW(140, 8, .fields = missed_from_fields)                             \
-    ROW(170, 9, .fields = lease_rule_fields)                              \
+    ROW(170, 10, .fields = lease_rule_fields)                             \
     ROW(171, 1, .fields = incomplete_fields)
 
 #define AS_EXTRA(tag, size_max, ...) {tag, __VA_ARGS__},

@@ -70,7 +70,8 @@ static const struct form forms[TYPES] = {
                         F(code) | F(worker) | F(run) | F(lease) | F(cluster)},
     [JOURNAL_PLACED] = {"placed", F(id) | F(prior) | F(worker) | F(lease) |
                                       F(text) | F(cluster)},
-    [JOURNAL_SUCCEEDED] = {"succeeded", F(index) | F(cluster) | F(other)},
+    [JOURNAL_SUCCEEDED] = {"succeeded",
+                           F(index) | F(text) | F(cluster) | F(other)},
     [JOURNAL_ACCEPTED] = {"accepted", F(id) | F(epoch) | F(seq) | F(cluster)},
     [JOURNAL_PROMISED] = {"promised", F(id) | F(epoch) | F(cluster)},
     [JOURNAL_ACKNOWLEDGED] = {"acknowledged",

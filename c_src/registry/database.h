@@ -52,9 +52,10 @@ struct database {
     /* The first epoch that this log may have missed, until a recovery has
      * adopted the sandboxes from then; else 0. Since cluster version 6. */
     uint64_t missed_from;
-    /* These two since cluster version 7. */
+    /* These three since cluster version 7. */
     enum lease_rule rule;
     uint64_t succeeded_ms; /* Unix time of this cluster's takeover; 0: none */
+    bool was_released;     /* its predecessor had stopped gracefully */
 };
 
 /* Returns whether a sandbox may have been created in the part of the log that a

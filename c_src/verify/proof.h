@@ -24,6 +24,7 @@ struct proof;
 enum {
     PROOF_SANDBOXES_MAX = 4 * 1000 * 1000,
     PROOF_FILES_MAX = 65536,
+    PROOF_TAKEOVERS_MAX = 100,
     PROOF_REASON_SIZE_MAX = 256,
 };
 
@@ -87,6 +88,8 @@ struct proof_counts {
     uint64_t provisional;        /* intervals of epoch 0, without a grant */
     uint64_t bases[PROOF_BASES]; /* pairs of owners, by kind of proof */
     uint64_t findings[PROOF_KINDS];
+    /* The records of the last takeovers that were read, as a ring. */
+    struct proof_place takeovers[PROOF_TAKEOVERS_MAX];
 };
 
 int proof_new(uint64_t seed, struct proof **ret_proof) MUST_USE;

@@ -94,7 +94,6 @@ void proof_count_clusters(struct proof *proof)
     while ((cluster = map_next(&proof->clusters, &at)) != NULL) {
         proof->counts.clusters += cluster->is_seen;
         proof->counts.taken_over += cluster->is_seen && cluster->target != NULL;
-        proof->counts.succeeded += cluster->successor != NULL;
     }
 }
 
@@ -253,7 +252,8 @@ const struct proof_span *proof_next_owner(const struct proof *proof,
 
 /* --- Takeovers through PostgreSQL ----------------------------------------- */
 
-int proof_add_takeover(struct proof *proof, const struct journal_record *record)
+int proof_add_takeover(struct proof *proof, const struct journal_record *record,
+                       struct proof_place place)
 {
     struct proof_cluster *predecessor = get(proof, record->other);
 
@@ -267,6 +267,8 @@ int proof_add_takeover(struct proof *proof, const struct journal_record *record)
         }
     }
     predecessor->successor = proof->run->cluster;
+    proof->counts.takeovers[proof->counts.succeeded++ % PROOF_TAKEOVERS_MAX] =
+        place;
     return 0;
 }
 

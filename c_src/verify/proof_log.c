@@ -280,7 +280,7 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     case JOURNAL_STOPPED:
         return proof_add_merge(proof, record, place);
     case JOURNAL_SUCCEEDED:
-        return proof_add_takeover(proof, record);
+        return proof_add_takeover(proof, record, place);
     case JOURNAL_IMPORTED:
     case JOURNAL_ACCEPTED:
     case JOURNAL_PROMISED:

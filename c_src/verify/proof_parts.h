@@ -292,8 +292,8 @@ const struct proof_span *proof_next_owner(const struct proof *proof,
 
 /* Adds the record of a takeover through PostgreSQL; and returns the first owner
  * of a sandbox after such takeovers, or NULL. */
-int proof_add_takeover(struct proof *proof,
-                       const struct journal_record *record) MUST_USE;
+int proof_add_takeover(struct proof *proof, const struct journal_record *record,
+                       struct proof_place place) MUST_USE;
 const struct proof_span *
 proof_owner_in_successor(const struct proof *proof,
                          const struct proof_subject *subject);

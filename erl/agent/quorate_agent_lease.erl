@@ -207,9 +207,16 @@ progress([_ | _]) -> #{domain => [otp, sasl]}.
 refused(Reason, Now, #state{refusal = {Reason, At}} = State) when Now - At < ?COMPLAIN_AGAIN_MS ->
     State;
 refused(other_cluster, Now, #state{lease = Lease} = State) ->
-    logger:warning("quorate: a member that this node knows now belongs to another cluster, so the "
-                   "node asks the other members of its cluster ~16.16.0b. If that cluster is gone "
-                   "permanently, restart this node", [quorate_lease:cluster(Lease)]),
+    case quorate_lease:is_limited(Lease) of
+        true ->
+            logger:notice("quorate: a member has left the cluster ~16.16.0b; this node waits for "
+                          "that cluster or its successor", [quorate_lease:cluster(Lease)]);
+        false ->
+            logger:warning("quorate: a member that this node knows now belongs to another cluster, "
+                           "so the node asks the other members of its cluster ~16.16.0b. If that "
+                           "cluster is gone permanently, restart this node",
+                           [quorate_lease:cluster(Lease)])
+    end,
     State#state{refusal = {other_cluster, Now}};
 refused({name_in_use, Holder, Refused} = Reason, Now, State) ->
     logger:warning("quorate: another running node is named ~ts as well, and has the lease: it is "

@@ -36,7 +36,7 @@
 
 -export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
          member/1, home/1, holders/1, members/1, incarnation/1, cluster/1]).
--export([is_asking/2]).
+-export([is_asking/2, is_limited/1]).
 
 -export_type([lease/0, event/0, effect/0, clock/0, incarnation/0]).
 
@@ -188,6 +188,10 @@ cluster(#lease{cluster = Cluster}) -> Cluster.
 %% @doc Returns whether this node has kept asking for its lease until now. One that hangs has not.
 -spec is_asking(clock(), lease()) -> boolean().
 is_asking(Now, #lease{next = Next, ttl = Ttl}) -> is_integer(Next) andalso Now < Next + Ttl div 3.
+
+%% @doc Returns whether the last lease was from a cluster with `postgres_failover'.
+-spec is_limited(lease()) -> boolean().
+is_limited(#lease{is_limited = IsLimited}) -> IsLimited.
 
 %% Internals
 

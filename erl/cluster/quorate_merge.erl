@@ -260,7 +260,12 @@ decide_unrelated(Mine, Other) ->
         {false, false, false} -> stays
     end.
 
-%% Both sides must use the same order, so the older version decides which.
+%% Of two empty clusters with `postgres_failover', the one with a row holds the other. Otherwise
+%% both sides must use the same order, so the older version decides which.
+ranks_after(#{has_data := false, failover := #{key := Ours}},
+            #{has_data := false, failover := #{key := Theirs}})
+  when (Ours =:= 0) =/= (Theirs =:= 0) ->
+    Ours =:= 0;
 ranks_after(#{version := Ours} = Mine, #{version := Theirs} = Other)
   when Ours >= ?VERSION_RANKS, Theirs >= ?VERSION_RANKS ->
     rank(Mine) > rank(Other);

@@ -85,9 +85,10 @@ by_rank(Platform) ->
 
 step(Name, #{database := Database} = Platform) ->
     chaos_log:say("~s", [Name]),
-    Before = deploy_database:sql(Database, "SELECT max(epoch) >> 42 FROM quorate.clusters"),
+    Sql = "SELECT cluster FROM quorate.clusters WHERE states > 0",
+    Before = deploy_database:sql(Database, Sql),
     #{database := Now} = Whole = await_terms(await_whole(fault(Name, Platform))),
-    After = deploy_database:sql(Now, "SELECT max(epoch) >> 42 FROM quorate.clusters"),
+    After = deploy_database:sql(Now, Sql),
     _ = After =/= Before andalso chaos_log:say("  a successor has taken over", []),
     Whole.
 

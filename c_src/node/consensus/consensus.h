@@ -97,6 +97,11 @@ bool consensus_peek(const struct node *node, uint64_t index,
 bool consensus_peek_proposed(const struct node *node, uint64_t index,
                              struct bytes *ret_batch);
 
+/* Returns the commands of any entry in this member's log, committed or not.
+ * They are borrowed for this turn. False: no such entry. */
+bool consensus_peek_stored(const struct node *node, uint64_t index,
+                           struct bytes *ret_batch);
+
 /* Returns the index of a partly applied entry; 0: none. */
 uint64_t consensus_applying(const struct node *node);
 

@@ -160,6 +160,19 @@ bool consensus_peek_proposed(const struct node *node, uint64_t index,
     return true;
 }
 
+bool consensus_peek_stored(const struct node *node, uint64_t index,
+                           struct bytes *ret_batch)
+{
+    struct raft_entry entry;
+
+    if (raft_entry_get(node->consensus->raft, index, &entry) != 0) {
+        return false;
+    }
+    *ret_batch =
+        entry.type == RAFT_ENTRY_COMMAND ? entry.data : bytes_of(NULL, 0);
+    return true;
+}
+
 uint64_t consensus_applying(const struct node *node)
 {
     return node->consensus->applying.index;

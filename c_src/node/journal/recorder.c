@@ -293,10 +293,13 @@ static void record_restored(struct node *node, uint64_t index)
     journal_add(node->recorder->journal, &record);
 }
 
-void recorder_succeeded(struct node *node, uint64_t epoch, uint64_t predecessor)
+void recorder_succeeded(struct node *node, uint64_t epoch, uint64_t predecessor,
+                        const char *cause)
 {
-    const struct journal_record record = {
-        .type = JOURNAL_SUCCEEDED, .index = epoch, .other = predecessor};
+    const struct journal_record record = {.type = JOURNAL_SUCCEEDED,
+                                          .index = epoch,
+                                          .other = predecessor,
+                                          .text = bytes_of_string(cause)};
 
     journal_add(node->recorder->journal, &record);
 }

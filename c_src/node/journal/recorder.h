@@ -76,8 +76,8 @@ void recorder_sealed(struct node *node, struct bytes id, uint64_t epoch,
                      struct state_version found);
 
 /* Records a takeover by `postgres_failover`, in the entry of this epoch. */
-void recorder_succeeded(struct node *node, uint64_t epoch,
-                        uint64_t predecessor);
+void recorder_succeeded(struct node *node, uint64_t epoch, uint64_t predecessor,
+                        const char *cause);
 
 void recorder_placed(struct node *node, const struct recorder_choice *choice);
 

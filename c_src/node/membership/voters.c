@@ -24,15 +24,6 @@ enum {
 
 /* --- Settings ------------------------------------------------------------- */
 
-static bool is_given(const struct settings *settings, const char *name)
-{
-    size_t count;
-    const struct setting *schema = settings_schema(&count);
-
-    return settings->origins[settings_find(bytes_of_string(name)) - schema] !=
-           SETTINGS_DEFAULT;
-}
-
 bool voters_are_chosen(const struct node *node)
 {
     return node->settings->voters > 0 ||
@@ -79,7 +70,8 @@ static struct voter_plan_settings settings_of(const struct node *node)
         .spread_ms = (uint32_t)u64_min(PATIENCE_MS, settings->stop_timeout_ms /
                                                         SPREAD_SHARE)};
 
-    if (voters_are_chosen(node) && !is_given(settings, "replace_after_ms") &&
+    if (voters_are_chosen(node) &&
+        settings_is_default(settings, "replace_after_ms") &&
         !node->cluster_settings.replace_after_ms.is_set &&
         !has_member_list(node)) {
         result.replace_after_ms = REPLACE_AFTER_MS;

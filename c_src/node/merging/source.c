@@ -145,9 +145,17 @@ static void mark_succeeded(struct node *node)
 }
 
 /* Restarts this member after it has won or lost a takeover. */
-static void leave_for_successor(struct node *node, uint64_t cluster)
+static void leave_for_successor(struct node *node, enum postgres_move move,
+                                uint64_t cluster)
 {
-    int rv = rejoin_begin_successor(node, cluster);
+    static const char *const causes[] = {
+        [POSTGRES_SUCCEEDS] = "it has taken over the states in PostgreSQL",
+        [POSTGRES_FOLLOWS] = "the states in PostgreSQL have a later owner",
+        [POSTGRES_YIELDS] = "another new cluster was the first in PostgreSQL"};
+    int rv = move == POSTGRES_YIELDS
+                 ? rejoin_begin_alone(node)
+                 : rejoin_begin_successor(
+                       node, move == POSTGRES_SUCCEEDS ? cluster : 0);
 
     if (rv != 0) {
         node_fail(node, EXIT_IOERR, "begin_anew_failed", err_text(rv));
@@ -156,9 +164,9 @@ static void leave_for_successor(struct node *node, uint64_t cluster)
     mark_succeeded(node);
     log_line(LOG_WARN, "begins_anew",
              "why=\"%s; this member moves its files aside, and %s\"",
-             cluster != 0 ? "it has taken over the states in PostgreSQL"
-                          : "the states in PostgreSQL have a later owner",
-             cluster != 0 ? "begins a new cluster" : "joins that cluster");
+             causes[move],
+             move == POSTGRES_SUCCEEDS ? "begins a new cluster"
+                                       : "joins that cluster");
     restart_as_new_member(node);
 }
 
@@ -173,7 +181,7 @@ void source_tick(struct node *node)
         node->is_stopping = true;
         loop_stop(node->loop);
     } else if (move != POSTGRES_STAYS && !node->is_leaving) {
-        leave_for_successor(node, move == POSTGRES_SUCCEEDS ? cluster : 0);
+        leave_for_successor(node, move, cluster);
     } else if (node->machine.outgoing.phase != MERGE_STOPPING &&
                !is_empty_and_waiting(node)) {
         merging->suspended_ms = 0;

@@ -73,8 +73,12 @@ void check_postgres_taken_over(const struct node *node,
     uint64_t age_ms = u64_max(sys_wall_ms(), at_ms) - at_ms;
 
     if (at_ms != 0 && age_ms < TAKEOVER_NOTED_MS) {
-        findings_add(findings, CLUSTER, "from the cluster %016llx, %llu s ago",
+        findings_add(findings, CLUSTER,
+                     "%llu s ago, from the cluster %016llx, %s",
+                     (unsigned long long)age_ms / 1000,
                      (unsigned long long)node->machine.backups.ancestors[0],
-                     (unsigned long long)age_ms / 1000);
+                     node->machine.database.was_released
+                         ? "which had stopped gracefully"
+                         : "whose heartbeat had stopped");
     }
 }

@@ -633,10 +633,10 @@
     CHECK(postgres_taken_over, CLUSTER, NOTE, 0,                               \
           "Within the last day, this cluster has taken over the states in "    \
           "PostgreSQL from an earlier cluster.",                               \
-          "All states and the configuration continue. Processes with names "   \
-          "have ended, and labels and cordons are gone.",                      \
-          "Set labels and cordons again. The event `postgres_taking_over` "    \
-          "in the log has the cause.")                                         \
+          "States, the configuration, labels and cordons continue. Processes " \
+          "with registered names have ended.",                                 \
+          "If its heartbeat had stopped, find out why the earlier nodes were " \
+          "lost or cut off.")                                                  \
     CHECK(files_set_aside, CLUSTER, NOTE, 0,                                   \
           "This member keeps files from before a removal, a merge or a "       \
           "recovery. They take disk space, and may have erased data.",         \

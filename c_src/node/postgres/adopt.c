@@ -159,14 +159,17 @@ const char *adopt_find_row(const struct node *node, struct bytes name,
     return count == 0 ? "unknown_cluster" : "ambiguous_cluster";
 }
 
+uint64_t adopt_first_epoch(const struct pg_cluster *row, uint64_t margin)
+{
+    return u64_max(row->epoch + margin, sys_wall_s() << 20);
+}
+
 struct command adopt_beginning(struct node *node, const struct pg_cluster *row)
 {
     struct command command = watch_step(node, DATABASE_BIND);
-    uint64_t clock = sys_wall_s() << 20;
-    uint64_t past = row->epoch + EPOCH_MARGIN;
 
     command.type = COMMAND_ADOPT_BEGIN;
-    command.epoch = past > clock ? past : clock;
+    command.epoch = adopt_first_epoch(row, EPOCH_MARGIN);
     command.database.key = row->key;
     command.database.owner = rng_next(&node->rng) | 1;
     command.database.number = row->owner;

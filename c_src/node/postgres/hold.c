@@ -21,7 +21,7 @@ enum {
     LOG_MS = 60000,
 };
 
-static bool is_new(const struct node *node)
+bool hold_is_new(const struct node *node)
 {
     const struct command_machine *machine = &node->machine;
 
@@ -36,12 +36,13 @@ bool postgres_may_be_held(const struct node *node)
 {
     const struct hold *hold = &node->postgres->hold;
 
-    return is_new(node) && (!hold->has_read || hold->count > 0);
+    return hold_is_new(node) && (!hold->has_read || hold->count > 0);
 }
 
 bool postgres_is_held(const struct node *node)
 {
-    return node->is_ready && is_new(node) && node->postgres->hold.count > 0;
+    return node->is_ready && hold_is_new(node) &&
+           node->postgres->hold.count > 0;
 }
 
 /* --- Automatic adoption --------------------------------------------------- */
@@ -70,6 +71,15 @@ static const char *find_obstacle(const struct node *node)
     }
     if (hold->first.terms.obstacle == PG_OBSTACLE_GONE_BACK) {
         return "a member has seen that the database may lack commits";
+    }
+    /* The default of `postgres_failover` is safe only under the rule. */
+    if (settings_is_default(node->settings, "adopt_after_ms")) {
+        return "that cluster did not have postgres_failover; once it is gone, "
+               "run `quorate store adopt`, or set adopt_after";
+    }
+    if (node->settings->postgres_failover && hold->first.elsewhere > 0) {
+        return "that cluster has states on its members, which `quorate store "
+               "adopt` would lose";
     }
     if (node->settings->await_restore) {
         return "await_restore is set";
@@ -208,7 +218,7 @@ bool postgres_is_ready(const void *source, struct buf *why)
     const struct hold *hold = &node->postgres->hold;
 
     /* A spare member has no log, but a cluster with a row is not held. */
-    if (is_new(node) && hold->count > 0 &&
+    if (hold_is_new(node) && hold->count > 0 &&
         (node->is_ready || !hold->has_own_row)) {
         buf_printf(why, "%s", hold->why);
     } else if (node->is_ready && postgres_may_be_held(node)) {

@@ -75,12 +75,20 @@ struct rule {
     bool has_lapsed;   /* as last logged */
 };
 
-struct succession {
+struct stored {
+    bool is_read;
+    uint64_t index; /* of the last entry that was read */
+    /* Only the key, the generation, the server, the beat and the suspicion. */
+    struct database database;
+};
+
+struct successor {
     struct sighting last;     /* of the row that this member would take over */
     bool is_read;             /* by the last probe */
     uint64_t still_ms;        /* for which its beat was seen to stand still */
     struct pg_cluster newest; /* that this member has ever seen of that row */
     bool has_gone_back;
+    bool lacks_row;     /* although the log has recorded a beat */
     uint64_t candidate; /* the id of the cluster that it would begin */
     uint64_t led_ms;    /* when it last knew a leader */
     bool is_proposing;
@@ -109,7 +117,8 @@ struct row_entries {
     bool is_scan_spoilt; /* a mark got lost during this scan */
     uint32_t salvaging;  /* rows of the last page */
     uint32_t unsound;    /* buckets that the scan has known from its start */
-    uint64_t table_revisions[CLUSTER_TABLES_MAX]; /* that were marked */
+    /* That were marked; the last is that of the workers (tables.c). */
+    uint64_t table_revisions[CLUSTER_TABLES_MAX + 1];
 };
 
 struct evicted_queue {
@@ -192,7 +201,9 @@ struct postgres {
     struct hold hold;
     struct watch watch;
     struct rule rule;
-    struct succession succession;
+    struct stored stored;
+    struct successor succession;
+    uint64_t worker_changes; /* of cordons and labels, while it has led */
     struct row_entries row_entries;
     struct evicted_tasks evicted;
     struct adoption adoption;
@@ -232,6 +243,8 @@ static inline bool postgres_trusts_service(const struct node *node)
 /* hold.c and dismiss.c: they may give the next probe an action. */
 void hold_plan(struct node *node, struct pg_probe *probe);
 void hold_probed(struct node *node, const struct pg_probe *look); /* or NULL */
+/* Returns whether the cluster is empty, and has not bound the database. */
+bool hold_is_new(const struct node *node);
 extern const struct handler dismiss_handlers[];
 void dismiss_plan(struct node *node, struct pg_probe *probe);
 void dismiss_probed(struct node *node, const struct pg_probe *probe);
@@ -240,9 +253,18 @@ void dismiss_probed(struct node *node, const struct pg_probe *probe);
 bool rule_applies(const struct node *node);
 /* Returns what this member's log and links say about a takeover. */
 enum pg_obstacle rule_find_obstacle(const struct node *node);
+/* Gives a new cluster the rule, right before it binds the database. */
+void rule_begin(struct node *node);
+/* Returns whether such a cluster may still lack a row, and has nothing. */
+bool rule_is_beginning(const struct node *node);
 void rule_plan(struct node *node, struct pg_probe *probe);
 void rule_probed(struct node *node, const struct pg_probe *look);
 void rule_tick(struct node *node);
+
+/* stored.c */
+void stored_read(struct node *node); /* before each probe */
+/* Returns what the log says, including entries that are not applied yet. */
+const struct database *stored_database(const struct node *node);
 
 /* succession.c */
 /* Returns the row that this member would take over, or NULL. */
@@ -403,6 +425,8 @@ extern const struct handler adopt_handlers[];
 const char *adopt_find_row(const struct node *node, struct bytes name,
                            const struct pg_cluster **ret_row);
 struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
+/* Returns the epoch at which an adoption begins: this far above the row's. */
+uint64_t adopt_first_epoch(const struct pg_cluster *row, uint64_t margin);
 
 /* adopt_rows.c */
 #define ADOPT_IN_DOUBT "w\016state_in_doubt" /* the term `state_in_doubt` */

@@ -10,6 +10,7 @@
  * The rule is in the log, so it also binds a member without the setting. The
  * terms allow a takeover only after the log has the rule. The log drops the
  * rule, or a release, only after the terms have withdrawn that. */
+#include "base/ensure.h"
 #include "node/postgres/internal.h"
 
 enum {
@@ -37,12 +38,13 @@ bool postgres_limits_leases(const struct node *node)
 }
 
 /* A held cluster grants no lease, since it could give away a name that its
- * running predecessor has too. */
+ * running predecessor has too. Nor does one that is about to get the rule. */
 bool postgres_allows_lease(const struct node *node, const struct worker *worker)
 {
     uint64_t term_ms = node->settings->ttl_leader_ms;
 
-    if (node->settings->postgres_failover && postgres_may_be_held(node)) {
+    if (node->settings->postgres_failover && hold_is_new(node) &&
+        (postgres_may_be_held(node) || consensus_is_leader(node))) {
         return false;
     }
     if (worker != NULL && worker->lease != 0) {
@@ -77,13 +79,16 @@ static uint64_t wanted_wait_ms(const struct node *node)
            extension_ms * EXTENSION_PERCENT / 100;
 }
 
+/* A member that is down keeps its flags, and counts until it is removed. */
 static bool has_member_without_setting(const struct node *node)
 {
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
+        bool has_told = member->is_up
+                            ? node->now_ms >= member->changed_ms + FLAGS_MS
+                            : member->is_expected && member->changed_ms != 0;
 
-        if (member->is_up && (member->flags & MEMBER_FAILS_OVER) == 0 &&
-            node->now_ms >= member->changed_ms + FLAGS_MS) {
+        if (has_told && (member->flags & MEMBER_FAILS_OVER) == 0) {
             return true;
         }
     }
@@ -126,6 +131,7 @@ void rule_plan(struct node *node, struct pg_probe *probe)
     struct rule *rule = &node->postgres->rule;
 
     rule->sent_ms = node->now_ms;
+    probe->needs_terms = rule_applies(node);
     if (!rule_applies(node) ||
         (probe->action != PG_ACTION_BEAT && probe->action != PG_ACTION_CLAIM)) {
         return;
@@ -143,6 +149,11 @@ void rule_plan(struct node *node, struct pg_probe *probe)
                        rule->is_releasing && !rule->is_proposing,
         .is_synchronous = database->server.is_synchronous,
         .restored_ms = node->machine.backups.restored_ms};
+    probe->must_be_first = rule_is_beginning(node);
+    ensure(probe->subject.terms.wait_ms > node->settings->ttl_leader_ms);
+    ensure(probe->subject.terms.obstacle != PG_OBSTACLE_NONE ||
+           database->rule != LEASE_RULE_OFF);
+    ensure(!probe->subject.terms.is_released || !node_may_serve(node, 0));
     if (probe->action == PG_ACTION_BEAT &&
         rule->last.row.generation == database->generation) {
         probe->subject.beat = rule->last.row.beat;
@@ -169,10 +180,35 @@ static void propose(struct node *node, enum lease_rule next)
                                     .database.rule = (uint8_t)next};
     struct rule *rule = &node->postgres->rule;
 
+    ensure(postgres_leads(node));
+    ensure(next != LEASE_RULE_RELEASED || rule->is_releasing);
     if (!rule->is_proposing) {
         rule->is_proposing =
             consensus_propose(node, &command, applied, NULL) == 0;
     }
+}
+
+/* Without a row it has no beat, and so serves nothing. Of two clusters that
+ * have both found the database empty, only one gets a row. */
+void rule_begin(struct node *node)
+{
+    if (node->settings->postgres_failover && hold_is_new(node) &&
+        !node->postgres->hold.starts_empty &&
+        node->machine.version >= COMMAND_VERSION_7 &&
+        rule_find_obstacle(node) == PG_OBSTACLE_NONE) {
+        propose(node, LEASE_RULE_ON);
+    }
+}
+
+bool rule_is_beginning(const struct node *node)
+{
+    const struct command_machine *machine = &node->machine;
+    const struct database *database = &machine->database;
+
+    return node->is_ready && database->rule == LEASE_RULE_ON &&
+           database->key != 0 && database->former_owner == 0 &&
+           database->beat == 0 && registry_has_no_sandbox(&machine->registry) &&
+           machine->registry.copy_count == 0;
 }
 
 /* Returns the rule that the log should have. The terms are this leader's, so no
@@ -218,6 +254,7 @@ static uint64_t before_beat_ms(const struct rule *rule,
 static void extend_limit(struct node *node, uint64_t since_ms,
                          const struct pg_terms *terms)
 {
+    ensure(since_ms <= node->now_ms);
     if (node->limit_owner != node->machine.database.owner ||
         terms->is_released) {
         node->limit_owner = node->machine.database.owner;
@@ -291,6 +328,10 @@ bool postgres_is_handing_over(struct node *node)
         !is_last_member(node) ||
         registry_count_leases(&node->machine.registry) > 0) {
         return false;
+    }
+    if (node->postgres->row_entries.count > 0 &&
+        !mode_is_adopting(&node->machine)) {
+        return true; /* the successor needs these entries and tables */
     }
     rule->is_releasing = true;
     if (now == LEASE_RULE_ON) {

@@ -169,6 +169,7 @@ static void on_event(struct node *node, const struct command_event *event)
         return;
     }
     row_entries_event(node, event);
+    node->postgres->worker_changes += event->type == EVENT_WORKER_CHANGED;
     if (event->type == EVENT_EVICTED &&
         choice_is_misplaced(node, event->evicted)) {
         choice_reconsider_all(node);

@@ -17,6 +17,7 @@
  *   hold.c      keeps a new cluster from starting without earlier states
  *   lease_rule.c  `postgres_failover`: no lease outlasts the beat for long
  *   succession.c  ... so that any member can take over
+ *   stored.c    ... unless its unapplied log shows lost commits
  *   dismiss.c   lets it start without them
  *   calls.c     status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -119,6 +120,7 @@ enum postgres_move {
     POSTGRES_STAYS,
     POSTGRES_SUCCEEDS, /* the cluster `ret_cluster`, which has won the rows */
     POSTGRES_FOLLOWS,  /* a member that waits to join the successor */
+    POSTGRES_YIELDS,   /* a new cluster, since another one was the first */
 };
 enum postgres_move postgres_next_move(const struct node *node,
                                       uint64_t *ret_cluster);

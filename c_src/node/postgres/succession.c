@@ -9,6 +9,7 @@
  * The fence makes the id of that new cluster the owner of the row. So the new
  * cluster recognizes the row as its own, and doesn't wait again. The leader of
  * a held cluster fences with the id that it has, and needs no restart. */
+#include "base/ensure.h"
 #include "node/journal/recorder.h"
 #include "node/postgres/internal.h"
 
@@ -19,6 +20,12 @@ enum {
     LEADERLESS_MS = 3000,
     LEADER_FIRST_MS = 2000,
 };
+
+/* The successor begins this far above the last epoch in the database. Without a
+ * beat the predecessor has started nothing for long, so that needs less than an
+ * operator's adoption. A single node is taken over at each deployment, and its
+ * epochs must stay below 2^53 for JSON. */
+#define EPOCH_MARGIN (UINT64_C(1) << 32)
 
 /* --- The row -------------------------------------------------------------- */
 
@@ -35,8 +42,7 @@ static const struct pg_cluster *find_predecessor(const struct pg_probe *look)
         if (row->is_predecessor) {
             return row;
         }
-        if (row->is_namesake && row->states == 0 &&
-            row->terms.obstacle == PG_OBSTACLE_NONE &&
+        if (row->is_rival &&
             (found == NULL || row->silent_ms < found->silent_ms)) {
             found = row;
         }
@@ -44,26 +50,26 @@ static const struct pg_cluster *find_predecessor(const struct pg_probe *look)
     return found;
 }
 
-/* After a restart without a quorum, the log may not be applied far enough to
- * name the row. */
 const struct pg_cluster *succession_find_row(const struct node *node)
 {
     const struct postgres *postgres = node->postgres;
     const struct pg_probe *look = &postgres->watch.look;
+    uint64_t key = stored_database(node)->key;
+    uint64_t own = postgres->cluster;
 
     if (!node->settings->postgres_failover) {
         return NULL;
     }
-    if (node->machine.database.key != 0) {
-        return watch_own_row(node);
-    }
-    for (uint32_t i = 0; postgres->cluster != 0 && i < look->count; i++) {
-        if (look->clusters[i].owner == postgres->cluster ||
-            look->clusters[i].cluster == postgres->cluster) {
-            return &look->clusters[i];
+    for (uint32_t i = 0; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+
+        if (key != 0 ? row->key == key
+                     : own != 0 && (row->owner == own || row->cluster == own)) {
+            return row;
         }
     }
-    return postgres->hold.starts_empty ? NULL : find_predecessor(look);
+    return key != 0 || postgres->hold.starts_empty ? NULL
+                                                   : find_predecessor(look);
 }
 
 static const struct pg_cluster *watched_row(const struct node *node)
@@ -100,22 +106,34 @@ static bool may_lack_commits(const struct node *node,
             !postgres_trusts_service(node));
 }
 
-/* Compares the row with what this member knew before it read the row. A later
- * generation means that a leader has judged the server since. */
-static bool find_gone_back(const struct node *node,
-                           const struct pg_binding *known)
+/* A later generation means that a leader has judged the server since. */
+static bool is_behind_log(const struct node *node, const struct database *log)
 {
     const struct pg_cluster *row = watched_row(node);
-    uint64_t beat = row->generation == known->generation ? row->beat : 0;
+    uint64_t beat = row->generation == log->generation ? row->beat : 0;
 
-    if (row_is_behind(row, &node->postgres->succession.newest)) {
-        return true;
-    }
-    return known->key == row->key && row->generation <= known->generation &&
+    return log->key == row->key && row->generation <= log->generation &&
            !postgres_log_is_outdated(node) &&
-           (node->machine.database.is_suspect || beat < known->beat ||
-            may_lack_commits(node, &known->server,
-                             known->server.is_synchronous));
+           (log->is_suspect || beat < log->beat ||
+            may_lack_commits(node, &log->server, log->server.is_synchronous));
+}
+
+/* Compares the row only with what this member knew before it read the row. */
+static bool find_gone_back(const struct node *node,
+                           const struct pg_binding *sent)
+{
+    const struct database *stored = stored_database(node);
+    const struct database applied = {.key = sent->key,
+                                     .generation = sent->generation,
+                                     .server = sent->server,
+                                     .beat = sent->beat,
+                                     .is_suspect =
+                                         node->machine.database.is_suspect};
+
+    return row_is_behind(watched_row(node),
+                         &node->postgres->succession.newest) ||
+           is_behind_log(node,
+                         stored == &node->machine.database ? &applied : stored);
 }
 
 static const char *text_of(uint64_t obstacle)
@@ -172,6 +190,9 @@ static const char *find_obstacle(const struct node *node)
 
 const char *postgres_failover_obstacle(const struct node *node)
 {
+    if (node->postgres->succession.lacks_row) {
+        return "the database has no row of this cluster any more";
+    }
     return !node->postgres->succession.is_read || postgres_is_held(node) ||
                    (node_awaits_members(node) && !succession_applies(node))
                ? NULL
@@ -236,7 +257,7 @@ static bool may_restart(const struct node *node)
 
 void succession_plan(struct node *node, struct pg_probe *probe)
 {
-    struct succession *succession = &node->postgres->succession;
+    struct successor *succession = &node->postgres->succession;
     const struct pg_cluster *row = watched_row(node);
     bool is_here = may_adopt_here(node);
 
@@ -254,6 +275,10 @@ void succession_plan(struct node *node, struct pg_probe *probe)
         (has_won(node) && (is_here || !has_waited(node)))) {
         return;
     }
+    ensure(row->terms.obstacle == PG_OBSTACLE_NONE);
+    ensure(!succession->has_gone_back);
+    ensure(succession->still_ms >= row->terms.wait_ms ||
+           row->terms.is_released);
     if (succession->candidate == 0) {
         succession->candidate = rng_next(&node->rng) | 1;
     }
@@ -264,6 +289,11 @@ void succession_plan(struct node *node, struct pg_probe *probe)
         is_here ? node->postgres->cluster : succession->candidate;
 }
 
+static const char *cause_name(bool is_released)
+{
+    return is_released ? "released" : "no_heartbeat";
+}
+
 static void succeeded(struct node *node, void *arg,
                       const struct command_result *result)
 {
@@ -272,17 +302,22 @@ static void succeeded(struct node *node, void *arg,
     /* If it is lost, the next probe repeats it. */
     if (result != NULL && result->rv == 0) {
         recorder_succeeded(node, node->machine.backups.since,
-                           node->machine.backups.ancestors[0]);
+                           node->machine.backups.ancestors[0],
+                           cause_name(node->machine.database.was_released));
     }
 }
 
 static void succeed(struct node *node)
 {
-    struct succession *succession = &node->postgres->succession;
+    struct successor *succession = &node->postgres->succession;
     const struct pg_cluster *row = watched_row(node);
     struct command command = adopt_beginning(node, row);
 
+    ensure(has_won(node));
+    ensure(!succession->is_proposing);
     command.type = COMMAND_SUCCEED;
+    command.epoch = adopt_first_epoch(row, EPOCH_MARGIN);
+    command.database.was_released = row->terms.was_released;
     command.database.time_ms = u64_max(1, sys_wall_ms());
     command.database.restored_ms = u64_min(row->terms.restored_ms, INT64_MAX);
     succession->is_proposing =
@@ -311,14 +346,14 @@ bool postgres_may_follow(const struct node *node)
 /* Returns whether the row belongs to a later cluster than this member's. */
 static bool is_superseded(const struct node *node)
 {
-    const struct succession *succession = &node->postgres->succession;
+    const struct successor *succession = &node->postgres->succession;
     const struct database *database = &node->machine.database;
     const struct pg_cluster *row = watched_row(node);
 
     if (succession->has_gone_back || has_states_on_members(node)) {
         return false;
     }
-    if (database->key != 0) {
+    if (database->key == row->key) {
         return postgres_log_is_outdated(node) ||
                (row->owner != database->owner &&
                 row->owner != database->former_owner);
@@ -342,12 +377,14 @@ enum postgres_move postgres_next_move(const struct node *node,
 static void watch_row(struct node *node, const struct pg_cluster *row,
                       const struct pg_job *job)
 {
-    struct succession *succession = &node->postgres->succession;
+    struct successor *succession = &node->postgres->succession;
     const struct sighting was = succession->last;
     uint64_t now_us = loop_clock_us(); /* the turn may be older than the read */
     bool is_still = succession->is_read && row_stands_still(&was.row, row) &&
                     server_is_same(&was.server, &job->probe->server);
 
+    ensure(row->key != 0);
+    ensure(now_us >= was.arrived_us);
     succession->still_ms =
         is_still ? succession->still_ms +
                        u64_min((now_us - was.arrived_us) / 1000, STEP_MS)
@@ -361,31 +398,42 @@ static void watch_row(struct node *node, const struct pg_cluster *row,
     }
 }
 
+static void miss_row(struct node *node, const struct pg_job *job)
+{
+    struct successor *succession = &node->postgres->succession;
+
+    succession->last = (struct sighting){.sent_ms = 0};
+    succession->lacks_row = stored_database(node)->beat > 0;
+    if (rule_is_beginning(node) && find_predecessor(job->probe) != NULL) {
+        succession->move = POSTGRES_YIELDS;
+    }
+}
+
 static void log_fence(const struct node *node, const struct pg_probe *look)
 {
     log_line(LOG_WARN, "postgres_taking_over",
              "cluster=%016" PRIx64 " successor=%016" PRIx64
              " cause=%s silent_ms=%" PRIu64,
              look->subject.cluster, look->former_owner,
-             look->subject.terms.is_released ? "released" : "no_heartbeat",
+             cause_name(look->subject.terms.is_released),
              node->postgres->succession.still_ms);
 }
 
 void succession_probed(struct node *node, const struct pg_job *job)
 {
-    struct succession *succession = &node->postgres->succession;
-    const struct pg_cluster *row = job->rv != 0 || job->probe->is_stalled
-                                       ? NULL
-                                       : succession_find_row(node);
+    struct successor *succession = &node->postgres->succession;
+    bool has_read = job->rv == 0 && !job->probe->is_stalled;
+    const struct pg_cluster *row = has_read ? succession_find_row(node) : NULL;
 
     if (consensus_leader(node) != 0) {
         succession->led_ms = node->now_ms;
     }
+    succession->lacks_row = false;
     if (row == NULL) {
         succession->is_read = false;
         succession->still_ms = 0;
-        if (job->rv == 0 && !job->probe->is_stalled) {
-            succession->last = (struct sighting){.sent_ms = 0};
+        if (has_read && node->settings->postgres_failover) {
+            miss_row(node, job);
         }
         return;
     }

@@ -1,19 +1,55 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Tables of the whole cluster that an adoption brings back. Each is the entry
  * of a row without a state, under an id that is reserved for conflict copies,
- * and that has another size than their keys. An empty table has no row. */
+ * and that has another size than their keys. An empty table has no row.
+ *
+ * Under the rule on leases the workers' cordons and labels are such a table
+ * too. Backups and merges leave it out, since their clusters have other nodes.
+ */
 #include "base/ensure.h"
+#include "command/worker_record.h"
+#include "etf/term.h"
 #include "node/postgres/internal.h"
 
 #define PREFIX "\0copy\0"
 enum { PREFIX_SIZE = sizeof(PREFIX) - 1 };
 
+static void put_workers(const struct command_machine *machine, struct buf *out)
+{
+    if (machine->database.rule != LEASE_RULE_OFF) {
+        worker_records_encode(&machine->registry, out);
+    }
+}
+
+static bool import_workers(const struct table_import *import,
+                           struct command *ret_command)
+{
+    struct fields table = fields_of(import->bytes);
+    struct worker_record record;
+
+    while (worker_record_take(&table, &record)) {
+        (void)fields_require(&table,
+                             record.labels.size == 0 ||
+                                 (backup_is_term(record.labels, import->seed) &&
+                                  term_has_type(record.labels, ETF_MAP)));
+    }
+    *ret_command = (struct command){.type = COMMAND_IMPORT_WORKERS,
+                                    .backup.record = import->bytes};
+    return fields_end(&table) && command_validate(ret_command) == 0;
+}
+
+static const struct cluster_table workers = {
+    .name = "workers", .encode = put_workers, .import = import_workers};
+
 static const struct cluster_table *find(struct bytes key)
 {
-    return key.size > PREFIX_SIZE && memcmp(key.data, PREFIX, PREFIX_SIZE) == 0
-               ? cluster_table_find(
-                     bytes_of(key.data + PREFIX_SIZE, key.size - PREFIX_SIZE))
-               : NULL;
+    struct bytes name;
+
+    if (key.size <= PREFIX_SIZE || memcmp(key.data, PREFIX, PREFIX_SIZE) != 0) {
+        return NULL;
+    }
+    name = bytes_of(key.data + PREFIX_SIZE, key.size - PREFIX_SIZE);
+    return bytes_is(name, workers.name) ? &workers : cluster_table_find(name);
 }
 
 struct bytes tables_name(struct bytes key)
@@ -53,16 +89,30 @@ static bool mark(struct node *node, struct bytes name)
     return row_entries_mark(node, bytes_of(key, PREFIX_SIZE + name.size));
 }
 
+static void follow(struct node *node, const struct cluster_table *table,
+                   uint64_t revision, uint64_t *marked)
+{
+    if (revision != *marked && mark(node, bytes_of_string(table->name))) {
+        *marked = revision;
+    }
+}
+
+/* During an adoption the row of the workers is still to be read. */
+static uint64_t workers_revision(const struct node *node)
+{
+    return node->machine.database.rule == LEASE_RULE_OFF ||
+                   mode_is_adopting(&node->machine)
+               ? 0
+               : node->postgres->worker_changes + 1;
+}
+
 void tables_mark_changed(struct node *node)
 {
     uint64_t *marked = node->postgres->row_entries.table_revisions;
 
     for (size_t i = 0; i < cluster_table_count; i++) {
-        uint64_t revision = cluster_tables[i].revision(&node->machine);
-
-        if (revision != marked[i] &&
-            mark(node, bytes_of_string(cluster_tables[i].name))) {
-            marked[i] = revision;
-        }
+        follow(node, &cluster_tables[i],
+               cluster_tables[i].revision(&node->machine), &marked[i]);
     }
+    follow(node, &workers, workers_revision(node), &marked[CLUSTER_TABLES_MAX]);
 }

@@ -18,7 +18,8 @@ enum {
     RETRY_TICKS = 4,
     RECONNECT_MS = 1000,
     UNBOUND_PROBES_MAX = 20,
-    NOTE_MS = 60000, /* between two beats in the log */
+    NOTE_MS = 60000,     /* between two beats in the log */
+    RULE_NOTE_MS = 2000, /* with takeovers, which only the log prevents */
     REFUSAL_MS = 10000,
 };
 
@@ -168,6 +169,7 @@ static void bind(struct node *node)
             return;
         }
     } else if (postgres_leads(node)) {
+        rule_begin(node);
         command.database.key = rng_next(&node->rng) | 1;
         command.database.owner = rng_next(&node->rng) | 1;
         consensus_submit(node, &command);
@@ -222,7 +224,7 @@ static void judge_other_server(struct node *node)
     }
 }
 
-/* Records the beat in the log: once a minute, when the synchronous mode
+/* Records the beat in the log: regularly, when the synchronous mode
  * changes, and right after a row was created or deleted. Otherwise the loss of
  * a new row could go unnoticed, and its sandbox would start without its
  * state. */
@@ -233,7 +235,8 @@ static void note(struct node *node, const struct pg_cluster *row)
     struct command command = watch_step(node, DATABASE_NOTE);
     bool has_waited = watch->was_synchronous && watch->look.has_acted &&
                       watch->look.action == PG_ACTION_BEAT;
-    bool is_due = node->now_ms >= watch->noted_ms + NOTE_MS ||
+    uint64_t pause_ms = rule_applies(node) ? RULE_NOTE_MS : NOTE_MS;
+    bool is_due = node->now_ms >= watch->noted_ms + pause_ms ||
                   watch->noted_epoch != watch->changed_epoch;
 
     watch->noted_epoch = watch->changed_epoch;
@@ -461,6 +464,7 @@ static void probe(struct node *node)
     if (job->probe->action == PG_ACTION_BEAT) {
         beat_plan(node, job->probe);
     }
+    stored_read(node);
     hold_plan(node, job->probe);
     succession_plan(node, job->probe);
     dismiss_plan(node, job->probe);

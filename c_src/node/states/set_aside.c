@@ -266,11 +266,9 @@ const char *states_set_aside(const struct node *node)
     return node->states->set_aside.files.text;
 }
 
-/* An empty store has a size too, so it must be new and never written. */
 bool states_store_is_empty(const struct node *node)
 {
-    return node->states->set_aside.is_store_new &&
-           state_db_figures(node->states->db)->requests == 0;
+    return state_db_is_empty(node->states->db);
 }
 
 /* --- Events --------------------------------------------------------------- */

@@ -13,29 +13,34 @@ enum {
 
 /* A commit that has waited for 3 s has no standby. More of them would use up
  * the server's connections. A missing table starts the migration. */
+#define LOOK_SQL(columns, join)                                              \
+    "SELECT s.system_id, s.timeline, s.synchronous,"                         \
+    " s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"            \
+    "  WHERE wait_event = 'SyncRep' AND usename = session_user"              \
+    "  AND query_start < now() - interval '3 s'),"                           \
+    " c.key, c.cluster, c.owner, c.generation, c.beat,"                      \
+    " greatest(c.epoch, p.epoch), c.states, c.elsewhere, c.merges_into,"     \
+    " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint,"       \
+    " c.system_id, c.timeline,"                                              \
+    " c.key <> $2 AND quorate.precedes(c, $4) AS holds, n.name, p.epoch,"    \
+    " CASE WHEN p.generation = c.generation AND c.beat = 0 THEN p.beat END," \
+    " to_regclass('quorate.partition_support') IS NOT NULL"                  \
+    "  AND to_regclass('quorate.mark_support') IS NOT NULL,"                 \
+    " to_regclass('quorate.terms') IS NOT NULL, " columns                    \
+    " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"        \
+    " LEFT JOIN quorate.names n USING (key, owner)"                          \
+    " LEFT JOIN quorate.progress p ON p.key = c.key" join                    \
+    " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3"
+
+enum { COLUMN_IS_CURRENT = 20, COLUMN_HAS_TERMS, COLUMN_IS_RIVAL };
+
 static const char look_sql[] =
-    "SELECT s.system_id, s.timeline, s.synchronous,"
-    " s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"
-    "  WHERE wait_event = 'SyncRep' AND usename = session_user"
-    "  AND query_start < now() - interval '3 s'),"
-    " c.key, c.cluster, c.owner, c.generation, c.beat,"
-    " greatest(c.epoch, p.epoch), c.states,"
-    " c.elsewhere, c.merges_into,"
-    " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint,"
-    " c.system_id, c.timeline, c.key <> $2 AND quorate.precedes(c, $4) AS "
-    "holds,"
-    " n.name, p.epoch, CASE WHEN p.generation = c.generation AND c.beat = 0"
-    "  THEN p.beat END,"
-    " n.name = $4, t.epoch, t.obstacle, t.wait_ms, t.released, t.synchronous,"
-    " t.restored_ms"
-    " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
-    " LEFT JOIN quorate.names n USING (key, owner)"
-    " LEFT JOIN quorate.progress p ON p.key = c.key"
+    LOOK_SQL("NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL", "");
+static const char look_with_terms_sql[] = LOOK_SQL(
+    "quorate.is_rival(c, $4), t.epoch, t.obstacle, t.wait_ms, t.released,"
+    " t.was_released, t.synchronous, t.restored_ms",
     " LEFT JOIN quorate.terms t ON t.key = c.key AND t.owner = c.owner"
-    "  AND t.generation = c.generation"
-    " WHERE 'quorate.partition_support'::regclass IS NOT NULL"
-    " AND 'quorate.mark_support'::regclass IS NOT NULL"
-    " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
+    " AND t.generation = c.generation");
 
 int pg_run_locking(struct pg_link *link, const char *sql,
                    const struct pg_parameters *parameters, uint64_t key,
@@ -61,6 +66,8 @@ int pg_run_locking(struct pg_link *link, const char *sql,
 
 #define CLAIM_SQL \
     "SELECT quorate.claim($1, $2, $3, $4), quorate.put_name($1, $5)"
+#define FIRST_CLAIM_SQL \
+    "SELECT quorate.claim_first($1, $2, $3, $4, $5), quorate.put_name($1, $5)"
 #define BEAT_SQL                                                              \
     "SELECT quorate.prune_evicted($1), quorate.beat($1, $2, $3, $4, $5, $6)," \
     " quorate.put_name($1, $7)"
@@ -130,9 +137,13 @@ static int act(struct pg_link *link, const struct pg_job *job)
         pg_add_number(&parameters, probe->former_owner);
         pg_add_number(&parameters, subject->epoch);
         (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
-        sql = add_terms(&parameters, probe) ? CLAIM_SQL
-                  ", quorate.put_terms($1, $6)"
-                                            : CLAIM_SQL;
+        if (!add_terms(&parameters, probe)) {
+            sql = CLAIM_SQL;
+        } else if (probe->must_be_first) {
+            sql = FIRST_CLAIM_SQL ", quorate.put_terms($1, $6)";
+        } else {
+            sql = CLAIM_SQL ", quorate.put_terms($1, $6)";
+        }
     } else if (probe->action == PG_ACTION_BEAT) {
         pg_add_number(&parameters, subject->epoch);
         pg_add_number(&parameters, subject->states);
@@ -180,13 +191,14 @@ static void take_look(const struct pg_result *result, struct pg_probe *probe)
             .server = {.system = pg_number(result, i, 14),
                        .timeline = (uint32_t)pg_number(result, i, 15)},
             .is_predecessor = pg_number(result, i, 16) != 0,
-            .is_namesake = pg_number(result, i, 20) != 0,
-            .terms = {.epoch = pg_number(result, i, 21),
-                      .obstacle = pg_number(result, i, 22),
-                      .wait_ms = pg_number(result, i, 23),
-                      .is_released = pg_number(result, i, 24) != 0,
-                      .is_synchronous = pg_number(result, i, 25) != 0,
-                      .restored_ms = pg_number(result, i, 26)}};
+            .is_rival = pg_number(result, i, COLUMN_IS_RIVAL) != 0,
+            .terms = {.epoch = pg_number(result, i, 23),
+                      .obstacle = pg_number(result, i, 24),
+                      .wait_ms = pg_number(result, i, 25),
+                      .is_released = pg_number(result, i, 26) != 0,
+                      .was_released = pg_number(result, i, 27) != 0,
+                      .is_synchronous = pg_number(result, i, 28) != 0,
+                      .restored_ms = pg_number(result, i, 29)}};
         pg_copy_line(pg_bytes(result, i, 17), probe->clusters[i].name,
                      PG_NAME_SIZE_MAX);
     }
@@ -198,10 +210,11 @@ static bool lacks_schema(const struct pg_link *link)
            strcmp(link->code, "42P01") == 0 || strcmp(link->code, "42883") == 0;
 }
 
-static int look(struct pg_link *link, const struct pg_job *job)
+/* Reads the terms too, if their table exists. */
+static int read_clusters(struct pg_link *link, const struct pg_job *job,
+                         struct pg_result **ret_result)
 {
     struct pg_parameters parameters;
-    struct pg_result *result = NULL;
     int rv;
 
     pg_parameters_init(&parameters);
@@ -209,14 +222,49 @@ static int look(struct pg_link *link, const struct pg_job *job)
     pg_add_number(&parameters, job->binding.key);
     pg_add_number(&parameters, PG_CLUSTERS_MAX);
     (void)pg_add_bytes(&parameters, bytes_of_string(job->probe->name));
-    rv = pg_run(link, look_sql, &parameters, 0, &result);
-    if (lacks_schema(link)) {
-        rv = pg_schema_migrate(link, job->probe->may_create);
-        rv = rv != 0 ? rv : pg_run(link, look_sql, &parameters, 0, &result);
+    rv = pg_run(link, link->has_terms ? look_with_terms_sql : look_sql,
+                &parameters, 0, ret_result);
+    if (link->has_terms && lacks_schema(link)) {
+        link->has_terms = false;
+        rv = pg_run(link, look_sql, &parameters, 0, ret_result);
+    }
+    if (rv == 0 && !link->has_terms &&
+        pg_number(*ret_result, 0, COLUMN_HAS_TERMS) != 0) {
+        libpq.clear(*ret_result);
+        link->has_terms = true;
+        rv = pg_run(link, look_with_terms_sql, &parameters, 0, ret_result);
     }
     pg_parameters_close(&parameters);
+    return rv;
+}
+
+/* A role that may create nothing keeps working with the schema of 0.6.0, unless
+ * it needs the terms. */
+static int look(struct pg_link *link, const struct pg_job *job)
+{
+    struct pg_probe *probe = job->probe;
+    struct pg_result *result = NULL;
+    int rv = read_clusters(link, job, &result);
+    bool must_migrate = lacks_schema(link) ||
+                        (rv == 0 && probe->needs_terms && !link->has_terms);
+
+    if (must_migrate || (rv == 0 && !link->may_not_create &&
+                         pg_number(result, 0, COLUMN_IS_CURRENT) == 0)) {
+        if (rv == 0) {
+            libpq.clear(result);
+        }
+        rv = pg_schema_migrate(link, probe->may_create, probe->needs_terms);
+        if (!must_migrate && strcmp(link->code, PG_NO_PRIVILEGE) == 0) {
+            link->may_not_create = true;
+            pg_copy_line(bytes_of_string("this role may not update the schema "
+                                         "quorate; let it own the schema"),
+                         link->warning, sizeof(link->warning));
+            rv = 0;
+        }
+        rv = rv != 0 ? rv : read_clusters(link, job, &result);
+    }
     if (rv == 0) {
-        take_look(result, job->probe);
+        take_look(result, probe);
         libpq.clear(result);
     }
     return rv;

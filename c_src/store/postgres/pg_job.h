@@ -46,6 +46,7 @@ struct pg_terms {
     uint64_t obstacle;
     uint64_t wait_ms;     /* for which a successor has to watch the beat */
     bool is_released;     /* no worker has a lease, so it needn't wait */
+    bool was_released;    /* by the predecessor of an owner that has fenced */
     bool is_synchronous;  /* by the log */
     uint64_t restored_ms; /* see struct backups */
 };
@@ -67,7 +68,7 @@ struct pg_cluster {
     uint64_t silent_ms;   /* since its last beat, by the server's clock */
     struct database_server server; /* that it has used last */
     bool is_predecessor; /* its states hold a new cluster of the probe's name */
-    bool is_namesake;    /* it has the probe's name */
+    bool is_rival;       /* it has that name, and its terms hold one too */
     char name[PG_NAME_SIZE_MAX]; /* "": none */
     struct pg_terms terms;
 };
@@ -95,6 +96,8 @@ struct pg_probe {
     bool may_create;       /* the schema; else ERR_NOT_FOUND without it */
     uint64_t horizon;      /* BEAT: see pg_row.h; 0: unchanged */
     bool reconnects;       /* the URL may lead to another server by now */
+    bool needs_terms;      /* their table; it is created if it is missing */
+    bool must_be_first; /* CLAIM: no new row beside a predecessor or a rival */
     /* Results. */
     bool has_acted;
     struct database_server server;

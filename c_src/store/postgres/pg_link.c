@@ -156,6 +156,7 @@ void pg_disconnect(struct pg_link *link)
         libpq.finish(link->conn);
         link->conn = NULL;
     }
+    link->may_not_create = false;
 }
 
 /* `text` NULL: libpq's own message. */

@@ -19,6 +19,8 @@ struct pg_link {
     const atomic_bool *is_closing; /* ends a wait */
     struct pg_conn *conn;          /* NULL: not connected */
     bool is_unconfirmed;           /* the commit of this statement */
+    bool has_terms;                /* the schema, at the last look */
+    bool may_not_create; /* this connection's role was refused a migration */
     char warning[PG_WHY_SIZE_MAX]; /* the last, until it is taken */
     char code[6];                  /* SQLSTATE of the last error; or "" */
     char why[PG_WHY_SIZE_MAX];     /* its text */

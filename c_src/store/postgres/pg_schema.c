@@ -349,7 +349,7 @@ static void put_step(struct buf *sql, const char *table,
 }
 
 /* Members start together, so the lock lets one of them do it. */
-int pg_schema_migrate(struct pg_link *link, bool may_create)
+int pg_schema_migrate(struct pg_link *link, bool may_create, bool with_terms)
 {
     static const char *const refusal[] = {
         "RAISE 'no schema' USING ERRCODE = '" PG_NO_SCHEMA "';", NULL};
@@ -369,7 +369,9 @@ int pg_schema_migrate(struct pg_link *link, bool may_create)
     put_step(&sql, "progress", pg_step_progress);
     put_step(&sql, "partition_support", pg_step_partitions);
     put_step(&sql, "mark_support", pg_step_marks);
-    put_step(&sql, "terms", pg_step_terms);
+    if (with_terms) {
+        put_step(&sql, "terms", pg_step_terms);
+    }
     buf_printf(&sql, "END $m$");
     buf_put_u8(&sql, 0);
     rv = buf_error(&sql) != 0

@@ -23,6 +23,7 @@ enum {
 };
 
 /* SQLSTATEs. */
+#define PG_NO_PRIVILEGE     "42501"
 #define PG_LOCK_TIMEOUT     "55P03"
 #define PG_OUTDATED_BINDING "QU001"
 #define PG_UNSAFE_SERVER    "QU002"
@@ -32,7 +33,8 @@ struct pg_link;
 
 /* Creates the schema, or brings it to PG_SCHEMA_VERSION, in one transaction.
  * Errors as of pg_run(); ERR_NOT_FOUND: there is none, and it may not be
- * created. */
-int pg_schema_migrate(struct pg_link *link, bool may_create) MUST_USE;
+ * created. Only `postgres_failover` needs the table of terms. */
+int pg_schema_migrate(struct pg_link *link, bool may_create,
+                      bool with_terms) MUST_USE;
 
 #endif

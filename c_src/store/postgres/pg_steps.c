@@ -336,7 +336,30 @@ const char *const pg_step_terms[] = {
     " owner bigint NOT NULL, generation bigint NOT NULL, epoch bigint NOT NULL,"
     " obstacle bigint NOT NULL, wait_ms bigint NOT NULL,"
     " released boolean NOT NULL, synchronous boolean NOT NULL,"
-    " restored_ms bigint NOT NULL) WITH (" VACUUM ");",
+    " restored_ms bigint NOT NULL, was_released boolean NOT NULL DEFAULT false)"
+    " WITH (" VACUUM ");",
+
+    /* Whether a cluster holds a new one of this name even without states, since
+     * it may have names. Its count of states may be older than its rows. */
+    "CREATE FUNCTION quorate.is_rival(c quorate.clusters, n bytea)"
+    " RETURNS boolean" FUNCTION "BEGIN"
+    " RETURN EXISTS (SELECT FROM quorate.names"
+    "  JOIN quorate.terms USING (key, owner)"
+    "  WHERE key = c.key AND owner = c.owner AND generation = c.generation"
+    "  AND name = n AND obstacle = 1 AND (c.states = 0"
+    "   OR c.seen + wait_ms * interval '1 ms' > now()));"
+    "END $f$;"
+
+    /* The lock lasts until the statement has stored the name and the terms. */
+    "CREATE FUNCTION quorate.claim_first(b bigint[], own bigint, former bigint,"
+    " e bigint, n bytea) RETURNS void" FUNCTION "BEGIN"
+    " PERFORM pg_advisory_xact_lock(7369, 2);"
+    " IF EXISTS (SELECT FROM quorate.clusters WHERE key = b[2]) OR"
+    "  NOT EXISTS (SELECT FROM quorate.clusters c"
+    "   WHERE quorate.precedes(c, n) OR quorate.is_rival(c, n)) THEN"
+    "  PERFORM quorate.claim(b, own, former, e);"
+    " END IF;"
+    "END $f$;",
 
     /* Follows a beat or a claim. Members rely on the recorded wait, so it
      * shrinks only by the time that has passed since the previous beat. */
@@ -369,8 +392,8 @@ const char *const pg_step_terms[] = {
     "  AND generation = g AND obstacle = 1 FOR UPDATE;"
     " IF NOT FOUND THEN RETURN; END IF;"
     " PERFORM quorate.fence(b, k, o, g, watched, fresh);"
-    " UPDATE quorate.terms SET owner = fresh, released = false WHERE key = k"
-    "  AND EXISTS (SELECT FROM quorate.clusters"
+    " UPDATE quorate.terms SET owner = fresh, released = false,"
+    "  was_released = released WHERE key = k AND EXISTS (SELECT FROM quorate.clusters"
     "   WHERE key = k AND owner = fresh);"
     "END $f$;"
 

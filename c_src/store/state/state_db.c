@@ -534,6 +534,11 @@ int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
     return 0;
 }
 
+bool state_db_is_empty(struct state_db *db)
+{
+    return !atomic_load(&db->is_ahead) && state_sizes_are_none(&db->writer.env);
+}
+
 int state_db_trouble(const struct state_db *db, uint64_t *ret_unreadable)
 {
     *ret_unreadable = unreadable_count();

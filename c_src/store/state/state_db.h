@@ -123,6 +123,9 @@ int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
                  uint64_t *ret_epoch, uint64_t *ret_seq,
                  struct buf *ret_value) MUST_USE;
 
+/* Returns whether it is certain that the store has no value. */
+bool state_db_is_empty(struct state_db *db);
+
 /* Returns a problem with the disk: 0, or the reason why values are refused or
  * writes take longer. It ends by itself. `ret_unreadable` counts the blocks
  * that could not be read since the start. */

@@ -106,6 +106,23 @@ int state_sizes_of(struct state_env *env, struct state_sizes *sizes,
     return rv;
 }
 
+static void note_found(void *arg, struct bytes id, uint32_t size)
+{
+    (void)id;
+    (void)size;
+    *(bool *)arg = true;
+}
+
+bool state_sizes_are_none(struct state_env *env)
+{
+    enum { RECORDS_MAX = 4096 };
+    struct state_sizes sizes = {.is_over = false};
+    bool is_found = false;
+    int rv = state_sizes_of(env, &sizes, RECORDS_MAX, note_found, &is_found);
+
+    return rv == 0 && sizes.is_over && !is_found;
+}
+
 void state_sizes_find_in(struct state_env *env, struct bytes ids,
                          uint32_t *ret_sizes)
 {

@@ -44,6 +44,10 @@ int state_sizes_next(struct state_db *db, struct state_sizes *sizes,
 int state_sizes_of(struct state_env *env, struct state_sizes *sizes,
                    uint32_t count, state_sizes_cb *visit, void *arg) MUST_USE;
 
+/* Returns whether no record has a value or is damaged. It reads a few thousand
+ * records at most, and is false if there are more. */
+bool state_sizes_are_none(struct state_env *env);
+
 /* Finds the size for each id in a list of blocks, from any thread. UINT32_MAX:
  * it has no value here, or can't be read. */
 void state_sizes_find(struct state_db *db, struct bytes ids,

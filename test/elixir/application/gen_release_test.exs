@@ -58,6 +58,8 @@ defmodule Quorate.GenReleaseTest do
     System.put_env(%{"DATABASE_URL" => "postgres://db", "RENDER_DISCOVERY_SERVICE" => "shop"})
     on_exit(fn -> Enum.each(~w(DATABASE_URL RENDER_DISCOVERY_SERVICE), &System.delete_env/1) end)
 
+    settings = [postgres_url: "postgres://db", state_store: :postgres, postgres_failover: true]
+
     for {platform, more} <- [{"render", [peers: "shop"]}, {"gigalixir", []}, {"ecs", []}] do
       File.rm_rf!("config")
       Generator.run(["--platform", platform])
@@ -67,7 +69,7 @@ defmodule Quorate.GenReleaseTest do
       assert Config.Reader.read!("config/runtime.exs", env: :dev) == []
 
       assert Config.Reader.read!("config/runtime.exs", env: :prod) ==
-               [quorate: [postgres_url: "postgres://db", postgres_failover: true] ++ more]
+               [quorate: settings ++ more]
     end
 
     assert_raise Mix.Error, ~r/render, gigalixir or ecs/, fn ->

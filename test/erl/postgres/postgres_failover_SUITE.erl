@@ -15,8 +15,10 @@
 suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
-    [the_standby_survives, a_clean_stop, leases_end_without_the_database, wrong_settings,
-     obstacles_are_findings, the_database_has_gone_back].
+    [the_standby_survives, a_clean_stop, labels_and_cordons_survive,
+     leases_end_without_the_database, wrong_settings, obstacles_are_findings,
+     the_database_has_gone_back, a_restarted_member_reads_its_log, a_predecessor_without_the_rule,
+     two_begin_at_once, a_role_that_creates_nothing].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -24,6 +26,9 @@ end_per_testcase(_, Config) -> ct_database:close(Config).
 
 the_standby_survives(Config) ->
     {Voter, Standby, Box} = two(Config, "a", "b"),
+    ok = ct_nodes:kill_member(Standby), % its store is not new any more
+    true = await_readiness(Standby, ok),
+    await_beats(Config, 4),
     Go = ct_database:path(Config, "go"),
     {ok, _} = quorate_ct:call(Voter, quorate_config_sync, set, [#{<<"color">> => <<"red">>}]),
     {ok, ok} = on(Standby, fun() ->
@@ -32,6 +37,8 @@ the_standby_survives(Config) ->
         end)
     end),
     {Named, Subscriber} = on(Standby, fun() -> {named(), subscriber()} end),
+    Spare = start(Config, "spare", [{vote, false}, {peers, "127.0.0.1"}]),
+    true = ct_nodes:await_one([Voter, Standby, Spare]),
     Old = cluster(Standby),
     ok = lose(Config, Voter),
     ok = ct_nodes:kept(Standby, Box),
@@ -44,10 +51,12 @@ the_standby_survives(Config) ->
     ?assertMatch({ok, <<"red">>, _},
                  quorate_ct:call(Standby, quorate_config_sync, get, [<<"color">>])),
     await_finding(Standby, notes, postgres_taken_over, binary_to_list(Old)),
+    true = ct_nodes:await_one([Standby, Spare]),
+    await(followed, fun() -> cluster(Spare) =:= cluster(Standby) end),
     await(deleted, fun() -> filelib:wildcard(files(Config, "b", "before-*")) =:= [] end),
     ok = ct_database:stop(Standby),
     {_, Output} = command(Config, Standby, ["verify" | filelib:wildcard(files(Config, "b", ""))]),
-    ?assertNotEqual(nomatch, string:find(Output, "1 takeovers through PostgreSQL"), Output).
+    ?assertNotEqual(nomatch, string:find(Output, ["from ", Old, ": no_heartbeat"]), Output).
 
 %% Only a release lets the next node start before the hour is over.
 a_clean_stop(Config) ->
@@ -60,6 +69,12 @@ a_clean_stop(Config) ->
     await_terms(Config, "NOT released"),
     ok = ct_nodes:kept(replace(Config, Node, [{cluster_size, 3}]), Box),
     await_readiness(Node, ok),
+    %% JavaScript rounds larger numbers, and a single node is taken over at each deployment.
+    #{epoch := Epoch} = ct_nodes:look(Node),
+    ok = ct_nodes:kept(replace(Config, Node, []), Box),
+    #{epoch := Later} = ct_nodes:look(Node),
+    ?assert(Later > Epoch andalso Later + 1000000 * (Later - Epoch) < 1 bsl 53),
+    await_finding(Node, notes, postgres_taken_over, "had stopped gracefully"),
     ?assertEqual(<<"0">>, sql(Config, "SELECT restored_ms FROM quorate.terms")),
     %% A node that is lost releases nothing, and its time counts for the next node.
     ok = lose(Config, Node),
@@ -69,6 +84,23 @@ a_clean_stop(Config) ->
     ?assertEqual({error, no_quorum}, ask(Next, quorate, sandbox, [Id, #{timeout => 7000}])),
     ?assertEqual({error, no_quorum}, ask(Next, quorate, sandboxes, [#{timeout => 200}])),
     await_status(Next, held, "heartbeat").
+
+labels_and_cordons_survive(Config) ->
+    #{node := Name} = Node = start(Config, "m", []),
+    _ = fill(Node, kept),
+    await_terms(Config, "obstacle = 1"),
+    ok = quorate_ct:call(Node, quorate, label_worker, [Name, #{rack => r1}]),
+    ok = quorate_ct:call(Node, quorate, cordon, [Name]),
+    ok = ct_database:stop(Node),
+    %% They belong to the node's name, even if it misses a whole cluster.
+    Other = start(Config, "n", []),
+    true = await_readiness(Other, ok),
+    ok = ct_database:stop(Other),
+    _ = ct_nodes:run_application(Node, [{data_dir, ct_database:path(Config, "empty")}]),
+    true = ct_nodes:await_one([Node]),
+    true = await_readiness(Node, ok),
+    ?assertMatch([#{name := Name, standing := cordoned, labels := #{<<"rack">> := <<"r1">>}}],
+                 quorate_ct:call(Node, quorate, workers, [])).
 
 leases_end_without_the_database(Config) ->
     Node = start(Config, "e", []),
@@ -126,7 +158,10 @@ obstacles_are_findings(Config) ->
     ok = ct_nodes:connect([Node, Other]),
     await_finding(Node, findings, postgres_failover_blocked, "lacks postgres_failover"),
     await_terms(Config, "obstacle = 2"),
-    _ = [ok = lose(Config, Lost) || Lost <- [Node, Other]],
+    ok = lose(Config, Other),
+    await_beats(Config, 8),
+    ?assertEqual(<<"2">>, sql(Config, "SELECT max(obstacle) FROM quorate.terms")),
+    ok = lose(Config, Node),
     await_status(start(Config, "i", []), held, "lacks postgres_failover").
 
 %% The survivor also keeps a new node from taking over, until an operator decides.
@@ -145,6 +180,77 @@ the_database_has_gone_back(Config) ->
     true = ct_nodes:await_one([New, Standby]),
     ok = ct_nodes:kept(Standby, Box).
 
+%% Without a quorum it applies no entry, so its snapshot doesn't know the newest beat.
+a_restarted_member_reads_its_log(Config) ->
+    {Voter, Standby, _} = two(Config, "o", "p"),
+    Old = cluster(Standby),
+    Dumped = integer_to_list(beat(Config)),
+    await_beats(Config, 20), % the log gets about every tenth beat
+    ok = lose(Config, Voter),
+    Objects = fun(Restore) ->
+        Member = freeze_member(Standby),
+        sql(Config, [Restore, "; UPDATE quorate.terms SET obstacle = 1"]),
+        ok = quorate_ct:signal(Member, "KILL"),
+        await_terms(Config, "obstacle = 5"),
+        await_finding(Standby, findings, postgres_failover_blocked, "may lack commits"),
+        ?assertEqual(Old, cluster(Standby))
+    end,
+    Objects(["UPDATE quorate.clusters SET beat = ", Dumped]),
+    %% The dump is from the time of an earlier cluster.
+    Objects("DELETE FROM quorate.clusters WHERE states = 0; UPDATE quorate.names SET owner = 7; "
+            "UPDATE quorate.clusters SET cluster = 7, owner = 7, generation = 1; "
+            "UPDATE quorate.terms SET owner = 7, generation = 1").
+
+%% Its leases don't depend on its beat, so only the user's own `adopt_after' adopts it.
+a_predecessor_without_the_rule(Config) ->
+    Node = ct_database:start(Config, "q", []),
+    Box = fill(Node, kept),
+    ok = lose(Config, Node),
+    Next = ct_database:start(Config, "r", [{postgres_failover, true}]),
+    await_status(Next, held, "did not have postgres_failover"),
+    sql(Config, "UPDATE quorate.clusters SET elsewhere = 1"),
+    await_status(restart(Next, [{adopt_after, "5s"}]), held, "states on its members"),
+    sql(Config, "UPDATE quorate.clusters SET elsewhere = 0"),
+    true = await_readiness(Next, ok),
+    ok = ct_nodes:kept(Next, Box).
+
+%% Both wait for the lock of the migration, and then find the database empty.
+two_begin_at_once(Config) ->
+    _ = spawn_link(fun() ->
+        sql(Config, "DO $$ BEGIN PERFORM pg_advisory_xact_lock(7369, 1); "
+                    "FOR i IN 1 .. 3000 LOOP EXIT WHEN (SELECT count(*) FROM pg_locks "
+                    "WHERE NOT granted) > 1; PERFORM pg_sleep(0.02); END LOOP; END $$")
+    end),
+    await(locked, fun() ->
+        sql(Config, "SELECT count(*) FROM pg_locks WHERE classid = 7369") =:= <<"1">>
+    end),
+    Nodes = [start(Config, Name, []) || Name <- ["s", "t"]],
+    {Winner, Loser} = await(one_serves, fun() ->
+        case lists:sort([{map_get(key, map_get(failover, ct_nodes:look(N))), N} || N <- Nodes]) of
+            [{0, Held}, {Key, Serving}] when Key > 0 -> {true, {Serving, Held}};
+            _ -> false
+        end
+    end),
+    await_beats(Config, 4),
+    ?assertEqual(<<"1">>, sql(Config, "SELECT count(*) FROM quorate.clusters")),
+    ok = ct_nodes:connect([Winner, Loser]),
+    true = ct_nodes:await_one(Nodes),
+    ok = ct_nodes:kept(Loser, fill(Winner, kept)).
+
+%% As after an upgrade from 0.6.0, whose schema somebody else owns.
+a_role_that_creates_nothing(Config) ->
+    Node = ct_database:start(Config, "u", []),
+    Box = fill(Node, kept),
+    ?assertEqual(<<"t">>, sql(Config, "SELECT to_regclass('quorate.terms') IS NULL")),
+    ok = ct_database:stop(Node),
+    sql(Config, "DROP TABLE quorate.partition_support, quorate.mark_support; "
+                "REVOKE CREATE ON SCHEMA quorate FROM quorate"),
+    ok = ct_nodes:kept(ct_nodes:run_application(Node, []), Box),
+    await_status(restart(Node, ?SETTINGS), unavailable, "permission denied"),
+    sql(Config, "GRANT CREATE ON SCHEMA quorate TO quorate"),
+    ok = ct_nodes:kept(Node, Box),
+    await_terms(Config, "obstacle = 1").
+
 %% Helpers
 
 start(Config, Name, Settings) -> ct_database:start(Config, Name, ?SETTINGS ++ Settings).
@@ -161,13 +267,17 @@ two(Config, First, Second) ->
 
 %% The member is stopped first, since it would release the database after the end of its node.
 lose(Config, Node) ->
+    Member = freeze_member(Node),
+    ok = quorate_ct:kill_node(?config(context, Config), Node),
+    quorate_ct:signal(Member, "KILL").
+
+freeze_member(Node) ->
     Member = on(Node, fun() ->
         {state, _, Port, _, _, _} = sys:get_state(quorate_member),
         element(2, erlang:port_info(Port, os_pid))
     end),
     ok = quorate_ct:signal(Member, "STOP"),
-    ok = quorate_ct:kill_node(?config(context, Config), Node),
-    quorate_ct:signal(Member, "KILL").
+    Member.
 
 cluster(Node) -> maps:get(cluster, ct_nodes:look(Node)).
 
@@ -184,6 +294,13 @@ await_terms(Config, Condition) ->
         sql(Config, ["SELECT count(*) FROM quorate.terms WHERE ", Condition]) =:= <<"1">>
             orelse timer:sleep(200)
     end).
+
+beat(Config) ->
+    binary_to_integer(sql(Config, "SELECT coalesce(max(beat), 0) FROM quorate.clusters")).
+
+await_beats(Config, Count) ->
+    Wanted = beat(Config) + Count,
+    await({beat, Wanted}, fun() -> beat(Config) >= Wanted orelse timer:sleep(200) end).
 
 await_finding(Node, Key, Name, Part) ->
     await({Name, Part}, fun() ->

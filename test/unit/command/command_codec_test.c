@@ -160,6 +160,7 @@ static struct command full_command(enum command_type t)
         c.database = (struct command_database){.key = MEMBER,
                                                .time_ms = 3000,
                                                .restored_ms = 4000,
+                                               .was_released = 1,
                                                .rule = LEASE_RULE_RELEASED,
                                                .owner = INSTANCE,
                                                .system = CLOCK,
@@ -168,7 +169,7 @@ static struct command full_command(enum command_type t)
                                                .timeline = 3,
                                                .is_synchronous = 1,
                                                .action = DATABASE_ADOPTED};
-    } else if (t == COMMAND_IMPORT_POLICIES) {
+    } else if (t == COMMAND_IMPORT_POLICIES || t == COMMAND_IMPORT_WORKERS) {
         c.backup = (struct command_backup){.record = text("the table")};
     } else if (t == COMMAND_REVOKE) {
         c.revocation = (struct command_revocation){

@@ -2,6 +2,7 @@
  * The database in the log: its binding, adoption, and a recovery. */
 #include "command/backup_record.h"
 #include "command/modes.h"
+#include "command/worker_record.h"
 #include "registry/evicted.h"
 #include "stepping.h"
 
@@ -179,8 +180,9 @@ static void a_lease_prevents_the_release(void **state)
     struct fixture *f = *state;
 
     raise_to_7(f);
-    assert_int_equal(set_rule(f, LEASE_RULE_ON), ERR_NOT_FOUND);
+    assert_ok(set_rule(f, LEASE_RULE_ON));
     assert_ok(act(f, DATABASE_BIND, 0));
+    assert_int_equal(f->machine.database.rule, LEASE_RULE_ON);
     assert_ok(set_rule(f, LEASE_RULE_RELEASED));
     assert_ok(set_rule(f, LEASE_RULE_ON));
     assert_ok(
@@ -268,6 +270,34 @@ static void an_open_adoption_proves_no_absence(void **state)
                      PRESENCE_ABSENT);
 }
 
+static int import_workers(struct fixture *f, const char *table, size_t size)
+{
+    return step(f, (struct command){.type = COMMAND_IMPORT_WORKERS,
+                                    .backup.record = bytes_of(table, size)});
+}
+
+static void workers_are_imported_before_they_attach(void **state)
+{
+    static const char table[] = "\0\0\0\1w\1\0\0\0\5t\0\0\0\0";
+    const size_t size = sizeof(table) - 1;
+    struct fixture *f = *state;
+
+    raise_to_7(f);
+    assert_int_equal(import_workers(f, table, size - 1), ERR_BADARG);
+    assert_ok(import_workers(f, table, size));
+    through_a_snapshot(f, NULL);
+    buf_clear(&f->trace);
+    worker_records_encode(&f->machine.registry, &f->trace);
+    assert_true(bytes_equal(buf_bytes(&f->trace), bytes_of(table, size)));
+
+    /* A repeated import doesn't undo what an operator has done since. */
+    assert_ok(step(f, (struct command){.type = COMMAND_CORDON,
+                                       .worker = text("w"),
+                                       .standing.value = WORKER_OPEN}));
+    assert_ok(import_workers(f, table, size));
+    assert_int_equal(worker_of(f, "w")->standing, WORKER_OPEN);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -286,6 +316,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(only_a_successor_opens_its_adoption,
                                         set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(an_open_adoption_proves_no_absence,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(workers_are_imported_before_they_attach,
                                         set_up, tear_down_machine),
     };
 

@@ -74,6 +74,35 @@ static void commands_of_evictions(void **state)
                     "00000006540000000169");
 }
 
+static void commands_of_takeovers(void **state)
+{
+    const struct command commands[] = {
+        {COMMAND_LEASE_RULE, .epoch = 1, .database.rule = LEASE_RULE_RELEASED},
+        {COMMAND_SUCCEED, .epoch = 2,
+         .database = {.key = 3,
+                      .owner = 4,
+                      .system = 5,
+                      .timeline = 6,
+                      .number = 7,
+                      .ancestor = 8,
+                      .time_ms = 9,
+                      .restored_ms = 10,
+                      .was_released = 1}},
+        {COMMAND_IMPORT_WORKERS, .backup.record = text("table")},
+    };
+    struct buf *out = &((struct fixture *)*state)->trace;
+
+    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+        command_encode(out, &commands[i]);
+    }
+    assert_hex(out, "0000000a59000000000000000102"
+                    "000000485a000000000000000200"
+                    "000000000000000300000000000000040000000000000005"
+                    "000000060000000000000000070000000000000008"
+                    "0000000000000009000000000000000a01"
+                    "0000000a5c000000057461626c65");
+}
+
 static void inventories(void **state)
 {
     struct buf *out = &((struct fixture *)*state)->trace;
@@ -233,6 +262,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(commands_of_version_5),
         TEST(commands_of_evictions),
+        TEST(commands_of_takeovers),
         TEST(inventories),
         TEST(a_snapshot_of_version_5),
         TEST(each_table_survives_and_can_be_imported),

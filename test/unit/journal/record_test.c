@@ -103,7 +103,7 @@ static void each_type_comes_back(void **state)
         buf_close(&once);
         buf_close(&again);
     }
-    assert_int_equal(count, 35);
+    assert_int_equal(count, 36);
 }
 
 static void cut_and_changed_records_are_refused(void **state)

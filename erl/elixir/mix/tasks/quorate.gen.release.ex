@@ -119,6 +119,7 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     if config_env() == :prod do
       config :quorate,
         postgres_url: System.fetch_env!("DATABASE_URL"),
+        state_store: :postgres,
         postgres_failover: true#{elem(@platforms[platform], 0)}
     end
     """
