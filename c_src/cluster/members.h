@@ -58,6 +58,7 @@ struct member {
     uint16_t flags;           /* enum member_flag; kept while it is down */
     uint64_t stopping_ms;     /* since when it is known to stop */
     struct location location; /* kept while it is down */
+    bool lacks_failover;      /* it was seen to lack MEMBER_FAILS_OVER */
     bool is_next_voter;       /* it is to get a vote, for a better spread */
     /* The sleeping sandboxes that it has memory for; 0: any number. Kept while
      * it is down. */

@@ -273,6 +273,8 @@ const struct pg_cluster *succession_find_row(const struct node *node);
 bool succession_applies(const struct node *node);
 /* Returns why this member doesn't take over now, or NULL. */
 const char *succession_why(const struct node *node);
+/* Returns why the row has another owner than the log names. */
+const char *succession_why_fenced(const struct node *node);
 void succession_plan(struct node *node, struct pg_probe *probe);
 void succession_probed(struct node *node, const struct pg_job *job);
 

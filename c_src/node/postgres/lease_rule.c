@@ -79,16 +79,27 @@ static uint64_t wanted_wait_ms(const struct node *node)
            extension_ms * EXTENSION_PERCENT / 100;
 }
 
-/* A member that is down keeps its flags, and counts until it is removed. */
+static void note_members(struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        struct member *member = members_at(&node->members, i);
+
+        if ((member->flags & MEMBER_FAILS_OVER) != 0) {
+            member->lacks_failover = false;
+        } else if (member->is_up &&
+                   node->now_ms >= member->changed_ms + FLAGS_MS) {
+            member->lacks_failover = true;
+        }
+    }
+}
+
+/* A voter or standby that is down counts until it is removed. */
 static bool has_member_without_setting(const struct node *node)
 {
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
-        bool has_told = member->is_up
-                            ? node->now_ms >= member->changed_ms + FLAGS_MS
-                            : member->is_expected && member->changed_ms != 0;
 
-        if (has_told && (member->flags & MEMBER_FAILS_OVER) == 0) {
+        if (member->lacks_failover && (member->is_up || member->is_expected)) {
             return true;
         }
     }
@@ -131,8 +142,8 @@ void rule_plan(struct node *node, struct pg_probe *probe)
     struct rule *rule = &node->postgres->rule;
 
     rule->sent_ms = node->now_ms;
-    probe->needs_terms = rule_applies(node);
-    if (!rule_applies(node) ||
+    probe->wants_terms = rule_applies(node);
+    if (!rule_applies(node) || !node->postgres->watch.look.has_terms ||
         (probe->action != PG_ACTION_BEAT && probe->action != PG_ACTION_CLAIM)) {
         return;
     }
@@ -193,6 +204,7 @@ static void propose(struct node *node, enum lease_rule next)
 void rule_begin(struct node *node)
 {
     if (node->settings->postgres_failover && hold_is_new(node) &&
+        node->postgres->watch.look.has_terms &&
         !node->postgres->hold.starts_empty &&
         node->machine.version >= COMMAND_VERSION_7 &&
         rule_find_obstacle(node) == PG_OBSTACLE_NONE) {
@@ -295,6 +307,9 @@ void rule_tick(struct node *node)
     bool has_lapsed = node->machine.database.rule == LEASE_RULE_ON &&
                       node->limit_ms != 0 && node->now_ms >= node->limit_ms;
 
+    if (node->settings->postgres_failover) {
+        note_members(node);
+    }
     if (has_lapsed && !rule->has_lapsed) {
         log_line(LOG_WARN, "postgres_leases_ended",
                  "why=\"this member has seen no heartbeat of its cluster in "
@@ -330,7 +345,7 @@ bool postgres_is_handing_over(struct node *node)
         return false;
     }
     if (node->postgres->row_entries.count > 0 &&
-        !mode_is_adopting(&node->machine)) {
+        !mode_is_adopting_first(&node->machine)) {
         return true; /* the successor needs these entries and tables */
     }
     rule->is_releasing = true;

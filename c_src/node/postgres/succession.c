@@ -169,6 +169,10 @@ static const char *find_obstacle(const struct node *node)
     if (postgres->succession.has_gone_back) {
         return text_of(PG_OBSTACLE_GONE_BACK);
     }
+    if (!postgres->watch.look.has_terms) {
+        return "the role may not create the table quorate.terms; let it own "
+               "the schema, and restart this node";
+    }
     if (row->terms.obstacle != PG_OBSTACLE_NONE) {
         return text_of(row->terms.obstacle);
     }
@@ -335,6 +339,16 @@ static void succeed(struct node *node)
 static bool has_states_on_members(const struct node *node)
 {
     return node->is_ready && postgres_count_others(node) > 0;
+}
+
+const char *succession_why_fenced(const struct node *node)
+{
+    const struct successor *succession = &node->postgres->succession;
+
+    return succession->is_read && succession->has_gone_back
+               ? "the database has gone back to an earlier cluster; to accept "
+                 "that, start a new node and run `quorate store adopt`"
+               : "another cluster has adopted the states";
 }
 
 bool postgres_may_follow(const struct node *node)

@@ -97,11 +97,11 @@ static void follow(struct node *node, const struct cluster_table *table,
     }
 }
 
-/* During an adoption the row of the workers is still to be read. */
+/* At the start of an adoption the row of the workers is still to be read. */
 static uint64_t workers_revision(const struct node *node)
 {
     return node->machine.database.rule == LEASE_RULE_OFF ||
-                   mode_is_adopting(&node->machine)
+                   mode_is_adopting_first(&node->machine)
                ? 0
                : node->postgres->worker_changes + 1;
 }

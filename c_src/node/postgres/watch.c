@@ -319,8 +319,7 @@ static void judge(struct node *node, const struct pg_binding *binding)
 
     if (row != NULL && !is_ours && row->owner != database->former_owner) {
         watch->was_adopted = true;
-        set_status(node, POSTGRES_FENCED,
-                   "another cluster has adopted the states");
+        set_status(node, POSTGRES_FENCED, succession_why_fenced(node));
     } else if (postgres_log_is_outdated(node) ||
                (is_ours && judge_log(node, row))) {
         set_status(node, POSTGRES_FENCED, WHY_LOG_IS_OUTDATED);

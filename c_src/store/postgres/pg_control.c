@@ -238,22 +238,22 @@ static int read_clusters(struct pg_link *link, const struct pg_job *job,
     return rv;
 }
 
-/* A role that may create nothing keeps working with the schema of 0.6.0, unless
- * it needs the terms. */
+/* A role that may create nothing keeps working with the schema of 0.6.0. */
 static int look(struct pg_link *link, const struct pg_job *job)
 {
     struct pg_probe *probe = job->probe;
     struct pg_result *result = NULL;
     int rv = read_clusters(link, job, &result);
-    bool must_migrate = lacks_schema(link) ||
-                        (rv == 0 && probe->needs_terms && !link->has_terms);
+    bool must_migrate = lacks_schema(link);
+    bool should_migrate = rv == 0 && !link->may_not_create &&
+                          (pg_number(result, 0, COLUMN_IS_CURRENT) == 0 ||
+                           (probe->wants_terms && !link->has_terms));
 
-    if (must_migrate || (rv == 0 && !link->may_not_create &&
-                         pg_number(result, 0, COLUMN_IS_CURRENT) == 0)) {
+    if (must_migrate || should_migrate) {
         if (rv == 0) {
             libpq.clear(result);
         }
-        rv = pg_schema_migrate(link, probe->may_create, probe->needs_terms);
+        rv = pg_schema_migrate(link, probe->may_create, probe->wants_terms);
         if (!must_migrate && strcmp(link->code, PG_NO_PRIVILEGE) == 0) {
             link->may_not_create = true;
             pg_copy_line(bytes_of_string("this role may not update the schema "
@@ -264,6 +264,7 @@ static int look(struct pg_link *link, const struct pg_job *job)
         rv = rv != 0 ? rv : read_clusters(link, job, &result);
     }
     if (rv == 0) {
+        probe->has_terms = link->has_terms;
         take_look(result, probe);
         libpq.clear(result);
     }

@@ -96,10 +96,11 @@ struct pg_probe {
     bool may_create;       /* the schema; else ERR_NOT_FOUND without it */
     uint64_t horizon;      /* BEAT: see pg_row.h; 0: unchanged */
     bool reconnects;       /* the URL may lead to another server by now */
-    bool needs_terms;      /* their table; it is created if it is missing */
+    bool wants_terms;      /* their table is created if it is missing */
     bool must_be_first; /* CLAIM: no new row beside a predecessor or a rival */
     /* Results. */
     bool has_acted;
+    bool has_terms; /* their table exists */
     struct database_server server;
     bool is_stalled; /* commits wait for a standby */
     uint32_t count;

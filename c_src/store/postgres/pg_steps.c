@@ -346,8 +346,8 @@ const char *const pg_step_terms[] = {
     " RETURN EXISTS (SELECT FROM quorate.names"
     "  JOIN quorate.terms USING (key, owner)"
     "  WHERE key = c.key AND owner = c.owner AND generation = c.generation"
-    "  AND name = n AND obstacle = 1 AND (c.states = 0"
-    "   OR c.seen + wait_ms * interval '1 ms' > now()));"
+    "  AND name = n AND obstacle = 1) AND NOT EXISTS"
+    "  (SELECT FROM quorate.states WHERE key = c.key AND birth > 1);"
     "END $f$;"
 
     /* The lock lasts until the statement has stored the name and the terms. */

@@ -31,13 +31,18 @@ stop(Node) -> quorate_ct:call(Node, application, stop, [quorate]).
 %% Kills a node. Its member is stopped first, since it would release the database after the end of
 %% the node.
 lose(Config, Node) ->
+    Member = freeze_member(Node),
+    ok = quorate_ct:kill_node(?config(context, Config), Node),
+    quorate_ct:signal(Member, "KILL").
+
+%% Returns its OS process.
+freeze_member(Node) ->
     Member = quorate_ct:on(Node, fun() ->
         {state, _, Port, _, _, _} = sys:get_state(quorate_member),
         element(2, erlang:port_info(Port, os_pid))
     end),
     ok = quorate_ct:signal(Member, "STOP"),
-    ok = quorate_ct:kill_node(?config(context, Config), Node),
-    quorate_ct:signal(Member, "KILL").
+    Member.
 
 %% Like a restart on an empty disk.
 replace(Config, Node, Settings) ->

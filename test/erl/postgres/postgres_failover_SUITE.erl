@@ -7,7 +7,7 @@
 
 -import(quorate_ct, [await/2, on/2]).
 -import(ct_database, [restart/2, replace/3, ask/4, await_status/3, await_readiness/2, command/3,
-                      fill/2, sql/2, server/1]).
+                      fill/2, sql/2, server/1, lose/2]).
 
 -define(SETTINGS, [{postgres_failover, true}, {adopt_after, "5s"}]).
 -define(SERVER, {ct_server, 1}).
@@ -18,7 +18,7 @@ all() ->
     [the_standby_survives, a_clean_stop, labels_and_cordons_survive,
      leases_end_without_the_database, wrong_settings, obstacles_are_findings,
      the_database_has_gone_back, a_restarted_member_reads_its_log, a_predecessor_without_the_rule,
-     two_begin_at_once, a_role_that_creates_nothing].
+     two_begin_at_once, a_role_that_creates_nothing, an_empty_cluster_is_fenced].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -188,7 +188,7 @@ a_restarted_member_reads_its_log(Config) ->
     await_beats(Config, 20), % the log gets about every tenth beat
     ok = lose(Config, Voter),
     Objects = fun(Restore) ->
-        Member = freeze_member(Standby),
+        Member = ct_database:freeze_member(Standby),
         sql(Config, [Restore, "; UPDATE quorate.terms SET obstacle = 1"]),
         ok = quorate_ct:signal(Member, "KILL"),
         await_terms(Config, "obstacle = 5"),
@@ -235,7 +235,10 @@ two_begin_at_once(Config) ->
     ?assertEqual(<<"1">>, sql(Config, "SELECT count(*) FROM quorate.clusters")),
     ok = ct_nodes:connect([Winner, Loser]),
     true = ct_nodes:await_one(Nodes),
-    ok = ct_nodes:kept(Loser, fill(Winner, kept)).
+    ok = ct_nodes:kept(Loser, fill(Winner, kept)),
+    %% A dump from the time of an earlier cluster is no adoption.
+    sql(Config, "UPDATE quorate.clusters SET cluster = 7, owner = 7, generation = 1"),
+    await_status(Winner, fenced, "gone back to an earlier cluster").
 
 %% As after an upgrade from 0.6.0, whose schema somebody else owns.
 a_role_that_creates_nothing(Config) ->
@@ -246,10 +249,20 @@ a_role_that_creates_nothing(Config) ->
     sql(Config, "DROP TABLE quorate.partition_support, quorate.mark_support; "
                 "REVOKE CREATE ON SCHEMA quorate FROM quorate"),
     ok = ct_nodes:kept(ct_nodes:run_application(Node, []), Box),
-    await_status(restart(Node, ?SETTINGS), unavailable, "permission denied"),
-    sql(Config, "GRANT CREATE ON SCHEMA quorate TO quorate"),
+    await_finding(restart(Node, ?SETTINGS), findings, postgres_failover_blocked, "may not create"),
     ok = ct_nodes:kept(Node, Box),
+    sql(Config, "GRANT CREATE ON SCHEMA quorate TO quorate"),
+    ok = ct_nodes:kept(restart(Node, []), Box),
     await_terms(Config, "obstacle = 1").
+
+%% Its last beat may have counted a state that was deleted since.
+an_empty_cluster_is_fenced(Config) ->
+    Node = start(Config, "v", []),
+    _ = await_status(Node, ready, ""),
+    ok = ct_database:stop(Node),
+    sql(Config, "UPDATE quorate.clusters SET states = 1, seen = now() - interval '1 h'"),
+    _ = fill(start(Config, "w", []), kept),
+    ?assertEqual(<<"1">>, sql(Config, "SELECT count(*) FROM quorate.clusters")).
 
 %% Helpers
 
@@ -264,20 +277,6 @@ two(Config, First, Second) ->
     true = await_readiness(Standby, ok),
     await_terms(Config, "obstacle = 1"),
     {Voter, Standby, Box}.
-
-%% The member is stopped first, since it would release the database after the end of its node.
-lose(Config, Node) ->
-    Member = freeze_member(Node),
-    ok = quorate_ct:kill_node(?config(context, Config), Node),
-    quorate_ct:signal(Member, "KILL").
-
-freeze_member(Node) ->
-    Member = on(Node, fun() ->
-        {state, _, Port, _, _, _} = sys:get_state(quorate_member),
-        element(2, erlang:port_info(Port, os_pid))
-    end),
-    ok = quorate_ct:signal(Member, "STOP"),
-    Member.
 
 cluster(Node) -> maps:get(cluster, ct_nodes:look(Node)).
 
