@@ -347,15 +347,23 @@ int apply_load(struct apply *apply)
 /* --- Removals ------------------------------------------------------------- */
 
 /* After a loss, a store may have entries whose MARK or tombstone is lost.
- * During an adoption, the tombstone keeps the row from being adopted again. */
+ * During an adoption, the tombstone keeps the row from being adopted again. It
+ * must be newer than the row, so one that is on its way for an earlier sandbox
+ * of this id must not end the removal. */
 void apply_remove_entry(struct apply *apply, const struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
     enum entry_store store =
         sandbox->is_marked ? marked_store(sandbox) : evicted_store_of(sandbox);
+    struct removal *earlier = evicted_removal(registry, sandbox->id);
 
-    if (registry->evicted == NULL || COMMAND_IS_MUTATED(NO_TOMBSTONE) ||
-        evicted_removal(registry, sandbox->id) != NULL) {
+    if (registry->evicted == NULL || COMMAND_IS_MUTATED(NO_TOMBSTONE)) {
+        return;
+    }
+    if (earlier != NULL) {
+        if (registry->is_incomplete) {
+            earlier->epoch = apply->index;
+        }
         return;
     }
     if (sandbox->is_marked ||

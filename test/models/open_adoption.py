@@ -6,6 +6,7 @@
   The walk and any call propose ADOPT for such a row. The log refuses ADOPT if the bucket has changed
   since the read, or the id has a removal, or the adoption has ended.
   During the adoption each removal gets a tombstone, and no tombstone is dropped.
+  A second removal of the id then replaces the first, so the BURY of an older tombstone doesn't end it.
   The leader's scan, which deletes the rows that the log doesn't know, waits for the end.
 
 Reads and commands arrive at any time, and ADOPT more than once. A change of the leader loses the
@@ -18,15 +19,16 @@ from search import main
 
 BROKEN = ("empty_bucket_proves", "read_ignores_rows", "no_tombstone", "tombstone_is_dropped",
           "tombstone_is_ignored", "adopt_ignores_removal", "adopt_ignores_bucket",
-          "adopt_after_the_end", "scan_is_early", "any_tombstone_counts")
+          "adopt_after_the_end", "scan_is_early", "any_tombstone_counts",
+          "second_removal_is_ignored")
 BIRTH_MAX, TAKEOVERS_MAX = 2, 1
 
 # Sandboxes of the id are numbered by birth; 0: none. `live` is the sandbox that callers may expect.
 # `item` is ("entry" or "tombstone", the last birth by then), `read` is
-# (row, item, has its bucket changed since).
+# (row, item, has its bucket changed since). `bury` is the last birth of the tombstone that awaits BURY.
 State = namedtuple("State", "adopting walked live births registry evicted removal row item deletes "
-                            "read adopt takeovers problem",
-                   defaults=(True, False, 1, 1, 0, 0, 0, 1, None, False, None, None, 0, None))
+                            "read adopt bury takeovers problem",
+                   defaults=(True, False, 1, 1, 0, 0, 0, 1, None, False, None, None, 0, 0, None))
 
 
 def is_due(s, row, item, broken):
@@ -78,6 +80,8 @@ def log_steps(s, broken):
     if s.registry:
         is_marked = s.item is not None and s.item[0] == "entry"
         buries = is_marked or (s.adopting and broken != "no_tombstone")
+        if s.removal:
+            buries = s.adopting and broken != "second_removal_is_ignored"
         yield "remove", s._replace(registry=0, live=0, deletes=True,
                                    removal=s.registry if buries else s.removal)
         if not s.removal:
@@ -88,7 +92,9 @@ def log_steps(s, broken):
     elif s.removal or not s.adopting or broken == "empty_bucket_proves":
         yield "create without a read", create(s)
     if s.removal:
-        yield "BURY", change_bucket(s._replace(removal=0, item=("tombstone", s.births)))
+        yield "a tombstone is written", s._replace(item=("tombstone", s.births), bury=s.births)
+    if 0 < s.removal <= s.bury:
+        yield "BURY", change_bucket(s._replace(removal=0, bury=0))
     if s.adopting and s.walked:
         yield "ADOPTED", s._replace(adopting=False)
 

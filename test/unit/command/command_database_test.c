@@ -36,8 +36,9 @@ static int adopt(struct fixture *f, struct backup_record record)
         .type = COMMAND_ADOPT,
         .replica_count = 1,
         .replicas = {DATABASE_REPLICA},
-        .checked =
-            f->machine.registry.evicted == NULL ? 0 : f->machine.applied_index,
+        .checked = f->machine.registry.evicted == NULL
+                       ? 0
+                       : command_epoch(&f->machine, f->machine.applied_index),
         .backup.run = f->machine.registry.evicted == NULL ||
                               f->machine.registry.is_incomplete
                           ? OWNER
@@ -233,13 +234,8 @@ static void only_a_successor_opens_its_adoption(void **state)
     assert_false(mode_may_place(&f->machine));
 }
 
-static void an_open_adoption_proves_no_absence(void **state)
+static void given_open_adoption(struct fixture *f)
 {
-    const struct backup_record copy = {
-        .kind = BACKUP_COPY, .id = text("a"), .created_epoch = BIRTH + 1};
-    struct fixture *f = *state;
-    const struct registry *registry = &f->machine.registry;
-
     raise_to_7(f);
     assert_ok(
         step(f, (struct command){
@@ -247,6 +243,16 @@ static void an_open_adoption_proves_no_absence(void **state)
                     .epoch = FLOOR,
                     .database = {.key = KEY, .owner = OWNER, .time_ms = 1}}));
     assert_ok(open_adoption(f));
+}
+
+static void an_open_adoption_proves_no_absence(void **state)
+{
+    const struct backup_record copy = {
+        .kind = BACKUP_COPY, .id = text("a"), .created_epoch = BIRTH + 1};
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+
+    given_open_adoption(f);
     assert_int_equal(open_adoption(f), ERR_STALE_EPOCH);
     assert_true(mode_may_place(&f->machine));
     assert_false(registry_has_no_sandbox(registry));
@@ -298,6 +304,49 @@ static void workers_are_imported_before_they_attach(void **state)
     assert_int_equal(worker_of(f, "w")->standing, WORKER_OPEN);
 }
 
+static int bury(struct fixture *f, uint64_t version)
+{
+    struct command command = {.type = COMMAND_BURY, .epoch = version};
+    struct buf ids;
+    int rv;
+
+    buf_init(&ids, COMMAND_ITEMS_SIZE_MAX);
+    buf_put_block(&ids, text("a"));
+    command.eviction.items = buf_bytes(&ids);
+    rv = step(f, command);
+    buf_close(&ids);
+    return rv;
+}
+
+static void a_second_removal_needs_a_newer_tombstone(void **state)
+{
+    const struct command stop = {.type = COMMAND_STOP, .id = text("a")};
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    struct command claim;
+    uint64_t first;
+
+    given_open_adoption(f);
+    assert_ok(adopt(f, sandbox_record(BIRTH)));
+    assert_ok(step(f, stop));
+    first = evicted_removal(registry, text("a"))->epoch;
+
+    assert_ok(step(f, attach_of("w", INCARNATION_1)));
+    claim = claim_of("a", "w", worker_of(f, "w")->lease);
+    claim.replica_count = 1;
+    claim.replicas[0] = DATABASE_REPLICA;
+    assert_ok(step(f, claim));
+    assert_ok(step(f, stop));
+    assert_ok(
+        step(f, stopped_of("a", sandbox_of(f, "a")->epoch, text("stop"))));
+    assert_null(registry_sandbox(registry, text("a")));
+
+    assert_ok(bury(f, first));
+    assert_non_null(evicted_removal(registry, text("a")));
+    assert_ok(bury(f, evicted_removal(registry, text("a"))->epoch));
+    assert_null(evicted_removal(registry, text("a")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -319,6 +368,9 @@ int main(void)
                                         set_up, tear_down_machine),
         cmocka_unit_test_setup_teardown(workers_are_imported_before_they_attach,
                                         set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(
+            a_second_removal_needs_a_newer_tombstone, set_up,
+            tear_down_machine),
     };
 
     return cmocka_run_group_tests_name("command_database", tests, NULL, NULL);
