@@ -205,7 +205,7 @@ void census_turn(struct node *node)
         part->pass.revision = registry->releases->revision;
         part->pass.clean_count = 0;
         part->pass.due_ms = 0;
-    } else if (releases_have_active(registry)) {
+    } else if (releases_have_active(registry) || registry->is_incomplete) {
         part->pass.clean_count = 0;
     }
     if (part->pass.position == 0) {

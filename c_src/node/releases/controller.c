@@ -320,6 +320,15 @@ static bool find_delay(const struct node *node, const struct rollout *rollout,
     return true;
 }
 
+/* The table that a successor has adopted may lack the latest counts. */
+static bool may_have_writes(const struct command_machine *machine,
+                            const struct deployment *deployment)
+{
+    return deployment->sandboxes > 0 ||
+           (mode_is_successor(machine) &&
+            deployment->number < machine->backups.since);
+}
+
 /* Returns whether the new release has been without a worker for a while, and a
  * rollback would give its sandboxes a worker without dropping a write. */
 static bool is_orphaned(const struct node *node, struct stage *stage,
@@ -336,7 +345,8 @@ static bool is_orphaned(const struct node *node, struct stage *stage,
     stage->orphan_ms = stage->orphan_ms == 0 ? node->now_ms : stage->orphan_ms;
     return node->now_ms - stage->orphan_ms >= ORPHAN_MS &&
            deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
-           (!deployment->changes_schema || deployment->sandboxes == 0);
+           (!deployment->changes_schema ||
+            !may_have_writes(&node->machine, deployment));
 }
 
 static void propose(struct node *node, struct rollout *rollout,
@@ -389,11 +399,16 @@ static void fail(struct node *node, struct rollout *rollout,
 static void judge(struct node *node, struct rollout *rollout,
                   const struct deployment *deployment)
 {
+    /* During an adoption, the census lacks sandboxes that should run. */
+    bool is_complete = !node->machine.registry.is_incomplete;
     struct reason reason;
 
-    follow_health(node, rollout, deployment);
-    if (!node->has_database && rollout->census.in_database > 0) {
-        /* Nothing can move or start, so the deadlines begin later. */
+    if (is_complete) {
+        follow_health(node, rollout, deployment);
+    }
+    if (!is_complete ||
+        (!node->has_database && rollout->census.in_database > 0)) {
+        /* Sandboxes can't move or start, so the deadlines begin later. */
         rollout->stage.progress_ms = node->now_ms;
         rollout->stage.waiting_ms = 0;
     }
@@ -402,9 +417,14 @@ static void judge(struct node *node, struct rollout *rollout,
     }
     if (is_orphaned(node, &rollout->stage, deployment)) {
         propose(node, rollout, STEP_ROLL_BACK, ROLLOUT_NO_WORKER);
-    } else if (find_failures(rollout, deployment, &reason) ||
-               (!deployment->is_paused &&
-                find_delay(node, rollout, deployment, &reason))) {
+        return;
+    }
+    if (!is_complete) {
+        return;
+    }
+    if (find_failures(rollout, deployment, &reason) ||
+        (!deployment->is_paused &&
+         find_delay(node, rollout, deployment, &reason))) {
         rollout->stage.is_healthy = false;
         fail(node, rollout, deployment, reason.text);
     } else if (rollout->stage.is_healthy && !deployment->is_paused &&
@@ -428,9 +448,8 @@ void releases_turn(struct node *node)
         return;
     }
     part->due_ms = node->now_ms + TURN_MS;
-    if (!mode_may_place(&node->machine) || mode_holds_leases(&node->machine) ||
-        registry->is_incomplete) {
-        rollouts_reset(node); /* not everything runs, so no deadline counts */
+    if (!mode_may_place(&node->machine) || mode_holds_leases(&node->machine)) {
+        rollouts_reset(node); /* nothing runs, and no deadline counts */
         return;
     }
     follow_log(node);
@@ -447,7 +466,9 @@ void releases_turn(struct node *node)
                 judge(node, rollout, deployment);
             }
         }
-        if (deployment != NULL) {
+        /* No sandbox moves to a release while no verdict can stop it. */
+        if (deployment != NULL && (!registry->is_incomplete ||
+                                   deployment_is_rolled_back(deployment))) {
             moves_turn(node, rollout, deployment);
         }
     }
