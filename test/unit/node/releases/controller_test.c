@@ -81,6 +81,28 @@ static struct rollout *await_census(struct fixture *f, uint64_t number)
     return rollout_of(f->node, number);
 }
 
+static void a_revert_stops_its_owners(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = given_worker(f);
+    struct command revert = {
+        .type = COMMAND_DEPLOY_STEP,
+        .deployment = {.step = STEP_REVERT, .share = RELEASE_SHARE_ALL}};
+    const struct sandbox *sandbox;
+
+    offer(f, NEW);
+    revert.epoch = deploy(f)->number;
+    (void)worker_create(f, worker, "s", "#{app => shop}");
+    sandbox =
+        registry_sandbox(&f->node->machine.registry, bytes_of_string("s"));
+    assert_non_null(sandbox);
+    assert_int_equal(sandbox->deployment, revert.epoch);
+
+    begin_adoption(f->node);
+    consensus_submit(f->node, &revert);
+    await(f, sandbox->is_moving);
+}
+
 static void a_release_without_a_worker_is_rolled_back(void **state)
 {
     struct fixture *f = *state;
@@ -145,6 +167,8 @@ static void verdicts_wait_for_the_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_revert_stops_its_owners,
+                                        fixture_alone, fixture_close),
         cmocka_unit_test_setup_teardown(
             a_release_without_a_worker_is_rolled_back, fixture_alone,
             fixture_close),
