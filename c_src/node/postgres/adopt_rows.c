@@ -134,6 +134,14 @@ bool adopt_read_row(struct node *node, const struct pg_listed *listed,
     return true;
 }
 
+static bool is_adopted(const struct node *node, const struct pg_listed *listed)
+{
+    struct entry item;
+
+    return registry_sandbox(&node->machine.registry, listed->id) != NULL ||
+           listing_has_entry(node, listed, &item);
+}
+
 /* A row may outlive the removal of its sandbox. Then the log has that removal,
  * or the database has a tombstone. */
 bool adopt_is_due(const struct node *node, const struct pg_listed *listed)
@@ -142,8 +150,7 @@ bool adopt_is_due(const struct node *node, const struct pg_listed *listed)
     struct backup_record record;
     struct entry item;
 
-    if (registry_sandbox(registry, listed->id) != NULL ||
-        listing_has_entry(node, listed, &item)) {
+    if (is_adopted(node, listed)) {
         return false;
     }
     if (!registry->is_incomplete) {
@@ -272,6 +279,10 @@ static void take_row(struct node *node, const struct pg_listed *listed,
             adopt_table(node, listed);
         } else if (adopt_is_due(node, listed)) {
             adopt_row(node, listed, checked);
+        } else if (!is_adopted(node, listed)) {
+            /* Its deletion may have been lost with a leader, and the next
+             * takeover would adopt the row. */
+            (void)row_entries_mark(node, listed->id);
         }
     } else if (adoption->pass == PASS_TABLES) {
         adoption->is_listed = true;
