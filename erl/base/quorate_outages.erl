@@ -26,14 +26,36 @@ has_ended(Id, Epoch) ->
 
 %% Internals
 
-%% Awaits all requests, so that no answer stays in the caller's mailbox.
+%% A lost host stays connected for a while, so the first `true' ends the wait. Nodes that were slow
+%% before are still asked: without their answer, a job could lose its last attempt.
 ask_others(Id, Epoch) ->
-    Until = quorate_deadline:in(?ASK_MS),
-    Requests = [quorate_remote:request(Node, quorate_node_table, has_outage, [Id, Epoch], ?ASK_MS)
-                || Node <- nodes()],
-    lists:member(true, [answer(Request, Until) || Request <- Requests]).
+    Alias = alias(),
+    Tasks = [quorate_remote:start(fun() -> Alias ! {Alias, ask(Node, Id, Epoch)} end)
+             || Node <- nodes()],
+    HasEnded = await_true(Alias, length(Tasks), quorate_deadline:in(?ASK_MS)),
+    true = unalias(Alias),
+    lists:foreach(fun cancel/1, Tasks),
+    ok = flush(Alias),
+    HasEnded.
 
-answer(Request, Until) ->
-    try quorate_remote:await(Request, quorate_deadline:left(Until))
+ask(Node, Id, Epoch) ->
+    try erpc:call(Node, quorate_node_table, has_outage, [Id, Epoch], ?ASK_MS) =:= true
     catch _:_ -> false
+    end.
+
+await_true(_, 0, _) ->
+    false;
+await_true(Alias, Count, Until) ->
+    receive {Alias, Answer} -> Answer orelse await_true(Alias, Count - 1, Until)
+    after quorate_deadline:left(Until) -> false
+    end.
+
+cancel(Task) ->
+    try quorate_remote:await(Task, 0)
+    catch error:{erpc, timeout} -> ok
+    end.
+
+flush(Alias) ->
+    receive {Alias, _} -> flush(Alias)
+    after 0 -> ok
     end.
