@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/apply.h"
+#include "command/modes.h"
 #include "command/releases_record.h"
 #include "etf/match.h"
 #include "registry/iterator.h"
@@ -181,7 +182,7 @@ static int promote(const struct command_deployment *step,
     return 0;
 }
 
-static int roll_back(struct releases *releases,
+static int roll_back(struct command_machine *machine,
                      const struct command_deployment *step,
                      struct deployment *deployment)
 {
@@ -197,10 +198,11 @@ static int roll_back(struct releases *releases,
         return ERR_REFUSED;
     }
     deployment->phase = reverts ? DEPLOYMENT_REVERTED : DEPLOYMENT_ROLLED_BACK;
-    deployment->is_discarded = reverts && deployment->sandboxes == 0;
+    deployment->is_discarded =
+        reverts && !mode_may_have_writes(machine, deployment);
     deployment->is_paused = false;
     deployment->writes = step->writes;
-    releases->rolled_back_count++;
+    machine->registry.releases->rolled_back_count++;
     return 0;
 }
 
@@ -221,7 +223,7 @@ static int finish(struct registry *registry, struct deployment *deployment)
     return 0;
 }
 
-static int step_open(struct registry *registry,
+static int step_open(struct command_machine *machine,
                      const struct command_deployment *step,
                      struct deployment *deployment)
 {
@@ -238,9 +240,9 @@ static int step_open(struct registry *registry,
     } else if (step->step == STEP_PAUSE) {
         deployment->is_paused = true;
     } else if (step->step == STEP_FINISH) {
-        rv = finish(registry, deployment);
+        rv = finish(&machine->registry, deployment);
     } else {
-        rv = roll_back(registry->releases, step, deployment);
+        rv = roll_back(machine, step, deployment);
     }
     if (rv == 0) {
         deployment->overruled +=
@@ -303,7 +305,7 @@ int apply_deploy_step(struct apply *apply)
     } else if (step->step == STEP_DISCARD) {
         rv = discard(deployment);
     } else {
-        rv = step_open(registry, step, deployment);
+        rv = step_open(apply->machine, step, deployment);
     }
     if (rv == 0) {
         registry->releases->revision++;

@@ -6,6 +6,7 @@
 #define QUORATE_COMMAND_MODES_H
 
 #include "command/command.h"
+#include "registry/releases.h"
 
 /* A new cluster waits for its first members. */
 static inline bool mode_awaits_members(const struct command_machine *machine)
@@ -65,6 +66,16 @@ static inline bool mode_is_adopting_first(const struct command_machine *machine)
 static inline bool mode_is_successor(const struct command_machine *machine)
 {
     return machine->database.succeeded_ms != 0;
+}
+
+/* Returns whether a sandbox may have written under a deployment. The table that
+ * a successor has adopted may lack the latest counts. */
+static inline bool mode_may_have_writes(const struct command_machine *machine,
+                                        const struct deployment *deployment)
+{
+    return deployment->sandboxes > 0 ||
+           (mode_is_successor(machine) &&
+            deployment->number < machine->backups.since);
 }
 
 /* Returns whether sandboxes may get owners: the cluster is not stopped for a

@@ -320,15 +320,6 @@ static bool find_delay(const struct node *node, const struct rollout *rollout,
     return true;
 }
 
-/* The table that a successor has adopted may lack the latest counts. */
-static bool may_have_writes(const struct command_machine *machine,
-                            const struct deployment *deployment)
-{
-    return deployment->sandboxes > 0 ||
-           (mode_is_successor(machine) &&
-            deployment->number < machine->backups.since);
-}
-
 /* Returns whether the new release has been without a worker for a while, and a
  * rollback would give its sandboxes a worker without dropping a write. */
 static bool is_orphaned(const struct node *node, struct stage *stage,
@@ -346,7 +337,7 @@ static bool is_orphaned(const struct node *node, struct stage *stage,
     return node->now_ms - stage->orphan_ms >= ORPHAN_MS &&
            deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
            (!deployment->changes_schema ||
-            !may_have_writes(&node->machine, deployment));
+            !mode_may_have_writes(&node->machine, deployment));
 }
 
 static void propose(struct node *node, struct rollout *rollout,
