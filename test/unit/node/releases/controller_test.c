@@ -146,6 +146,25 @@ static void an_adopted_count_proves_no_absence_of_writes(void **state)
     assert_true(proposes_a_step(f->node, rollout));
 }
 
+static void a_revert_keeps_states_that_it_has_not_counted(void **state)
+{
+    struct fixture *f = *state;
+    struct command revert = {
+        .type = COMMAND_DEPLOY_STEP,
+        .deployment = {.step = STEP_REVERT, .share = RELEASE_SHARE_ALL}};
+    const struct deployment *deployment;
+
+    (void)given_worker(f);
+    deployment = deploy(f);
+    revert.epoch = deployment->number;
+    f->node->machine.database.succeeded_ms = 1;
+    f->node->machine.backups.since = deployment->number + 1;
+    consensus_submit(f->node, &revert);
+    await(f, deployment->phase == DEPLOYMENT_REVERTED);
+    assert_int_equal(deployment->sandboxes, 0);
+    assert_false(deployment->is_discarded);
+}
+
 static void verdicts_wait_for_the_end(void **state)
 {
     struct fixture *f = *state;
@@ -174,6 +193,9 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(
             an_adopted_count_proves_no_absence_of_writes, fixture_alone,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_revert_keeps_states_that_it_has_not_counted, fixture_alone,
             fixture_close),
         cmocka_unit_test_setup_teardown(verdicts_wait_for_the_end,
                                         fixture_alone, fixture_close),
