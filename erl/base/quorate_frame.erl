@@ -8,7 +8,7 @@
 %%
 %% The number comes before the terms, so that a bad reply fails only its own call. The tail of a
 %% reply or an exit is a simpler term, for when the head is refused. The tail of a message is never
-%% decoded here. docs/internals/keeper.md lists the messages.
+%% decoded here.
 -module(quorate_frame).
 
 -export([reply/3, exit/2, message/3, timers/1, decode/1, is_option/1]).

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * capacity/trends, with synthetic series whose end is known. The first test
- * prints its errors; SERIES=1000 gives those in the manual. */
+ * prints its errors; SERIES=1000 makes them more precise. */
 #include "base/rng.h"
 #include "capacity/trends.h"
 #include "lib/test.h"
