@@ -138,12 +138,14 @@ in_a_supervision_tree(Config) ->
 other_systems_skip_the_program(Config) ->
     Work = work(Config),
     Script = filename:join([Work, "packaging", "build.sh"]),
-    ok = filelib:ensure_dir(Script),
-    {ok, _} = file:copy(filename:join([quorate_ct:top(), "packaging", "build.sh"]), Script),
+    [ok = filelib:ensure_path(filename:join(Work, Dir)) || Dir <- ["packaging", "priv"]],
+    [{ok, _} = file:copy(filename:join(quorate_ct:top(), File), filename:join(Work, File))
+     || File <- ["packaging/build.sh", "packaging/target.sh"]],
     ok = file:write_file(filename:join(Work, "uname"), "#!/bin/sh\necho Darwin\n"),
     ok = file:change_mode(filename:join(Work, "uname"), 8#755),
-    Output = os:cmd(["QUORATE_PROGRAM= PATH='", Work, "':$PATH bash '", Script, "'; echo exit $?"]),
-    ?assertMatch({match, _}, re:run(Output, "not built on Darwin.*local mode\nexit 0\n")).
+    Output = os:cmd(["QUORATE_PROGRAM= PATH='", Work, "':$PATH bash '", Script,
+                     "' dev 2>&1; echo exit $?"]),
+    ?assertMatch({match, _}, re:run(Output, "only on Linux.*darwin\n.*local mode.*\nexit 0\n")).
 
 %% Helpers
 
