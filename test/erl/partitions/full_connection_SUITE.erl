@@ -217,7 +217,8 @@ collected(Receiver) ->
 %% Internals
 
 start(Net, Context, Config) ->
-    _ = [ct_net:start_member(Context, Net, I, ?MEMBERS, []) || I <- ?MEMBERS],
+    %% The cases choose the worker of each server.
+    _ = [ct_net:start_member(Context, Net, I, ?MEMBERS, ["--rebalance", "none"]) || I <- ?MEMBERS],
     Entries = [[ct_net:member(I), "=", test_net:address(I), ":4370"] || I <- ?MEMBERS]
         ++ [io_lib:format("~s@~s=~s:~b", [Name, Address, Address, Port])
             || {Name, Host, Port, _} <- ?WORKERS, Address <- [test_net:address(Host)]],
