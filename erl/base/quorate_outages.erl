@@ -39,7 +39,7 @@ ask_others(Id, Epoch) ->
     HasEnded.
 
 ask(Node, Id, Epoch) ->
-    try erpc:call(Node, quorate_node_table, has_outage, [Id, Epoch], ?ASK_MS) =:= true
+    try quorate_remote:erpc(Node, quorate_node_table, has_outage, [Id, Epoch], ?ASK_MS) =:= true
     catch _:_ -> false
     end.
 

@@ -76,8 +76,10 @@ banned "delete a state with states_delete(), which checks its reason" \
     "$(calls 'state_db_delete|state_db_retire|state_replica_forget|state_replica_retire')" \
     "${not_deleting[@]}"
 # evicted_compare.c asks about an entry that it has, and so concludes no absence.
+# postgres/evicted.c only decides whether to repeat a read.
 mapfile -t not_reading < <(printf '%s\n' "${c_files[@]}" |
-    grep -v -E '^c_src/((registry|command|node/eviction)/|node/states/entries/evicted_compare\.c$)')
+    grep -v -E '^c_src/(registry|command|node/eviction)/' |
+    grep -v -x -e c_src/node/states/entries/evicted_compare.c -e c_src/node/postgres/evicted.c)
 banned "ask registry_presence() whether an id is absent; that may be unknown" \
     "$(calls 'evicted_is_current')" "${not_reading[@]}"
 
