@@ -48,7 +48,7 @@ read(Path, Kind, FreshMs) ->
             File#file.text
     end.
 
-%% The files of a removed control group fail, also if a new group has its name.
+%% The files of a removed control group fail, even if a new group has its name.
 refresh(Path, #file{device = Device} = File) when Device =/= closed ->
     case read_from(Device, <<>>) of
         {ok, Text} -> File#file{text = Text};
