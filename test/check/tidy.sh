@@ -2,8 +2,15 @@
 # SPDX-License-Identifier: Apache-2.0
 # clang-tidy (.clang-tidy) over all of c_src. A file that has passed is not
 # looked at again until it, a header of it, or the rules change.
+#   tidy.sh            without clang's static analyzer, which takes two thirds of the time
+#   tidy.sh analyzer   all checks
 . "$(dirname "$0")/common.sh"
 
+case ${1:-} in
+'') export CHECKS='-clang-analyzer-*' ;;
+analyzer) export CHECKS= ;;
+*) echo "usage: $0 [analyzer]" >&2 && exit 64 ;;
+esac
 export ERL_INCLUDE=${ERL_ROOT:-/usr/lib/erlang}/usr/include
 export CACHE=_build/tidy
 mkdir -p "$CACHE"
@@ -13,6 +20,7 @@ export STATES_MAX=50000
 
 # What the results of all files depend on: the rules, this script, and the system's headers.
 COMMON_KEY=$({
+    echo "$CHECKS"
     cat .clang-tidy test/check/tidy.sh
     clang-tidy --version
     find /usr/include /usr/share/include "$ERL_INCLUDE/" -printf '%p %s %T@\n' 2>&1 || true
@@ -47,8 +55,8 @@ tidy_one() {
     key=$({ echo "$COMMON_KEY"; with_headers "$file"; } | sha256sum)
     key=${key%% *}
     [ ! -e "$CACHE/$key" ] || return 0
-    log=$CACHE/$(tr / _ <<<"$file").log
-    if clang-tidy --quiet "${analyzer[@]}" "$file" -- "${flags[@]}" \
+    log=$CACHE/$key.log
+    if clang-tidy --quiet --checks="$CHECKS" "${analyzer[@]}" "$file" -- "${flags[@]}" \
         >"$log" 2>"$log.err"; then
         touch "$CACHE/$key"
     else
