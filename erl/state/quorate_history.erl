@@ -216,7 +216,7 @@ content(Place, #history{newest = {First, Bytes}, older = Older}) ->
     Newest = {First, quorate_patch:flatten(Bytes)},
     {Head, Content} = lists:foldl(fun({Each, {whole, Whole}}, _) -> {Each, Whole};
                                      ({Each, {next, Patch}}, {_, Base}) ->
-                                          {Each, quorate_patch:apply(Patch, Base)}
+                                          {Each, quorate_patch:splice(Patch, Base)}
                                   end, Newest, lists:sublist(Older, Place - 1)),
     split(Head, Content).
 

@@ -218,7 +218,14 @@ long_chains(_) ->
     ?assertEqual(450, length(quorate_history:heads(History))),
     [?assertEqual(map_get({1, 451 - Place}, Versions),
                   erlang:crc32(element(1, quorate_history:content(Place, History))))
-     || Place <- [1, 2, 450]].
+     || Place <- [1, 2, 450]],
+    %% quorate_patch:apply/2 copies the whole state, which must not happen for each record.
+    Copy = {quorate_patch, apply, 2},
+    1 = erlang:trace_pattern(Copy, true, [call_count]),
+    _ = quorate_history:content(450, History),
+    {call_count, Copies} = erlang:trace_info(Copy, call_count),
+    1 = erlang:trace_pattern(Copy, false, [call_count]),
+    ?assertMatch(Few when Few < 45, Copies).
 
 check(History, Newest, Versions) ->
     [#{version := {1, Newest}} | Older] = Heads = quorate_history:heads(History),
