@@ -9,7 +9,7 @@
 %% then, so that idle servers sleep. If starts outrun them, the node refuses starts for a moment.
 -module(quorate_admission).
 
--export([new/3, put_cpu/2, check/2, scarce/2, pressure/2]).
+-export([new/3, put_cpu/2, check/2, recheck/1, scarce/2, pressure/2]).
 
 -export_type([admission/0, max_load/0, lack/0]).
 
@@ -79,6 +79,13 @@ check(Count, Admission) ->
         {lacks, What} -> {{lacks, What}, warn(What, {Count, Processes}, Fresh)}
     end.
 
+%% @doc Reads the memory again while it is short, because a shortage can end without any start.
+-spec recheck(admission()) -> admission().
+recheck(#admission{short = undefined} = Admission) ->
+    Admission;
+recheck(#admission{short = {Count, _}} = Admission) ->
+    refresh(quorate_deadline:now_ms(), Count, Admission).
+
 %% @doc Returns what is running short with this many sandboxes.
 -spec scarce(non_neg_integer(), admission()) -> [memory | sandboxes].
 scarce(Count, #admission{memory = Memory, max_load = #{memory := Max}} = Admission) ->
@@ -101,13 +108,12 @@ pressure(Count, #admission{processes_max = Max} = Admission) ->
 %% Internals
 
 %% The less is left of the reserve, the fewer sandboxes fit. If the application has touched it
-%% before there were many sandboxes, their number says nothing.
+%% before there were many sandboxes, their number says nothing, and what is left decides.
 slots(#admission{short = undefined, sandboxes_max = Max}) ->
     Max;
-slots(#admission{short = {Count, Free}, sandboxes_max = Max}) when Count < ?FITTING_MIN ->
-    min(Max, max(?FITTING_MIN, (Free - ?OUTRUN_BELOW) div ?BYTES_A_SERVER));
 slots(#admission{short = {Count, Free}, sandboxes_max = Max, reserve = Reserve}) ->
-    min(Max, max(?FITTING_MIN, Count * Free div Reserve)).
+    min(Max, lists:max([?FITTING_MIN, Count * Free div Reserve,
+                        (Free - ?OUTRUN_BELOW) div ?BYTES_A_SERVER])).
 
 is_outrun(Count, #admission{short = {_, Free}} = Admission) ->
     Free < ?OUTRUN_BELOW andalso Count >= slots(Admission);

@@ -169,8 +169,10 @@ handle_call(await_attached, From, #state{lease = Lease, waiting = Waiting} = Sta
 handle_call({may_act, Epoch}, From, #state{lease = Lease} = State) ->
     ok = quorate_remote:reply(From, quorate_lease:may_act(Epoch, quorate_os:clock(), Lease)),
     {noreply, State};
-handle_call(pressure, _, #state{table = Table, admission = Admission} = State) ->
-    {reply, quorate_admission:pressure(quorate_sandbox_table:size(Table), Admission), State};
+handle_call(pressure, _, #state{table = Table} = State) ->
+    Admission = quorate_admission:recheck(State#state.admission),
+    {reply, quorate_admission:pressure(quorate_sandbox_table:size(Table), Admission),
+     State#state{admission = Admission}};
 handle_call(run, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:incarnation(Lease), State};
 handle_call(leave, From, #state{leavers = Leavers} = State) ->

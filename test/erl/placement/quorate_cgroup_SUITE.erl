@@ -192,25 +192,31 @@ a_small_node_is_full_at_its_reserve(Config) ->
         end)
     end,
     IsCalm = fun(Pressure) -> Pressure =:= {none, 0} end,
-    Calm = Await(2000, New(#{}), IsCalm),
+    Calm = Await(5000, New(#{}), IsCalm),
     _ = Use(105),
-    Full = Await(2000, Calm, fun({Level, Excess}) -> Level =:= full andalso Excess < 500 end),
-    ?assertEqual([sandboxes], quorate_admission:scarce(2000, Full)),
-    ?assertEqual({none, 0}, quorate_admission:pressure(1500, Full)),
+    Full = Await(5000, Calm, fun({Level, Excess}) -> Level =:= full andalso Excess < 1200 end),
+    ?assertEqual([sandboxes], quorate_admission:scarce(5000, Full)),
+    ?assertEqual({none, 0}, quorate_admission:pressure(3500, Full)),
     _ = Use(142),
-    Fuller = Await(1500, Full, fun({_, Excess}) -> Excess > 500 end),
+    Fuller = Await(3500, Full, fun({_, Excess}) -> Excess > 1200 end),
     %% Starts wait for the sleeps, but not for long.
     Checks = fun(Count, Admission) -> element(1, quorate_admission:check(Count, Admission)) end,
     {ok, Fitted} = quorate_admission:check(500, Fuller),
-    ?assertEqual({lacks, memory}, Checks(1500, Fitted)),
-    true = quorate_ct:await(no_idle_servers, fun() -> Checks(1500, Fitted) =:= ok end),
-    _ = Await(2000, New(#{memory => 95}), IsCalm),
+    ?assertEqual({lacks, memory}, Checks(3500, Fitted)),
+    true = quorate_ct:await(no_idle_servers, fun() -> Checks(3500, Fitted) =:= ok end),
+    _ = Await(5000, New(#{memory => 95}), IsCalm),
     _ = Await(100, New(#{}), IsCalm),
     _ = Use(110),
-    {ok, Steady} = quorate_admission:check(0, New(#{})),
-    ?assertEqual({none, 0}, quorate_admission:pressure(1000, Steady)),
+    [begin
+         {ok, Steady} = quorate_admission:check(Count, New(#{})),
+         ?assertEqual({Count, {none, 0}}, {Count, quorate_admission:pressure(1000, Steady)})
+     end || Count <- [0, 249, 250, 900]],
     _ = Use(100),
-    Await(3000, Fuller, IsCalm).
+    _ = Await(6000, Fuller, IsCalm),
+    %% The end of a shortage is also seen if nothing starts.
+    quorate_ct:await(read_again, fun() ->
+        IsCalm(quorate_admission:pressure(6000, quorate_admission:recheck(Fuller)))
+    end).
 
 %% Internals
 
