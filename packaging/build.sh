@@ -72,6 +72,8 @@ if [ -z "$named" ] && [ -d programs ] && [ "$program" != compile ] && [[ $host !
     bash packaging/shipped.sh others
 fi
 if [[ $target != *-linux-* ]]; then
+    # A Linux container may have built its program in the same folder.
+    if [ -z "$named" ] && is_development && [ -e priv/quorate ]; then exit 0; fi
     reason="quorate: the member's program runs only on Linux, and this build is for $target"
     [ ! -d programs ] || reason="$reason. Set TARGET_ARCH to build for Linux"
     do_without "$reason"
