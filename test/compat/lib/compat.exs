@@ -150,6 +150,7 @@ answers = [
   {"use Quorate.Server: cast/2", CompatCart.cast(1, :nothing)},
   {"use Quorate.Server: keys/0", CompatCart.keys()},
   {"Quorate.Dashboard.init/1", Map.new(Quorate.Dashboard.init(states: true))},
+  {"Quorate.Dashboard.init/1 with actions", Map.new(Quorate.Dashboard.init(actions: true))},
   {"Quorate.History.versions/1", Quorate.History.versions("cart/1")},
   {"use Quorate.Server: delete/1", CompatCart.delete(1)},
   {"Quorate.stop_sandbox/1", Quorate.stop_sandbox("ex")}

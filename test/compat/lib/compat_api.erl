@@ -69,7 +69,7 @@ two_workers(false) ->
 
 answer(Label, Result) ->
     Text = lists:flatten(io_lib:format("~ts", [Label])),
-    Found = compat_shape:of_term(Result),
+    Found = shape(Result),
     case ets:lookup(answers, expected) of
         [] ->
             %% The same call in another form must answer the same.
@@ -86,7 +86,10 @@ answer(Label, Result) ->
     end.
 
 settled_answer(Label, Ask) ->
-    answer(Label, compat:settled(Label, Ask, fun compat_shape:of_term/1)).
+    answer(Label, compat:settled(Label, Ask, fun shape/1)).
+
+%% `pacing' in a status depends on the disk.
+shape(Result) -> compat_shape:of_term(compat_shape:loosen([pacing], Result)).
 
 %% Calls from this node, which has no code of the product.
 
@@ -441,7 +444,7 @@ settings() ->
                        {found, true}, {on_stop, stay}, {lookups, cluster}, {vote, true},
                        {bootstrap_wait, 0}, {state_store, members}, {stop_timeout, 20000},
                        {peers, []}, {peers_timeout, 9000}, {await_replicas, false},
-                       {postgres_durability, server},
+                       {postgres_durability, server}, {postgres_failover, false},
                        {cookie_file, work("cookie")}, {isolation, #{bubblewrap => off}},
                        {settings, #{log_level => warn, replace_after_ms => 90000}},
                        {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]},
@@ -452,6 +455,7 @@ settings() ->
                        {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]}]],
     Local = compat:worker("s5", [{member, local}, {data_dir, temporary}], []),
     answer("status in local mode", on(Local, fun quorate:status/0)),
+    _ = [answer(Label, Result) || {Label, Result} <- on(Local, fun compat_jobs:explore/0)],
     compat:stop_node(Local),
     Zoned = compat:worker("s6", [{data_dir, temporary}, {zone, <<"north">>},
                                  {limits, #{model => #{concurrency => 2}}},

@@ -121,7 +121,8 @@ options(false) ->
                                    "--blue-green", "--auto-promote", "--no-auto-revert",
                                    "--drop-writes", "--revert-state", "--wait", "--exact",
                                    "--copy", "--no-timers", "--etf", "--list", "--adopt",
-                                   "--delete-states"]) of
+                                   "--delete-states", "--verbose", "--summary", "--dry-run",
+                                   "--yes"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end
@@ -368,6 +369,9 @@ commands() ->
     damaged(Dir, First, Common),
     tell("version", ["version"]),
     tell("version -o json", ["version", "-o", "json"]),
+    tell("version --verbose", ["version", "--verbose"]),
+    {0, Verbose} = command(["version", "--verbose", "-o", "json"]),
+    compare("version --verbose -o json", shape({0, Verbose}, [libraries])),
     tell("help", ["help"]),
     tell("help start", ["help", "start"]),
     tell("no command", []),
@@ -389,6 +393,7 @@ operate(Live, #{node := Node} = Worker, First) ->
     end,
     _ = [tell(Command, Arguments(Command) ++ Live)
          || Command <- ["wait", "wait --for quorum --timeout 9", "wait --for replicas",
+                        "wait --for tolerance --timeout 200ms",
                         "sandbox pin box", "sandbox unpin box", "sandbox retry box",
                         "sandbox sleep sleeper", "sandbox wake sleeper", "sandbox wake nobody",
                         "sandbox move box nobody@127.0.0.1", "explain nobody", "rebalance run",

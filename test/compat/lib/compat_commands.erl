@@ -20,6 +20,7 @@ run() ->
     ok = on(Worker, fun() -> compat_box:exceed_budget(<<"greedy">>) end),
     states(),
     records(Worker),
+    jobs(Worker),
     config(),
     security(),
     monitoring(),
@@ -61,6 +62,20 @@ records(Worker) ->
     once(["isolation remove enforced", "isolation remove nobody", "conflict discard SERVER"]),
     _ = Keep(),
     once(["conflict discard --prefix compat_server/ -o json"]).
+
+%% Leaves a failed job for the HTTP API.
+jobs(Worker) ->
+    Fail = fun() -> ok = on(Worker, fun() -> compat_jobs:keep_failed({compat_workflow, 1}) end) end,
+    ok = Fail(),
+    both(["jobs list", "jobs list compat_workflow --summary", "jobs retry --dry-run"]),
+    once(["jobs list compat_workflow/1 --status failed,failing --name pay --error declined "
+          "--function compat_workflow:refuse --newer-than 1h --limit 5 -o json",
+          "jobs list --older-than 1h --id 0123456789ABCDEF0123456789ABCDEF -o json",
+          "jobs list nobody", "jobs list --status lost", "jobs retry"]),
+    _ = [begin once([Command]), ok = Fail() end
+         || Command <- ["jobs retry --yes -o json", "jobs fail --yes -o json",
+                        "jobs discard --yes -o json", "jobs discard compat_workflow --yes"]],
+    ok.
 
 config() ->
     ok = file:write_file(work("values.ini"), "[shop]\nopen = true\n"),

@@ -6,13 +6,17 @@
 
 -define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict,
                   quorate_singleton, quorate_move_policy, quorate_checkpoint, quorate_server,
-                  quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing]).
+                  quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing,
+                  quorate_explore]).
 -define(INTERNAL, ["Elixir.Quorate.Options", "Elixir.Quorate.ServerImports",
                    "Elixir.Quorate.Generated", "Elixir.Quorate.Case.Finisher",
-                   "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row"]).
+                   "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row",
+                   "Elixir.Quorate.Case.Imports", "Elixir.Quorate.Projection.Text"]).
 %% Only the code that our own macros generate calls these.
 -define(GENERATED_CALLS, [<<"function Elixir.Quorate.Case:__set_up__/2">>,
                           <<"function Elixir.Quorate.Case:__isolate__/3">>,
+                          <<"function Elixir.Quorate.Explore:__run__/3">>,
+                          <<"function Elixir.Quorate.Explore:MACRO-__before_compile__/2">>,
                           <<"function Elixir.Quorate.Server:MACRO-__before_compile__/2">>]).
 
 check() ->

@@ -6,7 +6,8 @@
 
 -define(KINDS, [call, saved, copies, release, version, fired, request, server, reverted, continues,
                 cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
-                long_id, cron, cron_at, labels, trial, adopted]).
+                long_id, cron, cron_at, labels, trial, adopted, awaiting, signaled, slept,
+                long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated]).
 -define(CALL_MS, 30000).
 -define(KEEP_MS, 259200000).
 
@@ -175,7 +176,77 @@ observe({adopted, Member, Server, _}) ->
     case compat:ask(Member, quorum_manager, adopt_states, [[quorate_server:id(Server)]]) of
         ok -> observe({server, Server, unknown});
         Error -> Error
+    end;
+observe({awaiting, Server, _}) ->
+    listed(Server, awaiting);
+observe({signaled, Server, Job, _}) ->
+    case act(Server, [{signal, Job, decision, yes}]) of
+        {ok, ok} -> settled(Server);
+        Error -> Error
+    end;
+observe({slept, Server, _}) ->
+    observe({job, Server, unknown});
+%% A member reads the chain, and then a worker.
+observe({long_chain, Server, Job, _}) ->
+    case {quorate:state_at(quorate_server:id(Server), latest), listed(Server, awaiting)} of
+        {{ok, _, _}, #{steps := Steps}} -> {length(Steps), observe({signaled, Server, Job, none})};
+        {{ok, _, _}, NoJob} -> NoJob;
+        {Error, _} -> Error
+    end;
+observe({failed, Server, _}) ->
+    listed(Server, failed);
+observe({Action, Server, _}) when Action =:= retry_jobs; Action =:= fail_jobs ->
+    case quorate_server:Action(Server) of
+        {ok, _} -> settled(Server);
+        Error -> Error
+    end;
+observe({marked, _}) ->
+    case quorate:sandboxes(#{failed_jobs => true}) of
+        {error, _} = Error -> Error;
+        Rows -> [Id || #{id := Id} <- Rows]
+    end;
+%% The number of servers, with which the finding begins.
+observe({jobs_failed, _}) ->
+    #{findings := Findings} = quorate:perform_health_check(),
+    lists:sum([element(1, string:to_integer(Detail))
+               || #{name := jobs_failed, detail := Detail} <- Findings]);
+%% What is left when the second job has ended.
+observe({rate, Server, _}) ->
+    case act(Server, [{job, Tenant, {compat_workflow, phase, []}, #{limit => {daily, Tenant}}}
+                      || Tenant <- [a, b]]) of
+        {ok, ok} ->
+            compat:await(second_job, fun() ->
+                {ok, Rows} = quorate_server:work(Server),
+                Left = [{Name, Status} || #{name := Name, status := Status} <- Rows],
+                not lists:keymember(b, 1, Left) andalso {true, Left}
+            end);
+        Error -> Error
+    end;
+observe({updated, Module, Function, _}) ->
+    quorate_server:update_all(Module, Function).
+
+%% The server's job, from a query for its whole module.
+listed({Module, Key} = Server, Status) ->
+    case {quorate_server:release_work(Server), quorate_server:jobs(Module, #{status => Status})} of
+        {{ok, _}, {ok, #{jobs := Jobs}}} ->
+            case [Job || #{key := Of} = Job <- Jobs, Of =:= list_to_binary(Key)] of
+                [Job] -> Job;
+                [] -> not_yet
+            end;
+        _ -> not_yet
     end.
+
+act(Server, Actions) ->
+    quorate_server:call(Server, {actions, Actions}, #{request_id => true, timeout => ?CALL_MS}).
+
+%% The view, once the server has no work.
+settled(Server) ->
+    compat:await({settled, Server}, fun() ->
+        case observe({job, Server, unknown}) of
+            {ok, _} = View -> {true, View};
+            Other -> Other
+        end
+    end).
 
 to_atom(Name) when is_binary(Name) -> binary_to_atom(Name);
 to_atom(Name) -> Name.

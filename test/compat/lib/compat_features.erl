@@ -14,6 +14,7 @@ scenario(Form, Member, Nodes) ->
     _ = [Part(fun(Name, Arguments, Label) -> tell({Form, Member}, Area, Name, Arguments, Label) end)
          || {Area, Part} <- [{server, fun(Tell) -> servers(Tell, Form, Id) end},
                              {server, fun(Tell) -> compat_work:servers(Tell, Form, Id) end},
+                             {server, fun(Tell) -> compat_jobs:servers(Tell, Form, Id) end},
                              {isolation, fun(Tell) -> compat_work:policies(Tell, Id) end},
                              {states, fun(Tell) -> states(Tell, Form, Id) end},
                              {checkpoints, fun(Tell) -> checkpoints(Tell, Id) end},
@@ -201,6 +202,7 @@ operations(Tell, Id) ->
     _ = [Tell(Name, [], "") || Name <- [backups, capacity, alerts, test_alerts, server_modules]],
     Tell(audit_log, [#{limit => 5}], ""),
     Tell(sandboxes, [#{prefix => Id}], " with a prefix"),
+    Tell(sandboxes, [#{prefix => Id, failed_jobs => true}], " with failed_jobs"),
     Tell(erase_sandbox, [Id], ""),
     _ = quorate:stop_sandbox(Id).
 
@@ -259,6 +261,7 @@ modules(quorate) -> {quorate, quorate, 'Elixir.Quorate'}.
 %% Without what depends on the moment or on the machine.
 stable(server, call, {error, {exception, Class, Reason, _Stack}}) ->
     {error, {exception, Class, Reason, varies}};
+stable(server, jobs, Answer) -> compat_shape:loosen([error], Answer);
 stable(deployment, Name, Answer) when Name =:= start; Name =:= promote; Name =:= rollback ->
     compat_shape:loosen([status, reason, dropped, sandboxes, failures, writes, warning], Answer);
 stable(deployment, _, Answer) -> compat_shape:loosen([failures, warning], Answer);

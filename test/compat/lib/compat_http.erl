@@ -4,12 +4,12 @@
 -export([answers/2, probes/1]).
 
 %% In the answers of /api/, these depend on the moment or on the machine.
--define(VARIES, [verdict, findings, more, load, silent_ms, rtt, failover, failover_age_ms,
+-define(VARIES, [verdict, findings, more, notes, load, silent_ms, rtt, failover, failover_age_ms,
                  alerts, points, names, missing, memory, reductions, messages, state, owners_since,
                  unheard, groups, one_way, object, not_evictable, disk_limit, warning,
                  {rows, resources}, {rows, owners}, {rows, spans}, {rows, events}]).
 %% These metrics appear some time after the start.
--define(AT_TIMES, "^quorate_alerts$|^quorate_capacity_f").
+-define(AT_TIMES, "^quorate_alerts$|^quorate_capacity_f|^quorate_health_findings$").
 
 %% [{Label, Answer}]. Id: of a sandbox.
 answers(Port, Id) ->
@@ -36,13 +36,18 @@ api() ->
      "sandboxes?search=ID&status=running&limit=1", "sandboxes?limit=x", "sandbox?id=ID",
      "sandbox?id=nobody", "traces?id=ID", "violations", "events", "events?after=1", "nothing",
      "servers", "servers?module=compat_server", "server-keys?prefix=ID&status=awake&limit=1",
-     "server?id=ID", "server?id=nobody"].
+     "server?id=ID", "server?id=nobody", "jobs?status=failed&limit=1", "jobs?do=summary",
+     "jobs?do=count&servers=compat_workflow", "jobs?do=gave_up", "jobs?do=not_loading",
+     "jobs?status=lost"].
 
 %% A member answers `pending' until it has asked a worker.
 api(Port, Path) ->
     compat:await(Path, fun() ->
         {_, Body} = Answer = get(Port, ["/api/", Path]),
-        string:find(Body, "{\"status\":\"pending\"") =:= nomatch andalso {true, Answer}
+        case compat_json:decode(Body) of
+            {ok, #{status := <<"pending">>}} -> pending;
+            _ -> {true, Answer}
+        end
     end).
 
 json("servers" ++ _, {Status, Body}) ->

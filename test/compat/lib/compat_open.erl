@@ -2,7 +2,7 @@
 %% Opens the fixtures that have a fact `{open, How}': as a data directory, in local mode, by a
 %% restore, or from a PostgreSQL dump. Workers then confirm the facts of compat_facts.
 -module(compat_open).
--export([check/4, backup/3, restore/3, target/1]).
+-export([check/4, accept_database/1, backup/3, restore/3, target/1]).
 -import(compat, [ask/4, on/2, same/3]).
 
 check(members, Title, Members, Facts) ->
@@ -35,6 +35,23 @@ check({postgres, Dump}, Title, [{Name, Number, Dir}] = Members, Facts) ->
     ok = compat_postgres:load(File),
     Arguments = compat_postgres:arguments(),
     Old = compat_data:start(Members, Arguments),
+    ok = accept_database(Name),
+    serve(Title, Members, Arguments, Old, Facts),
+    ok = compat_postgres:load(File),
+    Adopters = [{'adopter@127.0.0.1', Number, Dir ++ "-new"}],
+    New = compat_data:start(Adopters, ["--await-restore" | Arguments]),
+    %% The exit code is 1 if this is another server than that of the fixture.
+    {_, Report} = compat:command(["store", "adopt", "--force", "--timeout", "30s", "-o", "json",
+                                  "--cluster", cluster(Facts) | target(hd(Adopters))]),
+    Whole = {ok, #{in_doubt => [], unreadable => [], lost_in_postgres => 0, lost_on_members => 0}},
+    same([Title, ": the adoption loses nothing"], Whole,
+         compat_facts:keys_of(Whole, compat_json:decode(last_line(Report)))),
+    serve(Title ++ "-adopted", Adopters, Arguments, New, Facts);
+check({failover, Dump, Snapshot}, Title, Members, Facts) ->
+    compat_failover:check(Dump, Snapshot, Title, Members, Facts).
+
+%% A dump is loaded into another server than the one that the member's log names.
+accept_database(Name) ->
     true = compat:await(accepted, fun() ->
         case ask(Name, store_manager, status, []) of
             #{postgres := ready} -> true;
@@ -49,17 +66,7 @@ check({postgres, Dump}, Title, [{Name, Number, Dir}] = Members, Facts) ->
             Other -> Other
         end
     end),
-    serve(Title, Members, Arguments, Old, Facts),
-    ok = compat_postgres:load(File),
-    Adopters = [{'adopter@127.0.0.1', Number, Dir ++ "-new"}],
-    New = compat_data:start(Adopters, ["--await-restore" | Arguments]),
-    %% The exit code is 1 if this is another server than that of the fixture.
-    {_, Report} = compat:command(["store", "adopt", "--force", "--timeout", "30s", "-o", "json",
-                                  "--cluster", cluster(Facts) | target(hd(Adopters))]),
-    Whole = {ok, #{in_doubt => [], unreadable => [], lost_in_postgres => 0, lost_on_members => 0}},
-    same([Title, ": the adoption loses nothing"], Whole,
-         compat_facts:keys_of(Whole, compat_json:decode(last_line(Report)))),
-    serve(Title ++ "-adopted", Adopters, Arguments, New, Facts).
+    ok.
 
 %% `quorate backup VERB', with a member or `none'.
 backup(Verb, Arguments, none) -> compat:command(["backup", Verb | Arguments]);

@@ -2,7 +2,7 @@
 %% The PostgreSQL server of a check, by test/lib/postgres.sh. It ends with the process that has
 %% started it.
 -module(compat_postgres).
--export([start/0, arguments/0, dump/1, load/1]).
+-export([start/0, url/0, arguments/0, dump/1, load/1, pose_as_origin/0]).
 
 start() ->
     _ = filelib:is_dir(dir()) orelse ({0, _} = run(["create", dir()])),
@@ -15,9 +15,10 @@ start() ->
             Other -> timer:sleep(100), Other
         end
     end),
-    ok = file:write_file(url_file(),
-                         ["postgres://quorate:secret-4711@127.0.0.1:", port(), "/quorate"]),
+    ok = file:write_file(url_file(), url()),
     file:change_mode(url_file(), 8#600).
+
+url() -> "postgres://quorate:secret-4711@127.0.0.1:" ++ port() ++ "/quorate".
 
 %% Of a member that uses the server.
 arguments() -> ["--postgres-url-file", url_file()].
@@ -32,6 +33,12 @@ dump(File) ->
 load(File) ->
     {0, _} = client("psql", ["-Xq", "-v", "ON_ERROR_STOP=1", "--single-transaction",
                              "-c", "DROP SCHEMA IF EXISTS quorate CASCADE", "-f", File]),
+    ok.
+
+%% Makes the loaded rows name this server, since no node takes over rows that may lack commits.
+pose_as_origin() ->
+    {0, _} = client("psql", ["-Xq", "-c", "UPDATE quorate.clusters SET system_id = "
+                                          "(SELECT system_identifier FROM pg_control_system())"]),
     ok.
 
 client(Program, Arguments) ->

@@ -5,7 +5,7 @@
 -export([note/3, answers/0]).
 
 -define(EVENTS, [[sandbox, started], [sandbox, crashed], [sandbox, stopped], [state, written],
-                 [call, stop], [server, permit], [limit, usage]]).
+                 [call, stop], [server, permit], [limit, usage], [server, job, give_up]]).
 -define(SPANS, [call, callback, timer, task, job, write]).
 
 note(Event, Measurements, Metadata) ->
@@ -28,11 +28,14 @@ answers() ->
                {job, job, {compat_outbox, run, [1]}, #{limit => telemetry}}],
     {ok, ok} = quorate_server:call({compat_outbox, 1}, {actions, Actions}, 30000),
     {error, _} = quorate_server:call({compat_outbox, 1}, fail, 30000),
+    _ = await([server, job, stop]),
+    ok = compat_jobs:keep_failed({compat_workflow, 1}),
     Spans = [[server, Span, End] || Span <- ?SPANS, End <- [start, stop]]
-            ++ [[server, Span, exception] || Span <- [call, callback]],
+            ++ [[server, Span, exception] || Span <- [call, callback, job]],
     Answers = [{io_lib:format("telemetry ~w", [[quorate | Event]]), await(Event)}
                || Event <- ?EVENTS ++ Spans],
-    ok = quorate:stop_sandbox(quorate_server:id({compat_outbox, 1})),
+    _ = [ok = quorate:stop_sandbox(quorate_server:id({Module, 1}))
+         || Module <- [compat_outbox, compat_workflow]],
     Answers.
 
 await(Event) ->

@@ -2,7 +2,7 @@
 %% Makes the fixtures with what faults leave in the log: trials of quarantined sandboxes, and states
 %% without an entry. Both also have the zone label of a worker.
 -module(compat_write_faults).
--export([trials/0, kept/0]).
+-export([trials/0, kept/0, await_version/1]).
 -import(compat, [ask/4, on/2]).
 -import(compat_write_servers, [call/3, finish/5, sleep/2, snapshot/2]).
 

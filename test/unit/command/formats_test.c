@@ -3,6 +3,9 @@
  * them, so they never change. */
 #include "base/mem.h"
 #include "command/cluster_tables.h"
+#include "command/snapshot_extras.h"
+#include "command/worker_record.h"
+#include "journal/record.h"
 #include "machine.h"
 #include "registry/releases.h"
 #include "state/inventory.h"
@@ -88,6 +91,7 @@ static void commands_of_takeovers(void **state)
                       .time_ms = 9,
                       .restored_ms = 10,
                       .was_released = 1}},
+        {COMMAND_ADOPT_OPEN, .epoch = 11},
         {COMMAND_IMPORT_WORKERS, .backup.record = text("table")},
     };
     struct buf *out = &((struct fixture *)*state)->trace;
@@ -100,7 +104,58 @@ static void commands_of_takeovers(void **state)
                     "000000000000000300000000000000040000000000000005"
                     "000000060000000000000000070000000000000008"
                     "0000000000000009000000000000000a01"
+                    "000000095b000000000000000b"
                     "0000000a5c000000057461626c65");
+}
+
+/* Of a successor that serves while it adopts. */
+static void snapshot_extras_of_takeovers(void **state)
+{
+    struct fixture *f = *state;
+    struct command_machine *machine = &f->machine;
+    struct buf *out = &f->trace;
+
+    machine->database.rule = LEASE_RULE_ON;
+    machine->database.succeeded_ms = 2;
+    machine->database.was_released = true;
+    machine->registry.is_incomplete = true;
+    extras_put(machine, out, machine_extras, machine);
+    assert_hex(out, "aa0000000a01000000000000000201"
+                    "ab0000000101");
+    machine->registry.is_incomplete = false;
+}
+
+static void the_table_of_workers(void **state)
+{
+    struct fixture *f = *state;
+    const struct bytes labels = bytes_of("t\0\0\0\0", 5);
+
+    assert_ok(apply(f, (struct command){COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_7}));
+    assert_ok(apply(
+        f, (struct command){COMMAND_IMPORT_WORKERS,
+                            .backup.record =
+                                bytes_of("\0\0\0\1a\1\0\0\0\5t\0\0\0\0", 15)}));
+    assert_int_equal(worker_of(f, "a")->standing, WORKER_CORDONED);
+    assert_true(bytes_equal(worker_of(f, "a")->labels, labels));
+    buf_clear(&f->trace);
+    worker_records_encode(&f->machine.registry, &f->trace);
+    assert_hex(&f->trace, "000000016101000000057400000000");
+}
+
+static void the_journal_record_of_a_takeover(void **state)
+{
+    struct buf *out = &((struct fixture *)*state)->trace;
+
+    journal_record_encode(out,
+                          &(struct journal_record){.type = JOURNAL_SUCCEEDED,
+                                                   .index = 1,
+                                                   .text = text("released"),
+                                                   .cluster = 2,
+                                                   .other = 3});
+    assert_hex(out, "e20203590021260000000000000000"
+                    "00000000000000010872656c6561736564"
+                    "00000000000000020000000000000003");
 }
 
 static void inventories(void **state)
@@ -263,6 +318,9 @@ int main(void)
         TEST(commands_of_version_5),
         TEST(commands_of_evictions),
         TEST(commands_of_takeovers),
+        TEST(snapshot_extras_of_takeovers),
+        TEST(the_table_of_workers),
+        TEST(the_journal_record_of_a_takeover),
         TEST(inventories),
         TEST(a_snapshot_of_version_5),
         TEST(each_table_survives_and_can_be_imported),
