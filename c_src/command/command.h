@@ -59,7 +59,7 @@ enum {
     COMMAND_VERSION_5 = 5,
     /* Adds the commands since 85. */
     COMMAND_VERSION_6 = 6,
-    /* Not released yet: gets all new commands, rules and formats. */
+    /* Adds the commands since 89. */
     COMMAND_VERSION_7 = 7,
     /* The newest that this program knows. */
     COMMAND_VERSION_MAX = COMMAND_VERSION_7

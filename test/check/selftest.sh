@@ -272,6 +272,9 @@ commands_with 's/U8(sandbox.is_pinned, 0, 1)/U8(sandbox.is_pinned, 0, 2)/' comma
 refuses 'PIN is new or has changed' commands
 commands_with 's/ROW(TRIAL, 88, 6, trial, (ID, EPOCH)/ROW(TRIAL, 88, 6, trial, (ID)/' command_table.h
 refuses 'TRIAL is new or has changed, but cluster version 6' commands
+commands_with 's/ROW(ADOPT_OPEN, 91, 7, adopt_open, (EPOCH)/ROW(ADOPT_OPEN, 91, 7, adopt_open, (ID)/' \
+    command_table.h
+refuses 'ADOPT_OPEN is new or has changed, but cluster version 7' commands
 # module PATH CALLED...: an internal module that calls the given modules.
 module() {
     local path=$1 called
