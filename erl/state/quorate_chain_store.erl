@@ -42,6 +42,8 @@
                 %% `new': no replica has seen the value, so it may still be compacted.
                 status = acknowledged :: acknowledged | new | sent,
                 bases = [] :: [base()],                   % since the last whole write, newest first
+                %% Unless those are empty: the oldest, and their number. There may be thousands.
+                oldest = none :: {base(), Count :: pos_integer()} | none,
                 behind = none :: quorate:version() | none, % of a replica that has missed a write
                 whole_until = 0 :: integer(),             % the last whole write may be in transit
                 replicas = 0 :: non_neg_integer()}).
@@ -363,23 +365,21 @@ base(#store{bases = []}) ->
     none;
 base(#store{bases = [Last | _], behind = none}) ->
     Last;
-base(#store{bases = Bases, behind = Behind, whole_until = Until} = Store) ->
+base(#store{behind = Behind, whole_until = Until} = Store) ->
     %% Appends overtake a large whole write, so another one would only be overtaken again.
     case {base_of(Behind, Store), quorate_deadline:now_ms() < Until} of
-        {none, true} -> catch_up_base(length(Bases), Bases);
+        {none, true} -> catch_up_base(Store);
         {Base, _} -> Base
     end.
 
 %% The member names a replica for seconds after it has caught up. So all appends since the whole
 %% write are sent again only when their number has doubled.
-catch_up_base(Count, Bases) when Count band (Count - 1) =:= 0 -> lists:last(Bases);
-catch_up_base(_, [Last | _]) -> Last.
+catch_up_base(#store{oldest = {Oldest, Count}}) when Count band (Count - 1) =:= 0 -> Oldest;
+catch_up_base(#store{bases = [Last | _]}) -> Last.
 
-base_of({Epoch, Seq}, #store{epoch = Epoch, bases = Bases}) ->
-    case lists:dropwhile(fun({Each, _, _}) -> Each > Seq end, Bases) of
-        [Base | _] -> Base;
-        [] -> none
-    end;
+base_of({Epoch, Seq}, #store{epoch = Epoch, bases = [_ | _] = Bases, oldest = {{First, _, _}, _}})
+  when Seq >= First ->
+    hd(lists:dropwhile(fun({Each, _, _}) -> Each > Seq end, Bases));
 base_of(_, _) ->
     none.
 
@@ -392,14 +392,8 @@ send(Base, Until, #store{id = Id, version = {Epoch, Seq}, history = History} = S
 
 sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) ->
     Size = quorate_history:size(Before#store.history),
-    #store{bases = Bases} = Store =
-        case Base of
-            none -> Before#store{bases = [], whole_until = quorate_deadline:in(?TRANSIT_MS)
-                                                 + Size div ?TRANSIT_BYTES_PER_MS};
-            _ -> Before
-        end,
-    Done = Store#store{status = acknowledged, bases = [{Seq, Size, Crc} | Bases], behind = Behind,
-                       replicas = Replicas},
+    Store = add_base({Seq, Size, Crc}, Base, Before),
+    Done = Store#store{status = acknowledged, behind = Behind, replicas = Replicas},
     ok = quorate_node_table:raise(Done#store.counters, acknowledged, Seq),
     ok = quorate_deployment_table:count_write(quorate_chain_release:deployment(Done#store.release)),
     {publish(Done), Done};
@@ -415,3 +409,9 @@ sent({error, Reason}, Base, Until, Store) ->
         {true, _} -> {{error, timeout}, Store};
         {false, _} -> {{error, Reason}, Store}
     end.
+
+add_base({_, Size, _} = Whole, none, Store) ->
+    Store#store{bases = [Whole], oldest = {Whole, 1},
+                whole_until = quorate_deadline:in(?TRANSIT_MS + Size div ?TRANSIT_BYTES_PER_MS)};
+add_base(Appended, _, #store{bases = Bases, oldest = {Oldest, Count}} = Store) ->
+    Store#store{bases = [Appended | Bases], oldest = {Oldest, Count + 1}}.

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Writes while a sandbox gets its first option for a chain. The process of the case is the member,
-%% and chooses the order of its answers. test/unit/node/states has the member's part.
+%% Writes while a sandbox gets its first option for a chain, or a replica is behind. The process of
+%% the case is the member, and chooses its answers. test/unit/node/states has the member's part.
 -module(quorate_writer_SUITE).
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
@@ -13,7 +13,7 @@ all() ->
     [a_refused_write_is_repeated, a_loaded_write_is_acknowledged, a_loaded_write_is_not_repeated,
      another_write_with_that_number_was_loaded, a_refused_checkpoint_is_not_acknowledged,
      patches_leave_time_for_a_plain_write, a_mark_is_set_in_the_background,
-     the_mark_failed_comes_last].
+     the_mark_failed_comes_last, appends_beside_a_late_replica].
 
 %% A plain sandbox with the state `old'.
 init_per_testcase(_, Config) ->
@@ -112,6 +112,27 @@ the_mark_failed_comes_last(_) ->
     {ok, _} = serve(Writer).
 
 follow(Counts, Marker) -> quorate_server_job_mark:follow(Counts, Marker, {?ID, ?EPOCH}).
+
+%% Appends have overtaken a large whole write, so each answer names a version from before it. The
+%% median leaves out garbage collections, and the writes that send the earlier appends again.
+appends_beside_a_late_replica(_) ->
+    Large = <<0:(8 bsl 20)/unit:8>>,
+    Write = fun(N, Before) ->
+        {_, Start} = process_info(self(), reductions),
+        State = quorate_patch:parts([{0, Large}, {1, <<N:32>>}]),
+        {ok, Added} = quorate_chain_store:put(#{state => State}, Before),
+        {ok, Store} = quorate_chain_store:flush(?WAIT_MS, Added),
+        {element(2, process_info(self(), reductions)) - Start, Store}
+    end,
+    Writer = run(fun() ->
+        Store = quorate_chain_store:open(?ID, ?EPOCH, #{patches => true}, none),
+        element(1, lists:mapfoldl(Write, quorate_chain_store:lengthen(Store), lists:seq(1, 1000)))
+    end),
+    [ok = gen_server:reply(element(1, take(write_chain)), {ok, 0, 3, {?EPOCH, 0}})
+     || _ <- lists:seq(1, 1000)],
+    Costs = serve(Writer),
+    Median = fun(From) -> lists:nth(10, lists:sort(lists:sublist(Costs, From, 20))) end,
+    ?assertMatch({Early, Late} when Late =< 2 * Early, {Median(1), Median(981)}).
 
 %% Callers
 
