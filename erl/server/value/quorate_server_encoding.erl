@@ -7,7 +7,7 @@
 %% way the bytes are one ordinary external term.
 -module(quorate_server_encoding).
 
--export([new/0, encode/3, measure/3]).
+-export([new/0, encode/3, measure/3, split_size/1]).
 
 -export_type([encoding/0]).
 
@@ -57,6 +57,14 @@ measure(#{work := Work}, _, small) ->
 measure(Outbox, Hints, #large{outbox = Before} = Large) ->
     Parts = quorate_server_parts:update(Outbox, Hints, Before),
     {quorate_server_parts:size_of(work, Parts), Large#large{outbox = Parts}}.
+
+%% @doc Returns the bytes of the outbox and the request ids of a large value, and otherwise 0.
+-spec split_size(encoding()) -> non_neg_integer().
+split_size(small) ->
+    0;
+split_size(#large{outbox = Outbox, ids = Ids}) ->
+    quorate_patch:size(quorate_server_parts:bytes(Outbox))
+        + quorate_patch:size(quorate_server_parts:bytes(Ids)).
 
 %% Internals
 

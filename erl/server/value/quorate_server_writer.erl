@@ -48,6 +48,7 @@
                   job_mark :: quorate_server_job_mark:marker(),
                   has_long_ids :: boolean(), % idem, `long_request_ids'
                   encoding = quorate_server_encoding:new() :: quorate_server_encoding:encoding(),
+                  fitted = 0 :: non_neg_integer(), % see quorate_server_binary_heap
                   change = #{} :: quorate_chain_store:change(),          % of the next write
                   waiting = 0 :: non_neg_integer(),                      % items in the outbox
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
@@ -315,9 +316,12 @@ mark_and_flush(Timers, Until, #storage{id = Id, epoch = Epoch, job_mark = Before
     end.
 
 %% Sends the change that was put into the chain to the replicas.
-flush(Until, #storage{chain = Chain} = Storage) ->
+flush(Until, #storage{chain = Chain, encoding = Encoding} = Storage) ->
     case quorate_chain_store:flush(quorate_deadline:timeout(Until), Chain) of
-        {ok, Written} -> {ok, mark_long_ids(count_work(Storage#storage{chain = Written}))};
+        {ok, Written} ->
+            Fitted = quorate_server_binary_heap:fit(quorate_server_encoding:split_size(Encoding),
+                                                    Storage#storage.fitted),
+            {ok, mark_long_ids(count_work(Storage#storage{chain = Written, fitted = Fitted}))};
         {{error, store_unavailable}, Pending} ->
             flush(outwait(Until), Storage#storage{chain = Pending});
         {{error, Reason}, _} -> {unknown, Reason}

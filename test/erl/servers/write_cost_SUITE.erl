@@ -2,7 +2,8 @@
 %% A write costs what it changes, whatever else its server has stored. Each case makes the same
 %% writes beside 20 KB and beside STEPS (1,000) KB, enough of them to include a compaction. It
 %% checks the server's reductions and the bytes of its writes. The CPU time, and the bytes that the
-%% MEMBERS (1) have sent, are only printed, in a line that begins with `bench:'.
+%% MEMBERS (1) have sent, are only printed, in a line that begins with `bench:'. If a replica has
+%% `refused' appends, which have overtaken a compaction, its repair sends the value again.
 -module(write_cost_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -17,7 +18,8 @@ suite() -> [{timetrap, {minutes, 5}}].
 
 all() ->
     [a_step_beside_steps, a_step_beside_a_state, a_step_beside_failed_jobs, a_write_beside_steps,
-     a_write_beside_messages, a_write_beside_signals, an_id_beside_long_ids, with_a_history].
+     a_write_beside_messages, a_write_beside_signals, an_id_beside_long_ids, with_a_history,
+     old_binaries_fit_their_limit].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(write_cost),
@@ -110,6 +112,26 @@ with_a_history(Config) ->
     end),
     ct:pal("bench: an owner opens ~b records in ~b ms, and a member reads them in ~b ms", Times).
 
+%% Above that limit every second garbage collection is a full sweep, which costs little at the
+%% default size of this suite. The room is given back with the job.
+old_binaries_fit_their_limit(Config) ->
+    Key = <<"binaries">>,
+    quorate_ct:on(?config(node, Config), fun() ->
+        Pid = call(Key, pid),
+        Default = process_info(Pid, min_bin_vheap_size),
+        Run = run(Key),
+        ok = ct_job:do(Run, fun() ->
+            lists:foreach(fun(N) -> quorate_server:step(N, fun() -> rand:bytes(100000) end) end,
+                          lists:seq(1, 40))
+        end),
+        _ = [erlang:garbage_collect(Pid, [{type, Type}]) || Type <- [major, minor]],
+        {_, Info} = process_info(Pid, garbage_collection_info),
+        ?assertMatch(#{bin_old_vheap_size := Words, bin_old_vheap_block_size := Limit}
+                       when Words > 500000 andalso Words < Limit, maps:from_list(Info)),
+        call(Key, [{cancel_task, j}]),
+        ?assertEqual(Default, process_info(Pid, min_bin_vheap_size))
+    end).
+
 %% Returns the versions of a chain with more records than members of 0.6.0 read.
 write_until_long(Key, Rounds) when Rounds > 0 ->
     case quorate:state_history(id(Key)) of
@@ -139,6 +161,7 @@ measure(Operation, Count, Key, Config) ->
     Read = fun() ->
         #{reductions => element(2, process_info(Pid, reductions)),
           cpu_us => 1000 * ct_os:cpu_ms(?config(os_pids, Config)),
+          refused => total("quorate_state_appends_refused_total ", Config),
           sent => total("quorate_links_sent_bytes_total ", Config),
           bytes => total("quorate_state_appended_bytes_total ", Config)
                        + total("quorate_state_compacted_bytes_total ", Config)}
@@ -146,7 +169,9 @@ measure(Operation, Count, Key, Config) ->
     Operation(1, 2),
     Before = Read(),
     Operation(3, Count + 2),
-    maps:map(fun(What, After) -> round((After - map_get(What, Before)) / Count) end, Read()).
+    maps:map(fun(refused, After) -> After - map_get(refused, Before);
+                (What, After) -> round((After - map_get(What, Before)) / Count)
+             end, Read()).
 
 total(Metric, Config) ->
     lists:sum([ct_metrics:metric(Metric, [{http, Port}]) || Port <- ?config(http_ports, Config)]).
