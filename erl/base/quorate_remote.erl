@@ -22,7 +22,7 @@
 
 -export([send/2, send/3, reply/2, flush/0, exit_reason/1]).
 -export([monitor/2, demonitor/3]).
--export([call/3, erpc/5, multicall/5, request/5, run/2, start/1, await/2]).
+-export([call/3, erpc/5, multicall/5, any/5, request/5, run/2, start/1, await/2, await_local/2]).
 
 -export_type([task/0]).
 
@@ -124,7 +124,7 @@ call(Server, Request, Ms) ->
 %% @doc As erpc:call/5.
 -spec erpc(node(), module(), atom(), [term()], timeout()) -> term().
 erpc(Node, Module, Function, Args, Timeout) when Node =:= node() ->
-    erpc:call(Node, Module, Function, Args, Timeout);
+    call_on(Node, Module, Function, Args, Timeout);
 erpc(Node, Module, Function, Args, Timeout) ->
     run(fun() -> erpc:call(Node, Module, Function, Args, Timeout) end, Timeout).
 
@@ -137,10 +137,21 @@ multicall(Nodes, Module, Function, Args, Ms) ->
     [try {ok, await(Task, quorate_deadline:left(Until))} catch Class:Reason -> {Class, Reason} end
      || Task <- Tasks].
 
+%% @doc Returns whether the function returns `true' on any of the nodes in time. The first `true'
+%% ends the wait, because a lost host stays connected for a while.
+-spec any([node()], module(), atom(), [term()], non_neg_integer()) -> boolean().
+any(Nodes, Module, Function, Args, Ms) ->
+    Until = quorate_deadline:in(Ms),
+    Tasks = [request(Node, Module, Function, Args, Ms) || Node <- Nodes],
+    Running = maps:from_list([{Ref, Pid} || {Pid, Ref} <- Tasks, is_pid(Pid)]),
+    IsTrue = lists:member({done, {ok, true}}, Tasks) orelse await_true(Running, Until),
+    ok = maps:foreach(fun cancel/2, Running),
+    IsTrue.
+
 %% @doc Starts {@link erpc/5}, for {@link await/2}.
 -spec request(node(), module(), atom(), [term()], timeout()) -> task().
 request(Node, Module, Function, Args, Timeout) ->
-    start(fun() -> erpc:call(Node, Module, Function, Args, Timeout) end).
+    start(fun() -> call_on(Node, Module, Function, Args, Timeout) end).
 
 %% @doc As {@link start/1} and {@link await/2}, without a search of the caller's mailbox.
 -spec run(fun(() -> Result), timeout()) -> Result.
@@ -163,6 +174,20 @@ start(Fun) ->
 -spec await(task(), timeout()) -> term().
 await({done, Outcome}, _) -> result(Outcome);
 await({Pid, Ref}, Timeout) -> await(Pid, Ref, Timeout).
+
+%% @doc As {@link await/2}, for a function that runs on this node. As with erpc, the function
+%% continues after the timeout, and an exit signal that ends it raises `{signal, Reason}'.
+-spec await_local(task(), timeout()) -> term().
+await_local({done, Outcome}, _) ->
+    result(Outcome);
+await_local({_, Ref}, Timeout) ->
+    receive
+        {'DOWN', Ref, process, _, {?MODULE, Outcome}} -> result(Outcome);
+        {'DOWN', Ref, process, _, Reason} -> exit({signal, Reason})
+    after Timeout ->
+        true = erlang:demonitor(Ref, [flush]),
+        error({erpc, timeout})
+    end.
 
 %% Internals: messages
 
@@ -233,6 +258,18 @@ node_of(PidOrAlias) -> node(PidOrAlias).
 
 %% Internals: calls
 
+%% For a local call with a timeout erpc uses spawn_request, after which quorate_process_index has to
+%% be built again. Without a timeout it runs the function in the caller.
+call_on(Node, Module, Function, Args, Timeout) when Node =:= node(), Timeout =/= infinity ->
+    Call = fun() -> erpc:call(Node, Module, Function, Args, infinity) end,
+    try spawn_monitor(erlang, apply, [fun exit_with/1, [Call]]) of
+        Task -> await_local(Task, Timeout)
+    catch
+        error:system_limit -> error({erpc, system_limit})
+    end;
+call_on(Node, Module, Function, Args, Timeout) ->
+    erpc:call(Node, Module, Function, Args, Timeout).
+
 -spec exit_with(fun(() -> term())) -> no_return().
 exit_with(Fun) -> exit({?MODULE, outcome(Fun)}).
 
@@ -246,10 +283,23 @@ await(Pid, Ref, Timeout) ->
         {'DOWN', Ref, process, _, {?MODULE, Outcome}} -> result(Outcome);
         {'DOWN', Ref, process, _, _} -> error({erpc, timeout}) % somebody has killed it
     after Timeout ->
-        true = erlang:demonitor(Ref, [flush]),
-        true = exit(Pid, kill),
+        true = cancel(Ref, Pid),
         error({erpc, timeout})
     end.
+
+await_true(Running, _) when map_size(Running) =:= 0 ->
+    false;
+await_true(Running, Until) ->
+    receive
+        {'DOWN', Ref, process, _, Reason} when is_map_key(Ref, Running) ->
+            Reason =:= {?MODULE, {ok, true}} orelse await_true(maps:remove(Ref, Running), Until)
+    after quorate_deadline:left(Until) ->
+        false
+    end.
+
+cancel(Ref, Pid) ->
+    true = erlang:demonitor(Ref, [flush]),
+    exit(Pid, kill).
 
 result({ok, Value}) -> Value;
 result({Class, Reason, Stack}) -> erlang:raise(Class, Reason, Stack).

@@ -119,7 +119,6 @@ handle_info(_, State) ->
 %% Internals: clients
 
 collect(Nodes, Epoch, #state{key = Key} = State) ->
-    %% A local erpc with a timeout would invalidate quorate_process_index.
     Answers = [{ok, quorate_limit_client:follow(Key, self(), Epoch)}
                | quorate_remote:multicall(lists:usort(Nodes) -- [node()], quorate_limit_client,
                                           follow, [Key, self(), Epoch], ?COLLECT_MS)],

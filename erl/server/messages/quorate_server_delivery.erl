@@ -126,7 +126,6 @@ why_killed(Id) ->
             {shutdown, no_owner}
     end.
 
-%% A local erpc with a timeout would invalidate quorate_process_index.
 has_crashed(Node, Id) when Node =:= node() ->
     quorate_server_table:has_crashed(Id);
 has_crashed(Node, Id) ->

@@ -166,11 +166,12 @@ pages(Prefix, After, {Fun, Add} = Funs, Result) ->
         [_ | _] = Rows ->
             Scope = quorate_server_table:scope(),
             Run = fun(Id) -> ok = quorate_server_table:adopt_scope(Scope), Fun(Id) end,
-            Requests = [{Id, erpc:send_request(node(), erlang, apply, [Run, [Id]])}
-                        || #{id := Id} <- Rows, binary:match(Id, <<"/">>) =/= nomatch],
-            Next = lists:foldl(fun({Id, Request}, Before) ->
-                                       add(Id, erpc:receive_response(Request), Add, Before)
-                               end, Result, Requests),
+            Tasks = [{Id, quorate_remote:start(fun() -> Run(Id) end)}
+                     || #{id := Id} <- Rows, binary:match(Id, <<"/">>) =/= nomatch],
+            Next = lists:foldl(fun({Id, Task}, Before) ->
+                                       Answer = quorate_remote:await_local(Task, infinity),
+                                       add(Id, Answer, Add, Before)
+                               end, Result, Tasks),
             pages(Prefix, map_get(id, lists:last(Rows)), Funs, Next);
         {error, Reason} ->
             {error, Reason}

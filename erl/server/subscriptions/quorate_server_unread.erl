@@ -90,8 +90,7 @@ search(Server, IsEnough, #mailbox{counters = Counters} = Mailbox) ->
     case begin_search(Last, Length, Counters) of
         ok ->
             %% A process of its own frees the copy at once.
-            Request = erpc:send_request(node(), fun() -> count(Server, Mailbox) end),
-            Counts = erpc:receive_response(Request),
+            Counts = quorate_remote:run(fun() -> count(Server, Mailbox) end, infinity),
             ok = atomics:put(Counters, ?SEARCHED_LENGTH, Length),
             ok = atomics:put(Counters, ?SEARCHED_AT, case IsEnough(Counts) of
                                                          true -> long_ago();

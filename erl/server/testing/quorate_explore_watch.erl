@@ -266,6 +266,7 @@ kind({quorate_group_leader, _, _}) -> still;
 kind({quorate_server_process, await_message, _}) -> still;
 kind({quorate_server_in_job, ask, _}) -> still;
 kind({quorate_permit, next, _}) -> still;
+kind({quorate_remote, await_local, _}) -> still;
 kind({Module, _, _}) ->
     Kinds = [{still, [gen_statem, gen_event, proc_lib, erpc, 'Elixir.Task',
                       'Elixir.Task.Supervised', quorate_explore, quorate_explore_hooks,

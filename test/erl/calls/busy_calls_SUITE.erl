@@ -16,8 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [calls_share_a_monitor, a_notice_overtakes_the_replies, calls_behind_a_delete,
      a_crash_after_a_revocation, the_holder_exits, a_timeout, killed_callers_leave_nothing,
-     deferred_replies, large_replies, many_ids, monitors_outlive_their_server, a_lost_connection,
-     a_timeout_on_a_full_connection].
+     deferred_replies, large_replies, many_ids, monitors_outlive_their_server, any_node_answers,
+     local_calls_end_as_with_erpc, a_lost_connection, a_timeout_on_a_full_connection].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(busy_calls),
@@ -153,6 +153,36 @@ monitors_outlive_their_server(Config) -> on(Config, fun([_, B]) ->
     await(new, fun() -> not lists:member(whereis(quorate_remote_server), [Old, undefined]) end),
     exit(Target, kill),
     receive {down, Ref, process, Reported, _} -> ?assertEqual(Target, Reported) end
+end).
+
+any_node_answers(Config) -> on(Config, fun([A, B]) ->
+    Any = fun(Ms, OnA, OnB) ->
+        Ask = fun() -> (map_get(node(), #{A => OnA, B => OnB}))() end,
+        quorate_remote:any([A, B], erlang, apply, [Ask, []], Ms)
+    end,
+    Hang = fun() -> timer:sleep(infinity) end,
+    ?assert(Any(3600000, Hang, fun() -> true end)),
+    ?assertNot(Any(3600000, fun erlang:node/0, fun() -> exit(true) end)),
+    ?assertNot(Any(10, fun() -> false end, Hang)),
+    ?assertNot(quorate_remote:any([], erlang, is_atom, [a], 3600000)),
+    ?assertEqual([{monitors, []}, {messages, []}], process_info(self(), [monitors, messages]))
+end).
+
+local_calls_end_as_with_erpc(Config) -> on(Config, fun(_) ->
+    Outcome = fun(Call, Fun) ->
+        try Call(node(), erlang, apply, [Fun, []], 60000)
+        catch error:{exception, Reason, _Stack} -> {error, Reason};
+              Class:Reason -> {Class, Reason}
+        end
+    end,
+    [?assertEqual(Outcome(fun erpc:call/5, Fun), Outcome(fun quorate_remote:erpc/5, Fun))
+     || Fun <- [fun() -> value end, fun() -> throw(a) end, fun() -> exit(a) end,
+                fun() -> error(a) end, fun() -> exit(self(), kill), timer:sleep(infinity) end]],
+    Self = self(),
+    Slow = fun() -> Self ! {slow, self()}, receive go -> Self ! continued end end,
+    ?assertError({erpc, timeout}, quorate_remote:erpc(node(), erlang, apply, [Slow, []], 1)),
+    receive {slow, Pid} -> Pid ! go end,
+    receive continued -> ok end
 end).
 
 a_lost_connection(Config) -> waiting(Config, fun(Server, Calls) ->

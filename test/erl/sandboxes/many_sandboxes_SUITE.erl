@@ -110,9 +110,16 @@ await_no_sandboxes() ->
     true = quorate_ct:await(no_sandboxes, fun() -> quorate_node_table:list() =:= [] end),
     [].
 
+%% The library's own calls to its node must not cost the index, as a local erpc does.
 a_stop_scans_no_processes(Config) ->
     ?assertEqual({0, []}, on(crowded(Config), fun() ->
         Descendants = lists:append([descendants(N) || N <- lists:seq(1, 20)]),
+        {ok, _} = quorate:create_sandbox(<<"a/b">>, test_crowd:spec()),
+        {ok, []} = quorate_server_work:held(all),
+        #{} = quorate_server_unread:search({a, <<"b">>}, fun(_) -> true end,
+                                           quorate_server_unread:own()),
+        ok = quorate_remote:erpc(node(), timer, sleep, [0], ?WAIT_MS),
+        [{ok, ok}] = quorate_remote:multicall([node()], timer, sleep, [0], ?WAIT_MS),
         Scans = scans(fun() -> test_crowd:stop("s", 20) end),
         {Scans, lists:filter(fun is_process_alive/1, Descendants)}
     end)).

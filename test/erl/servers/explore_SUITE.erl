@@ -16,7 +16,8 @@ all() ->
     [messages_arrive_once, saved_steps_stay, signals_arrive_once, signals_with_three_faults,
      correct_applications_hold, each_fault_is_found, a_failure_replays, exceptions, unfinished_work,
      repeated_calls_take_turns, released_processes_take_turns, timeouts_of_calls,
-     sleep_ignores_real_time, not_deterministic, budget, wrong_use, nothing_is_left].
+     sleep_ignores_real_time, work_of_a_module, not_deterministic, budget, wrong_use,
+     nothing_is_left].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(?MODULE),
@@ -215,6 +216,19 @@ sleep_ignores_real_time(Config) ->
             ?assertMatch({ok, #{status := sleeping, epoch := Epoch}}, quorate:sandbox(Id)),
             advance(20),
             ?assertEqual([1, expired], log(a))
+        end,
+        ?assertMatch({ok, _}, run(Test, #{faults => 0}))
+    end).
+
+%% The test waits for a process that asks the server, and that has to pass a gate.
+work_of_a_module(Config) ->
+    on(Config, fun() ->
+        Test = fun() ->
+            {ok, ok} = quorate_server:call({ct_explored_row, 1}, add),
+            await_tasks(),
+            ok = quorate_server:reproject(ct_explored_row),
+            await_tasks(),
+            ?assertMatch([_, _], effects())
         end,
         ?assertMatch({ok, _}, run(Test, #{faults => 0}))
     end).
