@@ -1,5 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The state of one schedule. Private to quorate_explore_schedule and quorate_explore_faults.
+%% The state of one schedule. Private to quorate_explore_schedule, quorate_explore_reports and
+%% quorate_explore_faults.
 
 %% A gate: a process that waits for its turn. `owner' is the server or the test for which it works.
 %% `in_query': it has the test's database connection. The event `due' has no process: it is a
