@@ -8,6 +8,8 @@
 -define(LATER, '$quorate_server_reply').
 %% The message of the Erlang timer for the earliest durable timer.
 -define(ALARM, '$quorate_server_alarm').
+%% The message of the timer in the field `tick'.
+-define(TICK, '$quorate_server_tick').
 
 %% `plain': by gen_server:call/3, which expects the reply as it is.
 -type caller() :: {gen_server:from(),

@@ -26,21 +26,17 @@
 -import(quorate_server_actions, [carry_out/3, commit/1]).
 -import(quorate_server_batch,
         [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, answer/3, answer/4,
-         send/2, wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2,
-         has_state/1]).
+         send/2, wait/4, answer_later/3, revoke_replies/1, abandon_waiting/2, has_state/1]).
+-import(quorate_server_effects, [settle/1]).
 -import(quorate_server_loader, [load/2]).
 -import(quorate_server_timers, [arm/1, touch/1]).
 
 %% Each call runs these.
--compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, sleep_if_done/1, is_working/1,
-                   is_removable/1, next_for_batch/1]}).
+-compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, next_for_batch/1]}).
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
 -define(TIMERS_MS, 100).
--define(TICK_MAX_MS, 5000).
-%% The message of the timer in the field `tick'.
--define(TICK, '$quorate_server_tick').
 -define(HIBERNATE_MS, 5000).
 %% The first call grows the heap to this size anyway, with a garbage collection for each step.
 -define(HEAP_WORDS, 987).
@@ -83,8 +79,11 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 loop(#server{batch = none, effects = []} = Committed) ->
     Before = quorate_server_tasks:close_saved(Committed),
     case quorate_server_scheduler:step(fun callback/4, Before) of
-        idle -> await_message(sleep_if_done(Before));
-        #server{batch = none, effects = []} = Server -> loop(remove_if_deleted(Server));
+        idle when Before#server.is_stopping ->
+            await_message(quorate_server_lifetime:sleep_if_done(Before));
+        idle -> await_message(Before);
+        #server{batch = none, effects = []} = Server ->
+            loop(quorate_server_lifetime:remove_if_deleted(Server));
         Server -> loop(Server)
     end;
 loop(#server{batch = #batch{count = Count} = Batch} = Server) ->
@@ -122,10 +121,8 @@ system_code_change(Server, _, _, _) -> {ok, Server}.
 
 -spec await_message(#server{}) -> no_return().
 await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
-    IsWorking = is_working(Before),
-    Server = keep_awake(IsWorking, Before),
+    Server = quorate_server_lifetime:waits(Before),
     HasRung = quorate_server_timers:has_rung(Server),
-    ok = quorate_server_idle:waits(IsWorking, Server),
     case ?IS_EXPLORED of
         true ->
             Store = (Server#server.data)#data.store,
@@ -195,24 +192,17 @@ handle({'EXIT', Pid, Reason} = Message, Server) ->
         false -> unless_full(handle_info, Message, Server)
     end;
 handle({timeout, Tick, ?TICK}, #server{tick = {_, Tick}} = Server) ->
-    tick(Server#server{tick = undefined});
+    quorate_server_lifetime:tick(fun quorate_server_effects:settle/1, Server);
 handle({timeout, Alarm, ?ALARM}, #server{alarm = #alarm{timer = Alarm}} = Server) ->
     ring(Server);
 handle({timeout, _Cancelled, Own}, Server) when Own =:= ?TICK; Own =:= ?ALARM ->
     Server;
-%% The worker needs capacity: the server sleeps or, if it has no saved state, may be removed.
 handle({quorate_reclaimer, MayRemove}, Server) when is_boolean(MayRemove) ->
-    case quorate_server_idle:may_go(is_working(Server), Server) of
-        true ->
-            Expired = expire_requests(os:system_time(millisecond), Server),
-            run_effect({sleep, #{}}, remove_if(MayRemove, Expired));
-        false ->
-            Server
-    end;
+    quorate_server_lifetime:reclaim(MayRemove, Server);
 %% The sandbox offers to let the server sleep. Whoever takes `Offer' first decides: the server by
 %% accepting it, or the sandbox by withdrawing it.
 handle({quorate_sandbox, end_if_idle, Offer}, #server{parent = Parent} = Server) ->
-    case quorate_server_idle:is_idle(is_working(Server), Server)
+    case quorate_server_idle:is_idle(quorate_server_lifetime:is_working(Server), Server)
         andalso quorate_server_use:take(Offer) of
         true -> stop(?HANDED_OVER, Server);
         false -> Parent ! {in_use, Offer}, Server
@@ -416,7 +406,7 @@ fire_singly(Left, Before) ->
         {Name, Timer} ->
             case commit(element(2, begin_timer(Name, Timer, Before))) of
                 {ok, Server} ->
-                    fire_singly(Left - 1, run_effects(Server));
+                    fire_singly(Left - 1, quorate_server_effects:run(Server));
                 {{error, Reason}, Server} ->
                     settle(failed(Name, Timer, {not_saved, Reason}, Server))
             end;
@@ -507,139 +497,7 @@ run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, Stat
             Other
     end.
 
-%% Internals: effects
-
-%% Commits the batch, and runs its effects.
-settle(Server) -> run_effects(element(2, commit(Server))).
-
-run_effects(#server{effects = [], committed = 0, is_deleted = false} = Server) ->
-    Server;
-run_effects(#server{effects = Effects} = Server) ->
-    remove_if_deleted(lists:foldr(fun run_effect/2, Server#server{effects = [], committed = 0},
-                                  Effects)).
-
-run_effect({{after_save, Fun}, Meta}, Server) ->
-    _ = quorate_server_callback:run(after_save, Meta, Fun),
-    Server;
-run_effect({{publish, _}, _}, Server) ->
-    Server; % quorate_server_feed has sent it during the commit
-run_effect({{async, Name, Fun}, Meta}, Server) ->
-    quorate_server_tasks:async(Name, Fun, Meta, Server);
-run_effect({{job, Job}, Meta}, Server) ->
-    quorate_server_jobs:start(Job, Meta, Server);
-run_effect({{cancel_task, Name}, _}, Server) ->
-    quorate_server_tasks:cancel(Name, Server);
-run_effect({sleep, _}, #server{id = Id} = Server) ->
-    %% In an isolated virtual machine only the module `quorate' reaches the worker.
-    Asked = case ?IS_EXPLORED of
-                true -> quorate_explore_hooks:note(sleepy);
-                false -> quorate_sleeper:sleep(Id, is_working(Server))
-            end,
-    case Asked of
-        ok -> Server;
-        _ -> _ = spawn(quorate, sleep, [Id]), Server
-    end;
-run_effect({sleep_when_done, _}, Server) ->
-    Server#server{is_stopping = true};
-%% A callback after the deletion, such as handle_undelivered/4, may have saved a new state.
-run_effect({deleted, #{dropped := Items}}, #server{data = #data{store = Store}} = Server) ->
-    ok = quorate_server_failures:log_dropped(Items, "it is deleted", Server#server.id),
-    Deleted = Server#server{is_deleted = quorate_server_value:is_empty(Store), is_stopping = false},
-    abandon_waiting(deleted, quorate_server_tasks:cancel_all("is deleted", Deleted)).
-
-%% Internals: sleeping and removal
-
-sleep_if_done(#server{is_stopping = IsStopping} = Server) ->
-    case IsStopping andalso not is_working(Server) of
-        true -> run_effect({sleep, #{}}, Server#server{is_stopping = false});
-        false -> Server
-    end.
-
-%% The worker puts a server to sleep when its process has been inactive, so a tick keeps it awake. A
-%% server ticks while it has tasks, waiting callers or paused timers, and while it has no saved
-%% state: then it is to be removed instead.
-%% While such a server is unused, it takes longer ticks, tagged `rest'.
-keep_awake(IsWorking, #server{tick = undefined, options = #{sleep_after := SleepAfter}} = Server) ->
-    case IsWorking orelse is_removable(Server) of
-        true ->
-            Ms = min(SleepAfter, 4 * ?TICK_MAX_MS) div 4,
-            {Kind, Wait} = case rest_ms(Server) of
-                               Rest when Rest > Ms -> {rest, Rest};
-                               _ -> {work, Ms}
-                           end,
-            Server#server{tick = {Kind, erlang:start_timer(Wait, self(), ?TICK)}};
-        false ->
-            Server
-    end;
-keep_awake(IsWorking, #server{tick = {rest, Timer}} = Server) ->
-    case is_unused(Server) of
-        true -> Server;
-        false ->
-            _ = erlang:cancel_timer(Timer),
-            keep_awake(IsWorking, Server#server{tick = undefined})
-    end;
-keep_awake(_, Server) ->
-    Server.
-
-rest_ms(#server{options = #{sleep_after := SleepAfter}, used_at = UsedAt} = Server) ->
-    case is_unused(Server) of
-        true -> min(SleepAfter div 4, quorate_deadline:left(UsedAt + SleepAfter));
-        false -> 0
-    end.
-
-is_unused(#server{is_used = IsUsed, is_deleted = IsDeleted} = Server) ->
-    not (IsUsed orelse IsDeleted orelse is_working(Server)).
-
-is_working(#server{alarm = #alarm{due = paused}}) -> true;
-is_working(#server{waiting = Waiting}) when map_size(Waiting) > 0 -> true;
-is_working(Server) ->
-    quorate_server_outbox:is_working(Server) orelse quorate_server_jobs:is_working(Server).
-
-is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->
-    quorate_server_value:is_empty(Data#data.store)
-        andalso (is_integer(SleepAfter) orelse Server#server.is_deleted).
-
-%% Expires waiting callers and request ids, and removes a server without a state once it has been
-%% unused for `sleep_after'.
-tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
-    Now = quorate_deadline:now_ms(),
-    UsedAt = case Before#server.is_used orelse is_working(Before) of
-                 true -> Now;
-                 false -> Before#server.used_at
-             end,
-    Server = settle(expire_requests(os:system_time(millisecond), expire_waiting(Now, Before))),
-    IsDue = Now - UsedAt >= SleepAfter,
-    Ticked = remove_if(IsDue, Server#server{is_used = false, used_at = UsedAt}),
-    sleep_if(IsDue orelse (Server#server.is_deleted andalso UsedAt < Now), Ticked).
-
-%% A server without a state can't be removed until its long request ids expire, which may take days,
-%% so it sleeps until then. The write sets the timer that wakes it for its removal, in case an
-%% earlier release has left that out.
-sleep_if(IsDue, #server{data = #data{requests = Requests}} = Before) ->
-    case IsDue andalso is_removable(Before) andalso not is_working(Before)
-        andalso quorate_server_requests:long_until(Requests) > os:system_time(millisecond) of
-        true ->
-            case commit(quorate_server_batch:open(Before)) of
-                {ok, Server} -> run_effect({sleep, #{}}, Server);
-                {_, Server} -> Server
-            end;
-        false ->
-            Before
-    end.
-
-remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDeleted, Server).
-
-%% The exit reason deletes the sandbox. Unlike `stop_sandbox' it can't hit a later owner. The row
-%% in quorate_server_table stays, since the cluster lists the sandbox for a moment longer.
-remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
-    case IsDue andalso is_removable(Server) andalso not is_working(Server)
-        andalso quorate_server_requests:is_empty(Requests)
-        andalso quorate_outbox:is_empty(quorate_server_outbox:get(Server))
-        andalso quorate_server_sender:has_confirmed(Server)
-        andalso not quorate_server_value:has_pins(Store) of
-        true -> exit(quorate_server_batch:exit_reason(?REMOVED));
-        false -> Server
-    end.
+%% Internals: stopping
 
 -spec stop(term(), #server{}) -> no_return().
 stop(Reason, #server{id = Id} = Server) ->

@@ -207,7 +207,7 @@ reads_of_a_check(Relay) ->
 
 %% The second key gets a state during a long tick.
 an_unused_key_is_removed(Config) -> on_owner(Config, fun() ->
-    Ticks = counter({quorate_server_process, tick, 1}),
+    Ticks = counter({quorate_server_lifetime, tick, 2}),
     [Unused, Used] = [monitor(process, pid(Key)) || Key <- [1, 2]],
     await(ticked, fun() -> Ticks() >= 2 end),
     {ok, 1} = call(2, {add, a}),
