@@ -17,7 +17,8 @@ enum {
     /* The record of a sleeping sandbox, and as much of log as it adds to a
      * snapshot. The next measurement corrects this estimate. */
     SLEEPER_SIZE = 1024,
-    SLEEPING_MIN = 2000, /* evicting these would free too little */
+    SLEEPING_MIN = 2000,      /* evicting these would free too little */
+    SMALL_CHANGES_MAX = 1024, /* each may take a page of 4 KiB */
     SMALL_EVERY_MS = 500,
     LARGE_EVERY_MS = 5000, /* the limit of a container can change */
     SHORT_MS = 60000,
@@ -177,11 +178,22 @@ static void open_memory(struct node *node)
 {
     node->memory->root = "";
     measure(node);
+#ifdef __GLIBC__
+    if (is_small(node->memory->measured)) {
+        /* Each thread would otherwise keep 16 MiB of freed memory. */
+        (void)mallopt(M_TRIM_THRESHOLD, MIB);
+    }
+#endif
 }
 
 struct host_memory memory_measured(const struct node *node)
 {
     return node->memory->measured;
+}
+
+size_t memory_changes_max(const struct node *node)
+{
+    return is_small(node->memory->measured) ? SMALL_CHANGES_MAX : 0;
 }
 
 bool memory_is_short(const struct node *node)

@@ -19,6 +19,9 @@ extern const struct part memory_part;
 /* Returns the last measurement. */
 struct host_memory memory_measured(const struct node *node);
 
+/* Returns `changes_max` for the state store, which reads it when it opens. */
+size_t memory_changes_max(const struct node *node);
+
 /* Returns whether this member had no memory for further sleeping sandboxes
  * within the last minute. */
 bool memory_is_short(const struct node *node);

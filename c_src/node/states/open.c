@@ -3,6 +3,7 @@
  * the coordinator that uses them, and gives their threads the work of a turn.
  */
 #include "node/journal/recorder.h"
+#include "node/memory/memory.h"
 #include "node/states/entries/entries.h"
 #include "node/states/internal.h"
 
@@ -35,6 +36,7 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
                                      .is_batched = true,
                                      .never_paces =
                                          !node->settings->pace_commits,
+                                     .changes_max = memory_changes_max(node),
                                      .ready = wake,
                                      .changed = changed,
                                      .ready_arg = node};

@@ -298,6 +298,7 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
     if (config->never_paces) {
         pacing_disable(&db->writer.env.pacing);
     }
+    db->writer.changes_max = config->changes_max;
     db->is_ahead = state_writer_is_dirty(&db->writer);
     rv = thread_start(&db->thread, write_loop, db);
     if (rv != 0) {

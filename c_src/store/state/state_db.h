@@ -43,6 +43,7 @@ struct state_db_config {
     bool is_batched;   /* the caller calls state_db_release(); else each request
                           does */
     bool never_paces;  /* see pacing.h */
+    size_t changes_max; /* see state_writer.h */
     state_db_ready_cb *ready;
     state_db_change_cb *changed; /* may be NULL */
     void *ready_arg;             /* for both */

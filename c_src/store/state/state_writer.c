@@ -195,6 +195,18 @@ static bool fits_journal(struct state_writer *writer, struct state_item **batch,
     return !writer->is_slow && size <= JOURNAL_BATCH_MAX && !is_tight(writer);
 }
 
+/* Returns whether the open transaction can take a batch of `size` bytes. */
+static bool has_room(const struct state_writer *writer, size_t size)
+{
+    const struct pacing *pacing = &writer->env.pacing;
+
+    if (writer->is_open && !pacing->is_on && writer->changes_max != 0 &&
+        pacing->change_count >= writer->changes_max) {
+        return false;
+    }
+    return state_wal_has_room(&writer->journal, size + JOURNAL_KEPT);
+}
+
 /* Writes a range to the write-ahead log, without requests that changed nothing:
  * a refused value must not be stored later. */
 static int journal_range(struct state_writer *writer, struct state_item **batch,
@@ -322,10 +334,9 @@ void state_writer_run(struct state_writer *writer, struct state_item **batch,
 
     state_writer_make_room(writer, batch, count);
     is_quick = fits_journal(writer, batch, count, &size);
-    is_due = writer->failure == 0 ? writer->is_behind || !is_quick ||
-                                        !state_wal_has_room(&writer->journal,
-                                                            size + JOURNAL_KEPT)
-                                  : clock_now_ms() >= writer->settle_ms;
+    is_due = writer->failure == 0
+                 ? writer->is_behind || !is_quick || !has_room(writer, size)
+                 : clock_now_ms() >= writer->settle_ms;
     rv = is_due ? state_writer_settle(writer) : writer->failure;
 
     if (rv == 0 && is_quick) {

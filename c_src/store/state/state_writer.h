@@ -58,6 +58,10 @@ struct state_writer {
     uint64_t settle_ms;   /* then: when to try again */
     uint64_t journal_ms;  /* is_slow: when to try the journal again */
     size_t paced_count;   /* keys held when their release began; 0: it hasn't */
+    /* A transaction with so many changes takes no further batch, unless it is
+     * paced; 0: no limit. LMDB has each changed page in memory until the
+     * commit, and never frees that memory. */
+    size_t changes_max;
     struct state_db_figures figures;
 };
 

@@ -92,7 +92,8 @@ under_load(Nodes, Keys, Groups) ->
     end),
     Again = calls_kit:start(list_to_integer(I), #{}, ebin(), fun(N) -> confine(N, Groups) end),
     row("it starts again", [Again | Others], fun() ->
-        ok = calls_kit:until(fun() -> is_complete(Again) end, 600000),
+        ok = calls_kit:until(fun() -> kills(Groups) > 0 orelse is_complete(Again) end, 600000),
+        0 = kills(Groups),
         Read([Again | Others])
     end).
 

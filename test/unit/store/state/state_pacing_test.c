@@ -544,6 +544,35 @@ static void it_stays_off_by_the_switch_and_on_overlayfs(void **state)
     file_system = EXT4_SUPER_MAGIC;
 }
 
+static size_t commits(void)
+{
+    MDB_envinfo info;
+
+    assert_int_equal(mdb_env_info(writer.env.env, &info), 0);
+    return info.me_last_txnid;
+}
+
+/* A small machine has no memory for more changed pages. Pacing frees them. */
+static void changes_max_limits_what_is_not_paced(void **state)
+{
+    size_t before = commits();
+
+    writer.changes_max = CHANGES;
+    for (size_t key = 0; key < 2 * CHANGES; key++) {
+        change(*state, key, VALUE_SIZE);
+    }
+    assert_true(state_writer_is_paced(&writer));
+    assert_int_equal(commits(), before);
+    assert_ok(state_writer_settle(&writer));
+    pacing_disable(&writer.env.pacing);
+    before = commits();
+    for (size_t key = 0; key < KEYS; key++) {
+        change(*state, key, VALUE_SIZE);
+    }
+    assert_int_equal(commits() - before, KEYS / CHANGES - 1);
+    assert_all(*state);
+}
+
 #define WRITER_TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up_writer, tear_down_writer)
 
@@ -556,6 +585,7 @@ int main(void)
         WRITER_TEST(a_failed_write_back_loses_nothing),
         WRITER_TEST(a_full_disk_loses_nothing),
         WRITER_TEST(paced_commits_leak_no_memory),
+        WRITER_TEST(changes_max_limits_what_is_not_paced),
         WRITER_TEST(it_stays_off_without_the_system_call),
         cmocka_unit_test(only_slow_commits_of_a_moderate_size_start_it),
         cmocka_unit_test(it_ends_if_the_disk_falls_behind),
