@@ -8,9 +8,9 @@
 
 -define(KEYS, 512).
 -define(WRITES, 20).
--define(ROUNDS, 32).
+-define(ROUNDS, 64).
 -define(GROWTH_MAX_KIB, 4096).
-%% Small buffers are full after the warm-up.
+%% The first half of the rounds is the warm-up: with small buffers, members grow for about 30 rounds.
 -define(ARGS, ["--sleeping-max", "0", "--snapshot-log-size", "1MiB",
                "--trace-buffer-size", "1MiB"]).
 
@@ -27,7 +27,7 @@ run(Context) ->
                    [heap_kib(quorate_ct:os_pid(Context, Name)) || Name <- Names]
                        ++ [quorate_ct:on(Worker, fun node_kib/0) || Worker <- Workers]
                end || _ <- lists:seq(1, ?ROUNDS)],
-    [Warm, Last] = [least(Quarter, Samples) || Quarter <- [2, 4]],
+    [Warm, Last] = [least(Quarter, Samples) || Quarter <- [3, 4]],
     io:format("soak: ~b writes to servers; members and workers have ~w KiB, then ~w KiB~n",
               [?ROUNDS * ?KEYS * (?WRITES + 1), Warm, Last]),
     case lists:max(lists:zipwith(fun erlang:'-'/2, Last, Warm)) =< ?GROWTH_MAX_KIB of
