@@ -22,7 +22,7 @@ prep_stop(_) ->
 
 -spec stop(term()) -> ok.
 stop(_) ->
-    ok.
+    quorate_stalled_ports:abandon().
 
 %% @doc See {@link quorate:start_link/1}.
 -spec start_link(quorate_app_settings:settings() | map()) -> {ok, pid()} | ignore | {error, term()}.

@@ -22,7 +22,8 @@ suite() ->
 
 all() ->
     [a_queue_keeps_the_order_and_has_a_limit, an_exit_does_not_repeat_an_answered_call,
-     workers_learn_of_subscribers_after_a_disconnection, nobody_waits_for_a_vanished_host].
+     workers_learn_of_subscribers_after_a_disconnection, nobody_waits_for_a_vanished_host,
+     a_node_exits_beside_a_full_connection].
 
 init_per_suite(Config) ->
     case test_net:build("qf" ++ os:getpid(), [4 | ?MEMBERS]) of
@@ -152,6 +153,15 @@ nobody_waits_for_a_vanished_host(Config) ->
     true = await_notice(A, Subscriber, {changed, 1}),
     [?assert(is_full(From, To), To) || {From, To} <- Full],
     [?assertWithin(4000, Us div 1000) || {Us, _} <- lists:sublist(Results, 3)].
+
+%% The runtime flushes its ports before it exits. The host stays lost, so that would never end.
+a_node_exits_beside_a_full_connection(Config) ->
+    [A, #{peer := Peer} = B] = workers([a, b], Config),
+    ok = cut(4, [1], Config),
+    ok = fill(B, name(A)),
+    OsPid = quorate_ct:call(B, os, getpid, []),
+    ok = peer:cast(Peer, init, stop, []),
+    true = quorate_ct:await(exit, fun() -> not filelib:is_dir("/proc/" ++ OsPid) end).
 
 %% The server
 
