@@ -15,6 +15,7 @@ enum {
     SUSPECT_MS = 4000,
     BARRED_MS = 60000,
     GONE_MS = 5000, /* without an attempt to connect */
+    SIGHTING_MS = 1500,
     PROCESS_SIZE = 8 + 4,
 };
 
@@ -41,6 +42,42 @@ static struct clone *find_free(const struct node *node)
         ensure(i < MEMBERS_MAX);
     }
     return &clones[i];
+}
+
+/* Returns the member's place, or else a free one. */
+static struct sighting *sighting_of(const struct node *node, uint64_t member_id)
+{
+    struct sighting *sightings = node->links->sightings;
+    struct sighting *spare = NULL;
+
+    for (size_t i = 0; i < MEMBERS_MAX; i++) {
+        if (sightings[i].member == member_id) {
+            return &sightings[i];
+        }
+        if (members_by_id(&node->members, sightings[i].member) == NULL) {
+            spare = &sightings[i];
+        }
+    }
+    ensure(spare != NULL); /* this member has no place */
+    return spare;
+}
+
+/* Returns whether another process of the member has a link, here or to a
+ * member that this one reaches. */
+static bool has_other_process(struct node *node, const struct member *member,
+                              const struct peer *peer)
+{
+    const struct link *first = links_find(node, peer_name(peer));
+    const struct sighting *seen = sighting_of(node, member->id);
+    const struct member *reporter =
+        members_by_id(&node->members, seen->reporter);
+
+    if (first != NULL && first->member != NULL) {
+        return peer_creation(first->peer) != peer_creation(peer);
+    }
+    return seen->member == member->id && node->now_ms < seen->until_ms &&
+           reporter != NULL && reporter->is_up &&
+           seen->creation != peer_creation(peer);
 }
 
 static bool is_trying(const struct node *node, const struct clone *clone)
@@ -89,14 +126,12 @@ bool clones_refuse(struct node *node, const struct peer *peer)
 {
     const struct member *member =
         members_by_name(&node->members, peer_name(peer));
-    const struct link *first = links_find(node, peer_name(peer));
     struct clone *clone;
 
     if (member == NULL || member == node->self) {
         return false;
     }
-    if (first != NULL && first->member != NULL &&
-        peer_creation(first->peer) != peer_creation(peer)) {
+    if (has_other_process(node, member, peer)) {
         clone = note(node, member, peer);
         if (clone != NULL) {
             note_overlap(node, member, clone);
@@ -156,25 +191,46 @@ void clones_tell(struct node *node)
     buf_close(&content);
 }
 
+static void note_sighting(struct node *node, const struct member *member,
+                          uint32_t creation, const struct member *reporter)
+{
+    struct clone *clone = find(node, member->id);
+
+    *sighting_of(node, member->id) =
+        (struct sighting){.member = member->id,
+                          .creation = creation,
+                          .reporter = reporter->id,
+                          .until_ms = node->now_ms + SIGHTING_MS};
+    if (clone != NULL && clone->creation != creation &&
+        (clone->is_suspect || clone->is_confirmed)) {
+        note_overlap(node, member, clone);
+    }
+}
+
 int clones_receive(struct node *node, struct link *link, struct bytes content,
                    struct blob *shared)
 {
     struct fields fields = fields_of(content);
 
-    (void)link;
     (void)shared;
     if (content.size % PROCESS_SIZE != 0) {
         return ERR_MALFORMED;
+    }
+    if (link->member == NULL) {
+        return 0;
+    }
+    for (size_t i = 0; i < MEMBERS_MAX; i++) {
+        if (node->links->sightings[i].reporter == link->member->id) {
+            node->links->sightings[i].until_ms = 0;
+        }
     }
     while (fields_more(&fields)) {
         const struct member *member =
             members_by_id(&node->members, take_u64(&fields));
         uint32_t creation = take_u32(&fields);
-        struct clone *clone = member == NULL ? NULL : find(node, member->id);
 
-        if (clone != NULL && clone->creation != creation &&
-            (clone->is_suspect || clone->is_confirmed)) {
-            note_overlap(node, member, clone);
+        if (member != NULL && member != node->self) {
+            note_sighting(node, member, creation, link->member);
         }
     }
     return 0;

@@ -6,6 +6,8 @@
  *
  *   - A member's link is never replaced by the link of another process. The
  *     link of a process that has ended closes within seconds.
+ *   - Nor does another process get a link while other members report theirs to
+ *     the first, as they do in a partial partition.
  *   - A process with an old log is not called outdated at once, since that
  *     would exclude the first process too. It is refused for some seconds, in
  *     which the first process can connect to this member or to any other.

@@ -25,6 +25,14 @@ struct clone {
     char address[PEERS_ADDRESS_SIZE];
 };
 
+/* The process of a member to which another member has last reported a link. */
+struct sighting {
+    uint64_t member; /* its id; 0: unused */
+    uint32_t creation;
+    uint64_t reporter; /* its id */
+    uint64_t until_ms;
+};
+
 struct links {
     struct tls *tls;            /* NULL: links are not encrypted */
     struct cookies *cookies;    /* secrets.c */
@@ -37,6 +45,7 @@ struct links {
     struct inbox inbox;
     struct list all; /* struct link */
     struct clone clones[MEMBERS_MAX];
+    struct sighting sightings[MEMBERS_MAX];
     /* Collected from the parts. */
     const struct member_message *messages[MEMBER_MESSAGES_MAX];
     size_t message_count;

@@ -88,6 +88,8 @@ static void member_up(struct node *node, struct member *member)
 
 static void member_down(struct node *node, struct member *member)
 {
+    /* Until the others are told, they would refuse its next process. */
+    node->membership->progress.due_ms = 0;
     reconnect_note_link(node, member, false);
 }
 

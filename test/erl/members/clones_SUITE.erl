@@ -14,7 +14,8 @@ suite() ->
     [{timetrap, {minutes, 5}}].
 
 all() ->
-    [a_clone_is_refused_also_during_restarts, a_copy_at_other_addresses_stays_apart].
+    [a_clone_is_refused_also_during_restarts, a_copy_at_other_addresses_stays_apart,
+     a_clone_is_refused_during_a_partial_partition].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -65,6 +66,42 @@ a_copy_at_other_addresses_stays_apart(Config) ->
                                       "--cookie-file", filename:join(Work, "cookie")]))
      || {_, _, Target} <- Places],
     is_unharmed(T, Members, Ids).
+
+a_clone_is_refused_during_a_partial_partition(Config) ->
+    case test_net:build("qc" ++ os:getpid(), [1, 2, 3, 4]) of
+        {ok, Net} ->
+            try partial_partition(?config(context, Config), Net)
+            after test_net:tear_down(Net)
+            end;
+        {error, Why} ->
+            ct_net:skip(Why)
+    end.
+
+%% The copy is younger than the cut, so its log has all that A knows of.
+partial_partition(#{work := Work} = Context, Net) ->
+    T = #{context => Context},
+    Hosts = [1, 2, 3],
+    [A, _, C] = Members = [#{node => list_to_atom(ct_net:member(I))} || I <- Hosts],
+    _ = [ct_net:start_member(Context, Net, I, Hosts, []) || I <- Hosts],
+    [ok = await_log(T, M, "event=cluster_version version=([7-9]|\\d\\d)") || M <- Members],
+    Ups = fun() -> count_logged(T, A, "event=member_up member=q3") end,
+    ?awaitMatch(1, Ups()),
+    ok = test_net:rules(Net, test_net:drop_all([{1, 3}, {3, 1}])),
+    ok = await_log(T, A, "event=member_down peer=q3"),
+    Dir = filename:join(Work, name(C)),
+    signal(T, C, "STOP"),
+    ok = test_net:shell([["cp -a ", Dir, " ", Dir, ".copy"]]),
+    signal(T, C, "CONT"),
+    _ = quorate_ct:process(Context, "clone", os:find_executable("ip"),
+                           ["netns", "exec", test_net:ns(Net, 4), quorate_ct:program(), "start",
+                            "--name", ct_net:member(3), "--data-dir", Dir ++ ".copy",
+                            "--cookie-file", filename:join(Work, "cookie"), "--epmd=false",
+                            "--listen", test_net:address(4) ++ ":0"]),
+    ?awaitMatch(true, Ups() > 1 orelse count_logged(T, A, "event=member_cloned") > 0),
+    ?assertEqual(1, Ups()),
+    ok = test_net:rules(Net, []),
+    ?awaitMatch(2, Ups()),
+    ?assertEqual(0, count_logged(T, A, "event=member_cloned .*address=" ++ test_net:address(3))).
 
 %% Internals
 
