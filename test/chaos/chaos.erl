@@ -155,8 +155,7 @@ data_dir(Host, Generation, #{work := Work, disks := Disks}) ->
     Dir = maps:get(Host, Disks, filename:join(Work, "host" ++ integer_to_list(Host))),
     filename:join(Dir, "data" ++ integer_to_list(Generation)).
 
-%% Of a worker, and of a member: what is lost with a member goes with its directory. It is on
-%% a disk that is never full.
+%% Of a worker, and of a member. It is on a disk that is never full.
 journal_dir(Host, #{work := Work}) ->
     filename:join(Work, "journal" ++ integer_to_list(Host)).
 
@@ -165,9 +164,7 @@ journal_dir(Host, Generation, #{work := Work}) ->
 
 command(member, Host, #{program := Program, work := Work} = Context) ->
     Generation = chaos_api:generation(Host),
-    _ = [file:del_dir_r(Dir) || Lost <- lists:seq(0, Generation - 1),
-                                Dir <- [data_dir(Host, Lost, Context),
-                                        journal_dir(Host, Lost, Context)]],
+    _ = [file:del_dir_r(data_dir(Host, Lost, Context)) || Lost <- lists:seq(0, Generation - 1)],
     Dir = data_dir(Host, Generation, Context),
     Journal = journal_dir(Host, Generation, Context),
     ok = filelib:ensure_dir(Dir),
@@ -392,12 +389,17 @@ recovers(Id, Ids, Context) ->
                                      [Id, Saved, Other])
     end.
 
-verify(#{program := Program} = Context) ->
-    Dirs = lists:append([[journal_dir(H, Context),
-                          journal_dir(H, chaos_api:generation(H), Context)]
-                         || H <- chaos_plan:hosts()]),
-    Text = os:cmd(lists:flatten([Program, " verify ", lists:join(" ", Dirs),
-                                 "; echo status=$?"])),
+%% Users lack the journals of lost members. But only the member on a worker's host records when
+%% that worker was killed, so these journals settle what the others leave undecided.
+verify(Context) ->
+    Remaining = verify(fun(Generation) -> [Generation] end, Context),
+    Text = case string:find(Remaining, "verdict: undecided") of
+               nomatch ->
+                   Remaining;
+               _ ->
+                   chaos_log:say("quorate verify needs the journals of lost members", []),
+                   verify(fun(Generation) -> lists:seq(0, Generation) end, Context)
+           end,
     ok = file:write_file(filename:join(maps:get(work, Context), "verify"), Text),
     chaos_log:say("quorate verify:~n~ts", [string:slice(string:trim(Text), 0, 4000)]),
     chaos_log:say("quorate verify ~ts", [lists:last(["gave no verdict"
@@ -409,6 +411,12 @@ verify(#{program := Program} = Context) ->
     _ = lists:any(fun(Verdict) -> string:find(Text, "verdict: " ++ Verdict) =/= nomatch end, Good)
         orelse chaos_log:violation("the journals are not accepted", []),
     ok.
+
+verify(Generations, #{program := Program} = Context) ->
+    Dirs = [journal_dir(H, Context) || H <- chaos_plan:hosts()]
+        ++ [Dir || H <- chaos_plan:hosts(), G <- Generations(chaos_api:generation(H)),
+                   Dir <- [journal_dir(H, G, Context)], filelib:is_dir(Dir)],
+    os:cmd(lists:flatten([Program, " verify ", lists:join(" ", Dirs), "; echo status=$?"])).
 
 %% Hosts that are cut off while others come up under their names: apart from all else, since
 %% that shows best when nothing else is broken.
