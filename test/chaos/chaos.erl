@@ -415,7 +415,8 @@ verify(Context) ->
 verify(Generations, #{program := Program} = Context) ->
     Dirs = [journal_dir(H, Context) || H <- chaos_plan:hosts()]
         ++ [Dir || H <- chaos_plan:hosts(), G <- Generations(chaos_api:generation(H)),
-                   Dir <- [journal_dir(H, G, Context)], filelib:wildcard("*.ownership", Dir) =/= []],
+                   Dir <- [journal_dir(H, G, Context)],
+                   filelib:wildcard("*.ownership", Dir) =/= []],
     os:cmd(lists:flatten([Program, " verify ", lists:join(" ", Dirs), "; echo status=$?"])).
 
 %% Hosts that are cut off while others come up under their names: apart from all else, since
