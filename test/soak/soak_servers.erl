@@ -10,7 +10,7 @@
 -define(WRITES, 20).
 -define(ROUNDS, 64).
 -define(GROWTH_MAX_KIB, 4096).
-%% The first half of the rounds is the warm-up: with small buffers, members grow for about 30 rounds.
+%% Half of the rounds are the warm-up: even with small buffers, members grow for about 30 rounds.
 -define(ARGS, ["--sleeping-max", "0", "--snapshot-log-size", "1MiB",
                "--trace-buffer-size", "1MiB"]).
 
