@@ -17,7 +17,8 @@ all() ->
      member_of_another_cluster, different_voters, lost_disk_under_the_old_name, two_adds_at_once,
      one_is_removed_and_added_again, leader_is_removed, five_become_three, states_keep_a_member,
      lost_member_is_replaced, waits_until_it_is_added, beside_an_erlang_node,
-     directory_of_another_start, old_copy_of_a_directory, not_for_everybody, by_command].
+     directory_of_another_start, old_copy_of_a_directory, not_for_everybody, by_command,
+     a_link_ends_as_its_member_is_forgotten].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(membership),
@@ -262,6 +263,23 @@ lost_member_is_replaced(Config) ->
         end
     end),
     _ = quorate_ct:await_leader(Client, Members).
+
+%% The frozen member reads both in one turn: the end of the link, and the directory without C.
+a_link_ends_as_its_member_is_forgotten(Config) ->
+    Context = ?config(context, Config),
+    Client = ?config(client, Config),
+    [A, _, C] = Members = founders(Config, ["1", "2", "3"]),
+    true = quorate_ct:await(known, fun() -> all_known(A) end),
+    New = joiner(Config, "4", [C]),
+    [true = logs(Config, New, iolist_to_binary([" member=", atom_to_list(Node)]))
+     || #{node := Node} <- Members],
+    OsPid = quorate_ct:os_pid(Context, ?config(letter, Config) ++ "4"),
+    ok = quorate_ct:signal(OsPid, "STOP"),
+    ok = quorate_ct:kill_member(Context, C),
+    {ok, [_, _]} = ct_cluster:remove_member(Client, A, C),
+    ?assertEqual({error, unreachable}, add(Config, A, New)),
+    ok = quorate_ct:signal(OsPid, "CONT"),
+    ?assertMatch({ok, [_, _, _]}, ct_cluster:add_member(Client, A, New)).
 
 waits_until_it_is_added(Config) ->
     Client = ?config(client, Config),
