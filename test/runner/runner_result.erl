@@ -51,10 +51,11 @@ text(Log) ->
         _ -> unicode:characters_to_binary(Bytes, latin1)
     end.
 
-count(common_test, _, Log) ->
+count(common_test, Name, Log) ->
     Cases = runner_suite:results(Log),
     Of = fun(Verdict) -> [{Case, Why} || {V, Case, Why} <- Cases, V =:= Verdict] end,
-    #{passed => length(Of(passed)), failed => Of(failed), skipped => Of(skipped), slow => Of(slow)};
+    #{passed => length(Of(passed)), failed => Of(failed) ++ failed_assertions(Name, Log),
+      skipped => Of(skipped), slow => Of(slow)};
 count(cmocka, Name, Log) ->
     Of = fun(Mark) -> lists:append(matches("^\\[ *" ++ Mark ++ " *\\] (\\w+)$", Log)) end,
     {Passed, Skipped} = {Of("OK"), lists:usort(Of("SKIPPED"))},
@@ -91,6 +92,13 @@ count(facts, Name, Log) ->
     end;
 count(Counts, _, _) when Counts =:= exit_code; Counts =:= nothing ->
     #{}.
+
+%% A cluster survives the crash of a member, so a case may pass in spite of one.
+failed_assertions(Name, Log) ->
+    Dir = filename:rootname(Log),
+    [{Name, [filename:basename(File), ": ", Line]}
+     || File <- filelib:wildcard("*/*/*/log_private/*.log", Dir),
+        [Line] <- matches("(event=ensure_failed .*)", filename:join(Dir, File))].
 
 numbers(Name, Passed, Failed, Skipped) ->
     #{passed => Passed, failed => lists:duplicate(Failed, {Name, "see the log"}),
