@@ -39,6 +39,8 @@ end_per_suite(Config) ->
 end_per_testcase(_, Config) ->
     there(Config, fun() ->
         lists:foreach(fun(#{id := Id}) -> quorate:stop_sandbox(Id) end, quorate:sandboxes()),
+        %% The next case uses the same ids.
+        true = await(all_stopped, fun() -> quorate:sandboxes() =:= [] end),
         [ok = quorate:remove_enforced_policy(Id) || #{id := Id} <- quorate:enforced_policies()]
     end).
 

@@ -115,7 +115,6 @@ copy_dir(#{dir := Dir}) -> Dir ++ ".copy".
 %% The result only names the process and its log.
 start_clone(#{context := #{work := Work} = Context}, #{node := Node} = Member, Port, Settings) ->
     Name = "clone-" ++ name(Member),
-    ok = file:write_file(filename:join(Work, Name ++ ".log"), ""),
     _ = quorate_ct:process(Context, Name, quorate_ct:program(),
                            ["start", "--name", atom_to_list(Node), "--data-dir", copy_dir(Member),
                             "--cookie-file", filename:join(Work, "cookie"), "--epmd=false",

@@ -432,6 +432,8 @@ load(Peer, Modules) ->
 -spec process(context(), string(), file:filename(), [string()]) -> OsPid :: pos_integer().
 process(#{keeper := Keeper, work := Work, env := Env}, Name, Program, Args) ->
     Log = filename:join(Work, Name ++ ".log"),
+    %% A test may read the log before the shell has opened it.
+    ok = file:write_file(Log, "", [append]),
     Script = "exec setpriv --pdeathsig KILL \"$0\" \"$@\" >>\"$CT_LOG\" 2>&1 </dev/null",
     gen_server:call(Keeper, {process, Name, ["-c", Script, Program | Args],
                              [{"CT_LOG", Log} | Env]}).
