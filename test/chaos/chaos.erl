@@ -416,7 +416,9 @@ verify(Generations, #{program := Program} = Context) ->
     Dirs = [journal_dir(H, Context) || H <- chaos_plan:hosts()]
         ++ [Dir || H <- chaos_plan:hosts(), G <- Generations(chaos_api:generation(H)),
                    Dir <- [journal_dir(H, G, Context)],
-                   filelib:wildcard("*.ownership", Dir) =/= []],
+                   %% A member may be lost before it has written a journal.
+                   G =:= chaos_api:generation(H)
+                       orelse filelib:wildcard("*.ownership", Dir) =/= []],
     os:cmd(lists:flatten([Program, " verify ", lists:join(" ", Dirs), "; echo status=$?"])).
 
 %% Hosts that are cut off while others come up under their names: apart from all else, since
