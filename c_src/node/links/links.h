@@ -98,6 +98,11 @@ struct link *links_next(const struct node *node, const struct link *link);
 struct link *links_find(const struct node *node, struct bytes name);
 struct link *links_member(const struct node *node, uint64_t member_id);
 
+/* Returns the link that has this `member`, or NULL. Unlike those above, it also
+ * finds a link that has ended in this turn, and that of a renamed member. */
+struct link *links_pointing_to(const struct node *node,
+                               const struct member *member);
+
 /* Returns whether input of members is left for the next turn. */
 bool links_have_unread(const struct node *node);
 

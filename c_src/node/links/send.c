@@ -19,7 +19,8 @@ static struct link *link_of(const struct node *node, const struct member *to)
 {
     struct link *link = to == NULL ? NULL : links_find(node, to->name);
 
-    return link == NULL || link->member == NULL ? NULL : link;
+    /* The name may have passed from the link's member to this one. */
+    return link != NULL && link->member == to ? link : NULL;
 }
 
 struct link *links_next(const struct node *node, const struct link *link)
@@ -28,6 +29,17 @@ struct link *links_next(const struct node *node, const struct link *link)
     struct list *next = link == NULL ? all->next : link->node_link.next;
 
     return next == all ? NULL : LIST_ENTRY(next, struct link, node_link);
+}
+
+struct link *links_pointing_to(const struct node *node,
+                               const struct member *member)
+{
+    struct link *link = links_next(node, NULL);
+
+    while (link != NULL && link->member != member) {
+        link = links_next(node, link);
+    }
+    return link;
 }
 
 bool links_have_unread(const struct node *node)

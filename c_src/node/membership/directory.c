@@ -14,22 +14,9 @@ static bool takes_part(const struct node *node, uint64_t id)
     return membership_roles(consensus_membership(node), id) != 0;
 }
 
-/* links_find() would miss a link that has ended in this turn, and the link of a
- * member that was renamed. Both still point to the member. */
-static struct link *find_link_to(const struct node *node,
-                                 const struct member *member)
-{
-    struct link *link = links_next(node, NULL);
-
-    while (link != NULL && link->member != member) {
-        link = links_next(node, link);
-    }
-    return link;
-}
-
 static void remove_member(struct node *node, struct member *member)
 {
-    struct link *own = find_link_to(node, member);
+    struct link *own = links_pointing_to(node, member);
     struct link *link = own != NULL ? own : links_find(node, member->name);
 
     log_line(LOG_INFO, "member_forgotten", "member=%.*s",
@@ -38,7 +25,7 @@ static void remove_member(struct node *node, struct member *member)
         hello_refuse(node, own, "removed");
         links_member_gone(node, own);
     }
-    ensure(find_link_to(node, member) == NULL);
+    ensure(links_pointing_to(node, member) == NULL);
     members_remove(&node->members, member);
     if (link != NULL) {
         links_set_role(node, link);

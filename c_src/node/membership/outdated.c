@@ -64,7 +64,7 @@ void membership_give_up(struct node *node)
 
 void outdated_shut_out(struct node *node, struct member *member)
 {
-    struct link *link = links_find(node, member->name);
+    struct link *link = links_pointing_to(node, member);
 
     member->instance = members_void_instance(member->instance);
     node->membership->has_updates = true;
@@ -73,7 +73,7 @@ void outdated_shut_out(struct node *node, struct member *member)
              "started on an old copy of its data directory, or its disk lost "
              "something. It is not counted any more. %s\"",
              (int)member->name.size, member->name.data, remedy);
-    if (link != NULL && link->member == member) {
+    if (link != NULL) {
         hello_refuse(node, link, "outdated");
         let_go(node, link);
     }
