@@ -599,7 +599,8 @@ check: deps-check all erl
 # What has passed counts until a file changes.
 sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
-check-release: $(TESTED)
+# Several jobs link against this archive, and must not build it at the same time.
+check-release: $(TESTED) $B/libquorate_shell.a
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
 	    env $(runner) $@ check release
 models: deps-models
