@@ -19,6 +19,10 @@ if ! cmp -s packaging/libraries.txt "$root/libraries.txt"; then
     packaging/sysroot.sh "$debian" "$root"
 fi
 
+# With a base directory, ccache writes relative paths into the dependency files, and make then
+# misses changed headers.
+export CCACHE_BASEDIR=
+
 # OpenSSL stays shared: it gets the system's security fixes, and libpq and libcurl would load a
 # second copy. libseccomp is on every system that has apt or systemd, and only the keeper needs it.
 CPPFLAGS="-isystem $root/usr/include -isystem $root/usr/include/$triple" \
