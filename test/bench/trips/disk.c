@@ -10,9 +10,11 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -130,6 +132,20 @@ static void written(int fd, off_t at, ssize_t size)
     } else if (flags & O_DIRECT) {
         sleep_until(submit(fd, true));
     }
+}
+
+/* The files are on a tmpfs, where a member wouldn't pace its commits. */
+int statfs(const char *path, struct statfs *ret_system)
+{
+    __typeof__(statfs) *next;
+    int result;
+
+    *(void **)&next = dlsym(RTLD_NEXT, "statfs");
+    result = next(path, ret_system);
+    if (result == 0 && delays != NULL && ret_system->f_type == TMPFS_MAGIC) {
+        ret_system->f_type = EXT4_SUPER_MAGIC;
+    }
+    return result;
 }
 
 #define AFTER(type, name, parameters, arguments, step) \

@@ -12,6 +12,9 @@
 main([Name]) ->
     Part = list_to_atom(Name),
     Nodes = trips_cluster:start(settings(Part)),
+    %% The model would otherwise measure a member that can't pace its commits.
+    #{pacing := Pacing} = calls_kit:call(hd(Nodes), quorate, status, []),
+    true = lists:member(Pacing, [idle, active]),
     part(Part, Nodes),
     calls_kit:stop(Nodes).
 
