@@ -20,7 +20,9 @@ all() ->
 -spec run(zone | host, deploy_platform:platform()) -> deploy_platform:platform().
 run(Level, Platform) ->
     Places = [deploy_platform:place(Level, N) || N <- lists:seq(1, ?PODS)],
-    Six = await_spread(arrange(Places, pods(Platform), Platform)),
+    Arranged = arrange(Places, pods(Platform), Platform),
+    ok = forget_zones(Level, Arranged),
+    Six = await_spread(Arranged),
     Deployments = list_to_integer(os:getenv("DEPLOYMENTS", "1")),
     {Verdicts, Deployed} = lists:mapfoldl(fun(_, P) -> deploy(Level, P) end, Six,
                                           lists:seq(1, Deployments)),
@@ -47,6 +49,15 @@ arrange(Places, [#{place := Own} = Pod | Pods], Platform) ->
             [Place | _] = Places -- [Taken || #{place := Taken} <- Pods],
             arrange(Places -- [Place], Pods, remove([Pod], await_ready(add_at(Place, Platform))))
     end.
+
+%% A pod without a zone inherits the label of an earlier pod of its name, and zones outrank hosts.
+forget_zones(zone, _) ->
+    ok;
+forget_zones(host, Platform) ->
+    [Pod | _] = pods(Platform),
+    lists:foreach(fun(#{name := Worker}) ->
+        ok = deploy_pod:call(Pod, quorate, label_worker, [Worker, #{}])
+    end, deploy_pod:call(Pod, quorate, workers, [])).
 
 %% Returns is_spread/1 of each replacement. Pods restart after the loss, so disks identify them.
 deploy(Level, Platform) ->
