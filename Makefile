@@ -215,8 +215,9 @@ endif
 EI = $(if $(wildcard $(ERL_ROOT)/usr/include/ei.h),$(ERL_ROOT)/usr,$(firstword \
     $(patsubst %/include/ei.h,%,$(wildcard \
     $(ERL_ROOT)/lib/erl_interface-*/include/ei.h)) $(ERL_ROOT)/usr))
-EI_VERSION = $(or $(patsubst erl_interface-%,%,$(notdir $(lastword $(sort $(wildcard \
-    $(ERL_ROOT)/lib/erl_interface-*))))),unknown)
+# Not with `wildcard`, whose cache would miss an Erlang that this make has installed.
+EI_VERSION = $(or $(lastword $(shell ls '$(ERL_ROOT)/lib' 2>/dev/null | \
+    sed -n 's/^erl_interface-//p')),unknown)
 # Debian 12 has the parser of HTTP as C sources, others as a library.
 LLHTTP := /usr/share/llhttp
 CPPFLAGS += -D_GNU_SOURCE -Ic_src -isystem $(EI)/include \
