@@ -42,8 +42,8 @@ has_failed() {
     grep -q "VIOLATION: ${1%/*}: .*$2" log
 }
 
-try only_notices_count erl/server/subscriptions/quorate_server_refresh.erl \
-    's/#{digest := unknown, version := Version} when IsFinal/#{digest := _, initial := false}/' \
+try deletion_is_not_shown erl/server/subscriptions/quorate_server_subscriber.erl \
+    's/^show(deleted, _, #subscriber{seen = {initial, _}} = /show(deleted, _, /' \
     bank 'the subscribers'
 try result_stays erl/server/outbox/quorate_server_results.erl \
     's/^    quorate_outbox:remove(Key, Outbox)\./    Outbox./' \

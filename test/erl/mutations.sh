@@ -160,6 +160,9 @@ try no_record_is_no_state c_src/node/workers/seals.c \
     old_files_SUITE old_states_are_lost
 try progress_ignored c_src/node/membership/progress.c 's/ && start < known->stored/ \&\& start == UINT64_MAX/' \
     old_files_SUITE one_old_volume_without_eviction
+try only_notices_count erl/server/subscriptions/quorate_server_refresh.erl \
+    's/#{digest := unknown, version := Version} when IsFinal/#{digest := _, initial := false}/' \
+    subscriptions_SUITE a_crash_before_the_notice
 try last_message_taken_again erl/server/messages/quorate_server_receiver.erl \
     's/when Number =< Last ->/when Number < Last ->/' \
     explore_SUITE messages_arrive_once

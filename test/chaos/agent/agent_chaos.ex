@@ -214,7 +214,7 @@ defmodule AgentChaos do
     Ledger.release(id)
     [turn] = peek(Chat, chat, node).turns
     kept = length(turn.tools) + length(String.split(turn.answer))
-    if kept != count, do: throw({:violations, ["the stop of #{chat} kept #{kept} of #{count}"]})
+    if kept != count, do: check(id, fault, ["the stop of #{chat} kept #{kept} of #{count}"])
 
     await_pages(id, fault, pages, "the saved answer", fn notices, _job ->
       match?(%{saved: {_, _}, open: false}, Check.read(notices))
