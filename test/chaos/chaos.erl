@@ -13,6 +13,8 @@
 -define(TRIAL_AFTER_MS, 3000).
 -define(RETRY_AFTER_MS, 20000).
 -define(START_MS, 30000).
+%% A sandbox that runs writes within this.
+-define(WRITE_MS, 3000).
 -define(PROGRESS_MS, 10000).
 -define(CALL_MS, 60000).
 %% A cluster of this many voters and two members in reserve, which replaces the lost ones.
@@ -335,15 +337,16 @@ check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
             Why =/= ok],
     ok = await_well(Context, "the end", ?RECOVER_MS),
     MendedUs = test_sink:now_us(),
-    receive after 3000 -> ok end,
-    #{ids := Ids, accepted := Accepted} = Sink = chaos_check:sink(Record),
+    receive after ?WRITE_MS -> ok end,
     Rows = case call(Context, sandboxes, []) of
                List when is_list(List) -> List;
                _ -> []
            end,
     ok = chaos_check:existence([Id || #{id := Id} <- Rows], Work),
-    [writes(Id, Ids, MendedUs) || #{id := Id} <- Rows, not chaos_worker:is_free(Id),
-                                  not chaos_ledger:is_ledger(Id)],
+    Writers = [Id || #{id := Id} <- Rows, not chaos_worker:is_free(Id),
+                     not chaos_ledger:is_ledger(Id)],
+    #{ids := Ids, accepted := Accepted} = Sink =
+        await_writes(Writers, Record, MendedUs, now_ms() + ?START_MS),
     ok = chaos_ledger:check(Work),
     ok = chaos_config:check(Work, maps:get(client, Context)),
     ok = chaos_release:check(Work, maps:get(client, Context)),
@@ -372,11 +375,23 @@ check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
 
 words(Pairs) -> [{binary_to_list(Word), N} || {Word, N} <- Pairs].
 
-%% All run, so all write.
-writes(Id, Ids, SinceUs) ->
+%% All run, so all write. A move may still be under way, and an isolated sandbox then has to boot.
+%% Returns what the sink has recorded.
+await_writes(Writers, Record, SinceUs, UntilMs) ->
+    #{ids := Ids} = Sink = chaos_check:sink(Record),
+    Silent = [Id || Id <- Writers, last_write(Id, Ids) < SinceUs],
+    case Silent =/= [] andalso now_ms() < UntilMs of
+        true ->
+            receive after ?WRITE_MS -> await_writes(Writers, Record, SinceUs, UntilMs) end;
+        false ->
+            _ = [chaos_log:violation("~s runs, and does not write", [Id]) || Id <- Silent],
+            Sink
+    end.
+
+last_write(Id, Ids) ->
     case Ids of
-        #{Id := #{last := Last}} when Last >= SinceUs -> ok;
-        _ -> chaos_log:violation("~s runs, and does not write", [Id])
+        #{Id := #{last := Last}} -> Last;
+        #{} -> 0
     end.
 
 recovers(Id, Ids, Context) ->
