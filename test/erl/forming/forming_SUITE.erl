@@ -34,12 +34,14 @@ one_cluster_in_the_end(Config) ->
 
 forms() -> list_to_integer(os:getenv("FORMS", ?FORMS)).
 
-forms_one(Seed, Context) ->
+forms_one(Seed, #{work := Work} = Context) ->
     {Ms, Result} = quorate_ct:take_time(fun() ->
         [Result] = each(fun(_) -> form(Seed, Context) end, [Seed]),
         Result
     end),
     ok = quorate_ct:end_all(Context),
+    %% The data is on a tmpfs, where that of 100 clusters would take more than 10 GB.
+    _ = [file:del_dir_r(Home) || Home <- filelib:wildcard(filename:join(Work, "*-home"))],
     case Result of
         {ok, Nodes} ->
             say("seed ~b: ~b nodes, one cluster, ~b ms", [Seed, Nodes, Ms]),
