@@ -562,13 +562,8 @@ lost(Client, Members, Acknowledged) ->
     [].
 
 logs(Config, Member, Text) ->
-    #{work := Work} = ?config(context, Config),
-    [Name, _] = string:split(atom_to_list(node_of(Member)), "@"),
-    quorate_ct:await({Text, Name}, fun() ->
-        case file:read_file(filename:join(Work, Name ++ ".log")) of
-            {ok, Log} -> binary:match(Log, Text) =/= nomatch;
-            {error, enoent} -> false
-        end
+    quorate_ct:await({Text, node_of(Member)}, fun() ->
+        binary:match(quorate_ct:log_of(?config(context, Config), Member), Text) =/= nomatch
     end).
 
 %% Whether the file of a member has the data directories of all of them.
