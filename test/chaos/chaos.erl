@@ -13,7 +13,7 @@
 -define(TRIAL_AFTER_MS, 3000).
 -define(RETRY_AFTER_MS, 20000).
 -define(START_MS, 30000).
-%% A sandbox that runs writes within this.
+%% The time between two checks that all sandboxes write. A silent one gets ?START_MS in all.
 -define(WRITE_MS, 3000).
 -define(PROGRESS_MS, 10000).
 -define(CALL_MS, 60000).

@@ -144,8 +144,9 @@ first() ->
     end, servers()),
     ok.
 
-%% Later changes hide a lost notice or row, so these stay the last: a change without a notice, a
-%% change during a projection, a message without a receipt, and a deletion.
+%% Later changes hide a lost notice or row, so these come last: a change without a notice, a
+%% change during a projection, a message without a receipt, and a deletion. The result of its
+%% projection can still follow the first one, so subscriptions_SUITE has the test of a lost notice.
 -spec last_changes() -> ok.
 last_changes() ->
     [_, Silent, Busy, From, To] = accounts(),
