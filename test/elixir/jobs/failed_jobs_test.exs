@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.FailedJobsTest do
-  use Quorate.Case, async: true, skip_pauses: true
+  use Quorate.Case, async: false, skip_pauses: true
   @moduletag :capture_log
   alias Quorate.Server
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.WaitsTest do
-  use Quorate.Case, async: true, clock: :manual, await_jobs: true, skip_pauses: true
+  use Quorate.Case, async: false, clock: :manual, await_jobs: true, skip_pauses: true
   import ExUnit.CaptureLog
   alias Quorate.Server
 

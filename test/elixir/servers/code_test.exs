@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.CodeTest do
-  # Async tests run while the other files are compiled, which can delay a call by seconds.
   use Quorate.Case, async: false
   import ExUnit.CaptureIO
 

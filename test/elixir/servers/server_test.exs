@@ -10,7 +10,6 @@ defmodule Shop.Cart do
 end
 
 defmodule Quorate.ServerTest do
-  # Async tests run while the other files are compiled, which can delay a call by seconds.
   use Quorate.Case, async: false
   import ExUnit.CaptureLog
   import Quorate.Eventually

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.UpdateTest do
-  use Quorate.Case, async: true
+  use Quorate.Case, async: false
 
   alias Quorate.Server
 
