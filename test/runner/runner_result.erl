@@ -69,13 +69,18 @@ count(ex_unit, Name, Log) ->
         lists:sum([list_to_integer(N) || [N] <- matches_in("(\\d+) (?:" ++ Words ++ ")", Lines)])
     end,
     {Failed, Skipped} = {Sum("failure|invalid"), Sum("skipped|excluded")},
-    numbers(Name, Sum("test|doctest|propert") - Failed - Skipped, Failed, Skipped);
+    %% "  1) test it adds (CartTest)", then a line with its file, and one with the error
+    Named = [{Name ++ ":" ++ Test, Why}
+             || [Test, Why] <- matches("^ *\\d+\\) (.+)\\n +\\S+:\\d+\\n +(.+)$", Log)],
+    name_failures(Named,
+                  numbers(Name, Sum("test|doctest|propert") - Failed - Skipped, Failed, Skipped));
 count(last_line, Name, Log) ->
     %% "compat: 12 passed, 0 failed", perhaps with ", 1 skipped"
     case lists:reverse(matches("(\\d+) passed, (\\d+) failed(?:, (\\d+) skipped)?$", Log)) of
         [Last | _] ->
             [Passed, Failed, Skipped | _] = [list_to_integer(N) || N <- Last] ++ [0],
-            numbers(Name, Passed, Failed, Skipped);
+            Named = [{Name, What} || [What] <- matches("^FAILED: (.+)$", Log)],
+            name_failures(Named, numbers(Name, Passed, Failed, Skipped));
         [] ->
             #{}
     end;
@@ -103,6 +108,10 @@ failed_assertions(Name, Log) ->
 numbers(Name, Passed, Failed, Skipped) ->
     #{passed => Passed, failed => lists:duplicate(Failed, {Name, "see the log"}),
       skipped => lists:duplicate(Skipped, {Name, "see the log"})}.
+
+%% Only the end of a log is printed, and on a build server the rest may be gone.
+name_failures(Named, #{failed := Unnamed} = Counts) ->
+    Counts#{failed := lists:sublist(Named ++ Unnamed, length(Unnamed))}.
 
 matches(Pattern, Log) ->
     matches_in(Pattern, text(Log)).
