@@ -195,6 +195,8 @@ ask_owner({ok, #{id := Id, epoch := Epoch, worker := Node}}, Epoch, Request, Tim
         error:{exception, undef, _} -> {error, unsupported};
         _:_ -> {error, timeout}
     end;
+ask_owner({ok, #{id := Id, epoch := Epoch, status := sleeping}}, Epoch, {write, Write}, Timeout) ->
+    quorate_sleeper_write:write(Id, Epoch, Write, Timeout);
 ask_owner({ok, #{epoch := Epoch, status := sleeping}}, Epoch, _, _) -> {error, sleeping};
 ask_owner({ok, #{epoch := Epoch}}, Epoch, _, _) -> {error, busy};
 ask_owner({ok, #{epoch := Current}}, _, _, _) -> {error, {stale_epoch, Current}};

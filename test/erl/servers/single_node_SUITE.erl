@@ -4,6 +4,7 @@
 -module(single_node_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_server, [call/2, call/3, run/2, pid/1, await_status/2, saved/1, hold/1, send_calls/2,
@@ -19,7 +20,7 @@ all() ->
 groups() ->
     Cases = [durable_before_the_reply, waiting_calls_share_a_write, exceptions, failing_init,
              no_exit_reason_deletes, sleeps_when_idle, request_ids, request_ids_are_bounded,
-             a_failed_call_leaves_no_request_id,
+             a_failed_call_leaves_no_request_id, writes_to_a_sleeping_server,
              later_replies, state_that_cannot_be_saved, versions, options_follow_the_code, actions,
              deleting_and_listing, deadlocks, a_held_reply_is_no_deadlock, flood, wrong_arguments,
              plain_messages, sandboxes, failed_starts, checkpoints_and_sleep,
@@ -248,9 +249,7 @@ versions(Config) -> on_node(Config, fun() ->
     ?assertEqual({error, {newer_state, 2, 1}}, call(1, items)),
     ?assertEqual({packed, [b, {v2, a}]}, saved(1)),
     %% What a later release adds to the stored value is kept; a later format is not touched.
-    %% Only a server without the options for jobs can be written to while it sleeps.
     Put = fun(Key, Value) ->
-                  ok = ct_server:create_plain(server(Key)),
                   {ok, 1} = call(Key, {add, a}),
                   sleep(Key),
                   {ok, #{epoch := Epoch}} = quorate:sandbox(id(Key)),
@@ -262,6 +261,35 @@ versions(Config) -> on_node(Config, fun() ->
     Put(3, {quorate_server, 2, later}),
     ?assertEqual({error, {newer_state, {format, 2}, {format, 1}}}, call(3, {add, b})),
     ?assertMatch({ok, {_, 2, later}, _}, quorate:recover_state(id(3)))
+end).
+
+writes_to_a_sleeping_server(Config) -> on_node(Config, fun() ->
+    Asleep = fun() ->
+                     sleep(1),
+                     {ok, #{epoch := Epoch}} = quorate:sandbox(id(1)),
+                     Epoch
+             end,
+    Put = fun(Epoch, Items) ->
+                  Value = {quorate_server, 1, #{vsn => 1, state => Items}},
+                  quorate:replicate_state(id(1), Epoch, Value)
+          end,
+    {ok, 1} = call(1, {add, a}),
+    First = Asleep(),
+    {ok, #{version := {First, Seq}}} = Put(First, [b]),
+    ?assertMatch({ok, #{version := {First, Next}}} when Next > Seq, Put(First, [c])),
+    ?assertEqual({ok, [c]}, call(1, items)),
+    Second = Asleep(),
+    ?assertEqual({error, {stale_epoch, Second}}, Put(First, [late])),
+    ?assertEqual(ok, quorate:delete_state(id(1), Second)),
+    ?assertEqual({ok, []}, call(1, items)),
+    %% Only an owner may replace a value that has a job.
+    Job = {job, nap, {quorate_server, await, [signal]}},
+    {ok, ok} = run(1, fun(_, _) -> {reply, ok, [d], [Job]} end),
+    ?awaitMatch({ok, [#{status := awaiting}]}, quorate_server:work(server(1))),
+    Third = Asleep(),
+    ?assertEqual({error, sleeping}, Put(Third, [e])),
+    ?assertEqual({error, sleeping}, quorate:delete_state(id(1), Third)),
+    ?assertEqual([d], saved(1))
 end).
 
 options_follow_the_code(Config) -> on_node(Config, fun() ->
