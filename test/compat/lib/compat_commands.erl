@@ -71,6 +71,7 @@ jobs(Worker) ->
     once(["jobs list compat_workflow/1 --status failed,failing --name pay --error declined "
           "--function compat_workflow:refuse --newer-than 1h --limit 5 -o json",
           "jobs list --older-than 1h --id 0123456789ABCDEF0123456789ABCDEF -o json",
+          "jobs list compat_workflow/1 --values -o json",
           "jobs list nobody", "jobs list --status lost", "jobs retry"]),
     _ = [begin once([Command]), ok = Fail() end
          || Command <- ["jobs retry --yes -o json", "jobs fail --yes -o json",

@@ -7,7 +7,8 @@
 -define(KINDS, [call, saved, copies, release, version, fired, request, server, reverted, continues,
                 cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
                 long_id, cron, cron_at, labels, trial, adopted, awaiting, signaled, slept,
-                long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated]).
+                long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated,
+                start_failed]).
 -define(CALL_MS, 30000).
 -define(KEEP_MS, 259200000).
 
@@ -81,6 +82,13 @@ observe({request, Server, Id, Request, _}) ->
     quorate_server:call(Server, Request, #{request_id => Id, timeout => ?CALL_MS});
 observe({server, Server, _}) ->
     quorate_server:call(Server, get, ?CALL_MS);
+%% The call that wakes it may see its process end instead.
+observe({start_failed, Server, _}) ->
+    case observe({server, Server, unknown}) of
+        {error, {ended, _}} -> not_yet;
+        {error, {start_failed, Reason}} -> Reason;
+        Other -> Other
+    end;
 observe({reverted, Server, Version, _}) ->
     case quorate_server:revert(Server, Version, ?CALL_MS) of
         ok -> observe({server, Server, unknown});

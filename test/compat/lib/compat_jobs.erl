@@ -9,6 +9,7 @@ servers(_, member, _) ->
 servers(Tell, _, Key) ->
     waits(Tell, {compat_workflow, <<"waits ", Key/binary>>}),
     failed(Tell, {compat_workflow, <<"failed ", Key/binary>>}),
+    corrections(Tell, {compat_workflow, <<"corrected ", Key/binary>>}),
     updates(Tell, {compat_counter, Key}).
 
 waits(Tell, Server) ->
@@ -18,6 +19,7 @@ waits(Tell, Server) ->
     ok = await_jobs(Server, fun(Jobs) -> [Wait || #{wait := Wait} <- Jobs] =:= [approval] end),
     Tell(work, [Server], " that is awaiting"),
     Tell(jobs, [Server, #{status => awaiting}], " that are awaiting"),
+    Tell(jobs, [Server, #{status => awaiting, wait => approval, values => [paid]}], " at a wait"),
     _ = [Tell(call, [Server, {job_info, Name}], Label)
          || {Name, Label} <- [{order, " with job_info/1"}, {other, " with job_info/1 of no job"}]],
     ok = act(Server, [{signal, order, decision, yes}]),
@@ -55,6 +57,15 @@ failed(Tell, Server) ->
          end || Action <- [fail_jobs, discard_jobs], Query <- [[], [Filters]]],
     ok.
 
+corrections(Tell, Server) ->
+    ok = keep_failed(Server, declined),
+    Tell(jobs, [Server, #{values => true}], " with values"),
+    Tell(retry_jobs, [Server, #{status => finished}], " that are finished"),
+    Correction = #{forget => [charge], job_options => #{on_failure => handle_async}},
+    Tell(retry_jobs, [Server, Correction#{dry_run => true}], " with corrections, as a dry run"),
+    Tell(retry_jobs, [Server, Correction], " with corrections"),
+    await_jobs(Server, fun(Jobs) -> Jobs =:= [] end).
+
 updates(Tell, {Module, _} = Server) ->
     Repair = {compat_workflow, repair, []},
     {ok, 91} = quorate_server:call(Server, {add, 91}, 30000),
@@ -83,12 +94,15 @@ explore() ->
                 interrupt_calls => false, timeout => 30000, max_events => 100},
     {error, Failure} = Failed = quorate_explore:run(fun compat_workflow:refuse/0, Options),
     [{"quorate_explore:run/2", quorate_explore:run(Passes, Options)},
+     {"quorate_explore:run/2 extended", quorate_explore:run(Passes, Options#{extended => true})},
      {"quorate_explore:run/2 that fails", {words, lists:sort(maps:keys(Failure))}},
      {"quorate_explore:format/1", unicode:characters_to_binary(quorate_explore:format(Failed))}].
 
 %% Returns when the server has a failed job.
-keep_failed(Server) ->
-    ok = act(Server, [{job, pay, {compat_workflow, refuse, []},
+keep_failed(Server) -> keep_failed(Server, refuse).
+
+keep_failed(Server, Function) ->
+    ok = act(Server, [{job, pay, {compat_workflow, Function, []},
                        #{on_failure => keep, max_attempts => 1}}]),
     await_jobs(Server, fun(Jobs) -> [Status || #{status := Status} <- Jobs] =:= [failed] end).
 

@@ -2,7 +2,7 @@
 %% The PostgreSQL server of a check, by test/lib/postgres.sh. It ends with the process that has
 %% started it.
 -module(compat_postgres).
--export([start/0, url/0, arguments/0, dump/1, load/1, pose_as_origin/0]).
+-export([start/0, url/0, arguments/0, dump/1, load/1, pose_as_origin/0, sql/1]).
 
 start() ->
     _ = filelib:is_dir(dir()) orelse ({0, _} = run(["create", dir()])),
@@ -37,9 +37,13 @@ load(File) ->
 
 %% Makes the loaded rows name this server, since no node takes over rows that may lack commits.
 pose_as_origin() ->
-    {0, _} = client("psql", ["-Xq", "-c", "UPDATE quorate.clusters SET system_id = "
-                                          "(SELECT system_identifier FROM pg_control_system())"]),
+    _ = sql("UPDATE quorate.clusters SET system_id = "
+            "(SELECT system_identifier FROM pg_control_system())"),
     ok.
+
+sql(Statement) ->
+    {0, Rows} = client("psql", ["-XqAt", "-c", Statement]),
+    Rows.
 
 client(Program, Arguments) ->
     run(["client", dir(), Program, "-h", "127.0.0.1", "-p", port(), "-U", "admin", "-d", "quorate"

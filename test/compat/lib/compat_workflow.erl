@@ -3,7 +3,7 @@
 %% its jobs, and the names of their steps and waits, so these must stay as they are.
 -module(compat_workflow).
 -export([init/1, handle_call/3, handle_async/3, view/1]).
--export([approval/0, nap/1, long/0, fragile/0, phase/0, refuse/0, repair/2]).
+-export([approval/0, nap/1, long/0, fragile/0, declined/0, phase/0, refuse/0, repair/2]).
 
 -define(MONTH_MS, (30 * 86400000)).
 -define(STEPS, 450).
@@ -59,6 +59,8 @@ fragile() ->
         writing -> refuse();
         opened -> Charged
     end.
+
+declined() -> quorate_server:step(charge, fun refuse/0, #{save_error => true}).
 
 refuse() -> error(declined).
 

@@ -9,7 +9,7 @@
 
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
-           "restarted3" | compat_write_servers:names() ++ compat_write_jobs:names()],
+           "restarted3", "carryover" | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
@@ -231,6 +231,9 @@ fixture("restarted") ->
 fixture("restarted3") ->
     Members = members([restarted1, restarted2, restarted3], []),
     write_runs("restarted3", Members, runs(Members), fun(M) -> 137 = compat:kill(M) end);
+
+fixture("carryover") ->
+    compat_carryover:fixture();
 
 fixture(Name) ->
     case lists:member(Name, compat_write_jobs:names()) of
