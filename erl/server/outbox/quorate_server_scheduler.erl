@@ -244,13 +244,24 @@ handle_results([Earliest | _] = Results, Run, Before) ->
             New = lists:sublist([Pair || {_, #{failures := 0}} = Pair <- Results],
                                 max(?RESULTS_MAX, length(Results) div 4)),
             Expecting = lists:foldl(fun quorate_server_results:expect_failure/2, Before, New),
-            lists:foldl(Handle, Expecting, New);
+            case save_if(lists:any(fun must_be_saved/1, New), Expecting) of
+                {ok, Server} -> lists:foldl(Handle, Server, New);
+                {error, Server} -> Server
+            end;
         _ ->
             case save(quorate_server_results:expect_failure(Earliest, Before)) of
                 {ok, Server} -> element(2, quorate_server_actions:commit(Handle(Earliest, Server)));
                 {error, Server} -> Server
             end
     end.
+
+%% A result usually shares its write with the effect of its callback, so a callback that hangs or
+%% kills the process costs an attempt. That must not happen twice, or to a job's only attempt.
+must_be_saved({{job, _}, #{attempts := Attempts, max := Max}}) -> Attempts > 1 orelse Max =:= 1;
+must_be_saved(_) -> false.
+
+save_if(true, Server) -> save(Server);
+save_if(false, Server) -> {ok, Server}.
 
 %% Internals: waiting
 

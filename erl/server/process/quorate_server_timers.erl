@@ -146,15 +146,14 @@ is_own(Name) -> Name =:= ?DELETE.
 %% @doc Handles the timer of `delete_after'. The code may have raised or removed that option since
 %% the timer was set, and then the state stays.
 -spec expire(quorate_timers:timer(), #server{}) -> #server{}.
-expire(Timer, #server{options = #{delete_after := Ms}, data = Data} = Server) ->
+expire(Timer, #server{options = #{delete_after := Ms}} = Server) ->
     case {has_waits(Server), quorate_timers:interval(Timer), quorate_timers:message(Timer)} of
         {true, _, _} ->
             change(?DELETE, cancel, Server);
         {_, once, Before} when Ms > Before ->
             delete_at(quorate_timers:at(Timer) + Ms - Before, Ms, Server);
         _ ->
-            Forgotten = quorate_server_requests:forget_replies(Data#data.requests),
-            quorate_server_batch:delete(quorate_server_batch:put_requests(Forgotten, Server))
+            delete_idle(Ms, Server)
     end;
 expire(_, Server) ->
     change(?DELETE, cancel, Server).
@@ -171,6 +170,27 @@ delay_start() ->
 %% Internals
 
 unix_ms() -> quorate_server_table:now().
+
+%% A result that waits for a fixed `handle_async/3' may be the only record of an effect, so it keeps
+%% its server. Every deletion logs the failed jobs.
+delete_idle(Ms, #server{id = Id, data = #data{store = Store, requests = Requests}} = Server) ->
+    Jobs = [{Name, Job}
+            || {{job, Name}, Job} <- quorate_outbox:items(quorate_server_value:outbox(Store))],
+    case [Name || {Name, #{result := _}} <- Jobs] of
+        [] ->
+            ok = log_unfinished([Name || {Name, #{at := At}} <- Jobs, At =/= failed], Id),
+            Forgotten = quorate_server_requests:forget_replies(Requests),
+            quorate_server_batch:delete(quorate_server_batch:put_requests(Forgotten, Server));
+        [_ | _] ->
+            delete_at(delay_start() + Ms + 1, Ms, Server)
+    end.
+
+log_unfinished([], _) ->
+    ok;
+log_unfinished(Names, Id) ->
+    logger:warning("quorate: delete_after deletes server ~ts with the unfinished jobs ~0tP; raise "
+                   "that option if they should have finished",
+                   [quorate_log:text(Id), lists:map(fun quorate_etf:decode/1, Names), 30]).
 
 has_waits(#server{data = #data{store = Store}}) -> quorate_server_value:has_waits(now, Store).
 
