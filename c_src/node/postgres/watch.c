@@ -52,6 +52,10 @@ static void note_refusal(struct node *node, const struct pg_job *job)
     if (job->rv == ERR_NO_SPACE || job->rv == ERR_STORE ||
         job->lacks_connection) {
         pg_store_why(node->postgres->store, job->type, watch->refusal);
+    } else if (job->is_locked_out) {
+        (void)snprintf(watch->refusal, sizeof(watch->refusal),
+                       "another session holds a lock in the schema quorate; "
+                       "find it in pg_locks, and end it");
     } else if (job->slow_ms > 0) {
         (void)snprintf(watch->refusal, sizeof(watch->refusal),
                        "the server is slow: a request took %llu ms; check its "

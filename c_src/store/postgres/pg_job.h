@@ -185,7 +185,8 @@ struct pg_job {
      * is too old; ERR_REFUSED: the state is lost; or an error of pg_run(). */
     int rv;
     bool lacks_connection; /* like several batches before it */
-    uint64_t slow_ms; /* its wait, if the server has been slow for a while */
+    uint64_t slow_ms;   /* its wait, if the server has been slow for a while */
+    bool is_locked_out; /* its lane has waited for a lock for a while */
     struct buf answer;
     uint64_t beat; /* PUT_EVICTED: a database with this beat has the items */
 };

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "io/sys.h"
 #include "store/postgres/internal.h"
+#include "store/postgres/pg_schema.h"
 #include "store/postgres/pg_url.h"
 #include "store/thread.h"
 
@@ -110,6 +111,13 @@ static void note_trouble(struct pg_lane *lane, int rv)
     lane->link.waited_ms = 0;
     lane->losses = rv == ERR_CLOSED ? lane->losses + 1 : 0;
     job->lacks_connection = lane->losses >= LASTING_LOSSES;
+    if (!is_control(job)) {
+        bool is_locked =
+            rv == ERR_BUSY && strcmp(lane->link.code, PG_LOCK_TIMEOUT) == 0;
+
+        lane->locked_ms = is_locked ? lane->locked_ms + waited_ms : 0;
+        job->is_locked_out = lane->locked_ms >= LASTING_SLOW_MS;
+    }
     if (!is_control(job) || job->type == PG_PROBE) {
         lane->slow_ms = waited_ms >= SLOW_MS ? lane->slow_ms + waited_ms : 0;
         job->slow_ms = lane->slow_ms >= LASTING_SLOW_MS ? waited_ms : 0;

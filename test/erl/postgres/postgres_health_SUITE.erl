@@ -16,7 +16,7 @@ all() ->
     [an_idle_node_is_healthy_and_keeps_its_connections, refused_connections_are_named,
      a_slow_database_is_named, an_outage_advises_no_workers, a_waiting_node_names_the_running_one,
      a_new_node_without_the_database_is_not_ready, pgbouncer_starts_before_a_writable_server,
-     a_cluster_of_three_misses_a_stopped_node].
+     a_cluster_of_three_misses_a_stopped_node, a_locked_table_is_named].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -55,6 +55,20 @@ a_slow_database_is_named(Config) ->
                 " EXECUTE FUNCTION quorate.dawdle()"),
     _ = await_cause(Config, Node, postgres_refuses, ready, "the server is slow"),
     await(logged, fun() -> has(log(Config), "needs the leader's heartbeat in PostgreSQL") end).
+
+%% The statements end at their lock_timeout, so none of them is slow.
+a_locked_table_is_named(Config) ->
+    Node = start(Config, "a", []),
+    on(Node, fun() -> ct_single_node:sleep(1) end),
+    _ = spawn(fun() -> sql(Config, "BEGIN; LOCK quorate.states IN SHARE MODE; "
+                                   "SELECT pg_sleep(25); COMMIT") end),
+    ?awaitMatch(<<"1">>, sql(Config, "SELECT count(*) FROM pg_stat_activity "
+                                     "WHERE wait_event = 'PgSleep'")),
+    await(reported, fun() ->
+        {error, _} = add(Node, blocked, 300),
+        lists:member(postgres_refuses, alarms(Node))
+    end),
+    await_cause(Config, Node, postgres_refuses, ready, "holds a lock").
 
 an_outage_advises_no_workers(Config) ->
     Node = start(Config, "a", [{adopt_after, "5s"}]),
