@@ -46,10 +46,17 @@ void identity_save(struct node *node)
     int rv = write_descriptor(node);
 
     node->membership->is_descriptor_saved = rv == 0;
-    if (rv != 0) {
+    if (rv != 0 && rv != node->membership->save_error) {
         log_line(LOG_ERROR, "identity_write_failed", "why=\"%s\"",
                  err_text(rv));
     }
+    node->membership->save_error = rv;
+}
+
+bool membership_lacks_space(const struct node *node)
+{
+    return node->membership->save_error == ERR_NO_SPACE &&
+           consensus_membership(node)->voter_count > 1;
 }
 
 void identity_save_members(struct node *node)

@@ -126,6 +126,7 @@ enum { LINEAGE_RECOVERIES_MAX = 16 };
 struct membership_part {
     struct descriptor descriptor; /* the file `identity` */
     bool is_descriptor_saved;     /* the file is up to date */
+    int save_error;               /* of its last write */
     bool has_updates;             /* the log has changed the directory */
     bool is_outdated;             /* this member is */
     bool has_rejoined;            /* its earlier files are set aside */

@@ -63,6 +63,10 @@ void membership_turn(struct node *node);
 /* Returns whether this member has not been added to a cluster yet. */
 bool membership_is_waiting(const struct node *node);
 
+/* Returns whether the disk has no space for the file `identity`. The member
+ * then ignores the other voters, and retries the write when they send. */
+bool membership_lacks_space(const struct node *node);
+
 /* Returns whether this member serves a node that is bound to `cluster`: this
  * cluster, or a cluster that it continues by a merge or a recovery. 0: the node
  * is not bound. */

@@ -64,7 +64,7 @@ void check_memory_short(const struct node *node, struct findings *findings)
 
 void check_log_full(const struct node *node, struct findings *findings)
 {
-    if (consensus_is_full(node)) {
+    if (consensus_is_full(node) || membership_lacks_space(node)) {
         findings_add(findings, node->self->name, "%s",
                      node->settings->data_dir);
     }

@@ -13,7 +13,8 @@ suite() ->
 
 all() ->
     [a_full_store_is_a_finding_until_states_are_deleted, a_small_address_space_lowers_the_limit,
-     without_fallocate, a_full_btrfs, power_cuts, status_says_why_commits_are_not_paced].
+     without_fallocate, a_full_btrfs, power_cuts, status_says_why_commits_are_not_paced,
+     a_restart_on_a_full_disk_is_critical].
 
 init_per_testcase(_, Config) ->
     [{context, quorate_ct:start(hosts)} | Config].
@@ -125,6 +126,30 @@ status_says_why_commits_are_not_paced(Config) ->
     ?assertEqual(unsupported_file_system, Pacing(Worker, Member)),
     ok = restart(Member#{args := ["--pace-commits=false" | Args]}, Worker, Config),
     ?assertEqual(disabled, Pacing(Worker, Member)).
+
+a_restart_on_a_full_disk_is_critical(Config) ->
+    Context = ?config(context, Config),
+    Mount = mount_point(Config),
+    ok = file:make_dir(Mount),
+    "" = os:cmd("mount -t tmpfs -o size=200m none " ++ Mount),
+    Voters = lists:zip(["q1", "q2", "q3"], quorate_ct:free_ports(3)),
+    [First | Others] = [quorate_ct:member(Context, Name, Voters, []) || {Name, _} <- Voters],
+    [Full | Rest] = [quorate_ct:start_member(Context, Member)
+                     || Member <- [First#{dir := filename:join(Mount, "q1")} | Others]],
+    Worker = quorate_ct:worker(Context, "worker", Rest, #{}),
+    _ = quorate_ct:await_worker(Worker, Full, Worker),
+    ok = quorate_ct:kill_member(Context, Full),
+    Fill = filename:join(Mount, "fill"),
+    _ = os:cmd("cat /dev/zero >" ++ Fill),
+    _ = quorate_ct:start_member(Context, Full),
+    Found = fun() ->
+        #{findings := Findings} = quorate_ct:call(Worker, quorate, perform_health_check, []),
+        [Check || #{name := Check} <- Findings, Check =:= log_full orelse Check =:= not_ready]
+    end,
+    await(fun() -> lists:member(log_full, Found()) end),
+    ?assertMatch([_], binary:matches(log(Full, Config), <<"event=identity_write_failed">>)),
+    ok = file:delete(Fill),
+    await(fun() -> Found() =:= [] end).
 
 %% Internals
 
