@@ -49,7 +49,10 @@ loop(Waiting, Running, Results, Limits, Run) ->
         false when Now =/= [] ->
             receive
                 {Pid, Result} when is_map_key(Pid, Running) ->
-                    loop(Waiting, maps:remove(Pid, Running), [Result | Results], Limits, Run)
+                    loop(Waiting, maps:remove(Pid, Running), [Result | Results], Limits, Run);
+                %% The process of `erl -run' traps exits, and would wait forever.
+                {'EXIT', Pid, Reason} when is_map_key(Pid, Running) ->
+                    exit(Reason)
             end
     end.
 
