@@ -16,7 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [accept_holds_the_work_of_evicted_servers, a_pending_hold_survives_a_takeover,
      a_running_server_keeps_its_newer_state, without_the_flag_work_repeats,
-     a_lost_server_hides_no_held_work, a_member_of_the_last_release_prevents_a_hold].
+     a_lost_server_hides_no_held_work, a_member_of_the_last_release_prevents_a_hold,
+     adopting_undoes_later_deletions].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -94,6 +95,20 @@ a_lost_server_hides_no_held_work(Config) ->
     ?assertMatch({error, _}, quorate_ct:call(Node, quorate_server, work, [id(2)])),
     ?assertEqual([id(1)], held(Node)),
     ?assertEqual({ok, 1}, quorate_ct:call(Node, quorate_server, discard_work, [all])).
+
+%% The node that knows of the deletion sees the restored database before it stops.
+adopting_undoes_later_deletions(Config) ->
+    Node = start(Config, "a", []),
+    Copy = charge_after_a_copy(Config, Node, [1, 2]),
+    Old = cluster(Node),
+    ok = quorate_ct:call(Node, quorate_server, delete, [{?MODULE, 1}]),
+    ?awaitMatch({error, not_found}, quorate_ct:call(Node, quorate, sandbox, [id(1)])),
+    restore(Config, Copy),
+    _ = await_status(Node, suspect),
+    ?assert(has(element(2, command(Config, Node, ["health"])), "deletions")),
+    _ = await_status(replace(Config, Node, []), held),
+    ?awaitMatch({1, _}, command(Config, Node, ["store", "adopt", "--cluster", Old, "--hold-work"])),
+    ?assertEqual({[id(1), id(2)], 2}, {held(Node), charges(Config)}).
 
 without_the_flag_work_repeats(Config) ->
     Node = start(Config, "a", []),
