@@ -16,7 +16,7 @@
 -define(RELEASE_MS, 5000).
 %% No node adopts sooner, whatever `adopt_after' says.
 -define(ADOPT_AFTER_MIN_MS, 5000).
--define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter,
+-define(CLUSTER_ONLY, [quorate_credentials, quorate_server_greeter, quorate_stuck_work,
                        quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
@@ -154,6 +154,9 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_server_greeter, start => {quorate_server_greeter, start_link, []}},
               #{id => quorate_server_kept, start => {quorate_server_kept, start_link, []}},
               #{id => quorate_clock_watch, start => {quorate_clock_watch, start_link, []}},
+              #{id => quorate_hang_watch, start => {quorate_hang_watch, start_link, []}},
+              #{id => quorate_stuck_work, start => {quorate_stuck_work, start_link, []}},
+              #{id => quorate_unreachable, start => {quorate_unreachable, start_link, []}},
               #{id => quorate_server_reporter,
                 start => {quorate_server_reporter, start_link, [Others =:= [local]]}},
               #{id => quorate_job_console, start => {quorate_job_console, start_link, []}},

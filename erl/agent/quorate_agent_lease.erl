@@ -141,7 +141,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                 Index -> #{names => Index}
             end,
     Problems = maps:merge(quorate_checkpoint_health:summary(), quorate_server_findings:summary()),
-    Health = maps:merge(Problems, quorate_config_table:report()),
+    Health = maps:merge(maps:merge(Problems, quorate_unreachable:summary()),
+                        quorate_config_table:report()),
     Extra = maps:merge(maps:merge(Heaviest, Names),
                        maps:merge(Health, quorate_server_metrics:take_report())),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
@@ -196,6 +197,8 @@ effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
     refused(Reason, quorate_deadline:now_ms(), State);
 effect({refused, other_cluster}, State) ->
     refused(other_cluster, quorate_deadline:now_ms(), State);
+effect({refused, busy}, State) ->
+    State; % several times a second, for as long as the member waits
 effect({refused, Reason}, State) ->
     logger:debug("quorate: attach refused: ~0tp", [Reason]),
     State.

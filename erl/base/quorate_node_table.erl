@@ -24,6 +24,7 @@
 %%   {connection, Member}    the process that stands for it, and its calls under way
 %%                           (quorate_connection)
 %%   freed_memory            in percent (quorate_freed_memory)
+%%   unreachable             those workers (quorate_unreachable)
 %%   heaviest                those sandboxes, until the member is told
 %%   load                    of this node, likewise
 %%   round_trips             to other nodes, likewise
@@ -50,6 +51,7 @@
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
 -export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
 -export([put_round_trips/1, take_round_trips/0, put_freed_memory/1, freed_memory/0]).
+-export([put_unreachable/1, unreachable/0]).
 
 -export_type([row/0, counters/0]).
 
@@ -116,6 +118,12 @@ has_outboxes() -> is_supported(outboxes).
 %% @doc The same for long chains (quorate_history:lengthen/1).
 -spec has_long_chains() -> boolean().
 has_long_chains() -> is_supported(long_chains).
+
+-spec put_unreachable([node()]) -> ok.
+put_unreachable(Nodes) -> insert({unreachable, Nodes}).
+
+-spec unreachable() -> [node()].
+unreachable() -> lists:append([Nodes || {_, Nodes} <- lookup(unreachable)]).
 
 -spec put_freed_memory(non_neg_integer()) -> ok.
 put_freed_memory(Percent) -> insert({freed_memory, Percent}).

@@ -81,7 +81,8 @@ handle_info({permit, _, process, Pid, Reason}, #state{permits = Permits} = State
     {#permit{work = Work}, Others} = maps:take(Pid, Permits),
     ok = tell({gone, Pid, Work, case Reason of normal -> released; _ -> asleep end}, State),
     {noreply, State#state{permits = Others}};
-handle_info({'DOWN', _, process, Pid, _}, #state{limiter = Pid} = State) ->
+handle_info({'DOWN', _, process, Pid, Reason}, #state{limiter = Pid} = State) ->
+    ok = quorate_unreachable:note(Pid, Reason),
     _ = erlang:send_after(?SEARCH_MS, self(), search),
     {noreply, State#state{limiter = none}};
 handle_info({'DOWN', _, process, Pid, _}, #state{candidate = Pid} = State) ->

@@ -74,7 +74,9 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
             case Send(Pid, Way) of
                 {reply, {error, {unsafe_reply, _}} = Refused} -> Refused; % by quorate_isolated
                 {reply, Reply} -> {ok, Reply};
-                {down, noconnection} -> {error, {ended, {nodedown, node(Pid)}}};
+                {down, noconnection} ->
+                    ok = quorate_unreachable:note(Pid, noconnection),
+                    {error, {ended, {nodedown, node(Pid)}}};
                 {down, Reason} -> {error, {ended, quorate_reason:short(Reason)}};
                 timeout -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
                 undelivered -> deliver(Kind, Target, FindUntil, Until, Send)

@@ -240,6 +240,17 @@ void check_checkpoints_incomplete(const struct node *node,
     }
 }
 
+void check_workers_apart(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_problem(findings, agent->worker,
+                    agent->link == NULL ? NULL : &agent->apart);
+    }
+}
+
 void check_final_checkpoints_missing(const struct node *node,
                                      struct findings *findings)
 {
@@ -334,6 +345,16 @@ void check_servers_not_loading(const struct node *node,
 
     while ((agent = agents_next(node, &position)) != NULL) {
         add_servers(findings, agent, &agent->not_loading);
+    }
+}
+
+void check_servers_hung(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->servers_hung);
     }
 }
 

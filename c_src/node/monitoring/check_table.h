@@ -65,7 +65,9 @@
           "`store_unavailable` until a person decides.",                       \
           "Bring back a server that has all commits if you can. Then run "     \
           "`quorate store accept`. If commits are lost, finished jobs and "    \
-          "messages may repeat, unless you add `--hold-work`.")                \
+          "messages may repeat, unless you add `--hold-work`. After a "        \
+          "restore, stop all nodes and use `quorate store adopt` instead, "    \
+          "because accepting keeps later deletions.")                          \
     CHECK(postgres_fenced, CLUSTER, CRITICAL, 0,                               \
           "Another cluster has adopted this cluster's states in PostgreSQL, "  \
           "or the members' data is older than the database.",                  \
@@ -294,6 +296,11 @@
           "times and the expiry of certificates do.",                          \
           "Check the time synchronization of both hosts: "                     \
           "`timedatectl`.")                                                    \
+    CHECK(workers_apart, MEMBER, WARNING, 0,                                   \
+          "This worker keeps failing to connect to other workers.",            \
+          "Calls between them fail, and messages and limited jobs wait.",      \
+          "Open the ports of Erlang's distribution between the nodes, and "    \
+          "compare their cookies and TLS settings.")                           \
     CHECK(worker_silent, CLUSTER, WARNING, 0,                                  \
           "This worker has a lease, but doesn't answer.",                      \
           "When the lease expires, its sandboxes start on other workers.",     \
@@ -461,6 +468,11 @@
           "The view Servers of the dashboard has the latest exceptions, and "  \
           "the logs of the workers have their messages. Fix the callback, or " \
           "roll the release back.")                                            \
+    CHECK(servers_hung, MEMBER, WARNING, 0,                                    \
+          "A callback of a server has not returned for over a minute.",        \
+          "The server's calls, timers and jobs wait.",                         \
+          "The log of the worker says where it is. Move slow work into a "     \
+          "job. Killing the server's process restarts it.")                    \
     CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
           "A timer of a server has failed three times in a row.",              \
           "The timer is repeated, after pauses of up to an hour.",             \
@@ -643,7 +655,8 @@
     CHECK(not_ready, MEMBER, WARNING, 0,                                       \
           "This member is still applying the log, or has not been "            \
           "added to the cluster.",                                             \
-          "It catches up automatically.",                                      \
+          "It catches up once it reaches a leader. Until then it knows "       \
+          "nothing about the cluster, which may be down.",                     \
           "Wait. Add a new member with `quorate member add`.")                 \
     CHECK(postgres_next_takeover, CLUSTER, NOTE, 0,                            \
           "A new node would not take over from this cluster, or not "          \

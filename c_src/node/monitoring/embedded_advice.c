@@ -41,8 +41,9 @@ static const struct {
                              "node has the whole reason."},
     {"certificate_ends_soon", CERTIFICATE},
     {"certificate_ends", CERTIFICATE},
-    {"not_ready", "Wait, and check that the node is connected to the other "
-                  "nodes. The application's log there says what it waits for."},
+    {"not_ready", "If this lasts, check that the node is connected to the "
+                  "other nodes, and run `quorate health` on those. The "
+                  "application's log says what it waits for."},
 };
 
 const char *embedded_advice(const char *check)

@@ -88,11 +88,13 @@ struct agent {
     uint64_t releases_told; /* the revision that it was sent */
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
+    struct checkpoint_problem apart;      /* workers that it can't reach */
     struct server_problem timers_failing;
     struct server_problem not_loading;
     struct server_problem work_failing;
     struct server_problem work_held;
     struct server_problem work_replaced;
+    struct server_problem servers_hung;
     struct server_problem projections_lagging;
     uint64_t calls; /* by id and to servers, that its node has made */
     uint64_t failed_calls;

@@ -95,6 +95,8 @@
 -define(QUEUED_MAX_MS, 60000).
 %% A job is failing after this many failures in a row.
 -define(FAILURES_MIN, 3).
+%% A message is failing once it pauses for longer than during an outage.
+-define(LONG_PAUSE_MS, 30000).
 %% Work that never wakes its server still needs the timer, for the counts in its message.
 -define(NEVER, (quorate_timers:never())).
 
@@ -409,6 +411,9 @@ count_state(#{at := held} = Item, Counts) ->
     add(held, count([Item]), Counts);
 count_state(#{at := failed}, Counts) ->
     add(failed, 1, Counts);
+count_state(#{messages := _, failures := Failures, pause := Pause}, Counts)
+  when Failures > 0, Pause > ?LONG_PAUSE_MS ->
+    add(failing, 1, Counts);
 count_state(Item, Counts) ->
     case is_failing(Item) of
         true -> add(failing, 1, Counts);

@@ -11,7 +11,7 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
--export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2]).
+-export([put_passed/2, passed/2, put_firing/2, process/1, has_crashed/1, use/2, uses/0]).
 -export([put_options/3, reclaimable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1, has_flag/1]).
 -export([put_scheduler/1, scheduler/1, put_test_value/2, test_value/2]).
@@ -80,6 +80,10 @@ has_crashed(Id) ->
 -spec use(quorate:id(), pid() | undefined) -> quorate_server_use:use() | none.
 use(Id, Server) ->
     hd([Use || #row{pid = Pid, use = Use} <- ets:lookup(?TABLE, Id), Pid =:= Server] ++ [none]).
+
+%% @doc Some of these servers may have exited.
+-spec uses() -> [{quorate:id(), pid(), quorate_server_use:use()}].
+uses() -> [{Id, Pid, Use} || #row{id = Id, pid = Pid, use = Use} <- ets:tab2list(?TABLE)].
 
 -spec put_empty(quorate:id(), boolean()) -> ok.
 put_empty(Id, IsEmpty) ->

@@ -5,7 +5,7 @@
 -module(quorate_server_use).
 
 -export([new/0, own/0, busy/0, waits/3, used/0, idle/1, ran_at/1, postpone/2]).
--export([offer/0, take/1]).
+-export([mark_if_busy/1, offer/0, take/1]).
 
 -export_type([use/0, state/0, offer/0]).
 
@@ -27,6 +27,7 @@
 -define(BUSY, -1).
 -define(WORKING, -2).
 -define(STARTING, -3).
+-define(STILL_BUSY, -4).
 %% The call or the timer that has started a server gets this long to reach it.
 -define(START_MS, 1000).
 -define(HOLD_MAX_MS, 16#ffffffff).
@@ -56,6 +57,7 @@ waits(State, IsUse, StaysAwake) ->
     ok = case Before of
              ?STARTING -> atomics:put(Use, ?USED_AT, Now + ?START_MS);
              ?BUSY when IsUse -> atomics:put(Use, ?USED_AT, Now);
+             ?STILL_BUSY when IsUse -> atomics:put(Use, ?USED_AT, Now);
              _ -> ok
          end,
     ok = atomics:put(Use, ?RAN_AT, case StaysAwake of true -> ?FOREVER; false -> Now end),
@@ -80,6 +82,7 @@ idle(Use) ->
     {case atomics:get(Use, ?STATE) of
          ?IDLE -> idle;
          ?BUSY -> busy;
+         ?STILL_BUSY -> busy;
          ?WORKING -> working;
          ?STARTING -> starting;
          Ms -> {has_ids, Ms}
@@ -97,6 +100,17 @@ ran_at(Use) ->
 %% @doc Has a server count as used until `Ms' from now.
 -spec postpone(use(), non_neg_integer()) -> ok.
 postpone(Use, Ms) -> atomics:put(Use, ?USED_AT, quorate_deadline:in(Ms)).
+
+%% @doc `still_busy': the server hasn't waited for a message since the previous call of this
+%% function, or since its start.
+-spec mark_if_busy(use()) -> waiting | busy | still_busy.
+mark_if_busy(Use) ->
+    case atomics:compare_exchange(Use, ?STATE, ?BUSY, ?STILL_BUSY) of
+        ok -> busy;
+        ?STILL_BUSY -> still_busy;
+        ?STARTING -> still_busy;
+        _ -> waiting
+    end.
 
 %% @doc Returns an offer to end. The server takes it to accept, and its sandbox to withdraw it.
 -spec offer() -> offer().

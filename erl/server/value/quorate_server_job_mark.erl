@@ -3,7 +3,8 @@
 %% @doc Keeps the sandbox option `job_status' in line with the stored outbox. By that mark the
 %% members count and list the servers with failed or failing jobs, without reading any state
 %% (docs/internals/outbox.md#failed-jobs). A failed job has given up. A failing job has failed
-%% three times in a row, and is still attempted. A part of quorate_server_writer.
+%% three times in a row, and is still attempted. Failing messages and held work get the mark
+%% `failing' too, for quorate_stuck_work. A part of quorate_server_writer.
 %%
 %% The mark `failed' is set before the write that has a failed job, and cleared after the write that
 %% has none, so that no crash can hide such a job. The mark has the owner's epoch, since members
@@ -69,6 +70,7 @@ renew({Mark, _}, Owner) -> set(Mark, Owner, ?CALL_MS).
 
 wanted(#{failed := _}) -> failed;
 wanted(#{failing := _}) -> failing;
+wanted(#{held := Held}) when Held > 0 -> failing;
 wanted(#{}) -> none.
 
 %% Lets the setter finish a call that it has begun.

@@ -21,7 +21,8 @@ groups() ->
                   failed_projections, concurrency, tenants, a_rate, a_sleeping_server,
                   cancelled_jobs, bad_input, a_new_limiter, a_restart, ids_after_a_reset]},
      {cluster, [], [concurrency, a_sleeping_server, a_new_limiter, what_is_seen, isolated,
-                    a_policy_fixes_the_tenant, a_closed_connection, a_lost_node]}].
+                    a_policy_fixes_the_tenant, a_closed_connection, workers_that_cannot_connect,
+                    a_lost_node]}].
 
 init_per_group(queue, Config) ->
     Config;
@@ -467,6 +468,24 @@ a_closed_connection(Config) ->
         started(0),
         finish(Far),
         [{3, _, _}] = started(1)
+    end).
+
+%% Both reach the members. The limiter is on the other node, and nobody makes a call.
+workers_that_cannot_connect(Config) ->
+    [_, #{node := Other}] = ?config(workers, Config),
+    on(Config, fun() ->
+        ok = set_limit(l, #{concurrency => 2}),
+        [place(Key, Node) || {Key, Node} <- [{1, Other}, {2, node()}]],
+        act(1, [], [job(1, [{limit, l}])]),
+        _ = started(),
+        true = erlang:set_cookie(Other, wrong),
+        true = erlang:disconnect_node(Other),
+        act(2, [], [job(2, [{limit, l}])]),
+        await(findings, workers_apart,
+              [<<"count: 1, for example ", (atom_to_binary(Other))/binary>>]),
+        true = erlang:set_cookie(Other, erlang:get_cookie()),
+        {2, _, _} = started(),
+        await(findings, workers_apart, [])
     end).
 
 place(Key, Node) ->

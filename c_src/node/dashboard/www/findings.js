@@ -43,6 +43,8 @@ const CHECKS = {
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
   timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],
   servers_not_loading: ['Servers can’t load their states', 'servers'],
+  workers_apart: ['NODE can’t connect to other workers'],
+  servers_hung: ['Callbacks of servers hang'],
   work_failing: ['Jobs or messages keep failing'],
   jobs_failed: ['Jobs of MODULE have failed', null, 'quorate jobs list --status failed --summary'],
   calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
