@@ -400,10 +400,13 @@
         ASKS TAKES(PART), "show or change a member's log level",               \
         "quorate log level debug --part links -t q1@10.0.0.1")                 \
     RUN(RECOVER_PLAN, "recover plan", recover_plan_run, "DIR...", 7,           \
-        TAKES(OUTPUT), "show what a recovery would keep and lose",             \
+        TAKES(OUTPUT) TAKES(ANY_COPY),                                         \
+        "show what a recovery would keep and lose",                            \
         "quorate recover plan /var/lib/quorate")                               \
     RUN(RECOVER_APPLY, "recover apply", recover_apply_run, "DIR [OTHER...]",   \
-        7, NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND) TAKES(RENAME),         \
+        7,                                                                     \
+        NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND) TAKES(RENAME)             \
+            TAKES(ANY_COPY),                                                   \
         "make DIR a new cluster of one member",                                \
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \

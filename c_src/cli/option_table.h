@@ -81,6 +81,10 @@
            "accept losing entries of other survivors",                         \
            "`recover apply`: proceed even if another survivor has more log "   \
            "entries, which are then lost")                                     \
+    OPTION(ANY_COPY, any_copy, 0, FLAG, NULL, NULL, 0,                         \
+           "also take states from standbys and former voters",                 \
+           "`recover plan`, `recover apply`: if no replica has a state, take " \
+           "the copy of a standby or a former voter, however old it is")       \
     OPTION(LIST, list, 0, FLAG, NULL, NULL, 0,                                 \
            "only list the states without an entry",                            \
            "`recover evicted`: only list the states that remain after an "     \

@@ -106,6 +106,7 @@ static int run(const struct options *options, work_cb *work)
     }
     ensure(options->local.word_count <= RECOVER_DIRS_MAX);
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
+    recover->takes_any_copy = options->local.any_copy != 0;
     rv = open_and(recover, options, work, &error);
     recover_close(recover);
     mem_free(recover);

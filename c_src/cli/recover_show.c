@@ -223,9 +223,10 @@ static void put_command(struct buf *text, const struct recover *recover)
     }
     buf_printf(text,
                " --cluster %016" PRIx64 " \\\n      --position %" PRIu64
-               ":%" PRIu64 "\n",
+               ":%" PRIu64 "%s\n",
                newest->descriptor.cluster, newest->last_term,
-               newest->last_index);
+               newest->last_index,
+               recover->takes_any_copy ? " --any-copy" : "");
 }
 
 static void describe(struct buf *text, const struct recover *recover,
@@ -267,6 +268,11 @@ static void describe(struct buf *text, const struct recover *recover,
              "recover evicted`)",
              term_get(plan, "without_entry_ids"),
              term_get_u64(plan, "without_entry"));
+    if (term_get_u64(plan, "lost") > 0 && !recover->takes_any_copy) {
+        buf_printf(text, "\nA standby, or a voter that has stopped gracefully, "
+                         "may have copies of the lost\n"
+                         "states. Make another plan with --any-copy first.\n");
+    }
     buf_printf(
         text,
         "\n"

@@ -101,7 +101,8 @@ static int find_state(const struct evicted_walk *walk,
     for (size_t i = 0; rv == ERR_NOT_FOUND && i < walk->count; i++) {
         struct survivor_state state;
 
-        if (u64_is_among(walk->survivors[i]->descriptor.id, sandbox.replicas,
+        if (walk->takes_any_copy ||
+            u64_is_among(walk->survivors[i]->descriptor.id, sandbox.replicas,
                          sandbox.replica_count)) {
             rv = survivor_state(walk->survivors[i], &sandbox, &state);
             rv = rv == 0 && !state.has_version ? ERR_NOT_FOUND : rv;

@@ -14,6 +14,7 @@ struct evicted_walk {
     struct survivor *target;   /* one of them, which gets all items; or NULL */
     struct replayed *replayed; /* of the registry's log; or NULL */
     struct bucket *sums;       /* gets the counts and digests; or NULL */
+    bool takes_any_copy;       /* as in struct recover */
     /* An error ends the walk. The bytes of a sandbox are valid until the end of
      * its page. end_page() may be NULL. */
     int (*visit)(void *arg, const struct sandbox *sandbox);

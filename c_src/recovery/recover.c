@@ -104,6 +104,7 @@ int recover_open(struct recover *recover, const char *const *dirs, size_t count,
             rv = check_together(recover, added, error);
         }
         recover->count++;
+        recover->present[recover->present_count++] = added->descriptor.id;
         if (rv == 0 &&
             survivor_compare(added, &recover->survivors[recover->newest]) > 0) {
             recover->newest = i;
@@ -135,7 +136,8 @@ bool recover_has_quorum(const struct recover *recover)
 struct evicted_walk recover_walk(struct recover *recover, struct survivor *log)
 {
     struct evicted_walk walk = {.registry = &log->machine.registry,
-                                .replayed = &log->replayed};
+                                .replayed = &log->replayed,
+                                .takes_any_copy = recover->takes_any_copy};
 
     for (; walk.count < recover->count; walk.count++) {
         walk.survivors[walk.count] = &recover->survivors[walk.count];

@@ -25,6 +25,12 @@ struct recover {
      * Unknown if an interrupted recovery had taken all states. */
     uint64_t lacking;
     uint64_t maybe_older;
+    /* If no replica has a state, it is taken from any other directory. */
+    bool takes_any_copy;
+    /* The members whose states are here: the survivors, and the lost replicas
+     * of such copies. The log fails every sandbox that names none of them. */
+    uint64_t present[RECOVER_DIRS_MAX];
+    size_t present_count;
 };
 
 /* What remains of a sandbox's state. */
@@ -50,6 +56,7 @@ struct recover_found {
     enum recover_find find;
     struct survivor *holder; /* NULL: none has a copy */
     struct state_stamp stamp;
+    bool is_from_other; /* the holder is no replica */
 };
 
 /* A pass over the states of one survivor's log. */

@@ -300,7 +300,9 @@ static int take_state(void *arg, const struct sandbox *sandbox,
     recover->epoch =
         u64_max(recover->epoch,
                 u64_max(found->stamp.replica_set, found->stamp.version.epoch));
-    if (found->holder == NULL || found->holder == target) {
+    /* A former replica would drop its own copy when it replays its log. */
+    if (found->holder == NULL ||
+        (found->holder == target && !found->is_from_other)) {
         return 0;
     }
     rv = survivor_state(found->holder, sandbox, &state);
@@ -362,8 +364,8 @@ static int write_log(struct recover *recover)
      * so all of them must be on disk by now. */
     ensure(target->unanswered == 0);
     ensure(!target->is_recovered);
-    for (size_t i = 0; i < recover->count; i++) {
-        command.replicas[i] = recover->survivors[i].descriptor.id;
+    for (size_t i = 0; i < recover->present_count; i++) {
+        command.replicas[i] = recover->present[i];
         command.replica_count++;
     }
     buf_init(&batch, RAFT_PROPOSAL_SIZE_MAX);

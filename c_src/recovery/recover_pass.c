@@ -77,22 +77,11 @@ static int fail(const struct page *page, const struct sandbox *sandbox, int rv)
     return rv;
 }
 
+/* Reads the states that `versions` names, and notes those that are newer. */
 static int read_versions(struct page *page, struct survivor *survivor)
 {
-    uint64_t id = survivor->descriptor.id;
-    int rv;
+    int rv = survivor_versions(survivor, page->versions, page->count);
 
-    for (size_t i = 0; i < page->count; i++) {
-        const struct sandbox *sandbox = &page->sandboxes[i];
-
-        if (is_replica(sandbox, id)) {
-            page->asked[i]++;
-        }
-        page->versions[i].sandbox =
-            is_replica(sandbox, id) || is_next_replica(sandbox, id) ? sandbox
-                                                                    : NULL;
-    }
-    rv = survivor_versions(survivor, page->versions, page->count);
     for (size_t i = 0; rv == 0 && i < page->count; i++) {
         const struct survivor_version *version = &page->versions[i];
         struct recover_found *found = &page->found[i];
@@ -110,19 +99,88 @@ static int read_versions(struct page *page, struct survivor *survivor)
     return rv;
 }
 
+static int read_replicas(struct page *page, struct survivor *survivor)
+{
+    uint64_t id = survivor->descriptor.id;
+
+    for (size_t i = 0; i < page->count; i++) {
+        const struct sandbox *sandbox = &page->sandboxes[i];
+
+        if (is_replica(sandbox, id)) {
+            page->asked[i]++;
+        }
+        page->versions[i].sandbox =
+            is_replica(sandbox, id) || is_next_replica(sandbox, id) ? sandbox
+                                                                    : NULL;
+    }
+    return read_versions(page, survivor);
+}
+
+static int read_other_copies(struct page *page, struct survivor *survivor)
+{
+    for (size_t i = 0; i < page->count; i++) {
+        const struct sandbox *sandbox = &page->sandboxes[i];
+        struct recover_found *found = &page->found[i];
+
+        if (found->holder == NULL && sandbox->replica_count > 0 &&
+            !lost_state_is_recorded(sandbox) &&
+            !database_is_among(sandbox->replicas, sandbox->replica_count)) {
+            found->is_from_other = true;
+        }
+        page->versions[i].sandbox = found->is_from_other ? sandbox : NULL;
+    }
+    return read_versions(page, survivor);
+}
+
+/* Makes one of a sandbox's replicas count as present. False: the command for
+ * the log has no space for it. */
+static bool make_present(struct recover *recover, const struct sandbox *sandbox)
+{
+    for (size_t i = 0; i < recover->present_count; i++) {
+        if (is_replica(sandbox, recover->present[i])) {
+            return true;
+        }
+    }
+    if (recover->present_count == RECOVER_DIRS_MAX) {
+        return false;
+    }
+    recover->present[recover->present_count++] = sandbox->replicas[0];
+    return true;
+}
+
+/* Without a copy, only the log tells a lost state from one that was never
+ * saved. */
+static enum recover_find judge_other(struct recover *recover,
+                                     const struct sandbox *sandbox,
+                                     bool has_copy)
+{
+    if (!has_copy) {
+        return sandbox->has_state ? RECOVER_LOST : RECOVER_NONE;
+    }
+    return make_present(recover, sandbox) ? RECOVER_BEHIND : RECOVER_LOST;
+}
+
 static int end_page(void *arg)
 {
     struct page *page = arg;
     int rv = 0;
 
     for (size_t i = 0; rv == 0 && i < page->recover->count; i++) {
-        rv = read_versions(page, &page->recover->survivors[i]);
+        rv = read_replicas(page, &page->recover->survivors[i]);
+    }
+    for (size_t i = 0;
+         rv == 0 && page->recover->takes_any_copy && i < page->recover->count;
+         i++) {
+        rv = read_other_copies(page, &page->recover->survivors[i]);
     }
     for (size_t i = 0; rv == 0 && i < page->count; i++) {
         const struct sandbox *sandbox = &page->sandboxes[i];
         struct recover_found *found = &page->found[i];
 
-        found->find = judge(sandbox, page->asked[i], found->holder != NULL);
+        found->find =
+            found->is_from_other
+                ? judge_other(page->recover, sandbox, found->holder != NULL)
+                : judge(sandbox, page->asked[i], found->holder != NULL);
         rv = page->pass->visit(page->pass->arg, sandbox, found);
         if (rv != 0) {
             return fail(page, sandbox, rv);

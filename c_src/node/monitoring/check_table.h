@@ -164,9 +164,9 @@
           "The node's log names the member and the cause. Give all releases "  \
           "the same cookie, or correct `peers`.")                              \
     CHECK(few_voters, CLUSTER, WARNING, 30000,                                 \
-          "There are fewer voters than `voters` asks for, and no node would "  \
-          "take over by `postgres_failover`. Losing one member can stop a "    \
-          "cluster of one or two.",                                            \
+          "For 30 s there have been fewer voters than `voters` asks for, "     \
+          "and no node would take over by `postgres_failover`. Losing one "    \
+          "member can stop a cluster of one or two.",                          \
           "New members become voters automatically after `replace_well_ms`.",  \
           "Start more members: three voters tolerate one failure.")            \
     CHECK(zone_has_majority, CLUSTER, WARNING, 2000,                           \
@@ -214,7 +214,8 @@
           "members.")                                                          \
     CHECK(log_full, MEMBER, CRITICAL, 0,                                       \
           "There is no space on the disk for the log.",                        \
-          "The member acknowledges nothing until there is space.",             \
+          "The member acknowledges nothing until there is space, although "    \
+          "`failure_tolerance` still counts it.",                              \
           "Free space on the disk of its data directory.")                     \
     CHECK(disk_filling, MEMBER, WARNING, 0,                                    \
           "The disk of the data directory has less than 10 % and less than "   \

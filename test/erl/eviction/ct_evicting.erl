@@ -9,7 +9,7 @@
 -export([begin_case/2, end_case/2, recover/2, cluster/3, with_http/1, settled/2, start/2, kill/2,
          stop/2, join/3, add/3, dirs/1, run/2, cli/3, ask/4, status/2, metric/2, has_finding/3,
          complete/2, witnessed/3, evicted/2, on/2, each/3, fill/3, create/4, count/1, sleep/1,
-         read/2, retry/1, remedy/4, copy_running/3]).
+         read/2, retry/1, remedy/4, copy_running/3, recover/3]).
 
 -define(GROUPS, 10).
 
@@ -19,11 +19,13 @@ begin_case(Case, Config) ->
 end_case(_, Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-recover(#{context := Context} = T, [First | _] = Members) ->
-    {0, Json, _} = run(T, ["recover", "plan", "-o", "json" | dirs(Members)]),
+recover(T, Members) -> recover(T, Members, []).
+
+recover(#{context := Context} = T, [First | _] = Members, Flags) ->
+    {0, Json, _} = run(T, ["recover", "plan", "-o", "json" | Flags ++ dirs(Members)]),
     #{<<"cluster">> := Cluster} = Plan = ct_json:decode(Json),
     {0, _, _} = run(T, ["recover", "apply", "--behind", "--cluster", binary_to_list(Cluster)
-                        | dirs(Members)]),
+                        | Flags ++ dirs(Members)]),
     _ = quorate_ct:start_member(Context, First),
     Worker = quorate_ct:worker(Context, "next", [First], #{}),
     ok = quorate_ct:load(Worker, [?MODULE]),

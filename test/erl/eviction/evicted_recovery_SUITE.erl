@@ -15,7 +15,8 @@ suite() -> [{timetrap, {minutes, 4}}].
 
 all() ->
     [entries_come_from_the_log, a_full_holder_pauses_evictions, old_volumes_are_no_majority,
-     sets_move_from_their_survivors, only_waiting_work_wakes, missing_replicas_are_reported].
+     sets_move_from_their_survivors, only_waiting_work_wakes, missing_replicas_are_reported,
+     former_voters_have_copies, a_standby_has_copies].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -81,6 +82,45 @@ old_volumes_are_no_majority(Config) ->
     ?assertMatch(#{<<"sandboxes">> := 5, <<"lost">> := 0, <<"without_entry">> := 0}, Plan),
     ?assertEqual([1], lists:usort(read(Next, Kept))),
     ?assertEqual([not_found], lists:usort(read(Next, Removed))).
+
+%% The voters stop in turn, so the last one is the only replica. Then its disk is lost.
+former_voters_have_copies(Config) ->
+    {T, [A, B, C] = Members, _} = cluster(Config, 3, ["--voters", "3"]),
+    Old = fill(T, [3], 5),
+    evicted(T, Members),
+    stop(T, C),
+    settled(T, [A, B]),
+    New = create(T, [3], [6], ct_counter:spec()),
+    evicted(T, [A, B]),
+    wake(T, hd(Old)),
+    [stop(T, M) || M <- [B, A]],
+    recovers_copies(T, [B, C], Old ++ New).
+
+a_standby_has_copies(Config) ->
+    {#{context := Context} = T, [A | _] = Members, _} = cluster(Config, 3, ["--voters", "3"]),
+    Ids = fill(T, [3], 5),
+    evicted(T, Members),
+    wake(T, hd(Ids)),
+    Standby = ct_fleet:joiner(Context, "standby", A, []),
+    ?awaitMatch({0, _, _}, cli(T, Standby, ["probe", "ready"])),
+    [kill(T, M) || M <- [Standby | Members]],
+    recovers_copies(T, [Standby], Ids).
+
+wake(T, Id) -> {ok, _} = on(T, fun() -> quorate:wake(Id, #{timeout => 30000}) end).
+
+recovers_copies(#{context := Context, worker := Worker} = T, [First | _] = Survivors, Ids) ->
+    ok = quorate_ct:kill_node(Context, Worker),
+    Count = length(Ids),
+    {0, Text, _} = run(T, ["recover", "plan" | dirs(Survivors)]),
+    ?assertMatch({match, _}, re:run(Text, lists:concat(["lost +", Count, "\n.*--any-copy"]),
+                                    [dotall])),
+    {Next, Plan} = ct_evicting:recover(T, Survivors, ["--any-copy"]),
+    ?assertMatch(#{<<"maybe_older">> := Count, <<"lost">> := 0}, Plan),
+    ?assertEqual([2], lists:usort(each(Next, fun ct_evicting:count/1, Ids))),
+    kill(Next, First),
+    settled(Next, [start(Next, First)]),
+    ?assertEqual([2], lists:usort(read(Next, Ids))),
+    ?assertNot(has_finding(Next, First, evicted_lost)).
 
 %% One survivor has missed the write that cancelled a timer. Only that server is loaded, and the
 %% sandbox that is called.
