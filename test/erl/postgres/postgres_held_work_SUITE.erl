@@ -17,7 +17,7 @@ all() ->
     [accept_holds_the_work_of_evicted_servers, a_pending_hold_survives_a_takeover,
      a_running_server_keeps_its_newer_state, without_the_flag_work_repeats,
      a_lost_server_hides_no_held_work, a_member_of_the_last_release_prevents_a_hold,
-     adopting_undoes_later_deletions].
+     adopting_undoes_later_deletions, held_work_is_reported_after_a_takeover].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -109,6 +109,21 @@ adopting_undoes_later_deletions(Config) ->
     _ = await_status(replace(Config, Node, []), held),
     ?awaitMatch({1, _}, command(Config, Node, ["store", "adopt", "--cluster", Old, "--hold-work"])),
     ?assertEqual({[id(1), id(2)], 2}, {held(Node), charges(Config)}).
+
+held_work_is_reported_after_a_takeover(Config) ->
+    Node = start(Config, "a", [{settings, #{sleeping_max => 0}}]),
+    Copy = charge_after_a_copy(Config, Node, [1]),
+    Adopt = ["store", "adopt", "--cluster", cluster(Node), "--hold-work"],
+    restore(Config, Copy),
+    _ = await_status(replace(Config, Node, []), held),
+    ?awaitMatch({1, _}, command(Config, Node, Adopt)),
+    IsReported = fun() -> has(element(2, command(Config, Node, ["health"])), "work_held") end,
+    await(reported, IsReported),
+    await_end(Config),
+    on(Node, fun() -> sleep(1) end),
+    true = await_readiness(replace(Config, Node, []), ok),
+    await(reported_again, IsReported),
+    ?assertEqual(1, charges(Config)).
 
 without_the_flag_work_repeats(Config) ->
     Node = start(Config, "a", []),
