@@ -481,8 +481,8 @@ workers_that_cannot_connect(Config) ->
         true = erlang:set_cookie(Other, wrong),
         true = erlang:disconnect_node(Other),
         act(2, [], [job(2, [{limit, l}])]),
-        await(findings, workers_apart,
-              [<<"count: 1, for example ", (atom_to_binary(Other))/binary>>]),
+        Text = <<"count: 1, for example ", (atom_to_binary(Other))/binary>>,
+        until(reported, fun() -> lists:member(Text, ct_outbox:findings(workers_apart)) end),
         true = erlang:set_cookie(Other, erlang:get_cookie()),
         {2, _, _} = started(),
         await(findings, workers_apart, [])
