@@ -113,8 +113,11 @@ needed_files_are_not_set_aside(Config) ->
                                              <- map_get(findings, health(T, A))]),
     ?assertMatch({match, _}, re:run(Detail, "^[1-9]\\d* states .*`quorate recover states`")),
     settled(T, [A, B]),
-    {_, Json, _} = cli(T, A, ["recover", "states", atom_to_list(Node), "-o", "json"]),
-    #{<<"without_copy">> := Count} = ct_json:decode(Json),
+    %% The leader may refuse that member only now, and a change of the members ends the recovery.
+    Recover = ["recover", "states", atom_to_list(Node), "-o", "json"],
+    #{<<"without_copy">> := Count} =
+        ?awaitMatch(#{<<"accepted">> := 0, <<"awaiting_members">> := 0},
+                    ct_json:decode(element(2, cli(T, A, Recover)))),
     {Count, [_ | _] = Lost} = ?awaitMatch({Count, _}, unreadable(T, A, Ids)),
     Kept = Ids -- Lost,
     ?assertEqual([1], lists:usort(read(T, Kept))),
