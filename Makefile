@@ -73,7 +73,7 @@ Whether the tests detect mutations (injected bugs)
 
 Measuring
   make bench      side by side with plain Erlang, Mnesia, ra and etcd;
-                  QUORATE_BENCH_ONLY=name: one group of docs/bench.md
+                  QUORATE_BENCH_ONLY=name: one group of test/bench/run
   make instructions  counts instructions a call, against docs/bench.md
   make replay     places the sandboxes of recorded traces in virtual time, beside
                   other ways to choose workers; PLOT=file: and draws it as SVG
