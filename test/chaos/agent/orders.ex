@@ -87,8 +87,10 @@ defmodule AgentChaos.Orders do
     _, _ when tries > 0 -> Process.sleep(200) && send_until_saved(order, request, tries - 1)
   end
 
-  defp ended?(order) do
-    Nodes.call(Enum.random(Nodes.all()), Server, :work, [{Shop.Order, order}]) == {:ok, []}
+  defp ended?(order), do: Enum.any?(Nodes.all(), &ended?(order, &1))
+
+  defp ended?(order, node) do
+    Nodes.call(node, Server, :work, [{Shop.Order, order}]) == {:ok, []}
   catch
     # That node has stopped.
     _, _ -> false
