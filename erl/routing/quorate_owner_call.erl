@@ -78,7 +78,10 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
                     ok = quorate_unreachable:note(Pid, noconnection),
                     {error, {ended, {nodedown, node(Pid)}}};
                 {down, Reason} -> {error, {ended, quorate_reason:short(Reason)}};
-                timeout -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
+                timeout ->
+                    ok = quorate_unreachable:note(Pid, timeout),
+                    ok = quorate_deployment_table:timed_out(Pid, Ms),
+                    {error, timeout};
                 undelivered -> deliver(Kind, Target, FindUntil, Until, Send)
             end;
         {error, timeout} when Kind =/= any ->

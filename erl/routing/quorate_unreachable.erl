@@ -19,10 +19,18 @@
 -spec start_link() -> gen_server:start_ret().
 start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
-%% @doc Takes the reason with which a monitor of this process has fired.
+%% @doc Takes the reason with which a monitor of this process has fired, or `timeout' for a call to
+%% it. If a firewall drops the packets, most calls time out before the attempt to connect fails.
 -spec note(pid(), Reason :: term()) -> ok.
-note(Pid, noconnection) when node(Pid) =/= node() -> gen_server:cast(?MODULE, {failed, node(Pid)});
-note(_, _) -> ok.
+note(Pid, noconnection) when node(Pid) =/= node() ->
+    gen_server:cast(?MODULE, {failed, node(Pid)});
+note(Pid, timeout) ->
+    case lists:member(node(Pid), nodes(connected)) of
+        true -> ok;
+        false -> note(Pid, noconnection)
+    end;
+note(_, _) ->
+    ok.
 
 %% @doc Returns the keys for a keep-alive.
 -spec summary() -> #{workers_apart => {pos_integer(), Example :: binary()}}.

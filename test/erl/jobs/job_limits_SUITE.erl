@@ -22,7 +22,7 @@ groups() ->
                   cancelled_jobs, bad_input, a_new_limiter, a_restart, ids_after_a_reset]},
      {cluster, [], [concurrency, a_sleeping_server, a_new_limiter, what_is_seen, isolated,
                     a_policy_fixes_the_tenant, a_closed_connection, workers_that_cannot_connect,
-                    a_lost_node]}].
+                    a_connection_that_hangs, a_lost_node]}].
 
 init_per_group(queue, Config) ->
     Config;
@@ -485,6 +485,26 @@ workers_that_cannot_connect(Config) ->
         until(reported, fun() -> lists:member(Text, ct_outbox:findings(workers_apart)) end),
         true = erlang:set_cookie(Other, erlang:get_cookie()),
         {2, _, _} = started(),
+        await(findings, workers_apart, [])
+    end).
+
+%% As behind a firewall that drops packets, each call times out before the attempt to connect does.
+a_connection_that_hangs(Config) ->
+    [_, #{node := Other} = Worker] = ?config(workers, Config),
+    on(Config, fun() ->
+        place(1, Other),
+        ok = sys:suspend({net_kernel, Other}),
+        true = erlang:disconnect_node(Other),
+        Text = <<"count: 1, for example ", (atom_to_binary(Other))/binary>>,
+        until(reported, fun() ->
+            timer:sleep(1000),
+            {error, _} = quorate_server:call(ct_outbox:server(1), fun erlang:node/0, 50),
+            lists:member(Text, ct_outbox:findings(workers_apart))
+        end)
+    end),
+    ok = quorate_ct:call(Worker, sys, resume, [net_kernel], 5000),
+    on(Config, fun() ->
+        until(connected, fun() -> net_adm:ping(Other) =:= pong end),
         await(findings, workers_apart, [])
     end).
 
