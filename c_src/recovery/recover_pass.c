@@ -148,18 +148,6 @@ static bool make_present(struct recover *recover, const struct sandbox *sandbox)
     return true;
 }
 
-/* Without a copy, only the log tells a lost state from one that was never
- * saved. */
-static enum recover_find judge_other(struct recover *recover,
-                                     const struct sandbox *sandbox,
-                                     bool has_copy)
-{
-    if (!has_copy) {
-        return sandbox->has_state ? RECOVER_LOST : RECOVER_NONE;
-    }
-    return make_present(recover, sandbox) ? RECOVER_BEHIND : RECOVER_LOST;
-}
-
 static int end_page(void *arg)
 {
     struct page *page = arg;
@@ -177,10 +165,12 @@ static int end_page(void *arg)
         const struct sandbox *sandbox = &page->sandboxes[i];
         struct recover_found *found = &page->found[i];
 
-        found->find =
-            found->is_from_other
-                ? judge_other(page->recover, sandbox, found->holder != NULL)
-                : judge(sandbox, page->asked[i], found->holder != NULL);
+        if (found->is_from_other && found->holder != NULL) {
+            found->find = make_present(page->recover, sandbox) ? RECOVER_BEHIND
+                                                               : RECOVER_LOST;
+        } else {
+            found->find = judge(sandbox, page->asked[i], found->holder != NULL);
+        }
         rv = page->pass->visit(page->pass->arg, sandbox, found);
         if (rv != 0) {
             return fail(page, sandbox, rv);

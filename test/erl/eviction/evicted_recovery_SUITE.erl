@@ -16,7 +16,7 @@ suite() -> [{timetrap, {minutes, 4}}].
 all() ->
     [entries_come_from_the_log, a_full_holder_pauses_evictions, old_volumes_are_no_majority,
      sets_move_from_their_survivors, only_waiting_work_wakes, missing_replicas_are_reported,
-     former_voters_have_copies, a_standby_has_copies].
+     former_voters_have_copies, a_standby_has_copies, states_without_any_copy_are_lost].
 
 init_per_testcase(Case, Config) -> ct_evicting:begin_case(Case, Config).
 
@@ -98,13 +98,30 @@ former_voters_have_copies(Config) ->
 
 a_standby_has_copies(Config) ->
     {#{context := Context} = T, [A | _] = Members, _} = cluster(Config, 3, ["--voters", "3"]),
-    Ids = fill(T, [3], 5),
+    Ids = fill(T, [3], 1100), % more than a page of the recovery
     evicted(T, Members),
     wake(T, hd(Ids)),
     Standby = ct_fleet:joiner(Context, "standby", A, []),
     ?awaitMatch({0, _, _}, cli(T, Standby, ["probe", "ready"])),
     [kill(T, M) || M <- [Standby | Members]],
     recovers_copies(T, [Standby], Ids).
+
+%% These sandboxes are in their first run, so the log doesn't know yet that they have states.
+states_without_any_copy_are_lost(Config) ->
+    {#{context := Context, worker := Worker} = T, [A | _] = Members, _} = cluster(Config, 3, []),
+    Ids = each(T, fun(N) ->
+        Id = integer_to_binary(N),
+        {ok, _} = quorate:ensure_sandbox(Id, ct_counter:spec(), #{rf => 1, timeout => 30000}),
+        {ok, #{epoch := Epoch}} = quorate:sandbox(Id),
+        {ok, _} = quorate:replicate_state(Id, Epoch, 1),
+        Id
+    end, lists:seq(1, 30)),
+    ?awaitMatch(#{sandboxes := 30}, status(T, A)),
+    [kill(T, M) || M <- Members],
+    ok = quorate_ct:kill_node(Context, Worker),
+    {Next, #{<<"lost_ids">> := Lost}} = ct_evicting:recover(T, [A], ["--any-copy"]),
+    ?assertEqual([state_lost], lists:usort(read(Next, Lost))),
+    ?assertEqual([1], lists:usort(read(Next, Ids -- Lost))).
 
 wake(T, Id) -> {ok, _} = on(T, fun() -> quorate:wake(Id, #{timeout => 30000}) end).
 
