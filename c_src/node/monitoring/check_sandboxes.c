@@ -208,7 +208,7 @@ void check_budget_exceeded(const struct node *node, struct findings *findings)
 }
 
 static void add_problem(struct findings *findings, struct bytes about,
-                        const struct checkpoint_problem *problem)
+                        const struct worker_problem *problem)
 {
     if (problem != NULL && problem->count > 0) {
         findings_add(findings, about, "count: %llu, for example %s",
@@ -216,39 +216,34 @@ static void add_problem(struct findings *findings, struct bytes about,
     }
 }
 
-void check_checkpoints_failing(const struct node *node,
-                               struct findings *findings)
+static void add_worker_problems(const struct node *node,
+                                struct findings *findings,
+                                enum worker_problem_kind kind)
 {
     const struct agent *agent;
     size_t position = 0;
 
     while ((agent = agents_next(node, &position)) != NULL) {
         add_problem(findings, agent->worker,
-                    agent->link == NULL ? NULL : &agent->failing);
+                    agent->link == NULL ? NULL : &agent->problems[kind]);
     }
+}
+
+void check_checkpoints_failing(const struct node *node,
+                               struct findings *findings)
+{
+    add_worker_problems(node, findings, PROBLEM_CHECKPOINTS_FAILING);
 }
 
 void check_checkpoints_incomplete(const struct node *node,
                                   struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_problem(findings, agent->worker,
-                    agent->link == NULL ? NULL : &agent->incomplete);
-    }
+    add_worker_problems(node, findings, PROBLEM_CHECKPOINTS_INCOMPLETE);
 }
 
 void check_workers_apart(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_problem(findings, agent->worker,
-                    agent->link == NULL ? NULL : &agent->apart);
-    }
+    add_worker_problems(node, findings, PROBLEM_WORKERS_APART);
 }
 
 void check_final_checkpoints_missing(const struct node *node,
@@ -271,24 +266,26 @@ static void add_servers(struct findings *findings, const struct agent *agent,
     }
 }
 
-void check_timers_failing(const struct node *node, struct findings *findings)
+static void add_server_problems(const struct node *node,
+                                struct findings *findings,
+                                enum server_problem_kind kind)
 {
     const struct agent *agent;
     size_t position = 0;
 
     while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->timers_failing);
+        add_servers(findings, agent, &agent->servers[kind]);
     }
+}
+
+void check_timers_failing(const struct node *node, struct findings *findings)
+{
+    add_server_problems(node, findings, SERVERS_TIMERS_FAILING);
 }
 
 void check_work_failing(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->work_failing);
-    }
+    add_server_problems(node, findings, SERVERS_WORK_FAILING);
 }
 
 void check_jobs_failed(const struct node *node, struct findings *findings)
@@ -308,54 +305,29 @@ void check_jobs_failed(const struct node *node, struct findings *findings)
 
 void check_work_held(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->work_held);
-    }
+    add_server_problems(node, findings, SERVERS_WORK_HELD);
 }
 
 void check_work_replaced(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->work_replaced);
-    }
+    add_server_problems(node, findings, SERVERS_WORK_REPLACED);
 }
 
 void check_projections_lagging(const struct node *node,
                                struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->projections_lagging);
-    }
+    add_server_problems(node, findings, SERVERS_PROJECTIONS_LAGGING);
 }
 
 void check_servers_not_loading(const struct node *node,
                                struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->not_loading);
-    }
+    add_server_problems(node, findings, SERVERS_NOT_LOADING);
 }
 
 void check_servers_hung(const struct node *node, struct findings *findings)
 {
-    const struct agent *agent;
-    size_t position = 0;
-
-    while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->servers_hung);
-    }
+    add_server_problems(node, findings, SERVERS_HUNG);
 }
 
 void check_server_calls_raising(const struct node *node,

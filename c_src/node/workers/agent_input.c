@@ -79,35 +79,10 @@ static void take_keepalive(struct node *node, struct agent *agent,
         {"servers", AS_RAW(&servers)},
         {"round_trips", AS_RAW(&round_trips)},
         {"names", AS_NOTED(&agent->asks_names, AS_U64(&agent->names_index))},
-        {"checkpoints_failing",
-         AS_CALL(checkpoints_read_problem, &agent->failing)},
-        {"checkpoints_incomplete",
-         AS_CALL(checkpoints_read_problem, &agent->incomplete)},
-        {"workers_apart", AS_CALL(checkpoints_read_problem, &agent->apart)},
-        {"timers_failing",
-         AS_CALL(servers_read_problem, &agent->timers_failing)},
-        {"work_failing", AS_CALL(servers_read_problem, &agent->work_failing)},
-        {"work_held", AS_CALL(servers_read_problem, &agent->work_held)},
-        {"work_replaced", AS_CALL(servers_read_problem, &agent->work_replaced)},
-        {"servers_hung", AS_CALL(servers_read_problem, &agent->servers_hung)},
-        {"projections_lagging",
-         AS_CALL(servers_read_problem, &agent->projections_lagging)},
-        {"servers_not_loading",
-         AS_CALL(servers_read_problem, &agent->not_loading)},
     };
-    int rv;
+    int rv = TERM_MATCH(body, AS_MAP(keys));
 
-    agent->failing.count = 0;
-    agent->incomplete.count = 0;
-    agent->apart.count = 0;
-    agent->timers_failing.example_count = 0;
-    agent->work_failing.example_count = 0;
-    agent->work_held.example_count = 0;
-    agent->work_replaced.example_count = 0;
-    agent->servers_hung.example_count = 0;
-    agent->projections_lagging.example_count = 0;
-    agent->not_loading.example_count = 0;
-    rv = TERM_MATCH(body, AS_MAP(keys));
+    rv = rv == 0 ? problems_read(agent, body) : rv;
     loads_read(node, agent, load);
     read_calls(node, agent, calls);
     config_updates_read(node, agent, config);

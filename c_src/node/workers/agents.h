@@ -33,7 +33,25 @@ struct agent_config {
     char refusing[64];  /* modules whose callbacks have failed, printable */
 };
 
-/* Servers that have the same kind of problem (servers.c). */
+enum worker_problem_kind {
+    PROBLEM_CHECKPOINTS_FAILING,
+    PROBLEM_CHECKPOINTS_INCOMPLETE, /* children are omitted */
+    PROBLEM_WORKERS_APART,
+    WORKER_PROBLEM_KINDS,
+};
+
+enum server_problem_kind {
+    SERVERS_TIMERS_FAILING,
+    SERVERS_NOT_LOADING,
+    SERVERS_WORK_FAILING,
+    SERVERS_WORK_HELD,
+    SERVERS_WORK_REPLACED,
+    SERVERS_HUNG,
+    SERVERS_PROJECTIONS_LAGGING,
+    SERVER_PROBLEM_KINDS,
+};
+
+/* Servers that have the same kind of problem (problems.c). */
 struct server_problem {
     uint64_t count;
     size_t example_count; /* 0: there is no problem */
@@ -86,16 +104,9 @@ struct agent {
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */
-    struct checkpoint_problem failing;    /* as of its last keep-alive */
-    struct checkpoint_problem incomplete; /* children are omitted */
-    struct checkpoint_problem apart;      /* workers that it can't reach */
-    struct server_problem timers_failing;
-    struct server_problem not_loading;
-    struct server_problem work_failing;
-    struct server_problem work_held;
-    struct server_problem work_replaced;
-    struct server_problem servers_hung;
-    struct server_problem projections_lagging;
+    /* Both as of its last keep-alive. */
+    struct worker_problem problems[WORKER_PROBLEM_KINDS];
+    struct server_problem servers[SERVER_PROBLEM_KINDS];
     uint64_t calls; /* by id and to servers, that its node has made */
     uint64_t failed_calls;
     struct load_filter load;

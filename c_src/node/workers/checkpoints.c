@@ -111,33 +111,6 @@ bool workers_have_saved(struct node *node, uint64_t deadline_ms)
 
 /* --- Problems ------------------------------------------------------------- */
 
-/* Ids are arbitrary bytes, and findings are text. */
-static void set_example(struct checkpoint_problem *problem, struct bytes id)
-{
-    size_t size = id.size < sizeof(problem->example)
-                      ? id.size
-                      : sizeof(problem->example) - 1;
-
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = id.data[i];
-
-        problem->example[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-    }
-    problem->example[size] = '\0';
-}
-
-int checkpoints_read_problem(struct bytes raw, void *problem)
-{
-    struct bytes id;
-    uint64_t count;
-
-    if (TERM_MATCH_TUPLE(raw, AS_U64(&count), AS_BINARY(&id)) == 0) {
-        ((struct checkpoint_problem *)problem)->count = count;
-        set_example(problem, id);
-    }
-    return 0;
-}
-
 static bool is_recent(uint64_t time_s)
 {
     uint64_t now_s = sys_wall_s();
@@ -161,11 +134,11 @@ void checkpoints_event(struct node *node, const struct command_event *event)
                                      ? 1
                                      : workers->missing.count + 1;
         workers->missing_s = time_s;
-        set_example(&workers->missing, event->sandbox->id);
+        problems_set_example(&workers->missing, event->sandbox->id);
     }
 }
 
-const struct checkpoint_problem *
+const struct worker_problem *
 workers_missing_checkpoints(const struct node *node)
 {
     const struct workers *workers = node->workers;

@@ -62,11 +62,11 @@ struct workers {
     uint64_t reverted;        /* since the start */
     uint64_t config_revision; /* that the agents were sent */
     enum saving saving;
-    struct checkpoint_problem missing; /* final checkpoints */
-    uint64_t missing_s;                /* Unix time of the last one */
-    bool have_job_options;             /* renewals.c: all of them */
-    bool have_job_states;              /* idem */
-    uint64_t old_worker_due_ms;        /* when that is checked again */
+    struct worker_problem missing; /* final checkpoints */
+    uint64_t missing_s;            /* Unix time of the last one */
+    bool have_job_options;         /* renewals.c: all of them */
+    bool have_job_states;          /* idem */
+    uint64_t old_worker_due_ms;    /* when that is checked again */
 };
 
 extern const struct handler checkpoints_handlers[];
@@ -222,9 +222,6 @@ void surveys_agent_answer(struct node *node, struct link *link,
                           struct bytes body);
 
 /* checkpoints.c */
-/* Reads {Count, Id} into a `struct checkpoint_problem`. Another term is
- * ignored. */
-int checkpoints_read_problem(struct bytes raw, void *problem) MUST_USE;
 void checkpoints_event(struct node *node, const struct command_event *event);
 
 /* watchdog.c */
@@ -299,10 +296,12 @@ void early_seals_turn(struct node *node);
 /* fenced.c */
 void fenced_tick(struct node *node);
 
+/* problems.c */
+/* Replaces the agent's problems by those in the body of a keep-alive. */
+int problems_read(struct agent *agent, struct bytes body) MUST_USE;
+void problems_set_example(struct worker_problem *problem, struct bytes id);
+
 /* servers.c */
-/* Reads {Count, [{Id, Reason}]} into a `struct server_problem`. Another term is
- * ignored. */
-int servers_read_problem(struct bytes raw, void *problem) MUST_USE;
 void servers_tick(struct node *node); /* leader */
 
 /* readoption.c */

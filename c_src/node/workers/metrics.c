@@ -17,29 +17,25 @@ static uint64_t count_workers(const struct node *node, bool is_refused)
     return count;
 }
 
-enum outbox_problem { WORK_FAILING, WORK_HELD, PROJECTIONS_LAGGING };
-
-static uint64_t count_servers(const struct node *node, enum outbox_problem kind)
+static uint64_t count_servers(const struct node *node,
+                              enum server_problem_kind kind)
 {
     const struct agent *agent;
     size_t position = 0;
     uint64_t count = 0;
 
     while ((agent = agents_next(node, &position)) != NULL) {
-        const struct server_problem *const problems[] = {
-            &agent->work_failing, &agent->work_held,
-            &agent->projections_lagging};
-
-        if (agent->link != NULL && problems[kind]->example_count > 0) {
-            count += problems[kind]->count;
+        if (agent->link != NULL && agent->servers[kind].example_count > 0) {
+            count += agent->servers[kind].count;
         }
     }
     return count;
 }
 
-METRIC_READ(work_failing, count_servers(node, WORK_FAILING))
-METRIC_READ(work_held, count_servers(node, WORK_HELD))
-METRIC_READ(projections_lagging, count_servers(node, PROJECTIONS_LAGGING))
+METRIC_READ(work_failing, count_servers(node, SERVERS_WORK_FAILING))
+METRIC_READ(work_held, count_servers(node, SERVERS_WORK_HELD))
+METRIC_READ(projections_lagging,
+            count_servers(node, SERVERS_PROJECTIONS_LAGGING))
 METRIC_READ(workers, count_workers(node, false))
 METRIC_READ(workers_refused, count_workers(node, true))
 METRIC_READ(workers_hung, node->counters.workers_hung)

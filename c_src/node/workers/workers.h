@@ -35,10 +35,10 @@
 
 struct node;
 
-/* Sandboxes that have the same problem with their checkpoints. */
-struct checkpoint_problem {
+/* Sandboxes or nodes with which a worker has the same problem. */
+struct worker_problem {
     uint64_t count;
-    char example[64]; /* the beginning of an id, printable */
+    char example[64]; /* the beginning of an id or a name, printable */
 };
 
 extern const struct part workers_part;
@@ -57,7 +57,7 @@ uint64_t workers_count_provisional(const struct node *node);
 
 /* Returns the sandboxes that stopped without a final checkpoint in the last
  * hour; NULL: none. */
-const struct checkpoint_problem *
+const struct worker_problem *
 workers_missing_checkpoints(const struct node *node);
 
 /* For a member whose exit ends the majority. The first call asks all workers

@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Keeps the problems that each worker reports, for the health checks. */
+#include "etf/match.h"
+#include "node/workers/internal.h"
+
+/* Ids are arbitrary bytes, and findings are text. Returns the next place. */
+static size_t append_printable(char *text, size_t at, size_t end,
+                               struct bytes bytes)
+{
+    for (size_t i = 0; i < bytes.size && at < end; i++) {
+        uint8_t byte = bytes.data[i];
+
+        text[at++] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
+    }
+    return at;
+}
+
+/* Reads {Id, Reason}. A long id is truncated. */
+static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
+{
+    const size_t end = SERVER_EXAMPLE_SIZE - 1;
+    struct bytes reason;
+    struct bytes id;
+    size_t at;
+
+    if (TERM_MATCH_TUPLE(raw, AS_BINARY(&id), AS_BINARY(&reason)) != 0) {
+        return false;
+    }
+    at = append_printable(text, 0, end / 2, reason);
+    at = append_printable(text, at, end, bytes_of_string(" in \""));
+    at = append_printable(text, at, end - 1, id);
+    at = append_printable(text, at, end, bytes_of_string("\""));
+    text[at] = '\0';
+    return true;
+}
+
+/* Reads {Count, [{Id, Reason}]}. Another term is ignored. */
+static int read_servers(struct bytes raw, void *problem)
+{
+    struct server_problem *it = problem;
+    struct bytes examples;
+
+    it->example_count = 0;
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&it->count), AS_REST(&examples)) == 0) {
+        TERM_FOREACH (example, examples) {
+            if (it->example_count == SERVER_EXAMPLES_MAX ||
+                !read_example(example, it->examples[it->example_count])) {
+                break;
+            }
+            it->example_count++;
+        }
+    }
+    return 0;
+}
+
+void problems_set_example(struct worker_problem *problem, struct bytes id)
+{
+    size_t end =
+        append_printable(problem->example, 0, sizeof(problem->example) - 1, id);
+
+    problem->example[end] = '\0';
+}
+
+/* Reads {Count, Id}. Another term is ignored. */
+static int read_problem(struct bytes raw, void *problem)
+{
+    struct bytes id;
+    uint64_t count;
+
+    if (TERM_MATCH_TUPLE(raw, AS_U64(&count), AS_BINARY(&id)) == 0) {
+        ((struct worker_problem *)problem)->count = count;
+        problems_set_example(problem, id);
+    }
+    return 0;
+}
+
+int problems_read(struct agent *agent, struct bytes body)
+{
+    const struct term_key keys[] = {
+        {"checkpoints_failing",
+         AS_CALL(read_problem, &agent->problems[PROBLEM_CHECKPOINTS_FAILING])},
+        {"checkpoints_incomplete",
+         AS_CALL(read_problem,
+                 &agent->problems[PROBLEM_CHECKPOINTS_INCOMPLETE])},
+        {"workers_apart",
+         AS_CALL(read_problem, &agent->problems[PROBLEM_WORKERS_APART])},
+        {"timers_failing",
+         AS_CALL(read_servers, &agent->servers[SERVERS_TIMERS_FAILING])},
+        {"servers_not_loading",
+         AS_CALL(read_servers, &agent->servers[SERVERS_NOT_LOADING])},
+        {"work_failing",
+         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_FAILING])},
+        {"work_held",
+         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_HELD])},
+        {"work_replaced",
+         AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
+        {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},
+        {"projections_lagging",
+         AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
+    };
+
+    for (size_t i = 0; i < WORKER_PROBLEM_KINDS; i++) {
+        agent->problems[i].count = 0;
+    }
+    for (size_t i = 0; i < SERVER_PROBLEM_KINDS; i++) {
+        agent->servers[i].example_count = 0;
+    }
+    return TERM_MATCH(body, AS_MAP(keys));
+}
