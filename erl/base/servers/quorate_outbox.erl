@@ -14,7 +14,7 @@
 
 -export([new/2, number/1, item/2, find/2, put/3, remove/2, filter/2, map/2, items/1]).
 -export([failed/4, postpone/3, pause/2, changed/3, without_jobs/1, has_message/3]).
--export([corrected/2, has_job_states/1, is_failing/1]).
+-export([corrected/2, has_job_states/1, is_failing/1, outage_pause/0]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([has_waits/1, signal_count/1, describe_wait/3, name_max/0]).
 -export([summary/1, differs_only_in_steps/2]).
@@ -95,8 +95,7 @@
 -define(QUEUED_MAX_MS, 60000).
 %% A job is failing after this many failures in a row.
 -define(FAILURES_MIN, 3).
-%% A message is failing once it pauses for longer than during an outage.
--define(LONG_PAUSE_MS, 30000).
+-define(OUTAGE_PAUSE_MS, 30000).
 %% Work that never wakes its server still needs the timer, for the counts in its message.
 -define(NEVER, (quorate_timers:never())).
 
@@ -153,6 +152,10 @@ pause(Failures, Max) -> pause(Failures, ?RETRY_MS, Max).
 -spec pause(EarlierFailures :: non_neg_integer(), First :: pos_integer(), Max :: pos_integer()) ->
           pos_integer().
 pause(Failures, First, Max) -> shortened(doubled(Failures, First, Max)).
+
+%% @doc Returns the longest pause during an outage. A message that pauses for longer is failing.
+-spec outage_pause() -> pos_integer().
+outage_pause() -> ?OUTAGE_PAUSE_MS.
 
 %% @doc As {@link pause/2}, without the random part.
 -spec whole_pause(EarlierFailures :: non_neg_integer(), Max :: pos_integer()) -> pos_integer().
@@ -412,7 +415,7 @@ count_state(#{at := held} = Item, Counts) ->
 count_state(#{at := failed}, Counts) ->
     add(failed, 1, Counts);
 count_state(#{messages := _, failures := Failures, pause := Pause}, Counts)
-  when Failures > 0, Pause > ?LONG_PAUSE_MS ->
+  when Failures > 0, Pause > ?OUTAGE_PAUSE_MS ->
     add(failing, 1, Counts);
 count_state(Item, Counts) ->
     case is_failing(Item) of

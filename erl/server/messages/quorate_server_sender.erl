@@ -31,7 +31,6 @@
 -define(DELIVERY_BYTES, 262144).
 %% Doubles with the first failures, for a slow receiver.
 -define(TIMEOUT_MS, 5000).
--define(OUTAGE_PAUSE_MS, 30000).
 -define(HOUR_MS, 3600000).
 -define(WAITS_FOR_MAX, 32).
 
@@ -219,7 +218,7 @@ wait_for(Key, Queue, Ids, #server{id = Id} = Before) ->
 outage(Key, Queue, Reason, Server) ->
     ok = warn(Key, Queue, Reason, Server),
     Noted = note_item(Key, maps:remove(waits_for, Queue#{is_postponed => true}), Server),
-    quorate_server_outbox:fail(Key, shown(Reason), ?OUTAGE_PAUSE_MS, Noted).
+    quorate_server_outbox:fail(Key, shown(Reason), quorate_outbox:outage_pause(), Noted).
 
 %% The third failure in a row is logged: most outages are over before it.
 warn({send, Receiver, _}, #{failures := 2}, Reason, #server{id = Id}) ->

@@ -19,7 +19,6 @@
 
 %% Short, because these pauses add up where servers with full outboxes wait for each other in a row.
 -define(OVERLOAD_PAUSE_MS, 5000).
--define(OUTAGE_PAUSE_MS, 30000).
 
 -spec class(Reason :: term()) -> class().
 class(busy) -> overload;
@@ -57,7 +56,7 @@ passes(Reason) -> lists:member(class(Reason), [overload, outage]).
 pause_max(Reason, Max) ->
     case class(Reason) of
         overload -> min(Max, ?OVERLOAD_PAUSE_MS);
-        outage -> min(Max, ?OUTAGE_PAUSE_MS);
+        outage -> min(Max, quorate_outbox:outage_pause());
         _ -> Max
     end.
 
