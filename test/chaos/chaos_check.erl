@@ -189,24 +189,33 @@ call(_, _, Acc) ->
 reason(Text) -> re:replace(Text, "[0-9]+", "N", [global, {return, binary}]).
 
 %% What was acknowledged as made is there, unless it was asked to stop; what was
-%% acknowledged as stopped is not.
+%% acknowledged as stopped is not, unless it still had a provisional instance.
 -spec existence([binary()], file:filename()) -> ok.
 existence(Ids, Work) ->
+    Until = lists:foldl(fun(Host, Acc) -> fold_calls(Host, Work, fun provisional_until/2, Acc) end,
+                        #{}, chaos_plan:hosts()),
     lists:foreach(fun(Host) ->
         Fates = fold_calls(Host, Work, fun fate/2, #{}),
         maps:foreach(fun(Id, Fate) ->
             case {Fate, lists:member(Id, Ids)} of
                 {made, false} -> chaos_log:violation("~s was made, and is not there", [Id]);
-                {stopped, true} -> chaos_log:violation("~s was stopped, and is there", [Id]);
+                {{stopped, At}, true} when At < map_get(Id, Until) ->
+                    chaos_log:say("~s was stopped while it was provisional, and is there", [Id]);
+                {{stopped, _}, true} -> chaos_log:violation("~s was stopped, and is there", [Id]);
                 _ -> ok
             end
         end, Fates)
     end, chaos_plan:hosts()).
 
 fate([_, <<"end">>, _, <<"create">>, Id, _, _, <<"ok">>], Fates) -> Fates#{Id => made};
-fate([_, <<"begin">>, _, <<"stop">>, Id], Fates) -> Fates#{Id => unknown};
-fate([_, <<"end">>, _, <<"stop">>, Id, _, _, <<"ok">>], Fates) -> Fates#{Id => stopped};
+fate([At, <<"begin">>, _, <<"stop">>, Id], Fates) -> Fates#{Id => {asked, binary_to_integer(At)}};
+fate([_, <<"end">>, _, <<"stop">>, Id, _, _, <<"ok">>], Fates) ->
+    maps:update_with(Id, fun({asked, At}) -> {stopped, At} end, Fates);
 fate(_, Fates) -> Fates.
+
+provisional_until([_, <<"owner">>, Id, <<"0">>], Until) -> Until#{Id => infinity};
+provisional_until([At, <<"continues">>, Id], Until) -> Until#{Id => binary_to_integer(At)};
+provisional_until(_, Until) -> Until.
 
 %% What is not yet as it should be; [] when all is well.
 -spec picture(map()) -> [term()].

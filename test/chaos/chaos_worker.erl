@@ -7,6 +7,7 @@
 %%   TIME end N OP ID MS STILL RESULT     MS it took, in STILL of them this node stood still
 %%   TIME slow MODULE TIMEOUT MS STILL    a call to a server that took over a second
 %%   TIME owner ID EPOCH           a sandbox begins here
+%%   TIME continues ID             a provisional sandbox gets its first epoch
 %%   TIME attached MEMBER          as the agent says it
 %%
 %% Times are microseconds of /proc/uptime, which no preloaded clock changes.
@@ -136,6 +137,8 @@ local() ->
 log(#{msg := {"quorate: attached to ~ts" = Format, Args}}, _) ->
     "quorate: " ++ Text = lists:flatten(io_lib:format(Format, Args)),
     line("~s", [re:replace(Text, " to ", " ")]);
+log(#{msg := {"quorate: sandbox ~ts keeps running under epoch" ++ _, [Id, _, 0]}}, _) ->
+    line("continues ~s", [Id]);
 log(_, _) ->
     ok.
 

@@ -19,7 +19,7 @@ suite() ->
 
 all() ->
     [goes_on_where_it_was_started, other_one_was_created_meanwhile, two_are_merged,
-     latest_goes_on, one_of_two_workers, two_minorities, owner_elsewhere,
+     latest_goes_on, one_of_two_workers, two_minorities, owner_elsewhere, outlives_a_stop,
      strong_ones_are_not_started, start_that_fails, start_that_takes_too_long,
      member_is_started_again, ends_with_its_agent, offer_takes_nothing_over, journals_show_it].
 
@@ -122,6 +122,17 @@ other_one_was_created_meanwhile(Config) ->
     ?assertMatch({ok, 5, _}, ask(Config, conflict_resolver, copy, [Id, Copy])),
     ?assertMatch(#{pid := Second}, one_left(Config, [A, B], Id)),
     ?assertEqual(7, quorate_ct:call(B, ct_counter, get, [Second])).
+
+%% It has no epoch, so nobody can tell whether it was created before or after the stop.
+outlives_a_stop(Config) ->
+    Id = <<"stopped">>,
+    {A, B, First, Second} = both(Config, Id, #{}),
+    ok = quorate_ct:call(B, quorate, stop_sandbox, [Id]),
+    ended(B, Second),
+    ok = heal(Config),
+    ?assertMatch(#{pid := First}, later(Config, Id, 0)),
+    ok = quorate_ct:call(B, quorate, stop_sandbox, [Id]),
+    ended(A, First).
 
 two_are_merged(Config) ->
     Id = <<"merge">>,
