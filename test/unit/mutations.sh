@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Known faults of the short ways in a member that the simulator doesn't take:
-# what the state store answers from memory, large values beside its table, and
-# reads that ask few members. See test/lib/mutations.sh.
+# what the state store answers from memory, large values beside its table,
+# reads that ask few members, and idle links. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -59,4 +59,8 @@ try one_report_for_each_answer c_src/recovery/survivor_states.c \
     recovery/survivor_test a_report_without_an_answer_ends_no_wait
 try replayed_move_deletes c_src/node/states/disk/deletion.c 's/event->left_count > 0/false/' \
     node/states/evicted_test a_replayed_move_deletes_nothing
+try no_ticks c_src/io/peer_output.c '/buf_put_u32(&peer->out, 0);/d' \
+    io/peers_test ticks_keep_an_idle_link_up
+try no_probes c_src/io/peer_output.c '/outbox_probe(&peer->peers->prober/d' \
+    io/peers_test a_silent_peer_must_answer
 conclude

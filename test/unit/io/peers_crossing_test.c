@@ -117,7 +117,7 @@ static void strangers_cost_one_handshake_at_most(void **state)
 
         start_two(fixture, is_greater != 0);
         peers = fixture->sides[0].peers;
-        hurry(peers);
+        hurry_handshakes(peers);
         fds[0] = say_name(fixture);
         wait_for(fixture, is_dialled);
         begun_ms = loop_now_ms(fixture->loop);

@@ -231,20 +231,29 @@ static inline void send_frame(struct side *side, struct bytes frame)
     frame_end(out, begin);
 }
 
-/* Times short enough for a test. */
+/* Times short enough for a test. Links allow for a pause of the machine, but
+ * dials and handshakes don't, so these keep a long limit. */
 static inline void hurry(struct peers *peers)
 {
     const struct peers_timing timing = {.tick_ms = 20,
                                         .probe_ms = 100,
                                         .silence_ms = 300,
-                                        .quiet_ms = 900,
-                                        .handshake_ms = 300,
-                                        .connect_ms = 300,
+                                        .quiet_ms = 500,
+                                        .handshake_ms = 2 * TOO_LATE_MS,
+                                        .connect_ms = 2 * TOO_LATE_MS,
                                         .epmd_retry_min_ms = 20,
                                         .epmd_retry_max_ms = 40,
                                         .sweep_ms = 10};
 
     peers_set_timing(peers, &timing);
+}
+
+/* For tests in which a handshake has to time out. */
+static inline void hurry_handshakes(struct peers *peers)
+{
+    hurry(peers);
+    peers->timing.handshake_ms = 300;
+    peers->timing.connect_ms = 300;
 }
 
 /* --- Puppets -------------------------------------------------------------- */

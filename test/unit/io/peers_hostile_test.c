@@ -90,7 +90,7 @@ static void garbage_is_answered_by_closing(void **state)
     struct fixture *fixture = (struct fixture *)*state;
 
     (void)start_side(fixture, 0, "a@127.0.0.1");
-    hurry(fixture->sides[0].peers);
+    hurry_handshakes(fixture->sides[0].peers);
     start_puppet(fixture, talk_garbage);
     join_puppet(fixture);
     assert_int_equal(peers_counters(fixture->sides[0].peers)->handshakes_failed,
@@ -113,7 +113,7 @@ static void a_silent_connection_is_closed_in_time(void **state)
     struct fixture *fixture = (struct fixture *)*state;
 
     (void)start_side(fixture, 0, "a@127.0.0.1");
-    hurry(fixture->sides[0].peers);
+    hurry_handshakes(fixture->sides[0].peers);
     start_puppet(fixture, be_silent);
     join_puppet(fixture);
     assert_int_equal(peers_counters(fixture->sides[0].peers)->handshakes_failed,
@@ -431,6 +431,21 @@ static size_t flood_seen;       /* bytes, at the end of the last turn */
 static size_t flood_turn_most;  /* of one turn */
 static size_t flood_turn_count; /* with something in them */
 
+/* A blocking write returns early if the process is stopped and continued. */
+static bool write_all(int fd, const uint8_t *data, size_t size)
+{
+    while (size > 0) {
+        ssize_t written = write(fd, data, size);
+
+        if (written < 0) {
+            return false;
+        }
+        data += written;
+        size -= (size_t)written;
+    }
+    return true;
+}
+
 /* Writes as fast as it is read. */
 static void *run_flood(void *arg)
 {
@@ -447,7 +462,7 @@ static void *run_flood(void *arg)
         memset(frame + FRAME_HEADER_SIZE, 1, FLOOD_FRAME);
     }
     for (size_t i = 0; is_right && i < FLOOD_COUNT / 64; i++) {
-        is_right = write(fd, frames, sizeof(frames)) == (ssize_t)sizeof(frames);
+        is_right = write_all(fd, frames, sizeof(frames));
     }
     if (fd >= 0) {
         (void)shutdown(fd, SHUT_WR);

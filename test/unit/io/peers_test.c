@@ -353,16 +353,14 @@ static void bad_arguments_are_refused(void **state)
     peers_free(NULL);
 }
 
-static uint64_t bytes_before_ticks;
-
+/* The link has ended, or has lasted twice as long as a peer may be silent. */
 static bool quiet_time_is_over(struct fixture *fixture)
 {
     const struct side *a = &fixture->sides[0];
 
     return a->peer == NULL ||
-           (loop_now_ms(fixture->loop) >= a->peer->started_ms + 700 &&
-            peers_counters(a->peers)->frames_out_bytes >=
-                bytes_before_ticks + 5 * 4);
+           loop_now_ms(fixture->loop) >=
+               a->peer->started_ms + 2 * a->peers->timing.quiet_ms;
 }
 
 static void ticks_keep_an_idle_link_up(void **state)
@@ -370,11 +368,11 @@ static void ticks_keep_an_idle_link_up(void **state)
     struct fixture *fixture = (struct fixture *)*state;
 
     link_two(fixture);
-    hurry(fixture->sides[0].peers);
-    hurry(fixture->sides[1].peers);
-    bytes_before_ticks =
-        peers_counters(fixture->sides[0].peers)->frames_out_bytes;
-    /* Five ticks, and more than twice as long as a peer may be silent. */
+    for (size_t i = 0; i < 2; i++) {
+        hurry(fixture->sides[i].peers);
+        /* Otherwise a late tick causes a probe, which is a frame. */
+        fixture->sides[i].peer->flags &= ~(uint64_t)DIST_FLAG_DIST_MONITOR_NAME;
+    }
     wait_for(fixture, quiet_time_is_over);
     assert_int_equal(fixture->sides[0].downs, 0);
     assert_int_equal(fixture->sides[1].downs, 0);
@@ -386,45 +384,34 @@ static bool first_was_down(struct fixture *fixture)
     return fixture->sides[0].downs > 0;
 }
 
-/* Reads until the other side closes or `probes` probes were answered, each by
- * one tick; -1: closed before. */
-static int answer_probes(int fd, int probes)
+/* Shakes hands and reads nothing. */
+static void *be_deaf(void *arg)
+{
+    struct fixture *fixture = (struct fixture *)arg;
+
+    fixture->puppet_fd =
+        puppet_shake(fixture->port, "deaf@127.0.0.1", "a@127.0.0.1");
+    return end_puppet(fixture, fixture->puppet_fd < 0);
+}
+
+/* Answers each probe with a tick, until the link has outlived two limits. This
+ * runs in the loop, since a busy machine could delay another thread alone. */
+static bool answer_probes(struct fixture *fixture)
 {
     static const char name[] = "$quorate_probe";
     static const uint8_t tick[FRAME_HEADER_SIZE] = {0};
-    size_t matched = 0;
+    static size_t matched;
     char byte;
 
-    while (probes > 0) {
-        if (read(fd, &byte, 1) != 1) {
-            return -1;
-        }
+    while (recv(fixture->puppet_fd, &byte, 1, MSG_DONTWAIT) == 1) {
         matched = byte == name[matched] ? matched + 1 : byte == name[0];
         if (matched == sizeof(name) - 1) {
             matched = 0;
-            probes--;
-            if (write(fd, tick, sizeof(tick)) != (ssize_t)sizeof(tick)) {
-                return -1;
-            }
+            assert_int_equal(write(fixture->puppet_fd, tick, sizeof(tick)),
+                             sizeof(tick));
         }
     }
-    return 0;
-}
-
-/* Answers three times, which takes as long as it may be silent, then never. */
-static void *fall_silent(void *arg)
-{
-    struct fixture *fixture = (struct fixture *)arg;
-    int fd = puppet_shake(fixture->port, "seldom@127.0.0.1", "a@127.0.0.1");
-    int result = fd < 0 ? -1 : answer_probes(fd, 3);
-
-    fixture->puppet_fd = fd;
-    return end_puppet(fixture, result);
-}
-
-static bool puppet_is_done_and_first_down(struct fixture *fixture)
-{
-    return fixture->is_puppet_done && first_was_down(fixture);
+    return quiet_time_is_over(fixture);
 }
 
 static void a_silent_peer_must_answer(void **state)
@@ -432,13 +419,13 @@ static void a_silent_peer_must_answer(void **state)
     struct fixture *fixture = (struct fixture *)*state;
     struct side *a = &fixture->sides[0];
 
-    hurry(start_side(fixture, 0, "a@127.0.0.1"));
-    start_puppet(fixture, fall_silent);
+    (void)start_side(fixture, 0, "a@127.0.0.1");
+    start_puppet(fixture, be_deaf);
     join_puppet(fixture);
-    /* Alive by its answers alone, and well past the limit. */
+    hurry(a->peers);
+    wait_for(fixture, answer_probes);
     assert_int_equal(a->downs, 0);
-    assert_true(loop_now_ms(fixture->loop) >= a->peer->started_ms + 300);
-    wait_for(fixture, puppet_is_done_and_first_down);
+    wait_for(fixture, first_was_down);
     assert_string_equal(a->down_reason, "the peer is unresponsive");
     assert_int_equal(a->frames, 0);
 }
@@ -455,16 +442,6 @@ static void a_peer_behind_its_hard_limit_is_cut(void **state)
     assert_string_equal(a->down_reason,
                         "the peer does not read what it is sent");
     assert_int_equal(peers_counters(a->peers)->cut, 1);
-}
-
-/* Shakes hands and reads nothing. */
-static void *be_deaf(void *arg)
-{
-    struct fixture *fixture = (struct fixture *)arg;
-
-    fixture->puppet_fd =
-        puppet_shake(fixture->port, "deaf@127.0.0.1", "a@127.0.0.1");
-    return end_puppet(fixture, fixture->puppet_fd < 0);
 }
 
 static bool is_writing(struct fixture *fixture)

@@ -248,7 +248,7 @@ static void who_never_begins_is_closed_in_time(void **state)
     struct fixture *fixture = (struct fixture *)*state;
 
     start_ours(fixture);
-    hurry(fixture->sides[0].peers);
+    hurry_handshakes(fixture->sides[0].peers);
     start_puppet(fixture, run_silent);
     join_puppet(fixture);
     assert_int_equal(peers_counters(fixture->sides[0].peers)->handshakes_failed,
