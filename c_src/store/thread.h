@@ -6,9 +6,19 @@
 #include "base/attr.h"
 
 #include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
 
 /* Starts a joinable thread with a small stack, which blocks all signals: they
  * are for the loop. 0 or ERR_NOMEM. */
 int thread_start(pthread_t *thread, void *(*run)(void *), void *arg) MUST_USE;
+
+/* Initializes a condition whose timeouts ignore steps of the wall clock. */
+void thread_cond_init(pthread_cond_t *cond);
+
+/* Waits for such a condition. Returns false if clock_now_ms() reached
+ * `until_ms` first. */
+bool thread_wait_until(pthread_cond_t *cond, pthread_mutex_t *mutex,
+                       uint64_t until_ms) MUST_USE;
 
 #endif

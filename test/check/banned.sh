@@ -70,6 +70,9 @@ banned "use ensure() of base/ensure.h, which stays on in release builds" \
     "$(calls 'assert')" "${c_files[@]}"
 mapfile -t not_etf < <(printf '%s\n' "${c_files[@]}" | grep -v '^c_src/etf/')
 banned "use etf/build.h, which counts the pairs" "$(calls 'etf_put_map')" "${not_etf[@]}"
+mapfile -t not_thread < <(printf '%s\n' "${c_files[@]}" | grep -v '^c_src/store/thread\.c$')
+banned "its timeouts follow the wall clock; use the conditions of store/thread.h" \
+    "$(calls 'pthread_cond_init|pthread_cond_timedwait|sem_timedwait')" "${not_thread[@]}"
 mapfile -t not_deleting < <(printf '%s\n' "${c_files[@]}" |
     grep -v -E '^c_src/(store/state/|state/replica\.[ch]$|node/states/disk/deletion\.c$)')
 banned "delete a state with states_delete(), which checks its reason" \

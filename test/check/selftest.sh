@@ -166,7 +166,7 @@ fresh
 refuses 'no such file' purity priv/core.a
 
 for word in sprintf strcpy strtok atoi system malloc free assert rand \
-    state_db_delete state_db_retire evicted_is_current; do
+    state_db_delete state_db_retire evicted_is_current pthread_cond_timedwait; do
     fresh
     append c_src/base/one.c "void two(void) { $word(0); }"
     refuses "one.c:8: $word" banned

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/clock.h"
 #include "store/journal/journal_files.h"
 #include "store/thread.h"
 
@@ -158,22 +159,17 @@ static int write_batch(struct journal *journal, const struct buf *batch,
 /* Waits for records, and a little longer, to write several at once. */
 static void wait_for_work(struct journal *journal)
 {
-    struct timespec until;
-    int rv = 0;
+    uint64_t until_ms;
+    bool is_early = true;
 
     while (journal->filling.size == 0 && !journal->is_closing) {
         (void)pthread_cond_wait(&journal->wake, &journal->mutex);
     }
-    (void)clock_gettime(CLOCK_MONOTONIC, &until); /* the clock exists */
-    until.tv_nsec +=
-        1000000L * (journal->status.error == 0 ? JOURNAL_WRITE_MS
-                                               : JOURNAL_WRITE_AGAIN_MS);
-    if (until.tv_nsec >= 1000000000L) {
-        until.tv_nsec -= 1000000000L;
-        until.tv_sec++;
-    }
-    while (rv == 0 && !journal->is_closing) {
-        rv = pthread_cond_timedwait(&journal->wake, &journal->mutex, &until);
+    until_ms =
+        clock_now_ms() + (journal->status.error == 0 ? JOURNAL_WRITE_MS
+                                                     : JOURNAL_WRITE_AGAIN_MS);
+    while (is_early && !journal->is_closing) {
+        is_early = thread_wait_until(&journal->wake, &journal->mutex, until_ms);
     }
 }
 
@@ -237,23 +233,15 @@ static void *run(void *arg)
 
 static int start(struct journal *journal)
 {
-    pthread_condattr_t attributes;
-    int rv = ERR_NOMEM;
+    int rv;
 
     if (pthread_mutex_init(&journal->mutex, NULL) != 0) {
         return ERR_NOMEM;
     }
-    if (pthread_condattr_init(&attributes) == 0) {
-        (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-        if (pthread_cond_init(&journal->wake, &attributes) == 0) {
-            rv = thread_start(&journal->thread, run, journal);
-            if (rv != 0) {
-                (void)pthread_cond_destroy(&journal->wake);
-            }
-        }
-        (void)pthread_condattr_destroy(&attributes);
-    }
+    thread_cond_init(&journal->wake);
+    rv = thread_start(&journal->thread, run, journal);
     if (rv != 0) {
+        (void)pthread_cond_destroy(&journal->wake);
         (void)pthread_mutex_destroy(&journal->mutex);
     }
     return rv;

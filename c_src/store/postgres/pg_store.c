@@ -3,16 +3,16 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "io/sys.h"
+#include "store/clock.h"
 #include "store/postgres/internal.h"
 #include "store/postgres/pg_schema.h"
 #include "store/postgres/pg_url.h"
 #include "store/thread.h"
 
-#include <errno.h>
 #include <time.h>
 
 enum {
-    IDLE_S = 30,          /* then a connection is closed */
+    IDLE_MS = 30000,      /* then a connection is closed */
     PAUSE_NS = 100000000, /* after a connection has failed */
     SLOW_MS = 1000,       /* of a batch */
     /* A connection that was closed while it was idle fails once, and one slow
@@ -185,16 +185,13 @@ static bool await_jobs(struct pg_lane *lane)
 
     while (list_is_empty(&lane->queue) && !store->is_closing) {
         uint64_t probes = store->probes;
-        struct timespec until;
+        uint64_t until_ms = clock_now_ms() + IDLE_MS;
 
         if (lane->must_disconnect) {
             lane->must_disconnect = false;
             return false;
         }
-        (void)clock_gettime(CLOCK_REALTIME, &until);
-        until.tv_sec += IDLE_S;
-        if (pthread_cond_timedwait(&lane->wake, &store->lock, &until) ==
-                ETIMEDOUT &&
+        if (!thread_wait_until(&lane->wake, &store->lock, until_ms) &&
             !(store->config.keeps_connections && store->probes != probes)) {
             return false;
         }
@@ -260,7 +257,7 @@ static void init_store(struct pg_store *store,
         lane->link.url_file = config->url_file;
         lane->link.is_closing = &store->is_closing;
         rng_init(&lane->rng, seeds[i]);
-        (void)pthread_cond_init(&lane->wake, NULL);
+        thread_cond_init(&lane->wake);
         list_init(&lane->gathered);
         list_init(&lane->queue);
     }

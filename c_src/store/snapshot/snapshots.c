@@ -313,7 +313,7 @@ int snapshots_open(const struct snapshots_config *config,
     snapshot_writer_init(&snapshots->received);
     snapshot_reader_init(&snapshots->reader);
     (void)pthread_mutex_init(&snapshots->mutex, NULL); /* cannot fail */
-    (void)pthread_cond_init(&snapshots->wake, NULL);   /* nor this */
+    thread_cond_init(&snapshots->wake);
     snapshots->dir_fd = open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     rv = snapshots->dir_fd < 0
              ? ERR_IO

@@ -474,7 +474,7 @@ int entry_db_open(const struct entry_db_config *config, struct buf *error,
     for (size_t i = 0; i < LANES; i++) {
         db->lanes[i].db = db;
         list_init(&db->lanes[i].queue);
-        (void)pthread_cond_init(&db->lanes[i].wake, NULL);
+        thread_cond_init(&db->lanes[i].wake);
     }
     unreadable_begin();
     was_on = unreadable_as_zeros(true);

@@ -22,7 +22,6 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
-#include <time.h>
 
 enum {
     BATCH_COUNT_MAX = 1024,
@@ -147,13 +146,13 @@ static void wait_for_work(struct state_db *db)
     bool is_pacing =
         state_writer_is_paced(&db->writer) && db->writer.paced_count > 0;
     uint64_t until_ms = clock_now_ms() + (is_pacing ? PACE_MS : IDLE_MS);
-    struct timespec until = {.tv_sec = (time_t)(until_ms / 1000),
-                             .tv_nsec = (long)(until_ms % 1000) * 1000000};
-    int status = 0;
 
-    while (list_is_empty(&db->queue) && !db->is_closing && status == 0) {
-        status = is_dirty ? pthread_cond_timedwait(&db->work, &db->lock, &until)
-                          : pthread_cond_wait(&db->work, &db->lock);
+    while (list_is_empty(&db->queue) && !db->is_closing) {
+        if (!is_dirty) {
+            (void)pthread_cond_wait(&db->work, &db->lock);
+        } else if (!thread_wait_until(&db->work, &db->lock, until_ms)) {
+            return;
+        }
     }
 }
 
@@ -265,7 +264,6 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
                   struct state_db **ret_db)
 {
     struct state_db *db = mem_alloc(sizeof(*db));
-    pthread_condattr_t attributes;
     bool was_on;
     int rv;
 
@@ -280,13 +278,9 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
     db->ready_arg = config->ready_arg;
     list_init(&db->queue);
     list_init(&db->answers);
-    /* With these attributes glibc has no way for them to fail. */
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_mutex_init(&db->lock, NULL);
-    (void)pthread_cond_init(&db->work, &attributes);
-    (void)pthread_cond_init(&db->room, NULL);
-    (void)pthread_condattr_destroy(&attributes);
+    (void)pthread_mutex_init(&db->lock, NULL); /* cannot fail */
+    thread_cond_init(&db->work);
+    thread_cond_init(&db->room);
     unreadable_begin();
     was_on = unreadable_as_zeros(true);
     rv = state_writer_open(&db->writer, config->dir, config->map_size, error);

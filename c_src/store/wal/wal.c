@@ -10,6 +10,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/clock.h"
 #include "store/thread.h"
 #include "store/wal/wal_recover.h"
 #include "store/wal/wal_writer.h"
@@ -17,7 +18,6 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdbool.h>
-#include <time.h>
 #include <unistd.h>
 
 enum {
@@ -44,29 +44,17 @@ struct wal {
 
 /* --- The thread ----------------------------------------------------------- */
 
-static void deadline_after(uint32_t ms, struct timespec *ret_deadline)
-{
-    (void)clock_gettime(CLOCK_MONOTONIC, ret_deadline); /* cannot fail */
-    ret_deadline->tv_sec += ms / 1000;
-    ret_deadline->tv_nsec += (long)(ms % 1000) * 1000000;
-    if (ret_deadline->tv_nsec >= 1000000000) {
-        ret_deadline->tv_nsec -= 1000000000;
-        ret_deadline->tv_sec++;
-    }
-}
-
 static bool wait_for_room(void *arg)
 {
     struct wal *wal = arg;
-    struct timespec deadline;
+    uint64_t until_ms = clock_now_ms() + wal->config.retry_ms;
     uint64_t released;
     bool is_closing;
-    int rv = 0;
+    bool is_early = true;
 
-    deadline_after(wal->config.retry_ms, &deadline);
     pthread_mutex_lock(&wal->mutex);
-    while (!wal->is_closing && rv == 0) {
-        rv = pthread_cond_timedwait(&wal->wake, &wal->mutex, &deadline);
+    while (is_early && !wal->is_closing) {
+        is_early = thread_wait_until(&wal->wake, &wal->mutex, until_ms);
     }
     is_closing = wal->is_closing;
     released = wal->released;
@@ -165,17 +153,6 @@ static void free_wal(struct wal *wal)
     mem_free(wal);
 }
 
-/* None of these calls can fail on Linux. */
-static void init_wake(struct wal *wal)
-{
-    pthread_condattr_t attributes;
-
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&wal->wake, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
-}
-
 static struct wal *new_wal(const struct wal_config *config)
 {
     struct wal *wal = mem_alloc(sizeof(*wal));
@@ -200,7 +177,7 @@ static struct wal *new_wal(const struct wal_config *config)
     buf_init(&wal->queue, QUEUE_SIZE_MAX);
     buf_init(&wal->writing, QUEUE_SIZE_MAX);
     (void)pthread_mutex_init(&wal->mutex, NULL); /* cannot fail on Linux */
-    init_wake(wal);
+    thread_cond_init(&wal->wake);
     wal->writer.dir_fd = open(config->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     return wal;
 }

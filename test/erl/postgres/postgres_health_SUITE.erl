@@ -16,7 +16,8 @@ all() ->
     [an_idle_node_is_healthy_and_keeps_its_connections, refused_connections_are_named,
      a_slow_database_is_named, an_outage_advises_no_workers, a_waiting_node_names_the_running_one,
      a_new_node_without_the_database_is_not_ready, pgbouncer_starts_before_a_writable_server,
-     a_cluster_of_three_misses_a_stopped_node, a_locked_table_is_named].
+     a_cluster_of_three_misses_a_stopped_node, a_locked_table_is_named,
+     connections_ignore_the_wall_clock].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -33,6 +34,14 @@ an_idle_node_is_healthy_and_keeps_its_connections(Config) ->
     ?assertMatch(Each when Each > 100 andalso Each < 700,
                  (LaterBytes - Bytes) div (LaterBeats - Beats)),
     ?assertEqual([], alarms(Node)).
+
+%% To the kernel, each deadline from this member's wall clock has passed, as after a step forward.
+connections_ignore_the_wall_clock(Config) ->
+    Behind = ct_clock:ahead(?config(context, Config), -3600),
+    Node = start([{context, Behind} | Config], "a", []),
+    [_, _] = Sessions = sessions(Config),
+    ?assertEqual({ok, 2}, add(Node, second, 5000)),
+    ?assertEqual(Sessions, sessions(Config)).
 
 %% A large state needs a third connection.
 refused_connections_are_named(Config) ->
