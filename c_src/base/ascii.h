@@ -33,4 +33,20 @@ static inline void ascii_copy(char *array, size_t size, struct bytes text)
     }
 }
 
+/* Copies as much of a text as fits before a zero, with `?` for each byte that
+ * isn't printable. Returns the length of the copy. */
+static inline size_t ascii_copy_printable(char *array, size_t size,
+                                          struct bytes text)
+{
+    size_t length = size_min(text.size, size - 1);
+
+    for (size_t i = 0; i < length; i++) {
+        uint8_t byte = text.data[i];
+
+        array[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
+    }
+    array[length] = '\0';
+    return length;
+}
+
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/revoke_report.h"
 
+#include "base/ascii.h"
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "security/revocations.h"
@@ -42,11 +43,7 @@ static struct name name_of(struct bytes row, const char *key)
     struct bytes text = term_text(cell_get(row, key));
     struct name name = {""};
 
-    for (size_t i = 0; i < text.size && i + 1 < NAME_SIZE; i++) {
-        uint8_t byte = text.data[i];
-
-        name.text[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-    }
+    ascii_copy_printable(name.text, sizeof(name.text), text);
     return name;
 }
 

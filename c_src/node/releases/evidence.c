@@ -3,6 +3,7 @@
  * deployment began, or since an operator last overruled a verdict, and lets
  * them run the user's check. The workers keep the counts
  * (quorate_deployment_table), so a new leader gets them, too. */
+#include "base/ascii.h"
 #include "etf/match.h"
 #include "node/releases/internal.h"
 #include "node/workers/surveys.h"
@@ -35,16 +36,11 @@ static uint64_t number_of(struct bytes answer, const char *key, uint64_t max)
 static void take_check(struct bytes raw, struct evidence *evidence)
 {
     struct bytes text = bytes_of(NULL, 0);
-    size_t size = TERM_MATCH(raw, AS_BINARY(&text)) == 0
-                      ? size_min(text.size, sizeof(evidence->check) - 1)
-                      : 0;
 
-    for (size_t i = 0; i < size; i++) {
-        bool is_plain = text.data[i] >= ' ' && text.data[i] <= '~';
-
-        evidence->check[i] = (char)(is_plain ? text.data[i] : '?');
+    if (TERM_MATCH(raw, AS_BINARY(&text)) != 0) {
+        text.size = 0;
     }
-    evidence->check[size] = '\0';
+    ascii_copy_printable(evidence->check, sizeof(evidence->check), text);
 }
 
 static void answered(struct node *node, void *user, struct bytes name,

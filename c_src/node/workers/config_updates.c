@@ -9,6 +9,7 @@
  *
  * A link keeps the order of messages. So a sandbox never starts with older
  * values than the log had at its grant. */
+#include "base/ascii.h"
 #include "cluster/descriptor.h"
 #include "etf/build.h"
 #include "etf/match.h"
@@ -119,7 +120,6 @@ void config_updates_read(struct node *node, struct agent *agent,
     struct agent_config *config = &agent->config;
     struct bytes modules;
     uint64_t applied;
-    size_t size;
 
     if (term_is(raw, "incomplete")) {
         config_updates_send(node, agent);
@@ -133,13 +133,7 @@ void config_updates_read(struct node *node, struct agent *agent,
         config->behind_ms = node->now_ms; /* it makes progress */
     }
     config->applied = applied;
-    size = size_min(modules.size, sizeof(config->refusing) - 1);
-    for (size_t i = 0; i < size; i++) {
-        uint8_t byte = modules.data[i];
-
-        config->refusing[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-    }
-    config->refusing[size] = '\0';
+    ascii_copy_printable(config->refusing, sizeof(config->refusing), modules);
 }
 
 bool agent_refuses_config(const struct agent *agent)

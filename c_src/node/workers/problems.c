@@ -1,24 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Keeps the problems that each worker reports, for the health checks. */
+#include "base/ascii.h"
 #include "etf/match.h"
 #include "node/workers/internal.h"
-
-/* Ids are arbitrary bytes, and findings are text. Returns the next place. */
-static size_t append_printable(char *text, size_t at, size_t end,
-                               struct bytes bytes)
-{
-    for (size_t i = 0; i < bytes.size && at < end; i++) {
-        uint8_t byte = bytes.data[i];
-
-        text[at++] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-    }
-    return at;
-}
 
 /* Reads {Id, Reason}. A long id is truncated. */
 static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
 {
-    const size_t end = SERVER_EXAMPLE_SIZE - 1;
+    const size_t size = SERVER_EXAMPLE_SIZE;
     struct bytes reason;
     struct bytes id;
     size_t at;
@@ -26,11 +15,10 @@ static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
     if (TERM_MATCH_TUPLE(raw, AS_BINARY(&id), AS_BINARY(&reason)) != 0) {
         return false;
     }
-    at = append_printable(text, 0, end / 2, reason);
-    at = append_printable(text, at, end, bytes_of_string(" in \""));
-    at = append_printable(text, at, end - 1, id);
-    at = append_printable(text, at, end, bytes_of_string("\""));
-    text[at] = '\0';
+    at = ascii_copy_printable(text, size / 2, reason);
+    at += ascii_copy_printable(text + at, size - at, bytes_of_string(" in \""));
+    at += ascii_copy_printable(text + at, size - at - 1, id);
+    ascii_copy(text + at, size - at, bytes_of_string("\""));
     return true;
 }
 
@@ -55,10 +43,7 @@ static int read_servers(struct bytes raw, void *problem)
 
 void problems_set_example(struct worker_problem *problem, struct bytes id)
 {
-    size_t end =
-        append_printable(problem->example, 0, sizeof(problem->example) - 1, id);
-
-    problem->example[end] = '\0';
+    ascii_copy_printable(problem->example, sizeof(problem->example), id);
 }
 
 /* Reads {Count, Id}. Another term is ignored. */
