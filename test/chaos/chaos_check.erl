@@ -189,7 +189,7 @@ call(_, _, Acc) ->
 reason(Text) -> re:replace(Text, "[0-9]+", "N", [global, {return, binary}]).
 
 %% What was acknowledged as made is there, unless it was asked to stop; what was
-%% acknowledged as stopped is not, unless it still had a provisional instance.
+%% acknowledged as stopped is not, unless a provisional instance got its first epoch after the stop.
 -spec existence([binary()], file:filename()) -> ok.
 existence(Ids, Work) ->
     Until = lists:foldl(fun(Host, Acc) -> fold_calls(Host, Work, fun provisional_until/2, Acc) end,
@@ -213,9 +213,10 @@ fate([_, <<"end">>, _, <<"stop">>, Id, _, _, <<"ok">>], Fates) ->
     maps:update_with(Id, fun({asked, At}) -> {stopped, At} end, Fates);
 fate(_, Fates) -> Fates.
 
-provisional_until([_, <<"owner">>, Id, <<"0">>], Until) -> Until#{Id => infinity};
-provisional_until([At, <<"continues">>, Id], Until) -> Until#{Id => binary_to_integer(At)};
-provisional_until(_, Until) -> Until.
+provisional_until([At, <<"continues">>, Id], Until) ->
+    Until#{Id => max(binary_to_integer(At), maps:get(Id, Until, 0))};
+provisional_until(_, Until) ->
+    Until.
 
 %% What is not yet as it should be; [] when all is well.
 -spec picture(map()) -> [term()].
