@@ -491,7 +491,7 @@ workers_that_cannot_connect(Config) ->
 %% As behind a firewall that drops packets, each call times out before the attempt to connect does.
 a_connection_that_hangs(Config) ->
     [_, #{node := Other} = Worker] = ?config(workers, Config),
-    on(Config, fun() ->
+    Hang = fun() ->
         place(1, Other),
         ok = sys:suspend({net_kernel, Other}),
         true = erlang:disconnect_node(Other),
@@ -501,8 +501,12 @@ a_connection_that_hangs(Config) ->
             {error, _} = quorate_server:call(ct_outbox:server(1), fun erlang:node/0, 50),
             lists:member(Text, ct_outbox:findings(workers_apart))
         end)
-    end),
-    ok = quorate_ct:call(Worker, sys, resume, [net_kernel], 5000),
+    end,
+    try
+        on(Config, Hang)
+    after
+        ok = quorate_ct:call(Worker, sys, resume, [net_kernel], 5000)
+    end,
     on(Config, fun() ->
         until(connected, fun() -> net_adm:ping(Other) =:= pong end),
         await(findings, workers_apart, [])
