@@ -16,14 +16,12 @@ if [ ${#c_files[@]} -gt 0 ]; then
     fi
 fi
 
-for file in "${erl_files[@]}"; do
-    while IFS= read -r line; do
-        finding "$file:$line"
-    done < <(awk '
-        length($0) > 100 { print FNR ": " length($0) " columns, 100 allowed" }
-        /\t/ { print FNR ": a tab" }
-        /[ \t]$/ { print FNR ": blanks at the end of the line" }' "$file")
-done
+while IFS= read -r line; do
+    finding "$line"
+done < <(awk '
+    length($0) > 100 { print FILENAME ":" FNR ": " length($0) " columns, 100 allowed" }
+    /\t/ { print FILENAME ":" FNR ": a tab" }
+    /[ \t]$/ { print FILENAME ":" FNR ": blanks at the end of the line" }' "${erl_files[@]}" </dev/null)
 
 if [ ${#ex_files[@]} -gt 0 ]; then
     if ! mix format --check-formatted "${ex_files[@]}" 2>&1; then
@@ -33,8 +31,8 @@ fi
 
 all=("${c_files[@]}" "${erl_files[@]}" "${ex_files[@]}" "${sh_files[@]}")
 for file in "${all[@]}"; do
-    if ! head -n 2 "$file" | grep -q 'SPDX-License-Identifier: Apache-2.0'
-    then
+    mapfile -n 2 first_lines <"$file"
+    if [[ ${first_lines[*]} != *'SPDX-License-Identifier: Apache-2.0'* ]]; then
         finding "$file:1: the line SPDX-License-Identifier: Apache-2.0 is missing"
     fi
 done
