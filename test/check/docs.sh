@@ -353,14 +353,17 @@ check_links() {
             sed -n -E 's,.*\]\((.*)\)$,internals/\1,; s,internals/\.\./,,; /\.md$/p' \
                 docs/internals/README.md)"
 
+    local -A anchors
     while IFS=: read -r document link; do
         target=${link%%#*}
-        target=${target:+$(dirname "$document")/$target}
+        target=${target:+${document%"${document##*/}"}$target}
         target=${target:-$document}
         if [ ! -e "$target" ]; then
             finding "$document: the link leads nowhere: ${link%%#*}"
-        elif [[ $link = *#* ]] && ! grep -q -x -F -e "${link#*#}" <(headings "$target"); then
-            finding "$document: there is no such heading: $link"
+        elif [[ $link = *#* ]]; then
+            [ -n "${anchors[$target]:-}" ] || anchors[$target]=$'\n'$(headings "$target")$'\n'
+            [[ ${anchors[$target]} = *$'\n'"${link#*#}"$'\n'* ]] ||
+                finding "$document: there is no such heading: $link"
         fi
     done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md "${pages[@]}" |
         sed -E 's/:\]\((.*)\)$/:\1/' | grep -v -E ':(https?|mailto):' || true)

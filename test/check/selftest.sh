@@ -374,6 +374,16 @@ refuses 'one.erl:3: the old .catch Expr.' idioms
 erlang_with 'case A of'
 refuses 'one.erl:3: syntax error' idioms
 
+# One process checks several files, and a failed file must not count as passed afterwards.
+fresh
+cp --parents .clang-tidy test/check/tidy.sh "$work/tree"
+append c_src/io/two.c 'int Two(void);'
+append c_src/raft/three.c 'int three(void);'
+refuses 'two.c:1:.*Two' tidy
+refuses 'two.c:1:.*Two' tidy
+rm "$work/tree/c_src/io/two.c"
+accepts tidy
+
 fresh
 append test/one.sh 'if'
 refuses 'one.sh: syntax' shell

@@ -6,9 +6,11 @@
 #   tidy.sh analyzer   all checks
 . "$(dirname "$0")/common.sh"
 
+# The start of clang-tidy takes a third of the time for one file. The analyzer still gets a process
+# for each, because its checkers keep state from one file to the next.
 case ${1:-} in
-'') export CHECKS='-clang-analyzer-*' ;;
-analyzer) export CHECKS= ;;
+'') export CHECKS='-clang-analyzer-*' BATCH=16 ;;
+analyzer) export CHECKS='' BATCH=1 ;;
 *) echo "usage: $0 [analyzer]" >&2 && exit 64 ;;
 esac
 export ERL_INCLUDE=${ERL_ROOT:-/usr/lib/erlang}/usr/include
@@ -45,20 +47,26 @@ with_headers() {
     }' "$1"
 }
 
-tidy_one() {
-    local file=$1 key log
+tidy_files() {
+    local file key log changed=() marks=()
     local flags=(-std=c11 -D_GNU_SOURCE -Ic_src -isystem "$ERL_INCLUDE"
         -idirafter /usr/share/include/llhttp -DMEMBER_RESERVE_MIB=1)
     local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
         --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
 
-    key=$({ echo "$COMMON_KEY"; with_headers "$file"; } | sha256sum)
-    key=${key%% *}
-    [ ! -e "$CACHE/$key" ] || return 0
-    log=$CACHE/$key.log
-    if clang-tidy --quiet --checks="$CHECKS" "${analyzer[@]}" "$file" -- "${flags[@]}" \
+    for file in "$@"; do
+        key=$({ echo "$COMMON_KEY"; with_headers "$file"; } | sha256sum)
+        key=${key%% *}
+        if [ ! -e "$CACHE/$key" ]; then
+            changed+=("$file")
+            marks+=("$CACHE/$key")
+        fi
+    done
+    [ ${#changed[@]} -gt 0 ] || return 0
+    log=${marks[0]}.log
+    if clang-tidy --quiet --checks="$CHECKS" "${analyzer[@]}" "${changed[@]}" -- "${flags[@]}" \
         >"$log" 2>"$log.err"; then
-        touch "$CACHE/$key"
+        touch "${marks[@]}"
     else
         # What failed may be a file that does not compile: errors go there.
         cat "$log"
@@ -66,11 +74,11 @@ tidy_one() {
         return 1
     fi
 }
-export -f with_headers tidy_one
+export -f with_headers tidy_files
 
 mapfile -t files < <(files_in "c" c_src)
 if ! printf '%s\0' "${files[@]}" |
-    xargs -0 -n 1 -P "$(nproc)" bash -c 'tidy_one "$1"' _; then
+    xargs -0 -n "$BATCH" -P "$(nproc)" bash -c 'tidy_files "$@"' _; then
     finding "clang-tidy has something to say"
 fi
 
