@@ -422,7 +422,7 @@ $(UNIT_LINKS:%=%.o): private CPPFLAGS += -DUNIT_NAME='"$(basename $(@F))"'
 $(foreach t,$(UNIT_LINKS),$(eval $(dir $t)tests: $t.o)$(eval $t: $(dir $t)tests))
 # nm would load the plugins of each compiler, and take ten times as long.
 $(UNIT_LINKS):
-	$(Q)if readelf -sW $@.o | grep -w GLOBAL | grep -v -e ' UND ' -e __odr_asan; then \
+	$(Q)if readelf -sW $@.o | grep -w -e GLOBAL -e WEAK | grep -v -e ' UND ' -e __odr_asan; then \
 	    echo "$@.o defines the above for its whole folder; add it to UNIT_APART"; exit 1; fi
 	$(Q)ln -sf tests $@
 $(UNIT_SHARED): $B/test/lib/system/unit_main.o

@@ -353,14 +353,24 @@ static void bad_arguments_are_refused(void **state)
     peers_free(NULL);
 }
 
-/* The link has ended, or has lasted twice as long as a peer may be silent. */
+/* The link has lasted twice as long as a peer may be silent. */
 static bool quiet_time_is_over(struct fixture *fixture)
 {
     const struct side *a = &fixture->sides[0];
 
-    return a->peer == NULL ||
-           loop_now_ms(fixture->loop) >=
-               a->peer->started_ms + 2 * a->peers->timing.quiet_ms;
+    return loop_now_ms(fixture->loop) >=
+           a->peer->started_ms + 2 * a->peers->timing.quiet_ms;
+}
+
+static uint64_t bytes_before_ticks;
+
+static bool has_ticked_or_ended(struct fixture *fixture)
+{
+    const struct side *a = &fixture->sides[0];
+
+    return a->peer == NULL || (quiet_time_is_over(fixture) &&
+                               peers_counters(a->peers)->frames_out_bytes >=
+                                   bytes_before_ticks + 5 * 4);
 }
 
 static void ticks_keep_an_idle_link_up(void **state)
@@ -373,7 +383,9 @@ static void ticks_keep_an_idle_link_up(void **state)
         /* Otherwise a late tick causes a probe, which is a frame. */
         fixture->sides[i].peer->flags &= ~(uint64_t)DIST_FLAG_DIST_MONITOR_NAME;
     }
-    wait_for(fixture, quiet_time_is_over);
+    bytes_before_ticks =
+        peers_counters(fixture->sides[0].peers)->frames_out_bytes;
+    wait_for(fixture, has_ticked_or_ended);
     assert_int_equal(fixture->sides[0].downs, 0);
     assert_int_equal(fixture->sides[1].downs, 0);
     assert_int_equal(fixture->sides[1].frames, 0);
@@ -394,24 +406,27 @@ static void *be_deaf(void *arg)
     return end_puppet(fixture, fixture->puppet_fd < 0);
 }
 
-/* Answers each probe with a tick, until the link has outlived two limits. This
+/* Answers three probes or more with a tick, until the quiet time is over. This
  * runs in the loop, since a busy machine could delay another thread alone. */
 static bool answer_probes(struct fixture *fixture)
 {
     static const char name[] = "$quorate_probe";
     static const uint8_t tick[FRAME_HEADER_SIZE] = {0};
     static size_t matched;
+    static int probes;
     char byte;
 
     while (recv(fixture->puppet_fd, &byte, 1, MSG_DONTWAIT) == 1) {
         matched = byte == name[matched] ? matched + 1 : byte == name[0];
         if (matched == sizeof(name) - 1) {
             matched = 0;
+            probes++;
             assert_int_equal(write(fixture->puppet_fd, tick, sizeof(tick)),
                              sizeof(tick));
         }
     }
-    return quiet_time_is_over(fixture);
+    return first_was_down(fixture) ||
+           (probes >= 3 && quiet_time_is_over(fixture));
 }
 
 static void a_silent_peer_must_answer(void **state)
