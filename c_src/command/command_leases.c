@@ -76,8 +76,8 @@ bool apply_end_lease(struct apply *apply, struct worker *worker)
     return end_owned(apply, worker);
 }
 
-/* Returns whether a person has said something about a worker, which would get
- * lost with it. */
+/* Returns whether an operator has cordoned or labeled a worker, which would be
+ * lost if the worker were forgotten. */
 static bool is_marked(const struct worker *worker)
 {
     return worker->standing != WORKER_OPEN ||
@@ -133,7 +133,8 @@ static int add_worker(struct apply *apply, struct worker **ret_worker)
 {
     struct registry *registry = &apply->machine->registry;
 
-    /* Two for one, so that a long list shrinks without a long step. */
+    /* Each new worker removes up to two departed workers, so that a long list
+     * shrinks gradually. */
     for (int i = 0; i < 2 && (registry->workers.count >= REGISTRY_WORKERS_MAX ||
                               has_many_departed(apply));
          i++) {
@@ -171,7 +172,7 @@ static void put_attached(struct apply *apply, struct worker *worker)
     worker->renewed_clock = command->agent.clock;
     worker->member = command->agent.member;
     worker->serves = serves_of(command);
-    /* Keeps the longest term, since the promise of a member with a longer one
+    /* Keeps the longest term, since the promise of a member with a longer term
      * may still be in use. */
     if (command->agent.term_ms > worker->term_ms) {
         worker->term_ms = command->agent.term_ms;

@@ -79,9 +79,9 @@
     ROW(GIVE_UP, 27, 2, give_up, (ID, EPOCH), SANDBOX, CHANGES)                \
     /* Deletes all conflict copies of a sandbox. */                            \
     ROW(DISCARD_ALL, 28, 2, discard_all, (ID), NOTHING, CHANGES)               \
-    /* A state gets other replicas: their number is this entry. */             \
+    /* A state gets a new replica set, numbered by this entry's index. */      \
     ROW(MOVE, 29, 3, move, (ID, BIRTH, REPLICAS), SANDBOX, CHANGES)            \
-    /* They have it. Ignored if a newer move has begun. */                     \
+    /* The new replicas have the state. Ignored after a newer move. */         \
     ROW(MOVED, 30, 3, moved, (ID, HOME), SANDBOX, CHANGES)                     \
     /* Another cluster, the source, is to merge into this one. */              \
     ROW(RECEIVE, 31, 3, receive, (CLUSTER), NOTHING, CHANGES)                  \
@@ -96,34 +96,34 @@
     ROW(DISMISS, 34, 3, dismiss, (CLUSTER), NOTHING, ENDS)                     \
     /* This cluster is to merge into another one: it grants nothing more. */   \
     ROW(SUSPEND, 35, 3, suspend, (CLUSTER), NOTHING, ENDS)                     \
-    /* All of its workers have ended; from here on the other one decides. */   \
+    /* All of its workers have ended; from here on the target decides. */      \
     ROW(DEPART, 36, 3, depart, (CLUSTER), NOTHING, ENDS)                       \
-    /* It doesn't merge, and works on. */                                      \
+    /* This cluster gives up the merge, and resumes its work. */               \
     ROW(REMAIN, 37, 3, remain, (CLUSTER), NOTHING, ENDS)                       \
     /* The cluster has several voters, so it never merges any more. */         \
     ROW(GROW, 38, 3, grow, (NO_FIELDS), NOTHING, CHANGES)                      \
-    /* A new cluster creates nothing before it has so many members. */         \
+    /* A new cluster creates nothing until it has this many members. */        \
     ROW(AWAIT, 39, 3, await, (AWAITED), NOTHING, CHANGES)                      \
-    /* It has them. */                                                         \
+    /* The new cluster has enough members. */                                  \
     ROW(FOUND, 40, 3, found, (NO_FIELDS), NOTHING, CHANGES)                    \
-    /* A person wants this cluster to merge, although it has grown. */         \
+    /* An operator wants this cluster to merge, although it has grown. */      \
     ROW(AGREE, 41, 3, agree, (CLUSTER), NOTHING, CHANGES)                      \
     /* The epochs of a new cluster begin after this one. */                    \
     ROW(BEGIN, 42, 3, begin, (EPOCH_BASE), NOTHING, CHANGES)                   \
     /* REMAIN, if this cluster does not wait for the answer yet. */            \
     ROW(STAY, 43, 3, stay, (CLUSTER), NOTHING, ENDS)                           \
-    /* A sandbox is to move to this worker; or, if that owns it, to stay. */   \
+    /* Moves a sandbox to this worker. Naming its owner cancels a move. */     \
     ROW(RELOCATE, 44, 3, relocate, (WORKER, LEASE, ID, EPOCH), SANDBOX,        \
         CHANGES)                                                               \
     /* Whether a worker gets sandboxes, and keeps them. */                     \
     ROW(CORDON, 45, 3, cordon,                                                 \
         (WORKER, DRAIN_UNTIL, STANDING_SINCE, STANDING), WORKER, CHANGES)      \
     ROW(LABEL, 46, 3, label, (WORKER, LABELS), WORKER, CHANGES)                \
-    /* A sandbox is to stay where it is, or need not. */                       \
+    /* Pins a sandbox to its worker, or unpins it. */                          \
     ROW(PIN, 47, 3, pin, (ID, PINNED), SANDBOX, CHANGES)                       \
     /* Some options of a sandbox change; its specification doesn't. */         \
     ROW(CHANGE, 48, 3, change, (ID, SPEC), SANDBOX, CHANGES)                   \
-    /* Until then no sandbox moves for rebalancing. */                         \
+    /* Pauses rebalancing until the given time. */                             \
     ROW(PAUSE, 49, 3, pause, (PAUSED_UNTIL), NOTHING, CHANGES)                 \
     /* A sandbox is to end, and to keep its state until somebody wakes it. */  \
     ROW(SLEEP, 50, 3, sleep, (ID, EPOCH), SANDBOX, CHANGES)                    \
@@ -145,7 +145,7 @@
     /* A sandbox of a backup, still without its state; or a conflict copy. */  \
     ROW(IMPORT, 58, 4, import, (ID, REPLICAS, BACKUP_RECORD), SANDBOX,         \
         CREATES)                                                               \
-    /* Its state is written. */                                                \
+    /* The state of a restored sandbox has been written. */                    \
     ROW(IMPORTED, 59, 4, imported, (ID, BACKUP_RECORD), SANDBOX, CHANGES)      \
     /* The restore ends, if the cluster has all sandboxes and copies. */       \
     ROW(IMPORT_END, 60, 4, import_end,                                         \

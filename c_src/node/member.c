@@ -62,8 +62,8 @@ static const struct part lifecycle_part = {
 
 /* Events of the log follow this order: the journal records them first, the
  * scheduler learns of a lease before the agent, and callers are informed last.
- * Closing follows the reverse order: first the calls end that wait in other
- * parts, then sending stops, then the log and the states are closed. */
+ * Closing follows the reverse order: first the calls waiting in other parts
+ * end, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
     &recorder_part,      &audit_part,      &spans_part,
     &eviction_part,      &membership_part, &scheduling_part,
@@ -92,7 +92,7 @@ static bool awaits_name(const struct node *node)
 }
 
 /* Informs the supervisor once calls are answered, even if only with
- * `no_quorum`: a member may wait long until it is added. */
+ * `no_quorum`: a member may wait a long time to be added. */
 static void tell_supervisor(struct node *node)
 {
     if (!node->settings->supervised || node->lifecycle->is_announced ||
@@ -318,7 +318,7 @@ struct node *member_new(const struct settings *settings)
 {
     struct node *node = mem_alloc(sizeof(*node));
 
-    /* Without memory for that, the process ends and nothing is freed. */
+    /* If memory runs out here the process exits, so nothing is freed. */
     return node != NULL && init_node(node, settings) == 0 ? node : NULL;
 }
 
@@ -393,14 +393,14 @@ static int run(const struct settings *settings, bool *ret_begins_anew)
         return EXIT_SOFTWARE;
     }
     if (!settings->supervised) {
-        /* Else it is the manager of the virtual machine that started us. */
+        /* A supervised member would inherit its node's service manager. */
         service_manager_open(&node->lifecycle->manager);
     }
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     rv = member_open(node, turn, &error);
     if (rv == 0) {
-        /* Not once it has a majority: services on other hosts may be started
-         * after this one. */
+        /* Don't wait for a majority, because the services on other hosts may be
+         * started only after this service is ready. */
         (void)service_manager_tell(&node->lifecycle->manager, "READY=1");
         rv = loop_run(node->loop);
     } else {
@@ -427,7 +427,7 @@ int member_run(const struct settings *settings)
     /* Big buffers then grow by remapping their pages instead of copying, and
      * return their memory when freed. An error only costs speed. */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_SIZE_MIN);
-    /* Smaller ones are used again: fetching their pages from the kernel each
+    /* Smaller buffers are reused: fetching their pages from the kernel each
      * time costs more than copying a state. */
     (void)mallopt(M_TRIM_THRESHOLD, KEPT_SIZE_MAX);
 #endif

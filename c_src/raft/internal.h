@@ -51,8 +51,8 @@ enum {
     /* The shortest pause before a voter asks after it has granted a pre-vote to
      * another one. */
     YIELD_FRACTION = 4,
-    /* The members of two memberships, since removed ones are still told of
-     * it. */
+    /* The members of two memberships, because removed members must still learn
+     * of their removal. */
     PEERS_MAX = 2 * MEMBERSHIP_VOTERS_MAX + 2 * MEMBERSHIP_LEARNERS_MAX,
     REPLIES_MAX = PEERS_MAX + 4, /* non-members get answers too */
     SENDS_MAX = PEERS_MAX * (RAFT_WINDOW_MAX + 4),
@@ -115,7 +115,7 @@ struct reads {
     uint64_t round;     /* leader: the last round that began in this term */
     bool is_round_open; /* leader: that round is not confirmed yet */
     uint64_t few_until_ms; /* leader: rounds ask the quickest peers only */
-    uint64_t all_due_ms;   /* leader: this one asks the others; 0: it has */
+    uint64_t all_due_ms;   /* leader: when to ask the others; 0: done */
     uint64_t asked_id; /* follower: id of its request to the leader; 0: none */
     uint64_t asked_ms; /* follower: time of that request */
     bool is_ask_due;   /* follower: send it once the term is on disk */
@@ -172,7 +172,7 @@ struct raft {
     uint64_t voted_for;
     struct log log;
     struct pending_writes writes;
-    struct raft_snapshot snapshot; /* the newest own one; index 0: none */
+    struct raft_snapshot snapshot; /* our newest snapshot; index 0: none */
     bool is_log_reset;      /* the next write sets the start of the log */
     uint64_t seq_last;      /* of the last persist effect */
     uint64_t seq_hard;      /* of the last persist with a new term or vote */
@@ -192,7 +192,7 @@ struct raft {
     uint64_t last_leader;           /* of this term, even if it is silent now */
     struct adaptive_timeout adaptive_timeout; /* for leaders and followers */
     uint32_t lost_tries; /* attempts left after the loss of the leader's link */
-    bool is_campaign_due; /* ask for votes once the own one is on disk */
+    bool is_campaign_due; /* ask for votes once our own is on disk */
     /* The leader transfers its leadership to this member. */
     bool is_taking_over;
 

@@ -8,7 +8,7 @@
  *                             |   |   |   `----------.
  *   chunks         oldest [ data data data ] <--> [ data ..... ] newest
  *
- * Of the entry at `base`, which a snapshot covers, only the term is known. */
+ * A snapshot covers the entry at `base`, so only its term is known. */
 #ifndef QUORATE_RAFT_LOG_H
 #define QUORATE_RAFT_LOG_H
 

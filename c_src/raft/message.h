@@ -77,13 +77,14 @@ struct message {
     struct bytes entries;
 };
 
-/* Appends the message. The entries of an append follow by message_put_entry().
- * Of a snapshot's chunk only the size is written: the caller adds the bytes. */
+/* Appends the message. The entries of an append are added with
+ * message_put_entry(). For a snapshot's chunk, only the size is written: the
+ * caller adds the bytes. */
 void message_put(struct buf *buf, const struct message *message);
 void message_put_entry(struct buf *buf, const struct raft_entry *entry);
 
 /* Decodes a message, which borrows from `bytes`, and checks its entries: terms
- * never fall, and sizes are within the limits. 0 or ERR_MALFORMED. */
+ * never decrease, and sizes are within the limits. 0 or ERR_MALFORMED. */
 int message_decode(struct bytes bytes, struct message *ret_message) MUST_USE;
 
 /* Checks the data of an entry of this type. 0 or ERR_MALFORMED. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The replicated log: a pure core after Ongaro, "Consensus: Bridging Theory
+ * The replicated log: a pure core based on Ongaro, "Consensus: Bridging Theory
  * and Practice" (2014), with pre-vote (9.6), check-quorum, a no-op at each
- * election (6.4) and commits counted only in the own term (3.6.2).
+ * election (6.4) and commits counted only in the leader's own term (3.6.2).
  *
  *   event ──> raft_step() ──> effects, to be carried out in this order:
  *             1. persist   hand to the write-ahead log (do not wait)
@@ -11,8 +11,8 @@
  *             5. reads     read requests that may be answered
  *
  * The core itself keeps the order of writes and messages: a vote or an
- * acknowledgement that depends on a write stays inside the core, and is a send
- * of the step that gets the RAFT_PERSISTED event.
+ * acknowledgement that depends on a write stays inside the core, and is sent by
+ * the step that handles the RAFT_PERSISTED event.
  *
  * Members have non-zero 64-bit ids, which the caller derives from node names.
  * Effects borrow from the core and live until the next call. */
@@ -29,10 +29,10 @@
 
 enum {
     RAFT_RANK_MAX = 7,
-    RAFT_MESSAGE_SIZE_MAX = 1024 * 1024,     /* bytes of entries a message */
-    RAFT_WINDOW_MAX = 64,                    /* messages in flight a peer */
-    RAFT_PROPOSAL_SIZE_MAX = 1024 * 1024,    /* bytes of one entry */
-    RAFT_CHUNK_SIZE_MAX = 256 * 1024,        /* bytes of a snapshot a message */
+    RAFT_MESSAGE_SIZE_MAX = 1024 * 1024,  /* bytes of entries per message */
+    RAFT_WINDOW_MAX = 64,                 /* messages in flight per peer */
+    RAFT_PROPOSAL_SIZE_MAX = 1024 * 1024, /* bytes of one entry */
+    RAFT_CHUNK_SIZE_MAX = 256 * 1024,     /* bytes of a snapshot per message */
     RAFT_UNCOMMITTED_MAX = 64 * 1024 * 1024, /* bytes, then ERR_BUSY */
     /* A new voter is refused after this many rounds of catch-up that each took
      * an election timeout or more, ... */
@@ -115,8 +115,8 @@ enum raft_event_type {
     RAFT_CHANGE, /* change the membership; leader only, one change at a time */
     RAFT_PERSISTED, /* the write with this sequence and all earlier ones are on
                        disk */
-    RAFT_SNAPSHOT_TAKEN,  /* a snapshot of the own state is on disk: the log can
-                             be cut */
+    RAFT_SNAPSHOT_TAKEN,  /* a snapshot of the local state is on disk: the log
+                             can be cut */
     RAFT_CHUNK_STORED,    /* the chunk that ends at this offset is stored */
     RAFT_SNAPSHOT_STORED, /* the received snapshot is complete and on disk */
     RAFT_SNAPSHOT_FAILED, /* the snapshot being received is invalid */
@@ -165,8 +165,9 @@ struct raft_chunk_send {
     struct bytes header;
 };
 
-/* A chunk of a snapshot to be stored besides the own one. A chunk at offset 0
- * begins a new snapshot. RAFT_CHUNK_STORED answers. */
+/* A chunk of a snapshot to be stored beside this member's own snapshot. A chunk
+ * at offset 0 begins a new snapshot. The caller answers with
+ * RAFT_CHUNK_STORED. */
 struct raft_chunk {
     uint64_t transfer; /* 0: nothing to store; else repeated in events */
     uint64_t snapshot_index;
@@ -220,7 +221,7 @@ struct raft_effects {
 };
 
 /* Creates a core. Checks the configuration (ERR_BADARG) and the recovered log
- * (ERR_CORRUPT). The caller frees it by raft_free(). `now_ms` starts the
+ * (ERR_CORRUPT). The caller frees it with raft_free(). `now_ms` starts the
  * clock. */
 int raft_new(const struct raft_config *config,
              const struct raft_recovered *recovered, uint64_t now_ms,
@@ -284,8 +285,8 @@ bool raft_has_quorum(const struct raft *raft, uint64_t now_ms);
  * committed. Voters may answer although their disks are full. */
 bool raft_can_write(const struct raft *raft, uint64_t now_ms);
 
-/* Returns the index up to which another member has the log on its disk, as this
- * leader knows; 0: unknown. */
+/* Returns the index up to which another member has the log on its disk, as far
+ * as this leader knows; 0: unknown. */
 uint64_t raft_match(const struct raft *raft, uint64_t id);
 
 /* Returns when another member last answered this leader; 0: it has not. */

@@ -17,8 +17,8 @@
  * follower was still in this term when it asked, so it counts as the follower's
  * confirmation of this read (only): with three voters no round is needed.
  *
- * Requests have random ids, not counted ones: an answer that was sent before
- * this member restarted must not match a later request. */
+ * Requests have random ids instead of sequential ids: an answer that was sent
+ * before this member restarted must not match a later request. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Own snapshots, which allow the log to be cut, and snapshots from a leader
- * (dissertation 5). A received snapshot is made durable first; only then the
- * core decides whether it replaces the log. */
+ * This member's own snapshots, which allow the log to be cut, and snapshots
+ * from a leader (dissertation 5). A received snapshot is made durable first;
+ * only then does the core decide whether it replaces the log. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "raft/internal.h"

@@ -38,7 +38,7 @@ struct chain_record {
     uint32_t timers_size; /* 0: there are no timers */
     uint32_t timer_count;
     uint64_t timer_ms;                /* Unix time of the earliest timer */
-    struct state_version reverted_to; /* epoch 0: it is no revert */
+    struct state_version reverted_to; /* epoch 0: not a revert */
     /* It has the state and the user's timers of the version before it. A server
      * also writes for its outbox and its request ids. */
     bool is_filler;
@@ -68,7 +68,7 @@ static inline bool chain_is(struct bytes value)
 }
 
 /* Reads the heads of all records, but no patch, into a chain that is zeroed or
- * has been read before. The caller closes it, also after an error. ERR_CORRUPT,
+ * has been read before. The caller closes it, even after an error. ERR_CORRUPT,
  * ERR_NOMEM; ERR_UNSUPPORTED: a later release has written it. */
 int chain_read(struct bytes value, struct chain *chain) MUST_USE;
 void chain_close(struct chain *chain);
@@ -103,7 +103,7 @@ void chain_put_timers(struct buf *value, const struct chain_record *newest,
                       struct bytes timers, uint64_t earliest_ms);
 
 /* Fills an empty buffer with the same records without any timer, so that no
- * revert or rollback brings one back. Errors as of chain_extract(). */
+ * revert or rollback brings one back. Fails like chain_extract(). */
 int chain_without_timers(const struct chain *chain, struct buf *value) MUST_USE;
 
 #endif

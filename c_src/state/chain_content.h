@@ -12,14 +12,14 @@
 
 struct chain_content;
 
-/* Returns NULL without memory. The chain is borrowed. */
+/* Returns NULL if out of memory. The chain is borrowed. */
 struct chain_content *chain_content_new(const struct chain *chain) MUST_USE;
 
 /* NULL is allowed. */
 void chain_content_free(struct chain_content *content);
 
-/* Makes it the content of a record. If that record's patches lead through the
- * present content, only the remaining ones are applied. ERR_CORRUPT,
+/* Switches to the content of a record. If that record's patches lead through
+ * the present content, only the remaining ones are applied. ERR_CORRUPT,
  * ERR_NOMEM. */
 int chain_content_seek(struct chain_content *content, uint32_t index) MUST_USE;
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The rules of the coordinator: decides by the answers and refusals of a
- * majority. */
+ * The rules of the coordinator: it decides based on the answers and refusals of
+ * a majority. */
 #include "state/coordinator.h"
 
 #include "base/ensure.h"

@@ -2,7 +2,7 @@
  * The coordinator of replicated sandbox states: writes, seals and reads over
  * the replicas of one sandbox, each complete at a majority. Versions are
  * {epoch, seq}. A replica that has promised epoch E refuses lower ones (as in
- * Lamport's Paxos; reads are written back after Attiya, Bar-Noy, Dolev,
+ * Lamport's Paxos; reads are written back as in Attiya, Bar-Noy, Dolev,
  * "Sharing memory robustly in message-passing systems", 1995).
  *
  *   write(E, S, value)   send to all; done when a majority stored it
@@ -21,18 +21,19 @@
  *                        {E, 0} if a seal E may have kept it
  *
  * The replicas of a state are its replica set (state/version.h). The log says
- * which one is in force: "move H" names the next one, "moved H" makes it the
- * one in force, unless a newer move has begun. Writes, seals and reads name the
- * replica set that they are sent to. One that is refused because the state
- * moves is sent again, to the next replica set, and counts there from the
- * beginning.
+ * which set is in force: "move H" names the next set, and "moved H" puts it in
+ * force, unless a newer move has begun. Writes, seals and reads name the
+ * replica set that they are sent to. A request that is refused because the
+ * state is moving is sent to the next replica set, where it needs a new
+ * majority.
  *
  * The owner chooses S, not the member that it calls: 1, 2, 3, ..., and a retry
  * keeps its number. If members chose it, a write that timed out at one member
  * could end up newer than a later one that another member acknowledged.
  *
- * Pure: requests to replicas are returned as messages, also to the own replica
- * (`to` is then the own id). Answers are passed to state_receive(). */
+ * Pure: requests to replicas are returned as messages, including those to this
+ * member's replica (`to` is then its own id). Answers are passed to
+ * state_receive(). */
 #ifndef QUORATE_STATE_COORDINATOR_H
 #define QUORATE_STATE_COORDINATOR_H
 
@@ -142,8 +143,9 @@ struct state_effects {
 struct state_table;
 
 /* Sets replica set, replicas and replica_count of `request` to those that are
- * in force for its id and creation epoch, by the log of this member. False:
- * there is no such state any more, or none that this request may follow. */
+ * in force for its id and creation epoch, according to this member's log.
+ * False: there is no such state any more, or none that this request may
+ * follow. */
 typedef bool state_replica_set_cb(void *arg, struct state_request *request);
 
 int state_table_new(uint64_t own_id, uint64_t seed,

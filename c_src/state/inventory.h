@@ -25,7 +25,7 @@ struct inventory_request {
     uint64_t takeover;  /* answered only while this one is open; 0: always */
     uint64_t digest;    /* of the sender's own answer; 0: none */
     struct bytes after; /* the last id so far; empty at first */
-    /* In place of `after`: the answer has one entry for each of these ids, also
+    /* In place of `after`: the answer has one entry for each of these ids, even
      * without a record, and the status MORE. */
     struct bytes ids;
 };

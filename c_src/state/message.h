@@ -9,11 +9,11 @@
  *   [u64 seq, u32 size, u32 crc32c of the base]
  *   id, value
  *
- * The replica sets are there in format 2, which is only used where one of them
- * isn't 0: members of a cluster below version 3 know format 1 alone, and no
- * brief questions. The base is there in an append, since cluster version 4. Its
- * value has the bytes after the base, and its checksum is that of both
- * together.
+ * The replica sets are present in format 2, which is used only if one of them
+ * isn't 0: members of a cluster below version 3 know only format 1, and no
+ * reads without the value. The base is present in an append, since cluster
+ * version 4. Its value has the bytes after the base, and its checksum is that
+ * of both together.
  *
  * The fixed fields have fixed offsets, so that an encoded message can be sent
  * again under another ticket or version without copying its value. */
@@ -141,7 +141,7 @@ bool state_message_is_request(struct bytes bytes);
 /* Returns whether the status in these bytes is NO_BASE; checks nothing else. */
 bool state_message_lacks_base(struct bytes bytes);
 
-/* Replaces the ticket and the stamp, but for its replica set, of the encoded
+/* Replaces the ticket and the stamp, except for its replica set, of the encoded
  * message in `buf`. */
 void state_message_restamp(struct buf *buf, uint64_t ticket,
                            struct state_stamp stamp);

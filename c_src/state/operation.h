@@ -90,7 +90,7 @@ static inline uint32_t operation_count(unsigned replicas)
 }
 
 /* The number of answers that this phase needs. If some replicas are damaged, a
- * question needs only as many as overlap with every majority: half of an even
+ * query needs only as many as overlap with every majority: half of an even
  * number. Without damage it needs a majority, and so does the next phase. */
 static inline uint32_t operation_needed(const struct operation *operation)
 {
@@ -115,7 +115,8 @@ static inline bool operation_lacks_newest(const struct operation *operation)
 /* Returns the bit of replica `from`, or 0 if it isn't one. */
 unsigned operation_bit(const struct operation *operation, uint64_t from);
 
-/* Returns whether this phase waits for such an answer of the replica `bit`. */
+/* Returns whether this phase waits for such an answer from the replica
+ * `bit`. */
 bool operation_awaits(const struct operation *operation, unsigned bit,
                       const struct state_message *answer);
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Tells a slow replica from a lost message. Repeating a request, or beginning
- * the operation again, helps only after a loss; it makes a slow replica slower.
- * Only timers depend on this, never a result. Private to this folder. */
+ * Distinguishes a slow replica from a lost message. Repeating a request, or
+ * beginning the operation again, helps only after a loss; it makes a slow
+ * replica slower. Only timers depend on this, never a result. Private to this
+ * folder. */
 #ifndef QUORATE_STATE_PROGRESS_H
 #define QUORATE_STATE_PROGRESS_H
 

@@ -57,13 +57,12 @@ void state_replica_refuse(const struct state_message *request,
  * promise or a version above `epoch` stays. */
 bool state_replica_forget(struct state_replica *replica, uint64_t epoch);
 
-/* Forgets the state, but continues refusing earlier replica sets than
- * `replica_set`: the entry by which this replica isn't one any more. False: it
- * has already got something that is newer than this entry, and nothing has
- * changed. */
+/* Forgets the state, but continues refusing replica sets before `replica_set`,
+ * the log entry that removed this replica. False: it has already received
+ * something newer than that entry, and nothing has changed. */
 bool state_replica_retire(struct state_replica *replica, uint64_t replica_set);
 
-/* Returns whether the record is as good as none. */
+/* Returns whether the record is equivalent to having no record. */
 static inline bool state_replica_is_empty(const struct state_replica *replica)
 {
     return !replica->has_version && replica->promised == 0 &&

@@ -86,16 +86,16 @@ void table_await_all(struct state_table *table, struct operation *operation,
 void table_await_others(struct state_table *table, struct operation *operation,
                         uint64_t now_ms);
 
-/* Looks soon whether the state has another replica set. */
+/* Schedules an early check for a new replica set of the state. */
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms);
 
-/* Postpones a deadline that has come, if the request allows that and the
+/* Postpones an expired deadline, if the request allows that and the
  * operation makes progress. */
 void table_extend(const struct state_table *table, struct operation *operation,
                   uint64_t now_ms);
 
-/* Continues an operation whose time has come. */
+/* Continues an operation whose timer has expired. */
 void table_go_on(struct state_table *table, struct operation *operation,
                  uint64_t now_ms);
 

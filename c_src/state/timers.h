@@ -29,17 +29,17 @@ int timers_read(struct bytes timers, uint64_t returned_ms,
                 struct returned_timers *ret_read) MUST_USE;
 
 /* Finds the timers of the newest record, and reads them. They are borrowed from
- * `single`, an empty buffer. Errors as of chain_extract(). */
+ * `single`, an empty buffer. Fails like chain_extract(). */
 int timers_read_newest(const struct chain *chain, uint64_t returned_ms,
                        struct buf *single, struct bytes *ret_timers,
                        struct returned_timers *ret_read) MUST_USE;
 
 /* Appends the record that a stored value needs when it returns at this time, if
- * it needs one. What is no readable chain stays as it is, for its owner to
- * report. ERR_NOMEM, ERR_LIMIT. */
+ * it needs one. A value that is not a readable chain stays as it is, for its
+ * owner to report. ERR_NOMEM, ERR_LIMIT. */
 int timers_return(struct buf *value, uint64_t returned_ms) MUST_USE;
 
-/* Removes all timers from a stored value. Errors as of chain_read() and
+/* Removes all timers from a stored value. Fails like chain_read() and
  * chain_extract(). */
 int timers_remove(struct buf *value) MUST_USE;
 

@@ -31,12 +31,12 @@ struct state_base {
     uint32_t crc;
 };
 
-/* What decides which of two stored versions is the newer one.
+/* A stamp decides which of two stored versions is newer.
  *
  * The replicas of a state are its replica set. A replica set has a number,
  * which only grows: the index of the log entry that named it, or 0 for the
  * replicas that the state was created with. What was sent to a later replica
- * set is newer, whatever its version: the earlier one may still hold writes
+ * set is newer, whatever its version: the earlier set may still hold writes
  * that were never acknowledged. */
 struct state_stamp {
     uint64_t replica_set; /* the one that it was sent to */

@@ -3,10 +3,10 @@
 %% @doc Kills the sandboxes of this node when its lease expires, even if the agent hangs.
 %%
 %% The agent does the same, but it also takes orders, starts sandboxes and reads files, each
-%% of which may delay it. This process does nothing else, and waits for no other: messages
-%% tell it what runs and until when, and it has its own timer. Its priority is `max', which
-%% OTP reserves for the runtime, because a busy process at `max' would keep one at `high'
-%% from running.
+%% of which may delay it. This process does nothing else, and never waits for another process:
+%% messages tell it what runs and until when, and it has its own timer. Its priority is `max', which
+%% OTP reserves for the runtime, because a busy process at `max' would keep one at `high' from
+%% running.
 %%
 %% ```
 %%   agent --- guard, end_leased (wait) -------> fence --- exit kill ---> all
@@ -18,8 +18,9 @@
 %% may be hanging. If a process does not end within the stop budget, it sends nothing:
 %% {@link quorate_overrun} halts the virtual machine, or the member on this host kills it.
 %%
-%% Sandboxes in mode `available' keep running. The message is `fenced' then: all others have
-%% ended. Available sandboxes that are starting or stopping are killed like strong sandboxes.
+%% Sandboxes in mode `available' keep running. The message is then `fenced', which means that all
+%% other sandboxes have ended. Available sandboxes that are starting or stopping are killed like
+%% strong sandboxes.
 %%
 %% The fence is linked to its agent. If the agent dies without handing over, nobody renews
 %% the lease, so the fence ends everything.
@@ -35,7 +36,7 @@
 -define(VERSION, 1).
 %% The resolution of the clock of leases.
 -define(CLOCK_STEP_MS, 10).
-%% Pause before a message is sent again that found the connection busy.
+%% The pause before resending a message if the connection was busy.
 -define(SAY_AGAIN_MS, 50).
 -define(SAY_TRIES, 20).
 
@@ -89,7 +90,7 @@ name(Fence, Pid) -> tell(Fence, {name, Pid}).
 -spec release(pid(), pid()) -> ok.
 release(Fence, Pid) -> tell(Fence, {release, Pid}).
 
-%% @doc Sets the lease, with the member that granted it, and its rest in ms from now.
+%% @doc Sets the lease, with the member that granted it, and its remaining time in ms.
 -spec lease(pid(), lease(), non_neg_integer() | infinity) -> ok.
 lease(Fence, Lease, infinity) ->
     tell(Fence, {lease, Lease, infinity, infinity});
@@ -120,7 +121,7 @@ end_all(Fence) -> ask(Fence, end_all).
 init(Agent) ->
     _ = process_flag(trap_exit, true),
     ok = quorate_os:hold_clock(),
-    %% Now, since the code server may not get to run later.
+    %% Loads the code now, because the code server may not get to run later.
     ok = code:ensure_modules_loaded([quorate_process_tree]),
     loop(#state{agent = Agent, overrun = quorate_overrun:start_link()}).
 
@@ -217,7 +218,7 @@ arm(Until, #state{timer = Timer} = State) ->
 
 %% Handles the end of the lease before the agent does.
 over(#state{lease = {Incarnation, Home}, agent = Agent} = State) ->
-    %% Tells the agent first, so that it doesn't take the killed processes for crashes.
+    %% Tells the agent first, so that it doesn't mistake the kills for crashes.
     Agent ! {fenced, Incarnation},
     State1 = finish_leased(State#state{over = Incarnation}),
     Kind = case State1#state.entries of

@@ -1,17 +1,17 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Calls, casts and deletions of a server, in the caller's process: checks the options, and
-%% repeats attempts until the request is answered or its time is over.
+%% repeats attempts until the request is answered or times out.
 %%
 %% Most servers exist, so it sends the request first, and creates the sandbox only after
 %% `not_found'. A request is sent again only if it certainly didn't run, has an id, or is
 %% `idempotent'.
 %%
-%% An attempt ends with a reply, with an error from the server (refused/2), or without an answer of
-%% the server (failed/2). These two choose the next step: create the sandbox, wait in this node's
-%% queue for a worker with capacity, try again after a pause, or give up. Once an attempt may have
-%% run, giving up returns the error of that attempt, so that the caller knows the outcome is
-%% unknown.
+%% An attempt ends with a reply, with an error from the server (refused/2), or without an answer
+%% from the server (failed/2). These two functions choose the next step: create the sandbox, wait in
+%% this node's queue for a worker with capacity, try again after a pause, or give up. Once an
+%% attempt may have run, giving up returns the error of that attempt, so that the caller knows the
+%% outcome is unknown.
 -module(quorate_server_client).
 
 -include("../quorate_server.hrl").
@@ -19,7 +19,7 @@
 -export([call/3, cast/3, delete/2, outbox/4]).
 -export([deliver/3]).
 
-%% Each call runs these.
+%% Inlined, because every call runs them.
 -compile({inline, [prepare/3, with/3, pairs/1, with_options/3, send/2, noted/2, absence/1,
                    catch_up/3]}).
 
@@ -458,8 +458,8 @@ await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place
         {false, _} -> give_up(Reason, Call)
     end.
 
-%% The exit of a server has all its callers repeat their requests, which in an explored test must
-%% not race.
+%% When a server exits, all its callers repeat their requests. In an explored test, these must not
+%% race.
 again(Reason, #call{is_explored = true, address = Address, pause_ms = Pause} = Call) ->
     case quorate_explore_hooks:again(Address, Pause) of
         go -> after_pause(Reason, Call);

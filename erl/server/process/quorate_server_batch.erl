@@ -21,7 +21,7 @@
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 -export([take_replies/1, exit_reason/1]).
 
-%% Each write runs these.
+%% Inlined, because every write runs them.
 -compile({inline, [change/2, write/1, publish_empty/3]}).
 
 %% The default timeout of a call.
@@ -36,7 +36,8 @@ open(#server{data = Data} = Server) -> change(Data, Server).
 -spec note_store(quorate_server_value:store(), #server{}) -> #server{}.
 note_store(Store, #server{data = Data} = Server) -> Server#server{data = Data#data{store = Store}}.
 
-%% @doc Takes the state that was just loaded, or drops the state from memory. That is no change.
+%% @doc Takes the state that was just loaded, or drops the state from memory. Neither counts as a
+%% change.
 -spec note_state({loaded, term()} | unloaded, #server{}) -> #server{}.
 note_state(State, #server{data = Data} = Server) ->
     Server#server{data = Data#data{state = State, renewals = #{}}}.
@@ -56,7 +57,7 @@ put_requests(Requests, #server{data = Data} = Server) ->
 change_timers(Changes, #server{data = #data{store = Store} = Data} = Server) ->
     change(Data#data{store = quorate_server_value:change_timers(Changes, Store)}, Server).
 
-%% @doc Has the state saved even if it is unchanged since `init/1'.
+%% @doc Makes the batch save the state even if it is unchanged since `init/1'.
 -spec keep_state(#server{}) -> #server{}.
 keep_state(#server{data = #data{store = Store} = Data} = Server) ->
     change(Data#data{store = quorate_server_value:keep_state(Store)},
@@ -144,7 +145,7 @@ fail_copies(Id, Exception, Server) ->
         Server
     end.
 
-%% @doc Replies at once. Only for replies that say nothing of the state.
+%% @doc Replies at once. Only for replies that reveal nothing about the state.
 -spec send(caller(), term()) -> ok.
 send({From, wrapped}, Result) -> quorate_remote:reply(From, Result);
 send({From, {subscriber, Id, Epoch}}, {ok, Reply}) ->
@@ -156,7 +157,8 @@ send({From, plain}, Result) ->
 
 %% @doc Returns the reason with which the server exits. Some reasons tell callers that their
 %% requests have not run. That would mislead a caller whose reply still waits for a stalled
-%% connection. So then the reason is another, and each unread request is told to try again.
+%% connection. In that case the server exits with a different reason, and each unread request is
+%% told to try again.
 -spec exit_reason(term()) -> term().
 exit_reason(Wanted) ->
     case quorate_remote:exit_reason(Wanted) of
@@ -270,7 +272,7 @@ release(CallRef, Result, #server{waiting = Waiting} = Server) ->
 take_replies(Server) -> fold_replies(fun answer_later/3, Server).
 
 %% @doc Turns the replies that a failed callback has given with gen_server:reply/2 into errors. They
-%% may tell of a change that the failure has undone.
+%% may report a change that the failure has undone.
 -spec revoke_replies(#server{}) -> #server{}.
 revoke_replies(Server) ->
     fold_replies(fun(CallRef, _, S) -> release(CallRef, {error, {ended, callback_failed}}, S) end,

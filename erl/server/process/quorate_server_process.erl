@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The process of a server: the loop that receives its calls, casts, timers and results of
-%% tasks, and runs the callbacks for them. The modules that are called a part of this process each
-%% handle one subject, and share its record (quorate_server_process.hrl).
+%% tasks, and runs the callbacks for them. Several other modules run as parts of this process. Each
+%% handles one subject, and they share its record (quorate_server_process.hrl).
 %%
 %% Once a callback has changed the state, replies have to wait. The process handles the messages
 %% that are already waiting, up to a limit, and then commits the batch: one write, the replies,
@@ -12,7 +12,7 @@
 %% The state is loaded by the first message that needs it (quorate_server_loader). So a failing
 %% `init/1' fails calls, and never the start of the sandbox.
 %%
-%% It is no gen_server, because its exit reasons tell callers that their requests didn't run.
+%% It is not a gen_server, because its exit reasons tell callers that their requests didn't run.
 -module(quorate_server_process).
 
 -include("../quorate_server.hrl").
@@ -31,7 +31,7 @@
 -import(quorate_server_loader, [load/2]).
 -import(quorate_server_timers, [arm/1, touch/1]).
 
-%% Each call runs these.
+%% Inlined, because every call runs them.
 -compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, next_for_batch/1]}).
 
 -define(BATCH_MS, 10).
@@ -161,7 +161,7 @@ next_message() ->
         receive Message -> {ok, Message} after 0 -> none end
     end.
 
-%% The worker takes any activity of the process for use, also hibernating. With a short
+%% The worker counts any activity of the process as use, even hibernating. With a short
 %% `sleep_after' that would noticeably delay the sleep.
 hibernate_after(_, #server{tick = {work, _}}) -> infinity;
 hibernate_after(SleepAfter, _) when SleepAfter > 10 * ?HIBERNATE_MS -> ?HIBERNATE_MS;

@@ -115,7 +115,8 @@ int states_forget(struct node *node, struct bytes key, uint64_t epoch,
     return states_delete(node, key, DELETION_REMOVED, u64_max(last, epoch));
 }
 
-/* `left` lists the members that are no replicas after this event's move. */
+/* `left` lists the members that are no longer replicas after this event's
+ * move. */
 static void delete_moved(struct node *node, const struct command_event *event)
 {
     /* The log is replayed at each start. Since this log entry the state may
