@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The state machine: creates it, ends it, and calls the function of each
- * command. The commands are in command_leases.c, command_sandboxes.c,
- * command_names.c, command_copies.c, command_members.c and command_merges.c;
- * command_repeat.c recognizes repeated ones. */
+ * Creates and closes the state machine, and dispatches its commands. Each row
+ * of command_table.h names a function apply_NAME(), which is in the file for
+ * its subject, such as command_leases.c. command_repeat.c recognizes commands
+ * that were already applied. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"

@@ -35,6 +35,9 @@ timers(inside) ->
 -spec restore(inside) -> quorate_outbox:restore() | unknown.
 restore(inside) -> map_get(restore, quorate_inside:about()).
 
+%% @doc Only the worker knows which options the sandbox has. `false' is always safe: before a job's
+%% first step or wait, quorate_server_steps then makes an extra write, with which the worker sets
+%% the option if it is missing. The same goes for has_job_states/1.
 -spec has_job_options(storage()) -> false.
 has_job_options(_) -> false.
 
@@ -78,6 +81,17 @@ forms() ->
         false -> 1
     end.
 
+%% The frame is a request followed by a tail of encoded terms. The worker doesn't trust these terms,
+%% so the request has the sizes with which it can split the tail without decoding it:
+%%
+%%   request  Write, or {with_outbox, OutboxSize, Write}
+%%   tail     outbox | state | request ids; each may be empty
+%%
+%%   Write    {server_write, Head, Timers, DeleteAfterTimer | none}
+%%   Head     {Vsn, StateSize}
+%%            {same_state, {Vsn, StateSize}}   the state is unchanged
+%%            none                             there is no state
+%%            deleted                          there is no state, and its history is to be deleted
 send(Value, Parts, All, Storage) ->
     [Outbox, State, _] = Tail = [maps:get(Key, Parts, <<>>) || Key <- [outbox, state, requests]],
     Head = case Value of

@@ -36,6 +36,7 @@ of_member({Program, ["start" | Options]}) ->
                                            ?OUTPUT_MS),
     Row = "{\"name\":\"(\\w+)\",\"value\":\"((?:[^\"\\\\]|\\\\.)*)\"",
     case re:run(Output, Row, [global, {capture, all_but_first, binary}]) of
+        %% If a file is unusable at the moment, the program prints all settings and exits with 78.
         {match, Rows} when Status =:= 0; Status =:= 78 ->
             {ok, [File || {"--config", File} <- lists:zip(["start" | Options], Options ++ [""])]
                  ++ [Path || [Name, Value] <- Rows,
@@ -76,5 +77,3 @@ unescape(<<Byte, Rest/binary>>) ->
     <<Byte, (unescape(Rest))/binary>>;
 unescape(<<>>) ->
     <<>>.
-
-%% Exit code 78 follows the whole list, if a file is unusable at the moment.
