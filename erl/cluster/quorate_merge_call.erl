@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Calls members during a merge (quorate_merge). Errors are thrown, since each error
+%% @doc Calls members during a merge (quorate_merge_steps). Errors are thrown, since each error
 %% ends the attempt.
 -module(quorate_merge_call).
 

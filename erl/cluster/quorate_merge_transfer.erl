@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Copies the sandboxes and conflict copies of a source cluster to the target cluster
-%% (quorate_merge). Sandboxes are copied while they keep running, and this node remembers the
+%% (quorate_merge_steps). Sandboxes are copied while they keep running, and this node remembers the
 %% version of each state. Once they have stopped, only new and changed sandboxes are copied; the
 %% target replaces what it has of an id.
 %%
@@ -13,6 +13,7 @@
 
 -export_type([copied/0]).
 
+-type plan() :: quorate_merge_steps:plan().
 %% What the target has, by id.
 -opaque copied() :: #{binary() => {Record :: tuple(), quorate:epoch(), Version :: tuple()}}.
 
@@ -25,7 +26,7 @@
 
 %% @doc Adds to the plan which sandboxes there are now, and where they run. The target starts them
 %% there if it can.
--spec list_sandboxes(quorate_merge:plan()) -> quorate_merge:plan().
+-spec list_sandboxes(plan()) -> plan().
 list_sandboxes(Plan) ->
     Rows = rows(Plan),
     Plan#{staying => staying(Rows),
@@ -33,14 +34,14 @@ list_sandboxes(Plan) ->
                                                      Worker =/= undefined])}.
 
 %% @doc Copies these sandboxes as they are now. One that can't be read now is left for later.
--spec copy_ahead(all | [binary()], quorate_merge:attempt(), quorate_merge:plan()) -> copied().
+-spec copy_ahead(all | [binary()], quorate_merge_steps:attempt(), plan()) -> copied().
 copy_ahead(all, Attempt, #{staying := Staying} = Plan) ->
     copy_ahead(Staying, Attempt, Plan);
 copy_ahead(Ids, Attempt, Plan) ->
     maps:from_list(in_parallel(fun(Id) -> ahead(Id, Attempt, Plan) end, Ids)).
 
 %% @doc Returns those of the copied sandboxes that are neither removed nor about to be.
--spec lasting(copied(), quorate_merge:plan()) -> all | [binary()].
+-spec lasting(copied(), plan()) -> all | [binary()].
 lasting(Copied, #{staying := Staying}) ->
     case maps:with(Staying, Copied) of
         Lasting when map_size(Lasting) =:= map_size(Copied) -> all;
@@ -49,7 +50,7 @@ lasting(Copied, #{staying := Staying}) ->
 
 %% @doc Copies what the target lacks, once no sandbox has an owner. `removed': a copied sandbox
 %% no longer exists.
--spec copy_rest(copied(), quorate_merge:attempt(), quorate_merge:plan()) -> ok | removed.
+-spec copy_rest(copied(), quorate_merge_steps:attempt(), plan()) -> ok | removed.
 copy_rest(Copied, Attempt, Plan) ->
     Sandboxes = [{Id, maps:get(Id, Copied, new)} || #{id := Id} <- rows(Plan)],
     case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Copied) of
@@ -61,13 +62,13 @@ copy_rest(Copied, Attempt, Plan) ->
     end.
 
 %% @doc Returns the number of sandboxes.
--spec count(quorate_merge:plan()) -> non_neg_integer().
+-spec count(plan()) -> non_neg_integer().
 count(Plan) ->
     length(rows(Plan)).
 
 %% @doc Copies the conflict copies. The target records where each copy is from, so
 %% none is copied twice.
--spec copy_conflicts(quorate_merge:plan()) -> ok.
+-spec copy_conflicts(plan()) -> ok.
 copy_conflicts(#{own := Own, target := Target, mine := #{cluster := Source}}) ->
     lists:foreach(fun({Id, Copy, Epoch}) ->
         About = #{guest => Source, copy => Copy},
@@ -78,7 +79,7 @@ copy_conflicts(#{own := Own, target := Target, mine := #{cluster := Source}}) ->
 
 %% @doc Adds the keys of the configuration that the target lacks. The source is suspended, so its
 %% configuration can't change any more.
--spec copy_config(quorate_merge:plan()) -> ok.
+-spec copy_config(plan()) -> ok.
 copy_config(#{own := Own, target := Target}) ->
     case quorate_call:at(Own, config_sync, export, [#{consistency => local}], ?CALL_MS) of
         <<>> -> ok;
@@ -89,7 +90,7 @@ copy_config(#{own := Own, target := Target}) ->
 
 %% @doc Adds the other tables of the cluster, such as the enforced policies, to those of the target,
 %% before it gets the sandboxes. A target that can't take them whole refuses the merge.
--spec copy_tables(quorate_merge:plan()) -> ok.
+-spec copy_tables(plan()) -> ok.
 copy_tables(#{own := Own, target := Target}) ->
     case quorate_call:at(Own, backup_manager, tables, [], ?CALL_MS) of
         Tables when is_list(Tables) -> lists:foreach(fun(T) -> send_table(T, Target) end, Tables);

@@ -110,13 +110,13 @@ handle_info(Message, #state{peers = Peers} = State) ->
     end.
 
 %% @doc Carries out a merge. The exit reason has the result.
--spec run(quorate_merge:plan()) -> no_return().
+-spec run(quorate_merge_steps:plan()) -> no_return().
 run(Plan) ->
-    exit({merge, quorate_merge:run(Plan)}).
+    exit({merge, quorate_merge_steps:run(Plan)}).
 
 -spec seek(node(), quorate_merge:look()) -> no_return().
 seek(Own, Look) ->
-    exit({merge, quorate_merge:seek(Own, Look)}).
+    exit({merge, quorate_merge_steps:seek(Own, Look)}).
 
 %% Internals: sending the cluster info
 
@@ -343,7 +343,7 @@ consider(State) ->
 
 %% This node would carry out the merge that has suspended its cluster, and it doesn't.
 resume(#state{settings = #{own := Own}, look = #{phase := stops, leads := true} = Look}) ->
-    quorate_merge:resume(Own, Look);
+    quorate_merge_steps:resume(Own, Look);
 resume(_) ->
     ok.
 

@@ -243,7 +243,7 @@ static bool ask(struct cluster *source, struct cluster *target)
     return rv == 0;
 }
 
-/* One step of a cluster that merges, as quorate_merge.erl takes them. */
+/* One step of a cluster that merges, as quorate_merge_steps.erl takes them. */
 static void go(struct world *w, struct cluster *source, struct cluster *target)
 {
     const struct outgoing_merge *outgoing = &source->machine.outgoing;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The node of the source carries out the steps of quorate_merge.erl. It may
- * forget everything at any time. Now and then it is wrong in a way that the
+ * The node of the source carries out the steps of quorate_merge_steps.erl. It
+ * may forget everything at any time. Now and then it is wrong in a way that the
  * logs have to notice: it asks too early, or overlooks a removed sandbox. */
 #include "base/err.h"
 #include "sim/merging.h"

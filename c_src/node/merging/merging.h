@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Merges of clusters. The source cluster merges into the target cluster: a node
- * of the source carries out the steps (erl/cluster/quorate_merge.erl), and the
- * members answer its calls. The rules are in the log (registry/merges.h).
+ * of the source carries out the steps (erl/cluster/quorate_merge_steps.erl),
+ * and the members answer its calls. The rules are in the log
+ * (registry/merges.h).
  *
  *   target.c        receives the source's sandboxes, and answers the source
  *   source.c        suspends the source, and joins its members to the target

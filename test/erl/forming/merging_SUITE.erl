@@ -362,7 +362,7 @@ the_next_host_answers_for_all(Config) ->
     ok = ct_nodes:await_member(First, [Next]),
     %% It would end an attempt that is not its own.
     ok = quorate_ct:call(Next, sys, suspend, [quorate_neighbours]),
-    _ = quorate_ct:call(Next, quorate_merge, run, [Plan]),
+    _ = quorate_ct:call(Next, quorate_merge_steps, run, [Plan]),
     ?assertMatch({Cluster, _}, lists:keyfind(Cluster, 1, maps:get(wards, look(Last)))).
 
 %% The second cluster has no capacity for a sandbox that comes, so it merges with it before it

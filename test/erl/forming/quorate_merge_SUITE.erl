@@ -47,8 +47,8 @@ who_is_taken_in_by_none(_) ->
 %% On two hosts, where each node would reach its own one.
 members_of_one_name(_) ->
     ?assertEqual({resumed, same_name},
-                 quorate_merge:run(#{own => q@localhost, mine => look(<<2>>, #{}),
-                                    target => q@localhost, theirs => look(<<1>>, #{})})).
+                 quorate_merge_steps:run(#{own => q@localhost, mine => look(<<2>>, #{}),
+                                          target => q@localhost, theirs => look(<<1>>, #{})})).
 
 %% Each cluster beats all later ones, although its id is greater.
 voters_win_then_data_then_age(_) ->
