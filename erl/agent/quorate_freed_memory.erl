@@ -7,7 +7,8 @@
 
 -export([percent/0, bytes/0]).
 
-%% @doc Returns how much of the machine's memory that is. Waits for all schedulers.
+%% @doc Returns how much of the machine's memory that is. Waits for all schedulers. If it
+%% can't be measured, returns 0 and logs one warning.
 -spec percent() -> non_neg_integer().
 percent() ->
     #{memory := Mib} = quorate_os:capacity(),
@@ -20,10 +21,26 @@ bytes() ->
         %% native code.
         max(0, min(unused(binary_alloc) + unused(eheap_alloc), resident() - erlang:memory(total)))
     catch
-        error:_ -> 0 % allocators can be disabled, and OTP may change the format of their figures
+        %% Allocators can be disabled, and OTP may change the format of their figures.
+        error:Reason ->
+            ok = warn_once(Reason),
+            0
     end.
 
 %% Internals
+
+warn_once(Reason) ->
+    case persistent_term:get({?MODULE, has_warned}, false) of
+        true ->
+            ok;
+        false ->
+            ok = persistent_term:put({?MODULE, has_warned}, true),
+            logger:warning("quorate: can't measure the memory that this node has freed (~0tP), so "
+                           "it counts as used, and the node may refuse sandboxes although it has "
+                           "room. Remove flags that disable allocators, such as +Mea min, and "
+                           "check that /proc/self/status shows RssAnon; or raise `memory` in the "
+                           "setting max_load", [Reason, 10])
+    end.
 
 unused(Allocator) ->
     lists:sum([current(carriers_size, Carriers) - used(Carriers)

@@ -15,7 +15,7 @@ all() ->
      caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free,
      held_files_show_changes, held_settings_are_read_rarely, a_removed_group_breaks_no_reader,
      a_small_node_is_full_at_its_reserve, freed_memory_blocks_no_start, freed_memory_is_measured,
-     a_burst_of_starts_waits_for_the_next_reading].
+     a_failed_measurement_is_logged_once, a_burst_of_starts_waits_for_the_next_reading].
 
 %% The whole way, from the kernel to what a worker says of itself.
 in_a_real_group(_) ->
@@ -248,6 +248,14 @@ freed_memory_is_measured(_) ->
     true = garbage_collect(),
     true = quorate_ct:await(freed, fun() -> quorate_freed_memory:bytes() > Before + 50 * ?MIB end),
     ?assertEqual(30, length(Kept)).
+
+a_failed_measurement_is_logged_once(_) ->
+    Output = os:cmd("erl +Mea min -noshell -pa '"
+                    ++ filename:dirname(code:which(quorate_freed_memory))
+                    ++ "' -eval 'Results = [quorate_freed_memory:bytes() || _ <- [1, 2]], "
+                       "logger_std_h:filesync(default), io:write(Results), halt().'"),
+    ?assertMatch([_, _], string:split(Output, "can't measure the memory", all)),
+    ?assertNotEqual(nomatch, string:find(Output, "[0,0]")).
 
 %% Internals
 
