@@ -293,11 +293,69 @@ static int receive_refused(struct node *node, struct link *link,
     return 0;
 }
 
+static void welcome(struct node *node, struct link *link)
+{
+    show_descriptor(node, link, "welcome");
+    versions_after_welcome(node, link);
+}
+
+/* Answers the hello of a peer that is not a member. If it wants to join, the
+ * welcome tells it who the members are. */
+static void answer_stranger(struct node *node, struct link *link,
+                            const struct descriptor *descriptor)
+{
+    bool wants_to_join = descriptor->cluster == 0 || link->join_ms != 0 ||
+                         newcomers_find(node, descriptor->id) != NULL;
+
+    if (wants_to_join && role_may(link->role, RIGHT_READ)) {
+        link->is_welcomed =
+            role_may(link->role, RIGHT_MANAGE) || link->may_manage;
+        welcome(node, link);
+        return;
+    }
+    /* A waiting member asks to be admitted once it knows the version. */
+    versions_before_descriptor(node, link);
+    if (lineage_has_merged(node, descriptor->cluster)) {
+        hello_refuse(node, link, "gone_over");
+    } else if (!dropped_ask(node, descriptor)) {
+        hello_refuse(node, link, "unknown_member");
+    }
+}
+
+/* Handles the hello or the welcome of a peer with the role of a member. */
+static void meet_member(struct node *node, struct link *link,
+                        const struct descriptor *descriptor, bool is_hello)
+{
+    const char *fault;
+
+    /* Learn before judging the peer: its directory may be newer than ours, or
+     * show that our own data is an old copy. */
+    learn(node, descriptor);
+    if (node->membership->is_outdated) {
+        outdated_tell(node, link);
+        return;
+    }
+    fault = fault_of(node, descriptor);
+    if (fault != NULL) {
+        /* A member with an empty disk needs the version to ask for admission as
+         * a new member. */
+        versions_before_descriptor(node, link);
+        hello_refuse(node, link, fault);
+        return;
+    }
+    accept(node, link, descriptor);
+    if (is_hello) {
+        welcome(node, link);
+    }
+    /* This must precede any vote, so that the peer can first tell whether our
+     * log has lost entries. */
+    progress_tell(node, link);
+}
+
 static int receive_descriptor(struct node *node, struct link *link,
                               struct bytes content, bool is_hello)
 {
     struct descriptor descriptor;
-    const char *fault;
     int rv = descriptor_parse(content, &descriptor);
 
     if (rv == 0 && !bytes_is(link->inbox_peer.name, descriptor.name)) {
@@ -306,48 +364,17 @@ static int receive_descriptor(struct node *node, struct link *link,
     if (rv != 0) {
         return rv;
     }
+    /* This comes first because it can change the link's role: a lost member
+     * that returns with its disk becomes a member again. */
     directory_take_back(node, link, &descriptor);
+    /* This precedes any answer because it decides whether the peer may learn
+     * our cluster version, which a peer of another cluster might adopt. */
     versions_greeted(node, link, descriptor.cluster);
-    if (link->role != ROLE_MEMBER) {
-        if (is_hello &&
-            (descriptor.cluster == 0 || link->join_ms != 0 ||
-             newcomers_find(node, descriptor.id) != NULL) &&
-            role_may(link->role, RIGHT_READ)) {
-            link->is_welcomed =
-                role_may(link->role, RIGHT_MANAGE) || link->may_manage;
-            show_descriptor(node, link, "welcome");
-            versions_after_welcome(node, link);
-        } else if (is_hello) {
-            /* A waiting member asks to be admitted once it knows the
-             * version. */
-            versions_before_descriptor(node, link);
-            if (lineage_has_merged(node, descriptor.cluster)) {
-                hello_refuse(node, link, "gone_over");
-            } else if (!dropped_ask(node, &descriptor)) {
-                hello_refuse(node, link, "unknown_member");
-            }
-        }
-        return 0;
+    if (link->role == ROLE_MEMBER) {
+        meet_member(node, link, &descriptor, is_hello);
+    } else if (is_hello) {
+        answer_stranger(node, link, &descriptor);
     }
-    learn(node, &descriptor);
-    if (node->membership->is_outdated) {
-        outdated_tell(node, link);
-        return 0;
-    }
-    fault = fault_of(node, &descriptor);
-    if (fault != NULL) {
-        /* A member with an empty disk may ask to be admitted as a new
-         * member. */
-        versions_before_descriptor(node, link);
-        hello_refuse(node, link, fault);
-        return 0;
-    }
-    accept(node, link, &descriptor);
-    if (is_hello) {
-        show_descriptor(node, link, "welcome");
-        versions_after_welcome(node, link);
-    }
-    progress_tell(node, link); /* before any vote */
     return 0;
 }
 
