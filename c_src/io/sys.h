@@ -72,6 +72,9 @@ void sys_unlock_dir(struct sys_lock *lock);
 int sys_lock_dir_to_read(const char *dir, struct sys_lock *ret_lock,
                          struct buf *error) MUST_USE;
 
+/* Continues after short writes and signals. Returns 0, or -1 with errno. */
+int sys_write_all(int fd, struct bytes content) MUST_USE;
+
 /* Writes a file atomically: temporary name, fsync, rename, fsync of the
  * directory. */
 int sys_write_file(const char *path, struct bytes content) MUST_USE;

@@ -230,7 +230,7 @@ static int error_of_errno(void)
     return errno == ENOSPC || errno == EDQUOT ? ERR_NO_SPACE : ERR_IO;
 }
 
-static int write_all(int fd, struct bytes content)
+int sys_write_all(int fd, struct bytes content)
 {
     while (content.size > 0) {
         ssize_t put = write(fd, content.data, content.size);
@@ -239,7 +239,8 @@ static int write_all(int fd, struct bytes content)
             continue;
         }
         if (put <= 0) {
-            return error_of_errno();
+            errno = put == 0 ? EIO : errno;
+            return -1;
         }
         content = bytes_of(content.data + put, content.size - (size_t)put);
     }
@@ -261,9 +262,9 @@ static int open_for_writing(const char *path, int mode, int *ret_fd)
 /* Closes the file in any case. */
 static int write_synced(int fd, struct bytes content)
 {
-    int rv = write_all(fd, content);
+    int rv = 0;
 
-    if (rv == 0 && fsync(fd) != 0) {
+    if (sys_write_all(fd, content) != 0 || fsync(fd) != 0) {
         rv = error_of_errno();
     }
     if (close(fd) != 0 && rv == 0) {

@@ -73,11 +73,8 @@ static int end_file(struct loading *loading, const char *name)
     if (fd < 0) {
         return fail(loading);
     }
-    for (size_t at = 0; rv == 0 && at < file->size;) {
-        ssize_t size = write(fd, file->data + at, file->size - at);
-
-        rv = size < 0 ? fail(loading) : 0;
-        at += (size_t)size;
+    if (sys_write_all(fd, buf_bytes(file)) != 0) {
+        rv = fail(loading);
     }
     return close(fd) != 0 && rv == 0 ? fail(loading) : rv;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Each series has two files. A full file replaces the older one. */
+#include "io/sys.h"
 #include "node/audit_log/internal.h"
 
 #include <errno.h>
@@ -21,37 +22,19 @@ void audit_path(const struct audit_files *files, enum audit_series series,
                    all_series[series].name, is_older ? ".1" : "");
 }
 
-/* These functions return 0 or an errno. */
-static int write_all(int fd, struct bytes bytes)
-{
-    while (bytes.size > 0) {
-        ssize_t size = write(fd, bytes.data, bytes.size);
-
-        if (size < 0 && errno != EINTR) {
-            return errno;
-        }
-        if (size > 0) {
-            bytes = bytes_of(bytes.data + size, bytes.size - (size_t)size);
-        }
-    }
-    return 0;
-}
+/* The functions below return 0 or an errno. */
 
 /* Appends all of the lines or nothing. A line that a crash has torn gets its
  * end first. */
 static int append(int fd, off_t size, struct bytes lines)
 {
     char last = '\n';
-    int error = size > 0 && pread(fd, &last, 1, size - 1) < 0 ? errno : 0;
+    int error = 0;
 
-    if (error == 0 && last != '\n') {
-        error = write_all(fd, bytes_of_string("\n"));
-    }
-    error = error != 0 ? error : write_all(fd, lines);
-    if (error == 0 && fdatasync(fd) != 0) {
+    if ((size > 0 && pread(fd, &last, 1, size - 1) < 0) ||
+        (last != '\n' && sys_write_all(fd, bytes_of_string("\n")) != 0) ||
+        sys_write_all(fd, lines) != 0 || fdatasync(fd) != 0) {
         error = errno;
-    }
-    if (error != 0) {
         (void)!ftruncate(fd, size); /* otherwise lines are there twice */
     }
     return error;

@@ -42,7 +42,7 @@ void snapshot_writer_abort(struct snapshot_writer *writer)
     snapshot_writer_close(writer);
 }
 
-static int write_all(int fd, struct bytes bytes, uint64_t offset)
+static int write_at(int fd, struct bytes bytes, uint64_t offset)
 {
     return file_write_at(fd, bytes, offset) ? 0 : wal_segment_status(errno);
 }
@@ -53,7 +53,7 @@ static int write_header(const struct snapshot_writer *writer,
     uint8_t header[SNAPSHOT_HEADER_SIZE];
 
     snapshot_header_encode(meta, header);
-    return write_all(writer->fd, bytes_of(header, sizeof(header)), 0);
+    return write_at(writer->fd, bytes_of(header, sizeof(header)), 0);
 }
 
 int snapshot_writer_begin(struct snapshot_writer *writer, int dir_fd,
@@ -172,9 +172,9 @@ static int write_chunk(struct snapshot_writer *writer)
     snapshot_chunk_encode(writer->meta.index, writer->chunk_count, data,
                           header);
     crc = (uint32_t)big_endian_get(header, sizeof(crc));
-    rv = write_all(writer->fd, bytes_of(header, sizeof(header)), offset);
+    rv = write_at(writer->fd, bytes_of(header, sizeof(header)), offset);
     if (rv == 0) {
-        rv = write_all(writer->fd, data, offset + sizeof(header));
+        rv = write_at(writer->fd, data, offset + sizeof(header));
     }
     if (rv != 0) {
         return rv;
@@ -253,8 +253,8 @@ int snapshot_writer_finish(struct snapshot_writer *writer,
     meta->checksum = writer->checksum;
     end = snapshot_file_size(meta->size);
     snapshot_footer_encode(meta, footer);
-    rv = write_all(writer->fd, bytes_of(footer, sizeof(footer)),
-                   end - sizeof(footer));
+    rv = write_at(writer->fd, bytes_of(footer, sizeof(footer)),
+                  end - sizeof(footer));
     /* A resumed file may have been longer. */
     if (rv == 0 && ftruncate(writer->fd, (off_t)end) != 0) {
         rv = wal_segment_status(errno);

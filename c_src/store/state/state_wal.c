@@ -39,13 +39,13 @@ static int error_of_errno(void)
                                                                 : ERR_IO;
 }
 
-static int write_all(int fd, const uint8_t *data, size_t size, uint64_t offset)
+static int write_at(int fd, const uint8_t *data, size_t size, uint64_t offset)
 {
     return file_write_at(fd, bytes_of(data, size), offset) ? 0
                                                            : error_of_errno();
 }
 
-static int read_all(int fd, uint8_t *data, size_t size, uint64_t offset)
+static int read_at(int fd, uint8_t *data, size_t size, uint64_t offset)
 {
     return file_read_at(fd, data, size, offset) == 0 ? 0 : ERR_IO;
 }
@@ -61,7 +61,7 @@ static int fill(int fd, uint64_t from)
         uint64_t left = STATE_WAL_SIZE - from;
         size_t size = left < ZEROS_SIZE ? (size_t)left : ZEROS_SIZE;
 
-        rv = write_all(fd, zeros, size, from);
+        rv = write_at(fd, zeros, size, from);
         from += size;
     }
     mem_free(zeros);
@@ -169,7 +169,7 @@ static int read_record(struct state_wal *journal, uint64_t offset,
     if (room == NULL) {
         return buf_error(record);
     }
-    rv = read_all(journal->fd, room, STATE_WAL_HEADER_SIZE, offset);
+    rv = read_at(journal->fd, room, STATE_WAL_HEADER_SIZE, offset);
     if (rv != 0) {
         return rv;
     }
@@ -182,7 +182,7 @@ static int read_record(struct state_wal *journal, uint64_t offset,
     if (room == NULL) {
         return buf_error(record);
     }
-    rv = read_all(journal->fd, room, size, offset);
+    rv = read_at(journal->fd, room, size, offset);
     if (rv != 0) {
         return rv;
     }
@@ -317,8 +317,8 @@ static int write_direct(const struct state_wal *journal)
 
         memcpy(aligned, record->data + at, size);
         memset(aligned + size, 0, pages(size) - size);
-        rv = write_all(journal->direct_fd, aligned, pages(size),
-                       journal->offset + at);
+        rv = write_at(journal->direct_fd, aligned, pages(size),
+                      journal->offset + at);
     }
     return rv;
 }
@@ -333,8 +333,8 @@ static int write_record(struct state_wal *journal)
         }
         close_direct(journal); /* the disk has larger blocks */
     }
-    return write_all(journal->fd, journal->record.data, journal->record.size,
-                     journal->offset);
+    return write_at(journal->fd, journal->record.data, journal->record.size,
+                    journal->offset);
 }
 
 int state_wal_write(struct state_wal *journal)
