@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Checks the rules for each sandbox. */
+ * Checks the rules for each sandbox, by comparing what the log granted with
+ * what the workers ran:
+ *
+ *   claim  the log's grant of a sandbox to a worker, for one epoch
+ *   span   the time for which a worker ran it, according to its own journal
+ *   life   the id of one run of a worker's agent. A grant is valid only for
+ *          that run, and not for a restarted worker with the same name
+ *   reach  how far back a worker's journals go, as an index of the log. A start
+ *          from before then can't be expected in them */
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
@@ -107,7 +115,7 @@ static void check_claims(struct proof *proof,
         const struct proof_place places[2] = {
             last == NULL ? claim->place : last->place, claim->place};
 
-        if (claim->place.offset == 0) {
+        if (!proof_has_grant(claim)) {
             continue;
         }
         if (departure != 0 && claim->index > departure) {
@@ -164,7 +172,7 @@ static void check_worker(struct proof *proof,
     struct proof_name *worker = claim->worker;
     const struct proof_cluster *cluster = subject->cluster;
 
-    if (claim->place.offset == 0 || !claim->is_started || claim->has_span) {
+    if (!proof_has_grant(claim) || !claim->is_started || claim->has_span) {
         return;
     }
     if (!worker->is_worker && !worker->is_missed) {
@@ -187,14 +195,13 @@ static void check_grant(struct proof *proof,
 {
     struct proof_claim *claim = proof_find_claim(proof, subject, span->epoch);
     const struct proof_place places[2] = {
-        claim == NULL || claim->place.offset == 0 ? span->begin_place
-                                                  : claim->place,
+        proof_has_grant(claim) ? claim->place : span->begin_place,
         span->begin_place};
 
     if (claim != NULL) {
         claim->has_span = true;
     }
-    if (claim != NULL && claim->place.offset != 0) {
+    if (proof_has_grant(claim)) {
         if (claim->worker != span->run->name) {
             violate(proof, subject, "grant",
                     "it was started by another worker than the log says",
@@ -218,35 +225,39 @@ static void check_grant(struct proof *proof,
 
 /* --- Owners --------------------------------------------------------------- */
 
-/* Whether a sandbox may run beside its next owner, because it is available.
- * HAS_LEAVE: by the log; MAYBE_LEAVE: only by its worker, which may be
- * wrong. */
-enum leave { NO_LEAVE, MAYBE_LEAVE, HAS_LEAVE };
+/* Whether a sandbox may run beside its next owner, because it is available. */
+enum overlap {
+    MUST_NOT_OVERLAP,
+    MAY_OVERLAP,             /* according to the log */
+    MAY_OVERLAP_UNCONFIRMED, /* only according to its worker */
+};
 
-static enum leave leave_of(const struct proof *proof,
-                           const struct proof_span *span)
+static enum overlap overlap_of(const struct proof *proof,
+                               const struct proof_span *span)
 {
     const struct proof_claim *claim =
         proof_find_claim(proof, span->subject, span->epoch);
 
-    if (claim != NULL && claim->place.offset != 0) {
-        return claim->mode == JOURNAL_AVAILABLE ? HAS_LEAVE : NO_LEAVE;
+    if (proof_has_grant(claim)) {
+        return claim->mode == JOURNAL_AVAILABLE ? MAY_OVERLAP
+                                                : MUST_NOT_OVERLAP;
     }
-    return span->mode == JOURNAL_AVAILABLE ? MAYBE_LEAVE : NO_LEAVE;
+    return span->mode == JOURNAL_AVAILABLE ? MAY_OVERLAP_UNCONFIRMED
+                                           : MUST_NOT_OVERLAP;
 }
 
 /* Returns whether two owners may have run at the same time, and counts them. */
 static bool may_be_together(struct proof *proof,
                             const struct proof_span *before, bool is_sure)
 {
-    enum leave leave = leave_of(proof, before);
+    enum overlap overlap = overlap_of(proof, before);
 
-    if (leave == HAS_LEAVE && is_sure) {
+    if (overlap == MAY_OVERLAP && is_sure) {
         proof->counts.together++;
-    } else if (leave != NO_LEAVE) {
+    } else if (overlap != MUST_NOT_OVERLAP) {
         proof->counts.maybe_together++;
     }
-    return leave != NO_LEAVE;
+    return overlap != MUST_NOT_OVERLAP;
 }
 
 /* Returns whether both are in one journal. A worker never runs an id twice, in
@@ -332,7 +343,7 @@ static bool check_outlived(struct proof *proof, const struct proof_span *span)
     struct proof_judgement judgement;
     struct proof_place admission;
 
-    if (leave_of(proof, span) != NO_LEAVE ||
+    if (overlap_of(proof, span) != MUST_NOT_OVERLAP ||
         !proof_outlived(proof, span, &judgement, &admission)) {
         return true;
     }
@@ -385,7 +396,7 @@ static void check_owners(struct proof *proof,
                          const struct proof_subject *subject,
                          const struct sorted *sorted)
 {
-    const struct proof_span *strict = NULL; /* last one with NO_LEAVE */
+    const struct proof_span *strict = NULL; /* the last that must not overlap */
     size_t first = 0;
 
     while (first < sorted->span_count && sorted->spans[first]->epoch == 0) {
@@ -401,7 +412,7 @@ static void check_owners(struct proof *proof,
         if (strict != NULL && strict != sorted->spans[i - 1]) {
             check_pair(proof, strict, span, false);
         }
-        strict = leave_of(proof, span) == NO_LEAVE ? span : strict;
+        strict = overlap_of(proof, span) == MUST_NOT_OVERLAP ? span : strict;
     }
     check_last_owners(proof, subject,
                       first == sorted->span_count

@@ -64,7 +64,7 @@ static int add_claimed(struct proof *proof, const struct journal_record *record,
     if (claim == NULL) {
         return ERR_NOMEM;
     }
-    if (claim->place.offset == 0) {
+    if (!proof_has_grant(claim)) {
         claim->index = record->index;
         claim->prior = record->prior;
         claim->lease = record->lease;

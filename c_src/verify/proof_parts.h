@@ -148,6 +148,13 @@ struct proof_claim {
     uint64_t sealed_cluster;
 };
 
+/* Other records about an epoch also create its claim, so a claim can exist
+ * although none of the given journals has its grant. */
+static inline bool proof_has_grant(const struct proof_claim *claim)
+{
+    return claim != NULL && claim->place.offset != 0;
+}
+
 /* The highest epoch that a replica promised or accepted for a sandbox. */
 struct proof_floor {
     uint8_t key[8 + JOURNAL_RUN_SIZE]; /* subject number and run */

@@ -154,7 +154,7 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
  * merge and a final backup have such epochs, which nobody owns. */
 static bool has_no_owner(const struct proof_claim *claim)
 {
-    return claim->place.offset == 0 && !claim->is_imported &&
+    return !proof_has_grant(claim) && !claim->is_imported &&
            claim->write_place.offset == 0;
 }
 
@@ -167,7 +167,7 @@ void proof_check_states(struct proof *proof,
 
     for (size_t i = 0; i < count; i++) {
         const struct proof_claim *claim = claims[i];
-        bool is_granted = claim->place.offset != 0;
+        bool is_granted = proof_has_grant(claim);
 
         if (has_no_owner(claim)) {
             continue;
