@@ -4,21 +4,22 @@
 %% memory of the node on which each server ran last, so they end with that node. When this node gets
 %% a lease or loses a peer, it therefore wakes such servers, which then report again.
 %%
-%% It finds them by their marks (quorate_server_job_mark). One page of those is enough to keep
-%% health from saying `ok'. The other servers report when their timers wake them, within an hour.
+%% It finds them by their marks (quorate_server_job_mark). Servers with failed jobs have marks too,
+%% and can fill any number of pages. So it reads all pages, with pauses that limit the load.
 -module(quorate_stuck_work).
 -behaviour(gen_server).
 
 -export([start_link/0, attached/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
-%% The timer of the next search.
--type state() :: reference() | none.
+%% `must_repeat': another search has to follow, because findings may have been lost for the pages
+%% that were already read. Starting over at once might never reach the last page.
+-type state() :: idle | planned | searching | must_repeat.
 
 %% Restarts after a failover go first.
 -define(DELAY_MS, 5000).
 -define(WAKE_MS, 60000).
--define(SERVERS_MAX, 1000).
+-define(PAGE, 1000).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
@@ -29,35 +30,57 @@ attached() -> gen_server:cast(?MODULE, attached).
 -spec init([]) -> {ok, state()}.
 init([]) ->
     ok = net_kernel:monitor_nodes(true),
-    {ok, none}.
+    {ok, idle}.
 
 -spec handle_call(term(), gen_server:from(), state()) -> {reply, {error, unknown}, state()}.
-handle_call(_, _, Timer) -> {reply, {error, unknown}, Timer}.
+handle_call(_, _, State) -> {reply, {error, unknown}, State}.
 
 -spec handle_cast(attached, state()) -> {noreply, state()}.
-handle_cast(attached, Timer) -> {noreply, plan(Timer)}.
+handle_cast(attached, State) -> {noreply, plan(State)}.
 
 -spec handle_info(term(), state()) -> {noreply, state()}.
-handle_info({nodedown, _}, Timer) ->
-    {noreply, plan(Timer)};
-handle_info({timeout, Timer, search}, Timer) ->
-    case quorate_client:sandboxes(#{failed_jobs => true, limit => ?SERVERS_MAX}) of
-        {error, Reason} when Reason =:= timeout; Reason =:= no_quorum; Reason =:= no_member;
-                             Reason =:= busy; Reason =:= store_unavailable ->
-            {noreply, plan(none)};
-        {error, _} ->
-            {noreply, none}; % members before 0.7.0 have no marks, and health reports lost entries
-        Rows ->
-            lists:foreach(fun wake_if_stuck/1, [Id || #{id := Id, status := sleeping} <- Rows]),
-            {noreply, none}
-    end;
-handle_info(_, Timer) ->
-    {noreply, Timer}.
+handle_info({nodedown, _}, State) ->
+    {noreply, plan(State)};
+handle_info({search, Pages}, planned) ->
+    {noreply, search(Pages, searching)};
+handle_info({search, Pages}, State) ->
+    {noreply, search(Pages, State)};
+handle_info(_, State) ->
+    {noreply, State}.
 
 %% Internals
 
-plan(none) -> erlang:start_timer(?DELAY_MS, self(), search);
-plan(Timer) -> Timer.
+plan(idle) ->
+    Options = #{failed_jobs => true, limit => ?PAGE},
+    continue_later(quorate_pagination:new(fun quorate_client:sandboxes/1, id, Options), planned);
+plan(planned) ->
+    planned;
+plan(_) ->
+    must_repeat.
+
+search(Pages, State) ->
+    case quorate_pagination:next(?PAGE, Pages) of
+        {ok, Rows, Rest} ->
+            lists:foreach(fun wake_if_stuck/1, [Id || #{id := Id, status := sleeping} <- Rows]),
+            case quorate_pagination:has_more(Rest) of
+                true -> continue_later(Rest, State);
+                false -> finish(State)
+            end;
+        done ->
+            finish(State);
+        {error, Reason} when Reason =:= timeout; Reason =:= no_quorum; Reason =:= no_member;
+                             Reason =:= busy; Reason =:= store_unavailable ->
+            continue_later(Pages, State);
+        {error, _} ->
+            finish(State) % members before 0.7.0 have no marks, and health reports lost entries
+    end.
+
+continue_later(Pages, State) ->
+    _ = erlang:send_after(?DELAY_MS, self(), {search, Pages}),
+    State.
+
+finish(searching) -> idle;
+finish(must_repeat) -> plan(idle).
 
 %% Failed jobs need no wake, because the members count them.
 wake_if_stuck(Id) ->

@@ -14,7 +14,7 @@ suite() -> [{timetrap, {seconds, 90}}].
 all() ->
     [the_only_attempt_survives_its_callback, a_callback_costs_one_attempt_at_most,
      delete_after_waits_for_a_result, delete_after_logs_unfinished_jobs, a_hang_is_reported,
-     findings_outlive_their_node].
+     findings_outlive_their_node, failed_jobs_hide_no_finding].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(stuck),
@@ -91,6 +91,21 @@ findings_outlive_their_node(Config) -> on_node(#{history => true}, Config, fun()
     ?assertEqual({ok, 1}, quorate_server:discard_work({?MODULE, "held"})),
     ?assertEqual({ok, 1}, quorate_server:discard_work({?MODULE, "sender"}, waiting)),
     ?awaitMatch([], quorate:sandboxes(#{failed_jobs => true}))
+end).
+
+%% The servers with failed jobs fill the first page of the marked servers.
+failed_jobs_hide_no_finding(Config) -> on_node(#{}, Config, fun() ->
+    ok = logger:set_primary_config(level, none),
+    Failing = {job, j, {erlang, error, [no_good]}, #{on_failure => keep, max_attempts => 1}},
+    _ = [act("failed " ++ integer_to_list(N), [Failing]) || N <- lists:seq(1, 1000)],
+    act("last", [{send, {ct_outbox, 1}, poison, #{max_attempts => 1}}]),
+    ?awaitMatch(1001, length(quorate:sandboxes(#{failed_jobs => true, limit => 2000}))),
+    ct_outbox:sleep({?MODULE, "last"}),
+    ok = application:stop(quorate),
+    ok = application:start(quorate),
+    true = quorate_ct:await(reported, fun() ->
+        lists:keymember(ct_outbox:id({?MODULE, "last"}), 1, quorate_server_findings:list(work))
+    end, 50000)
 end).
 
 %% Helpers
