@@ -1,12 +1,13 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Nodes of an earlier release with default settings, and so with embedded members, are restarted in
-%% the present version one after another. From the last release they also go back, and up again.
+%% the present version one after another. From 0.7.0 and 0.8.0 they also go back, and up again.
 -module(embedded_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-define(LAST_RELEASE, "0c34c2ca").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
 -define(SLEEPER, <<"sleeper">>).
@@ -16,7 +17,7 @@
 
 %% `release': its folder in _build/upgrade. Without volumes, each node starts on an empty disk.
 -record(plan, {context :: quorate_ct:context(),
-               release = "ee0a4273" :: string(),
+               release :: string(),
                version = 7 :: pos_integer(),
                names = ?NAMES :: [string()],
                has_volumes = true :: boolean(),
@@ -25,9 +26,17 @@
 suite() ->
     [{timetrap, {seconds, 400}}].
 
-all() ->
+all() -> round_trips() ++ [{group, from_0_7_0}, a_hold_outlasts_empty_disks, from_7159a10].
+
+groups() -> [{from_0_7_0, [], round_trips()}].
+
+round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
-     one_node_with_postgres_failover, a_hold_outlasts_empty_disks, from_7159a10].
+     one_node_with_postgres_failover].
+
+init_per_group(from_0_7_0, Config) -> [{release, "ee0a4273"} | Config].
+
+end_per_group(_, _) -> ok.
 
 init_per_testcase(Case, Config) when Case =:= two_nodes_with_postgres_failover;
                                      Case =:= one_node_with_postgres_failover ->
@@ -59,7 +68,9 @@ from_7159a10(Config) ->
     Plan = (plan(Config))#plan{release = "previous", version = 3},
     finish(Plan, roll(Plan, new, ?NAMES, first_cluster(Plan))).
 
-plan(Config) -> #plan{context = ?config(context, Config)}.
+plan(Config) ->
+    #plan{context = ?config(context, Config),
+          release = proplists:get_value(release, Config, ?LAST_RELEASE)}.
 
 failover(Names, Config) ->
     (plan(Config))#plan{names = Names, has_volumes = false, settings = [{postgres_failover, true}]}.
@@ -82,12 +93,13 @@ first_cluster(#plan{names = Names, version = Version} = Plan) ->
     ok = put_to_sleep(First),
     {Nodes, count(Nodes, 0)}.
 
-%% Releases with the same cluster version need no hold.
+%% Releases with the same cluster version need no hold. A single node can't have one here, because
+%% its takeover has begun a new cluster with the newest version.
 hold(#plan{version = Version}, {Nodes, _} = Cluster) ->
     Answer = ask(lists:last(Nodes), hold_cluster_version),
-    case Version of
-        ?NEWEST_VERSION -> ?assertEqual({error, already_raised}, Answer);
-        _ -> ?assertMatch(#{hold_committed := true}, Answer)
+    case Version =:= ?NEWEST_VERSION orelse length(Nodes) =:= 1 of
+        true -> ?assertEqual({error, already_raised}, Answer);
+        false -> ?assertMatch(#{hold_committed := true}, Answer)
     end,
     Cluster.
 

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Corrections of jobs beside a worker of 0.7.0, which doesn't know them.
+%% Corrections of jobs beside a worker of 0.8.0, and of 0.7.0, which doesn't know them.
 -module(job_repair_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -15,21 +15,36 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() ->
-    [an_old_worker_refuses_corrections, an_old_worker_continues_a_corrected_job,
-     a_large_error_of_an_old_worker_is_hidden].
+all() -> [{group, with_0_8_0}, {group, with_0_7_0}].
 
-init_per_suite(Config) ->
+groups() ->
+    [{with_0_8_0, [], [an_old_worker_corrects_a_new_job, a_new_worker_corrects_an_old_job,
+                       an_old_worker_continues_a_corrected_job]},
+     {with_0_7_0, [], [an_old_worker_refuses_corrections, an_old_worker_continues_a_corrected_job,
+                       a_large_error_of_an_old_worker_is_hidden]}].
+
+init_per_group(with_0_8_0, Config) -> start("0c34c2ca", Config);
+init_per_group(with_0_7_0, Config) -> start("ee0a4273", Config).
+
+start(Release, Config) ->
     Context = quorate_ct:start(job_repair_upgrade),
     [Member] = Members = quorate_ct:members(Context, ["q"]),
     New = quorate_ct:worker(Context, "new", Members, #{}),
-    Ebin = upgrade_release:path("ee0a4273", "ebin"),
+    Ebin = upgrade_release:path(Release, "ebin"),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), Members, #{}),
     [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
     true = ct_backup:await_version(New, Members),
     [{context, Context}, {new, New}, {old, map_get(node, Old)} | Config].
 
-end_per_suite(Config) -> ct_cluster:stop(Config).
+end_per_group(_, Config) -> ct_cluster:stop(Config).
+
+an_old_worker_corrects_a_new_job(Config) -> on(?config(new, Config), fun() ->
+    fail_and_correct(1, node(), ?config(old, Config))
+end).
+
+a_new_worker_corrects_an_old_job(Config) -> on(?config(new, Config), fun() ->
+    fail_and_correct(2, ?config(old, Config), node())
+end).
 
 an_old_worker_refuses_corrections(Config) -> on(?config(new, Config), fun() ->
     [place(Key, ?config(old, Config)) || Key <- [1, 2]],
@@ -65,6 +80,15 @@ a_large_error_of_an_old_worker_is_hidden(Config) -> on(?config(new, Config), fun
                  [binary:match(Bytes, <<"secret">>)
                   || Bytes <- [Text, term_to_binary(quorate_job_rows:jobs([Job], true))]])
 end).
+
+%% Each step returns the number of the run that executed it.
+fail_and_correct(Key, FailsOn, CorrectedOn) ->
+    place(Key, FailsOn),
+    act(Key, [], [{job, j, {ct_job, saves_an_error, []}, ?KEEP}]),
+    #{failed_steps := Steps} = await_status(Key, failed),
+    place(Key, CorrectedOn),
+    ?assertMatch({ok, #{changed := 1}}, retry_jobs(id(Key), #{forget => Steps})),
+    ct_outbox:await(items, Key, [placed, placed, {j, {ok, {1, 2}}}]).
 
 place(Key, Node) ->
     act(Key, [placed], []),
