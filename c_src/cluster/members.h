@@ -64,6 +64,8 @@ struct member {
     /* The sleeping sandboxes that it has memory for; 0: any number. Kept while
      * it is down. */
     uint32_t sleepers_fitting;
+    uint64_t wall_ms;       /* its clock in its last report; 0: none yet */
+    uint64_t wall_heard_ms; /* when that came, by the monotonic clock */
 };
 
 /* Returns whether a member is connected, and not about to exit. */

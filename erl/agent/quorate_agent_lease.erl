@@ -20,7 +20,7 @@ step(Event, #state{lease = Lease} = State) ->
     ok = note_outage(lists:keymember(kill_all, 1, Effects), Now, State),
     ok = publish_cluster(quorate_lease:cluster(Lease), quorate_lease:cluster(Lease1)),
     State1 = lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects),
-    arm(fence(note_budget(Event, State1))).
+    arm(fence(note_grant(Event, State1))).
 
 %% @doc Asks for a longer stop budget at once, if the number of processes has grown.
 -spec extend_budget(#state{}) -> #state{}.
@@ -57,8 +57,9 @@ on_time(State) ->
 
 %% Internals
 
-note_budget({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget} = State)
+note_grant({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget} = State)
   when Kind =:= attached; Kind =:= renewed ->
+    ok = quorate_clock:put_members(Body),
     Incarnation = quorate_lease:incarnation(Lease),
     case {Kind, Body, quorate_lease:id(Lease)} of
         {attached, #{incarnation := Incarnation}, Id} ->
@@ -69,7 +70,7 @@ note_budget({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget
         _ ->
             State
     end;
-note_budget(_, State) ->
+note_grant(_, State) ->
     State.
 
 follow_processes(#state{budget = Budget} = State) ->

@@ -34,11 +34,12 @@
                  | {kept, read | close, Run :: non_neg_integer()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
+                 | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {had_outage, quorate:epoch()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
-                 | {finding, timer | load | work | held | projection | replaced,
+                 | {finding, timer | load | work | held | projection | replaced | horizon,
                     binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
@@ -153,7 +154,7 @@ is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
-    lists:member(Kind, [timer, load, work, held, projection, replaced])
+    lists:member(Kind, [timer, load, work, held, projection, replaced, horizon])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,
@@ -170,6 +171,8 @@ is_message({write, #{} = Options, Timers, Received}, _) ->
 is_message({timers, Timers}, _) -> are_timers(Timers);
 is_message({tasks, {Oldest, Newest, HasJobs}}, _) ->
     ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest) andalso is_boolean(HasJobs);
+is_message({time, Kind, Ms}, _) ->
+    lists:member(Kind, [now, passed, steady]) andalso is_integer(Ms) andalso abs(Ms) < 1 bsl 63;
 is_message({had_outage, Epoch}, _) -> is_integer(Epoch) andalso Epoch < 1 bsl 64;
 is_message({jobs, What}, _) -> lists:member(What, [is_stopping, may_begin, was_cut, has_failed]);
 is_message({tasks, none}, _) -> true;

@@ -14,6 +14,7 @@
 %%   {job_states, Name}      a server of this name has needed that option on this node
 %%   outages                 how many outages have ended sandboxes of this node (quorate_outages)
 %%   {outage, Id, Epoch}     the number of the outage that has ended this sandbox
+%%   {clock, Which}          what the wall clock is checked against (quorate_clock)
 %%   is_booting              whether the system is starting
 %%   {created, Id}           or called as a server, by a process of this node, meanwhile
 %%   {creator, Id}           the context of a process that is creating it (quorate_origin)
@@ -43,6 +44,7 @@
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
+-export([put_clock/2, clock/1]).
 -export([note_job_states/1, expects_job_states/1]).
 -export([is_limited/0, add_outage/2, has_outage/2]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
@@ -124,6 +126,16 @@ put_unreachable(Nodes) -> insert({unreachable, Nodes}).
 
 -spec unreachable() -> [node()].
 unreachable() -> lists:append([Nodes || {_, Nodes} <- lookup(unreachable)]).
+
+-spec put_clock(members | steady, term()) -> ok.
+put_clock(Which, Value) -> insert({{clock, Which}, Value}).
+
+-spec clock(members | steady) -> term().
+clock(Which) ->
+    case lookup({clock, Which}) of
+        [{_, Value}] -> Value;
+        [] -> none
+    end.
 
 -spec put_freed_memory(non_neg_integer()) -> ok.
 put_freed_memory(Percent) -> insert({freed_memory, Percent}).

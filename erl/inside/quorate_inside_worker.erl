@@ -10,10 +10,12 @@
 -behaviour(quorate_time_zone).
 
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
--export([note_gave_up/2]).
+-export([note_gave_up/2, time/2]).
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
 -export([had_outage/2]).
 -export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
+
+-define(CLOCK_MS, 1000).
 
 %% As quorate_server_worker
 
@@ -40,6 +42,18 @@ count_exception(Callback, Exception) ->
 -spec note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
 note_gave_up(_, #{id := Id, function := Function, reason := Reason, attempts := Attempts}) ->
     quorate_inside:tell({gave_up, Id, quorate_untrusted:text(Function, 255), Reason, Attempts}).
+
+%% The worker's correction is reused for a moment. A step of the clock ends that moment too.
+-spec time(quorate_clock:kind(), integer()) -> integer().
+time(Kind, Own) ->
+    case get({?MODULE, Kind}) of
+        {Asked, Answer} when abs(Own - Asked) < ?CLOCK_MS ->
+            Answer + Own - Asked;
+        _ ->
+            Answer = quorate_inside:request({time, Kind, Own}, <<>>),
+            _ = put({?MODULE, Kind}, {Own, Answer}),
+            Answer
+    end.
 
 %% As quorate_server_stops
 

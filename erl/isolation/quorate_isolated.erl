@@ -443,6 +443,8 @@ message({gave_up, Job, Function, Reason, Attempts}, _, _,
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;
+message({time, Kind, Ms}, Number, _, Proxy) ->
+    send({answer, Number, quorate_clock:correct(Kind, Ms)}, Proxy);
 message({had_outage, Epoch}, Number, _, #proxy{id = Id} = Proxy) ->
     send({answer, Number, quorate_server_stops:had_outage(Id, Epoch)}, Proxy);
 message({jobs, is_stopping}, Number, _, #proxy{id = Id} = Proxy) ->

@@ -234,7 +234,7 @@ delete(Requests, Outbox, Before) ->
     end.
 
 may_have_long_ids(Requests) ->
-    Now = os:system_time(millisecond),
+    Now = quorate_clock:read(steady),
     case quorate_untrusted:open(Requests) of
         {ok, {_, #{} = Ids}} -> [Time || {Time, _} <- maps:values(Ids), Time > Now] =/= [];
         {ok, _} -> false;

@@ -54,7 +54,7 @@ prepare(Limit, #saver{status = Status, writer = Writer} = Before) ->
 -spec start_at(quorate_limit:tenant(), quorate_limit:limit()) -> quorate_limit_starts:start().
 start_at(Tenant, Limit) ->
     Part = quorate_limit:longest_period(Limit) div ?PARTS,
-    At = (os:system_time(millisecond) div Part + 1) * Part,
+    At = (quorate_clock:read(now) div Part + 1) * Part,
     case Limit of
         #{per_tenant := #{rate := _}} -> {At, Tenant};
         #{} -> {At, none}
@@ -71,7 +71,7 @@ remove(Start, Saver) -> change(Start, -1, Saver).
 %% @doc Sends the changes, unless a request is under way.
 -spec flush(saver()) -> saver().
 flush(#saver{status = idle, changes = Changes, serial = Last} = Saver) when map_size(Changes) > 0 ->
-    ExpiredUntil = os:system_time(millisecond) - Saver#saver.period,
+    ExpiredUntil = quorate_clock:read(passed) - Saver#saver.period,
     request({change, Saver#saver.writer, Last + 1, Changes, ExpiredUntil},
             Saver#saver{status = saving, serial = Last + 1, changes = #{}, waiting = [],
                         saving = Saver#saver.waiting});
@@ -84,7 +84,7 @@ flush(Saver) ->
           {read, [{non_neg_integer(), quorate_limit:tenant() | none, pos_integer()}], saver()}
         | {saved, Permits :: [pid()], saver()} | replaced.
 answered({starts, Starts}, #saver{status = reading} = Saver) ->
-    Now = os:system_time(millisecond),
+    Now = quorate_clock:read(now),
     {read, [{max(0, Now - At), Tenant, Count} || {{At, Tenant}, Count} <- maps:to_list(Starts)],
      Saver#saver{status = idle}};
 answered(saved, #saver{status = saving, saving = Permits} = Saver) ->

@@ -19,11 +19,11 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: timer | load | work | held | projection | replaced | hung | waiting.
+-type kind() :: timer | load | work | held | projection | replaced | horizon | hung | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load, work, held, projection, replaced, hung, waiting]).
+-define(KINDS, [timer, load, work, held, projection, replaced, horizon, hung, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -88,6 +88,7 @@ summary() ->
                     || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load},
                                        {work_failing, work}, {work_held, held},
                                        {projections_lagging, projection},
+                                       {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
 
@@ -118,6 +119,7 @@ table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;
 table(projection) -> quorate_projections_lagging;
 table(replaced) -> quorate_work_replaced;
+table(horizon) -> quorate_request_horizon_ahead;
 table(hung) -> quorate_servers_hung;
 table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.

@@ -21,7 +21,8 @@
 %%     write.</li>
 %% <li>An exception fails that call only, and the state stays as it was.</li>
 %% <li>An idle server sleeps, and the next call wakes it.</li>
-%% <li>No exit reason deletes a state; only {@link delete/1}, a callback and `delete_after' do.</li>
+%% <li>No exit reason deletes a state; only {@link delete/1}, a callback, `delete_after' and an
+%% operator do.</li>
 %% <li>Timers are saved with the state, wake the server, and change the state once.</li>
 %% <li>Jobs, messages and projections are saved with the state, and repeated after failures.</li>
 %% <li>A call with `request_id' is retried across a failover, and takes effect once.</li>
@@ -40,7 +41,7 @@
 -export([update_all/2, update_all/3, versions/1, upgrade/1, upgrade/2]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
-         reproject/1, await_work/2]).
+         reproject/1, await_work/2, reset_request_horizon/1]).
 -export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
          discard_jobs/2]).
 -export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
@@ -77,7 +78,7 @@
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
                      isolation => quorate:policy(), project => boolean(),
                      project_concurrency => pos_integer(), app => atom(),
-                     on_failure => keep | handle_async,
+                     on_failure => keep | handle_async, delete_waits_for => jobs | nothing,
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
@@ -523,6 +524,13 @@ discard_work(Servers) -> discard_work(Servers, held).
           {ok, non_neg_integer()} | {error, reason()}.
 discard_work(Servers, Status) ->
     only_outside(discard_work, fun() -> quorate_server_work:change(discard, Servers, Status) end).
+
+%% @doc Has servers accept new request ids again, after a clock was ahead (the health check
+%% `request_horizon_ahead'), and returns how many had refused them. A call from that period can then
+%% run twice, if it is retried with its id. Correct the clocks first.
+-spec reset_request_horizon(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
+reset_request_horizon(Servers) ->
+    only_outside(reset_request_horizon, fun() -> quorate_server_work:reset_horizon(Servers) end).
 
 %% @equiv jobs(Servers, #{})
 -spec jobs(job_servers()) -> {ok, job_page()} | {error, reason()}.

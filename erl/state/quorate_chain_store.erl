@@ -269,7 +269,7 @@ supersede(#store{epoch = Epoch, counters = Counters, version = Version} = Store)
 flush(_, #store{status = acknowledged} = Store) ->
     {ok, Store};
 flush(Timeout, #store{status = new, history = History, bases = Bases} = Store) ->
-    Now = unix_ms(),
+    Now = quorate_clock:read(passed),
     flush(Timeout, case Bases =:= [] orelse quorate_history:is_to_compact(Now, History) of
                        true -> Store#store{status = sent, bases = [],
                                            history = quorate_history:compact(Now, History)};

@@ -308,6 +308,12 @@ void check_work_held(const struct node *node, struct findings *findings)
     add_server_problems(node, findings, SERVERS_WORK_HELD);
 }
 
+void check_request_horizon_ahead(const struct node *node,
+                                 struct findings *findings)
+{
+    add_server_problems(node, findings, SERVERS_HORIZON_AHEAD);
+}
+
 void check_work_replaced(const struct node *node, struct findings *findings)
 {
     add_server_problems(node, findings, SERVERS_WORK_REPLACED);

@@ -515,6 +515,12 @@
           "Give the timer a longer period, or skip a firing while the work "   \
           "is unfinished. The log of the worker has their names, and says "    \
           "how.")                                                              \
+    CHECK(request_horizon_ahead, MEMBER, NOTE, 0,                              \
+          "A server has forgotten request ids while a clock was ahead.",       \
+          "Calls with new request ids get `expired` until that time comes.",   \
+          "Correct the clocks. Then wait, or call "                            \
+          "`Quorate.Server.reset_request_horizon/1`, after which a retry of "  \
+          "a call from that period can run twice.")                            \
     CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
           "The projection of a server has failed three times in a row, or "    \
           "has not finished within a minute.",                                 \

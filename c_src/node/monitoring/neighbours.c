@@ -4,6 +4,7 @@
  * time, which reveals clocks that differ. */
 #include "base/err.h"
 #include "base/version.h"
+#include "node/consensus/member_clocks.h"
 #include "node/links/links.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
@@ -156,6 +157,7 @@ int neighbours_receive(struct node *node, struct link *link,
         node->counters.unknown_messages++;
         return 0;
     }
+    member_clocks_note(link->member, said.wall_ms);
     neighbour->clocks_ms[neighbour->clock_count++ % NEIGHBOURS_CLOCKS] =
         (int64_t)(said.wall_ms - sys_wall_ms());
     buf_close(&neighbour->message);

@@ -3,6 +3,7 @@
  * owner's clock decides when a timer fires, so a leader whose clock is ahead
  * only wakes them early. */
 #include "io/sys.h"
+#include "node/consensus/member_clocks.h"
 #include "node/scheduling/internal.h"
 #include "registry/alarms.h"
 
@@ -11,13 +12,30 @@ enum {
     AGAIN_MS = 2000,   /* until a lost proposal is repeated */
     /* With more placements under way, restart_limit.c paces the rest. */
     AT_ONCE_MAX = 32,
+    OUTVOTED_MS = 30000,
 };
+
+/* A clock that is far ahead would fill the workers with sandboxes that have
+ * nothing to do yet. */
+static uint64_t time_for(const struct node *node, const struct alarm *next)
+{
+    uint64_t own_ms = sys_wall_ms();
+    struct majority_time most;
+
+    if (next->attempt.key > own_ms) {
+        return own_ms;
+    }
+    most = member_clocks_majority(node);
+    return most.count > 0 && own_ms > most.latest_ms + OUTVOTED_MS
+               ? most.latest_ms
+               : own_ms;
+}
 
 void wakeups_turn(struct node *node)
 {
     struct registry *registry = &node->machine.registry;
     struct alarm *alarm = registry_next_alarm(registry);
-    uint64_t now_ms = alarm == NULL ? 0 : sys_wall_ms();
+    uint64_t now_ms = alarm == NULL ? 0 : time_for(node, alarm);
 
     for (uint32_t i = 0;
          i < WAKEUPS_MAX && alarm != NULL && alarm->attempt.key <= now_ms;

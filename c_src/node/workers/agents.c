@@ -258,6 +258,7 @@ static void send_attached(struct node *node, const struct agent *agent)
     put_members(node, agent, &map);
     agents_put_outboxes(node, &map);
     agents_put_limit(node, &map);
+    agents_put_time(node, &map);
     agent_send(node, agent, "attached");
 }
 

@@ -7,6 +7,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/build.h"
+#include "node/consensus/member_clocks.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 
@@ -276,7 +277,7 @@ void conflicts_tick(struct node *node)
         return;
     }
     since_s = oldest->time_s > since_s ? oldest->time_s : since_s;
-    now_s = sys_wall_s();
+    now_s = member_clocks_majority(node).earliest_ms / 1000;
     /* A clock that was set back must not delete copies. */
     if (oldest->restore_epoch == 0 && now_s > since_s &&
         now_s - since_s > COPY_AGE_MAX_S) {

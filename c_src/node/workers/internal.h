@@ -201,6 +201,9 @@ uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
  * told of a grant or a renewal now, and the key `limited` of these messages. */
 bool agent_may_get_lease(const struct node *node, const struct agent *agent);
 void agents_put_limit(const struct node *node, struct term_map *map);
+
+/* Adds the time of most members, by which the worker lets data expire. */
+void agents_put_time(const struct node *node, struct term_map *map);
 /* Adds `outboxes => true` if new servers may get an outbox in advance, and
  * `long_chains => true` if servers may write long chains. */
 void agents_put_outboxes(struct node *node, struct term_map *map);

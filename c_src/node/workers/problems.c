@@ -77,6 +77,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_FAILING])},
         {"work_held",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_HELD])},
+        {"request_horizon_ahead",
+         AS_CALL(read_servers, &agent->servers[SERVERS_HORIZON_AHEAD])},
         {"work_replaced",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
         {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},

@@ -11,6 +11,7 @@
  * This is correct if no entry before the renewal can end the lease. */
 #include "cluster/worker_process.h"
 #include "etf/build.h"
+#include "node/consensus/member_clocks.h"
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 
@@ -91,6 +92,21 @@ void agents_put_limit(const struct node *node, struct term_map *map)
     }
 }
 
+void agents_put_time(const struct node *node, struct term_map *map)
+{
+    struct majority_time time = member_clocks_majority(node);
+    struct buf *out = pair_key(map, "time");
+
+    if (time.count == 0) {
+        etf_put_atom(out, "unknown");
+        return;
+    }
+    etf_put_tuple(out, 3);
+    etf_put_u64(out, time.earliest_ms);
+    etf_put_u64(out, time.latest_ms);
+    etf_put_u64(out, time.count);
+}
+
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index)
 {
@@ -102,6 +118,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
     map = term_map_begin(result_begin(node));
     agent_renewed(agent, clock);
     agents_put_limit(node, &map);
+    agents_put_time(node, &map);
     if (agents_can_extend(node) && index != 0) {
         pair_u64(&map, "stop_extension", agent_extension_ms(node, agent));
     }

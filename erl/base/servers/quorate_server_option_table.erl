@@ -29,6 +29,10 @@ rows(server) ->
          expected => "a positive number of milliseconds, or :infinity",
          meaning => "[deletes](timers.md#deleting-idle-servers) a server that got no call, cast or "
              "message for this long"}},
+     {delete_waits_for, #{type => {one_of, [jobs, nothing]}, shown => "waits and results",
+         expected => ":jobs or :nothing",
+         meaning => "what [postpones](timers.md#deleting-idle-servers) `delete_after`: all "
+             "`:jobs`, or `:nothing`"}},
      {on_failure, #{type => {one_of, [keep, handle_async]}, implied => handle_async,
          expected => ":keep or :handle_async",
          meaning => "the default for its jobs. With `:keep`, a job that gives up [stays, and can "

@@ -630,6 +630,16 @@ defmodule Quorate.Server do
     do: for_servers(servers, &:quorate_server.discard_work(&1, status))
 
   @doc """
+  Has servers accept new request ids again, after a clock was ahead (the health check
+  `request_horizon_ahead`), and returns how many had refused them. A call from that period can then
+  run twice, if it is retried with its id. Correct the clocks first.
+  """
+  @spec reset_request_horizon(:quorate_server.servers()) ::
+          {:ok, non_neg_integer()} | {:error, reason()}
+  def reset_request_horizon(servers),
+    do: for_servers(servers, &:quorate_server.reset_request_horizon/1)
+
+  @doc """
   Returns a page of the jobs of a server, an id, a module or `:all`, without waking any server. With
   `summary: true` it counts them by kind and by function, and with `values: true` it returns what
   they have saved. [Job queries](job-queries.md) has the filters and the results.

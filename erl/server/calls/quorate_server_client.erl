@@ -233,7 +233,7 @@ option(request_id, None, _, Call)
 option(request_id, true, Now, Call) ->
     option(request_id, quorate_server_requests:new_id(), Now, Call);
 option(request_id, Id, _, #call{meta = Meta} = Call) ->
-    Issued = quorate_server_requests:issued(Id, os:system_time(millisecond)),
+    Issued = quorate_server_requests:issued(Id, quorate_clock:read(now)),
     Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
 option(Key, Value, _, #call{meta = Meta} = Call) ->
     Call#call{meta = Meta#{Key => Value}}.

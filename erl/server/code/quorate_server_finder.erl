@@ -8,7 +8,7 @@
 %% share its result.
 -module(quorate_server_finder).
 
--export([find/2, find/3, find_now/2, former/2]).
+-export([find/2, find/3, find_now/2, former/2, shared_name/2]).
 
 %% A search is repeated only after this time, plus ten times as long as it took.
 -define(AGAIN_MS, 1000).
@@ -49,6 +49,14 @@ find_now(Id, Arguments) ->
 former(Id, #{module := Stored} = Arguments) ->
     [<<"Elixir.", (name(Id, Arguments))/binary>>
      | [atom_to_binary(Module) || Module <- [Stored | maps:get(former, Arguments, [])]]].
+
+%% @doc Returns the name that two modules of this node both give their servers.
+-spec shared_name(module(), module()) -> {ok, binary()} | none.
+shared_name(One, Other) ->
+    case {name(One), name(Other)} of
+        {{ok, Name}, {ok, Name}} -> {ok, Name};
+        _ -> none
+    end.
 
 %% Internals
 

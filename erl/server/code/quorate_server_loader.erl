@@ -11,7 +11,7 @@
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
--export([start/2, load/2, update/2, update_call/2]).
+-export([start/2, load/2, update/2, update_call/2, update_reply/3]).
 
 %% A failed search for a worker with newer code is not repeated within this time.
 -define(RELOCATE_MS, 1000).
@@ -37,6 +37,12 @@ start(Creator, #server{id = Id, arguments = Arguments} = Server) ->
 -spec load(quorate_server_callback:context(), #server{}) ->
           {ok | {error | retry, quorate_server:reason()}, #server{}}.
 load(Meta, #server{code = Code, data = #data{state = State}, batch = Batch} = Server) ->
+    case {Meta, Server} of
+        {#{module := Called}, #server{module = Own}} when Called =/= Own ->
+            ok = quorate_server_warnings:of_called_module(Called, Own);
+        _ ->
+            ok
+    end,
     case State =/= unloaded andalso quorate_server_reload:is_current(Code) of
         true -> {ok, Server};
         false when Batch =:= none -> load_new(Meta, unload(Server));
@@ -55,7 +61,19 @@ update_call({Called, Function, Args}, #server{module = Module} = Server) ->
     {quorate_server_structs:module(Renames, Called), Function,
      quorate_server_structs:update(Renames, Args)}.
 
+%% @doc As {@link update/2} for the kept reply of a request id, which is given without a load.
+-spec update_reply(term(), quorate_server_callback:context(), #server{}) -> term().
+update_reply(Reply, Meta, Server) ->
+    case quorate_server_structs:modules(Reply, infinity) of
+        [] -> Reply;
+        _ -> quorate_server_structs:update(renames(find(Meta, Server), Server), Reply)
+    end.
+
 %% Internals
+
+%% The caller's module is a hint, in case the stored module was renamed.
+find(Meta, #server{id = Id, arguments = Arguments}) ->
+    quorate_server_finder:find(Id, Arguments, maps:values(maps:with([module], Meta))).
 
 %% A deleted server starts again after a crash, for its last messages or its request ids. Its
 %% resume/2 must not bring it back. A server that was never deleted, and whose resume/2 gives it a
@@ -98,10 +116,9 @@ load_new(Meta, #server{data = #data{store = Store}} = Server) ->
     ok = quorate_server_health:loaded(What, Outcome, Server#server.id),
     Result.
 
-%% Takes the digest of the module's code first, so that a change during the load is noticed. The
-%% caller's module is a hint, in case the stored module was renamed.
+%% Takes the digest of the module's code first, so that a change during the load is noticed.
 read(Meta, #server{id = Id, arguments = Arguments} = Server) ->
-    Module = quorate_server_finder:find(Id, Arguments, maps:values(maps:with([module], Meta))),
+    Module = find(Meta, Server),
     Digest = quorate_server_reload:digest(Module),
     case quorate_server_options:read(Module) of
         {ok, Options} ->

@@ -5,7 +5,7 @@
 %% to do.
 -module(quorate_server_work).
 
--export([list/1, held/1, change/3, reproject/1, await/2, skip_pauses/1, ask/2]).
+-export([list/1, held/1, change/3, reset_horizon/1, reproject/1, await/2, skip_pauses/1, ask/2]).
 
 -type error() :: {error, quorate_server:reason()}.
 
@@ -52,6 +52,16 @@ change(How, Servers, Status)
 change(_, _, _) ->
     {error, {badarg, status}}.
 
+-spec reset_horizon(term()) -> {ok, non_neg_integer()} | error().
+reset_horizon(Servers) ->
+    case quorate_server_job_query:target(Servers) of
+        {ok, Target} ->
+            audited(Target, #{action => reset_request_horizon},
+                    fun() -> sum(Servers, fun reset_if_ahead/1) end);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
 -spec reproject(term()) -> ok | error().
 reproject({Module, _} = Server) when is_atom(Module) -> reproject(Module, Server);
 reproject(Module) when is_atom(Module) -> reproject(Module, Module);
@@ -80,6 +90,23 @@ ask(Id, Operation) ->
     end.
 
 %% Internals
+
+%% The request ids of an isolated server are encoded, and a running server may not have saved its
+%% horizon yet. These are always asked.
+reset_if_ahead(Id) ->
+    Now = quorate_clock:read(now),
+    IsAwake = case quorate_client:sandbox(Id, #{}) of
+                  {ok, #{status := Status}} -> Status =:= running;
+                  {error, _} -> false
+              end,
+    case quorate:recover_state(Id) of
+        {ok, {quorate_server, _, #{requests := {Horizon, _}}}, _}
+          when is_integer(Horizon), Horizon =< Now, not IsAwake -> {ok, 0};
+        {ok, {quorate_server, _, #{requests := _}}, _} -> ask(Id, reset_horizon);
+        {ok, _, _} -> {ok, 0};
+        {error, not_found} -> {ok, 0};
+        {error, Reason} -> {error, Reason}
+    end.
 
 %% Unlike the actions on jobs, these need no right, so they go ahead if their record is refused.
 audited(Target, About, Change) ->

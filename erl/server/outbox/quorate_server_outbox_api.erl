@@ -38,6 +38,20 @@ handle({knows, Sender}, Server) ->
 %% See quorate_outbox_client:options_changed/3.
 handle({outlived, Restore}, Server) ->
     {{ok, 0}, quorate_server_outbox:change(fun(Outbox) -> Outbox#{restore := Restore} end, Server)};
+handle(reset_horizon, #server{id = Id, data = #data{requests = Requests}} = Before) ->
+    Now = quorate_server_requests:time(now),
+    case quorate_server_requests:horizon(Requests) - Now of
+        Ms when Ms > 0 ->
+            logger:warning("quorate: server ~ts resets the horizon of its request ids, which was "
+                           "~b s ahead; calls whose ids it has forgotten can run again",
+                           [quorate_log:text(Id), Ms div 1000]),
+            Lowered = quorate_server_requests:lower_horizon(Now - 1, Requests),
+            Server = quorate_server_batch:put_requests(Lowered, Before),
+            ok = quorate_server_health:horizon(Server),
+            {{ok, 1}, Server};
+        _ ->
+            {{ok, 0}, Before}
+    end;
 handle(reproject, Server) ->
     case quorate_server_batch:has_state(Server) of
         true -> reproject(quorate_server_loader:load(#{}, Server));

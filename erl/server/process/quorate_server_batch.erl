@@ -15,7 +15,8 @@
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
--export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
+-export([put_state/2, put_requests/2, remember/3, delete/1, effect/3]).
+-export([find_request/3, expire_requests/1]).
 -export([open/1, note_store/2, note_state/2, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
@@ -75,14 +76,34 @@ has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
 %% @doc Notes that a call has run, if it has a request id.
 -spec remember(map(), quorate_server_requests:outcome(), #server{}) -> #server{}.
 remember(#{id := Id} = Meta, Outcome, #server{data = #data{requests = Requests}} = Server) ->
-    Time = os:system_time(millisecond) + maps:get(keep_for, Meta, 0),
+    Time = quorate_server_requests:time(now) + maps:get(keep_for, Meta, 0),
     Kind = quorate_server_requests:kind(Meta),
     put_requests(quorate_server_requests:put(Id, Kind, Time, Outcome, Requests), Server);
 remember(_, _, Server) ->
     Server.
 
+%% @doc Decides about a call with a request id. While the clock is in doubt, ids pile up. It may
+%% well be right, so a server that is full believes it, instead of refusing calls.
+-spec find_request({term(), integer()}, quorate_server_requests:kind(), #server{}) ->
+          {new | {done, quorate_server_requests:outcome()} | {error, term()}, #server{}}.
+find_request(Tagged, Kind, Before) ->
+    Now = quorate_server_requests:time(now),
+    case find_request(Tagged, Kind, Now, expire_requests(Before)) of
+        {{error, busy}, Full} -> find_request(Tagged, Kind, Now, expire_requests(Now, Full));
+        Found -> Found
+    end.
+
+find_request(Tagged, Kind, Now, #server{options = Options, data = Data} = Server) ->
+    {quorate_server_requests:find(Tagged, Kind, Now, Options, Data#data.requests), Server}.
+
 %% @doc Forgets old request ids. That needs no write of its own: the next write drops them.
--spec expire_requests(integer(), #server{}) -> #server{}.
+-spec expire_requests(#server{}) -> #server{}.
+expire_requests(#server{data = #data{requests = Requests}} = Server) ->
+    case quorate_server_requests:is_empty(Requests) of
+        true -> Server;
+        false -> expire_requests(quorate_server_requests:time(steady), Server)
+    end.
+
 expire_requests(Now, #server{options = Options, data = Data} = Server) ->
     Requests = quorate_server_requests:expire(Now, Options, Data#data.requests),
     Server#server{data = Data#data{requests = Requests}}.

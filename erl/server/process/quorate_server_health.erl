@@ -2,7 +2,8 @@
 %% @private
 %% @doc Reports a server's problems to the health checks (quorate_server_findings), and clears them
 %% when they are over: timers and work that keep failing, held work, work that a timer keeps
-%% replacing, and a state that can't be loaded. A part of the server's process.
+%% replacing, a state that can't be loaded, and request ids that are refused after a wrong clock. A
+%% part of the server's process.
 %%
 %% What it has reported is in the process dictionary, because the rollback of a batch must not undo
 %% it.
@@ -11,6 +12,7 @@
 -include("../quorate_server_process.hrl").
 
 -export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
+-export([request_found/2, horizon/1]).
 -export([outbox_full/3, timer_replaced/5, task_ended/3]).
 
 %% After this many failures in a row a timer or an item of the outbox is reported.
@@ -47,7 +49,11 @@ loaded(_, {retry, _}, _) -> ok.
 %% `again' only while some have failures. The reason of failures from before this process is
 %% `earlier'.
 -spec waits(first | again, #server{}) -> ok.
-waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted}) ->
+waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted} = Server) ->
+    case When of
+        first -> horizon(Server);
+        again -> ok
+    end,
     case IsDeleted of
         true -> tell(load, undefined, Id);
         false -> ok
@@ -63,6 +69,23 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
                 Few when Few < ?FAILURES_MIN -> _ = put(?TIMER, Reason), tell(timer, undefined, Id);
                 _ -> _ = put(?TIMER, Reason), tell(timer, Reason, Id)
             end
+    end.
+
+%% @doc Takes the decision about a call with a request id.
+-spec request_found(term(), #server{}) -> ok.
+request_found(Found, Server) ->
+    case {Found, get({?MODULE, horizon})} of
+        {{error, expired}, _} -> horizon(Server);
+        {_, {told, <<_/binary>>}} -> horizon(Server);
+        _ -> ok
+    end.
+
+%% @doc Reports a horizon of request ids that lies in the future (quorate_server_requests).
+-spec horizon(#server{}) -> ok.
+horizon(#server{id = Id, data = #data{requests = Requests}}) ->
+    case quorate_server_requests:horizon(Requests) of
+        0 -> ok;
+        Horizon -> tell(horizon, ahead(Horizon - quorate_server_requests:time(now)), Id)
     end.
 
 %% @doc Looks at the outbox after a change.
@@ -129,6 +152,9 @@ task_ended(Name, Count, Id) when Count >= ?REPLACED_MIN -> replaced({task, Name}
 task_ended(_, _, _) -> ok.
 
 %% Internals
+
+ahead(Ms) when Ms > 0 -> <<(integer_to_binary(ceil(Ms / 60000)))/binary, " min ahead">>;
+ahead(_) -> undefined.
 
 %% With `if_exists', one failed job that is kept would end the schedule.
 advice(#{on_failure := keep}) ->

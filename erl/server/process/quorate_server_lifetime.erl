@@ -13,7 +13,7 @@
 
 -export([waits/1, is_working/1, tick/2, reclaim/2, sleep/1, sleep_if_done/1, remove_if_deleted/1]).
 
--import(quorate_server_batch, [expire_requests/2, expire_waiting/2]).
+-import(quorate_server_batch, [expire_requests/1, expire_waiting/2]).
 
 %% Each call runs these.
 -compile({inline, [is_working/1, keep_awake/2, start_tick/2, is_removable/1]}).
@@ -46,7 +46,7 @@ tick(Settle, #server{options = #{sleep_after := SleepAfter}} = Rung) ->
                  true -> Now;
                  false -> Before#server.used_at
              end,
-    Server = Settle(expire_requests(os:system_time(millisecond), expire_waiting(Now, Before))),
+    Server = Settle(expire_requests(expire_waiting(Now, Before))),
     IsDue = Now - UsedAt >= SleepAfter,
     Ticked = remove_if(IsDue, Server#server{is_used = false, used_at = UsedAt}),
     sleep_if(IsDue orelse (Server#server.is_deleted andalso UsedAt < Now), Ticked).
@@ -55,7 +55,7 @@ tick(Settle, #server{options = #{sleep_after := SleepAfter}} = Rung) ->
 -spec reclaim(MayRemove :: boolean(), #server{}) -> #server{}.
 reclaim(MayRemove, Server) ->
     case quorate_server_idle:may_go(is_working(Server), Server) of
-        true -> sleep(remove_if(MayRemove, expire_requests(os:system_time(millisecond), Server)));
+        true -> sleep(remove_if(MayRemove, expire_requests(Server)));
         false -> Server
     end.
 
@@ -129,7 +129,7 @@ is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Serv
 %% earlier release has left that out.
 sleep_if(IsDue, #server{data = #data{requests = Requests}} = Before) ->
     case IsDue andalso is_removable(Before) andalso not is_working(Before)
-        andalso quorate_server_requests:long_until(Requests) > os:system_time(millisecond) of
+        andalso quorate_server_requests:long_until(Requests) > quorate_server_requests:time(now) of
         true ->
             case quorate_server_actions:commit(quorate_server_batch:open(Before)) of
                 {ok, Server} -> sleep(Server);

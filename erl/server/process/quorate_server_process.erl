@@ -25,7 +25,7 @@
 
 -import(quorate_server_actions, [carry_out/3, commit/1]).
 -import(quorate_server_batch,
-        [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, answer/3, answer/4,
+        [put_state/2, put_requests/2, remember/3, delete/1, answer/3, answer/4,
          send/2, wait/4, answer_later/3, revoke_replies/1, abandon_waiting/2, has_state/1]).
 -import(quorate_server_effects, [settle/1]).
 -import(quorate_server_loader, [load/2]).
@@ -274,11 +274,10 @@ request({call, Request}, Caller, Meta, Server) ->
 
 %% A repeated request id gets the saved reply, or waits for the reply that is still to come.
 deduplicate(Request, Caller, #{id := Tagged} = Meta, Before) ->
-    Now = os:system_time(millisecond),
-    #server{options = Options, data = #data{requests = Requests}} = Server =
-        expire_requests(Now, Before),
     Kind = quorate_server_requests:kind(Meta),
-    case quorate_server_requests:find(Tagged, Kind, Now, Options, Requests) of
+    {Found, Server} = quorate_server_batch:find_request(Tagged, Kind, Before),
+    ok = quorate_server_health:request_found(Found, Server),
+    case Found of
         new -> call(Request, Caller, Meta, Server);
         {done, Outcome} when Kind =:= long -> prolong(Outcome, Caller, Meta, Server);
         {done, Outcome} -> answer_again(Outcome, Caller, Meta, Server);
@@ -291,15 +290,15 @@ deduplicate(Request, Caller, Meta, Server) ->
 %% server has too many long request ids, the error must not say that the call had no effect.
 prolong(Outcome, Caller, #{id := Tagged, keep_for := Ms} = Meta, Server) ->
     #server{options = Options, data = #data{requests = Before}} = Server,
-    Time = os:system_time(millisecond) + Ms,
+    Time = quorate_server_requests:time(now) + Ms,
     case quorate_server_requests:prolong(Tagged, Time, Options, Before) of
         same -> answer_again(Outcome, Caller, Meta, Server);
         {ok, Requests} -> answer_again(Outcome, Caller, Meta, put_requests(Requests, Server));
         {error, Reason} -> answer(Caller, {error, {ended, Reason}}, earlier, Server)
     end.
 
-answer_again({ok, Reply}, Caller, _, Server) ->
-    answer(Caller, {ok, Reply}, earlier, Server);
+answer_again({ok, Reply}, Caller, Meta, Server) ->
+    answer(Caller, {ok, quorate_server_loader:update_reply(Reply, Meta, Server)}, earlier, Server);
 answer_again(none, Caller, #{id := {Id, _}} = Meta, #server{waiting = Waiting} = Server)
   when is_map_key({id, Id}, Waiting) ->
     wait({id, Id}, Caller, Meta, Server);

@@ -23,6 +23,8 @@
 %% A timer that resume/2 sets again as a delay comes out later, by the time that resume/2 has taken.
 -define(SAME_MS, 10).
 -define(PAUSE_MS, 5000).
+%% How often a deletion is considered that is due only by this node's clock.
+-define(DOUBT_MS, 2000).
 %% The wall clock may be set, so a long wait is interrupted to read it again. That makes the process
 %% look busy. So the interruption comes this long after twice `sleep_after', by when an idle server
 %% is asleep.
@@ -57,7 +59,7 @@ resumed(Actions, #server{module = Module, data = Data} = Server) ->
 %% @doc Has the process get `{timeout, Ref, ?ALARM}' no later than its earliest timer is due.
 -spec arm(#server{}) -> #server{}.
 arm(#server{alarm = Alarm} = Server) ->
-    case {quorate_timers:earliest(timers(Server)), Alarm} of
+    case {quorate_timers:earliest(pending(Server)), Alarm} of
         {infinity, _} -> Server;
         {At, #alarm{due = Armed}} when Armed =:= paused; Armed =< At -> Server;
         {At, _} ->
@@ -94,7 +96,8 @@ rung(Server) ->
 
 -spec next_due(#server{}) -> {Name :: term(), quorate_timers:timer()} | none.
 next_due(Server) ->
-    case quorate_timers:due(unix_ms(), timers(Server)) of
+    Now = unix_ms(),
+    case quorate_timers:due(Now, pending(Now, timers(Server))) of
         [First | _] -> First;
         [] -> none
     end.
@@ -116,7 +119,7 @@ failed(Name, Timer, Server) -> change(Name, quorate_timers:failed(unix_ms(), Tim
 %% change, it adds a tenth to that time, so that most reads need no write.
 -spec touch(#server{}) -> #server{}.
 touch(#server{options = #{delete_after := Ms}, data = #data{state = {loaded, _}}} = Server) ->
-    Due = delay_start() + Ms + 1,
+    Due = deletion_time(Ms),
     case is_postponed(Due, Ms, timers(Server)) orelse not quorate_server_batch:has_state(Server)
         orelse has_waits(Server) of
         true -> Server;
@@ -128,12 +131,19 @@ touch(Server) ->
 
 %% @doc Before a write: suspends `delete_after' while a job that has waited is unfinished, and
 %% restarts it with the end of the last such job. Without the timer, nothing wakes the server.
+%% With `delete_waits_for => nothing', it only ends a suspension from before that option.
 -spec follow_waits(#server{}) -> #server{}.
+follow_waits(#server{options = #{delete_waits_for := nothing}, data = Data} = Server) ->
+    case Server#server.batch =/= none andalso not is_map_key(?DELETE, timers(Server))
+        andalso quorate_server_value:has_waits(saved, Data#data.store) of
+        true -> touch(Server);
+        false -> Server
+    end;
 follow_waits(#server{options = #{delete_after := Ms}, batch = #batch{}, data = Data} = Server) ->
     HadWaits = quorate_server_value:has_waits(saved, Data#data.store),
     case {has_waits(Server), HadWaits andalso quorate_server_batch:has_state(Server)} of
         {true, _} -> change(?DELETE, cancel, Server);
-        {false, true} -> delete_at(delay_start() + Ms + 1, Ms, Server);
+        {false, true} -> delete_at(deletion_time(Ms), Ms, Server);
         {false, false} -> Server
     end;
 follow_waits(Server) ->
@@ -171,27 +181,60 @@ delay_start() ->
 
 unix_ms() -> quorate_server_table:now().
 
-%% A result that waits for a fixed `handle_async/3' may be the only record of an effect, so it keeps
-%% its server. Every deletion logs the failed jobs.
+%% A test's clock is always right.
+checked(Kind, Own) ->
+    case quorate_server_table:scope() of
+        <<>> -> (quorate_host:worker()):time(Kind, Own);
+        _ -> Own
+    end.
+
+%% Counted from a clock that is behind, the deletion would come early on any other node.
+deletion_time(Ms) ->
+    Own = delay_start(),
+    max(Own, checked(now, Own)) + Ms + 1.
+
+pending(Server) ->
+    case timers(Server) of
+        #{?DELETE := _} = Timers -> pending(unix_ms(), Timers);
+        Timers -> Timers
+    end.
+
+%% Puts off a deletion until the members' clocks agree. Its saved time stays, since this clock can't
+%% be trusted with a new one.
+pending(Now, #{?DELETE := Timer} = Timers) ->
+    At = quorate_timers:at(Timer),
+    case At =< Now andalso At > checked(passed, Now) of
+        true -> Timers#{?DELETE := quorate_timers:once(Now + ?DOUBT_MS, none)};
+        false -> Timers
+    end;
+pending(_, Timers) ->
+    Timers.
+
+%% Every deletion logs the failed jobs.
 delete_idle(Ms, #server{id = Id, data = #data{store = Store, requests = Requests}} = Server) ->
     Jobs = [{Name, Job}
             || {{job, Name}, Job} <- quorate_outbox:items(quorate_server_value:outbox(Store))],
-    case [Name || {Name, #{result := _}} <- Jobs] of
+    case [Job || {_, Job} <- Jobs, keeps_server(Job, Server#server.options)] of
         [] ->
             ok = log_unfinished([Name || {Name, #{at := At}} <- Jobs, At =/= failed], Id),
             Forgotten = quorate_server_requests:forget_replies(Requests),
             quorate_server_batch:delete(quorate_server_batch:put_requests(Forgotten, Server));
         [_ | _] ->
-            delete_at(delay_start() + Ms + 1, Ms, Server)
+            delete_at(deletion_time(Ms), Ms, Server)
     end.
+
+%% A result that waits for a fixed `handle_async/3' may be the only record of an effect.
+keeps_server(_, #{delete_waits_for := What}) -> What =:= jobs;
+keeps_server(Job, #{}) -> is_map_key(result, Job).
 
 log_unfinished([], _) ->
     ok;
 log_unfinished(Names, Id) ->
-    logger:warning("quorate: delete_after deletes server ~ts with the unfinished jobs ~0tP; raise "
-                   "that option if they should have finished",
+    logger:warning("quorate: delete_after deletes server ~ts with the unfinished jobs ~0tP; set "
+                   "delete_waits_for to jobs if they should have finished",
                    [quorate_log:text(Id), lists:map(fun quorate_etf:decode/1, Names), 30]).
 
+has_waits(#server{options = #{delete_waits_for := nothing}}) -> false;
 has_waits(#server{data = #data{store = Store}}) -> quorate_server_value:has_waits(now, Store).
 
 timers(#server{data = #data{store = Store}}) -> quorate_server_value:timers(Store).

@@ -6,7 +6,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([of_module/2, of_options/3, of_cancels/3, of_step_name/2]).
+-export([of_module/2, of_called_module/2, of_options/3, of_cancels/3, of_step_name/2]).
 
 -define(OWN_OPTIONS_MS, 5000).
 
@@ -15,6 +15,7 @@
 -spec of_module(module(), quorate_server_options:options()) -> ok.
 of_module(Module, Options) ->
     ok = of_own_options(Module),
+    ok = of_name(Module, Options),
     Effects = "use resume/2, or the actions :after_save and :async",
     Unused = [{terminate, 2, Effects}, {handle_continue, 2, Effects},
               {code_change, 3, "raise the option :vsn, and convert the state in load/2"}],
@@ -27,6 +28,15 @@ of_module(Module, Options) ->
         true -> once(Module, {"never call project/3, since the module lacks the option ~ts; with "
                               "false it has no projection, and no warning", [project(Module)]});
         false -> ok
+    end.
+
+%% @doc A server was called through another module than its own. That is normal during a rename,
+%% when this node lacks one of them. Searching for it is slow, so a process does that once.
+-spec of_called_module(Called :: module(), Own :: module()) -> ok.
+of_called_module(Called, Own) ->
+    case put({?MODULE, called}, Called) of
+        Called -> ok;
+        _ -> of_pair(lists:sort([Called, Own]))
     end.
 
 %% @doc Warns of the changes from the `Stored' options that an existing server can't follow.
@@ -68,6 +78,27 @@ of_step_name(Name, Module) ->
     end.
 
 %% Internals
+
+%% Finds two modules with one name even before they have a key in common.
+of_name(Module, Options) ->
+    Key = {?MODULE, quorate_server_options:name(Options, Module)},
+    case persistent_term:get(Key, []) of
+        Module -> ok;
+        [] -> persistent_term:put(Key, Module);
+        Other ->
+            ok = persistent_term:put(Key, Module),
+            of_pair(lists:sort([Module, Other]))
+    end.
+
+of_pair([One, Other]) ->
+    case quorate_server_finder:shared_name(One, Other) of
+        {ok, Name} ->
+            once(One, {"and of ~ts have the same name ~ts, so a key runs the module that created "
+                       "it, whichever is called; give one of them another :name, or remove it",
+                       [{value, Other}, {value, Name}]});
+        none ->
+            ok
+    end.
 
 %% Before 0.6.0 the `options/0' of an Elixir server replaced the options of its `use'. It may have
 %% any purpose now, and so may fail or wait. So another process calls it, once for each compilation.

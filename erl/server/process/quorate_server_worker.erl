@@ -6,7 +6,7 @@
 -module(quorate_server_worker).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, begin_timer/3]).
--export([note_gave_up/2]).
+-export([note_gave_up/2, time/2]).
 
 -callback relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 -callback follow(quorate:id(), Arguments :: map(), module(), Options :: map()) -> ok.
@@ -14,6 +14,7 @@
 -callback count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 -callback count_exception(atom(), quorate_server_callback:exception()) -> ok.
 -callback note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
+-callback time(quorate_clock:kind(), integer()) -> integer().
 -callback begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
 
 -define(ASK_MS, 1000).
@@ -106,6 +107,10 @@ begin_timer(Id, Name, Timer) ->
         _ ->
             ok
     end.
+
+%% @doc Corrects a reading of the wall clock.
+-spec time(quorate_clock:kind(), integer()) -> integer().
+time(Kind, Own) -> quorate_clock:correct(Kind, Own).
 
 %% Internals
 

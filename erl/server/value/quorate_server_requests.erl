@@ -2,12 +2,13 @@
 %% @private
 %% @doc The request ids that a server has carried out, with their replies, so that a repeated call
 %% gets the same reply and doesn't run again. They are saved in the same write as the state. Pure,
-%% except for {@link new_id/0} and {@link new/1}.
+%% except for {@link new_id/0}, {@link time/1} and {@link new/1}.
 %%
 %% Each attempt of a call carries the time of its first attempt, by the caller's clock. An id is
 %% forgotten `Keep' ms after that time or after it ran, whichever is later, and `horizon' is the
 %% newest time that was forgotten. An unknown id that is not newer than the horizon may have run,
 %% so it is refused. Wrong clocks can therefore refuse a call, and never repeat one.
+%% A horizon in the future refuses all new ids, so ids expire by the `steady' time of quorate_clock.
 %%
 %% The id of a call with `keep_for' is `long': its time is that much later. Nothing else marks it in
 %% the stored value, so earlier releases keep it as long, and answer its repetitions. Long ids have
@@ -17,7 +18,7 @@
 %% that an expiry reads few of them.
 -module(quorate_server_requests).
 
--export([new_id/0, issued/2, kind/1]).
+-export([new_id/0, time/1, horizon/1, lower_horizon/2, issued/2, kind/1]).
 -export([new/1, stored/1, find/5, put/5, prolong/4, reply/3, forget_replies/1, expire/3]).
 -export([is_empty/1, long_until/1, changed/1, saved/1]).
 
@@ -59,8 +60,12 @@
 -spec new_id() -> binary().
 new_id() ->
     Unique = erlang:md5(term_to_binary({make_ref(), os:getpid(), os:system_time()})),
-    <<"qr-", (integer_to_binary(os:system_time(millisecond)))/binary, "-",
+    <<"qr-", (integer_to_binary(quorate_clock:read(now)))/binary, "-",
       (binary:encode_hex(binary_part(Unique, 0, 10)))/binary>>.
+
+%% @doc Reads the clock in a server's process.
+-spec time(quorate_clock:kind()) -> time().
+time(Kind) -> (quorate_host:worker()):time(Kind, os:system_time(millisecond)).
 
 %% @doc Returns the time in an id from {@link new_id/0}, and `Now' for other ids.
 -spec issued(term(), time()) -> time().
@@ -80,7 +85,7 @@ kind(#{}) -> short.
 new(none) ->
     #requests{};
 new({Horizon, Ids}) ->
-    Now = os:system_time(millisecond),
+    Now = quorate_clock:read(now),
     lists:foldl(fun({_, {Time, _}} = Pair, Requests) when Time > Now -> add(long, Pair, Requests);
                    (Pair, Requests) -> add(short, Pair, Requests)
                 end, #requests{horizon = Horizon, ids = Ids}, lists:keysort(2, maps:to_list(Ids))).
@@ -153,6 +158,14 @@ expire(Now, #{keep_request_ids := Keep}, #requests{ids = All, horizon = Horizon}
             Expired = Requests#requests{expired_at = Now, horizon = lists:max([Horizon | Times])},
             update(HasOld, maps:without(Old, All), note(Old, Expired))
     end.
+
+-spec horizon(requests()) -> time().
+horizon(#requests{horizon = Horizon}) -> Horizon.
+
+%% @doc Only for an operator: forgotten ids from after this time can then run again.
+-spec lower_horizon(time(), requests()) -> requests().
+lower_horizon(Time, #requests{horizon = Horizon} = Requests) when Time < Horizon ->
+    Requests#requests{horizon = Time}.
 
 -spec is_empty(requests()) -> boolean().
 is_empty(#requests{ids = Ids}) -> map_size(Ids) =:= 0.

@@ -18,7 +18,8 @@ groups() ->
     Cases = [stored_options, store, profile, app, history],
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
                            max_request_ids, max_long_request_ids, delete_after, project,
-                           project_concurrency, on_failure]},
+                           project_concurrency, on_failure, delete_waits_for, a_shared_name,
+                           a_kept_reply_gains_fields]},
      {cluster, [], Cases ++ [allow_move, isolation]}].
 
 init_per_group(Group, Config) -> ct_outbox_group:start(Group, Config).
@@ -166,6 +167,28 @@ name(Config) -> on(Config, fun() ->
     ?assertEqual({ok, first}, state(1))
 end).
 
+a_shared_name(Config) -> on(Config, fun() ->
+    Name = get(module),
+    [begin
+         put(module, Module),
+         options(#{name => Name}),
+         {ok, _} = state(Key),
+         await_log(lists:concat(["and of ", Module, " have the same name"])),
+         {ok, _} = state(Key),
+         ?assertNot(has_log("have the same name"))
+     end || {Module, Key} <- [{with_the_same_key, 1}, {with_another_key, 2}]]
+end).
+
+a_kept_reply_gains_fields(Config) -> on(Config, fun() ->
+    Old = #{'__struct__' => receipt, total => 5},
+    Pay = fun() -> call(1, fun(first) -> {reply, [Old], paid} end, #{request_id => pay}) end,
+    {ok, [Old]} = Pay(),
+    ok = ct_code:load(receipt, ["'__struct__'() -> #{'__struct__' => receipt, tax => 0}."]),
+    ?assertEqual({ok, [Old#{tax => 0}]}, Pay()),
+    ok = quorate:sleep(id(1)),
+    ?assertEqual({ok, [Old#{tax => 0}]}, Pay())
+end).
+
 vsn(Config) -> on(Config, fun() ->
     [begin
          options(#{vsn => Vsn}),
@@ -252,6 +275,36 @@ delete_after(Config) -> on(Config, fun() ->
     ?assertEqual(second, ct_outbox:items(server(1)))
 end).
 
+delete_waits_for(Config) -> on(Config, fun() ->
+    Jobs = [{failed, {erlang, error, [declined]}, #{max_attempts => 1, on_failure => keep}},
+            {waiting, {quorate_server, snooze, [20 * ?HOUR]}, #{}},
+            {awaiting, {quorate_server, sleep, [nap, 100 * ?HOUR]}, #{}},
+            {finished, {erlang, node, []}, #{}}],
+    Left = fun(Options) ->
+        options(Options#{delete_after => ?HOUR}),
+        [start_job(Status, Call, JobOptions) || {Status, Call, JobOptions} <- Jobs],
+        ok = quorate_server_clock:advance(3 * ?HOUR),
+        [Status || {Status, _, _} <- Jobs, ct_outbox:items(server(atom_to_list(Status))) =/= none]
+    end,
+    ?assertEqual([], Left(#{delete_waits_for => nothing})),
+    await_log("with the unfinished jobs [finished]"),
+    ?assertEqual([awaiting, finished], Left(#{})),
+    ?assertEqual([failed, waiting, awaiting, finished], Left(#{delete_waits_for => jobs})),
+    {ok, #{changed := 1}} = quorate_server:discard_jobs(server("failed")),
+    ok = quorate_server_clock:advance(2 * ?HOUR),
+    ?assertEqual(none, ct_outbox:items(server("failed"))),
+    ?assertEqual([], Left(#{delete_waits_for => nothing}))
+end).
+
+%% The job and its key are named after the status that it is to reach.
+start_job(Status, Call, Options) ->
+    Key = atom_to_list(Status),
+    {ok, ok} = call(Key, fun(_) -> {reply, ok, busy, [{job, Status, Call, Options}]} end, #{}),
+    true = await(Status, fun() ->
+        {ok, #{jobs := Found}} = quorate_server:jobs(server(Key), #{status => Status}),
+        Found =/= []
+    end).
+
 project(Config) -> on(Config, fun() ->
     true = register(?MODULE, self()),
     Projected = fun(View) -> receive {project, Pid, {changed, View}} -> Pid ! go end end,
@@ -308,7 +361,8 @@ options(Options) ->
                  "load(Vsn, Saved) -> case maps:get(vsn, options(), 1) of Vsn -> Saved;"
                  "                        _ -> {loaded, Vsn, Saved} end.",
                  "handle_call(Fun, _, State) -> Fun(State).",
-                 "handle_async(Name, Result, _) -> {noreply, {Name, Result}}.",
+                 "handle_async(Name, Result, _) when Name =/= finished ->"
+                 "    {noreply, {Name, Result}}.",
                  "handle_cast(_, State) -> {noreply, State}."],
     Project = ["project(_, Change, _) ->"
                "    server_options_SUITE ! {project, self(), Change}, receive go -> ok end."
