@@ -9,7 +9,13 @@
 #include "etf/validate.h"
 #include "etf/writer.h"
 
-enum { EDGES_MAX = 2 * CHUNKS_CHUNK_MAX };
+enum {
+    EDGES_MAX = 2 * CHUNKS_CHUNK_MAX,
+    WINDOW_CHUNKS = 4, /* so the link is busy while one is acknowledged */
+};
+
+_Static_assert(CHUNK_WINDOW_MAX / WINDOW_CHUNKS <= CHUNKS_CHUNK_MAX,
+               "receivers refuse larger chunks");
 
 struct outgoing {
     struct list link; /* in `ready` or `sent` */
@@ -38,6 +44,7 @@ void chunks_init(struct chunks *chunks)
     list_init(&chunks->ready);
     list_init(&chunks->sent);
     list_init(&chunks->arriving);
+    chunk_window_init(&chunks->window);
 }
 
 static void free_outgoing(struct chunks *chunks, struct outgoing *stream)
@@ -123,15 +130,23 @@ static void put_part(const struct outgoing *stream, size_t size,
 }
 
 /* Sends chunks, one of each stream in turn, while the window has capacity. */
-static void pump(struct chunks *chunks, struct inbox *inbox, struct buf *out)
+static void pump(struct chunks *chunks, struct inbox *inbox, uint64_t now_ms,
+                 struct buf *out)
 {
+    struct chunk_window *window = &chunks->window;
+    size_t before = chunks->in_flight;
+
+    if (before == 0) {
+        chunk_window_resume(window, now_ms);
+    }
     while (!list_is_empty(&chunks->ready)) {
         struct outgoing *stream =
             LIST_ENTRY(chunks->ready.next, struct outgoing, link);
-        size_t size = size_min(stream->total - stream->sent, CHUNKS_CHUNK_MAX);
+        size_t size = size_min(stream->total - stream->sent,
+                               window->size / WINDOW_CHUNKS);
 
-        if (size > CHUNKS_WINDOW - chunks->in_flight) {
-            return;
+        if (chunks->in_flight + size > window->size) {
+            break;
         }
         put_part(stream, size, inbox, out);
         stream->sent += size;
@@ -145,6 +160,8 @@ static void pump(struct chunks *chunks, struct inbox *inbox, struct buf *out)
             list_append(&chunks->sent, &stream->link);
         }
     }
+    chunk_window_sent(window, chunks->in_flight - before, chunks->in_flight,
+                      now_ms);
 }
 
 static bool has_key(const struct list *streams, uint64_t key)
@@ -158,7 +175,8 @@ static bool has_key(const struct list *streams, uint64_t key)
 }
 
 int chunks_send(struct chunks *chunks, struct inbox *inbox,
-                const struct chunks_message *message, struct buf *out)
+                const struct chunks_message *message, uint64_t now_ms,
+                struct buf *out)
 {
     size_t total = message->head.size + message->body.size + message->end.size;
     struct outgoing *stream;
@@ -199,7 +217,7 @@ int chunks_send(struct chunks *chunks, struct inbox *inbox,
     list_append(&chunks->ready, &stream->link);
     chunks->out_count++;
     chunks->out_bytes += total;
-    pump(chunks, inbox, out);
+    pump(chunks, inbox, now_ms, out);
     return 0;
 }
 
@@ -216,7 +234,7 @@ static struct outgoing *find_outgoing(struct list *streams, uint64_t number)
 }
 
 int chunks_acknowledge(struct chunks *chunks, struct inbox *inbox,
-                       struct bytes body, struct buf *out)
+                       struct bytes body, uint64_t now_ms, struct buf *out)
 {
     struct etf_reader reader = etf_reader_of(body);
     struct outgoing *stream;
@@ -238,11 +256,13 @@ int chunks_acknowledge(struct chunks *chunks, struct inbox *inbox,
     }
     ensure(chunks->in_flight >= offset - stream->acknowledged);
     chunks->in_flight -= (size_t)offset - stream->acknowledged;
+    chunk_window_acked(&chunks->window, (size_t)offset - stream->acknowledged,
+                       now_ms);
     stream->acknowledged = (size_t)offset;
     if (stream->acknowledged == stream->total) {
         free_outgoing(chunks, stream);
     }
-    pump(chunks, inbox, out);
+    pump(chunks, inbox, now_ms, out);
     return 0;
 }
 

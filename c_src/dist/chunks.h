@@ -24,6 +24,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/list.h"
+#include "dist/chunk_window.h"
 #include "dist/frame.h"
 #include "dist/inbox.h"
 
@@ -32,7 +33,6 @@
 enum {
     CHUNKS_MESSAGE_MIN = 64 * 1024, /* bytes of a body; larger ones are cut */
     CHUNKS_CHUNK_MAX = 64 * 1024,   /* bytes in one chunk */
-    CHUNKS_WINDOW = 256 * 1024,     /* unacknowledged bytes on a link */
     CHUNKS_STREAM_MAX = FRAME_SIZE_MAX, /* bytes of one message */
     CHUNKS_STREAMS_MAX = 64, /* unfinished streams in one direction */
     CHUNKS_BYTES_MAX =
@@ -50,6 +50,7 @@ struct chunks {
     uint32_t in_count;     /* incoming streams */
     size_t out_bytes;      /* of all outgoing streams */
     size_t in_bytes;       /* claimed, of all incoming streams */
+    struct chunk_window window; /* limits `in_flight` */
 };
 
 void chunks_init(struct chunks *chunks);
@@ -71,7 +72,8 @@ struct chunks_message {
  * only delay each other. ERR_LIMIT: the message is too long; ERR_BUSY: too many
  * bytes or streams are unfinished; ERR_NOMEM. */
 int chunks_send(struct chunks *chunks, struct inbox *inbox,
-                const struct chunks_message *message, struct buf *out) MUST_USE;
+                const struct chunks_message *message, uint64_t now_ms,
+                struct buf *out) MUST_USE;
 
 /* Handles the body of a `part`, and acknowledges it. After the last part of a
  * message `*ret_message` is the whole, validated message, which the caller
@@ -84,6 +86,7 @@ int chunks_receive(struct chunks *chunks, struct inbox *inbox,
 /* Handles the body of a `part_ack`, and sends as much as the window then
  * allows. ERR_MALFORMED: the sender is at fault. */
 int chunks_acknowledge(struct chunks *chunks, struct inbox *inbox,
-                       struct bytes body, struct buf *out) MUST_USE;
+                       struct bytes body, uint64_t now_ms,
+                       struct buf *out) MUST_USE;
 
 #endif

@@ -27,7 +27,7 @@ static void send_one(struct chunks *chunks, struct inbox *inbox,
 
     ensure(message.blob != NULL);
     message.body = blob_bytes(message.blob);
-    ensure(chunks_send(chunks, inbox, &message, out) == 0);
+    ensure(chunks_send(chunks, inbox, &message, 0, out) == 0);
     blob_release(message.blob);
 }
 
@@ -38,7 +38,7 @@ static int give(struct chunks *chunks, struct inbox *inbox, uint8_t what,
     int rv;
 
     if (what % 2 == 1) {
-        return chunks_acknowledge(chunks, inbox, body, out);
+        return chunks_acknowledge(chunks, inbox, body, what, out);
     }
     rv = chunks_receive(chunks, inbox, body, out, &message);
     if (rv == 0 && message != NULL) {
@@ -88,7 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ensure(buf_error(&out) == 0);
         ensure(chunks.in_count <= CHUNKS_STREAMS_MAX);
         ensure(chunks.in_bytes <= CHUNKS_BYTES_MAX);
-        ensure(chunks.in_flight <= CHUNKS_WINDOW);
+        ensure(chunks.in_flight <= CHUNK_WINDOW_MAX);
     }
     chunks_close(&chunks);
     inbox_close(&inbox);

@@ -241,7 +241,7 @@ static int chunk_message(struct node *node, struct link *link,
     if (bytes_is(kind, "part_ack")) {
         link->chunk_ms = node->now_ms;
         return chunks_acknowledge(&link->chunks, &node->links->inbox, body,
-                                  peer_bulk(link->peer));
+                                  node->now_ms, peer_bulk(link->peer));
     }
     node->counters.unknown_messages++;
     return 0;

@@ -94,7 +94,7 @@ static int send_in_parts(struct node *node, struct link *link, const char *kind,
     if (rv == 0) {
         message.head = buf_bytes(&head);
         rv = chunks_send(&link->chunks, &node->links->inbox, &message,
-                         peer_bulk(link->peer));
+                         node->now_ms, peer_bulk(link->peer));
     }
     buf_close(&head);
     return rv;
@@ -123,7 +123,7 @@ static bool is_to_cut(struct link *link, size_t size)
 {
     return size > CHUNKS_MESSAGE_MIN &&
            (size > WHOLE_SIZE_MAX ||
-            peer_out(link->peer)->size + size > CHUNKS_WINDOW);
+            peer_out(link->peer)->size + size > CHUNK_WINDOW_MAX);
 }
 
 int links_send(struct node *node, struct link *link, const char *kind,

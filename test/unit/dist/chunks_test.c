@@ -3,6 +3,7 @@
  * out whole, streams take turns, the window holds, and a hostile end neither
  * gets memory for its claims nor anything past a limit. */
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/rng.h"
 #include "dist/chunks.h"
 #include "dist/control.h"
@@ -26,6 +27,7 @@ struct end {
     size_t arrived_count;
     uint64_t numbers[ARRIVED_MAX]; /* streams of the chunks that came */
     size_t number_count;
+    uint64_t now_ms;
 };
 
 struct fixture {
@@ -37,6 +39,7 @@ static void end_init(struct end *end, const char *name)
 {
     inbox_init(&end->inbox, bytes_of_string(name), 7);
     chunks_init(&end->chunks);
+    end->chunks.window.size = CHUNK_WINDOW_MAX; /* a fast link */
     buf_init(&end->out, OUT_MAX);
 }
 
@@ -93,7 +96,8 @@ static int send_raw(struct end *end, struct bytes head, struct blob *blob)
     struct chunks_message message = {
         .head = head, .body = blob_bytes(blob), .blob = blob};
 
-    return chunks_send(&end->chunks, &end->inbox, &message, &end->out);
+    return chunks_send(&end->chunks, &end->inbox, &message, end->now_ms,
+                       &end->out);
 }
 
 static int send(struct end *end, size_t size, uint64_t seed)
@@ -178,7 +182,8 @@ static bool deliver_one(struct end *from, struct end *to)
             chunks_receive(&to->chunks, &to->inbox, body, &to->out, &whole));
     } else {
         assert_true(bytes_is(kind, "part_ack"));
-        assert_ok(chunks_acknowledge(&to->chunks, &to->inbox, body, &to->out));
+        assert_ok(chunks_acknowledge(&to->chunks, &to->inbox, body, to->now_ms,
+                                     &to->out));
     }
     if (whole != NULL) {
         assert_in_range(to->arrived_count, 0, ARRIVED_MAX - 1);
@@ -198,7 +203,7 @@ static void settle(struct fixture *fixture)
         bool is_answered = deliver_one(&fixture->b, &fixture->a);
 
         has_more = is_sent || is_answered;
-        assert_true(fixture->a.chunks.in_flight <= CHUNKS_WINDOW);
+        assert_true(fixture->a.chunks.in_flight <= CHUNK_WINDOW_MAX);
     }
 }
 
@@ -224,8 +229,8 @@ static void messages_of_all_sizes_arrive_whole(void **state)
                                    CHUNKS_CHUNK_MAX - 24,
                                    CHUNKS_CHUNK_MAX,
                                    CHUNKS_CHUNK_MAX + 1,
-                                   CHUNKS_WINDOW,
-                                   CHUNKS_WINDOW + 7,
+                                   CHUNK_WINDOW_MAX,
+                                   CHUNK_WINDOW_MAX + 7,
                                    3 * 1024 * KIB};
 
     for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
@@ -260,9 +265,9 @@ static void no_more_than_a_window_is_ahead_of_what_comes_next(void **state)
     assert_ok(send(&fixture->a, 1024 * KIB, 1));
     assert_ok(send(&fixture->a, 1024 * KIB, 2));
     /* Four chunks and what is around them. */
-    assert_in_range(fixture->a.out.size, CHUNKS_WINDOW,
-                    CHUNKS_WINDOW + 4 * 256);
-    assert_int_equal(fixture->a.chunks.in_flight, CHUNKS_WINDOW);
+    assert_in_range(fixture->a.out.size, CHUNK_WINDOW_MAX,
+                    CHUNK_WINDOW_MAX + 4 * 256);
+    assert_int_equal(fixture->a.chunks.in_flight, CHUNK_WINDOW_MAX);
     while (deliver_one(&fixture->a, &fixture->b)) {
     }
     /* Nothing more until it is acknowledged; then as much as was. */
@@ -293,7 +298,7 @@ static void a_message_of_three_pieces_arrives_whole(void **state)
         message.body = bytes_of(all.data, all.size - end_size);
         message.end = bytes_of(all.data + message.body.size, end_size);
         assert_ok(chunks_send(&fixture->a.chunks, &fixture->a.inbox, &message,
-                              &fixture->a.out));
+                              fixture->a.now_ms, &fixture->a.out));
         settle(fixture);
     }
     assert_int_equal(fixture->b.arrived_count, 5);
@@ -331,17 +336,17 @@ static void a_repetition_is_left_out_while_the_first_is_sent(void **state)
     struct buf head;
     struct buf content;
 
-    make_message(2 * CHUNKS_WINDOW, 1, &head, &content);
+    make_message(2 * CHUNK_WINDOW_MAX, 1, &head, &content);
     message.head = buf_bytes(&head);
     message.blob = blob_take(&content);
     message.body = blob_bytes(message.blob);
-    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
-    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, a->now_ms, &a->out));
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, a->now_ms, &a->out));
     message.key = 8;
-    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, a->now_ms, &a->out));
     settle(fixture);
     assert_int_equal(fixture->b.arrived_count, 2);
-    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, a->now_ms, &a->out));
     settle(fixture);
     assert_int_equal(fixture->b.arrived_count, 3);
     check_idle(a);
@@ -593,9 +598,9 @@ static void other_terms_are_refused(void **state)
         assert_err(
             chunks_receive(&end->chunks, &end->inbox, body, &end->out, &whole),
             ERR_MALFORMED);
-        assert_err(
-            chunks_acknowledge(&end->chunks, &end->inbox, body, &end->out),
-            ERR_MALFORMED);
+        assert_err(chunks_acknowledge(&end->chunks, &end->inbox, body,
+                                      end->now_ms, &end->out),
+                   ERR_MALFORMED);
     }
     assert_null(whole);
     assert_int_equal(end->out.size, 0);
@@ -627,7 +632,7 @@ static int acknowledge(struct end *end, uint64_t number, uint64_t offset)
     etf_put_u64(&body, number);
     etf_put_u64(&body, offset);
     rv = chunks_acknowledge(&end->chunks, &end->inbox, buf_bytes(&body),
-                            &end->out);
+                            end->now_ms, &end->out);
     buf_close(&body);
     return rv;
 }
@@ -641,12 +646,12 @@ static void acknowledgements_of_what_was_not_sent_are_refused(void **state)
     assert_ok(send(end, 1024 * KIB, 1));
     assert_err(acknowledge(end, 2, 1), ERR_MALFORMED);
     assert_err(acknowledge(end, 1, 0), ERR_MALFORMED);
-    assert_err(acknowledge(end, 1, CHUNKS_WINDOW + 1), ERR_MALFORMED);
+    assert_err(acknowledge(end, 1, CHUNK_WINDOW_MAX + 1), ERR_MALFORMED);
     assert_err(acknowledge(end, 1, UINT64_MAX), ERR_MALFORMED);
     assert_ok(acknowledge(end, 1, CHUNKS_CHUNK_MAX));
     assert_err(acknowledge(end, 1, CHUNKS_CHUNK_MAX), ERR_MALFORMED);
     assert_err(acknowledge(end, 1, 1), ERR_MALFORMED);
-    assert_int_equal(end->chunks.in_flight, CHUNKS_WINDOW);
+    assert_int_equal(end->chunks.in_flight, CHUNK_WINDOW_MAX);
 }
 
 static void every_failing_allocation_of_the_receiver(void **state)
@@ -673,9 +678,85 @@ static void every_failing_allocation_of_the_receiver(void **state)
     assert_in_range(left, 3, 99);
 }
 
+/* --- The speed of the link ------------------------------------------------ */
+
+enum { TRIP_MS_MAX = 256, BURST = 2048 * KIB, FAST = 1250000, SLOW = 625 };
+
+struct crossing {
+    uint64_t took_ms;
+    uint64_t queue_ms; /* the longest wait of a heartbeat behind chunks */
+};
+
+/* Sends a burst after a pause, over a link with this rate and round trip. */
+static struct crossing cross(struct fixture *fixture, size_t bytes_per_ms,
+                             uint64_t trip_ms)
+{
+    struct end *a = &fixture->a;
+    struct crossing crossing = {0};
+    uint32_t acks[TRIP_MS_MAX] = {0}; /* by the time of their arrival */
+    size_t carried = 0;
+
+    a->now_ms += 1000;
+    assert_ok(send(a, BURST, 1));
+    for (; a->chunks.out_count > 0; a->now_ms++, crossing.took_ms++) {
+        struct bytes frame;
+        size_t used = 0;
+
+        for (; acks[a->now_ms % TRIP_MS_MAX] > 0;
+             acks[a->now_ms % TRIP_MS_MAX]--) {
+            assert_true(deliver_one(&fixture->b, a));
+        }
+        crossing.queue_ms =
+            u64_max(crossing.queue_ms, a->out.size / bytes_per_ms);
+        carried = size_min(carried + bytes_per_ms, a->out.size);
+        while (carried > 0 &&
+               frame_next(buf_bytes(&a->out), FRAME_SIZE_MAX, &frame, &used) ==
+                   0 &&
+               used <= carried) {
+            carried -= used;
+            assert_true(deliver_one(a, &fixture->b));
+            acks[(a->now_ms + trip_ms) % TRIP_MS_MAX]++;
+        }
+    }
+    return crossing;
+}
+
+static void assert_busy_with_a_short_queue(struct crossing crossing)
+{
+    assert_in_range(crossing.queue_ms, 0, 110);
+    assert_in_range(crossing.took_ms, BURST / SLOW, BURST / SLOW * 103 / 100);
+}
+
+static void a_slow_link_is_busy_but_has_a_short_queue(void **state)
+{
+    struct fixture *fixture = (struct fixture *)*state;
+
+    chunks_close(&fixture->a.chunks); /* a new link */
+    assert_busy_with_a_short_queue(cross(fixture, SLOW, 1));
+    assert_in_range(cross(fixture, FAST, 1).took_ms, 0,
+                    BURST / CHUNK_WINDOW_MAX + 3);
+    assert_busy_with_a_short_queue(cross(fixture, SLOW, 1));
+}
+
+static void a_distant_link_gets_the_whole_window(void **state)
+{
+    enum { TRIP_MS = 150, TRIPS = BURST / CHUNK_WINDOW_MAX + 1 };
+    struct fixture *fixture = (struct fixture *)*state;
+
+    (void)cross(fixture, FAST, 1);
+    fixture->a.now_ms += 60000; /* then the route changes */
+    (void)cross(fixture, FAST, TRIP_MS);
+    (void)cross(fixture, FAST, TRIP_MS);
+    assert_int_equal(cross(fixture, FAST, TRIP_MS).took_ms / TRIP_MS, TRIPS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(
+            a_slow_link_is_busy_but_has_a_short_queue, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_distant_link_gets_the_whole_window,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(messages_of_all_sizes_arrive_whole,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(both_directions_work_at_once, setup,
