@@ -12,7 +12,7 @@
 %% {@link quorate_registry}, at most 255 bytes in all ({@link sandbox_id/2}).
 %%
 %% The start function gets the context of the sandbox as its last argument, unless the
-%% supervisor has `context => false'.
+%% supervisor has `context => false' or the option `tree'.
 %%
 %% Without a majority the answer is `{error, no_quorum}', never an empty list.
 -module(quorate_supervisor).
@@ -39,7 +39,7 @@
 -define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
-         restarts, sleep_after, placement, allow_move, store, budget, isolation]).
+         restarts, sleep_after, placement, allow_move, store, budget, isolation, tree]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
                       context]).
 -define(RESTARTS_MAX, 3).
@@ -207,6 +207,8 @@ is_option(max_seconds, Value) -> is_integer(Value) andalso Value > 0;
 is_option(extra_arguments, Value) -> is_list(Value);
 is_option(context, Value) -> is_boolean(Value);
 is_option(restarts, Value) -> is_map(Value);
+is_option(tree, false) -> true;
+is_option(tree, Value) -> element(1, quorate_tree_spec:user_options(Value)) =:= ok;
 is_option(_, _) -> true.
 
 %% Internals: children
@@ -237,6 +239,8 @@ with_restart(Spec) -> Spec.
 start_with(Options, #{start := {M, F, Args}} = Child) ->
     All = maps:get(extra_arguments, Options, []) ++ Args,
     case Options of
+        #{tree := Tree} when Tree =/= false ->
+            Child#{start := {M, F, All}};
         #{context := false} ->
             Child#{start := {?MODULE, start_without_context, [M, F, All]}};
         #{} ->

@@ -38,22 +38,20 @@ map(Other) ->
 timeout(infinity) -> ?TIMEOUT_MAX_MS;
 timeout(Timeout) -> Timeout.
 
-%% @doc Detects a start function that lacks the argument for the context, before a sandbox with
+%% @doc Detects a start function with the wrong number of arguments, before a sandbox with
 %% that specification is created. It only looks at loaded modules, since this node may not have
 %% the code at all.
 -spec check_start({module(), atom(), [term()]}) -> ok | {error, {start_failed, term()}}.
+check_start({quorate_tree, start_link, [Start, #{context := true}]}) ->
+    check_start(Start);
+check_start({quorate_tree, start_link, [{Module, Function, Args}, _]})
+  when is_atom(Module), is_atom(Function), length(Args) >= 0 ->
+    check_arity(Module, Function, length(Args), length(Args) + 1,
+                "with tree: true, the start function gets no context");
 check_start({Module, Function, Args}) when length(Args) >= 0 ->
-    Arity = length(Args) + 1,
-    case not erlang:function_exported(Module, Function, Arity)
-        andalso (erlang:function_exported(Module, Function, Arity - 1)
-                 orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
-        true ->
-            %% As the reason of a start that was tried.
-            Frame = {Module, Function, Arity, [{hint, hint(Module, Function, Arity)}]},
-            {error, {start_failed, {error, undef, [Frame]}}};
-        false ->
-            ok
-    end;
+    check_arity(Module, Function, length(Args) + 1, length(Args),
+                "a sandbox's start function takes the context (id, epoch, state, version) as an "
+                "extra last argument. To run it unchanged, add the option tree: true");
 check_start(_) ->
     ok.
 
@@ -71,15 +69,26 @@ option(Key, Value)
 option(_, Value) ->
     Value.
 
-hint(Module, Function, Arity) ->
+check_arity(Module, Function, Arity, Mistaken, Advice) ->
+    case not erlang:function_exported(Module, Function, Arity)
+        andalso (erlang:function_exported(Module, Function, Mistaken)
+                 orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
+        true ->
+            %% As the reason of a start that was tried.
+            Frame = {Module, Function, Arity, [{hint, hint(Module, Function, Arity, Advice)}]},
+            {error, {start_failed, {error, undef, [Frame]}}};
+        false ->
+            ok
+    end.
+
+hint(Module, Function, Arity, Advice) ->
     Name = case atom_to_list(Module) of
                "Elixir." ++ Alias -> Alias ++ ".";
                Plain -> Plain ++ ":"
            end,
     unicode:characters_to_binary(
-      io_lib:format("~ts~ts/~b is not exported; a sandbox's start function takes the context "
-                    "(id, epoch, state, version) as an extra last argument. Nothing was created",
-                    [Name, Function, Arity])).
+      io_lib:format("~ts~ts/~b is not exported; ~ts. Nothing was created",
+                    [Name, Function, Arity, Advice])).
 
 %% @doc Returns the options of a server's loaded module, unchecked. Those of `use Quorate.Server'
 %% have a function of their own, since such a module may have an `options/0' for another purpose.

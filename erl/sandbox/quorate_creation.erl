@@ -82,10 +82,27 @@ is_of_code(_, _) ->
 
 request(Function, Id, Spec, #{isolation := false} = Options) ->
     request(Function, Id, Spec, maps:remove(isolation, Options));
+request(Function, Id, Spec, #{tree := false} = Options) ->
+    request(Function, Id, Spec, maps:remove(tree, Options));
+request(Function, Id, Spec, #{tree := _} = Given) ->
+    Options = maps:merge(#{checkpoint => #{}}, maps:remove(tree, Given)),
+    case tree(Spec, Given) of
+        {ok, Wrapped} -> request(Function, Id, Wrapped, Options);
+        {error, Reason} -> {error, {badarg, Reason}}
+    end;
 request(Function, Id, Spec, Given) ->
     case quorate_policy:in_options(Given) of
         {ok, Options} -> ask_creation(Function, Id, Spec, Options);
         {error, Reason} -> {error, {badarg, Reason}}
+    end.
+
+tree(Spec, #{tree := Given} = Options) ->
+    case {quorate_tree_spec:user_options(Given), quorate_tree_spec:check_checkpoint(Options)} of
+        {{ok, Tree}, ok} when is_map_key(isolation, Options) ->
+            quorate_tree_spec:wrap(quorate_tree_spec:unloaded_spec(Spec), Tree);
+        {{ok, Tree}, ok} -> quorate_tree_spec:wrap(quorate_tree_spec:spec(Spec), Tree);
+        {{error, Why}, _} -> {error, {tree, Why}};
+        {_, {error, Why}} -> {error, {tree, Why}}
     end.
 
 ask_creation(Function, Id, Spec, Options) ->
@@ -106,16 +123,19 @@ check(Function, Spec, Options) ->
                                         quorate_spec:restarts(Options),
                                         quorate_spec:sleep_after(Options)]] of
         [] ->
-            {ok, #{start := {Module, _, _} = Start}} = Parsed,
+            {ok, #{start := Start}} = Parsed,
             %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
             %% And loading runs `on_load', which code that is to be isolated must not do here.
             _ = Function =:= create_sandbox andalso not is_map_key(isolation, Options)
-                andalso code:ensure_loaded(Module),
+                andalso code:ensure_loaded(module(Start)),
             ok = quorate_spec:warn_of_local_funs(Start),
             quorate_input:check_start(Start);
         [Reason | _] ->
             {error, {badarg, Reason}}
     end.
+
+module({quorate_tree, start_link, [{Module, _, _}, _]}) when is_atom(Module) -> Module;
+module({Module, _, _}) -> Module.
 
 %% An existing sandbox keeps its own specification.
 unless_exists(Id, {error, {start_failed, _}} = Error) ->
@@ -142,8 +162,8 @@ isolation(_, _, #{isolation := Policy}) ->
     #{isolation => Policy};
 isolation(Id, Spec, _) ->
     case quorate_spec:parse(Spec) of
-        {ok, #{start := {Module, _, _}}} ->
-            case erlang:module_loaded(Module) of
+        {ok, #{start := Start}} ->
+            case erlang:module_loaded(module(Start)) of
                 true -> #{};
                 false -> stored_isolation(Id)
             end;

@@ -22,7 +22,8 @@ defmodule Quorate.Options do
     strategy: "only :one_for_one is supported",
     max_children: "only :infinity is supported; :capacity limits the sandboxes of a worker",
     restarts: "expected a map %{max: n, period: ms}",
-    context: "expected a boolean"
+    context: "expected a boolean",
+    tree: "expected a boolean, or the options :on_restart and :children"
   }
 
   # An option whose value is nil counts as not given.
@@ -60,7 +61,10 @@ defmodule Quorate.Options do
   end
 
   # A module or {module, argument} means the module's own child_spec/1, which runs in the caller.
+  # For a tree, :quorate_tree_spec decides where it runs.
   @spec child(term(), map()) :: {:ok, term()} | {:error, term()}
+  def child(spec, %{tree: tree}) when tree != false, do: {:ok, spec}
+
   def child(spec, %{isolation: policy})
       when is_module_spec(spec) and policy not in [nil, false] do
     why =

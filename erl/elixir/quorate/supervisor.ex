@@ -26,7 +26,7 @@ defmodule Quorate.Supervisor do
     * Starting, stopping and listing children need a majority. Without it the answer is
       `{:error, :no_quorum}`. Calls through `:via` names use a cache.
     * The start function gets the context (id, epoch, state, version) as an extra last argument,
-      unless the supervisor has `context: false`.
+      unless the supervisor has `context: false` or `tree: true`.
     * A child is killed when its node loses its lease.
     * A child that crashes repeatedly moves to another worker. The supervisor never
       exits because of its children.
@@ -190,11 +190,11 @@ defmodule Quorate.Supervisor do
   @spec send({name(), child_id()}, term()) :: pid()
   defdelegate send(via, message), to: :quorate_supervisor
 
-  # The option :isolation may also be the supervisor's.
+  # The option :isolation may also be the supervisor's. Even a tree needs its id here.
   defp child(supervisor, spec, options)
        when is_atom(supervisor) and (is_atom(spec) or tuple_size(spec) == 2) do
     with {:ok, own} <- :quorate_named_options.options(:supervisor, supervisor),
-         do: Options.child(spec, Map.merge(own, options))
+         do: Options.child(spec, own |> Map.merge(options) |> Map.delete(:tree))
   end
 
   defp child(_supervisor, spec, _options), do: {:ok, spec}

@@ -1,0 +1,151 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The option `tree', and the stored specification of a sandbox that has it:
+%% ```
+%% #{start => {quorate_tree, start_link, [{Module, Function, Args}, TreeOptions]}}'''
+%% with those of `restart', `shutdown' and `type' that the user's specification has. Members store
+%% no option `tree'. A worker of 0.8.0 lacks `quorate_tree', so it never starts the user's code
+%% without its state. For callers without this library, c_src/api/tree.c does the same.
+-module(quorate_tree_spec).
+
+-export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
+-export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
+-export([start_module/2]).
+
+-export_type([options/0, why/0]).
+
+-type options() :: #{on_restart => restore | fresh,
+                     children => #{ModuleOrChildId :: term() => fresh | keep | module()},
+                     context => true, adopt => true, resets => [term()]}.
+%% The last three are internal. `context': the start function takes a context. `adopt': the stored
+%% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
+-type why() :: options | on_restart | children | context | adopt | resets
+             | {unknown_option, term()}.
+
+-define(USER_KEYS, [on_restart, children]).
+-define(INTERNAL_KEYS, [context, adopt, resets]).
+
+%% Options
+
+%% @doc Checks stored options, and converts `true' and lists to maps. Adds no defaults.
+-spec options(term()) -> {ok, options()} | {error, why()}.
+options(Given) -> options(Given, ?USER_KEYS ++ ?INTERNAL_KEYS).
+
+%% @doc As {@link options/1}, but refuses the internal keys.
+-spec user_options(term()) -> {ok, options()} | {error, why()}.
+user_options(Given) -> options(Given, ?USER_KEYS).
+
+%% @doc Replaces the user's options, and keeps the internal keys.
+-spec with_user_options(options(), options()) -> options().
+with_user_options(User, Stored) -> maps:merge(maps:without(?USER_KEYS, Stored), User).
+
+%% @doc A tree saves its state itself, so only the interval of its checkpoints can be set.
+-spec check_checkpoint(SandboxOptions :: map()) -> ok | {error, checkpoint}.
+check_checkpoint(#{checkpoint := manual}) -> {error, checkpoint};
+check_checkpoint(#{checkpoint := #{callback := Callback}}) when Callback =/= get_state ->
+    {error, checkpoint};
+check_checkpoint(#{}) -> ok.
+
+%% Specifications
+
+%% @doc Converts a module or `{Module, Arg}' to a child specification: that of `child_spec/1' if the
+%% module exports it, or else one for `start_link'. Returns any other term unchanged.
+-spec spec(term()) -> term().
+spec(Given) ->
+    case unloaded_spec(Given) of
+        #{start := {?MODULE, start_module, [Module, Args]}} = Unloaded when Unloaded =/= Given ->
+            case code:ensure_loaded(Module) of
+                {module, Module} -> module_spec(Module, Args);
+                {error, _} -> Unloaded
+            end;
+        _ ->
+            Given
+    end.
+
+%% @doc As {@link spec/1}, but leaves it to each start to look into the module, because this node
+%% lacks its code or must not run it.
+-spec unloaded_spec(term()) -> term().
+unloaded_spec(Module) when is_atom(Module) -> #{start => {?MODULE, start_module, [Module, []]}};
+unloaded_spec({Module, Arg}) when is_atom(Module) ->
+    #{start => {?MODULE, start_module, [Module, [Arg]]}};
+unloaded_spec(Spec) -> Spec.
+
+%% @doc The start function of {@link unloaded_spec/1}. Stored specifications name it.
+-spec start_module(module(), [term()]) -> term().
+start_module(Module, Args) ->
+    _ = code:ensure_loaded(Module),
+    case quorate_spec:parse(module_spec(Module, Args)) of
+        {ok, #{start := {M, F, A}}} -> apply(M, F, A);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Returns the specification to store.
+-spec wrap(term(), options()) -> {ok, map()} | {error, quorate_spec:reason() | {tree, atom()}}.
+wrap(Spec, Options) ->
+    case quorate_spec:parse(Spec) of
+        {ok, #{start := {quorate_server, start_link, _}}} ->
+            {error, {tree, server}};
+        {ok, #{start := {quorate_tree, start_link, _}}} ->
+            {error, {tree, spec}};
+        {ok, #{start := Start}} ->
+            {ok, (given_keys(Spec))#{start => {quorate_tree, start_link, [Start, Options]}}};
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Returns the user's specification and the options of a tree.
+-spec unwrap(Stored :: term()) -> {ok, map(), options()} | error.
+unwrap(#{start := {quorate_tree, start_link, [Start, Given]}} = Stored) ->
+    case options(Given) of
+        {ok, Options} -> {ok, Stored#{start := Start}, Options};
+        {error, _} -> error
+    end;
+unwrap({quorate_isolated, start_link, [Stored]}) ->
+    unwrap(Stored);
+unwrap(_) ->
+    error.
+
+%% Internals
+
+options(true, _) ->
+    {ok, #{}};
+options(Given, Keys) ->
+    case quorate_input:map(Given) of
+        #{children := Children} = Map -> check(Map#{children := quorate_input:map(Children)}, Keys);
+        #{} = Map -> check(Map, Keys);
+        _ -> {error, options}
+    end.
+
+check(Options, Keys) ->
+    case {maps:keys(maps:without(Keys, Options)),
+          [Key || {Key, Value} <- maps:to_list(Options), not is_valid(Key, Value)]} of
+        {[], []} -> {ok, Options};
+        {[], [Key | _]} -> {error, Key};
+        {[Key | _], _} -> {error, {unknown_option, Key}}
+    end.
+
+is_valid(on_restart, How) -> How =:= restore orelse How =:= fresh;
+is_valid(children, #{} = Children) -> lists:all(fun is_rule/1, maps:values(Children));
+is_valid(context, true) -> true;
+is_valid(adopt, true) -> true;
+is_valid(resets, Resets) when length(Resets) >= 0 -> true;
+is_valid(_, _) -> false.
+
+%% Any other atom names an adapter.
+is_rule(Rule) ->
+    is_atom(Rule) andalso not lists:member(Rule, [true, false, nil, undefined, restore]).
+
+%% As in Elixir, a module alone stands for `{Module, []}', unless it can start without an argument.
+module_spec(Module, Args) ->
+    Has = fun(Function, Arity) -> erlang:function_exported(Module, Function, Arity) end,
+    case {Has(child_spec, 1), Args, Has(start_link, 1) andalso not Has(start_link, 0)} of
+        {true, [], _} -> Module:child_spec([]);
+        {true, [Arg], _} -> Module:child_spec(Arg);
+        {false, [], true} -> #{id => Module, start => {Module, start_link, [[]]}};
+        {false, _, _} -> #{id => Module, start => {Module, start_link, Args}}
+    end.
+
+given_keys(#{} = Spec) -> maps:with([restart, shutdown, type], Spec);
+given_keys({_, _, Restart, Shutdown, Type, _}) ->
+    #{restart => Restart, shutdown => Shutdown, type => Type};
+given_keys({_, _, _}) -> #{}.
