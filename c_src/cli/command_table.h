@@ -98,16 +98,16 @@
         1, ASKS, "show the status and owner of a sandbox",                     \
         "quorate sandbox show user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_STOP, "sandbox stop", sandbox_stop_run, sandbox_stop_question, \
-        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \
         "stop a sandbox and delete its state",                                 \
         "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_ERASE, "sandbox erase", backup_job_run,                        \
         sandbox_erase_question, "ID", 1,                                       \
-        ASKS TAKES(REPOSITORY) TAKES(KEY_FILE),                                \
+        ASKS TAKES(REPOSITORY) TAKES(KEY_FILE) TAKES(YES),                     \
         "delete a sandbox with all its data",                                  \
         "quorate sandbox erase user-42 --repository /backups -t q1@10.0.0.1")  \
     ASK(SANDBOX_RETRY, "sandbox retry", client_run, sandbox_retry_question,    \
-        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \
         "restart a failed sandbox",                                            \
         "quorate sandbox retry user-42 -t q1@10.0.0.1")                        \
     ASK(SANDBOX_SLEEP, "sandbox sleep", client_run, sandbox_sleep_question,    \
@@ -133,7 +133,7 @@
         "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
         "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
     ASK(STATE_REVERT, "state revert", state_revert_run, state_revert_question, \
-        "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT),                           \
+        "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT) TAKES(YES),                \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
     ASK(JOBS_LIST, "jobs list", jobs_list_run, jobs_list_question,             \
@@ -156,7 +156,7 @@
         "list the conflict copies", "quorate conflict list -t q1@10.0.0.1")    \
     ASK(CONFLICT_DISCARD, "conflict discard", backup_job_run,                  \
         conflict_discard_question, "[ID [COPY]]", 2,                           \
-        ASKS TAKES(PREFIX) TAKES(BACKUP), "delete conflict copies",            \
+        ASKS TAKES(PREFIX) TAKES(BACKUP) TAKES(YES), "delete conflict copies", \
         "quorate conflict discard user-42 -t q1@10.0.0.1")                     \
     ASK(DEPLOY_PLAN, "deploy plan", deploy_run, deploy_plan_question, "APP",   \
         1, ASKS DEPLOYS TAKES(LIMIT), "show what a deployment would do",       \
@@ -182,7 +182,7 @@
         "quorate deploy pause shop -t q1@10.0.0.1")                            \
     ASK(DEPLOY_ROLLBACK, "deploy rollback", deploy_run,                        \
         deploy_rollback_question, "APP|NUMBER", 1,                             \
-        ASKS TAKES(REVERT_STATE) TAKES(FORCE) TAKES(WAIT),                     \
+        ASKS TAKES(REVERT_STATE) TAKES(FORCE) TAKES(WAIT) TAKES(YES),          \
         "go back to the old release",                                          \
         "quorate deploy rollback shop -t q1@10.0.0.1")                         \
     ASK(DEPLOY_FINISH, "deploy finish", deploy_run, deploy_finish_question,    \
@@ -193,7 +193,8 @@
         "list the states a rollback dropped",                                  \
         "quorate deploy dropped shop -t q1@10.0.0.1")                          \
     ASK(DEPLOY_DISCARD, "deploy discard", deploy_run, deploy_discard_question, \
-        "APP|NUMBER", 1, ASKS, "delete the states a rollback dropped",         \
+        "APP|NUMBER", 1, ASKS TAKES(YES),                                      \
+        "delete the states a rollback dropped",                                \
         "quorate deploy discard shop -t q1@10.0.0.1")                          \
     ASK(DEPLOY_FORGET, "deploy forget", deploy_run, deploy_forget_question,    \
         "APP", 1, ASKS, "let any worker run an application",                   \
@@ -254,7 +255,7 @@
         "move all states to the other store",                                  \
         "quorate store migrate postgres -t q1@10.0.0.1")                       \
     ASK(STORE_ACCEPT, "store accept", client_run, store_accept_question, NULL, \
-        0, ASKS TAKES(HOLD_WORK),                                              \
+        0, ASKS TAKES(HOLD_WORK) TAKES(YES),                                   \
         "continue with a database that may lack commits",                      \
         "quorate store accept -t q1@10.0.0.1")                                 \
     ASK(STORE_ADOPT, "store adopt", backup_job_run, store_adopt_question,      \
@@ -262,7 +263,7 @@
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
     ASK(STORE_START_EMPTY, "store start-empty", client_run,                    \
-        store_start_empty_question, NULL, 0, ASKS,                             \
+        store_start_empty_question, NULL, 0, ASKS TAKES(YES),                  \
         "start without an earlier cluster's states",                           \
         "quorate store start-empty -t q1@10.0.0.1")                            \
     ASK(STORE_DISMISS, "store dismiss", client_run, store_dismiss_question,    \
@@ -317,7 +318,7 @@
     ASK(BACKUP_RESTORE, "backup restore", backup_job_run,                      \
         backup_restore_question, "URL", 1,                                     \
         ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) TAKES(NO_TIMERS)              \
-            TAKES(CLUSTER) TAKES(FORCE),                                       \
+            TAKES(CLUSTER) TAKES(FORCE) TAKES(YES),                            \
         "restore a cluster, a copy or sandboxes",                              \
         "quorate backup restore /backups --cluster 0123456789abcdef "          \
         "-t q1@10.0.0.1")                                                      \
@@ -341,7 +342,8 @@
         "restore a backup into a scratch member",                              \
         "quorate backup drill /backups -t q1@10.0.0.1")                        \
     ASK(BACKUP_PRUNE, "backup prune", backup_job_run, backup_prune_question,   \
-        "URL", 1, OPENS TAKES(KEEP), "delete old series of backups",           \
+        "URL", 1, OPENS TAKES(KEEP) TAKES(YES),                                \
+        "delete old series of backups",                                        \
         "quorate backup prune /backups --keep 4")                              \
     ASK(BACKUP_RESUME, "backup resume", backup_job_run,                        \
         backup_resume_question, "URL", 1,                                      \
@@ -406,17 +408,18 @@
     RUN(RECOVER_APPLY, "recover apply", recover_apply_run, "DIR [OTHER...]",   \
         7,                                                                     \
         NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND) TAKES(RENAME)             \
-            TAKES(ANY_COPY),                                                   \
+            TAKES(ANY_COPY) TAKES(YES),                                        \
         "make DIR a new cluster of one member",                                \
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \
     ASK(RECOVER_STATES, "recover states", client_run, recover_states_question, \
-        "[NAME@HOST...]", 7, ASKS, "accept surviving copies of lost states",   \
+        "[NAME@HOST...]", 7, ASKS TAKES(YES),                                  \
+        "accept surviving copies of lost states",                              \
         "quorate recover states q4@10.0.0.4 q5@10.0.0.5 -t q1@10.0.0.1")       \
     ASK(RECOVER_EVICTED, "recover evicted", recover_evicted_run,               \
         recover_evicted_question, NULL, 0,                                     \
         ASKS TAKES(LIST) TAKES(ADOPT) TAKES(DELETE_STATES) TAKES(SANDBOX)      \
-            TAKES(PREFIX),                                                     \
+            TAKES(PREFIX) TAKES(YES),                                          \
         "accept the loss of evicted sandboxes",                                \
         "quorate recover evicted -t q1@10.0.0.1")                              \
     RUN(VERIFY, "verify", verify_run, "FILE|DIR...", OPTIONS_WORDS_MAX,        \

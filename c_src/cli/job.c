@@ -2,6 +2,7 @@
 #include "cli/job.h"
 
 #include "base/err.h"
+#include "cli/destructive.h"
 #include "cli/tables.h"
 #include "settings/value.h"
 #include "store/clock.h"
@@ -257,6 +258,7 @@ int backup_job_run(const struct options *options)
     if (job.result.count > 0) {
         int printed = print(&job, &result);
 
+        destructive_tell_counts(options, buf_bytes(&result));
         rv = rv != 0 ? rv : printed;
     }
     if (rv != 0) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate jobs list`, `retry`, `fail` and `discard`. */
 #include "cli/commands.h"
+#include "cli/destructive.h"
 #include "cli/jobs_request.h"
 #include "cli/refusal.h"
 #include "settings/text.h"
@@ -296,7 +297,6 @@ static bool is_confirmed(const struct options *options,
                          const struct jobs_request *action)
 {
     bool may_ask = isatty(STDIN_FILENO) != 0;
-    char line[16];
 
     (void)fprintf(stderr, "quorate: %" PRIu64 " %s", action->total,
                   action->total == 1 ? "job matches" : "jobs match");
@@ -310,13 +310,7 @@ static bool is_confirmed(const struct options *options,
         return false;
     }
     (void)fprintf(stderr, "; %s? [y/N] ", action->name);
-    if (fgets(line, sizeof(line), stdin) != NULL &&
-        (text_is(text_trimmed(bytes_of_string(line)), "y") ||
-         text_is(text_trimmed(bytes_of_string(line)), "yes"))) {
-        return true;
-    }
-    (void)fputs("quorate: nothing was changed\n", stderr);
-    return false;
+    return destructive_read_yes();
 }
 
 static enum cli_exit act(struct client *client,
@@ -333,6 +327,7 @@ static enum cli_exit act(struct client *client,
         return code;
     }
     code = print(client, &jobs_change_question, jobs_result(client));
+    destructive_tell_counts(client->options, jobs_result(client));
     /* Too many errors stop an action too. */
     if (term_get_binary(jobs_result(client), "next").size > 0) {
         jobs_tell(jobs_result(client), "stopped; continue with --after {next}");

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The program `quorate`: a member, or a command that asks one. */
+#include "cli/destructive.h"
 #include "cli/durations.h"
 #include "cli/options.h"
 #include "cli/render.h"
-#include "cli/tables.h"
 #include "cli/variables.h"
 
 #include <stdio.h>
@@ -51,5 +51,5 @@ int main(int argc, char *argv[])
                       options.overridden);
     }
     durations_warn(&options);
-    return cli_command(options.command)->run(&options);
+    return destructive_run(&options);
 }

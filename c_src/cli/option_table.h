@@ -272,9 +272,10 @@
            "each job, which `-o json` always has")                             \
     OPTION(DRY_RUN, dry_run, 0, FLAG, NULL, NULL, 0, "only count the jobs",    \
            "`jobs retry`, `fail`, `discard`: only count the jobs")             \
-    OPTION(YES, yes, 0, FLAG, NULL, NULL, 0, "don't ask after the count",      \
+    OPTION(YES, yes, 0, FLAG, NULL, NULL, 0, "don't ask for confirmation",     \
            "`jobs retry`, `fail`, `discard`: don't ask after the count; "      \
-           "required without a terminal")                                      \
+           "required without a terminal. Other commands that destroy data: "   \
+           "don't ask, despite `QUORATE_CONFIRM`")                             \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

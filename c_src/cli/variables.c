@@ -20,11 +20,11 @@ enum {
     PORT_MAX = 65535,
 };
 
-/* Variables that are no settings: a secret, and those of the application and
- * of its build. */
+/* Variables that are no settings: a secret, those of the application and of its
+ * build, and that of destructive.h. */
 static const char *const application[] = {
     "QUORATE_POSTGRES_URL", "QUORATE_EPMD_NODES", "QUORATE_EPMD_FALLBACK",
-    "QUORATE_PROGRAM"};
+    "QUORATE_PROGRAM", "QUORATE_CONFIRM"};
 
 const char *variables_find(const char *const environment[], const char *name)
 {

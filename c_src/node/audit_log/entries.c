@@ -152,18 +152,25 @@ static bool take_turn(struct node *node, const struct audit_entry *entry)
     return true;
 }
 
-/* Returns whether a backup or a merge calls a function for each sandbox. */
+/* Returns whether a command or a merge calls a function for each sandbox. */
 static bool is_bulk(enum api_type type)
 {
-    static const enum api_type bulk[] = {
-        API_BACKUP_SANDBOXES,     API_BACKUP_COPIES,
-        API_BACKUP_EXPORT,        API_BACKUP_STORED,
-        API_BACKUP_IMPORT,        API_BACKUP_IMPORT_STATE,
-        API_BACKUP_IMPORT_BYTES,  API_MERGE_BRING,
-        API_MERGE_TAKE,           API_MERGE_TAKE_CHANGED,
-        API_MERGE_PEEK,           API_MERGE_TAKE_COPY,
-        API_BACKUP_EXPORT_PAGE,   API_BACKUP_IMPORT_PAGE,
-        API_BACKUP_VERIFY_EVICTED};
+    static const enum api_type bulk[] = {API_BACKUP_SANDBOXES,
+                                         API_BACKUP_COPIES,
+                                         API_BACKUP_EXPORT,
+                                         API_BACKUP_STORED,
+                                         API_BACKUP_IMPORT,
+                                         API_BACKUP_IMPORT_STATE,
+                                         API_BACKUP_IMPORT_BYTES,
+                                         API_MERGE_BRING,
+                                         API_MERGE_TAKE,
+                                         API_MERGE_TAKE_CHANGED,
+                                         API_MERGE_PEEK,
+                                         API_MERGE_TAKE_COPY,
+                                         API_BACKUP_EXPORT_PAGE,
+                                         API_BACKUP_IMPORT_PAGE,
+                                         API_BACKUP_VERIFY_EVICTED,
+                                         API_DISCARD_COPY};
 
     for (size_t i = 0; i < sizeof(bulk) / sizeof(bulk[0]); i++) {
         if (bulk[i] == type) {

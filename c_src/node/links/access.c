@@ -4,7 +4,9 @@
 #include "node/links/access.h"
 
 #include "base/ensure.h"
+#include "dist/node_name.h"
 #include "etf/term.h"
+#include "io/tls.h"
 #include "node/links/links.h"
 #include "node/shared/parts.h"
 #include "security/pattern.h"
@@ -89,11 +91,35 @@ static bool replaces_state(const struct api_request *api)
     return api->type == API_REVERT_STATE || api->type == API_RESTORE_COPY;
 }
 
+/* The command line is named NAME-cli-PID-RANDOM@HOST (cli/client_name.h). */
+static bool is_command_line(const struct link *link)
+{
+    enum { RANDOM_SIZE = 16 };
+    struct bytes alive;
+    struct bytes host;
+
+    return node_name_split(link->inbox_peer.name, &alive, &host) == 0 &&
+           alive.size > RANDOM_SIZE &&
+           alive.data[alive.size - RANDOM_SIZE - 1] == '-' &&
+           memmem(alive.data, alive.size, TLS_COMMAND_MARK,
+                  strlen(TLS_COMMAND_MARK)) != NULL;
+}
+
+/* Programs make these calls all day, and would flood the audit log. */
+static bool operator_deletes(const struct link *link,
+                             const struct api_request *api)
+{
+    return (api->type == API_STOP_SANDBOX || api->type == API_RETRY_SANDBOX ||
+            api->type == API_DISCARD_COPY || api->type == API_DISCARD_COPIES) &&
+           is_command_line(link);
+}
+
 bool access_is_audited(const struct link *link, const struct api_request *api)
 {
     return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api) ||
            sets_policy(api) || replaces_state(api) ||
-           api->type == API_ANNOUNCE_ACTION || api->type == API_CHANGE_JOBS;
+           operator_deletes(link, api) || api->type == API_ANNOUNCE_ACTION ||
+           api->type == API_CHANGE_JOBS;
 }
 
 bool access_allows_call(struct node *node, const struct link *link,
