@@ -52,5 +52,5 @@ try calls_not_bound erl/client/quorate_call.erl \
 try leases_not_bound erl/agent/quorate_agent_lease.erl \
     's/cluster => quorate_lease:cluster(State#state.lease)/cluster => 0/' 0 empty_disk
 try leases_ignore_the_beat c_src/node/postgres/lease_rule.c \
-    's/return node_may_serve(node, term_ms);/return term_ms > 0;/' failover isolate
+    's/return lease_limit_allows(.*/return request.now_ms > 0;/' failover isolate
 conclude

@@ -133,8 +133,8 @@ try timers_do_not_return erl/state/quorate_chain_copy.erl \
 try delete_after_returns_unchanged erl/base/servers/quorate_timers.erl 's/{Now + Ms, Ms, 0}/{At, Ms, 0}/' \
     chaos_SUITE some_seconds_of_faults
 
-try old_log_is_trusted c_src/node/postgres/watch.c \
-    's/row->epoch > consensus_epoch_before_term(node)/false/' \
+try old_log_is_trusted c_src/takeover/verdict.c \
+    's/row->epoch > me->epoch_before_term/false/' \
     postgres_losses_SUITE a_restored_volume
 try only_beats_store_epochs c_src/store/postgres/pg_batch.c 's/changed_epoch != 0/false/' \
     postgres_losses_SUITE a_volume_without_the_last_second

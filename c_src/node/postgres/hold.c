@@ -102,7 +102,7 @@ void hold_plan(struct node *node, struct pg_probe *probe)
         !succession_applies(node) && find_obstacle(node) == NULL) {
         probe->action = PG_ACTION_FENCE;
         probe->subject = node->postgres->hold.first;
-        probe->former_owner = rng_next(&node->rng) | 1;
+        probe->new_owner = rng_next(&node->rng) | 1;
     }
 }
 
@@ -228,7 +228,7 @@ void hold_probed(struct node *node, const struct pg_probe *look)
     hold->read_ms = node->now_ms;
     describe(node);
     if (look->action == PG_ACTION_FENCE && postgres_is_held(node) &&
-        hold->first.owner == look->former_owner) {
+        hold->first.owner == look->new_owner) {
         adopt(node, &hold->first);
     } else {
         log_hold(node);

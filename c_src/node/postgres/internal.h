@@ -11,6 +11,7 @@
 #include "node/postgres/work_hold.h"
 #include "registry/id_buf.h"
 #include "store/postgres/pg_store.h"
+#include "takeover/successor.h"
 
 /* Time is counted in ticks of 50 ms, so that a pause of this member doesn't
  * look like an outage of the database. */
@@ -68,17 +69,9 @@ struct hold {
     char why[WHY_SIZE_MAX];
 };
 
-/* The cluster's row at the last probe that has read it. */
-struct sighting {
-    struct pg_cluster row; /* key 0: none */
-    struct database_server server;
-    uint64_t sent_ms;    /* of that probe */
-    uint64_t arrived_us; /* its answer, by loop_clock_us() */
-};
-
 struct rule {
     uint64_t sent_ms; /* of the probe that is under way */
-    struct sighting last;
+    struct row_sighting last;
     bool is_proposing;
     bool has_lapsed; /* as last logged */
 };
@@ -88,23 +81,6 @@ struct stored {
     uint64_t index; /* of the last entry that was read */
     /* Only the key, the generation, the server, the beat and the suspicion. */
     struct database database;
-};
-
-/* What the last probe has shown of the row to take over. */
-enum row_view {
-    ROW_UNREAD,  /* the probe has failed, or there is no row to watch */
-    ROW_MISSING, /* although the log has recorded a beat */
-    ROW_CURRENT,
-    ROW_GONE_BACK, /* this member knows of commits that the database lacks */
-};
-
-struct successor {
-    struct sighting last; /* of the row that this member would take over */
-    enum row_view view;
-    uint64_t still_ms;        /* for which its beat was seen to stand still */
-    struct pg_cluster newest; /* that this member has ever seen of that row */
-    uint64_t candidate;       /* the id of the cluster that it would begin */
-    uint64_t led_ms;          /* when it last knew a leader */
 };
 
 /* A pass over the rows, in the order of their ids. */
@@ -268,8 +244,6 @@ void dismiss_plan(struct node *node, struct pg_probe *probe);
 void dismiss_probed(struct node *node, const struct pg_probe *probe);
 
 /* lease_rule.c */
-/* Returns what this member's log and links say about a takeover. */
-enum pg_obstacle rule_find_obstacle(const struct node *node);
 /* Gives a new cluster the rule, right before it binds the database. */
 void rule_begin(struct node *node);
 /* Returns whether such a cluster may still lack a row, and has nothing. */
@@ -283,6 +257,9 @@ void stored_read(struct node *node); /* before each probe */
 /* Returns what the log says, including entries that are not applied yet. */
 const struct database *stored_database(const struct node *node);
 
+/* standing.c: the result borrows from the node, and is valid in this turn. */
+struct standing standing_of(const struct node *node);
+
 /* succession.c */
 /* Returns the row that this member would take over, or NULL. */
 const struct pg_cluster *succession_find_row(const struct node *node);
@@ -294,27 +271,6 @@ const char *succession_why(const struct node *node);
 const char *succession_why_fenced(const struct node *node);
 void succession_plan(struct node *node, struct pg_probe *probe);
 void succession_probed(struct node *node, const struct pg_job *job);
-
-static inline bool row_stands_still(const struct pg_cluster *was,
-                                    const struct pg_cluster *now)
-{
-    return was->key == now->key && was->owner == now->owner &&
-           was->generation == now->generation && was->beat == now->beat;
-}
-
-static inline bool row_is_behind(const struct pg_cluster *row,
-                                 const struct pg_cluster *other)
-{
-    return row->key == other->key && (row->generation != other->generation
-                                          ? row->generation < other->generation
-                                          : row->beat < other->beat);
-}
-
-static inline bool server_is_same(const struct database_server *a,
-                                  const struct database_server *b)
-{
-    return a->system == b->system && a->timeline == b->timeline;
-}
 
 /* absence.c: returns whether an id with a state but no entry may be evicted,
  * although its bucket counts as sound. */

@@ -22,8 +22,9 @@
  *   scan.c         compares all rows with the log
  *   absence.c      proves that a state without an entry has no sandbox
  *   evicted.c      stores the entries of evicted sandboxes
- *   lease_rule.c   `postgres_failover`: no lease outlasts the beat for long
  *   stored.c       what the unapplied log says about the database
+ *   standing.c     what the rules in takeover/ need to know of this member
+ *   lease_rule.c   `postgres_failover`: no lease outlasts the beat for long
  *   succession.c   takes over when the heartbeat has stopped
  *   hold.c         keeps a new cluster from starting without earlier states
  *   dismiss.c      lets it start without them

@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Probes the database once a second, and compares it with the log. Safety
  * doesn't depend on that, since each statement checks its binding. The probes
- * tell why statements fail, and what the leader has to do about it.
- *
- * The leader's probes count up `beat` in the cluster's row. A smaller beat than
- * any member has seen proves that commits were lost. A later epoch than a new
- * leader's log had at its election proves that the log has gone back in time.
- */
+ * tell why statements fail, and what the leader has to do about it. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/postgres/internal.h"
+#include "takeover/verdict.h"
 
 #include <stdio.h>
 
@@ -166,32 +162,6 @@ static void suspect(struct node *node, const char *why)
     set_status(node, POSTGRES_SUSPECT, why);
 }
 
-/* Decides about a server other than the one in the log. A promoted standby is
- * trusted if the log says `is_synchronous`. The log says so only while all
- * commits wait for a standby, and only after one has done so, which proves that
- * the standby has all earlier commits too. */
-static void judge_other_server(struct node *node)
-{
-    const struct database_server *was = &node->machine.database.server;
-    const struct database_server *now = &node->postgres->watch.look.server;
-
-    if (!postgres_leads(node)) {
-        set_status(node, POSTGRES_UNAVAILABLE,
-                   "this member reaches another server than the log names");
-    } else if (now->system != was->system) {
-        suspect(node, "the server has another system identifier");
-    } else if (now->timeline < was->timeline) {
-        set_status(node, POSTGRES_UNAVAILABLE,
-                   "the server is a former primary");
-    } else if (!was->is_synchronous && !postgres_trusts_service(node)) {
-        suspect(node, "a standby was promoted that was not synchronous");
-    } else {
-        log_line(LOG_WARN, "postgres_failover", "timeline=%u",
-                 (unsigned)now->timeline);
-        bind(node);
-    }
-}
-
 /* Records the beat in the log: regularly, when the synchronous mode
  * changes, and right after a row was created or deleted. Otherwise the loss of
  * a new row could go unnoticed, and its sandbox would start without its
@@ -239,25 +209,19 @@ static void judge_current(struct node *node, const struct pg_cluster *row)
     }
 }
 
-/* Returns whether the log is older than the database: the database has an epoch
- * that this leader's log lacked at its election. A leader stores no epoch
- * before this comparison. The result is recorded in the log, because the log's
- * epoch soon passes the database's, which would hide the problem. A deposed
- * leader may see its successor's epoch here, but can't commit that record. */
-static bool judge_log(struct node *node, const struct pg_cluster *row)
+/* The log records this, because its epoch soon passes the database's, which
+ * would hide the problem. A deposed leader may have seen its successor's epoch,
+ * but can't commit that record. */
+static void judge_old_log(struct node *node)
 {
     struct command command = watch_step(node, DATABASE_NOTE);
-    bool is_in_use = row->states > 0 || postgres_count(node) > 0 ||
-                     row->changed_epoch > consensus_epoch_before_term(node);
 
-    if (postgres_leads(node) && !watch_trusts_log(node) && is_in_use &&
-        row->epoch > consensus_epoch_before_term(node)) {
+    if (!postgres_log_is_outdated(node)) {
         command.database.number = DATABASE_BEAT_OUTDATED;
         command.database.ancestor = consensus_epoch_before_term(node);
         consensus_submit(node, &command);
-        return true;
     }
-    return false;
+    set_status(node, POSTGRES_FENCED, WHY_LOG_IS_OUTDATED);
 }
 
 /* Somebody has deleted states by SQL. Unlike lost commits, that brings back no
@@ -272,66 +236,64 @@ static void judge_deletion(struct node *node)
     bind(node);
 }
 
-/* A follower that has seen no beat itself knows no more than the leader, which
- * makes the same comparison. It may have the wrong URL, and must not stop a
- * cluster whose database is intact. */
-static void judge_missing_commits(struct node *node)
+static void judge_unclaimed(struct node *node)
 {
-    if (!consensus_is_leader(node) && !node->postgres->watch.was_ready &&
-        node->postgres->watch.beat == 0) {
-        set_status(node, POSTGRES_UNAVAILABLE,
-                   "this member's database lacks the cluster's commits; "
-                   "compare its URL with the leader's");
-    } else {
-        suspect(node, "the database lacks commits that it had acknowledged");
+    if (postgres_leads(node)) {
+        node->postgres->watch.compared_term = consensus_term(node);
+        node->postgres->watch.action = PG_ACTION_CLAIM;
     }
+    set_status(node, POSTGRES_STARTING, "the leader has not claimed it yet");
 }
 
 static void judge(struct node *node, const struct pg_binding *binding)
 {
-    const struct database *database = &node->machine.database;
+    const struct standing me = standing_of(node);
     const struct pg_cluster *row = watch_own_row(node);
     struct watch *watch = &node->postgres->watch;
-    const struct database_server *server = &watch->look.server;
-    bool is_ours = row != NULL && row->owner == database->owner;
-    bool is_current = is_ours && row->generation == database->generation;
-    bool is_former = server->system == database->server.system &&
-                     server->timeline < database->server.timeline;
-    bool is_same_server = server->system == database->server.system &&
-                          server->timeline == database->server.timeline;
+    enum database_verdict verdict =
+        verdict_of(&me, &watch->look.server, row, binding->beat);
 
-    if (row != NULL && !is_ours && row->owner != database->former_owner) {
+    switch (verdict) {
+    case DATABASE_IS_CURRENT:
+        judge_current(node, row);
+        break;
+    case DATABASE_IS_UNCLAIMED:
+        judge_unclaimed(node);
+        break;
+    case DATABASE_HAS_FAILED_OVER:
+        log_line(LOG_WARN, "postgres_failover", "timeline=%u",
+                 (unsigned)watch->look.server.timeline);
+        bind(node);
+        break;
+    case DATABASE_LACKS_ROWS:
+        judge_deletion(node);
+        break;
+    case DATABASE_HAS_OTHER_OWNER:
         watch->was_adopted = true;
         set_status(node, POSTGRES_FENCED, succession_why_fenced(node));
-    } else if (postgres_log_is_outdated(node) ||
-               (is_ours && judge_log(node, row))) {
-        set_status(node, POSTGRES_FENCED, WHY_LOG_IS_OUTDATED);
-    } else if (is_ours && row->generation > database->generation) {
-        set_status(
-            node, postgres_leads(node) ? POSTGRES_FENCED : POSTGRES_UNAVAILABLE,
-            "the database is ahead of this member's log");
-    } else if (database->is_suspect) {
+        break;
+    case DATABASE_HAS_LATER_EPOCH:
+        judge_old_log(node);
+        break;
+    case DATABASE_HAS_LATER_GENERATION:
+        set_status(node, me.leads ? POSTGRES_FENCED : POSTGRES_UNAVAILABLE,
+                   verdict_why(verdict));
+        break;
+    case DATABASE_IS_FORMER_PRIMARY:
+    case DATABASE_AWAITS_LEADER:
+    case DATABASE_MAY_BE_WRONG_URL:
+        set_status(node, POSTGRES_UNAVAILABLE, verdict_why(verdict));
+        break;
+    case DATABASE_STAYS_SUSPECT:
         if (watch->status != POSTGRES_SUSPECT || postgres_count(node) == 0) {
-            suspect(node, "a member has seen a failover or lost commits");
+            suspect(node, verdict_why(verdict));
         }
-    } else if (is_current && is_same_server &&
-               row->beat_at_deletion >= u64_max(binding->beat, 1)) {
-        judge_deletion(node);
-    } else if (!is_former && (is_current ? row->beat : 0) < binding->beat &&
-               (server->system == database->server.system ||
-                postgres_leads(node))) {
-        judge_missing_commits(node);
-    } else if (!is_same_server) {
-        judge_other_server(node);
-    } else if (!is_current) {
-        if (postgres_leads(node)) {
-            watch->compared_term = consensus_term(node);
-            watch->action = PG_ACTION_CLAIM;
-        }
-        set_status(node, POSTGRES_STARTING,
-                   "the leader has not claimed it yet");
-    } else {
-        judge_current(node, row);
+        break;
+    case DATABASE_IS_OTHER_SYSTEM:
+    case DATABASE_LACKS_COMMITS:
+    case DATABASE_MAY_LACK_COMMITS:
+        suspect(node, verdict_why(verdict));
+        break;
     }
 }
 

@@ -19,6 +19,7 @@
 #include "node/shared/result.h"
 #include "settings/cluster_settings.h"
 #include "settings/settings.h"
+#include "takeover/lease_limit.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -83,10 +84,7 @@ struct node {
     uint64_t started_ms;
     bool has_database;     /* PostgreSQL was available at the last tick */
     bool is_database_down; /* calls don't wait for it; as of the last tick */
-    /* Under the rule on leases, no successor of the database's owner
-     * `limit_owner` begins before `limit_ms` (node/postgres/lease_rule.c). */
-    uint64_t limit_owner;
-    uint64_t limit_ms;
+    struct lease_limit lease_limit;
     bool is_ready;   /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
@@ -200,13 +198,9 @@ static inline bool node_awaits_restore(const struct node *node)
  * can take over within this time. Always true without the rule on leases. */
 static inline bool node_may_serve(const struct node *node, uint64_t for_ms)
 {
-    const struct database *database = &node->machine.database;
-
-    return database->rule == LEASE_RULE_OFF ||
-           (database->rule == LEASE_RULE_ON &&
-            !mode_is_adopting_first(&node->machine) &&
-            node->limit_owner == database->owner &&
-            node->now_ms + for_ms < node->limit_ms);
+    return lease_limit_covers(&node->lease_limit, &node->machine.database,
+                              mode_is_adopting_first(&node->machine),
+                              node->now_ms + for_ms);
 }
 
 /* Returns whether the search for peers is complete, and has found no other

@@ -104,7 +104,7 @@ static const char *add_subject(struct pg_parameters *parameters,
         return "SELECT quorate.put_objection($1, $2, $3, $4)";
     }
     pg_add_number(parameters, subject->beat);
-    pg_add_number(parameters, probe->former_owner);
+    pg_add_number(parameters, probe->new_owner);
     if (probe->action == PG_ACTION_FENCE) {
         return "SELECT quorate.fence($1, $2, $3, $4, $5, $6)";
     }

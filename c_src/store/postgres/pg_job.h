@@ -9,11 +9,10 @@
 #include "base/list.h"
 #include "registry/database.h"
 #include "state/message.h"
+#include "takeover/row.h"
 
 enum {
     PG_WHY_SIZE_MAX = 240,
-    PG_NAME_SIZE_MAX = 64, /* of a name as it is shown */
-    PG_LEADER_SIZE_MAX = 160,
     PG_CLUSTERS_MAX = 64,
     PG_LOSSES_MAX = 1000, /* ids in an answer */
     PG_ENTRY_SIZE_MAX = 1024 * 1024,
@@ -28,59 +27,6 @@ struct pg_binding {
     struct database_server server;
     uint64_t beat;       /* the greatest that it has seen in this generation */
     bool trusts_service; /* to keep commits, whatever the server says */
-};
-
-/* Why no other cluster may take over. The numbers are stored. */
-enum pg_obstacle {
-    PG_OBSTACLE_NO_RULE = 0, /* leases don't depend on the beat */
-    PG_OBSTACLE_NONE = 1,
-    PG_OBSTACLE_MEMBER = 2, /* a member lacks `postgres_failover` */
-    PG_OBSTACLE_STATES = 3, /* on the members */
-    PG_OBSTACLE_BUSY = 4,   /* a merge, a restore or a final backup */
-    PG_OBSTACLE_GONE_BACK = 5,
-};
-
-/* The terms of a takeover, which a leader records with each beat: a row of
- * quorate.terms. All zeros without a row for this owner and generation. */
-struct pg_terms {
-    uint64_t epoch; /* of the leader's log; earlier ones don't replace it */
-    uint64_t obstacle;
-    uint64_t wait_ms;     /* for which a successor has to watch the beat */
-    bool is_released;     /* no worker has a lease, so it needn't wait */
-    bool was_released;    /* by the predecessor of an owner that has fenced */
-    bool is_synchronous;  /* by the log */
-    uint64_t restored_ms; /* see struct backups */
-};
-
-/* A row of quorate.work_holds (node/postgres/work_hold.c). */
-struct pg_work_hold {
-    uint64_t epoch;   /* it covers the servers from before this; 0: none */
-    uint64_t adopted; /* the owner whose adoption has asked for it; or 0 */
-    bool is_pending;  /* some entries may still lack its mark */
-};
-
-/* A row of quorate.clusters. */
-struct pg_cluster {
-    uint64_t key;
-    uint64_t cluster; /* its id, which is not unique */
-    uint64_t owner;
-    uint64_t generation;
-    uint64_t beat;
-    uint64_t epoch;         /* the latest that a leader has stored */
-    uint64_t changed_epoch; /* of the last creation or deletion of a row */
-    /* Somebody has deleted states by SQL, which has made this beat 0; or 0. */
-    uint64_t beat_at_deletion;
-    uint64_t states;
-    uint64_t elsewhere;   /* states on its members */
-    uint64_t merges_into; /* id of a cluster, or 0 */
-    uint64_t silent_ms;   /* since its last beat, by the server's clock */
-    struct database_server server; /* that it has used last */
-    bool is_predecessor; /* its states hold a new cluster of the probe's name */
-    bool is_rival;       /* it has that name, and its terms hold one too */
-    char name[PG_NAME_SIZE_MAX];     /* "": none */
-    char leader[PG_LEADER_SIZE_MAX]; /* its node and host; "": not known */
-    struct pg_terms terms;
-    struct pg_work_hold work_hold;
 };
 
 enum pg_action {
@@ -102,7 +48,8 @@ struct pg_probe {
      * Otherwise: which cluster. */
     struct pg_cluster subject;
     uint64_t passed_ms;    /* BEAT: since `subject.beat` was read */
-    uint64_t former_owner; /* CLAIM; FENCE, SUCCEED: the owner until then */
+    uint64_t former_owner; /* CLAIM: the owner until then */
+    uint64_t new_owner;    /* FENCE, SUCCEED */
     uint64_t dismissed;    /* DISMISS: a key; 0: all predecessors */
     const char *name;      /* of this cluster; borrowed */
     const char *leader;    /* BEAT: this member's node and host; borrowed */

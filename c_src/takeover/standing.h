@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The rules that keep one owner, and lose no write in silence, when a cluster
+ * in PostgreSQL is taken over or its server changes. They are pure: a member's
+ * standing and the rows that it has read go in, and node/postgres/ carries out
+ * the result. test/sim/takeovers.c runs them in virtual time.
+ *
+ *   lease_limit.h  until when a member may grant leases
+ *   terms.h        what a leader promises a successor
+ *   successor.h    when a member takes over, or follows a successor
+ *   verdict.h      whether the database is the one that the log names */
+#ifndef QUORATE_TAKEOVER_STANDING_H
+#define QUORATE_TAKEOVER_STANDING_H
+
+#include "settings/settings.h"
+#include "takeover/row.h"
+
+/* What a member knows at one moment. */
+struct standing {
+    const struct settings *settings;
+    uint64_t now_ms;
+    uint64_t started_ms;
+    uint64_t cluster; /* its id */
+
+    /* Its log. */
+    const struct database *log;
+    const struct database *stored; /* `log`, or with the unapplied entries */
+    uint64_t epoch;
+    uint64_t epoch_before_term;
+    uint64_t restored_ms;
+    uint64_t states_in_database;
+    uint64_t states_on_members;
+    bool knows_rule; /* the cluster version is 7 or later */
+    bool awaits_members;
+    bool is_merging;      /* into another cluster */
+    bool is_merge_target; /* sandboxes of another cluster are arriving */
+    bool is_stopped_or_restoring;
+
+    /* Its role. */
+    bool is_ready; /* it has caught up with the log since its start */
+    bool is_leaving;
+    bool is_releasing; /* it stops as the last member */
+    bool is_leader;
+    bool leads;      /* and has caught up */
+    bool trusts_log; /* false until a leader has compared it with the row */
+    bool has_quorum;
+    bool has_voters;
+    bool is_only_voter;
+    bool has_member_without_setting;
+
+    /* The database. */
+    bool has_used_database; /* since its start */
+    bool has_terms;         /* their table exists */
+    bool is_held;           /* by a predecessor */
+    uint32_t predecessors;
+};
+
+static inline bool standing_trusts_service(const struct standing *me)
+{
+    return me->settings->postgres_durability == SETTINGS_DURABILITY_SERVICE;
+}
+
+/* Returns whether the log has recorded that it is older than the database. */
+static inline bool standing_is_outdated(const struct standing *me)
+{
+    return me->log->beat == DATABASE_BEAT_OUTDATED;
+}
+
+#endif
