@@ -12,6 +12,7 @@ static const struct column columns[] = {
     {"FROM", "from", cell_value},
     {"TO", "to", cell_value},
     {"KEEPS STATE", "keeps_state", cell_value},
+    {"REASON", "reason", cell_value},
     {0},
 };
 

@@ -11,7 +11,9 @@
  *   explain.h      the verdict and the terms of the score for each worker
  *   balance.h      whether another worker may take the place of the best
  *   record.h       a decision as bytes, from which it can be computed again
- *   planner.h      which sandboxes to move
+ *   planner.h      which sandboxes to move for an even spread
+ *   heat.h         which workers are hot
+ *   shedding.h     which sandboxes leave a hot worker
  *
  * The default profile is `spread`. Its score is what is free, in percent:
  * 0.4 CPUs + 0.4 memory + 0.2 (100 - sandboxes), none of them below 0.
@@ -91,6 +93,7 @@ struct placement_candidate {
     uint16_t domain; /* number of its failure domain; 0: unknown */
     bool is_ready;
     bool is_excluded;
+    bool has_shed; /* it gave sandboxes away while it was hot (heat.h) */
     enum placement_condition condition;
     uint32_t age_ms;                            /* of its last report */
     uint32_t custom_free[PLACEMENT_CUSTOM_MAX]; /* 0: none, or unknown */

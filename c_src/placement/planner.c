@@ -5,28 +5,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
+#include "placement/heat.h"
+#include "placement/planner_loads.h"
 
 #include <string.h>
 
 enum {
     TARGETS_MAX = 8,   /* that are tried for a move */
     REFUSALS_MAX = 16, /* by `allows`, for a target */
-};
-
-struct planner_worker {
-    uint64_t load; /* thousandths of a point, after all moves */
-    uint32_t out;  /* moves under way */
-    uint32_t in;
-    /* What leaves with them. */
-    uint64_t cpu_leaving;
-    uint64_t memory_leaving;
-    struct { /* what comes with moves that the caller doesn't know yet */
-        uint32_t cpu;
-        uint32_t memory;
-        uint32_t sandboxes;
-    } coming;
-    bool is_done;  /* the current plan has looked at its sandboxes */
-    bool is_tried; /* as a target, for the current move */
 };
 
 struct planner_offered {
@@ -50,77 +36,6 @@ void planner_joined(struct planner *planner)
     planner->has_joined = true;
 }
 
-/* --- Load ----------------------------------------------------------------- */
-
-static uint64_t part_of(uint64_t amount, uint32_t capacity)
-{
-    return capacity == 0 ? 0 : amount * PLACEMENT_SCORE_MAX / capacity;
-}
-
-/* Returns the load by these amounts on a worker. */
-static uint64_t load_of(const struct planner *planner,
-                        const struct placement_candidate *row, uint64_t cpu,
-                        uint64_t memory, uint64_t sandboxes)
-{
-    return planner->is_by_number ? sandboxes * planner->number_load
-                                 : part_of(cpu, row->cpu_capacity) +
-                                       part_of(memory, row->memory_capacity);
-}
-
-static uint64_t load_of_worker(const struct planner *planner,
-                               const struct placement_workers *workers,
-                               size_t index)
-{
-    const struct placement_candidate *row = &workers->rows[index];
-    const struct planner_worker *worker = &planner->workers[index];
-
-    return load_of(planner, row,
-                   u64_minus(row->cpu_committed, worker->cpu_leaving),
-                   u64_minus(row->memory_committed, worker->memory_leaving),
-                   u64_minus(row->sandboxes, worker->out));
-}
-
-/* The others neither get nor give: a cordoned worker keeps its sandboxes, and a
- * draining one loses them anyway. */
-static bool is_open(const struct placement_candidate *row)
-{
-    return row->is_ready && !row->is_excluded &&
-           row->condition == PLACEMENT_NORMAL;
-}
-
-/* Sets the loads of all workers, and their mean. */
-static void weigh(struct planner *planner,
-                  const struct placement_workers *workers)
-{
-    uint64_t sum = 0;
-    uint64_t count = 0;
-
-    for (size_t i = 0; i < workers->count; i++) {
-        planner->workers[i].load = load_of_worker(planner, workers, i);
-        if (is_open(&workers->rows[i])) {
-            sum += planner->workers[i].load;
-            count++;
-        }
-    }
-    planner->mean = count == 0 ? 0 : (uint32_t)(sum / count);
-}
-
-/* One sandbox is one point, as for the selector; less if there are so many that
- * the mean is above 100. */
-static void weigh_by_number(struct planner *planner,
-                            const struct placement_workers *workers)
-{
-    planner->is_by_number = true;
-    planner->number_load = PLACEMENT_POINT;
-    weigh(planner, workers);
-    if (planner->mean > PLACEMENT_SCORE_MAX) {
-        planner->number_load = (uint32_t)((uint64_t)PLACEMENT_POINT *
-                                          PLACEMENT_SCORE_MAX / planner->mean);
-        planner->number_load += planner->number_load == 0;
-        weigh(planner, workers);
-    }
-}
-
 /* --- Plans ---------------------------------------------------------------- */
 
 int planner_begin(struct planner *planner,
@@ -142,30 +57,46 @@ int planner_begin(struct planner *planner,
     planner->chosen = 0;
     planner->was_uneven = false;
     planner->skipped = (struct planner_skipped){0};
-    planner->is_by_number = false;
     for (size_t i = 0; i < workers->count; i++) {
-        planner->workers[i].is_done = false;
+        struct planner_worker *worker = &planner->workers[i];
+
+        worker->is_done = false;
+        worker->was_source = false;
+        if (worker->is_deferred &&
+            (worker->deferred_from >= workers->count ||
+             !heat_forbids_move(&workers->rows[worker->deferred_from],
+                                &workers->rows[i]))) {
+            worker->is_deferred = false;
+            planner->has_joined = true;
+        }
     }
-    weigh(planner, workers);
-    if (planner->mean == 0) {
-        weigh_by_number(planner, workers);
-    }
+    planner_weigh(planner, workers);
     return 0;
 }
 
-/* Returns the worker with the least load that can get another sandbox, of those
- * that were not tried and are below the mean. SIZE_MAX: none. */
-static size_t next_target(const struct planner *planner,
+/* Returns the least loaded worker that is below the mean, was not tried, and
+ * can take a sandbox from the source. SIZE_MAX: none. */
+static size_t next_target(struct planner *planner,
                           const struct placement_workers *workers)
 {
     size_t best = SIZE_MAX;
 
     for (size_t i = 0; i < workers->count; i++) {
-        const struct planner_worker *worker = &planner->workers[i];
+        const struct placement_candidate *row = &workers->rows[i];
+        struct planner_worker *worker = &planner->workers[i];
 
-        if (is_open(&workers->rows[i]) && !worker->is_tried &&
-            worker->in < PLANNER_IN_MAX && worker->load < planner->mean &&
-            (best == SIZE_MAX || worker->load < planner->workers[best].load)) {
+        if (!planner_is_open(row) || worker->is_tried ||
+            worker->in >= PLANNER_IN_MAX || worker->load >= planner->mean) {
+            continue;
+        }
+        if (heat_forbids_move(&workers->rows[planner->source], row)) {
+            /* It may only be busy with booting. */
+            if (planner->has_joined && !row->has_shed) {
+                worker->is_deferred = true;
+                worker->deferred_from = planner->source;
+            }
+        } else if (best == SIZE_MAX ||
+                   worker->load < planner->workers[best].load) {
             best = i;
         }
     }
@@ -184,9 +115,11 @@ uint64_t planner_join_limit(const struct planner *planner)
     return (uint64_t)planner->mean * (100 + PLANNER_ABOVE_MEAN) / 100;
 }
 
-/* Returns the greatest load that is left alone. */
+/* Returns the greatest load that is left alone. `from`: only the workers that
+ * it may give to are compared; NULL: all. */
 static uint64_t limit_of(const struct planner *planner,
-                         const struct placement_workers *workers)
+                         const struct placement_workers *workers,
+                         const struct placement_candidate *from)
 {
     uint64_t least = UINT64_MAX;
 
@@ -194,7 +127,9 @@ static uint64_t limit_of(const struct planner *planner,
         return planner_join_limit(planner);
     }
     for (size_t i = 0; i < workers->count; i++) {
-        if (is_open(&workers->rows[i]) && planner->workers[i].load < least) {
+        if (planner_is_open(&workers->rows[i]) &&
+            planner->workers[i].load < least &&
+            (from == NULL || !heat_forbids_move(from, &workers->rows[i]))) {
             least = planner->workers[i].load;
         }
     }
@@ -203,58 +138,116 @@ static uint64_t limit_of(const struct planner *planner,
                : least + (uint64_t)PLANNER_THRESHOLD * PLACEMENT_POINT;
 }
 
-bool planner_source(struct planner *planner,
-                    const struct placement_workers *workers, size_t *ret_worker)
+static bool is_source_above_limit(const struct planner *planner,
+                                  const struct placement_workers *workers)
 {
-    uint64_t limit = limit_of(planner, workers);
+    return planner->workers[planner->source].load >
+           limit_of(planner, workers, &workers->rows[planner->source]);
+}
+
+/* Returns the most loaded worker that this pass has yet to visit, or SIZE_MAX.
+ */
+static size_t next_source(struct planner *planner,
+                          const struct placement_workers *workers)
+{
+    uint64_t limit = limit_of(planner, workers, NULL);
     size_t best = SIZE_MAX;
 
     for (size_t i = 0; i < workers->count; i++) {
         const struct planner_worker *worker = &planner->workers[i];
 
-        if (worker->load <= limit || !is_open(&workers->rows[i])) {
+        if (worker->load <= limit || !planner_is_open(&workers->rows[i])) {
             continue;
         }
-        planner->was_uneven = true;
+        planner->was_uneven = planner->was_uneven || !planner->is_second_pass;
         if (!worker->is_done && worker->out < PLANNER_OUT_MAX &&
             (best == SIZE_MAX || worker->load > planner->workers[best].load)) {
             best = i;
         }
     }
-    forget_tried(planner);
-    if (best == SIZE_MAX || next_target(planner, workers) == SIZE_MAX) {
-        /* After a worker has joined, this is the end once all is even, or if
-         * there is nothing more that can be done. */
-        planner->has_joined = planner->has_joined && planner->under_way > 0;
-        return false;
+    return best;
+}
+
+static bool has_free_target(const struct planner *planner,
+                            const struct placement_workers *workers)
+{
+    for (size_t i = 0; i < workers->count; i++) {
+        if (planner_is_open(&workers->rows[i]) &&
+            planner->workers[i].in < PLANNER_IN_MAX &&
+            planner->workers[i].load < planner->mean) {
+            return true;
+        }
     }
-    planner->workers[best].is_done = true;
-    planner->source = best;
+    return false;
+}
+
+/* Sets `source` to the next worker that has too much, and a target for it. */
+static bool find_source(struct planner *planner,
+                        const struct placement_workers *workers)
+{
+    size_t source;
+
+    forget_tried(planner);
+    while ((source = next_source(planner, workers)) != SIZE_MAX &&
+           has_free_target(planner, workers)) {
+        planner->source = source;
+        planner->workers[source].is_done = true;
+        if (is_source_above_limit(planner, workers) &&
+            next_target(planner, workers) != SIZE_MAX) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool planner_source(struct planner *planner,
+                    const struct placement_workers *workers, size_t *ret_worker)
+{
+    while (!find_source(planner, workers)) {
+        if (planner->is_by_number) {
+            /* A join ends when no further move is possible. */
+            planner->has_joined = planner->has_joined && planner->under_way > 0;
+            return false;
+        }
+        planner->is_second_pass = true;
+        for (size_t i = 0; i < workers->count; i++) {
+            planner->workers[i].was_source = planner->workers[i].is_done;
+            planner->workers[i].is_done = false;
+        }
+        planner_weigh_by_number(planner, workers);
+    }
     planner->offer_count = 0;
-    *ret_worker = best;
+    *ret_worker = planner->source;
     return true;
 }
 
-static bool may_move(struct planner *planner,
-                     const struct planner_sandbox *sandbox)
+/* A clock that went back makes it rest, too. */
+static bool rests(const struct planner_sandbox *sandbox, uint64_t now_ms)
 {
-    struct planner_skipped *skipped = &planner->skipped;
-    /* A clock that went back makes it rest, too. */
-    bool rests = sandbox->moved_ms != 0 &&
-                 planner->now_ms < sandbox->moved_ms + PLANNER_PAUSE_MS;
+    return sandbox->moved_ms != 0 &&
+           now_ms < sandbox->moved_ms + PLANNER_PAUSE_MS;
+}
 
-    skipped->moving += sandbox->is_moving;
-    skipped->pinned += sandbox->is_pinned;
-    skipped->forbidden += sandbox->is_forbidden;
-    skipped->resting += rests;
+bool planner_may_move(const struct planner_sandbox *sandbox, uint64_t now_ms)
+{
     return !sandbox->is_moving && !sandbox->is_pinned &&
-           !sandbox->is_forbidden && !rests;
+           !sandbox->is_forbidden && !rests(sandbox, now_ms);
 }
 
 void planner_offer(struct planner *planner,
                    const struct planner_sandbox *sandbox)
 {
-    if (!may_move(planner, sandbox)) {
+    struct planner_skipped *skipped = &planner->skipped;
+    bool has_resources = sandbox->cpu != 0 || sandbox->memory != 0;
+
+    if (!planner->workers[planner->source].was_source) {
+        skipped->moving += sandbox->is_moving;
+        skipped->pinned += sandbox->is_pinned;
+        skipped->forbidden += sandbox->is_forbidden;
+        skipped->resting += rests(sandbox, planner->now_ms);
+    }
+    if (!planner_may_move(sandbox, planner->now_ms) ||
+        (has_resources ? planner->is_second_pass : !planner->is_by_number)) {
         return;
     }
     if (planner->offer_count == planner->offer_capacity) {
@@ -320,9 +313,9 @@ static uint64_t load_after(const struct planner *planner,
 {
     uint64_t load = planner->workers[planner->source].load;
     uint64_t from = u64_minus(load, offer->load);
-    uint64_t to =
-        planner->workers[target].load +
-        load_of(planner, &workers->rows[target], offer->cpu, offer->memory, 1);
+    uint64_t to = planner->workers[target].load +
+                  planner_load_of(planner, &workers->rows[target], offer->cpu,
+                                  offer->memory, 1);
 
     if (offer->load == 0 || to + gain_of(offer) > load ||
         (planner->has_joined && to > planner_join_limit(planner))) {
@@ -399,8 +392,8 @@ static void begin_move(struct planner *planner,
     from->out++;
     from->cpu_leaving += offer->cpu;
     from->memory_leaving += offer->memory;
-    to->load +=
-        load_of(planner, &workers->rows[target], offer->cpu, offer->memory, 1);
+    to->load += planner_load_of(planner, &workers->rows[target], offer->cpu,
+                                offer->memory, 1);
     to->in++;
     to->coming.cpu += offer->cpu;
     to->coming.memory += offer->memory;
@@ -431,11 +424,14 @@ static bool choose_one(struct planner *planner,
         if (offer != NULL) {
             offer->is_taken = true;
             begin_move(planner, workers, offer, target);
-            *ret_move = (struct planner_move){.sandbox = offer->id,
-                                              .from = planner->source,
-                                              .to = target,
-                                              .cpu = offer->cpu,
-                                              .memory = offer->memory};
+            *ret_move = (struct planner_move){
+                .sandbox = offer->id,
+                .from = planner->source,
+                .to = target,
+                .cpu = offer->cpu,
+                .memory = offer->memory,
+                .reason = planner->is_by_number ? PLANNER_FOR_COUNT
+                                                : PLANNER_FOR_RESOURCES};
             return true;
         }
     }
@@ -453,15 +449,15 @@ size_t planner_choose(struct planner *planner,
     for (size_t i = 0; i < planner->offer_count; i++) {
         struct planner_offered *offer = &planner->offers[i];
 
-        offer->load = load_of(planner, &workers->rows[planner->source],
-                              offer->cpu, offer->memory, 1);
+        offer->load = planner_load_of(planner, &workers->rows[planner->source],
+                                      offer->cpu, offer->memory, 1);
     }
     for (size_t i = 0; i < workers->count; i++) {
         memset(&planner->workers[i].coming, 0,
                sizeof(planner->workers[i].coming));
     }
     while (source->out < PLANNER_OUT_MAX &&
-           source->load > limit_of(planner, workers) &&
+           is_source_above_limit(planner, workers) &&
            choose_one(planner, workers, allows, arg, &ret_moves[count])) {
         count++;
     }
@@ -480,12 +476,6 @@ void planner_ended(struct planner *planner, const struct planner_move *move)
     from->memory_leaving -= move->memory;
     to->in--;
     planner->under_way--;
-}
-
-uint64_t planner_load(const struct planner *planner, size_t worker)
-{
-    ensure(worker < planner->worker_count);
-    return planner->workers[worker].load;
 }
 
 enum planner_state planner_state(const struct planner *planner)

@@ -1,22 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Finds the next sandboxes to move, so that the workers have rebalancing.
+ * Chooses the moves that spread sandboxes evenly over the workers.
  *
- * Load is what is committed, in percent of the CPUs plus percent of the
- * memory of a worker; or the number of sandboxes, if none of them says what it
- * needs. The planner acts if the workers with the most and the least load are
- * too far apart, and after a worker has joined. Each move makes the greater
- * load of its two workers smaller. Otherwise nothing is moved, since large
- * sandboxes can make rebalancing impossible.
+ * A plan has two passes. In the first, a worker's load is the declared CPU plus
+ * the declared memory of its sandboxes, both in percent. In the second, it is
+ * their number, and only sandboxes without resources move. The planner acts
+ * after a worker has joined, or when two loads are too far apart. Each move
+ * must lower the greater load of its two workers, so large sandboxes can make
+ * an even load impossible. Measured load only rules out targets here (heat.h);
+ * shedding.h moves sandboxes because of it.
  *
- * A plan is made in pieces. The planner says whose sandboxes it wants to see,
- * and the caller offers them, over as many turns of its loop as it likes:
+ * The caller may spread a plan over many turns of its loop. The planner names a
+ * worker, and the caller offers that worker's sandboxes:
  *
  *   planner_begin()
  *   while (planner_source(&worker))
  *       planner_offer() each sandbox of that worker
  *       planner_choose()          -> moves, which are under way from now on
  *       reserve each one at its target
- *   planner_ended() after each move, also if it failed
+ *   planner_ended() after each move, even if it failed
  *
  * While a sandbox moves, the table has it at both workers: committed at its
  * source, reserved at its target. */
@@ -48,13 +49,33 @@ struct planner_sandbox {
     bool is_moving;
 };
 
+enum planner_reason {
+    PLANNER_FOR_RESOURCES,
+    PLANNER_FOR_COUNT,
+    PLANNER_FOR_CPU, /* this and the following: shedding.h */
+    PLANNER_FOR_MEMORY,
+    PLANNER_FOR_HOT_WORKER,
+};
+
 struct planner_move {
     uint64_t sandbox;
     size_t from; /* rows of the table */
     size_t to;
     uint32_t cpu;
     uint32_t memory;
+    enum planner_reason reason;
 };
+
+/* Updates the rows of both workers as if a move had ended. */
+void planner_apply(const struct planner_move *move,
+                   struct placement_candidate *from,
+                   struct placement_candidate *to);
+
+bool planner_may_move(const struct planner_sandbox *sandbox, uint64_t now_ms);
+
+/* Returns whether a worker takes part in rebalancing. A cordoned worker keeps
+ * its sandboxes, and a draining worker loses them anyway. */
+bool planner_is_open(const struct placement_candidate *row);
 
 /* Why sandboxes were not considered, in the current plan. */
 struct planner_skipped {
@@ -72,18 +93,19 @@ enum planner_state {
 };
 
 /* Returns whether a sandbox may run on a worker: labels, groups, and so on.
- * Room is not its business. */
+ * The planner checks the capacity itself. */
 typedef bool planner_allows_cb(void *arg, uint64_t sandbox, size_t to);
 
-/* Zeros: nothing is under way. */
+/* Initialize it with zeros. */
 struct planner {
     struct planner_worker *workers; /* owned; for each row */
     size_t worker_count;
     struct planner_offered *offers; /* owned; of the current source */
     size_t offer_count;
     size_t offer_capacity;
-    bool has_joined;      /* a worker, and the load is not even yet */
-    bool is_by_number;    /* no sandbox has needs */
+    bool has_joined;      /* a new worker still lacks its share */
+    bool is_by_number;    /* loads are counts, not resources */
+    bool is_second_pass;  /* by number, after a pass by resources */
     uint32_t number_load; /* of one sandbox then */
     uint32_t mean;        /* load */
     size_t source;
@@ -96,9 +118,9 @@ struct planner {
 
 void planner_close(struct planner *planner);
 
-/* A worker is new or back: the others give it sandboxes, also if the difference
- * is small. A new leader calls it, too, if that was in the last minutes: the
- * former one may not have been done. */
+/* Announces a new or returning worker, which then gets sandboxes even if the
+ * difference is small. A new leader calls this too, because the last leader may
+ * not have finished. */
 void planner_joined(struct planner *planner);
 
 /* Begins a plan. The rows of the table must keep their numbers until its end,
@@ -113,12 +135,12 @@ bool planner_source(struct planner *planner,
                     const struct placement_workers *workers,
                     size_t *ret_worker);
 
-/* Offers a sandbox of the source. Without memory it isn't considered. */
+/* Offers a sandbox of the source. It is skipped if memory runs out. */
 void planner_offer(struct planner *planner,
                    const struct planner_sandbox *sandbox);
 
 /* Chooses among the offers, and returns how many moves there are, at most
- * PLANNER_OUT_MAX. `allows`: NULL: all are allowed. */
+ * PLANNER_OUT_MAX. `allows` may be NULL. */
 size_t planner_choose(struct planner *planner,
                       const struct placement_workers *workers,
                       planner_allows_cb *allows, void *arg,
@@ -126,6 +148,11 @@ size_t planner_choose(struct planner *planner,
 
 /* A move has ended, in whatever way. */
 void planner_ended(struct planner *planner, const struct planner_move *move);
+
+/* Computes the loads from the table again, as planner_begin() does: by
+ * resources, or by number if no sandbox declares any. */
+void planner_weigh(struct planner *planner,
+                   const struct placement_workers *workers);
 
 /* Returns the load of a worker after all moves, in thousandths of a point. */
 uint64_t planner_load(const struct planner *planner, size_t worker);

@@ -277,6 +277,11 @@
         "which sandboxes the rebalancer moves",                                \
         "which sandboxes are [rebalanced automatically](placement.md): those " \
         "with checkpoints (`checkpoint`), `all`, or `none`")                   \
+    VALUE(BOOL, shed_load, START, "false", 0, 0,                               \
+          "move busy sandboxes away from hot workers",                         \
+          "move the sandboxes that cause the load of a [hot "                  \
+          "worker](placement.md#hot-workers) automatically, unless "           \
+          "`rebalance` is `none`")                                             \
     VALUE(PATH, postgres_url_file, START, NULL, 0, 0,                          \
           "a file with the URL of a PostgreSQL database",                      \
           "file with the URL of the [PostgreSQL](postgres.md) database for "   \

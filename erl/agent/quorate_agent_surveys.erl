@@ -36,6 +36,10 @@ asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = L
                 Answer(quorate_reclaimer:lacks(resources));
             tasks ->
                 spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
+            {usage, 0} ->
+                spawn(fun() -> Answer(quorate_load_sample:totals()) end);
+            {usage, Count} when is_integer(Count), Count > 0 ->
+                quorate_heaviest:sample(Count, Answer);
             {server, Id} ->
                 gen_server:cast(quorate_server_reporter, {details, Id, Answer});
             {jobs, Right, Request} ->

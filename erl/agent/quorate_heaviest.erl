@@ -17,7 +17,7 @@
 -module(quorate_heaviest).
 -behaviour(gen_server).
 
--export([start_link/0]).
+-export([start_link/0, sample/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([look/1, heaviest/2]).
 
@@ -45,6 +45,14 @@
 -define(STUCK_MAX, 30).
 -define(HEAVIEST, 20).
 
+%% The time between two passes, and the CPU time in it: of this node, and of isolated sandboxes.
+-record(window, {from :: integer(),
+                 ms :: pos_integer(),
+                 cpu_us :: non_neg_integer(),
+                 millicores :: #{pid() => non_neg_integer()}}).
+
+-type answer() :: fun((map()) -> ok).
+
 -record(state,
         {began = 0 :: integer(), % the look under way
          left = [] :: [pid()],   % to be looked at; none: the next look begins
@@ -52,11 +60,20 @@
          stuck = 0 :: non_neg_integer(),
          before = [] :: [#row{}], % of the last look
          machines = #{} :: quorate_isolated_usage:usage(), % likewise
+         cpu_us = 0 :: non_neg_integer(), % of this node, at the end of the last look
+         window :: #window{} | undefined, % of the gains in `before'
+         asking :: {pos_integer(), answer()} | undefined,
+         binaries = none :: quorate_load_sample:binaries(),
          before_began :: integer() | undefined}).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+%% @doc Passes a sample of the `Count' heaviest sandboxes to `Answer', as soon as no pass is under
+%% way. A later request replaces this one.
+-spec sample(pos_integer(), answer()) -> ok.
+sample(Count, Answer) -> gen_server:cast(?MODULE, {sample, Count, Answer}).
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
@@ -67,7 +84,9 @@ init([]) ->
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
--spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
+handle_cast({sample, Count, Answer}, State) ->
+    {noreply, answer(State#state{asking = {Count, Answer}}), hibernate};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -87,8 +106,11 @@ look_at_some(_, #state{left = [], rows = Rows, began = Began} = State) ->
     Machines = quorate_isolated_usage:measure(),
     ok = publish(Machines, State),
     again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
-    {noreply, State#state{rows = [], before = lists:reverse(Rows), before_began = Began,
-                          machines = Machines}, hibernate};
+    CpuUs = quorate_cgroup:own_cpu_us(),
+    Next = State#state{rows = [], before = lists:reverse(Rows), before_began = Began,
+                       machines = Machines, cpu_us = CpuUs,
+                       window = window(CpuUs, Machines, State)},
+    {noreply, answer(Next), hibernate};
 look_at_some(0, #state{rows = Rows} = State) ->
     Active = [Row || Row <- lists:sublist(Rows, ?BATCHES * ?AT_ONCE), Row#row.gain > 0],
     again(case length(Active) < ?ACTIVE_MIN of true -> 2 * ?PAUSE_MS; false -> ?PAUSE_MS end),
@@ -166,8 +188,8 @@ read_memory(Pid) ->
 publish(_, #state{stuck = Stuck}) when Stuck > ?STUCK_MAX ->
     ok;
 publish(Machines, #state{rows = Rows} = State) ->
-    All = sums(lists:keysort(#row.leader, [Row || Row <- Rows, Row#row.memory =/= none])),
-    Bytes = maps:from_list([{Leader, Size} || {Leader, Size, _} <- maps:values(Machines)]),
+    All = by_sandbox(Rows),
+    Bytes = isolated_bytes(Machines),
     Cpu = millicores(Machines, State),
     Weights = #{memory => fun({Leader, Sum}) -> Sum#row.memory + maps:get(Leader, Bytes, 0) end,
                 reductions => fun({_, #row{gain = Gain}}) -> pace(Gain, State) end,
@@ -175,6 +197,36 @@ publish(Machines, #state{rows = Rows} = State) ->
                 cpu => fun({Leader, _}) -> maps:get(Leader, Cpu, 0) end},
     quorate_node_table:put_heaviest(maps:map(fun(_, Weigh) -> with_ids(heaviest(Weigh, All)) end,
                                              Weights)).
+
+window(_, _, #state{before_began = Then, stuck = Stuck})
+  when Then =:= undefined; Stuck > ?STUCK_MAX ->
+    undefined;
+window(CpuUs, Machines, #state{before_began = Then, began = Now} = State) ->
+    #window{from = Then, ms = max(1, Now - Then), cpu_us = max(0, CpuUs - State#state.cpu_us),
+            millicores = millicores(Machines, State)}.
+
+answer(#state{asking = {Count, Answer}, left = [], window = #window{}, before = Rows} = State) ->
+    #window{from = From, ms = Ms, cpu_us = CpuUs, millicores = Millicores} = State#state.window,
+    Processes = [{Row#row.pid, Row#row.leader} || Row <- Rows, Row#row.memory =/= none],
+    Binaries = quorate_load_sample:binaries(Processes, State#state.binaries),
+    Bytes = isolated_bytes(State#state.machines),
+    PerSecond = fun(Amount) -> max(0, Amount) * 1000 div Ms end,
+    Pass = #{age_ms => clock() - From,
+             cpu => PerSecond(CpuUs),
+             reductions => PerSecond(lists:sum([Gain || #row{gain = Gain} <- Rows])),
+             sandboxes => [{Leader, PerSecond(Gain), 1000 * maps:get(Leader, Millicores, 0),
+                            Memory + maps:get(Leader, Bytes, 0)}
+                           || {Leader, #row{gain = Gain, memory = Memory}} <- by_sandbox(Rows)]},
+    ok = Answer(quorate_load_sample:answer(Count, Pass, Binaries)),
+    State#state{asking = undefined, binaries = Binaries};
+answer(State) ->
+    State.
+
+isolated_bytes(Machines) ->
+    maps:from_list([{Leader, Size} || {Leader, Size, _} <- maps:values(Machines)]).
+
+by_sandbox(Rows) ->
+    sums(lists:keysort(#row.leader, [Row || Row <- Rows, Row#row.memory =/= none])).
 
 sums([#row{leader = Leader} = A, #row{leader = Leader} = B | Rest]) ->
     sums([A#row{gain = A#row.gain + B#row.gain, messages = A#row.messages + B#row.messages,

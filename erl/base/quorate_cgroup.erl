@@ -6,7 +6,7 @@
 %% (cgroups(7)), and systems that use both at once.
 -module(quorate_cgroup).
 
--export([find/1, find/2, memory/1, cpu/1, pressure/2]).
+-export([find/1, find/2, memory/1, cpu/1, pressure/2, own_cpu_us/0]).
 
 -export_type([group/0, cpu/0]).
 
@@ -55,6 +55,15 @@ pressure(Resource, Groups) ->
     Own = [filename:join(Dir, Name ++ ".pressure") || {v2, Dir} <- lists:reverse(Groups)],
     first_pressure(lists:sublist(Own, 1) ++ ["/proc/pressure/" ++ Name]).
 
+%% @doc Returns the CPU time that this process alone has used.
+-spec own_cpu_us() -> non_neg_integer().
+own_cpu_us() ->
+    Stat = read("/proc/self", "stat"),
+    %% The 12th and 13th field after the program's name: user and system time, in 1/100 s.
+    Fields = words(lists:last(words(<<"-", Stat/binary>>, <<")">>)), <<" ">>),
+    10000 * lists:sum([Ticks || {N, Field} <- lists:enumerate(Fields), N =:= 12 orelse N =:= 13,
+                                {ok, Ticks} <- [integer(Field)]]).
+
 %% Internals
 
 %% "50000 100000" in version 2. No limit is "max" there, and -1 in version 1.
@@ -69,15 +78,8 @@ cpu_used({v2, Dir}) ->
 cpu_used({v1, Dir}) ->
     case number(read(Dir, "cpuacct.usage")) of
         {ok, Ns} -> [Ns div 1000];
-        error -> own_cpu_us()
+        error -> [own_cpu_us()]
     end.
-
-%% The 12th and 13th field after the program's name: user and system time, in 1/100 s.
-own_cpu_us() ->
-    Stat = read("/proc/self", "stat"),
-    Fields = words(lists:last(words(<<"-", Stat/binary>>, <<")">>)), <<" ">>),
-    [10000 * lists:sum([Ticks || {N, Field} <- lists:enumerate(Fields), N =:= 12 orelse N =:= 13,
-                                 {ok, Ticks} <- [integer(Field)]])].
 
 %% "some avg10=1.50 avg60=..."
 first_pressure([Path | Others]) ->

@@ -407,6 +407,15 @@
           "Its idle servers go to sleep, and other workers get the starts. "   \
           "If all workers are full, callers wait.",                            \
           "If callers wait, add memory or workers, or lower `sleep_after`.")   \
+    CHECK(worker_hot, MEMBER, NOTE, 0,                                         \
+          "A worker's CPU plus memory, both in percent, rose more than 40 "    \
+          "points above those of another worker, and have stayed high for 30 " \
+          "s.",                                                                \
+          "With `shed_load`, the sandboxes that cause the load move, if they " \
+          "keep their state and fit elsewhere.",                               \
+          "Set `shed_load`, or run `quorate rebalance run`. If the heaviest "  \
+          "sandboxes use little, look for other work on that host. If one "    \
+          "uses most, split its work.")                                        \
     CHECK(sandboxes_filling, CLUSTER, WARNING, 0,                              \
           "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
           "it can keep in memory. Evicted sandboxes don't count.",             \

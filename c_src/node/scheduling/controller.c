@@ -123,6 +123,7 @@ static void tick(struct node *node)
 {
     read_calendar(node, plans_paused_s(node) > 0 || drains_are_under_way(node));
     standing_tick(node);
+    hot_workers_tick(node);
 }
 
 static void role_changed(struct node *node)
@@ -202,6 +203,7 @@ static void on_event(struct node *node, const struct command_event *event)
     struct worker_local *local;
 
     rebalancer_event(node, event);
+    hot_workers_event(node, event);
     if (consensus_is_leader(node)) {
         count(node, event);
         arrivals_event(node, event);
@@ -255,6 +257,8 @@ static void open_scheduling(struct node *node)
     list_init(&node->scheduling->dry_run.requests);
     list_init(&node->scheduling->plans);
     list_init(&node->scheduling->decisions.all);
+    list_init(&node->scheduling->shedder.moves);
+    hot_workers_open(node);
     worker_table_init(node);
 }
 
@@ -262,6 +266,7 @@ static void close_scheduling(struct node *node)
 {
     rebalancer_reset(node);
     decisions_close(node);
+    hot_workers_close(node);
     selection_close(&node->scheduling->selection);
     worker_table_close(node);
 }

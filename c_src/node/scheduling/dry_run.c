@@ -3,9 +3,10 @@
  *
  *   call ──▶ begin: copy the workers ──▶ a worker's moves ... ──▶ answer
  *
- * It uses the same planner as the rebalancer, and applies each chosen move to
+ * It chooses as the rebalancer does, and applies each chosen move to
  * the copies. The work is spread over several loop iterations, and restarts if
  * the workers change. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/build.h"
@@ -56,13 +57,15 @@ static int begin(struct node *node, struct dry_run *run)
              : placement_workers_resize(&run->workers, workers->count);
     while (rv == 0 && (worker = map_next(workers, &position)) != NULL) {
         row = (struct placement_candidate){0};
-        selector_describe(node, worker, &row);
+        hot_workers_describe(node, worker, &row);
         placement_workers_set(&run->workers, run->row_count, &row);
         run->rows[run->row_count++] = worker;
     }
     planner_joined(&run->planner); /* as rebalance_cluster() */
     rv = rv == 0 ? planner_begin(&run->planner, &run->workers, node->now_ms)
                  : rv;
+    run->mean = run->planner.mean;
+    run->most = planner_join_limit(&run->planner);
     for (size_t i = 0; rv == 0 && i < run->row_count; i++) {
         run->loads[i] = planner_load(&run->planner, i);
     }
@@ -71,18 +74,24 @@ static int begin(struct node *node, struct dry_run *run)
 
 /* --- Moves ---------------------------------------------------------------- */
 
-static void add(struct placement_workers *workers, size_t index,
-                const struct planner_move *move, bool comes)
+static void apply(struct placement_workers *workers,
+                  const struct planner_move *move)
 {
-    struct placement_candidate row = workers->rows[index];
+    struct placement_candidate from = workers->rows[move->from];
+    struct placement_candidate to = workers->rows[move->to];
 
-    row.cpu_committed =
-        comes ? row.cpu_committed + move->cpu : row.cpu_committed - move->cpu;
-    row.memory_committed = comes ? row.memory_committed + move->memory
-                                 : row.memory_committed - move->memory;
-    row.sandboxes = comes ? row.sandboxes + 1 : row.sandboxes - 1;
-    placement_workers_set(workers, index, &row);
+    planner_apply(move, &from, &to);
+    placement_workers_set(workers, move->from, &from);
+    placement_workers_set(workers, move->to, &to);
 }
+
+static const char *const reasons[] = {
+    [PLANNER_FOR_RESOURCES] = "resources",
+    [PLANNER_FOR_COUNT] = "count",
+    [PLANNER_FOR_CPU] = "cpu",
+    [PLANNER_FOR_MEMORY] = "memory",
+    [PLANNER_FOR_HOT_WORKER] = "hot_worker",
+};
 
 static void put_move(struct dry_run *run, const struct planner_move *move)
 {
@@ -98,7 +107,18 @@ static void put_move(struct dry_run *run, const struct planner_move *move)
     pair_u64(&map, "cpu", move->cpu);
     pair_u64(&map, "memory", move->memory);
     pair_bool(&map, "keeps_state", term_has(sandbox->options, "checkpoint"));
+    pair_atom(&map, "reason", reasons[move->reason]);
     run->move_count++;
+}
+
+static void add_shed_move(struct node *node, const struct planner_move *move,
+                          const struct worker *to)
+{
+    struct dry_run *run = &node->scheduling->dry_run;
+
+    ensure(run->rows[move->to] == to);
+    apply(&run->workers, move);
+    put_move(run, move);
 }
 
 static bool allows(void *arg, uint64_t sandbox, size_t to)
@@ -124,8 +144,7 @@ static uint32_t choose_from(struct node *node, struct dry_run *run,
         count =
             planner_choose(&run->planner, &run->workers, allows, node, moves);
         for (size_t i = 0; i < count; i++) {
-            add(&run->workers, moves[i].from, &moves[i], false);
-            add(&run->workers, moves[i].to, &moves[i], true);
+            apply(&run->workers, &moves[i]);
             planner_ended(&run->planner, &moves[i]);
             if (run->move_count < limit) {
                 put_move(run, &moves[i]);
@@ -176,6 +195,7 @@ static void answer(struct node *node, struct request *request, bool is_whole)
         clear(run);
         return;
     }
+    planner_weigh(&run->planner, &run->workers);
     buf = result_begin(node);
     map = term_map_begin(term_tagged(buf, "ok"));
     /* Several callers may be planning at once. */
@@ -184,8 +204,8 @@ static void answer(struct node *node, struct request *request, bool is_whole)
     buf_put_bytes(buf, buf_bytes(&run->moves));
     etf_put_nil(buf);
     pair_bool(&map, "whole", is_whole);
-    pair_double(&map, "mean", points(run->planner.mean));
-    pair_double(&map, "most", points(planner_join_limit(&run->planner)));
+    pair_double(&map, "mean", points(run->mean));
+    pair_double(&map, "most", points(run->most));
     put_loads(pair_key(&map, "workers"), run);
     put_left_out(pair_key(&map, "left_out"), &run->planner.skipped);
     request_finish(node, request);
@@ -221,6 +241,12 @@ void dry_run_turn(struct node *node)
         if (begin(node, run) != 0) {
             clear(run);
             request_fail(node, request, ERR_NOMEM);
+            return;
+        }
+        if (rebalancer_leaves_run_to_shedder(node)) {
+            size_t count = shedder_choose(node, true, limit, add_shed_move);
+
+            answer(node, request, count < limit);
             return;
         }
     }

@@ -7,6 +7,7 @@
 #include "metrics/histogram.h"
 #include "node/calls/handlers.h"
 #include "node/consensus/consensus.h"
+#include "node/scheduling/hot_workers.h"
 #include "node/scheduling/scheduling.h"
 #include "node/scheduling/worker_table.h"
 #include "node/shared/node.h"
@@ -50,12 +51,25 @@ struct rebalancer {
     uint64_t calm_ms; /* when a change of workers is long enough ago */
     bool has_changed; /* the set of workers, since they got their rows */
     bool is_planning;
-    bool is_asked; /* by a call */
+    bool is_asked;          /* by a call */
+    bool is_run_due;        /* that run has yet to begin */
+    bool is_run_shedding;   /* it is a round of the shedder */
+    bool is_round_owed;     /* it could not begin with that round */
+    uint64_t owed_until_ms; /* the round is given up then */
+    uint64_t round_due_ms;
     /* Which servers have tasks: */
     bool needs_tasks;
     bool awaits_tasks;
     uint64_t tasks_asked_ms; /* began the last question */
     uint64_t tasks_until_ms; /* the answers count as current */
+};
+
+/* Moves away from hot workers (shedder.c). Leader only. */
+struct shedder {
+    struct list moves; /* struct shed_move: the rest of the current round */
+    uint64_t began_ms; /* of that round */
+    uint64_t moved_ms; /* when a move was last under way; 0: never */
+    uint64_t choices;  /* how often moves were chosen */
 };
 
 /* Moves that are only planned (dry_run.c). Leader only. */
@@ -66,6 +80,8 @@ struct dry_run {
     struct placement_workers workers; /* as they would be */
     struct worker **rows;             /* owned array; of the registry */
     uint64_t *loads;                  /* owned; of each one before */
+    uint64_t mean;                    /* of these */
+    uint64_t most;                    /* that a worker keeps */
     size_t row_count;
     struct buf moves; /* terms */
     uint32_t move_count;
@@ -108,6 +124,8 @@ struct scheduling {
     uint64_t drains_due_ms; /* time of the next scan of draining workers */
     uint64_t hand_over_ms;  /* earliest time to offer the leadership again */
     struct rebalancer rebalancer;
+    struct hot_workers hot_workers;
+    struct shedder shedder;
     struct dry_run dry_run;
     struct list plans; /* struct plan, being carried out (plans.c) */
     uint64_t plans_due_ms;
@@ -244,6 +262,12 @@ void rebalancer_event(struct node *node, const struct command_event *event);
 /* Resets everything after losing the leadership or installing a snapshot. */
 void rebalancer_reset(struct node *node);
 extern const struct handler rebalancer_handlers[];
+/* Returns whether only measured load calls for a run now. */
+bool rebalancer_leaves_run_to_shedder(struct node *node);
+
+struct planner_sandbox rebalancer_describe(const struct node *node,
+                                           struct sandbox *sandbox,
+                                           bool is_asked);
 /* Offers at most `max` sandboxes of a worker to a planner, and returns their
  * number. `is_asked`: including those that are not rebalanced automatically. */
 uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
@@ -253,6 +277,21 @@ uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
 /* Returns whether it is known which servers have tasks now. If not, the workers
  * are asked. */
 bool rebalancer_knows_tasks(struct node *node);
+
+/* The rows of a move are in the order of the registry's workers. */
+typedef void shedder_move_cb(struct node *node, const struct planner_move *move,
+                             const struct worker *to);
+/* Chooses at most `max` moves, and returns their number. `chosen` may be NULL.
+ */
+size_t shedder_choose(struct node *node, bool is_requested, size_t max,
+                      shedder_move_cb *chosen);
+/* Begins a round, and returns whether it has moves. */
+bool shedder_begin(struct node *node, bool is_requested);
+/* Returns whether moves are under way. Unless `may_begin`, drops the others. */
+bool shedder_turn(struct node *node, bool may_begin);
+/* Returns whether the loads have yet to show the effect of the last round. */
+bool shedder_is_settling(const struct node *node);
+void shedder_reset(struct node *node);
 
 void dry_run_turn(struct node *node); /* leader only */
 void dry_run_reset(struct node *node);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Rebalances the load of the workers. placement/planner.h chooses the moves, a
  * few at a time, and examines one worker per loop iteration. The moves are
- * executed like those of a drain.
+ * executed like those of a drain. When it has none, shedder.c may relieve hot
+ * workers.
  *
  *   calm ──▶ plan ──RELOCATE, ...──▶ applied ──▶ the next plan ... ──▶ even
  *
@@ -10,18 +11,16 @@
  * plan (plans.c). Automatic moves also wait while a voter is unreachable. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "etf/term.h"
 #include "etf/writer.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "registry/releases.h"
-#include "registry/troubles.h"
 
 enum {
-    CALM_MS = 5000, /* since the last change of a worker */
-    LOOK_MS = 1000, /* between two plans without a move */
-    NEXT_MS = 20,   /* while sandboxes move */
-    TASKS_MS = 500, /* until the workers are asked for their tasks again */
+    CALM_MS = 5000,               /* since the last change of a worker */
+    LOOK_MS = 1000,               /* between two plans without a move */
+    NEXT_MS = 20,                 /* while sandboxes move */
+    OWED_MS = 2 * HEAT_SETTLE_MS, /* a run waits for measurements */
     EXAMINED_MAX = 2 * PLANNER_OFFERS_MAX, /* sandboxes of a worker in a plan */
 };
 
@@ -91,46 +90,6 @@ static void begin_move(struct node *node, const struct planner_move *move)
     rebalancer->moved++;
 }
 
-/* --- Tasks ---------------------------------------------------------------- */
-
-bool rebalancer_asks_for_tasks(struct node *node)
-{
-    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
-
-    if (!rebalancer->needs_tasks || rebalancer->awaits_tasks) {
-        return false;
-    }
-    rebalancer->awaits_tasks = true;
-    rebalancer->tasks_asked_ms = node->now_ms;
-    return true;
-}
-
-void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox)
-{
-    struct sandbox_local *local = sandbox_local(sandbox);
-
-    if (local != NULL) {
-        local->tasks_ms = node->now_ms;
-    }
-}
-
-void rebalancer_tasks_known(struct node *node)
-{
-    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
-
-    rebalancer->needs_tasks = false;
-    rebalancer->awaits_tasks = false;
-    rebalancer->tasks_until_ms = node->now_ms + TASKS_MS;
-}
-
-bool rebalancer_knows_tasks(struct node *node)
-{
-    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
-
-    rebalancer->needs_tasks = node->now_ms >= rebalancer->tasks_until_ms;
-    return !rebalancer->needs_tasks;
-}
-
 /* --- Plans ---------------------------------------------------------------- */
 
 /* Copies the workers as they are now. */
@@ -142,7 +101,7 @@ static void refresh(struct node *node)
         struct placement_candidate row = {0};
 
         if (rebalancer->rows[i] != NULL) {
-            selector_describe(node, rebalancer->rows[i], &row);
+            hot_workers_describe(node, rebalancer->rows[i], &row);
         }
         placement_workers_set(&rebalancer->workers, i, &row);
     }
@@ -189,65 +148,12 @@ static void tell_joined(const struct node *node, struct planner *planner)
     size_t position = 0;
 
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        if (has_joined(registry, worker)) {
+        const struct worker_heat *heat = hot_workers_find(node, worker);
+
+        if (has_joined(registry, worker) && (heat == NULL || !heat->has_shed)) {
             planner_joined(planner);
         }
     }
-}
-
-/* Returns whether a sandbox may be moved automatically. A sandbox without
- * checkpoints would lose what it has in memory. */
-static bool may_move(const struct node *node, const struct sandbox *sandbox)
-{
-    switch ((enum settings_rebalance)NODE_SETTING(node, rebalance)) {
-    case SETTINGS_REBALANCE_NONE:
-        break;
-    case SETTINGS_REBALANCE_CHECKPOINT:
-        return term_has(sandbox->options, "checkpoint");
-    case SETTINGS_REBALANCE_ALL:
-        return true;
-    }
-    return false;
-}
-
-static void offer(const struct node *node, struct planner *planner,
-                  struct sandbox *sandbox, bool is_asked)
-{
-    const struct sandbox_local *local =
-        (const struct sandbox_local *)sandbox->user_data;
-    const struct planner_sandbox offered = {
-        .id = (uintptr_t)sandbox,
-        .cpu = sandbox->need.cpu,
-        .memory = sandbox->need.memory,
-        .moved_ms = local == NULL ? 0 : local->balanced_ms,
-        .has_tasks =
-            local != NULL && local->tasks_ms != 0 &&
-            local->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
-        .is_pinned = sandbox->is_pinned,
-        .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
-                        scheduler_lacks_store(node, sandbox) ||
-                        registry_is_on_trial(&node->machine.registry, sandbox),
-        .is_moving = sandbox->is_moving || sandbox->status != SANDBOX_RUNNING ||
-                     (local != NULL && scheduler_is_proposed(node, local))};
-
-    planner_offer(planner, &offered);
-}
-
-uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
-                          const struct worker *worker, bool is_asked,
-                          uint32_t max)
-{
-    uint32_t count = 0;
-
-    LIST_FOREACH (link, &worker->sandboxes) {
-        if (count == max) {
-            break;
-        }
-        count++;
-        offer(node, planner, LIST_ENTRY(link, struct sandbox, worker_link),
-              is_asked);
-    }
-    return count;
 }
 
 static bool allows(void *arg, uint64_t sandbox, size_t to)
@@ -283,6 +189,7 @@ static void look_at(struct node *node, size_t source)
     for (size_t i = 0; i < count; i++) {
         begin_move(node, &moves[i]);
     }
+    refresh(node); /* the next pass counts the reservations */
 }
 
 /* Beyond a partition there may be workers that are about to lose their leases,
@@ -347,6 +254,66 @@ static bool begin_plan(struct node *node)
                          node->now_ms) == 0;
 }
 
+/* Begins the run that a user has asked for. If only measured load calls for it,
+ * the planner stays out, because it would also restart sandboxes that lose
+ * their state. */
+static void begin_run(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    rebalancer->is_run_due = false;
+    rebalancer->is_run_shedding = rebalancer_leaves_run_to_shedder(node);
+    rebalancer->is_round_owed = hot_workers_exist(node);
+    if (rebalancer->is_run_shedding) {
+        rebalancer->is_round_owed =
+            !shedder_begin(node, true) && rebalancer->is_round_owed;
+    } else {
+        planner_joined(&rebalancer->planner);
+    }
+}
+
+/* Begins a round automatically, or for a run that had to wait for measurements.
+ */
+static void consider_shedding(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+    bool is_automatic =
+        node->settings->shed_load &&
+        NODE_SETTING(node, rebalance) != SETTINGS_REBALANCE_NONE;
+
+    if (rebalancer->is_asked) {
+        rebalancer->owed_until_ms = node->now_ms + OWED_MS;
+        return;
+    }
+    if (node->now_ms >= rebalancer->owed_until_ms) {
+        rebalancer->is_round_owed = false;
+    }
+    if ((!is_automatic && !rebalancer->is_round_owed) ||
+        node->now_ms < rebalancer->round_due_ms || rebalancer->is_planning ||
+        !list_is_empty(&rebalancer->moves) || !is_calm(node)) {
+        return;
+    }
+    rebalancer->round_due_ms = node->now_ms + LOOK_MS;
+    if (shedder_begin(node, rebalancer->is_round_owed)) {
+        rebalancer->is_round_owed = false;
+    }
+}
+
+/* Returns whether a round of the shedder is under way. */
+static bool is_shedding(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    if (shedder_turn(node, is_calm(node))) {
+        return true;
+    }
+    if (rebalancer->is_run_shedding) {
+        rebalancer->is_run_shedding = false;
+        rebalancer->is_asked = rebalancer->is_run_due;
+    }
+    return false;
+}
+
 void rebalancer_turn(struct node *node)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
@@ -356,7 +323,11 @@ void rebalancer_turn(struct node *node)
         return;
     }
     end_moves(node);
-    if (!is_calm(node) ||
+    if (rebalancer->is_run_due && is_calm(node)) {
+        begin_run(node);
+    }
+    consider_shedding(node);
+    if (is_shedding(node) || !is_calm(node) ||
         (NODE_SETTING(node, rebalance) == SETTINGS_REBALANCE_NONE &&
          !rebalancer->is_asked)) {
         rebalancer->is_planning = false;
@@ -413,6 +384,7 @@ void rebalancer_reset(struct node *node)
     while ((first = list_take_first(&rebalancer->moves)) != NULL) {
         mem_free(LIST_ENTRY(first, struct balancing, link));
     }
+    shedder_reset(node);
     planner_close(&rebalancer->planner);
     placement_workers_close(&rebalancer->workers);
     mem_free(rebalancer->rows);
@@ -420,6 +392,9 @@ void rebalancer_reset(struct node *node)
     rebalancer->row_count = 0;
     rebalancer->moved = 0;
     rebalancer->is_asked = false;
+    rebalancer->is_run_due = false;
+    rebalancer->is_run_shedding = false;
+    rebalancer->is_round_owed = false;
     rebalancer->is_planning = false;
     rebalancer->has_changed = true;
     rebalancer->calm_ms = node->now_ms + CALM_MS;
@@ -428,7 +403,7 @@ void rebalancer_reset(struct node *node)
 
 /* --- Calls ---------------------------------------------------------------- */
 
-/* Returns whether moves would make the load more even. */
+/* Returns whether moves would even out counts or declared resources. */
 static bool is_uneven(struct node *node)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
@@ -456,9 +431,19 @@ static bool is_uneven(struct node *node)
     return result;
 }
 
+bool rebalancer_leaves_run_to_shedder(struct node *node)
+{
+    return (shedder_is_settling(node) ||
+            shedder_choose(node, true, 1, NULL) > 0) &&
+           !is_uneven(node);
+}
+
 static void needs_rebalancing(struct node *node, struct request *request)
 {
-    etf_put_bool(result_begin(node), is_uneven(node));
+    bool is_needed = !list_is_empty(&node->scheduling->shedder.moves) ||
+                     is_uneven(node) || shedder_choose(node, true, 1, NULL) > 0;
+
+    etf_put_bool(result_begin(node), is_needed);
     request_finish(node, request);
 }
 
@@ -471,7 +456,7 @@ static void rebalance(struct node *node, struct request *request)
     rebalancer->is_planning = false;
     rebalancer->calm_ms = node->now_ms;
     rebalancer->due_ms = node->now_ms;
-    planner_joined(&rebalancer->planner);
+    rebalancer->is_run_due = true;
     request_ok(node, request);
 }
 

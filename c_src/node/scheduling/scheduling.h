@@ -12,7 +12,10 @@
  *   wakeups.c        wakes sleeping sandboxes for their timers
  *   drains.c         moves the sandboxes of drained workers away
  *   rebalancer.c     rebalances the load
- *   dry_run.c        plans moves for that
+ *   offers.c         which sandboxes it may move
+ *   hot_workers.c    tracks measured load
+ *   shedder.c        moves sandboxes away from hot workers
+ *   dry_run.c        plans moves without making them
  *   plans.c          carries out such plans, and pauses moves
  *   standing.c       calls about workers: cordon, drain, label
  *   restart_limit.c  limits simultaneous restarts */

@@ -37,6 +37,8 @@ struct sandbox_local {
     uint64_t place_after_ms;       /* leader: delay after a failed start */
     uint64_t move_after_ms; /* leader: no move from a drained worker before */
     uint64_t balanced_ms;   /* leader: end of its last move for rebalancing */
+    uint64_t shed_ms;       /* leader: when it left a hot worker; 0: never */
+    uint64_t offered_in;    /* leader: the shedder's last choice that saw it */
     uint64_t tasks_ms;      /* leader: when it last had tasks; 0: never */
     uint64_t failed_lease;  /* lease of the failed start; 0: none */
     uint32_t return_count;  /* leader: times it was given back */

@@ -360,6 +360,9 @@ void provisional_answer(struct node *node, struct link *link,
 void provisional_offer(struct node *node, struct link *link, struct bytes body);
 void provisional_link_down(struct node *node, struct link *link);
 
+/* usage.c */
+void usage_tick(struct node *node); /* leader */
+
 /* tasks.c */
 void tasks_tick(struct node *node); /* leader */
 

@@ -60,6 +60,7 @@ static void tick(struct node *node)
         conflicts_tick(node);
         servers_tick(node);
         tasks_tick(node);
+        usage_tick(node);
     }
 }
 

@@ -22,6 +22,7 @@
  *   surveys.c         questions to workers, through their members
  *   checkpoints.c     checkpoints on request, and their problems
  *   servers.c         problems of servers, and the resources of idle ones
+ *   usage.c           which sandboxes cause the load of a hot worker
  *   tasks.c           which servers have tasks, for the rebalancer
  *   differences.c     resolve_registry_conflicts
  *   workers.c         the part `workers` */

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Tells a planner which sandboxes may move, and which of them have tasks. */
+#include "etf/term.h"
+#include "node/scheduling/internal.h"
+#include "registry/troubles.h"
+
+enum { TASKS_MS = 500 }; /* until the workers are asked for their tasks again */
+
+/* --- Tasks ---------------------------------------------------------------- */
+
+bool rebalancer_asks_for_tasks(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    if (!rebalancer->needs_tasks || rebalancer->awaits_tasks) {
+        return false;
+    }
+    rebalancer->awaits_tasks = true;
+    rebalancer->tasks_asked_ms = node->now_ms;
+    return true;
+}
+
+void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox)
+{
+    struct sandbox_local *local = sandbox_local(sandbox);
+
+    if (local != NULL) {
+        local->tasks_ms = node->now_ms;
+    }
+}
+
+void rebalancer_tasks_known(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    rebalancer->needs_tasks = false;
+    rebalancer->awaits_tasks = false;
+    rebalancer->tasks_until_ms = node->now_ms + TASKS_MS;
+}
+
+bool rebalancer_knows_tasks(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    rebalancer->needs_tasks = node->now_ms >= rebalancer->tasks_until_ms;
+    return !rebalancer->needs_tasks;
+}
+
+/* --- Offers --------------------------------------------------------------- */
+
+/* Returns whether a sandbox may be moved automatically. A sandbox without
+ * checkpoints would lose what it has in memory. */
+static bool may_move(const struct node *node, const struct sandbox *sandbox)
+{
+    switch ((enum settings_rebalance)NODE_SETTING(node, rebalance)) {
+    case SETTINGS_REBALANCE_NONE:
+        break;
+    case SETTINGS_REBALANCE_CHECKPOINT:
+        return term_has(sandbox->options, "checkpoint");
+    case SETTINGS_REBALANCE_ALL:
+        return true;
+    }
+    return false;
+}
+
+struct planner_sandbox rebalancer_describe(const struct node *node,
+                                           struct sandbox *sandbox,
+                                           bool is_asked)
+{
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
+
+    return (struct planner_sandbox){
+        .id = (uintptr_t)sandbox,
+        .cpu = sandbox->need.cpu,
+        .memory = sandbox->need.memory,
+        .moved_ms = local == NULL ? 0 : local->balanced_ms,
+        .has_tasks =
+            local != NULL && local->tasks_ms != 0 &&
+            local->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
+        .is_pinned = sandbox->is_pinned,
+        .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
+                        scheduler_lacks_store(node, sandbox) ||
+                        registry_is_on_trial(&node->machine.registry, sandbox),
+        .is_moving = sandbox->is_moving || sandbox->status != SANDBOX_RUNNING ||
+                     (local != NULL && scheduler_is_proposed(node, local))};
+}
+
+uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
+                          const struct worker *worker, bool is_asked,
+                          uint32_t max)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &worker->sandboxes) {
+        struct planner_sandbox offer;
+
+        if (count == max) {
+            break;
+        }
+        count++;
+        offer = rebalancer_describe(
+            node, LIST_ENTRY(link, struct sandbox, worker_link), is_asked);
+        planner_offer(planner, &offer);
+    }
+    return count;
+}
