@@ -59,6 +59,7 @@ struct watch {
 };
 
 struct hold {
+    bool has_told_name; /* of another cluster, which may be its former one */
     bool has_own_row;        /* a row has this cluster's id */
     bool starts_empty;       /* an operator has said so */
     uint32_t count;          /* of predecessors */

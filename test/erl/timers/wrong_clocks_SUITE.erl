@@ -17,7 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [only_most_clocks_delete, a_clock_that_is_behind_deletes_nothing_later,
-     a_step_leaves_no_horizon, a_full_server_believes_a_step, an_operator_resets_a_horizon].
+     a_step_leaves_no_horizon, a_full_server_believes_a_step, an_operator_resets_a_horizon,
+     an_isolated_server_follows_the_members].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -77,6 +78,32 @@ an_operator_resets_a_horizon(Config) ->
     ok = sleep(Node),
     ?assertEqual({ok, 3}, call(Node, add, #{request_id => true})),
     ?assertEqual({ok, 0}, Reset()).
+
+%% Only the members are wrong, so the horizon shows that the server has taken their time.
+an_isolated_server_follows_the_members(Config) ->
+    Node = cluster(Config, #{}),
+    Options = #{isolation => #{priority => normal}, keep_request_ids => ?KEEP_MS},
+    Code = [io_lib:format("options() -> ~p.", [Options]), "init(_) -> {ok, 0}.",
+            "handle_call(add, _, Count) -> {reply, node(), Count + 1}."],
+    Dir = filename:join(maps:get(work, ?config(context, Config)), "ebin"),
+    ok = file:make_dir(Dir),
+    ok = quorate_ct:call(Node, ct_code, write, [tenant, Code, Dir]),
+    Add = fun() ->
+        quorate_ct:call(Node, quorate_server, call, [{tenant, 1}, add, #{request_id => true}])
+    end,
+    SetMembers = fun(Seconds) ->
+        [set(Config, Name, Seconds) || Name <- ["q1", "q2", "q3"]],
+        ?awaitMatch(true, abs(quorate_ct:call(Node, quorate_clock, read, [now]) div 1000
+                              - os:system_time(second) - Seconds) < 60)
+    end,
+    SetMembers(?WRONG_S),
+    ?awaitMatch({ok, nonode@nohost}, Add()),
+    ok = timer:sleep(2 * ?KEEP_MS),
+    ?awaitMatch({ok, _}, Add()),
+    SetMembers(0),
+    ?awaitMatch({{error, expired}, [_]}, {Add(), notes(Node)}),
+    ?assertEqual({ok, 1}, quorate_ct:call(Node, quorate_server, reset_request_horizon, [all])),
+    ?awaitMatch({ok, _}, Add()).
 
 %% Three members, and the worker "a", which is attached to "q1".
 cluster(Config, Options) ->

@@ -1,0 +1,83 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Commands that destroy data: their reports, their audit records, and QUORATE_CONFIRM.
+-module(destructive_commands_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+suite() -> [{timetrap, {seconds, 120}}].
+
+all() -> [a_deletion_is_reported_and_audited, only_a_person_who_wants_it_is_asked, all_of_them_ask].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(destructive),
+    [Member] = Members = quorate_ct:members(Context, ["q1"]),
+    Worker = quorate_ct:worker(Context, "a", Members, #{}),
+    _ = quorate_ct:await_worker(Worker, Member, Worker),
+    [{context, Context}, {members, Members}, {worker, Worker} | Config].
+
+end_per_suite(Config) -> ct_cluster:stop(Config).
+
+a_deletion_is_reported_and_audited(Config) ->
+    [begin
+         create(Config, Verb),
+         {0, _, Said} = ct_cli:quorate(Config, ["sandbox", Verb, Verb]),
+         ?assert(has(Said, ["deleted the sandbox .?", Verb]), Said)
+     end || Verb <- ["stop", "erase"]],
+    ?assertMatch({0, _, <<>>}, ct_cli:quorate(Config, ["sandbox", "erase", "nobody"])),
+    create(Config, "by-a-program"),
+    ok = call(Config, stop_sandbox, ["by-a-program"]),
+    {0, Log, _} = ct_cli:quorate(Config, ["audit"]),
+    ?assertEqual([true, true, false],
+                 [has(Log, ["stop_sandbox +", Id]) || Id <- ["stop", "erase", "by-a-program"]]).
+
+only_a_person_who_wants_it_is_asked(Config) ->
+    [begin
+         create(Config, "cart"),
+         {Status, WasAsked} = at_terminal(Config, Confirm, "sandbox " ++ Words, Answer),
+         ?assertEqual(Expected, {Status, WasAsked, element(1, call(Config, sandbox, ["cart"]))},
+                      {Confirm, Words, Answer})
+     end || {Confirm, Words, Answer, Expected}
+                <- [{"true", "stop cart", "n", {64, true, ok}},
+                    {"true", "stop cart", "", {64, true, ok}},
+                    {"ture", "stop cart", "y", {78, false, ok}},
+                    {"true", "retry cart", "n", {0, false, ok}},
+                    {"true", "stop cart", "y", {0, true, error}},
+                    {"true", "stop cart --yes", "n", {0, false, error}},
+                    {"true", "stop cart </dev/null", "n", {0, false, error}},
+                    {"false", "stop cart", "n", {0, false, error}},
+                    {"", "stop cart", "n", {0, false, error}}]].
+
+all_of_them_ask(Config) ->
+    Dir = filename:join(maps:get(work, ?config(context, Config)), "missing"),
+    [begin
+         ?assertEqual({64, true}, at_terminal(Config, "true", Words, "n"), Words),
+         Name = lists:sublist(string:lexemes(Words, " "), 2),
+         {0, Help, _} = quorate_ct:run(?config(context, Config), quorate, ["help" | Name]),
+         ?assert(has(Help, "--yes"), Words)
+     end || Words <- ["sandbox erase x", "state revert x previous", "conflict discard x",
+                      "deploy rollback shop", "deploy discard shop", "store accept",
+                      "store start-empty", "backup prune " ++ Dir,
+                      "backup restore " ++ Dir ++ " --prefix x --force", "recover states",
+                      "recover apply " ++ Dir ++ " --cluster 0123456789abcdef", "recover evicted",
+                      "recover evicted --delete-states"]].
+
+at_terminal(Config, Confirm, Words, Answer) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [#{node := Node, port := Port}] = ?config(members, Config),
+    Env = [{"QUORATE_CONFIRM", Confirm}, {"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")},
+           {"QUORATE_TARGET", lists:concat([Node, "=127.0.0.1:", Port])},
+           {"QUORATE_TIMEOUT", "30s"}],
+    Command = lists:concat(["'", quorate_ct:program(), "' ", Words]),
+    {Status, Screen, _} =
+        quorate_ct:run(Context, "/bin/sh",
+                       ["-c", "echo \"$0\" | script -qefc \"$1\" /dev/null", Answer, Command],
+                       #{env => Env}),
+    {Status, has(Screen, "y/N")}.
+
+create(Config, Id) ->
+    {ok, _} = call(Config, ensure_sandbox, [Id, ct_counter:spec(), #{timeout => 30000}]).
+
+call(Config, Function, Args) -> quorate_ct:call(?config(worker, Config), quorate, Function, Args).
+
+has(Text, Pattern) -> re:run(Text, Pattern) =/= nomatch.
