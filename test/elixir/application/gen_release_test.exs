@@ -19,7 +19,10 @@ defmodule Quorate.GenReleaseTest do
   """
 
   @dockerfile """
-  FROM builder AS builder
+  ARG DEBIAN_VERSION=trixie-slim
+  ARG BUILDER_IMAGE="hexpm/elixir:1.18.4-erlang-27.3-debian-${DEBIAN_VERSION}"
+  FROM debian:${DEBIAN_VERSION} AS runner
+  FROM ${BUILDER_IMAGE} AS builder
   RUN mix deps.compile
   FROM runner
   # ENV XDG_DATA_HOME=/tmp
@@ -118,6 +121,60 @@ defmodule Quorate.GenReleaseTest do
     File.write!("config/prod.exs", ~s(import Config\nconfig :quorate, cluster: "shop"\n))
     Generator.run(~w(--platform render))
     assert settings(QUORATE_CLUSTER: "other", IS_PULL_REQUEST: "true")[:cluster] == nil
+  end
+
+  test "only Quorate's own settings for production count" do
+    for other <- [
+          ~s(config :pusher,\n  cluster: "eu", postgres_failover: true),
+          ~s(config :quorate, labels: %{cluster: "eu"}),
+          ~s(_ = "config :quorate, cluster: 1"),
+          ~s[if config_env() == :dev, do: config(:quorate, cluster: "dev")]
+        ] do
+      File.mkdir_p!("config")
+      File.write!("config/runtime.exs", "import Config\n#{other}\n")
+      Generator.run(~w(--platform render))
+      assert settings(IS_PULL_REQUEST: "true", RENDER_SERVICE_NAME: "7")[:cluster] == "preview-7"
+    end
+  end
+
+  test "settings that have or may have a name get advice instead of a second name" do
+    File.mkdir!("config")
+    Mix.shell(Mix.Shell.Process)
+
+    for {own, reason} <- [
+          {"config :quorate, Shop.settings()", "config/prod.exs:2"},
+          {~s(config :quorate, settings: %{:postgres_cluster => "a"}), "names the cluster"},
+          {~s[Config.config(:quorate, zone: "#1", cluster: "a")], "names the cluster"}
+        ] do
+      File.rm("config/runtime.exs")
+      File.write!("config/prod.exs", "import Config\n#{own}\n")
+      Generator.run(~w(--platform render))
+      assert settings(QUORATE_CLUSTER: "other")[:cluster] == nil
+      assert_received {:mix_shell, :error, ["* edit config/runtime.exs by hand. " <> advice]}
+      assert advice =~ reason and advice =~ "IS_PULL_REQUEST"
+    end
+  end
+
+  test "only a stage that has apt-get gets packages" do
+    Mix.shell(Mix.Shell.Process)
+
+    for {stage, has_apt?} <- [
+          {"FROM alpine:3.22\n# RUN apt-get update", false},
+          {"from --platform=linux/amd64 $SMALL as base\nFROM base", false},
+          {"FROM example/base", false},
+          {"FROM example/base\nRUN true && \\\n  apt-get update", true}
+        ] do
+      text = "ARG SMALL=elixir:1.18-alpine\n" <> String.replace(@dockerfile, "FROM runner", stage)
+      File.write!("Dockerfile", text)
+      Generator.run(~w(--platform ecs))
+      assert File.read!("Dockerfile") =~ ~r/liblmdb-dev.*\nENV XDG_DATA_HOME/s
+      assert String.contains?(File.read!("Dockerfile"), "libpq5") == has_apt?
+
+      for package <- ~w(libpq5 liblmdb0), not has_apt? do
+        assert_received {:mix_shell, :error, ["* edit Dockerfile by hand. " <> advice]}
+        assert advice =~ package
+      end
+    end
   end
 
   test "on Render, only services that take requests can take over" do

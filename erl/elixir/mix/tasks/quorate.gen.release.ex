@@ -21,9 +21,12 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
 
   The task keeps what a file already has, so you can run it again. If it can't change a file, it
   changes the others, prints what to add by hand, and fails. It warns about the node name that
-  `fly launch` writes, which you have to replace.
+  `fly launch` writes, which you have to replace. It only prints advice if it can't tell whether your
+  configuration names the cluster, or whether an image has `apt-get`.
   """
   use Mix.Task
+
+  alias Mix.Quorate.{Config, Dockerfile}
 
   @step "&Quorate.Release.add_cli/1"
 
@@ -148,9 +151,12 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
     {_, more} = Map.get(@platforms, platform, {"", ""})
 
     how =
-      if configured?(~r/"QUORATE_CLUSTER"/),
-        do: "QUORATE_CLUSTER",
-        else: "`config :quorate, cluster: NAME`"
+      if Enum.any?(
+           Path.wildcard("config/**/*.exs"),
+           &has?(File.read!(&1), ~s("QUORATE_CLUSTER"))
+         ),
+         do: "QUORATE_CLUSTER",
+         else: "`config :quorate, cluster: NAME`"
 
     """
         DATABASE_URL            the URL of PostgreSQL
@@ -161,7 +167,23 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   end
 
   defp add_failover(text, platform) do
-    settings = """
+    cond do
+      Config.values(Config.read(text, "config/runtime.exs"), [:postgres_failover]) != [] ->
+        {:ok, text}
+
+      text == "" ->
+        {:ok, "import Config\n\n" <> failover(platform)}
+
+      not match?({:ok, _}, Code.string_to_quoted(text)) ->
+        {:error, "Fix its syntax first."}
+
+      true ->
+        {:ok, String.trim_trailing(text) <> "\n\n" <> failover(platform)}
+    end
+  end
+
+  defp failover(platform) do
+    """
     # Any one node that reaches the database serves all keys, and needs no volume.
     if config_env() == :prod do
       config :quorate,
@@ -170,29 +192,37 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
         postgres_failover: true#{elem(@platforms[platform], 0)}
     #{naming(platform)}#{if platform == "render", do: @render_services}end
     """
-
-    cond do
-      has?(text, "postgres_failover:") -> {:ok, text}
-      text == "" -> {:ok, "import Config\n\n" <> settings}
-      true -> {:ok, String.trim_trailing(text) <> "\n\n" <> settings}
-    end
   end
 
+  # A second name could rename production's cluster, which would then start empty.
   defp naming(platform) do
+    lines = if platform == "render", do: @cluster <> @render_previews, else: @cluster
+    unknown = for {:unknown, place} <- Config.production(), do: place
+
     cond do
-      configured?(~r/\b(postgres_)?cluster(:| =>)|:quorate, :cluster\b/) -> ""
-      platform == "render" -> @cluster <> @render_previews
-      true -> @cluster
+      configured?([:cluster, :postgres_cluster]) ->
+        advise_naming("Your configuration names the cluster", lines)
+
+      unknown != [] ->
+        advise_naming("The cluster may get a name in #{Enum.join(unknown, ", ")}", lines)
+
+      true ->
+        lines
     end
   end
 
-  defp fails_over?, do: configured?(~r/postgres_failover:(?! *false)/)
+  defp advise_naming(reason, lines) do
+    Mix.shell().error(
+      "* edit config/runtime.exs by hand. #{reason}. Make sure that staging and previews get " <>
+        "other names than production, for example with:\n#{lines}"
+    )
 
-  # Whether production's configuration has this, outside of comments.
-  defp configured?(pattern) do
-    (Path.wildcard("config/**/*.exs") -- ~w(config/dev.exs config/test.exs))
-    |> Enum.any?(&(File.read!(&1) =~ ~r/^[^#\n]*(#{pattern.source})/m))
+    ""
   end
+
+  defp fails_over?, do: configured?([:postgres_failover])
+
+  defp configured?(keys), do: Enum.any?(Config.values(Config.production(), keys))
 
   # Returns the problems. `edit` sees plain line ends, and the file keeps its own.
   defp change(path, edit) do
@@ -281,9 +311,10 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   defp database_packages(text) do
     image = text |> String.split(~r/^FROM /mi) |> List.last()
 
-    if configured?(~r/postgres_(url|failover)/) and not has?(image, "libpq5"),
-      do: [{"libpq5 libcurl4", @database_libraries, "USER nobody"}],
-      else: []
+    if configured?([:postgres_url, :postgres_url_file, :postgres_failover]) and
+         not has?(image, "libpq5"),
+       do: [{"libpq5 libcurl4", @database_libraries, "USER nobody"}],
+       else: []
   end
 
   defp own_packages do
@@ -300,9 +331,29 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   # Returns the advice, if any, and the new text.
   defp insert({sign, lines, anchor}, text) do
     case {has?(text, sign), String.split(text, "\n" <> anchor)} do
-      {true, _} -> {[], text}
-      {false, [before, rest]} -> {[], before <> "\n" <> lines <> anchor <> rest}
-      {false, _} -> {["Add this where Phoenix's Dockerfile has `#{anchor}`:\n\n#{lines}"], text}
+      {true, _} ->
+        {[], text}
+
+      {false, [before, rest]} ->
+        {[], before <> "\n" <> for_stage(lines, before, anchor) <> anchor <> rest}
+
+      {false, _} ->
+        {["Add this where Phoenix's Dockerfile has `#{anchor}`:\n\n#{lines}"], text}
+    end
+  end
+
+  defp for_stage(lines, before, anchor) do
+    {image, has_apt?} = Dockerfile.last_stage(before)
+
+    if has_apt? or not has?(lines, "apt-get") do
+      lines
+    else
+      Mix.shell().error(
+        "* edit Dockerfile by hand. The image #{image} may lack apt-get. Before `#{anchor}`, " <>
+          "install its equivalents of these Debian packages, on Alpine with `apk add`:\n\n#{lines}"
+      )
+
+      ""
     end
   end
 
