@@ -5,7 +5,7 @@
 %% itself. Pure.
 -module(quorate_log).
 
--export([text/1, lines/2, characters/1]).
+-export([text/1, lines/2, characters/1, utf8/1]).
 
 %% @doc Returns one line of printable UTF-8. Other bytes, and the backslash, become `\xNN'.
 -spec text(term()) -> binary().
@@ -26,7 +26,15 @@ lines(Text, Max) ->
 -spec characters(binary()) -> [binary()].
 characters(Bytes) -> characters(Bytes, "").
 
+%% @doc Writes the bytes that aren't UTF-8 as `\xNN', and changes nothing else.
+-spec utf8(unicode:chardata()) -> binary().
+utf8(Text) -> utf8(iolist_to_binary(bytes(Text)), <<>>).
+
 %% Internals
+
+utf8(<<Character/utf8, Rest/binary>>, Text) -> utf8(Rest, <<Text/binary, Character/utf8>>);
+utf8(<<Byte, Rest/binary>>, Text) -> utf8(Rest, <<Text/binary, (hex(Byte))/binary>>);
+utf8(<<>>, Text) -> Text.
 
 %% unicode:characters_to_binary/1 would refuse a binary that is not UTF-8.
 bytes(Bytes) when is_binary(Bytes) -> Bytes;

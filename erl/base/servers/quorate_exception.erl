@@ -58,10 +58,10 @@ shorten(Error, Max) ->
     case {erlang:external_size(Error) =< Max, Error} of
         {true, _} -> Error;
         {_, {exception, Class, Why, Stack}} when is_atom(Class), length(Stack) >= 0 ->
-            {exception, Class, quorate_user_term:shorten(Why, Max), short_stack(Stack, Max div 2)};
+            {exception, Class, short_reason(Why, Max), short_stack(Stack, Max div 2)};
         {_, {Why, [{_, _, _, _} | _] = Stack}} when length(Stack) > 0 ->
-            {quorate_user_term:shorten(Why, Max), short_stack(Stack, Max div 2)};
-        _ -> quorate_user_term:shorten(Error, Max)
+            {short_reason(Why, Max), short_stack(Stack, Max div 2)};
+        _ -> short_reason(Error, Max)
     end.
 
 %% @doc The arguments in a stack trace may be large, or contain secrets.
@@ -73,6 +73,12 @@ without_arguments(Stack) ->
     Stack.
 
 %% Internals
+
+short_reason(Reason, Max) ->
+    case quorate_short_error:shorten(Reason, Max) of
+        {ok, Short} -> Short;
+        error -> quorate_user_term:shorten(Reason, Max)
+    end.
 
 short_stack(Stack, Max) ->
     [Frame || Frame <- lists:sublist(without_arguments(Stack), ?FRAMES_MAX),
@@ -137,12 +143,10 @@ message(_, Class, Reason, Stack) ->
                        [io_lib:format("~0tP", [Reason, 30], [{chars_limit, ?MESSAGE_MAX}]),
                         explanation(Reason, Stack)]
                end,
-        nomatch = string:find(Text, "Inspect.Error"),
+        nomatch = binary:match(quorate_log:utf8(Text), <<"Inspect.Error">>),
         text(Text, ?MESSAGE_MAX)
     catch
         _:_ -> <<>>
     end.
 
-text(Characters, Max) ->
-    <<_/binary>> = Bytes = unicode:characters_to_binary(Characters),
-    quorate_untrusted:text(Bytes, Max).
+text(Characters, Max) -> quorate_untrusted:text(quorate_log:utf8(Characters), Max).

@@ -72,8 +72,13 @@ if_fits(Term, Max, Otherwise) ->
 %% struct either keeps its whole structure, or only its name. An exception stays one, for the
 %% clauses that match it.
 cut(#{'__exception__' := true, '__struct__' := _} = Exception, Max) ->
-    Fields = maps:without(['__exception__', '__struct__'], Exception),
-    maps:merge(Exception, cut_values(maps:to_list(Fields), Max));
+    case quorate_short_error:shorten(Exception, Max) of
+        {ok, Short} ->
+            Short;
+        error ->
+            Fields = maps:without(['__exception__', '__struct__'], Exception),
+            maps:merge(Exception, cut_values(maps:to_list(Fields), Max))
+    end;
 cut(#{'__struct__' := Module} = Struct, Max) when is_atom(Module) ->
     if_fits(cut_strings(Struct, ?STRING_MAX), Max,
             <<"#", (quorate_job_text:atom(Module))/binary, "<...>">>);
@@ -97,12 +102,7 @@ share(Terms, Max) ->
     Large = length([Term || Term <- Terms, not fits(Term, Small)]),
     [shorten(Term, Max div (2 * max(1, Large))) || Term <- Terms].
 
-cut_strings(Bytes, Max) when is_binary(Bytes), byte_size(Bytes) > Max ->
-    Start = binary_part(Bytes, 0, Max - 3),
-    case unicode:characters_to_binary(Start) of
-        {incomplete, Characters, _} -> <<Characters/binary, "...">>;
-        _ -> <<Start/binary, "...">>
-    end;
+cut_strings(Bytes, Max) when is_binary(Bytes) -> quorate_short_error:string(Bytes, Max);
 cut_strings(#{} = Map, Max) -> maps:map(fun(_, Value) -> cut_strings(Value, Max) end, Map);
 cut_strings([Head | Tail], Max) -> [cut_strings(Head, Max) | cut_strings(Tail, Max)];
 cut_strings(Tuple, Max) when is_tuple(Tuple) ->

@@ -15,8 +15,9 @@ defmodule Quorate.Error do
       iex> error.plug_status
       503
 
-  Plug and Phoenix answer with `:plug_status`: 404 for `:not_found`, 500 for a mistake in the
-  application, such as an exception or a deadlock, and 503 where a later attempt can succeed.
+  Plug and Phoenix answer with `:plug_status`: 404 for `:not_found`, 409 for a job whose name is
+  taken, 500 for a mistake in the application, such as an exception or a deadlock, and 503 where a
+  later attempt can succeed.
   """
   defexception [:reason, :outcome, :server, plug_status: 500]
 
@@ -24,7 +25,7 @@ defmodule Quorate.Error do
           reason: Quorate.Server.reason(),
           outcome: :no_effect | :unknown | :took_effect,
           server: Quorate.Server.server(),
-          plug_status: 404 | 500 | 503
+          plug_status: 404 | 409 | 500 | 503
         }
 
   @impl true
@@ -81,6 +82,7 @@ defmodule Quorate.Error do
                ~w(badarg forbidden isolated)a
 
   defp status(:not_found), do: 404
+  defp status({:not_saved, {:job_exists, _}}), do: 409
   defp status({:not_saved, {:limit, _}}), do: 500
   defp status({:not_saved, {:exception, _, _, _}}), do: 500
   # A callback has called another server.
@@ -116,6 +118,11 @@ defmodule Quorate.Error do
 
   defp explain({:not_saved, {:exception, _, _, _} = exception}),
     do: "the new state can't be saved; in save/1 #{explain(exception)}"
+
+  defp explain({:not_saved, {:job_exists, name}}) do
+    "the job #{inspect(name)} is unfinished, and the new one has if_exists: :error; if it has " <>
+      "failed, call retry_jobs/2, fail_jobs/2 or discard_jobs/2"
+  end
 
   defp explain({:not_saved, :code_changed}),
     do: "the new state can't be saved, because the module's :vsn changed during the call"
@@ -182,6 +189,6 @@ defmodule Quorate.Error do
 
   defp raised(kind, reason, stack) do
     text = Exception.format(kind, reason, :quorate_server_mistakes.without_state(stack))
-    "the server raised\n" <> String.trim_trailing(text)
+    "the server raised\n" <> String.trim_trailing(:quorate_log.utf8(text))
   end
 end
