@@ -15,7 +15,7 @@
 
 %% `tenants' has bounds for single tenants, in place of `per_tenant'.
 -type limit() :: #{concurrency => pos_integer(), rate => {pos_integer(), pos_integer()},
-                   per_tenant => quorate_limit:bounds(),
+                   per_tenant => quorate_limit:bounds(), paused => boolean(),
                    tenants => #{quorate_limit:tenant() => quorate_limit:bounds()}}.
 -type entry() :: {Since :: integer(), Key :: term()}.
 

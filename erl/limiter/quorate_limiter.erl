@@ -184,6 +184,8 @@ grant(#state{awaited = [_ | _]} = State) ->
     {noreply, State};
 grant(#state{key = {job, Scope, Name}, queue = Queue} = State) ->
     case quorate_limit_config:find(Scope, Name) of
+        {ok, #{paused := true}} ->
+            {noreply, State};
         {ok, Limit} ->
             {noreply, grant_saved(State#state{queue = quorate_limit_queue:configure(Limit, Queue),
                                               limit = Limit})};

@@ -132,12 +132,25 @@ await_answer(#permit{since = Since} = Permit, Client, Monitor, Reports) ->
         Message when Message =:= undefined_limit; element(2, Message) =:= Monitor ->
             again(?AGAIN_MS, Monitor, Permit);
         timeout ->
-            [{_, Event} | Later] = Reports,
-            ok = tell(Event, Permit),
-            await_answer(Permit, Client, Monitor, Later);
+            await_answer(Permit, Client, Monitor, report(Reports, Permit));
         _ ->
             await_answer(Permit, Client, Monitor, Reports)
     end.
+
+%% Returns the reports that are left. A long wait is no fault while its limit is paused.
+report([{_, Event} | Later], #permit{since = Since, limit = Limit} = Permit) ->
+    case is_paused(Limit) of
+        true -> [{os:system_time(millisecond) - Since + ?JOB_WAIT_MS, Event} | Later];
+        false -> ok = tell(Event, Permit), Later
+    end.
+
+is_paused({job, Scope, Name}) ->
+    case quorate_limit_config:find(Scope, Name) of
+        {ok, #{paused := true}} -> true;
+        _ -> false
+    end;
+is_paused({project, _, _}) ->
+    false.
 
 again(Ms, Monitor, Permit) ->
     true = demonitor(Monitor, [flush]),

@@ -5,7 +5,7 @@
 -module(quorate_limit).
 
 -export([name/1, tenant/1, parse/1, parse_all/1, longest_period/1, warn_of_mistakes/2]).
--export([check_stored/2, period_ms/1]).
+-export([parse_stored/1, check_stored/2, period_ms/1]).
 
 -export_type([name/0, tenant/0, limit/0, bounds/0]).
 
@@ -13,9 +13,9 @@
 %% Jobs without a tenant share `<<>>'.
 -type tenant() :: binary().
 -type bounds() :: #{concurrency => pos_integer(), rate => {pos_integer(), Ms :: pos_integer()}}.
-%% A limit in this form parses as itself.
+%% A limit in this form parses as itself. Only the cluster's configuration has `paused'.
 -type limit() :: #{concurrency => pos_integer(), rate => {pos_integer(), Ms :: pos_integer()},
-                   per_tenant => bounds()}.
+                   per_tenant => bounds(), paused => boolean()}.
 
 %% As JOB_LIMIT_NAME_MAX of the members.
 -define(NAME_MAX, 64).
@@ -46,10 +46,11 @@ tenant(Given) ->
     end.
 
 -spec parse(term()) -> {ok, limit()} | {error, Why :: binary()}.
-parse(Given) ->
-    try {ok, bounds(Given, [concurrency, rate, per_tenant])}
-    catch throw:{invalid, Why} -> {error, Why}
-    end.
+parse(Given) -> parse(Given, [concurrency, rate, per_tenant]).
+
+%% @doc For a value of the cluster's configuration.
+-spec parse_stored(term()) -> {ok, limit()} | {error, Why :: binary()}.
+parse_stored(Given) -> parse(Given, [concurrency, rate, per_tenant, paused]).
 
 %% @doc Parses the setting `limits'.
 -spec parse_all(term()) -> {ok, #{name() => limit()}} | {error, Why :: binary()}.
@@ -61,7 +62,7 @@ parse_all(Given) ->
 %% @doc Checks a change of the cluster's configuration. An empty value deletes its key.
 -spec check_stored(Key :: binary(), Value :: binary()) -> ok | {error, Why :: binary()}.
 check_stored(<<"job_limits.", _/binary>> = Key, Value) when Value =/= <<>> ->
-    try parse(quorate_config_items:term(Value)) of
+    try parse_stored(quorate_config_items:term(Value)) of
         {ok, _} -> ok;
         {error, Why} -> {error, <<Key/binary, " is not a valid limit: ", Why/binary>>}
     catch
@@ -87,6 +88,11 @@ warn_of_mistakes(Name, Given) ->
                   lists:flatmap(fun mistakes/1, maps:to_list(quorate_input:map(Given)))).
 
 %% Internals
+
+parse(Given, Keys) ->
+    try {ok, bounds(Given, Keys)}
+    catch throw:{invalid, Why} -> {error, Why}
+    end.
 
 mistakes({Key, nil}) ->
     [io_lib:format("~0tp is nil, so it sets no bound; is an environment variable missing?", [Key])];
@@ -124,6 +130,11 @@ bounds(Given, Keys) ->
 word(Given, Words) ->
     hd([Word || Word <- Words, atom_to_binary(Word) =:= Given] ++ [Given]).
 
+value(paused, Is) when is_boolean(Is) -> Is;
+value(paused, Other) -> invalid("paused is true or false, not ~0tp", [Other]);
+value(concurrency, 0) ->
+    invalid("concurrency is a number from 1 to ~b, not 0; pause_limit/1 pauses a limit",
+            [?COUNT_MAX]);
 value(concurrency, Count) -> count(concurrency, Count);
 %% A string of two digits is such a list too.
 value(rate, [Count, Period]) when Period < $0; Period > $9 -> value(rate, {Count, Period});
