@@ -14,7 +14,8 @@
 -type error() :: {error, {Kind :: atom(), Message :: binary()}}.
 
 -define(FILTERS, [status, name, function, error, id, older_than, newer_than]).
--define(KEYS, [do, servers, 'after', prefix, after_id, limit, details, run, worker | ?FILTERS]).
+-define(KEYS, [do, servers, 'after', prefix, after_id, limit, details, run, worker, action_id
+               | ?FILTERS]).
 -define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading]).
 -define(ACTIONS, [retry, fail, discard]).
 -define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
@@ -65,8 +66,8 @@ is_action(#{do := Do}) -> lists:member(Do, ?ACTIONS).
 -spec run(request(), fun((map()) -> ok)) -> {ok, map()} | error().
 run(#{servers := Servers} = Request, Report) ->
     try
-        {ok, run(Request#{servers := existing(Servers)}, maps:with(['after' | ?FILTERS], Request),
-                 Report)}
+        {ok, run(Request#{servers := existing(Servers)},
+                 maps:with(['after', action_id | ?FILTERS], Request), Report)}
     catch
         throw:{error, _} = Error -> Error
     end.
@@ -78,9 +79,11 @@ explain(forbidden) ->
 explain({badarg, status}) ->
     {error, {badarg, <<"running and held jobs can't be changed here, and finished jobs can only be "
                        "retried; release_work and discard_work are for held jobs">>}};
-explain({badarg, Key}) when Key =:= job_name; Key =:= older_than ->
+explain({badarg, Key}) when Key =:= job_name; Key =:= older_than; Key =:= action_id ->
     {ok, Text} = quorate_server_option_help:explain(erlang, Key),
     {error, {badarg, Text}};
+explain({badarg, {unknown_option, action_id}}) ->
+    {error, {badarg, <<"only an action and its count take action_id">>}};
 explain(unsupported) ->
     {error, {unavailable, <<"the cluster answers unsupported; finish its upgrade">>}};
 explain({badarg, Key}) when is_atom(Key) ->
@@ -220,11 +223,21 @@ run(#{do := not_loading} = Request, _, _) ->
     #{servers => lists:map(fun quorate_job_rows:server/1, Page), silent => Silent};
 run(#{do := Do, servers := Servers}, Filters, Report) ->
     Options = Filters#{progress => fun(Progress) -> Report(counts(Progress)) end},
-    counts(found(case Do of
-                     count -> quorate_server:discard_jobs(Servers, Options#{dry_run => true});
-                     count_retry -> quorate_server:retry_jobs(Servers, Options#{dry_run => true});
-                     _ -> quorate_server_job_actions:run_for_member(Do, Servers, Options)
-                 end)).
+    case Do of
+        count -> count(fun quorate_server:discard_jobs/2, Servers, Options);
+        count_retry -> count(fun quorate_server:retry_jobs/2, Servers, Options);
+        _ -> counts(found(quorate_server_job_actions:run_for_member(Do, Servers, Options)))
+    end.
+
+%% The cursor `start' lets a client know the id of its action in advance. Giving `action_id' instead
+%% would make workers of 0.8.0 refuse the action.
+count(Function, Servers, Options) ->
+    #{'after' := {Id, JobId}, action := Action} =
+        found(quorate_server_job_query:parse(retry, Servers, Options)),
+    <<Start/binary>> =
+        quorate_server_job_cursor:with_action(Action, quorate_server_job_cursor:encode(Id, JobId)),
+    Counts = counts(found(Function(Servers, Options#{dry_run => true, 'after' => Start}))),
+    Counts#{start => binary:encode_hex(Start)}.
 
 total(Status, Count, #{next := Next, errors := Errors, groups := Groups, count := Found}) ->
     IsWhole = {Next, Errors, Found} =:= {undefined, [], lists:sum([N || #{count := N} <- Groups])},
@@ -233,7 +246,7 @@ total(Status, Count, #{next := Next, errors := Errors, groups := Groups, count :
 limit(Request) -> min(maps:get(limit, Request, ?ROWS_MAX), ?ROWS_MAX).
 
 counts(Result) ->
-    maps:merge(rest(Result), maps:with([matched, changed, skipped, error_count], Result)).
+    maps:merge(rest(Result), maps:with([matched, changed, skipped, error_count, action_id], Result)).
 
 rest(#{next := Next, errors := Errors}) ->
     #{next => case Next of

@@ -36,11 +36,13 @@
 %% `at': the next attempt; only a job is saved as `running', `failed', or as `queued' for its limit.
 %% `result' waits for its callback. `obstacle': why a wait for a permit may not end. `salt': see
 %% job_id/2. A held job with `failed_at' had failed. `raised': the steps with whose saved error it
-%% has failed. `waits': those that it has left for a forgotten step.
+%% has failed. `waits': those that it has left for a forgotten step. `corrected': the last actions
+%% that have changed it. `crashes': how many in a row have interrupted it.
 -type item() :: #{at := time() | running | queued | held | failed | awaiting, since := time(),
                   wait => wait(), signals => #{Name :: binary() => [Result :: binary()]},
                   woke_at => time(), waits => #{Name :: binary() => wait()},
-                  raised => [Step :: binary()],
+                  raised => [Step :: binary()], corrected => [Action :: binary()],
+                  crashes => pos_integer(),
                   on_failure => keep, failed_at => time(),
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},

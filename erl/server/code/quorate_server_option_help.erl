@@ -20,7 +20,7 @@ explain(Syntax, servers) ->
                                       "Key}, an id with a slash such as \"Shop.Order/7\", "
                                       "{:name, Name} without a slash, or :all", []})};
 explain(_, job_name) ->
-    {ok, <<"the name of the job is incomplete; give all of it, or only its first element">>};
+    {ok, <<"the name of the job or wait is incomplete; give all of it, or only its first element">>};
 explain(Syntax, {Key, _}) when Key =:= budget; Key =:= placement; Key =:= resources ->
     explain(Syntax, Key);
 explain(Syntax, Key) ->
@@ -71,6 +71,7 @@ habit(Key) when Key =:= call; Key =:= max_queued; Key =:= forget; Key =:= job_op
     "it is an option of retry_jobs/2";
 habit(Key) when Key =:= dry_run; Key =:= progress ->
     "it is an option of update_all/3, and of the actions on jobs";
+habit(action_id) -> "it is an option of the actions on jobs";
 habit(exact) -> "it is an option of revert/3";
 habit(keep) -> "it is an option of publish/2";
 habit(replay) -> "it is an option of subscribe/2";

@@ -8,7 +8,7 @@
 -include("../quorate_server_process.hrl").
 
 -export([with_default/2, gave_up/4, note_saved_errors/4, saved_errors/2]).
--export([log_dropped/3, log_refused/3, change/3]).
+-export([log_dropped/3, log_refused/3, change/4, was_changed_by/2]).
 
 -export_type([action/0, correction/0, choice/0]).
 
@@ -23,6 +23,8 @@
 %% In the server's dictionary: the failed jobs that log_refused/3 has named, and until when.
 -define(LOGGED, '$quorate_refused_jobs').
 -define(LOG_MS, 60000).
+%% A job keeps the ids of this many actions.
+-define(ACTIONS_MAX, 16).
 
 %% @doc Applies the server's option `on_failure' to the fields of a new job. Only `keep' is stored.
 -spec with_default(quorate_server_job_options:fields(), #server{}) ->
@@ -121,24 +123,33 @@ log_dropped(Items, Cause, Id) ->
 
 %% @doc Changes the jobs that are still as the operator has seen them, and returns their count. So a
 %% request that is repeated, or that two operators make at once, has its effect once.
--spec change(action() | correction(), [choice()], #server{}) ->
+-spec change(action() | correction(), [choice()], Digest :: binary() | none, #server{}) ->
           {{ok, non_neg_integer()}, #server{}}.
-change(Action, Choices, #server{id = Id} = Server) ->
+change(Action, Choices, Digest, #server{id = Id} = Server) ->
     Now = quorate_server_table:now(),
-    case [{Key, with_call(Call, find(Job, Server))}
-          || {{Key, _} = Job, Seen, Call} <- Choices, applies(Action, Seen, find(Job, Server))] of
+    case [{Key, note_action(Digest, with_call(Call, find(Job, Server)))}
+          || {{Key, _} = Job, Seen, Call} <- Choices, applies(Action, Seen, find(Job, Server)),
+             not was_changed_by(Digest, find(Job, Server))] of
         [] ->
             {{ok, 0}, Server};
         Jobs ->
             logger:info("quorate: server ~ts is to ~ts ~b jobs",
                         [quorate_log:text(Id), verb(Action), length(Jobs)]),
             Change = fun(Outbox) ->
-                lists:foldl(fun(Job, Before) -> change(Action, Now, Job, Before) end, Outbox, Jobs)
+                lists:foldl(fun(Job, Before) -> decide(Action, Now, Job, Before) end, Outbox, Jobs)
             end,
             {{ok, length(Jobs)}, quorate_server_outbox:change(Change, keep_state(Action, Server))}
     end.
 
+%% @doc `Digest' stands for the id of an action (quorate_server_job_cursor).
+-spec was_changed_by(Digest :: binary() | none, quorate_outbox:item()) -> boolean().
+was_changed_by(Digest, Job) -> lists:member(Digest, maps:get(corrected, Job, [])).
+
 %% Internals
+
+note_action(none, Job) -> Job;
+note_action(Digest, Job) ->
+    Job#{corrected => lists:sublist([Digest | maps:get(corrected, Job, [])], ?ACTIONS_MAX)}.
 
 find(Job, Server) -> quorate_server_outbox:find_job(Job, Server).
 
@@ -168,19 +179,19 @@ applies(_, Seen, Job) ->
 with_call(same, Job) -> Job;
 with_call(Call, Job) -> Job#{call := Call}.
 
-change(#{} = Correction, Now, {Key, Job}, Outbox) ->
+decide(#{} = Correction, Now, {Key, Job}, Outbox) ->
     quorate_outbox:put(Key, quorate_server_job_states:move({correct, Correction}, Now, Job),
                        Outbox);
 %% A job that waits for something other than the time of its next attempt keeps waiting.
-change(retry, Now, {Key, Job}, Outbox) ->
+decide(retry, Now, {Key, Job}, Outbox) ->
     case lists:member(quorate_server_job_states:state(Job), [failed, scheduled]) of
         true -> quorate_outbox:put(Key, quorate_server_job_states:move(retry, Now, Job), Outbox);
         false -> quorate_outbox:put(Key, Job, Outbox)
     end;
-change(fail, Now, {Key, Job}, Outbox) ->
+decide(fail, Now, {Key, Job}, Outbox) ->
     Result = quorate_untrusted:encode({exit, last_error(Job)}),
     quorate_outbox:put(Key, quorate_server_job_states:move({abandon, Result}, Now, Job), Outbox);
-change(discard, _, {Key, _}, Outbox) ->
+decide(discard, _, {Key, _}, Outbox) ->
     quorate_outbox:remove(Key, Outbox).
 
 last_error(#{error := Error}) -> quorate_etf:decode(Error);

@@ -4,6 +4,9 @@
 %% the jobs without waking their servers, and then asks each server to change those that are still
 %% as they were read (quorate_server_failures).
 %%
+%% A changed job keeps the id of the action, which skips it from then on. So an action can continue
+%% from any earlier position, even if its jobs have failed again.
+%%
 %% A retried job with a limit waits in its limiter's queue, which also serves the new jobs of the
 %% application. So at most `max_queued' retried jobs wait there at a time. To learn which of them
 %% have started, it polls the stored values of their servers.
@@ -12,8 +15,10 @@
 -export([run/3, run_for_member/3]).
 
 %% One request to a server: the jobs to change, and those of them that will then wait for a limit.
+%% `next' is the cursor behind its last job.
 -record(order, {choices :: [quorate_server_failures:choice()],
-                queued :: [queued()]}).
+                queued :: [queued()],
+                next :: binary() | undefined}).
 -type queued() :: {quorate_server_jobs:job(), Runs :: non_neg_integer()}.
 
 %% The progress of one call of run/3; unrelated to the run of a job.
@@ -57,9 +62,20 @@ run_for_member(Action, Servers, Options) ->
 %% A member checks this node's right to change states, and records the action in its audit log.
 audited(Action, Query) ->
     case announce(Action, Query, #{}) of
-        ok -> announce_result(Action, Query, scan(Action, Query));
-        {error, Reason} -> {error, Reason}
+        ok ->
+            ok = log_start(Query),
+            announce_result(Action, Query, scan(Action, Query));
+        {error, Reason} ->
+            {error, Reason}
     end.
+
+%% For a caller that is killed before it has seen a cursor.
+log_start(#{action := {generated, Id}, servers := {prefix, _}, 'after' := {<<>>, _}} = Query)
+  when is_map_key(call, Query); is_map_key(forget, Query) ->
+    logger:notice("quorate: retry_jobs begins to correct jobs; if it is interrupted, repeat it "
+                  "with the action_id \"~ts\"", [Id]);
+log_start(#{}) ->
+    ok.
 
 announce_result(Action, Query, {ok, #{changed := Changed}} = Result) ->
     _ = announce(Action, Query, #{changed => Changed}), % the changes are made in any case
@@ -81,13 +97,33 @@ scan(Action, Query) ->
                  report_at = quorate_deadline:in(?REPORT_MS)},
     case quorate_server_job_scan:fold(Query, fun(_, Found) -> select(Found, Query) end, fun take/3,
                                       Start) of
-        {ok, Ending, Run} -> {ok, result(Ending, Run)};
+        {ok, Ending, Run} -> {ok, explain(result(Ending, Run), Run)};
         {error, Reason} -> {error, Reason}
     end.
 
+explain(#{matched := 0, next := undefined, errors := []} = Result,
+        #run{query = #{has_status := false}} = Run) ->
+    hint(<<"no failed job matches; to select other jobs, give their status, such as awaiting">>,
+         Result, Run);
+explain(#{matched := Count, skipped := Count} = Result, Run) when Count > 0 ->
+    hint(<<"each matching job was already changed under this action_id, has moved on, or has none "
+           "of the names in forget, which takes complete terms and no printed names">>,
+         Result, Run);
+explain(Result, _) ->
+    Result.
+
+%% Whoever names a job or a wait expects a change, and may not read the result.
+hint(Text, Result, #run{action = Action, query = #{dry_run := false} = Query})
+  when is_map_key(id, Query); is_map_key(wait, Query) ->
+    logger:warning("quorate: ~ts_jobs has changed no job: ~ts", [Action, Text]),
+    Result#{hint => Text};
+hint(Text, Result, _) ->
+    Result#{hint => Text}.
+
 %% Leaves only the jobs that the action can change, without their saved values.
-select(#{jobs := All, decode := Decode} = Found, Query) ->
-    Jobs = [Pair || {_, Job} = Pair <- All, is_changeable(Job, Query)],
+select(#{jobs := All, decode := Decode} = Found, #{action := {_, Digest}} = Query) ->
+    Jobs = [Pair || {_, Job} = Pair <- All, is_changeable(Job, Query),
+                    not quorate_server_failures:was_changed_by(Digest, Job)],
     Found#{jobs := [{Key, maps:without([steps, step_errors, signals], Job)} || {Key, Job} <- Jobs],
            matched => length(All),
            names => [{Fate, Decode(Name)} || {_, Job} <- Jobs, {Fate, Name} <- fates(Job, Query)]}.
@@ -116,9 +152,11 @@ add_name({Fate, _}, Names) when map_size(map_get(Fate, Names)) >= ?NAMES_MAX -> 
 add_name({Fate, Name}, Names) -> Names#{Fate := (map_get(Fate, Names))#{Name => true}}.
 
 result(#{errors := Errors} = Ending, #run{matched = Matched, changed = Changed} = Run) ->
+    #{action := Action, action_id := Id} = Run#run.query,
+    Next = quorate_server_job_cursor:with_action(Action, map_get(next, Ending)),
     Names = maps:map(fun(_, Set) -> lists:sort(maps:keys(Set)) end, Run#run.names),
     maps:merge(Ending, Names#{matched => Matched, changed => Changed, skipped => Run#run.skipped,
-                              error_count => length(Errors)}).
+                              error_count => length(Errors), next => Next, action_id => Id}).
 
 %% Acts on one group of servers from the scan. A server that has a job mark, but no failed or
 %% failing job, gets an empty order, which has it correct that mark.
@@ -126,20 +164,20 @@ take(All, Ending, #run{action = Action, query = Query} = Before) ->
     Found = [Pair || {_, #{jobs := [_ | _]}} = Pair <- All],
     Run = lists:foldl(fun count/2, Before, All),
     {Planned, Errors} = plan(Found, Action, Query),
-    Orders = [{Id, Order} || {Id, Own} <- Planned, Order <- Own]
-        ++ [{Id, #order{choices = [], queued = []}} || {Id, #{is_stale := true}} <- All],
+    Orders = [{Id, #order{choices = [], queued = []}} || {Id, #{is_stale := true}} <- All]
+        ++ [{Id, Order} || {Id, Own} <- Planned, Order <- Own],
     case Query of
         #{dry_run := true} -> {continue, Errors, report(Ending, Run)};
-        #{} -> send(Orders, Ending, Errors, Run)
+        #{} -> send(Orders, map_get(next, Ending), Ending, Errors, Run)
     end.
 
 %% Internals: orders
 
 %% The option `call' is the user's code, which may raise or hang.
 plan(Found, Action, #{call := _} = Query) ->
-    Plan = fun(_, Jobs) ->
+    Plan = fun(Id, Jobs) ->
         _ = process_flag(trap_exit, true),
-        case quorate_server_change:within(?CALL_MS, fun() -> orders(Jobs, Action, Query) end) of
+        case quorate_server_change:within(?CALL_MS, fun() -> orders(Id, Jobs, Action, Query) end) of
             {error, function_timeout} -> {error, timeout};
             {error, Reason} -> {error, Reason};
             Orders -> {ok, Orders}
@@ -147,19 +185,21 @@ plan(Found, Action, #{call := _} = Query) ->
     end,
     quorate_server_job_scan:each(Plan, Found);
 plan(Found, Action, Query) ->
-    {[{Id, orders(Jobs, Action, Query)} || {Id, Jobs} <- Found], []}.
+    {[{Id, orders(Id, Jobs, Action, Query)} || {Id, Jobs} <- Found], []}.
 
-orders(#{jobs := Jobs, decode := Decode}, Action, #{max_queued := Max} = Query) ->
+orders(Id, #{jobs := Jobs, decode := Decode}, Action, #{max_queued := Max} = Query) ->
     Chosen = [{Job, {{Key, Number}, seen(Job), new_call(Job, Decode, Query)}}
               || {Key, #{number := Number} = Job} <- Jobs],
     case iolist_size([Call || {_, {_, _, Call}} <- Chosen, is_binary(Call)])
         =< quorate_server_outbox:size_max() of
-        true -> [order(Part, Action, Query) || Part <- parts(Chosen, Max)];
+        true -> [order(Id, Part, Action, Query) || Part <- parts(Chosen, Max)];
         false -> error({limit, outbox_size})
     end.
 
-order(Chosen, Action, Query) ->
+order(Id, Chosen, Action, Query) ->
+    {Last, _} = lists:last(Chosen),
     #order{choices = [Choice || {_, Choice} <- Chosen],
+           next = quorate_server_job_cursor:encode(Id, quorate_outbox:job_id(Id, Last)),
            queued = [{Job, Runs} || {Item, {Job, {State, Runs}, _}} <- Chosen, Action =:= retry,
                                     joins_queue(State, maps:get(limit, Item, none), Query)]}.
 
@@ -171,14 +211,35 @@ joins_queue(State, Before, Query) ->
         _ -> State =/= finished
     end.
 
-%% Whatever a worker of 0.7.0 can do is asked in the form that it knows.
-request(Action, [], _) ->
-    {jobs, Action, []};
-request(Action, Choices, Query) ->
+%% Returns the forms of a request, the newest first. Only a caller who has given the id of the
+%% action insists on a worker that checks it.
+requests(Action, [], _) ->
+    [{jobs, Action, []}];
+requests(Action, Choices, #{action := {Origin, Digest}} = Query) ->
     Correction = maps:with([forget, job_options], Query),
-    case {map_size(Correction), [Job || {Job, {finished, _}, _} <- Choices]} of
-        {0, []} -> {jobs, Action, Choices};
-        _ -> {correct_jobs, Correction, Choices}
+    Change = case {map_size(Correction), [Job || {Job, {finished, _}, _} <- Choices]} of
+                 {0, []} -> Action;
+                 _ -> Correction
+             end,
+    case Origin of
+        given -> [{jobs, Change, Choices, Digest}];
+        generated -> [{jobs, Change, Choices, Digest} | older_requests(Change, Choices, Query)]
+    end.
+
+%% A worker of 0.8.0 stores any field of `job_options', so even there a corrected job keeps the id,
+%% and select/2 skips it. A worker of 0.7.0 knows no corrections.
+older_requests(#{} = Correction, Choices, #{action := {_, Digest}}) ->
+    Fields = maps:get(job_options, Correction, #{}),
+    [{correct_jobs, Correction#{job_options => Fields#{corrected => [Digest]}}, Choices}];
+older_requests(retry, Choices, #{call := _} = Query) ->
+    older_requests(#{}, Choices, Query) ++ [{jobs, retry, Choices}];
+older_requests(Action, Choices, _) ->
+    [{jobs, Action, Choices}].
+
+ask(Id, [Request | Older]) ->
+    case quorate_server_work:ask(Id, Request) of
+        {error, unsupported} when Older =/= [] -> ask(Id, Older);
+        Answer -> Answer
     end.
 
 seen(Job) -> {quorate_server_job_states:state(Job), quorate_server_job_states:runs(Job)}.
@@ -205,19 +266,21 @@ new_call(_, _, _) ->
     same.
 
 %% Sends the orders that fit under `max_queued', and waits for room for the others. At the timeout
-%% it returns the position before this group, so that a later call leaves none of them out.
-send([], Ending, Errors, Run) ->
+%% it returns `Next', the position behind the last order that it has sent. Reports of progress have
+%% the position before this group, since they lack its errors.
+send([], _, Ending, Errors, Run) ->
     {continue, Errors, report(Ending, Run)};
-send(Orders, #{next := Next} = Ending, Errors, #run{query = Query, queued = Queued} = Run) ->
+send(Orders, Next, Ending, Errors, #run{query = Query, queued = Queued} = Run) ->
     Free = map_get(max_queued, Query) - lists:sum([length(Jobs) || {_, Jobs} <- Queued]),
     case {fitting(Orders, Free), quorate_deadline:now_ms() < map_get(until, Query)} of
         {{[], _}, true} ->
-            send(Orders, Ending, Errors, report(Ending, look(Run)));
+            send(Orders, Next, Ending, Errors, report(Ending, look(Run)));
         {{[], _}, false} ->
             {{stop, Next}, Errors, Run};
         {{Now, Later}, _} ->
             {Failed, Sent} = carry_out(Now, Run),
-            send(Later, Ending, Errors ++ Failed, Sent)
+            Cursors = [Cursor || {_, #order{next = <<Cursor/binary>>}} <- Now],
+            send(Later, lists:last([Next | Cursors]), Ending, Errors ++ Failed, Sent)
     end.
 
 fitting([{_, #order{queued = Jobs}} = First | Rest], Free) when length(Jobs) =< Free ->
@@ -231,7 +294,7 @@ fitting(Orders, _) ->
 carry_out(Orders, #run{action = Action, query = Query, changed = Changed,
                        skipped = Skipped} = Run) ->
     Ask = fun(Id, #order{choices = Choices}) ->
-        case quorate_server_work:ask(Id, request(Action, Choices, Query)) of
+        case ask(Id, requests(Action, Choices, Query)) of
             {ok, Count} -> {ok, {max(0, min(Count, length(Choices))), length(Choices)}};
             {error, Reason} -> {error, Reason}
         end

@@ -9,15 +9,15 @@
 -export_type([query/0]).
 
 %% `servers': one id, or all ids with a prefix. `after': the id of a server and of its last job that
-%% an earlier call has covered. Any other key is an option, or a filter in its checked form.
+%% an earlier call has covered. `action': the id of an action, as its cursor has it. Any other key
+%% is an option, or a filter in its checked form.
 -type query() :: #{servers := {id | prefix, binary()}, 'after' := {binary(), JobId :: binary()},
                    until := integer() | infinity, atom() => term()}.
 
 -define(FILTERS, [status, name, function, error, older_than, newer_than, id, wait]).
 -define(CHANGEABLE, [failed, failing, waiting, queued, awaiting]).
 -define(STATUSES, [running, held, finished | ?CHANGEABLE]).
-%% Sorts after the id of any job, which has 32 hexadecimal digits.
--define(ALL_JOBS, <<"ZZZZZZZZZZZZZZZZZZZZZZZZZZZZZZZZ">>).
+-define(ACTION_ID_MAX, 255).
 -define(NAMES_MAX, 10000).
 %% Bytes of a printed name.
 -define(TEXT_MAX, 4096).
@@ -45,7 +45,10 @@ parse(Use, Servers, Options) ->
                     infinity -> infinity;
                     Ms -> quorate_deadline:in(Ms)
                 end,
-        {ok, maps:merge(defaults(Use), Checked#{servers => servers(Servers), until => Until})}
+        {Position, Action} = maps:get('after', Checked, {quorate_server_job_cursor:start(), none}),
+        Query = Checked#{servers => servers(Servers), until => Until, 'after' => Position,
+                         has_status => is_map_key(status, Checked)},
+        {ok, maps:merge(defaults(Use), with_action(Use, Action, Query))}
     catch
         throw:{badarg, What} -> {error, {badarg, What}}
     end.
@@ -103,10 +106,21 @@ describe(Query) ->
 
 %% @doc Returns the option `after' that continues behind a job, or behind all jobs of a server.
 -spec cursor(quorate:id() | <<>>, JobId :: binary() | all) -> binary().
-cursor(Id, all) -> cursor(Id, ?ALL_JOBS);
-cursor(Id, JobId) -> <<JobId/binary, Id/binary>>.
+cursor(Id, JobId) -> quorate_server_job_cursor:encode(Id, JobId).
 
 %% Internals
+
+with_action(list, _, Query) ->
+    Query;
+with_action(_, OfCursor, #{action_id := Id} = Query) ->
+    case {quorate_server_job_cursor:given_action(Id), OfCursor} of
+        {{_, Digest}, {_, Other}} when Other =/= Digest -> throw({badarg, action_id});
+        {Action, _} -> Query#{action => Action}
+    end;
+with_action(Use, none, Query) ->
+    with_action(Use, quorate_server_job_cursor:new_action(), Query);
+with_action(_, {_, Digest} = Action, Query) ->
+    Query#{action => Action, action_id => Digest}.
 
 %% A listing ignores a filter that is `nil'. An action refuses it, or it would change all jobs.
 is_given(Use, Key, Value) ->
@@ -120,14 +134,14 @@ is_given(Use, Key, Value) ->
 
 %% `group': how many servers are read at a time. Those that an action then wakes share their writes.
 defaults(list) ->
-    #{'after' => {<<>>, ?ALL_JOBS}, limit => 100, summary => false, values => false, group => 32};
+    #{limit => 100, summary => false, values => false, group => 32};
 defaults(_) ->
-    #{'after' => {<<>>, ?ALL_JOBS}, status => [failed], dry_run => false,
+    #{status => [failed], dry_run => false,
       progress => fun(_) -> ok end, max_queued => 1000, group => 128}.
 
 options(list) -> [limit, summary, values];
 options(retry) -> [call, forget, job_options, max_queued | options(discard)];
-options(_) -> [dry_run, progress].
+options(_) -> [dry_run, progress, action_id].
 
 servers(all) ->
     {prefix, quorate_server_table:scope()};
@@ -173,7 +187,7 @@ read(name, <<First, _/binary>> = Text, _)
   when First =:= ${; First =:= $[; First =:= $"; First =:= $%; First =:= $#; First =:= $< ->
     [name(Text, printed(Text))];
 read(name, Name, _) -> [name(Name, none)];
-read(wait, Name, _) -> name(Name, none);
+read(wait, Name, Use) -> hd(read(name, Name, Use));
 read(function, Function, _) -> function(Function);
 read(error, {'$typed', Texts}, _) -> lists:map(fun word/1, Texts);
 read(error, Kind, _) -> [word(Kind)];
@@ -183,7 +197,11 @@ read(Key, [_ | _] = Names, _) when Key =:= forget orelse Key =:= values,
     lists:usort(lists:map(fun step/1, Names));
 read(job_options, Options, _) -> quorate_server_job_options:changes(Options);
 read(id, <<_:32/binary>> = Id, _) -> binary:encode_hex(binary:decode_hex(Id));
-read('after', <<JobId:32/binary, Id/binary>>, _) -> {Id, JobId};
+read('after', Cursor, _) -> quorate_server_job_cursor:decode(Cursor);
+read(action_id, <<_, _/binary>> = Id, _) when byte_size(Id) =< ?ACTION_ID_MAX -> Id;
+read(action_id, Id, Use) when is_integer(Id) -> read(action_id, integer_to_binary(Id), Use);
+read(action_id, Id, Use) when is_atom(Id), not is_boolean(Id); is_list(Id) ->
+    read(action_id, word(Id), Use);
 read(Key, Ms, _) when Key =:= older_than orelse Key =:= newer_than, is_integer(Ms), Ms >= 0 -> Ms;
 read(timeout, Ms, _) when is_integer(Ms), Ms > 0, Ms < 1 bsl 32; Ms =:= infinity -> Ms;
 read(limit, Count, _) when is_integer(Count), Count > 0 -> min(Count, 10000);
