@@ -45,6 +45,7 @@
 -export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
          discard_jobs/2]).
 -export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([pause_limit/1, resume_limit/1]).
 -export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
 -export([start_link/2]).
@@ -107,11 +108,11 @@
 -type attempt_options() :: [{max_attempts, pos_integer()}] | #{max_attempts => pos_integer()}.
 -type job_options() :: quorate:opts(#{max_attempts => pos_integer(), timeout => timeout(),
                                       backoff => pos_integer() | {pos_integer(), pos_integer()},
-                                      if_exists => replace | keep,
+                                      if_exists => replace | keep | error,
                                       on_failure => keep | handle_async,
                                       limit => limit_name() | {limit_name(), Tenant :: term()}}).
 -type limit_name() :: atom() | binary() | string().
--type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(),
+-type limit() :: quorate:opts(#{concurrency => pos_integer(), rate => rate(), paused => boolean(),
                                 per_tenant => quorate:opts(#{concurrency => pos_integer(),
                                                              rate => rate()})}).
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
@@ -174,6 +175,7 @@
                          next := binary() | undefined, errors := [{quorate:id(), reason()}]}.
 -type job_changes() :: #{matched | changed | skipped | error_count := non_neg_integer(),
                          forgotten_steps | kept_steps => [term()],
+                         action_id := binary(), hint => binary(),
                          next := binary() | undefined, errors := [{quorate:id(), reason()}]}.
 %% Unless `next' is `undefined', the call has ended early, and the option `after' continues it.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
@@ -495,6 +497,20 @@ set_limit(Name, Limit) ->
 -spec reset_limit(limit_name()) -> ok | {error, quorate_config_sync:reason()}.
 reset_limit(Name) -> only_outside(reset_limit, fun() -> quorate_limit_config:reset_limit(Name) end).
 
+%% @doc Starts no more attempts under a limit until {@link resume_limit/1}, even if the limit is
+%% set or reset meanwhile. Running attempts continue.
+-spec pause_limit(limit_name()) ->
+          ok | {error, unknown_limit | invalid_limit | quorate_config_sync:reason()}.
+pause_limit(Name) ->
+    only_outside(pause_limit, fun() -> quorate_limit_config:set_limit(Name, #{paused => true}) end).
+
+%% @doc Undoes {@link pause_limit/1}.
+-spec resume_limit(limit_name()) ->
+          ok | {error, unknown_limit | invalid_limit | quorate_config_sync:reason()}.
+resume_limit(Name) ->
+    only_outside(resume_limit,
+                 fun() -> quorate_limit_config:set_limit(Name, #{paused => false}) end).
+
 %% @doc Lists the unfinished jobs, messages and projection of a server, oldest first, without
 %% waking it.
 -spec work(server() | quorate:id()) -> {ok, [work()]} | {error, reason()}.
@@ -551,6 +567,7 @@ retry_jobs(Servers) -> retry_jobs(Servers, #{}).
 %% the same idempotency keys. The option `call' maps each job's `{Module, Function, Args}' to a new
 %% one, `forget' names steps and waits that run again, and `job_options' changes the saved options.
 %% The `status' `finished' offers results to `handle_async/3' again. It never runs held work.
+%% Calls with the same `action_id' change each job once.
 -spec retry_jobs(job_servers(), job_query()) -> {ok, job_changes()} | {error, reason()}.
 retry_jobs(Servers, Query) ->
     only_outside(retry_jobs, fun() -> quorate_server_job_actions:run(retry, Servers, Query) end).

@@ -144,10 +144,11 @@ rows(job) ->
          expected => ":keep or :handle_async",
          meaning => "with `:keep`, the job [stays as failed](jobs.md#keeping-failed-jobs) after "
              "its last attempt, and `handle_async/3` doesn't run"}},
-     {if_exists, #{type => {one_of, [replace, keep]}, implied => replace,
-         expected => ":replace or :keep",
+     {if_exists, #{type => {one_of, [replace, keep, error]}, implied => replace,
+         expected => ":replace, :keep or :error",
          meaning => "with `:keep`, an [unfinished job with this name](jobs.md#periodic-jobs) "
-             "stays, and the new job is dropped"}}];
+             "stays, and the new job is dropped. `:error` also [refuses the "
+             "call](jobs.md#several-jobs-and-canceling)"}}];
 rows(other) ->
     [{timeout, #{type => {or_infinity, positive}, implied => 5000,
          meaning => "how long `subscribe/2` waits for the first view"}},
@@ -170,6 +171,8 @@ rows(other) ->
      {older_than, #{type => custom,
          expected => "a number of milliseconds, below that of :newer_than"}},
      {newer_than, #{type => custom, expected => "a number of milliseconds"}},
+     {action_id, #{type => custom,
+         expected => "a string of up to 255 bytes; with :after, that of the continued action"}},
      {summary, #{type => boolean}},
      {values, #{type => custom,
          expected => "true, false, or a list of the names of steps, waits and signals"}},

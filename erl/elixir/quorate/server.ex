@@ -598,6 +598,17 @@ defmodule Quorate.Server do
   def reset_limit(name), do: name |> :quorate_server.reset_limit() |> checked({name, nil})
 
   @doc """
+  Starts no more attempts under a limit until `resume_limit/1`, even if the limit is set or reset
+  meanwhile. Running attempts continue.
+  """
+  @spec pause_limit(atom() | String.t()) :: :ok | {:error, term()}
+  def pause_limit(name), do: name |> :quorate_server.pause_limit() |> checked({name, nil})
+
+  @doc "Undoes `pause_limit/1`."
+  @spec resume_limit(atom() | String.t()) :: :ok | {:error, term()}
+  def resume_limit(name), do: name |> :quorate_server.resume_limit() |> checked({name, nil})
+
+  @doc """
   Lists the [unfinished work](waiting-work.md) of a server or an id, oldest first, without waking
   the server. `:waiting` is the pause after a failure, whereas `:awaiting` is a wait for a signal;
   see [The life of a job](job-lifecycle.md).
@@ -659,7 +670,8 @@ defmodule Quorate.Server do
 
   `forget:` makes saved steps and waits run again, `job_options:` changes the saved options, and
   `status: :finished` offers results to `c:handle_async/3` again. See
-  [Correcting a job](job-queries.md#correcting-a-job).
+  [Correcting a job](job-queries.md#correcting-a-job). Calls with the same `action_id:` change each
+  job once.
 
       Quorate.Server.retry_jobs(Shop.Order, forget: [:ship], job_options: [timeout: 60_000])
   """
