@@ -19,11 +19,12 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: timer | load | work | held | projection | replaced | horizon | hung | waiting.
+-type kind() :: timer | load | work | held | projection | replaced | horizon | hung | hung_job
+              | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load, work, held, projection, replaced, horizon, hung, waiting]).
+-define(KINDS, [timer, load, work, held, projection, replaced, horizon, hung, hung_job, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -89,7 +90,8 @@ summary() ->
                                        {work_failing, work}, {work_held, held},
                                        {projections_lagging, projection},
                                        {request_horizon_ahead, horizon},
-                                       {work_replaced, replaced}, {servers_hung, hung}],
+                                       {work_replaced, replaced}, {servers_hung, hung},
+                                       {jobs_hung, hung_job}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
 
 -spec init([]) -> {ok, positions()}.
@@ -121,6 +123,7 @@ table(projection) -> quorate_projections_lagging;
 table(replaced) -> quorate_work_replaced;
 table(horizon) -> quorate_request_horizon_ahead;
 table(hung) -> quorate_servers_hung;
+table(hung_job) -> quorate_jobs_hung;
 table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.
 

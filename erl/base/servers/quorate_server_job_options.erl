@@ -11,8 +11,8 @@
 %% `max': of attempts. `timeout': of one attempt, in ms. `backoff': the first and the longest pause
 %% between attempts. `limit': the limiter that grants each attempt, and the tenant that it counts
 %% for. `if_exists' is only for the action, and is not stored.
--type fields() :: #{max => pos_integer(), timeout => pos_integer(), if_exists => replace | keep,
-                    on_failure => keep | handle_async,
+-type fields() :: #{max => pos_integer(), timeout => pos_integer(),
+                    if_exists => replace | keep | error, on_failure => keep | handle_async,
                     backoff => {First :: pos_integer(), Max :: pos_integer()},
                     limit => {quorate_limit:name(), quorate_limit:tenant()}}.
 %% For a saved job. `none' removes the field.

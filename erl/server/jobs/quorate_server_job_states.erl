@@ -22,7 +22,7 @@
 -export([new/3, replacing/2, state/1, move/3, check/3, runs/1, has_any/2]).
 
 -type state() :: scheduled | queued | running | awaiting | finished | failed | held.
--type move() :: queue | count | withdraw | cut | retry | {keep, Reason :: term()}
+-type move() :: queue | count | withdraw | cut | crash | retry | {keep, Reason :: term()}
               | {abandon, Result :: binary()} | {correct, quorate_server_failures:correction()}
               | {await, quorate_outbox:wait()} | {end_wait, Result :: binary()}
               | {save_step, Name :: binary(), quorate_server_steps:outcome()}
@@ -36,6 +36,7 @@
          {count,     scheduled, running},
          {count,     queued,    running},   % its permit has come
          {save_step, running,   running},
+         {crash,     running,   running},   % its owner was lost; the attempt then fails
          {withdraw,  running,   scheduled}, % the server is to stop, so the run doesn't start
          {cut,       running,   scheduled}, % a stop has ended the run
          {snooze,    running,   scheduled},
@@ -102,7 +103,7 @@ state(#{at := At}) when is_integer(At) -> scheduled.
 -spec move(move(), Now :: integer(), quorate_outbox:item()) -> quorate_outbox:item().
 move(Move, Now, Job) ->
     Name = case is_atom(Move) of true -> Move; false -> element(1, Move) end,
-    Changed = check(Name, Job, change(Move, Now, Job)),
+    Changed = check(Name, Job, change(Move, Now, clear_crashes(Move, Job))),
     case lists:member(Name, [queue, count, withdraw, postpone]) orelse state(Changed) =:= queued of
         true -> Changed;
         false -> maps:remove(queued_at, Changed)
@@ -130,6 +131,18 @@ has_any(Names, Job) ->
 
 %% Internals
 
+%% Progress, any other end of a run, and an operator's action end a series of crashes.
+clear_crashes({fail, interrupted}, Job) -> Job;
+clear_crashes({postpone, _}, Job) -> Job;
+clear_crashes(Move, #{crashes := _} = Job) ->
+    case lists:member(Move, [crash, queue, count, withdraw, cut]) of
+        true -> Job;
+        false -> maps:remove(crashes, Job)
+    end;
+clear_crashes(_, Job) -> Job.
+
+change(crash, _, Job) ->
+    Job#{crashes => maps:get(crashes, Job, 0) + 1};
 change(queue, Now, Job) ->
     Job#{at := queued, queued_at => maps:get(queued_at, Job, Now)};
 change(count, _, #{attempts := Attempts} = Job) ->

@@ -13,7 +13,7 @@
 -include("quorate_server_run.hrl").
 
 -export([add/3, cancel/2, count_attempt/2, start/3, done/3, time_out/2, time_out_due/1]).
--export([interrupt/2, review/2, stop/1, exists/2, must_wait/2, is_working/1]).
+-export([interrupt/2, review/2, stop/1, exists/2, must_wait/2, is_working/1, report_hung/1]).
 
 -export_type([job/0]).
 
@@ -26,15 +26,18 @@
 -define(RESULTS_MAX, (16 * 1024 * 1024)).
 -define(SMALL_RESULT, 1024).
 -define(FULL_PAUSE_MS, 5000).
+-define(HUNG_MS, 3600000).
+%% A step alone doesn't make the scheduler look at the outbox, so a hung job is polled.
+-define(HUNG_LOOK_MS, 5000).
 
 %% @doc Carries out the action `job'.
 -spec add({job, term(), Call :: binary(), quorate_server_job_options:fields()},
           quorate_server_callback:context(), #server{}) -> #server{}.
 add({job, Name, Call, #{if_exists := IfExists} = Fields}, Meta, Server) ->
-    case IfExists =:= keep andalso exists(Name, Server) of
+    case IfExists =/= replace andalso exists(Name, Server) of
         true ->
             ok = tell_story(dropped, Name, Server),
-            ok = quorate_server_failures:log_refused(Name, find(key(Name), Server),
+            ok = quorate_server_failures:log_refused(IfExists, Name, find(key(Name), Server),
                                                      Server#server.id),
             Server;
         false ->
@@ -84,6 +87,19 @@ exists(Name, Server) -> has_job(Name, quorate_server_outbox:get(Server)).
 -spec is_working(#server{}) -> boolean().
 is_working(#server{unstored = Unstored}) when map_size(Unstored) > 0 -> true;
 is_working(Server) -> quorate_server_tasks:count(Server) > 0.
+
+%% @doc Reports the attempts that have run for an hour without a step. Returns the monotonic time
+%% at which to call it again.
+-spec report_hung(#server{}) -> integer() | none.
+report_hung(#server{id = Id} = Server) ->
+    Now = quorate_server_run:clock(),
+    Left = [{At + ?HUNG_MS - Now, Name}
+            || #run{progress_at = At, name = Name} <- quorate_server_tasks:jobs(Server)],
+    ok = quorate_server_health:jobs_hung([Name || {Ms, Name} <- Left, Ms =< 0], Id),
+    case Left of
+        [] -> none;
+        _ -> quorate_deadline:in(max(?HUNG_LOOK_MS, element(1, lists:min(Left))))
+    end.
 
 %% @doc Has a further attempt start after the next write, unless its result would not fit.
 -spec count_attempt({quorate_outbox:key(), quorate_outbox:item()}, #server{}) -> #server{}.
@@ -319,10 +335,17 @@ end_lost([_ | _] = Jobs, #server{id = Id, epoch = Epoch, written_by = Writer} = 
   when Writer < Epoch ->
     case (quorate_host:stops()):had_outage(Id, Writer) of
         true -> lists:foldl(fun cut/2, Server, Jobs);
-        false -> lists:foldl(fun interrupted/2, Server, Jobs)
+        false -> lists:foldl(fun crashed/2, Server, Jobs)
     end;
 end_lost(Jobs, Server) ->
     lists:foldl(fun interrupted/2, Server, Jobs).
+
+%% For quorate_server_suspects. The crashes of a test don't count, or its jobs would wait for those
+%% of other tests.
+crashed({Key, _} = Job, #server{arguments = #{scope := <<>>}} = Server) ->
+    interrupted(Job, note_item(Key, move(crash, find_job(Job, Server)), Server));
+crashed(Job, Server) ->
+    interrupted(Job, Server).
 
 interrupted({Key, _} = Job, #server{id = Id} = Server) ->
     Item = find_job(Job, Server),

@@ -12,7 +12,7 @@
 -include("../quorate_server.hrl").
 -include("quorate_server_run.hrl").
 
--export([new/3, open/1, task_ended/1, close/1, read/1]).
+-export([new/3, clock/0, open/1, task_ended/1, close/1, read/1]).
 -export([enter/1, own/0, find/0, keep/1, leave_gap/0, in_step/2]).
 -export([note_progress/1, describe_attempt/1]).
 
@@ -39,7 +39,11 @@
 -spec new(quorate:id(), quorate:epoch(), Name :: term()) -> run().
 new(Id, Epoch, Name) ->
     #run{id = Id, epoch = Epoch, server = self(), name = Name, flags = atomics:new(2, []),
-         number = erlang:unique_integer([monotonic, positive])}.
+         number = erlang:unique_integer([monotonic, positive]), progress_at = clock()}.
+
+%% @doc Returns a monotonic time in ms, which a test can advance.
+-spec clock() -> integer().
+clock() -> quorate_deadline:now_ms() + quorate_server_table:offset().
 
 %% @doc Lets callbacks read the events of a run. An earlier run with its name must be closed.
 -spec open(run()) -> ok.

@@ -204,6 +204,9 @@ change(Key, Change, Server) ->
                                             Server)
     end.
 
+put_name(#run{steps = Names} = Run, Name, done, Server) ->
+    quorate_server_tasks:update(Run#run{steps = Names#{Name => done},
+                                        progress_at = quorate_server_run:clock()}, Server);
 put_name(#run{steps = Names} = Run, Name, Value, Server) ->
     quorate_server_tasks:update(Run#run{steps = Names#{Name => Value}}, Server).
 

@@ -8,7 +8,7 @@
 -include("../quorate_server_process.hrl").
 
 -export([with_default/2, gave_up/4, note_saved_errors/4, saved_errors/2]).
--export([log_dropped/3, log_refused/3, change/4, was_changed_by/2]).
+-export([log_dropped/3, log_refused/4, change/4, was_changed_by/2]).
 
 -export_type([action/0, correction/0, choice/0]).
 
@@ -20,7 +20,7 @@
 -type choice() :: {quorate_server_jobs:job(), {State :: atom(), Runs :: non_neg_integer()},
                    Call :: binary() | same}.
 
-%% In the server's dictionary: the failed jobs that log_refused/3 has named, and until when.
+%% In the server's dictionary: the jobs that log_refused/4 has named, and until when.
 -define(LOGGED, '$quorate_refused_jobs').
 -define(LOG_MS, 60000).
 %% A job keeps the ids of this many actions.
@@ -90,24 +90,31 @@ saved_errors(Error, Job) ->
         Equal -> Equal
     end.
 
-%% @doc Logs that `if_exists' drops a new job, if the job that has its name has failed, and so never
+%% @doc Logs that `if_exists' drops a new job; for `keep' only beside a failed job, which never
 %% makes way. Each job is named once a minute, so that a repeated call can't flood the log.
--spec log_refused(Name :: term(), Existing :: quorate_outbox:item() | none, quorate:id()) -> ok.
-log_refused(Name, #{at := failed, number := Number}, Id) ->
+-spec log_refused(keep | error, Name :: term(), Existing :: quorate_outbox:item() | none,
+                  quorate:id()) -> ok.
+log_refused(IfExists, Name, #{at := At, number := Number}, Id)
+  when At =:= failed; IfExists =:= error ->
     Now = quorate_deadline:now_ms(),
     {Logged, Until} = case get(?LOGGED) of
-                          {_, At} = Recent when At > Now -> Recent;
+                          {_, End} = Recent when End > Now -> Recent;
                           _ -> {#{}, Now + ?LOG_MS}
                       end,
     _ = put(?LOGGED, {Logged#{Number => true}, Until}),
     case Logged of
         #{Number := _} -> ok;
+        #{} when At =/= failed ->
+            logger:warning("quorate: server ~ts drops each new job ~0tP, because an unfinished "
+                           "job has that name, and if_exists has no caller to refuse; check "
+                           "job_info/1 first, or use another name",
+                           [quorate_log:text(Id), Name, 20]);
         #{} -> logger:warning("quorate: server ~ts drops each new job ~0tP, because a failed job "
                               "has that name, and the new job may not replace it; call "
                               "retry_jobs, fail_jobs or discard_jobs",
                               [quorate_log:text(Id), Name, 20])
     end;
-log_refused(_, _, _) ->
+log_refused(_, _, _, _) ->
     ok.
 
 %% @doc Logs the failed jobs among items that are about to be dropped.

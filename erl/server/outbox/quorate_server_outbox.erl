@@ -105,8 +105,32 @@ prepare(Module, {Reply, Next, Actions}) -> {Reply, Next, [encode(Each, Module) |
 %% callback handles a message, `Meta' has `message': `other', or `{own, Size}' for a message from
 %% this server to itself, whose bytes are about to leave the outbox.
 -spec admit(Callback :: atom(), [tuple()], quorate_server_callback:context(), #server{}) ->
-          ok | {error, busy | {not_saved, {limit, limit()}}}.
-admit(Callback, Actions, Meta, #server{id = Id} = Server) ->
+          ok | {error, busy | {not_saved, {limit, limit()} | {job_exists, Name :: term()}}}.
+admit(Callback, Actions, Meta, Server) when Callback =:= handle_call; Callback =:= update_all ->
+    case check_names(Actions, #{}, Server) of
+        ok -> check_limits(Callback, Actions, Meta, Server);
+        {error, Reason} -> {error, Reason}
+    end;
+admit(Callback, Actions, Meta, Server) ->
+    check_limits(Callback, Actions, Meta, Server).
+
+%% For `if_exists => error'. `Taken' says which names the earlier actions have taken or freed.
+check_names([], _, _) ->
+    ok;
+check_names([{job, Name, _, #{if_exists := error}} | Rest], Taken, Server) ->
+    case maps:get(Name, Taken, find({job, quorate_untrusted:key(Name)}, Server) =/= none) of
+        true -> {error, {not_saved, {job_exists, Name}}};
+        false -> check_names(Rest, Taken#{Name => true}, Server)
+    end;
+check_names([{job, Name, _, _} | Rest], Taken, Server) ->
+    check_names(Rest, Taken#{Name => true}, Server);
+check_names([Task | Rest], Taken, Server)
+  when element(1, Task) =:= async; element(1, Task) =:= cancel_task ->
+    check_names(Rest, Taken#{element(2, Task) => false}, Server);
+check_names([_ | Rest], Taken, Server) ->
+    check_names(Rest, Taken, Server).
+
+check_limits(Callback, Actions, Meta, #server{id = Id} = Server) ->
     case [payload(Action) || Action <- Actions,
                              lists:member(element(1, Action), [job, send, signal])] of
         [] ->
@@ -130,10 +154,11 @@ size_max() -> ?SIZE_MAX.
 is_half_full(Server) ->
     2 * quorate_outbox:usage(get(Server)) >= ?COUNT_MAX orelse 2 * used_bytes(Server) >= ?SIZE_MAX.
 
-%% @doc Returns whether an attempt is under way, or the outbox pauses after a refused write.
+%% @doc Returns whether an attempt is under way or waits for its turn, or the outbox pauses after a
+%% refused write.
 -spec is_working(#server{}) -> boolean().
-is_working(#server{attempts = #attempts{running = Running, paused_until = Paused}}) ->
-    map_size(Running) > 0 orelse Paused =/= none.
+is_working(#server{attempts = #attempts{running = Running, paused_until = Paused, turns = Turns}}) ->
+    map_size(Running) + map_size(Turns) > 0 orelse Paused =/= none.
 
 %% @doc Notes the linked process of an attempt. It sends `{quorate_server_callback, Pid, Result}'.
 %% `About' is kept for the code that takes that result. The key `senders' is for the process that

@@ -79,6 +79,8 @@ event({confirm, Sender, Epoch, Last}, Server) ->
     quorate_server_receiver:confirmed(Sender, Epoch, Last, Server);
 event({permit, Ticket, Event}, Server) ->
     quorate_server_permits:event(Ticket, Event, Server);
+event({turn, Key, Holder}, Server) ->
+    quorate_server_suspects:granted(Key, Holder, Server);
 event({step, Task, From, Request}, Server) ->
     quorate_server_steps:handle(Task, From, Request, Server);
 event({timeout, Task}, Server) ->
@@ -205,10 +207,11 @@ start_due(Now, Run, #server{attempts = #attempts{running = Running}} = Before) -
                    false -> quorate_server_receiver:check(Now, Sending)
                end,
     MustWait = quorate_server_jobs:must_wait(Due, Checking),
-    {Others, Server} = case MustWait of
+    {Ready, Limited} = case MustWait of
                            true -> quorate_server_permits:admit_no_job(Now, Due, Checking);
                            false -> quorate_server_permits:admit(Now, Due, Checking)
                        end,
+    {Others, Server} = quorate_server_suspects:admit(Ready, Limited),
     case {Others, quorate_server_value:is_empty((Server#server.data)#data.store)} of
         {[], _} when MustWait -> look_again(correct_or_wait(Now, Outbox, Server));
         {[], _} -> correct_or_wait(Now, Outbox, Server);
@@ -285,7 +288,8 @@ wait(Now, Outbox, #server{id = Id, attempts = Attempts, options = Options} = Ser
                 infinity -> none;
                 At -> quorate_deadline:in(min(At - Now, Look))
             end,
-    Armed = case lists:filter(fun erlang:is_integer/1, [DueAt, Attempts#attempts.save_at]) of
+    HungAt = quorate_server_jobs:report_hung(Server),
+    Armed = case lists:filter(fun erlang:is_integer/1, [DueAt, HungAt, Attempts#attempts.save_at]) of
                 [] -> disarm(Attempts);
                 Times -> arm(lists:min(Times), Attempts)
             end,

@@ -2,8 +2,8 @@
 %% @private
 %% @doc Reports a server's problems to the health checks (quorate_server_findings), and clears them
 %% when they are over: timers and work that keep failing, held work, work that a timer keeps
-%% replacing, a state that can't be loaded, and request ids that are refused after a wrong clock. A
-%% part of the server's process.
+%% replacing, hung jobs, a state that can't be loaded, and request ids that are refused after a
+%% wrong clock. A part of the server's process.
 %%
 %% What it has reported is in the process dictionary, because the rollback of a batch must not undo
 %% it.
@@ -13,7 +13,7 @@
 
 -export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
 -export([request_found/2, horizon/1]).
--export([outbox_full/3, timer_replaced/5, task_ended/3]).
+-export([outbox_full/3, timer_replaced/5, task_ended/3, jobs_hung/2]).
 
 %% After this many failures in a row a timer or an item of the outbox is reported.
 -define(FAILURES_MIN, 3).
@@ -150,6 +150,21 @@ timer_replaced(Timer, {Kind, Name} = Work, Count, Options, Id) ->
 -spec task_ended(Name :: term(), Count :: non_neg_integer(), quorate:id()) -> ok.
 task_ended(Name, Count, Id) when Count >= ?REPLACED_MIN -> replaced({task, Name}, false, Id);
 task_ended(_, _, _) -> ok.
+
+%% @doc Notes which jobs have made no progress for an hour.
+-spec jobs_hung(Names :: [term()], quorate:id()) -> ok.
+jobs_hung([], Id) ->
+    tell(hung_job, undefined, Id);
+jobs_hung(Names, Id) ->
+    case get({?MODULE, hung_job}) of
+        {told, <<"job">>} ->
+            ok;
+        _ ->
+            logger:warning("quorate: the jobs ~0tP of server ~ts have run for an hour without "
+                           "saving a step; if they hang, interrupt them, and give them a timeout",
+                           [Names, 30, quorate_log:text(Id)]),
+            tell(hung_job, <<"job">>, Id)
+    end.
 
 %% Internals
 
