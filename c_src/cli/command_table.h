@@ -28,7 +28,7 @@
 #define BY_KIND      TAKES(STATUS) TAKES(JOB_NAME) TAKES(FUNCTION) TAKES(ERROR)
 #define BY_AGE       TAKES(OLDER_THAN) TAKES(NEWER_THAN)
 #define FILTERS      BY_KIND BY_AGE TAKES(JOB_ID) TAKES(AFTER)
-#define CHANGES_JOBS ASKS FILTERS TAKES(DRY_RUN) TAKES(YES)
+#define CHANGES_JOBS ASKS FILTERS TAKES(ACTION_ID) TAKES(DRY_RUN) TAKES(YES)
 
 /* cppcheck's preprocessor expands the arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */

@@ -313,11 +313,20 @@ static bool is_confirmed(const struct options *options,
     return destructive_read_yes();
 }
 
-static enum cli_exit act(struct client *client,
-                         const struct jobs_request *action)
+/* The last answer is the count. Its cursor `start` carries the id of the
+ * action, unless a worker of 0.8 has counted. */
+static enum cli_exit act(struct client *client, struct jobs_request *action)
 {
-    enum cli_exit code = jobs_carry_out(client, action);
+    struct bytes count = jobs_result(client);
+    enum cli_exit code;
 
+    if (term_has(count, "start")) {
+        action->after = term_get_binary(count, "start");
+        action->worker = term_get_binary(count, "worker");
+        jobs_tell(count, "if this action is interrupted, repeat it with "
+                         "--action-id {action_id}");
+    }
+    code = jobs_carry_out(client, action);
     if (code == CLI_EXIT_TEMPFAIL || code == CLI_EXIT_UNAVAILABLE) {
         (void)fputs("quorate: the action may continue on its worker; `quorate "
                     "jobs list` shows what is left\n",

@@ -176,6 +176,11 @@ static enum cli_exit send_call(struct client *client)
     if (code != CLI_EXIT_OK || !term_has_type(message, ETF_BINARY)) {
         return client_check(client, code);
     }
+    if (bytes_is(term_binary(message), "unknown parameter action_id")) {
+        jobs_tell(message, "--action-id is unsupported by a worker of Quorate "
+                           "0.8 or earlier; finish the upgrade");
+        return CLI_EXIT_TEMPFAIL;
+    }
     jobs_tell(message, "{}");
     return bytes_is(refusal_reason(answer), "badarg") ? CLI_EXIT_USAGE
                                                       : CLI_EXIT_TEMPFAIL;
@@ -225,6 +230,12 @@ enum cli_exit jobs_carry_out(struct client *client,
     put_filters(&map, &client->options->local);
     if (request->after.size > 0) {
         pair_binary(&map, "after", request->after);
+    }
+    if (request->worker.size > 0) {
+        pair_binary(&map, "worker", request->worker);
+    }
+    if (client->options->local.action_id != NULL) {
+        pair_string(&map, "action_id", client->options->local.action_id);
     }
     put_number(&map, "limit", request->limit);
     code = send_call(client);

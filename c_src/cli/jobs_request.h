@@ -11,6 +11,7 @@ struct jobs_request {
     const char *name;   /* its `do` */
     bool is_action;     /* it changes jobs, and SIGINT or SIGTERM stops it */
     struct bytes after; /* the `next` of an earlier answer; or empty */
+    struct bytes worker; /* the preferred one; or empty */
     uint64_t limit;     /* 0: none */
     uint64_t total;     /* of an action: the jobs that were counted */
 };

@@ -262,6 +262,10 @@
            "continue where an earlier command ended",                          \
            "`jobs`: continue at the position that an earlier command has "     \
            "printed")                                                          \
+    OPTION(ACTION_ID, action_id, 0, TEXT, "ID", NULL, 0,                       \
+           "skip the jobs that were changed under this id",                    \
+           "`jobs retry`, `fail`, `discard`: the id of the action; commands "  \
+           "with the same id change each job once")                            \
     OPTION(SUMMARY, summary, 0, FLAG, NULL, NULL, 0,                           \
            "count by function, status and error",                              \
            "`jobs list`: count the jobs by function, status and error, and "   \

@@ -194,6 +194,11 @@ commands_list_jobs(Config) ->
 commands_change_jobs(Config) ->
     ?assertMatch(#{<<"matched">> := 30, <<"changed">> := 0}, json(Config, "discard --dry-run")),
     ?assertMatch(#{<<"matched">> := 0}, json(Config, "discard --error Nothing --yes")),
+    {0, _, Told} = jobs(Config, "retry Shop.Order/50 --yes"),
+    {match, [Id]} = re:run(Told, "--action-id (\\w+)", [{capture, [1], binary}]),
+    await_count(Config, caller, failed, 30),
+    ?assertMatch(#{<<"changed">> := 0, <<"skipped">> := 1, <<"action_id">> := Id},
+                 json(Config, ["retry Shop.Order/50 --yes --action-id ", Id])),
     %% The name of a command has that of its host.
     AsClient = fun(Words) ->
         ct_dashboard:shell(Config, ["unshare --uts sh -c \"hostname viewer && '",
