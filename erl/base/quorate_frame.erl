@@ -39,7 +39,8 @@
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
-                 | {finding, timer | load | work | held | projection | replaced | hung_job | horizon,
+                 | {finding, timer | load | work | held | projection | replaced | horizon
+                             | hung_job,
                     binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,

@@ -246,7 +246,8 @@ total(Status, Count, #{next := Next, errors := Errors, groups := Groups, count :
 limit(Request) -> min(maps:get(limit, Request, ?ROWS_MAX), ?ROWS_MAX).
 
 counts(Result) ->
-    maps:merge(rest(Result), maps:with([matched, changed, skipped, error_count, action_id], Result)).
+    maps:merge(rest(Result),
+               maps:with([matched, changed, skipped, error_count, action_id], Result)).
 
 rest(#{next := Next, errors := Errors}) ->
     #{next => case Next of

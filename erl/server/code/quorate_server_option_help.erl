@@ -20,7 +20,7 @@ explain(Syntax, servers) ->
                                       "Key}, an id with a slash such as \"Shop.Order/7\", "
                                       "{:name, Name} without a slash, or :all", []})};
 explain(_, job_name) ->
-    {ok, <<"the name of the job or wait is incomplete; give all of it, or only its first element">>};
+    {ok, <<"the name of a job or wait is incomplete; give all of it, or only its first element">>};
 explain(Syntax, {Key, _}) when Key =:= budget; Key =:= placement; Key =:= resources ->
     explain(Syntax, Key);
 explain(Syntax, Key) ->

@@ -157,7 +157,8 @@ is_half_full(Server) ->
 %% @doc Returns whether an attempt is under way or waits for its turn, or the outbox pauses after a
 %% refused write.
 -spec is_working(#server{}) -> boolean().
-is_working(#server{attempts = #attempts{running = Running, paused_until = Paused, turns = Turns}}) ->
+is_working(#server{attempts = #attempts{running = Running, paused_until = Paused,
+                                        turns = Turns}}) ->
     map_size(Running) + map_size(Turns) > 0 orelse Paused =/= none.
 
 %% @doc Notes the linked process of an attempt. It sends `{quorate_server_callback, Pid, Result}'.

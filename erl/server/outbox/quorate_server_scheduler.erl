@@ -288,8 +288,8 @@ wait(Now, Outbox, #server{id = Id, attempts = Attempts, options = Options} = Ser
                 infinity -> none;
                 At -> quorate_deadline:in(min(At - Now, Look))
             end,
-    HungAt = quorate_server_jobs:report_hung(Server),
-    Armed = case lists:filter(fun erlang:is_integer/1, [DueAt, HungAt, Attempts#attempts.save_at]) of
+    Next = [DueAt, Attempts#attempts.save_at, quorate_server_jobs:report_hung(Server)],
+    Armed = case lists:filter(fun erlang:is_integer/1, Next) of
                 [] -> disarm(Attempts);
                 Times -> arm(lists:min(Times), Attempts)
             end,

@@ -170,7 +170,7 @@ ids_of_actions(Config) -> on(Config, fun() ->
                  retry_jobs(all, Options#{action_id => Id, max_queued := 9})),
     ?assertMatch({ok, #{changed := 0, skipped := 9, hint := <<_/binary>>}},
                  retry_jobs(all, Options#{action_id => Id})),
-    ?assertMatch({ok, #{changed := 9}}, retry_jobs(all, Options))
+    ?assertMatch({ok, #{changed := 9}}, retry_jobs(all, Options#{max_queued := 9}))
 end).
 
 awaiting(Key) ->
