@@ -75,7 +75,7 @@ enum placement_profile {
 /* What a worker that is ready may have against it. */
 enum placement_condition {
     PLACEMENT_NORMAL,
-    PLACEMENT_IS_SUSPECT, /* its reports are old: only if no other one fits */
+    PLACEMENT_IS_SUSPECT, /* stale or unreachable: a last resort */
     PLACEMENT_IS_CORDONED,
     PLACEMENT_IS_DRAINING,
     PLACEMENT_IS_DOWN,

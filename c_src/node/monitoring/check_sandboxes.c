@@ -246,6 +246,24 @@ void check_workers_apart(const struct node *node, struct findings *findings)
     add_worker_problems(node, findings, PROBLEM_WORKERS_APART);
 }
 
+void check_worker_unreachable(const struct node *node,
+                              struct findings *findings)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        const struct worker_local *local = worker->user_data;
+
+        if (worker_is_unreachable(worker)) {
+            findings_add(findings, worker->name,
+                         "%u workers can't connect to it",
+                         (unsigned)local->unreachable_for);
+        }
+    }
+}
+
 void check_final_checkpoints_missing(const struct node *node,
                                      struct findings *findings)
 {

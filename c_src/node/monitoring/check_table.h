@@ -302,6 +302,14 @@
           "Calls between them fail, and messages and limited jobs wait.",      \
           "Open the ports of Erlang's distribution between the nodes, and "    \
           "compare their cookies and TLS settings.")                           \
+    CHECK(worker_unreachable, CLUSTER, NOTE, 0,                                \
+          "Most other workers can't connect to this worker, so their calls "   \
+          "to its sandboxes fail.",                                            \
+          "It gets only the servers that it calls itself, and sandboxes "      \
+          "that fit nowhere else. The other workers keep trying to connect.",  \
+          "Open its distribution port, and compare its cookie and TLS "        \
+          "settings. Meanwhile, `quorate worker drain` moves its sandboxes "   \
+          "away.")                                                             \
     CHECK(worker_silent, CLUSTER, WARNING, 0,                                  \
           "This worker has a lease, but doesn't answer.",                      \
           "When the lease expires, its sandboxes start on other workers.",     \

@@ -130,6 +130,7 @@ struct worker *probation_choose(struct node *node,
         if ((rows[i].verdict == PLACEMENT_FITS ||
              rows[i].verdict == PLACEMENT_CHOSEN) &&
             !is_silent(node, worker) &&
+            (worker == chosen || !worker_is_unreachable(worker)) &&
             (!facts.is_on_probation ||
              has_room(worker, batch_of(node, &facts))) &&
             (best == NULL || is_better(node, worker, best, &facts))) {

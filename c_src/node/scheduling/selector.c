@@ -60,6 +60,18 @@ int selector_choose(struct node *node, const struct placement_request *request,
     return rv;
 }
 
+/* Returns whether a reachable worker takes no moves only for the moment. */
+static bool has_crowded_worker(const struct worker_table *table)
+{
+    for (size_t i = 0; i < table->figures.count; i++) {
+        if (table->rows[i].is_crowded &&
+            !worker_is_unreachable(table->workers[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int selector_choose_move(struct node *node, const struct sandbox *sandbox,
                          uint64_t excluded_lease,
                          struct placement_view *ret_view)
@@ -73,8 +85,13 @@ int selector_choose_move(struct node *node, const struct sandbox *sandbox,
         .options = sandbox->options,
         .sandbox = sandbox,
         .is_move = true};
+    int rv = selector_choose(node, &wanted, &choice, ret_view);
 
-    return selector_choose(node, &wanted, &choice, ret_view);
+    if (rv == 0 && worker_is_unreachable(ret_view->workers[ret_view->chosen]) &&
+        has_crowded_worker(&node->scheduling->table)) {
+        return ERR_NO_CAPACITY;
+    }
+    return rv;
 }
 
 const struct placement_candidate *selector_explain(struct node *node)
@@ -130,6 +147,12 @@ void scheduler_prefer_caller(struct node *node, const struct sandbox *sandbox,
     /* A starting node may lack what the server needs, such as its database. */
     if (row == view->count || row == view->chosen ||
         table->rows[row].is_starting) {
+        return;
+    }
+    /* An unreachable caller couldn't call the server on another worker. */
+    if (worker_is_unreachable(table->workers[row])) {
+        view->chosen =
+            selector_prefer(node, table->workers[row]) ? row : view->chosen;
         return;
     }
     (void)selector_explain(node);

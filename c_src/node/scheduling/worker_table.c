@@ -117,7 +117,8 @@ static enum placement_condition condition_of(const struct worker *worker)
 {
     switch (worker->standing) {
     case WORKER_OPEN:
-        return PLACEMENT_NORMAL;
+        return worker_is_unreachable(worker) ? PLACEMENT_IS_SUSPECT
+                                             : PLACEMENT_NORMAL;
     case WORKER_CORDONED:
         return PLACEMENT_IS_CORDONED;
     case WORKER_DRAINING:

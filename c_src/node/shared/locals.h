@@ -9,6 +9,7 @@
 #include "node/shared/missing_code.h"
 #include "placement/closeness.h"
 #include "placement/load.h"
+#include "placement/reachability.h"
 #include "registry/registry.h"
 
 #include <stdbool.h>
@@ -78,6 +79,9 @@ struct worker_local {
                                one before */
     uint64_t no_memory_ms;  /* of its last refusal for lack of memory; or 0 */
     bool lacks_resources;   /* leader: for a sandbox that would fit otherwise */
+    struct reachability_report unreached;
+    uint64_t unreached_ms;    /* time of that report */
+    uint32_t unreachable_for; /* so many workers; 0: it counts as reachable */
     size_t round_trip_count;
     struct round_trip round_trips[CLOSENESS_NODES_MAX]; /* sorted */
 };
@@ -87,6 +91,14 @@ void worker_locals_close(struct node *node);
 
 /* Returns the local record, and creates it if needed. NULL: no memory. */
 struct worker_local *worker_local(struct node *node, struct worker *worker);
+
+/* Returns whether most other workers can't connect to a worker. */
+static inline bool worker_is_unreachable(const struct worker *worker)
+{
+    const struct worker_local *local = worker->user_data;
+
+    return local != NULL && local->unreachable_for > 0;
+}
 
 /* Returns the age of a worker's measured load. */
 uint64_t worker_load_age(const struct node *node, const struct worker *worker);

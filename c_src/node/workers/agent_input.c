@@ -10,6 +10,7 @@
 #include "node/violations/violations.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
+#include "node/workers/unreachable.h"
 
 /* What is too big, or has no memory, is missed until the next one. */
 static int read_heaviest(struct bytes raw, void *arg)
@@ -61,6 +62,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
                            struct bytes body)
 {
     struct bytes incarnation = bytes_of(NULL, 0);
+    struct bytes unreached = bytes_of(NULL, 0);
     struct bytes round_trips = bytes_of(NULL, 0);
     struct bytes load = bytes_of(NULL, 0);
     struct bytes calls = bytes_of(NULL, 0);
@@ -78,6 +80,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
         {"config", AS_RAW(&config)},
         {"servers", AS_RAW(&servers)},
         {"round_trips", AS_RAW(&round_trips)},
+        {"unreachable", AS_RAW(&unreached)},
         {"names", AS_NOTED(&agent->asks_names, AS_U64(&agent->names_index))},
     };
     int rv = TERM_MATCH(body, AS_MAP(keys));
@@ -98,6 +101,7 @@ static void take_keepalive(struct node *node, struct agent *agent,
         agent->sign_ms = node->now_ms;
         agent->is_renew_due = true;
         round_trips_report(node, agent, round_trips);
+        unreachable_report(node, agent, unreached);
         server_modules_report(node, agent->worker, servers);
     }
 }

@@ -25,11 +25,12 @@ struct workers {
     uint64_t renew_due_ms;
     uint64_t too_old_ms; /* attach.c: when it may warn of such a worker again */
     uint64_t loads_due_ms;
-    uint64_t loads_wrong;      /* reports with a figure that can't be true */
-    uint64_t loads_jumped;     /* with one that the next report took back */
-    uint64_t loads_old;        /* workers whose last one is too old */
-    uint64_t turn_ms;          /* watchdog.c: time of the last turn */
-    uint32_t smooth_turns;     /* turns on time, in a row */
+    uint64_t unreachable_due_ms; /* 0: no worker reports a peer */
+    uint64_t loads_wrong;        /* reports with a figure that can't be true */
+    uint64_t loads_jumped;       /* with one that the next report took back */
+    uint64_t loads_old;          /* workers whose last one is too old */
+    uint64_t turn_ms;            /* watchdog.c: time of the last turn */
+    uint32_t smooth_turns;       /* turns on time, in a row */
     uint64_t ahead_index;      /* renewals.c: next entry to look at; 0: none */
     struct list orders;        /* struct sandbox_local; the oldest first */
     struct list seals;         /* seals.c: under way */

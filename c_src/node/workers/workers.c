@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "etf/writer.h"
 #include "node/workers/internal.h"
+#include "node/workers/unreachable.h"
 
 void workers_begin_turn(struct node *node)
 {
@@ -50,6 +51,7 @@ static void tick(struct node *node)
 {
     agents_tick(node);
     loads_tick(node);
+    unreachable_tick(node);
     orders_tick(node);
     fenced_tick(node);
     readoption_tick(node);
@@ -127,6 +129,7 @@ static int receive_running(struct node *node, struct link *link,
 static const struct member_message messages[] = {
     {.kind = "load", .receive = loads_receive},
     {.kind = "round_trips", .receive = round_trips_receive},
+    {.kind = "unreachable", .receive = unreachable_receive},
     {.kind = "running", .is_binary = true, .receive = receive_running},
     {.kind = "ask", .receive = surveys_receive_ask},
     {.kind = "answer", .receive = surveys_receive_answer},

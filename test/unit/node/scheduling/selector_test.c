@@ -2,6 +2,8 @@
  * What a sandbox demands of its worker: labels, its group, other groups. */
 #include "base/err.h"
 #include "node/scheduling/internal.h"
+#include "node/workers/internal.h"
+#include "node/workers/unreachable.h"
 #include "unit/node/fixture.h"
 
 #include <stdio.h>
@@ -481,6 +483,45 @@ static void a_server_wakes_beside_its_caller(void **state)
     }
 }
 
+/* Sends a keep-alive with these pairs, and lets the member judge. */
+static void report(struct fixture *f, struct remote *worker, const char *pairs)
+{
+    remote_tell(worker, "quorate", "keepalive",
+                "#{incarnation => \"%s\", clock => 1500, load => #{cpu => 0, "
+                "memory => 0}%s}",
+                WORKER_RUN, pairs);
+    (void)ask(f, worker, "quorate", "version", "[]");
+    f->node->workers->unreachable_due_ms = f->node->now_ms;
+    unreachable_tick(f->node);
+}
+
+static void an_unreachable_worker_is_a_last_resort(void **state)
+{
+    static const char prefers_c[] =
+        "#{placement => #{preferred => #{zone => y}}}";
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+
+    given_workers(f, workers);
+    report(f, workers[2], ", unreachable => ['a@127.0.0.1', 'b@127.0.0.1']");
+    report(f, workers[0], ", unreachable => ['c@127.0.0.1']");
+    /* Invalid reports change nothing. */
+    report(f, workers[0], ", unreachable => ['c@127.0.0.1', 'c@127.0.0.1']");
+    report(f, workers[1], ", unreachable => ['c@127.0.0.1', 1]");
+    assert_int_equal(place_server(f, workers[0], 1, prefers_c), 'c');
+
+    report(f, workers[1], ", unreachable => ['c@127.0.0.1']");
+    assert_int_not_equal(place_server(f, workers[0], 2, prefers_c), 'c');
+    assert_int_equal(place_server(f, workers[2], 3, "#{}"), 'c');
+    assert_int_equal(
+        place_server(f, workers[0], 4,
+                     "#{placement => #{required => #{zone => y}}}"),
+        'c');
+
+    report(f, workers[1], "");
+    assert_int_equal(place_server(f, workers[0], 5, prefers_c), 'c');
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -498,6 +539,7 @@ int main(void)
         TEST(what_finds_no_worker_is_counted),
         TEST(a_server_starts_beside_its_caller),
         TEST(a_server_wakes_beside_its_caller),
+        TEST(an_unreachable_worker_is_a_last_resort),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
