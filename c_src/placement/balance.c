@@ -5,8 +5,8 @@
 #include "placement/planner.h"
 
 enum {
-    /* A quarter of the CPUs. Measured loads differ by chance, and the planner
-     * ignores them. */
+    /* A quarter of the CPUs. Measured loads differ by chance, and no sandbox
+     * moves for so small a difference. */
     LOAD_MARGIN = 10 * PLACEMENT_POINT,
     /* The planner sees resources, so they get only the margin of a near tie. */
     RESOURCES_MARGIN = 2 * PLACEMENT_POINT,

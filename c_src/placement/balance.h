@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Whether a worker may get a sandbox in place of the best one. The margins are
- * below those at which planner.h moves sandboxes, so it undoes no such choice.
- */
+ * Decides whether a worker may get a sandbox instead of the best worker. The
+ * margins are smaller than those at which planner.h moves sandboxes, so
+ * rebalancing never undoes that choice. */
 #ifndef QUORATE_PLACEMENT_BALANCE_H
 #define QUORATE_PLACEMENT_BALANCE_H
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The time by which drains and pauses end. The log has their ends as Unix time,
- * so that the next leader knows them. But the clock of a host can be set, which
- * would end them early or prolong them. So this time follows that clock only
- * while nothing depends on it. */
+ * The clock that ends drains and pauses. The log stores their deadlines as Unix
+ * time, so that the next leader knows them. Setting the host's clock would
+ * shorten or prolong them, so this clock follows such a jump only while no
+ * drain or pause is under way. */
 #ifndef QUORATE_PLACEMENT_CALENDAR_H
 #define QUORATE_PLACEMENT_CALENDAR_H
 

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What a request demands of its worker beside resources.
+ * What a request requires of its worker, apart from resources.
  *
- * A rule has a set of workers: those with a label, those on which certain
- * sandboxes run, or those that lack a module. So the selector needs to know
- * nothing of what a rule means, and many workers are tested at once. A set that
- * isn't known is empty: a rule that requires it refuses all workers. */
+ * Each rule has a set of workers: those with a label, those that run certain
+ * sandboxes, or those that lack a module. The selector can thus test many
+ * workers at once, without knowing what a rule means. An unknown set is empty,
+ * so a rule that requires it refuses all workers. */
 #ifndef QUORATE_PLACEMENT_CONSTRAINTS_H
 #define QUORATE_PLACEMENT_CONSTRAINTS_H
 
@@ -45,9 +45,9 @@ struct placement_group {
                                  without a domain is one of its own. */
 };
 
-/* Finds the workers that a request may have, before resources are looked at:
- * `eligible` of each block. `is_explained`: each worker's row gets its verdict;
- * PLACEMENT_FITS: eligible. */
+/* Sets `eligible` in each block to the workers that meet the constraints,
+ * regardless of resources. With `is_explained`, each row also gets its verdict,
+ * which is PLACEMENT_FITS for an eligible worker. */
 void placement_constrain(struct placement_workers *workers,
                          const struct placement_request *request,
                          bool takes_suspects, bool is_explained);

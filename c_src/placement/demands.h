@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What a sandbox demands of its worker beside resources: its option
- * `placement`, a raw map. Texts are binaries or atoms, as those of labels.
+ * Parses a sandbox's `placement` option, a raw map. As in labels, a text may be
+ * a binary or an atom.
  *
  *   required, forbidden, preferred   labels of the worker, each a map
  *   group                            the sandboxes that it belongs to
@@ -46,8 +46,8 @@ struct demands {
 };
 
 /* Reads the map. ERR_BADARG: `*ret_wrong` is the key, a raw term, whose value
- * is not allowed or contradicts another one; empty: this is no map. An unknown
- * key is ERR_NOT_FOUND. */
+ * is not allowed or contradicts another one; empty: the term is not a map. An
+ * unknown key is ERR_NOT_FOUND. */
 int demands_read(struct bytes raw, struct demands *ret_demands,
                  struct bytes *ret_wrong) MUST_USE;
 

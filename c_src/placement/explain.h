@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Why a worker was chosen, or not: the same rules as those of
- * placement_choose(), one worker at a time and in whole numbers. */
+ * Explains why each worker was chosen or not. It applies the rules of
+ * placement_choose() to one worker at a time, in integer arithmetic. */
 #ifndef QUORATE_PLACEMENT_EXPLAIN_H
 #define QUORATE_PLACEMENT_EXPLAIN_H
 
@@ -22,8 +22,8 @@ struct placement_terms {
 void placement_explain(struct placement_workers *workers,
                        const struct placement_request *request, size_t chosen);
 
-/* Returns the terms of the score of a worker. They say nothing if its verdict
- * is a refusal. */
+/* Returns the terms of the score of a worker. They are meaningless if its
+ * verdict is a refusal. */
 struct placement_terms
 placement_terms_of(const struct placement_workers *workers,
                    const struct placement_request *request, size_t index);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Private to placement/: the rules for one worker alone, in whole numbers. The
- * loops of kernel.c follow them, too. */
+ * Private to placement/: the rules for a single worker, in integer arithmetic.
+ * The loops of kernel.c implement the same rules. */
 #ifndef QUORATE_PLACEMENT_JUDGE_H
 #define QUORATE_PLACEMENT_JUDGE_H
 

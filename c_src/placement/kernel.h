@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Private to placement/: the inner loops of the selector, over the 64 workers
  * of a block. Scores are those of explain.h x PLACEMENT_WEIGHTS, without
- * preferences; PLACEMENT_NO_SCORE: it has no capacity. */
+ * preferences; a worker without capacity gets PLACEMENT_NO_SCORE. */
 #ifndef QUORATE_PLACEMENT_KERNEL_H
 #define QUORATE_PLACEMENT_KERNEL_H
 
 #include "placement/workers.h"
 
-/* Less than each other score are those of workers that are too busy, as far as
- * their measured load tells: they are lower by this much. */
+/* Subtracted from the score of a worker whose measured load is too high, so
+ * that it ranks below all others. */
 enum { KERNEL_BUSY = 1 << 28 };
 
 /* The part of a request that decides its scores. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The measured load of a worker: which of its reports count, when they are
- * passed on, and what the selector makes of them. */
+ * The measured load of a worker: how its reports are filtered, when a member
+ * passes them on, and how the selector uses them. */
 #ifndef QUORATE_PLACEMENT_LOAD_H
 #define QUORATE_PLACEMENT_LOAD_H
 
@@ -39,9 +39,9 @@ struct load_filter {
     bool has_value;
 };
 
-/* Adds a report. A figure that jumps in one of them alone has no effect, or all
- * new sandboxes would follow it. Returns whether the one before this had such a
- * figure. */
+/* Adds a report. A spike in a single report is ignored, because it would
+ * redirect all new sandboxes. Returns whether the previous report had a spike.
+ */
 bool load_filter_add(struct load_filter *filter, const struct load *report);
 
 /* Returns whether a load differs by two points or more from another one. */

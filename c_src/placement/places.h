@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Where something is: the workers with a label, those on which the sandboxes of
- * a group run, or those that lack a module. The caller names them as it likes.
- * The sets are those of the rules in constraints.h, and the members are those
- * of a group. */
+ * Named sets of workers, such as those that have a label, run sandboxes of a
+ * group, or lack a module. The caller chooses the names. Each set is available
+ * in both forms that constraints.h needs: as bits for a rule, and as counts for
+ * a group. */
 #ifndef QUORATE_PLACEMENT_PLACES_H
 #define QUORATE_PLACEMENT_PLACES_H
 
@@ -22,7 +22,7 @@ struct placement_places {
     size_t words;   /* of each set */
 };
 
-/* No places, at most `count_max`. Allocates nothing. */
+/* Starts empty, with a limit of `count_max` places. Allocates nothing. */
 void placement_places_init(struct placement_places *places, size_t count_max,
                            uint64_t seed);
 void placement_places_close(struct placement_places *places);
@@ -40,7 +40,8 @@ int placement_places_add(struct placement_places *places, struct bytes name,
 void placement_places_remove(struct placement_places *places, struct bytes name,
                              uint32_t worker);
 
-/* Returns a place until the next change, or NULL: it is nowhere. */
+/* Returns NULL if the set is empty. The result is valid until the next change.
+ */
 const struct placement_place *
 placement_places_find(const struct placement_places *places, struct bytes name);
 

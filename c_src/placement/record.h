@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A decision as bytes: the request, the workers as they were known, the state
- * of the random numbers, and the choice. So the decision can be computed again,
- * and explained, at any later time and by any member.
+ * Encodes a placement decision: the request, the workers as the leader saw
+ * them, the state of the random generator, and the choice. Any member can later
+ * repeat and explain the decision from that record.
  *
  *   version, random state, request, choice, workers
  *
- * Numbers have 7 bits in a byte, the lowest first. Of each worker there is only
- * what differs from the one before. */
+ * Numbers take 7 bits per byte, lowest first. Each worker is stored as its
+ * difference from the previous worker. */
 #ifndef QUORATE_PLACEMENT_RECORD_H
 #define QUORATE_PLACEMENT_RECORD_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Chooses the replica set of a state that exists: which members store it from
- * now on. As few of them change as possible, since each one needs a copy. */
+ * Chooses the members that store an existing state from now on. It changes as
+ * few replicas as possible, because each new replica needs a copy. */
 #ifndef QUORATE_PLACEMENT_REPLICA_SET_H
 #define QUORATE_PLACEMENT_REPLICA_SET_H
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * How many sandboxes of lost workers start together, while new ones are
- * created.
+ * Decides how many sandboxes of lost workers restart at once while new
+ * sandboxes are being created.
  *
- * They start in batches, since the sandboxes of a batch share log entries,
- * flushes and messages. But a new sandbox waits for what has begun before it.
- * So the size of a batch follows the time that new sandboxes need: it grows by
- * an eighth while they need no more than usual, and shrinks by a quarter when
- * they need a quarter more; the slowest ones need much more by then.
- * (Congestion control by delay, as in Brakmo, Peterson, "TCP Vegas", 1995.) */
+ * Restarts are batched, because a batch shares log entries, flushes and
+ * messages. But a new sandbox has to wait for the batch ahead of it, so the
+ * batch size follows the start time of new sandboxes. It grows by an eighth
+ * while they take no longer than usual, and shrinks by a quarter once they take
+ * a quarter longer, since the slowest take much longer by then. This is delay-
+ * based congestion control, as in Brakmo and Peterson, "TCP Vegas", 1995. */
 #ifndef QUORATE_PLACEMENT_RESTART_WINDOW_H
 #define QUORATE_PLACEMENT_RESTART_WINDOW_H
 

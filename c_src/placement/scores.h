@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The scores of all workers for requests of some sizes. Most applications have
- * few kinds of sandboxes, so the scores of the last search for the same size
- * are used again, and only those of workers that have changed since are
- * computed. */
+ * Caches the scores of all workers for recent request sizes. Most applications
+ * have few kinds of sandboxes, so a search reuses the last scores for its size,
+ * and recomputes only those of workers that have changed. */
 #ifndef QUORATE_PLACEMENT_SCORES_H
 #define QUORATE_PLACEMENT_SCORES_H
 

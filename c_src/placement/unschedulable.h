@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The smallest needs for which no worker had room. A sandbox that needs at
- * least as much of everything as one of them is skipped without a search; one
- * that needs less of something is still tried. */
+ * Remembers the smallest requests for which no worker had room. A sandbox that
+ * needs at least as much of every resource as one of them is skipped without a
+ * search. */
 #ifndef QUORATE_PLACEMENT_UNSCHEDULABLE_H
 #define QUORATE_PLACEMENT_UNSCHEDULABLE_H
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The table of workers that placement_choose() searches. It has a column for
- * each figure, in blocks of 64 workers, so that several workers are scored at
- * once. The caller keeps it: it sets a row when something of a worker changes.
+ * The table of workers that placement_choose() searches. It is stored by
+ * column, in blocks of 64 workers, so that several workers are scored at once.
+ * The caller owns the table, and updates a row whenever its worker changes.
  *
  * Sets of workers (constraints.h) have one bit for each row. */
 #ifndef QUORATE_PLACEMENT_WORKERS_H
@@ -39,7 +39,7 @@ struct placement_block {
     uint16_t domains[PLACEMENT_BLOCK];
 };
 
-/* Sets of the workers of a block. Apart from the columns, since each search
+/* Sets of the workers of a block. They are stored separately, since each search
  * looks at all of them. */
 struct placement_sets {
     uint64_t normal;  /* may be chosen */
