@@ -1,19 +1,27 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Real control groups with a memory limit, in either version of the kernel's interface.
+%% Real control groups with a memory or CPU limit, in either version of the kernel's interface.
 -module(test_cgroup).
--export([new/2, limit/2, enter/2, used/1, kills/1, delete/1]).
+-export([new/2, new_cpu/2, limit/2, enter/2, used/1, kills/1, delete/1]).
 
 -type group() :: {v1 | v2, file:filename()}.
 
 %% Needs root.
 -spec new(string(), pos_integer()) -> {ok, group()} | {error, term()}.
-new(Name, Bytes) ->
+new(Name, Bytes) -> create("memory", Name, fun(Group) -> limit(Group, Bytes) end).
+
+-spec new_cpu(string(), pos_integer()) -> {ok, group()} | {error, term()}.
+new_cpu(Name, Millicores) ->
+    create("cpu", Name, fun({v1, Dir}) -> write(Dir, "cpu.cfs_quota_us", 100 * Millicores);
+                           ({v2, Dir}) -> write(Dir, "cpu.max", 100 * Millicores)
+                        end).
+
+create(Controller, Name, Limit) ->
     Unique = lists:concat(["quorate_", os:system_time(), "_", Name]),
     {_, Dir} = Group = case filelib:is_regular("/sys/fs/cgroup/cgroup.controllers") of
                            true -> {v2, "/sys/fs/cgroup/" ++ Unique};
-                           false -> {v1, "/sys/fs/cgroup/memory/" ++ Unique}
+                           false -> {v1, filename:join(["/sys/fs/cgroup", Controller, Unique])}
                        end,
-    case {file:make_dir(Dir), limit(Group, Bytes)} of
+    case {file:make_dir(Dir), Limit(Group)} of
         {ok, ok} -> {ok, Group};
         {ok, Error} -> ok = file:del_dir(Dir), Error;
         {Error, _} -> Error

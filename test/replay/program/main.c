@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "replay/plot.h"
 #include "replay/replay.h"
+#include "replay/shifting.h"
 
 #include <stdio.h>
 
@@ -273,6 +274,35 @@ static bool check_join(const char *dir)
     return is_good;
 }
 
+/* Shedding must leave at most a third of the overload. */
+static bool check_shifting(void)
+{
+    static const char *const names[] = {"even counts", "shed_load",
+                                        "an oracle"};
+    double overloaded_s[SHIFTING_METHODS] = {0};
+    bool is_met;
+
+    (void)printf("\nshifting: 20 workers, 2,000 sandboxes without resources, "
+                 "one hour\n%-20s %26s %7s\n",
+                 "", "overloaded worker-seconds", "moves");
+    for (int i = 0; i < SHIFTING_METHODS; i++) {
+        double moved = 0;
+
+        for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+            struct shifting_result result =
+                shifting_run((enum shifting_method)i, seed);
+
+            overloaded_s[i] += (double)result.overloaded_s / SEEDS;
+            moved += (double)result.moves / SEEDS;
+        }
+        (void)printf("%-20s %26.0f %7.0f\n", names[i], overloaded_s[i], moved);
+    }
+    is_met = 3 * overloaded_s[SHIFTING_SHED] <= overloaded_s[SHIFTING_COUNTS];
+    (void)printf("%s  shed_load leaves at most a third of the overload\n",
+                 is_met ? "ok    " : "MISSED");
+    return is_met;
+}
+
 static void write_plot(const char *path)
 {
     static const struct {
@@ -327,6 +357,7 @@ int main(int argc, char *argv[])
     }
     is_good = check_moves() && is_good;
     is_good = check_join(argv[1]) && is_good;
+    is_good = check_shifting() && is_good;
     if (argc == 3) {
         write_plot(argv[2]);
     }

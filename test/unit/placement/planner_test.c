@@ -476,6 +476,55 @@ static void without_memory_nothing_moves(void **state)
     assert_int_equal(plan(cluster, moves, 8), 3);
 }
 
+static void join_with(struct cluster *cluster, int sandboxes)
+{
+    add_workers(cluster, 2, 1000, 1000);
+    for (int i = 0; i < sandboxes; i++) {
+        (void)add_sandbox(cluster, 0, 0, 0);
+    }
+    planner_joined(&cluster->planner);
+}
+
+static void sandboxes_without_resources_always_count(void **state)
+{
+    struct cluster *cluster = *state;
+
+    join_with(cluster, 99);
+    (void)add_sandbox(cluster, 0, 0, 64);
+    balance(cluster);
+    assert_int_equal(cluster->workers.rows[1].sandboxes, 46);
+    assert_int_equal(cluster->workers.rows[1].memory_committed, 0);
+}
+
+static void a_fuller_worker_gets_its_share_once_it_is_cool(void **state)
+{
+    struct cluster *cluster = *state;
+
+    join_with(cluster, 20);
+    placement_workers_report(&cluster->workers, 0, 500, 200);
+    placement_workers_report(&cluster->workers, 1, 700, 401);
+    balance(cluster);
+    placement_workers_report(&cluster->workers, 1, 0, 900);
+    balance(cluster);
+    assert_int_equal(cluster->move_count, 0);
+    placement_workers_report(&cluster->workers, 1, 700, 400);
+    balance(cluster);
+    assert_int_equal(cluster->move_count, 10);
+}
+
+static void counts_do_not_undo_shedding(void **state)
+{
+    struct cluster *cluster = *state;
+
+    join_with(cluster, 100);
+    cluster->workers.rows[1].has_shed = true;
+    balance(cluster);
+    assert_int_equal(cluster->move_count, 0);
+    placement_workers_report(&cluster->workers, 0, 500, 0);
+    balance(cluster);
+    assert_int_equal(cluster->move_count, 30);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -492,6 +541,9 @@ int main(void)
         TEST(a_new_worker_gets_its_part_of_unequal_ones),
         TEST(any_cluster_comes_to_rest),
         TEST(without_memory_nothing_moves),
+        TEST(sandboxes_without_resources_always_count),
+        TEST(a_fuller_worker_gets_its_share_once_it_is_cool),
+        TEST(counts_do_not_undo_shedding),
     };
 
     return cmocka_run_group_tests_name("planner", tests, NULL, NULL);

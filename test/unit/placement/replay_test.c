@@ -3,6 +3,7 @@
  */
 #include "lib/test.h"
 #include "replay/replay.h"
+#include "replay/shifting.h"
 
 static const struct replay_setup faulty = {.leader_kill_ms = 20000,
                                            .worker_kill_ms = 30000,
@@ -102,6 +103,15 @@ static void a_seed_determines_all(void **state)
     assert_true(first.difference_mean != other.difference_mean);
 }
 
+static void shedding_follows_a_shifting_load(void **state)
+{
+    struct shifting_result without = shifting_run(SHIFTING_COUNTS, 4);
+    struct shifting_result with = shifting_run(SHIFTING_SHED, 4);
+
+    (void)state;
+    assert_true(3 * with.overloaded_s < without.overloaded_s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -111,6 +121,7 @@ int main(void)
         cmocka_unit_test(a_new_worker_gets_its_part),
         cmocka_unit_test(old_reports_mislead_others),
         cmocka_unit_test(a_seed_determines_all),
+        cmocka_unit_test(shedding_follows_a_shifting_load),
     };
 
     return cmocka_run_group_tests_name("replay", tests, NULL, NULL);
