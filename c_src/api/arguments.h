@@ -87,6 +87,10 @@ int arguments_budget(struct bytes raw, struct api_request *request,
 int arguments_policy(struct bytes raw, struct api_request *request,
                      struct buf *reason) MUST_USE;
 
+/* tree_option.c: checks the option `tree`. The What is {tree, Why}. */
+int arguments_tree(struct bytes raw, struct api_request *request,
+                   struct buf *reason) MUST_USE;
+
 /* options.c: reads the options map of `request->function`. */
 int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;

@@ -159,6 +159,7 @@ enum api_fate api_fate(enum api_type type);
 #define FATE_OF_RESTORED      FATE_LOST
 
 /* These need more than the right to read, but change nothing that lasts. */
+#define FATE_OF_SPECIFICATION         FATE_NONE
 #define FATE_OF_TEST_ALERTS           FATE_NONE
 #define FATE_OF_SECURITY_CREDENTIALS  FATE_NONE
 #define FATE_OF_SECURITY_DISCONNECT   FATE_NONE

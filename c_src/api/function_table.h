@@ -41,6 +41,9 @@
         A(WORKER, LABELS), 0)                                                  \
     ONE(CHANGE_SANDBOX, 3, QUORATE, "change_sandbox", 2, LEADER, SANDBOX,      \
         A(ID, OPTIONS), CHANGE_OPTIONS)                                        \
+    /* For the library, before it changes a tree. */                           \
+    ONE(SPECIFICATION, 1, QUORATE, "specification", 1, READ, SANDBOX, A(ID),   \
+        0)                                                                     \
     /* CHANGE_SANDBOX with the option `checkpoint`. */                         \
     ONE(SCHEDULE_CHECKPOINTS, 3, CHECKPOINTER, "schedule_checkpoints", 2,      \
         LEADER, SANDBOX, A(ID, CHECKPOINT), 0)                                 \

@@ -224,6 +224,8 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(ALLOW_MOVE, "allow_move"), AS_ATOM(&atom)},
         {IF(SPEC, "spec"),
          AS_RAW_IN(&request->spec, 0, REGISTRY_SPEC_SIZE_MAX)},
+        {IF(SPEC, "if_spec"), AS_U64(&number)},
+        {IF(CHECKPOINT, "tree"), AS_ARGUMENT(arguments_tree)},
         {IF(CHAIN, "history"), AS_CALL(read_history, request)},
         {IF(CHAIN, "timers"), AS_SWITCH(&noted->needs_chains)},
         {IF(CHAIN, "patches"), AS_SWITCH(&noted->needs_chains)},
@@ -290,9 +292,9 @@ int arguments_options(struct bytes raw, struct api_request *request,
     if (rv == 0 && request->only_marked && request->worker.size > 0) {
         return arguments_fail(reason, "worker");
     }
-    /* One that exists may have checkpoints already. */
+    /* One that exists may have checkpoints already. A tree gets them. */
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
-        !term_has(raw, "checkpoint")) {
+        !request->has_tree && !term_has(raw, "checkpoint")) {
         return arguments_fail(reason, "no_checkpoint");
     }
     /* Its virtual machine ends with the lease. */

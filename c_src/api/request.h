@@ -122,6 +122,7 @@ struct api_request {
     uint8_t rf;                     /* 1..7 */
     uint8_t priority;               /* 0..9 */
     bool sleeps;      /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
+    bool has_tree;    /* the same with `tree`, which may be false */
     bool only_marked; /* SANDBOXES: the option `failed_jobs` */
     bool stays_in_memory; /* a local SANDBOX reads no evicted entry */
 
@@ -215,5 +216,10 @@ int api_check_terms(const struct api_request *request, size_t size_max,
 /* Appends the What of such an error. `err` is the result of etf_keys_differ()
  * for the argument `what`, ERR_MALFORMED or ERR_LIMIT. Returns ERR_BADARG. */
 int api_fail_term(int err, const char *what, struct buf *error_reason);
+
+/* Appends the arguments of a creation without its option `tree`, and with what
+ * follows from it. Errors: as api_decode(), or those of the buffer. */
+int api_wrap_tree(const struct api_request *request, struct buf *args,
+                  struct buf *error_reason) MUST_USE;
 
 #endif

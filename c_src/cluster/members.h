@@ -42,8 +42,9 @@ enum member_flag {
     /* Its copy of the states has failed, and not succeeded since. From cluster
      * version 7. */
     MEMBER_CANNOT_COPY = 256,
-    MEMBER_FAILS_OVER = 512, /* it has `postgres_failover` */
-    MEMBER_HOLDS_WORK = 1024 /* it has a database, and knows `hold_work` */
+    MEMBER_FAILS_OVER = 512,   /* it has `postgres_failover` */
+    MEMBER_HOLDS_WORK = 1024,  /* it has a database, and knows `hold_work` */
+    MEMBER_KNOWS_TREES = 8192, /* every member since 0.9.0 */
 };
 
 struct member {

@@ -5,10 +5,12 @@
 %% passed on unchanged, and is refused where it is checked.
 -module(quorate_input).
 
--export([id/1, options/1, map/1, timeout/1, check_start/1, server_options/1]).
+-export([id/1, options/1, map/1, timeout/1, check_start/1, explain_start/2, server_options/1]).
 
 %% The longest deadline that a member accepts.
 -define(TIMEOUT_MAX_MS, 3600000).
+-define(NEEDS_CONTEXT, "a sandbox's start function takes the context (id, epoch, state, version) "
+                       "as an extra last argument. To run it unchanged, add the option tree: true").
 
 %% @doc Converts an integer id to its decimal digits.
 -spec id(Id) -> Id | binary() when Id :: term().
@@ -49,11 +51,25 @@ check_start({quorate_tree, start_link, [{Module, Function, Args}, _]})
     check_arity(Module, Function, length(Args), length(Args) + 1,
                 "with tree: true, the start function gets no context");
 check_start({Module, Function, Args}) when length(Args) >= 0 ->
-    check_arity(Module, Function, length(Args) + 1, length(Args),
-                "a sandbox's start function takes the context (id, epoch, state, version) as an "
-                "extra last argument. To run it unchanged, add the option tree: true");
+    check_arity(Module, Function, length(Args) + 1, length(Args), ?NEEDS_CONTEXT);
 check_start(_) ->
     ok.
+
+%% @doc Adds the same hint to the stack of a start that has failed for lack of that argument. The
+%% callers are left out, because members store only a short reason.
+-spec explain_start({module(), atom(), [term()]}, erlang:stacktrace()) -> [tuple()].
+explain_start({Module, Function, Args}, [{Module, Function, Given, []} | _] = Stack)
+  when length(Given) =:= length(Args) + 1 ->
+    case erlang:function_exported(Module, Function, length(Args))
+        andalso not erlang:function_exported(Module, Function, length(Given)) of
+        true ->
+            [{Module, Function, Given,
+              [{hint, hint(Module, Function, length(Given), ?NEEDS_CONTEXT)}]}];
+        false ->
+            Stack
+    end;
+explain_start(_, Stack) ->
+    Stack.
 
 %% Internals
 
@@ -75,7 +91,8 @@ check_arity(Module, Function, Arity, Mistaken, Advice) ->
                  orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
         true ->
             %% As the reason of a start that was tried.
-            Frame = {Module, Function, Arity, [{hint, hint(Module, Function, Arity, Advice)}]},
+            Hint = hint(Module, Function, Arity, Advice ++ ". Nothing was created"),
+            Frame = {Module, Function, Arity, [{hint, Hint}]},
             {error, {start_failed, {error, undef, [Frame]}}};
         false ->
             ok
@@ -87,8 +104,7 @@ hint(Module, Function, Arity, Advice) ->
                Plain -> Plain ++ ":"
            end,
     unicode:characters_to_binary(
-      io_lib:format("~ts~ts/~b is not exported; ~ts. Nothing was created",
-                    [Name, Function, Arity, Advice])).
+      io_lib:format("~ts~ts/~b is not exported; ~ts", [Name, Function, Arity, Advice])).
 
 %% @doc Returns the options of a server's loaded module, unchecked. Those of `use Quorate.Server'
 %% have a function of their own, since such a module may have an `options/0' for another purpose.

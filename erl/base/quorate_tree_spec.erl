@@ -5,7 +5,7 @@
 %% #{start => {quorate_tree, start_link, [{Module, Function, Args}, TreeOptions]}}'''
 %% with those of `restart', `shutdown' and `type' that the user's specification has. Members store
 %% no option `tree'. A worker of 0.8.0 lacks `quorate_tree', so it never starts the user's code
-%% without its state. For callers without this library, c_src/api/tree.c does the same.
+%% without its state. For callers without this library, c_src/registry/tree_spec.c does the same.
 -module(quorate_tree_spec).
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).

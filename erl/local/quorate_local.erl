@@ -260,6 +260,8 @@ options([Options | _], Keys) -> quorate_local_input:options(Options, Keys).
 read(sandbox, [Id | Options], #state{sandboxes = All}) ->
     _ = options(Options, [consistency, in_memory]),
     {ok, quorate_local_sandboxes:get(Id, All)};
+read(specification, [Id], #state{sandboxes = All}) ->
+    {ok, quorate_local_sandboxes:specification(Id, All)};
 read(sandboxes, Options, #state{sandboxes = All}) ->
     Keys = [limit, 'after', prefix, worker, consistency, failed_jobs],
     quorate_local_sandboxes:list(options(Options, Keys), All);
@@ -321,7 +323,7 @@ read(detect_partition, [], _) -> no_partition;
 read(needs_rebalancing, [], _) -> false;
 read(select_optimal_node, [_], _) -> {ok, node()};
 read(Function, [], _) when Function =:= perform_health_check; Function =:= node_health_check ->
-    #{verdict => ok, member => local, findings => [], more => 0, notes => []};
+    quorate_local_health:report();
 read(Function, _, _)
   when Function =:= members; Function =:= workers; Function =:= conflicts; Function =:= copies ->
     [];

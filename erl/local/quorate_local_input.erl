@@ -47,7 +47,7 @@ sandbox_options(_, #{isolation := _}) ->
 sandbox_options(create, Options) ->
     maps:remove(timeout, options(Options, [mode, durability, profile | ?CHANGEABLE]));
 sandbox_options(change, Options) ->
-    maps:remove(timeout, options(Options, [spec | ?CHANGEABLE])).
+    maps:remove(timeout, options(Options, [spec, if_spec | ?CHANGEABLE])).
 
 %% @doc Encodes a term of at most `Max' bytes.
 -spec bytes(term(), pos_integer(), term()) -> binary().

@@ -8,7 +8,7 @@
 -module(quorate_local_sandboxes).
 -compile({no_auto_import, [put/2]}).
 
--export([new/2, store/1, next_epoch/1, counts/1, servers/1]).
+-export([new/2, store/1, next_epoch/1, counts/1, servers/1, specification/2]).
 -export([create/6, stop/3, sleep/2, wake/3, retry/2, change/3, pin/3, get/2, list/2]).
 -export([write/5, write_chain/5, stored/2, delete_state/3, revert/4]).
 -export([attached/2, lost/1, report/4, timeout/3]).
@@ -157,7 +157,8 @@ retry(Id, All) ->
 change(Id, Given, All) ->
     Changes = quorate_local_input:sandbox_options(change, Given),
     #entry{options = Before, spec = Spec} = Entry = existing(Id, All),
-    Options = maps:merge(Before, maps:remove(spec, Changes)),
+    ok = check_digest(Changes, erlang:md5(Spec)),
+    Options = maps:merge(Before, maps:without([spec, if_spec], Changes)),
     quorate_spec:sleep_after(Options) =:= {error, no_checkpoint}
         andalso throw({error, {badarg, no_checkpoint}}),
     Bytes = case Changes of
@@ -168,6 +169,7 @@ change(Id, Given, All) ->
     ok = say(options, #{options => term_to_binary(Options), spec => Bytes}, Changed, All),
     case Changed#entry.status of
         {failed, _} when Bytes =/= Spec -> {ok, start(Changed#entry{failures = 0}, All)};
+        unplaced when Bytes =/= Spec -> {ok, start(Changed#entry{failures = 0}, All)};
         _ -> {ok, put(Changed, All)}
     end.
 
@@ -177,6 +179,11 @@ pin(Id, IsPinned, All) ->
 
 -spec get(term(), sandboxes()) -> quorate:sandbox().
 get(Id, All) -> row(find(Id, All)).
+
+-spec specification(term(), sandboxes()) -> #{spec := term(), options := map(), digest := binary()}.
+specification(Id, All) ->
+    #entry{spec = Spec, options = Options} = find(Id, All),
+    #{spec => quorate_etf:decode(Spec), options => Options, digest => erlang:md5(Spec)}.
 
 -spec list(map(), sandboxes()) -> [quorate:sandbox()].
 list(Options, #sandboxes{entries = Entries}) ->
@@ -278,6 +285,9 @@ timeout(Timer, Id, #sandboxes{entries = Entries} = All) ->
 
 check(ok) -> ok;
 check({error, Reason}) -> throw({error, Reason}).
+
+check_digest(#{if_spec := Expected}, Digest) when Expected =/= Digest -> throw({error, busy});
+check_digest(#{}, _) -> ok.
 
 find(Id, #sandboxes{entries = Entries}) ->
     case gb_trees:lookup(quorate_local_input:id(Id), Entries) of

@@ -4,7 +4,7 @@
 %% store unread.
 -module(quorate_creation).
 
--export([create/3, ensure/3, ensure_server/3, change/2]).
+-export([create/3, ensure/3, ensure_server/3, change/2, change_tree_options/2]).
 
 %% @doc See {@link quorate:create_sandbox/3}.
 -spec create(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
@@ -36,13 +36,31 @@ ensure_server(Id, Spec, Options) ->
 %% @doc See {@link quorate:change_sandbox/2}.
 -spec change(quorate:any_id(), map()) -> ok | {error, quorate:reason()}.
 change(Id, Changes) ->
-    case {check_changes(Id, Changes), quorate_policy:in_options(Changes)} of
-        {ok, {ok, Complete}} -> ask_change(Id, Complete);
+    case {check_changes(Changes), quorate_policy:in_options(Changes)} of
+        {ok, {ok, Complete}} ->
+            Store = case Changes of
+                        #{spec := _} -> fun(All) -> change_spec(Id, All) end;
+                        #{} -> fun(All) -> ask_change(Id, All) end
+                    end,
+            quorate_tree_change:change(Id, Complete, Store);
         {ok, {error, Reason}} -> {error, {badarg, Reason}};
         {Error, _} -> Error
     end.
 
+%% @doc Replaces the options of a tree, whether it runs or not. After a concurrent change `Update'
+%% runs again. An unchanged result writes nothing.
+-spec change_tree_options(quorate:any_id(), fun((map()) -> map())) ->
+          ok | {error, quorate:reason()}.
+change_tree_options(Id, Update) ->
+    quorate_tree_change:change_options(Id, Update, fun(All) -> ask_change(Id, All) end).
+
 %% Internals
+
+change_spec(Id, #{spec := Spec} = Changes) ->
+    case check(create_sandbox, Spec, isolation(Id, Spec, Changes)) of
+        ok -> ask_change(Id, Changes);
+        {error, Reason} -> {error, Reason}
+    end.
 
 %% The first policy of a sandbox needs no right to manage.
 ask_change(Id, Changes) ->
@@ -147,13 +165,12 @@ unless_exists(_, Checked) ->
     Checked.
 
 %% Only the members know whether a sandbox that gets `sleep_after' has checkpoints already.
-check_changes(Id, Changes) ->
+check_changes(Changes) ->
     case {quorate_spec:checkpoint(Changes), quorate_spec:restarts(Changes),
-          quorate_spec:sleep_after(Changes), Changes} of
-        {{error, _}, _, _, _} -> {error, {badarg, checkpoint}};
-        {_, {error, _}, _, _} -> {error, {badarg, restarts}};
-        {_, _, {error, {bad_spec, _}}, _} -> {error, {badarg, sleep_after}};
-        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, isolation(Id, Spec, Changes));
+          quorate_spec:sleep_after(Changes)} of
+        {{error, _}, _, _} -> {error, {badarg, checkpoint}};
+        {_, {error, _}, _} -> {error, {badarg, restarts}};
+        {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
         _ -> ok
     end.
 

@@ -76,6 +76,8 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
         Other -> failed({bad_return, Other}, State)
     catch
         exit:Reason -> failed(Reason, State);
+        error:undef:Stack ->
+            failed({error, undef, quorate_input:explain_start({M, F, Args}, Stack)}, State);
         Class:Reason:Stack -> failed({Class, Reason, Stack}, State)
     end.
 

@@ -225,4 +225,13 @@ void evicted_read_end(struct request *request);
 
 extern const struct metric calls_metrics[];
 
+/* trees.c: replaces a creation that has the option `tree`, and has not been
+ * entered yet. Errors are those of request_new(). */
+int trees_wrap_creation(struct node *node, struct request **request,
+                        struct buf *why) MUST_USE;
+/* Returns whether this leader would reject a change, or unwrap a tree. */
+bool trees_need_newer_leader(const struct node *node,
+                             const struct api_request *api,
+                             const struct member *leader);
+
 #endif

@@ -348,6 +348,10 @@ static void start_call(struct node *node, struct link *link,
         handler_of(node, &request->api)->start == NULL) {
         rv = traces_remove_option(node, &request, &why);
     }
+    if (rv == 0 && request->api.has_tree &&
+        request->api.type != API_CHANGE_SANDBOX) {
+        rv = trees_wrap_creation(node, &request, &why);
+    }
     if (rv == 0 &&
         (request->api.route != API_LOCAL || arrival->audited != NULL ||
          !handler_answer(node, &request->api, result_begin(node)))) {

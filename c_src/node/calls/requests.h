@@ -83,6 +83,7 @@ struct request {
     uint8_t evicted_reads;      /* how often it has got `evicted` */
     uint8_t held_ticks;         /* for which it has waited for STARTED */
     bool is_handled_here;       /* it is not forwarded */
+    bool replaces_spec;         /* it has proposed a specification */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */
     uint64_t passed_to;         /* id of the leader; 0: not forwarded */

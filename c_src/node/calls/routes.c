@@ -389,6 +389,8 @@ void request_start(struct node *node, struct request *request)
     leader = leader_link(node);
     if (leader == NULL || consensus_term(node) <= request->refused_term) {
         park(node, request);
+    } else if (trees_need_newer_leader(node, &request->api, leader->member)) {
+        request_fail_or_park(node, request, ERR_UNSUPPORTED);
     } else {
         forwards_pass(node, request, leader);
     }

@@ -24,7 +24,8 @@ int membership_open(struct node *node, struct consensus_config *ret_config,
 int membership_verify(struct node *node, struct buf *error)
 {
     node->self->flags =
-        (uint16_t)((node->settings->vote ? 0 : MEMBER_NO_VOTE) |
+        (uint16_t)(MEMBER_KNOWS_TREES |
+                   (node->settings->vote ? 0 : MEMBER_NO_VOTE) |
                    (node->settings->postgres_failover ? MEMBER_FAILS_OVER : 0) |
                    (pg_url_is_given(node->settings->postgres_url_file)
                         ? MEMBER_HOLDS_WORK

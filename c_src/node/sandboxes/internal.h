@@ -35,6 +35,16 @@ void listings_put(struct node *node, const struct api_request *api,
 void sandboxes_changed(struct node *node, struct request *request,
                        const struct command_result *result);
 
+/* specs.c: the handler of quorate:specification(). */
+void specs_put(struct node *node, const struct api_request *api,
+               struct buf *result);
+/* Returns whether a change depends on the present specification. */
+bool specs_are_needed(const struct api_request *api);
+/* Appends the specification that a change stores, if any. False: the change is
+ * refused, and has its answer. */
+bool specs_prepare(struct node *node, struct request *request,
+                   struct buf *spec);
+
 /* moving.c: answers once the sandbox runs, or has failed; the same after a
  * command that has begun that. */
 void moving_answer(struct node *node, struct request *request,

@@ -59,6 +59,7 @@ static void put_about_name(struct node *node, const struct api_request *api,
 const struct handler lookup_handlers[] = {
     {.type = API_SANDBOX, .answer = put_about_sandbox},
     {.type = API_REPLICAS, .answer = put_about_sandbox},
+    {.type = API_SPECIFICATION, .answer = specs_put},
     {.type = API_WHEREIS, .answer = put_about_name},
     {.type = API_LOOKUP, .answer = put_about_name},
     {.type = API_SANDBOXES,

@@ -151,13 +151,29 @@ static void moving_changed(struct node *node, struct request *request,
     }
 }
 
-static void moving_change(struct node *node, struct request *request)
+/* Appends the options that the sandbox keeps. */
+static int put_stored_options(struct bytes given, struct buf *options)
+{
+    struct term_map map = term_map_begin(options);
+
+    TERM_FOREACH_PAIR (pair, given) {
+        if (!term_is(pair.key, "spec") && !term_is(pair.key, "if_spec") &&
+            !term_is(pair.key, "tree")) {
+            etf_put_raw(pair_begin(&map), pair.key);
+            etf_put_raw(options, pair.value);
+        }
+    }
+    return buf_error(options);
+}
+
+static void propose_change(struct node *node, struct request *request,
+                           struct bytes spec)
 {
     struct buf options;
     struct command command = {.type = COMMAND_CHANGE,
                               .request = request->id,
                               .id = request->api.id,
-                              .sandbox.spec = request->api.spec,
+                              .sandbox.spec = spec,
                               .sandbox.need = request->api.resources,
                               .sandbox.priority = request->api.priority};
     const struct sandbox *sandbox =
@@ -178,13 +194,12 @@ static void moving_change(struct node *node, struct request *request)
         request_badarg(node, request, "no_postgres");
         return;
     }
-    if (request->api.spec.size > 0 &&
-        node->machine.version < COMMAND_VERSION_4) {
+    if (spec.size > 0 && node->machine.version < COMMAND_VERSION_4) {
         request_fail(node, request, ERR_UNSUPPORTED);
         return;
     }
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
-    if (options_without(request->api.options, "spec", &options) == 0) {
+    if (put_stored_options(request->api.options, &options) == 0) {
         command.sandbox.options = buf_bytes(&options);
         request_propose(node, request, &command, moving_changed);
     } else {
@@ -215,9 +230,33 @@ static void change_option(struct node *node, struct request *request,
     buf_close(&options);
 }
 
-static void schedule_checkpoints(struct node *node, struct request *request)
+static void change(struct node *node, struct request *request)
 {
-    change_option(node, request, "checkpoint");
+    struct buf spec;
+
+    buf_init(&spec, REGISTRY_SPEC_SIZE_MAX);
+    if (specs_are_needed(&request->api) &&
+        !specs_prepare(node, request, &spec)) {
+        buf_close(&spec);
+        return;
+    }
+    if (buf_error(&spec) != 0) {
+        request_fail(node, request, buf_error(&spec));
+    } else if (request->api.type == API_SCHEDULE_CHECKPOINTS) {
+        change_option(node, request, "checkpoint");
+    } else {
+        propose_change(node, request, buf_bytes(&spec));
+    }
+    buf_close(&spec);
+}
+
+static void moving_change(struct node *node, struct request *request)
+{
+    if (specs_are_needed(&request->api) && !consensus_is_caught_up(node)) {
+        request_read(node, request);
+    } else {
+        change(node, request);
+    }
 }
 
 static void enforce_isolation(struct node *node, struct request *request)
@@ -234,12 +273,14 @@ const struct handler moving_handlers[] = {
     {.type = API_SCHEDULE_CHECKPOINTS,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CHANGE,
-     .lead = schedule_checkpoints,
+     .lead = moving_change,
+     .at_read = change,
      .applied = sandboxes_changed},
     {.type = API_CHANGE_SANDBOX,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CHANGE,
      .lead = moving_change,
+     .at_read = change,
      .applied = moving_changed},
     {.type = API_ENFORCE_ISOLATION,
      .repeat = HANDLER_BY_COMMAND,

@@ -5,8 +5,11 @@
 #include "base/mem.h"
 #include "base/numbers.h"
 #include "etf/match.h"
+#include "registry/tree_spec.h"
 
 enum { REMEMBERED_MS = 60 * 1000 };
+
+#define IN_TREE UINT64_C(2) /* a bit that no hash has */
 
 /* Returns the stack of an error whose reason is `undef`; else empty bytes. */
 static struct bytes undef_stack(struct bytes reason)
@@ -37,7 +40,12 @@ static uint64_t hash(struct bytes module)
     /* A constant, since hashes are only compared within this process. */
     static const uint64_t seed[2] = {0, 0};
 
-    return map_hash(seed, module) | 1;
+    return (map_hash(seed, module) | 1) & ~IN_TREE;
+}
+
+static uint64_t tree_library(void)
+{
+    return hash(bytes_of_string(TREE_SPEC_MODULE));
 }
 
 /* Reads {Module, Function, Arguments}. */
@@ -53,6 +61,11 @@ static uint64_t read_module(struct bytes call)
 
 uint64_t missing_code_module(struct bytes spec)
 {
+    struct tree_spec tree;
+
+    if (tree_spec_read(spec, &tree)) {
+        return hash(tree_spec_module(&tree)) | IN_TREE;
+    }
     if (term_has_type(spec, ETF_MAP)) {
         return read_module(term_get(spec, "start"));
     }
@@ -60,15 +73,21 @@ uint64_t missing_code_module(struct bytes spec)
     return read_module(term_count(spec) == 6 ? term_at(spec, 1) : spec);
 }
 
+static bool needs(uint64_t needed, uint64_t module)
+{
+    return module != 0 &&
+           (module == (needed & ~IN_TREE) ||
+            ((needed & IN_TREE) != 0 && module == tree_library()));
+}
+
 void missing_code_note(struct missing_code *missing, struct bytes spec,
                        struct bytes reason, uint64_t now_ms)
 {
-    uint64_t module = missing_code_module(spec);
     struct term_iterator stack = term_elements(undef_stack(reason));
+    uint64_t module = term_next(&stack) ? read_module(stack.value) : 0;
     uint32_t oldest = 0;
 
-    if (module == 0 || !term_next(&stack) ||
-        read_module(stack.value) != module) {
+    if (!needs(missing_code_module(spec), module)) {
         return;
     }
     for (uint32_t i = 0; i < MISSING_CODE_MODULES; i++) {
@@ -88,8 +107,9 @@ bool missing_code_has(const struct missing_code *missing, uint64_t module,
                       uint64_t now_ms)
 {
     for (uint32_t i = 0; module != 0 && i < MISSING_CODE_MODULES; i++) {
-        if (missing->rows[i].module == module) {
-            return now_ms - missing->rows[i].seen_ms < REMEMBERED_MS;
+        if (now_ms - missing->rows[i].seen_ms < REMEMBERED_MS &&
+            needs(module, missing->rows[i].module)) {
+            return true;
         }
     }
     return false;

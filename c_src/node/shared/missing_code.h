@@ -40,7 +40,8 @@ bool missing_code_is(struct bytes reason);
  * log. */
 struct bytes missing_code_reason(void);
 
-/* Returns a hash of the module of a specification; 0: not recognized. */
+/* Returns a hash of the module of a specification; 0: not recognized. That of
+ * a tree stands for both the user's module and the library's. */
 uint64_t missing_code_module(struct bytes spec);
 
 /* Records that the start function doesn't exist. Does nothing if another

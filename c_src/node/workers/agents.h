@@ -14,6 +14,7 @@ enum {
     AGENT_HEAVIEST_SIZE_MAX = 32 * 1024, /* bytes */
     SERVER_EXAMPLES_MAX = 3,
     SERVER_EXAMPLE_SIZE = 224,
+    TREE_EXAMPLE_SIZE = 512, /* it also has the remedy */
 };
 
 /* Watches the link of a silent agent, to tell a hung worker from a broken
@@ -49,6 +50,8 @@ enum server_problem_kind {
     SERVERS_HORIZON_AHEAD,
     SERVERS_HUNG,
     SERVERS_PROJECTIONS_LAGGING,
+    TREES_NOT_CARRIED,
+    TREES_SET_ASIDE,
     SERVER_PROBLEM_KINDS,
 };
 
@@ -56,7 +59,7 @@ enum server_problem_kind {
 struct server_problem {
     uint64_t count;
     size_t example_count; /* 0: there is no problem */
-    char examples[SERVER_EXAMPLES_MAX][SERVER_EXAMPLE_SIZE]; /* printable */
+    char examples[SERVER_EXAMPLES_MAX][TREE_EXAMPLE_SIZE]; /* printable */
 };
 
 struct agent {

@@ -5,9 +5,8 @@
 #include "node/workers/internal.h"
 
 /* Reads {Id, Reason}. A long id is truncated. */
-static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
+static bool read_example(struct bytes raw, char *text, size_t size)
 {
-    const size_t size = SERVER_EXAMPLE_SIZE;
     struct bytes reason;
     struct bytes id;
     size_t at;
@@ -23,22 +22,32 @@ static bool read_example(struct bytes raw, char text[SERVER_EXAMPLE_SIZE])
 }
 
 /* Reads {Count, [{Id, Reason}]}. Another term is ignored. */
-static int read_servers(struct bytes raw, void *problem)
+static int read_examples(struct bytes raw, struct server_problem *it,
+                         size_t size)
 {
-    struct server_problem *it = problem;
     struct bytes examples;
 
     it->example_count = 0;
     if (TERM_MATCH_TUPLE(raw, AS_U64(&it->count), AS_REST(&examples)) == 0) {
         TERM_FOREACH (example, examples) {
             if (it->example_count == SERVER_EXAMPLES_MAX ||
-                !read_example(example, it->examples[it->example_count])) {
+                !read_example(example, it->examples[it->example_count], size)) {
                 break;
             }
             it->example_count++;
         }
     }
     return 0;
+}
+
+static int read_servers(struct bytes raw, void *problem)
+{
+    return read_examples(raw, problem, SERVER_EXAMPLE_SIZE);
+}
+
+static int read_trees(struct bytes raw, void *problem)
+{
+    return read_examples(raw, problem, TREE_EXAMPLE_SIZE);
 }
 
 void problems_set_example(struct worker_problem *problem, struct bytes id)
@@ -82,6 +91,10 @@ int problems_read(struct agent *agent, struct bytes body)
         {"work_replaced",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
         {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},
+        {"trees_not_carried",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
+        {"tree_states_set_aside",
+         AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
         {"projections_lagging",
          AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
     };

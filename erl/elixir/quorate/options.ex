@@ -44,8 +44,10 @@ defmodule Quorate.Options do
   def changes(id, options) do
     case to_map(options) do
       %{spec: spec} = changes when is_module_spec(spec) ->
+        given = Map.put_new_lazy(changes, :tree, fn -> :quorate_tree_change.is_tree(id) end)
+
         with {:ok, present} <- explained(id),
-             {:ok, child} <- child(spec, Map.merge(changes, Map.take(present, [:isolation]))),
+             {:ok, child} <- child(spec, Map.merge(given, Map.take(present, [:isolation]))),
              do: {:ok, %{changes | spec: child}}
 
       changes ->

@@ -18,6 +18,7 @@ static const struct {
     {"quorate", "create_sandbox", 2, API_CREATE_SANDBOX, API_LEADER},
     {"quorate", "create_sandbox", 3, API_CREATE_SANDBOX, API_LEADER},
     {"quorate", "stop_sandbox", 1, API_STOP_SANDBOX, API_LEADER},
+    {"quorate", "specification", 1, API_SPECIFICATION, API_READ},
     {"quorate", "sandbox", 1, API_SANDBOX, API_READ},
     {"quorate", "sandbox", 2, API_SANDBOX, API_READ},
     {"quorate", "sandboxes", 0, API_SANDBOXES, API_LOCAL},

@@ -4,6 +4,7 @@
 #include "etf/writer.h"
 #include "lib/test.h"
 #include "node/shared/missing_code.h"
+#include "registry/tree_spec.h"
 
 enum { AGES_MS = 10 * 60 * 1000 };
 
@@ -123,12 +124,53 @@ static void a_worker_refuses_once(void **state)
     assert_false(missing_code_refused(&refused, 7));
 }
 
+static uint64_t put_tree(struct buf *buf, const char *module)
+{
+    struct buf start;
+
+    buf_init(&start, 1000);
+    etf_put_atom(&start, module);
+    buf_clear(buf);
+    tree_spec_put(buf, &(struct tree_spec){.start = buf_bytes(&start)});
+    buf_close(&start);
+    return missing_code_module(buf_bytes(buf));
+}
+
+static void a_tree_needs_its_module_and_the_library(void **state)
+{
+    struct missing_code missing = {0};
+    struct buf spec;
+    struct buf reason;
+    uint64_t plain;
+    uint64_t carts;
+    uint64_t rooms;
+
+    (void)state;
+    buf_init(&spec, 1000);
+    buf_init(&reason, 1000);
+    put_spec(&spec, "carts");
+    plain = missing_code_module(buf_bytes(&spec));
+    carts = put_tree(&spec, "carts");
+    rooms = put_tree(&spec, "rooms");
+    put_reason(&reason, "undef", "rooms");
+    missing_code_note(&missing, buf_bytes(&spec), buf_bytes(&reason), AGES_MS);
+    assert_true(missing_code_has(&missing, rooms, AGES_MS));
+    assert_false(missing_code_has(&missing, carts, AGES_MS));
+    put_reason(&reason, "undef", "quorate_tree");
+    missing_code_note(&missing, buf_bytes(&spec), buf_bytes(&reason), AGES_MS);
+    assert_true(missing_code_has(&missing, carts, AGES_MS));
+    assert_false(missing_code_has(&missing, plain, AGES_MS));
+    buf_close(&spec);
+    buf_close(&reason);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(undef_is_known_in_each_form),
         cmocka_unit_test(module_is_found_in_each_form),
         cmocka_unit_test(only_the_start_function_counts_for_a_worker),
+        cmocka_unit_test(a_tree_needs_its_module_and_the_library),
         cmocka_unit_test(a_worker_refuses_once),
     };
 

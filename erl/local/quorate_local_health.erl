@@ -1,0 +1,32 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The health report of local mode. It has only the notes about trees, which a developer has to
+%% see before the tree runs in a cluster.
+-module(quorate_local_health).
+
+-export([report/0]).
+
+-spec report() -> map().
+report() ->
+    Summary = quorate_server_findings:summary(),
+    Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside],
+                                     {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
+    #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
+
+%% Internals
+
+note(Name, Id, Text) ->
+    (texts(Name))#{name => Name, severity => note, about => node(), since => 0,
+                   detail => <<Text/binary, " in \"", (quorate_untrusted:text(Id, 255))/binary,
+                               "\"">>}.
+
+%% As in c_src/node/monitoring/check_table.h.
+texts(trees_not_carried) ->
+    #{meaning => <<"A child of a tree has a state that can't be saved.">>,
+      action => <<"After a restart the child returns with an earlier state, or fresh.">>,
+      advice => <<"`Quorate.Tree.info/1` names each child, field and remedy.">>};
+texts(tree_states_set_aside) ->
+    #{meaning => <<"A tree has saved states that none of its children has taken.">>,
+      action => <<"They stay stored with the tree.">>,
+      advice => <<"List them with `Quorate.Tree.info/1`, then delete those that you don't need "
+                  "with `Quorate.Tree.discard/2`.">>}.
