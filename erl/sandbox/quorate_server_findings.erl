@@ -2,7 +2,7 @@
 %% @private
 %% @doc The servers with problems of timers, outboxes or loads, as this node has seen them. The
 %% agent sends a summary with its keep-alives, from which the member makes the findings
-%% of the same names.
+%% of the same names. Trees report here what they can't carry, and what they have set aside.
 %%
 %% Such a server may sleep between its attempts, and wake on another node. So an entry outlives the
 %% process, until the cluster shows that the server is deleted or has run elsewhere.
@@ -19,12 +19,14 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: timer | load | work | held | projection | replaced | horizon | hung | hung_job
+-type kind() :: tree | set_aside
+              | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [timer, load, work, held, projection, replaced, horizon, hung, hung_job, waiting]).
+-define(KINDS, [tree, set_aside,
+                timer, load, work, held, projection, replaced, horizon, hung, hung_job, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -89,6 +91,8 @@ summary() ->
                     || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load},
                                        {work_failing, work}, {work_held, held},
                                        {projections_lagging, projection},
+                                       {trees_not_carried, tree},
+                                       {tree_states_set_aside, set_aside},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
                                        {jobs_hung, hung_job}],
@@ -116,6 +120,8 @@ handle_info(_, Positions) ->
 
 %% Internals
 
+table(tree) -> quorate_trees_not_carried;
+table(set_aside) -> quorate_tree_states_set_aside;
 table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;
