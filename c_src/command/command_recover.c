@@ -87,8 +87,10 @@ static int hold_work(struct apply *apply, struct sandbox *sandbox,
     int rv;
 
     buf_init(&marked, REGISTRY_OPTIONS_SIZE_MAX);
-    rv =
-        outbox_mark_restored(sandbox->options, OUTBOX_RECOVERY, epoch, &marked);
+    rv = outbox_add_hold(
+        sandbox->options,
+        (struct outbox_hold){.kind = OUTBOX_RECOVERY, .number = epoch},
+        &marked);
     if (rv == 0) {
         rv = registry_change_options(&apply->machine->registry, sandbox,
                                      buf_bytes(&marked), &need,

@@ -3,6 +3,7 @@
 
 #include "etf/build.h"
 #include "etf/term.h"
+#include "registry/isolation.h"
 #include "registry/options.h"
 
 bool options_have_outbox(struct bytes options)
@@ -52,8 +53,21 @@ bool outbox_awaits_owner(struct bytes options, struct bytes value)
            term_u64(term_at(restored, 1)) != term_u64(term_at(seen, 1));
 }
 
-void outbox_put_restored(struct buf *changes, enum outbox_restore kind,
-                         uint64_t number)
+bool outbox_lacks_cutoff(struct bytes spec, struct bytes options,
+                         uint64_t cutoff_ms)
+{
+    struct bytes inner;
+
+    if (cutoff_ms == 0 || term_get_u64(options, "timers_held") >= cutoff_ms) {
+        return false;
+    }
+    if (!isolation_unwrap(spec, &inner)) {
+        inner = spec;
+    }
+    return term_is(term_at(term_get(inner, "start"), 0), "quorate_server");
+}
+
+void outbox_put_hold(struct buf *changes, struct outbox_hold hold)
 {
     static const char *const kinds[] = {[OUTBOX_BACKUP] = "backup",
                                         [OUTBOX_COPY] = "copy",
@@ -61,18 +75,23 @@ void outbox_put_restored(struct buf *changes, enum outbox_restore kind,
                                         [OUTBOX_DATABASE] = "database"};
     struct term_map map = term_map_begin(changes);
 
-    TERM_PUT_TUPLE(pair_key(&map, "restored"), OF_ATOM(kinds[kind]),
-                   OF_U64(number));
+    if (hold.number != 0) {
+        TERM_PUT_TUPLE(pair_key(&map, "restored"), OF_ATOM(kinds[hold.kind]),
+                       OF_U64(hold.number));
+    }
+    if (hold.cutoff_ms != 0) {
+        pair_u64(&map, "timers_held", hold.cutoff_ms);
+    }
 }
 
-int outbox_mark_restored(struct bytes options, enum outbox_restore kind,
-                         uint64_t number, struct buf *marked)
+int outbox_add_hold(struct bytes options, struct outbox_hold hold,
+                    struct buf *marked)
 {
     struct buf changes;
     int rv;
 
     buf_init(&changes, REGISTRY_OPTIONS_SIZE_MAX);
-    outbox_put_restored(&changes, kind, number);
+    outbox_put_hold(&changes, hold);
     rv = buf_error(&changes);
     rv = rv != 0 ? rv : options_merge(options, buf_bytes(&changes), marked);
     buf_close(&changes);

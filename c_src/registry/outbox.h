@@ -6,6 +6,7 @@
  *   job_states => true         only workers of cluster version 7 get it
  *   job_status => {Mark, Epoch} it has `failed` or `failing` jobs, or `none`
  *   restored => {Kind, Number} its state may lack acknowledged writes
+ *   timers_held => UnixMs      it holds the work of timers up to that time
  *
  * The server holds its jobs and messages whenever `restored` has changed. */
 #ifndef QUORATE_REGISTRY_OUTBOX_H
@@ -49,12 +50,28 @@ bool outbox_is_idle(struct bytes value);
  * yet to follow, other than a copy for staging. */
 bool outbox_awaits_owner(struct bytes options, struct bytes value);
 
-/* Appends a map with only the option `restored`. */
-void outbox_put_restored(struct buf *changes, enum outbox_restore kind,
-                         uint64_t number);
+/* Returns whether a sandbox is a server whose `timers_held` is before a time.
+ * Even a server without timers may set one for a past time when it starts. */
+bool outbox_lacks_cutoff(struct bytes spec, struct bytes options,
+                         uint64_t cutoff_ms);
 
-/* Appends the options with that option. Errors as of options_merge(). */
-int outbox_mark_restored(struct bytes options, enum outbox_restore kind,
-                         uint64_t number, struct buf *marked) MUST_USE;
+/* What a restore adds to the options of a server. 0 leaves an option out. */
+struct outbox_hold {
+    enum outbox_restore kind;
+    uint64_t number;    /* of `restored` */
+    uint64_t cutoff_ms; /* `timers_held` */
+};
+
+static inline bool outbox_hold_is_empty(struct outbox_hold hold)
+{
+    return hold.number == 0 && hold.cutoff_ms == 0;
+}
+
+/* Appends a map with only these options. */
+void outbox_put_hold(struct buf *changes, struct outbox_hold hold);
+
+/* Appends the options with the hold. Errors as of options_merge(). */
+int outbox_add_hold(struct bytes options, struct outbox_hold hold,
+                    struct buf *marked) MUST_USE;
 
 #endif

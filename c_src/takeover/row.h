@@ -34,9 +34,11 @@ struct pg_terms {
 
 /* A row of quorate.work_holds (node/postgres/work_hold.c). */
 struct pg_work_hold {
-    uint64_t epoch;   /* it covers the servers from before this; 0: none */
-    uint64_t adopted; /* the owner whose adoption has asked for it; or 0 */
-    bool is_pending;  /* some entries may still lack its mark */
+    uint64_t epoch;     /* it covers the servers from before this; 0: none */
+    uint64_t adopted;   /* the owner whose adoption has asked for it; or 0 */
+    bool is_pending;    /* some entries may still lack its mark */
+    uint64_t cutoff_ms; /* Unix time of the last `--hold-timers`; or 0 */
+    uint64_t cutoff_adopted; /* `adopted` of that hold */
 };
 
 /* A row of quorate.clusters. */

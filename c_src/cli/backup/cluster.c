@@ -111,6 +111,9 @@ static void take_status(struct bytes map, struct cluster_view *view)
                       ? BACKUPS_RESTORING
                       : BACKUPS_RUNNING;
     view->awaits_restore = term_get_bool(map, "awaits_restore");
+    view->holds_timers = term_get_bool(map, "holds_timers");
+    view->is_hold_pending = term_get_bool(map, "hold_pending");
+    view->is_cutoff_pending = term_get_bool(map, "cutoff_pending");
     view->since = term_get_u64(map, "since");
     view->repository = term_get_u64(map, "repository");
     view->epoch = term_get_u64(map, "epoch");

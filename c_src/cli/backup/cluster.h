@@ -24,6 +24,9 @@ struct cluster_view {
     bool has_failover; /* a new cluster would continue its lineage */
     bool is_successor;
     bool is_taking_over;
+    bool holds_timers;    /* all its nodes support --hold-timers */
+    bool is_hold_pending; /* node/postgres/work_hold.c */
+    bool is_cutoff_pending;
     char restored_name[BACKUPS_NAME_SIZE_MAX + 1];
     uint64_t since;
     uint64_t repository;

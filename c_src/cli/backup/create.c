@@ -331,6 +331,28 @@ static int check_cluster(struct backup_job *job,
                : 0;
 }
 
+/* A backup has only the marks that servers have received. The restore of any
+ * but a final backup holds their work anyway, but not that of their timers. */
+static int await_marks(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    struct cluster_view *view = &creation->view;
+    int rv = 0;
+
+    while (rv == 0 && (creation->is_final ? view->is_hold_pending
+                                          : view->is_cutoff_pending)) {
+        if (backup_job_ms(job) > job->options->timeout_ms) {
+            return backup_fail(job, ERR_TIMEOUT,
+                               "the cluster is busy holding the work of a "
+                               "restored database; try again once `quorate "
+                               "store status` shows no `hold_pending`");
+        }
+        rv = session_pause(job->session, LEASES_POLL_MS);
+        rv = rv != 0 ? rv : cluster_view_ask(job->session, view);
+    }
+    return rv;
+}
+
 static int create(struct backup_job *job)
 {
     struct creation creation = {.job = job,
@@ -341,6 +363,7 @@ static int create(struct backup_job *job)
                  : cluster_view_await(job->session, job->options->timeout_ms,
                                       &creation.view);
     rv = rv != 0 ? rv : check_cluster(job, &creation.view);
+    rv = rv != 0 ? rv : await_marks(&creation);
     if (rv != 0) {
         return rv;
     }

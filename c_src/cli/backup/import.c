@@ -283,18 +283,27 @@ int import_select_states(struct import *import)
 int import_hold_work(const struct import *import, bool is_copy,
                      struct backup_record *record, struct buf *options)
 {
+    struct outbox_hold hold = {.kind = is_copy ? OUTBOX_COPY : OUTBOX_BACKUP};
     int rv;
 
     buf_init(options, REGISTRY_OPTIONS_SIZE_MAX);
-    if (import->is_lossless || record->kind != BACKUP_SANDBOX ||
-        !options_have_outbox(record->sandbox.options)) {
+    if (import->is_lossless || record->kind != BACKUP_SANDBOX) {
         return 0;
     }
-    rv = outbox_mark_restored(record->sandbox.options,
-                              is_copy ? OUTBOX_COPY : OUTBOX_BACKUP,
-                              sys_wall_ms(), options);
+    if (options_have_outbox(record->sandbox.options)) {
+        hold.number = sys_wall_ms();
+    }
+    if (outbox_lacks_cutoff(record->sandbox.spec, record->sandbox.options,
+                            import->cutoff_ms)) {
+        hold.cutoff_ms = import->cutoff_ms;
+    }
+    if (outbox_hold_is_empty(hold)) {
+        return 0;
+    }
+    rv = outbox_add_hold(record->sandbox.options, hold, options);
     record->sandbox.options = buf_bytes(options);
-    if (!is_copy && record->sandbox.status == BACKUP_SLEEPING) {
+    if (hold.number != 0 && !is_copy &&
+        record->sandbox.status == BACKUP_SLEEPING) {
         record->sandbox.status = BACKUP_ACTIVE;
     }
     return rv;
@@ -327,6 +336,22 @@ struct comparison {
     struct bytes after; /* the ids up to it are restored */
 };
 
+/* Returns whether a sandbox was imported with --hold-timers, if that is given.
+ * Otherwise it still has the cutoff that it has in the backup. */
+static bool has_cutoff(const struct import *import, size_t index,
+                       const struct backup_record *record)
+{
+    struct backup_record saved;
+
+    if (import->cutoff_ms == 0) {
+        return true;
+    }
+    (void)import_entry(import, index, &saved);
+    return !outbox_lacks_cutoff(
+        saved.sandbox.spec, record->sandbox.options,
+        term_get_u64(saved.sandbox.options, "timers_held") + 1);
+}
+
 /* Keeps what an interrupted restore of this backup has completed, and removes
  * what doesn't belong here. Nothing tells whether a copy has its state, so
  * copies are imported again. Nor does anything tell whether a sandbox was
@@ -347,6 +372,7 @@ static int compare(void *arg, const struct listed_record *listed)
         import_find(import, record, &index) == 0 &&
         import->progress[index] != IMPORT_LEFT_OUT &&
         (is_copy || (record->created_epoch >= comparison->since &&
+                     has_cutoff(import, index, record) &&
                      import->job->options->local.no_timers == 0))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
             import->progress[index] = IMPORT_DONE;

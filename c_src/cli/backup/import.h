@@ -18,11 +18,12 @@ struct import {
     size_t part; /* that the next two describe; SIZE_MAX: none */
     /* Its places: sandboxes by id, copies by number. */
     struct map places[2];
-    uint8_t *progress; /* owned; for each place */
-    uint64_t run;      /* 0: into a running cluster */
-    bool is_lossless;  /* the first restore of a final backup */
-    bool is_of_states; /* import_select_states() */
-    bool has_pages;    /* the cluster takes many sandboxes in one call */
+    uint8_t *progress;  /* owned; for each place */
+    uint64_t run;       /* 0: into a running cluster */
+    uint64_t cutoff_ms; /* of --hold-timers; or 0 */
+    bool is_lossless;   /* the first restore of a final backup */
+    bool is_of_states;  /* import_select_states() */
+    bool has_pages;     /* the cluster takes many sandboxes in one call */
     /* The results. */
     uint64_t done; /* entries that were written */
     uint64_t sandboxes;

@@ -200,8 +200,9 @@ static int find_lossless(struct restoration *restoration)
     bool is_final = false;
     int rv = list_marks(restoration, &is_final);
 
-    restoration->import.is_lossless =
-        is_final && count_restores(restoration) <= 1;
+    restoration->import.is_lossless = is_final &&
+                                      count_restores(restoration) <= 1 &&
+                                      restoration->import.cutoff_ms == 0;
     return rv;
 }
 

@@ -160,6 +160,9 @@ static int replace_state(struct import *import, size_t index)
     buf_init(&about, ABOUT_SIZE_MAX);
     map = term_map_begin(&about);
     pair_string(&map, "backup", import->reader.summary.name.text);
+    if (import->cutoff_ms != 0) {
+        pair_bool(&map, "hold_timers", true);
+    }
     copy.copy.about = buf_bytes(&about);
     rv = buf_error(&about);
     rv = rv != 0 ? rv : backup_reader_state(&import->reader, &entry, &state);

@@ -191,6 +191,8 @@ static const struct field backup_options[] = {
 
 static const struct field store_options[] = {
     {.key = "hold_work", .put = put_value},
+    {.key = "hold_timers", .put = put_value},
+    {.key = "dry_run", .put = put_value},
     {.key = "cluster", .put = put_value},
     {.key = "force", .put = put_value},
     {.key = NULL}};
@@ -206,6 +208,7 @@ static const struct field job_request[] = {
     {.key = "do", .put = put_value},
     {.key = "servers", .put = put_value},
     {.key = "status", .put = put_value},
+    {.key = "kind", .put = put_value},
     {.key = "name", .put = put_hidden},
     {.key = "function", .put = put_value},
     {.key = "error", .put = put_value},

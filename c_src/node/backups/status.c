@@ -2,6 +2,7 @@
  * The part `backups`: its status and metrics, and the calls that are one log
  * command. */
 #include "api/merge.h"
+#include "base/err.h"
 #include "etf/build.h"
 #include "node/backups/internal.h"
 #include "node/postgres/postgres.h"
@@ -150,6 +151,11 @@ static void propose(struct node *node, struct request *request)
 
     if (command_validate(&command) != 0) {
         request_badarg(node, request, "options");
+        return;
+    }
+    /* The restore of a final backup would run the work of unmarked servers. */
+    if (command.type == COMMAND_BACKUP_STOP && postgres_hold_is_pending(node)) {
+        request_fail(node, request, ERR_BUSY);
         return;
     }
     request_propose(node, request, &command, request_acknowledge);

@@ -42,6 +42,11 @@ static void propose(struct node *node, struct request *request,
 
 static void suspend(struct node *node, struct request *request)
 {
+    /* The target would run the work of unmarked servers. */
+    if (postgres_hold_is_pending(node)) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
     /* A held cluster has nothing to lose, so it needs no operator. */
     if (postgres_is_held(node) && merging_has_grown(node)) {
         consensus_submit(

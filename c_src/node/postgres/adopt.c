@@ -195,10 +195,13 @@ static void continue_adoption(struct node *node, struct request *request)
 {
     const struct database *database = &node->machine.database;
     const struct work_hold *hold = &node->postgres->work_hold;
+    uint64_t adopted = term_get_bool(request->api.meta, "hold_timers")
+                           ? hold->row.cutoff_adopted
+                           : hold->row.adopted;
 
-    if (term_get_bool(request->api.meta, "hold_work") &&
+    if (work_hold_is_asked(request->api.meta) &&
         hold->generation == database->generation &&
-        hold->row.adopted != database->former_owner) {
+        adopted != database->former_owner) {
         request_refuse(node, request, "already_adopted");
     } else {
         answer_progress(node, request);
@@ -219,6 +222,9 @@ static void adopt(struct node *node, struct request *request)
         request_badarg(node, request,
                        node->postgres->store == NULL ? "no_postgres"
                                                      : "options");
+        return;
+    }
+    if (work_hold_refuses(node, request)) {
         return;
     }
     if (has_begun(node, name) && !watch_is_down(node)) {

@@ -104,7 +104,7 @@ static void migration_begun(struct node *node, struct request *request,
         request_fail(node, request, ERR_BUSY);
         return;
     }
-    choice_reconsider_all(node);
+    migration_reconsider_all(node);
     answer_progress(node, request);
 }
 
@@ -140,50 +140,83 @@ static void migrate(struct node *node, struct request *request)
 
 /* --- After lost commits --------------------------------------------------- */
 
+static void answer_accept(struct node *node, struct request *request,
+                          const struct database_server *server)
+{
+    struct term_map map = term_map_begin(term_tagged(result_begin(node), "ok"));
+    struct bytes options = request->api.meta;
+
+    pair_u64(&map, "system_identifier", server->system);
+    pair_u64(&map, "timeline", server->timeline);
+    pair_bool(&map, "work_held", work_hold_is_asked(options));
+    pair_bool(&map, "timers_held", term_get_bool(options, "hold_timers"));
+    pair_bool(&map, "dry_run", term_get_bool(options, "dry_run"));
+    census_put(node, &map);
+    request_finish(node, request);
+}
+
 static void accepted(struct node *node, struct request *request,
                      const struct command_result *result)
 {
     const struct database_server *server = &node->machine.database.server;
-    struct term_map map;
 
     if (result->rv != 0) {
         request_fail(node, request, ERR_BUSY);
         return;
     }
+    census_note_accepted(node);
     log_line(LOG_WARN, "postgres_accepted",
-             "system_identifier=%llu timeline=%u",
-             (unsigned long long)server->system, (unsigned)server->timeline);
-    map = term_map_begin(term_tagged(result_begin(node), "ok"));
-    pair_u64(&map, "system_identifier", server->system);
-    pair_u64(&map, "timeline", server->timeline);
-    pair_bool(&map, "work_held", term_get_bool(request->api.meta, "hold_work"));
-    request_finish(node, request);
+             "system_identifier=%llu timeline=%u states=\"%s\"",
+             (unsigned long long)server->system, (unsigned)server->timeline,
+             node->postgres->census.accepted);
+    answer_accept(node, request, server);
+}
+
+static void count_and_accept(struct node *node, struct request *request)
+{
+    const struct command command = watch_step(node, DATABASE_BIND);
+    const struct pg_work_hold hold = {.epoch = postgres_epoch(node) + 1};
+
+    if (census_defers(node, request)) {
+        return;
+    }
+    if (term_get_bool(request->api.meta, "dry_run")) {
+        answer_accept(node, request, &node->postgres->watch.look.server);
+    } else if (!work_hold_defers(node, request, node->machine.database.key,
+                                 hold)) {
+        request_propose(node, request, &command, accepted);
+    }
 }
 
 static void accept_server(struct node *node, struct request *request)
 {
-    const struct command command = watch_step(node, DATABASE_BIND);
     const struct database_server *was = &node->machine.database.server;
     const struct watch *watch = &node->postgres->watch;
-    const struct pg_work_hold hold = {.epoch = postgres_epoch(node) + 1};
+    struct bytes options = request->api.meta;
     bool is_former = watch->has_look &&
                      watch->look.server.system == was->system &&
                      watch->look.server.timeline < was->timeline;
 
-    if (request->api.meta.size > 0 &&
-        !term_has(request->api.meta, "hold_work")) {
+    if (work_hold_refuses(node, request)) {
+        return;
+    }
+    if (options.size > 0 && !term_has(options, "hold_work") &&
+        !term_has(options, "hold_timers") && !term_has(options, "dry_run")) {
         request_badarg(node, request, "hold_work");
     } else if (watch->lacks_schema && watch->status == POSTGRES_UNAVAILABLE) {
-        list_append(&node->postgres->accepting, &request->queue);
+        if (term_get_bool(options, "dry_run")) {
+            count_and_accept(node, request); /* creates no schema */
+        } else {
+            list_append(&node->postgres->accepting, &request->queue);
+        }
     } else if (postgres_status(node) == POSTGRES_FENCED ||
                (!node->machine.database.is_suspect &&
                 watch->status != POSTGRES_SUSPECT && !is_former)) {
         request_refuse(node, request, "not_suspect");
     } else if (!watch->has_look) {
         request_fail(node, request, ERR_STORE);
-    } else if (!work_hold_defers(node, request, node->machine.database.key,
-                                 hold)) {
-        request_propose(node, request, &command, accepted);
+    } else {
+        count_and_accept(node, request);
     }
 }
 

@@ -85,7 +85,8 @@ bool postgres_holds_creation(struct node *node, struct request *request)
     return true;
 }
 
-static void start_waiting(struct node *node)
+/* Continues the creations that have waited for the database. */
+void choice_tick(struct node *node)
 {
     struct list *first;
     struct list again;
@@ -107,7 +108,7 @@ static void start_waiting(struct node *node)
     }
 }
 
-/* --- Migration ------------------------------------------------------------ */
+/* --- Existing states ------------------------------------------------------ */
 
 static const struct sandbox *owner_of(const struct node *node, struct bytes key,
                                       const struct replica_set *replica_set)
@@ -120,7 +121,7 @@ static const struct sandbox *owner_of(const struct node *node, struct bytes key,
                       : key);
 }
 
-static enum state_store store_of(const struct replica_set *replica_set)
+enum state_store choice_store_of(const struct replica_set *replica_set)
 {
     return database_is_among(replica_set->replicas, replica_set->count)
                ? STORE_POSTGRES
@@ -137,27 +138,12 @@ enum state_store postgres_misplaced(const struct node *node, struct bytes key,
         return STORE_ANY;
     }
     sandbox = owner_of(node, key, replica_set);
+    if (sandbox != NULL && postgres_lacks_mark(node, sandbox)) {
+        return STORE_ANY; /* a pending hold covers only the database */
+    }
     store = sandbox == NULL ? STORE_ANY : store_in(sandbox->options);
     store = store != STORE_ANY ? store : node->machine.database.target;
-    return store == store_of(replica_set) ? STORE_ANY : store;
-}
-
-void choice_reconsider(struct node *node)
-{
-    node->postgres->migration.is_due = true;
-    node->postgres->migration.is_spoilt = true;
-}
-
-/* A pass of the sweep that has already begun may have skipped a state that is
- * misplaced now, so it doesn't count. */
-void choice_reconsider_all(struct node *node)
-{
-    struct migration *migration = &node->postgres->migration;
-
-    migration->passes_needed =
-        migration->sweep.passes + 1 +
-        (migration->sweep.after_size > 0 || migration->sweep.pending > 0);
-    choice_reconsider(node);
+    return store == choice_store_of(replica_set) ? STORE_ANY : store;
 }
 
 bool choice_is_misplaced(const struct node *node, const struct sandbox *sandbox)
@@ -217,92 +203,4 @@ bool choice_is_for_copy(const struct node *node, const struct sandbox *sandbox)
     hash = crc32c(0, sandbox->id);
     return bsearch(&hash, postgres->copied->hashes, postgres->copied->count,
                    sizeof(hash), compare_hashes) != NULL;
-}
-
-static bool is_entry_misplaced(const struct node *node,
-                               const struct entry *entry)
-{
-    const struct sandbox sandbox =
-        entry_sandbox(&node->machine.registry, entry);
-
-    return choice_is_misplaced(node, &sandbox);
-}
-
-/* Returns how many evicted sandboxes are not in the target of the migration. */
-static uint64_t count_evicted_behind(const struct node *node)
-{
-    const struct evicted *evicted = node->machine.registry.evicted;
-    enum state_store target = node->machine.database.target;
-
-    if (evicted == NULL || target == STORE_ANY) {
-        return 0;
-    }
-    return evicted
-        ->counts[target == STORE_POSTGRES ? ENTRIES_MEMBERS : ENTRIES_DATABASE];
-}
-
-static bool is_sweeping(const struct node *node)
-{
-    const struct migration *migration = &node->postgres->migration;
-
-    return count_evicted_behind(node) > 0 &&
-           migration->sweep.passes < migration->passes_needed;
-}
-
-/* Evicted states are loaded, moved like all others, and evicted again. */
-void choice_tick(struct node *node)
-{
-    struct migration *migration = &node->postgres->migration;
-
-    start_waiting(node);
-    if (node->postgres->is_leading && is_sweeping(node)) {
-        bool is_in = node->machine.database.target == STORE_POSTGRES;
-
-        choice_reconsider(node);
-        migration->sweep.wants = is_entry_misplaced;
-        migration->sweep.skips[ENTRIES_DATABASE] = is_in;
-        migration->sweep.skips[ENTRIES_MEMBERS] = !is_in;
-        if (postgres_is_available(node)) {
-            eviction_sweep(node, &migration->sweep);
-        }
-    }
-}
-
-bool postgres_is_migrating(const struct node *node)
-{
-    return node->postgres->migration.is_due && node->machine.database.key != 0;
-}
-
-void postgres_pass_state(struct node *node, struct bytes key,
-                         const struct replica_set *replica_set)
-{
-    struct migration *migration = &node->postgres->migration;
-
-    if (!postgres_is_migrating(node)) {
-        return;
-    }
-    if (postgres_misplaced(node, key, replica_set) != STORE_ANY) {
-        migration->is_spoilt = true;
-    } else if (store_of(replica_set) != node->machine.database.target) {
-        migration->staying++;
-    }
-}
-
-/* Ends the migration if this pass of the scan has found no misplaced state. A
- * pass can miss states while the registry's table grows, so the number of
- * states in the other store must also be explained. */
-void postgres_end_pass(struct node *node)
-{
-    struct migration *migration = &node->postgres->migration;
-    enum state_store target = node->machine.database.target;
-    uint64_t others = target == STORE_POSTGRES ? postgres_count_others(node)
-                                               : postgres_count(node);
-
-    migration->is_due &=
-        migration->is_spoilt || is_sweeping(node) ||
-        node->machine.registry.is_incomplete ||
-        (target != STORE_ANY &&
-         others > migration->staying + count_evicted_behind(node));
-    migration->is_spoilt = false;
-    migration->staying = 0;
 }

@@ -7,6 +7,7 @@
 #include "command/cluster_tables.h"
 #include "node/eviction/eviction.h"
 #include "node/postgres/carryover.h"
+#include "node/postgres/census.h"
 #include "node/postgres/postgres.h"
 #include "node/postgres/work_hold.h"
 #include "registry/id_buf.h"
@@ -60,9 +61,9 @@ struct watch {
 
 struct hold {
     bool has_told_name; /* of another cluster, which may be its former one */
-    bool has_own_row;        /* a row has this cluster's id */
-    bool starts_empty;       /* an operator has said so */
-    uint32_t count;          /* of predecessors */
+    bool has_own_row;   /* a row has this cluster's id */
+    bool starts_empty;  /* an operator has said so */
+    uint32_t count;     /* of predecessors */
     struct pg_cluster first; /* of these */
     uint64_t still_ms; /* for which its heartbeat was seen to stand still */
     uint64_t read_ms;  /* the last probe; 0: it has failed */
@@ -158,10 +159,10 @@ struct report {
 
 struct migration {
     bool is_due;      /* a state may be in the wrong store */
-    bool is_spoilt;   /* this pass can't prove otherwise */
+    bool must_repeat; /* this pass can't prove otherwise */
     uint64_t staying; /* states in this pass that their option keeps there */
     struct eviction_sweep sweep;
-    uint64_t passes_needed; /* of the sweep */
+    uint64_t sweeps_needed; /* the value that `sweep.passes` has to reach */
 };
 
 /* The ids that have conflict copies. */
@@ -205,6 +206,7 @@ struct postgres {
     struct adoption adoption;
     struct report report;
     struct work_hold work_hold;
+    struct census census;
     struct id_buf lost; /* postgres_has_lost() */
     struct migration migration;
     struct copied_ids *copied; /* owned; NULL until it is needed */
@@ -401,12 +403,16 @@ void answers_close(struct node *node);
 /* Returns whether a new sandbox with these options asks for the database. */
 bool choice_is_wanted(const struct node *node, struct bytes options);
 void choice_tick(struct node *node);
-void choice_reconsider(struct node *node);     /* states may have to move */
-void choice_reconsider_all(struct node *node); /* evicted states, too */
+enum state_store choice_store_of(const struct replica_set *replica_set);
 /* Returns whether its option `store` may decide for a conflict copy. */
 bool choice_is_for_copy(const struct node *node, const struct sandbox *sandbox);
 bool choice_is_misplaced(const struct node *node,
                          const struct sandbox *sandbox);
+
+/* migration.c */
+void migration_tick(struct node *node);
+void migration_reconsider(struct node *node);     /* states may have to move */
+void migration_reconsider_all(struct node *node); /* evicted states, too */
 
 /* adopt.c */
 extern const struct handler adopt_handlers[];

@@ -112,6 +112,8 @@ static void take_job(struct node *node, struct pg_job *job)
         carryover_done(node, job);
     } else if (job->type == PG_PUT_LOST) {
         lost_rows_done(node, job);
+    } else if (job->user == &node->postgres->census) {
+        census_listed(node, job);
     } else if (job->user == &node->postgres->row_entries.scan) {
         scan_listed(node, job);
     } else {
@@ -163,7 +165,7 @@ static void notice_leadership(struct node *node)
         postgres->adoption.generation = 0;
         postgres->watch.wait_ticks = 0;
         row_entries_rescan(node);
-        choice_reconsider_all(node);
+        migration_reconsider_all(node);
     }
 }
 
@@ -190,6 +192,8 @@ static void tick(struct node *node)
     evicted_tasks_tick(node);
     others_tick(node);
     choice_tick(node);
+    migration_tick(node);
+    census_tick(node);
     answers_release(node);
 }
 
@@ -207,14 +211,14 @@ static void on_event(struct node *node, const struct command_event *event)
     row_entries_event(node, event);
     if (event->type == EVENT_EVICTED &&
         choice_is_misplaced(node, event->evicted)) {
-        choice_reconsider_all(node);
+        migration_reconsider_all(node);
     }
     if (event->type == EVENT_SOURCE_ADMITTED ||
         (event->type == EVENT_CHANGED &&
          term_has(event->sandbox->options, "store") &&
          postgres_stores(event->sandbox) !=
              choice_is_wanted(node, event->sandbox->options))) {
-        choice_reconsider(node);
+        migration_reconsider(node);
     }
 }
 
@@ -222,7 +226,7 @@ static bool keeps_loaded(const struct node *node, const struct sandbox *sandbox)
 {
     return row_entries_are_marked(node, sandbox->id) ||
            (!mode_is_adopting(&node->machine) &&
-            postgres_missing_mark(node, sandbox) != 0) ||
+            postgres_lacks_mark(node, sandbox)) ||
            choice_is_misplaced(node, sandbox) ||
            choice_is_for_copy(node, sandbox);
 }
@@ -238,6 +242,7 @@ static void open_postgres(struct node *node)
     list_init(&postgres->answers);
     list_init(&postgres->waiting);
     list_init(&postgres->accepting);
+    list_init(&postgres->census.waiting);
     list_init(&postgres->dismissing);
     list_init(&postgres->deferred);
     list_init(&postgres->row_entries.marks);

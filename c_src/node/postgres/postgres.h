@@ -16,6 +16,7 @@
  *   requests.c     requests to that replica
  *   answers.c      acknowledges a change once the database has it
  *   choice.c       which store a state belongs in
+ *   migration.c    finds out when all states are in that store
  *   adopt.c        begins to take over the rows of a lost cluster
  *   adopt_rows.c   brings these rows into the log
  *   salvage.c      brings back sandboxes whose entries are lost
@@ -31,6 +32,7 @@
  *   beat.c         the leader's heartbeat in the database
  *   watch.c        probes the database, and decides the status
  *   others.c       which other members reach the database
+ *   census.c       counts what `store accept` would lose
  *   calls.c        status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
 #define QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -38,6 +40,7 @@
 #include "node/calls/requests.h"
 #include "node/postgres/failover.h"
 #include "registry/database.h"
+#include "registry/outbox.h"
 #include "state/coordinator.h"
 
 extern const struct part postgres_part;
@@ -110,12 +113,34 @@ bool postgres_may_know_more(const struct node *node);
 int postgres_options(struct node *node, const struct sandbox *sandbox,
                      struct bytes *ret_options) MUST_USE;
 
-/* Returns the number for the option `restored` that a sandbox lacks, or 0. */
-uint64_t postgres_missing_mark(const struct node *node,
-                               const struct sandbox *sandbox);
+/* Returns the options of a pending hold that a sandbox lacks. */
+struct outbox_hold postgres_missing_mark(const struct node *node,
+                                         const struct sandbox *sandbox);
+
+static inline bool postgres_lacks_mark(const struct node *node,
+                                       const struct sandbox *sandbox)
+{
+    return !outbox_hold_is_empty(postgres_missing_mark(node, sandbox));
+}
+
+/* Return whether servers may still lack their marks; and their cutoffs. */
+bool postgres_hold_is_pending(const struct node *node);
+bool postgres_cutoff_is_pending(const struct node *node);
 
 /* Takes the id of a row that lacks it; valid until the next call. */
 bool postgres_next_unmarked(struct node *node, struct bytes *ret_id);
+
+/* --- Recovery (census.c) -------------------------------------------------- */
+
+/* Returns what this member's `store accept` of the last day found, or NULL. */
+const char *postgres_accepted(const struct node *node);
+
+/* Returns whether the heartbeat proves that the database lacks commits. */
+bool postgres_lacks_commits(const struct node *node);
+
+/* Returns the id or key that names the states to adopt: those of the only
+ * predecessor, or this cluster's own. 0: there is no such row. */
+uint64_t postgres_adoptable(const struct node *node);
 
 /* --- New clusters --------------------------------------------------------- */
 

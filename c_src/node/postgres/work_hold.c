@@ -14,7 +14,10 @@
  *
  * The leader's scan finds the rows that lack the mark, and
  * node/states/repair/held_work.c adds it. The hold ends once a whole scan has
- * found none. */
+ * found none.
+ *
+ * With `--hold-timers` the hold also has a cutoff, which every server gets in
+ * the same way, as its option `timers_held`. */
 #include "base/err.h"
 #include "base/fields.h"
 #include "etf/term.h"
@@ -26,26 +29,48 @@
 
 /* --- The row of the hold -------------------------------------------------- */
 
+bool work_hold_is_asked(struct bytes options)
+{
+    return term_get_bool(options, "hold_work") ||
+           term_get_bool(options, "hold_timers");
+}
+
+bool work_hold_refuses(struct node *node, struct request *request)
+{
+    static const char *const keys[] = {"hold_work", "hold_timers", "dry_run"};
+
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        struct bytes value = term_get(request->api.meta, keys[i]);
+
+        if (value.size > 0 && !term_is(value, "true") &&
+            !term_is(value, "false")) {
+            request_badarg(node, request, keys[i]);
+            return true;
+        }
+    }
+    return false;
+}
+
 bool work_hold_defers(struct node *node, struct request *request, uint64_t key,
                       struct pg_work_hold wanted)
 {
     struct work_hold *hold = &node->postgres->work_hold;
     const struct pg_probe *look = &node->postgres->watch.look;
 
-    if (!term_has(request->api.meta, "hold_work") ||
-        term_is(term_get(request->api.meta, "hold_work"), "false") ||
+    if (!work_hold_is_asked(request->api.meta) ||
         (hold->stored_for == request->number &&
          server_is_same(&hold->stored_on, &look->server))) {
         return false;
     }
-    if (!term_get_bool(request->api.meta, "hold_work")) {
-        request_badarg(node, request, "hold_work");
-    } else if (!look->has_work_holds) {
+    if (!look->has_work_holds) {
         request_refuse(node, request, "old_schema");
     } else if (!list_is_empty(&hold->asking)) {
         request_fail(node, request, ERR_BUSY);
     } else {
         hold->wanted = wanted;
+        if (term_get_bool(request->api.meta, "hold_timers")) {
+            hold->wanted.cutoff_ms = sys_wall_ms();
+        }
         hold->wanted_key = key;
         list_append(&hold->asking, &request->queue);
     }
@@ -112,6 +137,10 @@ void work_hold_probed(struct node *node, const struct pg_job *job)
         return;
     }
     list_remove(&request->queue);
+    if (job->probe->may_not_alter) {
+        request_refuse(node, request, "old_schema");
+        return;
+    }
     if (job->rv != 0 || !job->probe->has_acted) {
         request_fail(node, request, ERR_STORE);
         return;
@@ -123,23 +152,52 @@ void work_hold_probed(struct node *node, const struct pg_job *job)
 
 /* --- Marks ---------------------------------------------------------------- */
 
-static bool lacks_mark(const struct node *node, uint64_t created_epoch,
-                       struct bytes options)
+static bool is_unread(const struct node *node)
+{
+    return node->postgres->work_hold.generation !=
+               node->machine.database.generation &&
+           postgres_count(node) > 0 && !watch_is_down(node);
+}
+
+bool postgres_hold_is_pending(const struct node *node)
+{
+    return node->postgres->work_hold.row.is_pending || is_unread(node);
+}
+
+bool postgres_cutoff_is_pending(const struct node *node)
 {
     const struct pg_work_hold *row = &node->postgres->work_hold.row;
 
-    return row->is_pending && created_epoch < row->epoch &&
-           options_have_outbox(options) &&
-           term_u64(term_at(term_get(options, "restored"), 1)) != row->epoch;
+    return (row->is_pending && row->cutoff_ms != 0) || is_unread(node);
 }
 
-uint64_t postgres_missing_mark(const struct node *node,
-                               const struct sandbox *sandbox)
+static struct outbox_hold missing_mark(const struct node *node,
+                                       uint64_t created_epoch,
+                                       struct bytes spec, struct bytes options)
 {
-    return postgres_stores(sandbox) &&
-                   lacks_mark(node, sandbox->created_epoch, sandbox->options)
-               ? node->postgres->work_hold.row.epoch
-               : 0;
+    const struct pg_work_hold *row = &node->postgres->work_hold.row;
+    struct outbox_hold mark = {.kind = OUTBOX_DATABASE};
+
+    if (!row->is_pending || created_epoch >= row->epoch) {
+        return mark;
+    }
+    if (options_have_outbox(options) &&
+        term_u64(term_at(term_get(options, "restored"), 1)) != row->epoch) {
+        mark.number = row->epoch;
+    }
+    if (outbox_lacks_cutoff(spec, options, row->cutoff_ms)) {
+        mark.cutoff_ms = row->cutoff_ms;
+    }
+    return mark;
+}
+
+struct outbox_hold postgres_missing_mark(const struct node *node,
+                                         const struct sandbox *sandbox)
+{
+    return postgres_stores(sandbox)
+               ? missing_mark(node, sandbox->created_epoch, sandbox->spec,
+                              sandbox->options)
+               : (struct outbox_hold){.number = 0};
 }
 
 int postgres_options(struct node *node, const struct sandbox *sandbox,
@@ -147,18 +205,19 @@ int postgres_options(struct node *node, const struct sandbox *sandbox,
 {
     struct work_hold *hold = &node->postgres->work_hold;
     uint64_t generation = node->machine.database.generation;
-    uint64_t mark = postgres_missing_mark(node, sandbox);
+    const struct outbox_hold mark = postgres_missing_mark(node, sandbox);
     int rv = 0;
 
     if (hold->generation != generation && sandbox->created_epoch < generation &&
-        postgres_stores(sandbox) && options_have_outbox(sandbox->options)) {
+        postgres_stores(sandbox) &&
+        (options_have_outbox(sandbox->options) ||
+         outbox_lacks_cutoff(sandbox->spec, sandbox->options, UINT64_MAX))) {
         return ERR_STORE;
     }
     *ret_options = sandbox->options;
-    if (mark != 0) {
+    if (!outbox_hold_is_empty(mark)) {
         buf_clear(&hold->options);
-        rv = outbox_mark_restored(sandbox->options, OUTBOX_DATABASE, mark,
-                                  &hold->options);
+        rv = outbox_add_hold(sandbox->options, mark, &hold->options);
         *ret_options = buf_bytes(&hold->options);
     }
     return rv;
@@ -177,7 +236,9 @@ void work_hold_note_row(struct node *node, const struct pg_listed *listed)
         backup_record_decode(listed->entry, &record) == 0 &&
         record.kind == BACKUP_SANDBOX &&
         !bytes_equal(record.sandbox.reason, lost_state_reason()) &&
-        lacks_mark(node, record.created_epoch, record.sandbox.options)) {
+        !outbox_hold_is_empty(missing_mark(node, record.created_epoch,
+                                           record.sandbox.spec,
+                                           record.sandbox.options))) {
         hold->has_found = true;
         buf_put_block(&hold->unmarked, listed->id);
     }

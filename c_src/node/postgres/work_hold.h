@@ -29,6 +29,13 @@ struct work_hold {
 void work_hold_open(struct work_hold *hold);
 void work_hold_close(struct work_hold *hold);
 
+/* Returns whether a call has `hold_work`, or `hold_timers`, which includes it.
+ */
+bool work_hold_is_asked(struct bytes options);
+
+/* Fails a call if one of these options, or `dry_run`, is no boolean. */
+bool work_hold_refuses(struct node *node, struct request *request);
+
 /* Returns true if a call with `hold_work` can't continue now. It has then
  * failed, or is handled again once the database has the hold. */
 bool work_hold_defers(struct node *node, struct request *request, uint64_t key,

@@ -114,6 +114,44 @@ static const char *add_subject(struct pg_parameters *parameters,
     return "SELECT quorate.succeed($1, $2, $3, $4, $5, $6, $7, $8)";
 }
 
+/* Adds the parameters of a hold, and returns its statement. */
+static const char *add_hold(struct pg_parameters *parameters,
+                            const struct pg_cluster *subject)
+{
+    pg_add_number(parameters, subject->key);
+    pg_add_number(parameters, subject->work_hold.epoch);
+    pg_add_number(parameters, subject->work_hold.adopted);
+    if (subject->work_hold.cutoff_ms == 0) {
+        return "SELECT quorate.hold_work($1, $2, $3, $4)";
+    }
+    pg_add_number(parameters, subject->work_hold.cutoff_ms);
+    return "INSERT INTO quorate.work_holds AS h"
+           " SELECT $2::bigint, $3::bigint, $4::bigint, true, $5::bigint, $4"
+           " FROM quorate.server(($1::bigint[])[1]) ON CONFLICT (key)"
+           " DO UPDATE SET epoch = greatest($3, h.epoch + 1), adopted = $4,"
+           " pending = true, cutoff_ms = $5, cutoff_adopted = $4";
+}
+
+/* Only `--hold-timers` needs these columns, so they are no step of pg_schema.c.
+ * Release 0.8.0 ignores them. */
+static int add_cutoff_columns(struct pg_link *link, struct pg_probe *probe)
+{
+    static const char sql[] =
+        "DO $m$ BEGIN PERFORM set_config('lock_timeout', '2s', true);"
+        " ALTER TABLE quorate.work_holds"
+        "  ADD IF NOT EXISTS cutoff_ms bigint,"
+        "  ADD IF NOT EXISTS cutoff_adopted bigint; END $m$";
+    int rv;
+
+    if (probe->action != PG_ACTION_HOLD_WORK ||
+        probe->subject.work_hold.cutoff_ms == 0) {
+        return 0;
+    }
+    rv = pg_run(link, sql, NULL, 0, NULL);
+    probe->may_not_alter = strcmp(link->code, PG_NO_PRIVILEGE) == 0;
+    return probe->may_not_alter ? ERR_UNSUPPORTED : rv;
+}
+
 static int act(struct pg_link *link, const struct pg_job *job)
 {
     const struct pg_probe *probe = job->probe;
@@ -140,10 +178,7 @@ static int act(struct pg_link *link, const struct pg_job *job)
     } else if (probe->action == PG_ACTION_BEAT) {
         sql = add_beat(link, &parameters, probe);
     } else if (probe->action == PG_ACTION_HOLD_WORK) {
-        sql = "SELECT quorate.hold_work($1, $2, $3, $4)";
-        pg_add_number(&parameters, subject->key);
-        pg_add_number(&parameters, subject->work_hold.epoch);
-        pg_add_number(&parameters, subject->work_hold.adopted);
+        sql = add_hold(&parameters, subject);
     } else if (probe->action == PG_ACTION_END_HOLD) {
         sql = "SELECT quorate.end_work_hold($1, $2)";
         pg_add_number(&parameters, subject->work_hold.epoch);
@@ -167,8 +202,9 @@ static int act_and_look(struct pg_link *link, struct pg_job *job)
         pg_disconnect(link);
     }
     if (job->probe->action != PG_ACTION_NONE) {
-        int rv = act(link, job);
+        int rv = add_cutoff_columns(link, job->probe);
 
+        rv = rv != 0 ? rv : act(link, job);
         job->probe->has_acted = rv == 0;
         if (rv == ERR_CLOSED || (rv == ERR_STORE && !pg_lacks_schema(link))) {
             return rv;

@@ -60,6 +60,7 @@ struct pg_probe {
     bool must_be_first; /* CLAIM: no new row beside a predecessor or a rival */
     /* Results. */
     bool has_acted;
+    bool may_not_alter;  /* HOLD_WORK: the role can't add the cutoff */
     bool has_terms;      /* their table exists */
     bool has_work_holds; /* likewise */
     struct database_server server;

@@ -56,8 +56,11 @@ enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4 };
     " LEFT JOIN quorate.terms t ON t.key = c.key AND t.owner = c.owner"      \
     " AND t.generation = c.generation"
 
-/* A leader of 0.7.0 beats without renewing the row of its predecessor. */
-#define LEADERS "," NUMBERS("h.epoch, h.adopted, h.pending::int") " h, l.place l"
+/* A leader of 0.7.0 beats without renewing the row of its predecessor. The
+ * first `--hold-timers` adds two columns; to_json() works without them. */
+#define LEADERS "," NUMBERS("h.epoch, h.adopted, h.pending::int,"            \
+    " to_json(h) ->> 'cutoff_ms', to_json(h) ->> 'cutoff_adopted'")          \
+    " h, l.place l"
 #define JOIN_LEADERS                                                         \
     " LEFT JOIN quorate.work_holds h ON h.key = c.key"                       \
     " LEFT JOIN quorate.leaders l ON l.key = c.key AND l.owner = c.owner"    \
@@ -133,6 +136,8 @@ static void take_work_hold(struct bytes list, struct pg_work_hold *hold)
     hold->epoch = take(&list);
     hold->adopted = take(&list);
     hold->is_pending = take(&list) != 0;
+    hold->cutoff_ms = take(&list);
+    hold->cutoff_adopted = take(&list);
 }
 
 static void take_look(const struct pg_result *result, struct pg_probe *probe)

@@ -36,11 +36,9 @@ static void mark(struct node *node, struct bytes id)
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, id);
-    uint64_t number =
-        sandbox != NULL ? postgres_missing_mark(node, sandbox) : 0;
 
-    if (number != 0) {
-        survivors_mark(node, id, OUTBOX_DATABASE, number);
+    if (sandbox != NULL && postgres_lacks_mark(node, sandbox)) {
+        survivors_mark(node, id, postgres_missing_mark(node, sandbox));
     }
 }
 
@@ -70,7 +68,7 @@ static void examine(struct node *node, struct marking *one)
                                     .user = (uintptr_t)&one->task};
 
     if (sandbox == NULL || sandbox->status != SANDBOX_SLEEPING ||
-        postgres_missing_mark(node, sandbox) == 0) {
+        postgres_missing_mark(node, sandbox).number == 0) {
         mark(node, id);
         forget(node, one);
         return;

@@ -47,7 +47,7 @@ void held_work_close(struct node *node);
 void survivors_ask(struct node *node, struct state_request *move);
 /* Submits the option `restored`, by which the next owner holds its work. */
 void survivors_mark(struct node *node, struct bytes id,
-                    enum outbox_restore kind, uint64_t number);
+                    struct outbox_hold hold);
 /* Wakes the sandbox if the copy that a move has found needs an owner. */
 void survivors_copied(struct node *node, struct bytes id, struct bytes value);
 /* Takes the id of a sandbox that was called; valid until the next event. */

@@ -65,14 +65,13 @@ static void add_survivor(const struct node *node, struct state_request *move,
     }
 }
 
-void survivors_mark(struct node *node, struct bytes id,
-                    enum outbox_restore kind, uint64_t number)
+void survivors_mark(struct node *node, struct bytes id, struct outbox_hold hold)
 {
     struct command change = {.type = COMMAND_CHANGE, .id = id};
     struct buf options;
 
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
-    outbox_put_restored(&options, kind, number);
+    outbox_put_hold(&options, hold);
     if (buf_error(&options) == 0) {
         change.sandbox.options = buf_bytes(&options);
         consensus_submit(node, &change);
@@ -90,7 +89,9 @@ static void hold_work(struct node *node, const struct state_request *move)
         registry_sandbox(&node->machine.registry, move->id);
 
     if (sandbox != NULL && options_have_outbox(sandbox->options)) {
-        survivors_mark(node, move->id, OUTBOX_RECOVERY, move->replica_set);
+        survivors_mark(node, move->id,
+                       (struct outbox_hold){.kind = OUTBOX_RECOVERY,
+                                            .number = move->replica_set});
     }
 }
 
