@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The wall clocks of the members, as they report them each second. */
+ * The wall clocks of the members, as they report them each second
+ * (node/monitoring/neighbours.c). */
 #ifndef QUORATE_NODE_CONSENSUS_MEMBER_CLOCKS_H
 #define QUORATE_NODE_CONSENSUS_MEMBER_CLOCKS_H
 

@@ -194,6 +194,32 @@ static void log_hold(struct node *node)
     }
 }
 
+/* A renamed cluster looks like a second application, so it can't be held. */
+static void tell_other_name(struct node *node, const struct pg_probe *look)
+{
+    struct hold *hold = &node->postgres->hold;
+
+    if (hold->has_told_name || hold->has_own_row || hold->count > 0 ||
+        !hold_is_new(node)) {
+        return;
+    }
+    for (uint32_t i = 0; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+
+        if ((row->states > 0 || row->changed_epoch != 0) &&
+            row->name[0] != '\0' && !row->is_predecessor &&
+            strcmp(row->name, look->name) != 0) {
+            hold->has_told_name = true;
+            log_line(LOG_WARN, "postgres_other_name",
+                     "name=\"%s\" advice=\"this cluster starts empty, beside "
+                     "the states of that name; if you have renamed it, set "
+                     "`cluster` back, and start on empty data directories\"",
+                     row->name);
+            return;
+        }
+    }
+}
+
 void hold_probed(struct node *node, const struct pg_probe *look)
 {
     struct hold *hold = &node->postgres->hold;
@@ -227,6 +253,7 @@ void hold_probed(struct node *node, const struct pg_probe *look)
             : 0;
     hold->read_ms = node->now_ms;
     describe(node);
+    tell_other_name(node, look);
     if (look->action == PG_ACTION_FENCE && postgres_is_held(node) &&
         hold->first.owner == look->new_owner) {
         adopt(node, &hold->first);

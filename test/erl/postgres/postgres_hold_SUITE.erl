@@ -15,7 +15,7 @@ suite() -> [{timetrap, {seconds, 180}}].
 all() ->
     [an_operator_decides, a_restore, names, beside_the_last_release, a_held_cluster_joins,
      scaling_to_zero, a_peer_prevents_the_adoption, two_adopters_and_a_fenced_cluster,
-     a_sandbox_before_the_schema].
+     a_sandbox_before_the_schema, a_rename_is_logged_once].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -68,6 +68,14 @@ names(Config) ->
     is_held(replace(Config, Node, [Name])),
     await_status(replace(Config, Node, [?ADOPTS, {cluster_size, 2}]), held, "cluster_size"),
     fill(restart(Node, [{data_dir, temporary}, {cluster_size, nil}]), third).
+
+a_rename_is_logged_once(Config) ->
+    Node = start(Config, "renamed", [{cluster, shop}]),
+    _ = fill(Node, first),
+    _ = fill(replace(Config, Node, [{cluster, store}]), second),
+    await_status(restart(Node, []), ready),
+    {ok, Log} = file:read_file(ct_database:path(Config, "renamed.log")),
+    ?assertMatch({match, [_]}, re:run(Log, "postgres_other_name.*shop", [global]), Log).
 
 %% Its member has created the schema, stores no name, and keeps working.
 beside_the_last_release(Config) ->

@@ -241,7 +241,9 @@ lose_states(T, A, Settle) ->
      || Id <- [Restored, Server]],
     ?assertEqual({ok, 1}, get(T, Restored)),
     ?assertMatch({ok, [_]}, on(T, fun() -> quorate_server:peek({ct_server, <<"s">>}) end)),
-    {0, _, _} = cli(T, A, ["sandbox", "retry", binary_to_list(Accepted)]),
+    {0, _, Said} = cli(T, A, ["sandbox", "retry", binary_to_list(Accepted)]),
+    ?assertNotEqual(nomatch, string:find(Said, "which starts empty")),
+    ?assertNotEqual(nomatch, string:find(element(2, cli(T, A, ["audit"])), "retry_sandbox")),
     ?awaitMatch({ok, 0}, get(T, Accepted)),
     ?assertEqual(Lost -- [Accepted, Restored, Server], missing_in_backup(T, A, "later")).
 
