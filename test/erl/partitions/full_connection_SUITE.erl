@@ -23,7 +23,7 @@ suite() ->
 all() ->
     [a_queue_keeps_the_order_and_has_a_limit, an_exit_does_not_repeat_an_answered_call,
      workers_learn_of_subscribers_after_a_disconnection, nobody_waits_for_a_vanished_host,
-     a_node_exits_beside_a_full_connection].
+     a_node_exits_beside_a_full_connection, a_node_exits_after_it_gave_up_a_full_connection].
 
 init_per_suite(Config) ->
     case test_net:build("qf" ++ os:getpid(), [4 | ?MEMBERS]) of
@@ -162,6 +162,19 @@ a_node_exits_beside_a_full_connection(Config) ->
     OsPid = quorate_ct:call(B, os, getpid, []),
     ok = peer:cast(Peer, init, stop, []),
     true = quorate_ct:await(exit, fun() -> not filelib:is_dir("/proc/" ++ OsPid) end).
+
+%% As after `net_ticktime'. The port is closing already, and still has its output.
+a_node_exits_after_it_gave_up_a_full_connection(Config) ->
+    [A, #{peer := Peer} = C] = workers([a, c], Config),
+    true = quorate_ct:await(connected, fun() ->
+        quorate_ct:call(C, net_adm, ping, [name(A)]) =:= pong
+    end),
+    ok = cut(3, [1], Config),
+    ok = fill(C, name(A)),
+    true = quorate_ct:call(C, erlang, disconnect_node, [name(A)]),
+    OsPid = quorate_ct:call(C, os, getpid, []),
+    ok = peer:cast(Peer, init, stop, []),
+    true = quorate_ct:await(exit, fun() -> not filelib:is_dir("/proc/" ++ OsPid) end, 60000).
 
 %% The server
 

@@ -12,7 +12,8 @@ suite() ->
     [{timetrap, {seconds, 180}}].
 
 all() ->
-    [workers_judge_their_links, a_node_exits_beside_a_full_link, {group, otp27}, {group, otp29}].
+    [workers_judge_their_links, a_node_exits_beside_a_full_link,
+     a_node_exits_after_it_gave_up_a_full_link, {group, otp27}, {group, otp29}].
 
 groups() ->
     [{Release, [], [workers_reload_and_revoke]} || Release <- [otp27, otp29]].
@@ -34,8 +35,20 @@ end_per_testcase(_, Config) ->
 
 %% The runtime flushes its ports before it exits, and a frozen peer never reads.
 a_node_exits_beside_a_full_link(Config) ->
+    exits_with_a_full_link("full-pki", fun(_, _) -> true end, Config).
+
+a_node_exits_after_it_gave_up_a_full_link(Config) ->
+    %% With TLS, disconnect_node/1 would wait for the peer.
+    GiveUp = fun(Node, Frozen) ->
+        {ok, Owner} = call(Node, net_kernel, node_info, [Frozen, owner]),
+        true = call(Node, erlang, exit, [Owner, kill]),
+        await(down, fun() -> call(Node, erlang, nodes, []) =:= [] end)
+    end,
+    exits_with_a_full_link("given-up-pki", GiveUp, Config).
+
+exits_with_a_full_link(Authority, BeforeStop, Config) ->
     Plain = (?config(context, Config))#{host => "localhost"},
-    Context = Plain#{pki => ct_tls:authority(Plain, "full-pki")},
+    Context = Plain#{pki => ct_tls:authority(Plain, Authority)},
     [#{peer := Peer, os_pid := OsPid} = Node, #{node := Frozen, os_pid := FrozenPid}] =
         [quorate_ct:node(Context, Name) || Name <- ["leaves", "frozen"]],
     _ = ct_nodes:run_application(Node, [{member, local}]),
@@ -48,6 +61,7 @@ a_node_exits_beside_a_full_link(Config) ->
                       erlang:ports())
         end)
     end),
+    true = BeforeStop(Node, Frozen),
     ok = peer:cast(Peer, init, stop, []),
     try true = await(exit, fun() -> not filelib:is_dir(lists:concat(["/proc/", OsPid])) end)
     after quorate_ct:signal(FrozenPid, "CONT")
