@@ -171,7 +171,7 @@ defmodule Quorate.MixProject do
         Quorate.Tracing
       ],
       "For tests": [Quorate.Case, Quorate.Explore],
-      Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor],
+      Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor, Quorate.Tree],
       Erlang: ~r"^:?quorate",
       "The cluster's managers": [
         Quorate.ConflictResolver,

@@ -357,7 +357,7 @@ via(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
     {via, ?MODULE, {quorate_sandbox, id(Id), Timeout}}.
 
 %% @equiv call(Target, Request, 5000)
--spec call(target(), term()) -> result(term()).
+-spec call(target() | {target(), quorate_tree:child()}, term()) -> quorate_tree:result(term()).
 call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 
 %% @doc Calls the process of a sandbox, like `gen_server:call/3', and returns `{ok, Reply}'.
@@ -373,13 +373,23 @@ call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 %% errors: `not_found', `{start_failed, Reason}', `no_capacity', `unreachable'.
 %%
 %% The last argument is a timeout, or the options `timeout' and `traceparent'.
--spec call(target(), term(), time_limit() | opts(#{timeout => time_limit()})) ->
-          result(term()).
+%%
+%% `{Id, Child}' calls a child of a {@link quorate_tree. tree}, once its state is restored. With the
+%% option `save => true' the reply comes only when the call's changes are saved. Further errors:
+%% `no_child', `ambiguous', and those of {@link quorate_tree:run/3}.
+-spec call(target() | {target(), quorate_tree:child()}, term(),
+           time_limit() | opts(#{timeout => time_limit(), save => boolean()})) ->
+          quorate_tree:result(term()).
+call({Id, Child}, Request, Options) when is_map(Options); is_list(Options) ->
+    with_options(Options, fun(Map) -> quorate_tree_client:call(Id, Child, Request, Map) end);
+call({Id, Child}, Request, Timeout) ->
+    quorate_tree_client:call(Id, Child, Request, #{timeout => quorate_input:timeout(Timeout)});
 call(Target, Request, Options) when is_map(Options); tuple_size(hd(Options)) =:= 2 ->
     with_options(Options, fun(Map) ->
         case maps:keys(Map) -- [timeout] of
             [] -> call_within(id(Target), Request, timeout(Map));
-            [Key | _] -> {error, {badarg, {unknown_option, Key}}}
+            [save] -> quorate_tree_client:call(Target, [], Request, Map);
+            Keys -> {error, {badarg, {unknown_option, hd(Keys -- [save])}}}
         end
     end);
 call(Target, Request, []) ->
@@ -563,7 +573,7 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 %% `not_found', `no_space', `io', `{badarg, _}' for a state above 64 MiB.
 -spec replicate_state(any_id(), epoch(), term(), opts(write_options())) -> result(map()).
 replicate_state(Id, Epoch, State, Options) ->
-    traced(Options, fun(Map) -> quorate_writer:write(id(Id), Epoch, State, Map) end).
+    traced(Options, fun(Map) -> quorate_current:write(id(Id), Epoch, State, Map) end).
 
 %% @doc Reads the last acknowledged state from a majority of the replicas. Errors: `not_found',
 %% `io', `corrupt'.

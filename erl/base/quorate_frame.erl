@@ -35,6 +35,7 @@
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
+                 | {tree, crashed | call_failed | root_exited | {binary(), binary()}}
                  | {had_outage, quorate:epoch()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
@@ -144,6 +145,8 @@ is_message(Word, _) when is_atom(Word) ->
 is_message({keep, Run, Name}, _) -> ?IS_COUNT(Run) andalso is_binary(Name);
 is_message({kept, What, Run}, _) -> lists:member(What, [read, close]) andalso ?IS_COUNT(Run);
 is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
+is_message({tree, {NotCarried, SetAside}}, _) -> ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside);
+is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 %% Names the keys, so that their atoms exist before such a frame is decoded.

@@ -42,7 +42,7 @@
 -export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
--export([urge_move/1, is_move_urgent/1]).
+-export([urge_move/1, is_move_urgent/1, put_tree/2, tree/1, is_tree/1]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
 -export([put_clock/2, clock/1]).
 -export([note_job_states/1, expects_job_states/1]).
@@ -63,6 +63,7 @@
 %% Of a sandbox: its writes (quorate_writer), and those who are about to call it (quorate_gate).
 -opaque counters() :: atomics:atomics_ref().
 
+-type tree() :: carried | not_carried | root_exited.
 -type row() :: #{id := quorate:id(), epoch := quorate:epoch(), leader := pid(),
                  sandbox := pid()}.
 
@@ -75,6 +76,7 @@
 %% 0: the sandbox is not chained. Otherwise see put_alarm/2.
 -define(ALARM, 6).
 -define(MOVING, 7).
+-define(TREE, 8).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -247,7 +249,11 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(7, [{signed, true}]),
+    Counters = atomics:new(8, [{signed, true}]),
+    ok = case lookup({id, Id}) of
+             [{_, _, Leader, _, Old}] -> atomics:put(Counters, ?TREE, atomics:get(Old, ?TREE));
+             _ -> ok
+         end,
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
                                {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
@@ -447,6 +453,30 @@ is_move_urgent(Id) ->
         {ok, Counters} -> atomics:get(Counters, ?MOVING) =:= 2;
         error -> false
     end.
+
+%% @doc Notes that the child of a sandbox is the wrapper of a tree, and what it has reported.
+-spec put_tree(quorate:id(), tree()) -> ok.
+put_tree(Id, Status) ->
+    case counters(Id) of
+        {ok, Counters} ->
+            Numbers = #{carried => 1, not_carried => 2, root_exited => 3},
+            atomics:put(Counters, ?TREE, map_get(Status, Numbers));
+        error ->
+            ok
+    end.
+
+-spec tree(quorate:any_id()) -> tree() | none.
+tree(Id) ->
+    case lookup_sandbox(Id) of
+        [{_, _, _, _, Counters}] ->
+            element(atomics:get(Counters, ?TREE) + 1, {none, carried, not_carried, root_exited});
+        [] ->
+            none
+    end.
+
+%% @doc Other nodes call this too.
+-spec is_tree(quorate:any_id()) -> boolean().
+is_tree(Id) -> tree(Id) =/= none.
 
 %% @doc Returns the counters of a sandbox of this node.
 -spec counters(quorate:any_id()) -> {ok, counters()} | error.

@@ -25,7 +25,7 @@
 -module(quorate_process_index).
 -behaviour(gen_server).
 
--export([start_link/0, candidates/1]).
+-export([start_link/0, candidates/1, is_free/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 -export([examine/3]).
 
@@ -279,6 +279,8 @@ is_traced(Patterns) ->
     lists:all(fun({Function, _}) -> erlang:trace_info(Function, meta) =:= {meta, self()} end,
               Patterns).
 
+%% @doc Returns whether a meta trace of this function would replace no pattern of a user.
+-spec is_free(mfa()) -> boolean().
 is_free(Function) ->
     erlang:trace_info(Function, traced) =/= {traced, global}
         andalso case erlang:trace_info(Function, meta) of

@@ -8,7 +8,7 @@
 -module(quorate_spec).
 
 -export([parse/1, adapt/2, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
--export([check_budget/1, warn_of_local_funs/1]).
+-export([root/1, user_module/1, check_budget/1, warn_of_local_funs/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -70,10 +70,25 @@ parse(Other) ->
 adapt(#{is_untyped := true} = Child, Pid) when is_pid(Pid) ->
     case proc_lib:translate_initial_call(Pid) of
         {supervisor, _, _} -> Child#{restart := restart(supervisor)};
+        {quorate_tree_wrapper, _, _} -> adapt(Child, root(Pid));
         _ -> Child
     end;
 adapt(Child, _) ->
     Child.
+
+%% @doc Returns the user's process below the wrapper of a tree.
+-spec root(Wrapper :: pid()) -> pid() | undefined.
+root(Wrapper) ->
+    case process_info(Wrapper, dictionary) of
+        {_, Dictionary} -> proplists:get_value('$quorate_tree_root', Dictionary);
+        undefined -> undefined
+    end.
+
+%% @doc Returns the module of a start function, or the one that a tree's wrapper starts.
+-spec user_module({module(), atom(), [term()]}) -> module().
+user_module({quorate_tree, start_link, [{_, _, _} = Start, _]}) -> user_module(Start);
+user_module({quorate_tree_spec, start_module, [Module, _]}) -> Module;
+user_module({Module, _, _}) -> Module.
 
 %% @doc Returns the checkpoint settings in the options of a sandbox.
 -spec checkpoint(term()) -> {ok, checkpoint() | manual | none} | {error, reason()}.

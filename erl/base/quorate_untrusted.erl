@@ -7,7 +7,7 @@
 -module(quorate_untrusted).
 
 -export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, size_max/0, text/2, learn_atoms/1]).
--export([exit_reason/1, server_reply/1]).
+-export([exit_reason/1, server_reply/1, tree_result/1]).
 
 -export_type([marked/0, why/0]).
 
@@ -92,6 +92,18 @@ server_reply({retry, Reason}) -> {retry, without_maps(Reason)};
 %% An isolated server calls no other server, so this answer is forged (quorate_server_nested).
 server_reply({'$quorate_nested', _, _}) -> {error, {unsafe_reply, malformed}};
 server_reply(Reply) -> Reply.
+
+%% @doc As {@link server_reply/1}, for the wrapper of a tree.
+-spec tree_result(term()) -> term().
+tree_result({error, {not_carried, Problems}}) when length(Problems) >= 0 ->
+    Keys = [path, module, field, reason, remedy],
+    {error, {not_carried, [maps:map(fun(_, Value) -> without_maps(Value) end, maps:with(Keys, Each))
+                           || #{} = Each <- Problems]}};
+tree_result({error, {exception, Class, Reason}}) when is_atom(Class) ->
+    {error, {exception, Class, without_maps(Reason)}};
+tree_result({error, {ended, Reason}}) -> {error, {ended, without_maps(Reason)}};
+tree_result({error, Reason}) -> {error, without_maps(Reason)};
+tree_result(Result) -> Result.
 
 %% Internals
 

@@ -55,7 +55,7 @@ send(Frame) -> gen_server:cast(?MODULE, {send, Frame}).
 
 -spec about() -> #{id := quorate:id(), epoch := quorate:epoch(), state_max := pos_integer(),
                    load_max := integer(), timers := quorate_timers:timers(), module => module(),
-                   restore => quorate_outbox:restore() | unknown}.
+                   is_tree := boolean(), restore => quorate_outbox:restore() | unknown}.
 about() -> persistent_term:get(?MODULE).
 
 -spec receive_timers(pid()) -> ok.
@@ -195,10 +195,11 @@ order({watched, IsWatched}, State) ->
 order(prove, State) ->
     Proof = {proof, refusal(prim_file:list_dir("/")), refusal(gen_udp:open(0))},
     put_frame(quorate_frame:message(0, Proof, <<>>), State);
-order({start, #{context := Context} = Order}, State) ->
+order({start, #{context := Context, child := #{start := {Module, _, _}}} = Order}, State) ->
     About = maps:merge(maps:with([id, epoch], Context),
                        maps:with([state_max, load_max, module, restore], Order)),
-    ok = persistent_term:put(?MODULE, About#{timers => maps:get(timers, Order, #{})}),
+    ok = persistent_term:put(?MODULE, About#{timers => maps:get(timers, Order, #{}),
+                                             is_tree => Module =:= quorate_tree}),
     ok = quorate_host:use_stand_ins(),
     ok = replace_modules(),
     _ = spawn(fun() -> tell_when_idle(?LOOKS_MAX, ?IDLE_LOOKS) end),
@@ -313,4 +314,4 @@ first_atom(<<Count:32, 8, Size, _:Size/binary, Rest/binary>>, Name) ->
 %% A supervisor would drop the messages of timers.
 can_receive(Child) ->
     {Module, _, _} = proc_lib:translate_initial_call(Child),
-    Module =/= supervisor.
+    Module =/= supervisor andalso Module =/= quorate_tree_wrapper.

@@ -31,7 +31,10 @@ replicate_state(State) -> replicate_state(State, #{}).
 
 -spec replicate_state(term(), term()) -> quorate:result(map()).
 replicate_state(State, Given) ->
+    #{is_tree := IsTree} = quorate_inside:about(),
     case {quorate_inside_state:encode(State), quorate_input:options(Given)} of
+        _ when IsTree ->
+            {error, {badarg, {tree, replicate_state}}};
         {error, _} ->
             {error, {badarg, state}};
         {{ok, Bytes}, #{} = Options} ->

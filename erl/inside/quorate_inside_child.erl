@@ -27,7 +27,8 @@ init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options}
     _ = process_flag(trap_exit, true),
     try
         ok = prepare(Order),
-        code:ensure_loaded(Module) =:= {module, Module} orelse finish_with(no_code),
+        Own = quorate_spec:user_module({Module, Function, Args}),
+        code:ensure_loaded(Own) =:= {module, Own} orelse finish_with(no_code),
         Child = started(apply(Module, Function, Args ++ [context(Order)])),
         true = link(Child),
         true = erlang:garbage_collect(), % the state
@@ -66,7 +67,7 @@ prepare_server(#{}) ->
     ok.
 
 is_elixir(#{start := {quorate_server, _, [#{module := Module}]}}) -> is_elixir(Module);
-is_elixir(#{start := {Module, _, _}}) -> is_elixir(Module);
+is_elixir(#{start := Start}) -> is_elixir(quorate_spec:user_module(Start));
 is_elixir(Module) -> lists:prefix("Elixir.", atom_to_list(Module)).
 
 %% A server decodes its state in its own process, which saves a copy.

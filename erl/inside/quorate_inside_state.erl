@@ -62,8 +62,12 @@ decode_all(Stored) ->
 %% Internals
 
 cost(Parts, Size, Forms) ->
-    Forms * ?HEAP_COPIES * erts_debug:flat_size(Parts) * erlang:system_info(wordsize)
+    Forms * ?HEAP_COPIES * words(Parts) * erlang:system_info(wordsize)
         + ?ENCODED_COPIES * Size + ?ATOM_BYTES * erlang:system_info(atom_count).
+
+%% The states in the value of a tree are encoded once more (quorate_tree_value).
+words([{'$quorate_tree', _, #{words := Words}}] = Parts) -> Words + erts_debug:flat_size(Parts);
+words(Parts) -> erts_debug:flat_size(Parts).
 
 refuse(Cost, Max) ->
     logger:error("quorate: the state is not saved, because loading it could take ~b MiB more than "

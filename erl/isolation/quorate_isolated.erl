@@ -350,6 +350,7 @@ frame(error, _, Proxy) ->
 reply({ok, Reply, '$quorate_version'}, #proxy{id = Id, epoch = Epoch}) ->
     {ok, Reply, quorate_server_watchers:last_change(Id, Epoch)};
 reply(Reply, #proxy{start = {quorate_server, _, _}}) -> quorate_untrusted:server_reply(Reply);
+reply({'$quorate_tree' = Tag, Result}, _) -> {Tag, quorate_untrusted:tree_result(Result)};
 reply(Reply, _) -> Reply.
 
 term({ok, Term}, _, _, _) ->
@@ -367,6 +368,8 @@ term({error, Why}, Simpler, Frame, Proxy) ->
 
 modules(#proxy{start = {quorate_server, _, [#{found := Module}]}}) ->
     [Module, quorate_server, elixir];
+modules(#proxy{start = {quorate_tree, _, _} = Start}) ->
+    [quorate_spec:user_module(Start), quorate_tree, elixir];
 modules(#proxy{start = {Module, _, _}}) ->
     [Module, elixir].
 
@@ -392,7 +395,8 @@ message(started, _, _, #proxy{mode = starting} = Proxy) ->
     ok = proc_lib:init_ack({ok, self()}),
     true = erlang:garbage_collect(),
     Proxy#proxy{mode = running};
-message(no_code, _, _, #proxy{mode = starting, start = {Module, Function, Args}} = Proxy) ->
+message(no_code, _, _, #proxy{mode = starting, start = {_, Function, Args} = Start} = Proxy) ->
+    Module = quorate_spec:user_module(Start),
     finish({child, {error, undef, [{Module, Function, length(Args) + 1, []}]}}, 0, Proxy);
 message({suspended, IsSuspended}, Number, _, #proxy{mode = {suspending, Number}} = Proxy) ->
     case IsSuspended of
@@ -426,6 +430,9 @@ message(receiver, _, _, Proxy) ->
     receive_timers(Proxy#proxy{has_receiver = true});
 message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_deployment_table:count(Id, Kind),
+    Proxy;
+message({tree, Event}, _, _, #proxy{id = Id, start = {quorate_tree, _, _}} = Proxy) ->
+    ok = quorate_tree_host:note(Id, Event),
     Proxy;
 message({exception, Summary}, _, _, #proxy{id = Id, start = {quorate_server, _, Args}} = Proxy) ->
     %% The message may quote the state, of which the dashboard shows only the size.

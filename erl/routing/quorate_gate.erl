@@ -17,7 +17,7 @@
 -module(quorate_gate).
 
 -export([known/3, look/2, send/3, share/1, leave/1, was_dead/3, close/2, await_callers/1]).
--export([admit/3, proxy/3]).
+-export([check_tree/4, kind/2, admit/3, proxy/3]).
 
 -export_type([way/0]).
 
@@ -100,6 +100,40 @@ leave(_) -> ok.
 -spec was_dead(way(), Reason :: term(), pos_integer()) -> boolean().
 was_dead({route, Route}, noproc, Timeout) -> quorate_routes:was_dead(Route, Timeout);
 was_dead(_, _, _) -> false.
+
+%% @doc Returns whether the process that a caller has entered for is the wrapper of a tree. Any other
+%% process would crash on its requests. `unknown': it has exited, or its node doesn't answer.
+-spec check_tree(way(), quorate:any_id(), pid(), quorate_deadline:deadline()) ->
+          tree | other | unknown.
+check_tree({here, _}, Id, Pid, _) ->
+    kind(Id, Pid);
+check_tree({route, Route}, Id, Pid, Until) ->
+    case quorate_routes:is_tree(Route) of
+        true ->
+            tree;
+        false ->
+            case check_tree(direct, Id, Pid, Until) of
+                tree -> ok = quorate_routes:put_tree(Route), tree;
+                Other -> Other
+            end
+    end;
+check_tree(_, Id, Pid, Until) ->
+    Ms = min(?CALLERS_MAX_MS, quorate_deadline:timeout(Until)),
+    try quorate_remote:erpc(node(Pid), ?MODULE, kind, [Id, Pid], Ms)
+    catch
+        error:{exception, undef, _} -> other; % 0.8.0
+        error:_ -> unknown
+    end.
+
+%% @private For a caller of another node.
+-spec kind(quorate:any_id(), pid()) -> tree | other | unknown.
+kind(Id, Pid) ->
+    IsTree = quorate_node_table:is_tree(Id),
+    case is_process_alive(Pid) of
+        true when IsTree -> tree;
+        true -> other;
+        false -> unknown
+    end.
 
 %% @doc Hides the child of a sandbox of this node from new callers, and revokes the routes to it.
 %% Takes at most a second.

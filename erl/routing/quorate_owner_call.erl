@@ -7,7 +7,7 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3, call_server/4, call_watched/5]).
+-export([call/3, call_tree/3, call_server/4, call_watched/5]).
 
 -export_type([target/0]).
 
@@ -30,6 +30,24 @@ call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
     deliver(any, Target, Request, quorate_deadline:in(Timeout));
 call(_, _, _) ->
     {error, {badarg, timeout}}.
+
+%% @doc As {@link call/3}, only to the wrapper of a tree. The request is made when it is sent,
+%% because it has the time that is left.
+-spec call_tree(target(), fun(() -> term()), quorate_deadline:deadline()) ->
+          {ok, term()} | {error, quorate:reason()}.
+call_tree({via, Module, Name}, Request, Until) ->
+    case subject(Module, Name) of
+        {sandbox, Id} -> call_tree(Id, Request, Until);
+        {name, _} -> {error, {badarg, not_a_tree}};
+        {error, Reason} -> {error, Reason}
+    end;
+call_tree(Id, Request, Until) ->
+    deliver(any, Id, Until, Until, fun(Pid, Way) ->
+        case quorate_gate:check_tree(Way, Id, Pid, Until) of
+            tree -> exchange(Pid, Way, Request(), Until, none);
+            Kind -> ok = quorate_gate:leave(Way), not_sent(Kind, quorate_deadline:left(Until))
+        end
+    end).
 
 %% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls). `not_sent': the
 %% time was over before an owner was found. `not_in_memory', only with `guess': the server is
@@ -82,6 +100,7 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
                     ok = quorate_unreachable:note(Pid, timeout),
                     ok = quorate_deployment_table:timed_out(Pid, Ms),
                     {error, timeout};
+                not_a_tree -> {error, {badarg, not_a_tree}};
                 undelivered -> deliver(Kind, Target, FindUntil, Until, Send)
             end;
         {error, timeout} when Kind =/= any ->
@@ -89,6 +108,10 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
         {error, Reason} ->
             {error, Reason}
     end.
+
+not_sent(other, _) -> not_a_tree;
+not_sent(unknown, Left) when Left =< ?PAUSE_MIN_MS -> timeout;
+not_sent(unknown, _) -> receive after ?PAUSE_MIN_MS -> undelivered end.
 
 owner(Kind, {via, Module, Name}, Until) ->
     case subject(Module, Name) of

@@ -228,7 +228,7 @@ fetch(Id, Pid, Callers, #state{entries = Entries} = State) ->
 new_entry(Id, Pid) -> #entry{id = binary:copy(Id), monitor = erlang:monitor(process, Pid)}.
 
 new_route(Id, Pid, #state{session = Session}) ->
-    #route{id = Id, pid = Pid, senders = atomics:new(3, [{signed, true}]), holder = self(),
+    #route{id = Id, pid = Pid, senders = atomics:new(4, [{signed, true}]), holder = self(),
            session = Session}.
 
 adopt(Pid, #entry{id = Id} = Entry, State) ->

@@ -24,7 +24,7 @@
 -module(quorate_routes).
 
 -export([find/2, enter/2, enter/3, leave/1, adopt/2, fetch/2, fetch/3, prefetch/2, was_dead/2,
-         clear/0]).
+         is_tree/1, put_tree/1, clear/0]).
 
 -export_type([route/0, kind/0]).
 
@@ -117,6 +117,12 @@ prefetch(AnyId, Pid) ->
 -spec was_dead(route(), pos_integer()) -> boolean().
 was_dead(#route{pid = Pid, holder = Holder}, Timeout) ->
     ask(Holder, {was_dead, Pid}, Timeout, false).
+
+-spec is_tree(route()) -> boolean().
+is_tree(#route{senders = Senders}) -> atomics:get(Senders, ?IS_TREE) =:= 1.
+
+-spec put_tree(route()) -> ok.
+put_tree(#route{senders = Senders}) -> atomics:put(Senders, ?IS_TREE, 1).
 
 %% @doc Forgets all routes, because this node may now belong to another cluster.
 -spec clear() -> ok.

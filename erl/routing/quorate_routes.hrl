@@ -14,6 +14,7 @@
 
 %% `senders': how many callers are about to send, plus ?CLOSED once the route is closed. Then
 %% ?IS_ADOPTED, which is 1 until the owner has granted the route, and the ?USES until then.
+%% ?IS_TREE is 1 once the process is known to be the wrapper of a tree.
 %% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node. Then
 %% ?SHARES_MONITORS, which is 1 if that node finds callers that have no monitor, and ?USED_AT, the
 %% time of the last call.
@@ -26,6 +27,7 @@
 -define(CLOSED, (-(1 bsl 32))).
 -define(IS_ADOPTED, 2).
 -define(USES, 3).
+-define(IS_TREE, 4).
 -define(UNTIL, 1).
 -define(RENEW_AT, 2).
 -define(SHARES_MONITORS, 3).

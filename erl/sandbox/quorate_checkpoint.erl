@@ -18,11 +18,11 @@
 -module(quorate_checkpoint).
 
 -export([take/2, can_suspend/1]).
--export([tree/2, tree/3, servers/1, omitted/1, read/2, with_probe/3]).
+-export([tree/2, tree/3, servers/1, omitted/1, read/2, read_wrapper/2, with_probe/3]).
 
 -export_type([tree/0]).
 
--type tree() :: {server, pid()} | {named | nameless, pid(), [{Id :: term(), tree()}]}
+-type tree() :: {server | wrapper, pid()} | {named | nameless, pid(), [{Id :: term(), tree()}]}
               | task | plain | restarting.
 
 -type call() :: fun((Supervisor :: pid(), Request :: term(), Ms :: timeout()) -> term()).
@@ -52,13 +52,14 @@ tree(Pid, Call, Until) ->
     case quorate_process_kind:of_process(Pid) of
         supervisor -> supervisor(Pid, Call, Until);
         server -> {server, Pid};
+        tree -> {wrapper, Pid};
         ended -> restarting;
         Kind -> Kind
     end.
 
 %% @private Returns the processes that answer system messages.
 -spec servers(tree()) -> [pid()].
-servers({server, Pid}) -> [Pid];
+servers({_, Pid}) -> [Pid];
 servers({_, Pid, Children}) -> [Pid | [Server || {_, Tree} <- Children, Server <- servers(Tree)]];
 servers(_) -> [].
 
@@ -76,6 +77,8 @@ read({server, Pid}, Until) ->
                                           quorate_deadline:left(Until));
         _ -> sys:get_state(Pid, quorate_deadline:left(Until))
     end;
+read({wrapper, Pid}, Until) ->
+    element(1, read_wrapper(Pid, Until));
 read({named, _, Children}, Until) ->
     maps:from_list([{Id, State} || {Id, Tree} <- Children, State <- child(Id, Tree, Until)]);
 read({nameless, _, Children}, Until) ->
@@ -83,6 +86,17 @@ read({nameless, _, Children}, Until) ->
               State <- unless_ended(root(Tree), fun() -> child(Id, Tree, Until) end)];
 read(Stateless, _) ->
     exit({no_state, Stateless}).
+
+%% @private Returns the snapshot of a sandbox with the option `tree', and the processes that have to
+%% run for it to change (quorate_tree_client has the form of the call).
+-spec read_wrapper(pid(), Until :: integer()) -> {term(), [pid()] | unknown}.
+read_wrapper(Pid, Until) ->
+    Ms = quorate_deadline:timeout(Until),
+    case gen_server:call(Pid, {'$quorate_tree', checkpoint, false, Ms}, Ms) of
+        {_, {ok, Result}} -> Result;
+        {_, retry} -> exit({restarting, root});
+        {_, {error, Reason}} -> exit({Reason, {?MODULE, read_wrapper, [Pid]}})
+    end.
 
 %% @private Whenever `Read' reads the state of this server, the server runs the probe.
 -spec with_probe(pid() | none, Probe :: fun(() -> ok), Read :: fun(() -> Result)) -> Result.

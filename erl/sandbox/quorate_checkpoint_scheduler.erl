@@ -307,14 +307,19 @@ is_saved(Child, unchanged, #checkpoints{id = Id, epoch = Epoch, saved = {Mark, D
     Until = quorate_deadline:in(?TAKE_MS),
     try
         {ok, Counters} = quorate_node_table:counters(Id, Epoch),
-        Tree = quorate_checkpoint:tree(Child, Until),
-        digest(read(Child, Tree, #{}, ?TAKE_MS)) =:= Digest
-            andalso {ok, quorate_checkpoint:servers(Tree), {Counters, Mark}}
+        {Read, Servers} = read_again(Child, quorate_checkpoint:tree(Child, Until), Until),
+        is_list(Servers) andalso digest(Read) =:= Digest andalso {ok, Servers, {Counters, Mark}}
     catch
         _:_ -> false % the next checkpoint reports it
     end;
 is_saved(_, _, _) ->
     false.
+
+read_again(Child, {wrapper, _}, Until) ->
+    {Value, Servers} = quorate_checkpoint:read_wrapper(Child, Until),
+    {{Value, []}, Servers};
+read_again(Child, Tree, _) ->
+    {read(Child, Tree, #{}, ?TAKE_MS), quorate_checkpoint:servers(Tree)}.
 
 digest(ValueAndOmitted) -> erlang:md5(term_to_binary(ValueAndOmitted)).
 

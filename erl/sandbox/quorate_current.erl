@@ -3,7 +3,7 @@
 %% @doc The sandbox that the calling process belongs to, found by its group leader.
 -module(quorate_current).
 
--export([id/0, epoch/0, write/2, change_timers/1, receive_timers/0]).
+-export([id/0, epoch/0, write/2, write/4, change_timers/1, receive_timers/0]).
 
 %% @doc See {@link quorate:sandbox_id/0}.
 -spec id() -> quorate:id().
@@ -16,7 +16,15 @@ epoch() -> element(2, context()).
 %% @doc See {@link quorate:replicate_state/2}.
 -spec write(term(), map()) -> quorate:result(map()).
 write(State, Options) ->
-    in_sandbox(fun(Id, Epoch) -> quorate_writer:write(Id, Epoch, State, Options) end).
+    in_sandbox(fun(Id, Epoch) -> write(Id, Epoch, State, Options) end).
+
+%% @doc See {@link quorate:replicate_state/4}. A tree could not start with such a state.
+-spec write(quorate:any_id(), quorate:epoch(), term(), map()) -> quorate:result(map()).
+write(Id, Epoch, State, Options) ->
+    case quorate_node_table:is_tree(Id) of
+        true -> {error, {badarg, {tree, replicate_state}}};
+        false -> quorate_writer:write(Id, Epoch, State, Options)
+    end.
 
 %% @doc See {@link quorate:set_timer/3}.
 -spec change_timers(map()) -> ok | {error, quorate:reason()}.

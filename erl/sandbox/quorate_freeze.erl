@@ -12,7 +12,7 @@
 %% messages `{{quorate_freeze, _, _}, ok}' afterwards, which it has to ignore.
 -module(quorate_freeze).
 
--export([new/0, pids/1, is_held/2, add/3, turn/4, call/3, mail/2, thaw/1]).
+-export([new/0, pids/1, is_held/2, add/3, turn/4, call/3, mail/2, thaw/1, thaw_held/1]).
 
 -export_type([freeze/0, turn/0]).
 
@@ -86,6 +86,12 @@ mail(Sort, Freeze) ->
 -spec thaw(freeze()) -> ok.
 thaw(Freeze) ->
     lists:foreach(fun(Pid) -> Pid ! unanswered(resume) end, pids(Freeze)).
+
+%% @doc Resumes the servers that are suspended, and keeps waiting for the others.
+-spec thaw_held(freeze()) -> freeze().
+thaw_held(Freeze) ->
+    ok = thaw(Freeze#freeze{busy = #{}}),
+    Freeze#freeze{held = #{}}.
 
 %% Internals
 

@@ -13,9 +13,9 @@
 %% The tag of a request that is answered by way of an alias.
 -dialyzer({no_improper_lists, [probe/1]}).
 
--type kind() :: supervisor | server | task | plain | ended.
+-type kind() :: supervisor | server | tree | task | plain | ended.
 %% A `server' answers system messages. A `task' has no state by design. A `plain' process may
-%% have a state, but it can't be read.
+%% have a state, but it can't be read. A `tree' is the wrapper of the option `tree'.
 
 %% The default depth of stack traces.
 -define(DEPTH, 8).
@@ -53,6 +53,8 @@ is_behaviour_now(Pid) ->
 
 by_initial_call({_, {supervisor, _, _}}, _) ->
     supervisor;
+by_initial_call({_, {quorate_tree_wrapper, _, _}}, _) ->
+    tree;
 by_initial_call({_, {Module, _, _}}, _) when Module =:= gen_event; Module =:= supervisor_bridge ->
     server;
 by_initial_call({_, {Module, Function, Arity}}, Pid) ->

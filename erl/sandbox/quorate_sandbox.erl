@@ -192,7 +192,7 @@ handle_cast({change, Bytes}, #state{options = Before} = State) ->
     end;
 handle_cast({change_spec, Spec}, State) ->
     case quorate_spec:parse(quorate_etf:decode(Spec)) of
-        {ok, Child} -> {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}};
+        {ok, Child} -> quorate_sandbox_stop:change_child(Child, State);
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
 handle_cast({halt, Why}, State) ->
@@ -215,6 +215,7 @@ handle_cast({move, nowhere, Cause}, State) ->
     move_now(sleep, Cause, asleep, State);
 handle_cast({move, To, Cause}, #state{id = Id, options = Options} = State) ->
     case quorate_move_policy:ask(Options, Id, To) of
+        ok when Cause =:= rebalancing -> move_now(rebalancing, Cause, handed_over, State);
         ok -> move_now(move, Cause, handed_over, State);
         {error, forbidden} -> stay(forbidden, State);
         {error, Reason} -> stay(forbidden, complain({allow_move, Reason}, State))

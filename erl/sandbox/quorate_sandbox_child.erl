@@ -61,6 +61,10 @@ start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Chi
 call_start(_, #state{child = #{needs_isolation := true}, options = Options} = State)
   when not is_map_key(isolation, Options) ->
     failed(not_isolated, State);
+%% A member of 0.8.0 doesn't wrap the new specification of a tree.
+call_start(#{state := {ok, {'$quorate_tree', _, _}}}, #state{child = #{start := {M, _, _}}} = State)
+  when M =/= quorate_tree ->
+    failed(state_of_a_tree, State);
 call_start(#{version := Version} = Context, #state{child = Child, options = Options} = State) ->
     {M, F, Args} = case Options of
                        #{isolation := _} -> {quorate_isolated, start_link, [Child, Options]};
@@ -68,6 +72,10 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
                    end,
     Since = quorate_telemetry:now(),
     ok = watch_budget(starting, State),
+    ok = case Child of
+             #{start := {quorate_tree, _, _}} -> quorate_node_table:put_tree(State#state.id, carried);
+             #{} -> ok
+         end,
     try apply(M, F, Args ++ [Context]) of
         {ok, Pid} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
         {ok, Pid, _} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
@@ -156,7 +164,7 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     #state{id = Id, epoch = Epoch} = State,
     Now = quorate_deadline:now_ms(),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
-    Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
+    Restarts = quorate_spec:restarts(during_stop(Restart), Reason) orelse has_wrapper_failed(Id),
     ok = quorate_deployment_table:count(Id, case Restarts of true -> crashes; false -> exits end),
     Kind = case State#state.options of #{isolation := _} -> isolated; #{} -> plain end,
     Next = quorate_crash_loop:crashed(Now, Kind, {Max, Period}, State#state.loop),
@@ -171,6 +179,9 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
             failed(Reason, State)
     end.
+
+%% Only the exit of its root can end a tree.
+has_wrapper_failed(Id) -> lists:member(quorate_node_table:tree(Id), [carried, not_carried]).
 
 %% Sandboxes that are handed over send `shutdown' to all processes that are linked to them.
 during_stop(Restart) ->
@@ -307,6 +318,8 @@ complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
 
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
 explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
+explain(not_carried) -> "can't be carried whole, so it stays; Quorate.Tree.info/1 says why. Refused";
+explain(adoption) -> "becomes a tree only at its next start, because its final checkpoint failed";
 explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
 explain(hold) -> "no final checkpoint, although its node or the majority is about to stop";
 explain(allow_move) -> "not moved, because its allow_move callback failed";

@@ -7,7 +7,7 @@
 -include("quorate_sandbox.hrl").
 
 -export([stop_gracefully/4, move_now/4, continue_move/4, stop_settled/3, save_and_hold/4,
-         release/1, stay/2, give_up/3, isolate/2, stop_child/1, end_if_idle/3]).
+         release/1, stay/2, give_up/3, isolate/2, change_child/2, stop_child/1, end_if_idle/3]).
 
 -import(quorate_sandbox_child, [finish/2, restart/1, changed/2, note_unsaved/1, stale/1,
                                 without_saver/1, complain/2]).
@@ -16,6 +16,8 @@
 -define(SHUTDOWN_MAX_MS, 30000).
 %% A server that takes longer to get to a message is not idle.
 -define(IDLE_MS, 1000).
+
+-type purpose() :: move | rebalancing | sleep.
 
 %% Graceful stops
 
@@ -33,7 +35,7 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
             finish({stopped, End}, State2)
     end.
 
--spec move_now(move | sleep, quorate_task_wait:cause(), atom(), #state{}) -> result().
+-spec move_now(purpose(), quorate_task_wait:cause(), atom(), #state{}) -> result().
 move_now(Purpose, Cause, End, #state{id = Id} = State) ->
     case quorate_node_table:child(Id) of
         error -> leave(Purpose, End, State);
@@ -41,7 +43,7 @@ move_now(Purpose, Cause, End, #state{id = Id} = State) ->
     end.
 
 %% While a job runs, the sandbox handles its other messages as usual.
--spec continue_move(move | sleep, quorate_task_wait:wait(), atom(), #state{}) -> result().
+-spec continue_move(purpose(), quorate_task_wait:wait(), atom(), #state{}) -> result().
 continue_move(_, _, _, #state{held = {_, _}} = State) ->
     stay(not_saved, State);
 continue_move(Purpose, Wait, End, #state{id = Id} = State) ->
@@ -53,12 +55,20 @@ continue_move(Purpose, Wait, End, #state{id = Id} = State) ->
             {noreply, State}
     end.
 
-leave(Purpose, End, #state{id = Id, leader = Leader} = State) ->
+leave(Given, End, #state{id = Id, leader = Leader} = State) ->
+    Purpose = case Given of sleep -> sleep; _ -> move end,
     ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
     case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of
         {ok, Freeze} ->
-            stop_settled(Freeze, End, State1);
+            %% The final checkpoint of a tree has just shown whether it would lose something.
+            case Given =/= move andalso quorate_node_table:tree(Id) =:= not_carried of
+                true ->
+                    ok = quorate_freeze:thaw(Freeze),
+                    stay(not_saved, complain({not_carried, Given}, State1));
+                false ->
+                    stop_settled(Freeze, End, State1)
+            end;
         {error, {stale_epoch, _}} ->
             {noreply, _} = stay(not_saved, State1),
             stale(State1);
@@ -166,7 +176,32 @@ give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = S
 policy(strong, #state{epoch = 0}) -> registered;
 policy(_, #state{options = Options}) -> quorate_conflict:policy(Options).
 
-%% A new isolation policy
+%% A new specification or isolation policy
+
+%% @doc A running tree gets its new options at once. A sandbox that becomes a tree is restarted, but
+%% only after its final checkpoint.
+-spec change_child(quorate_spec:child(), #state{}) -> result().
+change_child(#{start := {quorate_tree, _, [_, Given]}} = Child, #state{id = Id, pid = Pid} = Before)
+  when is_pid(Pid) ->
+    State = Before#state{child = quorate_spec:adapt(Child, Pid)},
+    case {quorate_node_table:is_tree(Id), quorate_tree_spec:options(Given)} of
+        {true, {ok, Options}} -> Pid ! {'$quorate_tree', {options, Options}}, {noreply, State};
+        {false, {ok, _}} -> become_tree(without_saver(release(State)));
+        {_, {error, Why}} -> {noreply, complain({options, [Why]}, Before)}
+    end;
+change_child(Child, State) ->
+    {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}}.
+
+become_tree(#state{id = Id, pid = Pid, leader = Leader, agent = Agent} = State) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    case settle(move, quorate_deadline:in(?MOVE_MS), State) of
+        {ok, Freeze} ->
+            ok = stop_child(Freeze, State),
+            restart(State#state{pid = undefined});
+        {error, Reason} ->
+            Agent ! {sandbox, self(), {started, Pid}},
+            {noreply, complain({adoption, Reason}, State)}
+    end.
 
 %% Restarts the child under a new policy, which applies even if other options are invalid.
 -spec isolate(map(), #state{}) -> result().

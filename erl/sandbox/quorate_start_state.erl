@@ -82,10 +82,9 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
 started(_, #{isolation := _}, _) ->
     ok;
 started(Id, #{timers := _}, Child) when is_pid(Child) ->
-    case quorate_node_table:writer(Id) =:= error
-        orelse quorate_process_kind:of_process(Child) =:= supervisor of
-        true -> ok;
-        false -> quorate_chain_writer:tell(Id, {child, Child})
+    case quorate_node_table:writer(Id) of
+        error -> ok;
+        _ -> give_timers(Id, Child)
     end;
 started(_, _, _) ->
     ok.
@@ -126,6 +125,15 @@ close(Id, Epoch) ->
     quorate_chain_writer:stop(Id).
 
 %% Internals
+
+give_timers(_, undefined) ->
+    ok;
+give_timers(Id, Pid) ->
+    case quorate_process_kind:of_process(Pid) of
+        supervisor -> ok;
+        tree -> give_timers(Id, quorate_spec:root(Pid));
+        _ -> quorate_chain_writer:tell(Id, {child, Pid})
+    end.
 
 %% A state that returns after a rollback or a restore is written before the child sees it.
 admit(Opened) ->

@@ -1,0 +1,109 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Tree do
+  @moduledoc """
+  Existing supervision trees as sandboxes.
+
+  With `tree: true`, Quorate runs an unchanged supervisor or server, saves the states and ETS
+  tables of its processes, and puts them back after each start. [The guide](trees.md) says what
+  is carried.
+
+      {:ok, _} = Quorate.create_sandbox("alice", {Shop.Session, "alice"}, tree: true)
+      {:ok, :ok} = Quorate.call({"alice", Shop.Cart}, {:add, :book}, save: true)
+      {:ok, [:book]} = Quorate.Tree.run("alice", {Shop.Cart, :items, ["alice"]})
+
+  All functions with an id wait through moves and restarts, and wake the tree. They have the errors
+  of `Quorate.call/3`, and `{:badarg, :not_a_tree}`.
+
+  This is also the behaviour of *adapters*, which convert a state that can't be carried as it is.
+  Both callbacks run in the child's process.
+  """
+
+  alias Quorate.Options
+
+  @doc "Returns what is to be saved of the child's state."
+  @callback save(state :: term()) :: saved :: term()
+
+  @doc """
+  Returns the state with which the child continues. `fresh` is its state after `init/1`. It may
+  start timers and monitors.
+  """
+  @callback restore(saved :: term(), fresh :: term()) :: state :: term()
+
+  @typedoc "A child's id, its name, its key in a `Registry`, or its path as `info/1` lists it."
+  @type child :: :quorate_tree.child()
+
+  @doc """
+  Runs a function in a new process of the sandbox, where the tree's local names and tables are.
+
+  ## Options
+
+    * `:save` - with `true` the answer comes once all that the function has changed is saved. If it
+      raises or times out, the whole tree returns to its last saved state.
+    * `:timeout` - the process is killed after this time; 5,000 ms by default.
+
+  ## Errors
+
+  After any of these the function may have taken effect.
+
+    * `{:exception, class, reason}` - it has raised.
+    * `{:ended, :rolled_back}` - a child has crashed during a saved call, or a saved call has failed.
+    * `{:not_carried, problems}` - it has used a child that can't be carried.
+    * `{:not_saved, reason}` - the write has failed.
+  """
+  @spec run(:quorate.target(), {module(), atom(), [term()]}, Quorate.options()) ::
+          :quorate_tree.result(term())
+  def run(id, function, options \\ []) do
+    with :ok <- Options.check_id(id), do: :quorate_tree.run(id, function, Options.to_map(options))
+  end
+
+  @doc """
+  Lists the tree's `children`, what is `not_carried` now, and the states that are `set_aside`.
+
+  Each problem has the child's `path` and `module`, the `field`, a `reason` and a `remedy`. A tree
+  that stays busy for half a second is described as it was last seen.
+  """
+  @spec info(:quorate.target()) :: :quorate_tree.result(:quorate_tree.info())
+  def info(id), do: with(:ok <- Options.check_id(id), do: :quorate_tree.info(id))
+
+  @doc """
+  Sets the saved state of a child aside, and restarts the tree with the states of all others.
+
+  It also works while that state fails the start. Errors: `:no_child`, `:ambiguous`;
+  `{:start_failed, reason}` after 15 seconds if the start still fails.
+  """
+  @spec reset(Quorate.id(), child()) :: :ok | {:error, term()}
+  def reset(id, child), do: with(:ok <- Options.check_id(id), do: :quorate_tree.reset(id, child))
+
+  @doc "Deletes the states that are set aside for a child, or with `:all` for the whole tree."
+  @spec discard(:quorate.target(), child() | :all) :: :ok | {:error, term()}
+  def discard(id, child) do
+    with :ok <- Options.check_id(id), do: :quorate_tree.discard(id, child)
+  end
+
+  @doc """
+  Lists the states in a tree's stored value, including those that are set aside.
+
+      {:ok, stored, _version} = Quorate.recover_state("alice")
+      {:ok, [%{path: [Shop.Cart], status: :saved, state: [:book]}]} = Quorate.Tree.decode(stored)
+
+  It trusts the value, so it refuses that of an isolated tree.
+  """
+  @spec decode(term()) :: {:ok, [:quorate_tree.saved_state()]} | {:error, atom()}
+  defdelegate decode(stored), to: :quorate_tree
+
+  @doc """
+  Tells in a test, without a cluster, what of a tree will be carried.
+
+  It starts the tree, calls `exercise` with the root, and then saves and restores the tree twice.
+  `options` are those of the sandbox, or the value of `:tree`.
+
+  The report has `children` and `not_carried`, as in `info/1`. Its `warnings` name what Quorate
+  can't see in production: timers and `Registry` keys from after `init/1`, monotonic times,
+  anonymous functions, fixed names, and children that differ after the restores.
+
+  Errors: `{:start_failed, reason}`; `{:badarg, :isolation}`, because the code would run unconfined.
+  """
+  @spec check(Quorate.spec(), Quorate.options() | true, (pid() -> term())) ::
+          {:ok, :quorate_tree.report()} | {:error, term()}
+  defdelegate check(spec, options, exercise), to: :quorate_tree
+end

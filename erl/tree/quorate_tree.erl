@@ -1,0 +1,144 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Existing supervision trees as sandboxes. With the option `tree', Quorate runs an unchanged
+%% supervisor or server, saves the states and ETS tables of its processes, and puts them back after
+%% each start. In Elixir this is `Quorate.Tree'. See docs/guides/trees.md.
+%%
+%% ```
+%%   {ok, _} = quorate:create_sandbox("alice", {session_sup, start_link, [alice]}, #{tree => true}),
+%%   {ok, ok} = quorate:call({"alice", cart}, {add, book}, #{save => true}),
+%%   {ok, [book]} = quorate_tree:run("alice", {cart, items, [alice]}).
+%% '''
+%%
+%% All functions with an id wait through moves and restarts, and wake the tree. They have the errors
+%% of {@link quorate:call/3}, and `{badarg, not_a_tree}'.
+%%
+%% This is also the behaviour of <em>adapters</em>, which convert a state that can't be carried as
+%% it is. Both callbacks run in the child's process, so `restore/2' can start timers and monitors.
+-module(quorate_tree).
+
+-export([run/2, run/3, info/1, reset/2, discard/2, decode/1, check/3]).
+-export([start_link/3, describe/2]).
+
+-export_type([options/0, child/0, path/0, info/0, problem/0, report/0, saved_state/0, result/1]).
+
+-callback save(State :: term()) -> Saved :: term().
+-callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
+
+-type options() :: true | quorate:opts(#{on_restart => restore | fresh,
+                                         children => #{term() => fresh | keep | module()}}).
+%% The value of the option `tree'. The keys of `children' are modules or child ids.
+-type child() :: term().
+%% A child's id, its name, its key in a `Registry', or its {@link path()}.
+-type path() :: [term()].
+%% The ids from the root down to a child. A child without an id has a number, which it keeps.
+-type problem() :: #{path := path(), module := module(), field := [term()], reason := atom(),
+                     remedy := binary()}.
+%% `field' has the keys and positions that lead to the value, such as `[state, subscribers, 1]'.
+-type info() :: #{children := [#{path := path(), module := module(), name := term(),
+                                 type := supervisor | worker,
+                                 status := carried | fresh | not_carried,
+                                 restarts := non_neg_integer(), pid => pid()}],
+                  not_carried := [problem()],
+                  set_aside := [#{path := path(), module := module(), name := term(),
+                                  reason := absent | not_carried | crashed | replaced | reset,
+                                  size := non_neg_integer()}],
+                  rollbacks := non_neg_integer()}.
+%% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids.
+-type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()]}.
+-type saved_state() :: #{path := path(), module := module(), status := atom(), state => term(),
+                         tables := [{Name :: atom(), Rows :: [tuple()]}]}.
+%% `status' is `saved', or the reason why the state was set aside.
+-type result(Value) :: {ok, Value}
+                     | {error, quorate:reason() | no_child | ambiguous | {not_saved, term()}
+                               | {not_carried, [problem()]}
+                               | {exception, error | exit | throw, term()}}.
+
+-define(TIMEOUT_MS, 5000).
+-define(RESET_MS, 15000).
+
+%% @equiv run(Id, Function, #{})
+-spec run(quorate:target(), {module(), atom(), [term()]}) -> result(term()).
+run(Id, Function) -> run(Id, Function, #{}).
+
+%% @doc Runs a function in a new process of the sandbox, where the tree's local names and tables
+%% are, and returns its result. The process is killed after `timeout' (5,000 ms).
+%%
+%% With `save => true' the answer comes once all that the function has changed is saved. If it
+%% raises or times out, the whole tree returns to its last saved state. Errors: `{exception, Class,
+%% Reason}', `{ended, rolled_back}', `{not_carried, Problems}', `{not_saved, Reason}'. After an
+%% error the function may have taken effect.
+-spec run(quorate:target(), {module(), atom(), [term()]},
+          quorate:opts(#{save => boolean(), timeout => quorate:time_limit()})) -> result(term()).
+run(Id, {Module, Name, Args} = Function, Options)
+  when is_atom(Module), is_atom(Name), length(Args) >= 0 ->
+    case quorate_input:options(Options) of
+        #{traceparent := Parent} = Map ->
+            quorate_trace:with(Parent, fun() -> run(Id, Function, maps:remove(traceparent, Map)) end);
+        Other ->
+            quorate_tree_client:request(Id, {run, Function}, Other)
+    end;
+run(_, _, _) ->
+    {error, {badarg, function}}.
+
+%% @doc Lists the processes of a tree, what can't be carried now, and the states that are set aside.
+%% A tree that stays busy for half a second is described as it was last seen.
+-spec info(quorate:target()) -> result(info()).
+info(Id) -> quorate_tree_client:request(Id, info, false, ?TIMEOUT_MS).
+
+%% @doc Sets the saved state of a child and those below it aside, and restarts the tree with the
+%% states of all others. It also works while that state fails the start. Errors: `no_child',
+%% `ambiguous'; `{start_failed, Reason}' after 15 seconds if the start still fails.
+-spec reset(quorate:any_id(), child()) -> ok | {error, term()}.
+reset(Id, Child) -> without_value(quorate_tree_client:reset(Id, Child, ?RESET_MS)).
+
+%% @doc Deletes the states that are set aside for a child, or with `all' for the whole tree. Errors:
+%% `no_child'.
+-spec discard(quorate:target(), child() | all) -> ok | {error, term()}.
+discard(Id, Child) ->
+    without_value(quorate_tree_client:request(Id, {discard, Child}, true, ?TIMEOUT_MS)).
+
+%% @doc Lists the states in the stored value of a tree, as {@link quorate:recover_state/1} and
+%% {@link quorate:state_at/2} return it, including those that are set aside. It trusts the value, so
+%% it refuses that of an isolated tree.
+-spec decode(term()) -> {ok, [saved_state()]} | {error, newer_format | not_a_tree_state}.
+decode(Stored) ->
+    case quorate_tree_value:open({ok, Stored}) of
+        {ok, Value} -> {ok, quorate_tree_value:states(Value)};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Tells in a test, without a cluster, what of a tree will be carried. It starts the tree, calls
+%% `Exercise' with the root, and then saves and restores the tree twice. `Options' are those of the
+%% sandbox, or the value of `tree'.
+%%
+%% `warnings' names what Quorate can't see in production: timers and `Registry' keys from after
+%% `init', monotonic times, anonymous functions, fixed names, and children that differ after the
+%% restores. Errors: `{start_failed, Reason}'; `{badarg, isolation}', because the code would run
+%% unconfined.
+-spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
+            Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.
+check(Spec, Options, Exercise) -> quorate_tree_check:check(Spec, Options, Exercise).
+
+%% @private The start function in stored specifications (quorate_tree_spec).
+-spec start_link({module(), atom(), [term()]}, term(), quorate:context()) ->
+          {ok, pid()} | ignore | {error, term()}.
+start_link({Module, Function, Args} = Start, Given, #{id := Id, state := Stored} = Context) ->
+    Host = quorate_tree_host:new(Id),
+    case quorate_tree_spec:options(Given) of
+        {ok, #{context := true} = Options} ->
+            Empty = Context#{state := undefined, version => undefined},
+            quorate_tree_wrapper:start_link({Module, Function, Args ++ [Empty]}, Options, Stored, Host);
+        {ok, Options} ->
+            quorate_tree_wrapper:start_link(Start, Options, Stored, Host);
+        {error, Why} ->
+            {error, {badarg, {tree, Why}}}
+    end.
+
+%% @private As {@link info/1}, for a tree that runs on this node.
+-spec describe(quorate:id(), pos_integer()) -> result(info()).
+describe(Id, Ms) -> quorate_tree_client:describe(Id, Ms).
+
+%% Internals
+
+without_value({ok, _}) -> ok;
+without_value(Error) -> Error.

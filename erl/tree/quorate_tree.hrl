@@ -1,0 +1,48 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% What Quorate knows of the processes of a tree. README.md in this folder has an overview.
+
+%% Marks the requests to a tree's wrapper, their answers, and its stored value.
+-define(TAG, '$quorate_tree').
+
+%% One process, with those below it. Its path is made of the keys that lead to it.
+-record(proc,
+        {pid :: pid(),
+         kind :: quorate_tree_otp:kind(),
+         module :: module(),
+         name :: term(),
+         rule :: carry | fresh | keep | {adapter, module()},
+         has_id = true :: boolean(),
+         %% The same after a restart, and another after `start_child' or `restart_child'.
+         token :: term(),
+         %% Who has started it: the `init' of some process, or a request to its supervisor. With
+         %% `either' the supervisor had no hook yet. With `unknown' it can't be started again.
+         origin = init :: init | request | either | unknown,
+         request = none :: quorate_tree_hook:request() | none,
+         restarts = 0 :: non_neg_integer(),
+         %% These are `none' for a process that has no hook.
+         first = none :: quorate_tree_process:first() | none,
+         listed_at = none :: quorate_tree_hook:stamp() | none,
+         tables = [] :: [{quorate_tree_process:table_key(), ets:tid()}],
+         reading = none :: quorate_tree_process:reading() | none,
+         reductions = 0 :: non_neg_integer(),      % when the reading was last found to be current
+         %% What a hook can't watch: public tables, or a process that has none.
+         polled = none :: term(),
+         changed_at = none :: quorate_tree_hook:stamp() | none,
+         problems = [] :: [quorate_tree_value:problem()],
+         %% Its entry in the last snapshot, without children. `{restore, _}' has yet to be put
+         %% back, and includes the children that have no process yet.
+         saved = none :: quorate_tree_value:entry() | {restore, quorate_tree_value:entry()} | none,
+         children = #{} :: #{Key :: term() => #proc{}},
+         %% The children without a process: stopped, or absent from this release.
+         others = #{} :: #{Key :: term() => quorate_tree_value:entry()},
+         next = 1 :: pos_integer()}).              % the key of the next child without an id
+
+-record(tree,
+        {root :: #proc{} | undefined,
+         wrapper :: pid(),
+         options :: map(),
+         aside = [] :: [quorate_tree_value:aside()],
+         resets = [] :: [term()],                  % the tokens of those that have been applied
+         %% What the last update has found.
+         has_restarts = false :: boolean(),
+         is_complete = true :: boolean()}).

@@ -1,0 +1,107 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Fits a saved state to the code that restores it. Throws `{cannot_restore, Why}' if it
+%% doesn't fit. The state after `init' is the only description of a state that unchanged code has,
+%% so the shapes of the old and the new first state are compared.
+-module(quorate_tree_code).
+
+-export([shape/2, describe/1, checksum/1, convert/4]).
+
+-export_type([shape/0]).
+
+-type shape() :: {map, Keys :: [atom()]} | {struct, module()} | {record, atom(), pos_integer()}
+               | {tuple, non_neg_integer()} | list | atom | other.
+
+-spec shape(Behaviour :: atom(), State :: term()) -> shape().
+shape(gen_statem, {_, Data}) -> shape(Data);
+shape(_, State) -> shape(State).
+
+%% @doc Returns what a saved entry says about the code that has written it.
+-spec describe(module()) -> #{code := integer(), vsn => term()}.
+describe(Module) ->
+    case vsn(Module) of
+        undefined -> #{code => checksum(Module)};
+        Vsn -> #{code => checksum(Module), vsn => Vsn}
+    end.
+
+-spec checksum(module()) -> integer().
+checksum(Module) ->
+    try binary:decode_unsigned(binary_part(Module:module_info(md5), 0, 7))
+    catch error:undef -> 0
+    end.
+
+%% @doc Returns the state with which a process continues. It runs in that process.
+-spec convert(quorate_tree_value:entry(), {module(), Rule :: term(), quorate_tree_process:first()},
+              Saved :: term(), Fresh :: term()) -> term().
+convert(#{adapter := _}, {_, {adapter, Adapter}, _}, Saved, Fresh) ->
+    Adapter:restore(Saved, Fresh);
+convert(_, {_, {adapter, Adapter}, _}, Saved, Fresh) ->
+    Adapter:restore(Adapter:save(Saved), Fresh);
+convert(#{adapter := Adapter}, _, _, _) ->
+    throw({cannot_restore, {needs_adapter, Adapter}});
+convert(#{module := Old}, {Module, _, _}, _, _) when Old =/= Module ->
+    throw({cannot_restore, {other_module, Old}});
+convert(Entry, {Module, _, #{behaviour := gen_statem} = First}, {Name, Data}, {_, Fresh}) ->
+    [NewName, NewData] = code_change(Entry, Module, [Name, Data]),
+    {NewName, fit(Entry, Module, First, NewData, Fresh)};
+convert(_, {_, _, #{behaviour := gen_statem}}, _, _) ->
+    throw({cannot_restore, other_shape});
+convert(Entry, {Module, _, First}, Saved, Fresh) ->
+    [State] = code_change(Entry, Module, [Saved]),
+    fit(Entry, Module, First, State, Fresh).
+
+%% Internals
+
+shape(#{'__struct__' := Module}) when is_atom(Module) -> {struct, Module};
+shape(Map) when is_map(Map) -> {map, lists:sort([Key || Key <- maps:keys(Map), is_atom(Key)])};
+shape(Record) when is_atom(element(1, Record)) -> {record, element(1, Record), tuple_size(Record)};
+shape(Tuple) when is_tuple(Tuple) -> {tuple, tuple_size(Tuple)};
+shape(List) when is_list(List) -> list;
+shape(Atom) when is_atom(Atom) -> atom;
+shape(_) -> other.
+
+%% Without a declared version the compiler gives a module its checksum.
+vsn(Module) ->
+    try proplists:get_value(vsn, Module:module_info(attributes)) of
+        [Checksum] when is_integer(Checksum), Checksum > 1 bsl 64 -> undefined;
+        [Vsn] -> Vsn;
+        Vsn -> Vsn
+    catch
+        error:undef -> undefined
+    end.
+
+code_change(Entry, Module, Parts) ->
+    Old = maps:get(vsn, Entry, undefined),
+    case Old =/= vsn(Module)
+        andalso erlang:function_exported(Module, code_change, length(Parts) + 2) of
+        true ->
+            case apply(Module, code_change, [Old | Parts] ++ [[]]) of
+                Result when element(1, Result) =:= ok, tuple_size(Result) =:= length(Parts) + 1 ->
+                    tl(tuple_to_list(Result));
+                Other ->
+                    throw({cannot_restore, {code_change, Other}})
+            end;
+        false ->
+            Parts
+    end.
+
+%% A state that has left the shape of its first state can't be judged. Nor can the first states of
+%% the same code, which may depend on a file or a database.
+fit(#{shape := Before, code := Code}, Module, #{shape := Now}, State, Fresh) ->
+    case {Before, Now, shape(State)} of
+        {Same, Same, _} ->
+            State;
+        {{map, Old}, {map, New}, {map, _}} when is_map(Fresh) ->
+            maps:merge(maps:with(New -- Old, Fresh), State);
+        {{record, Name, _}, {record, Name, _}, Before} ->
+            throw({cannot_restore, other_shape});
+        {_, _, Saved} ->
+            case class(Saved) =:= class(Before) andalso class(Saved) =/= class(Now)
+                andalso Now =/= atom andalso Code =/= checksum(Module) of
+                true -> throw({cannot_restore, other_shape});
+                false -> State
+            end
+    end.
+
+class({map, _}) -> map;
+class(Shape) -> Shape.

@@ -1,0 +1,154 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Gives the handles in a saved term names that mean something after the next start, and finds
+%% their counterparts then. A handle that gets no name can't be carried.
+-module(quorate_tree_handles).
+
+-export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
+
+-export_type([name/0, names/0, counterparts/0]).
+
+-include("quorate_tree.hrl").
+
+-type name() :: {process, quorate_tree:path()}
+              | {table, quorate_tree:path(), quorate_tree_process:table_key()}
+              | {made, quorate_tree:path(), quorate_tree_terms:place()} % by that `init'
+              | {function, [{module(), Checksum :: integer()}]} | regex | wrapper | dead.
+-type names() :: #{Handle :: term() => name()}.
+-type counterparts() :: #{name() => Handle :: term()}.
+
+-spec names(#tree{}) -> names().
+names(Tree) -> maps:from_list(pairs(Tree)).
+
+-spec counterparts(#tree{}) -> counterparts().
+counterparts(Tree) -> maps:from_list([{Name, Handle} || {Handle, Name} <- pairs(Tree)]).
+
+%% @doc Returns a term of a process as it is stored, and the handles in it that have no name.
+%% `Earlier' is the same part of the last snapshot, which knows processes that have exited since.
+-spec pack(quorate_tree_terms:encoded(), Earlier :: quorate_tree_value:packed() | none,
+           {quorate_tree:path(), #proc{}, names()}) ->
+          {quorate_tree_value:packed(), [quorate_tree_value:problem()]}.
+pack({Bytes, [], _}, _, _) ->
+    {Bytes, []};
+pack({Bytes, Handles, _}, Earlier, Context) ->
+    Before = names_in(Earlier),
+    Results = [{Handle, Place, name(Handle, Place, Before, Context)} || {Handle, Place} <- Handles],
+    Named = maps:from_list([{Handle, Name} || {Handle, _, {ok, Name}} <- Results]),
+    {{Bytes, term_to_binary(Named, [{minor_version, 2}])},
+     [{Type, lists:reverse(Place)} || {Handle, Place, {error, Type}} <- Results,
+                                      not is_map_key(Handle, Named)]}.
+
+-spec names_in(quorate_tree_value:packed() | none) -> names().
+names_in({_, Names}) -> quorate_etf:decode(Names);
+names_in(_) -> #{}.
+
+%% @doc Returns the new handle for each named one. Throws `{cannot_restore, Why}'.
+-spec resolve(quorate_tree_value:packed(), counterparts()) -> #{Old :: term() => New :: term()}.
+resolve(Packed, Counterparts) ->
+    maps:map(fun(Handle, Name) -> counterpart(Name, Handle, Counterparts) end, names_in(Packed)).
+
+%% @doc Decodes a stored term. Its structs get the fields that their modules have gained.
+-spec unpack(quorate_tree_value:packed(), #{Old :: term() => New :: term()}) -> term().
+unpack({Bytes, _}, Handles) ->
+    Replace = fun(Handle) -> maps:get(Handle, Handles, Handle) end,
+    update_structs(quorate_tree_terms:replace(Replace, quorate_etf:decode(Bytes)));
+unpack(Bytes, _) ->
+    update_structs(quorate_etf:decode(Bytes)).
+
+%% @doc Returns whether all processes and tables that a term refers to exist.
+-spec is_ready(quorate_tree_value:packed(), counterparts()) -> boolean().
+is_ready(Packed, Counterparts) ->
+    lists:all(fun(regex) -> true;
+                 ({function, _}) -> true;
+                 (Name) -> is_map_key(Name, Counterparts)
+              end, maps:values(names_in(Packed))).
+
+%% Internals
+
+update_structs(Term) -> quorate_server_structs:update({?MODULE, []}, Term).
+
+%% Sorted by kind, so that in a map `process' and `table' take precedence over `made'.
+pairs(#tree{root = Root, wrapper = Wrapper}) ->
+    Fixed = [{Wrapper, wrapper}, {dead_pid(), dead}],
+    {Made, Others} = pairs([], Root, [], {[], Fixed}),
+    Made ++ Others.
+
+pairs(_, #proc{origin = unknown}, _, Pairs) ->
+    Pairs;
+pairs(_, #proc{origin = Origin, kind = Kind, rule = Rule}, _, Pairs)
+  when Origin =:= request, Kind =:= task orelse Rule =:= fresh ->
+    Pairs;
+pairs(Path, #proc{pid = Pid, tables = Tables, children = Children} = Proc, Above, {Made, Others}) ->
+    %% What `init' got from a request is not its own.
+    Given = case Proc of
+                #proc{origin = request, request = Request} ->
+                    [Handle || {Handle, _} <- quorate_tree_terms:handles(Request)] ++ Above;
+                _ ->
+                    Above
+            end,
+    Own = [{Handle, {made, Path, Place}} || {Handle, Place, Type} <- made(Proc),
+                                            Type =/= atomics orelse Proc#proc.rule =:= keep,
+                                            not lists:member(Handle, Given)],
+    Named = [{Pid, {process, Path}} | [{Table, {table, Path, Key}} || {Key, Table} <- Tables]],
+    maps:fold(fun(Key, Child, Acc) -> pairs(Path ++ [Key], Child, Given, Acc) end,
+              {Own ++ Made, Named ++ Others}, Children).
+
+made(#proc{first = #{made := Made}}) -> Made;
+made(_) -> [].
+
+name(Handle, _, _, {_, _, Names}) when is_map_key(Handle, Names) ->
+    {ok, map_get(Handle, Names)};
+name(Handle, Place, Before, {Path, Proc, _}) ->
+    case {quorate_tree_terms:type(Handle), lists:keyfind(Place, 2, made(Proc)), Before} of
+        {regex, _, _} -> {ok, regex};
+        {function, _, _} -> {ok, {function, code(Handle)}};
+        %% A periodic timer, which may have just fired.
+        {timer, {_, _, Type}, _} when Type =:= timer; Type =:= reference ->
+            {ok, {made, Path, Place}};
+        {reference, {_, _, timer}, _} -> {ok, {made, Path, Place}};
+        {pid, _, #{Handle := {process, _} = Name}} when node(Handle) =:= node() ->
+            case is_process_alive(Handle) of
+                true -> {error, pid};
+                false -> {ok, Name}
+            end;
+        {Type, _, _} -> {error, Type}
+    end.
+
+code(Fun) ->
+    {module, Module} = erlang:fun_info(Fun, module),
+    {env, Environment} = erlang:fun_info(Fun, env),
+    lists:usort([{Module, quorate_tree_code:checksum(Module)}
+                 | [Code || {Inner, _} <- quorate_tree_terms:handles(Environment),
+                            Code <- code(Inner)]]).
+
+counterpart(Name, _, Counterparts) when is_map_key(Name, Counterparts) ->
+    map_get(Name, Counterparts);
+counterpart(regex, #{'__struct__' := Regex, source := Source, opts := Options}, _) ->
+    Regex:'compile!'(Source, Options);
+counterpart({function, Code}, Fun, _) ->
+    case [Module || {Module, Checksum} <- Code, quorate_tree_code:checksum(Module) =/= Checksum] of
+        [] -> Fun;
+        [Module | _] -> throw({cannot_restore, {old_function, Module}})
+    end;
+counterpart(_, Fun, _) when is_function(Fun) ->
+    {module, Module} = erlang:fun_info(Fun, module),
+    case code:ensure_loaded(Module) =:= {module, Module}
+        andalso erlang:fun_info(Fun, new_uniq) =:= {new_uniq, Module:module_info(md5)} of
+        true -> Fun;
+        false -> throw({cannot_restore, {old_function, Module}})
+    end;
+counterpart({process, _}, _, _) ->
+    dead_pid();
+counterpart(_, Handle, _) ->
+    Handle. % the next snapshot names it
+
+%% Stands for each process of a tree that is gone. The old pid may belong to another node.
+dead_pid() ->
+    case persistent_term:get(?MODULE, none) of
+        none ->
+            {Pid, Ref} = spawn_monitor(fun() -> ok end),
+            receive {'DOWN', Ref, process, _, _} -> ok = persistent_term:put(?MODULE, Pid) end,
+            Pid;
+        Pid ->
+            Pid
+    end.

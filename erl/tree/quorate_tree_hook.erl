@@ -1,0 +1,252 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The debug function that runs in each server and supervisor of a tree. It stamps each
+%% message, so that a snapshot can tell who has run. In a supervisor it also records how each
+%% dynamic child was started, and which process has replaced it, because supervisors forget both.
+%%
+%% The wrapper gets `{?TAG, changed}' when the children of a supervisor may have changed,
+%% `{?TAG, restarted}' and `{?TAG, {crashed, Pid}}' about such a child, and
+%% `{?TAG, {link_crashed, Pid}}' from a server that traps exits.
+-module(quorate_tree_hook).
+
+-export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
+
+-export_type([stamp/0, request/0, child/0, exits/0]).
+
+-compile({no_auto_import, [now/0]}).
+
+-include("quorate_tree.hrl").
+
+-type stamp() :: integer().
+-type request() :: {Order :: integer(), term()}.
+%% `is_recorded': the hook has seen the request. Otherwise it comes from the supervisor's state.
+-type child() :: #{pid := pid() | undefined | restarting, token := term(), id => term(),
+                   request := request() | none, is_recorded := boolean(),
+                   restarts := non_neg_integer()}.
+-type exits() :: #{Token :: term() => {crashed | shutdown, stamp()}}.
+
+-record(child, {token :: term(),
+                pid :: pid() | undefined | restarting,
+                request = none :: request() | none,
+                is_recorded = false :: boolean(),
+                is_temporary = false :: boolean(),
+                restarts = 0 :: non_neg_integer()}).
+
+-record(hook, {wrapper :: pid(),
+               stamps :: atomics:atomics_ref(),
+               deadlines = #{} :: #{Type :: term() => UnixMs :: integer()},
+               supervisor :: module() | none,
+               on_start :: fun((pid()) -> ok),
+               children = #{} :: #{IdOrPid :: term() => #child{}},
+               exits = #{} :: exits()}).
+
+-define(KEY, '$quorate_tree_hook').
+
+%% @doc Installs the hook, which does nothing until {@link start/3}.
+-spec install(pid()) -> ok.
+install(Pid) -> quorate_tree_otp:install(Pid, fun ?MODULE:hook/3).
+
+%% @doc Begins to watch the calling process. `OnStart' gets each process that it supervises.
+-spec start(Wrapper :: pid(), OnStart :: fun((pid()) -> ok), State :: term()) ->
+          atomics:atomics_ref().
+start(Wrapper, OnStart, State) ->
+    Stamps = atomics:new(1, []),
+    ok = atomics:put(Stamps, 1, now()),
+    Hook = #hook{wrapper = Wrapper, stamps = Stamps, on_start = OnStart,
+                 supervisor = quorate_tree_otp:own_supervisor(State)},
+    _ = put(?KEY, follow(none, State, Hook)),
+    Stamps.
+
+-spec now() -> stamp().
+now() -> erlang:unique_integer([monotonic, positive]).
+
+%% @doc Returns when a process has taken its last message.
+-spec stamp(atomics:atomics_ref()) -> stamp().
+stamp(Stamps) -> atomics:get(Stamps, 1).
+
+-spec own_stamp() -> stamp().
+own_stamp() -> stamp((get(?KEY))#hook.stamps).
+
+%% @doc Returns when the timeouts of the calling state machine expire.
+-spec deadlines() -> #{Type :: term() => UnixMs :: integer()}.
+deadlines() -> (get(?KEY))#hook.deadlines.
+
+%% @doc Lists the children of the calling supervisor, and those that have failed after `Since'.
+-spec list(Since :: stamp() | none, State :: term()) -> {[child()], exits()}.
+list(Since, State) ->
+    #hook{children = Children, exits = All} = Hook = follow(none, State, get(?KEY)),
+    Exits = maps:filter(fun(_, {_, At}) -> Since =:= none orelse At > Since end, All),
+    _ = put(?KEY, Hook#hook{exits = Exits}),
+    HasIds = quorate_tree_otp:has_ids(State),
+    {[export(HasIds, Key, Child) || {Key, Child} <- maps:to_list(Children)], Exits}.
+
+%% @doc Its own state is the message that a supervisor is handling. OTP would silently remove a
+%% hook that fails, and then changes would not be saved.
+-spec hook(term(), sys:system_event(), term()) -> term().
+hook(Handling, Event, _) ->
+    case get(?KEY) of
+        #hook{wrapper = Wrapper} = Hook ->
+            try handle(quorate_tree_otp:event(Event), Handling, Hook)
+            catch Class:Reason -> Wrapper ! {?TAG, {hook_failed, {Class, Reason}}}, idle
+            end;
+        undefined ->
+            idle
+    end.
+
+%% Internals
+
+handle(other, Handling, _) ->
+    Handling;
+handle({timer, Type, At}, Handling, #hook{deadlines = Deadlines} = Hook) ->
+    _ = put(?KEY, Hook#hook{deadlines = Deadlines#{Type => At}}),
+    Handling;
+handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when Module =/= none ->
+    ok = (Hook#hook.on_start)(Pid), % first, because the caller has its reply already
+    changed(started(Handling, Pid, State, Hook));
+handle({done, State}, {exit, Pid, Reason}, Hook) ->
+    changed(exited(Pid, Reason, State, Hook));
+handle({done, State}, {restart_again, Pid}, Hook) ->
+    changed(follow(Pid, State, Hook));
+handle({done, State}, message, #hook{children = Before} = Hook) ->
+    %% A restart that had failed before. Listing dynamic children would make each call slow.
+    case quorate_tree_otp:has_ids(State) of
+        true ->
+            case follow(none, State, Hook) of
+                #hook{children = Before} -> idle;
+                Changed -> changed(Changed)
+            end;
+        false ->
+            idle
+    end;
+handle(End, _, _) when element(1, End) =:= done; element(1, End) =:= started ->
+    idle;
+handle(Message, _, #hook{stamps = Stamps} = Hook) ->
+    ok = atomics:put(Stamps, 1, now()),
+    received(Message, Hook).
+
+received({table, Table}, _) ->
+    ok = quorate_table_index:add(self(), Table),
+    idle;
+received({exit, Pid, Reason}, #hook{supervisor = none} = Hook) ->
+    case is_crash(Reason) of
+        true -> tell({link_crashed, Pid}, Hook);
+        false -> idle
+    end;
+received(_, #hook{supervisor = none}) ->
+    idle;
+received({start_child, Request}, _) ->
+    {start_child, {erlang:system_time(microsecond), Request}};
+received(Message, _) ->
+    Message.
+
+is_crash(Reason) -> quorate_spec:restarts(transient, Reason).
+
+tell(Notice, #hook{wrapper = Wrapper}) ->
+    Wrapper ! {?TAG, Notice},
+    idle.
+
+changed(Hook) ->
+    _ = put(?KEY, Hook),
+    tell(changed, Hook).
+
+started(Handling, Pid, State, #hook{children = Children} = Hook) ->
+    case {Handling, quorate_tree_otp:has_ids(State)} of
+        {{restart_child, Id}, true} when is_map_key(Id, Children) ->
+            Child = (map_get(Id, Children))#child{token = now(), pid = Pid},
+            Hook#hook{children = Children#{Id := Child}};
+        {{start_child, {_, Spec} = Request}, HasIds} ->
+            Key = case HasIds of
+                      true -> quorate_tree_otp:request_id(Spec);
+                      false -> Pid
+                  end,
+            Child = (new(Key, Pid, State, Hook))#child{request = Request, is_recorded = true},
+            Hook#hook{children = Children#{Key => Child}};
+        {_, false} ->
+            Hook#hook{children = Children#{Pid => new(Pid, Pid, State, Hook)}};
+        {_, true} ->
+            follow(none, State, Hook)
+    end.
+
+new(Key, Pid, State, #hook{supervisor = Module}) ->
+    Child = #child{token = now(), pid = Pid},
+    case quorate_tree_otp:request_of(Module, Key, State) of
+        {ok, Request} -> Child#child{request = {erlang:system_time(microsecond), Request}};
+        temporary -> Child#child{is_temporary = true};
+        unknown -> Child
+    end.
+
+exited(Pid, Reason, State, #hook{children = Children} = Hook) ->
+    case {Children, quorate_tree_otp:has_ids(State)} of
+        {#{Pid := #child{is_temporary = true} = Child}, false} ->
+            note_exit([Child], Pid, Reason, Hook#hook{children = maps:remove(Pid, Children)});
+        {#{Pid := Child}, false} ->
+            note_exit([Child], Pid, Reason, follow(Pid, State, Hook));
+        {_, false} ->
+            Hook;
+        {_, true} ->
+            %% A strategy such as one_for_all also ends temporary siblings.
+            #hook{children = Left} = Next = follow(none, State, Hook),
+            note_exit([Child || {Id, Child} <- maps:to_list(Children),
+                                Child#child.pid =:= Pid orelse not is_map_key(Id, Left)],
+                      Pid, Reason, Next)
+    end.
+
+note_exit(Children, Pid, Reason, #hook{exits = Exits} = Hook) ->
+    Note = fun(How) ->
+                   Tokens = [Token || #child{token = Token} <- Children],
+                   Hook#hook{exits = maps:merge(Exits, maps:from_keys(Tokens, {How, own_stamp()}))}
+           end,
+    case Children =/= [] andalso is_crash(Reason) of
+        true -> idle = tell({crashed, Pid}, Hook), Note(crashed);
+        false when Reason =:= shutdown -> Note(shutdown);
+        false -> Hook
+    end.
+
+%% Compares the records with the supervisor's state. Without ids, a process that has appeared is the
+%% successor of `Exited'.
+follow(_, _, #hook{supervisor = none} = Hook) ->
+    Hook;
+follow(Exited, State, #hook{supervisor = Module, children = Known} = Hook) ->
+    Listed = quorate_tree_otp:children(Module, State),
+    Children = case quorate_tree_otp:has_ids(State) of
+                   true ->
+                       [{Id, current(Id, Id, Pid, State, Hook)} || {Id, Pid} <- Listed];
+                   false ->
+                       [{Pid, current(Pid, Exited, Pid, State, Hook)}
+                        || {_, Pid} <- Listed, is_pid(Pid)] ++ restarting(Exited, Listed, Known)
+               end,
+    Hook#hook{children = maps:from_list(Children)}.
+
+current(Key, Former, Pid, State, #hook{children = Known, on_start = OnStart} = Hook) ->
+    case Known of
+        #{Key := #child{pid = Pid} = Child} ->
+            Child;
+        #{Former := Child} when is_atom(Pid) ->
+            Child#child{pid = Pid};
+        #{Former := #child{restarts = Restarts} = Child} ->
+            ok = OnStart(Pid),
+            idle = tell(restarted, Hook),
+            Child#child{pid = Pid, restarts = Restarts + 1};
+        #{} when is_atom(Pid) ->
+            new(Key, Pid, State, Hook);
+        #{} ->
+            ok = OnStart(Pid),
+            new(Key, Pid, State, Hook)
+    end.
+
+%% The supervisor only tells how many restarts have failed.
+restarting(Exited, Listed, Known) ->
+    Others = [Entry || {Pid, #child{pid = restarting}} = Entry <- maps:to_list(Known),
+                       Pid =/= Exited],
+    case {length([Id || {Id, restarting} <- Listed]), Known} of
+        {0, _} -> [];
+        {Count, #{Exited := Child}} when Count > length(Others) ->
+            [{Exited, Child#child{pid = restarting}} | Others];
+        _ -> Others
+    end.
+
+export(true, Id, Child) ->
+    (export(false, Id, Child))#{id => Id};
+export(false, _, #child{pid = Pid, token = Token, request = Request} = Child) ->
+    #{pid => Pid, token => Token, request => Request, is_recorded => Child#child.is_recorded,
+      restarts => Child#child.restarts}.

@@ -1,0 +1,310 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Everything about trees that relies on the internals of OTP and Elixir: the messages and
+%% states of supervisors, the form of system messages, and the timeouts of state machines.
+%% {@link verify/0} tries these on real processes before the first tree of a node starts.
+-module(quorate_tree_otp).
+
+-export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
+-export([install/2, send_function/2, send_call/3, event/1, name/2]).
+-export([children/2, has_ids/1, request_id/1, request_of/3, start_child/3]).
+-export([timeouts/2, set_timeouts/4]).
+-export([init/1, callback_mode/0, handle_event/4]).
+
+-export_type([kind/0, event/0, timeouts/0]).
+
+-dialyzer({no_improper_lists, [system/1, send_call/3]}).
+
+-type kind() :: supervisor | server | event_manager | task | plain.
+-type event() :: {start_child, Request :: term()} | {restart_child, Id :: term()}
+               | {exit, pid(), Reason :: term()} | {restart_again, pid()} | {table, ets:table()}
+               | message | {started, pid(), State :: term()} | {done, State :: term()}
+               | {timer, Type :: term(), UnixMs :: integer()} | other.
+-type timeouts() :: [{Type :: term(), Message :: term()}].
+
+-define(VERIFY_MS, 10000).
+
+%% Processes
+
+%% @doc Returns what a process is, and its callback module.
+-spec kind(pid()) -> {kind(), module()} | ended.
+kind(Pid) when node(Pid) =/= node() ->
+    {plain, undefined};
+kind(Pid) ->
+    case {quorate_process_kind:of_process(Pid), proc_lib:translate_initial_call(Pid)} of
+        {ended, _} -> ended;
+        {supervisor, {_, Module, _}} -> {supervisor, Module};
+        {server, {gen_event, _, _}} -> {event_manager, gen_event};
+        {server, {supervisor_bridge, Module, _}} -> {server, Module};
+        {server, {Module, _, _}} ->
+            case is_other_supervisor(Module) of
+                true -> {supervisor, Module};
+                false -> {server, Module}
+            end;
+        {task, {Module, _, _}} -> {task, Module};
+        {_, {proc_lib, _, _}} -> {plain, running_module(Pid)};
+        {_, {Module, _, _}} -> {plain, Module}
+    end.
+
+%% @doc Returns true if a process surely answers system messages. In the usual case the caller is
+%% not scheduled out, so it stays ahead of whoever has started the process.
+-spec is_server(pid()) -> boolean().
+is_server(Pid) when node(Pid) =/= node() ->
+    false;
+is_server(Pid) ->
+    case process_info(Pid, current_function) of
+        {_, {gen_server, loop, _}} -> true;
+        {_, {gen_statem, loop_receive, _}} -> true;
+        _ -> quorate_process_kind:is_behaviour_now(Pid)
+    end.
+
+%% @doc Returns the behaviour of the calling process, within {@link send_function/2}.
+-spec own_behaviour() -> gen_server | gen_statem | other.
+own_behaviour() ->
+    {_, Stack} = process_info(self(), current_stacktrace),
+    case lists:keyfind(system_replace_state, 2, Stack) of
+        {Module, _, _, _} when Module =:= gen_server; Module =:= gen_statem -> Module;
+        _ -> other
+    end.
+
+%% @doc Returns the module that handles the requests of the calling process, if it is a supervisor.
+-spec own_supervisor(State :: term()) -> module() | none.
+own_supervisor(State) ->
+    case {get('$initial_call'), State} of
+        {{supervisor, _, _}, #{'__struct__' := Module}} -> Module;
+        {{supervisor, _, _}, _} -> supervisor;
+        {{Module, _, _}, _} ->
+            case is_other_supervisor(Module) of
+                true -> Module;
+                false -> none
+            end;
+        _ -> none
+    end.
+
+%% @doc Returns the name with which a server was started, without `global' or `via'.
+-spec name(pid(), timeout()) -> term().
+name(Pid, Timeout) ->
+    case lists:keyfind(header, 1, status(Pid, Timeout)) of
+        {_, {_, Name}} -> Name;
+        {_, "Status for generic server " ++ Text} -> existing_atom(Text);
+        {_, "Status for state machine " ++ Text} -> existing_atom(Text);
+        _ -> undefined
+    end.
+
+%% Messages
+
+%% @doc As `sys:install/2', without waiting. A second installation changes nothing.
+-spec install(pid(), sys:dbg_fun()) -> ok.
+install(Pid, Hook) ->
+    Pid ! system({debug, {install, {?MODULE, Hook, idle}}}),
+    ok.
+
+%% @doc As `sys:replace_state/2', without waiting. If the function throws, the state stays.
+-spec send_function(pid(), fun((State :: term()) -> term())) -> ok.
+send_function(Pid, Fun) ->
+    Pid ! system({replace_state, Fun}),
+    ok.
+
+%% @doc Sends a call in the name of `Caller'. The calling process gets `{[alias | Ref], Reply}', or
+%% the `DOWN' of that reference.
+-spec send_call(pid(), Caller :: pid(), term()) -> Ref :: reference().
+send_call(Pid, Caller, Request) ->
+    Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
+    Pid ! {'$gen_call', {Caller, [alias | Ref]}, Request},
+    Ref.
+
+%% @doc Translates what a debug function gets. The results before `started' begin a message.
+-spec event(sys:system_event()) -> event().
+event({in, {'$gen_call', _, {start_child, Request}}}) -> {start_child, Request};
+event({in, {'$gen_call', _, {restart_child, Id}}}) -> {restart_child, Id};
+event({in, {'EXIT', Pid, Reason}}) when is_pid(Pid) -> {exit, Pid, Reason};
+event({in, {'$gen_restart', Pid}}) -> {restart_again, Pid};
+event({in, {'$gen_cast', Again}}) when element(1, Again) =:= try_again_restart ->
+    case [Pid || Part <- tuple_to_list(Again), Pid <- [restarting_pid(Part)], is_pid(Pid)] of
+        [Pid | _] -> {restart_again, Pid};
+        [] -> message
+    end;
+event({in, {'ETS-TRANSFER', Table, _, _}}) -> {table, Table};
+event({in, {info, Message}, _}) -> event({in, Message});
+event(Event) when element(1, Event) =:= in -> message;
+event({out, {ok, Pid}, _, State}) when is_pid(Pid) -> {started, Pid, State};
+event({out, {ok, Pid, _}, _, State}) when is_pid(Pid) -> {started, Pid, State};
+event({out, _, _, State}) -> {done, State};
+event({noreply, State}) -> {done, State};
+event({start_timer, {Type, Ms, _, Options}, _}) when is_integer(Ms) ->
+    case proplists:get_bool(abs, Options) of
+        true -> {timer, Type, erlang:time_offset(millisecond) + Ms};
+        false -> {timer, Type, erlang:system_time(millisecond) + Ms}
+    end;
+event(_) -> other.
+
+%% Supervisors
+
+%% @doc Lists the children in the state of a supervisor, which may be suspended.
+-spec children(module(), State :: term()) -> [{Id :: term(), pid() | undefined | restarting}].
+children(Module, State) ->
+    [{Id, case is_pid(Child) orelse Child =:= undefined of
+              true -> Child;
+              false -> restarting
+          end} || {Id, Child, _, _} <- answer(Module, which_children, State)].
+
+-spec has_ids(State :: term()) -> boolean().
+has_ids(State) -> is_tuple(State) andalso element(3, State) =/= simple_one_for_one.
+
+-spec request_id(Request :: term()) -> term().
+request_id(#{id := Id}) -> Id;
+request_id(Spec) -> element(1, Spec).
+
+%% @doc Returns the request that would start a child again. Supervisors forget the arguments of a
+%% temporary child.
+-spec request_of(module(), IdOrPid :: term(), State :: term()) ->
+          {ok, term()} | temporary | unknown.
+request_of('Elixir.DynamicSupervisor', Pid, #{children := Children}) ->
+    case Children of
+        #{Pid := {_, temporary, _, _, _}} -> temporary;
+        #{Pid := {_, _, _, _, _} = Request} -> {ok, Request};
+        #{} -> unknown
+    end;
+request_of(supervisor, Child, State) ->
+    case {answer(supervisor, {get_childspec, Child}, State), has_ids(State)} of
+        {{ok, #{restart := temporary}}, _} ->
+            temporary;
+        {{ok, Spec}, true} ->
+            {ok, Spec};
+        {{ok, #{id := Id, start := {_, _, Args}}}, false} ->
+            {ok, #{start := {_, _, Common}}} = answer(supervisor, {get_childspec, Id}, State),
+            {ok, lists:nthtail(length(Common), Args)};
+        _ ->
+            unknown
+    end;
+request_of(_, _, _) ->
+    unknown.
+
+-spec start_child(pid(), Request :: term(), timeout()) -> term().
+start_child(Supervisor, Request, Timeout) ->
+    gen_server:call(Supervisor, {start_child, Request}, Timeout).
+
+%% State machines
+
+%% @doc Returns the running timeouts of a state machine, and whether it has postponed events.
+-spec timeouts(pid(), timeout()) -> {timeouts(), HasPostponed :: boolean()}.
+timeouts(Pid, Timeout) ->
+    Data = lists:append([Items || {data, Items} <- status(Pid, Timeout)]),
+    {_, {_, Timeouts}} = lists:keyfind("Time-outs", 1, Data),
+    {_, Postponed} = lists:keyfind("Postponed", 1, Data),
+    {lists:sort(Timeouts), Postponed =/= []}.
+
+%% @doc Starts timeouts in the calling state machine, within {@link send_function/2}. `sys' can't do
+%% that, so the machine enters its loop again; hibernating drops the stack of the old loop. That
+%% repeats the state enter call, so the first message afterwards puts the data back.
+-spec set_timeouts(module(), {State :: term(), Data :: term()}, [gen_statem:action()],
+                   sys:dbg_fun()) -> no_return().
+set_timeouts(Module, {State, Data}, Actions, Hook) ->
+    {_, Count} = process_info(self(), message_queue_len),
+    ok = send_function(self(), fun(_) -> {State, Data} end),
+    _ = [receive Message -> self() ! Message end || _ <- lists:seq(1, Count)],
+    Options = [{debug, [{install, {?MODULE, Hook, idle}}]}],
+    proc_lib:hibernate(gen_statem, enter_loop, [Module, Options, State, Data, self(), Actions]).
+
+%% The check of these assumptions
+
+-spec verify() -> ok | {error, {unsupported_otp, binary()}}.
+verify() ->
+    case persistent_term:get(?MODULE, unverified) of
+        ok ->
+            ok;
+        unverified ->
+            case quorate_bounded:run(fun try_internals/0, ?VERIFY_MS, []) of
+                {ok, ok} ->
+                    persistent_term:put(?MODULE, ok);
+                Failure ->
+                    Text = io_lib:format("`tree: true` relies on internals that differ in OTP ~s; "
+                                         "use OTP 25 to 29, or upgrade Quorate (~0tP)",
+                                         [erlang:system_info(otp_release), Failure, 16]),
+                    {error, {unsupported_otp, unicode:characters_to_binary(Text)}}
+            end
+    end.
+
+-spec init(supervisor | machine) -> tuple().
+init(supervisor) ->
+    Child = #{id => machine, start => {gen_statem, start_link, [?MODULE]}, restart => transient},
+    {ok, {#{strategy => simple_one_for_one}, [Child]}};
+init(machine) ->
+    {ok, first, data}.
+
+-spec callback_mode() -> handle_event_function.
+callback_mode() -> handle_event_function.
+
+-spec handle_event(term(), term(), term(), term()) -> {keep_state_and_data, [tuple()]}.
+handle_event({call, From}, _, _, _) -> {keep_state_and_data, [{reply, From, ok}]}.
+
+%% Internals
+
+%% The reference is no alias, so the answer is dropped.
+system(Request) -> {system, {self(), [alias | make_ref()]}, Request}.
+
+answer(Module, Request, State) ->
+    element(2, Module:handle_call(Request, {self(), make_ref()}, State)).
+
+status(Pid, Timeout) ->
+    {status, _, _, Items} = sys:get_status(Pid, Timeout),
+    case lists:last(Items) of
+        Status when length(Status) >= 0 -> Status;
+        _ -> []
+    end.
+
+%% Libraries have copies of OTP's supervisor, such as supervisor3.
+is_other_supervisor(Module) ->
+    lists:all(fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
+              [{which_children, 1}, {restart_child, 2}, {check_childspecs, 1}, {handle_call, 3}]).
+
+running_module(Pid) ->
+    case process_info(Pid, current_stacktrace) of
+        {_, [_ | _] = Stack} -> element(1, lists:last(Stack));
+        _ -> undefined
+    end.
+
+existing_atom(Text) ->
+    try list_to_existing_atom(Text)
+    catch error:_ -> undefined % a pid
+    end.
+
+restarting_pid({restarting, Pid}) -> Pid;
+restarting_pid(Other) -> Other.
+
+try_internals() ->
+    Self = self(),
+    Hook = fun(Idle, Event, _) -> Self ! {self(), event(Event)}, Idle end,
+    {ok, Supervisor} = supervisor:start_link(?MODULE, supervisor),
+    {supervisor, ?MODULE} = kind(Supervisor),
+    ok = install(Supervisor, Hook),
+    {ok, Machine} = start_child(Supervisor, [machine, []], infinity),
+    [{start_child, [machine, []]}, {started, Machine, State}] = events(Supervisor),
+    [{undefined, Machine}] = children(supervisor, State),
+    {ok, [machine, []]} = request_of(supervisor, Machine, State),
+    ok = send_function(Machine, fun(Old) -> Self ! {self(), own_behaviour()}, Old end),
+    [gen_statem] = events(Machine),
+    ok = send_function(Machine, enter_again(Hook)),
+    {[{state_timeout, late}], false} = timeouts(Machine, infinity),
+    {timer, state_timeout, _} = lists:keyfind(timer, 1, events(Machine)),
+    Ref = send_call(Machine, self(), ping),
+    ok = receive {[alias | Ref], Reply} -> Reply end,
+    [message | _] = events(Machine),
+    ok = gen_statem:stop(Machine),
+    {exit, Machine, normal} = receive {Supervisor, Exit} -> Exit end,
+    [{done, Empty} | _] = events(Supervisor),
+    [] = children(supervisor, Empty),
+    gen_server:stop(Supervisor).
+
+-dialyzer({no_return, enter_again/1}).
+enter_again(Hook) ->
+    fun(State) -> set_timeouts(?MODULE, State, [{state_timeout, 2 * ?VERIFY_MS, late}], Hook) end.
+
+events(Pid) ->
+    _ = sys:statistics(Pid, get, infinity),
+    received(Pid).
+
+received(Pid) ->
+    receive {Pid, Event} -> [Event | received(Pid)]
+    after 0 -> []
+    end.

@@ -1,0 +1,341 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reads and restores one process of a tree. Private tables, links, monitors and timers can
+%% only be reached from within, so most of this runs in that process, between two of its messages.
+-module(quorate_tree_process).
+
+-export([ask/2, send/3, await/2, attach/2, first/3, list/2, read/2, add_timeouts/3]).
+-export([create_tables/1, put_back/3]).
+
+-export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
+
+%% What a process was like after its `init'. `made' has its handles by their places.
+-type first() :: #{stamps := atomics:atomics_ref(), behaviour := gen_server | gen_statem | other,
+                   made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
+                   shape := quorate_tree_code:shape(), hash := integer(), children := [pid()],
+                   tables => [{table_key(), ets:tid()}], state_name => term(),
+                   timeouts => quorate_tree_otp:timeouts()}.
+%% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit' and
+%% `registered_name'. Anybody may change a public table, so its rows are not read here.
+-type reading() :: #{stamp := quorate_tree_hook:stamp(), body := quorate_tree_terms:encoded(),
+                     tables := [{table_key(), ets:tid(), Options :: [term()],
+                                 quorate_tree_terms:encoded() | public}],
+                     children := [pid()], problems => [quorate_tree_value:problem()],
+                     atom() => term()}.
+%% A table's name. Tables of `init' that share a name differ by their places in its state.
+-type table_key() :: atom() | {atom(), [quorate_tree_terms:place()] | integer()}.
+-type job() :: fun((State :: term()) -> {keep, Result :: term()} | {replace, fun(() -> term())}).
+-type answer() :: {ok, term()} | {error, term()} | ended | timeout.
+
+-record(own, {first :: first(),
+              wrapper :: pid(),
+              is_supervisor :: boolean(),
+              ties :: {Links :: [term()], Monitors :: [term()]},
+              flags :: [{registered_name | trap_exit, term()}],
+              tables :: #{ets:tid() => table_key()}}).
+
+-define(KEY, '$quorate_tree_process').
+-define(IS_ROOT, '$quorate_tree_is_root').
+
+%% From outside
+
+-spec ask([{pid(), job()}], quorate_deadline:deadline()) -> [answer()].
+ask(Jobs, Until) -> await([send(Pid, Job, Until) || {Pid, Job} <- Jobs], Until).
+
+%% @doc Has a process run a job, unless it gets to it only after the deadline.
+-spec send(pid(), job(), quorate_deadline:deadline()) -> reference().
+send(Pid, Job, Until) ->
+    Alias = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
+    ok = quorate_tree_otp:send_function(Pid, fun(State) -> run(Job, State, Alias, Until) end),
+    Alias.
+
+-spec await([reference()], quorate_deadline:deadline()) -> [answer()].
+await(Aliases, Until) ->
+    Answers = collect(maps:from_keys(Aliases, timeout), length(Aliases), Until),
+    [begin true = erlang:demonitor(Alias), map_get(Alias, Answers) end || Alias <- Aliases].
+
+%% @doc Begins to watch a process that has just started, and those below it. It doesn't wait.
+-spec attach(pid(), Wrapper :: pid()) -> ok.
+attach(Pid, Wrapper) ->
+    case quorate_tree_otp:is_server(Pid) of
+        true ->
+            ok = quorate_tree_hook:install(Pid),
+            quorate_tree_otp:send_function(Pid, fun(State) -> _ = own(Wrapper, State), State end);
+        false ->
+            ok
+    end.
+
+%% @doc Completes the reading of a state machine. A timeout of `init' starts again with the machine
+%% and can't be canceled from outside, so it has to be the one that is running.
+-spec add_timeouts({quorate_tree_otp:timeouts(), boolean()}, first(), reading()) -> reading().
+add_timeouts({_, true}, _, Reading) ->
+    Reading#{problems => [{postponed, []}]};
+add_timeouts({Timeouts, _}, #{timeouts := []}, #{deadlines := Deadlines} = Reading) ->
+    Running = [{Type, maps:get(Type, Deadlines, 0), Message} || {Type, Message} <- Timeouts],
+    Reading#{timeouts => quorate_tree_terms:encode(#{timeouts => Running})};
+add_timeouts({Same, _}, #{timeouts := Same, state_name := Name}, #{state_name := Name} = Reading) ->
+    Reading;
+add_timeouts(_, _, Reading) ->
+    Reading#{problems => [{timeout_of_init, []}]}.
+
+%% Jobs
+
+-spec first(Wrapper :: pid(), IsRoot :: boolean(), State :: term()) -> {keep, first()}.
+first(Wrapper, true, State) ->
+    _ = put(?IS_ROOT, true),
+    first(Wrapper, false, State);
+first(Wrapper, false, State) ->
+    #own{first = First} = own(Wrapper, State),
+    {keep, First#{tables => tables()}}.
+
+%% @doc Lists the children of a supervisor, and the other processes that it has started.
+-spec list(quorate_tree_hook:stamp() | none, State :: term()) ->
+          {keep, {quorate_tree_hook:stamp(), [quorate_tree_hook:child()], [pid()],
+                  quorate_tree_hook:exits()}}.
+list(Since, State) ->
+    {Children, Exits} = quorate_tree_hook:list(Since, State),
+    #own{first = #{children := Others}} = get(?KEY),
+    {keep, {quorate_tree_hook:own_stamp(), Children, Others, Exits}}.
+
+-spec read(Rule :: term(), State :: term()) -> {keep, reading()}.
+read(Rule, State) ->
+    #own{first = #{children := OfInit} = First} = Own = get(?KEY),
+    {Parts, Problems} = try {body(Rule, State, Own), []}
+                        catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
+                        end,
+    {_, Handles, _} = Body = quorate_tree_terms:encode(Parts),
+    Later = case Rule of
+                {adapter, _} -> []; % it has to start them again
+                _ -> own_children([Handle || {Handle, _} <- Handles] -- OfInit)
+            end,
+    Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
+                children => lists:usort(OfInit ++ Later),
+                tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- tables()]},
+    case First of
+        #{behaviour := gen_statem} ->
+            {keep, Reading#{state_name => element(1, State),
+                            deadlines => quorate_tree_hook:deadlines()}};
+        #{} ->
+            {keep, Reading}
+    end.
+
+%% @doc Finds or creates the saved tables, and returns all tables of the process.
+-spec create_tables([{table_key(), Options :: [term()]}]) -> {keep, [{table_key(), ets:tid()}]}.
+create_tables(Saved) ->
+    Present = tables(),
+    Tables = [{table(Key, Options, Present), Key} || {Key, Options} <- Saved],
+    #own{tables = Before} = Own = get(?KEY),
+    _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
+    {keep, tables()}.
+
+%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts' and `module'.
+%% `Convert' gets the saved and the present state.
+-spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
+          {replace, fun(() -> term())}.
+put_back(Saved, Convert, Fresh) ->
+    maps:foreach(fun put_part/2, Saved),
+    State = case Saved of
+                #{state := Old} -> Convert(Old, Fresh);
+                #{} -> Fresh
+            end,
+    #own{first = #{made := Made}} = get(?KEY),
+    ok = cancel_unused([Timer || {Timer, _, timer} <- Made], {State, dictionary()}),
+    {replace, fun() -> with_timeouts(Saved, State) end}.
+
+%% Internals
+
+run(Job, State, Alias, Until) ->
+    quorate_deadline:now_ms() =< Until orelse throw(too_late),
+    try Job(State) of
+        {keep, Result} -> Alias ! {Alias, {ok, Result}}, throw(unchanged);
+        {replace, NewState} -> Alias ! {Alias, {ok, ok}}, NewState()
+    catch
+        throw:{cannot_restore, Why} -> Alias ! {Alias, {error, Why}}, throw(unchanged);
+        Class:Reason -> Alias ! {Alias, {error, {exception, Class, Reason}}}, throw(unchanged)
+    end.
+
+collect(Answers, 0, _) ->
+    Answers;
+collect(Answers, Left, Until) ->
+    receive
+        {Alias, Answer} when is_map_key(Alias, Answers) ->
+            collect(Answers#{Alias := Answer}, Left - 1, Until);
+        {'DOWN', Alias, process, _, _} when is_map_key(Alias, Answers) ->
+            collect(Answers#{Alias := ended}, Left - 1, Until)
+    after quorate_deadline:left(Until) ->
+        Answers
+    end.
+
+%% Internals: the first state
+
+own(Wrapper, State) ->
+    case get(?KEY) of
+        undefined ->
+            Own = examine(Wrapper, quorate_tree_otp:own_behaviour(), State),
+            _ = put(?KEY, Own),
+            Own;
+        Own ->
+            Own
+    end.
+
+examine(Wrapper, Behaviour, Given) ->
+    Attach = fun(Pid) -> attach(Pid, Wrapper) end,
+    Stamps = quorate_tree_hook:start(Wrapper, Attach, Given),
+    {Links, Monitors} = ties(),
+    {State, Others, Ties} =
+        case quorate_tree_otp:own_supervisor(Given) of
+            none ->
+                {Given, Links, {Links, Monitors}};
+            Module ->
+                Supervised = [Pid || {_, Pid} <- quorate_tree_otp:children(Module, Given)],
+                {supervisor, Links -- Supervised, {[], []}}
+        end,
+    Handles = quorate_tree_terms:handles(#{state => State, dictionary => dictionary()}),
+    Children = own_children(Others ++ [Handle || {Handle, _} <- Handles]) ++ beside_root(Wrapper),
+    lists:foreach(Attach, Children),
+    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles), children => Children,
+              shape => quorate_tree_code:shape(Behaviour, State),
+              hash => erlang:phash2(quorate_tree_terms:mask(State))},
+    #own{first = case Behaviour of
+                     gen_statem -> First#{state_name => element(1, State)};
+                     _ -> First
+                 end,
+         wrapper = Wrapper, is_supervisor = quorate_tree_otp:own_supervisor(Given) =/= none,
+         ties = Ties, flags = flags(), tables = first_tables(owned(Wrapper), Handles)}.
+
+%% Handles that are keys of one map can't be told apart.
+made(Handles) ->
+    Places = maps:groups_from_list(fun({_, Place}) -> Place end, Handles),
+    [{Handle, Place, quorate_tree_terms:type(Handle)} || [{Handle, Place}] <- maps:values(Places)].
+
+own_children(Terms) -> children_of(self(), Terms).
+
+children_of(Parent, Terms) ->
+    [Pid || Pid <- lists:usort(Terms), is_pid(Pid), node(Pid) =:= node(),
+            process_info(Pid, parent) =:= {parent, Parent}].
+
+%% The start function of the root runs in the wrapper. What else it makes belongs to the root.
+beside_root(Wrapper) ->
+    case is_root() of
+        true -> children_of(Wrapper, element(2, process_info(Wrapper, links))) -- [self()];
+        false -> []
+    end.
+
+is_root() -> get(?IS_ROOT) =:= true.
+
+%% Internals: reading
+
+body(_, _, #own{is_supervisor = true}) ->
+    #{};
+body({adapter, Adapter}, State, Own) ->
+    maps:without([links, monitors], body(carry, Adapter:save(State), Own));
+body(_, State, #own{ties = {FirstLinks, FirstMonitors}, flags = Flags}) ->
+    {Links, Monitors} = ties(),
+    Parts = [{dictionary, dictionary()}, {links, Links -- FirstLinks},
+             {monitors, Monitors -- FirstMonitors} | flags() -- Flags],
+    maps:from_list([{state, State} | [Part || {_, Value} = Part <- Parts, Value =/= [],
+                                              Value =/= #{}]]).
+
+ties() ->
+    [{_, Links}, {_, Monitors}] = process_info(self(), [links, monitors]),
+    {Links, [Target || {_, Target} <- Monitors]}.
+
+flags() -> process_info(self(), [registered_name, trap_exit]).
+
+dictionary() -> maps:from_list([Entry || {Key, _} = Entry <- get(), is_users(Key)]).
+
+%% The keys of OTP and Quorate begin with a dollar sign.
+is_users(rand_seed) -> false;
+is_users(Key) when is_atom(Key) -> Key < '$' orelse Key >= '%';
+is_users(_) -> true.
+
+options(Table) ->
+    [ets:info(Table, type), {keypos, ets:info(Table, keypos)}, ets:info(Table, protection)]
+        ++ [Flag || Flag <- [named_table, compressed], ets:info(Table, Flag)]
+        ++ [{Key, Value} || Key <- [read_concurrency, write_concurrency],
+                            Value <- [ets:info(Table, Key)], Value =/= false].
+
+rows(Table) ->
+    case ets:info(Table, protection) of
+        public -> public;
+        _ -> quorate_tree_terms:encode(ets:tab2list(Table))
+    end.
+
+%% Internals: tables
+
+owned(Wrapper) ->
+    case is_root() of
+        true -> [Table || Table <- quorate_table_index:owned(Wrapper),
+                          ets:info(Table, protection) =:= public];
+        false -> []
+    end ++ quorate_table_index:owned(self()).
+
+first_tables(Tables, Handles) ->
+    ByName = maps:groups_from_list(fun(Table) -> ets:info(Table, name) end, Tables),
+    maps:from_list([{Table, case length(Twins) =:= 1 orelse ets:info(Table, named_table) of
+                                true -> Name;
+                                false -> {Name, lists:sort([At || {T, At} <- Handles, T =:= Table])}
+                            end} || {Name, Twins} <- maps:to_list(ByName), Table <- Twins]).
+
+tables() ->
+    #own{wrapper = Wrapper, tables = Known} = Own = get(?KEY),
+    Tables = [{Table, table_key(Table, Known)} || Table <- owned(Wrapper)],
+    _ = put(?KEY, Own#own{tables = maps:from_list(Tables)}),
+    lists:sort([{Key, Table} || {Table, Key} <- Tables]).
+
+table_key(Table, Known) ->
+    case {ets:info(Table, named_table), Known} of
+        {true, _} -> ets:info(Table, name);
+        {false, #{Table := Key}} -> Key;
+        {false, #{}} -> {ets:info(Table, name), erlang:system_time() + quorate_tree_hook:now()}
+    end.
+
+table(Key, [Type, KeyPosition | _] = Options, Present) ->
+    case {lists:keyfind(Key, 1, Present), Key} of
+        {{_, Table}, _} ->
+            case {ets:info(Table, type), {keypos, ets:info(Table, keypos)}} of
+                {Type, KeyPosition} -> Table;
+                _ -> throw({cannot_restore, {other_table, ets:info(Table, name)}})
+            end;
+        {false, {Name, _}} -> ets:new(Name, Options);
+        {false, Name} -> ets:info(ets:new(Name, Options), id)
+    end.
+
+%% Internals: restoring
+
+put_part(rows, Tables) ->
+    _ = [begin true = ets:delete_all_objects(Table), true = ets:insert(Table, Rows) end
+         || {Table, Rows} <- Tables],
+    ok;
+put_part(dictionary, Dictionary) ->
+    maps:foreach(fun erlang:put/2, Dictionary);
+put_part(links, Links) ->
+    _ = [try link(Pid) catch error:noproc -> ok end || Pid <- Links],
+    ok;
+put_part(monitors, Monitors) ->
+    _ = [erlang:monitor(process, Target) || Target <- Monitors -- element(2, ties())],
+    ok;
+put_part(trap_exit, IsTrapping) ->
+    _ = process_flag(trap_exit, IsTrapping),
+    ok;
+put_part(registered_name, Name) ->
+    case process_info(self(), registered_name) of
+        [] -> true = register(Name, self()), ok;
+        _ -> ok
+    end;
+put_part(_, _) ->
+    ok.
+
+%% The saved process had dropped these timers of its `init', so they had fired or were canceled.
+cancel_unused([], _) ->
+    ok;
+cancel_unused(Timers, Restored) ->
+    Used = [Handle || {Handle, _} <- quorate_tree_terms:handles(Restored)],
+    lists:foreach(fun erlang:cancel_timer/1, Timers -- Used).
+
+with_timeouts(#{timeouts := [_ | _] = Timeouts, module := Module}, State) ->
+    Now = erlang:system_time(millisecond),
+    Actions = [{Type, max(1, At - Now), Message} || {Type, At, Message} <- Timeouts],
+    quorate_tree_otp:set_timeouts(Module, State, Actions, fun quorate_tree_hook:hook/3);
+with_timeouts(_, State) ->
+    State.

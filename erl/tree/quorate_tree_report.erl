@@ -1,0 +1,141 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Describes a tree for its user: its children, what can't be carried, and the remedies.
+-module(quorate_tree_report).
+
+-export([info/3, problems/1, problem/3, summary/1]).
+
+-export_type([summary/0]).
+
+-include("quorate_tree.hrl").
+
+%% The texts of two health findings, or empty binaries. Whoever may read the health needn't have
+%% the right to see states, so they show only the atoms of paths and fields.
+-type summary() :: {NotCarried :: binary(), SetAside :: binary()}.
+
+-define(SUBJECT_MAX, 130).
+
+-spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
+info(Tree, Rollbacks, Host) ->
+    Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
+    #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
+      not_carried => problems(Procs), rollbacks => Rollbacks,
+      set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
+                      reason => Why, size => erlang:external_size(Entry)}
+                    || {Path, Why, #{module := Module} = Entry} <- set_aside(Tree, Procs)]}.
+
+-spec problems([{quorate_tree:path(), #proc{}}]) -> [quorate_tree:problem()].
+problems(Procs) ->
+    [problem(Path, Module, Problem) || {Path, #proc{module = Module} = Proc} <- Procs,
+                                       Problem <- lists:uniq(Proc#proc.problems)].
+
+-spec problem(quorate_tree:path(), module(), quorate_tree_value:problem()) -> quorate_tree:problem().
+problem(Path, Module, {Reason, Field}) ->
+    #{path => Path, module => Module, field => Field, reason => Reason,
+      remedy => list_to_binary(remedy(Reason, Field))}.
+
+-spec summary(#tree{}) -> summary().
+summary(Tree) ->
+    Procs = quorate_tree_walk:list(Tree),
+    {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs]),
+     case set_aside(Tree, Procs) of
+         [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
+         [] -> <<>>
+     end}.
+
+%% Internals
+
+child(Path, Proc, {inside, _}) ->
+    maps:remove(pid, child(Path, Proc, none));
+child(Path, #proc{pid = Pid, module = Module, name = Name, restarts = Restarts} = Proc, _) ->
+    #{path => Path, module => Module, name => Name, pid => Pid, restarts => Restarts,
+      type => case Proc of #proc{kind = supervisor} -> supervisor; _ -> worker end,
+      status => case Proc of
+                    #proc{rule = fresh} -> fresh;
+                    #proc{problems = []} -> carried;
+                    _ -> not_carried
+                end}.
+
+set_aside(#tree{aside = Aside}, Procs) ->
+    Aside ++ [{Path ++ [Key], absent, Entry} || {Path, #proc{others = Others}} <- Procs,
+                                                {Key, Entry} <- maps:to_list(Others),
+                                                quorate_tree_value:has_state(Entry)].
+
+%% Tasks end soon, so any other problem says more.
+not_carried([{_, #proc{kind = task}} | [_ | _] = Others]) ->
+    not_carried(Others);
+not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | _]) ->
+    text(subject(Path, Module, Field), remedy(Reason, Field));
+not_carried([]) ->
+    <<>>.
+
+text(Subject, Rest) ->
+    Short = quorate_untrusted:text(iolist_to_binary(Subject), ?SUBJECT_MAX),
+    quorate_untrusted:text(iolist_to_binary([Short, ": ", Rest]), 255).
+
+subject([], Module, []) -> ["the root (", word(Module), ")"];
+subject(Path, Module, []) -> ["child ", words("/", Path), " (", word(Module), ")"];
+subject(Path, Module, Field) -> [subject(Path, Module, []), ", field ", words(".", Field)].
+
+words(Separator, Terms) -> lists:join(Separator, lists:map(fun word/1, Terms)).
+
+word(Atom) when is_atom(Atom) ->
+    case atom_to_binary(Atom) of
+        <<"Elixir.", Name/binary>> -> Name;
+        Name -> Name
+    end;
+word(_) ->
+    "_".
+
+remedy(Type, [start_arguments]) ->
+    has(Type) ++ "; pass a name or data instead, or mark the child as fresh";
+remedy(Type, [Part | _]) when Part =:= table; Part =:= dictionary; Part =:= timeouts ->
+    has(Type) ++ "; store only data there, or mark the child as keep or fresh";
+remedy(reference, _) ->
+    has(reference) ++ "; mark the child as keep if it is only an id, or else give it an adapter";
+remedy(task, _) ->
+    "a running task is lost in a move; let it finish, or mark it or its supervisor as fresh";
+remedy(unreadable, _) ->
+    "it doesn't answer system messages; use a GenServer or an Agent, or mark it as fresh";
+remedy(unknown_start, _) ->
+    "its start arguments are unknown; start it in init or under a static supervisor, or mark it "
+    "as fresh";
+remedy(parent, _) ->
+    "its parent can't be carried; fix that first";
+remedy(handlers, _) ->
+    "its event handlers have changed; keep their state in a server, or mark it as fresh";
+remedy(postponed, _) ->
+    "it has postponed events; let it handle them, or mark it as fresh";
+remedy(timeout_of_init, _) ->
+    "it has left a timeout that init sets; set that timeout later, or mark it as fresh";
+remedy(adapter_failed, _) ->
+    "save/1 of its adapter has raised, or doesn't exist; fix the adapter";
+remedy(twin_tables, _) ->
+    "init makes several tables of one name; give them different names";
+remedy(untracked_timer, _) ->
+    "a timer that is started after init is lost in a move; start it again in an adapter";
+remedy(registry_key, _) ->
+    "a key or group that it joins after init is lost in a move; join again in an adapter";
+remedy(monotonic_time, _) ->
+    "monotonic times mean nothing on another node; store system time, or convert it in an adapter";
+remedy(anonymous_function, _) ->
+    "an anonymous function fails the start once its module has changed; use a named function";
+remedy(fixed_name, _) ->
+    "a fixed name allows one such tree per node; derive names from an argument, or use isolation";
+remedy(differs, _) ->
+    "it differs after a restore; if a timer starts it, give it a name, or else give it an adapter";
+remedy(not_in_checkpoint, _) ->
+    "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
+remedy(Type, _) ->
+    has(Type) ++ "; give the child an adapter, or mark it as fresh".
+
+has(pid) -> "it has a pid from outside the tree";
+has(port) -> "it has a port or socket";
+has(reference) -> "it has a reference";
+has(timer) -> "it has a running timer";
+has(table) -> "it has a table from outside the tree";
+has(atomics) -> "it has atomics or counters";
+has(link) -> "it has a link that init doesn't make";
+has(monitor) -> "it monitors a process outside the tree";
+has(regex) -> "it has a compiled regular expression";
+has(_) -> "it has a function that can't be carried".

@@ -1,0 +1,227 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Starts, rolls back and stops the user's tree. A part of quorate_tree_wrapper.
+-module(quorate_tree_root).
+
+-export([start/2, pid/1, roll_back/1, restart/1, stop/2, exited/2, fail/2, reply/3, written/2]).
+
+-include("quorate_tree.hrl").
+-include("quorate_tree_wrapper.hrl").
+
+%% The sandbox kills the tree at the shutdown time of its specification.
+-define(STOP_MS, 3600000).
+-define(FIRST_LOOK_MS, 200).
+-define(KILL_MS, 5000).
+
+%% @doc The start function runs in this process, so that it is the parent of the root.
+-spec start(undefined | {ok, term()}, #wrapper{}) -> {ok, #wrapper{}} | ignore | {error, term()}.
+start(Stored, #wrapper{start = {Module, Function, Args}, options = Options} = Wrapper) ->
+    case quorate_tree_value:open(Stored) of
+        {error, Why} when Why =:= newer_format; not is_map_key(adopt, Options) ->
+            {error, {cannot_restore, [], Why}};
+        _ ->
+            try apply(Module, Function, Args) of
+                {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Wrapper);
+                {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Wrapper);
+                {error, Reason} -> {error, Reason};
+                ignore -> ignore;
+                Other -> {error, {bad_return, Other}}
+            catch
+                exit:Reason -> {error, Reason};
+                Class:Reason:Stack -> {error, {Class, Reason, Stack}}
+            end
+    end.
+
+-spec pid(#wrapper{}) -> pid().
+pid(#wrapper{tree = #tree{root = #proc{pid = Root}}}) -> Root.
+
+%% @doc Returns the whole tree to its last snapshot, because a saved call may be half done.
+-spec roll_back(#wrapper{}) -> #wrapper{}.
+roll_back(#wrapper{rollbacks = Count, host = Host} = Wrapper) ->
+    logger:warning("quorate: tree ~ts returns to its last saved state, because a saved call has "
+                   "failed, or a child has crashed during it", [quorate_tree_host:name(Host)]),
+    restart(Wrapper#wrapper{rollbacks = Count + 1}).
+
+%% @doc The processes are killed, since `terminate' could pass a half-done change on. Calls that
+%% have not been delivered wait for the new tree.
+-spec restart(#wrapper{}) -> #wrapper{}.
+restart(#wrapper{tree = Old, saved = Saved} = Before) ->
+    ok = unless_exited(Before),
+    Wrapper = abandon(rolled_back, Before),
+    ok = kill(Wrapper),
+    case start({ok, Saved}, Wrapper) of
+        {ok, #wrapper{tree = #tree{root = Root} = Tree} = Next} ->
+            Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)},
+                         wake_at = quorate_deadline:now_ms()};
+        {error, Reason} -> leave({quorate_tree, Reason}, Wrapper);
+        ignore -> leave({quorate_tree, ignore}, Wrapper)
+    end.
+
+%% @doc Passes the exit signal of the sandbox on. A frozen tree stays frozen, so that it answers
+%% nobody after its last snapshot.
+-spec stop(term(), #wrapper{}) -> no_return().
+stop(Reason, #wrapper{mode = Mode} = Before) ->
+    ok = unless_exited(Before),
+    Wrapper = without_job(Before),
+    Root = pid(Wrapper),
+    Ref = erlang:monitor(process, Root),
+    true = exit(Root, Reason),
+    Freeze = case Mode of
+                 {suspended, Held} -> Held;
+                 _ -> quorate_freeze:new()
+             end,
+    ok = quorate_handover:await_exit(Root, Freeze, quorate_deadline:in(?STOP_MS)),
+    receive {'DOWN', Ref, process, _, Why} -> leave(Why, Wrapper) end.
+
+-spec exited(term(), #wrapper{}) -> no_return().
+exited(Reason, #wrapper{host = Host} = Wrapper) ->
+    ok = quorate_tree_host:tell(root_exited, Host),
+    leave(Reason, Wrapper).
+
+%% @doc The sandbox restarts the tree after that, whatever its specification says.
+-spec fail(term(), #wrapper{}) -> no_return().
+fail(Reason, Wrapper) ->
+    ok = unless_exited(Wrapper),
+    leave({quorate_tree, Reason}, Wrapper).
+
+-spec reply(#call{}, {ok, term()} | {error, term()} | retry, #wrapper{}) -> ok.
+reply(#call{request = {root, _}, from = From}, {ok, Reply}, _) ->
+    quorate_remote:reply(From, Reply);
+reply(#call{request = {root, _}}, _, _) ->
+    ok; % its caller would take an error for the reply
+reply(#call{from = From}, Result, #wrapper{host = Host}) ->
+    quorate_remote:reply(From, {?TAG, quorate_tree_host:for_caller(Result, Host)}).
+
+%% @doc Answers the calls that have waited for a write.
+-spec written(ok | {error, term()}, #wrapper{}) -> #wrapper{}.
+written(Outcome, #wrapper{write = {_, Calls}} = Wrapper) ->
+    _ = [reply(Call, case Outcome of
+                         {error, Reason} when Call#call.is_saved -> {error, {not_saved, Reason}};
+                         _ -> Result
+                     end, Wrapper) || {Call, Result} <- Calls],
+    Wrapper#wrapper{write = none}.
+
+%% Internals
+
+restore(Root, Stored, #wrapper{options = Options} = Wrapper) ->
+    true = link(Root),
+    _ = put('$quorate_tree_root', Root), % for quorate_spec:root/1
+    Empty = #tree{wrapper = self(), options = Options},
+    case quorate_bounded:run(fun() -> restored(Root, Stored, Empty) end, ?STOP_MS, []) of
+        {ok, {ok, Value, Tree}} ->
+            ok = quorate_tree_host:started(Root, Wrapper#wrapper.host),
+            {ok, Wrapper#wrapper{tree = Tree, saved = Value, index = none}};
+        {ok, {error, Reason}} -> not_restored(Root, Reason);
+        {exit, Reason} -> not_restored(Root, {cannot_restore, [], Reason});
+        timeout -> not_restored(Root, {cannot_restore, [], no_answer})
+    end.
+
+restored(Root, Stored, #tree{options = Options} = Empty) ->
+    try
+        Opened = case quorate_tree_value:open(Stored) of
+                     {ok, Own} -> Own;
+                     {error, _} -> quorate_tree_adoption:convert(Root, element(2, Stored), Empty)
+                 end,
+        Value = lists:foldl(fun apply_reset/2, Opened, maps:get(resets, Options, [])),
+        Tree = quorate_tree_restore:start(Root, Value, Empty),
+        {ok, Value, case quorate_tree_snapshot:take(Tree, quorate_deadline:in(?FIRST_LOOK_MS)) of
+                        {ok, Read} -> quorate_tree_save:inspect(Read);
+                        {_, _} -> Tree
+                    end}
+    catch
+        throw:{cannot_restore, _, _} = Reason -> {error, Reason}
+    end.
+
+apply_reset({Token, Child}, Value) ->
+    case quorate_tree_value:reset(Token, Child, Value) of
+        {ok, Changed} -> Changed;
+        {error, _} -> Value
+    end.
+
+not_restored(Root, Reason) ->
+    case is_process_alive(Root) of
+        true -> true = exit(Root, kill), {error, Reason};
+        false -> receive {'EXIT', Root, Own} -> {error, Own} end
+    end.
+
+%% The reason of the root decides what becomes of the sandbox.
+unless_exited(Wrapper) ->
+    Root = pid(Wrapper),
+    case is_process_alive(Root) of
+        true -> ok;
+        false -> receive {'EXIT', Root, Reason} -> exited(Reason, Wrapper) end
+    end.
+
+-spec leave(term(), #wrapper{}) -> no_return().
+leave(Reason, Before) ->
+    #wrapper{waiting = Waiting} = Wrapper = abandon(Reason, Before),
+    _ = [reply(Call, retry, Wrapper) || Call <- Waiting],
+    ok = send_away(),
+    exit(quorate_remote:exit_reason(Reason)).
+
+send_away() ->
+    receive
+        {'$gen_call', From, {?TAG, _, _, _}} ->
+            ok = quorate_remote:reply(From, {?TAG, retry}),
+            send_away()
+    after 0 ->
+        ok
+    end.
+
+%% Fails the calls that were delivered, and are not in a write.
+abandon(Reason, #wrapper{write = {Ref, _}} = Wrapper) ->
+    receive
+        {?TAG, Ref, process, _, {done, Outcome}} -> abandon(Reason, written(Outcome, Wrapper));
+        {?TAG, Ref, process, _, Why} -> abandon(Reason, written({error, Why}, Wrapper))
+    end;
+abandon(Reason, #wrapper{active = Active, done = Done} = Wrapper) ->
+    _ = [erlang:demonitor(Ref, [flush]) || Ref <- maps:keys(Active)],
+    _ = [reply(Call, {error, {ended, Reason}}, Wrapper)
+         || Call <- maps:values(Active) ++ [Call || {Call, _} <- Done]],
+    (without_job(Wrapper))#wrapper{active = #{}, done = [], running = 0, unsaved_since = none}.
+
+without_job(#wrapper{job = {_, Pid, Ref, _}} = Wrapper) ->
+    true = erlang:demonitor(Ref, [flush]),
+    true = exit(Pid, kill),
+    Wrapper#wrapper{job = none};
+without_job(Wrapper) ->
+    Wrapper.
+
+%% Unlinked processes of the tree have to end too, or they would keep their names.
+kill(#wrapper{tree = Tree, parent = Parent, host = Host} = Wrapper) ->
+    {_, Links} = process_info(self(), links),
+    Started = [Pid || Pid <- Links, is_pid(Pid), node(Pid) =:= node(),
+                      process_info(Pid, parent) =:= {parent, self()}],
+    _ = [begin true = unlink(Pid), receive {'EXIT', Pid, _} -> ok after 0 -> ok end end
+         || Pid <- [pid(Wrapper) | Started]],
+    Leader = group_leader(),
+    Own = [Parent | quorate_tree_host:processes(Host)],
+    Spare = [Pid || Pid <- quorate_process_index:candidates([Leader]),
+                    process_info(Pid, group_leader) =:= {group_leader, Leader}, descends(Pid, Own)],
+    Targets = [{quorate_tree_walk:pids(Tree), Leader}],
+    case quorate_process_tree:reap(Targets, #{spare => Own ++ Spare, timeout => ?KILL_MS}) of
+        ok ->
+            lists:foreach(fun ets:delete/1, quorate_table_index:owned(self())),
+            drop_notices();
+        {left, _} ->
+            leave({quorate_tree, processes_left}, Wrapper)
+    end.
+
+descends(Pid, _) when Pid =:= self(); not is_pid(Pid); node(Pid) =/= node() ->
+    false;
+descends(Pid, Ancestors) ->
+    lists:member(Pid, Ancestors) orelse case process_info(Pid, parent) of
+                                            {_, Parent} -> descends(Parent, Ancestors);
+                                            undefined -> false
+                                        end.
+
+drop_notices() ->
+    receive
+        {?TAG, Notice} when is_atom(Notice); element(1, Notice) =/= options -> drop_notices()
+    after 0 ->
+        ok
+    end.
+
+with_restarts(#proc{restarts = Count, children = Before}, #proc{children = Children} = Proc) ->
+    Below = maps:intersect_with(fun(_, Old, New) -> with_restarts(Old, New) end, Before, Children),
+    Proc#proc{restarts = Count, children = maps:merge(Children, Below)}.

@@ -1,0 +1,293 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reads all processes of a tree as of one moment, at which no message is under way between
+%% them. So a snapshot has both halves of a transfer or neither, and the effects of casts.
+%%
+%% Usually nothing has to stop for that. It reads the processes that have run, and looks at all of
+%% them again: if each is waiting with an empty mailbox, and has taken no message since it was read,
+%% then all readings were current when that look began. Only a tree that doesn't come to rest is
+%% frozen. If some process takes more than 100 ms to stop, the others are thawed, and the next
+%% attempt waits for the slow processes first.
+-module(quorate_tree_snapshot).
+
+-export([take/2, take_frozen/2, freeze/2, is_polled/1]).
+
+-export_type([result/0]).
+
+-include("quorate_tree.hrl").
+
+%% `again': a child has to be restarted or restored first, or the wrapper has sent `interrupt'.
+-type result() :: {ok | again | timeout, #tree{}}.
+
+-define(ROUNDS, 6).
+-define(LOOKS, 3).
+-define(FREEZE_MS, 100).
+-define(SLOW_MS, 1000).
+-define(STEP_MS, 20).
+%% A process may send itself messages forever. So after this many turns, or after a second with some
+%% turns, the rest of the mail is left out.
+-define(TURNS_MAX, 2000).
+-define(TURNS_MS, 1000).
+%% As in quorate_idleness.
+-define(NOISE, 8).
+
+-spec take(#tree{}, quorate_deadline:deadline()) -> result().
+take(Tree, Until) ->
+    try
+        {ok, at_rest(forget_outdated(Tree), ?ROUNDS, min(Until, quorate_deadline:in(?FREEZE_MS)))}
+    catch
+        throw:{busy, Last} -> attempt(Last, [], quorate_deadline:in(?TURNS_MS), Until);
+        throw:{again, Last} -> {again, Last}
+    end.
+
+%% @doc Takes the last snapshot before a stop. After `ok' the tree stays frozen.
+-spec take_frozen(#tree{}, quorate_deadline:deadline()) ->
+          {{ok, quorate_freeze:freeze()} | again | timeout, #tree{}}.
+take_frozen(Tree, Until) ->
+    Limits = #{stop => Until, turns => quorate_deadline:in(?TURNS_MS), read => Until},
+    case frozen(Tree, quorate_freeze:new(), Limits) of
+        {ok, Read, Freeze} -> {{ok, Freeze}, Read};
+        {Failure, Last, Freeze} -> ok = quorate_freeze:thaw(Freeze), {Failure, Last}
+    end.
+
+%% @doc Suspends servers once they have handled each other's messages.
+-spec freeze([pid()], quorate_deadline:deadline()) -> {ok | timeout, quorate_freeze:freeze()}.
+freeze(Pids, Until) ->
+    stop(Pids, quorate_freeze:new(), #{stop => Until, turns => quorate_deadline:in(?TURNS_MS)}).
+
+%% @doc Returns whether a process, or a table of it, can change without a stamp of its hook.
+-spec is_polled(#proc{}) -> boolean().
+is_polled(#proc{rule = fresh}) -> false;
+is_polled(#proc{kind = Kind}) when Kind =:= plain; Kind =:= event_manager -> true;
+is_polled(#proc{first = #{behaviour := other}}) -> true;
+is_polled(#proc{reading = #{tables := Tables}}) -> lists:keymember(public, 4, Tables);
+is_polled(_) -> false.
+
+%% Internals: a tree at rest
+
+%% `sys:replace_state/2' and a hot code change pass no hook, but use reductions.
+forget_outdated(Tree) ->
+    Check = fun(#proc{pid = Pid, reading = #{} = Reading, reductions = Before} = Proc) ->
+                    case process_info(Pid, reductions) of
+                        {_, Now} when Now - Before =< ?NOISE -> Proc;
+                        _ -> Proc#proc{reading = Reading#{stamp := 0}}
+                    end;
+               (Proc) ->
+                    Proc
+            end,
+    quorate_tree_walk:map(Check, Tree).
+
+at_rest(Tree, 0, _) ->
+    throw({busy, Tree});
+at_rest(Before, Rounds, Until) ->
+    Tree = poll(read_new(Before, Until), Until),
+    try quorate_tree_walk:map(fun(Proc) -> look(Proc, ?LOOKS) end, Tree)
+    catch throw:{running, Pid} -> at_rest(forget(Pid, Tree), Rounds - 1, Until)
+    end.
+
+forget(Pid, Tree) ->
+    quorate_tree_walk:map(fun(#proc{pid = P, reading = #{} = Reading} = Proc) when P =:= Pid ->
+                                  Proc#proc{reading = Reading#{stamp := 0}};
+                             (Proc) ->
+                                  Proc
+                          end, Tree).
+
+look(#proc{kind = Kind, rule = Rule} = Proc, _) when Rule =:= fresh; Kind =:= task; Kind =:= plain ->
+    Proc;
+look(#proc{pid = Pid} = Proc, Looks) ->
+    Info = process_info(Pid, [message_queue_len, status, reductions]),
+    case {Info, is_outdated(Proc) orelse is_unlisted(Proc)} of
+        {[{_, 0}, {_, waiting}, {_, Reductions}], false} -> Proc#proc{reductions = Reductions};
+        %% It may still be returning from its reading.
+        {[{_, 0}, _, _], false} when Looks > 0 -> true = erlang:yield(), look(Proc, Looks - 1);
+        _ -> throw({running, Pid})
+    end.
+
+is_outdated(#proc{rule = Rule, first = First}) when Rule =:= fresh; First =:= none -> false;
+is_outdated(#proc{reading = none}) -> true;
+is_outdated(#proc{first = #{stamps := Stamps}, reading = #{stamp := At}}) ->
+    quorate_tree_hook:stamp(Stamps) =/= At.
+
+is_unlisted(#proc{kind = supervisor, reading = #{stamp := At}, listed_at = Listed}) ->
+    At =/= Listed;
+is_unlisted(_) ->
+    false.
+
+%% Internals: reading
+
+%% A reading may reveal further children.
+read_new(Before, Until) ->
+    Outdated = [Proc || {_, Proc} <- quorate_tree_walk:list(Before), is_outdated(Proc)],
+    update(read(Outdated, Before, Until), Until).
+
+update(Before, Until) ->
+    case {quorate_tree_walk:update(Before, running, Until), quorate_deadline:left(Until)} of
+        {#tree{has_restarts = true} = Tree, _} -> throw({again, Tree});
+        {#tree{is_complete = true} = Tree, _} -> Tree;
+        {Tree, 0} -> throw({busy, Tree});
+        {Tree, _} -> throw({again, Tree})
+    end.
+
+read([], Tree, _) ->
+    Tree;
+read(Procs, Tree, Until) ->
+    Answers = quorate_tree_process:ask([job(Proc) || Proc <- Procs], Until),
+    ByPid = maps:from_list(lists:zip([Pid || #proc{pid = Pid} <- Procs], Answers)),
+    guarded(fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, ByPid) ->
+                    put_reading(map_get(Pid, ByPid), Proc, Until);
+               (Proc) ->
+                    Proc
+            end, Tree).
+
+job(#proc{pid = Pid, rule = Rule}) -> {Pid, fun(State) -> quorate_tree_process:read(Rule, State) end}.
+
+guarded(Fun, Tree) ->
+    try
+        quorate_tree_walk:map(Fun, Tree)
+    catch
+        exit:{timeout, _} -> throw({busy, Tree});
+        exit:{_, {sys, _, _}} -> throw({again, Tree})
+    end.
+
+put_reading({ok, #{tables := Tables} = Given}, #proc{pid = Pid, first = First} = Proc, Until) ->
+    Reading = case First of
+                  #{behaviour := gen_statem} ->
+                      Timeouts = quorate_tree_otp:timeouts(Pid, quorate_deadline:timeout(Until)),
+                      quorate_tree_process:add_timeouts(Timeouts, First, Given);
+                  #{} ->
+                      Given
+              end,
+    Proc#proc{reading = Reading, tables = [{Key, Table} || {Key, Table, _, _} <- Tables]};
+put_reading({error, Reason}, #proc{module = Module}, _) ->
+    exit({unsupported_process, Module, Reason});
+put_reading(ended, Proc, _) ->
+    Proc; % its supervisor tells what that means
+put_reading(timeout, _, _) ->
+    exit({timeout, reading}).
+
+poll(Tree, Until) ->
+    guarded(fun(Proc) ->
+                    case is_polled(Proc) of
+                        true -> note_change(Proc, poll_one(Proc, Until));
+                        false -> Proc
+                    end
+            end, Tree).
+
+poll_one(#proc{kind = plain, pid = Pid, polled = Before} = Proc, _) when node(Pid) =:= node() ->
+    case process_info(Pid, [reductions, message_queue_len]) of
+        [{_, Now}, {_, 0}] when Now - Proc#proc.reductions =< ?NOISE, Before =/= none ->
+            Proc#proc{reductions = Now};
+        [{_, Now}, _] -> Proc#proc{reductions = Now, polled = quorate_tree_hook:now()};
+        undefined -> Proc
+    end;
+poll_one(#proc{kind = plain} = Proc, _) ->
+    Proc;
+poll_one(#proc{kind = event_manager, pid = Pid, polled = Before} = Proc, Until) ->
+    Now = sys:get_state(Pid, quorate_deadline:timeout(Until)),
+    Proc#proc{polled = case Before of
+                           none -> {Now, Now};
+                           {First, _} -> {First, Now}
+                       end};
+poll_one(#proc{first = #{behaviour := other}} = Before, Until) ->
+    [Answer] = quorate_tree_process:ask([job(Before)], Until),
+    case put_reading(Answer, Before, Until) of
+        #proc{reading = #{body := Body}} = Proc ->
+            Proc#proc{polled = (public_rows(Proc))#{body => Body}};
+        Ended ->
+            Ended
+    end;
+poll_one(Proc, _) ->
+    Proc#proc{polled = public_rows(Proc)}.
+
+public_rows(#proc{reading = #{tables := Tables}}) ->
+    maps:from_list([{Table, quorate_tree_terms:encode(rows(Table))}
+                    || {_, Table, _, public} <- Tables]).
+
+%% If its owner has exited, that is noticed afterwards.
+rows(Table) ->
+    try ets:tab2list(Table)
+    catch error:badarg -> []
+    end.
+
+note_change(#proc{polled = Same}, #proc{polled = Same} = Proc) -> Proc;
+note_change(_, Proc) -> Proc#proc{changed_at = quorate_tree_hook:now()}.
+
+%% Internals: a frozen tree
+
+attempt(Tree, Slow, TurnsUntil, Until) ->
+    case await_slow(Slow, quorate_freeze:new(), quorate_deadline:in(?SLOW_MS), Until) of
+        {ok, Held} ->
+            Ms = ?FREEZE_MS + length(servers(Tree)) div 50,
+            Limits = #{stop => quorate_deadline:in(Ms), turns => TurnsUntil, read => Until},
+            {Result, Last, Freeze} = frozen(Tree, Held, Limits),
+            ok = quorate_freeze:thaw(Freeze),
+            case Result of
+                timeout ->
+                    Busy = lists:usort(quorate_freeze:pids(Held) ++ busy(Freeze)),
+                    attempt(Last, Busy, TurnsUntil, Until);
+                _ ->
+                    {Result, Last}
+            end;
+        {Failure, Held} ->
+            ok = quorate_freeze:thaw(Held),
+            {Failure, Tree}
+    end.
+
+busy(Freeze) -> [Pid || Pid <- quorate_freeze:pids(Freeze), not quorate_freeze:is_held(Pid, Freeze)].
+
+%% One slow process waits for another only until `Release', since that one may hang.
+await_slow(New, Before, Release, Until) ->
+    {Result, Freeze} = quorate_freeze:add(New, quorate_deadline:in(?STEP_MS), Before),
+    Now = quorate_deadline:now_ms(),
+    receive
+        interrupt -> {again, Freeze}
+    after 0 ->
+        if
+            Now >= Until -> {timeout, Freeze};
+            Result =:= ok -> {ok, Freeze};
+            Now >= Release -> await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until);
+            true -> await_slow([], Freeze, Release, Until)
+        end
+    end.
+
+servers(Tree) ->
+    [Pid || {_, #proc{pid = Pid, kind = Kind, rule = Rule}} <- quorate_tree_walk:list(Tree),
+            Rule =/= fresh, Kind =/= task, Kind =/= plain].
+
+frozen(Before, Held, #{read := Until} = Limits) ->
+    case stop(servers(Before) -- quorate_freeze:pids(Held), Held, Limits) of
+        {ok, Freeze} ->
+            try update(poll(read_new(forget_outdated(Before), Until), Until), Until) of
+                Tree ->
+                    case servers(Tree) -- quorate_freeze:pids(Freeze) of
+                        [] -> {ok, Tree, Freeze};
+                        _ -> frozen(Tree, Freeze, Limits)
+                    end
+            catch
+                throw:{busy, Last} -> {timeout, Last, Freeze};
+                throw:{again, Last} -> {again, Last, Freeze}
+            end;
+        {timeout, Freeze} ->
+            {timeout, Before, Freeze}
+    end.
+
+stop(Pids, Freeze, #{stop := Until} = Limits) ->
+    turns(quorate_freeze:add(Pids, Until, Freeze), 0, Limits).
+
+%% The calls of other processes stay in the mailboxes.
+turns({ok, Freeze}, Count, #{stop := Until, turns := TurnsUntil} = Limits) ->
+    Own = maps:from_keys(quorate_freeze:pids(Freeze), true),
+    Mail = quorate_freeze:mail(fun({call, Caller}) -> is_map_key(Caller, Own); (_) -> true end,
+                               Freeze),
+    Due = [Pid || {Pid, Sorted} <- Mail, lists:member(true, Sorted)],
+    Now = quorate_deadline:now_ms(),
+    if
+        Due =:= []; Count >= ?TURNS_MAX; Count > 0, Now >= TurnsUntil ->
+            {ok, Freeze};
+        Now >= Until ->
+            {timeout, Freeze};
+        true ->
+            turns(quorate_freeze:turn(Due, {only, Own}, {await, Until}, Freeze), Count + 1, Limits)
+    end;
+turns(Timeout, _, _) ->
+    Timeout.
