@@ -538,6 +538,16 @@
           "Correct the clocks. Then wait, or call "                            \
           "`Quorate.Server.reset_request_horizon/1`, after which a retry of "  \
           "a call from that period can run twice.")                            \
+    CHECK(trees_not_carried, MEMBER, NOTE, 0,                                  \
+          "A child of a tree has a state that can't be saved.",                \
+          "The tree neither sleeps nor is rebalanced. After a restart or a "   \
+          "drain the child returns with an earlier state, or fresh.",          \
+          "`Quorate.Tree.info/1` names each child, field and remedy.")         \
+    CHECK(tree_states_set_aside, MEMBER, NOTE, 0,                              \
+          "A tree has saved states that none of its children has taken.",      \
+          "They stay stored with the tree.",                                   \
+          "List them with `Quorate.Tree.info/1`, then delete those that you "  \
+          "don't need with `Quorate.Tree.discard/2`.")                         \
     CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
           "The projection of a server has failed three times in a row, or "    \
           "has not finished within a minute.",                                 \
