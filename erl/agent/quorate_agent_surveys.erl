@@ -40,6 +40,8 @@ asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = L
                 spawn(fun() -> Answer(quorate_load_sample:totals()) end);
             {usage, Count} when is_integer(Count), Count > 0 ->
                 quorate_heaviest:sample(Count, Answer);
+            {tree, Id} ->
+                gen_server:cast(quorate_server_reporter, {tree, Id, Answer});
             {server, Id} ->
                 gen_server:cast(quorate_server_reporter, {details, Id, Answer});
             {jobs, Right, Request} ->

@@ -59,6 +59,9 @@ handle_call(_, _, State) ->
 handle_cast({details, Id, Answer}, State) ->
     _ = spawn(fun() -> Answer(quorate_server_details:read(Id)) end),
     {noreply, State};
+handle_cast({tree, Id, Answer}, State) ->
+    _ = spawn(fun() -> Answer(quorate_tree_details:read(Id, atoms)) end),
+    {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
 

@@ -207,6 +207,7 @@ static const struct path paths[] = {
     {"sandbox", .page = dashboard_sandbox},
     {"servers", .page = dashboard_servers},
     {"server-keys", .page = dashboard_server_keys},
+    {"tree", .page = dashboard_tree},
     {"server", .page = dashboard_server},
     {"jobs", .page = dashboard_jobs},
     {"traces", .page = dashboard_traces},

@@ -26,6 +26,7 @@ enum {
 struct server_details {
     struct id_buf id;
     struct buf term; /* empty: the worker has not answered */
+    bool is_tree;
     bool is_asking;
     bool has_outcome;
     uint64_t asked_ms;
@@ -124,6 +125,8 @@ void dashboard_server_keys(struct node *node,
                            struct http_answer *answer);
 void dashboard_server(struct node *node, const struct http_request *request,
                       struct http_answer *answer);
+void dashboard_tree(struct node *node, const struct http_request *request,
+                    struct http_answer *answer);
 void dashboard_jobs(struct node *node, const struct http_request *request,
                     struct http_answer *answer);
 void dashboard_traces(struct node *node, const struct http_request *request,

@@ -7,6 +7,7 @@
 #include "node/dashboard/internal.h"
 #include "registry/alarms.h"
 #include "registry/options.h"
+#include "registry/tree_spec.h"
 #include "registry/troubles.h"
 #include "settings/text.h"
 
@@ -268,7 +269,8 @@ static void put_details(struct node *node, const struct sandbox *sandbox,
 
     dashboard_begin_sandbox(body, sandbox);
     put_history(sandbox, alarm_ms, body);
-    buf_printf(body, ",\"pid\":");
+    buf_printf(body,
+               ",\"tree\":%s,\"pid\":", name_of(tree_spec_is(sandbox->spec)));
     if (sandbox->pid.size == 0) {
         buf_printf(body, "null");
     } else {

@@ -2,12 +2,14 @@
  * /api/server. Timers, the outbox and versions are in the stored value, so a
  * worker reads it, and answers with a description that has nothing of the state
  * (quorate_server_details.erl). A request gets the last answer, and may cause
- * the next question. */
+ * the next question. /api/tree asks the owner of a tree in the same way
+ * (quorate_tree_details.erl). */
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/dashboard/internal.h"
 #include "node/workers/surveys.h"
 #include "registry/servers.h"
+#include "registry/tree_spec.h"
 
 #include "json/json.h"
 
@@ -24,6 +26,10 @@ static const char fields[] =
     "error size vsn version counts timers tasks outbox versions name at every "
     "cron zone failures since kind status time limit queued_at waits_for "
     "waiting_since wait";
+
+static const char tree_fields[] =
+    "error counts children not_carried set_aside restarts rollbacks depth id "
+    "module name type status more path field reason remedy size";
 
 static void answered(struct node *node, void *user, struct bytes worker,
                      struct bytes answer)
@@ -84,7 +90,8 @@ static void ask(struct node *node, const struct sandbox *sandbox,
         details->has_outcome && node->now_ms < details->due_ms + OUTDATED_MS;
     details->asked_ms = node->now_ms;
     buf_init(&question, QUESTION_SIZE_MAX);
-    TERM_PUT_TUPLE(&question, OF_ATOM("server"), OF_BINARY(sandbox->id));
+    TERM_PUT_TUPLE(&question, OF_ATOM(details->is_tree ? "tree" : "server"),
+                   OF_BINARY(sandbox->id));
     survey.question = (struct term_value)OF_RAW(buf_bytes(&question));
     if (survey.worker == NULL || buf_error(&question) != 0 ||
         surveys_start(node, &survey) != 0) {
@@ -96,14 +103,16 @@ static void ask(struct node *node, const struct sandbox *sandbox,
 
 /* Returns the entry of a server, which may replace the oldest entry. NULL: all
  * of them wait for answers. */
-static struct server_details *details_of(struct node *node, struct bytes id)
+static struct server_details *details_of(struct node *node, struct bytes id,
+                                         bool is_tree)
 {
     struct server_details *oldest = NULL;
 
     for (size_t i = 0; i < DASHBOARD_DETAILS_MAX; i++) {
         struct server_details *each = &node->dashboard->details[i];
 
-        if (bytes_equal(id_buf_bytes(&each->id), id)) {
+        if (each->is_tree == is_tree &&
+            bytes_equal(id_buf_bytes(&each->id), id)) {
             return each;
         }
         if (!each->is_asking &&
@@ -113,15 +122,15 @@ static struct server_details *details_of(struct node *node, struct bytes id)
     }
     if (oldest != NULL) {
         buf_close(&oldest->term);
-        *oldest = (struct server_details){0};
+        *oldest = (struct server_details){.is_tree = is_tree};
         id_buf_set(&oldest->id, id);
         buf_init(&oldest->term, ANSWER_SIZE_MAX);
     }
     return oldest;
 }
 
-void dashboard_server(struct node *node, const struct http_request *request,
-                      struct http_answer *answer)
+static void put_page(struct node *node, const struct http_request *request,
+                     bool is_tree, struct http_answer *answer)
 {
     char text[HTTP_TARGET_SIZE_MAX];
     struct buf *body = &answer->body;
@@ -133,11 +142,17 @@ void dashboard_server(struct node *node, const struct http_request *request,
         !dashboard_find(node, request, answer, id, &found)) {
         return;
     }
-    if (found.sandbox == NULL || registry_module_of(found.sandbox).size == 0) {
+    if (found.sandbox == NULL ||
+        (is_tree ? !tree_spec_is(found.sandbox->spec)
+                 : registry_module_of(found.sandbox).size == 0)) {
         buf_printf(body, "{\"status\":\"not_found\"}");
         return;
     }
-    details = details_of(node, id);
+    if (is_tree && found.sandbox->status != SANDBOX_RUNNING) {
+        buf_printf(body, "{\"status\":\"not_running\"}");
+        return;
+    }
+    details = details_of(node, id, is_tree);
     if (details != NULL && !details->is_asking &&
         node->now_ms >= details->due_ms) {
         ask(node, found.sandbox, details);
@@ -149,7 +164,20 @@ void dashboard_server(struct node *node, const struct http_request *request,
     } else {
         buf_printf(body, "{\"status\":\"ok\",\"age_ms\":%llu,\"details\":",
                    (unsigned long long)(node->now_ms - details->answered_ms));
-        body->error = json_put_fields(body, buf_bytes(&details->term), fields);
+        body->error = json_put_fields(body, buf_bytes(&details->term),
+                                      is_tree ? tree_fields : fields);
         buf_printf(body, "}");
     }
+}
+
+void dashboard_server(struct node *node, const struct http_request *request,
+                      struct http_answer *answer)
+{
+    put_page(node, request, false, answer);
+}
+
+void dashboard_tree(struct node *node, const struct http_request *request,
+                    struct http_answer *answer)
+{
+    put_page(node, request, true, answer);
 }

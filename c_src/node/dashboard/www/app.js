@@ -28,7 +28,7 @@ import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
 const isLocal = plug.mode === 'local';
-const VIEWS = isLocal ? [servers, serverModule, server, jobs] : [overview, servers, serverModule, server, jobs,
+const VIEWS = isLocal ? [servers, serverModule, server, jobs, sandbox] : [overview, servers, serverModule, server, jobs,
   findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations, config, deployments];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.

@@ -7,6 +7,7 @@ import {count, textOf, time, words} from './format.js';
 import {statusOf} from './sandboxes.js';
 import {loadFailing, loadServer, serverCards} from './server.js';
 import {traces} from './traces.js';
+import {loadTree, treeCards} from './tree.js';
 import {violationTable} from './violations.js';
 import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
 
@@ -80,9 +81,10 @@ const view = {
       get('violations', {id}), isFresh ? before.spans : get('traces', {id}),
       loadServer(get, params, before && before.server), loadFailing(get, cluster, {prefix: id, limit: 1})]);
     if (data.sandbox && broken && broken.server === data.sandbox.id) data.sandbox.loadError = broken.reason;
-    return {...data, id, violations, spans, server, traced: isFresh ? before.traced : Date.now()};
+    const tree = await loadTree(get, id, data.sandbox);
+    return {...data, id, violations, spans, server, tree, traced: isFresh ? before.traced : Date.now()};
   },
-  pauseMs: ({server}) => (server.status === 'pending' ? 150 : 1000),
+  pauseMs: ({server, tree}) => ((tree || server).status === 'pending' ? 150 : 1000),
   render(data, cluster, params) {
     const {sandbox} = data;
     const id = textOf(params.id || '');
@@ -94,6 +96,7 @@ const view = {
           : h('a.back.text', {href: link('module', {name: encodeURIComponent(name)})}, name),
         h('h1', h('span.id', id), sandbox && statusOf(sandbox, cluster)))),
       serverCards(data.server, params),
+      data.tree && treeCards(data.tree),
     ];
     return plug.mode === 'local' ? [top, !sandbox && missing] : [
       top,

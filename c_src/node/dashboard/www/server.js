@@ -57,7 +57,7 @@ export function workStatus(row) {
   return pill({held: 'warning', failed: 'critical'}[row.status] || 'ok', words(row.status));
 }
 
-function list(details, key, note, columns, aside) {
+export function list(details, key, note, columns, aside) {
   const rows = details[key];
   const total = details.counts[key];
   return h('section.card.list', {class: key},
@@ -73,7 +73,7 @@ function stateCard({state, details}, {id, version}) {
     HIDDEN[state.hidden.split(':')[0]] || `It can’t be read: ${state.hidden}.`));
 }
 
-const stat = (title, value, note) => h('.card.tile', h('h2', title), h('strong', value), h('span.muted.text', note));
+export const stat = (title, value, note) => h('.card.tile', h('h2', title), h('strong', value), h('span.muted.text', note));
 
 export function serverCards(server, params) {
   const {status, details} = server;

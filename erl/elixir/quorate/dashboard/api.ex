@@ -46,10 +46,10 @@ defmodule Quorate.Dashboard.API do
     params = URI.decode_query(Enum.join(query))
 
     cond do
-      name in ["state", "message"] and not states? ->
+      name in ["state", "message", "tree-terms"] and not states? ->
         {refuse(403, :forbidden, "This needs the option states: true."), members}
 
-      name in ["state", "message"] ->
+      name in ["state", "message", "tree-terms"] ->
         {outcome(States.get(name, params)), members}
 
       name == "jobs" ->

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Dashboard.Local do
   @moduledoc false
-  # The paths that the views of servers need, in local mode.
+  # The paths that the views of servers and trees need, in local mode.
 
   @spec get(String.t(), map()) :: {:ok, term()} | {:badarg, String.t()} | :not_found
   def get("status", _) do
@@ -33,7 +33,8 @@ defmodule Quorate.Dashboard.Local do
     end
   end
 
-  def get("sandbox", params), do: {:ok, %{sandbox: find(params)}}
+  def get("sandbox", params), do: {:ok, %{sandbox: find(params) || tree(params["id"])}}
+  def get("tree", params), do: {:ok, :quorate_tree_details.ask(params["id"] || "", :atoms)}
 
   def get("server", params) do
     case find(params) do
@@ -47,6 +48,14 @@ defmodule Quorate.Dashboard.Local do
   defp servers, do: :quorate_client.read(:quorate, :servers, [])
 
   defp find(params), do: Enum.find_value(servers(), &(&1.id == params["id"] && row(&1)))
+
+  defp tree(id) do
+    with true <- :quorate_tree_change.is_tree(id), {:ok, sandbox} <- :quorate.sandbox(id) do
+      Map.put(row(sandbox), :tree, true)
+    else
+      _ -> nil
+    end
+  end
 
   defp asleep?(server), do: server.status == :sleeping
 

@@ -28,6 +28,7 @@ defmodule Quorate.Dashboard.States do
     end
   end
 
+  def get("tree-terms", %{"id" => id}), do: {:ok, :quorate_tree_details.ask(id, :terms)}
   def get(_, _), do: {:badarg, "a parameter is missing"}
 
   # load/2 may hang, link, or leave tables and messages behind.

@@ -1,0 +1,138 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Makes what the page of a tree shows. The description may come from an
+%% isolated sandbox, so each value is checked, each size is limited, and no code formats a term but
+%% this module's.
+-module(quorate_tree_details).
+
+-export([ask/2, read/2, show/2]).
+
+%% `atoms': for those who may not see states. `terms' adds integers and binaries.
+-type detail() :: atoms | terms.
+
+-define(READ_MS, 3000).
+-define(ASK_MS, 3500).
+%% Together these keep an answer below ANSWER_SIZE_MAX of the members.
+-define(CHILDREN_MAX, 200).
+-define(ROWS_MAX, 50).
+-define(LABEL_BYTES, 100).
+-define(TEXT_BYTES, 400).
+%% Further siblings are shown only if they have restarted, or aren't carried.
+-define(SIBLINGS, 12).
+-define(SIBLINGS_MAX, 50).
+-define(PATH_MAX, 32).
+-define(TERM_DEPTH, 3).
+-define(ELEMENTS_MAX, 4).
+
+%% @doc Returns the answer of `/api/tree', on any node.
+-spec ask(quorate:id(), detail()) -> map().
+ask(Id, Detail) ->
+    case quorate_client:sandbox(Id, #{consistency => local}) of
+        {ok, #{status := running, worker := Worker}} ->
+            try quorate_remote:erpc(Worker, ?MODULE, read, [Id, Detail], ?ASK_MS) of
+                Details -> #{status => ok, age_ms => 0, details => Details}
+            catch
+                _:_ -> #{status => no_answer}
+            end;
+        {ok, #{}} -> #{status => not_running};
+        {error, not_found} -> #{status => not_found};
+        {error, _} -> #{status => no_answer}
+    end.
+
+%% @doc Returns `details' of `/api/tree'. It runs on the tree's node, and doesn't wake the tree.
+-spec read(quorate:id(), detail()) -> map().
+read(Id, Detail) ->
+    case quorate_tree:describe(Id, ?READ_MS) of
+        {ok, Description} -> show(Description, Detail);
+        {error, Reason} -> #{error => quorate_reason:kind(Reason)}
+    end.
+
+-spec show(Description :: term(), detail()) -> map().
+show(Description, Detail) ->
+    try
+        #{children := Children, not_carried := NotCarried, set_aside := SetAside,
+          rollbacks := Rollbacks} = Description,
+        Restarts = lists:sum([count(map_get(restarts, Child)) || Child <- Children]),
+        #{children => children(Children, Detail),
+          not_carried => [not_carried(Row, Detail) || Row <- lists:sublist(NotCarried, ?ROWS_MAX)],
+          set_aside => [set_aside(Row, Detail) || Row <- lists:sublist(SetAside, ?ROWS_MAX)],
+          counts => #{children => length(Children), not_carried => length(NotCarried),
+                      set_aside => length(SetAside), restarts => count(Restarts),
+                      rollbacks => count(Rollbacks)}}
+    catch
+        error:_ -> #{error => <<"malformed">>}
+    end.
+
+%% Internals: rows
+
+children(Children, Detail) ->
+    {Shown, Below} = lists:foldl(fun select/2, {[], #{}}, Children),
+    [(child(Child, Detail))#{more => element(2, map_get(Path, Below))}
+     || #{path := Path} = Child <- lists:reverse(Shown)].
+
+%% `Below' has for each shown process how many of its children are shown and left out.
+select(#{path := Path}, {_, Below} = Selected) when is_map_key(Path, Below) ->
+    Selected;
+select(#{path := []} = Root, {Shown, Below}) ->
+    {[Root | Shown], Below#{[] => {0, 0}}};
+select(#{path := Path} = Child, {Shown, Below}) ->
+    Parent = lists:droplast(Path),
+    Room = room(Child),
+    case Below of
+        #{Parent := {Taken, Left}}
+          when Taken < Room, map_size(Below) < ?CHILDREN_MAX, length(Path) =< ?PATH_MAX ->
+            {[Child | Shown], Below#{Parent := {Taken + 1, Left}, Path => {0, 0}}};
+        #{Parent := {Taken, Left}} -> {Shown, Below#{Parent := {Taken, Left + 1}}};
+        #{} -> {Shown, Below}
+    end.
+
+room(#{status := Status, restarts := 0}) when Status =/= not_carried -> ?SIBLINGS;
+room(#{}) -> ?SIBLINGS_MAX.
+
+child(#{path := Path, module := Module, name := Name, type := Type, status := Status,
+        restarts := Restarts}, Detail) ->
+    true = lists:member(Type, [supervisor, worker]),
+    true = lists:member(Status, [carried, fresh, not_carried]),
+    #{depth => length(Path), id => label(lists:last([undefined | Path]), Detail),
+      module => label(Module, atoms), name => label(Name, Detail), type => Type, status => Status,
+      restarts => Restarts}.
+
+not_carried(#{field := Field, remedy := Remedy} = Row, Detail) ->
+    (problem(Row, Detail))#{field => path(Field, ".", Detail),
+                            remedy => quorate_untrusted:text(Remedy, ?TEXT_BYTES)}.
+
+set_aside(#{size := Size} = Row, Detail) -> (problem(Row, Detail))#{size => count(Size)}.
+
+problem(#{path := Path, module := Module, reason := Reason}, Detail) ->
+    #{path => path(Path, " / ", Detail), module => label(Module, atoms),
+      reason => quorate_reason:kind(Reason)}.
+
+count(N) when is_integer(N), N >= 0, N < 1 bsl 53 -> N.
+
+%% Internals: terms
+
+path(Steps, Separator, Detail) ->
+    Texts = [term(Step, ?TERM_DEPTH, Detail) || Step <- lists:sublist(Steps, ?PATH_MAX)],
+    text(lists:join(Separator, Texts), ?TEXT_BYTES).
+
+label(undefined, _) -> undefined;
+label(Term, Detail) -> text(term(Term, ?TERM_DEPTH, Detail), ?LABEL_BYTES).
+
+text(Parts, Max) -> quorate_untrusted:text(iolist_to_binary(Parts), Max).
+
+%% A map is never shown, since it may be a struct with hidden fields.
+term(Atom, _, _) when is_atom(Atom) ->
+    quorate_reason:kind(Atom);
+term(Tuple, Depth, Detail) when tuple_size(Tuple) =< ?ELEMENTS_MAX, Depth > 0 ->
+    ["{", lists:join(", ", [term(Each, Depth - 1, Detail) || Each <- tuple_to_list(Tuple)]), "}"];
+term(N, _, terms) when is_integer(N), abs(N) < 1 bsl 128 ->
+    integer_to_binary(N);
+term(Bytes, _, terms) when is_binary(Bytes) ->
+    [$", binary_part(Bytes, 0, min(byte_size(Bytes), ?LABEL_BYTES)), $"];
+term([_ | _] = List, Depth, terms) when length(List) =< ?LABEL_BYTES ->
+    case io_lib:printable_unicode_list(List) of
+        true -> term(unicode:characters_to_binary(List), Depth, terms);
+        false -> "_"
+    end;
+term(_, _, _) ->
+    "_".
