@@ -7,7 +7,8 @@ defmodule Quorate.LoadRebalancer do
   """
 
   @doc """
-  Returns whether the load of the workers is uneven, or rebalancing is in progress.
+  Returns whether a move would even out the declared or measured load of the workers, or
+  rebalancing is in progress.
 
       iex> Quorate.LoadRebalancer.needs_rebalancing()
       false
@@ -19,7 +20,8 @@ defmodule Quorate.LoadRebalancer do
   Starts rebalancing, and does not wait for it.
 
   Unlike automatic rebalancing it also moves sandboxes without checkpoints, which restart with
-  their last saved state. Pinned sandboxes stay.
+  their last saved state. Pinned sandboxes stay. Measured load moves only sandboxes that keep
+  their state.
 
       iex> Quorate.LoadRebalancer.rebalance_cluster()
       :ok
@@ -28,7 +30,8 @@ defmodule Quorate.LoadRebalancer do
   defdelegate rebalance_cluster(), to: :quorate
 
   @doc """
-  Returns the moves that `rebalance_cluster/0` would make, without moving anything.
+  Returns the moves that `rebalance_cluster/0` would make, each with its `:reason`, without moving
+  anything.
 
   Options: `:limit` (1,000 moves) and `:timeout`. You may delete entries from `:moves` before you
   pass the plan to `execute/2`.
