@@ -17,6 +17,7 @@ defmodule Quorate.Dashboard do
     * `:states` - with `true` it also shows the state of a server, its earlier states, the
       arguments of jobs, and the messages of exceptions. A state goes through `load/2` and
       `Inspect`, so hidden fields stay hidden. Where that is not possible, only its size is shown.
+      The page of a tree then shows the strings and integers in ids and fields.
       The default is `false`.
 
     * `:actions` - with `true` the Jobs page has buttons that retry, fail or discard jobs. Everyone
