@@ -97,9 +97,10 @@ child(#{path := Path, module := Module, name := Name, type := Type, status := St
       module => label(Module, atoms), name => label(Name, Detail), type => Type, status => Status,
       restarts => Restarts}.
 
-not_carried(#{field := Field, remedy := Remedy} = Row, Detail) ->
-    (problem(Row, Detail))#{field => path(Field, ".", Detail),
-                            remedy => quorate_untrusted:text(Remedy, ?TEXT_BYTES)}.
+%% The remedy of an isolated tree could be any text, such as its state.
+not_carried(#{path := Path, module := Module, reason := Reason, field := Field} = Row, Detail) ->
+    #{remedy := Remedy} = quorate_tree_report:problem(Path, Module, {Reason, Field}),
+    (problem(Row, Detail))#{field => path(Field, ".", Detail), remedy => Remedy}.
 
 set_aside(#{size := Size} = Row, Detail) -> (problem(Row, Detail))#{size => count(Size)}.
 
