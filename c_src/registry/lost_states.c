@@ -16,6 +16,17 @@ bool lost_state_is_recorded(const struct sandbox *sandbox)
            term_is(sandbox->reason, "state_lost");
 }
 
+struct bytes lost_state_placeholder_spec(void)
+{
+    return bytes_of_string("w\013damaged_row");
+}
+
+bool lost_state_is_placeholder(const struct sandbox *sandbox)
+{
+    return sandbox != NULL && sandbox->status == SANDBOX_FAILED &&
+           bytes_equal(sandbox->spec, lost_state_placeholder_spec());
+}
+
 bool lost_state_if_absent(const struct sandbox *sandbox)
 {
     return sandbox->has_state || lost_state_is_recorded(sandbox);

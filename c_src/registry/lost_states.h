@@ -14,6 +14,12 @@ struct bytes lost_state_reason(void);
 /* Returns whether a sandbox has failed with that reason. */
 bool lost_state_is_recorded(const struct sandbox *sandbox);
 
+/* Returns the specification, a raw term, of a sandbox that only records the
+ * loss of a damaged row (node/postgres/adopt_rows.c). Such a placeholder can't
+ * start, so a retry or a restore removes it. `sandbox` may be NULL. */
+struct bytes lost_state_placeholder_spec(void);
+bool lost_state_is_placeholder(const struct sandbox *sandbox);
+
 /* Returns whether a read that finds no state has to report a loss. */
 bool lost_state_if_absent(const struct sandbox *sandbox);
 

@@ -13,6 +13,7 @@
 #include "node/eviction/eviction.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
+#include "registry/lost_states.h"
 
 /* Members pass the terms of a record on to other nodes. */
 static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
@@ -107,6 +108,12 @@ static void import(struct node *node, struct request *request)
     if (eviction_is_behind(node)) {
         request_fail(node, request, ERR_BUSY);
         return;
+    }
+    if (record.kind == BACKUP_SANDBOX &&
+        lost_state_is_placeholder(
+            registry_sandbox(&node->machine.registry, record.id))) {
+        consensus_submit(
+            node, &(struct command){.type = COMMAND_STOP, .id = record.id});
     }
     if (record.kind == BACKUP_COPY && record.created_epoch == 0) {
         command.type = COMMAND_KEEP;

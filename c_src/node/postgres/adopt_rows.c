@@ -3,8 +3,9 @@
  *
  * The log says that an adoption is under way, and whoever leads carries it
  * out. A new leader begins with the first row again. A row that can't be
- * adopted is set aside before the end, since a scan then deletes it. Sleeping
- * sandboxes are evicted alongside, so the rows needn't fit into memory.
+ * adopted is set aside before the end, since a scan then replaces it. Its id
+ * gets a placeholder that has failed with `state_lost`. Sleeping sandboxes are
+ * evicted alongside, so the rows needn't fit into memory.
  *
  * A successor runs as soon as it has the tables of the cluster:
  *
@@ -16,6 +17,7 @@
 #include "base/err.h"
 #include "etf/term.h"
 #include "node/postgres/internal.h"
+#include "registry/lost_states.h"
 #include "registry/troubles.h"
 
 #include <inttypes.h>
@@ -59,11 +61,14 @@ static void set_aside(struct node *node, struct pg_job *job)
         return;
     }
     ensure(job->type == PG_SET_ASIDE);
+    job->logged = eviction_epoch(node);
     adoption->lost++;
     adoption->pending++;
     watch_submit(node, job);
 }
 
+/* `arg`: the job that sets the row aside; NULL for a placeholder, whose refusal
+ * repeats the page. */
 static void adopted(struct node *node, void *arg,
                     const struct command_result *result)
 {
@@ -237,6 +242,36 @@ static void adopt_row(struct node *node, const struct pg_listed *listed,
     buf_close(&encoded);
 }
 
+/* Without a placeholder, the next call would start the sandbox empty. It has
+ * not run, so its entry replaces the damaged row, for the next takeover. */
+static void record_loss(struct node *node, const struct pg_job *set_aside_job)
+{
+    const struct backup_record record = {
+        .kind = BACKUP_SANDBOX,
+        .created_epoch = node->machine.backups.since - 1,
+        .id = set_aside_job->id,
+        .sandbox = {.spec = lost_state_placeholder_spec(),
+                    .options = bytes_of("t\0\0\0\0", 5), /* #{} */
+                    .reason = lost_state_reason(),
+                    .status = BACKUP_FAILED,
+                    .failures = 1}};
+    struct command command;
+    struct buf encoded;
+
+    if (registry_id_is_reserved(record.id) ||
+        record.id.size > REGISTRY_ID_SIZE_MAX) {
+        return;
+    }
+    command = command_for(node, &record, set_aside_job->logged, &encoded);
+    if (buf_error(&encoded) == 0 &&
+        consensus_propose(node, &command, adopted, NULL) == 0) {
+        node->postgres->adoption.pending++;
+    } else {
+        fail_page(&node->postgres->adoption);
+    }
+    buf_close(&encoded);
+}
+
 /* --- Passes --------------------------------------------------------------- */
 
 /* A row doesn't change before it is adopted, so exactly one pass takes it. */
@@ -337,6 +372,8 @@ void adopt_done(struct node *node, struct pg_job *job)
         postgres->adoption.pending--;
         if (job->rv != 0) {
             fail_page(&postgres->adoption);
+        } else {
+            record_loss(node, job);
         }
     } else {
         ensure(job->type == PG_LOSSES);

@@ -13,6 +13,7 @@
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
 #include "registry/kept_states.h"
+#include "registry/lost_states.h"
 #include "registry/options.h"
 
 /* --- Sleep ---------------------------------------------------------------- */
@@ -219,8 +220,14 @@ static void retry(struct node *node, struct request *request)
 {
     const struct command command = {
         .type = COMMAND_RETRY, .request = request->id, .id = request->api.id};
+    const struct command removal = {.type = COMMAND_STOP, .id = command.id};
 
-    request_propose(node, request, &command, retried);
+    if (lost_state_is_placeholder(
+            registry_sandbox(&node->machine.registry, command.id))) {
+        request_propose(node, request, &removal, request_acknowledge);
+    } else {
+        request_propose(node, request, &command, retried);
+    }
 }
 
 const struct handler sleeping_handlers[] = {

@@ -82,7 +82,7 @@ called_keys_come_first(Config) ->
     release_walk(Config),
     on(Node, fun() ->
         ?awaitMatch([], details(notes, postgres_adopting)),
-        ?assertEqual({ok, lists:sort([<<"created">> | Keys -- [<<"damaged">>, <<"deleted">>]])},
+        ?assertEqual({ok, lists:sort([<<"created">> | Keys -- [<<"deleted">>]])},
                      quorate_server:keys(?MODULE)),
         ?assertEqual([{ok, [new, old]}, {ok, [new]}, {ok, [old]}],
                      lists:map(fun peek/1, [<<"called">>, <<"created">>, <<"untouched">>]))
