@@ -25,6 +25,9 @@ static void put_finding(struct buf *buf, const struct health_finding *finding)
     pair_string(&map, "meaning", finding->meaning);
     pair_string(&map, "action", finding->action);
     pair_string(&map, "advice", finding->advice);
+    if (finding->command.size > 0) {
+        pair_binary(&map, "command", finding->command);
+    }
 }
 
 /* Returns the number of findings of a severity, and appends them to `buf`

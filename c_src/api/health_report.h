@@ -22,6 +22,8 @@ struct health_finding {
     const char *meaning;
     const char *action; /* what Quorate does about it */
     const char *advice; /* what the user can do */
+    struct bytes
+        command; /* for a shell; empty: the advice has none to fill in */
 };
 
 /* Appends #{verdict, member, findings, more, notes}: critical findings first,

@@ -46,6 +46,11 @@ static void put_finding(struct buf *text, struct bytes finding)
         cells_fill(&line, finding, parts[i]);
         columns_wrap(text, buf_bytes(&line), INDENT);
     }
+    /* It isn't wrapped, so that it can be copied. */
+    if (term_has(finding, "command")) {
+        buf_printf(text, "%*s", INDENT, "");
+        cells_fill(text, finding, "Command: {command}\n");
+    }
     cells_fail(text, buf_error(&line));
     buf_close(&line);
 }

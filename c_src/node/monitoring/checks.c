@@ -7,6 +7,7 @@
 #include "node/monitoring/embedded_advice.h"
 #include "node/monitoring/internal.h"
 #include "node/monitoring/postgres_advice.h"
+#include "node/monitoring/remedies.h"
 #include "node/monitoring/tolerance.h"
 #include "node/postgres/postgres.h"
 #include "settings/text.h"
@@ -245,12 +246,15 @@ static void put_cluster(struct node *node, const struct api_request *api,
     const struct findings *findings = checks_look(node);
     struct report report = {.node = node};
     const struct tolerance tolerance = tolerance_of(node);
+    struct buf commands;
     struct term_map map;
 
     (void)api;
     add_cluster(&report, node, findings);
+    remedies_add(node, report.findings, report.count, &commands);
     map = health_report_put(result, node->self->name, report.findings,
                             report.count, findings->left_out);
+    buf_close(&commands);
     if (postgres_can_fail_over(node)) {
         pair_bool(&map, "postgres_failover", true);
     }

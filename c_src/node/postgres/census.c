@@ -254,5 +254,5 @@ uint64_t postgres_adoptable(const struct node *node)
             return row->key;
         }
     }
-    return mode_is_adopting(&node->machine) ? row->key : row->cluster;
+    return row->cluster;
 }
