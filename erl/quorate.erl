@@ -623,8 +623,10 @@ revert_state(Id, At) -> revert_state(Id, At, #{}).
 %% it runs. This is a new version, so it can be undone. For a time whose version may have been
 %% dropped, it takes the last kept state before that time, and logs a warning. Errors: those of
 %% {@link state_at/3}; `{badarg, future_time}'; `{thinned, Nearest}' for a version that was dropped,
-%% and with `exact' for such a time or `previous'.
--spec revert_state(any_id(), at(), opts(#{timeout => time_limit(), exact => boolean()})) ->
+%% and with `exact' for such a time or `previous'. For `hold_timers', see {@link
+%% quorate_server:revert/3}.
+-spec revert_state(any_id(), at(), opts(#{timeout => time_limit(), exact => boolean(),
+                                          hold_timers => boolean()})) ->
           result(sandbox()).
 revert_state(Id, At, Options) -> quorate_history_client:revert(id(Id), At, options(Options)).
 

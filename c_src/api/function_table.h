@@ -176,7 +176,8 @@
     BOTH(STATE_AT, 4, REPLICATOR, "state_at", 2, STATE, READ, A(ID, META),     \
          API_OPTION_TIMEOUT, A(ID, META, OPTIONS))                             \
     BOTH(REVERT_STATE, 4, REPLICATOR, "revert_state", 2, LEADER, SANDBOX,      \
-         A(ID, META), API_OPTION_TIMEOUT, A(ID, META, OPTIONS))                \
+         A(ID, META), API_OPTION_TIMEOUT | API_OPTION_HOLD_TIMERS,             \
+         A(ID, META, OPTIONS))                                                 \
     BOTH(TIMERS, 4, REPLICATOR, "timers", 1, STATE, READ, A(ID),               \
          API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
     /* This and the next are for the owner's node (state/chain.h). */          \

@@ -174,6 +174,16 @@ static int read_argument(struct bytes raw, void *arg)
 #define AS_NODE(to)   AS_ATOM_IN(to, 1, REGISTRY_NODE_SIZE_MAX)
 #define AS_SWITCH(to) AS_NOTED(to, IS_ATOM("true")) /* can't be turned off */
 
+/* A test with its own clock gives the cutoff in place of `true`. */
+static int read_hold_timers(struct bytes raw, void *arg)
+{
+    if (term_is(raw, "true") || term_u64(raw) > 0) {
+        ((struct api_request *)arg)->hold_timers = raw;
+        return 0;
+    }
+    return TERM_MATCH(raw, IS_ATOM("false"));
+}
+
 struct noted {
     bool needs_chains;
     bool needs_version_5;
@@ -239,6 +249,8 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_NOTED(&noted->needs_version_7, AS_CALL(check_job_status, NULL))},
         {IF(CHAIN, "unfinished_starts"),
          AS_CALL(check_unfinished_starts, NULL)},
+        {IF(CHAIN, "timers_held"), AS_U64(&number)},
+        {IF(HOLD_TIMERS, "hold_timers"), AS_CALL(read_hold_timers, request)},
         {IF(CHAIN, "app"), AS_CALL(read_app, request)},
         {IF(STORE, "store"),
          AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},

@@ -28,6 +28,7 @@
 #define BY_KIND      TAKES(STATUS) TAKES(JOB_NAME) TAKES(FUNCTION) TAKES(ERROR)
 #define BY_AGE       TAKES(OLDER_THAN) TAKES(NEWER_THAN)
 #define FILTERS      BY_KIND BY_AGE TAKES(JOB_ID) TAKES(AFTER)
+#define CHANGES_WORK ASKS TAKES(KIND) TAKES(STATUS) TAKES(DRY_RUN) TAKES(YES)
 #define CHANGES_JOBS ASKS FILTERS TAKES(ACTION_ID) TAKES(DRY_RUN) TAKES(YES)
 
 /* cppcheck's preprocessor expands the arguments too early. */
@@ -133,7 +134,8 @@
         "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
         "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
     ASK(STATE_REVERT, "state revert", state_revert_run, state_revert_question, \
-        "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT) TAKES(YES),                \
+        "ID VERSION|TIME|AGE", 2,                                              \
+        ASKS TAKES(EXACT) TAKES(HOLD_TIMERS) TAKES(YES),                       \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
     ASK(JOBS_LIST, "jobs list", jobs_list_run, jobs_list_question,             \
@@ -151,6 +153,16 @@
     ASK(JOBS_DISCARD, "jobs discard", jobs_change_run, jobs_change_question,   \
         "[MODULE|ID]", 1, CHANGES_JOBS, "drop failed jobs without a callback", \
         "quorate jobs discard --older-than 30d --dry-run -t q1@10.0.0.1")      \
+    ASK(WORK_LIST, "work list", work_list_run, work_list_question,             \
+        "[MODULE|ID]", 1, ASKS TAKES(KIND) TAKES(STATUS) TAKES(LIMIT),         \
+        "list held jobs, messages and projections",                            \
+        "quorate work list --kind job -t q1@10.0.0.1")                         \
+    ASK(WORK_RELEASE, "work release", work_change_run, work_change_question,   \
+        "[MODULE|ID]", 1, CHANGES_WORK, "run held work",                       \
+        "quorate work release --kind message -t q1@10.0.0.1")                  \
+    ASK(WORK_DISCARD, "work discard", work_change_run, work_change_question,   \
+        "[MODULE|ID]", 1, CHANGES_WORK, "drop held work without a callback",   \
+        "quorate work discard Shop.Order/42 --kind job -t q1@10.0.0.1")        \
     ASK(CONFLICT_LIST, "conflict list", backup_job_run,                        \
         conflict_list_question, "[ID]", 1, ASKS TAKES(PREFIX) TAKES(BACKUP),   \
         "list the conflict copies", "quorate conflict list -t q1@10.0.0.1")    \
@@ -254,12 +266,14 @@
         store_migrate_question, "postgres|members", 1, ASKS,                   \
         "move all states to the other store",                                  \
         "quorate store migrate postgres -t q1@10.0.0.1")                       \
-    ASK(STORE_ACCEPT, "store accept", client_run, store_accept_question, NULL, \
-        0, ASKS TAKES(HOLD_WORK) TAKES(YES),                                   \
+    ASK(STORE_ACCEPT, "store accept", store_accept_run, store_accept_question, \
+        NULL, 0,                                                               \
+        ASKS TAKES(HOLD_TIMERS) TAKES(HOLD_WORK) TAKES(DRY_RUN) TAKES(YES),    \
         "continue with a database that may lack commits",                      \
         "quorate store accept -t q1@10.0.0.1")                                 \
     ASK(STORE_ADOPT, "store adopt", backup_job_run, store_adopt_question,      \
-        NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE) TAKES(HOLD_WORK),            \
+        NULL, 0,                                                               \
+        ASKS TAKES(CLUSTER) TAKES(FORCE) TAKES(HOLD_TIMERS) TAKES(HOLD_WORK),  \
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
     ASK(STORE_START_EMPTY, "store start-empty", client_run,                    \
@@ -318,7 +332,7 @@
     ASK(BACKUP_RESTORE, "backup restore", backup_job_run,                      \
         backup_restore_question, "URL", 1,                                     \
         ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) TAKES(NO_TIMERS)              \
-            TAKES(CLUSTER) TAKES(FORCE) TAKES(YES),                            \
+            TAKES(HOLD_TIMERS) TAKES(CLUSTER) TAKES(FORCE) TAKES(YES),         \
         "restore a cluster, a copy or sandboxes",                              \
         "quorate backup restore /backups --cluster 0123456789abcdef "          \
         "-t q1@10.0.0.1")                                                      \
@@ -442,6 +456,7 @@
     GROUP("cluster", "cluster version and merging")                    \
     GROUP("sandbox", "one sandbox")                                    \
     GROUP("state", "earlier versions of the state of a sandbox")       \
+    GROUP("work", "list, release and discard held work")               \
     GROUP("jobs", "list, retry, fail and discard the jobs of servers") \
     GROUP("conflict", "the states that conflicts and restores left")   \
     GROUP("worker", "cordon, drain and label a worker")                \

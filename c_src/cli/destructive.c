@@ -52,6 +52,11 @@ static enum danger if_deletes_states(const struct options *options)
     return options->local.delete_states > 0 ? DESTROYS : HARMLESS;
 }
 
+static enum danger unless_dry(const struct options *options)
+{
+    return options->local.dry_run > 0 ? HARMLESS : DESTROYS;
+}
+
 static enum danger if_only_accepts(const struct options *options)
 {
     return options->local.list > 0 || options->local.adopt > 0 ? HARMLESS
@@ -88,7 +93,8 @@ static const struct destruction destructions[] = {
     {OPTIONS_DEPLOY_DISCARD, NULL,
      "delete the states that the rollback of @ has dropped",
      "deleted the states that the rollback of @ had dropped"},
-    {OPTIONS_STORE_ACCEPT, NULL, "give up any commits that the database lacks",
+    {OPTIONS_STORE_ACCEPT, unless_dry,
+     "give up any commits that the database lacks",
      "gave up any commits that the database lacks"},
     {OPTIONS_STORE_START_EMPTY, NULL,
      "start without the states of the earlier cluster",

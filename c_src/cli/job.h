@@ -69,4 +69,8 @@ int backup_print_rows(struct backup_job *job) MUST_USE;
 void backup_note(struct backup_job *job, bool is_drill,
                  const struct backup_summary *summary);
 
+#define BACKUP_NO_HOLD_TIMERS                                                 \
+    "--hold-timers is unsupported before release 0.9.0; upgrade all members " \
+    "and workers"
+
 #endif

@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { TEXT_FILTERS = 6, TEXT_SIZE_MAX = 4096 };
+enum { TEXT_FILTERS = 7, TEXT_SIZE_MAX = 4096 };
 
 #define AGE_MS_MAX ((uint64_t)100 * 365 * 24 * 3600 * 1000)
 
@@ -32,6 +32,7 @@ static struct text_filters text_filters_of(const struct options_local *local)
     return (struct text_filters){
         {{"servers", local->word_count > 0 ? local->words[0] : NULL},
          {"status", local->status},
+         {"kind", local->kind},
          {"name", local->name},
          {"function", local->function},
          {"error", local->error},

@@ -147,10 +147,17 @@
            "as a copy, while its source keeps running",                        \
            "`backup restore`: as a copy for staging, while its source keeps "  \
            "running")                                                          \
+    OPTION(HOLD_TIMERS, hold_timers, 0, FLAG, NULL, NULL, 0,                   \
+           "hold work, also that of overdue timers",                           \
+           "`store accept`, `store adopt`, `backup restore`, `state revert`: " \
+           "[hold](waiting-work.md#held-work) the jobs and messages that "     \
+           "return, and those that overdue timers start")                      \
     OPTION(HOLD_WORK, hold_work, 0, FLAG, NULL, NULL, 0,                       \
-           "hold jobs and messages, which may be done",                        \
-           "`store accept`, `adopt`: [hold](waiting-work.md#held-work) the "   \
-           "jobs and messages in the database")                                \
+           "hold work, but not that of timers",                                \
+           "`store accept`, `adopt`: as `--hold-timers`, but overdue timers "  \
+           "run their work")                                                   \
+    OPTION(KIND, kind, 0, TEXT, "KIND", NULL, 0, "job, message or projection", \
+           "`work`: only `job`, `message` or `projection`")                    \
     OPTION(NO_TIMERS, no_timers, 0, FLAG, NULL, NULL, 0,                       \
            "leave out the durable timers",                                     \
            "`backup restore`, `load`: leave out the durable timers")           \
@@ -232,6 +239,7 @@
            "code](../guides/releases.md#in-a-pipeline) tells it")              \
     OPTION(STATUS, status, 0, TEXT, "STATUS,...", NULL, 0,                     \
            "failed, failing, waiting, awaiting, queued, ...",                  \
+           "`work`: `held` (the default), `waiting` or `queued`. "             \
            "`jobs`: only jobs with these statuses, separated by commas: "      \
            "`failed`, `failing`, `waiting`, `awaiting`, `queued`, and for "    \
            "`retry` also `finished`, and for `list` also `running` and "       \
@@ -274,8 +282,10 @@
            "show the arguments, options and saved values",                     \
            "`jobs list`: show the arguments, options and saved values of "     \
            "each job, which `-o json` always has")                             \
-    OPTION(DRY_RUN, dry_run, 0, FLAG, NULL, NULL, 0, "only count the jobs",    \
-           "`jobs retry`, `fail`, `discard`: only count the jobs")             \
+    OPTION(DRY_RUN, dry_run, 0, FLAG, NULL, NULL, 0,                           \
+           "only count, and change nothing",                                   \
+           "`jobs`, `work`: only count what matches. `store accept`: only "    \
+           "count the states")                                                 \
     OPTION(YES, yes, 0, FLAG, NULL, NULL, 0, "don't ask for confirmation",     \
            "`jobs retry`, `fail`, `discard`: don't ask after the count; "      \
            "required without a terminal. Other commands that destroy data: "   \

@@ -97,7 +97,8 @@ static const struct advice general[] = {
      "a spare member has no log; send this to a member that `quorate members` "
      "lists, and that runs the new release"},
     {"unsupported", NULL, CLI_EXIT_CONFIG,
-     "not all members support this yet; see `quorate cluster version`"},
+     "not all members or workers support this yet; see `quorate cluster "
+     "version`"},
     {"undef", "", CLI_EXIT_CONFIG,
      "the member runs an older release; upgrade it"},
     {"refused", "too_old", CLI_EXIT_CONFIG,
@@ -114,11 +115,11 @@ static const struct advice general[] = {
     {"not_suspect", NULL, CLI_EXIT_CONFIG,
      "there is nothing to accept; see `quorate store status`"},
     {"already_adopted", NULL, CLI_EXIT_CONFIG,
-     "these states were adopted without --hold-work, so their work may have "
+     "these states were adopted without --hold-timers, so their work may have "
      "run; to hold it, restore the database again, and start the nodes with "
      "await_restore"},
     {"old_schema", NULL, CLI_EXIT_CONFIG,
-     "the role may not create the table for --hold-work; let it own the schema "
+     "the role may not change the table for holds; let it own the schema "
      "quorate, and restart the nodes"},
     {"not_held", NULL, CLI_EXIT_CONFIG,
      "no earlier cluster's states hold this cluster; see `quorate store "

@@ -93,6 +93,17 @@ static void put_id_and_at(struct member_call *call,
     }
 }
 
+static void put_revert(struct member_call *call, const struct options *options)
+{
+    struct term_map map;
+
+    put_id_and_at(call, options);
+    map = call_options(call, options->timeout_ms);
+    if (options->local.hold_timers != 0) {
+        pair_bool(&map, "hold_timers", true);
+    }
+}
+
 /* --- Answers -------------------------------------------------------------- */
 
 static void cell_version(struct buf *text, struct bytes row, const char *path)
@@ -357,8 +368,7 @@ const struct question state_show_question = {
 const struct question state_revert_question = {
     .module = "state_replicator",
     .function = "revert_state",
-    .put_call = put_id_and_at,
-    .timeout = TIMEOUT_WHOLE,
+    .put_call = put_revert,
     .read_words = read_revert,
     .name = "sandbox",
 };

@@ -3,10 +3,14 @@
  * work of a migration and of an adoption; these commands only repeat their call
  * until it says that it is done, so they can be interrupted and repeated. */
 #include "base/err.h"
+#include "cli/client.h"
+#include "cli/commands.h"
 #include "cli/job.h"
+#include "cli/refusal.h"
 #include "settings/text.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 enum {
     POLL_MS = 100,
@@ -33,44 +37,174 @@ const struct question store_status_question = {.module = "store_manager",
                                                .name = "store",
                                                .judge = judge_status};
 
-static const char *work_text(bool is_held)
+static const char *work_text(bool holds_work, bool holds_timers)
 {
-    return is_held ? "Jobs and messages in the database are held; "
-                     "`Quorate.Server.held_work(:all)` lists their servers."
-                   : "If the database has lost commits, finished jobs and "
-                     "messages may repeat; --hold-work would have held them.";
+    if (holds_timers) {
+        return "Jobs and messages in the database are held, and so are those "
+               "that overdue timers start; see `quorate work list`.";
+    }
+    return holds_work
+               ? "Jobs and messages in the database are held; see "
+                 "`quorate work list`. Overdue timers start theirs "
+                 "again; --hold-timers would have held them."
+               : "If the database has lost commits, finished jobs and "
+                 "messages may repeat; --hold-timers would have held them.";
+}
+
+/* A member of 0.8.0 refuses accept/1 only if it lacks `hold_work`. */
+static void put_hold(struct term_map *map, const struct options_local *local)
+{
+    if (local->hold_timers != 0) {
+        pair_bool(map, "hold_timers", true);
+    } else if (local->hold_work != 0) {
+        pair_bool(map, "hold_work", true);
+    }
 }
 
 static void put_accept(struct member_call *call, const struct options *options)
 {
-    if (options->local.hold_work != 0) {
+    if (options->local.hold_work != 0 || options->local.hold_timers != 0) {
         struct term_map map = term_map_begin(call_argument(call));
 
-        pair_bool(&map, "hold_work", true);
+        put_hold(&map, &options->local);
     }
+}
+
+static void put_dry_run(struct member_call *call, const struct options *options)
+{
+    struct term_map map = term_map_begin(call_argument(call));
+
+    (void)options;
+    pair_bool(&map, "dry_run", true);
+}
+
+static const char *accepted_work(struct bytes answer)
+{
+    return term_get_bool(answer, "dry_run")
+               ? "Nothing was changed."
+               : work_text(term_get_bool(answer, "work_held"),
+                           term_get_bool(answer, "timers_held"));
+}
+
+/* The identifier is a string, since many readers of JSON round such a number.
+ */
+static void put_accepted_json(struct buf *text, struct bytes answer)
+{
+    static const char *const keys[] = {"expected", "found", "deletions",
+                                       "exact", "dry_run"};
+
+    buf_printf(text,
+               "{\"schema\":\"quorate.store_accept/1\","
+               "\"system_identifier\":\"%" PRIu64 "\",\"timeline\":%" PRIu64
+               ",\"work\":\"%s\"",
+               term_get_u64(answer, "system_identifier"),
+               term_get_u64(answer, "timeline"), accepted_work(answer));
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        if (term_has(answer, keys[i])) {
+            buf_printf(text, ",\"%s\":", keys[i]);
+            cell_json(text, answer, keys[i]);
+        }
+    }
+    buf_printf(text, "}\n");
 }
 
 static void render_accepted(struct buf *text, enum options_output output,
                             struct bytes answer)
 {
-    /* A string, since many readers of JSON round such a number. */
-    buf_printf(text,
-               output == OPTIONS_JSON
-                   ? "{\"schema\":\"quorate.store_accept/1\","
-                     "\"system_identifier\":\"%" PRIu64
-                     "\",\"timeline\":%" PRIu64 ",\"work\":\"%s\"}\n"
-                   : "The server with the system identifier %" PRIu64
-                     " and timeline %" PRIu64 " is accepted as it is. Writes "
-                     "and starts continue. %s\n",
-               term_get_u64(answer, "system_identifier"),
-               term_get_u64(answer, "timeline"),
-               work_text(term_get_bool(answer, "work_held")));
+    if (output == OPTIONS_JSON) {
+        put_accepted_json(text, answer);
+        return;
+    }
+    if (!term_get_bool(answer, "dry_run")) {
+        buf_printf(text,
+                   "The server with the system identifier %" PRIu64
+                   " and timeline %" PRIu64
+                   " is accepted as it is. Writes and starts continue. ",
+                   term_get_u64(answer, "system_identifier"),
+                   term_get_u64(answer, "timeline"));
+    }
+    buf_printf(text, "%s\n", accepted_work(answer));
+    if (!term_has(answer, "expected")) {
+        return; /* a leader of 0.8.0 doesn't count */
+    }
+    cells_fill(
+        text, answer,
+        "The cluster expected {#expected} states, and found {#found}, which "
+        "may be older. Accepting repeats {#deletions} deletions.\n");
+    if (!term_get_bool(answer, "exact")) {
+        buf_printf(text, "Evicted sandboxes may hide further losses.\n");
+    }
+    if (term_get_u64(answer, "deletions") > 0) {
+        buf_printf(text, "What these sandboxes sent before their deletion may "
+                         "be missing at its receivers. `quorate store adopt` "
+                         "on a restored database brings them back instead.\n");
+    }
 }
+
+static const struct advice accept_advice[] = {
+    {"badarg", "hold_work", CLI_EXIT_CONFIG,
+     "--hold-timers and --dry-run are unsupported before release 0.9.0; "
+     "upgrade all members"},
+    {0},
+};
 
 const struct question store_accept_question = {.module = "store_manager",
                                                .function = "accept",
                                                .put_call = put_accept,
-                                               .render = render_accepted};
+                                               .render = render_accepted,
+                                               .advice = accept_advice};
+
+/* Counting a large database takes several calls. A count that fails or stands
+ * still doesn't prevent accepting. */
+static enum cli_exit count_rows(struct client *client, bool *ret_is_stuck)
+{
+    static const struct question dry_run = {.module = "store_manager",
+                                            .function = "accept",
+                                            .put_call = put_dry_run};
+    uint64_t before = UINT64_MAX;
+
+    for (;;) {
+        enum cli_exit code = ask(client, &dry_run);
+        struct bytes answer = term_untag(buf_bytes(&client->answer), "ok");
+        uint64_t rows =
+            term_get_u64(answer, "found") + term_get_u64(answer, "deletions");
+
+        if (code != CLI_EXIT_OK ||
+            !term_is(term_get(answer, "counted"), "false")) {
+            return code;
+        }
+        if (rows == before) {
+            (void)fputs("quorate: the rows could not all be counted; see "
+                        "`quorate store status`\n",
+                        stderr);
+            *ret_is_stuck = true;
+            return code;
+        }
+        (void)fprintf(stderr, "quorate: counted so far: %" PRIu64 "\n", rows);
+        before = rows;
+    }
+}
+
+int store_accept_run(const struct options *options)
+{
+    bool is_dry = options->local.dry_run != 0;
+    bool is_stuck = false;
+    struct client client;
+    enum cli_exit code;
+
+    ask_init(&client, options);
+    code = count_rows(&client, &is_stuck);
+    if (code == CLI_EXIT_OK && !is_dry) {
+        code = ask(&client, &store_accept_question);
+    }
+    ask_disconnect(&client);
+    code = is_dry && is_stuck ? CLI_EXIT_TEMPFAIL : client_check(&client, code);
+    if (code == CLI_EXIT_OK) {
+        code = client_print(options, buf_bytes(&client.answer));
+    }
+    ask_close(&client);
+    return (int)code;
+}
 
 /* --- start-empty and dismiss ---------------------------------------------- */
 
@@ -212,7 +346,7 @@ static int refuse_unconfirmed(struct backup_job *job)
                "the old cluster may still run where nobody reaches it. Make "
                "sure that all its members and workers are gone, and confirm "
                "that with --cluster ID. After a restore of the database, add "
-               "--hold-work, or finished jobs and messages may repeat. The "
+               "--hold-timers, or finished jobs and messages may repeat. The "
                "database has:");
     TERM_FOREACH (row, others) {
         describe_cluster(job, row);
@@ -232,7 +366,8 @@ static void put_adoption(struct backup_job *job, struct bytes map)
     }
     pair_u64(&job->result, "duration_ms", backup_job_ms(job));
     pair_string(&job->result, "work",
-                work_text(job->options->local.hold_work != 0));
+                work_text(job->options->local.hold_work != 0,
+                          job->options->local.hold_timers != 0));
     if (term_get_bool(map, "server_changed")) {
         pair_string(&job->result, "warning",
                     "The exit code is 1 because this is another server, which "
@@ -245,12 +380,16 @@ static void put_adoption(struct backup_job *job, struct bytes map)
                        term_get_u64(map, "lost_on_members") > 0;
 }
 
-/* A member of 0.7.0 would ignore the option. */
+/* An earlier release would ignore the option. */
 static int check_hold(struct backup_job *job)
 {
     struct session_answer answer;
     int rv = session_ask(job->session, "store_manager", "status", &answer);
 
+    if (rv == 0 && job->options->local.hold_timers != 0 &&
+        !term_get_bool(answer.term, "holds_timers")) {
+        return backup_fail(job, ERR_REFUSED, BACKUP_NO_HOLD_TIMERS);
+    }
     return rv != 0 || term_has(answer.term, "hold_pending")
                ? rv
                : backup_fail(job, ERR_REFUSED,
@@ -267,7 +406,7 @@ static int adopt(struct backup_job *job)
     if (rv == 0 && local->cluster == NULL) {
         return refuse_unconfirmed(job);
     }
-    if (rv == 0 && local->hold_work != 0) {
+    if (rv == 0 && (local->hold_work != 0 || local->hold_timers != 0)) {
         rv = check_hold(job);
     }
     while (rv == 0) {
@@ -276,9 +415,7 @@ static int adopt(struct backup_job *job)
 
         pair_string(&args, "cluster", local->cluster);
         pair_bool(&args, "force", local->force != 0);
-        if (local->hold_work != 0) {
-            pair_bool(&args, "hold_work", true);
-        }
+        put_hold(&args, local);
         rv = call(job, "still_active", 0, &map);
         if (rv == 0 && term_get_bool(map, "done")) {
             put_adoption(job, map);

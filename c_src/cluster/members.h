@@ -42,9 +42,10 @@ enum member_flag {
     /* Its copy of the states has failed, and not succeeded since. From cluster
      * version 7. */
     MEMBER_CANNOT_COPY = 256,
-    MEMBER_FAILS_OVER = 512,   /* it has `postgres_failover` */
-    MEMBER_HOLDS_WORK = 1024,  /* it has a database, and knows `hold_work` */
-    MEMBER_KNOWS_TREES = 8192, /* every member since 0.9.0 */
+    MEMBER_FAILS_OVER = 512,    /* it has `postgres_failover` */
+    MEMBER_HOLDS_WORK = 1024,   /* it has a database, and knows `hold_work` */
+    MEMBER_HOLDS_TIMERS = 2048, /* it and its workers know `hold_timers` */
+    MEMBER_KNOWS_TREES = 8192,  /* every member since 0.9.0 */
 };
 
 struct member {
@@ -168,5 +169,9 @@ uint32_t members_up(const struct members *members);
 struct spread members_spread(const struct members *members);
 
 void members_check(const struct members *members); /* the invariants */
+
+/* Returns whether `self` and all members that are up have these flags. */
+bool members_all_have(const struct members *members, const struct member *self,
+                      unsigned flags);
 
 #endif

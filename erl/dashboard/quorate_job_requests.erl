@@ -14,10 +14,10 @@
 -type error() :: {error, {Kind :: atom(), Message :: binary()}}.
 
 -define(FILTERS, [status, name, function, error, id, older_than, newer_than]).
--define(KEYS, [do, servers, 'after', prefix, after_id, limit, details, run, worker, action_id
+-define(KEYS, [do, servers, kind, 'after', prefix, after_id, limit, details, run, worker, action_id
                | ?FILTERS]).
--define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading]).
--define(ACTIONS, [retry, fail, discard]).
+-define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading, list_work]).
+-define(ACTIONS, [retry, fail, discard, release_work, discard_work]).
 -define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
 %% Keeps an answer below the 1 MiB that members take.
 -define(ROWS_MAX, 100).
@@ -79,6 +79,9 @@ explain(forbidden) ->
 explain({badarg, status}) ->
     {error, {badarg, <<"running and held jobs can't be changed here, and finished jobs can only be "
                        "retried; release_work and discard_work are for held jobs">>}};
+explain({badarg, work_filter}) ->
+    {error, {badarg, <<"work is selected by a kind and one status: held, waiting, or, except for a "
+                       "release, queued">>}};
 explain({badarg, Key}) when Key =:= job_name; Key =:= older_than; Key =:= action_id ->
     {ok, Text} = quorate_server_option_help:explain(erlang, Key),
     {error, {badarg, Text}};
@@ -141,6 +144,8 @@ value(servers, Given) ->
     lists:map(fun servers/1, readings(servers, Given));
 value(Key, Text) when not is_binary(Text) ->
     refuse({"~ts must be text, not ~ts", [{value, Key}, {value, Text}]});
+value(kind, Text) ->
+    word("kind", Text, [job, message, projection]);
 value(status, Text) ->
     Lower = unicode:characters_to_binary(string:lowercase(binary_to_list(Text))),
     [word("status", string:trim(Each), ?STATUSES)
@@ -195,6 +200,11 @@ exists(all) -> true;
 exists({name, Name}) -> quorate:sandboxes(#{prefix => <<Name/binary, "/">>, limit => 1}) =/= [];
 exists(Id) -> quorate_client:sandbox(Id, #{}) =/= {error, not_found}.
 
+run(#{do := Do} = Request, _, Report)
+  when Do =:= list_work; Do =:= release_work; Do =:= discard_work ->
+    found(quorate_work_requests:run(Request, Report));
+run(#{do := Do, kind := _}, _, _) ->
+    refuse({"~ts doesn't take ~ts", [{value, Do}, {value, kind}]});
 run(#{do := list, servers := Servers, details := HasDetails} = Request, Filters, _) ->
     Options = Filters#{limit => limit(Request), values => HasDetails},
     #{jobs := Jobs} = Page = found(quorate_server:jobs(Servers, Options)),

@@ -250,8 +250,7 @@ change_sandbox(replicate_state, [Id, Epoch, Value | Options], _, All) ->
 change_sandbox(write_chain, [Id, Epoch, Bytes, Base, #{seq := Seq}], _, All) ->
     quorate_local_sandboxes:write_chain(Id, {Epoch, Seq}, Bytes, Base, All);
 change_sandbox(revert_state, [Id, At | Options], From, All) ->
-    _ = options(Options, []),
-    quorate_local_sandboxes:revert(Id, At, From, All);
+    quorate_local_sandboxes:revert(Id, At, options(Options, [hold_timers]), From, All);
 change_sandbox(_, _, _, _) -> none.
 
 options([], _) -> #{};

@@ -10,7 +10,7 @@
 
 -export([new/2, store/1, next_epoch/1, counts/1, servers/1, specification/2]).
 -export([create/6, stop/3, sleep/2, wake/3, retry/2, change/3, pin/3, get/2, list/2]).
--export([write/5, write_chain/5, stored/2, delete_state/3, revert/4]).
+-export([write/5, write_chain/5, stored/2, delete_state/3, revert/5]).
 -export([attached/2, lost/1, report/4, timeout/3]).
 
 -export_type([sandboxes/0]).
@@ -30,6 +30,7 @@
               failures = 0 :: non_neg_integer(),
               alarm = infinity :: pos_integer() | infinity, % `sleeping': its earliest timer
               revert = none :: quorate_local_history:revert() | none, % for its next start
+              hold_timers = false :: boolean() | pos_integer(),       % the option of that revert
               timer :: reference() | undefined,   % repeats the order, or ends a pause or sleep
               waiting = [] :: [gen_server:from()]}). % until it runs; if `stopping', is gone
 
@@ -226,11 +227,12 @@ stored(Id, All) ->
         {error, Reason} -> throw({error, Reason})
     end.
 
--spec revert(term(), term(), gen_server:from(), sandboxes()) -> answer().
-revert(Id, At, From, All) ->
+-spec revert(term(), term(), map(), gen_server:from(), sandboxes()) -> answer().
+revert(Id, At, Given, From, All) ->
     {Stored, Options} = stored(Id, All),
     #entry{status = Status, waiting = Waiting} = Before = existing(Id, All),
     Entry = Before#entry{revert = quorate_local_history:find(Stored, At, Options),
+                     hold_timers = maps:get(hold_timers, Given, false),
                      waiting = [From | Waiting], failures = 0},
     case Status of
         starting -> {{error, busy}, All};
@@ -420,11 +422,17 @@ reverted(#entry{id = Id, number = Number, epoch = Epoch, revert = Revert} = Entr
     try
         {Stored, Options} = stored(Id, All),
         Value = quorate_local_history:revert(Stored, Revert, {Epoch, 1}, Options),
+        Held = hold_timers(Entry, All),
         ok = check(quorate_local_store:put_state(Number, {Epoch, 1}, Value, All#sandboxes.store)),
-        Entry#entry{revert = none, seq = 1}
+        Held#entry{revert = none, seq = 1}
     catch
         throw:{error, Reason} -> tell({error, Reason}, Entry#entry{revert = none})
     end.
+
+hold_timers(#entry{hold_timers = false} = Entry, _) ->
+    Entry;
+hold_timers(#entry{hold_timers = Hold, options = Options} = Entry, All) ->
+    saved(Entry#entry{options = Options#{timers_held => quorate_history_client:cutoff(Hold)}}, All).
 
 %% The agent drops orders that it can't carry out yet.
 order(#entry{status = starting} = Entry, All) ->

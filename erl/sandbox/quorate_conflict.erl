@@ -105,7 +105,7 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner, Record),
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
         Held = hold_work(Kept, Beginning, Record, Given, Registered),
-        Begun = write(Kept, Held, {Taken, Record, Given}, Able),
+        Begun = write(Kept, Held, {Taken, Record, Given}, hold_timers(Record, Given, Able)),
         ok = end_restore(Beginning, Outcome),
         _ = is_needless(Record, Other, Kept, Owner) andalso
             quorate_call:once(conflict_resolver, discard_copy, [Id, Copy], ?CALL_MS),
@@ -224,6 +224,19 @@ allow_timers({value, {ok, {quorate_server, _, _}} = Value}, Chain, Beginning) ->
     end;
 allow_timers(_, Chain, Beginning) ->
     {Chain, Beginning}.
+
+%% The new owner sets the cutoff, since the previous owner has fired timers until it stopped.
+hold_timers(#{about := #{hold_timers := Hold}}, {ok, {quorate_server, _, _}},
+            #{id := Id, epoch := Epoch} = Beginning) ->
+    Until = quorate_deadline:in(?RESTORE_MS),
+    Change = [Id, #{timers_held => quorate_history_client:cutoff(Hold)}],
+    ok = carry(fun(Ms) -> quorate_client:repeatable(quorate, change_sandbox, Change, Ms) end,
+               Until),
+    Load = fun(Ms) -> quorate_chain_store:load(Id, Epoch, #{timers => true}, Ms) end,
+    {ok, Store, _} = carry(Load, Until),
+    Beginning#{chain => Store};
+hold_timers(_, _, Beginning) ->
+    Beginning.
 
 record(Id, Copy, Until) ->
     Rows = again(copies, [Id], Until),

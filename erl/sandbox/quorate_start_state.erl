@@ -66,11 +66,12 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
     case {Role, Start} of
         {server, {chain, Store}} ->
             maps:merge(Context#{chain => Store,
+                                timers_held => quorate_chain_store:timers_held(Store),
                                 written_by => quorate_chain_store:written_by(Store)},
                        maps:with([periodic_timers, job_options, job_states, job_status,
                                   long_request_ids, is_suspect, unfinished_starts], Options));
         {server, _} ->
-            maps:merge(Context, maps:with([is_suspect, unfinished_starts], Options));
+            maps:merge(Context, maps:with([timers_held, is_suspect, unfinished_starts], Options));
         {open, {chain, Store}} when is_map_key(isolation, Options) ->
             Context#{timer_keys => maps:keys(quorate_chain_store:timers(Store))};
         _ -> Context

@@ -39,6 +39,7 @@
          peek/2]).
 -export([stream/1, stream/2, next/1]).
 -export([update_all/2, update_all/3, versions/1, upgrade/1, upgrade/2]).
+-export([held_work/2]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([job/0, work/1, held_work/1, release_work/1, release_work/2, discard_work/1, discard_work/2,
          reproject/1, await_work/2, reset_request_horizon/1]).
@@ -381,9 +382,11 @@ revert(Server, At) -> revert(Server, At, #{}).
 %% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
 %% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
 %% a virtual machine. The history drops some versions, and such a version gives `{thinned,
-%% Nearest}'. With `exact', so does a time or `previous' whose version may have been dropped.
+%% Nearest}'. With `exact', so does a time or `previous' whose version may have been dropped. With
+%% `hold_timers', the jobs and messages that overdue timers start are held too.
 -spec revert(server(), quorate:at(),
-             timeout() | quorate:opts(#{timeout => timeout(), exact => boolean()})) ->
+             timeout() | quorate:opts(#{timeout => timeout(), exact => boolean(),
+                                        hold_timers => boolean()})) ->
           ok | {error, reason()}.
 revert(Server, At, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
     revert(Server, At, #{timeout => Timeout});
@@ -516,17 +519,27 @@ resume_limit(Name) ->
 -spec work(server() | quorate:id()) -> {ok, [work()]} | {error, reason()}.
 work(Server) -> only_outside(work, fun() -> quorate_server_work:list(Server) end).
 
-%% @doc Lists the ids of the servers that hold work of an earlier state. Reads each server's state,
-%% and wakes none.
+%% @equiv held_work(Servers, #{})
 -spec held_work(servers()) -> {ok, [quorate:id()]} | {error, reason()}.
-held_work(Servers) -> only_outside(held_work, fun() -> quorate_server_work:held(Servers) end).
+held_work(Servers) -> held_work(Servers, #{}).
+
+%% @doc Lists the ids of the servers that hold work of an earlier state. Reads each server's state,
+%% and wakes none. With `kind', only work of that kind counts.
+-spec held_work(servers(), quorate:opts(#{kind => job | message | projection})) ->
+          {ok, [quorate:id()]} | {error, reason()}.
+held_work(Servers, Options) ->
+    only_outside(held_work, fun() -> quorate_server_work:held(Servers, Options) end).
 
 %% @equiv release_work(Servers, held)
 -spec release_work(servers()) -> {ok, non_neg_integer()} | {error, reason()}.
 release_work(Servers) -> release_work(Servers, held).
 
 %% @doc Runs the work with this status now, and returns the count. Held work may have run before.
--spec release_work(servers(), held | waiting) -> {ok, non_neg_integer()} | {error, reason()}.
+%% In place of a status it takes the options `status', which is `held' by default, and `kind'.
+-spec release_work(servers(), held | waiting
+                            | quorate:opts(#{status => held | waiting,
+                                             kind => job | message | projection})) ->
+          {ok, non_neg_integer()} | {error, reason()}.
 release_work(Servers, Status) ->
     only_outside(release_work, fun() -> quorate_server_work:change(release, Servers, Status) end).
 
@@ -535,8 +548,10 @@ release_work(Servers, Status) ->
 discard_work(Servers) -> discard_work(Servers, held).
 
 %% @doc Drops the work with this status without a callback, and returns its count. It drops only the
-%% first waiting message to each receiver.
--spec discard_work(servers(), held | waiting | queued) ->
+%% first waiting message to each receiver. The options are those of {@link release_work/2}.
+-spec discard_work(servers(), held | waiting | queued
+                            | quorate:opts(#{status => held | waiting | queued,
+                                             kind => job | message | projection})) ->
           {ok, non_neg_integer()} | {error, reason()}.
 discard_work(Servers, Status) ->
     only_outside(discard_work, fun() -> quorate_server_work:change(discard, Servers, Status) end).

@@ -54,6 +54,7 @@
                  %% Of those effects, how many belong to a batch that is committed.
                  committed = 0 :: non_neg_integer(),
                  %% process/ only:
+                 timers_held = 0 :: non_neg_integer(),    % see quorate_server_overdue
                  waiting = #{} :: #{call_ref() => {Until :: integer(), [caller()]}},
                  alarm = none :: #alarm{} | none,         % for durable timers
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.

@@ -18,7 +18,7 @@
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
 -export([origin/1, check/2, has_pins/1, restore/1, restore_in/1, is_too_short/1, lengthen/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
--export([written_by/1]).
+-export([written_by/1, timers_held/1]).
 
 -export_type([store/0, change/0]).
 
@@ -36,6 +36,7 @@
                 history :: quorate_history:history(),
                 release :: quorate_chain_release:release() | none,
                 restore :: quorate_outbox:restore() | unknown,
+                timers_held :: non_neg_integer(),
                 has_timers :: boolean(),
                 timers :: quorate_timers:timers(),
                 version :: quorate:version() | undefined, % of the value, if it is acknowledged
@@ -70,6 +71,7 @@ open(Id, Epoch, Options, Stored) ->
               end,
     Store = #store{id = Id, epoch = Epoch, counters = Counters, history = History,
                    release = Release, restore = restore_in(Options),
+                   timers_held = maps:get(timers_held, Options, 0),
                    has_timers = is_map_key(timers, Options), timers = timers_of(History),
                    version = case Stored of {Version, _} -> Version; none -> undefined end},
     case Stored of
@@ -170,6 +172,10 @@ restore(#store{restore = Restore}) -> Restore.
 -spec restore_in(Options :: map()) -> quorate_outbox:restore() | unknown.
 restore_in(#{outbox := _} = Options) -> maps:get(restored, Options, none);
 restore_in(#{}) -> unknown.
+
+%% @doc Returns the sandbox option `timers_held' as of the read of the value, or 0.
+-spec timers_held(store()) -> non_neg_integer().
+timers_held(#store{timers_held = Cutoff}) -> Cutoff.
 
 -spec is_dirty(store()) -> boolean().
 is_dirty(#store{status = Status}) -> Status =/= acknowledged.

@@ -3,7 +3,7 @@
 %% @doc The calls about earlier states and timers, which the members answer.
 -module(quorate_history_client).
 
--export([versions/2, state_at/3, revert/3, timers/2, check_revert/3]).
+-export([versions/2, state_at/3, revert/3, timers/2, check_revert/3, cutoff/1]).
 
 %% How far a time may be ahead of this node's clock, since it may come from another node.
 -define(AHEAD_MS, 1000).
@@ -28,7 +28,8 @@ state_at(Id, At, Options) ->
 revert(Id, At, Given) ->
     case check_revert(Id, At, Given) of
         {ok, Checked, Options} ->
-            known(quorate_client:once(state_replicator, revert_state, [Id, Checked, Options],
+            known(quorate_client:once(state_replicator, revert_state,
+                                      [Id, Checked, with_hold(Options)],
                                       quorate_client:timeout(Options)));
         {error, Reason} ->
             {error, Reason}
@@ -40,6 +41,13 @@ revert(Id, At, Given) ->
           {ok, quorate:at(), map()} | {error, quorate:reason()}.
 check_revert(_, _, Given) when not is_map(Given) ->
     {error, {badarg, options}};
+check_revert(Id, At, #{hold_timers := Hold} = Given) when is_boolean(Hold) ->
+    case check_revert(Id, At, maps:remove(hold_timers, Given)) of
+        {ok, Checked, Options} when Hold -> {ok, Checked, Options#{hold_timers => true}};
+        Other -> Other
+    end;
+check_revert(_, _, #{hold_timers := _}) ->
+    {error, {badarg, hold_timers}};
 check_revert(Id, At, Given) ->
     Options = maps:remove(exact, Given),
     Latest = os:system_time(millisecond) + ?AHEAD_MS,
@@ -61,6 +69,11 @@ check_revert(Id, At, Given) ->
         {Other, _} ->
             {ok, Other, Options}
     end.
+
+%% @doc Returns the sandbox option `timers_held' for the option `hold_timers' of a revert.
+-spec cutoff(true | pos_integer()) -> pos_integer().
+cutoff(true) -> os:system_time(millisecond);
+cutoff(UnixMs) -> UnixMs.
 
 %% @doc See {@link quorate:timers/1}.
 -spec timers(quorate:any_id(), map()) -> quorate:result([quorate:timer()]).
@@ -148,6 +161,16 @@ warn_thinned(Id, Ms, #{version := {Epoch, Seq}, time := Time}) ->
                    "given time, because the versions after it were dropped; the option `exact' "
                    "refuses such a revert", [quorate_log:text(Id), Epoch, Seq, Ms - Time]).
 
+%% Only the caller knows the clock of a test.
+with_hold(Options) ->
+    case {Options, quorate_server_table:scope()} of
+        {#{hold_timers := _}, <<_, _/binary>>} ->
+            Options#{hold_timers := quorate_server_table:now()};
+        _ ->
+            Options
+    end.
+
+known({error, {badarg, {unknown_option, hold_timers}}}) -> {error, unsupported};
 known({error, {undef, _}}) -> {error, unsupported};
 known(Answer) -> Answer.
 

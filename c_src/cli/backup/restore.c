@@ -468,6 +468,12 @@ static int restore(struct backup_job *job)
     rv = rv != 0 ? rv
                  : cluster_view_await(job->session, job->options->timeout_ms,
                                       &restoration.target);
+    if (rv == 0 && local->hold_timers != 0) {
+        restoration.import.cutoff_ms = sys_wall_ms();
+        rv = restoration.target.holds_timers
+                 ? 0
+                 : backup_fail(job, ERR_REFUSED, BACKUP_NO_HOLD_TIMERS);
+    }
     if (rv == 0) {
         rv = backup_has_selection(job) && local->copy == 0
                  ? sandboxes_restore(&restoration.import, &restoration.target)

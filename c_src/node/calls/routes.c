@@ -327,14 +327,24 @@ static void check_version(struct node *node, struct request *request)
 }
 
 /* A member of 0.7.0 would ignore `hold_work`, as a leader and in its starts. It
- * doesn't know accept/1 at all. */
+ * doesn't know accept/1 at all. A member of 0.8.0 would ignore `hold_timers`,
+ * and `dry_run` beside `hold_work`. */
 static bool cannot_hold_work(const struct node *node,
                              const struct api_request *api)
 {
-    bool is_asked =
-        (api->type == API_STORE_ACCEPT && api->meta.size > 0) ||
-        (api->type == API_STORE_ADOPT && term_get_bool(api->meta, "hold_work"));
+    bool is_store =
+        api->type == API_STORE_ACCEPT || api->type == API_STORE_ADOPT;
+    bool holds_timers = is_store && term_get_bool(api->meta, "hold_timers");
+    bool is_asked = holds_timers ||
+                    (api->type == API_STORE_ACCEPT && api->meta.size > 0) ||
+                    (is_store && term_get_bool(api->meta, "hold_work"));
 
+    if ((holds_timers || api->hold_timers.size > 0 ||
+         (is_store && term_has(api->meta, "hold_work") &&
+          term_has(api->meta, "dry_run"))) &&
+        !members_all_have(&node->members, node->self, MEMBER_HOLDS_TIMERS)) {
+        return true;
+    }
     for (uint32_t i = 0; is_asked && i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
 

@@ -62,6 +62,7 @@ struct link {
     struct link_version version;
     uint64_t security_told;   /* what its agent knows: security/agents.c */
     uint16_t flags;           /* enum member_flag, as the peer has told them */
+    bool ignores_cutoffs;     /* its agent doesn't know `timers_held` */
     bool is_welcomed;         /* as a newcomer, which may not have asked yet */
     uint64_t join_ms;         /* when it last asked to be taken in; 0: never */
     struct location location; /* as the peer has told it */

@@ -78,6 +78,9 @@ static void put_status(struct node *node, const struct api_request *api,
     pair_u64(&map, "timeline", database->server.timeline);
     pair_bool(&map, "synchronous", database->server.is_synchronous);
     pair_bool(&map, "hold_pending", node->postgres->work_hold.row.is_pending);
+    pair_bool(
+        &map, "holds_timers",
+        members_all_have(&node->members, node->self, MEMBER_HOLDS_TIMERS));
     put_others(node, &map);
 }
 

@@ -113,7 +113,7 @@ const char *succession_why_fenced(const struct node *node)
     return node->postgres->succession.view == ROW_GONE_BACK
                ? "the database has gone back to an earlier cluster; to accept "
                  "that, start a new node and run `quorate store adopt` with "
-                 "--hold-work"
+                 "--hold-timers"
                : "another cluster has adopted the states";
 }
 

@@ -430,6 +430,7 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     if (!access_allows_pid(node, link, message.pid, "attach")) {
         return;
     }
+    link->ignores_cutoffs = !message.holds_timers;
     if (membership_is_waiting(node)) {
         tell_others(node, link, message.pid);
     }

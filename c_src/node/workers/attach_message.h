@@ -27,6 +27,7 @@ struct attach_message {
     bool has_job_options;
     bool ends_leases; /* by its own clock, if a lease is `limited` */
     bool has_job_states;
+    bool holds_timers;
     enum worker_serves serves;
     struct bytes running;     /* raw list */
     struct bytes provisional; /* raw list of ids; or empty */

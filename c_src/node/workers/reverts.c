@@ -22,7 +22,7 @@
 #include "registry/servers.h"
 
 enum {
-    ABOUT_SIZE_MAX = 64,
+    ABOUT_SIZE_MAX = 96,
     AHEAD_MS = 30000, /* of a caller's clock; clients check by their own */
 };
 
@@ -170,6 +170,9 @@ static void keep(struct node *node, struct request *request,
     buf_init(&about, ABOUT_SIZE_MAX);
     map = term_map_begin(&about);
     stored_put_version(pair_key(&map, "revert"), folded->record.version);
+    if (request->api.hold_timers.size > 0) {
+        pair_raw(&map, "hold_timers", request->api.hold_timers);
+    }
     if (buf_error(&about) != 0 || revert == NULL) {
         request_fail(node, request, ERR_NOMEM);
     } else {

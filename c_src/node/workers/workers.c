@@ -3,6 +3,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "etf/writer.h"
+#include "node/membership/membership.h"
 #include "node/workers/internal.h"
 #include "node/workers/unreachable.h"
 
@@ -47,8 +48,21 @@ static void close_workers(struct node *node)
     freed_names_close(&node->workers->freed_names);
 }
 
+/* This goes by the links, since no worker may have a lease during a restore. */
+static void tell_support(struct node *node)
+{
+    unsigned flag = MEMBER_HOLDS_TIMERS;
+
+    for (const struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        flag = link->ignores_cutoffs ? 0 : flag;
+    }
+    membership_set_flags(node, MEMBER_HOLDS_TIMERS, flag);
+}
+
 static void tick(struct node *node)
 {
+    tell_support(node);
     agents_tick(node);
     loads_tick(node);
     unreachable_tick(node);

@@ -67,10 +67,11 @@
 %% when to ask the sender whether the position is still needed, and how often it was asked.
 -type position() :: {Last :: serial(), quorate:epoch(), delivered | refused,
                      Check :: {time(), non_neg_integer()}}.
-%% `projected': the saved state has been marked for its projection.
+%% `projected': the saved state has been marked for its projection. `timers': the names of overdue
+%% timers (quorate_server_overdue).
 -type outbox() :: #{last := serial(), stream := serial(), restore := restore(),
                     projected := boolean(), work := #{key() => item()},
-                    senders := #{sender() => position()}}.
+                    senders := #{sender() => position()}, timers => #{binary() => true}}.
 -type counts() :: #{jobs | messages | projections | held := non_neg_integer(),
                     failed | failing => pos_integer(), job_options | job_states => true}.
 

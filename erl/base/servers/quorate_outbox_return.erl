@@ -140,7 +140,8 @@ project(Parts, Now, Outbox) ->
 %% and forgotten their sender. A late copy of such a message would be taken again. So these
 %% positions lose their epoch, and only a sender that proves with a ticket that it is current gets
 %% past them.
-add({held, #{work := Work, senders := Senders}}, #{work := Own} = Outbox) ->
+add({held, #{work := Work, senders := Senders} = Part}, #{work := Own} = Before) ->
+    Outbox = maps:merge(maps:with([timers], Part), Before),
     Held = maps:map(fun(_, Item) -> hold(Item) end, maps:remove(project, Work)),
     add_senders(maps:map(fun(_, Position) -> quorate_outbox:without_epoch(Position) end, Senders),
                 Outbox#{work := maps:merge(Held, Own)});

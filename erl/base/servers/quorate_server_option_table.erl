@@ -160,6 +160,8 @@ rows(other) ->
      %% Of keys/2, stream/2 and revert/3, whose documentation has them.
      {limit, #{type => positive}},
      {'after', #{type => custom, expected => "a key, or for jobs the :next of a result"}},
+     %% Of held_work/2, release_work/2 and discard_work/2.
+     {kind, #{type => custom, expected => ":job, :message or :projection"}},
      %% Of jobs/2 and the actions on jobs.
      {status, #{type => custom,
          expected => "one or several of :failed, :failing, :waiting, :queued and :awaiting; for "

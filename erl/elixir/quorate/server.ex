@@ -469,7 +469,8 @@ defmodule Quorate.Server do
 
   @doc """
   Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`. The options
-  are `:exact`, and `:timeout` for the restart (60,000 ms).
+  are `:exact`, and `:timeout` for the restart (60,000 ms). With `hold_timers: true`, the jobs and
+  messages that overdue timers start are held too.
   """
   @spec revert(server(), Quorate.History.at(), timeout() | keyword()) :: :ok | {:error, reason()}
   def revert(server, at, options \\ []),
@@ -618,24 +619,29 @@ defmodule Quorate.Server do
 
   @doc """
   Lists the ids of the servers that hold work of an earlier state, without waking any server. Takes
-  a server, an id, a module or `:all`.
+  a server, an id, a module or `:all`. The option `:kind` is as for `release_work/2`.
   """
-  @spec held_work(:quorate_server.servers()) :: {:ok, [String.t()]} | {:error, reason()}
-  def held_work(servers), do: for_servers(servers, &:quorate_server.held_work/1)
+  @spec held_work(:quorate_server.servers(), keyword()) ::
+          {:ok, [String.t()]} | {:error, reason()}
+  def held_work(servers, options \\ []),
+    do: for_servers(servers, &:quorate_server.held_work(&1, options))
 
   @doc """
   Runs the work with this status now, and returns the count. Held work may have run before.
+
+  In place of a status it takes the options `:status`, which is `:held` by default, and `:kind`:
+  `:job`, `:message` or `:projection`.
   """
-  @spec release_work(:quorate_server.servers(), :held | :waiting) ::
+  @spec release_work(:quorate_server.servers(), :held | :waiting | keyword()) ::
           {:ok, non_neg_integer()} | {:error, reason()}
   def release_work(servers, status \\ :held),
     do: for_servers(servers, &:quorate_server.release_work(&1, status))
 
   @doc """
   Drops the work with this status without a callback, and returns its count. It drops only the first
-  waiting message to each receiver.
+  waiting message to each receiver. The options are those of `release_work/2`.
   """
-  @spec discard_work(:quorate_server.servers(), :held | :waiting | :queued) ::
+  @spec discard_work(:quorate_server.servers(), :held | :waiting | :queued | keyword()) ::
           {:ok, non_neg_integer()} | {:error, reason()}
   def discard_work(servers, status \\ :held),
     do: for_servers(servers, &:quorate_server.discard_work(&1, status))

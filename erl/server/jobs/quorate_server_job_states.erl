@@ -11,7 +11,8 @@
 %%   awaiting   has a `wait' for a signal or a time (quorate_server_waits)
 %%   finished   has a `result', and waits for handle_async/3, whose write removes the job
 %%   failed     has given up, and stays with its steps until an operator decides
-%%   held       belongs to an earlier state that has returned (quorate_outbox_return)
+%%   held       belongs to an earlier state that has returned (quorate_outbox_return), or comes
+%%              from an overdue timer of that state (quorate_server_overdue)
 %% '''
 %%
 %% A job begins as `running', or with a limit as `queued'. In any state it can be cancelled,
@@ -19,7 +20,7 @@
 %% counts toward `max', and `runs' counts all starts.
 -module(quorate_server_job_states).
 
--export([new/3, replacing/2, state/1, move/3, check/3, runs/1, has_any/2]).
+-export([new/3, new_held/3, replacing/2, state/1, move/3, check/3, runs/1, has_any/2]).
 
 -type state() :: scheduled | queued | running | awaiting | finished | failed | held.
 -type move() :: queue | count | withdraw | cut | crash | retry | {keep, Reason :: term()}
@@ -81,10 +82,15 @@ new(Now, Call, #{limit := _} = Fields) ->
 new(Now, Call, Fields) ->
     quorate_outbox:item(Now, Fields#{at => running, attempts => 1, call => Call}).
 
+-spec new_held(Now :: integer(), Call :: binary(), Fields :: map()) -> quorate_outbox:item().
+new_held(Now, Call, Fields) ->
+    quorate_outbox:item(Now, Fields#{at => held, attempts => 0, runs => 0, call => Call}).
+
 %% @doc A new job that replaces a queued job of the same limit keeps its place in the queue.
 -spec replacing(Earlier :: quorate_outbox:item() | none, quorate_outbox:item()) ->
           quorate_outbox:item().
-replacing(#{at := queued, limit := Limit, queued_at := At}, #{limit := Limit} = Job) ->
+replacing(#{at := queued, limit := Limit, queued_at := At},
+          #{at := queued, limit := Limit} = Job) ->
     Job#{queued_at := At};
 replacing(_, Job) ->
     Job.

@@ -49,8 +49,7 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
                                              "a new job has the same name", Id),
     ok = tell_story(replaced, Name, Before),
     Fields = quorate_server_failures:with_default(Given, Before),
-    Job = quorate_server_job_states:new(quorate_server_table:now(), Call,
-                                        count_replaced(Name, Meta, Fields, Before)),
+    Job = new(Call, count_replaced(Name, Meta, Fields, Before), Meta),
     Server = change(fun(Earlier) ->
         {Next, Outbox} = quorate_outbox:number(Earlier),
         Item = quorate_server_job_states:replacing(quorate_outbox:find(Key, Outbox), Job),
@@ -61,6 +60,7 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
     case {quorate_server_job_states:state(Job), Fields} of
         %% A server without a saved state never sleeps, but should with a queued or failed job.
         {queued, _} -> quorate_server_batch:keep_state(Server);
+        {held, _} -> quorate_server_batch:keep_state(Server);
         {running, #{on_failure := keep}} ->
             quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
         {running, _} -> quorate_server_batch:effect(Start, Meta, Server)
@@ -203,6 +203,11 @@ stop(Before) ->
 %% Internals
 
 key(Name) -> {job, quorate_untrusted:key(Name)}.
+
+new(Call, Fields, #{holds_work := true}) ->
+    quorate_server_job_states:new_held(quorate_server_table:now(), Call, Fields);
+new(Call, Fields, _) ->
+    quorate_server_job_states:new(quorate_server_table:now(), Call, Fields).
 
 tell_story(Fate, Name, Server) ->
     case quorate_explore_hooks:is_explored() andalso exists(Name, Server) of

@@ -23,7 +23,7 @@
 -include("../quorate_server.hrl").
 -include("../quorate_server_process.hrl").
 
--export([add/2, start/2, done/4, remove/3, confirm/1, has_confirmed/1, release/1, waits_for/1]).
+-export([add/3, start/2, done/4, remove/3, confirm/1, has_confirmed/1, release/1, waits_for/1]).
 
 -import(quorate_server_outbox, [find/2, note/2, note_item/3, save_now/1]).
 
@@ -34,17 +34,14 @@
 -define(HOUR_MS, 3600000).
 -define(WAITS_FOR_MAX, 32).
 
-%% @doc Carries out the action `send'.
--spec add({send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()}, #server{}) ->
-          #server{}.
-add({send, Id, To, Bytes, Max}, Server) ->
-    quorate_server_outbox:change(fun(#{stream := Stream} = Before) ->
+%% @doc Carries out the action `send'. The held messages of overdue timers have a stream of their
+%% own, so that other messages neither wait for them nor move the receiver's position past them.
+-spec add({send, quorate:id(), To :: binary(), Message :: binary(), pos_integer()},
+          quorate_server_callback:context(), #server{}) -> #server{}.
+add({send, Id, To, Bytes, Max}, Meta, Server) ->
+    quorate_server_outbox:change(fun(Before) ->
         {Number, Outbox} = quorate_outbox:number(Before),
-        Key = {send, Id, Stream},
-        #{messages := Messages} = Queue = case quorate_outbox:find(Key, Outbox) of
-                                              none -> queue(To, []);
-                                              Found -> Found
-                                          end,
+        {Key, #{messages := Messages} = Queue} = queue_for(Id, To, Number, Meta, Outbox),
         Message = quorate_outbox:message(Number, Bytes, Max),
         quorate_outbox:put(Key, Queue#{messages := Messages ++ [Message]}, Outbox)
     end, Server).
@@ -154,6 +151,22 @@ confirm(#server{id = Id, epoch = Epoch, confirmations = Planned, data = Data} = 
 has_confirmed(#server{confirmations = Planned}) -> map_size(Planned) =:= 0.
 
 %% Internals
+
+queue_for(Id, To, Number, #{holds_work := true}, #{stream := Own} = Outbox) ->
+    Held = [Pair || {{send, Receiver, Stream}, #{at := held, messages := Messages}} = Pair
+                        <- quorate_outbox:items(Outbox),
+                    Receiver =:= Id, Stream > Own,
+                    quorate_outbox:message_number(lists:last(Messages)) < Number],
+    case Held of
+        [Found | _] -> Found;
+        [] -> {{send, Id, Number}, (queue(To, []))#{at := held}}
+    end;
+queue_for(Id, To, _, _, #{stream := Stream} = Outbox) ->
+    Key = {send, Id, Stream},
+    case quorate_outbox:find(Key, Outbox) of
+        none -> {Key, queue(To, [])};
+        Found -> {Key, Found}
+    end.
 
 queue(To, Messages) ->
     quorate_outbox:item(quorate_server_table:now(),

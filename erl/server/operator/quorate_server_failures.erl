@@ -117,10 +117,16 @@ log_refused(IfExists, Name, #{at := At, number := Number}, Id)
 log_refused(_, _, _, _) ->
     ok.
 
-%% @doc Logs the failed jobs among items that are about to be dropped.
+%% @doc Logs the held and the failed jobs among items that are about to be dropped.
 -spec log_dropped([{quorate_outbox:key(), quorate_outbox:item() | none}], Cause :: string(),
                   quorate:id()) -> ok.
 log_dropped(Items, Cause, Id) ->
+    case [quorate_etf:decode(Name) || {{job, Name}, #{at := held}} <- Items] of
+        [] -> ok;
+        Held -> logger:warning("quorate: server ~ts drops the held jobs ~0tP, because ~ts; check "
+                               "whether they had run before the restore or revert",
+                               [quorate_log:text(Id), Held, 30, Cause])
+    end,
     case [quorate_etf:decode(Name) || {{job, Name}, #{at := failed}} <- Items] of
         [] -> ok;
         Names -> logger:warning("quorate: server ~ts drops the failed jobs ~0tP, which can't be "

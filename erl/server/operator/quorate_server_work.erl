@@ -5,8 +5,12 @@
 %% to do.
 -module(quorate_server_work).
 
--export([list/1, held/1, change/3, reset_horizon/1, reproject/1, await/2, skip_pauses/1, ask/2]).
+-export([list/1, held/2, change/3, reset_horizon/1, reproject/1, await/2, skip_pauses/1, ask/2]).
+-export([filter/2, fold_work/4, change/4]).
 
+-export_type([filter/0]).
+
+-type filter() :: #{status := held | waiting | queued, kind := job | message | projection | all}.
 -type error() :: {error, quorate_server:reason()}.
 
 -define(PAGE, 32). % servers that are asked at a time
@@ -23,34 +27,68 @@ list(Id) when is_binary(Id) ->
 list(Server) ->
     with_id(Server, fun list/1).
 
--spec held(term()) -> {ok, [quorate:id()]} | error().
-held(Servers) ->
-    case quorate_server_job_query:target(Servers) of
-        {ok, _} -> find_held(Servers);
-        {error, Reason} -> {error, Reason}
-    end.
-
-find_held(Servers) ->
-    Find = fun(Id) -> if_any(held, Servers, Id, {ok, []}, fun() -> {ok, [Id]} end) end,
-    case fold(Servers, Find, fun lists:append/2, []) of
-        {ok, Ids} -> {ok, lists:reverse(Ids)};
-        {error, Reason} -> {error, Reason}
+-spec held(term(), Options :: term()) -> {ok, [quorate:id()]} | error().
+held(Servers, Options) ->
+    Add = fun({_, []}, Ids) -> Ids;
+             ({Id, _}, Ids) -> [Id | Ids]
+          end,
+    case {filter(list, Options), quorate_server_job_query:target(Servers)} of
+        {{ok, #{status := held} = Filter}, {ok, _}} ->
+            case fold_work(Servers, Filter, Add, []) of
+                {ok, Ids} -> {ok, lists:reverse(Ids)};
+                {error, Reason} -> {error, Reason}
+            end;
+        {{ok, _}, {ok, _}} -> {error, {badarg, status}};
+        {{ok, _}, Error} -> Error;
+        {Error, _} -> Error
     end.
 
 -spec change(release | discard, term(), term()) -> {ok, non_neg_integer()} | error().
-change(How, Servers, Status)
-  when Status =:= held; Status =:= waiting; Status =:= queued, How =:= discard ->
+change(How, Servers, Given) ->
+    case {filter(How, Given), quorate_server_job_query:target(Servers)} of
+        {{ok, Filter}, {ok, Target}} ->
+            About = #{action => case How of release -> release_work; discard -> discard_work end,
+                      filter => describe(Filter)},
+            audited(Target, About, fun() -> change(How, Servers, Filter, fun(_) -> ok end) end);
+        {{ok, _}, Error} -> Error;
+        {Error, _} -> Error
+    end.
+
+%% @doc Without a record in the audit log. `Report' gets the count so far after each server.
+-spec change(release | discard, term(), filter(), Report :: fun((non_neg_integer()) -> ok)) ->
+          {ok, non_neg_integer()} | error().
+change(How, Servers, #{status := Status, kind := Kind} = Filter, Report) ->
     Change = fun(Id) ->
-                     if_any(Status, Servers, Id, {ok, 0}, fun() -> ask(Id, {How, Status}) end)
+                     case matching(Filter, Servers, Id) of
+                         {ok, {_, []}} -> {ok, 0};
+                         {ok, _} when Kind =:= all -> ask(Id, {How, Status});
+                         {ok, _} -> ask(Id, {How, Status, Kind});
+                         {error, Reason} -> {error, Reason}
+                     end
              end,
-    About = #{action => case How of release -> release_work; discard -> discard_work end,
-              filter => <<"status:", (atom_to_binary(Status))/binary>>},
-    case quorate_server_job_query:target(Servers) of
-        {ok, Target} -> audited(Target, About, fun() -> sum(Servers, Change) end);
-        {error, Reason} -> {error, Reason}
-    end;
-change(_, _, _) ->
-    {error, {badarg, status}}.
+    fold(Servers, Change, fun(Count, Sum) -> ok = Report(Sum + Count), Sum + Count end, 0).
+
+%% @doc Checks a status, or the options `status' and `kind'.
+-spec filter(list | release | discard, term()) -> {ok, filter()} | error().
+filter(How, Status) when is_atom(Status) ->
+    filter(How, #{status => Status});
+filter(How, Given) ->
+    case quorate_input:options(Given) of
+        #{} = Options ->
+            case [Key || {Key, Value} <- maps:to_list(Options), not is_valid(How, Key, Value)] of
+                [] -> {ok, maps:merge(#{status => held, kind => all}, Options)};
+                [Key | _] when Key =:= status; Key =:= kind -> {error, {badarg, Key}};
+                [Key | _] -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        _ ->
+            {error, {badarg, status}}
+    end.
+
+%% @doc Folds over the matching work of each server, in the order of their ids.
+-spec fold_work(term(), filter(), fun(({quorate:id(), [quorate_server:work()]}, Acc) -> Acc),
+                Acc) -> {ok, Acc} | error().
+fold_work(Servers, Filter, Add, Zero) ->
+    fold(Servers, fun(Id) -> matching(Filter, Servers, Id) end, Add, Zero).
 
 -spec reset_horizon(term()) -> {ok, non_neg_integer()} | error().
 reset_horizon(Servers) ->
@@ -183,25 +221,38 @@ with_id(Server, Fun) ->
 
 %% A database that has gone back has lost the newest servers. They hold no work, and must not hide
 %% the work of the others.
-if_any(Status, Servers, Id, None, Fun) ->
+matching(#{status := Status, kind := Kind}, Servers, Id) ->
     case list(Id) of
         {error, Lost} when Lost =:= state_lost orelse Lost =:= corrupt,
-                           Status =:= held, is_atom(Servers) ->
-            None;
+                           Status =:= held, is_atom(Servers) orelse element(1, Servers) =:= name ->
+            {ok, {Id, []}};
         {ok, Work} ->
-            case lists:any(fun(#{status := Each}) -> Each =:= Status end, Work) of
-                true -> Fun();
-                false -> None
-            end;
+            {ok, {Id, [Row || Row <- Work, map_get(status, Row) =:= Status,
+                              Kind =:= all orelse map_get(kind, Row) =:= Kind]}};
         {error, Reason} ->
             {error, Reason}
     end.
 
+is_valid(How, status, queued) -> How =/= release;
+is_valid(_, status, Status) -> Status =:= held orelse Status =:= waiting;
+is_valid(_, kind, Kind) -> lists:member(Kind, [job, message, projection]);
+is_valid(_, _, _) -> false.
+
+describe(#{status := Status, kind := all}) ->
+    <<"status:", (atom_to_binary(Status))/binary>>;
+describe(#{kind := Kind} = Filter) ->
+    <<(describe(Filter#{kind := all}))/binary, ",kind:", (atom_to_binary(Kind))/binary>>.
+
 sum(Servers, Fun) -> fold(Servers, Fun, fun erlang:'+'/2, 0).
 
 %% Runs `Fun' for one server, for the servers of a module, or for all, and combines the results.
-fold(Id, Fun, _, _) when is_binary(Id) ->
-    Fun(Id);
+fold(Id, Fun, Add, Zero) when is_binary(Id) ->
+    case Fun(Id) of
+        {ok, Value} -> {ok, Add(Value, Zero)};
+        {error, Reason} -> {error, Reason}
+    end;
+fold({name, Name}, Fun, Add, Zero) when is_binary(Name) ->
+    pages(<<(quorate_server_table:scope())/binary, Name/binary, "/">>, Fun, Add, Zero);
 fold(all, Fun, Add, Zero) ->
     pages(quorate_server_table:scope(), Fun, Add, Zero);
 fold(Module, Fun, Add, Zero) when is_atom(Module) ->
@@ -209,8 +260,8 @@ fold(Module, Fun, Add, Zero) when is_atom(Module) ->
         {ok, Prefix} -> pages(Prefix, Fun, Add, Zero);
         {error, Reason} -> {error, Reason}
     end;
-fold(Server, Fun, _, _) ->
-    with_id(Server, Fun).
+fold(Server, Fun, Add, Zero) ->
+    with_id(Server, fun(Id) -> fold(Id, Fun, Add, Zero) end).
 
 %% Asks the servers of a page concurrently; only ids with a slash can be those of servers. One
 %% server that fails doesn't keep the others from their turn, but makes the result an error.

@@ -84,10 +84,13 @@ handle({jobs, Change, Choices, <<_:16/binary>> = Digest}, Server) ->
 handle({correct_jobs, #{} = Correction, Choices}, Server) ->
     quorate_server_failures:change(Correction, Choices, none, Server);
 %% Attempts now (`release') or drops (`discard') all items with a status: `held', or `waiting' for
-%% those that pause before their next attempt.
-handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
+%% those that pause before their next attempt. A worker of 0.8.0 refuses a request with a kind.
+handle({How, Status}, Server) when How =:= release; How =:= discard ->
+    handle({How, Status, all}, Server);
+handle({How, Status, Kind}, #server{id = Id} = Server) when How =:= release; How =:= discard ->
     Now = quorate_server_table:now(),
-    case [Pair || {_, Item} = Pair <- quorate_outbox:items(quorate_server_outbox:get(Server)),
+    case [Pair || {Key, Item} = Pair <- quorate_outbox:items(quorate_server_outbox:get(Server)),
+                  Kind =:= all orelse Kind =:= kind(Key),
                   quorate_outbox:status(Now, Item) =:= Status] of
         [] ->
             {{ok, 0}, Server};
@@ -106,6 +109,10 @@ handle({How, Status}, #server{id = Id} = Server) when How =:= release; How =:= d
     end;
 handle(_, Server) ->
     {{error, unsupported}, Server}.
+
+kind({job, _}) -> job;
+kind({send, _, _}) -> message;
+kind(project) -> projection.
 
 reproject({ok, #server{options = #{project := true}} = Server}) ->
     {{ok, 1}, quorate_server_outbox:change(fun quorate_server_projection:mark/1, Server)};

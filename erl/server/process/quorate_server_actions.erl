@@ -82,7 +82,7 @@ carry_out({_, Next, Actions}, Meta, Server) ->
                    ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);
                    ({job, _, _, _} = Job, S) -> quorate_server_jobs:add(Job, Meta, S);
                    ({signal, _, _, _} = Signal, S) -> quorate_server_waits:signal(Signal, S);
-                   ({send, _, _, _, _} = Send, S) -> quorate_server_sender:add(Send, S);
+                   ({send, _, _, _, _} = Send, S) -> quorate_server_sender:add(Send, Meta, S);
                    (Task, S) when element(1, Task) =:= async; element(1, Task) =:= cancel_task ->
                         effect(Task, Meta, quorate_server_jobs:cancel(element(2, Task), S));
                    (Effect, S) -> effect(Effect, Meta, S)

@@ -68,6 +68,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      written_by = maps:get(written_by, Context, 0),
+                     timers_held = maps:get(timers_held, Context, 0),
                      module = Module, options = Defaults, data = Data,
                      attempts = quorate_server_outbox:new(), tasks = quorate_server_tasks:new(),
                      is_deleted = quorate_server_value:awaits_removal(Store),
@@ -396,7 +397,8 @@ fire_due(Left, Until, Before) ->
             Before
     end.
 
-begin_timer(Name, Timer, #server{id = Id} = Server) ->
+begin_timer(Name, Timer, #server{id = Id} = Before) ->
+    Server = quorate_server_overdue:save_names(Before),
     case (quorate_host:worker()):begin_timer(Id, Name, Timer) of
         ok -> {ok, fire(Name, Timer, load(#{}, Server#server{is_used = true}))};
         crashed -> {crashed, failed(Name, Timer, crashed, Server)}
@@ -428,8 +430,7 @@ fire(Name, Timer, {ok, Before}) ->
         {{Name, Timer}, false} ->
             case run_timer(Name, Timer, Before) of
                 {{ok, Result}, Server} ->
-                    carry_out(Result, #{timer => Name},
-                              quorate_server_timers:handled(Name, Timer, Server));
+                    quorate_server_overdue:carry_out(Name, Timer, Result, Server);
                 {outdated, Server} ->
                     Server;
                 {{error, Reason}, Server} ->

@@ -8,8 +8,9 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/2, on/2]).
--import(ct_database, [ask/4, await_status/2, await_readiness/2, command/3, replace/3, sql/2,
-                      server/1, path/2, has/2]).
+-import(ct_database, [ask/4, await_status/2, await_readiness/2, command/3, replace/3,
+                      path/2, has/2]).
+-import(ct_restore, [start/3, cluster/1, restore/2, await_end/1]).
 
 suite() -> [{timetrap, {seconds, 120}}].
 
@@ -35,7 +36,7 @@ accept_holds_the_work_of_evicted_servers(Config) ->
     end),
     restore(Config, Copy),
     _ = await_status(Node, suspect),
-    ?assert(has(element(2, command(Config, Node, ["health"])), "--hold-work")),
+    ?assert(has(element(2, command(Config, Node, ["health"])), "--hold-timers")),
     accept(Config, Node),
     await(reported, fun() -> has(element(2, command(Config, Node, ["health"])), "work_held") end),
     await_end(Config),
@@ -51,11 +52,7 @@ a_pending_hold_survives_a_takeover(Config) ->
     Old = cluster(Node),
     ok = ct_database:stop(Node),
     restore(Config, Copy),
-    %% The rows keep their entries, as if the leader had not reached them yet.
-    sql(Config, "CREATE FUNCTION quorate.keep() RETURNS trigger LANGUAGE plpgsql"
-                " AS 'BEGIN NEW.entry := OLD.entry; RETURN NEW; END';"
-                "CREATE TRIGGER keep BEFORE UPDATE ON quorate.states"
-                " FOR EACH ROW EXECUTE FUNCTION quorate.keep()"),
+    ct_restore:delay_marks(Config),
     %% Without capacity, no server starts under the first cluster.
     _ = ct_nodes:run_application(Node, [{data_dir, path(Config, "empty")}, {vote, true},
                                         {capacity, #{sandboxes => 0}}]),
@@ -68,7 +65,7 @@ a_pending_hold_survives_a_takeover(Config) ->
     ?assertEqual([], call(Node, 1, results)),
     ?assertEqual([id(1), id(2)], held(Node)),
     ?assertMatch(#{hold_pending := true}, ask(Node, store_manager, status, [])),
-    sql(Config, "DROP TRIGGER keep ON quorate.states"),
+    ct_restore:allow_marks(Config),
     await_end(Config),
     ?assertEqual({ok, 1}, on(Node, fun() -> quorate_server:discard_work(id(1)) end)),
     new_work_survives_a_takeover(Config, Node),
@@ -131,10 +128,10 @@ without_the_flag_work_repeats(Config) ->
     Adopt = ["store", "adopt", "--cluster", cluster(Node)],
     _ = await_status(replace(Config, Node, []), held),
     {1, Output} = command(Config, Node, Adopt),
-    ?assert(has(Output, "may repeat; --hold-work"), Output),
+    ?assert(has(Output, "may repeat; --hold-timers"), Output),
     await(repeated, fun() -> charges(Config) =:= 2 end),
     {78, Refusal} = command(Config, Node, Adopt ++ ["--hold-work"]),
-    ?assert(has(Refusal, "adopted without --hold-work"), Refusal).
+    ?assert(has(Refusal, "adopted without --hold-timers"), Refusal).
 
 a_member_of_the_last_release_prevents_a_hold(Config) ->
     Program = filename:join(quorate_ct:top(), "_build/upgrade/ee0a4273/quorate/priv/quorate"),
@@ -151,36 +148,17 @@ a_member_of_the_last_release_prevents_a_hold(Config) ->
 
 %% Helpers
 
-start(Config, Name, Settings) ->
-    Node = ct_database:start(Config, Name,
-                             [{postgres_failover, true}, {stop_timeout, "8s"} | Settings]),
-    true = await_readiness(Node, ok),
-    Node.
-
-cluster(Node) -> binary_to_list(maps:get(cluster, ct_nodes:look(Node))).
-
 %% Returns a stopped copy of the database, in which the charges are still waiting.
 charge_after_a_copy(Config, Node, Keys) ->
     [ok = call(Node, Key, {charge, path(Config, "")}) || Key <- Keys],
-    Copy = test_postgres:standby(server(Config), path(Config, "copy")),
-    ok = test_postgres:stop(Copy),
+    Copy = ct_restore:copy(Config),
     ok = file:write_file(path(Config, "open"), <<>>),
     [?awaitMatch([{ok, ok}], call(Node, Key, results)) || Key <- Keys],
     Copy.
 
-%% The copy takes the place of the server, with a new timeline.
-restore(Config, #{dir := CopyDir}) ->
-    #{dir := Dir} = Server = server(Config),
-    ok = test_postgres:stop(Server),
-    ok = file:del_dir_r(Dir),
-    ok = file:rename(CopyDir, Dir),
-    ok = test_postgres:promote(test_postgres:start(Server)).
-
 accept(Config, Node) ->
     _ = await_status(Node, suspect),
     ?assertMatch({0, _}, command(Config, Node, ["store", "accept", "--hold-work"])).
-
-await_end(Config) -> ct_postgres:await_sql(Config, 1, "work_holds WHERE NOT pending").
 
 new_work_survives_a_takeover(Config, Node) ->
     Before = call(Node, 1, results),

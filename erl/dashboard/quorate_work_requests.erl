@@ -1,0 +1,49 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Carries out the requests of `quorate work', which quorate_job_requests has read.
+-module(quorate_work_requests).
+
+-export([run/2]).
+
+-define(ROWS_DEFAULT, 100).
+%% Keeps an answer below the 1 MiB that members take.
+-define(ROWS_MAX, 1000).
+-define(TEXT_MAX, 200).
+
+-spec run(map(), Report :: fun((map()) -> ok)) -> {ok, map()} | {error, term()}.
+run(#{do := Do} = Request, Report) ->
+    How = map_get(Do, #{list_work => list, release_work => release, discard_work => discard}),
+    Given = maps:map(fun(status, [Status]) -> Status;
+                        (_, Value) -> Value
+                     end, maps:without([do, servers, details, limit, worker], Request)),
+    case quorate_server_work:filter(How, Given) of
+        {ok, Filter} -> run(How, Filter, Request, Report);
+        {error, _} -> {error, {badarg, work_filter}}
+    end.
+
+%% Internals
+
+run(list, Filter, #{servers := Servers, details := HasDetails} = Request, _) ->
+    Limit = min(maps:get(limit, Request, ?ROWS_DEFAULT), ?ROWS_MAX),
+    Add = fun({Id, Work}, #{matched := Count, work := Rows}) ->
+                  Shown = lists:sublist(Work, max(0, Limit - Count)),
+                  #{matched => Count + length(Work),
+                    work => Rows ++ [row(Id, Each, HasDetails) || Each <- Shown]}
+          end,
+    quorate_server_work:fold_work(Servers, Filter, Add, #{matched => 0, work => []});
+run(How, Filter, #{servers := Servers}, Report) ->
+    Progress = fun(Count) -> Report(#{matched => Count, changed => Count}) end,
+    case quorate_server_work:change(How, Servers, Filter, Progress) of
+        {ok, Count} -> {ok, #{matched => Count, changed => Count}};
+        {error, Reason} -> {error, Reason}
+    end.
+
+row(Id, Work, HasDetails) ->
+    maps:filtermap(fun(Key, Value) -> field(Key, Value, HasDetails) end, Work#{server => Id}).
+
+%% An isolated server may have stored anything.
+field(Key, _, _) when Key =:= server; Key =:= kind; Key =:= status; Key =:= id -> true;
+field(since, Time, _) -> is_integer(Time) andalso abs(Time) < 1 bsl 53;
+field(Key, Term, true) when Key =:= name; Key =:= to; Key =:= message ->
+    {true, quorate_user_term:text(Term, ?TEXT_MAX)};
+field(_, _, _) -> false.
