@@ -171,8 +171,8 @@ request_of(supervisor, Child, State) ->
             temporary;
         {{ok, Spec}, true} ->
             {ok, Spec};
-        {{ok, #{id := Id, start := {_, _, Args}}}, false} ->
-            {ok, #{start := {_, _, Common}}} = answer(supervisor, {get_childspec, Id}, State),
+        {{ok, #{start := {_, _, Common}}}, false} ->
+            {maps, #{Child := Args}} = lists:keyfind(maps, 1, tuple_to_list(State)),
             {ok, lists:nthtail(length(Common), Args)};
         _ ->
             unknown

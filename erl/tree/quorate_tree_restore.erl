@@ -67,19 +67,20 @@ match(Tree, IsLast) ->
 
 %% Internals: dynamic children
 
-%% A start may fail because it needs a child of another supervisor, or the state of a sibling. So it
-%% is tried again after all others, with the states in place.
+%% A start may fail because it needs the state of a sibling, or a child of another supervisor. So it
+%% is tried again with the states in place, and once more after all others.
 start_children(Before, Mode, Results) ->
     Tree = create_tables(match(settle(Before, Mode, step()), false)),
     Missing = lists:sort(lists:flatmap(fun missing/1, due(Tree))),
-    With = fun(Result) ->
+    With = fun(Failures) ->
                    [Each || {_, Path, Parent, _} = Each <- Missing,
-                            maps:get({Path, Parent}, Results, untried) =:= Result]
+                            maps:get({Path, Parent}, Results, 0) =:= Failures]
            end,
-    case {With(untried), With(failed)} of
-        {[], []} -> Tree;
-        {[], Failed} -> start_some(Failed, put_back(Tree, plain), Mode, Results);
-        {Untried, _} -> start_some(Untried, Tree, Mode, Results)
+    case {With(1), With(0), With(2)} of
+        {[], [], []} -> Tree;
+        {[], [], Last} -> start_some(Last, put_back(Tree, plain), Mode, Results);
+        {[], Untried, _} -> start_some(Untried, Tree, Mode, Results);
+        {Failed, _, _} -> start_some(Failed, put_back(Tree, plain), Mode, Results)
     end.
 
 %% `either' may have come from an `init' that new code has changed.
@@ -104,7 +105,7 @@ start_some(Missing, Tree, Mode, Before) ->
                                          [] -> [hd(Missing)];
                                          Some -> Some
                                      end,
-    Results = [{{Path, Parent}, start_child(Each, Handles, is_map_key({Path, Parent}, Before))}
+    Results = [{{Path, Parent}, start_child(Each, Handles, maps:get({Path, Parent}, Before, 0))}
                || {_, Path, Parent, _} = Each <- Ready, level(Path) =:= level(First)],
     Started = maps:groups_from_list(fun({{_, Parent}, _}) -> Parent end, Results),
     Note = fun(#proc{pid = Pid} = Proc) ->
@@ -122,24 +123,25 @@ note_start({{Path, _}, Pid}, #proc{saved = {restore, #{children := Children} = E
 note_start(_, Proc) ->
     Proc.
 
-start_child({_, Path, Parent, #{module := Module} = Entry}, Handles, IsLast) ->
-    case {request_start(Parent, lists:last(Path), Entry, Handles), IsLast} of
-        {{ok, Pid}, _} when is_pid(Pid) -> Pid;
-        {{ok, Pid, _}, _} when is_pid(Pid) -> Pid;
-        {{error, {already_started, Pid}} = Error, _} ->
-            case node(Pid) =:= node() andalso process_info(Pid, parent) =:= {parent, Parent} of
-                true -> Pid;
-                false when IsLast -> throw({cannot_restore, Path, {start_child, Error}});
-                false -> failed
+%% Returns the child, `absent', or the number of its failures.
+start_child({_, Path, Parent, Entry}, Handles, Failures) ->
+    case request_start(Parent, lists:last(Path), Entry, Handles) of
+        {ok, Pid} when is_pid(Pid) -> Pid;
+        {ok, Pid, _} when is_pid(Pid) -> Pid;
+        {error, {already_started, Pid} = Why} when node(Pid) =:= node() ->
+            case process_info(Pid, parent) of
+                {_, Parent} -> Pid;
+                _ -> failed(Path, Why, Entry, Failures)
             end;
-        {{error, Why}, _} ->
-            case is_map_key(is_reset, Entry) orelse quorate_tree_code:checksum(Module) =:= 0 of
-                true -> absent;
-                false when IsLast -> throw({cannot_restore, Path, {start_child, Why}});
-                false -> failed
-            end;
-        {_Ignored, _} ->
-            absent
+        {error, Why} -> failed(Path, Why, Entry, Failures);
+        _Ignored -> absent
+    end.
+
+failed(Path, Why, #{module := Module} = Entry, Failures) ->
+    case is_map_key(is_reset, Entry) orelse quorate_tree_code:checksum(Module) =:= 0 of
+        true -> absent;
+        false when Failures < 2 -> Failures + 1;
+        false -> throw({cannot_restore, Path, {start_child, Why}})
     end.
 
 request_start(Parent, Key, #{start := {_, _, Packed}} = Entry, Handles) ->
