@@ -349,6 +349,11 @@ void check_servers_not_loading(const struct node *node,
     add_server_problems(node, findings, SERVERS_NOT_LOADING);
 }
 
+void check_jobs_hung(const struct node *node, struct findings *findings)
+{
+    add_server_problems(node, findings, SERVERS_JOBS_HUNG);
+}
+
 void check_servers_hung(const struct node *node, struct findings *findings)
 {
     add_server_problems(node, findings, SERVERS_HUNG);

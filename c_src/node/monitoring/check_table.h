@@ -548,6 +548,15 @@
           "They stay stored with the tree.",                                   \
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
           "don't need with `Quorate.Tree.discard/2`.")                         \
+    CHECK(jobs_hung, MEMBER, NOTE, 0,                                          \
+          "An attempt of a job has run for an hour without saving a step.",    \
+          "It continues, keeps its server awake, and holds its place under "   \
+          "a limit.",                                                          \
+          "The log of the worker names the job. If it hangs, interrupt it "    \
+          "and give it a `timeout`, as the guide to the life of a job shows.") \
+    CHECK(limits_paused, CLUSTER, NOTE, 0, "A limit for jobs is paused.",      \
+          "Its jobs stay queued.",                                             \
+          "Call `Quorate.Server.resume_limit/1` when they may run again.")     \
     CHECK(projections_lagging, MEMBER, WARNING, 0,                             \
           "The projection of a server has failed three times in a row, or "    \
           "has not finished within a minute.",                                 \
