@@ -141,6 +141,8 @@ handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State)
     {noreply, order(quorate_etf:decode(Frame), State), hibernate};
 handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State) ->
     {noreply, order(quorate_etf:decode(Frame), State)};
+handle_info({{?MODULE, Number}, {'$quorate_tree' = Tag, Result, Simpler}}, State) ->
+    {noreply, put_frame(quorate_frame:reply(Number, {Tag, Result}, {Tag, Simpler}), State)};
 handle_info({{?MODULE, Number}, Reply}, State) ->
     {noreply, put_frame(quorate_frame:reply(Number, Reply, simpler(Reply)), State)};
 %% A port doesn't close a descriptor that it has not opened itself.

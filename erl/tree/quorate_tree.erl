@@ -43,7 +43,8 @@
                                   reason := absent | not_carried | crashed | replaced | reset,
                                   size := non_neg_integer()}],
                   rollbacks := non_neg_integer()}.
-%% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids.
+%% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids,
+%% and its names are text. So are its paths, modules and fields if the worker lacks one of the atoms.
 -type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()]}.
 -type saved_state() :: #{path := path(), module := module(), status := atom(), state => term(),
                          tables := [{Name :: atom(), Rows :: [tuple()]}]}.

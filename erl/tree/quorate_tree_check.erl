@@ -121,9 +121,11 @@ exercise(Wrapper, Tree, Exercise) ->
 %% A twin has the same arguments, so it may also collide in names that they determine.
 twin({{_, _, Args}, _} = Tree, Module, Children) ->
     Given = leaves(Args),
+    Fresh = [[root | Path] || #{path := Path, status := fresh} <- Children],
     Fixed = [quorate_tree_report:problem(Path, Of, {fixed_name, [Name]})
              || #{path := Path, module := Of, name := Name} <- Children, Name =/= undefined,
-                is_atom(Name), not is_derived(Name, Given)],
+                is_atom(Name), not is_derived(Name, Given),
+                not lists:member(lists:droplast([root | Path]), Fresh)],
     case lists:all(fun(#{name := Name}) -> Name =:= undefined end, Children) of
         true ->
             try with_tree(Tree, undefined, fun(_) -> [] end)

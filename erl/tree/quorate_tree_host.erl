@@ -4,9 +4,11 @@
 %% channel, and {@link quorate_tree:check/3} has no worker at all.
 -module(quorate_tree_host).
 
--export([new/1, started/2, write/3, tell/2, note/2, for_caller/2, name/1, processes/1]).
+-export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
 
 -export_type([host/0, event/0]).
+
+-include("quorate_tree.hrl").
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | quorate_tree_report:summary().
@@ -60,12 +62,17 @@ note(Id, {NotCarried, SetAside}) ->
     ok = finding(Id, tree, NotCarried),
     finding(Id, set_aside, SetAside).
 
-%% @doc The worker refuses pids and functions from inside, and exit reasons often have them.
--spec for_caller({ok, term()} | {error, term()} | retry, host()) ->
-          {ok, term()} | {error, term()} | retry.
-for_caller({error, {ended, Reason}}, {worker, _}) -> {error, {ended, quorate_reason:short(Reason)}};
-for_caller({error, Reason}, {inside, _}) -> {error, plain(Reason)};
-for_caller(Result, _) -> Result.
+%% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms that
+%% it doesn't know, so Quorate's own results come with a second form that has text in their place.
+-spec reply(Request :: term(), {ok, term()} | {error, term()} | retry, host()) -> tuple().
+reply(_, {error, {ended, Reason}}, {worker, _}) ->
+    {?TAG, {error, {ended, quorate_reason:short(Reason)}}};
+reply(_, {error, Reason} = Error, {inside, _}) ->
+    {?TAG, Error, {error, error_as_text(Reason)}};
+reply(info, {ok, Info} = Result, {inside, _}) ->
+    {?TAG, Result, {ok, maps:map(fun(_, Rows) -> rows_as_text(Rows) end, Info)}};
+reply(_, Result, _) ->
+    {?TAG, Result}.
 
 -spec name(host()) -> unicode:chardata().
 name({_, Id}) -> quorate_log:text(Id);
@@ -89,12 +96,15 @@ written({error, Reason}) -> {error, Reason}.
 finding(Id, Kind, <<>>) -> quorate_server_findings:clear(Id, Kind);
 finding(Id, Kind, Text) -> quorate_server_findings:report(Id, Kind, quorate_untrusted:text(Text, 255)).
 
-plain({Kind, Detail}) -> {Kind, acceptable(Detail)};
-plain({exception, Class, Reason}) -> {exception, Class, acceptable(Reason)};
-plain(Reason) -> Reason.
+error_as_text({not_carried, Problems}) -> {not_carried, rows_as_text(Problems)};
+error_as_text({exception, Class, Reason}) -> {exception, Class, quorate_inside:text(Reason)};
+error_as_text({Kind, Detail}) -> {Kind, quorate_inside:text(Detail)};
+error_as_text(Reason) -> Reason.
 
-acceptable(Term) ->
-    case quorate_untrusted:decode(quorate_untrusted:encode(Term)) of
-        {ok, _} -> Term;
-        {error, _} -> quorate_inside:text(Term)
-    end.
+rows_as_text(Rows) when is_list(Rows) -> [maps:map(fun as_text/2, Row) || Row <- Rows];
+rows_as_text(Count) -> Count.
+
+as_text(Key, Terms) when Key =:= path; Key =:= field -> lists:map(fun quorate_inside:text/1, Terms);
+as_text(module, Module) -> atom_to_binary(Module);
+as_text(name, Name) when Name =/= undefined, not is_binary(Name) -> quorate_inside:text(Name);
+as_text(_, Value) -> Value.

@@ -45,8 +45,10 @@ summary(Tree) ->
 
 %% Internals
 
-child(Path, Proc, {inside, _}) ->
-    maps:remove(pid, child(Path, Proc, none));
+%% Names are often made at run time, so the worker wouldn't know their atoms.
+child(Path, #proc{name = Name} = Proc, {inside, _}) ->
+    Text = case Name of undefined -> Name; _ -> quorate_inside:text(Name) end,
+    maps:remove(pid, child(Path, Proc#proc{name = Text}, none));
 child(Path, #proc{pid = Pid, module = Module, name = Name, restarts = Restarts} = Proc, _) ->
     #{path => Path, module => Module, name => Name, pid => Pid, restarts => Restarts,
       type => case Proc of #proc{kind = supervisor} -> supervisor; _ -> worker end,

@@ -89,8 +89,8 @@ reply(#call{request = {root, _}, from = From}, {ok, Reply}, _) ->
     quorate_remote:reply(From, Reply);
 reply(#call{request = {root, _}}, _, _) ->
     ok; % its caller would take an error for the reply
-reply(#call{from = From}, Result, #wrapper{host = Host}) ->
-    quorate_remote:reply(From, {?TAG, quorate_tree_host:for_caller(Result, Host)}).
+reply(#call{from = From, request = Request}, Result, #wrapper{host = Host}) ->
+    quorate_remote:reply(From, quorate_tree_host:reply(Request, Result, Host)).
 
 %% @doc Answers the calls that have waited for a write.
 -spec written(ok | {error, term()}, #wrapper{}) -> #wrapper{}.
