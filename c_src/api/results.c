@@ -242,6 +242,7 @@ void results_put_member(struct buf *buf, const struct results_member *member)
     pair_optional_u64(&map, "version", member->version);
     put_silence(&map, member->silent_ms);
     pair_bool(&map, "lost", member->is_lost);
+    pair_bool(&map, "left", member->has_left);
     put_location(&map, "zone", member->zone);
     put_location(&map, "host", member->host);
 }

@@ -74,6 +74,8 @@ struct results_status {
     const char *store;       /* of states: ok, no_space, io, corrupt */
     const char *pacing;      /* of commits: active, idle, or why never */
     const char *consistency; /* linearizable, local */
+    const struct bytes *failing_voters; /* whose stores keep failing */
+    size_t failing_count;
     const struct metric *const *metrics; /* metrics/metrics.h */
     const void *source;                  /* that they are read from */
 };
@@ -92,6 +94,7 @@ struct results_member {
                              reachable */
     uint64_t silent_ms;
     bool is_lost;     /* silent for so long that it gets a successor */
+    bool has_left;    /* it has stopped, and nobody waits for it */
     const char *zone; /* NULL or "": unknown */
     const char *host; /* the same */
 };

@@ -125,6 +125,10 @@ void results_put_status(struct buf *buf, const struct results_status *status)
     for (size_t i = 0; i < numbers.count; i++) {
         put_once(&map, &numbers, i);
     }
+    if (status->failing_count > 0) {
+        results_put_nodes(pair_key(&map, "failing_voters"),
+                          status->failing_voters, status->failing_count);
+    }
     put_map(&map, status, "links");
     put_map(&map, status, "snapshot");
     pair_key(&map, "member_versions"); /* its value follows */

@@ -66,6 +66,8 @@ static const char *argument_of(enum setting_type type)
         return " NAME@HOST=ADDR:PORT";
     case SETTING_PEER_COOKIE:
         return " PATTERN=PATH";
+    case SETTING_NODES:
+        return " NAME@HOST,...";
     case SETTING_ROLE:
         return " PATTERN=ROLE";
     case SETTING_BOOL:

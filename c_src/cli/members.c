@@ -2,13 +2,22 @@
  * `quorate members`: the members, their roles, and their standing. */
 #include "cli/commands.h"
 
+static void cell_absence(struct buf *text, struct bytes row, const char *path)
+{
+    if (term_get_bool(row, "left")) {
+        buf_printf(text, "left");
+    } else {
+        cell_silence(text, row, path);
+    }
+}
+
 static const struct column columns[] = {
     {"NAME", "name", cell_value},
     {"UP", "up", cell_value},
     {"ROLE", "role", cell_value},
     {"STANDING", "standing", cell_value},
     {"ADDRESS", "address", cell_value},
-    {"SILENT", "silent_ms", cell_silence},
+    {"SILENT", "silent_ms", cell_absence},
     {"ZONE", "zone", cell_value},
     {"HOST", "host", cell_value},
     {0},

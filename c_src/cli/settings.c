@@ -40,11 +40,14 @@ static void put_entry(struct buf *text, const struct setting *setting,
     const struct settings_member *members = entries;
     const struct settings_peer_cookie *cookies = entries;
     const struct settings_role_rule *rules = entries;
+    const struct settings_node *nodes = entries;
 
     if (setting->type == SETTING_MEMBER) {
         buf_printf(text, "%s=%s", members[i].name, members[i].address.text);
     } else if (setting->type == SETTING_PEER_COOKIE) {
         buf_printf(text, "%s=%s", cookies[i].pattern, cookies[i].file);
+    } else if (setting->type == SETTING_NODES) {
+        buf_printf(text, "%s", nodes[i].name);
     } else {
         buf_printf(text, "%s=%s", rules[i].pattern, roles[rules[i].role]);
     }
@@ -83,6 +86,7 @@ static void put_value(struct buf *text, const struct settings *settings,
     case SETTING_MEMBER:
     case SETTING_PEER_COOKIE:
     case SETTING_ROLE:
+    case SETTING_NODES:
         for (uint32_t i = 0; i < *(const uint32_t *)count; i++) {
             buf_printf(text, i == 0 ? "" : ",");
             put_entry(text, setting, field, i);

@@ -128,6 +128,11 @@ static enum cli_exit look(struct client *client)
         return CLI_EXIT_OK;
     }
     buf_printf(&client->why, "%s", missing);
+    if (term_has(buf_bytes(&client->answer), "failing_voters")) {
+        buf_printf(&client->why, "; free or repair the disk of ");
+        cell_names(&client->why, buf_bytes(&client->answer), "failing_voters");
+        buf_printf(&client->why, ", where writes keep failing");
+    }
     return CLI_EXIT_TEMPFAIL;
 }
 

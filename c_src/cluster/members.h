@@ -46,6 +46,9 @@ enum member_flag {
     MEMBER_HOLDS_WORK = 1024,   /* it has a database, and knows `hold_work` */
     MEMBER_HOLDS_TIMERS = 2048, /* it and its workers know `hold_timers` */
     MEMBER_KNOWS_TREES = 8192,  /* every member since 0.9.0 */
+    MEMBER_KNOWS_KEEP_SIZE = MEMBER_KNOWS_TREES,
+    MEMBER_KEEPS_SIZE = 16384, /* it is leaving, but only for a successor */
+    MEMBER_STORE_FAILS = 32768 /* it has been unable to write for a while */
 };
 
 struct member {
@@ -82,6 +85,13 @@ static inline bool member_leaves(const struct member *member)
 {
     return member != NULL && member->is_up &&
            (member->flags & MEMBER_LEAVING) != 0;
+}
+
+/* Returns whether a member runs, but can't store what it is sent. */
+static inline bool member_store_fails(const struct member *member)
+{
+    return member != NULL && member->is_up &&
+           (member->flags & MEMBER_STORE_FAILS) != 0;
 }
 
 /* Returns how far a member is with its copy of the states: 0, 1 or 2. */

@@ -69,6 +69,12 @@ bool voter_plan_is_lost(const struct voter_plan_settings *settings,
             member->since_ms >= settings->replace_after_ms);
 }
 
+bool voter_plan_is_gone(bool may_shrink, const struct voter_plan_member *member)
+{
+    return may_shrink && member->is_leaving && !member->is_heard &&
+           !member->keeps_size;
+}
+
 /* --- Memberships ---------------------------------------------------------- */
 
 static void put(uint64_t *ids, uint32_t *count, uint32_t max, uint64_t id)
@@ -234,7 +240,7 @@ static bool needs_fewer(const struct voter_plan_input *input,
 {
     uint32_t staying = count_staying(input, input->now);
 
-    return member->is_leaving && member->is_heard &&
+    return member->is_leaving && member->is_heard && !member->keeps_size &&
            votes(input->now, member) && staying > 0 &&
            (staying <= input->now->voter_count / 2 ||
             (!member->may_return && silent_voter(input, input->now) != NULL));
@@ -366,7 +372,7 @@ static struct voter_plan plan_shrinking(const struct voter_plan_input *input)
     const struct voter_plan_member *gone = leaver(input, input->now, false);
     struct voter_plan plan = {.type = VOTER_PLAN_LEAVE, .target = *input->now};
 
-    if (!input->may_shrink || gone == NULL ||
+    if (gone == NULL || !voter_plan_is_gone(input->may_shrink, gone) ||
         gone->since_ms < input->settings.replace_after_ms ||
         input->now->voter_count != 3 || count_staying(input, input->now) != 2 ||
         input->now->learner_count > 0 || has_candidate(input)) {
@@ -484,6 +490,11 @@ bool voter_plan_may_end(const struct voter_plan_input *input, uint64_t id)
     }
     if (membership_is_joint(input->now)) {
         return (membership_roles(input->now, id) & ROLES_VOTING) == 0;
+    }
+    /* The leader's wait for a successor is long over, so none is coming. */
+    if (member->keeps_size &&
+        member->stopping_ms / 2 >= input->settings.patience_ms) {
+        return true;
     }
     return !votes(input->now, member) ||
            (!has_candidate(input) && !needs_fewer(input, member));

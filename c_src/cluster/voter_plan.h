@@ -7,7 +7,7 @@
  *   replace    a learner that has the log gets the vote of a lost voter
  *   leave      the same for all voters that leave or have left; if nobody can
  *              take their votes and those that stay would be no majority, there
- *              are fewer voters
+ *              are fewer voters, unless the leavers keep the size
  *   shrink     with takeovers, 3 voters become 1 if one has left, because two
  *              nodes are three for a moment in each deployment
  *   drop       a learner that is lost or has left goes, once no state names it
@@ -55,6 +55,7 @@ struct voter_plan_member {
     bool is_stopping;  /* it is about to exit, or has exited gracefully */
     bool is_leaving;   /* also, it wants to give its vote away ... */
     bool may_return;   /* ... but only to a successor, or to keep a majority */
+    bool keeps_size;   /* ... or only to a successor */
     uint32_t stopping_ms; /* for how long that has been known */
     bool has_left; /* it has given its replicas away, and keeps no copy */
     struct spread_domains domains;
@@ -122,6 +123,11 @@ struct spread_set voter_plan_successors(const struct voter_plan_input *input);
 /* Returns whether a member counts as lost: it has been silent for long, or has
  * left. */
 bool voter_plan_is_lost(const struct voter_plan_settings *settings,
+                        const struct voter_plan_member *member);
+
+/* Returns whether a member has stopped gracefully, and nobody waits for its
+ * return. `may_shrink` is that of the input. */
+bool voter_plan_is_gone(bool may_shrink,
                         const struct voter_plan_member *member);
 
 /* Returns whether the cluster can continue after those that are stopping: a

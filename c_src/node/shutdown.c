@@ -155,9 +155,17 @@ static struct remains find_remains(struct node *node)
     struct remains remains = {.dependents = replica_sets_dependents(node)};
     struct membership_outlook outlook = membership_outlook(node);
     bool has_begun = node->lifecycle->shutdown.remaining > 0;
+    bool votes = (membership_roles(consensus_membership(node), node->self->id) &
+                  ROLES_VOTING) != 0;
 
     if (outlook.is_removed) {
         return (struct remains){.has_vote = false};
+    }
+    /* It may take its vote and its replicas along, whoever needs them. */
+    if (votes && (node->self->flags & MEMBER_KEEPS_SIZE) != 0) {
+        remains.has_vote = outlook.needs_vote;
+        remains.dependents.to_move = 0;
+        return remains;
     }
     if (!member_leaves(node->self) ||
         node->machine.version < COMMAND_VERSION_3 ||
@@ -165,11 +173,7 @@ static struct remains find_remains(struct node *node)
         remains.dependents.to_move = 0;
         return remains;
     }
-    remains.has_vote =
-        outlook.can_continue
-            ? outlook.needs_vote
-            : (membership_roles(consensus_membership(node), node->self->id) &
-               ROLES_VOTING) != 0;
+    remains.has_vote = outlook.can_continue ? outlook.needs_vote : votes;
     if (has_begun && remains.dependents.to_move < remains.dependents.needed) {
         remains.dependents.to_move = remains.dependents.needed;
     }

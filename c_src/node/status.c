@@ -11,11 +11,29 @@
 #include "node/sandboxes/sandboxes.h"
 #include "node/workers/workers.h"
 
+static size_t find_failing_voters(const struct node *node,
+                                  struct bytes ret_names[MEMBERSHIP_VOTERS_MAX])
+{
+    const struct membership *now = consensus_membership(node);
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, now->voters[i]);
+
+        if (member_store_fails(member)) {
+            ret_names[count++] = member->name;
+        }
+    }
+    return count;
+}
+
 static void put_status(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
     const struct member *leader =
         members_by_id(&node->members, consensus_leader(node));
+    struct bytes failing[MEMBERSHIP_VOTERS_MAX];
     const struct results_status status = {
         .name = node->self->name,
         .version = version_release,
@@ -26,6 +44,8 @@ static void put_status(struct node *node, const struct api_request *api,
         .store = states_store(node),
         .pacing = states_pacing(node),
         .consistency = api->route == API_LOCAL ? "local" : "linearizable",
+        .failing_voters = failing,
+        .failing_count = find_failing_voters(node, failing),
         .metrics = monitoring_rows(node),
         .source = node,
     };
@@ -64,6 +84,7 @@ static bool is_lost(const struct node *node, const struct member *member)
         silent_ms = node->now_ms - node->started_ms;
     }
     return after_ms != 0 && member->is_expected &&
+           !membership_has_left(node, member->id) &&
            !parts_are_hearing(node, member->id) && silent_ms >= after_ms;
 }
 
@@ -89,6 +110,7 @@ static void put_members(struct node *node, const struct api_request *api,
             .silent_ms =
                 member == node->self ? 0 : partitions_silence(node, member),
             .is_lost = is_lost(node, member),
+            .has_left = membership_has_left(node, member->id),
             .zone = member->location.names[SPREAD_ZONE],
             .host = member->location.names[SPREAD_HOST]};
 

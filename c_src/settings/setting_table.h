@@ -10,7 +10,7 @@
  *   VALUE  a single value: type, name, user, default (NULL: none), minimum,
  *          maximum, help (one line), text of the manual
  *   LIST   can be repeated: type, name, user, help, text. Its fields are
- *          settings->NAMEs and settings->NAME_count
+ *          settings->NAMEs (NAME for NODES) and settings->NAME_count
  *   WORDS  one of several words, which become SETTINGS_CONSTANT of enum
  *          settings_NAME: name, user, default, placeholder in the help, error
  *          text for other words, words, help, text
@@ -148,18 +148,23 @@
           "a member that joins with an empty disk is not ready until [the "    \
           "states are copied](containers.md); `false` "                        \
           "is safe on persistent volumes")                                     \
-    WORDS(on_stop, START, "auto", "auto|stay|leave", "is invalid",             \
+    WORDS(on_stop, START, "auto", "auto|keep_size|stay|leave", "is invalid",   \
           WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave")                    \
-              WORD(STOP_AUTO, "auto"),                                         \
+              WORD(STOP_AUTO, "auto") WORD(STOP_KEEP_SIZE, "keep_size"),       \
           "keep the vote at a stop, or hand it over",                          \
           "with `voters`, what a graceful stop does; `auto`: vote and "        \
           "replicas go to a standby, or to the other voters if the majority "  \
           "would end; `leave`: also whenever another voter is missing; "       \
+          "`keep_size`, for persistent disks: only to a standby; "             \
           "`stay`: nothing moves; see [members](members.md)")                  \
     VALUE(NUMBER, stop_timeout_ms, START, "25000", 100, 86400000,              \
           "the longest time from SIGTERM to the exit",                         \
           "longest time from SIGTERM to the exit; a member that is still "     \
           "needed then exits with 75")                                         \
+    LIST(NODES, expected_nodes, START, "workers whose absence is a partition", \
+         "workers that partition detection counts as missing while they "      \
+         "have no lease, NAME@HOST, separated by commas; at most 256; the "    \
+         "same on all members")                                                \
     LIST(PEER_COOKIE, peer_cookie, START,                                      \
          "another cookie for some peers; repeated",                            \
          "PATTERN=PATH: another cookie for peers whose names match; `*` "      \

@@ -20,6 +20,12 @@
 SETTING_TABLE(NONE, NONE, WORDS)
 #undef WORDS
 
+/* The field with the entries of a list. */
+#define ENTRIES_MEMBER(id)      id##s
+#define ENTRIES_PEER_COOKIE(id) id##s
+#define ENTRIES_ROLE(id)        id##s
+#define ENTRIES_NODES(id)       id
+
 #define VALUE(kind, id, who, preset, least, most, line, text) \
     {.name = #id,                                             \
      .type = SETTING_##kind,                                  \
@@ -29,12 +35,12 @@ SETTING_TABLE(NONE, NONE, WORDS)
      .min = (least),                                          \
      .max = (most),                                           \
      .help = (line)},
-#define LIST(kind, id, who, line, text)                     \
-    {.name = #id,                                           \
-     .type = SETTING_##kind,                                \
-     .is_shared = (who),                                    \
-     .offset = offsetof(struct settings, id##s),            \
-     .count_offset = offsetof(struct settings, id##_count), \
+#define LIST(kind, id, who, line, text)                       \
+    {.name = #id,                                             \
+     .type = SETTING_##kind,                                  \
+     .is_shared = (who),                                      \
+     .offset = offsetof(struct settings, ENTRIES_##kind(id)), \
+     .count_offset = offsetof(struct settings, id##_count),   \
      .help = (line)},
 #define WORDS(id, who, preset, shown, said, all_words, line, text) \
     {.name = #id,                                                  \
@@ -159,6 +165,7 @@ static int set_list(struct settings *settings, const struct setting *setting,
         struct settings_member member;
         struct settings_peer_cookie cookie;
         struct settings_role_rule role;
+        struct settings_node node;
     } entry;
     uint32_t *count =
         (uint32_t *)(void *)((char *)settings + setting->count_offset);
@@ -173,6 +180,10 @@ static int set_list(struct settings *settings, const struct setting *setting,
         rv = value_peer_cookie(value, &entry.cookie, error);
         list.size = sizeof(entry.cookie);
         list.count_max = SETTINGS_PEER_COOKIES_MAX;
+    } else if (setting->type == SETTING_NODES) {
+        rv = value_name(value, entry.node.name, error);
+        list.size = sizeof(entry.node);
+        list.count_max = SETTINGS_NODES_MAX;
     } else {
         rv = value_role(value, &entry.role, error);
         list.size = sizeof(entry.role);
@@ -236,6 +247,7 @@ static int set_scalar(struct settings *target, const struct setting *setting,
     case SETTING_MEMBER:
     case SETTING_PEER_COOKIE:
     case SETTING_ROLE:
+    case SETTING_NODES:
         break;
     }
     unreachable();

@@ -28,6 +28,7 @@ enum {
     SETTINGS_FILE_SIZE_MAX = 65536,   /* bytes of a configuration file */
     SETTINGS_ERROR_SIZE_MAX = 8192,   /* enough for any error text */
     SETTINGS_PEER_COOKIES_MAX = 16,   /* cookies for particular peers */
+    SETTINGS_NODES_MAX = 256,         /* expected nodes */
     SETTINGS_ROLES_MAX = 64           /* rules for the roles of peers */
 };
 
@@ -57,6 +58,10 @@ struct settings_address {
 struct settings_member {
     char name[SETTINGS_NAME_SIZE_MAX + 1]; /* NAME@HOST */
     struct settings_address address;       /* port not 0 */
+};
+
+struct settings_node {
+    char name[SETTINGS_NAME_SIZE_MAX + 1]; /* NAME@HOST */
 };
 
 /* A rule for nodes whose names match a pattern: `*` matches any characters. */
@@ -92,6 +97,7 @@ enum { SETTINGS_COUNT = sizeof(struct settings_bytes) };
 #define SETTING_FIELD_BOOL(id)    bool id
 #define SETTING_FIELD_NUMBER(id)  uint32_t id
 #define SETTING_FIELD_SIZE(id)    uint64_t id
+#define SETTING_FIELD_NODES(id)   struct settings_node id[SETTINGS_NODES_MAX]
 #define SETTING_FIELD_MEMBER(id) \
     struct settings_member id##s[SETTINGS_MEMBERS_MAX]
 #define SETTING_FIELD_PEER_COOKIE(id) \
@@ -120,6 +126,7 @@ enum setting_type {
     SETTING_MEMBER,      /* NAME@HOST=ADDR:PORT, repeated */
     SETTING_PEER_COOKIE, /* PATTERN=PATH, repeated */
     SETTING_ROLE,        /* PATTERN=ROLE, repeated */
+    SETTING_NODES,       /* NAME@HOST, repeated */
     SETTING_BOOL,        /* true or false */
     SETTING_WORD,        /* one of several words */
     SETTING_NUMBER,      /* 32-bit integer */

@@ -102,6 +102,11 @@ spec:
             # The volumes keep the states, so a new pod need not wait for a copy.
             - name: QUORATE_AWAIT_REPLICAS
               value: "false"
+            # Pods that stop in turn keep their votes, so no write ever depends on one volume.
+            # Remove this before you scale below three pods, or go back to Quorate 0.8.0
+            # (docs/operations/members.md).
+            - name: QUORATE_ON_STOP
+              value: "keep_size"
             # Empty unless Kubernetes copies this label from the machine to its pods
             # (by default from version 1.35). Then only the machine counts.
             - name: QUORATE_ZONE

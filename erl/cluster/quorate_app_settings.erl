@@ -37,7 +37,8 @@
 %%   vote         false: the embedded member gets no vote in a cluster that it joins; the default
 %%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
 %%   await_replicas  false: a new member is ready before the states are copied; for volumes
-%%   on_stop      auto, leave or stay: whether a graceful stop hands over vote and replicas
+%%   on_stop      auto, keep_size, leave or stay: when a graceful stop hands over vote and replicas
+%%   expected_nodes  workers that the embedded member counts as missing while they have no lease
 %%   stop_timeout  milliseconds from SIGTERM to the exit of the embedded member
 %%   zone         the availability zone of this node and its embedded member
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
@@ -64,13 +65,13 @@
                   stop_timeout, isolation, releases, time_zone_database]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
-                  state_store, postgres_failover]).
+                  state_store, expected_nodes, postgres_failover]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
-         await_replicas,
+         await_replicas, expected_nodes,
          on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability,
          postgres_failover]).
 -define(SIZE_MAX, 1000).
@@ -219,6 +220,9 @@ known(#{} = Settings, Allowed) ->
 known(Other, _) ->
     invalid("settings are a list of pairs or a map, not ~0tp", [Other]).
 
+member({existing, Nodes}, #{expected_nodes := [_ | _]}, _, _) when Nodes =/= [local] ->
+    invalid("expected_nodes has no effect without an embedded member; set it on each standalone "
+            "member instead", []);
 member({existing, [_ | _] = Nodes}, _, _, _) ->
     #{own => none, others => [node_name(existing, Name) || Name <- Nodes]};
 member(embedded, Settings, Node, Defaults) ->
@@ -247,7 +251,7 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
     Named = with_environment(Settings, Defaults, Own),
-    Formed = with_readiness(Settings, formed(Settings, Named)),
+    Formed = with_expected(Settings, with_readiness(Settings, formed(Settings, Named))),
     #{own => with_options(maps:get(settings, Settings, #{}),
                           with_store(Settings, with_vote(Settings, Defaults, Formed))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
@@ -275,9 +279,10 @@ founds(#{found := Founds}) when is_boolean(Founds) -> [{"--found", atom_to_list(
 founds(#{found := Other}) -> invalid("found must be true or false, not ~0tp", [Other]);
 founds(#{}) -> [].
 
-stops(#{on_stop := How}) when How =:= auto; How =:= leave; How =:= stay ->
+stops(#{on_stop := How}) when How =:= auto; How =:= leave; How =:= stay; How =:= keep_size ->
     [{"--on-stop", atom_to_list(How)}];
-stops(#{on_stop := Other}) -> invalid("on_stop is auto, leave or stay, not ~0tp", [Other]);
+stops(#{on_stop := Other}) ->
+    invalid("on_stop is auto, keep_size, leave or stay, not ~0tp", [Other]);
 stops(#{}) -> [].
 
 %% Without a time of its own, the node takes that of its member.
@@ -309,6 +314,12 @@ stop_timeout(#{}) ->
 with_readiness(Settings, Own) ->
     Timeout = [{stop_timeout_ms, Ms} || Ms <- maps:values(stop_timeout(Settings))],
     with_options(Timeout ++ maps:to_list(maps:with([await_replicas], Settings)), Own).
+
+with_expected(Settings, Own) ->
+    case lists:uniq([node_name(expected_nodes, Name) || Name <- list(expected_nodes, Settings)]) of
+        [] -> Own;
+        Nodes -> with_options(#{expected_nodes => Nodes}, Own)
+    end.
 
 with_vote(Settings, Defaults, Own) ->
     case maps:get(vote, Settings, not is_short_lived(Settings, Defaults, Own)) of

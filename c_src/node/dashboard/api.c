@@ -162,7 +162,7 @@ static const struct path paths[] = {
                 "about since detail meaning action advice postgres_failover"}},
     {"members", .source = {"quorate", "members",
                            "name up role standing outdated address version "
-                           "silent_ms lost zone host"}},
+                           "silent_ms lost left zone host"}},
     {"partitions", .source = {"partition_detector", "partition_report",
                               "verdict since quorum deadline expected missing "
                               "unheard groups one_way rtt last median"}},

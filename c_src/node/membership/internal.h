@@ -353,6 +353,8 @@ bool leaving_knows_flags(const struct node *node, const struct link *link);
 void leaving_tell(struct node *node, struct link *link);
 void leaving_member_up(struct node *node, struct member *member);
 void leaving_tick(struct node *node);
+/* Returns whether the cluster has takeovers, and needn't have three nodes. */
+bool leaving_may_shrink(const struct node *node);
 
 /* Handles the message `flags`. ERR_MALFORMED. */
 int leaving_receive(struct node *node, struct link *link,

@@ -15,8 +15,19 @@
  */
 #include "base/err.h"
 #include "node/membership/internal.h"
+#include "registry/replica_sets.h"
 
-enum { SAY_MS = 200 };
+enum {
+    SAY_MS = 200,
+    /* MEMBER_KEEPS_SIZE implies these flags. They aren't sent, because a leader
+       of 0.8.0 would then reduce the voters. */
+    KEEPS_SIZE_IMPLIES = MEMBER_LEAVING | MEMBER_MAY_RETURN,
+};
+
+static uint16_t implied_by(uint16_t flags)
+{
+    return (flags & MEMBER_KEEPS_SIZE) != 0 ? KEEPS_SIZE_IMPLIES : 0;
+}
 
 bool leaving_knows_flags(const struct node *node, const struct link *link)
 {
@@ -27,7 +38,8 @@ bool leaving_knows_flags(const struct node *node, const struct link *link)
 /* The low byte comes first. The high byte is left out if it is 0. */
 void leaving_tell(struct node *node, struct link *link)
 {
-    uint16_t flags = node->self->flags;
+    uint16_t flags =
+        (uint16_t)(node->self->flags & ~implied_by(node->self->flags));
     const uint8_t content[] = {(uint8_t)flags, (uint8_t)(flags >> 8)};
 
     if (flags != 0 && leaving_knows_flags(node, link)) {
@@ -41,7 +53,7 @@ static void note(const struct node *node, struct member *member, uint16_t flags)
     if ((member->flags & MEMBER_STOPPING) == 0) {
         member->stopping_ms = node->now_ms;
     }
-    member->flags = flags;
+    member->flags = flags | implied_by(flags);
 }
 
 /* Returns the place of a member among those that have sent `stop_seen`, or
@@ -142,6 +154,18 @@ void leaving_tick(struct node *node)
     }
 }
 
+static bool all_know_keep_size(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member->is_up && (member->flags & MEMBER_KNOWS_KEEP_SIZE) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void membership_announce_stop(struct node *node, bool is_graceful)
 {
     enum settings_on_stop how = node->settings->on_stop;
@@ -152,6 +176,9 @@ void membership_announce_stop(struct node *node, bool is_graceful)
             flags |= MEMBER_LEAVING;
         } else if (how == SETTINGS_STOP_AUTO && is_graceful) {
             flags |= MEMBER_LEAVING | MEMBER_MAY_RETURN;
+        } else if (how == SETTINGS_STOP_KEEP_SIZE && is_graceful &&
+                   all_know_keep_size(node)) {
+            flags |= MEMBER_KEEPS_SIZE;
         }
     }
     membership_set_flags(node, flags, flags);
@@ -171,6 +198,13 @@ void membership_set_flags(struct node *node, unsigned mask, unsigned flags)
             leaving_tell(node, link);
         }
     }
+}
+
+bool leaving_may_shrink(const struct node *node)
+{
+    return node->settings->cluster_size < 3 &&
+           node->machine.database.rule == LEASE_RULE_ON &&
+           !replica_sets_have_members(&node->machine.registry.replica_sets);
 }
 
 static bool are_majority(const struct node *node, bool must_stay)

@@ -96,6 +96,11 @@ void membership_announce_stop(struct node *node, bool is_graceful);
  * tells the other members of a change. */
 void membership_set_flags(struct node *node, unsigned mask, unsigned flags);
 
+/* Returns whether a member has left. With takeovers nobody waits for a node
+ * that has stopped gracefully, as one does at the end of each deployment,
+ * unless `cluster_size` asks for three. */
+bool membership_has_left(const struct node *node, uint64_t id);
+
 /* Returns whether learners get votes automatically. */
 bool membership_has_standbys(const struct node *node);
 

@@ -150,9 +150,17 @@ static struct voter_plan_member describe(const struct node *node, uint64_t id)
         .is_stopping = (member->flags & MEMBER_STOPPING) != 0,
         .is_leaving = (member->flags & MEMBER_LEAVING) != 0,
         .may_return = (member->flags & MEMBER_MAY_RETURN) != 0,
+        .keeps_size = (member->flags & MEMBER_KEEPS_SIZE) != 0,
         .stopping_ms = (uint32_t)(node->now_ms - member->stopping_ms),
         .has_left = takeover_has_left(&node->machine.takeover, id),
         .domains = member->location.domains};
+}
+
+bool membership_has_left(const struct node *node, uint64_t id)
+{
+    const struct voter_plan_member member = describe(node, id);
+
+    return voter_plan_is_gone(leaving_may_shrink(node), &member);
 }
 
 /* Describes the voters and the learners. Returns their number. */
@@ -255,10 +263,7 @@ gather(const struct node *node,
         .now = now,
         .members = members,
         .settings = settings_of(node),
-        .may_shrink =
-            node->settings->cluster_size < 3 &&
-            node->machine.database.rule == LEASE_RULE_ON &&
-            !replica_sets_have_members(&node->machine.registry.replica_sets),
+        .may_shrink = leaving_may_shrink(node),
         .leader = consensus_leader(node),
         .is_calm = calm_allows_swaps(node),
         .is_complete = (node->self->flags & MEMBER_COVERED) != 0,

@@ -11,6 +11,7 @@
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
 #include "node/states/states.h"
+#include "registry/replica_sets.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,13 +45,19 @@ static uint32_t count_voters(const struct node *node)
     return there;
 }
 
-/* With takeovers nobody waits for a node that has stopped gracefully, as one
- * does at the end of each deployment, unless `cluster_size` asks for three. */
-static bool has_left(const struct node *node, const struct member *member)
+static const struct member *find_failing_voter(const struct node *node)
 {
-    return member != NULL && !member->is_up &&
-           (member->flags & MEMBER_LEAVING) != 0 &&
-           node->settings->cluster_size < 3 && postgres_can_fail_over(node);
+    const struct membership *membership = consensus_membership(node);
+
+    for (uint32_t i = 0; i < membership->voter_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, membership->voters[i]);
+
+        if (member_store_fails(member)) {
+            return member;
+        }
+    }
+    return NULL;
 }
 
 static uint32_t count_expected_voters(const struct node *node)
@@ -59,8 +66,7 @@ static uint32_t count_expected_voters(const struct node *node)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < membership->voter_count; i++) {
-        count += !has_left(
-            node, members_by_id(&node->members, membership->voters[i]));
+        count += !membership_has_left(node, membership->voters[i]);
     }
     return count;
 }
@@ -87,6 +93,7 @@ void check_no_failure_tolerance(const struct node *node,
 {
     uint32_t count = consensus_membership(node)->voter_count;
     uint32_t there = count_voters(node);
+    const struct member *failing = find_failing_voter(node);
 
     if (!consensus_can_write(node) || count_expected_voters(node) <= 2) {
         return;
@@ -94,6 +101,10 @@ void check_no_failure_tolerance(const struct node *node,
     if (there <= count / 2 + 1) {
         findings_add(findings, THE_CLUSTER, "%u of %u voters are reachable",
                      (unsigned)there, (unsigned)count);
+    } else if (partitions_failure_tolerance(node) == 0 && failing != NULL) {
+        findings_add(findings, THE_CLUSTER,
+                     "the voter %s can't write to its store",
+                     (const char *)failing->name.data);
     } else if (partitions_failure_tolerance(node) == 0) {
         findings_add(findings, THE_CLUSTER, "%s",
                      "some voters do not reach each other");
@@ -129,6 +140,23 @@ void check_few_voters(const struct node *node, struct findings *findings)
     }
 }
 
+/* A cluster that has never had more voters surprises nobody. */
+void check_one_copy_left(const struct node *node, struct findings *findings)
+{
+    const struct membership *membership = consensus_membership(node);
+    const struct member *voter =
+        membership->voter_count == 1
+            ? members_by_id(&node->members, membership->voters[0])
+            : NULL;
+
+    if (voter != NULL && membership_missing_voters(node) > 0 &&
+        node->machine.outgoing.has_grown &&
+        replica_sets_have_members(&node->machine.registry.replica_sets)) {
+        findings_add(findings, voter->name, "%s",
+                     "one copy of each state is left, on its disk");
+    }
+}
+
 void check_leader_changes(const struct node *node, struct findings *findings)
 {
     const struct checks *checks = &node->monitoring->checks;
@@ -153,7 +181,8 @@ static enum absence absence_of(const struct node *node,
     const struct neighbour *neighbour = neighbour_of(node, member);
 
     if (member == node->self || !member->is_expected ||
-        members_is_void(member->instance) || has_left(node, member)) {
+        members_is_void(member->instance) ||
+        membership_has_left(node, member->id)) {
         return PRESENT;
     }
     if (member->is_up) {

@@ -146,8 +146,8 @@
           "There is a majority, but it would not survive the loss of one "     \
           "more member.",                                                      \
           "The cluster keeps working.",                                        \
-          "Bring back the missing members before any other work on "           \
-          "the cluster.")                                                      \
+          "Bring back the missing members, or repair the named store, "        \
+          "before any other work on the cluster.")                             \
     CHECK(clusters_apart, MEMBER, CRITICAL, 0,                                 \
           "Connected nodes belong to another cluster: both clusters have "     \
           "several voters, or their merge has not completed after 15 s. "      \
@@ -169,6 +169,12 @@
           "member can stop a cluster of one or two.",                          \
           "New members become voters automatically after `replace_well_ms`.",  \
           "Start more members: three voters tolerate one failure.")            \
+    CHECK(one_copy_left, CLUSTER, NOTE, 0,                                     \
+          "This member is the only voter that is left, so writes are "         \
+          "acknowledged with one copy. They are lost if its disk is.",         \
+          "The states are copied again once three members run.",               \
+          "Keep this disk, and start the other nodes. With persistent "        \
+          "disks, set `on_stop` to `keep_size`.")                              \
     CHECK(zone_has_majority, CLUSTER, WARNING, 2000,                           \
           "The loss of this zone would leave no majority of the voters, or "   \
           "of the replicas of some states.",                                   \
@@ -214,8 +220,8 @@
           "members.")                                                          \
     CHECK(log_full, MEMBER, CRITICAL, 0,                                       \
           "There is no space on the disk for the log.",                        \
-          "The member acknowledges nothing until there is space, although "    \
-          "`failure_tolerance` still counts it.",                              \
+          "The member acknowledges nothing until there is space, and "         \
+          "`failure_tolerance` doesn't count it.",                             \
           "Free space on the disk of its data directory.")                     \
     CHECK(disk_filling, MEMBER, WARNING, 0,                                    \
           "The disk of the data directory has less than 10 % and less than "   \
@@ -333,8 +339,8 @@
           "`quorate workers` shows the free capacity. Start workers, or run "  \
           "`quorate worker uncordon`.")                                        \
     CHECK(node_missing, CLUSTER, WARNING, 0,                                   \
-          "`set_expected_nodes` names this node, but it is not "               \
-          "connected.",                                                        \
+          "`expected_nodes` or `set_expected_nodes` names this node, but it "  \
+          "is not connected.",                                                 \
           "Nothing, because the node is not a worker.",                        \
           "Start the node, or remove it from the expected nodes.")             \
     CHECK(replicas_missing, CLUSTER, CRITICAL, 0,                              \
@@ -701,6 +707,13 @@
           "It catches up once it reaches a leader. Until then it knows "       \
           "nothing about the cluster, which may be down.",                     \
           "Wait. Add a new member with `quorate member add`.")                 \
+    CHECK(node_waiting, MEMBER, NOTE, 0,                                       \
+          "This new node waits for other nodes, or for a copy of the "         \
+          "states. The finding has the reason that its probe gives.",          \
+          "The probe passes as soon as the wait is over.",                     \
+          "Start or connect as many nodes as `cluster_size` asks for. If "     \
+          "the node should have joined a running cluster, check `peers`, "     \
+          "the cookie and the network.")                                       \
     CHECK(postgres_next_takeover, CLUSTER, NOTE, 0,                            \
           "A new node would not take over from this cluster, or not "          \
           "completely.",                                                       \

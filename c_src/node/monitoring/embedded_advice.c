@@ -25,7 +25,8 @@ static const struct {
     {"member_silent",
      "Check that its node runs, and the network to it: `quorate partitions`."},
     {"no_failure_tolerance",
-     "Bring back the missing nodes before you stop or deploy another node."},
+     "Bring back the missing nodes, or repair the named store, before you stop "
+     "or deploy another node."},
     {"few_voters",
      "Run the application on more nodes: three voters tolerate one failure."},
     {"zone_unknown", "Set `QUORATE_ZONE` or `QUORATE_HOST_ID` on that node, or "

@@ -17,6 +17,9 @@ enum {
     TEXT_SIZE_MAX = 1024,
 };
 
+static const char awaits_members[] =
+    "this new cluster waits for cluster_size members";
+
 /* Returns whether a lease of its node shows that the cluster works, which a
  * spare member can't see itself. */
 static bool is_worker_only(const struct node *node)
@@ -64,7 +67,7 @@ static bool has_worker(const void *source, struct buf *why)
         return true;
     }
     if (node_awaits_members(node) && !membership_is_waiting(node)) {
-        buf_printf(why, "this new cluster waits for cluster_size members");
+        buf_printf(why, "%s", awaits_members);
         return false;
     }
     return has_started(source, why);
@@ -116,7 +119,7 @@ static bool has_quorum(const void *source, struct buf *why)
 
     buf_printf(why, "%s",
                consensus_can_write(node)
-                   ? "this new cluster waits for cluster_size members"
+                   ? awaits_members
                    : "no majority of the voters can be reached");
     return consensus_accepts_changes(node);
 }
@@ -144,6 +147,27 @@ const struct health_check monitoring_quorum[] = {
     {"quorum", .is_well = has_quorum},
     {0},
 };
+
+void check_node_waiting(const struct node *node, struct findings *findings)
+{
+    bool is_waiting;
+    struct buf why;
+
+    buf_init(&why, TEXT_SIZE_MAX);
+    if (node->awaits_peers && node->own_worker == OWN_WORKER_DETACHED) {
+        is_waiting = !has_worker(node, &why);
+    } else if (node_awaits_members(node) && !membership_is_waiting(node)) {
+        buf_printf(&why, "%s", awaits_members);
+        is_waiting = true;
+    } else {
+        is_waiting = !has_replicas(node, &why);
+    }
+    if (is_waiting && why.size > 0) {
+        findings_add(findings, node->self->name, "%.*s", (int)why.size,
+                     (const char *)why.data);
+    }
+    buf_close(&why);
+}
 
 /* --- For the command line ------------------------------------------------- */
 

@@ -28,6 +28,13 @@ struct disk_space {
     uint64_t size_bytes;
 };
 
+/* The current series of failed writes. */
+struct store_failures {
+    uint64_t first_ms; /* 0: there is none */
+    uint64_t last_ms;
+    uint64_t refused; /* that of states_file() at the last tick */
+};
+
 struct monitoring {
     const struct metric *rows[MONITORING_PARTS_MAX]; /* NULL-terminated */
     struct history history;
@@ -37,6 +44,7 @@ struct monitoring {
     struct disk_space disk;        /* zeros: not known yet */
     struct disk_query *disk_query; /* NULL: none is under way */
     uint64_t disk_due_ms;
+    struct store_failures failures;
     struct told told[MEMBERS_MAX];
     uint64_t tell_due_ms;
     struct alerting *alerting; /* NULL: no receiver is set */
@@ -58,6 +66,9 @@ extern const struct health_check monitoring_quorum[];
 void disk_tick(struct node *node);
 void disk_close(struct node *node);
 bool disk_is_filling(const struct disk_space *space);
+
+/* failing_store.c: sets and clears MEMBER_STORE_FAILS. */
+void failing_store_tick(struct node *node);
 
 /* heaviest.c, history.c, log_level.c */
 extern const struct handler heaviest_handlers[];

@@ -222,6 +222,7 @@ static void tick(struct node *node)
     alert_delivery_tick(node);
     alert_test_tick(node);
     disk_tick(node);
+    failing_store_tick(node);
     heaviest_tick(node);
 }
 

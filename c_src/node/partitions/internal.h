@@ -35,7 +35,7 @@ struct partitions {
     uint64_t resized_ms; /* last change of the number of expected nodes */
     uint64_t looked_ms;
     uint64_t ticked_ms;
-    struct bytes expected; /* owned; raw list of atoms; empty: none */
+    struct bytes expected; /* owned; raw list of atoms; empty: the setting */
     struct list subscribers;
     uint32_t subscriber_count;
     uint64_t dropped; /* subscribers that didn't read */

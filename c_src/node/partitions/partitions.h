@@ -36,7 +36,8 @@ bool partitions_next_apart(const struct node *node, uint32_t *position,
                            const struct member **ret_other);
 
 /* Returns how many more voters can be lost without losing the majority. Only
- * voters that all have working links with each other count. */
+ * voters that all have working links with each other count, and only if
+ * their stores work. */
 uint32_t partitions_failure_tolerance(const struct node *node);
 
 /* Workers, and nodes that were named as expected, of which nobody on this side

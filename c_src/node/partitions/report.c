@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Compares reachable nodes with the expected ones. Expected are the members,
- * the workers with a lease, and the nodes of set_expected_nodes. Missing are
- * members that this one can't reach, and workers of which no member on this
- * side has a sign of life. */
+ * the workers with a lease, and the nodes of `expected_nodes`, until
+ * set_expected_nodes replaces them. A member that has left isn't expected.
+ * Missing are members that this one can't reach, and workers of which no member
+ * on this side has a sign of life. */
 #include "api/partition_report.h"
 #include "api/results.h"
 #include "base/err.h"
@@ -10,7 +11,11 @@
 #include "base/numbers.h"
 #include "etf/match.h"
 #include "etf/writer.h"
+#include "node/membership/membership.h"
 #include "node/partitions/internal.h"
+
+_Static_assert((int)SETTINGS_NODES_MAX <= (int)API_NODES_MAX,
+               "find_names() has room for either list");
 
 /* --- Workers -------------------------------------------------------------- */
 
@@ -47,6 +52,7 @@ static bool is_reached(const struct node *node, const struct worker *worker)
 struct walk {
     size_t position;
     struct term_iterator set;
+    uint32_t configured; /* position in the setting */
     bool is_among_set;
 };
 
@@ -55,12 +61,28 @@ static struct walk walk_begin(const struct node *node)
     return (struct walk){.set = term_elements(node->partitions->expected)};
 }
 
+static bool next_named(const struct node *node, struct walk *walk,
+                       struct bytes *ret_name)
+{
+    const struct settings *settings = node->settings;
+
+    if (node->partitions->expected.size > 0) {
+        return term_next(&walk->set) &&
+               TERM_MATCH(walk->set.value, AS_ATOM(ret_name)) == 0;
+    }
+    if (walk->configured == settings->expected_nodes_count) {
+        return false;
+    }
+    *ret_name =
+        bytes_of_string(settings->expected_nodes[walk->configured++].name);
+    return true;
+}
+
 static bool next_of_set(const struct node *node, struct walk *walk,
                         struct bytes *ret_name)
 {
     walk->is_among_set = true;
-    while (term_next(&walk->set) &&
-           TERM_MATCH(walk->set.value, AS_ATOM(ret_name)) == 0) {
+    while (next_named(node, walk, ret_name)) {
         const struct worker *worker =
             registry_worker(&node->machine.registry, *ret_name);
 
@@ -165,7 +187,7 @@ uint32_t partitions_failure_tolerance(const struct node *node)
             members_by_id(&node->members, now->voters[i]);
         const struct reach_peer *peer = reach_peer(reach, now->voters[i]);
 
-        if (member == NULL || !member->is_up) {
+        if (member == NULL || !member->is_up || member_store_fails(member)) {
             continue;
         }
         if (peer == NULL || is_newly_up(node, member)) {
@@ -183,11 +205,27 @@ uint32_t partitions_failure_tolerance(const struct node *node)
 
 /* --- Pictures ------------------------------------------------------------- */
 
+/* Returns the members that have left, as bits of the matrix. */
+static uint16_t find_left(const struct node *node)
+{
+    const struct reach *reach = &node->partitions->reach;
+    uint16_t left = 0;
+
+    for (uint32_t i = 0; i < reach->count; i++) {
+        if (membership_has_left(node, reach->peers[i].id)) {
+            left |= (uint16_t)(1U << i);
+        }
+    }
+    return left;
+}
+
 void report_picture(struct node *node, struct partitions_picture *ret_picture)
 {
     const struct reach *reach = &node->partitions->reach;
+    uint32_t members =
+        reach->count - (uint32_t)__builtin_popcount(find_left(node));
     struct partitions_picture picture = {.matrix = reach->matrix,
-                                         .expected = reach->count};
+                                         .expected = members};
     struct walk walk = walk_begin(node);
     struct reach_view view;
     struct bytes name;
@@ -201,7 +239,7 @@ void report_picture(struct node *node, struct partitions_picture *ret_picture)
             picture.missing_hash += members_id_of(name);
         }
     }
-    picture.verdict = partition_verdict_of(reach->count - view.together +
+    picture.verdict = partition_verdict_of(u32_minus(members, view.together) +
                                                picture.missing_workers,
                                            picture.expected);
     picture.has_quorum = consensus_can_write(node);
@@ -269,7 +307,7 @@ static void fill_names(struct node *node, const struct reach_view *view,
         const struct member *member =
             members_by_id(&node->members, reach->peers[i].id);
 
-        if (member != NULL) {
+        if (member != NULL && !membership_has_left(node, member->id)) {
             add_name(names, member->name, (view->missing & (1U << i)) != 0);
         }
     }
@@ -337,7 +375,7 @@ void report_put(struct node *node, struct buf *result)
     report.missing_count = names.missing_count;
     report.groups = view.groups;
     report.group_count = view.group_count;
-    report.unheard = view.unheard;
+    report.unheard = (uint16_t)(view.unheard & ~find_left(node));
     report.has_deadline =
         !report.has_quorum && find_deadline(node, &report.deadline_ms);
     partition_report_put(result, &report);

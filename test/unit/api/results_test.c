@@ -167,13 +167,13 @@ static void members_and_workers_are_maps(void **state)
     results_put_member(&buf, &member);
     assert_term(&buf, "#{name=>q@h,up=>false,role=>unknown,standing=>voter,"
                       "outdated=>false,address=>\"h:1\",version=>2,"
-                      "silent_ms=>0,lost=>false,zone=>undefined,"
+                      "silent_ms=>0,lost=>false,left=>false,zone=>undefined,"
                       "host=>undefined}");
     member.version = 0;
     results_put_member(&buf, &member);
     assert_term(&buf, "#{name=>q@h,up=>false,role=>unknown,standing=>voter,"
                       "outdated=>false,address=>\"h:1\",version=>undefined,"
-                      "silent_ms=>0,lost=>false,zone=>undefined,"
+                      "silent_ms=>0,lost=>false,left=>false,zone=>undefined,"
                       "host=>undefined}");
     results_put_worker(&buf, &worker);
     assert_term(&buf,

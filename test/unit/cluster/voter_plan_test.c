@@ -114,6 +114,9 @@ static void with_takeovers_two_nodes_return_to_one_voter(void **state)
     silent(&c, 3, LOST_MS - 1);
     expect(&c, "none");
     silent(&c, 3, LOST_MS);
+    c.members[2].keeps_size = true;
+    expect(&c, "none");
+    c.members[2].keeps_size = false;
     c.input.may_shrink = false;
     expect(&c, "none");
 }
@@ -240,6 +243,31 @@ static void by_default_voters_become_fewer_only_for_the_majority(void **state)
     leaves(&c, 2, 0);
     assert_false(voter_plan_may_end(&c.input, 2));
     expect(&c, "leave 1 0: 3 / 1 2");
+}
+
+static void keep_size_gives_a_vote_only_to_a_successor(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 0, 0, 3);
+    silent(&c, 3, 1);
+    leaves(&c, 1, SETTLE_MS);
+    c.members[0].keeps_size = true;
+    expect(&c, "none");
+    assert_true(voter_plan_may_end(&c.input, 1));
+
+    given(&c, 3, 1, 0, 3);
+    silent(&c, 3, 1);
+    leaves(&c, 1, SETTLE_MS);
+    c.members[0].keeps_size = true;
+    assert_false(voter_plan_may_end(&c.input, 1));
+    expect(&c, "leave 1 4: 2 3 4 / 1");
+    /* The standby never catches up. */
+    c.members[3].has_log = false;
+    leaves(&c, 1, 2 * PATIENCE_MS);
+    expect(&c, "none");
+    assert_true(voter_plan_may_end(&c.input, 1));
 }
 
 static void a_leaver_waits_for_a_successor_for_a_while(void **state)
@@ -446,6 +474,7 @@ static void the_standby_with_the_copy_gets_the_next_vote(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keep_size_gives_a_vote_only_to_a_successor),
         cmocka_unit_test(one_grows_to_three_at_once_and_never_to_two),
         cmocka_unit_test(a_lost_voter_gets_a_successor),
         cmocka_unit_test(a_lost_voter_without_a_successor_stays),

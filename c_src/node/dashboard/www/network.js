@@ -53,6 +53,7 @@ function groups({partitions, members}) {
 
 function condition(member, {partitions}) {
   if (member.outdated) return pill('critical', 'Outdated');
+  if (member.left) return pill('idle', 'Left');
   if (member.lost) return pill('critical', 'Lost');
   if (member.up && !partitions.missing.includes(member.name)) return pill('ok', 'Up');
   return pill('warning', member.silent_ms === null ? 'Never seen' : `Silent for ${duration(member.silent_ms)}`);

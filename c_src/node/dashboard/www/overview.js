@@ -61,13 +61,14 @@ function tiles({status, partitions, members}, {names, points}) {
   const newest = points[points.length - 1];
   const waiting = newest ? newest.values[names.indexOf('quorate_sandboxes_unplaced')] : 0;
   const isMember = (name) => members.some((member) => member.name === name);
-  const away = members.filter((member) => !member.up || partitions.missing.includes(member.name)).length;
+  const expected = members.filter((member) => !member.left);
+  const away = expected.filter((member) => !member.up || partitions.missing.includes(member.name)).length;
   const silent = partitions.missing.filter((name) => !isMember(name)).length;
   const partial = status.states - status.states_complete;
   const idle = [[status.sandboxes_failed, 'failed'], [waiting, 'waiting'], [status.sandboxes_sleeping, 'asleep']]
     .filter(([n]) => n > 0).map(([n, what]) => `${count(n)} ${what}`).join(' · ');
   return h('.tiles',
-    tile('network', 'Members', members.length - away, members.length,
+    tile('network', 'Members', expected.length - away, expected.length,
       away > 0 ? `${count(away)} unreachable` : `Term ${count(status.term)}`, away > 0 && 'warning'),
     tile('workers', 'Workers', status.workers, null,
       silent > 0 ? `${count(silent)} unreachable` : 'With a lease', silent > 0 && 'warning'),

@@ -19,6 +19,8 @@ struct states_file {
     uint64_t total_size; /* of both files */
     uint64_t size_max;
     uint64_t unreadable; /* blocks */
+    uint64_t refused;    /* values without room, since the start */
+    bool is_failing;     /* writes fail as a whole */
     bool is_refusing;    /* all recent values found no capacity */
 };
 struct states_file states_file(const struct node *node);

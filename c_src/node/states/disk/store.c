@@ -47,6 +47,8 @@ struct states_file states_file(const struct node *node)
         .used_size = u64_max(states_size, entries_size),
         .total_size = states_size + entries_size,
         .size_max = state_db_figures(states->db)->size_max,
+        .refused = state_db_figures(states->db)->no_room,
+        .is_failing = states->db_trouble != 0,
         .is_refusing = node->now_ms < states->refusing_until_ms,
         .unreadable = states->db_unreadable};
 }

@@ -94,14 +94,17 @@ bool replica_sets_keep_majority(const struct node *node,
 /* Returns whether `id` is a leaver that waits until these states have other
  * replicas: it has no vote any more, or they would have no majority without it.
  * It doesn't wait for states that can't move, for lack of a connected
- * majority. */
+ * majority. With `keep_size`, the replicas stay as long as the vote does. */
 static bool keeps_waiting(const struct node *node, const uint64_t *replicas,
                           size_t count, uint64_t id)
 {
-    return member_leaves(members_by_id(&node->members, id)) &&
+    const struct member *member = members_by_id(&node->members, id);
+
+    return member_leaves(member) &&
            ((membership_roles(consensus_membership(node), id) & ROLE_VOTER) ==
                 0 ||
-            !replica_sets_keep_majority(node, replicas, count)) &&
+            ((member->flags & MEMBER_KEEPS_SIZE) == 0 &&
+             !replica_sets_keep_majority(node, replicas, count))) &&
            replica_sets_has_majority(node, replicas, count);
 }
 

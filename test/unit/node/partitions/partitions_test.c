@@ -145,6 +145,29 @@ static void nodes_may_be_expected_by_name(void **state)
     await(f, partitions_verdict(f->node) != PARTITION_NONE);
 }
 
+static void the_setting_expects_nodes_after_each_start(void **state)
+{
+    struct fixture *f = *state;
+
+    fixture_set(f, 0, "expected_nodes", "v@127.0.0.1, w@127.0.0.1");
+    for (int start = 0; start < 2; start++) {
+        struct remote *admin;
+
+        fixture_start(f, 0);
+        (void)fixture_leader(f);
+        admin = fixture_connect(f, 0, "a@127.0.0.1", 0);
+        assert_has(
+            ask(f, admin, "partition_detector", "partition_report", "[]"),
+            "missing=>[v@127.0.0.1,w@127.0.0.1]");
+        assert_int_equal(partitions_verdict(f->node), PARTITION_MAJOR);
+        assert_string_equal(
+            ask(f, admin, "partition_detector", "set_expected_nodes", "[[]]"),
+            "ok");
+        await(f, partitions_verdict(f->node) == PARTITION_NONE);
+        fixture_stop(f, 0);
+    }
+}
+
 int main(void)
 {
 #define TEST(name, set_up) \
@@ -157,6 +180,7 @@ int main(void)
         TEST(subscribers_hear_of_each_change, start_three),
         TEST(a_late_subscriber_is_told_what_is, puppet_set_up),
         TEST(nodes_may_be_expected_by_name, fixture_alone),
+        TEST(the_setting_expects_nodes_after_each_start, fixture_idle),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
