@@ -275,9 +275,13 @@ supersede(#store{epoch = Epoch, counters = Counters, version = Version} = Store)
 flush(_, #store{status = acknowledged} = Store) ->
     {ok, Store};
 flush(Timeout, #store{status = new, history = History, bases = Bases} = Store) ->
-    Now = quorate_clock:read(passed),
-    flush(Timeout, case Bases =:= [] orelse quorate_history:is_to_compact(Now, History) of
-                       true -> Store#store{status = sent, bases = [],
+    %% Most writes need only this node's clock, which is cheaper to read.
+    IsDue = Bases =:= []
+        orelse (quorate_history:is_to_compact(unix_ms(), History)
+                andalso quorate_history:is_to_compact(quorate_clock:read(passed), History)),
+    flush(Timeout, case IsDue of
+                       true -> Now = quorate_clock:read(passed),
+                               Store#store{status = sent, bases = [],
                                            history = quorate_history:compact(Now, History)};
                        false -> Store#store{status = sent}
                    end);

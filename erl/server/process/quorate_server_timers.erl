@@ -14,7 +14,7 @@
 -export([rung/1, touch/1, expire/2, is_own/1, follow_waits/1, delay_start/0]).
 
 %% Each write runs these.
--compile({inline, [timers/1]}).
+-compile({inline, [timers/1, pending/1]}).
 
 %% The key of the timer of `delete_after'. Its message is the value of the option.
 -define(DELETE, '$delete_after').
@@ -193,8 +193,8 @@ deletion_time(Ms) ->
     Own = delay_start(),
     max(Own, checked(now, Own)) + Ms + 1.
 
-pending(Server) ->
-    case timers(Server) of
+pending(#server{data = #data{store = Store}}) ->
+    case quorate_server_value:timers(Store) of
         #{?DELETE := _} = Timers -> pending(unix_ms(), Timers);
         Timers -> Timers
     end.
