@@ -30,7 +30,8 @@ owned(Pid) ->
 %% @doc Notes a table that a process has received. No trace shows that an heir has got one.
 -spec add(pid(), ets:table()) -> ok.
 add(Pid, Table) ->
-    try ets:info(Table, id) =/= undefined andalso ets:insert(?MODULE, {{Pid, ets:info(Table, id)}}) of
+    try ets:info(Table, id) =/= undefined
+        andalso ets:insert(?MODULE, {{Pid, ets:info(Table, id)}}) of
         _ -> ok
     catch
         error:badarg -> ok % it is no table, or Quorate doesn't run

@@ -101,8 +101,8 @@ leave(_) -> ok.
 was_dead({route, Route}, noproc, Timeout) -> quorate_routes:was_dead(Route, Timeout);
 was_dead(_, _, _) -> false.
 
-%% @doc Returns whether the process that a caller has entered for is the wrapper of a tree. Any other
-%% process would crash on its requests. `unknown': it has exited, or its node doesn't answer.
+%% @doc Returns whether the process that a caller has entered for is the wrapper of a tree. Any
+%% other process would crash on its requests. `unknown': it has exited, or its node doesn't answer.
 -spec check_tree(way(), quorate:any_id(), pid(), quorate_deadline:deadline()) ->
           tree | other | unknown.
 check_tree({here, _}, Id, Pid, _) ->

@@ -73,7 +73,8 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
     Since = quorate_telemetry:now(),
     ok = watch_budget(starting, State),
     ok = case Child of
-             #{start := {quorate_tree, _, _}} -> quorate_node_table:put_tree(State#state.id, carried);
+             #{start := {quorate_tree, _, _}} ->
+                 quorate_node_table:put_tree(State#state.id, carried);
              #{} -> ok
          end,
     try apply(M, F, Args ++ [Context]) of
@@ -318,7 +319,8 @@ complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
 
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
 explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
-explain(not_carried) -> "can't be carried whole, so it stays; Quorate.Tree.info/1 says why. Refused";
+explain(not_carried) ->
+    "can't be carried whole, so it stays; Quorate.Tree.info/1 says why. Refused";
 explain(adoption) -> "becomes a tree only at its next start, because its final checkpoint failed";
 explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
 explain(hold) -> "no final checkpoint, although its node or the majority is about to stop";

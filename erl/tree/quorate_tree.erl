@@ -44,7 +44,8 @@
                                   size := non_neg_integer()}],
                   rollbacks := non_neg_integer()}.
 %% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids,
-%% and its names are text. So are its paths, modules and fields if the worker lacks one of the atoms.
+%% and its names are text. So are its paths, modules and fields if the worker lacks one of the
+%% atoms.
 -type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()]}.
 -type saved_state() :: #{path := path(), module := module(), status := atom(), state => term(),
                          tables := [{Name :: atom(), Rows :: [tuple()]}]}.
@@ -74,7 +75,8 @@ run(Id, {Module, Name, Args} = Function, Options)
   when is_atom(Module), is_atom(Name), length(Args) >= 0 ->
     case quorate_input:options(Options) of
         #{traceparent := Parent} = Map ->
-            quorate_trace:with(Parent, fun() -> run(Id, Function, maps:remove(traceparent, Map)) end);
+            quorate_trace:with(Parent,
+                               fun() -> run(Id, Function, maps:remove(traceparent, Map)) end);
         Other ->
             quorate_tree_client:request(Id, {run, Function}, Other)
     end;
@@ -108,9 +110,9 @@ decode(Stored) ->
         {error, Reason} -> {error, Reason}
     end.
 
-%% @doc Tells in a test, without a cluster, what of a tree will be carried. It starts the tree, calls
-%% `Exercise' with the root, and then saves and restores the tree twice. `Options' are those of the
-%% sandbox, or the value of `tree'.
+%% @doc Tells in a test, without a cluster, what of a tree will be carried. It starts the tree,
+%% calls `Exercise' with the root, and then saves and restores the tree twice. `Options' are those
+%% of the sandbox, or the value of `tree'.
 %%
 %% `warnings' names what Quorate can't see in production: timers and `Registry' keys from after
 %% `init', monotonic times, anonymous functions, fixed names, and children that differ after the
@@ -128,7 +130,8 @@ start_link({Module, Function, Args} = Start, Given, #{id := Id, state := Stored}
     case quorate_tree_spec:options(Given) of
         {ok, #{context := true} = Options} ->
             Empty = Context#{state := undefined, version => undefined},
-            quorate_tree_wrapper:start_link({Module, Function, Args ++ [Empty]}, Options, Stored, Host);
+            quorate_tree_wrapper:start_link({Module, Function, Args ++ [Empty]}, Options, Stored,
+                                            Host);
         {ok, Options} ->
             quorate_tree_wrapper:start_link(Start, Options, Stored, Host);
         {error, Why} ->

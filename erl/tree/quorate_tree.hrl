@@ -45,4 +45,5 @@
          resets = [] :: [term()],                  % the tokens of those that have been applied
          %% What the last update has found.
          has_restarts = false :: boolean(),
-         is_complete = true :: boolean()}).
+         is_complete = true :: boolean(),
+         awaited = [] :: quorate_tree:path()}).    % why it is not complete

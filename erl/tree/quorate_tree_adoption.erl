@@ -50,7 +50,8 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
         {Rule, {server, _}} when Kind =:= server ->
             State = quorate_checkpoint:read(Tree, Until),
             Named([{Type, lists:reverse(Place)}
-                   || Rule =:= carry, {Handle, Place} <- quorate_tree_terms:handles(#{state => State}),
+                   || Rule =:= carry,
+                      {Handle, Place} <- quorate_tree_terms:handles(#{state => State}),
                       Type <- [quorate_tree_terms:type(Handle)]]);
         {_, {named, _, Children}} ->
             Named([]) ++ [Problem || {Key, Child} <- Children,

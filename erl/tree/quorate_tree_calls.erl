@@ -57,7 +57,8 @@ await_down(Pid, #wrapper{active = Active} = Wrapper) ->
         [Ref | _] ->
             receive
                 {[_ | Ref], Reply} -> await_down(Pid, ended(Ref, {ok, Reply}, Wrapper));
-                {'DOWN', Ref, _, _, Why} -> await_down(Pid, ended(Ref, {error, {ended, Why}}, Wrapper))
+                {'DOWN', Ref, _, _, Why} ->
+                    await_down(Pid, ended(Ref, {error, {ended, Why}}, Wrapper))
             end;
         [] ->
             Wrapper
@@ -151,7 +152,8 @@ is_whole(#call{arrived = Arrived}, #wrapper{tree = Tree, updated = Updated}) ->
 
 begin_call(#call{request = {run, Work}, ms = Ms} = Call, Wrapper) ->
     Self = self(),
-    {Pid, Ref} = spawn_monitor(fun() -> receive Own -> Self ! {?TAG, {ran, Own, run(Work)}} end end),
+    {Pid, Ref} =
+        spawn_monitor(fun() -> receive Own -> Self ! {?TAG, {ran, Own, run(Work)}} end end),
     Pid ! Ref,
     %% Time that it has waited must not cause a rollback.
     activate(Ref, Call#call{process = Pid, until = quorate_deadline:in(Ms)}, Wrapper);

@@ -57,7 +57,8 @@ run(Tree, Exercise) ->
 with_tree({Start, Options}, Stored, Fun) ->
     Leader = quorate_group_leader:start(),
     Caller = self(),
-    {Parent, Ref} = spawn_monitor(fun() -> parent(Caller, Leader, [Start, Options, Stored, none]) end),
+    {Parent, Ref} =
+        spawn_monitor(fun() -> parent(Caller, Leader, [Start, Options, Stored, none]) end),
     try
         receive
             {Parent, {ok, Wrapper}} -> Fun(Wrapper);
@@ -196,7 +197,8 @@ saved_leaves(Parts) -> leaves([quorate_tree_handles:unpack(Packed, #{}) || Packe
 
 %% The monotonic clock begins at a huge negative number, so this also finds deadlines.
 has_time_near(Time, Leaves) ->
-    lists:any(fun(Leaf) -> is_integer(Leaf) andalso abs(Leaf - Time) =< abs(Time) div 10 end, Leaves).
+    lists:any(fun(Leaf) -> is_integer(Leaf) andalso abs(Leaf - Time) =< abs(Time) div 10 end,
+              Leaves).
 
 %% The patterns stay, because other checks may be running. They cost nothing in other processes.
 traced(Pids, Fun) ->

@@ -22,7 +22,7 @@
 %% `is_recorded': the hook has seen the request. Otherwise it comes from the supervisor's state.
 -type child() :: #{pid := pid() | undefined | restarting, token := term(), id => term(),
                    request := request() | none, is_recorded := boolean(),
-                   restarts := non_neg_integer()}.
+                   is_temporary := boolean(), restarts := non_neg_integer()}.
 -type exits() :: #{Token :: term() => {crashed | shutdown, stamp()}}.
 
 -record(child, {token :: term(),
@@ -249,4 +249,4 @@ export(true, Id, Child) ->
     (export(false, Id, Child))#{id => Id};
 export(false, _, #child{pid = Pid, token = Token, request = Request} = Child) ->
     #{pid => Pid, token => Token, request => Request, is_recorded => Child#child.is_recorded,
-      restarts => Child#child.restarts}.
+      is_temporary => Child#child.is_temporary, restarts => Child#child.restarts}.

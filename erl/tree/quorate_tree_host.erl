@@ -62,8 +62,9 @@ note(Id, {NotCarried, SetAside}) ->
     ok = finding(Id, tree, NotCarried),
     finding(Id, set_aside, SetAside).
 
-%% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms that
-%% it doesn't know, so Quorate's own results come with a second form that has text in their place.
+%% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms
+%% that it doesn't know, so Quorate's own results come with a second form that has text in their
+%% place.
 -spec reply(Request :: term(), {ok, term()} | {error, term()} | retry, host()) -> tuple().
 reply(_, {error, {ended, Reason}}, {worker, _}) ->
     {?TAG, {error, {ended, quorate_reason:short(Reason)}}};
@@ -93,8 +94,22 @@ processes(_) ->
 written({ok, _}) -> ok;
 written({error, Reason}) -> {error, Reason}.
 
-finding(Id, Kind, <<>>) -> quorate_server_findings:clear(Id, Kind);
-finding(Id, Kind, Text) -> quorate_server_findings:report(Id, Kind, quorate_untrusted:text(Text, 255)).
+%% A problem that comes and goes is logged once.
+finding(Id, Kind, <<>>) ->
+    quorate_server_findings:clear(Id, Kind);
+finding(Id, Kind, Given) ->
+    Text = quorate_untrusted:text(Given, 255),
+    ok = case put({?MODULE, Kind}, logged) of
+             logged -> ok;
+             undefined -> log(Kind, quorate_log:text(Id), Text)
+         end,
+    quorate_server_findings:report(Id, Kind, Text).
+
+log(tree, Name, Text) ->
+    logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
+log(set_aside, Name, Text) ->
+    logger:warning("quorate: tree ~ts has a state that is set aside (~ts); see Quorate.Tree.info/1",
+                   [Name, Text]).
 
 error_as_text({not_carried, Problems}) -> {not_carried, rows_as_text(Problems)};
 error_as_text({exception, Class, Reason}) -> {exception, Class, quorate_inside:text(Reason)};

@@ -47,7 +47,14 @@ finished(Ref, Crash, #wrapper{write = {Ref, _}} = Wrapper) ->
     finished(Ref, {done, {error, Crash}}, Wrapper);
 finished(Ref, {done, {Outcome, Tree}}, #wrapper{job = {Kind, _, Ref, Began}} = Before) ->
     Wrapper = report(Before#wrapper{job = none, tree = Tree, index = none}),
-    quorate_tree_calls:deliver(result(Kind, Outcome, Began, Wrapper));
+    case quorate_tree_calls:deliver(result(Kind, Outcome, Began, Wrapper)) of
+        %% Ever new updates must not keep a snapshot waiting.
+        #wrapper{running = 0, write = none, update_at = At} = Next
+          when Kind =:= update, Outcome =:= ok, At =/= never ->
+            quorate_tree_calls:update_now(at_rest(quorate_deadline:now_ms(), Next));
+        Next ->
+            Next
+    end;
 finished(Ref, Crash, #wrapper{job = {_, _, Ref, _}} = Wrapper) ->
     quorate_tree_root:fail(Crash, Wrapper).
 
@@ -100,7 +107,8 @@ at_rest(Now, #wrapper{done = Done, waiting = Waiting, mode = Mode} = Wrapper) ->
     case {[Call || {Call, _} <- Done] ++ Of(checkpoint), Of(reset), Of(discard), Of(info)} of
         {_, [_ | _], _, _} when Done =:= [] -> run(reset, final(Now + ?RESET_MS), Wrapper);
         {_, _, [Call | _], _} -> at_rest(Now, discard(Call, without([Call], Wrapper)));
-        {[_ | _] = Calls, _, _, _} -> run(save, snapshot(fun quorate_tree_save:save/1, Calls), Wrapper);
+        {[_ | _] = Calls, _, _, _} ->
+            run(save, snapshot(fun quorate_tree_save:save/1, Calls), Wrapper);
         {_, _, _, [_ | _] = Calls} ->
             run(info, snapshot(fun quorate_tree_save:inspect/1, Calls), Wrapper);
         _ when Mode =/= running, Waiting =:= [] -> drain(Now, Wrapper);
@@ -110,7 +118,8 @@ at_rest(Now, #wrapper{done = Done, waiting = Waiting, mode = Mode} = Wrapper) ->
 kind(#call{request = Request}) when is_atom(Request) -> Request;
 kind(#call{request = Request}) -> element(1, Request).
 
-without(Calls, #wrapper{waiting = Waiting} = Wrapper) -> Wrapper#wrapper{waiting = Waiting -- Calls}.
+without(Calls, #wrapper{waiting = Waiting} = Wrapper) ->
+    Wrapper#wrapper{waiting = Waiting -- Calls}.
 
 %% A job only serves the requests that came before it.
 served(Kind, Began, #wrapper{waiting = Waiting}) ->
@@ -157,7 +166,8 @@ run(Kind, Fun, #wrapper{tree = Before, options = Options} = Wrapper) ->
     Wrapper#wrapper{job = {Kind, Pid, Ref, Began}}.
 
 spawn_for(Fun, Options) ->
-    {_, _} = spawn_opt(erlang, apply, [fun exit_with/1, [Fun]], [{monitor, [{tag, ?TAG}]} | Options]).
+    {_, _} =
+        spawn_opt(erlang, apply, [fun exit_with/1, [Fun]], [{monitor, [{tag, ?TAG}]} | Options]).
 
 %% Internals: in a job
 
@@ -170,7 +180,8 @@ exit_with(Fun) ->
 update(Before, Attempts, Ms) ->
     receive after min(Attempts, ?UPDATE_MS) -> ok end,
     Tree = quorate_tree_walk:update(Before, running, quorate_deadline:in(Ms)),
-    {case Tree of #tree{is_complete = true} -> ok; _ -> again end, quorate_tree_restore:restore(Tree)}.
+    {case Tree of #tree{is_complete = true} -> ok; _ -> again end,
+     quorate_tree_restore:restore(Tree)}.
 
 snapshot(Finish, Calls) ->
     Until = lists:max([At || #call{until = At} <- Calls]),

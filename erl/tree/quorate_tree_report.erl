@@ -29,7 +29,8 @@ problems(Procs) ->
     [problem(Path, Module, Problem) || {Path, #proc{module = Module} = Proc} <- Procs,
                                        Problem <- lists:uniq(Proc#proc.problems)].
 
--spec problem(quorate_tree:path(), module(), quorate_tree_value:problem()) -> quorate_tree:problem().
+-spec problem(quorate_tree:path(), module(), quorate_tree_value:problem()) ->
+          quorate_tree:problem().
 problem(Path, Module, {Reason, Field}) ->
     #{path => Path, module => Module, field => Field, reason => Reason,
       remedy => list_to_binary(remedy(Reason, Field))}.

@@ -59,7 +59,7 @@ settle(Before, Mode, Until) ->
     case {IsComplete, is_process_alive(Root) andalso quorate_deadline:left(Until) > 0} of
         {true, _} -> Tree;
         {false, true} -> receive after 1 -> settle(Tree, Mode, Until) end;
-        {false, false} -> throw({cannot_restore, [], no_answer})
+        {false, false} -> throw({cannot_restore, Tree#tree.awaited, no_answer})
     end.
 
 match(Tree, IsLast) ->
@@ -146,7 +146,8 @@ failed(Path, Why, #{module := Module} = Entry, Failures) ->
 
 request_start(Parent, Key, #{start := {_, _, Packed}} = Entry, Handles) ->
     try
-        Request = quorate_tree_handles:unpack(Packed, quorate_tree_handles:resolve(Packed, Handles)),
+        Request =
+            quorate_tree_handles:unpack(Packed, quorate_tree_handles:resolve(Packed, Handles)),
         ok = case Entry of
                  #{hash := _} -> ok;
                  #{} -> stop_child(Parent, Key, deleted)
@@ -171,8 +172,9 @@ can_take(_, #proc{first = First}) -> First =/= none.
 create_tables(Tree) ->
     Owners = [{Path, Pid, [{Key, Options} || {Key, Options, _} <- Tables]}
               || {Path, #proc{pid = Pid, saved = {_, #{tables := Tables}}}} <- receivers(Tree)],
-    Answers = quorate_tree_process:ask([{Pid, fun(_) -> quorate_tree_process:create_tables(Saved) end}
-                                        || {_, Pid, Saved} <- Owners], step()),
+    Jobs = [{Pid, fun(_) -> quorate_tree_process:create_tables(Saved) end}
+            || {_, Pid, Saved} <- Owners],
+    Answers = quorate_tree_process:ask(Jobs, step()),
     Tables = maps:from_list([{Pid, result(Path, Answer, [])}
                              || {{Path, Pid, _}, Answer} <- lists:zip(Owners, Answers)]),
     quorate_tree_walk:map(fun(#proc{pid = Pid, tables = Known} = Proc) ->
@@ -190,7 +192,8 @@ result(Path, timeout, _) -> throw({cannot_restore, Path, no_answer}).
 put_back(Tree, Which) ->
     Handles = quorate_tree_handles:counterparts(Tree),
     Receivers = receivers(Tree),
-    {Adapted, Plain} = lists:partition(fun({_, #proc{rule = Rule}}) -> is_tuple(Rule) end, Receivers),
+    {Adapted, Plain} =
+        lists:partition(fun({_, #proc{rule = Rule}}) -> is_tuple(Rule) end, Receivers),
     Until = step(),
     Send = fun(Procs) ->
                    [{Path, quorate_tree_process:send(Pid, job(Path, Proc, Handles, Which), Until)}
@@ -212,7 +215,8 @@ await(Requests, Until) ->
                       quorate_tree_process:await(Aliases, Until)),
     ok.
 
-job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Handles, Which) ->
+job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Handles,
+    Which) ->
     Entry = maps:without([children, newer], Whole),
     Resolve = fun(Packed) ->
                       try {Packed, quorate_tree_handles:resolve(Packed, Handles)}
@@ -282,7 +286,8 @@ stop_child(Parent, Child, How) ->
 set_aside({Path, #proc{saved = {restore, Entry}, rule = fresh}}, Tree) ->
     quorate_tree_value:set_aside(Path, replaced, Entry, Tree);
 set_aside({Path, #proc{saved = {restore, Entry}, children = Running}}, Before) ->
-    Newer = [{At, not_carried, New} || {At, #{newer := New}} <- quorate_tree_value:entries(Path, Entry)],
+    Newer = [{At, not_carried, New}
+             || {At, #{newer := New}} <- quorate_tree_value:entries(Path, Entry)],
     Replaced = [{Path ++ [Key], replaced, Child} || {Key, Child} <- maps:to_list(children(Entry)),
                                                     is_map_key(Key, Running)],
     lists:foldl(fun({At, Why, Each}, Tree) -> quorate_tree_value:set_aside(At, Why, Each, Tree) end,

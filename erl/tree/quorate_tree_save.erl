@@ -35,7 +35,8 @@ changed_since(Since, Tree) ->
 
 with_problems(#proc{children = Children} = Proc, #proc{problems = Problems, children = Saved}) ->
     Proc#proc{problems = Problems,
-              children = maps:intersect_with(fun(_, A, B) -> with_problems(A, B) end, Children, Saved)}.
+              children =
+                  maps:intersect_with(fun(_, A, B) -> with_problems(A, B) end, Children, Saved)}.
 
 has_changed(Since, #proc{changed_at = At}) when is_integer(At), At > Since -> true;
 has_changed(Since, #proc{reading = #{stamp := At}}) -> At > Since;
@@ -105,7 +106,8 @@ start(#proc{origin = Origin, request = {Order, Request}} = Proc, Earlier, Contex
                  #{start := {_, _, Old}} -> Old;
                  #{} -> none
              end,
-    {Packed, Found} = quorate_tree_handles:pack(quorate_tree_terms:encode(Request), Before, Context),
+    {Packed, Found} =
+        quorate_tree_handles:pack(quorate_tree_terms:encode(Request), Before, Context),
     case {unless_kept(Found, Proc), Origin} of
         {[], either} -> {#{start => {either, Order, Packed}}, []};
         {[], _} -> {#{start => {request, Order, Packed}}, []};

@@ -92,7 +92,8 @@ forget(Pid, Tree) ->
                                   Proc
                           end, Tree).
 
-look(#proc{kind = Kind, rule = Rule} = Proc, _) when Rule =:= fresh; Kind =:= task; Kind =:= plain ->
+look(#proc{kind = Kind, rule = Rule} = Proc, _)
+  when Rule =:= fresh; Kind =:= task; Kind =:= plain ->
     Proc;
 look(#proc{pid = Pid} = Proc, Looks) ->
     Info = process_info(Pid, [message_queue_len, status, reductions]),
@@ -139,7 +140,8 @@ read(Procs, Tree, Until) ->
                     Proc
             end, Tree).
 
-job(#proc{pid = Pid, rule = Rule}) -> {Pid, fun(State) -> quorate_tree_process:read(Rule, State) end}.
+job(#proc{pid = Pid, rule = Rule}) ->
+    {Pid, fun(State) -> quorate_tree_process:read(Rule, State) end}.
 
 guarded(Fun, Tree) ->
     try
@@ -233,19 +235,21 @@ attempt(Tree, Slow, TurnsUntil, Until) ->
             {Failure, Tree}
     end.
 
-busy(Freeze) -> [Pid || Pid <- quorate_freeze:pids(Freeze), not quorate_freeze:is_held(Pid, Freeze)].
+busy(Freeze) ->
+    [Pid || Pid <- quorate_freeze:pids(Freeze), not quorate_freeze:is_held(Pid, Freeze)].
 
 %% One slow process waits for another only until `Release', since that one may hang.
 await_slow(New, Before, Release, Until) ->
     {Result, Freeze} = quorate_freeze:add(New, quorate_deadline:in(?STEP_MS), Before),
     Now = quorate_deadline:now_ms(),
     receive
-        interrupt -> {again, Freeze}
+        interrupt when Result =:= timeout -> {again, Freeze}
     after 0 ->
         if
             Now >= Until -> {timeout, Freeze};
             Result =:= ok -> {ok, Freeze};
-            Now >= Release -> await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until);
+            Now >= Release ->
+                await_slow([], quorate_freeze:thaw_held(Freeze), Now + ?SLOW_MS, Until);
             true -> await_slow([], Freeze, Release, Until)
         end
     end.

@@ -109,7 +109,13 @@ rule(Id, Module, _, Options) ->
         false -> {adapter, Given}
     end.
 
-incomplete(#walk{tree = Tree} = Walk) -> Walk#walk{tree = Tree#tree{is_complete = false}}.
+%% Tasks come and go at any moment, and a snapshot needs neither them nor fresh processes.
+incomplete(_, #proc{kind = Kind, rule = Rule}, Walk) when Kind =:= task; Rule =:= fresh ->
+    Walk;
+incomplete(Path, _, #walk{tree = Tree} = Walk) ->
+    Walk#walk{tree = Tree#tree{is_complete = false, awaited = Path}}.
+
+are_alive(Children) -> lists:all(fun(#proc{pid = Pid}) -> is_alive(Pid) end, maps:values(Children)).
 
 until(#walk{until = Until}) -> max(Until, quorate_deadline:in(?ANSWER_MS)).
 
@@ -189,8 +195,7 @@ visit(Path, #proc{saved = {restore, _}} = Before, IsPrivate, #walk{mode = restor
     {Proc, Walk1#walk{mode = restoring}};
 visit(Path, #proc{children = Known} = Before, IsPrivate, #walk{mode = Mode} = Walk) ->
     {#proc{kind = Kind, children = Children} = Proc, Walk1} =
-        case Mode =:= restoring
-            andalso lists:all(fun(#proc{pid = Pid}) -> is_alive(Pid) end, maps:values(Known)) of
+        case Mode =:= restoring andalso are_alive(Known) of
             true -> {Before, Walk};
             false -> refresh(Path, Before, IsPrivate, Walk)
         end,
@@ -208,20 +213,20 @@ refresh(Path, #proc{pid = Pid} = Known, IsPrivate, Walk) ->
             case children(Proc, IsPrivate, Walk) of
                 unchanged -> {Proc, Walk};
                 {Stamp, Listed, Exits} -> compare(Path, Proc, {Stamp, Listed, Exits}, Walk);
-                error -> {Proc, incomplete(Walk)}
+                error -> {Proc, incomplete(Path, Proc, Walk)}
             end;
         _ ->
-            {Known, incomplete(Walk)}
+            {Known, incomplete(Path, Known, Walk)}
     end.
 
 children(#proc{first = none}, _, _) ->
     unchanged;
 children(#proc{kind = supervisor, first = #{stamps := Stamps}, listed_at = At} = Proc, IsPrivate,
          Walk) ->
-    case quorate_tree_hook:stamp(Stamps) of
-        At ->
+    case quorate_tree_hook:stamp(Stamps) =:= At andalso are_alive(Proc#proc.children) of
+        true ->
             unchanged;
-        _ ->
+        false ->
             Job = fun(State) -> quorate_tree_process:list(At, State) end,
             case quorate_tree_process:ask([{Proc#proc.pid, Job}], until(Walk)) of
                 [{ok, {Stamp, Children, Others, Exits}}] ->
@@ -274,17 +279,19 @@ stopped(true) -> terminated;
 stopped(false) -> deleted.
 
 %% A child that has finished, or was stopped, takes its state with it. A crash never discards one.
+%% Nor does a stopping node, whose sandboxes send `shutdown' to all that are linked to them.
 remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, Walk}) ->
     {#proc{kind = Kind, origin = Origin, token = Token} = Child, Rest} = maps:take(Key, Children),
+    IsStopping = Exit =/= error andalso quorate_leaving:is_announced(),
     HasFailed = case Exit of
-                    {ok, {How, _}} -> How =:= crashed orelse Kind =:= supervisor;
+                    {ok, {How, _}} -> How =:= crashed orelse Kind =:= supervisor orelse IsStopping;
                     error -> is_pid(Token) % nobody has seen its reason
                 end,
     Proc = Parent#proc{children = Rest},
     case {HasFailed, quorate_tree_value:entry(Child)} of
         {true, none} ->
             {Proc, Walk};
-        {true, Entry} when Origin =:= init, Child#proc.has_id ->
+        {true, Entry} when Origin =:= init, Child#proc.has_id; IsStopping ->
             {Proc#proc{others = Others#{Key => Entry}}, Walk};
         {true, Entry} ->
             {Proc, set_aside(Path ++ [Key], crashed, Entry, Walk)};
@@ -298,16 +305,20 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
 set_aside(Path, Why, Entry, #walk{tree = Tree} = Walk) ->
     Walk#walk{tree = quorate_tree_value:set_aside(Path, Why, Entry, Tree)}.
 
-follow(_, #{pid := restarting}, _, {Parent, Walk}) ->
-    {Parent, incomplete(Walk)};
+follow(Path, #{pid := restarting}, _, {Parent, Walk}) ->
+    {Parent, incomplete(Path, Parent, Walk)};
 follow(_, #{pid := Pid}, {ok, Key}, {#proc{children = Children}, _} = Same)
   when (map_get(Key, Children))#proc.pid =:= Pid ->
     Same;
 follow(Path, #{pid := Pid, token := Token, restarts := Restarts} = Listed, Found, {Parent, Walk}) ->
     case examine(Pid, id(Listed), Parent#proc.rule, Walk) of
-        {ok, Proc} -> add(Path, Proc#proc{token = Token, restarts = Restarts}, Listed, Found,
-                          {Parent, Walk});
-        error -> {Parent, incomplete(Walk)}
+        {ok, Proc} ->
+            add(Path, Proc#proc{token = Token, restarts = Restarts}, Listed, Found, {Parent, Walk});
+        error ->
+            case maps:get(is_temporary, Listed, false) andalso not is_alive(Pid) of
+                true -> {Parent, Walk};
+                false -> {Parent, incomplete(Path ++ [maps:get(id, Listed, Pid)], Parent, Walk)}
+            end
     end.
 
 %% An id with a pid or a reference in it is another at each start.
