@@ -175,4 +175,12 @@ try no_second_look_for_the_signal erl/server/jobs/quorate_server_waits.erl \
 try taken_signal_stays erl/server/jobs/quorate_server_waits.erl \
     's/Job#{signals := maps:remove(Signal, Signals)}/Job/' \
     explore_SUITE signals_arrive_once
+try tree_crash_is_ignored erl/tree/quorate_tree_wrapper.erl \
+    's/^notice(restarted, #wrapper{unsaved_since = none} = Wrapper)/notice(restarted, #wrapper{} = Wrapper)/' \
+    tree_chaos_SUITE no_money_is_lost
+try tree_snapshot_midway erl/tree/quorate_tree_jobs.erl 's/running = 0, //; s/, running = 0//' \
+    tree_chaos_SUITE no_money_is_lost
+try tree_reply_without_write erl/tree/quorate_tree_host.erl \
+    's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> ok; &/' \
+    tree_chaos_SUITE no_money_is_lost
 conclude

@@ -1,0 +1,133 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% One tree with the id `tree', on a node in local mode that may run another release of OTP.
+-module(ct_trees).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(WAIT, #{timeout => 30000}).
+
+start_node(Suite, Group, Given) ->
+    case quorate_ct:in_release(Group, Given) of
+        {skip, _} = Skip ->
+            Skip;
+        Config ->
+            Node = quorate_ct:node(?config(context, Config), atom_to_list(Group),
+                                   (?config(options, Config))#{name => false}),
+            ok = case Group of
+                     otp25 -> ok;
+                     _ -> load(Node, [Suite, ?MODULE, ct_plant, ct_door, ct_counter, ct_releases,
+                                      quorate_ct, test_cluster, test_time, ct, ct_logs, ct_util])
+                 end,
+            _ = ct_nodes:run_application(Node, [{member, local}, {data_dir, temporary}]),
+            [{node, Node} | Config]
+    end.
+
+%% That node sees other files.
+load(Node, Tests) ->
+    {ok, [{_, _, Keys} = App]} = file:consult(code:where_is_file("quorate.app")),
+    Own = [Module || Module <- proplists:get_value(modules, Keys),
+                     lists:prefix("quorate", atom_to_list(Module))],
+    [load_beam(Node, code:get_object_code(Module)) || Module <- Own ++ Tests],
+    quorate_ct:call(Node, application, load, [App]).
+
+%% A later release doesn't load all that ours has compiled.
+load_beam(Node, {Module, Beam, File}) ->
+    case quorate_ct:call(Node, code, load_binary, [Module, File, Beam]) of
+        {module, _} ->
+            ok;
+        {error, _} ->
+            {ok, {_, [{_, {_, Forms}}]}} = beam_lib:chunks(Beam, [abstract_code]),
+            {ok, _, New} = quorate_ct:call(Node, compile, forms, [Forms, [no_copt, no_ssa_opt]]),
+            {module, _} = quorate_ct:call(Node, code, load_binary, [Module, File, New])
+    end.
+
+on_node(Config, Fun) ->
+    quorate_ct:on(?config(node, Config), fun() ->
+        try Fun() of
+            _ -> ok
+        after
+            remove()
+        end
+    end).
+
+%% On that node
+
+create(Spec) -> create(Spec, #{}).
+
+create(Children, Options) when is_list(Children) ->
+    create(ct_plant:tree(Children), Options);
+create(Spec, Options) ->
+    ok = remove(),
+    Defaults = ?WAIT#{tree => true, restarts => #{max => 1000},
+                      checkpoint => #{interval => 3600000}},
+    {ok, #{pid := Pid}} = quorate:create_sandbox(tree, Spec, maps:merge(Defaults, Options)),
+    Pid.
+
+remove() ->
+    _ = quorate:stop_sandbox(tree),
+    ct_releases:await_status(tree, not_found),
+    ok.
+
+call(Child, Request) ->
+    {ok, Reply} = quorate:call({tree, Child}, Request, ?WAIT),
+    Reply.
+
+saved(Child, Request) -> quorate:call({tree, Child}, Request, ?WAIT#{save => true}).
+
+state(Child) -> call(Child, get).
+
+run(Fun, Options) -> quorate_tree:run(tree, {erlang, apply, [Fun, []]}, maps:merge(?WAIT, Options)).
+
+save() -> ok = quorate:checkpoint_now(tree, ?WAIT).
+
+info(Key) ->
+    {ok, Info} = quorate_tree:info(tree),
+    map_get(Key, Info).
+
+problems() ->
+    ok = save(),
+    [{Path, Reason, Field}
+     || #{path := Path, reason := Reason, field := Field} <- info(not_carried)].
+
+aside() -> lists:sort([{Path, Why} || #{path := Path, reason := Why} <- info(set_aside)]).
+
+pid(Child) -> call(Child, {ask, fun(_) -> self() end}).
+
+states(Supervisor) ->
+    {ok, States} = run(fun() ->
+        [gen_server:call(Pid, get) || {_, Pid, _, _} <- supervisor:which_children(Supervisor)]
+    end, #{}),
+    lists:sort(States).
+
+sleep() ->
+    {ok, _} = quorate:await_sandbox(tree, ?WAIT),
+    ct_releases:sleep(tree).
+
+%% A graceful stop, and the next start.
+cycle() ->
+    true = sleep(),
+    {ok, _} = quorate:await_sandbox(tree, ?WAIT).
+
+%% Without a final checkpoint.
+lose() ->
+    {ok, #{pid := Old}} = quorate:await_sandbox(tree, ?WAIT),
+    ok = kill(Old),
+    ?awaitMatch(true, map_get(pid, element(2, quorate:await_sandbox(tree, ?WAIT))) =/= Old).
+
+kill(Pid) ->
+    Ref = monitor(process, Pid),
+    exit(Pid, kill),
+    receive {'DOWN', Ref, _, _, _} -> ok end.
+
+async(Fun) -> spawn_monitor(fun() -> exit({result, Fun()}) end).
+
+result({_, Ref}) -> receive {'DOWN', Ref, _, _, Why} -> {result, Result} = Why, Result end.
+
+%% A function that blocks its caller. `reached/0' returns that process, which waits for `go'.
+barrier() ->
+    Self = self(),
+    fun() -> Self ! {reached, self()}, receive go -> ok end end.
+
+reached() -> receive {reached, Pid} -> Pid end.

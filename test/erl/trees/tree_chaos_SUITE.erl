@@ -1,0 +1,150 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Moves money between the children of trees with saved calls, while children crash, nodes die and
+%% links are cut. Three hosts have a member and a worker each. SEED and ROUNDS choose the faults.
+-module(tree_chaos_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [on/2, await/2]).
+
+-define(HOSTS, [1, 2, 3]).
+-define(BANKS, [north, south, west]).
+-define(CALLERS, 9).
+-define(WAIT, #{timeout => 40000}).
+
+suite() -> [{timetrap, {minutes, 30}}].
+
+all() -> [no_money_is_lost].
+
+init_per_suite(Config) ->
+    case test_net:build("qt" ++ os:getpid(), ?HOSTS) of
+        {ok, Net} -> [{net, Net}, {context, quorate_ct:start(tree_chaos)} | Config];
+        {error, Why} -> ct_net:skip(Why)
+    end.
+
+end_per_suite(Config) ->
+    ok = ct_cluster:stop(Config),
+    test_net:tear_down(?config(net, Config)).
+
+no_money_is_lost(Config) ->
+    Seed = list_to_integer(os:getenv("SEED", "1")),
+    _ = rand:seed(exsss, Seed),
+    _ = [ets:new(Table, [named_table, public]) || Table <- [workers, acknowledged]],
+    [start_member(Host, Config) || Host <- ?HOSTS],
+    [start_worker(Host, Config) || Host <- ?HOSTS],
+    lists:foreach(fun create/1, ?BANKS),
+    Callers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 0}), transfers(N, 1) end)
+               || N <- lists:seq(1, ?CALLERS)],
+    [begin fault(Fault, Config), await_progress() end
+     || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
+        {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- [crashes, move, kill, cut]])],
+    [Pid ! stop || {Pid, _} <- Callers],
+    Attempts = lists:sum([ct_trees:result(Caller) || Caller <- Callers]),
+    lists:foreach(fun check/1, ?BANKS),
+    {ok, Starts} = file:consult(audits(Config)),
+    ct:pal("~b of ~b transfers acknowledged; ~b starts audited",
+           [ets:info(acknowledged, size), Attempts, length(Starts)]),
+    ?assertMatch([_, _, _ | _], Starts),
+    ?assertEqual([], [Start || {_, Sum} = Start <- Starts, Sum =/= 0]).
+
+check(Bank) ->
+    Bookings = until_ok(fun() -> quorate_tree:run(Bank, {ct_bank, bookings, [Bank]}, ?WAIT) end),
+    ByKey = maps:groups_from_list(fun({Key, _}) -> Key end, fun({_, N}) -> N end, Bookings),
+    ?assertEqual(#{}, maps:filter(fun(_, Amounts) -> lists:sort(Amounts) =/= [-1, 1] end, ByKey)),
+    ?assertEqual([], [Key || [Key] <- ets:match(acknowledged, {'$1', Bank}),
+                             not is_map_key(Key, ByKey)]).
+
+%% The auditor's adapter, which runs at each start of a tree, before any call.
+
+save(Bank) -> Bank.
+
+restore(Bank, _) ->
+    Sum = lists:sum([Amount || {_, Amount} <- ct_bank:bookings(Bank)]),
+    ok = file:write_file(os:getenv("AUDITS"), io_lib:format("~w.~n", [{Bank, Sum}]), [append, raw]),
+    Bank.
+
+%% The load
+
+create(Bank) ->
+    Options = ?WAIT#{tree => #{children => #{auditor => ?MODULE}}},
+    until_ok(fun() -> quorate:ensure_sandbox(Bank, {ct_bank, Bank}, Options) end),
+    until_ok(fun() -> quorate_tree:run(Bank, {ct_bank, open, [Bank]}, ?WAIT#{save => true}) end),
+    until_ok(fun() -> {quorate:schedule_checkpoints(Bank, #{interval => 50}), ok} end).
+
+transfers(Caller, Count) ->
+    Bank = lists:nth(Caller rem length(?BANKS) + 1, ?BANKS),
+    From = pick([a, b, c]),
+    Work = {ct_bank, transfer, [Bank, {Caller, Count}, From, pick([a, b, c] -- [From])]},
+    case anywhere(fun() -> quorate_tree:run(Bank, Work, #{save => true, timeout => 1500}) end) of
+        {ok, ok} -> ets:insert(acknowledged, {{Caller, Count}, Bank});
+        {error, _} -> timer:sleep(10)
+    end,
+    receive stop -> Count after rand:uniform(10) -> transfers(Caller, Count + 1) end.
+
+await_progress() ->
+    Count = fun(Bank) -> length(ets:match(acknowledged, {'_', Bank})) end,
+    [await({progress, Bank}, fun() -> Count(Bank) > Before + 10 end)
+     || {Bank, Before} <- [{Each, Count(Each)} || Each <- ?BANKS]].
+
+anywhere(Fun) ->
+    try on(ets:lookup_element(workers, pick(?HOSTS), 2), Fun)
+    catch exit:Reason -> {error, Reason} % that node was killed
+    end.
+
+until_ok(Fun) ->
+    await(Fun, fun() -> case anywhere(Fun) of {ok, Value} -> {true, Value}; _ -> false end end).
+
+pick(List) -> lists:nth(rand:uniform(length(List)), List).
+
+%% The faults
+
+fault(crashes, _) ->
+    [begin
+         timer:sleep(rand:uniform(30)),
+         Work = {ct_bank, kill, [Bank, pick([a, b, c])]},
+         anywhere(fun() -> quorate_tree:run(Bank, Work) end)
+     end || _ <- lists:seq(1, 30), Bank <- ?BANKS];
+fault(move, _) ->
+    [until_ok(fun() -> quorate:move_sandbox(Bank, node(), ?WAIT) end) || Bank <- ?BANKS];
+fault(kill, Config) ->
+    {Host, Worker} = owner(pick(?BANKS)),
+    ok = quorate_ct:kill_node(?config(context, Config), Worker),
+    _ = quorate_ct:kill_process(?config(context, Config), "q" ++ integer_to_list(Host), "KILL"),
+    await_progress(),
+    start_member(Host, Config),
+    start_worker(Host, Config);
+fault(cut, Config) ->
+    Bank = pick(?BANKS),
+    {Host, _} = owner(Bank),
+    Cuts = [Cut || Other <- ?HOSTS -- [Host], Cut <- [{Host, Other}, {Other, Host}]],
+    ok = test_net:rules(?config(net, Config), test_net:drop_all(Cuts)),
+    await(failover, fun() -> element(1, owner(Bank)) =/= Host end),
+    ok = test_net:rules(?config(net, Config), []).
+
+owner(Bank) ->
+    #{worker := Node} = until_ok(fun() -> quorate:await_sandbox(Bank, #{timeout => 500}) end),
+    hd([Each || {_, #{node := Name}} = Each <- ets:tab2list(workers), Name =:= Node]).
+
+%% The hosts
+
+start_member(Host, Config) ->
+    ct_net:start_member(?config(context, Config), ?config(net, Config), Host, ?HOSTS, []).
+
+start_worker(Host, Config) ->
+    Entries = [[Name, "=", test_net:address(I), Port]
+               || I <- ?HOSTS, {Name, Port} <- [{ct_net:member(I), ":4370"},
+                                                {[name(I), "@", test_net:address(I)], ":4371"}]],
+    Env = [{"QUORATE_EPMD_NODES", lists:flatten(lists:join(",", Entries))},
+           {"AUDITS", audits(Config)}],
+    Node = quorate_ct:node(?config(context, Config), name(Host),
+                           #{netns => test_net:ns(?config(net, Config), Host), env => Env,
+                             place => #{host => test_net:address(Host)},
+                             args => ["-epmd_module", "quorate_epmd", "-connect_all", "false"]}),
+    Members = [#{node => list_to_atom(ct_net:member(I))} || I <- lists:uniq([Host | ?HOSTS])],
+    ets:insert(workers, {Host, quorate_ct:attach(Node, Members, #{sandboxes => 100})}).
+
+name(Host) -> "w" ++ integer_to_list(Host).
+
+audits(Config) -> filename:join(?config(priv_dir, Config), "audits").
