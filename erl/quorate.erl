@@ -177,7 +177,7 @@
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true,
-                     app => atom()}.
+                     app => atom(), tree => quorate_tree:options() | false}.
 %% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      store => members | postgres,
@@ -186,7 +186,7 @@
                      isolation => policy(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true,
-                     app => atom(), spec => spec()}.
+                     app => atom(), spec => spec(), tree => quorate_tree:options()}.
 %% The options that {@link change_sandbox/2} accepts.
 -type plan() :: #{plan := pos_integer(),
                   moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
@@ -199,7 +199,8 @@
 %% committed memory, both in percent; or else its number of sandboxes.
 -type plan_result() :: #{'end' := done | aborted | timeout, moved := non_neg_integer(),
                          outdated := [id()], left := [id()]}.
--type spec() :: supervisor:child_spec() | #{start := mfargs(), _ => _} | mfargs().
+-type spec() :: supervisor:child_spec() | #{start := mfargs(), _ => _} | mfargs()
+              | module() | {module(), term()}.
 -type mfargs() :: {module(), atom(), [term()]}.
 -type conflict() :: #{copy := pos_integer(), id := id(), epoch := epoch(),
                       time := non_neg_integer(), size := non_neg_integer(),
@@ -280,6 +281,8 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %%
 %% Options:
 %% <ul>
+%% <li>`tree': runs an unchanged supervisor or server, without a context, and restores its
+%% processes; see {@link quorate_tree}. `Spec' may then be a module or `{Module, Arg}'.</li>
 %% <li>`checkpoint': `#{interval => Ms, callback => {M, F}}'. Saves the state every `interval'
 %% (30,000) ms if it has changed. Or `manual'; see {@link checkpoint()}.</li>
 %% <li>`sleep_after': the sandbox sleeps after this many ms without use; see {@link sleep/1}.

@@ -181,6 +181,8 @@ defmodule Quorate do
 
   ## Options
 
+    * `:tree` - runs an unchanged supervisor or server, without a context, and restores its
+      processes; see `Quorate.Tree`.
     * `:checkpoint` - `[interval: ms, callback: {module, function}]`, both optional. Saves the
       state every `:interval` (30,000) ms if it has changed. Or `:manual`: the sandbox saves every
       change itself with `replicate_state/1`, and may still sleep and move.
@@ -306,6 +308,10 @@ defmodule Quorate do
   Other errors: `:not_found`, `{:start_failed, reason}`, `:no_capacity`, `:unreachable`.
   The last argument is a timeout, or the options `:timeout` and `:traceparent`.
 
+  `{id, child}` calls a child of a [tree](trees.md), once its state is restored. With `save: true`
+  the reply comes only when the call's changes are saved. Further errors: `:no_child`, `:ambiguous`,
+  and those of `Quorate.Tree.run/3`.
+
       iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
       iex> Quorate.call("grace", :next)
       {:ok, 42}
@@ -314,10 +320,11 @@ defmodule Quorate do
       iex> Quorate.call("grace", :next)
       {:error, :not_found}
   """
-  @spec call(id() | {:via, module(), term()}, term(), timeout() | keyword()) ::
-          {:ok, term()} | {:error, reason()}
+  @spec call(target | {target, Quorate.Tree.child()}, term(), timeout() | keyword()) ::
+          :quorate_tree.result(term())
+        when target: id() | {:via, module(), term()}
   def call(target, request, timeout \\ 5000) do
-    with :ok <- Options.check_id(target),
+    with :ok <- Options.check_id(with({id, _child} <- target, do: id)),
          do: :quorate.call(target, request, timeout)
   end
 
