@@ -4,6 +4,7 @@
 -module(deploy_database).
 
 -export([start/0, stop/1, url/1, sql/2, interrupt/2, promote/1, cut/3]).
+-export([make_asynchronous/1, switch_over/1, promote_outdated/3]).
 
 -export_type([database/0]).
 
@@ -47,6 +48,32 @@ promote([#{dir := Dir, port := Port} = Old, New]) ->
     ok = test_postgres:promote(New),
     ok = file:del_dir_r(Dir),
     [New, test_postgres:standby(New, Dir, Port)].
+
+%% Until one of the next two functions has returned.
+-spec make_asynchronous(database()) -> ok.
+make_asynchronous([Primary | _]) ->
+    ok = test_postgres:stop(Primary),
+    _ = test_postgres:start(Primary#{settings := []}),
+    ok.
+
+%% A clean shutdown sends all commits to the standby.
+-spec switch_over(database()) -> database().
+switch_over([Primary | _] = Database) ->
+    ok = test_postgres:stop(Primary),
+    promote(Database).
+
+%% Promotes a standby that lacks what `Write' commits, and calls `Check' with it. Then the primary
+%% returns, so that the run's other checks can still expect every write.
+-spec promote_outdated(database(), fun(() -> term()), fun((database()) -> term())) -> database().
+promote_outdated([Primary, #{dir := Dir, port := Port} = Standby], Write, Check) ->
+    ok = test_postgres:stop(Standby),
+    _ = Write(),
+    ok = test_postgres:stop(Primary),
+    ok = test_postgres:promote(test_postgres:start(Standby#{settings := []})),
+    _ = Check([Standby]),
+    ok = test_postgres:kill(Standby),
+    ok = file:del_dir_r(Dir),
+    [Primary, test_postgres:standby(test_postgres:start(Primary), Dir, Port)].
 
 %% Replaces all rules: these hosts don't reach the database, and these pairs not each other.
 -spec cut(database(), [test_net:host()], [{test_net:host(), test_net:host()}]) -> ok.

@@ -9,7 +9,7 @@
                           shuffle/1]).
 
 -define(FAULTS, [wipe, crash, stop, cut_nodes, cut_database, isolate, freeze, freeze_members,
-                 restart_database, promote, promote_and_wipe]).
+                 restart_database, promote, promote_and_wipe, switch_over, lose_commits]).
 %% A successor waits for a little more than 6 s with these settings.
 -define(PAST_TAKEOVER_MS, 9000).
 %% Until the fence of a node that has resumed has certainly run.
@@ -174,10 +174,42 @@ fault(restart_database, #{database := Database} = Platform) ->
     Platform;
 fault(promote, #{database := Database} = Platform) ->
     Platform#{database := deploy_database:promote(Database)};
+fault(switch_over, #{database := Database} = Platform) ->
+    ok = make_asynchronous(Platform),
+    Platform#{database := deploy_database:switch_over(Database)};
+fault(lose_commits, #{database := Database, states := States} = Platform) ->
+    ok = make_asynchronous(Platform),
+    [#{node := Node} = Pod | _] = pods(Platform),
+    Sql = "SELECT owner, generation FROM quorate.clusters WHERE states > 0",
+    Before = deploy_database:sql(Database, Sql),
+    Write = fun() -> deploy_pod:call(Pod, deploy_app, write_all, [States]) end,
+    NobodyContinues = fun(Outdated) ->
+        ok = timer:sleep(?PAST_TAKEOVER_MS),
+        Before = deploy_database:sql(Outdated, Sql)
+    end,
+    Complete = deploy_database:promote_outdated(Database, Write, NobodyContinues),
+    Member = list_to_atom(lists:concat(["quorate-", Node])),
+    await(fun() ->
+        case deploy_pod:call(Pod, rpc, call, [Member, store_manager, accept, []]) of
+            {ok, _} -> true;
+            Refused -> Refused
+        end
+    end),
+    Platform#{database := Complete};
 fault(promote_and_wipe, Platform) ->
     Pods = majority(Platform),
     Killed = lists:foldl(fun deploy_platform:kill/2, Platform, Pods),
     element(2, add(length(Pods), fault(promote, Killed))).
+
+%% Also outwaits the starts and removals of members, right after which nothing can be proven.
+make_asynchronous(#{database := Database}) ->
+    ok = deploy_database:make_asynchronous(Database),
+    await(fun() ->
+        Sql = "SELECT synchronous FROM quorate.terms "
+              "JOIN quorate.clusters USING (key, owner, generation) WHERE states > 0",
+        deploy_database:sql(Database, Sql) =:= <<"f">> orelse still_synchronous
+    end),
+    timer:sleep(?PAST_TAKEOVER_MS).
 
 wipe(Pods, Platform) ->
     Killed = lists:foldl(fun deploy_platform:kill/2, Platform, Pods),

@@ -54,7 +54,7 @@ program=$build/raft_mutations
 # CC may be two words, for a compiler cache.
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
-    c_src/{base,consensus,raft,registry,cluster,state,command,etf,security,dist}/*.c \
+    c_src/{base,consensus,raft,registry,cluster,state,command,etf,security,dist,takeover}/*.c \
     c_src/store/{file,wal/wal_*}.c test/sim/*.c test/sim/{program,system}/*.c \
     -o "$program" -lei
 

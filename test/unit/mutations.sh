@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Known faults of the short ways in a member that the simulator doesn't take:
 # what the state store answers from memory, large values beside its table,
-# reads that ask few members, and idle links. See test/lib/mutations.sh.
+# reads that ask few members, and idle links. Also those of the rules for
+# takeovers and switchovers. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -63,4 +64,42 @@ try no_ticks c_src/io/peer_output.c '/buf_put_u32(&peer->out, 0);/d' \
     io/peers_test ticks_keep_an_idle_link_up
 try no_probes c_src/io/peer_output.c '/outbox_probe(&peer->peers->prober/d' \
     io/peers_test a_silent_peer_must_answer
+
+try lease_outlasts_the_wait c_src/takeover/lease_limit.c \
+    's/now_ms + term_ms/now_ms + 0 * term_ms/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try extension_outlasts_the_wait c_src/takeover/lease_limit.c \
+    's/(uint64_t)worker->extension_ms/UINT64_C(0)/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try follower_counts_from_its_read c_src/takeover/lease_limit.c \
+    's/previous->sent_ms/now->sent_ms/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try rule_ends_before_the_terms c_src/takeover/terms.c \
+    's/terms->obstacle == PG_OBSTACLE_NO_RULE/true/' \
+    takeover/terms_test the_log_drops_the_rule_last
+try merge_is_no_obstacle c_src/takeover/terms.c \
+    's/me->is_merging || //' \
+    takeover/terms_test merges_and_restores_are_obstacles
+try any_standby_is_taken_over c_src/takeover/successor.c \
+    's/now->timeline > was->timeline/false/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try states_are_set_aside c_src/takeover/successor.c \
+    's/me->states_on_members > 0/false/' \
+    takeover/successor_test a_member_with_states_keeps_its_files
+try beat_alone_is_a_proof c_src/takeover/witness.c \
+    '/buf_put_bytes(ret_rows/d' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try late_answers_count c_src/takeover/witness.c \
+    '/closed_generation = witness->generation/d' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try restart_leaves_no_gap c_src/takeover/witness.c \
+    's/{.newer.has_gap = true}/{.beat = 0}/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try silent_member_is_left_out c_src/takeover/witness.c \
+    's/id != leader/id == leader \&\& false/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+try lost_takeover_is_ignored c_src/takeover/witness.c \
+    's/!witness->was_in_time/false/' \
+    takeover/simulation_test one_owner_and_no_silent_loss
+
 conclude
