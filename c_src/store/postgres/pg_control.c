@@ -37,10 +37,15 @@ int pg_run_locking(struct pg_link *link, const char *sql,
     "SELECT quorate.claim($1, $2, $3, $4), quorate.put_name($1, $5)"
 #define FIRST_CLAIM_SQL \
     "SELECT quorate.claim_first($1, $2, $3, $4, $5), quorate.put_name($1, $5)"
-/* The server sends the names of the columns with each answer. */
-#define BEAT_SQL                          \
-    "SELECT quorate.prune_evicted($1) p," \
-    " quorate.beat($1, $2, $3, $4, $5, $6) b, quorate.put_name($1, $7) n"
+/* A person who deletes states sets the beat to 0. A beat that has waited for
+ * that transaction would make it 1, which looks like lost commits. So it fails
+ * unless it ends above the known beat. The names of the columns are short,
+ * because the server sends them with each answer. */
+#define BEAT_SQL                                       \
+    "SELECT quorate.prune_evicted($1) p,"              \
+    " quorate.beat($1, $2, $3, $4, $5, $6) b,"         \
+    " quorate.enter($1[1:7] || ($1[8] + 1), false) e," \
+    " quorate.put_name($1, $7) n"
 #define LEADER_SQL ", quorate.put_leader($1, $8) l"
 
 /* In the order that quorate.put_terms() expects. False: there are none. */
