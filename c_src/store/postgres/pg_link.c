@@ -196,6 +196,13 @@ static int refuse(struct pg_link *link, const struct pg_result *result)
 
     (void)snprintf(link->code, sizeof(link->code), "%s",
                    code == NULL ? "" : code);
+    if (strcmp(link->code, PG_READ_ONLY) == 0 ||
+        (strcmp(link->code, PG_UNSAFE_SERVER) == 0 && text != NULL &&
+         strstr(text, "read-only") != NULL)) {
+        text = "the server is read-only; connect to the primary, or list each "
+               "server as a host in the URL, since only the first address of a "
+               "name that answers is used";
+    }
     return fail(
         link, error_of(link->code),
         bytes_of_string(text != NULL ? text : libpq.error_message(link->conn)));
@@ -266,13 +273,11 @@ static int fail_to_connect(struct pg_link *link)
 
 /* PgBouncer remembers that its server was once read-only, and libpq would then
  * refuse it forever. So with one host, quorate.server() checks that instead.
- * If it refuses, the next attempt asks: the name may have further addresses. */
-static const char *target_of(const struct pg_link *link, const char *url)
+ * Asking would not help: after a read-only server, libpq tries the next host,
+ * but no further address of the same name. */
+static const char *target_of(const char *url)
 {
-    bool was_refused = strcmp(link->code, PG_UNSAFE_SERVER) == 0 ||
-                       strcmp(link->code, PG_READ_ONLY) == 0;
-
-    return pg_url_has_one_host(url) && !was_refused ? "any" : "read-write";
+    return pg_url_has_one_host(url) ? "any" : "read-write";
 }
 
 /* The URL is read each time, since its password may have been rotated. Its own
@@ -296,7 +301,7 @@ static int connect_link(struct pg_link *link)
     if (rv == 0) {
         const char *const values[] = {"3",
                                       "30",
-                                      target_of(link, (const char *)url.data),
+                                      target_of((const char *)url.data),
                                       "quorate",
                                       (const char *)url.data,
                                       pg_url_roots((const char *)url.data),
@@ -424,6 +429,7 @@ int pg_run(struct pg_link *link, const char *sql,
     }
     /* After a failover, the next connection may reach another server. */
     if (rv == ERR_CLOSED || strcmp(link->code, PG_UNSAFE_SERVER) == 0 ||
+        strcmp(link->code, PG_READ_ONLY) == 0 ||
         strcmp(link->code, PG_OUTDATED_BINDING) == 0) {
         pg_disconnect(link);
     }
