@@ -39,6 +39,18 @@ void membership_list_missing(const struct node *node, struct buf *ret_names)
     }
 }
 
+static const char *advice(const struct node *node)
+{
+    if (node->settings->postgres_failover) {
+        return "unless these members return, a node takes over once the "
+               "heartbeat in PostgreSQL has stopped for adopt_after; if none "
+               "does, `quorate health` says why";
+    }
+    return "start these members on their own data directories, since an empty "
+           "one has no vote; if these are lost, stop all members and run "
+           "`quorate recover plan DIR...` with all remaining directories";
+}
+
 void missing_voters_tick(struct node *node)
 {
     uint64_t *due_ms = &node->membership->missing_due_ms;
@@ -55,13 +67,10 @@ void missing_voters_tick(struct node *node)
     if (names.size > 0) {
         *due_ms = node->now_ms + AGAIN_MS;
         log_line(LOG_WARN, "voters_missing",
-                 "missing=\"%.*s\" voters=%u why=\"there is no majority; start "
-                 "these members on their own data directories, since an empty "
-                 "one has no vote; if these are lost, stop all members and run "
-                 "`quorate recover plan DIR...` with all remaining "
-                 "directories\"",
+                 "missing=\"%.*s\" voters=%u why=\"there is no majority; %s\"",
                  (int)names.size, (const char *)names.data,
-                 (unsigned)consensus_membership(node)->voter_count);
+                 (unsigned)consensus_membership(node)->voter_count,
+                 advice(node));
     }
     buf_close(&names);
 }
