@@ -20,6 +20,7 @@ struct deferred {
     uint64_t mark;       /* the last one that it waits for */
     uint64_t epoch;      /* of the log, when it was answered */
     bool awaits_scan;    /* for the scan to mark the discarded copies */
+    bool awaits_beat;    /* which shows that there is no successor */
     struct bytes answer; /* after this structure */
 };
 
@@ -82,7 +83,16 @@ static bool needs_database(struct node *node, const struct api_request *api,
     return true;
 }
 
-static bool defer(struct node *node, struct request *request)
+/* What this member knows of the database may then be out of date. */
+static bool may_have_successor(const struct node *node)
+{
+    return !node_may_serve(node, 0) ||
+           postgres_status(node) == POSTGRES_FENCED ||
+           postgres_was_adopted(node);
+}
+
+static bool defer_until(struct node *node, struct request *request,
+                        bool awaits_beat)
 {
     struct bytes answer = buf_bytes(&node->result.term);
     struct deferred *deferred = mem_alloc(sizeof(*deferred) + answer.size);
@@ -99,12 +109,18 @@ static bool defer(struct node *node, struct request *request)
     deferred->mark = node->postgres->row_entries.number;
     deferred->epoch = postgres_epoch(node);
     deferred->awaits_scan = discards_copies(request->api.type);
+    deferred->awaits_beat = awaits_beat;
     list_append(&node->postgres->deferred, &deferred->link);
     list_remove(&request->queue);
     request->waits_for_sandbox = false;
     request->is_settled = true;
     request_phase(node, request, PHASE_REPLICAS);
     return true;
+}
+
+static bool defer(struct node *node, struct request *request)
+{
+    return defer_until(node, request, false);
 }
 
 /* An adoption must not bring back the writes that a rollback has dropped. */
@@ -145,7 +161,7 @@ bool postgres_has_config(const struct node *node, uint64_t revision)
 {
     uint64_t stored = node->postgres->row_entries.config_epoch;
 
-    return stored != 0 && revision <= stored;
+    return stored != 0 && revision <= stored && !may_have_successor(node);
 }
 
 /* Returns the table that a function changes, or NULL. */
@@ -204,11 +220,14 @@ static bool defer_cluster_change(struct node *node, struct request *request)
         }
         is_pending = row_entries_are_marked(node, id_buf_bytes(&key));
     }
-    if (is_pending && watch_is_down(node)) {
+    if (!is_pending && !may_have_successor(node)) {
+        return false;
+    }
+    if (watch_is_down(node)) {
         results_put_error_code(result_begin(node), ERR_STORE);
         return false;
     }
-    return is_pending && defer(node, request);
+    return defer_until(node, request, !is_pending);
 }
 
 /* --- Answers -------------------------------------------------------------- */
@@ -282,6 +301,7 @@ static bool release(struct node *node, struct deferred *deferred)
         deferred->mark = node->postgres->row_entries.number;
     }
     if (!deferred->awaits_scan &&
+        !(deferred->awaits_beat && may_have_successor(node)) &&
         row_entries_have_written(node, deferred->mark) &&
         is_stored(node, api_fate(request->api.type), deferred->epoch)) {
         etf_put_raw(result_begin(node), deferred->answer);
