@@ -27,11 +27,14 @@ judge_other_server(const struct standing *me, const struct database_server *now)
 }
 
 /* Returns whether the database has an epoch that this leader's log lacked at
- * its election. A leader stores no epoch before this comparison. */
+ * its election. A leader stores no epoch before this comparison. Where
+ * takeovers are allowed, the database also keeps the changes of a cluster
+ * without states, such as its configuration. */
 static bool is_log_older(const struct standing *me,
                          const struct pg_cluster *row)
 {
-    bool is_in_use = row->states > 0 || me->states_in_database > 0 ||
+    bool is_in_use = row->terms.obstacle == PG_OBSTACLE_NONE ||
+                     row->states > 0 || me->states_in_database > 0 ||
                      row->changed_epoch > me->epoch_before_term;
 
     return me->leads && !me->trusts_log && is_in_use &&

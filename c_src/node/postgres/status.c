@@ -198,5 +198,6 @@ void watch_submit(struct node *node, struct pg_job *job)
                             .beat = known_beat(node),
                             .trusts_service = postgres_trusts_service(node)};
     job->is_leaders = consensus_is_leader(node) && watch_trusts_log(node);
+    job->keeps_tables = node->machine.database.rule != LEASE_RULE_OFF;
     pg_store_submit(node->postgres->store, job);
 }

@@ -235,14 +235,19 @@ static void take_outcomes(struct pg_lane *lane, struct bytes digits,
 }
 
 /* Returns the latest epoch at which the leader creates or deletes a row of the
- * batch, or 0. The beat alone would tell the database a second later. */
+ * batch, or changes a table that takeovers keep; or 0. The beat alone would
+ * tell the database a second later. */
 static uint64_t find_changed_epoch(struct pg_lane *lane)
 {
     uint64_t epoch = 0;
 
     for (struct pg_slot *slot = NULL; (slot = next_open(lane, slot)) != NULL;) {
+        uint64_t created_epoch = slot->change.next.created_epoch;
+
         if (slot->job->is_leaders &&
-            slot->change.next.created_epoch != slot->row.created_epoch) {
+            (created_epoch != slot->row.created_epoch ||
+             (created_epoch == PG_TABLE_CREATED_EPOCH &&
+              slot->job->keeps_tables))) {
             epoch = u64_max(epoch, slot->job->logged);
         }
     }

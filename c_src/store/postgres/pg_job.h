@@ -110,8 +110,9 @@ struct pg_job {
     struct list link;
     enum pg_job_type type;
     struct pg_binding binding;
-    struct bytes id; /* after this structure */
-    bool is_leaders; /* `logged` may become the cluster's `changed_epoch` */
+    struct bytes id;   /* after this structure */
+    bool is_leaders;   /* `logged` may become the cluster's `changed_epoch` */
+    bool keeps_tables; /* so it does with each write of a table */
 
     /* What the log says about the id: all up to the epoch `logged`. */
     uint64_t logged;
