@@ -10,6 +10,8 @@ enum {
     PG_LEADER_SIZE_MAX = 160,
 };
 
+enum { ACTIVE_MS = 5000 }; /* a cluster with a younger beat is running */
+
 /* Why no other cluster may take over. The numbers are stored. */
 enum pg_obstacle {
     PG_OBSTACLE_NO_RULE = 0, /* leases don't depend on the beat */

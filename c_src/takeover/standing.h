@@ -7,7 +7,8 @@
  *   lease_limit.h  until when a member may grant leases
  *   terms.h        what a leader promises a successor
  *   successor.h    when a member takes over, or follows a successor
- *   verdict.h      whether the database is the one that the log names */
+ *   verdict.h      whether the database is the one that the log names
+ *   witness.h      whether a promoted standby has lost nothing */
 #ifndef QUORATE_TAKEOVER_STANDING_H
 #define QUORATE_TAKEOVER_STANDING_H
 

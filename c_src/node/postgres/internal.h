@@ -9,6 +9,7 @@
 #include "node/postgres/carryover.h"
 #include "node/postgres/census.h"
 #include "node/postgres/postgres.h"
+#include "node/postgres/switchover.h"
 #include "node/postgres/work_hold.h"
 #include "registry/id_buf.h"
 #include "store/postgres/pg_store.h"
@@ -17,8 +18,6 @@
 /* Time is counted in ticks of 50 ms, so that a pause of this member doesn't
  * look like an outage of the database. */
 enum { TICKS_A_SECOND = 20 };
-
-enum { ACTIVE_MS = 5000 }; /* a cluster with a younger beat is running */
 
 enum { WHY_SIZE_MAX = 2 * PG_WHY_SIZE_MAX };
 
@@ -198,6 +197,7 @@ struct postgres {
     struct rule rule;
     struct stored stored;
     struct successor succession;
+    struct switchover switchover;
     uint64_t workers_revision; /* of their table; 0: to be computed */
     struct carryover carryover;
     struct lost_rows lost_rows;
@@ -294,6 +294,7 @@ bool watch_trusts_log(const struct node *node);
 bool rule_applies(const struct node *node);
 /* Returns whether the cluster is empty, and has not bound the database. */
 bool hold_is_new(const struct node *node);
+struct pg_binding watch_binding(const struct node *node);
 /* Gives a job the binding, and queues it. */
 void watch_submit(struct node *node, struct pg_job *job);
 /* Returns this cluster's row at the last look, or NULL. */

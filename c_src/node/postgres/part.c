@@ -86,6 +86,11 @@ static void log_warning(struct node *node)
 
 static void take_job(struct node *node, struct pg_job *job)
 {
+    switchover_note(node, job);
+    if (job->type == PG_CHECK_ROWS) {
+        pg_job_free(job);
+        return;
+    }
     if (job->type == PG_PROBE) {
         ensure(job->probe != NULL);
         watch_probed(node, job);
@@ -179,6 +184,7 @@ static void tick(struct node *node)
     node->is_database_down = watch_is_down(node);
     notice_leadership(node);
     rule_tick(node);
+    switchover_tick(node);
     /* A spare member has no workers, and must not use up a connection. */
     if (node->postgres->store != NULL && !is_spare) {
         watch_tick(node);
@@ -248,6 +254,7 @@ static void open_postgres(struct node *node)
     list_init(&postgres->row_entries.marks);
     buf_init(&postgres->carryover.written, PG_ENTRY_SIZE_MAX);
     work_hold_open(&postgres->work_hold);
+    witness_init(&postgres->switchover.witness);
     evicted_tasks_open(&postgres->evicted);
     postgres->watch.status = POSTGRES_STARTING;
 }
@@ -266,6 +273,7 @@ static void close_postgres(struct node *node)
     row_entries_close(node);
     buf_close(&postgres->carryover.written);
     work_hold_close(&postgres->work_hold);
+    witness_close(&postgres->switchover.witness);
     evicted_tasks_close(&postgres->evicted);
     mem_free(postgres->copied);
     postgres->copied = NULL;
@@ -279,6 +287,9 @@ static const struct member_message messages[] = {
     {.kind = "postgres_fenced",
      .is_binary = true,
      .receive = others_receive_fenced},
+    {.kind = "postgres_proof",
+     .is_binary = true,
+     .receive = switchover_receive},
     {.kind = NULL},
 };
 

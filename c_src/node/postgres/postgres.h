@@ -30,6 +30,7 @@
  *   hold.c         keeps a new cluster from starting without earlier states
  *   dismiss.c      lets it start without them
  *   beat.c         the leader's heartbeat in the database
+ *   switchover.c   proves that a promoted standby has lost nothing
  *   watch.c        probes the database, and decides the status
  *   others.c       which other members reach the database
  *   census.c       counts what `store accept` would lose

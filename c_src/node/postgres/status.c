@@ -25,6 +25,14 @@ bool postgres_may_know_more(const struct node *node)
     return node->machine.database.missed_from != 0 && !watch_is_down(node);
 }
 
+static bool awaits_proof(const struct node *node)
+{
+    enum postgres_status status = node->postgres->watch.status;
+
+    return (status == POSTGRES_UNAVAILABLE || status == POSTGRES_STARTING) &&
+           node->now_ms < node->postgres->switchover.quiet_ms;
+}
+
 enum postgres_status postgres_status(const struct node *node)
 {
     if (node->postgres->store == NULL) {
@@ -34,7 +42,7 @@ enum postgres_status postgres_status(const struct node *node)
         return POSTGRES_FENCED;
     }
     if (node->machine.database.is_suspect) {
-        return POSTGRES_SUSPECT;
+        return awaits_proof(node) ? POSTGRES_UNAVAILABLE : POSTGRES_SUSPECT;
     }
     return node->postgres->watch.status == POSTGRES_READY &&
                    !watch_trusts_log(node)
@@ -77,7 +85,7 @@ bool watch_is_down(const struct node *node)
 {
     enum postgres_status status = postgres_status(node);
 
-    return status == POSTGRES_UNAVAILABLE
+    return status == POSTGRES_UNAVAILABLE && !node->machine.database.is_suspect
                ? node->postgres->watch.bad_ticks >= DOWN_TICKS
                : status != POSTGRES_READY && status != POSTGRES_STARTING;
 }
@@ -185,18 +193,22 @@ static uint64_t known_beat(const struct node *node)
                : database->beat;
 }
 
-void watch_submit(struct node *node, struct pg_job *job)
+struct pg_binding watch_binding(const struct node *node)
 {
     const struct database *database = &node->machine.database;
 
+    return (struct pg_binding){.key = database->key,
+                               .owner = database->owner,
+                               .generation = database->generation,
+                               .server = database->server,
+                               .beat = known_beat(node),
+                               .trusts_service = postgres_trusts_service(node)};
+}
+
+void watch_submit(struct node *node, struct pg_job *job)
+{
     ensure(node->postgres->store != NULL);
-    job->binding =
-        (struct pg_binding){.key = database->key,
-                            .owner = database->owner,
-                            .generation = database->generation,
-                            .server = database->server,
-                            .beat = known_beat(node),
-                            .trusts_service = postgres_trusts_service(node)};
+    job->binding = watch_binding(node);
     job->is_leaders = consensus_is_leader(node) && watch_trusts_log(node);
     job->keeps_tables = node->machine.database.rule != LEASE_RULE_OFF;
     pg_store_submit(node->postgres->store, job);

@@ -196,6 +196,7 @@ static void judge_current(struct node *node, const struct pg_cluster *row)
     struct watch *watch = &node->postgres->watch;
 
     watch->beat = row->beat;
+    switchover_see_current(node, row);
     if (postgres_leads(node)) {
         watch->compared_term = consensus_term(node);
         note(node, row);
@@ -245,6 +246,40 @@ static void judge_unclaimed(struct node *node)
     set_status(node, POSTGRES_STARTING, "the leader has not claimed it yet");
 }
 
+static void fail_over(struct node *node)
+{
+    log_line(LOG_WARN, "postgres_failover", "timeline=%u",
+             (unsigned)node->postgres->watch.look.server.timeline);
+    bind(node);
+}
+
+/* Only an operator ends a suspicion, or the proof that nothing is lost. */
+static void judge_suspicion(struct node *node, enum database_verdict verdict)
+{
+    const struct switchover *switchover = &node->postgres->switchover;
+    const struct command command = watch_step(node, DATABASE_SUSPECT);
+    bool is_new = verdict != DATABASE_STAYS_SUSPECT;
+    enum witness_step step =
+        has_states(node) ? switchover_continue(node) : WITNESS_NO_SWITCHOVER;
+
+    if (step == WITNESS_NO_SWITCHOVER) {
+        if (is_new || node->postgres->watch.status != POSTGRES_SUSPECT ||
+            postgres_count(node) == 0) {
+            suspect(node, verdict_why(verdict));
+        }
+    } else if (step == WITNESS_CONTINUE) {
+        fail_over(node);
+    } else if (node->now_ms >= switchover->quiet_ms) {
+        suspect(node, switchover->why);
+    } else {
+        if (is_new) {
+            consensus_submit(node, &command);
+        }
+        set_status(node, POSTGRES_UNAVAILABLE,
+                   "a standby was promoted, and the members are checking it");
+    }
+}
+
 static void judge(struct node *node, const struct pg_binding *binding)
 {
     const struct standing me = standing_of(node);
@@ -261,9 +296,7 @@ static void judge(struct node *node, const struct pg_binding *binding)
         judge_unclaimed(node);
         break;
     case DATABASE_HAS_FAILED_OVER:
-        log_line(LOG_WARN, "postgres_failover", "timeline=%u",
-                 (unsigned)watch->look.server.timeline);
-        bind(node);
+        fail_over(node);
         break;
     case DATABASE_LACKS_ROWS:
         judge_deletion(node);
@@ -285,13 +318,12 @@ static void judge(struct node *node, const struct pg_binding *binding)
         set_status(node, POSTGRES_UNAVAILABLE, verdict_why(verdict));
         break;
     case DATABASE_STAYS_SUSPECT:
-        if (watch->status != POSTGRES_SUSPECT || postgres_count(node) == 0) {
-            suspect(node, verdict_why(verdict));
-        }
+    case DATABASE_MAY_LACK_COMMITS:
+        judge_suspicion(node, verdict);
         break;
     case DATABASE_IS_OTHER_SYSTEM:
     case DATABASE_LACKS_COMMITS:
-    case DATABASE_MAY_LACK_COMMITS:
+        switchover_see_loss(node);
         suspect(node, verdict_why(verdict));
         break;
     }
@@ -410,6 +442,7 @@ static void probe(struct node *node)
         beat_plan(node, job->probe);
     }
     stored_read(node);
+    switchover_plan(node);
     work_hold_plan(node, job->probe);
     hold_plan(node, job->probe);
     succession_plan(node, job->probe);

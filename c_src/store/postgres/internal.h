@@ -63,6 +63,7 @@ struct pg_store {
 /* pg_batch.c: carries out the lane's requests and entries. ERR_LIMIT as the
  * result of a job: its value is bigger than `size` was, which is set now. */
 int pg_batch_run(struct pg_lane *lane) MUST_USE;
+int pg_check_rows(struct pg_link *link, const struct pg_job *job) MUST_USE;
 
 /* pg_control.c: carries out PG_PROBE or PG_LIST. */
 int pg_control_run(struct pg_link *link, struct pg_job *job) MUST_USE;

@@ -96,18 +96,28 @@ static void decide(struct pg_slot *slot, uint64_t horizon)
 
 /* --- Reading -------------------------------------------------------------- */
 
+#define READ_SQL "SELECT * FROM quorate.read($1, $2, $3)"
+
+static struct pg_row row_of(const struct pg_result *result, int i,
+                            struct bytes id)
+{
+    struct pg_row row = {.revision = pg_number(result, i, REVISION),
+                         .created_epoch = pg_number(result, i, BIRTH),
+                         .logged = pg_number(result, i, LOGGED),
+                         .is_in_doubt = pg_number(result, i, IN_DOUBT) != 0};
+
+    row.is_damaged =
+        row.revision != 0 &&
+        state_record_decode(pg_bytes(result, i, RECORD), id, &row.record) != 0;
+    return row;
+}
+
 static void take_row(struct pg_slot *slot, const struct pg_result *result,
                      int i)
 {
-    struct pg_row *row = &slot->row;
-
-    *row = (struct pg_row){.revision = pg_number(result, i, REVISION),
-                           .created_epoch = pg_number(result, i, BIRTH),
-                           .logged = pg_number(result, i, LOGGED),
-                           .is_in_doubt = pg_number(result, i, IN_DOUBT) != 0};
-    row->is_damaged = row->revision != 0 &&
-                      state_record_decode(pg_bytes(result, i, RECORD),
-                                          slot->job->id, &row->record) != 0;
+    slot->row = row_of(result, i, slot->job->id);
+    slot->job->has_progress = slot->row.revision != 0;
+    slot->job->progress = pg_row_progress(&slot->row);
     slot->value = pg_bytes(result, i, VALUE);
     slot->patches = pg_bytes(result, i, PATCHES);
     decide(slot, pg_number(result, i, HORIZON));
@@ -143,8 +153,7 @@ static int read_rows(struct pg_lane *lane, struct pg_result **ret_result)
             size += slot->job->size;
         }
     }
-    rv = pg_run(&lane->link, "SELECT * FROM quorate.read($1, $2, $3)",
-                &parameters, size, ret_result);
+    rv = pg_run(&lane->link, READ_SQL, &parameters, size, ret_result);
     pg_parameters_close(&parameters);
     if (rv != 0 || libpq.rows(*ret_result) != (int)count) {
         return rv != 0 ? rv : ERR_STORE;
@@ -156,6 +165,57 @@ static int read_rows(struct pg_lane *lane, struct pg_result **ret_result)
     }
     lane->store->figures.read += count;
     return 0;
+}
+
+/* Checks the next batch of the rows of a PG_CHECK_ROWS. */
+static int check_some(struct pg_link *link, const struct pg_job *job,
+                      struct fields *rows)
+{
+    struct row_progress seen[PG_BATCH_JOBS_MAX];
+    struct bytes ids[PG_BATCH_JOBS_MAX];
+    struct pg_parameters parameters;
+    struct pg_result *result;
+    struct buf *id_array;
+    struct buf *limits;
+    size_t count = 0;
+    int rv;
+
+    while (count < PG_BATCH_JOBS_MAX &&
+           witness_take_row(rows, &ids[count], &seen[count])) {
+        count++;
+    }
+    pg_parameters_init(&parameters);
+    pg_add_binding(&parameters, &job->binding);
+    id_array = pg_add_byte_strings(&parameters, count);
+    limits = pg_add_numbers(&parameters, count);
+    for (size_t i = 0; i < count; i++) {
+        buf_put_block(id_array, ids[i]);
+        pg_put_number(limits, UINT64_MAX); /* -1: no value */
+    }
+    rv = pg_run(link, READ_SQL, &parameters, 0, &result);
+    pg_parameters_close(&parameters);
+    if (rv != 0) {
+        return rv;
+    }
+    for (size_t i = 0; rv == 0 && i < count; i++) {
+        const struct pg_row row = row_of(result, (int)i, ids[i]);
+        const struct row_progress found = pg_row_progress(&row);
+
+        rv = row_progress_is_before(&found, &seen[i]) ? ERR_STATE_LOST : 0;
+    }
+    libpq.clear(result);
+    return rv;
+}
+
+int pg_check_rows(struct pg_link *link, const struct pg_job *job)
+{
+    struct fields rows = fields_of(buf_bytes(&job->entry));
+    int rv = buf_error(&job->entry);
+
+    while (rv == 0 && fields_more(&rows)) {
+        rv = check_some(link, job, &rows);
+    }
+    return rv;
 }
 
 /* --- Writing -------------------------------------------------------------- */
@@ -208,6 +268,27 @@ static void add_rows(struct pg_lane *lane, size_t count,
     }
 }
 
+/* The first row that a commit has advanced stands for the rest of them. */
+static void answer_written(struct pg_lane *lane)
+{
+    bool has_advanced = false;
+
+    for (struct pg_slot *slot = NULL; (slot = next_open(lane, slot)) != NULL;) {
+        if (!slot->change.writes) {
+            continue;
+        }
+        slot->job->has_progress = !has_advanced;
+        if (!has_advanced) {
+            const struct row_progress before = pg_row_progress(&slot->row);
+
+            slot->job->progress = pg_row_progress(&slot->change.next);
+            has_advanced =
+                row_progress_is_before(&before, &slot->job->progress);
+        }
+        answer(slot);
+    }
+}
+
 static void take_outcomes(struct pg_lane *lane, struct bytes digits,
                           uint64_t revision, uint64_t took_us)
 {
@@ -227,11 +308,7 @@ static void take_outcomes(struct pg_lane *lane, struct bytes digits,
         i++;
     }
     (void)pthread_mutex_unlock(&store->lock);
-    for (struct pg_slot *slot = NULL; (slot = next_open(lane, slot)) != NULL;) {
-        if (slot->change.writes) {
-            answer(slot);
-        }
-    }
+    answer_written(lane);
 }
 
 /* Returns the latest epoch at which the leader creates or deletes a row of the

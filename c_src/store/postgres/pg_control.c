@@ -313,6 +313,8 @@ int pg_control_run(struct pg_link *link, struct pg_job *job)
         job->rv = list(link, job);
     } else if (job->type == PG_SET_ASIDE) {
         job->rv = set_aside(link, job);
+    } else if (job->type == PG_CHECK_ROWS) {
+        job->rv = pg_check_rows(link, job);
     } else if (job->type == PG_LOSSES) {
         job->rv = read_losses(link, job);
     } else {

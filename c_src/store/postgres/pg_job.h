@@ -9,7 +9,7 @@
 #include "base/list.h"
 #include "registry/database.h"
 #include "state/message.h"
-#include "takeover/row.h"
+#include "takeover/witness.h"
 
 enum {
     PG_WHY_SIZE_MAX = 240,
@@ -91,6 +91,9 @@ enum pg_job_type {
     /* Stores those of the records in `entry` whose sandboxes have no row.
      * `answer` gets their count:64. */
     PG_PUT_LOST,
+    /* ERR_STATE_LOST unless the rows in `entry` (witness_take_row()) have at
+     * least that progress */
+    PG_CHECK_ROWS,
     /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64
      * has_server_changed:8, and ids of the rows that were set aside, as blocks
      */
@@ -138,6 +141,10 @@ struct pg_job {
     bool is_locked_out; /* its lane has waited for a lock for a while */
     struct buf answer;
     uint64_t beat; /* PUT_EVICTED: a database with this beat has the items */
+    /* REQUEST, ENTRY: of the row that was read or written, unless another job
+     * stands for the same commit. */
+    bool has_progress;
+    struct row_progress progress;
 };
 
 /* Returns a job with a copy of the id, and of a value that is not in a blob.

@@ -3,6 +3,24 @@
 
 #include "base/err.h"
 
+/* Only a later entry resets the record. One entry of the log may create a
+ * sandbox and remove it, so a tombstone follows the state of the same epoch.
+ * A replica set up to the creation counts as none. */
+struct row_progress pg_row_progress(const struct pg_row *row)
+{
+    const struct state_replica none = {.promised = 0};
+    const struct state_replica *replica =
+        row->is_damaged ? &none : &row->record.replica;
+    bool is_tombstone = row->revision != 0 && row->created_epoch == 0;
+
+    return (struct row_progress){
+        .parts = {row->logged, is_tombstone, replica->promised,
+                  replica->promised_ballot, replica->stamp.replica_set,
+                  replica->stamp.version.epoch, replica->stamp.version.seq,
+                  replica->stamp.ballot,
+                  u64_max(replica->replica_set, row->created_epoch)}};
+}
+
 /* Gives the row the job's entry. The state of an earlier sandbox goes. */
 static void take_entry(const struct pg_job *job, struct pg_change *change)
 {

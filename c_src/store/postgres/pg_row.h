@@ -38,6 +38,8 @@ struct pg_change {
     struct state_decision decision; /* PG_REQUEST */
 };
 
+struct row_progress pg_row_progress(const struct pg_row *row);
+
 /* `horizon` matters only if there is no row. */
 void pg_row_decide(const struct pg_row *row, const struct pg_job *job,
                    uint64_t horizon, struct pg_change *ret_change);
