@@ -15,6 +15,7 @@
 #include "sim/owners.h"
 #include "sim/plan.h"
 #include "sim/replica_sets.h"
+#include "sim/takeovers.h"
 #include "sim/timers.h"
 #include "state/mutation.h"
 #include "store/wal/wal_mutation.h"
@@ -117,7 +118,8 @@ static bool parts_fail(uint64_t seed, char *text, size_t text_size)
         const char *(*run)(uint64_t seed);
     } parts[] = {{"founding", founding_run},  {"merging", merging_run},
                  {"homes", replica_sets_run}, {"evicting", evicting_run},
-                 {"timers", timers_run},      {"first start", first_start_run}};
+                 {"timers", timers_run},      {"first start", first_start_run},
+                 {"takeovers", takeovers_run}};
 
     name_seed(seed);
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {

@@ -63,8 +63,13 @@ static struct pg_change run(struct pg_row *row, struct pg_job job)
 
     pg_row_decide(row, &job, 0, &change);
     if (change.rv == 0 && change.writes) {
+        const struct row_progress before = pg_row_progress(row);
+        struct row_progress after;
+
         *row = change.next;
         row->revision = 1;
+        after = pg_row_progress(row);
+        assert_false(row_progress_is_before(&after, &before));
     }
     return change;
 }
@@ -213,9 +218,31 @@ static void only_a_write_replaces_a_lost_row(void **state)
     }
 }
 
+static void each_change_is_progress(void **state)
+{
+    const struct pg_job jobs[] = {seal(BIRTH),
+                                  request(STATE_KIND_WRITE, BIRTH, 1),
+                                  request(STATE_KIND_WRITE, BIRTH, 2),
+                                  entry(BIRTH, 20),
+                                  entry(0, 20),
+                                  seal(30)};
+    struct pg_row row = {.revision = 0};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(jobs) / sizeof(jobs[0]); i++) {
+        const struct row_progress before = pg_row_progress(&row);
+        struct row_progress after;
+
+        (void)run(&row, jobs[i]);
+        after = pg_row_progress(&row);
+        assert_true(row_progress_is_before(&before, &after));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_change_is_progress),
         cmocka_unit_test(no_state_is_stored_without_its_entry),
         cmocka_unit_test(a_repetition_is_committed_again),
         cmocka_unit_test(late_jobs_bring_back_nothing),
