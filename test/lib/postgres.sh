@@ -3,6 +3,7 @@
 # Debian's PostgreSQL for tests, the demo and benchmarks (test_postgres.erl).
 #   postgres.sh create DIR           a data directory: database and user `quorate`, password
 #                                    `secret-4711`; the superuser `admin` needs none
+#   postgres.sh initdb DIR           the same, with its own system identifier
 #   postgres.sh as DIR PROGRAM ARG...  runs a program of PostgreSQL, or pgbouncer, on DIR
 #   postgres.sh serve DIR PROGRAM ARG...  the same, until standard input is closed
 #   postgres.sh client DIR PROGRAM ARG...  runs a program that doesn't touch DIR
@@ -51,6 +52,7 @@ create)
     { flock 9; [ -d "$template" ] || make_template "$template"; } 9>"$template.lock"
     cp -r --preserve=mode "$template" "$dir"
     ;;
+initdb) make_template "$dir" ;;
 as) as "$dir" "$@" ;;
 client) exec "$@" ;;
 serve)

@@ -13,8 +13,9 @@
 
 %% `prefix': a command that runs the server and psql, such as `ip netns exec NAME'.
 %% `listen': its addresses. `settings': as for `postgres -c'.
+%% `made_by': only `initdb' gives a server its own system identifier.
 -type options() :: #{prefix => [string()], listen => string(), settings => [string()],
-                     port => inet:port_number()}.
+                     port => inet:port_number(), made_by => create | initdb}.
 -type server() :: #{top := file:filename(), dir := file:filename(), port := inet:port_number(),
                     program => pgbouncer, _ => _}.
 
@@ -32,7 +33,7 @@ new(Top, Dir) ->
 -spec new(file:filename(), file:filename(), options()) -> server().
 new(Top, Dir, Options) ->
     Server = maps:merge(#{top => Top, dir => Dir, port => free_port()}, Options),
-    {0, _} = run(Server, ["create", Dir]),
+    {0, _} = run(Server, [atom_to_list(maps:get(made_by, Options, create)), Dir]),
     _ = start(Server),
     case os:getenv("QUORATE_TEST_PARTITIONED") of
         "1" -> partition(Server);
