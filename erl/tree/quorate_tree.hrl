@@ -32,6 +32,7 @@
          %% Its entry in the last snapshot, without children. `{restore, _}' has yet to be put
          %% back, and includes the children that have no process yet.
          saved = none :: quorate_tree_value:entry() | {restore, quorate_tree_value:entry()} | none,
+         is_saved = false :: boolean(),            % that entry has its reading, and no handles
          children = #{} :: #{Key :: term() => #proc{}},
          %% The children without a process: stopped, or absent from this release.
          others = #{} :: #{Key :: term() => quorate_tree_value:entry()},
@@ -43,6 +44,7 @@
          options :: map(),
          aside = [] :: [quorate_tree_value:aside()],
          resets = [] :: [term()],                  % the tokens of those that have been applied
+         is_idle = true :: boolean(),              % the snapshot is not for a saved call
          %% What the last update has found.
          has_restarts = false :: boolean(),
          is_complete = true :: boolean(),

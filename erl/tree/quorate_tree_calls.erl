@@ -144,11 +144,11 @@ needs_rest(_) -> false.
 
 %% A function may call any process by its name, so none may be waiting for its state.
 is_whole(#call{arrived = Arrived}, #wrapper{tree = Tree, updated = Updated}) ->
-    lists:all(fun({_, #proc{kind = Kind}}) when Kind =:= task; Kind =:= plain -> true;
+    lists:all(fun(#proc{kind = Kind}) when Kind =:= task; Kind =:= plain -> true;
                  %% Dynamic children may end faster than updates can follow.
-                 ({_, #proc{has_id = false}}) when Updated > Arrived -> true;
-                 ({_, #proc{pid = Pid}}) -> is_process_alive(Pid)
-              end, quorate_tree_walk:list(Tree)).
+                 (#proc{has_id = false}) when Updated > Arrived -> true;
+                 (#proc{pid = Pid}) -> is_process_alive(Pid)
+              end, quorate_tree_walk:procs(Tree)).
 
 begin_call(#call{request = {run, Work}, ms = Ms} = Call, Wrapper) ->
     Self = self(),

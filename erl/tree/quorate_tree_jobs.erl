@@ -159,8 +159,8 @@ discard(#call{request = {discard, Child}} = Call, #wrapper{tree = Before} = Wrap
         Error -> ok = reply(Call, Error, Wrapper), quorate_tree_calls:deliver(Wrapper)
     end.
 
-run(Kind, Fun, #wrapper{tree = Before, options = Options} = Wrapper) ->
-    Tree = quorate_tree_walk:with_options(Options, Before),
+run(Kind, Fun, #wrapper{tree = Before, options = Options, done = Done} = Wrapper) ->
+    Tree = quorate_tree_walk:with_options(Options, Before#tree{is_idle = Done =:= []}),
     Began = quorate_tree_hook:now(),
     {Pid, Ref} = spawn_for(fun() -> Fun(Tree) end, [{min_heap_size, ?HEAP_WORDS}]),
     Wrapper#wrapper{job = {Kind, Pid, Ref, Began}}.
@@ -244,15 +244,13 @@ describe(Began, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host} = Wrap
 
 %% With the processes whose reductions show every change, if there are such (quorate_idleness).
 checkpoint(#wrapper{saved = Value, tree = Tree}) ->
-    Procs = [Proc || {_, Proc} <- quorate_tree_walk:list(Tree)],
+    Procs = quorate_tree_walk:procs(Tree),
     case lists:any(fun quorate_tree_snapshot:is_polled/1, Procs) of
         true -> {ok, {Value, unknown}};
         false -> {ok, {Value, [Pid || #proc{pid = Pid, reading = #{}} <- Procs]}}
     end.
 
-%% A tree that only gets checkpoints is idle, and should be small.
 write([], Checkpoints, Wrapper) ->
-    true = erlang:garbage_collect(),
     _ = [reply(Call, Result, Wrapper) || {Call, Result} <- Checkpoints],
     Wrapper;
 write(Calls, Checkpoints, #wrapper{saved = Value, host = Host} = Wrapper) ->

@@ -24,7 +24,9 @@
                      atom() => term()}.
 %% A table's name. Tables of `init' that share a name differ by their places in its state.
 -type table_key() :: atom() | {atom(), [quorate_tree_terms:place()] | integer()}.
--type job() :: fun((State :: term()) -> {keep, Result :: term()} | {replace, fun(() -> term())}).
+%% `shrink' is `keep', followed by a garbage collection.
+-type job() :: fun((State :: term()) ->
+                       {keep | shrink, Result :: term()} | {replace, fun(() -> term())}).
 -type answer() :: {ok, term()} | {error, term()} | ended | timeout.
 
 -record(own, {first :: first(),
@@ -35,6 +37,7 @@
               tables :: #{ets:tid() => table_key()}}).
 
 -define(KEY, '$quorate_tree_process').
+-define(SMALL_WORDS, 8192).
 -define(IS_ROOT, '$quorate_tree_is_root').
 
 %% From outside
@@ -97,7 +100,7 @@ list(Since, State) ->
     #own{first = #{children := Others}} = get(?KEY),
     {keep, {quorate_tree_hook:own_stamp(), Children, Others, Exits}}.
 
--spec read(Rule :: term(), State :: term()) -> {keep, reading()}.
+-spec read(Rule :: term(), State :: term()) -> reading().
 read(Rule, State) ->
     #own{first = #{children := OfInit} = First} = Own = get(?KEY),
     {Parts, Problems} = try {body(Rule, State, Own), []}
@@ -113,10 +116,9 @@ read(Rule, State) ->
                 tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- tables()]},
     case First of
         #{behaviour := gen_statem} ->
-            {keep, Reading#{state_name => element(1, State),
-                            deadlines => quorate_tree_hook:deadlines()}};
+            Reading#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines()};
         #{} ->
-            {keep, Reading}
+            Reading
     end.
 
 %% @doc Finds or creates the saved tables, and returns all tables of the process.
@@ -148,11 +150,17 @@ run(Job, State, Alias, Until) ->
     quorate_deadline:now_ms() =< Until orelse throw(too_late),
     try Job(State) of
         {keep, Result} -> Alias ! {Alias, {ok, Result}}, throw(unchanged);
+        {shrink, Result} -> Alias ! {Alias, {ok, Result}}, true = shrink(), throw(unchanged);
         {replace, NewState} -> Alias ! {Alias, {ok, ok}}, NewState()
     catch
         throw:{cannot_restore, Why} -> Alias ! {Alias, {error, Why}}, throw(unchanged);
         Class:Reason -> Alias ! {Alias, {error, {exception, Class, Reason}}}, throw(unchanged)
     end.
+
+%% A reading leaves a small process with several times its memory.
+shrink() ->
+    {_, Words} = process_info(self(), total_heap_size),
+    Words > ?SMALL_WORDS orelse erlang:garbage_collect().
 
 collect(Answers, 0, _) ->
     Answers;

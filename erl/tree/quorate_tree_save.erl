@@ -14,8 +14,13 @@
 
 -spec save(#tree{}) -> #tree{}.
 save(#tree{root = Root} = Tree) ->
-    Fresh = [Pid || {_, #proc{pid = Pid, rule = fresh}} <- quorate_tree_walk:list(Tree)],
-    Tree#tree{root = save([], Root, [], {quorate_tree_handles:names(Tree), Fresh})}.
+    Procs = quorate_tree_walk:procs(Tree),
+    Names = case lists:any(fun may_have_handles/1, Procs) of
+                true -> quorate_tree_handles:names(Tree);
+                false -> #{}
+            end,
+    Fresh = [Pid || #proc{pid = Pid, rule = fresh} <- Procs],
+    Tree#tree{root = save([], Root, [], {Names, Fresh})}.
 
 %% @doc Finds the problems, and leaves the entries of the last snapshot.
 -spec inspect(#tree{}) -> #tree{}.
@@ -38,6 +43,12 @@ with_problems(#proc{children = Children} = Proc, #proc{problems = Problems, chil
               children =
                   maps:intersect_with(fun(_, A, B) -> with_problems(A, B) end, Children, Saved)}.
 
+may_have_handles(#proc{is_saved = true}) -> false;
+may_have_handles(#proc{reading = #{body := {_, [], _}, tables := []} = Reading,
+                       request = Request}) ->
+    is_map_key(timeouts, Reading) orelse quorate_tree_terms:handles(Request) =/= [];
+may_have_handles(#proc{rule = Rule}) -> Rule =/= fresh.
+
 has_changed(Since, #proc{changed_at = At}) when is_integer(At), At > Since -> true;
 has_changed(Since, #proc{reading = #{stamp := At}}) -> At > Since;
 has_changed(_, _) -> false.
@@ -46,7 +57,9 @@ save(_, #proc{rule = fresh} = Proc, _, _) ->
     Proc#proc{saved = none, problems = []};
 save(_, #proc{kind = task} = Proc, _, _) ->
     Proc#proc{problems = [{task, []}]};
-save(Path, #proc{kind = Kind, saved = Saved, children = Children} = Proc, Inherited, Known) ->
+save(Path, #proc{is_saved = true} = Proc, [], Known) ->
+    save_children(Path, Proc#proc{problems = []}, [], Known);
+save(Path, #proc{kind = Kind, saved = Saved} = Proc, Inherited, Known) ->
     Earlier = case Saved of
                   none -> quorate_tree_value:identity(Proc);
                   _ -> Saved
@@ -64,14 +77,20 @@ save(Path, #proc{kind = Kind, saved = Saved, children = Children} = Proc, Inheri
                 true -> [];
                 false -> [{parent, []}]
             end,
-    Proc#proc{problems = Problems,
-              saved = case {Problems, Inherited, Saved} of
-                          {[], _, _} -> maps:merge(Entry, Start);
-                          {_, [_ | _], none} -> with_newer(Entry, Earlier#{start => unknown});
-                          _ -> with_newer(Entry, maps:merge(Start, Earlier))
-                      end,
-              children = maps:map(fun(Key, Child) -> save(Path ++ [Key], Child, Below, Known) end,
-                                  Children)}.
+    Next = case {Problems, Inherited, Saved} of
+               {[], _, _} -> maps:merge(Entry, Start);
+               {_, [_ | _], none} -> with_newer(Entry, Earlier#{start => unknown});
+               _ -> with_newer(Entry, maps:merge(Start, Earlier))
+           end,
+    IsSaved = Problems =:= [] andalso not may_have_handles(Proc),
+    save_children(Path, Proc#proc{problems = Problems, saved = Next, is_saved = IsSaved}, Below,
+                  Known).
+
+save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children) =:= 0 ->
+    Proc;
+save_children(Path, #proc{children = Children} = Proc, Inherited, Known) ->
+    Proc#proc{children = maps:from_list([{Key, save(Path ++ [Key], Child, Inherited, Known)}
+                                         || {Key, Child} <- maps:to_list(Children)])}.
 
 with_newer(Entry, Earlier) ->
     Contents = fun(Each) -> maps:with([body, tables], Each) end,

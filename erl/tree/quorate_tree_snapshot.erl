@@ -118,7 +118,7 @@ is_unlisted(_) ->
 
 %% A reading may reveal further children.
 read_new(Before, Until) ->
-    Outdated = [Proc || {_, Proc} <- quorate_tree_walk:list(Before), is_outdated(Proc)],
+    Outdated = [Proc || Proc <- quorate_tree_walk:procs(Before), is_outdated(Proc)],
     update(read(Outdated, Before, Until), Until).
 
 update(Before, Until) ->
@@ -132,7 +132,7 @@ update(Before, Until) ->
 read([], Tree, _) ->
     Tree;
 read(Procs, Tree, Until) ->
-    Answers = quorate_tree_process:ask([job(Proc) || Proc <- Procs], Until),
+    Answers = quorate_tree_process:ask([job(Proc, Tree#tree.is_idle) || Proc <- Procs], Until),
     ByPid = maps:from_list(lists:zip([Pid || #proc{pid = Pid} <- Procs], Answers)),
     guarded(fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, ByPid) ->
                     put_reading(map_get(Pid, ByPid), Proc, Until);
@@ -140,8 +140,9 @@ read(Procs, Tree, Until) ->
                     Proc
             end, Tree).
 
-job(#proc{pid = Pid, rule = Rule}) ->
-    {Pid, fun(State) -> quorate_tree_process:read(Rule, State) end}.
+job(#proc{pid = Pid, rule = Rule}, IsIdle) ->
+    Then = case IsIdle of true -> shrink; false -> keep end,
+    {Pid, fun(State) -> {Then, quorate_tree_process:read(Rule, State)} end}.
 
 guarded(Fun, Tree) ->
     try
@@ -159,7 +160,8 @@ put_reading({ok, #{tables := Tables} = Given}, #proc{pid = Pid, first = First} =
                   #{} ->
                       Given
               end,
-    Proc#proc{reading = Reading, tables = [{Key, Table} || {Key, Table, _, _} <- Tables]};
+    Proc#proc{reading = Reading, is_saved = false,
+              tables = [{Key, Table} || {Key, Table, _, _} <- Tables]};
 put_reading({error, Reason}, #proc{module = Module}, _) ->
     exit({unsupported_process, Module, Reason});
 put_reading(ended, Proc, _) ->
@@ -191,7 +193,7 @@ poll_one(#proc{kind = event_manager, pid = Pid, polled = Before} = Proc, Until) 
                            {First, _} -> {First, Now}
                        end};
 poll_one(#proc{first = #{behaviour := other}} = Before, Until) ->
-    [Answer] = quorate_tree_process:ask([job(Before)], Until),
+    [Answer] = quorate_tree_process:ask([job(Before, false)], Until),
     case put_reading(Answer, Before, Until) of
         #proc{reading = #{body := Body}} = Proc ->
             Proc#proc{polled = (public_rows(Proc))#{body => Body}};
@@ -255,7 +257,7 @@ await_slow(New, Before, Release, Until) ->
     end.
 
 servers(Tree) ->
-    [Pid || {_, #proc{pid = Pid, kind = Kind, rule = Rule}} <- quorate_tree_walk:list(Tree),
+    [Pid || #proc{pid = Pid, kind = Kind, rule = Rule} <- quorate_tree_walk:procs(Tree),
             Rule =/= fresh, Kind =/= task, Kind =/= plain].
 
 frozen(Before, Held, #{read := Until} = Limits) ->

@@ -60,6 +60,9 @@ entry(#proc{saved = none}) ->
 entry(#proc{saved = {restore, Entry}, others = Others, next = Next} = Proc) ->
     entry(Proc#proc{saved = Entry, others = maps:merge(Others, maps:get(children, Entry, #{})),
                     next = max(Next, maps:get(next, Entry, 1))});
+entry(#proc{saved = Entry, children = Children, others = Others})
+  when map_size(Children) + map_size(Others) =:= 0 ->
+    Entry;
 entry(#proc{saved = Entry, children = Children, others = Others, next = Next}) ->
     Running = [{Key, Below} || {Key, Child} <- maps:to_list(Children),
                                #{} = Below <- [entry(Child)]],
@@ -144,11 +147,10 @@ target(Child) -> Child.
 
 %% Internals
 
-words(none) ->
-    0;
-words(Entry) ->
-    maps:fold(fun(_, Child, Sum) -> Sum + words(Child) end, maps:get(words, Entry, 0),
-              maps:get(children, Entry, #{})).
+words(#{children := Children} = Entry) ->
+    lists:sum([maps:get(words, Entry, 0) | [words(Child) || Child <- maps:values(Children)]]);
+words(#{words := Words}) -> Words;
+words(_) -> 0.
 
 add_aside(Path, Why, Entry, Aside) ->
     case has_state(Entry) of

@@ -4,7 +4,8 @@
 %% have run. A process that has replaced another gets that one's saved entry, to be restored.
 -module(quorate_tree_walk).
 
--export([new/4, update/3, list/1, pids/1, map/2, with_options/2, rule/4, free_key/1, aliases/2]).
+-export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2, rule/4,
+         free_key/1, aliases/2]).
 
 -export_type([mode/0]).
 
@@ -41,10 +42,13 @@ update(#tree{root = Root} = Tree, Mode, Until) ->
 
 %% @doc Lists the processes with their paths, each before its children.
 -spec list(#tree{}) -> [{quorate_tree:path(), #proc{}}].
-list(#tree{root = Root}) -> lists:reverse(list([], Root, [])).
+list(#tree{root = Root}) -> list([], Root, []).
+
+-spec procs(#tree{}) -> [#proc{}].
+procs(#tree{root = Root}) -> with_descendants([Root]).
 
 -spec pids(#tree{}) -> [pid()].
-pids(Tree) -> [Pid || {_, #proc{pid = Pid}} <- list(Tree), node(Pid) =:= node()].
+pids(Tree) -> [Pid || #proc{pid = Pid} <- procs(Tree), node(Pid) =:= node()].
 
 %% @doc Changes each process, before its children.
 -spec map(fun((#proc{}) -> #proc{}), #tree{}) -> #tree{}.
@@ -76,15 +80,23 @@ aliases(Id, Name) -> lists:uniq([Name | Id]).
 
 %% Internals
 
-list(Path, #proc{children = Children} = Proc, Listed) ->
-    maps:fold(fun(Key, Child, Acc) -> list(Path ++ [Key], Child, Acc) end, [{Path, Proc} | Listed],
-              Children).
+list(Path, #proc{children = Children} = Proc, Rest) ->
+    [{Path, Proc} | list_children(Path, maps:to_list(Children), Rest)].
+
+list_children(_, [], Rest) -> Rest;
+list_children(Path, [{Key, Child} | More], Rest) ->
+    list(Path ++ [Key], Child, list_children(Path, More, Rest)).
+
+with_descendants([]) -> [];
+with_descendants([#proc{children = Children} = Proc | Rest]) ->
+    [Proc | with_descendants(maps:values(Children) ++ Rest)].
 
 map_below(Fun, Before) ->
     case Fun(Before) of
         #proc{children = Children} = Proc when map_size(Children) =:= 0 -> Proc;
         #proc{children = Children} = Proc ->
-            Proc#proc{children = maps:map(fun(_, Child) -> map_below(Fun, Child) end, Children)}
+            Proc#proc{children = maps:from_list([{Key, map_below(Fun, Child)}
+                                                 || {Key, Child} <- maps:to_list(Children)])}
     end.
 
 with_rule(Id, #proc{module = Module, children = Children} = Proc, Above, Options) ->
@@ -190,6 +202,12 @@ to_restore(Entry, Proc) -> Proc#proc{saved = {restore, Entry}}.
 %% Internals: children
 
 %% `IsPrivate': only the tree's own processes can have reached this supervisor before its hook.
+visit(Path, #proc{kind = server, reading = #{children := []}, children = None} = Leaf, _, Walk)
+  when map_size(None) =:= 0, Walk#walk.mode =:= running ->
+    case is_alive(Leaf#proc.pid) of
+        true -> {Leaf, Walk};
+        false -> {Leaf, incomplete(Path, Leaf, Walk)}
+    end;
 visit(Path, #proc{saved = {restore, _}} = Before, IsPrivate, #walk{mode = restoring} = Walk) ->
     {Proc, Walk1} = visit(Path, Before, IsPrivate, Walk#walk{mode = running}),
     {Proc, Walk1#walk{mode = restoring}};

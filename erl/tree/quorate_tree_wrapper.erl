@@ -9,7 +9,7 @@
 -module(quorate_tree_wrapper).
 
 -export([start_link/4]).
--export([init/5]).
+-export([init/5, loop/1]).
 -export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
          system_code_change/4]).
 
@@ -39,9 +39,8 @@ init(Parent, Start, Options, Stored, Host) ->
     case quorate_tree_root:start(Stored, New) of
         {ok, Wrapper} ->
             Reported = quorate_tree_jobs:report(Wrapper),
-            true = erlang:garbage_collect(),
             ok = proc_lib:init_ack({ok, self()}),
-            loop(Reported);
+            rest(Reported);
         Failure ->
             ok = proc_lib:init_ack(Failure),
             exit(normal)
@@ -63,17 +62,27 @@ system_replace_state(Fun, Wrapper) -> {ok, Fun(?MODULE), Wrapper}.
 -spec system_code_change(#wrapper{}, module(), term(), term()) -> {ok, #wrapper{}}.
 system_code_change(Wrapper, _, _, _) -> {ok, Wrapper}.
 
-%% Internals
-
 -spec loop(#wrapper{}) -> no_return().
 loop(#wrapper{parent = Parent, mode = Mode} = Wrapper) ->
     case next_message(Wrapper) of
         %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
         {system, From, {replace_state, _} = Request} when Mode =/= running ->
             sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
+        {?TAG, _, process, _, _} = JobEnded ->
+            rest(quorate_tree_jobs:advance(handle(JobEnded, Wrapper)));
         Message ->
             loop(quorate_tree_jobs:advance(handle(Message, Wrapper)))
     end.
+
+%% Internals
+
+%% It hibernates right after a checkpoint or not at all, because later that would count as use.
+-spec rest(#wrapper{}) -> no_return().
+rest(#wrapper{tree = #tree{is_idle = true}, mode = running, job = none,
+              wake_at = never} = Wrapper) ->
+    proc_lib:hibernate(?MODULE, loop, [Wrapper]);
+rest(Wrapper) ->
+    loop(Wrapper).
 
 next_message(#wrapper{mode = running} = Wrapper) ->
     receive Message -> Message
