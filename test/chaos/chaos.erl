@@ -348,6 +348,7 @@ check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
     #{ids := Ids, accepted := Accepted} = Sink =
         await_writes(Writers, Record, MendedUs, now_ms() + ?START_MS),
     ok = chaos_ledger:check(Work),
+    chaos_shed:report(Work),
     ok = chaos_config:check(Work, maps:get(client, Context)),
     ok = chaos_release:check(Work, maps:get(client, Context)),
     ok = chaos_timers:check(Work, maps:get(client, Context),

@@ -198,7 +198,8 @@ boot(#state{init = {_, _}} = State) ->
 boot(#state{context = #{net := Net} = Context, host = Host} = State) ->
     ok = test_net:link(Net, Host, up),
     %% It is the parent of all that lose theirs, and has to see them end.
-    Init = own_clock(Host, Context) ++ "echo up; trap : TERM; while :; do sleep 30 & wait $!; done",
+    Init = own_clock(Host, Context) ++ chaos_shed:own_memory(Host, Context)
+           ++ "echo up; trap : TERM; while :; do sleep 30 & wait $!; done",
     Port = open_port({spawn_executable, os:find_executable("setpriv")},
                      [{args, ["--pdeathsig", "KILL", "ip", "netns", "exec", test_net:ns(Net, Host),
                               "/bin/sh", "-c", "exec unshare --pid --fork --kill-child "

@@ -51,7 +51,9 @@ call(Id) ->
     receive after Pause -> call(Id) end.
 
 move(Ids) ->
-    receive after rand:uniform(2 * ?MOVE_MS) -> ok end,
+    %% A counter must stay for a while to be shed.
+    Mean = case chaos_shed:is_on() of true -> 10 * ?MOVE_MS; false -> ?MOVE_MS end,
+    receive after rand:uniform(2 * Mean) -> ok end,
     _ = quorate:move_sandbox(one_of(Ids), one_of(chaos_api:workers())),
     move(Ids).
 
@@ -72,6 +74,7 @@ init({tree, Context}) ->
           [#{id => counter, start => {?MODULE, start_link, [worker, Context]}}]}};
 init(#{state := Saved}) ->
     _ = process_flag(trap_exit, true),
+    ok = chaos_shed:add_weight(),
     Count = case Saved of
                 undefined -> 0;
                 {ok, #{counter := Number}} -> Number;
