@@ -91,6 +91,13 @@ void check_postgres_states_lost(const struct node *node,
     }
 }
 
+void check_postgres_accepted(const struct node *node, struct findings *findings)
+{
+    if (postgres_accepted(node) != NULL) {
+        findings_add(findings, node->self->name, "%s", postgres_accepted(node));
+    }
+}
+
 void check_postgres_adopting(const struct node *node, struct findings *findings)
 {
     if (node->machine.registry.is_incomplete) {

@@ -56,18 +56,19 @@
           "If the earlier cluster runs, connect the nodes. If it is gone, "    \
           "run `quorate store adopt`; after a restore of the database, "       \
           "finished jobs and messages may repeat, unless you add "             \
-          "`--hold-work`. To leave its states unused, run `quorate store "     \
+          "`--hold-timers`. To leave its states unused, run `quorate store "   \
           "start-empty`.")                                                     \
     CHECK(postgres_suspect, CLUSTER, CRITICAL, 0,                              \
           "PostgreSQL has failed over or was restored, and may lack "          \
           "acknowledged states.",                                              \
           "Sandboxes keep running. Saves and starts return "                   \
           "`store_unavailable` until a person decides.",                       \
-          "Bring back a server that has all commits if you can. Then run "     \
-          "`quorate store accept`. If commits are lost, finished jobs and "    \
-          "messages may repeat, unless you add `--hold-work`. After a "        \
-          "restore, stop all nodes and use `quorate store adopt` instead, "    \
-          "because accepting keeps later deletions.")                          \
+          "If the server has all commits, or you can bring back one that "     \
+          "has, run `quorate store accept`: that loses nothing. Otherwise "    \
+          "stop all nodes, and run `quorate store adopt --hold-timers` on "    \
+          "a new cluster: all states go back to the same moment. Accepting "   \
+          "with `--hold-timers` needs no restart, but repeats later "          \
+          "deletions, which can lose messages; `--dry-run` counts them.")      \
     CHECK(postgres_fenced, CLUSTER, CRITICAL, 0,                               \
           "Another cluster has adopted this cluster's states in PostgreSQL, "  \
           "or the members' data is older than the database.",                  \
@@ -76,7 +77,7 @@
           "Stop all members and workers. If their data is older, start them "  \
           "on their newest directories, or on new directories and run "        \
           "`quorate store adopt`. If the database has gone back, add "         \
-          "`--hold-work`, or finished work may repeat. Keep the old "          \
+          "`--hold-timers`, or finished work may repeat. Keep the old "        \
           "directories: they have the states that are not in PostgreSQL.")     \
     CHECK(postgres_unavailable, MEMBER, CRITICAL, 2000,                        \
           "This member can't use PostgreSQL.",                                 \
@@ -99,7 +100,7 @@
           "Remove the cause that the finding names. If the majority is "       \
           "gone, start the missing members again, or start a new cluster "     \
           "and run `quorate store adopt`. If commits are lost, add "           \
-          "`--hold-work`, or finished work may repeat.")                       \
+          "`--hold-timers`, or finished work may repeat.")                     \
     CHECK(member_down, CLUSTER, WARNING, 0,                                    \
           "The host of this member answers, but no member listens "            \
           "there.",                                                            \
@@ -386,7 +387,8 @@
           "Look for the cause on those nodes: memory, native code, a halt. "   \
           "After fixing it, run `quorate sandbox retry`. If `work_failing` "   \
           "names a sender whose message is the cause, first call "             \
-          "`Quorate.Server.discard_work(sender, :waiting)`.")                  \
+          "`Quorate.Server.discard_work(sender, status: :waiting, kind: "      \
+          ":message)`.")                                                       \
     CHECK(trial_blocked, CLUSTER, WARNING, 60000,                              \
           "A quarantined sandbox waits for its trial, but the cluster would "  \
           "not survive the loss of another node.",                             \
@@ -529,8 +531,11 @@
           "An earlier state of a server has returned with jobs or messages, "  \
           "which may have been carried out before.",                           \
           "They don't run. The server and its new work do.",                   \
-          "`Quorate.Server.work/1` lists them. Then call `release_work` or "   \
-          "`discard_work`.")                                                   \
+          "See `quorate work list`. Compare the jobs with your provider's "    \
+          "records, and run `quorate work release` or `quorate work "          \
+          "discard`, each with `--kind`. After an adoption, release the "      \
+          "messages, because their senders count on them; the jobs that "      \
+          "they start get new ids.")                                           \
     CHECK(work_replaced, MEMBER, NOTE, 0,                                      \
           "A timer of a server has replaced an unfinished job or task three "  \
           "times in a row.",                                                   \
@@ -727,6 +732,13 @@
           "running and save a change first.",                                  \
           "`quorate backup create` lists them. Have those that run save a "    \
           "change before you deploy, and restore the others.")                 \
+    CHECK(postgres_accepted, MEMBER, NOTE, 0,                                  \
+          "Within the last day, `quorate store accept` has accepted a "        \
+          "database that may lack commits.",                                   \
+          "Missing states fail with `state_lost`, and the others may be "      \
+          "older. Deleted sandboxes stay deleted.",                            \
+          "Restore the missing states. If deletions were repeated, check "     \
+          "the receivers of these servers' last messages.")                    \
     CHECK(postgres_adopting, CLUSTER, NOTE, 0,                                 \
           "After a takeover, this cluster is still adopting the states in "    \
           "PostgreSQL.",                                                       \

@@ -233,7 +233,8 @@ bool postgres_lacks_commits(const struct node *node)
 
     return watch->has_look &&
            (row == NULL || row->generation < database->generation ||
-            row->beat < u64_max(database->beat, watch->beat));
+            (row->generation == database->generation &&
+             row->beat < u64_max(database->beat, watch->beat)));
 }
 
 /* Two clusters may have the same id, but not the same key. */
