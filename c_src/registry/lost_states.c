@@ -2,6 +2,7 @@
 #include "registry/lost_states.h"
 
 #include "etf/term.h"
+#include "registry/isolation.h"
 
 struct bytes lost_state_reason(void)
 {
@@ -23,8 +24,16 @@ struct bytes lost_state_placeholder_spec(void)
 
 bool lost_state_is_placeholder(const struct sandbox *sandbox)
 {
-    return sandbox != NULL && sandbox->status == SANDBOX_FAILED &&
-           bytes_equal(sandbox->spec, lost_state_placeholder_spec());
+    struct bytes spec;
+
+    if (sandbox == NULL || sandbox->status != SANDBOX_FAILED) {
+        return false;
+    }
+    /* An enforced policy wraps any specification. */
+    if (!isolation_unwrap(sandbox->spec, &spec)) {
+        spec = sandbox->spec;
+    }
+    return bytes_equal(spec, lost_state_placeholder_spec());
 }
 
 bool lost_state_if_absent(const struct sandbox *sandbox)

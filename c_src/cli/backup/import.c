@@ -336,20 +336,22 @@ struct comparison {
     struct bytes after; /* the ids up to it are restored */
 };
 
-/* Returns whether a sandbox was imported with --hold-timers, if that is given.
- * Otherwise it still has the cutoff that it has in the backup. */
-static bool has_cutoff(const struct import *import, size_t index,
-                       const struct backup_record *record)
+/* A restore that began with --hold-timers continues with it. Returns false if
+ * it has the flag now, but imported this server without it. */
+static bool follow_cutoff(struct import *import, size_t index,
+                          const struct backup_record *record)
 {
+    uint64_t found_ms = term_get_u64(record->sandbox.options, "timers_held");
     struct backup_record saved;
 
-    if (import->cutoff_ms == 0) {
+    (void)import_entry(import, index, &saved);
+    if (found_ms > term_get_u64(saved.sandbox.options, "timers_held")) {
+        import->cutoff_ms = u64_max(import->cutoff_ms, found_ms);
+        import->is_lossless = false;
         return true;
     }
-    (void)import_entry(import, index, &saved);
-    return !outbox_lacks_cutoff(
-        saved.sandbox.spec, record->sandbox.options,
-        term_get_u64(saved.sandbox.options, "timers_held") + 1);
+    return !outbox_lacks_cutoff(saved.sandbox.spec, saved.sandbox.options,
+                                import->cutoff_ms);
 }
 
 /* Keeps what an interrupted restore of this backup has completed, and removes
@@ -372,7 +374,7 @@ static int compare(void *arg, const struct listed_record *listed)
         import_find(import, record, &index) == 0 &&
         import->progress[index] != IMPORT_LEFT_OUT &&
         (is_copy || (record->created_epoch >= comparison->since &&
-                     has_cutoff(import, index, record) &&
+                     follow_cutoff(import, index, record) &&
                      import->job->options->local.no_timers == 0))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
             import->progress[index] = IMPORT_DONE;
