@@ -129,7 +129,8 @@ bootstrap(#{states := States, hosts := Hosts, is_full := IsFull, is_shipped := I
     Settings = [{settings, #{replace_after_ms => 8000, replace_well_ms => 2000}} || not IsFull]
         ++ [{stop_timeout, Ms} || Ms <- [number("STOP_TIMEOUT", 0)], Ms > 0],
     Later = [{bootstrap_wait, 30000} || not IsFull],
-    Env = [{"DEPLOY_STATES", integer_to_list(States)} | [Pair || IsShipped, Pair <- shipped()]],
+    Env = [{"DEPLOY_STATES", integer_to_list(States)} | [Pair || IsShipped, Pair <- shipped()]]
+        ++ [{"QUORATE_ON_STOP", "keep_size"} || number("KEEP_SIZE", 0) =:= 1],
     New = deploy_platform:new(Options#{net => #{name => "deploy", hosts => Hosts},
                                        settings => Settings, env => Env}),
     Three = deploy_platform:await_whole((deploy_platform:scale(3, New))#{states := 0}),

@@ -113,8 +113,15 @@ kill(#{host := Host, disk := Disk} = Pod, #{pods := Pods, free := Free} = Platfo
 -spec scale(pos_integer(), platform()) -> platform().
 scale(Count, #{pods := Pods} = Platform) when Count >= length(Pods) ->
     await_ready(add(Count - length(Pods), Platform));
-scale(Count, #{pods := Pods} = Platform) ->
-    remove(lists:nthtail(Count, shuffle(Pods)), Platform).
+scale(Count, #{pods := Pods, env := Env} = Platform) ->
+    case lists:keytake("QUORATE_ON_STOP", 1, Env) of
+        %% As the manual says, `keep_size' is removed first, by a rolling restart.
+        {value, _, Without} when Count < ?VOTERS ->
+            Restart = fun(Pod, P) -> await_whole(element(2, restart([Pod], remove([Pod], P)))) end,
+            (scale(Count, lists:foldl(Restart, Platform#{env := Without}, Pods)))#{env := Env};
+        _ ->
+            remove(lists:nthtail(Count, shuffle(Pods)), Platform)
+    end.
 
 -spec await_ready({[deploy_pod:pod()], platform()}) -> platform().
 await_ready({Pods, Platform}) ->

@@ -26,7 +26,9 @@
 suite() ->
     [{timetrap, {seconds, 400}}].
 
-all() -> round_trips() ++ [{group, from_0_7_0}, a_hold_outlasts_empty_disks, from_7159a10].
+all() ->
+    round_trips() ++ [{group, from_0_7_0}, a_hold_outlasts_empty_disks, from_7159a10,
+                      keep_size_acts_as_stay].
 
 groups() -> [{from_0_7_0, [], round_trips()}].
 
@@ -67,6 +69,21 @@ a_hold_outlasts_empty_disks(Config) ->
 from_7159a10(Config) ->
     Plan = (plan(Config))#plan{release = "previous", version = 3},
     finish(Plan, roll(Plan, new, ?NAMES, first_cluster(Plan))).
+
+%% Beside a member of 0.8.0 nothing is handed over, although a standby runs.
+keep_size_acts_as_stay(Config) ->
+    Plan = (plan(Config))#plan{release = "0c34c2ca"},
+    Keeping = Plan#plan{settings = [{on_stop, keep_size}]},
+    {[Old | _] = Voters, Count} = roll(Keeping, new, ["anna", "bert"], first_cluster(Plan)),
+    Standby = start(Keeping, new, "dora"),
+    ok = join(Voters ++ [Standby]),
+    ok = ct_fleet:await_members(Old, Voters, [Standby]),
+    Left = stop(Plan, "bert", stop(Plan, "anna", Voters ++ [Standby])),
+    ?awaitMatch(false, quorate_ct:call(Old, quorate, has_quorum, [])),
+    Again = [start(Keeping, new, Name) || Name <- ["anna", "bert"]],
+    ok = join(Left ++ Again),
+    ok = ct_fleet:await_members(Old, Voters, [Standby]),
+    _ = count([Old], Count).
 
 plan(Config) ->
     #plan{context = ?config(context, Config),

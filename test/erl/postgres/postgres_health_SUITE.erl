@@ -17,7 +17,7 @@ all() ->
      a_slow_database_is_named, an_outage_advises_no_workers, a_waiting_node_names_the_running_one,
      a_new_node_without_the_database_is_not_ready, pgbouncer_starts_before_a_writable_server,
      a_cluster_of_three_misses_a_stopped_node, a_locked_table_is_named,
-     connections_ignore_the_wall_clock].
+     connections_ignore_the_wall_clock, a_node_of_a_deployment_shows_as_left].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -142,6 +142,21 @@ a_cluster_of_three_misses_a_stopped_node(Config) ->
     ?awaitMatch(#{failure_tolerance := 1}, ask(A, quorate, status, [])),
     ok = ct_database:stop(C),
     await(missed, fun() -> [member_down, no_failure_tolerance] -- alarms(A) =:= [] end).
+
+%% Two nodes are three for a moment in each deployment.
+a_node_of_a_deployment_shows_as_left(Config) ->
+    A = start(Config, "a", []),
+    [B, C] = [ct_database:start(Config, Name, [{postgres_failover, true}]) || Name <- ["b", "c"]],
+    ok = ct_nodes:connect([A, B, C]),
+    ?awaitMatch(#{failure_tolerance := 1, workers := 3}, ask(A, quorate, status, [])),
+    ok = ct_database:stop(C),
+    ?awaitMatch([#{up := false, lost := false, standing := voter}],
+                [Row || #{left := true} = Row <- ask(A, quorate, members, [])]),
+    ?awaitMatch(#{verdict := no_partition, missing := [], unheard := []},
+                ask(A, partition_detector, partition_report, [])),
+    ?awaitMatch([], alarms(A)),
+    {0, Table, _} = ct_fleet:cli(?config(context, Config), A, ["members"]),
+    ?assert(has(Table, " left"), Table).
 
 %% Helpers
 
