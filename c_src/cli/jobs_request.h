@@ -8,12 +8,12 @@
 #include "cli/client.h"
 
 struct jobs_request {
-    const char *name;   /* its `do` */
-    bool is_action;     /* it changes jobs, and SIGINT or SIGTERM stops it */
-    struct bytes after; /* the `next` of an earlier answer; or empty */
+    const char *name;    /* its `do` */
+    bool is_action;      /* it changes jobs, and SIGINT or SIGTERM stops it */
+    struct bytes after;  /* the `next` of an earlier answer; or empty */
     struct bytes worker; /* the preferred one; or empty */
-    uint64_t limit;     /* 0: none */
-    uint64_t total;     /* of an action: the jobs that were counted */
+    uint64_t limit;      /* 0: none */
+    uint64_t total;      /* of an action: the jobs that were counted */
 };
 
 /* The `read_words` of these commands. */
