@@ -105,7 +105,13 @@ has_names([First | _]) -> is_atom(First) orelse is_binary(First);
 has_names(#{'__struct__' := 'Elixir.MapSet'}) -> true;
 has_names(_) -> false.
 
-has_inspect(<<"Elixir.", Name/binary>>) when byte_size(Name) < 240 ->
-    code:which(binary_to_atom(<<"Elixir.Inspect.", Name/binary>>)) =/= non_existing;
+%% The implementation may not be loaded yet.
+has_inspect(<<"Elixir.", Name/binary>>) ->
+    Module = <<"Elixir.Inspect.", Name/binary>>,
+    try code:which(binary_to_existing_atom(Module)) =/= non_existing
+    catch
+        error:_ ->
+            code:where_is_file(unicode:characters_to_list([Module, ".beam"])) =/= non_existing
+    end;
 has_inspect(_) ->
     false.

@@ -70,10 +70,10 @@ audited(Action, Query) ->
     end.
 
 %% For a caller that is killed before it has seen a cursor.
-log_start(#{action := {generated, Id}, servers := {prefix, _}, 'after' := {<<>>, _}} = Query)
+log_start(#{action := {generated, Digest}, servers := {prefix, _}, 'after' := {<<>>, _}} = Query)
   when is_map_key(call, Query); is_map_key(forget, Query) ->
     logger:notice("quorate: retry_jobs begins to correct jobs; if it is interrupted, repeat it "
-                  "with the action_id \"~ts\"", [Id]);
+                  "with the action_id \"~ts\"", [Digest]);
 log_start(#{}) ->
     ok.
 
