@@ -265,14 +265,17 @@ struct sandbox *hot_workers_next_sandbox(const struct node *node,
                                          uint64_t ret_usage[HEAT_RESOURCES])
 {
     struct bytes id;
+    uint64_t cpu = 0;
+    uint64_t memory = 0;
 
     while (term_next(rows) && rows->index < SAMPLE_SANDBOXES_MAX &&
-           TERM_MATCH_TUPLE(rows->value, AS_BINARY(&id),
-                            AS_AMOUNT(&ret_usage[HEAT_CPU]),
-                            AS_AMOUNT(&ret_usage[HEAT_MEMORY])) == 0) {
+           TERM_MATCH_TUPLE(rows->value, AS_BINARY(&id), AS_AMOUNT(&cpu),
+                            AS_AMOUNT(&memory)) == 0) {
         struct sandbox *sandbox = registry_sandbox(&node->machine.registry, id);
 
         if (sandbox != NULL && sandbox->worker == worker) {
+            ret_usage[HEAT_CPU] = cpu;
+            ret_usage[HEAT_MEMORY] = memory;
             return sandbox;
         }
     }

@@ -102,7 +102,8 @@ a_hot_worker_gets_a_note_and_a_plan(Config) ->
     ok = ask(A, resume_moves, []),
     [Id] = use(A, [Heavy], {table, 70}),
     ok = ct_loaded:put_memory(A, 80),
-    [#{detail := Detail} = Note] = await(note, fun() -> notes(A) =/= [] andalso {true, notes(A)} end),
+    [#{detail := Detail} = Note] =
+        await(note, fun() -> notes(A) =/= [] andalso {true, notes(A)} end),
     ?assertMatch(#{about := Node}, Note),
     ?assertMatch({_, _}, binary:match(Detail, <<"memory 80 %; heaviest: ", Id/binary>>), Detail),
     ?assertMatch(#{moves := [#{id := Id, from := Node, reason := memory}]}, await_plan(A)),

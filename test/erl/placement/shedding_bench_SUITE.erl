@@ -50,7 +50,8 @@ six_servers_become_busy(Config) ->
 one_is_too_hot_for_any_worker(Config) ->
     {Workers, [Server | _]} = set_up(Config, [limited, limited, limited], 10),
     {loops, Loops} = ?config(busy, Config),
-    ?assertMatch(#{even_s := never}, observe(?FUNCTION_NAME, Workers, [Server], {loops, 8 * Loops})).
+    ?assertMatch(#{even_s := never},
+                 observe(?FUNCTION_NAME, Workers, [Server], {loops, 8 * Loops})).
 
 another_program(Config) ->
     {Workers, Servers} = set_up(Config, [host, limited, limited], 10),
@@ -83,8 +84,9 @@ set_up(Config, Kinds, Each) ->
     Options = fun(limited, Group) -> #{group => Group, memory => 5};
                  (host, _) -> #{cpu => real, memory => 5}
               end,
-    [A | _] = Workers = [ct_loaded:worker(?config(cluster, Config), Name, Options(Kind, Group))
-                         || {Name, Kind, Group} <- lists:zip3(Names, Kinds, ?config(groups, Config))],
+    [A | _] = Workers =
+        [ct_loaded:worker(?config(cluster, Config), Name, Options(Kind, Group))
+         || {Name, Kind, Group} <- lists:zip3(Names, Kinds, ?config(groups, Config))],
     ok = ask(A, pause_moves, [600000]),
     [Servers | _] = [ct_loaded:servers(W, Name, Each) || {W, Name} <- lists:zip(Workers, Names)],
     ok = ask(A, resume_moves, []),
@@ -135,7 +137,8 @@ even_s(Differences) ->
 
 %% All automatic moves, by the member's log.
 moves(#{cluster := #{context := Context, member := Member}}) ->
-    case re:run(quorate_ct:log_of(Context, Member), "(?:shedding_load|load_evened_out) moves=(\\d+)",
+    case re:run(quorate_ct:log_of(Context, Member),
+                "(?:shedding_load|load_evened_out) moves=(\\d+)",
                 [global, {capture, [1], binary}]) of
         {match, Rounds} -> lists:sum([binary_to_integer(Count) || [Count] <- Rounds]);
         nomatch -> 0
