@@ -82,4 +82,5 @@ failed({[First | _] = Text, _Child}, Consequence) when is_integer(First) ->
     logger:error("quorate: the member of ~ts did not start, so ~ts: ~ts",
                  [node(), Consequence, Text]);
 failed(Reason, Consequence) ->
-    failed({lists:flatten(io_lib:format("~0tP", [Reason, 30])), none}, Consequence).
+    Text = io_lib:format("~0tP", [quorate_redact:term(Reason), 30]),
+    failed({lists:flatten(Text), none}, Consequence).

@@ -24,6 +24,8 @@ struct level {
     struct etf_list list;     /* LIST */
     uint32_t left;            /* ARRAY, OBJECT: elements left, including keys */
     bool is_first;
+    bool is_in_reason;
+    const char *shown; /* the fields of a struct in a reason; NULL: all */
 };
 
 /* --- Simple terms --------------------------------------------------------- */
@@ -348,6 +350,27 @@ static int put_data_key(struct buf *text, struct etf_reader *reader,
     return put_key(text, reader);
 }
 
+/* Notes whether a container that has just begun is part of a reason. */
+static void note_reason(struct level *level, bool is_in_reason,
+                        enum style style, struct etf_reader before)
+{
+    struct etf_reader first = level->reader;
+    struct bytes raw;
+
+    level->shown = NULL;
+    level->is_in_reason =
+        is_in_reason || (style == STYLE_TERM && level->kind == LEVEL_ARRAY &&
+                         level->left == 2 &&
+                         (etf_take_atom(&first, "failed") ||
+                          etf_take_atom(&first, "start_failed")));
+    if (is_in_reason && level->kind == LEVEL_OBJECT &&
+        etf_read_raw(&before, &raw) == 0 && term_has(raw, "__struct__")) {
+        level->shown = term_has(raw, "__exception__")
+                           ? "__struct__ __exception__ message"
+                           : "__struct__";
+    }
+}
+
 static int walk(struct buf *text, struct level *levels, size_t level_count,
                 const char *fields, enum style style)
 {
@@ -362,7 +385,8 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
         if (reader == NULL) {
             buf_put_u8(text, level->kind == LEVEL_OBJECT ? '}' : ']');
             depth--;
-        } else if (is_left_out(level, fields)) {
+        } else if (is_left_out(level, fields) ||
+                   is_left_out(level, level->shown)) {
             level->left--;
             rv = etf_skip(reader);
             rv = rv != 0 ? rv : etf_skip(reader);
@@ -372,15 +396,20 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
         } else if (depth == level_count) {
             rv = ERR_LIMIT;
         } else if (style == STYLE_TERM || !put_as_data(text, reader, style)) {
+            struct etf_reader before = *reader;
+
             rv = put_element(text, reader, &levels[depth], &has_begun);
-            depth += has_begun ? 1 : 0;
+            if (has_begun) {
+                note_reason(&levels[depth++], level->is_in_reason, style,
+                            before);
+            }
         }
     }
     return rv;
 }
 
 static int put_term(struct buf *text, struct bytes raw, const char *fields,
-                    enum style style)
+                    enum style style, bool is_reason)
 {
     /* An answer has further levels around the deepest value. */
     const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
@@ -395,6 +424,7 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
+        note_reason(&levels[0], is_reason, style, etf_reader_of(raw));
         rv = walk(text, levels, level_count, fields, style);
     }
     mem_free(levels);
@@ -403,20 +433,26 @@ static int put_term(struct buf *text, struct bytes raw, const char *fields,
 
 int json_put_term(struct buf *text, struct bytes raw)
 {
-    return put_term(text, raw, NULL, STYLE_TERM);
+    return put_term(text, raw, NULL, STYLE_TERM, false);
+}
+
+int json_put_reason(struct buf *text, struct bytes raw)
+{
+    return put_term(text, raw, NULL, STYLE_TERM, true);
 }
 
 int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
 {
-    return put_term(text, raw, fields, STYLE_TERM);
+    return put_term(text, raw, fields, STYLE_TERM, false);
 }
 
 static int put_data(struct buf *text, struct bytes raw, enum style style)
 {
     struct etf_reader reader = etf_reader_of(raw);
 
-    return put_as_data(text, &reader, style) ? buf_error(text)
-                                             : put_term(text, raw, NULL, style);
+    return put_as_data(text, &reader, style)
+               ? buf_error(text)
+               : put_term(text, raw, NULL, style, false);
 }
 
 int json_put_data(struct buf *text, struct bytes raw)

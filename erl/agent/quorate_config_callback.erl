@@ -71,5 +71,6 @@ short(Reason) ->
     end.
 
 text(Reason) ->
-    Chars = lists:flatten(io_lib:format("~0tp", [Reason], [{chars_limit, ?REASON_CHARS}])),
+    Chars = lists:flatten(io_lib:format("~0tp", [quorate_redact:term(Reason)],
+                                        [{chars_limit, ?REASON_CHARS}])),
     unicode:characters_to_binary(lists:sublist(Chars, ?REASON_CHARS)).

@@ -213,7 +213,7 @@ finished(Module, Outcome, Revision, #callback{given = Given} = Callback) ->
 
 %% A reason may quote values.
 shown(_, #callback{is_quiet = true}) -> "`quorate config status` has the reason";
-shown(Reason, _) -> io_lib:format("~0tp", [Reason]).
+shown(Reason, _) -> io_lib:format("~0tp", [quorate_redact:term(Reason)]).
 
 name(Module) ->
     case atom_to_binary(Module) of

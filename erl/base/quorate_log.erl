@@ -2,7 +2,7 @@
 %% @private
 %% @doc Prepares users' text for the log. A key often comes from a request, and `~ts' would let its
 %% line ends forge log lines, and its escape sequences control a terminal. `~tp' escapes these
-%% itself. Pure.
+%% itself.
 -module(quorate_log).
 
 -export([text/1, lines/2, characters/1, utf8/1]).
@@ -10,7 +10,7 @@
 %% @doc Returns one line of printable UTF-8. Other bytes, and the backslash, become `\xNN'.
 -spec text(term()) -> binary().
 text(Bytes) when is_binary(Bytes) -> iolist_to_binary(characters(Bytes));
-text(Term) -> text(iolist_to_binary(bytes(io_lib:format("~0tp", [Term])))).
+text(Term) -> text(iolist_to_binary(bytes(io_lib:format("~0tp", [quorate_redact:term(Term)])))).
 
 %% @doc For a text of several lines that may quote a user's text, such as an exception. Each line is
 %% indented, so that none looks like a new entry of the log. Backslashes and tabs stay. What

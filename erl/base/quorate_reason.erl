@@ -4,7 +4,7 @@
 %% that a crash may contain, for example a state or the arguments of each call.
 -module(quorate_reason).
 
--export([short/1, kind/1, report/3]).
+-export([short/1, short_exit/1, kind/1, report/3]).
 
 %% The limit of the members (REGISTRY_REASON_SIZE_MAX).
 -define(SIZE_MAX, 1024).
@@ -24,6 +24,17 @@ short(Reason) ->
     case erlang:external_size(Reason) =< ?SIZE_MAX of
         true -> Reason;
         false -> fitting(text(Reason))
+    end.
+
+%% @doc As {@link short/1}, but `{shutdown, _}' keeps its form, by which the members know that the
+%% child has finished.
+-spec short_exit(term()) -> term().
+short_exit(Reason) ->
+    case {short(Reason), Reason} of
+        {<<_/binary>>, {shutdown, Why}} ->
+            {shutdown, string:slice(text(Why), 0, ?WIDE_CHARACTERS_MAX)};
+        {Short, _} ->
+            Short
     end.
 
 %% @doc Returns the class of an error, with its module or leading atom. The rest may contain a
@@ -57,7 +68,8 @@ leading(Atom) when is_atom(Atom) ->
 leading(_) -> <<"other">>.
 
 text(Reason) ->
-    Text = io_lib:format("~0tP", [Reason, ?DEPTH], [{chars_limit, ?CHARACTERS_MAX}]),
+    Text = io_lib:format("~0tP", [quorate_redact:term(Reason), ?DEPTH],
+                         [{chars_limit, ?CHARACTERS_MAX}]),
     unicode:characters_to_binary(string:slice(Text, 0, ?CHARACTERS_MAX)).
 
 fitting(Text) when byte_size(Text) < ?SIZE_MAX - 8 -> Text;

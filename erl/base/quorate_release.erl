@@ -85,7 +85,8 @@ check(App, Deployment) ->
 options(App) -> maps:get(App, element(2, persistent_term:get(?MODULE, {<<>>, #{}})), #{}).
 
 failed(Reason) ->
-    {error, unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 8], [{chars_limit, 60}]))}.
+    {error, unicode:characters_to_binary(io_lib:format("~0tP", [quorate_redact:term(Reason), 8],
+                                                       [{chars_limit, 60}]))}.
 
 elements(#{} = Apps) -> maps:to_list(Apps);
 elements(App) when is_atom(App) -> [App];
@@ -212,5 +213,6 @@ server(Module) ->
         {erlang:crc32(string:replace(Name, <<"Elixir.">>, <<>>)),
          min(?NUMBER_MAX, maps:get(vsn, Options, 1))}
     catch
-        _:Reason -> incomplete("~ts:options/0 has failed: ~0tP", [Module, Reason, 20])
+        _:Reason -> incomplete("~ts:options/0 has failed: ~0tP",
+                               [Module, quorate_redact:term(Reason), 20])
     end.

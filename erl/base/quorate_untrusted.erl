@@ -118,7 +118,7 @@ has_map(Tuple) when is_tuple(Tuple) -> has_map(tuple_to_list(Tuple));
 has_map(Term) -> is_map(Term).
 
 printed(Term) ->
-    Text = io_lib:format("~0tP", [Term, 40], [{chars_limit, 800}]),
+    Text = io_lib:format("~0tP", [quorate_redact:term(Term), 40], [{chars_limit, 800}]),
     <<_/binary>> = Bytes = unicode:characters_to_binary(Text),
     text(Bytes, 900).
 

@@ -88,7 +88,8 @@ only_outside(Function, Fun) ->
 %% @doc Returns a term as text, for when the worker refuses the term.
 -spec text(term()) -> binary().
 text(Term) ->
-    Text = io_lib:format("~0tP", [Term, 40], [{chars_limit, ?TEXT_CHARACTERS}]),
+    Text = io_lib:format("~0tP", [quorate_redact:term(Term), 40],
+                         [{chars_limit, ?TEXT_CHARACTERS}]),
     <<_/binary>> = unicode:characters_to_binary(string:slice(Text, 0, ?TEXT_CHARACTERS)).
 
 -spec init([]) -> {ok, #state{}}.

@@ -339,7 +339,7 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
     end;
 frame({exit, _, Decoded, Simpler}, Frame, Proxy) ->
     finish(case term(Decoded, Simpler, Frame, Proxy) of
-               {ok, Reason} -> {child, quorate_reason:short(quorate_untrusted:exit_reason(Reason))};
+               {ok, Reason} -> {child, short_reason(quorate_untrusted:exit_reason(Reason))};
                {error, Why} -> {isolated_vm, {unsafe_reason, Why}}
            end, 0, Proxy);
 frame({message, Number, Message, Tail}, Frame, Proxy) ->
@@ -617,6 +617,12 @@ resume(Proxy) -> send(resume, acknowledge(Proxy#proxy{mode = running})).
 stop(#proxy{mode = Mode} = Proxy) ->
     _ = Mode =:= running andalso is_server(Proxy) andalso later(?STOP_MS, kill),
     send(stop, Proxy#proxy{mode = stopping}).
+
+short_reason(Reason) ->
+    case quorate_spec:restarts(transient, Reason) of
+        true -> quorate_reason:short(Reason);
+        false -> quorate_reason:short_exit(Reason)
+    end.
 
 violation(Kind, Object, Proxy) -> check(note({violation, Kind, Object, 1}, Proxy), Proxy).
 

@@ -160,7 +160,7 @@ crashed(Reason, #store{id = Id, server = {Storage, _}, firing = {Key, Timer}})
                          "which ~ts: ~0tP",
                          [quorate_log:text(Id),
                           case Written of {ok, _} -> "is postponed"; _ -> "stays due" end,
-                          Reason, 20]);
+                          quorate_redact:term(Reason), 20]);
         #{} ->
             ok
     end;

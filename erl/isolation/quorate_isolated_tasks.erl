@@ -37,9 +37,10 @@ function({Module, Function, Args}, Encoded, #{id := Id} = Context, Code) ->
                     {answer, {ok, apply(Module, Function, Args ++ [Argument, Context])}}
                 catch
                     Class:Reason ->
+                        %% As text, so that Elixir's Logger doesn't inspect it.
+                        Why = io_lib:format("~0tP", [{Class, quorate_redact:term(Reason)}, 20]),
                         logger:error("quorate: ~tp:~tp failed for the isolated sandbox ~ts: "
-                                     "~0tP",
-                                     [Module, Function, quorate_log:text(Id), {Class, Reason}, 20]),
+                                     "~ts", [Module, Function, quorate_log:text(Id), Why]),
                         {answer, {error, failed}}
                 end
         end

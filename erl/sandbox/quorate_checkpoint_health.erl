@@ -23,7 +23,7 @@ failed(Id, Epoch, Reason) ->
         true ->
             logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoint failed: ~0tP; changes since "
                            "the last checkpoint are only in memory",
-                           [quorate_log:text(Id), Epoch, Reason, 30]);
+                           [quorate_log:text(Id), Epoch, quorate_redact:term(Reason), 30]);
         false ->
             ok
     end.
@@ -42,7 +42,7 @@ omitted(Id, Epoch, Paths) ->
             logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoints omit the children ~0tP, "
                            "which don't answer system messages; use a gen_server or an Agent for "
                            "a state, a Task for none, or set a checkpoint callback",
-                           [quorate_log:text(Id), Epoch, Paths, 30]);
+                           [quorate_log:text(Id), Epoch, quorate_redact:term(Paths), 30]);
         false ->
             ok
     end.

@@ -146,7 +146,7 @@ restore(Id, Copy, How, Until) ->
     catch
         throw:Reason ->
             logger:warning("quorate: sandbox ~ts starts without conflict copy ~b: ~0tp",
-                           [quorate_log:text(Id), Copy, Reason])
+                           [quorate_log:text(Id), Copy, quorate_redact:term(Reason)])
     end.
 
 %% The answer comes when the sandbox runs again, which may take longer than a call. A second
@@ -385,7 +385,8 @@ call(Module, Id, Owner, Other) ->
 
 %% Shortens a term for the record of the conflict.
 text(Term) ->
-    Chars = lists:sublist(lists:flatten(io_lib:format("~0tP", [Term, 12])), ?REASON_CHARS),
+    Text = io_lib:format("~0tP", [quorate_redact:term(Term), 12]),
+    Chars = lists:sublist(lists:flatten(Text), ?REASON_CHARS),
     unicode:characters_to_binary(Chars).
 
 %% Copies from a merge last until they are discarded, and each new node may bring the same

@@ -41,7 +41,7 @@ static void describe(struct bytes reason, char text[REASON_SIZE_MAX])
     struct buf json;
 
     buf_init(&json, JSON_SIZE_MAX);
-    if (reason.size > 0 && json_put_term(&json, reason) != 0) {
+    if (reason.size > 0 && json_put_reason(&json, reason) != 0) {
         buf_clear(&json);
     }
     copy_printable(text, REASON_SIZE_MAX, buf_bytes(&json), '\'');

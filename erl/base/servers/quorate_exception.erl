@@ -140,7 +140,8 @@ message(_, Class, Reason, Stack) ->
                    {{ok, Words}, _} when is_tuple(Reason) -> Words;
                    {_, true} -> elixir(format_banner, [Class, explained(Reason, Stack), Stack]);
                    {_, false} ->
-                       [io_lib:format("~0tP", [Reason, 30], [{chars_limit, ?MESSAGE_MAX}]),
+                       [io_lib:format("~0tP", [quorate_redact:term(Reason), 30],
+                                      [{chars_limit, ?MESSAGE_MAX}]),
                         explanation(Reason, Stack)]
                end,
         nomatch = binary:match(quorate_log:utf8(Text), <<"Inspect.Error">>),

@@ -202,7 +202,9 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
     case IsMoving orelse Relocation =:= Last of
         true -> ok;
         false -> logger:error("quorate: server ~ts can't load its state, which stays as it is: "
-                              "~0tp~ts", [quorate_log:text(Id), Reason, remedy(Module, Reason)])
+                              "~0tp~ts",
+                              [quorate_log:text(Id), quorate_redact:term(Reason),
+                               remedy(Module, Reason)])
     end,
     {{case IsMoving of true -> retry; false -> error end, Reason},
      Server#server{relocation = Relocation}}.

@@ -151,7 +151,8 @@ time_out(Task, #server{id = Id} = Before) ->
                     {Attempt, Next} = quorate_server_run:describe_attempt(Run),
                     logger:error("quorate: the job ~0tP of server ~ts has exceeded its timeout, "
                                  "and is killed (~ts); ~ts",
-                                 [Name, 20, quorate_log:text(Id), Attempt, Next]),
+                                 [quorate_redact:term(Name), 20, quorate_log:text(Id), Attempt,
+                                  Next]),
                     ok = count_exit(timeout),
                     done(Job, {exit, timeout}, Server)
             end;
@@ -368,7 +369,8 @@ log_end({job, Name}, Cause, Reason, IsKept, Id) ->
                false -> "handle_async/3 gets the error ~0tp"
            end,
     logger:error("quorate: the job ~0tP of server ~ts gives up, because ~ts; " ++ Next,
-                 [quorate_etf:decode(Name), 20, quorate_log:text(Id), Cause, Reason]),
+                 [quorate_redact:term(quorate_etf:decode(Name)), 20, quorate_log:text(Id), Cause,
+                  Reason]),
     count_exit(Reason).
 
 count_exit(Reason) -> (quorate_host:worker()):count_exception(job, {exception, exit, Reason, []}).
@@ -427,5 +429,7 @@ log_cut(Jobs, #server{id = Id}) ->
                                 "begin again unless it is deleted; keep their progress with steps, "
                                 "or raise stop_timeout",
                                 [quorate_log:text(Id),
-                                 [quorate_etf:decode(Name) || {{job, Name}, _} <- Jobs], 30])
+                                 quorate_redact:term([quorate_etf:decode(Name)
+                                                      || {{job, Name}, _} <- Jobs]),
+                                 30])
     end.

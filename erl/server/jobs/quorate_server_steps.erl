@@ -189,8 +189,9 @@ saving(Name, _, #run{id = Id, raised = {Raised, _, Later}} = Run) when is_map_ke
     logger:warning("quorate: the job ~0tP of server ~ts has rescued an error of the step ~0tP, and "
                    "then saved the step ~0tP. A later run executes the first step again, and may "
                    "take another branch; give that step the option save_error",
-                   [Run#run.name, 20, quorate_log:text(Id), quorate_etf:decode(Raised), 20,
-                    quorate_etf:decode(Name), 20]),
+                   [quorate_redact:term(Run#run.name), 20, quorate_log:text(Id),
+                    quorate_redact:term(quorate_etf:decode(Raised)), 20,
+                    quorate_redact:term(quorate_etf:decode(Name)), 20]),
     Run#run{raised = warned};
 saving(_, Pid, #run{raised = {_, Pid, _}} = Run) ->
     Run#run{raised = none};

@@ -172,7 +172,8 @@ log_cancelled(What, Names, Why, Id) ->
     case Names =:= [] orelse has_test_ended() of
         true -> ok;
         false -> logger:warning("quorate: server ~ts ~ts, and has cancelled the unfinished "
-                                ++ What, [quorate_log:text(Id), Why, Names, 30])
+                                ++ What,
+                                [quorate_log:text(Id), Why, quorate_redact:term(Names), 30])
     end.
 
 count_replaced(Name, #{timer := _}, #server{tasks = #tasks{runs = Runs, names = Names}})

@@ -179,6 +179,6 @@ warn(Text, Signal, Name, #server{id = Id}) ->
     case put(?WARNED, Warning) of
         Warning -> ok;
         _ -> logger:warning("quorate: server ~ts " ++ Text,
-                            [quorate_log:text(Id), quorate_etf:decode(Signal), 20,
-                             quorate_etf:decode(Name), 20])
+                            [quorate_log:text(Id), quorate_redact:term(quorate_etf:decode(Signal)),
+                             20, quorate_redact:term(quorate_etf:decode(Name)), 20])
     end.

@@ -237,7 +237,7 @@ outage(Key, Queue, Reason, Server) ->
 warn({send, Receiver, _}, #{failures := 2}, Reason, #server{id = Id}) ->
     logger:warning("quorate: server ~ts can't deliver its messages to ~ts, and keeps trying: ~0tP",
                    [quorate_log:text(Id), quorate_log:text(Receiver),
-                    quorate_server_mistakes:hide_state(Reason), 20]);
+                    quorate_redact:term(quorate_server_mistakes:hide_state(Reason)), 20]);
 warn(_, _, _, _) ->
     ok.
 

@@ -64,8 +64,9 @@ note_saved_errors({job, Name}, Job, Error, #server{id = Id}) ->
                      end,
             logger:error("quorate: the job ~0tP of server ~ts has failed with the saved error of "
                          "the steps ~0tP, which each run raises again; ~ts in the option forget",
-                         [quorate_etf:decode(Name), 20, quorate_log:text(Id),
-                          lists:map(fun quorate_etf:decode/1, Steps), 30, Remedy]),
+                         [quorate_redact:term(quorate_etf:decode(Name)), 20, quorate_log:text(Id),
+                          quorate_redact:term(lists:map(fun quorate_etf:decode/1, Steps)), 30,
+                          Remedy]),
             Job#{raised => Steps}
     end.
 
@@ -108,11 +109,11 @@ log_refused(IfExists, Name, #{at := At, number := Number}, Id)
             logger:warning("quorate: server ~ts drops each new job ~0tP, because an unfinished "
                            "job has that name, and if_exists has no caller to refuse; check "
                            "job_info/1 first, or use another name",
-                           [quorate_log:text(Id), Name, 20]);
+                           [quorate_log:text(Id), quorate_redact:term(Name), 20]);
         #{} -> logger:warning("quorate: server ~ts drops each new job ~0tP, because a failed job "
                               "has that name, and the new job may not replace it; call "
                               "retry_jobs, fail_jobs or discard_jobs",
-                              [quorate_log:text(Id), Name, 20])
+                              [quorate_log:text(Id), quorate_redact:term(Name), 20])
     end;
 log_refused(_, _, _, _) ->
     ok.
@@ -125,13 +126,13 @@ log_dropped(Items, Cause, Id) ->
         [] -> ok;
         Held -> logger:warning("quorate: server ~ts drops the held jobs ~0tP, because ~ts; check "
                                "whether they had run before the restore or revert",
-                               [quorate_log:text(Id), Held, 30, Cause])
+                               [quorate_log:text(Id), quorate_redact:term(Held), 30, Cause])
     end,
     case [quorate_etf:decode(Name) || {{job, Name}, #{at := failed}} <- Items] of
         [] -> ok;
         Names -> logger:warning("quorate: server ~ts drops the failed jobs ~0tP, which can't be "
                                 "retried any more, because ~ts",
-                                [quorate_log:text(Id), Names, 30, Cause])
+                                [quorate_log:text(Id), quorate_redact:term(Names), 30, Cause])
     end.
 
 %% @doc Changes the jobs that are still as the operator has seen them, and returns their count. So a

@@ -280,5 +280,5 @@ add(_, {ok, _}, _, Error) ->
     Error;
 add(Id, {error, Reason}, _, _) ->
     logger:warning("quorate: the outbox of server ~ts was left out; repeat the call for it: ~0tP",
-                   [quorate_log:text(Id), Reason, 20]),
+                   [quorate_log:text(Id), quorate_redact:term(Reason), 20]),
     {error, Reason}.

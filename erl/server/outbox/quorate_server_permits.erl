@@ -181,7 +181,8 @@ purpose({job, Encoded}, #{limit := {Name, Tenant}}, _) ->
 name(project) ->
     <<"projection">>;
 name({job, Encoded}) ->
-    Text = io_lib:format("~0tP", [quorate_etf:decode(Encoded), 10], [{chars_limit, ?NAME_MAX}]),
+    Text = io_lib:format("~0tP", [quorate_redact:term(quorate_etf:decode(Encoded)), 10],
+                         [{chars_limit, ?NAME_MAX}]),
     unicode:characters_to_binary(lists:sublist(lists:flatten(Text), ?NAME_MAX)).
 
 %% A job that a stop has cut has had its turn, so it goes before all jobs that were added after it.

@@ -250,7 +250,7 @@ explain(unsupported) ->
 explain({exception, _, _, _} = Exception) ->
     ["save/1 has failed\n", quorate_server_callback:describe(Exception)];
 explain(Reason) ->
-    io_lib:format("~0tP", [Reason, 30]).
+    io_lib:format("~0tP", [quorate_redact:term(Reason), 30]).
 
 %% The next message loads the state from the store. A call that ran in an earlier batch has taken
 %% effect, so it gets `ended' (outcome unknown) instead of `not_saved' (no effect).

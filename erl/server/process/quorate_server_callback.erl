@@ -196,12 +196,13 @@ format(Class, Reason, Stack) ->
 %% Says which work has failed, and what follows.
 sequel(job, #{task := Name, run := Run}) ->
     {Attempt, Next} = quorate_server_run:describe_attempt(Run),
-    io_lib:format(" (~0tP, ~ts); ~ts", [Name, 20, Attempt, Next]);
+    io_lib:format(" (~0tP, ~ts); ~ts", [quorate_redact:term(Name), 20, Attempt, Next]);
 sequel(async, #{task := Name}) ->
-    io_lib:format(" (~0tP); it is not repeated, and handle_async/3 gets the error", [Name, 20]);
+    io_lib:format(" (~0tP); it is not repeated, and handle_async/3 gets the error",
+                  [quorate_redact:term(Name), 20]);
 sequel(handle_timer, #{timer := Name}) ->
     io_lib:format("; the state is unchanged, and the timer ~0tP is repeated after a pause",
-                  [Name, 20]);
+                  [quorate_redact:term(Name), 20]);
 sequel(project, _) ->
     "; the state is saved, and the projection is repeated after a pause";
 sequel(after_save, _) ->

@@ -136,7 +136,8 @@ timer_replaced(Timer, {Kind, Name} = Work, Count, Options, Id) ->
             logger:warning("quorate: the timer ~0tP of server ~ts has replaced the unfinished ~ts "
                            "~0tP ~b times in a row, so that work may never finish; "
                            ++ advice(Options),
-                           [Timer, 20, quorate_log:text(Id), Kind, Name, 20, Count]);
+                           [quorate_redact:term(Timer), 20, quorate_log:text(Id), Kind,
+                            quorate_redact:term(Name), 20, Count]);
         _ ->
             ok
     end,
@@ -162,7 +163,7 @@ jobs_hung(Names, Id) ->
         _ ->
             logger:warning("quorate: the jobs ~0tP of server ~ts have run for an hour without "
                            "saving a step; if they hang, interrupt them, and give them a timeout",
-                           [Names, 30, quorate_log:text(Id)]),
+                           [quorate_redact:term(Names), 30, quorate_log:text(Id)]),
             tell(hung_job, <<"job">>, Id)
     end.
 

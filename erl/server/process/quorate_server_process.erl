@@ -350,7 +350,7 @@ deliver(Callback, Args, Meta, Before) ->
             logger:warning("quorate: server ~ts ignores a message because it has no ~ts/~b, or "
                            "no state: ~0tP",
                            [quorate_log:text(Id), Callback, length(Args) + 1,
-                            lists:last(Args), 20]),
+                            quorate_redact:term(lists:last(Args)), 20]),
             Server
     end.
 

@@ -232,7 +232,8 @@ log_unfinished([], _) ->
 log_unfinished(Names, Id) ->
     logger:warning("quorate: delete_after deletes server ~ts with the unfinished jobs ~0tP; set "
                    "delete_waits_for to jobs if they should have finished",
-                   [quorate_log:text(Id), lists:map(fun quorate_etf:decode/1, Names), 30]).
+                   [quorate_log:text(Id),
+                    quorate_redact:term(lists:map(fun quorate_etf:decode/1, Names)), 30]).
 
 has_waits(#server{options = #{delete_waits_for := nothing}}) -> false;
 has_waits(#server{data = #data{store = Store}}) -> quorate_server_value:has_waits(now, Store).

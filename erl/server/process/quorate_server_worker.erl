@@ -102,7 +102,8 @@ begin_timer(Id, Name, Timer) ->
     case quorate_server_table:put_firing(Id, {Name, At}) of
         {Name, At} ->
             logger:error("quorate: the process of server ~ts has ended during the timer ~0tP, "
-                         "which is postponed", [quorate_log:text(Id), Name, 20]),
+                         "which is postponed",
+                         [quorate_log:text(Id), quorate_redact:term(Name), 20]),
             crashed;
         _ ->
             ok

@@ -194,7 +194,7 @@ limit(Id, _, Cost, Store) ->
 warn(#{id := Id, name := Name}, {Whose, Max}) ->
     logger:warning("quorate: server ~ts keeps no further events of ~0tP, because those of ~ts have "
                    "reached ~b MiB; later subscribers get a gap. Publish fewer or smaller events",
-                   [quorate_log:text(Id), Name, 20, Whose, Max bsr 20]).
+                   [quorate_log:text(Id), quorate_redact:term(Name), 20, Whose, Max bsr 20]).
 
 put_log(Id, Key, Log, Added, #store{owners = Owners, used = Used} = Store) ->
     #owner{logs = Logs, used = Own} = owner(Id, Store),

@@ -367,7 +367,9 @@ refreshed({error, Reason}, #relay{served = Served} = Before) ->
             back_off(Ms * ?POLL_MS div ?VERIFY_MS, Relay);
         false ->
             Text = io_lib:format("keep their last view, because the current view can't be read: "
-                                 "~0tP", [quorate_server_mistakes:hide_state(Reason), 30]),
+                                 "~0tP",
+                                 [quorate_redact:term(quorate_server_mistakes:hide_state(Reason)),
+                                  30]),
             back_off(Ms, log(refresh, Text, Relay))
     end.
 

@@ -50,7 +50,7 @@ warn(#{id := Server}, Request) ->
     logger:warning("quorate: in production the request id ~0tP of server ~ts would have expired by "
                    "now, and this call would run again or fail with expired; give the call a "
                    "keep_for that outlasts its repetitions",
-                   [Request, 20, quorate_log:text(Server)]).
+                   [quorate_redact:term(Request), 20, quorate_log:text(Server)]).
 
 %% Internals
 

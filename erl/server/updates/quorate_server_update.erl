@@ -122,7 +122,8 @@ ending({ok, #{failed := []} = Report}) ->
 ending({ok, Report}) ->
     {warning, "is done", Report};
 ending({error, {stopped, Why, #{last := Last} = Report}}) ->
-    {warning, io_lib:format("has stopped with ~0tp after the key ~0tp", [Why, Last]), Report}.
+    {warning, io_lib:format("has stopped with ~0tp after the key ~0tp",
+                            [quorate_redact:term(Why), Last]), Report}.
 
 sweep(Module, Change, Options) ->
     Plan = (maps:with([vsn, timeout, dry_run], Options))#{change => Change},
