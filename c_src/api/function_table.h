@@ -36,7 +36,7 @@
     ONE(CORDON, 3, QUORATE, "cordon", 1, LEADER, MANAGE, A(WORKER), 0)         \
     ONE(UNCORDON, 3, QUORATE, "uncordon", 1, LEADER, MANAGE, A(WORKER), 0)     \
     BOTH(DRAIN, 3, QUORATE, "drain", 1, LEADER, MANAGE, A(WORKER),             \
-         API_OPTION_TIMEOUT, A(WORKER, OPTIONS))                               \
+         API_OPTION_TIMEOUT | API_OPTION_STARTS, A(WORKER, OPTIONS))           \
     ONE(LABEL_WORKER, 3, QUORATE, "label_worker", 2, LEADER, MANAGE,           \
         A(WORKER, LABELS), 0)                                                  \
     ONE(CHANGE_SANDBOX, 3, QUORATE, "change_sandbox", 2, LEADER, SANDBOX,      \

@@ -184,6 +184,16 @@ static int read_hold_timers(struct bytes raw, void *arg)
     return TERM_MATCH(raw, IS_ATOM("false"));
 }
 
+static int check_await_starts(struct bytes raw, void *arg)
+{
+    uint64_t ms;
+
+    (void)arg;
+    return term_is(raw, "true") || term_is(raw, "false")
+               ? 0
+               : TERM_MATCH(raw, AS_U64_IN(&ms, 1, API_TIMEOUT_MS_MAX));
+}
+
 struct noted {
     bool needs_chains;
     bool needs_version_5;
@@ -251,6 +261,7 @@ static int read_options(struct bytes raw, struct api_request *request,
          AS_CALL(check_unfinished_starts, NULL)},
         {IF(CHAIN, "timers_held"), AS_U64(&number)},
         {IF(HOLD_TIMERS, "hold_timers"), AS_CALL(read_hold_timers, request)},
+        {IF(STARTS, "await_starts"), AS_CALL(check_await_starts, NULL)},
         {IF(CHAIN, "app"), AS_CALL(read_app, request)},
         {IF(STORE, "store"),
          AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "members", "postgres"))},

@@ -15,7 +15,7 @@ enum cli_exit client_tell_failure(const struct client *client,
 {
     const struct options *options = client->options;
     struct bytes node = members_node_of(bytes_of_string(options->target.name));
-    char advice[96 + SETTINGS_NAME_SIZE_MAX] =
+    char advice[192 + SETTINGS_NAME_SIZE_MAX] =
         "is it running? see `quorate help start`";
     struct buf text;
 
@@ -26,7 +26,8 @@ enum cli_exit client_tell_failure(const struct client *client,
     } else if (node.size > 0) {
         (void)snprintf(advice, sizeof(advice),
                        "is it running? an embedded member starts with the "
-                       "application on the node %.*s",
+                       "application on the node %.*s; if the members are "
+                       "standalone, name one with --target or QUORATE_TARGET",
                        (int)node.size, (const char *)node.data);
     }
     if (code == CLI_EXIT_CONFIG) {

@@ -251,8 +251,9 @@
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
         "undo a cordon or a drain",                                            \
         "quorate worker uncordon app1@10.0.0.1 -t q1@10.0.0.1")                \
-    ASK(WORKER_DRAIN, "worker drain", client_run, worker_drain_question,       \
-        "NAME@HOST", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),            \
+    ASK(WORKER_DRAIN, "worker drain", worker_drain, worker_drain_question,     \
+        "NAME@HOST", 1,                                                        \
+        TAKES(AWAIT_STARTS) TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),        \
         "move all sandboxes off a worker",                                     \
         "quorate worker drain app1@10.0.0.1 --timeout 600000")                 \
     ASK(WORKER_LABEL, "worker label", client_run, worker_label_question,       \

@@ -152,6 +152,10 @@
            "`store accept`, `store adopt`, `backup restore`, `state revert`: " \
            "[hold](waiting-work.md#held-work) the jobs and messages that "     \
            "return, and those that overdue timers start")                      \
+    OPTION(AWAIT_STARTS, await_starts, 0, FLAG, NULL, NULL, 0,                 \
+           "fail unless the moved sandboxes start",                            \
+           "`worker drain`: waits until the moved sandboxes run, and fails "   \
+           "if one doesn't")                                                   \
     OPTION(HOLD_WORK, hold_work, 0, FLAG, NULL, NULL, 0,                       \
            "hold work, but not that of timers",                                \
            "`store accept`, `adopt`: as `--hold-timers`, but overdue timers "  \

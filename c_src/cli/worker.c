@@ -3,24 +3,96 @@
  * of a worker. Nothing goes to standard output. */
 #include "base/err.h"
 #include "cli/arguments.h"
+#include "cli/client.h"
 #include "cli/commands.h"
+#include "cli/refusal.h"
 #include "registry/registry.h"
 #include "settings/text.h"
 #include "settings/value.h"
 
+#include "json/json.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { MARGIN_MAX_MS = 1000 };
+enum {
+    MARGIN_MAX_MS = 1000,
+    STARTS_MS = 2000, /* the wait for a start, without --await-starts */
+};
 
-static void put_drain(struct member_call *call, const struct options *options)
+static struct term_map begin_drain(struct member_call *call,
+                                   const struct options *options)
 {
     /* The member's time ends first, so that its answer names what is left. */
     uint32_t margin_ms = options->timeout_ms / 10;
 
     margin_ms = margin_ms < MARGIN_MAX_MS ? margin_ms : MARGIN_MAX_MS;
     call_put_words(call, options);
-    (void)call_options(call, options->timeout_ms - margin_ms);
+    return call_options(call, options->timeout_ms - margin_ms);
+}
+
+static void put_drain(struct member_call *call, const struct options *options)
+{
+    struct term_map map = begin_drain(call, options);
+
+    if (options->local.await_starts != 0) {
+        pair_bool(&map, "await_starts", true);
+    } else {
+        pair_u64(&map, "await_starts", STARTS_MS);
+    }
+}
+
+static void put_plain_drain(struct member_call *call,
+                            const struct options *options)
+{
+    (void)begin_drain(call, options);
+}
+
+static void tell_not_started(struct bytes sandboxes)
+{
+    TERM_FOREACH (row, sandboxes) {
+        struct buf text;
+
+        buf_init(&text, RENDER_SIZE_MAX);
+        buf_printf(&text, "the sandbox ");
+        cell_json(&text, term_at(row, 0), "");
+        if (term_is(term_at(row, 1), "undefined")) {
+            buf_printf(&text,
+                       " has not started yet; see `quorate sandbox show`");
+        } else {
+            buf_printf(&text, " fails to start: ");
+            cells_fail(&text, json_put_reason(&text, term_at(row, 1)));
+            buf_printf(&text, "; fix the cause or uncordon the worker, then "
+                              "run `quorate sandbox retry`");
+        }
+        print_sentence(&text);
+        buf_close(&text);
+    }
+}
+
+int worker_drain(const struct options *options)
+{
+    bool must_start = options->local.await_starts != 0;
+    struct question question = worker_drain_question;
+    struct client client;
+    enum cli_exit code;
+
+    ask_init(&client, options);
+    code = ask(&client, &question);
+    /* A member of 0.8.0 lacks the option. */
+    if (code == CLI_EXIT_OK && !must_start &&
+        bytes_is(refusal_reason(buf_bytes(&client.answer)), "badarg")) {
+        question.put_call = put_plain_drain;
+        code = ask(&client, &question);
+    }
+    if (code == CLI_EXIT_OK &&
+        bytes_is(refusal_reason(buf_bytes(&client.answer)), "not_started")) {
+        tell_not_started(refusal_detail(buf_bytes(&client.answer)));
+        code = must_start ? CLI_EXIT_TEMPFAIL : CLI_EXIT_OK;
+    } else {
+        code = client_check(&client, code);
+    }
+    ask_close(&client);
+    return (int)code;
 }
 
 static void tell_left(const struct options *options, struct bytes workers,

@@ -475,6 +475,9 @@ defmodule Quorate do
 
   Errors: `:unknown_worker`; `{:left, ids}` after `:timeout` (60,000 ms), with the first 100
   sandboxes that are still there.
+
+  With `await_starts: true` it also waits until they run again, or else returns
+  `{:error, {:not_started, [{id, reason}]}}`.
   """
   @spec drain(node(), options()) :: :ok | {:error, reason()}
   def drain(worker, options \\ %{}), do: :quorate.drain(worker, Options.to_map(options))

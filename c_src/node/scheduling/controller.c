@@ -204,6 +204,7 @@ static void on_event(struct node *node, const struct command_event *event)
 
     rebalancer_event(node, event);
     hot_workers_event(node, event);
+    drained_event(node, event);
     if (consensus_is_leader(node)) {
         count(node, event);
         arrivals_event(node, event);
@@ -260,6 +261,7 @@ static void open_scheduling(struct node *node)
     list_init(&node->scheduling->shedder.moves);
     hot_workers_open(node);
     worker_table_init(node);
+    drained_open(node);
 }
 
 static void close_scheduling(struct node *node)
@@ -267,6 +269,7 @@ static void close_scheduling(struct node *node)
     rebalancer_reset(node);
     decisions_close(node);
     hot_workers_close(node);
+    drained_close(node);
     selection_close(&node->scheduling->selection);
     worker_table_close(node);
 }

@@ -121,6 +121,7 @@ struct scheduling {
     struct trials trials;
     uint64_t node_lost_ms;  /* when a node with sandboxes last died */
     struct list drains;     /* struct request: calls that wait for the end */
+    struct map drained;     /* struct drained, by id (drained.c) */
     uint64_t drains_due_ms; /* time of the next scan of draining workers */
     uint64_t hand_over_ms;  /* earliest time to offer the leadership again */
     struct rebalancer rebalancer;
@@ -256,6 +257,19 @@ bool drains_are_under_way(const struct node *node);
 void drains_turn(struct node *node); /* leader only */
 /* Called when a move failed because the worker could not save the state. */
 void drains_stayed(const struct node *node, struct sandbox *sandbox);
+
+enum drained_status { DRAINED_RUNNING, DRAINED_STARTING, DRAINED_FAILING };
+
+void drained_open(struct node *node);
+void drained_close(struct node *node);
+void drained_event(struct node *node, const struct command_event *event);
+/* Returns what has become of the sandboxes that have left a worker. A start
+ * counts as failing after `wait_ms`, or after several attempts. */
+enum drained_status drained_status(const struct node *node, struct bytes worker,
+                                   uint64_t wait_ms);
+/* Appends [{Id, Reason | undefined}] for those of them that don't run. */
+void drained_put(const struct node *node, struct bytes worker, uint32_t max,
+                 struct buf *result);
 
 void rebalancer_turn(struct node *node); /* leader only */
 void rebalancer_event(struct node *node, const struct command_event *event);

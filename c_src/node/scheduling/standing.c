@@ -34,6 +34,30 @@ static void answer_left(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
+/* Answers for an empty worker, unless `await_starts` has to wait. */
+static void answer_empty(struct node *node, struct request *request)
+{
+    struct bytes worker = request->api.worker;
+    struct bytes option = term_get(request->api.options, "await_starts");
+    uint64_t wait_ms = term_is(option, "true") ? UINT64_MAX : term_u64(option);
+    enum drained_status status =
+        wait_ms == 0 ? DRAINED_RUNNING : drained_status(node, worker, wait_ms);
+
+    if (status == DRAINED_STARTING &&
+        request->deadline.key > node->now_ms + ANSWER_MS) {
+        return;
+    }
+    log_line(LOG_INFO, "drain_ended", "worker=%.*s left=0", (int)worker.size,
+             worker.data);
+    if (status == DRAINED_RUNNING) {
+        request_ok(node, request);
+    } else {
+        drained_put(node, worker, LEFT_MAX,
+                    results_begin_error(result_begin(node), "not_started"));
+        request_finish(node, request);
+    }
+}
+
 /* Answers the caller of a finished drain. */
 static void look_at(struct node *node, struct request *request)
 {
@@ -41,9 +65,7 @@ static void look_at(struct node *node, struct request *request)
         registry_worker(&node->machine.registry, request->api.worker);
 
     if (worker == NULL || worker->sandbox_count == 0) {
-        log_line(LOG_INFO, "drain_ended", "worker=%.*s left=0",
-                 (int)request->api.worker.size, request->api.worker.data);
-        request_ok(node, request);
+        answer_empty(node, request);
     } else if (worker->standing != WORKER_DRAINING ||
                request->deadline.key <= node->now_ms + ANSWER_MS) {
         answer_left(node, request, worker);
