@@ -30,7 +30,7 @@
 -type child_id() :: term().
 -type options() :: [{atom(), term()}] | map().
 %% `name'; `max_restarts' and `max_seconds', the restart limit of each child;
-%% `extra_arguments', passed before those of a child; `context'; and the options of
+%% `extra_arguments', passed before those of a child; `context'; `await_start'; and the options of
 %% {@link quorate:create_sandbox/3}.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
@@ -41,7 +41,7 @@
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
          restarts, sleep_after, placement, allow_move, store, budget, isolation, tree]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
-                      context]).
+                      context, await_start]).
 -define(RESTARTS_MAX, 3).
 -define(RESTARTS_PERIOD_S, 5).
 %% The most restarts that a sandbox may have. Supervisors accept any number, and a large one
@@ -76,8 +76,8 @@ start_child(Supervisor, Spec) -> start_child(Supervisor, Spec, #{}).
 
 %% @doc Starts a child on a worker, and waits until it runs. The options override those of
 %% the supervisor. `already_started' means that another child with this id runs;
-%% `already_present' that another child with this id starts or has failed (see
-%% {@link child/2}).
+%% `already_present' that another child with this id starts, sleeps or has failed (see
+%% {@link child/2}). With `await_start => true' it waits for a child that is starting.
 -spec start_child(name(), supervisor:child_spec(), options()) ->
           {ok, pid()} | {error, {already_started, pid()} | already_present | reason()}.
 start_child(Supervisor, Spec, Options) when is_atom(Supervisor) ->
@@ -206,6 +206,7 @@ is_option(max_restarts, Value) -> is_integer(Value) andalso Value >= 0;
 is_option(max_seconds, Value) -> is_integer(Value) andalso Value > 0;
 is_option(extra_arguments, Value) -> is_list(Value);
 is_option(context, Value) -> is_boolean(Value);
+is_option(await_start, Value) -> is_boolean(Value);
 is_option(restarts, Value) -> is_map(Value);
 is_option(tree, false) -> true;
 is_option(tree, Value) -> element(1, quorate_tree_spec:user_options(Value)) =:= ok;
@@ -225,12 +226,15 @@ start_child(Supervisor, Id, Spec, Given) ->
           quorate_spec:parse(with_restart(Spec))} of
         {{ok, Own}, {ok, SandboxId}, {ok, Child}} ->
             Options = maps:merge(Own, Given),
-            started(quorate:create_sandbox(SandboxId, start_with(Options, Child),
-                                           sandbox_options(Options)));
+            started(quorate_creation:create(SandboxId, start_with(Options, Child),
+                                            sandbox_options(Options), awaited(Options)));
         {{error, Reason}, _, _} -> {error, Reason};
         {_, {error, Reason}, _} -> {error, Reason};
         {_, _, {error, Reason}} -> {error, {badarg, Reason}}
     end.
+
+awaited(#{await_start := true}) -> [ended, unknown, pending];
+awaited(#{}) -> [ended, unknown].
 
 %% The default of all supervisors.
 with_restart(#{} = Spec) -> maps:merge(#{restart => permanent}, Spec);

@@ -9,7 +9,7 @@
 %% they are asked again until the owner changes.
 -module(quorate_locator).
 
--export([known/2, process/2, await/2, await/3, ask_way/5]).
+-export([known/2, process/2, await/2, await/3, ask_way/5, in_memory/2]).
 
 %% The first pause between two questions. It is short, since most starts and moves take
 %% milliseconds.
@@ -73,6 +73,15 @@ await(Id, Sandbox, Until) ->
 ask_way(Kind, Id, Until, Known, Look) ->
     way(Kind, guess(Kind, Id, Until), Known, {Id, Until, Look}).
 
+%% @doc Reads a sandbox, unless it is evicted. Members of earlier releases lack that option.
+-spec in_memory(quorate:any_id(), map()) ->
+          quorate:result(quorate:sandbox()) | {error, not_in_memory}.
+in_memory(Id, Options) ->
+    case quorate_client:sandbox(Id, Options#{in_memory => true}) of
+        {error, {badarg, {unknown_option, in_memory}}} -> quorate_client:sandbox(Id, Options);
+        Answer -> Answer
+    end.
+
 %% Internals
 
 look(Pid) ->
@@ -101,13 +110,9 @@ guess(Kind, Id, Until, Ms) ->
         _ -> unknown
     end.
 
-%% Whoever may create the server needs no evicted entry: the leader reads it anyway. Members of
-%% earlier releases lack the option.
+%% Whoever may create the server needs no evicted entry: the leader reads it anyway.
 copy({server, guess}, Id, Options) ->
-    case quorate_client:sandbox(Id, Options#{in_memory => true}) of
-        {error, {badarg, {unknown_option, in_memory}}} -> quorate_client:sandbox(Id, Options);
-        Answer -> Answer
-    end;
+    in_memory(Id, Options);
 copy(_, Id, Options) ->
     quorate_client:sandbox(Id, Options).
 

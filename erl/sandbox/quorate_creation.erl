@@ -4,23 +4,34 @@
 %% store unread.
 -module(quorate_creation).
 
--export([create/3, ensure/3, ensure_server/3, change/2, change_tree_options/2]).
+-export([create/3, create/4, ensure/3, ensure_server/3, change/2, change_tree_options/2]).
+
+-define(PAUSE_MIN_MS, 2).
+-define(PAUSE_MAX_MS, 200).
 
 %% @doc See {@link quorate:create_sandbox/3}.
 -spec create(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
 create(Id, Spec, Options) ->
-    request(create_sandbox, Id, Spec, Options).
+    create(Id, Spec, Options, [ended]).
+
+%% @doc As {@link create/3}. The members learn of an exit later than the caller may, so the request
+%% is repeated while an existing sandbox is in one of these conditions. `unknown': its node doesn't
+%% answer. `pending': it is about to start, or to be deleted.
+-spec create(quorate:any_id(), quorate:spec(), map(), [ended | unknown | pending]) ->
+          quorate:result(quorate:sandbox()).
+create(Id, Spec, Options, Awaited) ->
+    repeat(fun(Left) ->
+                   Answer = request(create_sandbox, Id, Spec, Left),
+                   case lists:member(condition(Answer), Awaited) of
+                       true -> again;
+                       false -> Answer
+                   end
+           end, Options).
 
 %% @doc See {@link quorate:ensure_sandbox/3}.
 -spec ensure(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
 ensure(Id, Spec, Options) ->
-    Asked = quorate_deadline:now_ms(),
-    case request(ensure_sandbox, Id, Spec, Options) of
-        {ok, Sandbox} ->
-            quorate_locator:await(Id, Sandbox, Asked + quorate_client:timeout(Options));
-        {error, Reason} ->
-            {error, Reason}
-    end.
+    repeat(fun(Left) -> ensure_once(Id, Spec, Left) end, Options).
 
 %% @doc As {@link ensure/3}, but adds a route in place of checking that the process lives.
 -spec ensure_server(quorate:id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
@@ -55,6 +66,69 @@ change_tree_options(Id, Update) ->
     quorate_tree_change:change_options(Id, Update, fun(All) -> ask_change(Id, All) end).
 
 %% Internals
+
+repeat(Try, Options) ->
+    Asked = quorate_deadline:now_ms(),
+    case Try(Options) of
+        again -> repeat(Try, Options, ?PAUSE_MIN_MS, Asked + quorate_client:timeout(Options));
+        Answer -> Answer
+    end.
+
+repeat(Try, Options, Pause, Until) ->
+    ok = timer:sleep(min(Pause, quorate_deadline:left(Until))),
+    Answer = case quorate_deadline:left(Until) of
+                 0 -> {error, timeout};
+                 Left -> Try(Options#{timeout => Left})
+             end,
+    case Answer of
+        again -> repeat(Try, Options, min(2 * Pause, ?PAUSE_MAX_MS), Until);
+        _ -> Answer
+    end.
+
+condition({error, {already_exists, #{pid := Pid}}}) when is_pid(Pid) ->
+    quorate_name_client:life(Pid);
+condition({error, {already_exists, #{status := Status}}})
+  when Status =:= starting; Status =:= unplaced; Status =:= stopping ->
+    pending;
+condition(_) ->
+    settled.
+
+%% Only a sandbox that is older than this call starts anew. Otherwise one call would run a child
+%% that finishes at once many times.
+ensure_once(Id, Spec, Options) ->
+    Asked = quorate_deadline:now_ms(),
+    Before = known_sandbox(Id, maps:with([timeout], Options)),
+    Answer = case Before of
+                 {error, timeout} -> Before;
+                 _ -> request(ensure_sandbox, Id, Spec, time_left(Asked, Options))
+             end,
+    case Answer of
+        {ok, #{epoch := Epoch} = Sandbox} ->
+            Until = Asked + quorate_client:timeout(Options),
+            case {quorate_locator:await(Id, Sandbox, Until), Before} of
+                {{error, Why}, {ok, #{epoch := Epoch}}}
+                  when Why =:= not_found; Why =:= {start_failed, ended_in_deployment} -> again;
+                {Result, _} -> Result
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Needs neither the leader nor a disk.
+known_sandbox(Id, Options) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, _, Epoch} -> {ok, #{epoch => Epoch}};
+        error -> quorate_locator:in_memory(Id, Options#{consistency => local})
+    end.
+
+%% The options are stored, so they stay as they were given unless noticeable time has passed.
+time_left(Asked, Options) ->
+    case {quorate_client:timeout(Options), quorate_deadline:now_ms() - Asked} of
+        {Ms, Spent} when is_integer(Ms), Spent > ?PAUSE_MAX_MS ->
+            Options#{timeout => max(1, Ms - Spent)};
+        _ ->
+            Options
+    end.
 
 change_spec(Id, #{spec := Spec} = Changes) ->
     case check(create_sandbox, Spec, isolation(Id, Spec, Changes)) of

@@ -33,8 +33,8 @@ defmodule Quorate.Supervisor do
 
   The process under the supervisor's name only holds the options. Start it on each node
   that calls `start_child/2`. Options: `:name`; `:max_restarts` and `:max_seconds`, counted
-  for each child; `:extra_arguments`; `:context`; and those of `Quorate.create_sandbox/3`,
-  for all children.
+  for each child; `:extra_arguments`; `:context`; `:await_start`; and those of
+  `Quorate.create_sandbox/3`, for all children.
 
       defmodule MyApp.Tenants do
         use Quorate.Supervisor
@@ -124,6 +124,9 @@ defmodule Quorate.Supervisor do
   has the id; `:already_present`, another child has the id and does not run now;
   `{:start_failed, reason}`, the start failed on several workers. A failed child stays in
   `which_children/1` until it is terminated.
+
+  With `await_start: true`, a caller waits for a child that another caller is starting, and gets
+  `{:already_started, pid}`, as from `DynamicSupervisor`.
 
       iex> Quorate.Supervisor.start_child(MyApp.Users, %{start: {MyApp.Counter, :start_link, [0]}})
       {:error, {:badarg, :no_id}}
