@@ -231,7 +231,7 @@
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
-                | {left, [id()]} | wrong_release | newer_schema
+                | {left, [id()]} | {not_started, [{id(), term()}]} | wrong_release | newer_schema
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()} | {would_lose_majority, [node()]} | not_connected
@@ -406,7 +406,8 @@ call(Target, Request, Timeout) ->
 -spec stop_sandbox(any_id()) -> ok | {error, reason()}.
 stop_sandbox(Id) ->
     Counts = quorate_outbox_client:counts(id(Id)),
-    Answer = once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS),
+    Stop = fun() -> once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS) end,
+    Answer = quorate_provisional_stop:stop(id(Id), Stop),
     _ = Answer =:= ok andalso quorate_outbox_client:log_deleted(id(Id), Counts),
     Answer.
 
@@ -501,7 +502,12 @@ drain(Worker) -> drain(Worker, #{}).
 %% @doc Cordons a worker, moves its sandboxes to other workers, and returns once none is left, so
 %% that the node can be stopped. Errors: `unknown_worker'; `{left, Ids}' after `timeout' (60,000
 %% ms), with the first 100 sandboxes that are still there.
--spec drain(node(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+%%
+%% With `await_starts => true' it also waits until they run again; a number limits that wait, in ms.
+%% `{not_started, [{Id, Reason}]}' names up to 100 that don't, with their last failure or
+%% `undefined'.
+-spec drain(node(), opts(#{timeout => time_limit(), await_starts => boolean() | pos_integer()})) ->
+          ok | {error, reason()}.
 drain(Worker, Options) ->
     with_options(Options, fun(Map) ->
         repeatable(quorate, drain, [Worker, Map],

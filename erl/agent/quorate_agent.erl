@@ -199,6 +199,8 @@ handle_cast(Event, State) when element(1, Event) =:= know; element(1, Event) =:=
                end,
     ok = quorate_node_table:put_members(Attached ++ (quorate_lease:members(Lease) -- Attached)),
     noreply(State1);
+handle_cast({settle_provisional, How, Id}, State) ->
+    noreply(quorate_agent_stops:settle_provisional(How, Id, State));
 handle_cast(_, State) ->
     {noreply, State}.
 

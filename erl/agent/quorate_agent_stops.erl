@@ -7,6 +7,7 @@
 -include("quorate_agent.hrl").
 
 -export([stop/4, move/4, surrender/4, stays/3, sleep/4, stays_awake/3, pinned/3]).
+-export([settle_provisional/3]).
 
 %% Longer than the orderly stop of any sandbox.
 -define(STOP_MAX_MS, 40000).
@@ -113,6 +114,20 @@ pinned(Id, Epoch, #state{table = Table} = State) ->
         {ok, _} ->
             State#state{table = quorate_sandbox_table:update(Id, #{may_sleep => false}, Table)};
         error ->
+            State
+    end.
+
+%% @doc See {@link quorate_provisional_stop}.
+-spec settle_provisional(offer | stop, quorate:id(), #state{}) -> #state{}.
+settle_provisional(How, Id, #state{table = Table, lease = Lease} = State) ->
+    case {quorate_sandbox_table:current(Id, 0, Table), quorate_lease:member(Lease)} of
+        {{ok, #{terms := {Spec, Options}, child := Child, stopping := false}}, Member}
+          when How =:= offer, is_pid(Child), Member =/= undefined ->
+            Offer = {quorate_lease:incarnation(Lease), Id, Child, Spec, Options},
+            quorate_agent_reports:say(Member, offer, Offer, State);
+        {{ok, _}, _} ->
+            stop(Id, 0, shutdown, State);
+        {error, _} ->
             State
     end.
 

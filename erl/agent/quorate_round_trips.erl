@@ -42,7 +42,7 @@ take() ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    _ = net_kernel:monitor_nodes(true),
+    _ = net_kernel:monitor_nodes(true, [{node_type, all}]),
     self() ! measure,
     {ok, #state{}}.
 
@@ -59,8 +59,10 @@ handle_info(measure, State) ->
     _ = erlang:send_after(?MEASURE_MS, self(), measure),
     %% One after the other, so that the pings don't delay each other.
     _ = [erlang:send_after(10 * Position, self(), {nodeup, Node})
-         || {Position, Node} <- lists:enumerate(nodes())],
+         || {Position, Node} <- lists:enumerate(nodes(connected))],
     {noreply, State};
+handle_info({Event, Node, _}, State) when Event =:= nodeup; Event =:= nodedown ->
+    handle_info({Event, Node}, State);
 handle_info({nodeup, Node}, State) when Node =/= node() ->
     _ = try
             spawn_monitor(?MODULE, measure, [Node])
@@ -69,7 +71,7 @@ handle_info({nodeup, Node}, State) when Node =/= node() ->
         end,
     {noreply, State};
 handle_info({'DOWN', _, process, _, {round_trip, Node, Us}}, #state{known = Known} = State) ->
-    State1 = State#state{known = maps:with(nodes(), Known#{Node => Us})},
+    State1 = State#state{known = maps:with(nodes(connected), Known#{Node => Us})},
     case is_map_key(Node, Known) of
         true -> {noreply, State1};
         false -> {noreply, report(?REPORT_MIN_MS, State1)}
@@ -84,10 +86,21 @@ handle_info(_, State) ->
 %% @doc Exits with the shortest round trip, or normally if the node doesn't answer.
 -spec measure(node()) -> no_return().
 measure(Node) ->
+    lists:member(Node, nodes()) orelse is_hidden_erlang_node(Node) orelse exit(normal),
     _ = process_flag(priority, high),
     exit({round_trip, Node, max(1, lists:min([ping(Node) || _ <- lists:seq(1, ?PINGS)]))}).
 
 %% Internals
+
+%% Other hidden nodes are members, or programs in C or Java that may not expect a ping. The runtime
+%% refuses a spawn on such a program without sending it anything.
+is_hidden_erlang_node(Node) ->
+    try
+        lists:member(Node, nodes(hidden) -- quorate_node_table:members())
+            andalso quorate_remote:erpc(Node, erlang, is_alive, [], ?PING_MS) =:= true
+    catch
+        _:_ -> false
+    end.
 
 %% The request of net_adm:ping/1, which every kind of node answers.
 ping(Node) ->
