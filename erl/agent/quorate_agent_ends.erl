@@ -49,7 +49,10 @@ gone(#{leader := Leader} = Entry, Cause, End, State) ->
     ok = record_end(Entry, Cause, State),
     ok = tell_end(Kind, Reason, Entry),
     ok = quorate_fence:release(State#state.fence, Leader),
-    Reported = with_alarm(Kind, Reason, Entry),
+    Reported = case Kind of
+                   stopped -> quorate_reason:short_exit(Reason);
+                   _ -> with_alarm(Kind, Reason, Entry)
+               end,
     ok = delete([Entry]),
     {Report, Table} = quorate_sandbox_table:ended(Entry, Kind, Reported, State#state.table),
     State1 = State#state{table = Table},

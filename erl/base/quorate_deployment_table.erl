@@ -10,7 +10,7 @@
 
 -export([new/0, put_view/1, is_needed/1]).
 -export([grant/3, join/2, regrant/2, forget/1, granted/1, origin/1, is_reverted/2, open_for/1]).
--export([count/2, count_write/1, timed_out/2, count_timeout/1, report/3]).
+-export([count/2, count_restart/1, count_write/1, timed_out/2, count_timeout/1, report/3]).
 
 -export_type([view/0, order/0, grant/0, pin/0]).
 
@@ -22,7 +22,8 @@
 -type grant() :: #{app := binary(), deployment := non_neg_integer(), reverted := [pos_integer()]}.
 %% Why a state is kept: a deployment began with it, or has written it and was reverted.
 -type pin() :: {base | dropped, pos_integer()}.
--type kind() :: failed_starts | crashes | failed_calls | failed_checkpoints | exits.
+-type kind() :: failed_starts | crashes | failed_calls | failed_checkpoints | exits
+              | child_restarts.
 
 -define(GRANTS, quorate_deployment_table).
 -define(COUNTS, quorate_deployment_counts).
@@ -50,6 +51,7 @@ put_view(#{last := Last, open := Open} = Given) ->
             Of = {element, 1, '$1'},
             HasEnded = [{'=<', Of, Last} | [{'=/=', Of, Number} || {_, Number} <- Open]],
             _ = ets:select_delete(?COUNTS, [{{'$1', '_'}, HasEnded, [true]}]),
+            _ = [totals_before(App, Number, 0) || {App, Number} <- Open],
             ok
     end.
 
@@ -66,8 +68,8 @@ is_needed({Why, Number}) ->
 %% @doc Notes a sandbox that starts, if it has the option `app'.
 -spec grant(quorate:id(), Options :: term(), order()) -> ok.
 grant(Id, #{app := App}, Order) when is_atom(App) ->
-    true = ets:insert(?GRANTS, {{grant, Id}, of_order(atom_to_binary(App), Order)}),
-    ok;
+    ok = forget(Id),
+    add_grant(Id, atom_to_binary(App), Order);
 grant(Id, _, _) ->
     forget(Id).
 
@@ -75,8 +77,7 @@ grant(Id, _, _) ->
 %% current release.
 -spec join(quorate:id(), Options :: map()) -> ok.
 join(Id, #{app := App}) when is_atom(App) ->
-    _ = ets:insert_new(?GRANTS, {{grant, Id}, of_order(atom_to_binary(App), none)}),
-    ok;
+    add_grant(Id, atom_to_binary(App), none);
 join(_, _) ->
     ok.
 
@@ -90,8 +91,10 @@ regrant(Id, Order) ->
 
 -spec forget(quorate:id()) -> ok.
 forget(Id) ->
-    _ = granted(Id) =:= none orelse ets:delete(?GRANTS, {grant, Id}),
-    ok.
+    case granted(Id) of
+        #{app := App} -> _ = totals(App, 0, -length(ets:take(?GRANTS, {grant, Id}))), ok;
+        none -> ok
+    end.
 
 -spec granted(quorate:id()) -> grant() | none.
 granted(Id) -> lookup({grant, Id}, none).
@@ -150,6 +153,15 @@ count(Id, Kind) ->
             ok
     end.
 
+%% @doc Counts that a supervisor in a sandbox has restarted a child. Some do that all the time, so
+%% the leader compares rates, and these restarts are counted outside of deployments too.
+-spec count_restart(quorate:id()) -> ok.
+count_restart(Id) ->
+    case granted(Id) of
+        #{app := App} -> ok = count(Id, child_restarts), _ = totals(App, 1, 0), ok;
+        none -> ok
+    end.
+
 -spec count_write(Deployment :: non_neg_integer()) -> ok.
 count_write(0) -> ok;
 count_write(Number) -> add({Number, writes}).
@@ -187,8 +199,12 @@ report(App, Number, Round) ->
                 ok -> [];
                 {error, Why} -> [{failed_check, Why}]
             end,
-    Kinds = [failed_starts, crashes, failed_calls, failed_checkpoints, exits],
-    maps:from_list([{writes, counted({Number, writes})} | Check]
+    Kinds = [failed_starts, crashes, failed_calls, failed_checkpoints, exits, child_restarts],
+    {RestartsBefore, MsBefore} = totals_before(App, Number, Round),
+    {Restarts, Ms} = totals(App, 0, 0),
+    maps:from_list([{writes, counted({Number, writes})},
+                    {restarts, Restarts - RestartsBefore}, {running_ms, max(1, Ms - MsBefore)},
+                    {all_restarts, Restarts}, {all_running_ms, max(1, Ms)} | Check]
                    ++ [{Kind, counted({Number, Round, Kind})} || Kind <- Kinds]).
 
 %% Internals
@@ -204,6 +220,32 @@ lookup(Key, Default) ->
     case Rows of
         [{_, Value}] -> Value;
         _ -> Default
+    end.
+
+add_grant(Id, App, Order) ->
+    case ets:insert_new(?GRANTS, {{grant, Id}, of_order(App, Order)}) of
+        true -> _ = totals(App, 0, 1), ok;
+        false -> ok
+    end.
+
+%% Adds restarts or sandboxes to an application. Returns its restarts on this node, and the running
+%% time of all its sandboxes: the sum of their ends, or of the present, minus that of their starts.
+totals(App, NewRestarts, NewSandboxes) ->
+    Now = quorate_deadline:now_ms(),
+    Changes = [{2, NewRestarts}, {3, NewSandboxes}, {4, -NewSandboxes * Now}],
+    [Restarts, Running, Sum] = ets:update_counter(?GRANTS, {totals, App}, Changes, {key, 0, 0, 0}),
+    {Restarts, Sum + Running * Now}.
+
+%% Returns the totals of when this node first heard of a round.
+totals_before(App, Number, Round) ->
+    Key = {Number, Round, totals},
+    case ets:lookup(?COUNTS, Key) of
+        [{_, Totals}] ->
+            Totals;
+        [] ->
+            Totals = totals(App, 0, 0),
+            true = ets:insert(?COUNTS, {Key, Totals}),
+            Totals
     end.
 
 current_round(Number) -> counted({Number, round}).

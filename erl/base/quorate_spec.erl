@@ -9,6 +9,7 @@
 
 -export([parse/1, adapt/2, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
 -export([root/1, user_module/1, check_budget/1, warn_of_local_funs/1]).
+-export([in_handover/1, is_other_supervisor/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -70,11 +71,22 @@ parse(Other) ->
 adapt(#{is_untyped := true} = Child, Pid) when is_pid(Pid) ->
     case proc_lib:translate_initial_call(Pid) of
         {supervisor, _, _} -> Child#{restart := restart(supervisor)};
+        {supervisor_bridge, _, _} -> Child#{restart := restart(supervisor)};
         {quorate_tree_wrapper, _, _} -> adapt(Child, root(Pid));
-        _ -> Child
+        {Module, _, _} ->
+            case is_other_supervisor(Module) of
+                true -> Child#{restart := restart(supervisor)};
+                false -> Child
+            end
     end;
 adapt(Child, _) ->
     Child.
+
+%% @doc Libraries have copies of OTP's supervisor, such as supervisor3.
+-spec is_other_supervisor(module()) -> boolean().
+is_other_supervisor(Module) ->
+    lists:all(fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
+              [{which_children, 1}, {restart_child, 2}, {check_childspecs, 1}, {handle_call, 3}]).
 
 %% @doc Returns the user's process below the wrapper of a tree.
 -spec root(Wrapper :: pid()) -> pid() | undefined.
@@ -157,6 +169,12 @@ restarts(transient, normal) -> false;
 restarts(transient, shutdown) -> false;
 restarts(transient, {shutdown, Why}) -> is_failed_call(Why);
 restarts(transient, _) -> true.
+
+%% @doc Returns the `restart' that applies while a node hands its sandboxes over. That sends
+%% `shutdown' to linked processes, and makes calls fail, so neither may delete a state.
+-spec in_handover(restart()) -> permanent | unless_stopped.
+in_handover(permanent) -> permanent;
+in_handover(_) -> unless_stopped.
 
 %% @doc Logs a warning, once per module, if a start function's arguments contain an anonymous
 %% function. The specification is stored, and such a function is valid only for one version of the

@@ -185,13 +185,28 @@ encode(Read) ->
 %% Internals: the end
 
 -spec stop(#parent{}) -> no_return().
-stop(#parent{child = Child, freeze = Freeze}) ->
+stop(#parent{child = Child} = Parent) ->
+    case is_process_alive(Child) of
+        true -> finish(after_signal(signal(Parent), Parent));
+        false -> receive {'EXIT', Child, Reason} -> finish(Reason) end
+    end.
+
+signal(#parent{child = Child, freeze = Freeze}) ->
     Ref = erlang:monitor(process, Child),
     true = exit(Child, shutdown),
     ok = quorate_handover:await_exit(Child, case Freeze of none -> quorate_freeze:new();
                                                            _ -> Freeze
                                             end, quorate_deadline:in(?STOP_MS)),
-    receive {'DOWN', Ref, process, _, Reason} -> finish(Reason) end.
+    receive {'DOWN', Ref, process, _, Reason} -> Reason end.
+
+%% The worker must not take the answer to its signal for the end of the child's work. A tree reports
+%% the difference itself.
+after_signal(Reason, #parent{spec = #{start := {Module, _, _}, restart := Restart}}) ->
+    case Module =:= quorate_tree
+        orelse quorate_spec:restarts(quorate_spec:in_handover(Restart), Reason) of
+        true -> Reason;
+        false -> shutdown
+    end.
 
 %% The worker doesn't know that the child is a supervisor, which has given up.
 own_end(shutdown, #parent{spec = #{is_untyped := true, restart := unless_stopped}}) ->

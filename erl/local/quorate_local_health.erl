@@ -9,7 +9,8 @@
 -spec report() -> map().
 report() ->
     Summary = quorate_server_findings:summary(),
-    Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside],
+    Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
+                                              checkpoints_lose_state],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -21,6 +22,10 @@ note(Name, Id, Text) ->
                                "\"">>}.
 
 %% As in c_src/node/monitoring/check_table.h.
+texts(checkpoints_lose_state) ->
+    #{meaning => <<"A sandbox has state that its checkpoints don't save or don't restore.">>,
+      action => <<"Checkpoints continue, and a restart loses that state.">>,
+      advice => <<"Give the sandbox the option `tree: true`.">>};
 texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,

@@ -9,7 +9,7 @@
 -module(quorate_checkpoint_scheduler).
 
 -export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
--export([handle/4, request/4, cancel/2, follow/2]).
+-export([handle/4, request/4, cancel/2, follow/2, started/1, add_losses/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2]).
 
 -export_type([checkpoints/0]).
@@ -23,8 +23,8 @@
 -define(PARKED_MS, 3600000).
 
 -type saved() :: {quorate_writer:mark(), Digest :: binary()} | undefined.
--type outcome() :: unchanged | {saved, saved(), Omitted :: [[term()]]} | superseded
-                 | {error, term()}.
+-type omitted() :: [Path :: [term()] | quorate_checkpoint_losses:loss()].
+-type outcome() :: unchanged | {saved, saved(), omitted()} | superseded | {error, term()}.
 -type waiter() :: {gen_server:from(), quorate_writer:mark(), Until :: integer()}.
 -type step() :: {ok | stale, quorate_idleness:watch(), checkpoints()}.
 %% `stale': the replicas know a newer epoch.
@@ -38,6 +38,7 @@
          saver :: {pid(), reference(), Overdue :: integer()} | undefined,
          save_ms = ?SAVE_MS :: pos_integer(),
          saved :: saved(),                       % the last checkpoint
+         losses = [] :: [quorate_checkpoint_losses:cause()], % reported since the child started
          served = [] :: [waiter()],              % wait for the running saver
          waiting = [] :: [waiter()]}).           % came too late for the running saver
 
@@ -53,11 +54,30 @@ configure(Config, #checkpoints{config = Config} = Checkpoints) ->
 configure(Config, #checkpoints{id = Id, timer = Timer} = Checkpoints) ->
     _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
     ok = quorate_checkpoint_health:forget(Id),
-    schedule(Checkpoints#checkpoints{config = Config, timer = undefined, saved = undefined}).
+    schedule(without_losses(Checkpoints#checkpoints{config = Config, timer = undefined,
+                                                    saved = undefined})).
+
+%% @doc Notes that the child has started with its saved state.
+-spec started(checkpoints()) -> checkpoints().
+started(Checkpoints) -> without_losses(Checkpoints).
+
+%% @doc Reports each cause once, if Quorate takes the checkpoints.
+-spec add_losses([quorate_checkpoint_losses:loss()], checkpoints()) -> checkpoints().
+add_losses(Losses, #checkpoints{id = Id, epoch = Epoch, losses = Known} = Checkpoints) ->
+    case [Loss || {Cause, _} = Loss <- Losses, not lists:member(Cause, Known)] of
+        [_ | _] = New when is_map(Checkpoints#checkpoints.config) ->
+            _ = [quorate_checkpoint_losses:log(Id, Epoch, Loss) || Loss <- New],
+            Causes = Known ++ [Cause || {Cause, _} <- New],
+            ok = quorate_checkpoint_losses:report(Id, Causes),
+            Checkpoints#checkpoints{losses = Causes};
+        _ ->
+            Checkpoints
+    end.
 
 %% @doc Continues under a new epoch, after {@link cancel/2}.
 -spec take_over(quorate:epoch(), checkpoints()) -> checkpoints().
-take_over(Epoch, Checkpoints) ->
+take_over(Epoch, #checkpoints{id = Id, losses = Causes} = Checkpoints) ->
+    ok = quorate_checkpoint_losses:report(Id, Causes),
     Checkpoints#checkpoints{epoch = Epoch, saved = undefined}.
 
 %% @doc Returns whether Quorate saves the state. A provisional sandbox has no replicas yet.
@@ -167,6 +187,13 @@ take(Child, #checkpoints{config = Config}) ->
 
 %% Internals: in the sandbox's process
 
+%% The next checkpoint finds those that remain.
+without_losses(#checkpoints{losses = []} = Checkpoints) ->
+    Checkpoints;
+without_losses(#checkpoints{id = Id} = Checkpoints) ->
+    ok = quorate_checkpoint_losses:report(Id, []),
+    Checkpoints#checkpoints{losses = [], saved = undefined}.
+
 schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
     Ms = case Checkpoints#checkpoints.is_parked of
              true -> max(Interval, ?PARKED_MS);
@@ -258,8 +285,9 @@ current(Waiters) ->
     [Waiter || {_, _, Until} = Waiter <- Waiters, Until > quorate_deadline:now_ms()].
 
 note({saved, Saved, Omitted}, #checkpoints{id = Id, epoch = Epoch} = Checkpoints) ->
-    ok = quorate_checkpoint_health:omitted(Id, Epoch, Omitted),
-    note(unchanged, Checkpoints#checkpoints{saved = Saved});
+    {Paths, Losses} = lists:partition(fun erlang:is_list/1, Omitted),
+    ok = quorate_checkpoint_health:omitted(Id, Epoch, Paths),
+    note(unchanged, add_losses(Losses, Checkpoints#checkpoints{saved = Saved}));
 note({error, Reason}, #checkpoints{id = Id, epoch = Epoch, save_ms = Ms} = Checkpoints) ->
     ok = quorate_checkpoint_health:failed(Id, Epoch, Reason),
     case Reason of
@@ -334,4 +362,6 @@ read(Child, Listed, _, Timeout) ->
                unlisted -> quorate_checkpoint:tree(Child, Until);
                _ -> Listed
            end,
-    {quorate_checkpoint:read(Tree, Until), lists:usort(quorate_checkpoint:omitted(Tree))}.
+    Value = quorate_checkpoint:read(Tree, Until),
+    Losses = lists:ukeysort(1, quorate_checkpoint_losses:find(Tree)),
+    {Value, lists:usort(quorate_checkpoint:omitted(Tree)) ++ Losses}.

@@ -21,6 +21,7 @@
 -module(quorate_handover).
 
 -export([settle/2, await_calls/1, quiesce/2, freeze/2, await_current_work/2, await_exit/3]).
+-export([exit_of/3]).
 
 -export_type([options/0]).
 
@@ -103,6 +104,12 @@ await_current_work(Children, Until) ->
 %% answer only each other meanwhile, for example calls from `terminate/2'.
 -spec await_exit(pid(), quorate_freeze:freeze(), Until :: integer()) -> ok.
 await_exit(Child, Freeze, Until) ->
+    _ = exit_of(Child, Freeze, Until),
+    ok.
+
+%% @doc As {@link await_exit/3}, and returns the reason.
+-spec exit_of(pid(), quorate_freeze:freeze(), Until :: integer()) -> {exited, term()} | timeout.
+exit_of(Child, Freeze, Until) ->
     await_exit(Child, maps:from_keys(quorate_freeze:pids(Freeze), true), ?POLL_MS, Freeze, Until).
 
 %% Internals
@@ -296,6 +303,8 @@ info(_, _) -> undefined.
 %% Internals: saving
 
 %% Saves in a process of its own, which is killed at the deadline.
+save([restarting], Handover) ->
+    fail(ended, Handover);
 save([Tree], #handover{roots = [Child], checkpoints = Checkpoints, until = Until} = Handover)
   when Checkpoints =/= undefined ->
     case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
@@ -362,14 +371,14 @@ helps(Caller, Saver, IsIndirect) ->
 %% A child that was not started by the caller sees the exit signal only in a turn.
 await_exit(Child, Own, Poll, Freeze, Until) ->
     receive
-        {'EXIT', Child, _} -> ok
+        {'EXIT', Child, Reason} -> {exited, Reason}
     after min(Poll, quorate_deadline:left(Until)) ->
         Pids = having(fun({call, Caller}) -> is_map_key(Caller, Own); (Kind) -> Kind =:= exit end,
                       Freeze),
         {ok, Freeze1} = quorate_freeze:turn([Pid || Pid <- Pids, is_suspended(Pid)], {only, Own},
                                             {nowait, quorate_deadline:in(?RETRY_MS)}, Freeze),
         case {quorate_deadline:left(Until), Pids} of
-            {0, _} -> ok;
+            {0, _} -> timeout;
             {_, []} -> await_exit(Child, Own, min(2 * Poll, ?PAUSE_MAX_MS), Freeze1, Until);
             _ -> await_exit(Child, Own, 1, Freeze1, Until)
         end

@@ -240,6 +240,11 @@ handle_info({over_budget, Child, Action, Reason}, #state{pid = Pid, held = none}
     over_budget(Action, Reason, State);
 handle_info({continue_move, Purpose, Wait, End}, State) ->
     quorate_sandbox_stop:continue_move(Purpose, Wait, End, State);
+handle_info({child_restarted, Supervisor}, State) ->
+    case is_process_alive(Supervisor) of
+        true -> {noreply, quorate_sandbox_child:note_loss(restarted, State)};
+        false -> {noreply, State} % it has given up
+    end;
 handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->

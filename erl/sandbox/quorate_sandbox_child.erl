@@ -8,7 +8,7 @@
 
 -export([read/2, start/4, over_budget/3, failed/2, ended/2, finish/2, restart/1, changed/2,
          note_unsaved/1, running/1, request_checkpoint/2, checkpoint_step/2, stale/1,
-         without_saver/1, complain/2]).
+         without_saver/1, complain/2, note_loss/2]).
 
 -define(RECOVER_MAX_MS, 128000).
 -define(RECOVER_RETRY_MS, 500).
@@ -96,7 +96,10 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     ok = pass_on_origin(Pid, State),
     Child = quorate_spec:adapt(State#state.child, Pid),
     Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
-    State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
+    Checkpoints = quorate_checkpoint_scheduler:started(State#state.checkpoints),
+    State1 = note_unsaved(check_context(State#state{pid = Pid, last = [Pid], child = Child,
+                                                    loop = Loop, checkpoints = Checkpoints})),
+    ok = quorate_restart_watch:started(Child, Pid),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_start_state:started(Id, State#state.options, Pid),
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
@@ -169,7 +172,9 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     ok = quorate_deployment_table:count(Id, case Restarts of true -> crashes; false -> exits end),
     Kind = case State#state.options of #{isolation := _} -> isolated; #{} -> plain end,
     Next = quorate_crash_loop:crashed(Now, Kind, {Max, Period}, State#state.loop),
-    case {Restarts, length(Recent) < Max andalso Next} of
+    %% A temporary child would otherwise begin again here, and once more on its next worker.
+    Stays = Restart =/= temporary orelse not quorate_leaving:is_announced(),
+    case {Restarts, Stays andalso length(Recent) < Max andalso Next} of
         {false, _} ->
             ok = log_deletion(Reason, State),
             finish({stopped, final(Restart, Reason)}, State);
@@ -184,17 +189,16 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
 %% Only the exit of its root can end a tree.
 has_wrapper_failed(Id) -> lists:member(quorate_node_table:tree(Id), [carried, not_carried]).
 
-%% Sandboxes that are handed over send `shutdown' to all processes that are linked to them.
 during_stop(Restart) ->
-    case Restart =:= transient andalso quorate_leaving:is_announced() of
-        true -> unless_stopped;
+    case quorate_leaving:is_announced() of
+        true -> quorate_spec:in_handover(Restart);
         false -> Restart
     end.
 
 log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart}}) ->
     logger:notice("quorate: sandbox ~ts, epoch ~b, is deleted with its state: its child exited "
                   "with reason ~0tP, and has restart => ~ts",
-                  [quorate_log:text(Id), Epoch, Reason, 30, Restart]).
+                  [quorate_log:text(Id), Epoch, quorate_redact:term(Reason), 30, Restart]).
 
 %% The agent waits for processes that have not ended after this.
 -spec finish(quorate_sandbox:ending(), #state{}) -> result().
@@ -256,7 +260,8 @@ changed(Options, State) ->
                     _ ->
                         ok
                 end,
-            configure(Checkpoint, watch(State#state{options = Options, limit = Limit}));
+            check_context(configure(Checkpoint,
+                                    watch(State#state{options = Options, limit = Limit})));
         {Checkpoint, Limit} ->
             complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
     end.
@@ -268,6 +273,15 @@ configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) -
                  end,
     note_unsaved(State#state{checkpoints = quorate_checkpoint_scheduler:configure(Checkpoint,
                                                                                   Checkpoints)}).
+
+check_context(#state{child = #{start := {quorate_supervisor, start_without_context, _}}} = State) ->
+    note_loss(no_context, State);
+check_context(State) ->
+    State.
+
+-spec note_loss(quorate_checkpoint_losses:cause(), #state{}) -> #state{}.
+note_loss(Cause, #state{checkpoints = Checkpoints} = State) ->
+    State#state{checkpoints = quorate_checkpoint_scheduler:add_losses([{Cause, []}], Checkpoints)}.
 
 %% The agent reports a sandbox that is handed over while this is set.
 -spec note_unsaved(#state{}) -> #state{}.
@@ -314,7 +328,7 @@ complain(Complaint, #state{complaint = Complaint} = State) ->
     State;
 complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
     logger:warning("quorate: sandbox ~ts, epoch ~b: ~ts: ~0tP",
-                   [quorate_log:text(Id), Epoch, explain(What), Reason, 30]),
+                   [quorate_log:text(Id), Epoch, explain(What), quorate_redact:term(Reason), 30]),
     State#state{complaint = Complaint}.
 
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";

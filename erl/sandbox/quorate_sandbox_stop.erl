@@ -16,6 +16,8 @@
 -define(SHUTDOWN_MAX_MS, 30000).
 %% A server that takes longer to get to a message is not idle.
 -define(IDLE_MS, 1000).
+%% For the exit signal of a child that is no longer alive.
+-define(EXIT_MS, 5000).
 
 -type purpose() :: move | rebalancing | sleep.
 
@@ -29,10 +31,11 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
     case settle(Purpose, Until, State1) of
         {ok, Freeze} ->
             stop_settled(Freeze, End, State1);
+        {error, Reason} when End =:= rollback -> % a hung release is killed
+            finish({stopped, End}, complain({not_settled, Reason}, State1));
         {error, Reason} ->
-            State2 = complain({not_settled, Reason}, State1),
-            _ = End =:= rollback orelse stop_child(State2), % a hung release is killed
-            finish({stopped, End}, State2)
+            State2 = complain_if_alive({not_settled, Reason}, State1),
+            stopped(stop_child(quorate_freeze:new(), State2), End, State2)
     end.
 
 -spec move_now(purpose(), quorate_task_wait:cause(), atom(), #state{}) -> result().
@@ -73,7 +76,13 @@ leave(Given, End, #state{id = Id, leader = Leader} = State) ->
             {noreply, _} = stay(not_saved, State1),
             stale(State1);
         {error, Reason} ->
-            stay(not_saved, complain({Purpose, Reason}, State1))
+            stay(not_saved, complain_if_alive({Purpose, Reason}, State1))
+    end.
+
+complain_if_alive(Complaint, #state{pid = Pid} = State) ->
+    case is_process_alive(Pid) of
+        true -> complain(Complaint, State);
+        false -> State
     end.
 
 settle(_, _, #state{pid = undefined}) ->
@@ -86,7 +95,14 @@ settle(Purpose, Until, #state{id = Id, pid = Pid, checkpoints = Checkpoints}) ->
 stop_settled(Freeze, End, #state{id = Id} = State) ->
     ok = quorate_node_table:put_unsaved(Id, false),
     ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
-    ok = stop_child(Freeze, State),
+    stopped(stop_child(Freeze, State), End, State).
+
+%% A rollback or a restore brings back a state in which the child had not finished.
+stopped({finished, Reason}, End, State) when End =/= rollback, End =/= restore ->
+    quorate_sandbox_child:ended(Reason, State#state{pid = undefined});
+stopped(_, restart, State) ->
+    restart(State#state{pid = undefined});
+stopped(_, End, State) ->
     finish({stopped, End}, State).
 
 -spec save_and_hold(pid(), leave | quiesced, integer(), #state{}) -> {boolean(), #state{}}.
@@ -196,8 +212,7 @@ become_tree(#state{id = Id, pid = Pid, leader = Leader, agent = Agent} = State) 
     ok = quorate_node_table:delete_child(Id, Leader),
     case settle(move, quorate_deadline:in(?MOVE_MS), State) of
         {ok, Freeze} ->
-            ok = stop_child(Freeze, State),
-            restart(State#state{pid = undefined});
+            stopped(stop_child(Freeze, State), restart, State);
         {error, Reason} ->
             Agent ! {sandbox, self(), {started, Pid}},
             {noreply, complain({adoption, Reason}, State)}
@@ -208,36 +223,66 @@ become_tree(#state{id = Id, pid = Pid, leader = Leader, agent = Agent} = State) 
 isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Leader} = Before) ->
     ok = quorate_node_table:delete_child(Id, Leader),
     Running = without_saver(release(Before)),
-    Stopped = case settle(leave, quorate_deadline:in(?MOVE_MS), Running) of
-                  {ok, Freeze} ->
-                      ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
-                      ok = stop_child(Freeze, Running),
-                      Running;
-                  {error, Reason} ->
-                      ok = stop_child(Running),
-                      complain({not_settled, Reason}, Running)
-              end,
+    {Exit, Stopped} =
+        case settle(leave, quorate_deadline:in(?MOVE_MS), Running) of
+            {ok, Freeze} ->
+                ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
+                {stop_child(Freeze, Running), Running};
+            {error, Reason} ->
+                Complained = complain_if_alive({not_settled, Reason}, Running),
+                {stop_child(quorate_freeze:new(), Complained), Complained}
+        end,
     State = changed(Options, Stopped#state{pid = undefined,
                                            options = (Before#state.options)#{isolation => Policy}}),
     case Pid of
         undefined -> {noreply, State}; % a restart is under way
-        _ -> restart(State)
+        _ -> stopped(Exit, restart, State)
     end.
 
 %% The exit of the child
 
 -spec stop_child(#state{}) -> ok.
 stop_child(State) ->
-    stop_child(quorate_freeze:new(), State).
+    _ = stop_child(quorate_freeze:new(), State),
+    ok.
+
+%% `finished': the child had completed its work before the exit signal, and must not run again.
+stop_child(_, #state{pid = undefined}) ->
+    stopped;
+stop_child(Freeze, #state{pid = Pid, child = #{restart := Restart}} = State) ->
+    {WasAlive, Exit} = case is_process_alive(Pid) of
+                           true -> {true, signal(Freeze, State)};
+                           false -> {false, await_exit(Pid, quorate_freeze:new(), ?EXIT_MS)}
+                       end,
+    case {is_own_exit(WasAlive, State), Exit} of
+        {true, {exited, {shutdown, {quorate_halt, _}}}} ->
+            stopped;
+        {true, {exited, Reason}} ->
+            case quorate_spec:restarts(quorate_spec:in_handover(Restart), Reason) of
+                true -> stopped;
+                false -> {finished, Reason}
+            end;
+        _ ->
+            stopped
+    end.
+
+%% A child may answer the signal with any reason. The wrapper of a tree and the proxy of an isolated
+%% child outlive the user's process, so for them the process that passes the signal on decides.
+is_own_exit(WasAlive, #state{id = Id, options = Options}) ->
+    case quorate_node_table:tree(Id) of
+        none -> not WasAlive orelse is_map_key(isolation, Options); % quorate_inside_child:stop/1
+        Status -> Status =:= root_exited
+    end.
 
 %% Without automatic checkpoints nothing is lost if the servers keep running while they terminate.
-stop_child(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoints = Checkpoints})
-  when is_pid(Pid), Shutdown =/= brutal_kill ->
+signal(_, #state{child = #{shutdown := brutal_kill}}) ->
+    timeout;
+signal(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoints = Checkpoints}) ->
     true = exit(Pid, shutdown),
     Held = case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
                true -> Freeze;
                false -> ok = quorate_freeze:thaw(Freeze), quorate_freeze:new()
            end,
-    quorate_handover:await_exit(Pid, Held, quorate_deadline:in(min(Shutdown, ?SHUTDOWN_MAX_MS)));
-stop_child(_, _) ->
-    ok.
+    await_exit(Pid, Held, min(Shutdown, ?SHUTDOWN_MAX_MS)).
+
+await_exit(Pid, Freeze, Ms) -> quorate_handover:exit_of(Pid, Freeze, quorate_deadline:in(Ms)).

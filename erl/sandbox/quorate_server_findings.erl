@@ -19,13 +19,13 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside
+-type kind() :: tree | set_aside | lossy
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside,
+-define(KINDS, [tree, set_aside, lossy,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
@@ -93,6 +93,7 @@ summary() ->
                                        {projections_lagging, projection},
                                        {trees_not_carried, tree},
                                        {tree_states_set_aside, set_aside},
+                                       {checkpoints_lose_state, lossy},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
                                        {jobs_hung, hung_job}],
@@ -122,6 +123,7 @@ handle_info(_, Positions) ->
 
 table(tree) -> quorate_trees_not_carried;
 table(set_aside) -> quorate_tree_states_set_aside;
+table(lossy) -> quorate_checkpoints_lose_state;
 table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;
 table(held) -> quorate_work_held;

@@ -37,7 +37,7 @@ kind(Pid) ->
         {server, {gen_event, _, _}} -> {event_manager, gen_event};
         {server, {supervisor_bridge, Module, _}} -> {server, Module};
         {server, {Module, _, _}} ->
-            case is_other_supervisor(Module) of
+            case quorate_spec:is_other_supervisor(Module) of
                 true -> {supervisor, Module};
                 false -> {server, Module}
             end;
@@ -74,7 +74,7 @@ own_supervisor(State) ->
         {{supervisor, _, _}, #{'__struct__' := Module}} -> Module;
         {{supervisor, _, _}, _} -> supervisor;
         {{Module, _, _}, _} ->
-            case is_other_supervisor(Module) of
+            case quorate_spec:is_other_supervisor(Module) of
                 true -> Module;
                 false -> none
             end;
@@ -252,11 +252,6 @@ status(Pid, Timeout) ->
         Status when length(Status) >= 0 -> Status;
         _ -> []
     end.
-
-%% Libraries have copies of OTP's supervisor, such as supervisor3.
-is_other_supervisor(Module) ->
-    lists:all(fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
-              [{which_children, 1}, {restart_child, 2}, {check_childspecs, 1}, {handle_call, 3}]).
 
 running_module(Pid) ->
     case process_info(Pid, current_stacktrace) of

@@ -559,6 +559,11 @@
           "They stay stored with the tree.",                                   \
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
           "don't need with `Quorate.Tree.discard/2`.")                         \
+    CHECK(checkpoints_lose_state, MEMBER, NOTE, 0,                             \
+          "A sandbox has state that its checkpoints don't save or don't "      \
+          "restore.",                                                          \
+          "Checkpoints continue, and a restart or a move loses that state.",   \
+          "Give the sandbox the option `tree: true`.")                         \
     CHECK(jobs_hung, MEMBER, NOTE, 0,                                          \
           "An attempt of a job has run for an hour without saving a step.",    \
           "It continues, keeps its server awake, and holds its place under "   \

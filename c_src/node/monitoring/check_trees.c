@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The health checks of sandboxes with the option `tree`. */
+ * The health checks of sandboxes that have or need the option `tree`. */
 #include "node/monitoring/internal.h"
 #include "node/workers/agents.h"
 
@@ -52,4 +52,10 @@ void check_tree_states_set_aside(const struct node *node,
                                  struct findings *findings)
 {
     add_trees(node, findings, TREES_SET_ASIDE);
+}
+
+void check_checkpoints_lose_state(const struct node *node,
+                                  struct findings *findings)
+{
+    add_trees(node, findings, TREES_LOSING_STATE);
 }

@@ -18,6 +18,7 @@ enum {
     BAD_CHECKS_MAX = 3, /* surveys in a row */
     GRACE_MS = 30000,   /* of a new leader, before `progress_deadline` */
     ORPHAN_MS = 5000,   /* without a new worker, while old workers are there */
+    RESTARTS_MS = 5000, /* before too many restarts pause a deployment */
     PROBATION_MS = 60000, /* at 100 %, beyond the times of the rules */
 };
 
@@ -215,7 +216,8 @@ static bool find_failures(const struct rollout *rollout,
         const struct sample others = {failed[SIDE_OLD], old};
 
         /* Exits may be the normal end of some work. */
-        if ((kind != FAILURE_EXITS || deployment->share < RELEASE_SHARE_ALL) &&
+        if (kind != FAILURE_RESTARTS &&
+            (kind != FAILURE_EXITS || deployment->share < RELEASE_SHARE_ALL) &&
             verdict_is_worse(canary, others, deployment->rules.tolerance)) {
             (void)snprintf(reason->text, sizeof(reason->text),
                            "%s: %u of %u sandboxes on the new release, %u of "
@@ -233,6 +235,32 @@ static bool find_failures(const struct rollout *rollout,
         return true;
     }
     return false;
+}
+
+/* The old release's rate during the deployment excuses a common cause, and its
+ * usual rate a short or missing comparison. */
+static bool find_restarts(const struct rollout *rollout,
+                          const struct deployment *deployment,
+                          struct reason *reason)
+{
+    const struct evidence *evidence = &rollout->evidence;
+    const struct rate *rates = evidence->restarts;
+    const struct sample canary = {evidence->failed[FAILURE_RESTARTS][SIDE_NEW],
+                                  deployment->sandboxes};
+
+    if (!verdict_is_worse(canary, (struct sample){0},
+                          deployment->rules.tolerance) ||
+        !verdict_is_more_frequent(rates[SIDE_NEW], rates[SIDE_OLD]) ||
+        !verdict_is_more_frequent(rates[SIDE_NEW], evidence->usual_restarts)) {
+        return false;
+    }
+    (void)snprintf(reason->text, sizeof(reason->text),
+                   "child_restarts: %u in %u sandboxes on the new release, %u "
+                   "on the old release",
+                   (unsigned)rates[SIDE_NEW].count,
+                   (unsigned)size_min(canary.failed, canary.size),
+                   (unsigned)rates[SIDE_OLD].count);
+    return true;
 }
 
 static bool too_many_wait(const struct census *census, uint32_t tolerance)
@@ -387,6 +415,26 @@ static void fail(struct node *node, struct rollout *rollout,
     }
 }
 
+/* Restarts may be harmless, so they never roll back. A pause rules out an
+ * automatic rollback, so supervisors first get the time to give up. */
+static void judge_restarts(struct node *node, struct rollout *rollout,
+                           const struct deployment *deployment)
+{
+    struct stage *stage = &rollout->stage;
+    struct reason reason;
+
+    if (!find_restarts(rollout, deployment, &reason)) {
+        stage->restarts_ms = 0;
+        return;
+    }
+    stage->is_healthy = false;
+    if (stage->restarts_ms == 0) {
+        stage->restarts_ms = node->now_ms;
+    } else if (node->now_ms - stage->restarts_ms >= RESTARTS_MS) {
+        propose(node, rollout, STEP_PAUSE, reason.text);
+    }
+}
+
 static void judge(struct node *node, struct rollout *rollout,
                   const struct deployment *deployment)
 {
@@ -418,8 +466,11 @@ static void judge(struct node *node, struct rollout *rollout,
          find_delay(node, rollout, deployment, &reason))) {
         rollout->stage.is_healthy = false;
         fail(node, rollout, deployment, reason.text);
-    } else if (rollout->stage.is_healthy && !deployment->is_paused &&
-               deployment->rules.auto_promote != 0) {
+        return;
+    }
+    judge_restarts(node, rollout, deployment);
+    if (rollout->stage.is_healthy && !deployment->is_paused &&
+        deployment->rules.auto_promote != 0) {
         propose(node, rollout,
                 deployment->share < RELEASE_SHARE_ALL ? STEP_PROMOTE
                                                       : STEP_FINISH,

@@ -20,7 +20,8 @@ const char *failure_name(enum failure_kind kind)
                                         [FAILURE_CALLS] = "failed_calls",
                                         [FAILURE_CHECKPOINTS] =
                                             "failed_checkpoints",
-                                        [FAILURE_EXITS] = "exits"};
+                                        [FAILURE_EXITS] = "exits",
+                                        [FAILURE_RESTARTS] = "child_restarts"};
 
     return names[kind];
 }
@@ -30,6 +31,13 @@ static uint64_t number_of(struct bytes answer, const char *key, uint64_t max)
     uint64_t number = term_get_u64(answer, key);
 
     return number < max ? number : max;
+}
+
+static void add_rate(struct rate *rate, struct bytes answer, const char *count,
+                     const char *ms)
+{
+    rate->count += number_of(answer, count, UINT64_C(1) << 48);
+    rate->ms += number_of(answer, ms, UINT64_C(1) << 52);
 }
 
 /* The text goes into the log and into findings. */
@@ -71,6 +79,11 @@ static void answered(struct node *node, void *user, struct bytes name,
         evidence->failed[kind][side] +=
             number_of(answer, failure_name((enum failure_kind)kind),
                       REGISTRY_SANDBOXES_MAX);
+    }
+    add_rate(&evidence->restarts[side], answer, "restarts", "running_ms");
+    if (side == SIDE_OLD) {
+        add_rate(&evidence->usual_restarts, answer, "all_restarts",
+                 "all_running_ms");
     }
     if (term_find(answer, "failed_check", &check)) {
         evidence->failed_checks[side]++;

@@ -6,6 +6,7 @@
 #include "node/calls/requests.h"
 #include "node/eviction/eviction.h"
 #include "node/releases/releases.h"
+#include "node/releases/verdict.h"
 #include "registry/id_buf.h"
 #include "registry/releases.h"
 
@@ -91,6 +92,7 @@ enum failure_kind {
     FAILURE_CALLS,
     FAILURE_CHECKPOINTS,
     FAILURE_EXITS,
+    FAILURE_RESTARTS, /* of children, by a sandbox's own supervisors */
     FAILURE_KINDS
 };
 
@@ -100,6 +102,8 @@ enum side { SIDE_NEW, SIDE_OLD, SIDES };
 struct evidence {
     uint64_t failed[FAILURE_KINDS][SIDES]; /* sandboxes */
     uint64_t writes;                       /* under the deployment */
+    struct rate restarts[SIDES];           /* of children */
+    struct rate usual_restarts;            /* since the old workers started */
     uint32_t workers[SIDES];               /* that have answered */
     uint32_t failed_checks[SIDES];         /* of these */
     uint32_t silent;                       /* workers of the new release */
@@ -154,10 +158,11 @@ struct stage {
     uint64_t placed_order; /* when none was left; 0: not yet */
     uint64_t least;        /* left or waiting */
     uint64_t progress_ms;
-    uint64_t good_ms;    /* since when nothing is wrong; 0: something is */
-    uint64_t waiting_ms; /* since when too many wait; 0: they don't */
-    uint64_t orphan_ms;  /* since when only old workers are there; or 0 */
-    uint32_t bad_checks; /* surveys in a row */
+    uint64_t good_ms;     /* since when nothing is wrong; 0: something is */
+    uint64_t waiting_ms;  /* since when too many wait; 0: they don't */
+    uint64_t orphan_ms;   /* since when only old workers are there; or 0 */
+    uint64_t restarts_ms; /* since when children restart too often; or 0 */
+    uint32_t bad_checks;  /* surveys in a row */
 };
 
 /* An active deployment. */

@@ -36,3 +36,17 @@ bool verdict_is_worse(struct sample canary, struct sample others,
     return (failed >= FAILED_MIN || failed == canary.size) &&
            failed > verdict_allowed(canary.size, others, tolerance);
 }
+
+bool verdict_is_more_frequent(struct rate canary, struct rate others)
+{
+    double expected;
+    double excess;
+
+    if (others.ms == 0) {
+        return false;
+    }
+    expected = (double)others.count * (double)canary.ms / (double)others.ms;
+    excess = (double)canary.count - 2 * expected;
+    return canary.count >= FAILED_MIN && excess > 0 &&
+           excess * excess > 9 * expected;
+}

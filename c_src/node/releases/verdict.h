@@ -23,4 +23,14 @@ uint64_t verdict_allowed(uint64_t canary_size, struct sample others,
 bool verdict_is_worse(struct sample canary, struct sample others,
                       uint32_t tolerance);
 
+/* Events, and the running time of all sandboxes in which they were counted. */
+struct rate {
+    uint64_t count;
+    uint64_t ms; /* 0: unknown */
+};
+
+/* Returns whether the canary has over twice as many events as the other rate
+ * predicts, and three standard deviations more. */
+bool verdict_is_more_frequent(struct rate canary, struct rate others);
+
 #endif

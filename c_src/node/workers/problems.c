@@ -95,6 +95,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
         {"tree_states_set_aside",
          AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
+        {"checkpoints_lose_state",
+         AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"jobs_hung",
          AS_CALL(read_servers, &agent->servers[SERVERS_JOBS_HUNG])},
         {"projections_lagging",
