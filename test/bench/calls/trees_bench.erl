@@ -22,7 +22,7 @@ part("calls", Count) ->
                                         measure(Base, Request, Count, Nodes)}
                                        || _ <- lists:seq(1, rounds())]),
          compare(Title, Ours, Theirs)
-     end || {Title, Request, Base} <- [{"a call to a child, over one to a plain sandbox", get, plain},
+     end || {Title, Request, Base} <- [{"a call to a child, over a plain sandbox", get, plain},
                                        {"a saved call, over a write of a server", add, server}]],
     calls_kit:stop(Nodes);
 part("tables", Count) ->
@@ -112,5 +112,6 @@ compare(Title, [First | _] = Ours, Theirs) ->
          [As, Bs] = [[proplists:get_value(Key, Round) || Round <- Rounds]
                      || Rounds <- [Ours, Theirs]],
          io:format("  ~-20s~12.1f over ~12.1f   ~s~n",
-                   [Key, median(As), median(Bs), spread("", [A / B || {A, B} <- lists:zip(As, Bs)])])
+                   [Key, median(As), median(Bs),
+                    spread("", [A / B || {A, B} <- lists:zip(As, Bs)])])
      end || {Key, _} <- First].
