@@ -195,6 +195,7 @@ int versions_receive(struct node *node, struct link *link, struct bytes content)
 {
     struct link_version *version = &link->version;
     struct version_message message;
+    bool is_first = version->known == 0;
     int rv = version_message_decode(content, &message);
 
     if (rv != 0) {
@@ -209,6 +210,10 @@ int versions_receive(struct node *node, struct link *link, struct bytes content)
         hello_refuse(node, link, "too_old");
         links_member_gone(node, link);
         return 0;
+    }
+    /* In a new cluster the peer was welcomed before its release was known. */
+    if (is_first && link->member != NULL) {
+        leaving_tell(node, link);
     }
     switch (message.word) {
     case VERSION_KNOWN:
