@@ -147,6 +147,8 @@ a_failed_tree_gets_a_new_spec(Config) -> on_node(Config, fun() ->
                            {checkpoint, #{checkpoint => #{callback => {m, f}}}}]],
     ?assertEqual(ok, change(failed, ?TREE)),
     ?assertEqual(Before, stored(failed)),
+    %% Each change has tried the start again.
+    ?awaitMatch({ok, #{status := {failed, _}}}, quorate:sandbox(failed)),
     ?assertEqual(ok, change(failed, #{spec => start(3)})),
     ?assertEqual({start(3), maps:remove(context, Internal)}, unwrapped(failed)),
     ?awaitMatch({ok, 3}, quorate:call({failed, a}, get))

@@ -81,7 +81,7 @@ const view = {
       get('violations', {id}), isFresh ? before.spans : get('traces', {id}),
       loadServer(get, params, before && before.server), loadFailing(get, cluster, {prefix: id, limit: 1})]);
     if (data.sandbox && broken && broken.server === data.sandbox.id) data.sandbox.loadError = broken.reason;
-    const tree = await loadTree(get, id, data.sandbox);
+    const tree = await loadTree(get, id, data.sandbox, before && before.tree);
     return {...data, id, violations, spans, server, tree, traced: isFresh ? before.traced : Date.now()};
   },
   pauseMs: ({server, tree}) => ((tree || server).status === 'pending' ? 150 : 1000),

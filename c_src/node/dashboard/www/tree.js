@@ -3,14 +3,24 @@
 
 import {showsStates} from './api.js';
 import {h} from './dom.js';
-import {bytes, count, words} from './format.js';
+import {bytes, count, plural, time, words} from './format.js';
 import {list, stat} from './server.js';
 import {empty, muted, none, pill, prose, table} from './widgets.js';
 
 const TONES = {carried: 'ok', fresh: 'idle', not_carried: 'warning'};
+const FRESH_MS = 1500; // With an older answer the member has asked again.
 
-export const loadTree = (get, id, sandbox) => sandbox && sandbox.tree &&
-  (sandbox.status === 'running' ? get(showsStates ? 'tree-terms' : 'tree', {id}) : {status: 'not_running'});
+let refreshes = 0;
+
+// Reading pauses a tree briefly and counts as use, so an open page doesn't repeat it by itself.
+export async function loadTree(get, id, sandbox, before) {
+  if (!sandbox || !sandbox.tree) return null;
+  if (sandbox.status !== 'running') return {status: 'not_running'};
+  const shown = `${id} ${sandbox.epoch} ${refreshes}`;
+  if (before && before.shown === shown && before.age_ms < FRESH_MS && !before.details.error) return before;
+  const tree = await get(showsStates ? 'tree-terms' : 'tree', {id});
+  return {...tree, shown, read: Date.now() - tree.age_ms};
+}
 
 // Adds a row for the children that are left out, after those that are shown.
 function withRest(children) {
@@ -42,7 +52,7 @@ const code = (text) => text && h('span.id', text);
 const branch = ({lines, rest, id, depth, type}) => h('.branch', lines.map((goesOn) => h('i', {class: goesOn && 'on'})),
   rest ? muted(`${count(rest)} more`) : h('span.id', {class: type}, depth > 0 ? id : 'root'));
 
-export function treeCards({status, details}) {
+export function treeCards({status, details, read}) {
   if (!details || details.error) {
     return h('section.card', status === 'pending' ? empty('Reading the tree')
       : status === 'not_running' ? empty('The tree doesn’t run now', 'This page doesn’t wake it.')
@@ -53,16 +63,18 @@ export function treeCards({status, details}) {
   const reason = ['Reason', (row) => words(row.reason)];
   return [
     h('.tiles',
-      stat('Processes', count(counts.children), `${count(counts.not_carried)} not carried`),
+      stat('Processes', count(counts.children), `${plural(counts.not_carried, 'field')} not carried`),
       stat('Restarts', count(counts.restarts), 'Since the tree has started'),
       stat('Rollbacks', count(counts.rollbacks), 'After failed saved calls'),
       stat('Set aside', count(counts.set_aside), 'States that no child has')),
     counts.not_carried > 0 && list(details, 'not_carried', '',
-      [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy)]]),
+      [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy), 'wide']]),
     counts.set_aside > 0 && list(details, 'set_aside', '',
       [child, reason, ['Size', (row) => bytes(row.size), 'number']],
       muted(h('code', 'Quorate.Tree.discard/2'), ' deletes a state')),
-    h('section.card.tree', h('header', h('h2', 'Supervision tree'), !showsStates && muted('Only atoms are shown')),
+    h('section.card.tree', h('header', h('h2', 'Supervision tree'),
+      muted(`Read at ${time(read)}`, !showsStates && ' · only atoms are shown'),
+      h('button.button', {type: 'button', onclick: () => refreshes++}, 'Refresh')),
       table([['Child', branch], ['Module', (row) => code(row.module)], ['Name', (row) => code(row.name)],
         ['State', (row) => row.status && pill(TONES[row.status], words(row.status))],
         ['Restarts', (row) => (row.restarts > 0 ? pill('warning', count(row.restarts)) : row.restarts), 'number']],
