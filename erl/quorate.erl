@@ -191,7 +191,8 @@
 -type plan() :: #{plan := pos_integer(),
                   moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
                               cpu := non_neg_integer(), memory := non_neg_integer(),
-                              keeps_state := boolean()}],
+                              keeps_state := boolean(),
+                              reason => resources | count | cpu | memory | hot_worker}],
                   whole := boolean(), mean := float(), most := float(),
                   workers := [#{node := node(), load := float(), load_after := float()}],
                   left_out := #{pinned | resting | moving := non_neg_integer()}}.
@@ -837,13 +838,14 @@ set_expected_nodes(Nodes) ->
 -spec perform_health_check() -> map() | {error, reason()}.
 perform_health_check() -> read(health_checker, perform_health_check, []).
 
-%% @doc Returns whether the load of the workers is uneven, or rebalancing is in progress.
+%% @doc Returns whether a move would even out the declared or measured load of the workers, or
+%% rebalancing is in progress.
 -spec needs_rebalancing() -> boolean() | {error, reason()}.
 needs_rebalancing() -> read(load_rebalancer, needs_rebalancing, []).
 
 %% @doc Starts rebalancing, and does not wait for it. Unlike automatic rebalancing it also moves
 %% sandboxes without checkpoints, which restart with their last saved state. Pinned sandboxes
-%% stay.
+%% stay. Measured load moves only sandboxes that keep their state.
 -spec rebalance_cluster() -> ok | {error, reason()}.
 rebalance_cluster() ->
     repeatable(load_rebalancer, rebalance_cluster, [], ?TIMEOUT_MS).
