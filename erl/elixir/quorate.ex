@@ -390,6 +390,9 @@ defmodule Quorate do
   `:spec` replaces the specification from the next start or restart on. A sandbox that has failed
   or is in backoff is started at once, unless it is quarantined.
 
+  `:tree` replaces the options of a [tree](trees.md). A sandbox with default checkpoints restarts as
+  a tree with its state, or stays as it is after `{:badarg, {:tree, why}}`.
+
       iex> Quorate.change_sandbox("nobody", priority: 7)
       {:error, :not_found}
   """
