@@ -21,7 +21,8 @@ all() ->
     [goes_on_where_it_was_started, other_one_was_created_meanwhile, two_are_merged,
      latest_goes_on, one_of_two_workers, two_minorities, owner_elsewhere, outlives_a_stop,
      strong_ones_are_not_started, start_that_fails, start_that_takes_too_long,
-     member_is_started_again, ends_with_its_agent, offer_takes_nothing_over, journals_show_it].
+     member_is_started_again, ends_with_its_agent, offer_takes_nothing_over, journals_show_it,
+     erased_just_after_the_outage].
 
 init_per_suite(Config) -> ct_partitioned:start(Config).
 
@@ -133,6 +134,22 @@ outlives_a_stop(Config) ->
     ?assertMatch(#{pid := First}, later(Config, Id, 0)),
     ok = quorate_ct:call(B, quorate, stop_sandbox, [Id]),
     ended(A, First).
+
+%% There are more than the agent offers at once, and the last ones are erased first.
+erased_just_after_the_outage(Config) ->
+    A = worker(Config, "a", 1),
+    ok = cut(Config),
+    Ids = [integer_to_binary(N) || N <- lists:seq(1249, 1000, -1)],
+    _ = [provisional(A, Id) || Id <- Ids],
+    ok = heal(Config),
+    quorate_ct:on(A, fun() ->
+        Erase = fun(Id) ->
+            quorate_ct:await({erased, Id}, fun() -> quorate:erase_sandbox(Id) =:= ok end),
+            quorate_node_table:sandbox(Id)
+        end,
+        ?assertEqual([error], lists:usort(test_release:each(Erase, Ids))),
+        ?assertEqual([], [Id || Id <- Ids, quorate:sandbox(Id) =/= {error, not_found}])
+    end).
 
 two_are_merged(Config) ->
     Id = <<"merge">>,
