@@ -60,7 +60,7 @@ a_tree_is_drawn(Config) ->
 
 the_page_wakes_nothing(Config) ->
     on(Config, caller, fun() -> create(idle, ?SESSION, []) end),
-    B = open(Config, ?STATES, "sandbox?id=idle"),
+    B = open(Config, ?PLUG, "sandbox?id=idle"),
     true = await(B, "texts('.branch').length === 4"),
     on(Config, caller, fun() -> exit(element(2, quorate:call({idle, cart}, pid)), kill) end),
     true = await(B, "($('.tree button').click(), texts('.tile strong')[1] === '1')"),

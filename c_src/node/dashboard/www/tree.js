@@ -17,9 +17,10 @@ export async function loadTree(get, id, sandbox, before) {
   if (!sandbox || !sandbox.tree) return null;
   if (sandbox.status !== 'running') return {status: 'not_running'};
   const shown = `${id} ${sandbox.epoch} ${refreshes}`;
-  if (before && before.shown === shown && before.age_ms < FRESH_MS && !before.details.error) return before;
+  const {asked = Date.now(), read, details} = before && before.shown === shown ? before : {};
+  if (read > asked - FRESH_MS && !details.error) return before;
   const tree = await get(showsStates ? 'tree-terms' : 'tree', {id});
-  return {...tree, shown, read: Date.now() - tree.age_ms};
+  return {...tree, shown, asked, read: Date.now() - tree.age_ms};
 }
 
 // Adds a row for the children that are left out, after those that are shown.
@@ -64,7 +65,7 @@ export function treeCards({status, details, read}) {
   return [
     h('.tiles',
       stat('Processes', count(counts.children), `${plural(counts.not_carried, 'field')} not carried`),
-      stat('Restarts', count(counts.restarts), 'Since the tree has started'),
+      stat('Restarts', count(counts.restarts), 'Since the tree started'),
       stat('Rollbacks', count(counts.rollbacks), 'After failed saved calls'),
       stat('Set aside', count(counts.set_aside), 'States that no child has')),
     counts.not_carried > 0 && list(details, 'not_carried', '',
@@ -73,7 +74,7 @@ export function treeCards({status, details, read}) {
       [child, reason, ['Size', (row) => bytes(row.size), 'number']],
       muted(h('code', 'Quorate.Tree.discard/2'), ' deletes a state')),
     h('section.card.tree', h('header', h('h2', 'Supervision tree'),
-      muted(`Read at ${time(read)}`, !showsStates && ' · only atoms are shown'),
+      muted(`Read at ${time(read)}`, !showsStates && ' · atoms only'),
       h('button.button', {type: 'button', onclick: () => refreshes++}, 'Refresh')),
       table([['Child', branch], ['Module', (row) => code(row.module)], ['Name', (row) => code(row.name)],
         ['State', (row) => row.status && pill(TONES[row.status], words(row.status))],
