@@ -458,6 +458,9 @@ move_sandbox(Id, Worker, Options) ->
 %%
 %% `spec' replaces the specification from the next start or restart on. A sandbox that has failed
 %% or is in backoff is started at once, unless it is quarantined.
+%%
+%% `tree' replaces the options of a tree. A sandbox with default checkpoints restarts as a tree with
+%% its state, or stays as it is after `{badarg, {tree, Why}}'.
 -spec change_sandbox(any_id(), opts(changes())) -> ok | {error, reason()}.
 change_sandbox(Id, Options) ->
     with_options(Options, fun(Map) -> quorate_creation:change(id(Id), Map) end).
