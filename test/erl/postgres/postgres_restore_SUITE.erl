@@ -68,8 +68,8 @@ nobody_is_charged_twice(Config) ->
     ?awaitMatch([[], [], []], work(Node, [1, 2, 3])),
     ?assertEqual({[charge], [1, 2, 4, 5]}, {on(Node, fun() -> call(1, notes) end), charged(Dir)}).
 
-%% The server has no timer until it starts, which is after a takeover. Its held job then goes back to
-%% the last release.
+%% The server has no timer until it starts, which is after a takeover. Its held job then goes
+%% back to the last release.
 a_pending_cutoff_survives_a_takeover(Config) ->
     Node = start(Config, "a", []),
     on(Node, fun() -> sleep_with_a_past_deadline(1) end),
