@@ -224,6 +224,7 @@
 -type execute_options() :: #{timeout => pos_integer(), required => pos_integer(), node => node()}.
 -type execute_failure() :: {exception, error | exit | throw, term()} | {not_connected, node()}
                          | {refused, term()} | {too_few_members, non_neg_integer()}.
+-type failed_start() :: {id(), Reason :: term()}.
 -type reason() :: no_quorum | no_member | not_distributed | timeout | not_found
                 | {already_exists, sandbox() | pid()} | {stale_epoch, epoch()}
                 | {stale_version, version()} | {start_failed, term()}
@@ -232,7 +233,7 @@
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
-                | {left, [id()]} | {not_started, [{id(), term()}]} | wrong_release | newer_schema
+                | {left, [id()]} | {not_started, [failed_start()]} | wrong_release | newer_schema
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()} | {would_lose_majority, [node()]} | not_connected

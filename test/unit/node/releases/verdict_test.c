@@ -56,11 +56,25 @@ static void chance_rarely_fails_an_equal_release(void **state)
     assert_in_range(wrong, 0, 2);
 }
 
+static void rates_count_the_running_time(void **state)
+{
+    const struct rate usual = {100, 100000};
+
+    (void)state;
+    assert_false(verdict_is_more_frequent((struct rate){29, 10000}, usual));
+    assert_true(verdict_is_more_frequent((struct rate){30, 10000}, usual));
+    assert_false(verdict_is_more_frequent((struct rate){900, 900000}, usual));
+    assert_false(verdict_is_more_frequent((struct rate){2, 1}, usual));
+    /* Workers of 0.8.0 report no rate. */
+    assert_false(verdict_is_more_frequent(usual, (struct rate){0, 0}));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_few_broken_sandboxes_decide_nothing),
         cmocka_unit_test(a_failure_of_both_groups_blames_neither),
+        cmocka_unit_test(rates_count_the_running_time),
         cmocka_unit_test(chance_rarely_fails_an_equal_release),
     };
 
