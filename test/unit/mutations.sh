@@ -91,10 +91,10 @@ try beat_alone_is_a_proof c_src/takeover/witness.c \
     takeover/simulation_test one_owner_and_no_silent_loss
 try late_answers_count c_src/takeover/witness.c \
     '/closed_generation = witness->generation/d' \
-    takeover/simulation_test one_owner_and_no_silent_loss
+    takeover/witness_test each_member_proves_this_server
 try restart_leaves_no_gap c_src/takeover/witness.c \
     's/{.newer.has_gap = true}/{.beat = 0}/' \
-    takeover/simulation_test one_owner_and_no_silent_loss
+    takeover/witness_test each_member_proves_this_server
 try silent_member_is_left_out c_src/takeover/witness.c \
     's/id != leader/id == leader \&\& false/' \
     takeover/simulation_test one_owner_and_no_silent_loss
