@@ -3,6 +3,8 @@
 
 %% Marks the requests to a tree's wrapper, their answers, and its stored value.
 -define(TAG, '$quorate_tree').
+%% The reductions that a waiting process may use without running, as in quorate_idleness.
+-define(NOISE, 8).
 
 %% One process, with those below it. Its path is made of the keys that lead to it.
 -record(proc,
@@ -25,7 +27,7 @@
          tables = [] :: [{quorate_tree_process:table_key(), ets:tid()}],
          reading = none :: quorate_tree_process:reading() | none,
          reductions = 0 :: non_neg_integer(),      % when the reading was last found to be current
-         %% What a hook can't watch: public tables, or a process that has none.
+         %% What a hook can't watch: see quorate_tree_poll.
          polled = none :: term(),
          changed_at = none :: quorate_tree_hook:stamp() | none,
          problems = [] :: [quorate_tree_value:problem()],
@@ -44,6 +46,9 @@
          options :: map(),
          aside = [] :: [quorate_tree_value:aside()],
          resets = [] :: [term()],                  % the tokens of those that have been applied
+         %% Dead pids, which stand for saved processes that don't run.
+         absent = #{} :: #{quorate_tree:path() => pid()},
+         failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned
          is_idle = true :: boolean(),              % the snapshot is not for a saved call
          %% What the last update has found.
          has_restarts = false :: boolean(),

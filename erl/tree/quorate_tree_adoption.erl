@@ -52,7 +52,7 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
             Named([{Type, lists:reverse(Place)}
                    || Rule =:= carry,
                       {Handle, Place} <- quorate_tree_terms:handles(#{state => State}),
-                      Type <- [quorate_tree_terms:type(Handle)]]);
+                      Type <- [quorate_tree_terms:type(Handle)]] ++ dictionary(Pid));
         {_, {named, _, Children}} ->
             Named([]) ++ [Problem || {Key, Child} <- Children,
                                      Problem <- problems(Path ++ [Key], {id, Key}, Child, Context)];
@@ -62,6 +62,11 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
         _ ->
             Named([{not_in_checkpoint, []}])
     end.
+
+dictionary(Pid) ->
+    [{not_in_checkpoint, [dictionary, Key]} || {_, Entries} <- [process_info(Pid, dictionary)],
+                                               {Key, _} <- Entries,
+                                               quorate_tree_process:is_users(Key)].
 
 tables(Pid) ->
     [{not_in_checkpoint, [ets:info(Table, name)]} || Table <- quorate_table_index:owned(Pid),

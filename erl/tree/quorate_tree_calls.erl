@@ -6,7 +6,8 @@
 %% can join until one has ended, and all share the snapshot that follows the last.
 -module(quorate_tree_calls).
 
--export([add/5, deliver/1, ended/3, await_down/2, expire/1, update_now/1, wake/2, done/3]).
+-export([add/5, deliver/1, ended/3, await_down/2, expire/1, done/3]).
+-export([restarted/1, update_now/1, wake/2]).
 
 -include("quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -76,6 +77,18 @@ expire(#wrapper{waiting = Waiting, active = Active, done = Done} = Before) ->
     lists:foldl(fun time_out/2,
                 Before#wrapper{waiting = Rest, done = Kept, wake_at = lists:min([never | Times])},
                 [Ref || {Ref, #call{until = Until}} <- maps:to_list(Active), Until =< Now]).
+
+%% @doc Makes the waiting calls wait for an update that has seen this restart.
+-spec restarted(#wrapper{}) -> #wrapper{}.
+restarted(#wrapper{waiting = Waiting} = Wrapper) ->
+    Now = quorate_tree_hook:now(),
+    Delay = fun(#call{request = Request} = Call) when element(1, Request) =:= call;
+                                                      element(1, Request) =:= run ->
+                    Call#call{arrived = Now};
+               (Other) ->
+                    Other
+            end,
+    update_now(Wrapper#wrapper{waiting = lists:map(Delay, Waiting)}).
 
 %% @doc Has the tree's records updated next, even if a snapshot is waiting for a slow child.
 -spec update_now(#wrapper{}) -> #wrapper{}.
@@ -184,12 +197,8 @@ run({Module, Function, Args}) ->
 index(Tree) ->
     Names = [{Name, address(Proc)}
              || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
-                node(Pid) =:= node(),
-                Name <- [Path | quorate_tree_walk:aliases(id(Path, Proc), Proc#proc.name)]],
+                node(Pid) =:= node(), Name <- quorate_tree_walk:names(Path, Proc)],
     maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
-
-id([_ | _] = Path, #proc{has_id = true}) -> [lists:last(Path)];
-id(_, _) -> [].
 
 address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};
 address(#proc{pid = Pid, kind = Kind}) -> {Pid, Kind =/= plain}.

@@ -8,6 +8,8 @@
 
 -include("quorate_tree.hrl").
 
+-import(quorate_tree_value, [parts/1]).
+
 -define(STEP_MS, 60000).
 %% For children that a timer of `init' starts.
 -define(SETTLE_MS, 100).
@@ -15,6 +17,9 @@
                  {timer, apply_after}, {timer, apply_interval}]).
 -define(JOINS, [{'Elixir.Registry', register}, {pg, join}]).
 -define(CLOCKS, [{erlang, monotonic_time}]).
+-define(WRITES, [insert, insert_new, update_counter, update_element]).
+%% Their tables hold no data of the user.
+-define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
 
 -spec check(term(), term(), fun((pid()) -> term())) ->
           {ok, quorate_tree:report()} | {error, term()}.
@@ -109,7 +114,7 @@ settled(Wrapper) ->
 
 exercise(Wrapper, Tree, Exercise) ->
     #{children := [#{pid := Root, module := Module} | _] = First} = ask(Wrapper, info),
-    Calls = traced([Pid || #{pid := Pid} <- First], fun() -> Exercise(Root) end),
+    Calls = traced([self() | [Pid || #{pid := Pid} <- First]], fun() -> Exercise(Root) end),
     Value = settled(Wrapper),
     #{children := Children} = Info = ask(Wrapper, info),
     Entries = maps:from_list(entries(Value)),
@@ -117,7 +122,18 @@ exercise(Wrapper, Tree, Exercise) ->
               || #{path := Path, module := Of, pid := Pid, status := carried} <- Children,
                  #{Path := #{body := _} = Entry} <- [Entries], not is_map_key(adapter, Entry),
                  Call <- maps:get(Pid, Calls, []), Reason <- unseen(Call, parts(Entry))],
-    {Info, Value, Unseen ++ twin(Tree, Module, Children)}.
+    Own = [Wrapper | [Pid || #{pid := Pid} <- Children]],
+    Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
+              || {table, Table} <- maps:keys(Calls), Owner <- [ets:info(Table, owner)],
+                 is_pid(Owner), not lists:member(Owner, Own), is_users(Owner)],
+    {Info, Value, Unseen ++ Tables ++ twin(Tree, Module, Children)}.
+
+is_users(Owner) ->
+    case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
+        {_, {'Elixir.Registry.Partition', _, _}} -> false;
+        {{ok, Application}, _} -> not lists:member(Application, ?SYSTEM);
+        {undefined, _} -> true
+    end.
 
 %% A twin has the same arguments, so it may also collide in names that they determine.
 twin({{_, _, Args}, _} = Tree, Module, Children) ->
@@ -155,9 +171,6 @@ leaves(Leaf) -> [Leaf].
 %% Internals: comparing
 
 entries({?TAG, 1, #{root := Root}}) -> quorate_tree_value:entries([], Root).
-
-parts(Entry) ->
-    maps:values(maps:with([body], Entry)) ++ [Rows || {_, _, Rows} <- maps:get(tables, Entry, [])].
 
 functions(Value) ->
     [quorate_tree_report:problem(Path, Module, {anonymous_function, []})
@@ -207,6 +220,8 @@ traced(Pids, Fun) ->
          || {Module, Function} <- ?TIMERS ++ ?JOINS ++ ?CLOCKS,
             code:ensure_loaded(Module) =:= {module, Module}],
     _ = erlang:trace_pattern({proc_lib, init_ack, '_'}, true, []),
+    Table = [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]],
+    _ = [erlang:trace_pattern({ets, Function, '_'}, Table, []) || Function <- ?WRITES],
     Tracer = spawn_link(fun() -> collect(#{}, #{}) end),
     try
         _ = [erlang:trace(Pid, true, [call, arity, set_on_spawn, {tracer, Tracer}])
@@ -227,6 +242,8 @@ collect(Calls, Callers) ->
         {trace, Pid, call, {proc_lib, init_ack, _}} ->
             Clocks = [Call || {{_, monotonic_time, _}, _} = Call <- maps:get(Pid, Calls, [])],
             collect(Calls#{Pid => Clocks}, Callers);
+        {trace, _, call, {ets, _, _}, Table} when is_atom(Table); is_reference(Table) ->
+            collect(Calls#{{table, Table} => []}, Callers);
         {trace, Pid, call, _, Caller} ->
             collect(Calls, Callers#{Pid => Caller});
         {trace, Pid, return_from, {_, start_timer, _}, _}

@@ -39,6 +39,8 @@ convert(_, {_, {adapter, Adapter}, _}, Saved, Fresh) ->
     Adapter:restore(Adapter:save(Saved), Fresh);
 convert(#{adapter := Adapter}, _, _, _) ->
     throw({cannot_restore, {needs_adapter, Adapter}});
+convert(#{module := undefined}, _, Saved, _) ->
+    Saved; % adopted while no child had its id
 convert(#{module := Old}, {Module, _, _}, _, _) when Old =/= Module ->
     throw({cannot_restore, {other_module, Old}});
 convert(Entry, {Module, _, #{behaviour := gen_statem} = First}, {Name, Data}, {_, Fresh}) ->

@@ -5,6 +5,7 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
+-export([processes_in/1, add_absent/1]).
 
 -export_type([name/0, names/0, counterparts/0]).
 
@@ -63,15 +64,31 @@ is_ready(Packed, Counterparts) ->
                  (Name) -> is_map_key(Name, Counterparts)
               end, maps:values(names_in(Packed))).
 
+%% @doc Returns the processes that the state and the tables of an entry refer to.
+-spec processes_in(quorate_tree_value:entry()) -> [quorate_tree:path()].
+processes_in(Entry) ->
+    [Path || Packed <- quorate_tree_value:parts(Entry),
+             {process, Path} <- maps:values(names_in(Packed))].
+
+%% @doc Gives a dead pid of its own to each process that is referred to and doesn't run. Snapshots
+%% name that pid as the process, so the references work again once a release has the child.
+-spec add_absent(#tree{}) -> #tree{}.
+add_absent(#tree{absent = Before} = Tree) ->
+    Known = counterparts(Tree),
+    New = [{Path, new_dead_pid()}
+           || #proc{saved = {restore, Entry}} <- quorate_tree_walk:procs(Tree),
+              Path <- processes_in(Entry), not is_map_key({process, Path}, Known)],
+    Tree#tree{absent = maps:merge(Before, maps:from_list(New))}.
+
 %% Internals
 
 update_structs(Term) -> quorate_server_structs:update({?MODULE, []}, Term).
 
 %% Sorted by kind, so that in a map `process' and `table' take precedence over `made'.
-pairs(#tree{root = Root, wrapper = Wrapper}) ->
+pairs(#tree{root = Root, wrapper = Wrapper, absent = Absent}) ->
     Fixed = [{Wrapper, wrapper}, {dead_pid(), dead}],
     {Made, Others} = pairs([], Root, [], {[], Fixed}),
-    Made ++ Others.
+    [{Pid, {process, Path}} || {Path, Pid} <- maps:to_list(Absent)] ++ Made ++ Others.
 
 pairs(_, #proc{origin = unknown}, _, Pairs) ->
     Pairs;
@@ -142,12 +159,16 @@ counterpart({process, _}, _, _) ->
 counterpart(_, Handle, _) ->
     Handle. % the next snapshot names it
 
-%% Stands for each process of a tree that is gone. The old pid may belong to another node.
+new_dead_pid() ->
+    {Pid, Ref} = spawn_monitor(fun() -> ok end),
+    receive {'DOWN', Ref, process, _, _} -> Pid end.
+
+%% Stands for any other process that is gone. The old pid may belong to another node.
 dead_pid() ->
     case persistent_term:get(?MODULE, none) of
         none ->
-            {Pid, Ref} = spawn_monitor(fun() -> ok end),
-            receive {'DOWN', Ref, process, _, _} -> ok = persistent_term:put(?MODULE, Pid) end,
+            Pid = new_dead_pid(),
+            ok = persistent_term:put(?MODULE, Pid),
             Pid;
         Pid ->
             Pid

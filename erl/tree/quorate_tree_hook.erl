@@ -104,6 +104,7 @@ handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when 
     ok = (Hook#hook.on_start)(Pid), % first, because the caller has its reply already
     changed(started(Handling, Pid, State, Hook));
 handle({done, State}, {exit, Pid, Reason}, Hook) ->
+    _ = is_crash(Reason) andalso is_child(Pid, Hook) andalso tell({crashed, Pid}, Hook),
     changed(exited(Pid, Reason, State, Hook));
 handle({done, State}, {restart_again, Pid}, Hook) ->
     changed(follow(Pid, State, Hook));
@@ -140,6 +141,9 @@ received(Message, _) ->
     Message.
 
 is_crash(Reason) -> quorate_spec:restarts(transient, Reason).
+
+is_child(Pid, #hook{children = Children}) ->
+    is_map_key(Pid, Children) orelse lists:keymember(Pid, #child.pid, maps:values(Children)).
 
 tell(Notice, #hook{wrapper = Wrapper}) ->
     Wrapper ! {?TAG, Notice},
@@ -178,9 +182,9 @@ new(Key, Pid, State, #hook{supervisor = Module}) ->
 exited(Pid, Reason, State, #hook{children = Children} = Hook) ->
     case {Children, quorate_tree_otp:has_ids(State)} of
         {#{Pid := #child{is_temporary = true} = Child}, false} ->
-            note_exit([Child], Pid, Reason, Hook#hook{children = maps:remove(Pid, Children)});
+            note_exit([Child], Reason, Hook#hook{children = maps:remove(Pid, Children)});
         {#{Pid := Child}, false} ->
-            note_exit([Child], Pid, Reason, follow(Pid, State, Hook));
+            note_exit([Child], Reason, follow(Pid, State, Hook));
         {_, false} ->
             Hook;
         {_, true} ->
@@ -188,16 +192,16 @@ exited(Pid, Reason, State, #hook{children = Children} = Hook) ->
             #hook{children = Left} = Next = follow(none, State, Hook),
             note_exit([Child || {Id, Child} <- maps:to_list(Children),
                                 Child#child.pid =:= Pid orelse not is_map_key(Id, Left)],
-                      Pid, Reason, Next)
+                      Reason, Next)
     end.
 
-note_exit(Children, Pid, Reason, #hook{exits = Exits} = Hook) ->
+note_exit(Children, Reason, #hook{exits = Exits} = Hook) ->
     Note = fun(How) ->
                    Tokens = [Token || #child{token = Token} <- Children],
                    Hook#hook{exits = maps:merge(Exits, maps:from_keys(Tokens, {How, own_stamp()}))}
            end,
-    case Children =/= [] andalso is_crash(Reason) of
-        true -> idle = tell({crashed, Pid}, Hook), Note(crashed);
+    case is_crash(Reason) of
+        true -> Note(crashed);
         false when Reason =:= shutdown -> Note(shutdown);
         false -> Hook
     end.

@@ -22,7 +22,6 @@
 %% How long a handover waits for a plain call. It is less than the time of a move.
 -define(DRAIN_MS, 5000).
 -define(FINAL_MS, 10000).
--define(RESET_MS, 1000).
 -define(LOOK_MS, 100).
 %% Enough for the snapshot of a small tree without a garbage collection.
 -define(HEAP_WORDS, 4185).
@@ -55,6 +54,8 @@ finished(Ref, {done, {Outcome, Tree}}, #wrapper{job = {Kind, _, Ref, Began}} = B
         Next ->
             Next
     end;
+finished(Ref, roll_back, #wrapper{job = {_, _, Ref, _}} = Wrapper) ->
+    quorate_tree_root:roll_back(Wrapper);
 finished(Ref, Crash, #wrapper{job = {_, _, Ref, _}} = Wrapper) ->
     quorate_tree_root:fail(Crash, Wrapper).
 
@@ -105,7 +106,7 @@ at_rest(_, #wrapper{mode = running, waiting = [], done = []} = Wrapper) ->
 at_rest(Now, #wrapper{done = Done, waiting = Waiting, mode = Mode} = Wrapper) ->
     Of = fun(Kind) -> [Call || Call <- Waiting, kind(Call) =:= Kind] end,
     case {[Call || {Call, _} <- Done] ++ Of(checkpoint), Of(reset), Of(discard), Of(info)} of
-        {_, [_ | _], _, _} when Done =:= [] -> run(reset, final(Now + ?RESET_MS), Wrapper);
+        {_, [Call | _], _, _} when Done =:= [] -> run(reset, before_reset(Call), Wrapper);
         {_, _, [Call | _], _} -> at_rest(Now, discard(Call, without([Call], Wrapper)));
         {[_ | _] = Calls, _, _, _} ->
             run(save, snapshot(fun quorate_tree_save:save/1, Calls), Wrapper);
@@ -174,7 +175,7 @@ spawn_for(Fun, Options) ->
 -spec exit_with(fun(() -> term())) -> no_return().
 exit_with(Fun) ->
     exit(try {done, Fun()}
-         catch throw:{cannot_restore, _, _} = Reason -> Reason
+         catch throw:Reason -> Reason
          end).
 
 update(Before, Attempts, Ms) ->
@@ -191,6 +192,9 @@ final(Until) ->
     fun(Tree) ->
             conclude(quorate_tree_snapshot:take_frozen(Tree, Until), fun quorate_tree_save:save/1)
     end.
+
+before_reset(#call{request = {reset, _, Child}}) ->
+    fun(Tree) -> conclude(quorate_tree_reset:snapshot(Child, Tree), fun(Saved) -> Saved end) end.
 
 %% The wrapper must never get the record of a process that has yet to be restored.
 conclude({Failure, Tree}, _) when Failure =:= again; Failure =:= timeout ->
@@ -245,7 +249,7 @@ describe(Began, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host} = Wrap
 %% With the processes whose reductions show every change, if there are such (quorate_idleness).
 checkpoint(#wrapper{saved = Value, tree = Tree}) ->
     Procs = quorate_tree_walk:procs(Tree),
-    case lists:any(fun quorate_tree_snapshot:is_polled/1, Procs) of
+    case lists:any(fun quorate_tree_poll:is_needed/1, Procs) of
         true -> {ok, {Value, unknown}};
         false -> {ok, {Value, [Pid || #proc{pid = Pid, reading = #{}} <- Procs]}}
     end.
@@ -264,7 +268,10 @@ reset([#call{request = {reset, Token, Child}} = Call | Others], Outcome, Before)
         {ok, Saved} ->
             reset([], Outcome, quorate_tree_calls:done(Call, {ok, ok}, Wrapper));
         {ok, Value} ->
-            Restarted = quorate_tree_root:restart(Wrapper#wrapper{saved = Value}),
+            Restarted = case Outcome of
+                            {ok, _} -> quorate_tree_root:restart(Wrapper#wrapper{saved = Value});
+                            _ -> quorate_tree_root:roll_back(Wrapper#wrapper{saved = Value})
+                        end,
             quorate_tree_calls:done(Call, {ok, ok}, Restarted);
         Error ->
             ok = reply(Call, Error, Wrapper),

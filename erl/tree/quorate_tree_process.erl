@@ -5,7 +5,7 @@
 -module(quorate_tree_process).
 
 -export([ask/2, send/3, await/2, attach/2, first/3, list/2, read/2, add_timeouts/3]).
--export([create_tables/1, put_back/3]).
+-export([create_tables/1, put_back/3, is_users/1]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
 
@@ -15,8 +15,9 @@
                    shape := quorate_tree_code:shape(), hash := integer(), children := [pid()],
                    tables => [{table_key(), ets:tid()}], state_name => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
-%% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit' and
-%% `registered_name'. Anybody may change a public table, so its rows are not read here.
+%% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
+%% `registered_name' and `canceled' timers. Anybody may change a public table, so its rows are not
+%% read here.
 -type reading() :: #{stamp := quorate_tree_hook:stamp(), body := quorate_tree_terms:encoded(),
                      tables := [{table_key(), ets:tid(), Options :: [term()],
                                  quorate_tree_terms:encoded() | public}],
@@ -34,10 +35,12 @@
               is_supervisor :: boolean(),
               ties :: {Links :: [term()], Monitors :: [term()]},
               flags :: [{registered_name | trap_exit, term()}],
+              timers :: #{reference() => Due :: quorate_deadline:deadline() | canceled},
               tables :: #{ets:tid() => table_key()}}).
 
 -define(KEY, '$quorate_tree_process').
 -define(SMALL_WORDS, 8192).
+-define(EARLY_MS, 50).
 -define(IS_ROOT, '$quorate_tree_is_root').
 
 %% From outside
@@ -80,6 +83,12 @@ add_timeouts({Same, _}, #{timeouts := Same, state_name := Name}, #{state_name :=
     Reading;
 add_timeouts(_, _, Reading) ->
     Reading#{problems => [{timeout_of_init, []}]}.
+
+%% @doc In a process dictionary, the keys of OTP and Quorate begin with a dollar sign.
+-spec is_users(Key :: term()) -> boolean().
+is_users(rand_seed) -> false;
+is_users(Key) when is_atom(Key) -> Key < '$' orelse Key >= '%';
+is_users(_) -> true.
 
 %% Jobs
 
@@ -130,11 +139,14 @@ create_tables(Saved) ->
     _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
     {keep, tables()}.
 
-%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts' and `module'.
-%% `Convert' gets the saved and the present state.
+%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module' and
+%% `is_same_code'. `Convert' gets the saved and the present state.
 -spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
           {replace, fun(() -> term())}.
 put_back(Saved, Convert, Fresh) ->
+    %% New code may need keys that the saved process never had.
+    _ = [erase(Key) || #{state := _, is_same_code := true} <- [Saved],
+                       Key <- maps:keys(dictionary())],
     maps:foreach(fun put_part/2, Saved),
     State = case Saved of
                 #{state := Old} -> Convert(Old, Fresh);
@@ -209,6 +221,9 @@ examine(Wrapper, Behaviour, Given) ->
                      _ -> First
                  end,
          wrapper = Wrapper, is_supervisor = quorate_tree_otp:own_supervisor(Given) =/= none,
+         timers = maps:from_list([{Ref, quorate_deadline:in(Ms)}
+                                  || {Ref, _, timer} <- map_get(made, First),
+                                     Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
          ties = Ties, flags = flags(), tables = first_tables(owned(Wrapper), Handles)}.
 
 %% Handles that are keys of one map can't be told apart.
@@ -237,12 +252,24 @@ body(_, _, #own{is_supervisor = true}) ->
     #{};
 body({adapter, Adapter}, State, Own) ->
     maps:without([links, monitors], body(carry, Adapter:save(State), Own));
-body(_, State, #own{ties = {FirstLinks, FirstMonitors}, flags = Flags}) ->
+body(_, State, #own{ties = {FirstLinks, FirstMonitors}, flags = Flags} = Own) ->
     {Links, Monitors} = ties(),
-    Parts = [{dictionary, dictionary()}, {links, Links -- FirstLinks},
+    Parts = [{dictionary, dictionary()}, {canceled, canceled(State, Own)},
+             {links, Links -- FirstLinks},
              {monitors, Monitors -- FirstMonitors} | flags() -- Flags],
     maps:from_list([{state, State} | [Part || {_, Value} = Part <- Parts, Value =/= [],
                                               Value =/= #{}]]).
+
+%% A timer of `init' may stay in the state after it was canceled. One that has fired may have been
+%% set again, so only an early end counts.
+canceled(_, #own{timers = None}) when map_size(None) =:= 0 ->
+    [];
+canceled(State, #own{timers = Before} = Own) ->
+    Canceled = [Ref || {Ref, _} <- quorate_tree_terms:handles(State), #{Ref := Due} <- [Before],
+                       erlang:read_timer(Ref) =:= false,
+                       Due =:= canceled orelse quorate_deadline:left(Due) > ?EARLY_MS],
+    _ = put(?KEY, Own#own{timers = maps:merge(Before, maps:from_keys(Canceled, canceled))}),
+    Canceled.
 
 ties() ->
     [{_, Links}, {_, Monitors}] = process_info(self(), [links, monitors]),
@@ -251,11 +278,6 @@ ties() ->
 flags() -> process_info(self(), [registered_name, trap_exit]).
 
 dictionary() -> maps:from_list([Entry || {Key, _} = Entry <- get(), is_users(Key)]).
-
-%% The keys of OTP and Quorate begin with a dollar sign.
-is_users(rand_seed) -> false;
-is_users(Key) when is_atom(Key) -> Key < '$' orelse Key >= '%';
-is_users(_) -> true.
 
 options(Table) ->
     [ets:info(Table, type), {keypos, ets:info(Table, keypos)}, ets:info(Table, protection)]
@@ -306,7 +328,10 @@ table(Key, [Type, KeyPosition | _] = Options, Present) ->
                 _ -> throw({cannot_restore, {other_table, ets:info(Table, name)}})
             end;
         {false, {Name, _}} -> ets:new(Name, Options);
-        {false, Name} -> ets:info(ets:new(Name, Options), id)
+        {false, Name} ->
+            try ets:info(ets:new(Name, Options), id)
+            catch error:badarg -> throw({cannot_restore, {table_exists, Name}})
+            end
     end.
 
 %% Internals: restoring
@@ -323,6 +348,8 @@ put_part(links, Links) ->
 put_part(monitors, Monitors) ->
     _ = [erlang:monitor(process, Target) || Target <- Monitors -- element(2, ties())],
     ok;
+put_part(canceled, Timers) ->
+    lists:foreach(fun erlang:cancel_timer/1, lists:filter(fun erlang:is_reference/1, Timers));
 put_part(trap_exit, IsTrapping) ->
     _ = process_flag(trap_exit, IsTrapping),
     ok;

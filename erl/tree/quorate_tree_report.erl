@@ -3,7 +3,7 @@
 %% @doc Describes a tree for its user: its children, what can't be carried, and the remedies.
 -module(quorate_tree_report).
 
--export([info/3, problems/1, problem/3, summary/1]).
+-export([info/3, problems/1, problem/3, summary/1, exited/1]).
 
 -export_type([summary/0]).
 
@@ -43,6 +43,14 @@ summary(Tree) ->
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
      end}.
+
+%% @doc Names the first servers and supervisors that have exited, for the log.
+-spec exited(#tree{}) -> binary().
+exited(Tree) ->
+    Subjects = [["; ", subject(Path, Module, []), " has exited"]
+                || {Path, #proc{pid = Pid, module = Module, first = #{}}}
+                       <- quorate_tree_walk:list(Tree), not is_process_alive(Pid)],
+    iolist_to_binary(lists:sublist(Subjects, 3)).
 
 %% Internals
 
@@ -98,6 +106,10 @@ remedy(reference, _) ->
     has(reference) ++ "; mark the child as keep if it is only an id, or else give it an adapter";
 remedy(task, _) ->
     "a running task is lost in a move; let it finish, or mark it or its supervisor as fresh";
+remedy(no_answer, _) ->
+    "nothing is saved until it answers; if it hangs, use Quorate.Tree.reset/2, or mark it as fresh";
+remedy(outside_table, _) ->
+    "rows in a table outside the tree are lost in a move; create it in the tree's start function";
 remedy(unreadable, _) ->
     "it doesn't answer system messages; use a GenServer or an Agent, or mark it as fresh";
 remedy(unknown_start, _) ->

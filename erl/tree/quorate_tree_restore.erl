@@ -16,25 +16,47 @@
 
 %% For each step.
 -define(STEP_MS, 30000).
+-define(TASKS_MS, 2000).
 
 %% @doc Returns the records of a tree that has just started, once it has its state.
 -spec start(Root :: pid(), quorate_tree_value:value(), #tree{}) -> #tree{}.
 start(Root, {?TAG, 1, #{root := Entry, aside := Aside, resets := Resets}}, Empty) ->
     case quorate_tree_walk:new(Root, Entry, Empty#tree{aside = Aside, resets = Resets}, step()) of
         {ok, New} ->
-            %% The second walk finds what `handle_continue' has started.
-            Tree = settle(settle(New, starting, step()), starting, step()),
+            %% The second walk finds what `handle_continue' and tasks have started.
+            Tree = settle(await_tasks(settle(New, starting, step())), starting, step()),
             restore(quorate_tree_walk:map(fun of_init/1, Tree), starting);
         error ->
             throw({cannot_restore, [], no_answer})
     end.
 
+%% @doc Throws `roll_back' if dynamic children would return whose old pids other processes have
+%% saved. Those would never find them again.
 -spec restore(#tree{}) -> #tree{}.
-restore(Tree) -> restore(Tree, restoring).
+restore(Tree) ->
+    Returning = [At || {Path, #proc{saved = {_, Entry}}} <- due(Tree),
+                       {At, #{start := {request, _, _}}}
+                           <- tl(quorate_tree_value:entries(Path, Entry))],
+    Known = [At || Returning =/= [], #proc{saved = #{} = Entry} <- quorate_tree_walk:procs(Tree),
+                   At <- quorate_tree_handles:processes_in(Entry)],
+    case Known -- Returning of
+        Known -> restore(Tree, restoring);
+        _ -> throw(roll_back)
+    end.
 
 %% Internals
 
 step() -> quorate_deadline:in(?STEP_MS).
+
+%% A task that loads defaults at each start would overwrite the restored states.
+await_tasks(#tree{root = #proc{saved = none}} = Tree) ->
+    Tree;
+await_tasks(Tree) ->
+    Until = quorate_deadline:in(?TASKS_MS),
+    _ = [receive {'DOWN', Ref, _, _, _} -> ok after quorate_deadline:left(Until) -> ok end
+         || #proc{kind = task, rule = carry, pid = Pid} <- quorate_tree_walk:procs(Tree),
+            Ref <- [erlang:monitor(process, Pid)]],
+    Tree.
 
 of_init(#proc{origin = request} = Proc) -> Proc#proc{origin = init};
 of_init(Proc) -> Proc.
@@ -46,10 +68,14 @@ restore(Before, Mode) ->
         [] ->
             Before#tree{has_restarts = false};
         _ ->
-            Tree = put_back(match(start_children(Before, Mode, #{}), true), all),
+            Tree = quorate_tree_handles:add_absent(match(start_children(Before, Mode, #{}), true)),
+            Exited = maps:from_keys(put_back(Tree, all), true),
             Due = due(Tree),
             lists:foreach(fun({_, Proc}) -> stop_children(Proc, Due) end, Due),
-            Finished = quorate_tree_walk:map(fun finish/1, lists:foldl(fun set_aside/2, Tree, Due)),
+            Finish = fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, Exited) -> Proc;
+                        (Proc) -> finish(Proc)
+                     end,
+            Finished = quorate_tree_walk:map(Finish, lists:foldl(fun set_aside/2, Tree, Due)),
             restore(settle(Finished, Mode, step()), Mode)
     end.
 
@@ -67,96 +93,33 @@ match(Tree, IsLast) ->
 
 %% Internals: dynamic children
 
-%% A start may fail because it needs the state of a sibling, or a child of another supervisor. So it
-%% is tried again with the states in place, and once more after all others.
-start_children(Before, Mode, Results) ->
-    Tree = create_tables(match(settle(Before, Mode, step()), false)),
-    Missing = lists:sort(lists:flatmap(fun missing/1, due(Tree))),
-    With = fun(Failures) ->
-                   [Each || {_, Path, Parent, _} = Each <- Missing,
-                            maps:get({Path, Parent}, Results, 0) =:= Failures]
-           end,
-    case {With(1), With(0), With(2)} of
-        {[], [], []} -> Tree;
-        {[], [], Last} -> start_some(Last, put_back(Tree, plain), Mode, Results);
-        {[], Untried, _} -> start_some(Untried, Tree, Mode, Results);
-        {Failed, _, _} -> start_some(Failed, put_back(Tree, plain), Mode, Results)
+%% A child may fail, decline to start or exit at once because it needs the state of a sibling, or a
+%% child of another supervisor. So it is tried again with the states in place, and once more after
+%% all others. The states can't come first, because a registry would then refuse the child's name.
+start_children(Before, Mode, Attempts) ->
+    Matched = match(settle(Before, Mode, step()), false),
+    Tree = create_tables(quorate_tree_owners:move_tables(Matched, Mode)),
+    Tried = fun({_, Path, _, _}) -> maps:get(Path, Attempts, Tree#tree.failed_starts) end,
+    Missing = lists:sort(lists:flatmap(fun quorate_tree_replay:missing/1, due(Tree))),
+    case maps:groups_from_list(Tried, Missing) of
+        #{1 := Failed} -> start_some(Failed, 2, Tree, {Mode, Attempts});
+        #{0 := Untried} -> start_some(Untried, 1, Tree, {Mode, Attempts});
+        #{2 := Last} -> start_some(Last, 3, Tree, {Mode, Attempts});
+        #{} -> Tree
     end.
 
-%% `either' may have come from an `init' that new code has changed.
-missing({Path, #proc{kind = supervisor, saved = {restore, Entry}, rule = Rule} = Proc})
-  when Rule =/= fresh ->
-    IsSameCode = maps:get(code, Entry, none) =:= quorate_tree_code:checksum(Proc#proc.module),
-    [{Order, Path ++ [Key], Proc#proc.pid, Child}
-     || {Key, #{start := {Origin, Order, _}} = Child} <- maps:to_list(children(Entry)),
-        Origin =:= request orelse IsSameCode orelse is_map_key(hash, Child)];
-missing(_) ->
-    [].
+start_some(Missing, Attempt, Before, {Mode, Attempts}) ->
+    _ = Attempt > 1 andalso put_back(Before, plain),
+    {Results, Tree} = quorate_tree_replay:start_some(Missing, Before),
+    case [{cannot_restore, Path, {start_child, Why}} || {Path, {error, Why}} <- Results] of
+        [Failure | _] when Attempt =:= 3 ->
+            throw(Failure);
+        _ ->
+            Tried = maps:from_list([{Path, Attempt} || {Path, _} <- Results]),
+            start_children(Tree, Mode, maps:merge(Attempts, Tried))
+    end.
 
 children(Entry) -> maps:get(children, Entry, #{}).
-
-%% A child may start others below another supervisor, which then have to be matched first.
-start_some(Missing, Tree, Mode, Before) ->
-    Handles = quorate_tree_handles:counterparts(Tree),
-    IsReady = fun({_, _, _, #{start := {_, _, Request}}}) ->
-                      quorate_tree_handles:is_ready(Request, Handles)
-              end,
-    [{_, First, _, _} | _] = Ready = case lists:filter(IsReady, Missing) of
-                                         [] -> [hd(Missing)];
-                                         Some -> Some
-                                     end,
-    Results = [{{Path, Parent}, start_child(Each, Handles, maps:get({Path, Parent}, Before, 0))}
-               || {_, Path, Parent, _} = Each <- Ready, level(Path) =:= level(First)],
-    Started = maps:groups_from_list(fun({{_, Parent}, _}) -> Parent end, Results),
-    Note = fun(#proc{pid = Pid} = Proc) ->
-                   lists:foldl(fun note_start/2, Proc, maps:get(Pid, Started, []))
-           end,
-    start_children(quorate_tree_walk:map(Note, Tree), Mode,
-                   maps:merge(Before, maps:from_list(Results))).
-
-level(Path) -> [case is_integer(Key) of true -> 0; false -> Key end || Key <- lists:droplast(Path)].
-
-note_start({{Path, _}, Pid}, #proc{saved = {restore, #{children := Children} = Entry}} = Proc)
-  when is_pid(Pid) ->
-    Noted = maps:update_with(lists:last(Path), fun(Child) -> Child#{started => Pid} end, Children),
-    Proc#proc{saved = {restore, Entry#{children := Noted}}};
-note_start(_, Proc) ->
-    Proc.
-
-%% Returns the child, `absent', or the number of its failures.
-start_child({_, Path, Parent, Entry}, Handles, Failures) ->
-    case request_start(Parent, lists:last(Path), Entry, Handles) of
-        {ok, Pid} when is_pid(Pid) -> Pid;
-        {ok, Pid, _} when is_pid(Pid) -> Pid;
-        {error, {already_started, Pid} = Why} when node(Pid) =:= node() ->
-            case process_info(Pid, parent) of
-                {_, Parent} -> Pid;
-                _ -> failed(Path, Why, Entry, Failures)
-            end;
-        {error, Why} -> failed(Path, Why, Entry, Failures);
-        _Ignored -> absent
-    end.
-
-failed(Path, Why, #{module := Module} = Entry, Failures) ->
-    case is_map_key(is_reset, Entry) orelse quorate_tree_code:checksum(Module) =:= 0 of
-        true -> absent;
-        false when Failures < 2 -> Failures + 1;
-        false -> throw({cannot_restore, Path, {start_child, Why}})
-    end.
-
-request_start(Parent, Key, #{start := {_, _, Packed}} = Entry, Handles) ->
-    try
-        Request =
-            quorate_tree_handles:unpack(Packed, quorate_tree_handles:resolve(Packed, Handles)),
-        ok = case Entry of
-                 #{hash := _} -> ok;
-                 #{} -> stop_child(Parent, Key, deleted)
-             end,
-        quorate_tree_otp:start_child(Parent, Request, ?STEP_MS)
-    catch
-        throw:{cannot_restore, Why} -> {error, Why};
-        exit:{Reason, {gen_server, call, _}} -> {error, Reason}
-    end.
 
 %% Internals: states
 
@@ -188,7 +151,7 @@ result(Path, {error, Why}, _) -> throw({cannot_restore, Path, Why});
 result(Path, timeout, _) -> throw({cannot_restore, Path, no_answer}).
 
 %% An adapter may call its siblings, so those continue while it runs. With `plain' nothing is done
-%% that can't be done twice.
+%% that can't be done twice. Returns the processes that have exited without their states.
 put_back(Tree, Which) ->
     Handles = quorate_tree_handles:counterparts(Tree),
     Receivers = receivers(Tree),
@@ -196,24 +159,23 @@ put_back(Tree, Which) ->
         lists:partition(fun({_, #proc{rule = Rule}}) -> is_tuple(Rule) end, Receivers),
     Until = step(),
     Send = fun(Procs) ->
-                   [{Path, quorate_tree_process:send(Pid, job(Path, Proc, Handles, Which), Until)}
+                   [{Path, Pid,
+                     quorate_tree_process:send(Pid, job(Path, Proc, Handles, Which), Until)}
                     || {Path, #proc{pid = Pid} = Proc} <- Procs]
            end,
     {_, Freeze} = quorate_tree_snapshot:freeze([Pid || {_, #proc{pid = Pid}} <- Receivers], Until),
-    ok = await(Send(Plain), Until),
+    Exited = await(Send(Plain), Until),
     Last = case Which of
                all -> Send(Adapted);
                plain -> []
            end,
     ok = quorate_freeze:thaw(Freeze),
-    ok = await(Last, Until),
-    Tree.
+    Exited ++ await(Last, Until).
 
 await(Requests, Until) ->
-    {Paths, Aliases} = lists:unzip(Requests),
-    _ = lists:zipwith(fun(Path, Answer) -> result(Path, Answer, ok) end, Paths,
-                      quorate_tree_process:await(Aliases, Until)),
-    ok.
+    Answers = quorate_tree_process:await([Alias || {_, _, Alias} <- Requests], Until),
+    [Pid || {{Path, Pid, _}, Answer} <- lists:zip(Requests, Answers),
+            result(Path, Answer, ended) =:= ended].
 
 job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Handles,
     Which) ->
@@ -227,10 +189,11 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
     Rows = [{Table, Resolve(Packed)} || {Key, _, Packed} <- maps:get(tables, Entry, []),
                                         {_, Table} <- [lists:keyfind(Key, 1, Tables)]],
     Code = {Module, Proc#proc.rule, Proc#proc.first},
+    IsSameCode = maps:get(code, Entry, none) =:= quorate_tree_code:checksum(Module),
     fun(State) ->
             Saved = lists:foldl(fun(Part, Acc) -> maps:merge(Acc, body(Part, Which)) end,
                                 #{rows => [{Table, unpack(Each)} || {Table, Each} <- Rows],
-                                  module => Module}, Parts),
+                                  module => Module, is_same_code => IsSameCode}, Parts),
             Convert = fun(Old, Fresh) -> quorate_tree_code:convert(Entry, Code, Old, Fresh) end,
             quorate_tree_process:put_back(Saved, Convert, State)
     end.
@@ -253,7 +216,8 @@ body(Part, plain) ->
 stop_children(#proc{kind = supervisor, pid = Parent, children = Children}, Due) ->
     _ = [begin
              ok = unlink_servers(Pid, Due),
-             stop_child(Parent, case HasId of true -> Key; false -> Pid end, How)
+             Child = case HasId of true -> Key; false -> Pid end,
+             quorate_tree_replay:stop_child(Parent, Child, How)
          end || {Key, #proc{saved = {_, #{stopped := How}}, pid = Pid, has_id = HasId}}
                     <- maps:to_list(Children)],
     ok;
@@ -270,18 +234,6 @@ unlink_servers(Child, Due) ->
                                   || {_, #proc{kind = server, pid = Pid, first = #{}}} <- Due,
                                      lists:member(Pid, Links)], step()),
     ok.
-
-stop_child(Parent, Child, How) ->
-    try
-        _ = supervisor:terminate_child(Parent, Child),
-        _ = case How =:= deleted andalso not is_pid(Child) of
-                true -> supervisor:delete_child(Parent, Child);
-                false -> ok
-            end,
-        ok
-    catch
-        exit:_ -> ok % its successor gets the same entry
-    end.
 
 set_aside({Path, #proc{saved = {restore, Entry}, rule = fresh}}, Tree) ->
     quorate_tree_value:set_aside(Path, replaced, Entry, Tree);

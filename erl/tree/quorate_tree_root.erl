@@ -15,40 +15,34 @@
 
 %% @doc The start function runs in this process, so that it is the parent of the root.
 -spec start(undefined | {ok, term()}, #wrapper{}) -> {ok, #wrapper{}} | ignore | {error, term()}.
-start(Stored, #wrapper{start = {Module, Function, Args}, options = Options} = Wrapper) ->
+start(Stored, #wrapper{options = Options} = Wrapper) ->
     case quorate_tree_value:open(Stored) of
         {error, Why} when Why =:= newer_format; not is_map_key(adopt, Options) ->
             {error, {cannot_restore, [], Why}};
         _ ->
-            try apply(Module, Function, Args) of
-                {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Wrapper);
-                {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Wrapper);
-                {error, Reason} -> {error, Reason};
-                ignore -> ignore;
-                Other -> {error, {bad_return, Other}}
-            catch
-                exit:Reason -> {error, Reason};
-                Class:Reason:Stack -> {error, {Class, Reason, Stack}}
-            end
+            start(Stored, #tree{wrapper = self(), options = Options}, Wrapper)
     end.
 
 -spec pid(#wrapper{}) -> pid().
 pid(#wrapper{tree = #tree{root = #proc{pid = Root}}}) -> Root.
 
-%% @doc Returns the whole tree to its last snapshot, because a saved call may be half done.
+%% @doc Returns the whole tree to its last snapshot, such as when a saved call may be half done.
+%% Only the exit of this process tells the plain callers of the root that no reply will come.
 -spec roll_back(#wrapper{}) -> #wrapper{}.
-roll_back(#wrapper{rollbacks = Count, host = Host} = Wrapper) ->
-    logger:warning("quorate: tree ~ts returns to its last saved state, because a saved call has "
-                   "failed, or a child has crashed during it", [quorate_tree_host:name(Host)]),
-    restart(Wrapper#wrapper{rollbacks = Count + 1}).
+roll_back(#wrapper{rollbacks = Count, host = Host, tree = Tree, active = Active} = Wrapper) ->
+    logger:warning("quorate: tree ~ts returns to its last saved state after a failure, so that its "
+                   "children stay consistent~ts",
+                   [quorate_tree_host:name(Host), quorate_tree_report:exited(Tree)]),
+    case [Call || #call{request = {root, _}} = Call <- maps:values(Active)] of
+        [] -> restart(Wrapper#wrapper{rollbacks = Count + 1});
+        _ -> leave({quorate_tree, rolled_back}, end_tree(Wrapper))
+    end.
 
 %% @doc The processes are killed, since `terminate' could pass a half-done change on. Calls that
 %% have not been delivered wait for the new tree.
 -spec restart(#wrapper{}) -> #wrapper{}.
 restart(#wrapper{tree = Old, saved = Saved} = Before) ->
-    ok = unless_exited(Before),
-    Wrapper = abandon(rolled_back, Before),
-    ok = kill(Wrapper),
+    Wrapper = end_tree(Before),
     case start({ok, Saved}, Wrapper) of
         {ok, #wrapper{tree = #tree{root = Root} = Tree} = Next} ->
             Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)},
@@ -103,10 +97,36 @@ written(Outcome, #wrapper{write = {_, Calls}} = Wrapper) ->
 
 %% Internals
 
-restore(Root, Stored, #wrapper{options = Options} = Wrapper) ->
+start(Stored, Empty, #wrapper{start = {Module, Function, Args}} = Wrapper) ->
+    try apply(Module, Function, Args) of
+        {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
+        {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
+        {error, Reason} -> {error, Reason};
+        ignore -> ignore;
+        Other -> {error, {bad_return, Other}}
+    catch
+        exit:Reason -> {error, Reason};
+        Class:Reason:Stack -> {error, {Class, Reason, Stack}}
+    end.
+
+%% A dynamic child that needs the state of a sibling may crash until the root gives up.
+restore(Root, Stored, Empty, Wrapper) ->
+    case restore_once(Root, Stored, Empty, Wrapper) of
+        {error, shutdown} when Stored =/= undefined, Empty#tree.failed_starts =:= 0 ->
+            ok = clean_up(),
+            start(Stored, Empty#tree{failed_starts = 1}, Wrapper);
+        {error, {cannot_restore, _, _}} = Error ->
+            logger:error("quorate: the saved state of tree ~ts can't be restored; go back to the "
+                         "earlier code, deploy a code_change with a new vsn or an adapter, or call "
+                         "Quorate.Tree.reset/2", [quorate_tree_host:name(Wrapper#wrapper.host)]),
+            Error;
+        Result ->
+            Result
+    end.
+
+restore_once(Root, Stored, Empty, Wrapper) ->
     true = link(Root),
     _ = put('$quorate_tree_root', Root), % for quorate_spec:root/1
-    Empty = #tree{wrapper = self(), options = Options},
     case quorate_bounded:run(fun() -> restored(Root, Stored, Empty) end, ?STOP_MS, []) of
         {ok, {ok, Value, Tree}} ->
             ok = quorate_tree_host:started(Root, Wrapper#wrapper.host),
@@ -187,6 +207,12 @@ without_job(#wrapper{job = {_, Pid, Ref, _}} = Wrapper) ->
 without_job(Wrapper) ->
     Wrapper.
 
+end_tree(Before) ->
+    ok = unless_exited(Before),
+    Wrapper = abandon(rolled_back, Before),
+    ok = kill(Wrapper),
+    Wrapper.
+
 %% Unlinked processes of the tree have to end too, or they would keep their names.
 kill(#wrapper{tree = Tree, parent = Parent, host = Host} = Wrapper) ->
     {_, Links} = process_info(self(), links),
@@ -200,12 +226,13 @@ kill(#wrapper{tree = Tree, parent = Parent, host = Host} = Wrapper) ->
                     process_info(Pid, group_leader) =:= {group_leader, Leader}, descends(Pid, Own)],
     Targets = [{quorate_tree_walk:pids(Tree), Leader}],
     case quorate_process_tree:reap(Targets, #{spare => Own ++ Spare, timeout => ?KILL_MS}) of
-        ok ->
-            lists:foreach(fun ets:delete/1, quorate_table_index:owned(self())),
-            drop_notices();
-        {left, _} ->
-            leave({quorate_tree, processes_left}, Wrapper)
+        ok -> clean_up();
+        {left, _} -> leave({quorate_tree, processes_left}, Wrapper)
     end.
+
+clean_up() ->
+    lists:foreach(fun ets:delete/1, quorate_table_index:owned(self())),
+    drop_notices().
 
 descends(Pid, _) when Pid =:= self(); not is_pid(Pid); node(Pid) =/= node() ->
     false;

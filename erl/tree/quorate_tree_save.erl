@@ -32,9 +32,9 @@ inspect(#tree{root = Root} = Tree) -> Tree#tree{root = with_problems(Root, (save
 changed_since(none, _) ->
     [];
 changed_since(Since, Tree) ->
-    [Each || {_, #proc{problems = [_ | _], kind = Kind} = Proc} = Each
+    [Each || {_, #proc{problems = [_ | _]} = Proc} = Each
                  <- quorate_tree_walk:list(Tree),
-             Kind =/= task, has_changed(Since, Proc)].
+             has_changed(Since, Proc)].
 
 %% Internals
 
@@ -49,6 +49,7 @@ may_have_handles(#proc{reading = #{body := {_, [], _}, tables := []} = Reading,
     is_map_key(timeouts, Reading) orelse quorate_tree_terms:handles(Request) =/= [];
 may_have_handles(#proc{rule = Rule}) -> Rule =/= fresh.
 
+has_changed(_, #proc{kind = task, polled = []}) -> false; % it has no tables
 has_changed(Since, #proc{changed_at = At}) when is_integer(At), At > Since -> true;
 has_changed(Since, #proc{reading = #{stamp := At}}) -> At > Since;
 has_changed(_, _) -> false.

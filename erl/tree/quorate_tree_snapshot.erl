@@ -10,7 +10,7 @@
 %% attempt waits for the slow processes first.
 -module(quorate_tree_snapshot).
 
--export([take/2, take_frozen/2, freeze/2, is_polled/1]).
+-export([take/2, take_frozen/2, freeze/2]).
 
 -export_type([result/0]).
 
@@ -28,8 +28,9 @@
 %% turns, the rest of the mail is left out.
 -define(TURNS_MAX, 2000).
 -define(TURNS_MS, 1000).
-%% As in quorate_idleness.
--define(NOISE, 8).
+%% One slow handler may use up that second, which must not cut off a short chain of casts.
+-define(TURNS_MIN, 20).
+-define(SPARE_MS, 2000).
 
 -spec take(#tree{}, quorate_deadline:deadline()) -> result().
 take(Tree, Until) ->
@@ -47,7 +48,7 @@ take_frozen(Tree, Until) ->
     Limits = #{stop => Until, turns => quorate_deadline:in(?TURNS_MS), read => Until},
     case frozen(Tree, quorate_freeze:new(), Limits) of
         {ok, Read, Freeze} -> {{ok, Freeze}, Read};
-        {Failure, Last, Freeze} -> ok = quorate_freeze:thaw(Freeze), {Failure, Last}
+        {Failure, Last, Freeze} -> give_up(Failure, Freeze, Last)
     end.
 
 %% @doc Suspends servers once they have handled each other's messages.
@@ -55,19 +56,14 @@ take_frozen(Tree, Until) ->
 freeze(Pids, Until) ->
     stop(Pids, quorate_freeze:new(), #{stop => Until, turns => quorate_deadline:in(?TURNS_MS)}).
 
-%% @doc Returns whether a process, or a table of it, can change without a stamp of its hook.
--spec is_polled(#proc{}) -> boolean().
-is_polled(#proc{rule = fresh}) -> false;
-is_polled(#proc{kind = Kind}) when Kind =:= plain; Kind =:= event_manager -> true;
-is_polled(#proc{first = #{behaviour := other}}) -> true;
-is_polled(#proc{reading = #{tables := Tables}}) -> lists:keymember(public, 4, Tables);
-is_polled(_) -> false.
-
 %% Internals: a tree at rest
 
-%% `sys:replace_state/2' and a hot code change pass no hook, but use reductions.
+%% `sys:replace_state/2' and a hot code change pass no hook, but use reductions. An adapter may read
+%% what others can change, such as counters.
 forget_outdated(Tree) ->
-    Check = fun(#proc{pid = Pid, reading = #{} = Reading, reductions = Before} = Proc) ->
+    Check = fun(#proc{rule = {adapter, _}, reading = #{} = Reading} = Proc) ->
+                    Proc#proc{reading = Reading#{stamp := 0}};
+               (#proc{pid = Pid, reading = #{} = Reading, reductions = Before} = Proc) ->
                     case process_info(Pid, reductions) of
                         {_, Now} when Now - Before =< ?NOISE -> Proc;
                         _ -> Proc#proc{reading = Reading#{stamp := 0}}
@@ -171,50 +167,18 @@ put_reading(timeout, _, _) ->
 
 poll(Tree, Until) ->
     guarded(fun(Proc) ->
-                    case is_polled(Proc) of
-                        true -> note_change(Proc, poll_one(Proc, Until));
+                    case quorate_tree_poll:is_needed(Proc) of
+                        true -> quorate_tree_poll:poll(read_unstamped(Proc, Until), Until);
                         false -> Proc
                     end
             end, Tree).
 
-poll_one(#proc{kind = plain, pid = Pid, polled = Before} = Proc, _) when node(Pid) =:= node() ->
-    case process_info(Pid, [reductions, message_queue_len]) of
-        [{_, Now}, {_, 0}] when Now - Proc#proc.reductions =< ?NOISE, Before =/= none ->
-            Proc#proc{reductions = Now};
-        [{_, Now}, _] -> Proc#proc{reductions = Now, polled = quorate_tree_hook:now()};
-        undefined -> Proc
-    end;
-poll_one(#proc{kind = plain} = Proc, _) ->
-    Proc;
-poll_one(#proc{kind = event_manager, pid = Pid, polled = Before} = Proc, Until) ->
-    Now = sys:get_state(Pid, quorate_deadline:timeout(Until)),
-    Proc#proc{polled = case Before of
-                           none -> {Now, Now};
-                           {First, _} -> {First, Now}
-                       end};
-poll_one(#proc{first = #{behaviour := other}} = Before, Until) ->
-    [Answer] = quorate_tree_process:ask([job(Before, false)], Until),
-    case put_reading(Answer, Before, Until) of
-        #proc{reading = #{body := Body}} = Proc ->
-            Proc#proc{polled = (public_rows(Proc))#{body => Body}};
-        Ended ->
-            Ended
-    end;
-poll_one(Proc, _) ->
-    Proc#proc{polled = public_rows(Proc)}.
-
-public_rows(#proc{reading = #{tables := Tables}}) ->
-    maps:from_list([{Table, quorate_tree_terms:encode(rows(Table))}
-                    || {_, Table, _, public} <- Tables]).
-
-%% If its owner has exited, that is noticed afterwards.
-rows(Table) ->
-    try ets:tab2list(Table)
-    catch error:badarg -> []
-    end.
-
-note_change(#proc{polled = Same}, #proc{polled = Same} = Proc) -> Proc;
-note_change(_, Proc) -> Proc#proc{changed_at = quorate_tree_hook:now()}.
+%% Other behaviours may never call the hook.
+read_unstamped(#proc{first = #{behaviour := other}} = Proc, Until) ->
+    [Answer] = quorate_tree_process:ask([job(Proc, false)], Until),
+    put_reading(Answer, Proc, Until);
+read_unstamped(Proc, _) ->
+    Proc.
 
 %% Internals: a frozen tree
 
@@ -233,9 +197,18 @@ attempt(Tree, Slow, TurnsUntil, Until) ->
                     {Result, Last}
             end;
         {Failure, Held} ->
-            ok = quorate_freeze:thaw(Held),
-            {Failure, Tree}
+            give_up(Failure, Held, Tree)
     end.
+
+give_up(Failure, Freeze, Tree) ->
+    ok = quorate_freeze:thaw(Freeze),
+    Busy = maps:from_keys(busy(Freeze), true),
+    Name = fun(#proc{pid = Pid} = Proc) when Failure =:= timeout, is_map_key(Pid, Busy) ->
+                   Proc#proc{problems = [{no_answer, []}]};
+              (Proc) ->
+                   Proc
+           end,
+    {Failure, quorate_tree_walk:map(Name, Tree)}.
 
 busy(Freeze) ->
     [Pid || Pid <- quorate_freeze:pids(Freeze), not quorate_freeze:is_held(Pid, Freeze)].
@@ -278,17 +251,20 @@ frozen(Before, Held, #{read := Until} = Limits) ->
     end.
 
 stop(Pids, Freeze, #{stop := Until} = Limits) ->
-    turns(quorate_freeze:add(Pids, Until, Freeze), 0, Limits).
+    Stopped = quorate_freeze:add(Pids, Until, Freeze),
+    Spare = quorate_deadline:in(min(?SPARE_MS, quorate_deadline:left(Until) div 3)),
+    turns(Stopped, 0, Limits#{spare => Spare}).
 
 %% The calls of other processes stay in the mailboxes.
-turns({ok, Freeze}, Count, #{stop := Until, turns := TurnsUntil} = Limits) ->
+turns({ok, Freeze}, Count, #{stop := Until, turns := TurnsUntil, spare := Spare} = Limits) ->
     Own = maps:from_keys(quorate_freeze:pids(Freeze), true),
     Mail = quorate_freeze:mail(fun({call, Caller}) -> is_map_key(Caller, Own); (_) -> true end,
                                Freeze),
     Due = [Pid || {Pid, Sorted} <- Mail, lists:member(true, Sorted)],
     Now = quorate_deadline:now_ms(),
+    HasHadSome = Count >= ?TURNS_MIN orelse Count > 0 andalso Now >= Spare,
     if
-        Due =:= []; Count >= ?TURNS_MAX; Count > 0, Now >= TurnsUntil ->
+        Due =:= []; Count >= ?TURNS_MAX; HasHadSome, Now >= TurnsUntil ->
             {ok, Freeze};
         Now >= Until ->
             {timeout, Freeze};

@@ -12,7 +12,7 @@
 -module(quorate_tree_value).
 
 -export([store/1, open/1, entry/1, identity/1, set_aside/4, has_state/1, entries/2, states/1]).
--export([reset/3, discard/2, target/1]).
+-export([reset/3, discard/2, target/1, parts/1]).
 
 -export_type([value/0, entry/0, packed/0, aside/0, problem/0]).
 
@@ -95,6 +95,11 @@ set_aside(Path, Why, Entry, #tree{aside = Aside} = Tree) ->
 has_state(Entry) ->
     lists:any(fun({_, Each}) -> is_map_key(body, Each) orelse is_map_key(tables, Each) end,
               entries([], Entry)).
+
+%% @doc Returns the state of an entry, and the rows of its tables.
+-spec parts(entry()) -> [packed()].
+parts(Entry) ->
+    maps:values(maps:with([body], Entry)) ++ [Rows || {_, _, Rows} <- maps:get(tables, Entry, [])].
 
 %% @doc Lists an entry and those below it.
 -spec entries(quorate_tree:path(), entry() | none) -> [{quorate_tree:path(), entry()}].

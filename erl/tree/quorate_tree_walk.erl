@@ -5,7 +5,7 @@
 -module(quorate_tree_walk).
 
 -export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2, rule/4,
-         free_key/1, aliases/2]).
+         free_key/1, aliases/2, names/2]).
 
 -export_type([mode/0]).
 
@@ -77,6 +77,13 @@ aliases(Id, {Registry, Key}) when is_atom(Registry) -> lists:uniq([{Registry, Ke
 aliases(Id, {Registry, Key, _} = Name) when is_atom(Registry) ->
     lists:uniq([Name | aliases(Id, {Registry, Key})]);
 aliases(Id, Name) -> lists:uniq([Name | Id]).
+
+%% @doc Returns the path of a process and its aliases.
+-spec names(quorate_tree:path(), #proc{}) -> [term()].
+names([_ | _] = Path, #proc{has_id = true, name = Name}) ->
+    [Path | aliases([lists:last(Path)], Name)];
+names(Path, #proc{name = Name}) ->
+    [Path | aliases([], Name)].
 
 %% Internals
 
@@ -157,6 +164,16 @@ registered(_) ->
 needs_hook(#proc{kind = Kind, rule = Rule, first = First}) ->
     First =:= none andalso (Kind =:= supervisor orelse Kind =:= server andalso Rule =/= fresh).
 
+%% Only the handlers that the start of the tree adds are sure to return.
+watch(#proc{kind = event_manager, rule = Rule} = Proc, _, #walk{mode = starting} = Walk)
+  when Rule =/= fresh ->
+    try quorate_tree_poll:handlers(Proc#proc.pid, until(Walk)) of
+        Handlers -> {ok, Proc#proc{polled = {Handlers, Handlers}}}
+    catch
+        exit:_ -> error
+    end;
+watch(#proc{kind = event_manager, polled = none} = Proc, _, _) ->
+    {ok, Proc#proc{polled = {[], []}}};
 watch(#proc{pid = Pid} = Proc, IsRoot, #walk{tree = #tree{wrapper = Wrapper}} = Walk) ->
     case needs_hook(Proc) of
         true ->
@@ -278,7 +295,10 @@ compare(Path, #proc{children = Before} = Proc, {Stamp, Listed, Exits}, Walk) ->
     Running = lists:sort([{Token, Child} || #{token := Token, pid := Pid} = Child <- Listed,
                                             Pid =/= undefined]),
     Known = maps:from_list([{Token, Key} || {Key, #proc{token = Token}} <- maps:to_list(Before)]),
-    Ended = maps:without([Token || {Token, _} <- Running], Known),
+    %% Between two attempts at a restart, the siblings that wait for it are listed as stopped.
+    IsRestarting = lists:any(fun(#{pid := Pid}) -> Pid =:= restarting end, Listed),
+    Ended = maps:without([Token || #{token := Token, pid := Pid} <- Listed,
+                                   IsRestarting orelse Pid =/= undefined], Known),
     Without = maps:fold(fun(Token, Key, Acc) -> remove(Path, Key, maps:find(Token, Exits), Acc) end,
                         {Proc, Walk}, Ended),
     Add = fun({Token, Child}, Acc) -> follow(Path, Child, maps:find(Token, Known), Acc) end,
@@ -296,6 +316,17 @@ compare(Path, #proc{children = Before} = Proc, {Stamp, Listed, Exits}, Walk) ->
 stopped(true) -> terminated;
 stopped(false) -> deleted.
 
+%% A child that has exited before it got its state is missing again.
+remove(_, Key, _, {#proc{children = Children, others = Others} = Parent, Walk})
+  when is_tuple((map_get(Key, Children))#proc.saved) ->
+    {Child, Rest} = maps:take(Key, Children),
+    Entry = quorate_tree_value:entry(Child),
+    case Parent#proc{children = Rest} of
+        #proc{saved = {restore, #{children := Missing} = Own}} = Proc ->
+            {Proc#proc{saved = {restore, Own#{children := Missing#{Key => Entry}}}}, Walk};
+        Proc ->
+            {Proc#proc{others = Others#{Key => Entry}}, Walk}
+    end;
 %% A child that has finished, or was stopped, takes its state with it. A crash never discards one.
 %% Nor does a stopping node, whose sandboxes send `shutdown' to all that are linked to them.
 remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, Walk}) ->
@@ -309,7 +340,7 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
     case {HasFailed, quorate_tree_value:entry(Child)} of
         {true, none} ->
             {Proc, Walk};
-        {true, Entry} when Origin =:= init, Child#proc.has_id; IsStopping ->
+        {true, Entry} when Origin =:= init, Child#proc.has_id orelse is_pid(Token); IsStopping ->
             {Proc#proc{others = Others#{Key => Entry}}, Walk};
         {true, Entry} ->
             {Proc, set_aside(Path ++ [Key], crashed, Entry, Walk)};

@@ -150,7 +150,7 @@ notice({crashed, Pid}, #wrapper{host = Host} = Wrapper) ->
     ok = quorate_tree_host:tell(crashed, Host),
     notice(restarted, quorate_tree_calls:await_down(Pid, Wrapper));
 notice(restarted, #wrapper{unsaved_since = none} = Wrapper) ->
-    quorate_tree_calls:update_now(Wrapper);
+    quorate_tree_calls:restarted(Wrapper);
 notice(restarted, Wrapper) ->
     quorate_tree_root:roll_back(Wrapper);
 notice({options, Options}, Wrapper) ->

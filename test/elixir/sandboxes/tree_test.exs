@@ -82,6 +82,24 @@ defmodule Quorate.TreeTest do
   end
 
   describe "check/3" do
+    test "a task that loads defaults doesn't overwrite the restored state" do
+      load = fn ->
+        Process.sleep(50)
+        Agent.update(__MODULE__, fn _ -> :default end)
+      end
+
+      store = %{id: :store, start: {Agent, :start_link, [fn -> nil end, [name: __MODULE__]]}}
+      start = {Supervisor, :start_link, [[store, {Task, load}], [strategy: :one_for_one]]}
+
+      assert {:ok, %{warnings: warnings}} =
+               Tree.check(start, [], fn _ ->
+                 eventually(fn -> Agent.get(__MODULE__, & &1) == :default end)
+                 Agent.update(__MODULE__, fn _ -> :changed end)
+               end)
+
+      refute Enum.any?(warnings, &(&1.reason == :differs))
+    end
+
     test "tells what is carried, and what production can't see" do
       test = self()
 
