@@ -72,7 +72,11 @@ learn_atoms(Modules) ->
 %% Both are maps, so a reason with a map becomes text.
 -spec exit_reason(term()) -> term().
 exit_reason({shutdown, {quorate_halt, Why}}) -> {shutdown, {quorate_halt, printed(Why)}};
-exit_reason({shutdown, Why}) -> {shutdown, without_maps(Why)};
+exit_reason({shutdown, Why} = Reason) ->
+    case quorate_spec:restarts(transient, Reason) of
+        true -> without_maps(Reason); % a failed call; {shutdown, Text} would delete the sandbox
+        false -> {shutdown, without_maps(Why)}
+    end;
 exit_reason(Reason) when Reason =:= undef; element(1, Reason) =:= undef;
                          element(2, Reason) =:= undef; element(1, Reason) =:= cannot_isolate ->
     printed(Reason);
