@@ -234,6 +234,8 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_UNPLACED &&
                (event->is_returned || event->worker == NULL)) {
         scheduler_returned(node, event);
+    } else if (event->type == EVENT_CHANGED) {
+        scheduler_changed(event->sandbox);
     } else if (event->type == EVENT_STAYING) {
         drains_stayed(node, event->sandbox);
     } else if (event->type == EVENT_SOURCE_ADMITTED) {

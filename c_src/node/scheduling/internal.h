@@ -232,6 +232,8 @@ void scheduler_start_failed(const struct node *node,
                             const struct command_event *event);
 /* Called when the owner gave a sandbox back, or a user asks to try it again. */
 void scheduler_returned(struct node *node, const struct command_event *event);
+/* Called after a change: a new specification may need other code. */
+void scheduler_changed(struct sandbox *sandbox);
 
 /* Returns a sandbox's worker in the source cluster, or NULL if that worker
  * doesn't accept sandboxes. `*ret_is_awaited`: it has not attached yet, and is

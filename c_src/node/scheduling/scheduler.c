@@ -474,16 +474,19 @@ void scheduler_returned(struct node *node, const struct command_event *event)
     const struct sandbox *sandbox = event->sandbox;
     struct worker *worker = event->worker;
     struct worker_local *owner;
+    bool lacks_code;
 
     if (local == NULL) {
         return;
     }
+    lacks_code = missing_code_is(sandbox->reason) && !local->is_start_outdated;
+    local->is_start_outdated = false;
     local->place_after_ms = 0;
     if (worker == NULL) {
         missing_code_forget(&local->refused); /* a user asks to try again */
     } else if (full_workers_note(node, local, worker)) {
         return; /* the next one gets it */
-    } else if (missing_code_is(sandbox->reason) &&
+    } else if (lacks_code &&
                missing_code_refuse(&local->refused, worker->lease)) {
         owner = worker_local(node, worker);
         if (owner != NULL) {
@@ -499,12 +502,25 @@ void scheduler_returned(struct node *node, const struct command_event *event)
     }
 }
 
+void scheduler_changed(struct sandbox *sandbox)
+{
+    bool is_starting = sandbox->status == SANDBOX_STARTING;
+    struct sandbox_local *local =
+        is_starting ? sandbox_local(sandbox) : sandbox->user_data;
+
+    if (local != NULL) {
+        missing_code_forget(&local->refused);
+        local->is_start_outdated = is_starting;
+    }
+}
+
 void scheduler_started(const struct sandbox *sandbox)
 {
     struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
     if (local != NULL) {
         missing_code_forget(&local->refused);
+        local->is_start_outdated = false;
         local->return_count = 0;
         local->refusal_count = 0;
     }

@@ -49,6 +49,7 @@ struct sandbox_local {
     uint64_t paced_ms;                  /* time when it entered that list */
     enum restart_ring restart_ring;     /* that list */
     bool is_waking;                     /* from its wake-up until it runs */
+    bool is_start_outdated; /* it was changed after its start was ordered */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
 };
 
