@@ -19,18 +19,35 @@ static const struct column columns[] = {
 
 enum { FIRST_CLOSENESS_COLUMN = 8 };
 
+static bool has_round_trip(struct bytes candidates)
+{
+    TERM_FOREACH (row, candidates) {
+        if (!term_is(term_get(row, "round_trip_us"), "undefined")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* People get the table of workers, programs the whole map. */
 static void describe(struct buf *text, struct bytes decision)
 {
     struct bytes candidates = term_get(decision, "candidates");
     struct term_iterator first = term_elements(candidates);
+    bool has_close_to = term_next(&first) && term_has(first.value, "closeness");
     struct column shown[sizeof(columns) / sizeof(columns[0])];
 
     memcpy(shown, columns, sizeof(columns));
-    if (!term_next(&first) || !term_has(first.value, "closeness")) {
+    if (!has_close_to) {
         shown[FIRST_CLOSENESS_COLUMN].title = NULL;
     }
     render_table(text, shown, candidates);
+    if (has_close_to && !has_round_trip(candidates)) {
+        buf_printf(text,
+                   "\nclose_to had no effect: no worker had measured that "
+                   "node. Name an Erlang node\nthat is connected to the "
+                   "workers; members and C nodes aren't measured.\n");
+    }
     if (term_has(decision, "isolation")) {
         buf_printf(text, "\nisolation policy:\n");
         render_pairs(text, term_get(decision, "isolation"));

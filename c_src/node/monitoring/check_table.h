@@ -450,12 +450,12 @@
           "Replace the authority instead of revoking more. Revoke "            \
           "certificates by their files, so that their entries expire.")        \
     CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                          \
-          "Sandboxes wait for a worker, because none has capacity "            \
-          "left or none is attached.",                                         \
-          "They start as soon as a worker has capacity.",                      \
-          "`quorate explain ID` shows why. Start or uncordon workers, or "     \
-          "raise their "                                                       \
-          "capacity.")                                                         \
+          "Sandboxes wait for a worker: none can take them, or they pause "    \
+          "after failed starts.",                                              \
+          "They start once a worker can take them and the pause is over.",     \
+          "`quorate explain ID` shows why no worker can: start or uncordon "   \
+          "workers, or raise their capacity. `sandbox_start_failed` in the "   \
+          "leader's log shows why a start has failed.")                        \
     CHECK(sandboxes_starting, CLUSTER, NOTE, 0,                                \
           "Sandboxes have been `starting` for more than 20 s: their "          \
           "states can't be read, or their start functions haven't "            \
@@ -599,7 +599,7 @@
           "lost.",                                                             \
           "`without a final checkpoint` in the log of that worker has the "    \
           "ids. Shorten calls that take many seconds, or save important "      \
-          "changes with `replicate_state`.")                                   \
+          "changes with `replicate_state`, or in a tree with `save: true`.")   \
     CHECK(backup_failed, CLUSTER, WARNING, 0,                                  \
           "The last backup has failed, or lacks some states.",                 \
           "Earlier backups are intact.",                                       \
