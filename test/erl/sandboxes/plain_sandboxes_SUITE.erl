@@ -16,7 +16,8 @@ all() ->
     [get_or_start_after_an_exit, a_quick_child_runs_once, losers_wait_for_the_start,
      lost_state_is_reported, another_supervisor_restarts, a_drain_names_failed_starts,
      close_to_a_hidden_node, a_release_names_standalone_members, restarts_pause_a_deployment,
-     usual_restarts_pause_nothing].
+     usual_restarts_pause_nothing, no_exit_in_a_rollback_is_final, a_new_spec_during_a_start,
+     an_isolated_failed_call_restarts, close_to_a_member_says_why_not].
 
 init_per_suite(Given) ->
     Context = quorate_ct:start(plain),
@@ -24,7 +25,7 @@ init_per_suite(Given) ->
     Config = ct_cluster:with(Context, Members, Given),
     Start = fun(Name, Vsn) ->
         Node = quorate_ct:node(Context, atom_to_list(Name)),
-        Apps = maps:from_keys([broken, restless], #{vsn => Vsn}),
+        Apps = maps:from_keys([broken, restless, undone], #{vsn => Vsn}),
         ok = quorate_ct:call(Node, test_release, install, [Apps]),
         _ = quorate_ct:await_worker(?config(client, Config), Member,
                                     quorate_ct:attach(Node, Members, #{})),
@@ -190,12 +191,70 @@ usual_restarts_pause_nothing(Config) ->
         ?assertEqual(healthy, ct_releases:result(restless))
     end).
 
+no_exit_in_a_rollback_is_final(Config) ->
+    on(?config(old, Config), fun() ->
+        Ids = [saved(Id, Options#{app => undone})
+               || {Id, Options} <- [{plain, #{}}, {tree, #{tree => true}}]],
+        _ = ct_releases:healthy(undone, #{canary => 100}),
+        _ = [{ok, ok} = quorate:call(Id, {exit_when, hidden, normal}, ?WAIT_MS) || Id <- Ids],
+        ct_releases:roll_back(undone, #{}),
+        ?assertEqual([{ok, saved}, {ok, saved}], [quorate:call(Id, get, ?WAIT_MS) || Id <- Ids])
+    end).
+
+%% The change arrives while the second of the two workers tries the old specification.
+a_new_spec_during_a_start(Config) ->
+    on(?config(old, Config), fun() ->
+        Request = erpc:send_request(node(), quorate, create_sandbox,
+                                    [mended, {?MODULE, start_undefined, [self()]},
+                                     #{timeout => ?WAIT_MS}]),
+        receive {starts, First} -> First ! continue end,
+        Second = receive {starts, Pid} -> Pid end,
+        ok = quorate:change_sandbox(mended, #{spec => {ct_plain, start_link, []}}),
+        Second ! continue,
+        ?assertMatch({ok, #{status := running}}, erpc:receive_response(Request))
+    end).
+
+%% The worker turns a reason with a map into text.
+an_isolated_failed_call_restarts(Config) ->
+    on(?config(old, Config), fun() ->
+        Id = saved(caller, #{isolation => #{}}),
+        Ref = erlang:monitor(process, pid(quorate:sandbox(Id))),
+        Reason = {shutdown, {gen_server, call, [other, #{}]}},
+        {ok, ok} = quorate:call(Id, {exit_when, now, Reason}, ?WAIT_MS),
+        receive {'DOWN', Ref, _, _, _} -> ok end,
+        ?assertEqual({ok, saved}, quorate:call(Id, get, ?WAIT_MS))
+    end).
+
+close_to_a_member_says_why_not(Config) ->
+    [#{node := Member}] = ?config(members, Config),
+    on(?config(old, Config), fun() ->
+        [supervisor(Id, #{placement => #{close_to => Node}})
+         || {Id, Node} <- [{ignored, Member}, {heeded, node()}]]
+    end),
+    Says = fun(Id) ->
+        {0, Text, _} = ct_cli:quorate(Config, ["explain", Id, "-o", "table"]),
+        string:find(Text, "close_to had no effect") =/= nomatch
+    end,
+    ?assertEqual({true, false}, {Says("ignored"), Says("heeded")}).
+
 %% Helpers, on a worker
+
+saved(Id, Options) ->
+    {ok, _} = quorate:create_sandbox(Id, #{start => {ct_plain, start_link, []},
+                                           restart => transient},
+                                     Options#{checkpoint => #{}, timeout => ?WAIT_MS}),
+    {ok, ok} = quorate:call(Id, {put, saved}, ?WAIT_MS),
+    ok = quorate:checkpoint_now(Id, #{timeout => ?WAIT_MS}),
+    Id.
+
+start_undefined(Test, _) ->
+    Test ! {starts, self()},
+    receive continue -> {error, undef} end.
 
 await_offers(Count) ->
     await(offered, fun() ->
         [length(Offered) || #{apps := Apps} <- [quorate_deployment:list()],
-                            #{offered := Offered} <- Apps] =:= [Count, Count]
+                            #{offered := Offered} <- Apps] =:= [Count, Count, Count]
     end).
 
 pid({ok, Found}) -> pid(Found);
