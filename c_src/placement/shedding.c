@@ -75,8 +75,9 @@ static uint64_t load_after(const struct shedding_worker *from,
         after += added;
         relief += load_on(from, offer, i);
     }
+    /* The larger a sandbox, the more a low sample can hide. */
     return lead_over(from, to) > HEAT_MARGIN && 2 * relief > offer->weight &&
-                   after + CLEARLY <= heat_sum(from->load)
+                   after + u64_max(CLEARLY, relief / 2) <= heat_sum(from->load)
                ? after
                : UINT64_MAX;
 }

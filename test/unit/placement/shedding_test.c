@@ -127,6 +127,9 @@ static void a_move_that_only_swaps_the_loads_is_not_made(void **state)
     add(0, 1, 50 * POINT, 0);
     cluster.workers[0].load[HEAT_CPU] += 9 * POINT;
     assert_int_equal(shed(true), 0);
+    /* Its sample may have caught a quieter moment. */
+    cluster.workers[0].load[HEAT_CPU] = 70 * POINT;
+    assert_int_equal(shed(true), 0);
 }
 
 static void foreign_load_moves_sandboxes_only_on_request(void **state)
