@@ -15,13 +15,14 @@ THE RULES ON COMMITS (models `commits` and `members`)
   close     From then on it takes no answer of the old server.
   all       The leader needs the proof of every member.
 
-THE RULE ON SUCCESSORS (model `successor`)
+THE RULES ON SUCCESSORS (model `successor`)
   in time   The leader has got an answer of the new server before a successor could have begun,
             counted from the sending of its last acknowledged beat. The standby may never have
             received that takeover, so the new server can't tell.
+  seen      A member that has seen another owner proves nothing. An operator's adoption doesn't wait.
 
 ASSUMED  No successor begins on the old server after the promotion. A member that was removed
-         acknowledges nothing a lease later.
+         acknowledges nothing a lease later. An operator adopts no running cluster unseen.
 
 Run: switchover.py [NAME ...]
 """
@@ -133,6 +134,7 @@ class Timed(NamedTuple):
     flight: int = None   # since the beat under way was sent and committed
     asked: int = None    # `age` when the probe under way was sent
     has_successor: bool = False
+    has_seen_owner: bool = False
     is_promoted: bool = False
     continues: bool = False
 
@@ -144,6 +146,8 @@ def timed_steps(s, broken):
     yield "time passes", s._replace(silent=later(s.silent), age=later(s.age), flight=later(s.flight))
     if not s.is_promoted:
         yield "the standby is promoted, with all beats and no takeover", s._replace(is_promoted=True)
+        yield "an operator adopts, and a member sees that", s._replace(
+            has_successor=True, has_seen_owner=broken != "another owner is forgotten")
         if s.silent >= WAIT:
             yield "a successor takes over, and writes", s._replace(has_successor=True)
     if s.flight is not None:
@@ -153,7 +157,7 @@ def timed_steps(s, broken):
         yield "the leader sends a probe", s._replace(asked=s.age)
         if not s.is_promoted and not s.has_successor:
             yield "the leader beats", s._replace(silent=0, flight=0)
-    elif s.is_promoted:
+    elif s.is_promoted and not s.has_seen_owner:
         age = s.asked if broken == "counts until the probe was sent" else s.age
         yield "the new server answers", s._replace(continues=age < WAIT or broken == "any time will do")
 
@@ -170,4 +174,5 @@ if __name__ == "__main__":
         ("members", State(has_faults=True), steps, wrong, (
             "a restart leaves no gap", "a removal leaves no gap", "proves before the log knows")),
         ("successor", Timed(), timed_steps, timed_wrong, (
-            "any time will do", "counts from the beat's answer", "counts until the probe was sent"))))
+            "any time will do", "counts from the beat's answer", "counts until the probe was sent",
+            "another owner is forgotten"))))

@@ -302,6 +302,8 @@ static void judge(struct node *node, const struct pg_binding *binding)
         judge_deletion(node);
         break;
     case DATABASE_HAS_OTHER_OWNER:
+        /* A standby that still names this cluster lacks that adoption. */
+        switchover_see_loss(node);
         watch->was_adopted = true;
         set_status(node, POSTGRES_FENCED, succession_why_fenced(node));
         break;

@@ -14,7 +14,8 @@ suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
     [nothing_is_lost, a_write_is_lost, a_deletion_is_lost, a_member_has_restarted,
-     a_successor_may_have_begun, a_member_of_0_8_0_proves_nothing, a_move_by_dump].
+     a_successor_may_have_begun, an_adoption_is_lost, a_member_of_0_8_0_proves_nothing,
+     a_move_by_dump].
 
 init_per_testcase(Case, Given) ->
     Config = ct_database:open(Case, Given),
@@ -68,6 +69,18 @@ a_successor_may_have_begun(Config) ->
     ?awaitMatch({error, store_unavailable}, ask(Node, quorate, sandbox, [ct_takeover:id(a)])),
     ok = switch_over(Config),
     needs_an_operator(Config, Node, "another cluster may have taken over").
+
+%% Without `postgres_failover', the fenced member keeps running instead of following the new owner.
+an_adoption_is_lost(Config) ->
+    Node = start(Config, "a", [{postgres_failover, false}]),
+    _ = ct_database:fill(Node, plain),
+    ok = await_beats(Config),
+    ok = stop_replication(Config),
+    _ = sql(Config, "DROP TRIGGER hold ON quorate.clusters; "
+                    "UPDATE quorate.clusters SET owner = 1, generation = generation + 1"),
+    _ = await_status(Node, fenced, "adopted"),
+    ok = switch_over(Config),
+    needs_an_operator(Config, Node, "commits are missing").
 
 a_member_of_0_8_0_proves_nothing(Config) ->
     Program = filename:join(quorate_ct:top(), "_build/upgrade/0c34c2ca/quorate/priv/quorate"),
