@@ -225,14 +225,16 @@ int postgres_options(struct node *node, const struct sandbox *sandbox,
 
 /* --- The scan ------------------------------------------------------------- */
 
-/* An id that doesn't fit is left to the next scan. A row that records a loss
- * (lost_rows.c) has no work, and never gets another entry. */
+/* An id that doesn't fit is left to the next scan. A row that is damaged or
+ * records a loss (lost_rows.c) has no work that could run. It gets no other
+ * entry, so the hold would never end. */
 void work_hold_note_row(struct node *node, const struct pg_listed *listed)
 {
     struct work_hold *hold = &node->postgres->work_hold;
     struct backup_record record;
 
-    if (hold->row.is_pending && !registry_id_is_reserved(listed->id) &&
+    if (hold->row.is_pending && !listed->is_damaged &&
+        !registry_id_is_reserved(listed->id) &&
         backup_record_decode(listed->entry, &record) == 0 &&
         record.kind == BACKUP_SANDBOX &&
         !bytes_equal(record.sandbox.reason, lost_state_reason()) &&

@@ -17,7 +17,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     nodes_of_the_last_release_prevent_the_hold].
+     a_hold_ends_beside_a_damaged_record, nodes_of_the_last_release_prevent_the_hold].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -178,6 +178,23 @@ a_damaged_entry_is_a_lost_state(Config) ->
     ["quorate" | Restore] = string:lexemes(binary_to_list(Command), " '"),
     ?assertMatch({0, _}, command(Config, Node, Restore)),
     ?assertEqual([{ok, []}, {ok, [paid]}], lists:map(Notes, [1, 2])).
+
+%% The row of 1 can't take the mark. 2 is evicted with it.
+a_hold_ends_beside_a_damaged_record(Config) ->
+    Node = start(Config, "a", []),
+    on(Node, fun() -> lists:foreach(fun sleep_with_a_past_deadline/1, [1, 2]) end),
+    Adopt = ["store", "adopt", "--cluster", cluster(Node), "--hold-timers"],
+    ok = ct_database:stop(Node),
+    sql(Config, "UPDATE quorate.states SET record = 'damaged' WHERE id = 'ct_billing/1'"),
+    Settings = #{await_restore => true, sleeping_max => 0},
+    _ = ct_nodes:run_application(Node, [{data_dir, path(Config, "empty")}, {settings, Settings}]),
+    _ = finding(Node, postgres_held, command),
+    ?awaitMatch({1, _}, command(Config, Node, Adopt)),
+    await_end(Config),
+    true = await_readiness(Node, ok),
+    ?awaitMatch(#{sandboxes_evicted := 1}, quorate_ct:call(Node, quorate, status, [])),
+    _ = on(Node, fun() -> call(2, notes) end),
+    ?awaitMatch([[{job, held}]], work(Node, [2])).
 
 nodes_of_the_last_release_prevent_the_hold(Config) ->
     Context = ?config(context, Config),
