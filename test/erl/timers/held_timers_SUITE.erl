@@ -16,14 +16,15 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [{group, cluster}, {group, local}, {group, isolated}].
+all() -> [{group, cluster}, {group, local}, {group, isolated}, {group, interrupted}].
 
 groups() ->
     [{cluster, [], [a_revert_holds_the_work_of_overdue_timers, past_times_are_overdue,
                     a_failing_timer_stays_overdue, replacing_a_held_job_is_logged,
                     discarding_a_message_keeps_the_jobs, the_cutoff_survives_backups]},
      {local, [], [a_revert_holds_the_work_of_overdue_timers]},
-     {isolated, [], [a_revert_holds_the_work_of_overdue_timers]}].
+     {isolated, [], [a_revert_holds_the_work_of_overdue_timers]},
+     {interrupted, [], [either_run_of_a_restore_may_have_the_flag]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(held_timers),
@@ -110,22 +111,46 @@ end).
 %% The servers have no timer until they start. 7 is restored over itself, 8 in place of a deleted
 %% server, and 9 starts only after the restore of a cluster, a further backup, and its restore.
 the_cutoff_survives_backups(Config) ->
-    IsHeld = fun(Key, Of) ->
-        on(?config(worker, Of), fun() -> call(Key, notes), ?awaitMatch([{job, held}], work(Key))
-                                end)
-    end,
-    on(?config(worker, Config), fun() ->
-        Note = {on_resume, [{timer, due, {at, quorate_server:now()}, [job(j)]}]},
-        persistent_term:erase({ct_billing, options}),
-        [begin ok = call(Key, {note, Note}), ct_billing:sleep(Key) end || Key <- [7, 8, 9]]
-    end),
+    sleep_with_past_deadlines([7, 8, 9], Config),
     _ = backup(["create"], Config),
     ok = quorate_ct:call(?config(worker, Config), quorate, stop_sandbox, [id(8)]),
     _ = backup(["restore", "--hold-timers", "--sandbox", id(7), "--sandbox", id(8)], Config),
-    [IsHeld(Key, Config) || Key <- [7, 8]],
-    IsHeld(9, move("s", [], move("r", ["--hold-timers"], Config))).
+    await_held([7, 8], Config),
+    await_held([9], move("s", [], move("r", ["--hold-timers"], Config))).
+
+either_run_of_a_restore_may_have_the_flag(Config) ->
+    Next = move_in_two_runs("r", [1, 2], {["--hold-timers"], []}, Config),
+    move_in_two_runs("s", [3, 4], {[], ["--hold-timers"]}, Next).
 
 %% Helpers
+
+sleep_with_past_deadlines(Keys, Config) -> on(?config(worker, Config), fun() ->
+    Note = {on_resume, [{timer, due, {at, quorate_server:now()}, [job(j)]}]},
+    persistent_term:erase({ct_billing, options}),
+    [begin ok = call(Key, {note, Note}), ct_billing:sleep(Key) end || Key <- Keys]
+end).
+
+await_held(Keys, Config) -> on(?config(worker, Config), fun() ->
+    [begin call(Key, notes), ?awaitMatch([{job, held}], work(Key)) end || Key <- Keys]
+end).
+
+%% The first run ends at the pack of the later server.
+move_in_two_runs(Name, [Early, Late], {First, Second}, Config) ->
+    Url = filename:join(map_get(work, ?config(context, Config)), "backups"),
+    Packs = fun() -> filelib:wildcard(Url ++ "/backups/*/*.pack") end,
+    sleep_with_past_deadlines([Early], Config),
+    _ = backup(["create"], Config),
+    Earlier = Packs(),
+    sleep_with_past_deadlines([Late], Config),
+    Next = replace_cluster(Name, Config),
+    [Pack] = Packs() -- Earlier,
+    ok = ct_backup:flip(Pack),
+    ?assertMatch({65, _, _}, ct_rollbacks:run(["backup", "restore", Url | First], Next)),
+    ?assertMatch({ok, _}, quorate_ct:call(?config(worker, Next), quorate, sandbox, [id(Early)])),
+    ok = ct_backup:flip(Pack),
+    _ = backup(["restore" | Second], Next),
+    await_held([Early, Late], Next),
+    Next.
 
 cluster(Name, Args, Config) ->
     Node = quorate_ct:node(?config(context, Config), Name ++ "_worker"),
@@ -135,12 +160,15 @@ cluster(Name, Args, Config) ->
     [{member, Member}, {worker, Worker} | Config].
 
 move(Name, Options, Config) ->
+    Next = replace_cluster(Name, Config),
+    _ = backup(["restore" | Options], Next),
+    Next.
+
+replace_cluster(Name, Config) ->
     _ = backup(["create", "--final"], Config),
     ok = quorate_ct:kill_node(?config(context, Config), ?config(worker, Config)),
     ok = quorate_ct:kill_member(?config(context, Config), ?config(member, Config)),
-    Next = cluster(Name, ["--await-restore", "true"], Config),
-    _ = backup(["restore" | Options], Next),
-    Next.
+    cluster(Name, ["--await-restore", "true"], Config).
 
 with_options(Node, Options) ->
     ok = quorate_ct:call(Node, persistent_term, put,
