@@ -2,9 +2,11 @@
 #include "backup/notes.h"
 
 #include "base/numbers.h"
+#include "io/sys.h"
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum {
     HEX_SIZE = 16,
@@ -49,6 +51,19 @@ int notes_put_erasure(struct repository *repository, struct bytes id,
 {
     const struct object_name name = erasure_name(repository, id, epoch);
 
+    return repository_put(repository, name.text, bytes_of(NULL, 0), NULL);
+}
+
+int notes_put_pruning(struct repository *repository, uint64_t backups,
+                      uint64_t objects)
+{
+    const struct backup_name run =
+        backup_name_make(sys_wall_s(), (uint32_t)getpid());
+    struct object_name name;
+
+    (void)snprintf(name.text, sizeof(name.text),
+                   NOTES_MARKS "pruned-%s-%" PRIu64 "-%" PRIu64, run.text,
+                   backups, objects);
     return repository_put(repository, name.text, bytes_of(NULL, 0), NULL);
 }
 

@@ -20,6 +20,10 @@ bool notes_is_erased(const struct repository *repository,
                      const struct listing *erasures,
                      const struct backup_record *record);
 
+/* Records what `prune` has deleted. Only people read this mark. */
+int notes_put_pruning(struct repository *repository, uint64_t backups,
+                      uint64_t objects) MUST_USE;
+
 enum mark_kind {
     MARK_RESTORED, /* a backup of the cluster, into epochs above this epoch */
     MARK_RESUMED,  /* the cluster, which had stopped at this epoch */

@@ -310,9 +310,8 @@ static int remove_old(struct repository *repository,
     struct backup_summary backup;
     struct backup_name series = {""};
     bool is_old = false;
-    int rv = 0;
 
-    for (size_t i = 0; rv == 0 && i < listing->count; i++) {
+    for (size_t i = 0; i < listing->count; i++) {
         const struct listed_object *object = &listing->objects[i];
 
         if (object_name_split(object->name.text, &backup) == NULL) {
@@ -324,14 +323,18 @@ static int remove_old(struct repository *repository,
                      is_abandoned(repository, &series);
         }
         if (is_old && is_summary(object, &backup) == summaries) {
-            rv = repository->storage->remove(repository->storage,
-                                             object->name.text);
+            int rv = repository->storage->remove(repository->storage,
+                                                 object->name.text);
+
+            if (rv != 0) {
+                return rv;
+            }
             pruning->backups += summaries;
             pruning->objects++;
             pruning->size += object->size;
         }
     }
-    return rv;
+    return 0;
 }
 
 /* Summaries go first, so that an interruption leaves no backup without its

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cli/local.h"
 #include "cli/recover_show.h"
+#include "node/audit_log/audit_log.h"
 #include "settings/value.h"
 
 #include <inttypes.h>
@@ -16,6 +17,30 @@ static int plan(struct recover *recover, const struct options *options,
                 struct buf *error)
 {
     return recover_show(recover, options->output, error);
+}
+
+/* The recovery is done, so a failure here is only a warning. */
+static void audit(const struct recover *recover, const char *old_cluster)
+{
+    const struct survivor *target = &recover->survivors[0];
+    char arguments[160];
+    const struct audit_command command = {.member = target->next.name,
+                                          .name = "recover apply",
+                                          .arguments = arguments};
+    int error;
+
+    (void)snprintf(arguments, sizeof(arguments),
+                   "cluster=%s new_cluster=%016" PRIx64 " lacking=%" PRIu64
+                   " maybe_older=%" PRIu64,
+                   old_cluster, target->next.cluster, recover->lacking,
+                   recover->maybe_older);
+    error = audit_record_command(target->dir, &command);
+    if (error != 0) {
+        (void)fprintf(stderr,
+                      "quorate: warning: the audit log in %s lacks this "
+                      "recovery: %s\n",
+                      target->dir, strerror(error));
+    }
 }
 
 static int apply(struct recover *recover, const struct options *options,
@@ -36,6 +61,7 @@ static int apply(struct recover *recover, const struct options *options,
     if (rv != 0) {
         return rv;
     }
+    audit(recover, request.cluster);
     (void)printf("%s is now cluster %016" PRIx64
                  ", with %s as its only member; the replaced files are in "
                  "%s/before-%016" PRIx64 "\n",

@@ -2,6 +2,7 @@
  * `quorate backup list`, `verify` and `prune`, which need no cluster. */
 #include "backup/upkeep.h"
 
+#include "backup/notes.h"
 #include "base/err.h"
 #include "cli/backup/cluster.h"
 #include "cli/job.h"
@@ -124,10 +125,25 @@ const struct question backup_verify_question = {
 
 /* --- prune ---------------------------------------------------------------- */
 
+/* Afterwards, since a full disk is a reason to prune. Credentials may allow
+ * only deletions, so a missing record doesn't fail the command. */
+static void record_pruning(struct backup_job *job,
+                           const struct pruning *pruning)
+{
+    size_t error_size = job->error.size;
+
+    if (notes_put_pruning(&job->repository, pruning->backups,
+                          pruning->objects) != 0) {
+        buf_truncate(&job->error, error_size);
+        backup_tell(job, "warning: this deletion is not recorded; allow "
+                         "writes to " NOTES_MARKS " in the repository");
+    }
+}
+
 static int prune(struct backup_job *job)
 {
     uint32_t keep = job->options->local.keep;
-    struct pruning pruning;
+    struct pruning pruning = {0};
     int rv;
 
     if (keep != 0 && keep < UPKEEP_SERIES_MIN) {
@@ -140,6 +156,13 @@ static int prune(struct backup_job *job)
     rv = rv != 0 ? rv
                  : upkeep_prune(&job->repository,
                                 keep != 0 ? keep : KEEP_DEFAULT, &pruning);
+    if (pruning.objects > 0) {
+        record_pruning(job, &pruning);
+    }
+    if (rv != 0 && pruning.objects > 0) {
+        backup_tell(job, "deleted backups: %" PRIu64 "; objects: %" PRIu64,
+                    pruning.backups, pruning.objects);
+    }
     if (rv == 0) {
         uint64_t retained =
             job->repository.storage->keeps_removed ? pruning.size : 0;

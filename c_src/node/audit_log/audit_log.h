@@ -6,6 +6,7 @@
  *   arguments.c  what a record shows of the arguments
  *   audit_log.c  the queues, the copies for other members, and the part
  *   files.c      writes and rotates the files, in another thread
+ *   offline.c    the record of a command that runs without a member
  *   reading.c    reads the newest records back, in that thread
  *   record.c     the format of a line */
 #ifndef QUORATE_NODE_AUDIT_LOG_AUDIT_LOG_H
@@ -52,5 +53,16 @@ int audit_read(struct node *node, uint32_t limit, audit_read_cb *done,
 
 /* Returns why records don't reach the disk, or NULL. */
 const char *audit_problem(const struct node *node);
+
+struct audit_command {
+    const char *member;
+    const char *name;
+    const char *arguments;
+};
+
+/* Records a successful command in the data directory of a stopped member.
+ * Blocks, and returns 0 or an errno. */
+int audit_record_command(const char *dir,
+                         const struct audit_command *command) MUST_USE;
 
 #endif

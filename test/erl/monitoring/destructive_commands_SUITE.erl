@@ -7,7 +7,9 @@
 
 suite() -> [{timetrap, {seconds, 120}}].
 
-all() -> [a_deletion_is_reported_and_audited, only_a_person_who_wants_it_is_asked, all_of_them_ask].
+all() ->
+    [a_deletion_is_reported_and_audited, only_a_person_who_wants_it_is_asked, all_of_them_ask,
+     a_pruning_is_recorded, a_recovery_is_audited].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(destructive),
@@ -61,6 +63,35 @@ all_of_them_ask(Config) ->
                       "backup restore " ++ Dir ++ " --prefix x --force", "recover states",
                       "recover apply " ++ Dir ++ " --cluster 0123456789abcdef", "recover evicted",
                       "recover evicted --delete-states"]].
+
+a_pruning_is_recorded(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Url = filename:join(Work, "backups"),
+    true = ct_backup:await_version(?config(worker, Config), ?config(members, Config)),
+    [{0, _, _} = ct_cli:quorate(Config, ["backup", "create", Url, "--full"]) || _ <- [1, 2, 3]],
+    Prune = fun() -> quorate_ct:run(Context, quorate, ["backup", "prune", Url, "--keep", "2"]) end,
+    {0, _, Said} = Prune(),
+    ?assert(has(Said, "deleted backups: 1;"), Said),
+    ?assertMatch({0, _, <<>>}, Prune()),
+    ?assertMatch([_], filelib:wildcard("marks/*", Url)),
+    ?assertMatch([_], filelib:wildcard("marks/pruned-*-1-*", Url)),
+    ?assertMatch({0, _, _}, quorate_ct:run(Context, quorate, ["backup", "verify", Url])).
+
+a_recovery_is_audited(Config) ->
+    Context = ?config(context, Config),
+    [#{dir := Dir} = Survivor | _] = Members = quorate_ct:members(Context, ["r1", "r2", "r3"]),
+    Worker = quorate_ct:worker(Context, "b", Members, #{}),
+    _ = quorate_ct:await_worker(Worker, Survivor, Worker),
+    Id = quorate_ct:call(Worker, quorate_node_table, cluster, []),
+    Cluster = lists:flatten(io_lib:format("~16.16.0b", [Id])),
+    [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
+    {0, _, Said} =
+        quorate_ct:run(Context, quorate, ["recover", "apply", Dir, "--cluster", Cluster]),
+    ?assert(has(Said, "gave up the changes"), Said),
+    _ = quorate_ct:start_member(Context, Survivor),
+    _ = quorate_ct:await_leader(Worker, [Survivor]),
+    {0, Log, _} = ct_cli:quorate([{members, [Survivor]} | Config], ["audit"]),
+    ?assert(has(Log, ["recover apply +cluster=", Cluster]), Log).
 
 at_terminal(Config, Confirm, Words, Answer) ->
     #{work := Work} = Context = ?config(context, Config),
