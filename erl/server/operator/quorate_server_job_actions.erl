@@ -101,10 +101,17 @@ scan(Action, Query) ->
         {error, Reason} -> {error, Reason}
     end.
 
+%% The earlier calls of a continued action may have had all the matches.
+explain(#{matched := 0} = Result, #run{query = #{'after' := {<<_, _/binary>>, _}}}) ->
+    Result;
 explain(#{matched := 0, next := undefined, errors := []} = Result,
         #run{query = #{has_status := false}} = Run) ->
     hint(<<"no failed job matches; to select other jobs, give their status, such as awaiting">>,
          Result, Run);
+explain(#{matched := 0, next := undefined, errors := []} = Result, #run{query = Query} = Run)
+  when is_map_key(id, Query); is_map_key(wait, Query) ->
+    hint(<<"no job of this status matches; jobs/2 shows the status and the wait of each job, and "
+           "one that waits for a signal is awaiting">>, Result, Run);
 explain(#{matched := Count, skipped := Count} = Result, Run) when Count > 0 ->
     hint(<<"each matching job was already changed under this action_id, has moved on, or has none "
            "of the names in forget, which takes complete terms and no printed names">>,

@@ -192,7 +192,11 @@ an_action_says_why_nothing_matches(Config) -> on(Config, fun() ->
      end))
      || {Function, Options, Word}
             <- [{retry_jobs, #{id => Id}, <<"awaiting">>},
+                {retry_jobs, #{id => Id, status => waiting}, <<"awaiting">>},
                 {discard_jobs, #{wait => approval}, <<"awaiting">>},
                 {retry_jobs, #{id => Id, status => awaiting, forget => [<<"{approval, 7}">>]},
-                 <<"forget">>}]]
+                 <<"forget">>}]],
+    Last = quorate_server_job_cursor:encode(quorate_server:id({ct_outbox, 7}), all),
+    {ok, Continued} = retry_jobs(all, #{id => Id, 'after' => Last}),
+    ?assertNot(is_map_key(hint, Continued))
 end).
