@@ -180,13 +180,15 @@ in_handover(_) -> unless_stopped.
 %% function. The specification is stored, and such a function is valid only for one version of the
 %% module that defines it.
 -spec warn_of_local_funs(term()) -> ok.
+warn_of_local_funs([Head | Tail]) when is_atom(Head); is_binary(Head); is_number(Head) ->
+    warn_of_local_funs(Tail);
 warn_of_local_funs([Head | Tail]) ->
     ok = warn_of_local_funs(Head),
     warn_of_local_funs(Tail);
 warn_of_local_funs(Tuple) when is_tuple(Tuple) ->
     warn_of_local_funs(tuple_to_list(Tuple));
 warn_of_local_funs(Map) when is_map(Map) ->
-    warn_of_local_funs(maps:to_list(Map));
+    warn_of_local_funs([maps:keys(Map) | maps:values(Map)]);
 warn_of_local_funs(Fun) when is_function(Fun) ->
     {module, Module} = erlang:fun_info(Fun, module),
     Key = {?MODULE, local_fun, Module},

@@ -275,15 +275,12 @@ supersede(#store{epoch = Epoch, counters = Counters, version = Version} = Store)
 flush(_, #store{status = acknowledged} = Store) ->
     {ok, Store};
 flush(Timeout, #store{status = new, history = History, bases = Bases} = Store) ->
-    %% Most writes need only this node's clock, which is cheaper to read.
-    IsDue = Bases =:= []
-        orelse (quorate_history:is_to_compact(unix_ms(), History)
-                andalso quorate_history:is_to_compact(quorate_clock:read(passed), History)),
-    flush(Timeout, case IsDue of
-                       true -> Now = quorate_clock:read(passed),
-                               Store#store{status = sent, bases = [],
-                                           history = quorate_history:compact(Now, History)};
-                       false -> Store#store{status = sent}
+    %% Only a compaction that may drop old versions needs the members' time, which costs more.
+    Own = unix_ms(),
+    Sent = Store#store{status = sent},
+    flush(Timeout, case Bases =:= [] orelse quorate_history:is_to_compact(Own, History) of
+                       true -> compact(Own, Sent);
+                       false -> Sent
                    end);
 flush(Timeout, #store{status = sent} = Store) ->
     send(base(Store), quorate_deadline:in(Timeout), Store).
@@ -291,6 +288,16 @@ flush(Timeout, #store{status = sent} = Store) ->
 %% Internals
 
 unix_ms() -> os:system_time(millisecond).
+
+compact(Own, #store{history = History, bases = Bases} = Store) ->
+    Now = case quorate_history:keeps_versions(History) of
+              true -> quorate_clock:correct(passed, Own);
+              false -> Own
+          end,
+    case Now =:= Own orelse Bases =:= [] orelse quorate_history:is_to_compact(Now, History) of
+        true -> Store#store{bases = [], history = quorate_history:compact(Now, History)};
+        false -> Store
+    end.
 
 content(#store{history = History}) ->
     case quorate_history:newest(History) of

@@ -15,6 +15,7 @@
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
 -export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2, forget/1]).
 -export([timers/1, newest_head/1, is_too_short/1, lengthen/1]).
+-export([keeps_versions/1]).
 
 -export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
@@ -148,6 +149,10 @@ add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
       size = Size + quorate_chain:size(Record), appended = Appended + 1,
       folds = folds(Record, History),
       is_due = IsDue orelse is_large(Record, History)}.
+
+%% @doc Returns whether it keeps earlier versions, which expire by their age.
+-spec keeps_versions(history()) -> boolean().
+keeps_versions(#history{limits = Limits}) -> Limits =/= none.
 
 %% @doc Returns whether the next write should be a compaction instead of an append.
 -spec is_to_compact(Now :: integer(), history()) -> boolean().

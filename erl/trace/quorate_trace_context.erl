@@ -216,4 +216,6 @@ is_end(Rest, _) -> [C || <<C>> <= Rest, not lists:member(C, " \t\r\n")] =:= [].
 
 unique() -> erlang:md5(term_to_binary({make_ref(), os:getpid(), os:system_time()})).
 
-hex(Bytes) -> <<<<(C bor 16#20)>> || <<C>> <= binary:encode_hex(Bytes)>>.
+%% In lower case, four digits at a time.
+hex(Bytes) when byte_size(Bytes) rem 2 =:= 0 ->
+    <<<<(Digits bor 16#20202020):32>> || <<Digits:32>> <= binary:encode_hex(Bytes)>>.

@@ -99,9 +99,13 @@ outbox(Now, Outbox, Id) ->
         false -> ok
     end,
     Counts = [Count || {_, #{replaced := Count, at := At}} <- Items, At =/= failed],
-    ok = replaced(jobs, lists:max([0 | Counts]) >= ?REPLACED_MIN, Id),
-    lists:foreach(fun(Kind) -> tell(Kind, maps:get(Kind, Problems, undefined), Id) end,
-                  [work, held, projection]).
+    ok = case {Counts, get(?REPLACED)} of
+             {[], []} -> ok;
+             _ -> replaced(jobs, lists:max([0 | Counts]) >= ?REPLACED_MIN, Id)
+         end,
+    ok = tell(work, maps:get(work, Problems, undefined), Id),
+    ok = tell(held, maps:get(held, Problems, undefined), Id),
+    tell(projection, maps:get(projection, Problems, undefined), Id).
 
 %% @doc Notes that the outbox can't be saved.
 -spec outbox_refused(Reason :: term(), quorate:id()) -> ok.
