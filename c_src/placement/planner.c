@@ -247,6 +247,7 @@ void planner_offer(struct planner *planner,
         skipped->resting += rests(sandbox, planner->now_ms);
     }
     if (!planner_may_move(sandbox, planner->now_ms) ||
+        (sandbox->has_stayed && planner->omits_stayed) ||
         (has_resources ? planner->is_second_pass : !planner->is_by_number)) {
         return;
     }

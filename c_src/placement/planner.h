@@ -47,6 +47,7 @@ struct planner_sandbox {
     bool is_pinned;
     bool is_forbidden; /* somebody refused to let it move */
     bool is_moving;
+    bool has_stayed; /* it has recently declined a move */
 };
 
 enum planner_reason {
@@ -104,6 +105,7 @@ struct planner {
     size_t offer_count;
     size_t offer_capacity;
     bool has_joined;      /* a new worker still lacks its share */
+    bool omits_stayed;    /* set by the caller: see `has_stayed` */
     bool is_by_number;    /* loads are counts, not resources */
     bool is_second_pass;  /* by number, after a pass by resources */
     uint32_t number_load; /* of one sandbox then */

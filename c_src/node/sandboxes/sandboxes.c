@@ -349,9 +349,20 @@ void sandboxes_free_idle_note(struct sandbox *sandbox)
         list_is_empty(&local->order_link) && list_is_empty(&local->pace_link) &&
         local->readoption == NULL && local->sealing_epoch == 0 &&
         local->seen_in == 0) {
+        uint64_t balanced_ms = local->balanced_ms;
+        uint64_t shed_ms = local->shed_ms;
+
         missing_code_forget(&local->refused);
         mem_free(local);
         sandbox->user_data = NULL;
+        /* These keep a hot sandbox from being passed from worker to worker. */
+        local = shed_ms != 0 && sandbox->status == SANDBOX_RUNNING
+                    ? sandbox_local(sandbox)
+                    : NULL;
+        if (local != NULL) {
+            local->balanced_ms = balanced_ms;
+            local->shed_ms = shed_ms;
+        }
     }
 }
 

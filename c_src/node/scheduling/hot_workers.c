@@ -142,31 +142,71 @@ void hot_workers_tick(struct node *node)
     }
 }
 
-void hot_workers_event(struct node *node, const struct command_event *event)
+/* Returns whether a move evens out counts, as after a join. The log doesn't
+ * give its reason, but the planner would not reverse such a move anyway. */
+static bool evens_counts(const struct registry *registry,
+                         const struct relocation *move)
+{
+    const struct sandbox *sandbox = move->sandbox;
+    uint32_t staying = sandbox->worker->sandbox_count;
+
+    LIST_FOREACH (link, &registry->relocations) {
+        staying -= LIST_ENTRY(link, struct relocation, link)->sandbox->worker ==
+                   sandbox->worker;
+    }
+    return sandbox->need.cpu == 0 && sandbox->need.memory == 0 &&
+           staying >= move->target->sandbox_count + move->target->awaited_count;
+}
+
+/* Returns whether the move counts as shedding. */
+static bool note_move(struct node *node, const struct sandbox *sandbox)
 {
     const struct registry *registry = &node->machine.registry;
-    const struct relocation *move =
-        event->type == EVENT_YIELDING
-            ? registry_relocation(registry, event->sandbox)
-            : NULL;
+    const struct relocation *move = registry_relocation(registry, sandbox);
     struct worker_heat *from;
     struct worker_heat *to;
 
     if (move == NULL || move->is_requested || move->target == NULL) {
-        return;
+        return false;
     }
-    from = hot_workers_find(node, event->sandbox->worker);
+    from = hot_workers_find(node, sandbox->worker);
     to = hot_workers_find(node, move->target);
     if (from == NULL || to == NULL) {
-        return;
+        return false;
     }
     from->moved_ms = node->now_ms;
     to->moved_ms = node->now_ms;
-    if (event->sandbox->worker->standing == WORKER_DRAINING ||
+    if (sandbox->worker->standing == WORKER_DRAINING ||
         releases_have_active(registry)) {
-        from->has_shed = false; /* it gets its share again afterwards */
-    } else if (from->heat.hot_ms != 0) {
-        from->has_shed = true;
+        from->shed_count = 0; /* it gets its share again afterwards */
+        return false;
+    }
+    if (from->heat.hot_ms == 0 || evens_counts(registry, move)) {
+        return false;
+    }
+    from->shed_count++;
+    return true;
+}
+
+void hot_workers_event(struct node *node, const struct command_event *event)
+{
+    struct sandbox *sandbox = event->sandbox;
+    struct sandbox_local *local;
+
+    if (event->type == EVENT_YIELDING) {
+        bool is_shed = note_move(node, sandbox);
+
+        local = is_shed ? sandbox_local(sandbox) : sandbox->user_data;
+        if (local != NULL) {
+            local->is_shed = is_shed;
+        }
+    } else if (event->type == EVENT_STAYING) {
+        struct worker_heat *from = hot_workers_find(node, sandbox->worker);
+
+        local = sandbox->user_data;
+        if (from != NULL && local != NULL && local->is_shed) {
+            from->shed_count = u32_minus(from->shed_count, 1);
+        }
     }
 }
 
@@ -178,7 +218,7 @@ void hot_workers_describe(struct node *node, struct worker *worker,
     selector_describe(node, worker, ret_row);
     if (record != NULL) {
         heat_describe(&record->heat, ret_row);
-        ret_row->has_shed = record->has_shed;
+        ret_row->has_shed = record->shed_count > 0;
     }
 }
 

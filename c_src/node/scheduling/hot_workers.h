@@ -31,10 +31,10 @@ struct worker_heat {
     struct bytes name; /* after this structure */
     uint64_t lease;
     struct heat heat;
-    bool has_shed;     /* sandboxes were rebalanced away while it was hot */
-    uint64_t moved_ms; /* last automatic move from or to it; 0: none */
-    uint64_t asked_ms; /* 0: never */
-    bool is_awaited;   /* its answer */
+    uint32_t shed_count; /* moves away from it that counts must not undo */
+    uint64_t moved_ms;   /* last automatic move from or to it; 0: none */
+    uint64_t asked_ms;   /* 0: never */
+    bool is_awaited;     /* its answer */
     struct usage_sample sample;
 };
 

@@ -281,6 +281,9 @@ extern const struct handler rebalancer_handlers[];
 /* Returns whether only measured load calls for a run now. */
 bool rebalancer_leaves_run_to_shedder(struct node *node);
 
+/* Remembers which sandboxes decline automatic moves. */
+void rebalancer_note_veto(const struct node *node,
+                          const struct command_event *event);
 struct planner_sandbox rebalancer_describe(const struct node *node,
                                            struct sandbox *sandbox,
                                            bool is_asked);
@@ -301,6 +304,8 @@ typedef void shedder_move_cb(struct node *node, const struct planner_move *move,
  */
 size_t shedder_choose(struct node *node, bool is_requested, size_t max,
                       shedder_move_cb *chosen);
+/* Returns whether a requested round has a move that wasn't recently vetoed. */
+bool shedder_can_help(struct node *node);
 /* Begins a round, and returns whether it has moves. */
 bool shedder_begin(struct node *node, bool is_requested);
 /* Returns whether moves are under way. Unless `may_begin`, drops the others. */

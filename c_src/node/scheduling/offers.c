@@ -2,9 +2,13 @@
  * Tells a planner which sandboxes may move, and which of them have tasks. */
 #include "etf/term.h"
 #include "node/scheduling/internal.h"
+#include "registry/relocations.h"
 #include "registry/troubles.h"
 
-enum { TASKS_MS = 500 }; /* until the workers are asked for their tasks again */
+enum {
+    TASKS_MS = 500, /* until the workers are asked for their tasks again */
+    VETO_MS = 10 * PLANNER_PAUSE_MS, /* nobody reports the end of a veto */
+};
 
 /* --- Tasks ---------------------------------------------------------------- */
 
@@ -46,6 +50,31 @@ bool rebalancer_knows_tasks(struct node *node)
     return !rebalancer->needs_tasks;
 }
 
+/* --- Vetoes --------------------------------------------------------------- */
+
+void rebalancer_note_veto(const struct node *node,
+                          const struct command_event *event)
+{
+    struct sandbox *sandbox = event->sandbox;
+    struct sandbox_local *local = sandbox->user_data;
+
+    if (event->type == EVENT_YIELDING) {
+        const struct relocation *move =
+            registry_relocation(&node->machine.registry, sandbox);
+        bool is_automatic =
+            move != NULL && !move->is_requested && move->target != NULL;
+
+        local = is_automatic ? sandbox_local(sandbox) : local;
+        if (local != NULL) {
+            local->is_sent_away = is_automatic;
+        }
+    } else if (local != NULL && event->type != EVENT_STAYING) {
+        local->stayed_ms = 0; /* it has other options, or starts anew */
+    } else if (local != NULL && local->is_sent_away) {
+        local->stayed_ms = node->now_ms;
+    }
+}
+
 /* --- Offers --------------------------------------------------------------- */
 
 /* Returns whether a sandbox may be moved automatically. A sandbox without
@@ -78,6 +107,8 @@ struct planner_sandbox rebalancer_describe(const struct node *node,
         .has_tasks =
             local != NULL && local->tasks_ms != 0 &&
             local->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
+        .has_stayed = local != NULL && local->stayed_ms != 0 &&
+                      node->now_ms < local->stayed_ms + VETO_MS,
         .is_pinned = sandbox->is_pinned,
         .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
                         scheduler_lacks_store(node, sandbox) ||

@@ -150,7 +150,8 @@ static void tell_joined(const struct node *node, struct planner *planner)
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
         const struct worker_heat *heat = hot_workers_find(node, worker);
 
-        if (has_joined(registry, worker) && (heat == NULL || !heat->has_shed)) {
+        if (has_joined(registry, worker) &&
+            (heat == NULL || heat->shed_count == 0)) {
             planner_joined(planner);
         }
     }
@@ -167,6 +168,7 @@ static bool allows(void *arg, uint64_t sandbox, size_t to)
 /* Offers the sandboxes of a worker, and returns the number of moves. */
 static size_t choose_moves(struct node *node, struct planner *planner,
                            size_t source, bool is_asked,
+                           planner_allows_cb *filter,
                            struct planner_move moves[PLANNER_OUT_MAX])
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
@@ -176,7 +178,7 @@ static size_t choose_moves(struct node *node, struct planner *planner,
                                is_asked, EXAMINED_MAX);
     }
     refresh(node);
-    return planner_choose(planner, &rebalancer->workers, allows, node, moves);
+    return planner_choose(planner, &rebalancer->workers, filter, node, moves);
 }
 
 static void look_at(struct node *node, size_t source)
@@ -184,7 +186,7 @@ static void look_at(struct node *node, size_t source)
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
     struct planner_move moves[PLANNER_OUT_MAX];
     size_t count = choose_moves(node, &rebalancer->planner, source,
-                                rebalancer->is_asked, moves);
+                                rebalancer->is_asked, allows, moves);
 
     for (size_t i = 0; i < count; i++) {
         begin_move(node, &moves[i]);
@@ -367,6 +369,12 @@ void rebalancer_event(struct node *node, const struct command_event *event)
     case EVENT_LEASE_ENDED:
     case EVENT_WORKER_CHANGED:
         break;
+    case EVENT_YIELDING:
+    case EVENT_STAYING:
+    case EVENT_CHANGED:
+    case EVENT_CLAIMED:
+        rebalancer_note_veto(node, event);
+        return;
     default:
         return;
     }
@@ -403,12 +411,22 @@ void rebalancer_reset(struct node *node)
 
 /* --- Calls ---------------------------------------------------------------- */
 
+/* Adds the check of begin_move(): a target may lack the code, or be full. */
+static bool would_begin(void *arg, uint64_t sandbox, size_t to)
+{
+    struct node *node = (struct node *)arg;
+
+    return allows(arg, sandbox, to) &&
+           selector_takes_move(node, (struct sandbox *)(uintptr_t)sandbox,
+                               node->scheduling->rebalancer.rows[to]);
+}
+
 /* Returns whether moves would even out counts or declared resources. */
 static bool is_uneven(struct node *node)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
     struct planner_move moves[PLANNER_OUT_MAX];
-    struct planner probe = {0};
+    struct planner probe = {.omits_stayed = true};
     size_t source;
     bool result = false;
 
@@ -424,7 +442,8 @@ static bool is_uneven(struct node *node)
     if (planner_begin(&probe, &rebalancer->workers, node->now_ms) == 0) {
         while (!result &&
                planner_source(&probe, &rebalancer->workers, &source)) {
-            result = choose_moves(node, &probe, source, true, moves) > 0;
+            result = choose_moves(node, &probe, source, true, would_begin,
+                                  moves) > 0;
         }
     }
     planner_close(&probe);
@@ -441,7 +460,7 @@ bool rebalancer_leaves_run_to_shedder(struct node *node)
 static void needs_rebalancing(struct node *node, struct request *request)
 {
     bool is_needed = !list_is_empty(&node->scheduling->shedder.moves) ||
-                     is_uneven(node) || shedder_choose(node, true, 1, NULL) > 0;
+                     is_uneven(node) || shedder_can_help(node);
 
     etf_put_bool(result_begin(node), is_needed);
     request_finish(node, request);

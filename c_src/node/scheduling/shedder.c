@@ -24,6 +24,7 @@ struct choice {
     struct shedding_offer *offers; /* owned */
     size_t offer_count;
     shedder_move_cb *chosen;
+    bool omits_stayed;
 };
 
 static bool has_settled(const struct node *node, uint64_t changed_ms)
@@ -107,6 +108,7 @@ static void offer(struct choice *choice, const struct heat *heat,
         .cpu = facts.cpu,
         .memory = facts.memory,
         .may_move = planner_may_move(&facts, node->now_ms) &&
+                    !(facts.has_stayed && choice->omits_stayed) &&
                     term_has(sandbox->options, "checkpoint") &&
                     heat_may_shed_again(heat, local->shed_ms)};
 }
@@ -180,8 +182,8 @@ static void choose(struct choice *choice)
     }
 }
 
-size_t shedder_choose(struct node *node, bool is_requested, size_t max,
-                      shedder_move_cb *chosen)
+static size_t choose_round(struct node *node, bool is_requested, size_t max,
+                           shedder_move_cb *chosen, bool omits_stayed)
 {
     size_t count = node->machine.registry.workers.count;
     struct choice choice = {.node = node,
@@ -191,7 +193,8 @@ size_t shedder_choose(struct node *node, bool is_requested, size_t max,
                                       .allows = allows,
                                       .chosen = pass_on,
                                       .arg = &choice},
-                            .chosen = chosen};
+                            .chosen = chosen,
+                            .omits_stayed = omits_stayed};
 
     if (count == 0 || !hot_workers_exist(node) || shedder_is_settling(node)) {
         return 0;
@@ -209,6 +212,17 @@ size_t shedder_choose(struct node *node, bool is_requested, size_t max,
     mem_free(choice.workers);
     mem_free(choice.offers);
     return max - choice.round.moves_left;
+}
+
+size_t shedder_choose(struct node *node, bool is_requested, size_t max,
+                      shedder_move_cb *chosen)
+{
+    return choose_round(node, is_requested, max, chosen, false);
+}
+
+bool shedder_can_help(struct node *node)
+{
+    return choose_round(node, true, 1, NULL, true) > 0;
 }
 
 /* --- Moving --------------------------------------------------------------- */

@@ -39,6 +39,7 @@ struct sandbox_local {
     uint64_t move_after_ms; /* leader: no move from a drained worker before */
     uint64_t balanced_ms;   /* leader: end of its last move for rebalancing */
     uint64_t shed_ms;       /* leader: when it left a hot worker; 0: never */
+    uint64_t stayed_ms;     /* when it last declined an automatic move; or 0 */
     uint64_t offered_in;    /* leader: the shedder's last choice that saw it */
     uint64_t tasks_ms;      /* leader: when it last had tasks; 0: never */
     uint64_t failed_lease;  /* lease of the failed start; 0: none */
@@ -50,6 +51,8 @@ struct sandbox_local {
     enum restart_ring restart_ring;     /* that list */
     bool is_waking;                     /* from its wake-up until it runs */
     bool is_start_outdated; /* it was changed after its start was ordered */
+    bool is_sent_away;      /* its latest move was automatic */
+    bool is_shed;           /* that move counts in its worker's `shed_count` */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
 };
 
