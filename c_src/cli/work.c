@@ -72,12 +72,13 @@ static bool is_confirmed(const struct options *options, const char *verb,
 
     (void)fprintf(stderr, "quorate: work to %s: %" PRIu64 "%s", verb, count,
                   may_ask ? "; continue? [y/N] " : "\n");
-    if (options->local.yes > 0 || (may_ask && destructive_read_yes())) {
-        return true;
+    if (may_ask) {
+        return destructive_read_yes();
     }
-    (void)fprintf(stderr, "quorate: nothing was changed%s\n",
-                  may_ask ? "" : "; add --yes");
-    return false;
+    if (options->local.yes == 0) {
+        (void)fputs("quorate: nothing was changed; add --yes\n", stderr);
+    }
+    return options->local.yes > 0;
 }
 
 static enum cli_exit change(struct client *client)
