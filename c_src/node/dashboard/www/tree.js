@@ -12,7 +12,7 @@ const FRESH_MS = 1500; // With an older answer the member has asked again.
 
 let refreshes = 0;
 
-// Reading pauses a tree briefly and counts as use, so an open page doesn't repeat it by itself.
+// Reading pauses a tree briefly and counts as use, so an open page doesn't poll it.
 export async function loadTree(get, id, sandbox, before) {
   if (!sandbox || !sandbox.tree) return null;
   if (sandbox.status !== 'running') return {status: 'not_running'};
@@ -38,7 +38,7 @@ function withRest(children) {
   return rows.slice(0, -1);
 }
 
-// For each level above a row: whether its line goes on to a later row.
+// For each level above a row: whether its line continues to a later row.
 function withLines(rows) {
   let below = [];
   return rows.reverse().map((row) => {
