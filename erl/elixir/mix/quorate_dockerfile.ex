@@ -4,12 +4,13 @@ defmodule Mix.Quorate.Dockerfile do
   # Finds out whether a stage of a Dockerfile has Debian's packages.
 
   @debian ~r/\b(debian|ubuntu|bullseye|bookworm|trixie|jammy|noble)\b|^(elixir|erlang)(:|$)/
+  @others ~r/alpine|distroless|wolfi|chainguard|fedora|centos|rocky|suse|linux:|\bubi\d|^scratch$/
 
   @doc """
-  Returns the image of the last stage in this text, and whether that stage is known to have
-  `apt-get`: by the name of its image, or because it runs that command.
+  Returns the image of the last stage in this text, and whether that stage has `apt-get`, by the
+  name of its image or the package manager that it runs.
   """
-  @spec last_stage(String.t()) :: {image :: String.t(), has_apt? :: boolean()}
+  @spec last_stage(String.t()) :: {image :: String.t(), apt :: :yes | :no | :unknown}
   def last_stage(text) do
     text
     |> String.replace(~r/^[ \t]*#.*\n?/m, "")
@@ -22,7 +23,7 @@ defmodule Mix.Quorate.Dockerfile do
     end)
     |> case do
       {_, [{_, stage} | _]} -> stage
-      {_, []} -> {"", false}
+      {_, []} -> {"", :unknown}
     end
   end
 
@@ -37,15 +38,30 @@ defmodule Mix.Quorate.Dockerfile do
   defp read("FROM", words, {arguments, stages}) do
     words = Enum.reject(words, &String.starts_with?(&1, "--"))
     image = words |> Enum.at(0, "") |> expand(arguments) |> String.downcase()
-    has_apt? = image =~ @debian and not (image =~ ~r/alpine|distroless|\$/)
-    {_, stage} = List.keyfind(stages, image, 0, {image, {image, has_apt?}})
+    {_, stage} = List.keyfind(stages, image, 0, {image, {image, by_name(image)}})
     {arguments, [{String.downcase(Enum.at(words, 2, "")), stage} | stages]}
   end
 
-  defp read("RUN", words, {arguments, [{name, {image, has_apt?}} | earlier]}),
-    do: {arguments, [{name, {image, has_apt? or "apt-get" in words}} | earlier]}
+  defp read("RUN", words, {arguments, [{name, {image, :unknown}} | earlier]}),
+    do: {arguments, [{name, {image, by_command(words)}} | earlier]}
 
   defp read(_, _, seen), do: seen
+
+  defp by_name(image) do
+    cond do
+      image =~ @others -> :no
+      image =~ @debian and not String.contains?(image, "$") -> :yes
+      true -> :unknown
+    end
+  end
+
+  defp by_command(words) do
+    cond do
+      "apt-get" in words -> :yes
+      Enum.any?(words, &(&1 in ~w(apk dnf microdnf yum zypper pacman))) -> :no
+      true -> :unknown
+    end
+  end
 
   defp expand(word, arguments) do
     Regex.replace(~r/\$\{?(\w+)\}?/, String.replace(word, ["\"", "'"], ""), fn whole, name ->

@@ -155,13 +155,14 @@ defmodule Quorate.GenReleaseTest do
     end
   end
 
-  test "only a stage that has apt-get gets packages" do
+  test "a stage without apt-get gets advice instead of packages" do
     Mix.shell(Mix.Shell.Process)
 
     for {stage, has_apt?} <- [
           {"FROM alpine:3.22\n# RUN apt-get update", false},
           {"from --platform=linux/amd64 $SMALL as base\nFROM base", false},
-          {"FROM example/base", false},
+          {"FROM example/base\nRUN apk add git", false},
+          {"FROM example/unknown", true},
           {"FROM example/base\nRUN true && \\\n  apt-get update", true}
         ] do
       text = "ARG SMALL=elixir:1.18-alpine\n" <> String.replace(@dockerfile, "FROM runner", stage)
@@ -175,6 +176,8 @@ defmodule Quorate.GenReleaseTest do
         assert advice =~ package
       end
     end
+
+    assert_received {:mix_shell, :info, ["* check Dockerfile. If the image example/unknown" <> _]}
   end
 
   test "on Render, only services that take requests can take over" do

@@ -343,17 +343,25 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   end
 
   defp for_stage(lines, before, anchor) do
-    {image, has_apt?} = Dockerfile.last_stage(before)
+    case has?(lines, "apt-get") and Dockerfile.last_stage(before) do
+      {image, :no} ->
+        Mix.shell().error(
+          "* edit Dockerfile by hand. The image #{image} lacks apt-get. Before `#{anchor}`, " <>
+            "install its equivalents of these Debian packages, on Alpine with `apk add`:\n\n#{lines}"
+        )
 
-    if has_apt? or not has?(lines, "apt-get") do
-      lines
-    else
-      Mix.shell().error(
-        "* edit Dockerfile by hand. The image #{image} may lack apt-get. Before `#{anchor}`, " <>
-          "install its equivalents of these Debian packages, on Alpine with `apk add`:\n\n#{lines}"
-      )
+        ""
 
-      ""
+      {image, :unknown} ->
+        Mix.shell().info(
+          "* check Dockerfile. If the image #{image} lacks apt-get, replace the new lines " <>
+            "before `#{anchor}` with its own way to install these packages."
+        )
+
+        lines
+
+      _ ->
+        lines
     end
   end
 
