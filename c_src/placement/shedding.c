@@ -251,6 +251,29 @@ static void evacuate(struct search *search, const struct shedding_offer *offers,
     }
 }
 
+/* A sample is older than the worker's load. If one sandbox uses most of the
+ * sampled CPU time, the rest of that load may be its own burst, which would
+ * follow it to any target. So it counts with up to twice its sample. */
+static void allow_for_burst(const struct shedding_worker *from,
+                            struct shedding_offer *offers, size_t count)
+{
+    uint64_t whole =
+        from->total[HEAT_CPU] * from->load[HEAT_CPU] / PLACEMENT_SCORE_MAX;
+    uint64_t sampled = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        sampled += load_on(from, &offers[i], HEAT_CPU);
+    }
+    for (size_t i = 0; i < count; i++) {
+        uint64_t load = load_on(from, &offers[i], HEAT_CPU);
+        uint64_t *usage = &offers[i].usage[HEAT_CPU];
+
+        if (load >= HEAT_MARGIN && 4 * load >= 3 * sampled && *usage < whole) {
+            *usage = u64_min(2 * *usage, whole);
+        }
+    }
+}
+
 static int heaviest_first(const void *left, const void *right)
 {
     const struct shedding_offer *a = left;
@@ -277,6 +300,7 @@ void shedding_choose(struct shedding *round, size_t source,
     if (lead <= HEAT_THRESHOLD || count == 0) {
         return;
     }
+    allow_for_burst(from, offers, count);
     for (size_t i = 0; i < count; i++) {
         offers[i].weight = load_on(from, &offers[i], HEAT_CPU) +
                            load_on(from, &offers[i], HEAT_MEMORY);

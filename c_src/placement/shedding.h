@@ -51,7 +51,7 @@ struct shedding {
 /* Returns the load that this usage causes on a worker. */
 uint32_t shedding_load_of(uint64_t usage, uint64_t total);
 
-/* Chooses the moves away from one worker. Reorders the offers. */
+/* Chooses the moves away from one worker. Changes the offers. */
 void shedding_choose(struct shedding *round, size_t source,
                      struct shedding_offer *offers, size_t count);
 

@@ -130,6 +130,10 @@ static void a_move_that_only_swaps_the_loads_is_not_made(void **state)
     /* Its sample may have caught a quieter moment. */
     cluster.workers[0].load[HEAT_CPU] = 70 * POINT;
     assert_int_equal(shed(true), 0);
+    cluster.workers[0].load[HEAT_CPU] = 100 * POINT;
+    assert_int_equal(shed(true), 0);
+    cluster.workers[1].total[HEAT_CPU] *= 4;
+    assert_int_equal(shed(false), 1);
 }
 
 static void foreign_load_moves_sandboxes_only_on_request(void **state)
