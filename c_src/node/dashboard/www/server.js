@@ -73,7 +73,8 @@ function stateCard({state, details}, {id, version}) {
     HIDDEN[state.hidden.split(':')[0]] || `It can’t be read: ${state.hidden}.`));
 }
 
-export const stat = (title, value, note) => h('.card.tile', h('h2', title), h('strong', value), h('span.muted.text', note));
+export const stat = (title, value, note) =>
+  h('.card.tile', h('h2', title), h('strong', value), h('span.muted.text', note));
 
 export function serverCards(server, params) {
   const {status, details} = server;
