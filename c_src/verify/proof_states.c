@@ -154,8 +154,8 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
  * merge and a final backup have such epochs, which nobody owns. */
 static bool has_no_owner(const struct proof_claim *claim)
 {
-    return !proof_has_grant(claim) && !claim->is_imported &&
-           claim->write_place.offset == 0;
+    return !claim->is_imported && claim->write_place.offset == 0 &&
+           !proof_has_grant(claim);
 }
 
 void proof_check_states(struct proof *proof,
@@ -167,11 +167,12 @@ void proof_check_states(struct proof *proof,
 
     for (size_t i = 0; i < count; i++) {
         const struct proof_claim *claim = claims[i];
-        bool is_granted = proof_has_grant(claim);
+        bool is_granted;
 
         if (has_no_owner(claim)) {
             continue;
         }
+        is_granted = proof_has_grant(claim);
         if (!is_granted && !claim->is_imported &&
             proof_is_covered(proof, subject->cluster, claim->epoch)) {
             violate(proof, subject, not_granted, claim->write_place,

@@ -2,6 +2,7 @@
  * Moves sandboxes away from hot workers. placement/shedding.h chooses a whole
  * round of moves, which are then carried out a few at a time. The rebalancer
  * starts a round only when it has no moves of its own. */
+#include "base/ensure.h"
 #include "base/mem.h"
 #include "base/numbers.h"
 #include "etf/match.h"
@@ -118,11 +119,13 @@ static void offer_all(struct choice *choice, const struct worker *worker)
 {
     static const uint64_t idle[HEAT_RESOURCES];
     const struct worker_heat *record = hot_workers_find(choice->node, worker);
-    struct term_iterator rows = term_elements(record->sample.sandboxes);
+    struct term_iterator rows;
     uint32_t max = hot_workers_sample_size(choice->node);
     uint64_t usage[HEAT_RESOURCES];
     struct sandbox *sandbox;
 
+    ensure(record != NULL);
+    rows = term_elements(record->sample.sandboxes);
     choice->offer_count = 0;
     while (choice->offer_count < max &&
            (sandbox = hot_workers_next_sandbox(choice->node, worker, &rows,
