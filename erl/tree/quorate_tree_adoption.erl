@@ -64,9 +64,13 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
     end.
 
 dictionary(Pid) ->
-    [{not_in_checkpoint, [dictionary, Key]} || {_, Entries} <- [process_info(Pid, dictionary)],
-                                               {Key, _} <- Entries,
-                                               quorate_tree_process:is_users(Key)].
+    case process_info(Pid, dictionary) of
+        {_, Entries} ->
+            [{not_in_checkpoint, [dictionary, Key]} || {Key, _} <- Entries,
+                                                       quorate_tree_process:is_users(Key)];
+        undefined ->
+            exit(restarting)
+    end.
 
 tables(Pid) ->
     [{not_in_checkpoint, [ets:info(Table, name)]} || Table <- quorate_table_index:owned(Pid),

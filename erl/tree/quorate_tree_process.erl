@@ -145,8 +145,10 @@ create_tables(Saved) ->
           {replace, fun(() -> term())}.
 put_back(Saved, Convert, Fresh) ->
     %% New code may need keys that the saved process never had.
-    _ = [erase(Key) || #{state := _, is_same_code := true} <- [Saved],
-                       Key <- maps:keys(dictionary())],
+    _ = case Saved of
+            #{state := _, is_same_code := true} -> [erase(Key) || Key <- maps:keys(dictionary())];
+            #{} -> []
+        end,
     maps:foreach(fun put_part/2, Saved),
     State = case Saved of
                 #{state := Old} -> Convert(Old, Fresh);
