@@ -6,7 +6,7 @@
  * their number, and only sandboxes without resources move. The planner acts
  * after a worker has joined, or when two loads are too far apart. Each move
  * must lower the greater load of its two workers, so large sandboxes can make
- * an even load impossible. Measured load only rules out targets here (heat.h);
+ * an even load impossible. Measured load only excludes targets here (heat.h);
  * shedding.h moves sandboxes because of it.
  *
  * The caller may spread a plan over many turns of its loop. The planner names a

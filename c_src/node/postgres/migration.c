@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Finds out when all states are in the store that choice.c wants. The leader
- * goes over the states in two ways:
+ * checks the states in two ways:
  *
  *   a pass   of node/states/repair/ visits each state in the registry, moves it
  *            if it is misplaced, and reports it here
