@@ -168,7 +168,7 @@ WHOLE_plain = \
     $(if $(filter %/quorate:yes,$@:$(LTO)),-flto=auto,-fno-lto)
 # These folders are not on the path of a call, and would be compiled twice.
 ifeq ($(MODE),plain)
-$(call objects,$(call sources,cli cli/backup alerts backup capacity outbound pki verify recovery \
+$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) alerts backup capacity outbound pki verify recovery \
     node/backups node/dashboard node/merging node/releases)): private HOT := -fno-lto
 endif
 endif
@@ -178,7 +178,7 @@ endif
 OPTIMIZE_dependency := -pipe -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := alerts backup capacity outbound cli cli/backup pki verify recovery json settings http \
+COLD_FOLDERS := alerts backup capacity outbound $(filter cli%,$(ALL_FOLDERS)) pki verify recovery json settings http \
     metrics security cluster store/snapshot node/monitoring node/merging node/membership \
     node/backups node/configuration node/releases \
     node/dashboard node/tracing node/partitions node/scheduling node/workers
@@ -186,14 +186,14 @@ WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
     private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
 # Of the others, these only run when somebody asks.
-$(call objects,$(call sources,cli cli/backup pki verify recovery settings node/dashboard \
+$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) pki verify recovery settings node/dashboard \
     node/monitoring)): private HOT := -Og
 endif
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.
 OPTIMIZE_san := $(SANITIZE) -fsanitize=address,undefined
 ifeq ($(MODE),san)
 # Tests spend less time in these folders than the optimizer does.
-$(call objects,$(call sources,cli cli/backup $(filter node node/%,$(ALL_FOLDERS)))): \
+$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) $(filter node node/%,$(ALL_FOLDERS)))): \
     private HOT := -O0 $(if $(IS_CLANG),,-Wno-maybe-uninitialized)
 endif
 # The analyzer is for C at -O1; more inlining hides from it what it looks for.

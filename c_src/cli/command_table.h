@@ -5,7 +5,7 @@
  * writes the last ones).
  *
  * A new command needs a row, and a file with its function, or with its question
- * to a member (cli/question.h).
+ * to a member (cli/client/question.h).
  *
  *   RUN  constant; name; function; its words for the help (NULL: none); most
  *        words; options; help (one line); example

@@ -6,7 +6,7 @@
 #define QUORATE_CLI_COMMANDS_H
 
 #include "cli/command_table.h"
-#include "cli/render.h"
+#include "cli/output/render.h"
 
 #define RUN(id, words, function, ...) \
     int function(const struct options *options);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The program `quorate`: a member, or a command that asks one. */
-#include "cli/destructive.h"
-#include "cli/durations.h"
-#include "cli/options.h"
-#include "cli/render.h"
-#include "cli/variables.h"
+#include "cli/arguments/options.h"
+#include "cli/arguments/variables.h"
+#include "cli/client/destructive.h"
+#include "cli/output/durations.h"
+#include "cli/output/render.h"
 
 #include <stdio.h>
 #include <unistd.h>

@@ -3,7 +3,7 @@
  * after a command that takes the option, the option is meant.
  *
  *   constant; name, also of its field in struct options_local; letter (0:
- *   none); type (cli/options.h); its value for the help (NULL: none);
+ *   none); type (cli/arguments/options.h); its value for the help (NULL: none);
  *   environment variable or NULL; highest number; help (one line); text of the
  *   manual */
 #ifndef QUORATE_CLI_OPTION_TABLE_H

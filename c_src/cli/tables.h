@@ -3,7 +3,7 @@
 #ifndef QUORATE_CLI_TABLES_H
 #define QUORATE_CLI_TABLES_H
 
-#include "cli/options.h"
+#include "cli/arguments/options.h"
 
 #include <stdbool.h>
 #include <stddef.h>

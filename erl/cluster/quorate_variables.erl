@@ -2,7 +2,7 @@
 %% @private
 %% @doc Finds the `QUORATE_' variables that look like settings of the application, and have no
 %% effect. The embedded member reads its own settings from the environment, and reports the
-%% variables that it doesn't know (c_src/cli/variables.c). Pure.
+%% variables that it doesn't know (c_src/cli/arguments/variables.c). Pure.
 -module(quorate_variables).
 
 -export([ignored/3, hidden/0]).

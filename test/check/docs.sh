@@ -83,7 +83,7 @@ check_settings() {
 
     same "exit codes" \
         "$({
-            grep -h -o -E '(CLI_)?EXIT_[A-Z]+ = [0-9]+' c_src/cli/options.h
+            grep -h -o -E '(CLI_)?EXIT_[A-Z]+ = [0-9]+' c_src/cli/arguments/options.h
             grep -h -o -E '\bEXIT_[A-Z]+ = [0-9]+' c_src/node/*.c
         } | sed 's/.* = //')" \
         "$(table '| exit code' | cut -f 1)"

@@ -28,9 +28,16 @@ begins_with_one_of() {
     return 1
 }
 
+# A subfolder with the rank of its parent counts as part of that parent.
+declare -A parent=()
+for folder in "${!rank[@]}"; do
+    [ "${rank[$folder]}" != "${rank[${folder%/*}]:-}" ] || parent[$folder]=${folder%/*}
+done
+
 check_include() {
-    local place=$1 folder=$2 form=$3 header=$4 target=${4%/*}
+    local place=$1 folder=${parent[$2]:-$2} form=$3 header=$4 target=${4%/*}
     local own=${rank[$folder]}
+    target=${parent[$target]:-$target}
 
     if [ "$form" = '"' ]; then
         if [ ! -f "c_src/$header" ]; then

@@ -6,7 +6,7 @@
  * why. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "cli/config_values.h"
+#include "cli/arguments/config_values.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/config_items.h"

@@ -5,7 +5,7 @@
 #define QUORATE_CLI_BACKUP_CLUSTER_H
 
 #include "backup/manifest.h"
-#include "cli/session.h"
+#include "cli/client/session.h"
 #include "cluster/descriptor.h"
 #include "registry/merges.h"
 

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Keeps a cluster that is restored as a copy away from the repository and the
- * database of its source. Errors as in cli/job.h. Private to cli/. */
+ * database of its source. Errors as in cli/client/job.h. Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_COPY_H
 #define QUORATE_CLI_BACKUP_COPY_H
 
 #include "cli/backup/cluster.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 
 /* Before the restore: refuses a target that is the source, or shares its
  * database. */

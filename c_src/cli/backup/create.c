@@ -9,7 +9,7 @@
 #include "cli/backup/export.h"
 #include "cli/backup/lineage.h"
 #include "cli/backup/location.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 #include "command/command.h"
 #include "io/sys.h"
 

@@ -2,11 +2,11 @@
  * `quorate backup drill`: restores a backup into a scratch member, as `restore`
  * would, and reads everything back. It writes nothing to the repository. */
 #include "base/err.h"
+#include "cli/arguments/variables.h"
 #include "cli/backup/cluster.h"
 #include "cli/backup/export.h"
 #include "cli/backup/import.h"
 #include "cli/backup/scratch.h"
-#include "cli/variables.h"
 #include "command/command.h"
 #include "registry/options.h"
 

@@ -8,8 +8,8 @@
 #include "base/err.h"
 #include "cli/backup/cluster.h"
 #include "cli/backup/copy.h"
-#include "cli/dropped_work.h"
-#include "cli/job.h"
+#include "cli/client/dropped_work.h"
+#include "cli/client/job.h"
 #include "etf/match.h"
 
 enum {

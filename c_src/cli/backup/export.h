@@ -5,7 +5,7 @@
 #define QUORATE_CLI_BACKUP_EXPORT_H
 
 #include "backup/manifest.h"
-#include "cli/session.h"
+#include "cli/client/session.h"
 #include "command/backup_record.h"
 #include "state/version.h"
 

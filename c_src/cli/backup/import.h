@@ -7,7 +7,7 @@
 
 #include "backup/reader.h"
 #include "base/map.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 
 enum import_progress { IMPORT_DUE, IMPORT_DONE, IMPORT_LEFT_OUT };
 

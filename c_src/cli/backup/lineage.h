@@ -4,7 +4,7 @@
 #define QUORATE_CLI_BACKUP_LINEAGE_H
 
 #include "cli/backup/cluster.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 
 /* Fails the job if this cluster's backup may not follow the newest backup. */
 int backup_check_lineage(struct backup_job *job,

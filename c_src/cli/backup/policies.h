@@ -5,7 +5,7 @@
 #define QUORATE_CLI_BACKUP_POLICIES_H
 
 #include "backup/manifest.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 #include "registry/enforced.h"
 
 /* Reads them. The caller closes the table, also after an error. */

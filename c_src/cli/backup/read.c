@@ -3,7 +3,7 @@
 #include "backup/notes.h"
 #include "base/err.h"
 #include "cli/backup/states.h"
-#include "cli/state_value.h"
+#include "cli/output/state_value.h"
 #include "etf/utf8.h"
 #include "etf/writer.h"
 

@@ -6,7 +6,7 @@
 #ifndef QUORATE_CLI_BACKUP_SCRATCH_H
 #define QUORATE_CLI_BACKUP_SCRATCH_H
 
-#include "cli/job.h"
+#include "cli/client/job.h"
 
 #include <sys/types.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads the states of a backup as their owners would see them, without a
- * cluster. Errors as in cli/job.h. Private to cli/. */
+ * cluster. Errors as in cli/client/job.h. Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_STATES_H
 #define QUORATE_CLI_BACKUP_STATES_H
 

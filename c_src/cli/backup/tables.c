@@ -4,7 +4,7 @@
 #include "cli/backup/tables.h"
 
 #include "api/serials.h"
-#include "cli/render.h"
+#include "cli/output/render.h"
 
 static bool is(const struct cluster_table *table, const char *name)
 {

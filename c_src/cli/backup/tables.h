@@ -4,7 +4,7 @@
 #define QUORATE_CLI_BACKUP_TABLES_H
 
 #include "backup/manifest.h"
-#include "cli/session.h"
+#include "cli/client/session.h"
 #include "command/cluster_tables.h"
 
 /* Appends them to a manifest. It must follow the states, so that the backup has

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sends records and their states to a cluster. Errors as in cli/job.h.
+ * Sends records and their states to a cluster. Errors as in cli/client/job.h.
  * Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_TRANSFER_H
 #define QUORATE_CLI_BACKUP_TRANSFER_H

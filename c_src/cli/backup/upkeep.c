@@ -5,7 +5,7 @@
 #include "backup/notes.h"
 #include "base/err.h"
 #include "cli/backup/cluster.h"
-#include "cli/job.h"
+#include "cli/client/job.h"
 
 #include <inttypes.h>
 

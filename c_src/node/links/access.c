@@ -91,7 +91,8 @@ static bool replaces_state(const struct api_request *api)
     return api->type == API_REVERT_STATE || api->type == API_RESTORE_COPY;
 }
 
-/* The command line is named NAME-cli-PID-RANDOM@HOST (cli/client_name.h). */
+/* The command line is named NAME-cli-PID-RANDOM@HOST
+ * (cli/client/client_name.h). */
 static bool is_command_line(const struct link *link)
 {
     enum { RANDOM_SIZE = 16 };

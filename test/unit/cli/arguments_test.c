@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The arguments of commands of two words, and which command takes which. */
-#include "cli/arguments.h"
+#include "cli/arguments/arguments.h"
 #include "lib/test.h"
 
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The values of `quorate config set`, as people type and save them. */
 #include "base/mem.h"
-#include "cli/config_values.h"
+#include "cli/arguments/config_values.h"
 #include "etf/writer.h"
 #include "lib/test.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The help texts: complete, and at replica set on a terminal. */
-#include "cli/ask.h"
-#include "cli/options.h"
+#include "cli/arguments/options.h"
+#include "cli/client/ask.h"
 #include "cli/tables.h"
 #include "lib/test.h"
 

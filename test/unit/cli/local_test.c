@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Commands that need no member: what they print, and their exit codes. */
-#include "cli/local.h"
+#include "cli/commands/local.h"
 #include "cli/tables.h"
 #include "io/sys.h"
 #include "lib/test.h"

@@ -2,9 +2,9 @@
  * `quorate member`: what is asked, and what people are told. */
 #include "base/ascii.h"
 #include "base/buf.h"
-#include "cli/ask.h"
-#include "cli/refusal.h"
-#include "cli/render.h"
+#include "cli/client/ask.h"
+#include "cli/output/refusal.h"
+#include "cli/output/render.h"
 #include "cli/tables.h"
 #include "etf/writer.h"
 #include "lib/test.h"

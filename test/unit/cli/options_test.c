@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The command line, the environment and the file together. */
-#include "cli/options.h"
+#include "cli/arguments/options.h"
 #include "lib/test.h"
 
 #include <stdio.h>

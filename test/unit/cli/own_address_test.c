@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A host name to listen on. No name server is asked: 2130706433 is none of the
  * addresses that a listener takes, and the C library knows what it means. */
-#include "cli/own_address.h"
+#include "cli/arguments/own_address.h"
 #include "lib/test.h"
 #include "unit/settings/fixture.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A list in several answers. */
 #include "api/request.h"
-#include "cli/pages.h"
+#include "cli/client/pages.h"
 #include "etf/writer.h"
 #include "lib/test.h"
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * cli/render and cli/columns: answers as tables and documents. */
 #include "base/mem.h"
-#include "cli/columns.h"
-#include "cli/render.h"
+#include "cli/output/columns.h"
+#include "cli/output/render.h"
 #include "cli/tables.h"
 #include "etf/reader.h"
 #include "etf/writer.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Times as Quorate and other programs print them. */
-#include "cli/state_at.h"
+#include "cli/arguments/state_at.h"
 #include "etf/reader.h"
 #include "lib/test.h"
 

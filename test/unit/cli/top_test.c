@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * cli/top: the page fits the terminal, and ids stay text. */
 #include "base/mem.h"
-#include "cli/top.h"
+#include "cli/commands/top.h"
 #include "etf/build.h"
 #include "lib/test.h"
 #include "settings/text.h"

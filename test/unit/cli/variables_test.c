@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The environment: misspelt names, and where Erlang's cookie is. */
-#include "cli/variables.h"
+#include "cli/arguments/variables.h"
 #include "lib/test.h"
 
 #include <stdio.h>

@@ -2,8 +2,8 @@
  * `quorate verify`: which files it reads, what it says of them, its exit
  * codes. The rules themselves are tested with the proof. */
 #include "base/crc32c.h"
-#include "cli/local.h"
-#include "cli/verify.h"
+#include "cli/commands/local.h"
+#include "cli/commands/verify.h"
 #include "io/sys.h"
 #include "lib/test.h"
 

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Sends the requests of `quorate jobs`, with the filters of the command line. A
+ * worker carries them out (docs/internals/internal-calls.md). Private to cli/.
+ */
+#ifndef QUORATE_CLI_CLIENT_JOBS_REQUEST_H
+#define QUORATE_CLI_CLIENT_JOBS_REQUEST_H
+
+#include "cli/client/client.h"
+
+struct jobs_request {
+    const char *name;    /* its `do` */
+    bool is_action;      /* it changes jobs, and SIGINT or SIGTERM stops it */
+    struct bytes after;  /* the `next` of an earlier answer; or empty */
+    struct bytes worker; /* the preferred one; or empty */
+    uint64_t limit;      /* 0: none */
+    uint64_t total;      /* of an action: the jobs that were counted */
+};
+
+/* The `read_words` of these commands. */
+int jobs_read_words(struct options *options, struct buf *error) MUST_USE;
+
+/* Waits for the result, and prints the progress, or why there is no result. */
+enum cli_exit jobs_carry_out(struct client *client,
+                             const struct jobs_request *request) MUST_USE;
+
+/* Returns the map of the last answer. */
+struct bytes jobs_result(const struct client *client);
+bool jobs_has_status(const struct client *client, const char *status);
+
+/* Makes one line of users' text, which must not control the terminal. */
+void jobs_mask_unprintable(struct buf *text, size_t start);
+
+/* Prints a sentence to standard error, as cells_fill() makes it. */
+void jobs_tell(struct bytes map, const char *form);
+
+#endif

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate sandboxes`, and the commands of `quorate sandbox` that are one call.
+ */
+#include "base/numbers.h"
+#include "cli/client/client.h"
+#include "cli/client/pages.h"
+#include "cli/commands.h"
+#include "store/clock.h"
+
+#include <stdio.h>
+
+static const struct column columns[] = {
+    {"ID", "id", cell_value},
+    {"STATUS", "status", cell_value},
+    {"EPOCH", "epoch", cell_value},
+    {"WORKER", "worker", cell_value},
+    {"PID", "pid", cell_value},
+    {"SILENT", "silent_ms", cell_silence},
+    {0},
+};
+
+const struct question sandboxes_question = {
+    .name = "sandboxes",
+    .columns = columns,
+};
+
+static enum cli_exit cut_off(const struct client *client,
+                             struct long_list *list)
+{
+    int rv = print_rows(list, bytes_of(NULL, 0), true);
+
+    (void)fprintf(stderr,
+                  "quorate: the list is cut off after %llu rows: %.*s; try "
+                  "again with a longer --timeout\n",
+                  (unsigned long long)list->count, (int)client->why.size,
+                  (const char *)client->why.data);
+    return rv == 0 ? CLI_EXIT_TEMPFAIL : CLI_EXIT_SOFTWARE;
+}
+
+/* The timeout is for all pages, without the time that their reader takes. */
+static enum cli_exit print_page(struct client *client, struct pages *pages,
+                                struct long_list *list, bool *ret_has_more)
+{
+    uint64_t until_ms = clock_now_ms() + client->timeout_ms;
+    enum cli_exit code = pages_ask(pages, client);
+    struct bytes rows = buf_bytes(&client->answer);
+    int rv;
+
+    if (code != CLI_EXIT_OK && list->count > 0) {
+        return cut_off(client, list);
+    }
+    code = client_check(client, code);
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    client->timeout_ms = (uint32_t)u64_minus(until_ms, pages->answered_ms);
+    rv = pages_take(pages, rows, ret_has_more);
+    if (!*ret_has_more) {
+        ask_disconnect(client);
+    }
+    return client_check_output(
+        client->options, rv != 0 ? rv : print_rows(list, rows, !*ret_has_more));
+}
+
+int sandboxes_run(const struct options *options)
+{
+    struct long_list list = {.question = &sandboxes_question,
+                             .output = options->output};
+    enum cli_exit code = CLI_EXIT_OK;
+    struct client client;
+    struct pages pages;
+    bool has_more = true;
+
+    ask_init(&client, options);
+    pages_init(&pages);
+    pages.prefix = options->local.prefix;
+    while (code == CLI_EXIT_OK && has_more) {
+        code = print_page(&client, &pages, &list, &has_more);
+    }
+    pages_close(&pages);
+    ask_close(&client);
+    return (int)code;
+}
+
+const struct question sandbox_show_question = {
+    .module = "quorate",
+    .function = "sandbox",
+    .put_call = call_put_words,
+    .name = "sandbox",
+};
+
+const struct question sandbox_stop_question = {.module = "quorate",
+                                               .function = "stop_sandbox",
+                                               .put_call = call_put_words};
+
+const struct question sandbox_retry_question = {.module = "quorate",
+                                                .function = "retry_sandbox",
+                                                .put_call = call_put_words};
+
+const struct question sandbox_sleep_question = {
+    .module = "quorate", .function = "sleep", .put_call = call_put_words};
+
+const struct question sandbox_wake_question = {
+    .module = "quorate", .function = "wake", .put_call = call_put_words};
+
+const struct question sandbox_pin_question = {
+    .module = "quorate", .function = "pin", .put_call = call_put_words};
+
+const struct question sandbox_unpin_question = {
+    .module = "quorate", .function = "unpin", .put_call = call_put_words};
+
+static int read_move(struct options *options, struct buf *error)
+{
+    return question_check(options->local.word_count == 2, error,
+                          "give the id of the sandbox, and the worker");
+}
+
+/* Shows where the sandbox runs then. */
+const struct question sandbox_move_question = {
+    .module = "quorate",
+    .function = "move_sandbox",
+    .read_words = read_move,
+    .put_call = call_put_words,
+    .timeout = TIMEOUT_WHOLE,
+    .name = "sandbox",
+};

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate wait`: asks a member repeatedly until it is ready. An unreachable
+ * member is asked again; a wrong cookie is an error. */
+#include "cli/client/client.h"
+#include "cli/commands.h"
+#include "cli/output/durations.h"
+#include "cli/output/refusal.h"
+#include "command/command.h"
+#include "settings/value.h"
+#include "store/clock.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    PAUSE_MS = 200,         /* between two questions */
+    QUESTION_MAX_MS = 5000, /* timeout of one question */
+    QUESTION_MIN_MS = 1000, /* a shorter timeout says nothing about a member */
+    REFUSALS_MAX = 5,       /* in a row */
+};
+
+static bool awaits_replicas(enum options_wait wait)
+{
+    return wait == OPTIONS_WAIT_REPLICAS || wait == OPTIONS_WAIT_TOLERANCE;
+}
+
+/* Asks for the local status, which is enough and needs no quorum. Only the
+ * leader surely knows of a new member, which is to have replicas. */
+static void put_call(struct member_call *call, const struct options *options)
+{
+    struct term_map map = term_map_begin(call_argument(call));
+
+    pair_atom(&map, "consistency",
+              awaits_replicas(options->wait) ? "linearizable" : "local");
+}
+
+const struct question wait_question = {
+    .module = "quorate",
+    .function = "status",
+    .put_call = put_call,
+    .is_slow = true,
+    .is_in_seconds = true,
+};
+
+static const char *missing_replicas(struct bytes status)
+{
+    if (!term_has(status, "states")) {
+        return "its release is too old to report replicas";
+    }
+    if (term_get_u64(status, "states_complete") >=
+        term_get_u64(status, "states")) {
+        return NULL;
+    }
+    return term_get_u64(status, "cluster_version") < COMMAND_VERSION_3
+               ? "re-replication is off until all members have been upgraded"
+               : "some states lack replicas; `quorate replicas` shows how many";
+}
+
+/* Returns what is missing; NULL: nothing. "Ready" has the same meaning as in
+ * the member's log. */
+static const char *missing_in(struct bytes status, enum options_wait wait)
+{
+    if (!term_get_bool(status, "quorum")) {
+        return "it has no quorum yet";
+    }
+    if (wait != OPTIONS_WAIT_QUORUM &&
+        term_get_u64(status, "applied_index") <
+            term_get_u64(status, "commit_index")) {
+        return "it has not caught up yet";
+    }
+    if (wait == OPTIONS_WAIT_TOLERANCE &&
+        term_get_u64(status, "failure_tolerance") == 0) {
+        return "the loss of one more voter would stop the cluster; `quorate "
+               "members` shows who votes";
+    }
+    return awaits_replicas(wait) ? missing_replicas(status) : NULL;
+}
+
+/* Reads the member that answers in place of a spare one. */
+static void find_proxy(struct bytes probes, struct options_target *ret_target)
+{
+    struct settings_member member;
+    struct bytes text = term_get_binary(probes, "proxy");
+    struct buf no_text;
+
+    if (text.size == 0) {
+        return;
+    }
+    buf_init(&no_text, 0);
+    if (value_member(text, &member, &no_text) == 0) {
+        memcpy(ret_target->name, member.name, sizeof(member.name));
+        ret_target->address = member.address;
+        ret_target->has_address = true;
+    } else if (value_name(text, ret_target->name, &no_text) == 0) {
+        ret_target->has_address = false;
+    }
+}
+
+/* A member that has no place in its cluster has no log either. Once it is
+ * ready, one of the others is asked. */
+static enum cli_exit ask_status(struct client *client)
+{
+    enum cli_exit code;
+
+    ask_disconnect(client);
+    client->target = client->options->target;
+    code = ask(client, &probe_question);
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    /* Older members lack the function, and answer with an error. */
+    find_proxy(buf_bytes(&client->answer), &client->target);
+    ask_disconnect(client);
+    return ask(client, &wait_question);
+}
+
+/* Asks once. Returns CLI_EXIT_OK, or another code with a reason. */
+static enum cli_exit look(struct client *client)
+{
+    enum cli_exit code = ask_status(client);
+    const char *missing;
+
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    missing = missing_in(buf_bytes(&client->answer), client->options->wait);
+    if (missing == NULL) {
+        return CLI_EXIT_OK;
+    }
+    buf_printf(&client->why, "%s", missing);
+    if (term_has(buf_bytes(&client->answer), "failing_voters")) {
+        buf_printf(&client->why, "; free or repair the disk of ");
+        cell_names(&client->why, buf_bytes(&client->answer), "failing_voters");
+        buf_printf(&client->why, ", where writes keep failing");
+    }
+    return CLI_EXIT_TEMPFAIL;
+}
+
+/* Returns whether to ask again. A member that is shutting down closes
+ * connections like one with another cookie, so only several refusals in a row
+ * count as a wrong cookie. */
+static bool is_passing(enum cli_exit code, const struct client *client,
+                       uint32_t *refusals)
+{
+    if (code == CLI_EXIT_UNAVAILABLE &&
+        refusal_is_about_cookie(buf_bytes(&client->why))) {
+        (*refusals)++;
+        return *refusals < REFUSALS_MAX;
+    }
+    *refusals = 0;
+    return code == CLI_EXIT_TEMPFAIL || code == CLI_EXIT_UNAVAILABLE;
+}
+
+static enum cli_exit await(struct client *client)
+{
+    const struct options *options = client->options;
+    uint64_t end_ms = clock_now_ms() + options->timeout_ms;
+    uint64_t left_ms = options->timeout_ms;
+    char why[SETTINGS_ERROR_SIZE_MAX] = "";
+    uint32_t refusals = 0;
+
+    for (;;) {
+        enum cli_exit code;
+        uint64_t next_ms;
+
+        client->timeout_ms = (uint32_t)size_min(left_ms, QUESTION_MAX_MS);
+        code = look(client);
+        if (!is_passing(code, client, &refusals)) {
+            return client_tell_failure(client, code);
+        }
+        /* The last question has only the rest of the time. If it times out, the
+         * reason of the previous question stays. */
+        if (why[0] == '\0' || code != CLI_EXIT_TEMPFAIL ||
+            client->answer.size > 0 || left_ms >= QUESTION_MIN_MS) {
+            (void)snprintf(why, sizeof(why), "%.*s", (int)client->why.size,
+                           (const char *)client->why.data);
+        }
+        next_ms = clock_now_ms() + PAUSE_MS;
+        if (next_ms >= end_ms) {
+            (void)fprintf(stderr,
+                          "quorate: gave up waiting for %s: %s (after %s)\n",
+                          options->target.name, why,
+                          duration_text(options->timeout_ms).text);
+            return CLI_EXIT_TEMPFAIL;
+        }
+        left_ms = end_ms - next_ms;
+        clock_sleep_ms(PAUSE_MS);
+    }
+}
+
+int wait_run(const struct options *options)
+{
+    struct client client;
+    enum cli_exit code;
+
+    ask_init(&client, options);
+    code = await(&client);
+    ask_close(&client);
+    return (int)code;
+}
