@@ -386,15 +386,15 @@ deb: deps-package all
 dist: deps-dist
 	+$(Q)packaging/dist.sh $(VERSION)
 dist-test: dist erl
-	+$(Q)test/dist/shipped $(VERSION)
-	$(Q)test/dist/run $(VERSION)
+	+$(Q)test/packages/dist/shipped $(VERSION)
+	$(Q)test/packages/dist/run $(VERSION)
 
 # --- Unit tests --------------------------------------------------------------
 
 UNIT_SOURCES := $(foreach f,$(FOLDERS),$(wildcard test/unit/$f/*_test.c))
 UNIT_TESTS := $(patsubst %.c,$B/%,$(UNIT_SOURCES))
 UNIT_OBJECTS := $B/www.o $(call objects,$(SOURCES) \
-    $(wildcard test/lib/*.c test/replay/*.c test/sim/*.c) \
+    $(wildcard test/lib/*.c test/bench/replay/*.c test/sim/*.c) \
     $(filter-out %_test.c,$(foreach f,$(ALL_FOLDERS),$(wildcard test/unit/$f/*.c))))
 
 $B/test/%.o: test/%.c $B/flags | deps-unit
@@ -487,21 +487,21 @@ erl-mutations: deps-long all erl $B/libquorate_shell.a
 chaos-mutations: deps-chaos deps-postgres all erl
 	$(Q)test/chaos/mutations.sh
 deploy-mutations: deps-chaos deps-postgres all erl
-	$(Q)test/deploy/mutations.sh
+	$(Q)test/chaos/deploy/mutations.sh
 unit-mutations: unit-programs
 	$(Q)test/unit/mutations.sh
 
 # --- Replay ------------------------------------------------------------------
 
-REPLAY_OBJECTS := $(call objects,$(wildcard test/replay/*.c \
-    test/replay/program/*.c))
+REPLAY_OBJECTS := $(call objects,$(wildcard test/bench/replay/*.c \
+    test/bench/replay/program/*.c))
 $B/replay/replay: $(REPLAY_OBJECTS) $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
 	$(call link)
 
 .PHONY: replay
 replay: $B/replay/replay
-	$(Q)$B/replay/replay test/replay/data $(PLOT)
+	$(Q)$B/replay/replay test/bench/replay/data $(PLOT)
 
 # --- Fuzzing -----------------------------------------------------------------
 
@@ -545,8 +545,8 @@ bench-programs: $(BENCH_PROGRAMS)
 
 # --- A node for tests ----------------------------------------------------------
 
-# test/peer: the distribution peer alone, with functions for tests.
-PEER_SOURCES := $(wildcard test/peer/*.c) test/lib/signals.c
+# test/lib/peer: the distribution peer alone, with functions for tests.
+PEER_SOURCES := $(wildcard test/lib/peer/*.c) test/lib/signals.c
 $B/peer/quorate_peer: $(call objects,$(PEER_SOURCES)) $(SHELL_OBJECTS) \
     $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
@@ -554,9 +554,9 @@ $B/peer/quorate_peer: $(call objects,$(PEER_SOURCES)) $(SHELL_OBJECTS) \
 
 # --- The event loop ------------------------------------------------------------
 
-# test/turns: the longest piece of work on it, measured from outside.
+# test/lib/turns: the longest piece of work on it, measured from outside.
 TURNS_PROGRAMS := $B/turns/turns.so $B/bench/snapshot_bench
-$B/turns/turns.so: test/turns/turns.c $B/flags
+$B/turns/turns.so: test/lib/turns/turns.c $B/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CPPFLAGS) -std=c11 -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl
 
@@ -620,21 +620,21 @@ models: deps-models
 demo chaos: $(if $(filter postgres,$(STORE))$(FAILOVER),deps-postgres)
 demo: all erl
 	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' STORE='$(STORE)' \
-	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
+	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/manual/demo/run
 .PHONY: demo-freeze
 demo-freeze: all erl
 	$(Q)$(if $(ROUNDS),ROUNDS='$(ROUNDS)') $(if $(PARTS),PARTS='$(PARTS)') \
-	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/freeze
+	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/manual/demo/freeze
 .PHONY: demo-restore
 demo-restore: all erl
-	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/story quorate_restore
+	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/manual/demo/story quorate_restore
 .PHONY: demo-release
 demo-release: all erl
-	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/story quorate_deploy
+	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/manual/demo/story quorate_deploy
 soak: all erl deps-suites
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \
-	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/soak/run
+	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/soak/run
 ifeq ($(FORM),1)
 RUNS ?= $(if $(SEED),1,100)
 chaos: deps-suites all erl
@@ -649,7 +649,7 @@ chaos: all erl deps-chaos
 	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/agent/run
 else ifeq ($(DEPLOY),1)
 chaos: all erl deps-chaos
-	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/deploy/run
+	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/chaos/deploy/run
 else
 chaos: all erl deps-chaos $(CHAOS_PROGRAMS)
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
@@ -660,7 +660,7 @@ bench: deps-bench $(TESTED) bench-programs
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_BENCH_PROGRAMS='$(CURDIR)/$B/bench' test/bench/run
 
-# For test/portable/run.
+# For test/packages/portable/run.
 .PHONY: syntax
 syntax:
 	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only $(SOURCES) c_src/cli/main.c \
@@ -702,4 +702,4 @@ help:
 -include $(patsubst %.o,%.d,$(UNIT_OBJECTS) $(CORE_OBJECTS) $(SHELL_OBJECTS) \
     $(SIM_OBJECTS) $(EVICTION_OBJECTS) $(REPLAY_OBJECTS) $(MAIN_OBJECT) $(UNIT_TESTS:%=%.o) \
     $(call objects,$(KEEPER_SOURCES) $(wildcard test/fuzz/*.c test/bench/*.c \
-    test/peer/*.c)))
+    test/lib/peer/*.c)))

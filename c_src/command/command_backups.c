@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Final backups and restores (registry/backups.h; the rules for epochs are
- * checked by test/models/backup.py).
+ * checked by test/sim/models/backup.py).
  *
  *   IMPORT ──> {failed, importing} ──state written, IMPORTED──> status in the
  *                   └─ IMPORT again: a new creation epoch       backup

@@ -9,7 +9,7 @@
  * created or placed until it ends. SUCCEED is the ADOPT_BEGIN of a takeover
  * under the rule on leases (node/postgres/lease_rule.c). Such a cluster runs
  * from ADOPT_OPEN on, while its registry is still incomplete
- * (test/models/open_adoption.py). */
+ * (test/sim/models/open_adoption.py). */
 #include "base/ascii.h"
 #include "base/err.h"
 #include "command/apply.h"

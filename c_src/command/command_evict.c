@@ -410,7 +410,7 @@ int apply_bury(struct apply *apply)
     return 0;
 }
 
-/* The entries of an open MARK stay valid (test/models/voiding.py). */
+/* The entries of an open MARK stay valid (test/sim/models/voiding.py). */
 int apply_void_entries(struct apply *apply)
 {
     const struct registry *registry = &apply->machine->registry;

@@ -14,7 +14,8 @@
  * RETRY. Since version 2 this applies only to a sandbox that has never run: one
  * that has run is needed, and the cause of its failure may pass. Since version
  * 6 a server gets calls before STARTED, so it also counts as having run if it
- * has a state, or if its first owner is lost (test/models/early_answer.py). */
+ * has a state, or if its first owner is lost (test/sim/models/early_answer.py).
+ */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "cluster/worker_process.h"

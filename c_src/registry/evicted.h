@@ -5,7 +5,7 @@
  *   asleep ──MARK──> its entry is written ──EVICT──> evicted ──LOAD──> asleep
  *   marked once, and removed ──> a removal ──> its tombstone ──BURY──> gone
  *
- * test/models/eviction.py checks the rules. */
+ * test/sim/models/eviction.py checks the rules. */
 #ifndef QUORATE_REGISTRY_EVICTED_H
 #define QUORATE_REGISTRY_EVICTED_H
 

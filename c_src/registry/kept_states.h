@@ -7,7 +7,7 @@
  *   id      ──FOUND──> kept ──ADOPT──> failed: entry_lost ──CLAIM──> starting
  *                        └────ERASE──> gone
  *
- * test/models/deletion.py checks the rules. */
+ * test/sim/models/deletion.py checks the rules. */
 #ifndef QUORATE_REGISTRY_KEPT_STATES_H
 #define QUORATE_REGISTRY_KEPT_STATES_H
 

@@ -5,7 +5,7 @@
  * The release that a sandbox needs is a function of this table and of its id:
  * the new release if its application has an open deployment that has chosen it,
  * otherwise the current release. command/command_releases.c decides what may
- * change, and test/models/rollback.py checks the rules. */
+ * change, and test/sim/models/rollback.py checks the rules. */
 #ifndef QUORATE_REGISTRY_RELEASES_H
 #define QUORATE_REGISTRY_RELEASES_H
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A successor takes the place of a leaver in all replica sets at once. The sets
  * keep their numbers, since the successor has an exact copy of the leaver's
- * records. test/models/takeover.py has the rules.
+ * records. test/sim/models/takeover.py has the rules.
  *
  *   BEGIN ──> the leaver changes no replica; the successor copies ──> FINISH
  *                                                                 └─> CANCEL */

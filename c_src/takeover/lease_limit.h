@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The rule on leases, which keeps one owner through a takeover
- * (test/models/adoption.py). Each beat records how long a successor must watch
- * it stand still. No member tells a worker of a lease that could outlast that:
+ * (test/sim/models/adoption.py). Each beat records how long a successor must
+ * watch it stand still. No member tells a worker of a lease that could outlast
+ * that:
  *
  *   a beat is sent          the last renewal             a successor may begin
  *        |-----------------------|--- lease ---|-- stop budget --|

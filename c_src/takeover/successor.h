@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * With `postgres_failover`, a member takes over once it has watched the beat
  * stand still for as long as the terms say (lease_limit.h), with or without a
- * quorum. test/models/adoption.py checks the rules.
+ * quorum. test/sim/models/adoption.py checks the rules.
  *
  *   watch ──> fence ──> restart as a new cluster ──> SUCCEED ──> adoption
  *               └─ lost ──> restart as a member that joins the winner

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The proof that the promotion of an asynchronous standby has lost nothing
- * (test/models/switchover.py).
+ * (test/sim/models/switchover.py).
  *
  * A standby has a prefix of the primary's commits. So a beat that it has covers
  * all earlier commits, and a member only has to remember the rows that it has

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The rules of releases for the chain of a sandbox with the option `app'; a part of
-%% quorate_chain_store. test/models/rollback.py checks them:
+%% quorate_chain_store. test/sim/models/rollback.py checks them:
 %%
 %% <ul>
 %% <li>Each record names the schema and the deployment that wrote it.</li>

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Writes the chain of one sandbox under one epoch. Exactly one process holds this store: a
-%% server, or else quorate_chain_writer. test/models/history.py checks the rules:
+%% server, or else quorate_chain_writer. test/sim/models/history.py checks the rules:
 %%
 %% <ul>
 %% <li>One version has one value. A write that is repeated, whole or from another base, has the

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Delivers the timers of a sandbox that is no server. A part of quorate_chain_writer; the
-%% rules are in test/models/timers.py.
+%% rules are in test/sim/models/timers.py.
 %%
 %% A timer's message is sent first. The timer stays stored until the write of a state that was
 %% taken after the receiver got the message. That is known for a state that the receiver provides

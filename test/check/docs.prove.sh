@@ -12,9 +12,7 @@ trap 'rm -rf "$work"' EXIT
 # What docs.sh reads; of the tests the folders are enough.
 mkdir -p "$work/whole/test"
 cp -r c_src erl docs examples ./*.md LICENSE Makefile "$work/whole/"
-for folder in test/*/; do
-    cp -r "$folder" "$work/whole/test/"
-done
+cp -r test/. "$work/whole/test/"
 
 # The same as refuses(), in a tree of its own; its answer is a line or more.
 refuses_in() {
@@ -114,7 +112,7 @@ refuses 'folders of c_src: the documents do not have: raft 2' \
 refuses 'folders of c_src: the documents do not have: io 5' \
     c_src/layers.txt 's,^io  *4,io 5,'
 refuses 'folders of test: the documents do not have: test/sim' \
-    docs/architecture.md 's,`test/sim/`,sim,'
+    test/README.md 's,`test/sim/`,sim,'
 
 export PARTS=proofs
 refuses 'proofs: the sources do not have: fencing_SUITE:frozen_walker' \

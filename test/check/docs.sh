@@ -284,7 +284,7 @@ check_folders() {
 
     same "folders of test" \
         "$(find test -mindepth 1 -maxdepth 1 -type d)" \
-        "$(grep -h -o -E '`test/[a-z0-9]+/?`' $architecture | tr -d '`' | sed 's,/$,,')"
+        "$(grep -h -o -E '`test/[a-z0-9]+/?`' test/README.md | tr -d '`' | sed 's,/$,,')"
 }
 
 check_proofs() {

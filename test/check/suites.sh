@@ -4,7 +4,7 @@
 # the runner finds it. No Elixir test with servers is async.
 . "$(dirname "$0")/common.sh"
 
-mapfile -t files < <(files_in "erl hrl" test/erl test/upgrade test/lib)
+mapfile -t files < <(files_in "erl hrl" test/erl test/compat/upgrade test/lib)
 while read -r line; do
     finding "$line; move what they share to a helper module"
 done < <(awk '

@@ -16,7 +16,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
-/* The test files of a folder are one program. The Makefile defines UNIT_NAME,
+/* The test files of a folder are one program. tests.mk defines UNIT_NAME,
  * and lib/system/unit_main.c calls the main() of the file with that name. */
 void unit_register(const char *name, int (*run)(void));
 

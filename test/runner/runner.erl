@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The test runner (docs/testing.md): runs the selected jobs, reports each one, and counts.
+%% The test runner (test/README.md): runs the selected jobs, reports each one, and counts.
 %% A failure is final. Only a case that failed through ?assertWithin alone is run a second
 %% time, when nothing else runs, and it is reported as flaky if it passes then.
 -module(runner).

@@ -2,7 +2,7 @@
  * The ids share a bucket. Writes of entries and proposals arrive late, twice or
  * never, holders are replaced, and the log is replaced by its snapshot. After
  * each step, each majority of the holders and the registry must together show
- * exactly the sandboxes that exist (test/models/eviction.py). */
+ * exactly the sandboxes that exist (test/sim/models/eviction.py). */
 #include "sim/evicting.h"
 
 #include "base/ensure.h"

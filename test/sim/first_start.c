@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The owner of a new server starts it, writes, fails, lacks its code or dies.
  * Its reports may be lost, and the leader tries to give the server up at any
- * time. The rule is that of test/models/early_answer.py: a server with an
+ * time. The rule is that of test/sim/models/early_answer.py: a server with an
  * acknowledged write is never given up. */
 #include "sim/first_start.h"
 

@@ -2,8 +2,8 @@
  * The owner sets, moves and removes one timer. A write may fail and take effect
  * later, until the next seal. The owner's reports may arrive late or twice, and
  * the log is replaced by its snapshot at any time. The rule is that of
- * test/models/timers.py: while the sandbox sleeps, its alarm is not later than
- * a timer that is stored, or may still be stored. */
+ * test/sim/models/timers.py: while the sandbox sleeps, its alarm is not later
+ * than a timer that is stored, or may still be stored. */
 #include "sim/timers.h"
 
 #include "base/ensure.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate sandbox erase`: stops a sandbox, discards its conflict copies, notes
  * the erasure in a repository, and only then prints the receipt
- * (test/models/backup.py). It can be repeated. */
+ * (test/sim/models/backup.py). It can be repeated. */
 #include "backup/notes.h"
 #include "backup/reader.h"
 #include "backup/upkeep.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate backup restore`: decides whether a restore is safe, and chooses its
- * epochs (test/models/backup.py). Nothing can end the owners of the old
+ * epochs (test/sim/models/backup.py). Nothing can end the owners of the old
  * cluster, so it must be stopped or gone, unless the new cluster is only a
  * copy. */
 #include "backup/notes.h"

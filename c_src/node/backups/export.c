@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads states for a backup, from a majority and with write-back
- * (test/models/backup.py).
+ * (test/sim/models/backup.py).
  *
  *   version ──same as the caller's──────────────────┐
  *      └─ another ─> wait for memory ─> value ─> linearizable read ─> answer

@@ -2,7 +2,7 @@
  * Calls that read the state of an evicted sandbox without loading it. The
  * request keeps the entry, and its handler reads the replicas of the entry's
  * set. The result counts if the entry is still valid afterwards.
- * test/models/eviction.py checks the rules. */
+ * test/sim/models/eviction.py checks the rules. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/calls/internal.h"

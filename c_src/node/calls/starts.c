@@ -2,8 +2,8 @@
  * Lets the callers of a server go on as soon as its worker has started it,
  * while STARTED is still on its way into the log. The owner's member answers
  * the calls that it has forwarded, and the leader all others. The grant is
- * committed, so the server may write; test/models/early_answer.py has the rules
- * for a node that dies now.
+ * committed, so the server may write; test/sim/models/early_answer.py has the
+ * rules for a node that dies now.
  *
  * Such a caller may next ask about the server, or put it to sleep. So those
  * calls wait for STARTED while the server is starting, for about a second.

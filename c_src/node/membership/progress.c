@@ -9,7 +9,7 @@
  * A clone of a running member looks the same, so links/clones.h decides first.
  *
  * Any earlier number is true, too. So the file needs no fsync, and a damaged
- * file counts as empty. test/models/gone_back.py checks the rule. */
+ * file counts as empty. test/sim/models/gone_back.py checks the rule. */
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/fields.h"

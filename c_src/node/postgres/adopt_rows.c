@@ -12,7 +12,7 @@
  *   tables ──ADOPT_OPEN──> awake ──> with timers ──> the rest ──> ADOPTED
  *
  * Until the end, any member has a row adopted when a call needs it (evicted.c).
- * test/models/open_adoption.py checks the rules. */
+ * test/sim/models/open_adoption.py checks the rules. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/term.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A database with the states of an earlier cluster, a predecessor, holds a new
- * and empty cluster (test/models/adoption.py).
+ * and empty cluster (test/sim/models/adoption.py).
  *
  * The log has no record of the hold. A held leader only doesn't bind the
  * database, so each member sees that the cluster is new, also after a restart.

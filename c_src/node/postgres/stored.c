@@ -2,7 +2,7 @@
  * What a member's stored log says about the database before that log is
  * applied. A member that restarts without a quorum applies only its snapshot,
  * and would take over a database that lacks commits which its later entries
- * have recorded (test/models/adoption.py).
+ * have recorded (test/sim/models/adoption.py).
  *
  * An entry counts even if it is not committed, since its proposer has seen that
  * generation and that beat in the database. */

@@ -2,7 +2,7 @@
  * Accounts for the files that this member has set aside (membership/rejoin.h).
  * They have a readable copy of states, also of those that were erased since, so
  * they are deleted once they are known to be redundant. That takes evidence
- * from two sides (test/models/set_aside.py):
+ * from two sides (test/sim/models/set_aside.py):
  *
  *   - The former member marked its files while it had no vote and no replica,
  *     as after a handover. A removal alone proves nothing: an operator may have

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc What becomes of a server's outbox when an earlier state returns, by a revert, a rollback, a
-%% restore or a merge. Pure; test/models/messages.py checks these rules.
+%% restore or a merge. Pure; test/sim/models/messages.py checks these rules.
 %%
 %% The jobs and messages of the earlier state may have been carried out since, so they are held
 %% until an operator decides. The server keeps its furthest position for each sender, so that it

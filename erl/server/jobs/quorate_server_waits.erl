@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The waits of jobs, and the signals that end them. A part of the server's process;
-%% quorate_server_in_wait is the job's side, and test/models/signals.py checks these rules.
+%% quorate_server_in_wait is the job's side, and test/sim/models/signals.py checks these rules.
 %%
 %% A job's item has the `signals' that no wait has taken yet, and while the job is `awaiting' or
 %% held, its `wait'. The result of a wait is saved as a step, in the same write that removes its

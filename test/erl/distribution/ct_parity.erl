@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What test/peer/quorate_peer has for functions, in a virtual machine: the
+%% What test/lib/peer/quorate_peer has for functions, in a virtual machine: the
 %% process registered as `quorate' links, monitors, sends, and remembers what
 %% comes for it. Needs nothing but OTP, since it runs on other releases, too.
 -module(ct_parity).

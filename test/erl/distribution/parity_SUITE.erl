@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Erlang cannot tell our distribution peer from its own: the same scripts run
 %% against a virtual machine (ct_parity) and against a node made of the member's
-%% own code (test/peer/quorate_peer), from callers of three releases, and the
+%% own code (test/lib/peer/quorate_peer), from callers of three releases, and the
 %% outcomes are compared term by term.
 %%
 %% Made equal before the comparison (normal/2), and nothing else: the name of the

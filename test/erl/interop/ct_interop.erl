@@ -2,7 +2,7 @@
 %% What a virtual machine must be able to do with a node of ours, one function
 %% for each row of docs/reference/interop.md. Runs on nodes of several releases, so it
 %% needs nothing but OTP. `member' is a member of a cluster; `peer' a node made
-%% of the member's own code with test functions (test/peer).
+%% of the member's own code with test functions (test/lib/peer).
 -module(ct_interop).
 -include_lib("stdlib/include/assert.hrl").
 

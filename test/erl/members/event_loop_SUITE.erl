@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% No piece of work on a member's event loop is long, however much it has: it
 %% would miss elections and keep-alives. Measured is what the thread used of a
-%% CPU (test/turns), so the load of the machine does not count.
+%% CPU (test/lib/turns), so the load of the machine does not count.
 -module(event_loop_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").

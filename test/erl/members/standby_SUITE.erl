@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A standby copies the states before a voter leaves, and new members are ready only then. The
-%% members are standalone; test/deploy does the same with embedded members.
+%% members are standalone; test/chaos/deploy does the same with embedded members.
 -module(standby_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The setting `postgres_failover'. test/deploy has the faults of the network.
+%% The setting `postgres_failover'. test/chaos/deploy has the faults of the network.
 -module(postgres_failover_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").

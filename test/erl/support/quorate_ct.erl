@@ -104,7 +104,7 @@ top() ->
 top("/") ->
     ct:fail("the top of the repository was not found; set QUORATE_TOP");
 top(Dir) ->
-    case filelib:is_regular(filename:join(Dir, "test/otp/setup")) of
+    case filelib:is_regular(filename:join(Dir, "test/lib/otp/setup")) of
         true -> Dir;
         false -> top(filename:dirname(Dir))
     end.
@@ -114,13 +114,13 @@ top(Dir) ->
 program() ->
     os:getenv("QUORATE_PROGRAM", filename:join([top(), "priv", "quorate"])).
 
-%% The root in which another release of OTP runs, made by test/otp/setup
+%% The root in which another release of OTP runs, made by test/lib/otp/setup
 %% (QUORATE_OTP27_ROOT says where; _build/otp27 by default). Where it cannot be had
 %% the group is skipped with the reason, and fails with QUORATE_REQUIRE_OTP27=1.
 -spec release(context(), string()) -> {ok, file:filename()} | {skip, string()}.
 release(Context, Release) ->
     Root = root(Release),
-    Setup = filename:join(top(), "test/otp/setup"),
+    Setup = filename:join(top(), "test/lib/otp/setup"),
     case run(Context, Setup, [Release, Root], #{timeout => 840000}) of
         {0, _, _} ->
             {ok, Root};
@@ -438,7 +438,7 @@ process(#{keeper := Keeper, work := Work, env := Env}, Name, Program, Args) ->
     gen_server:call(Keeper, {process, Name, ["-c", Script, Program | Args],
                              [{"CT_LOG", Log} | Env]}).
 
-%% The peer that is made of a member's own dist/ and io/ (test/peer), once epmd
+%% The peer that is made of a member's own dist/ and io/ (test/lib/peer), once epmd
 %% knows it; QUORATE_PEER names another build.
 -spec test_peer(context(), string()) -> node().
 test_peer(#{work := Work} = Context, Name) ->

@@ -3,7 +3,7 @@
 -define(NEWEST_VERSION, 7).
 
 %% Asserts that a wall-clock time is below a limit in the same unit. A case that fails through
-%% this assertion alone is run once more, and no other case is (docs/testing.md).
+%% this assertion alone is run once more, and no other case is (test/README.md).
 -define(assertWithin(Limit, Took), test_time:within(Limit, Took, {?MODULE, ?LINE, ??Took})).
 
 %% Evaluates an expression until it matches, and returns its value. For values that settle: a pause

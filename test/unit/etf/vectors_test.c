@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Terms as real virtual machines write them (test/vectors/record.escript):
+ * Terms as real virtual machines write them (test/lib/vectors/record.escript):
  * each is valid, is truncated if cut, can be walked through, and is written
  * again as the index says. The folder is $QUORATE_TEST_VECTORS or
- * test/vectors. */
+ * test/lib/vectors. */
 #include "base/mem.h"
 #include "etf/validate.h"
 #include "fuzz/etf_reader_walk.h"
@@ -19,7 +19,7 @@ static const char *folder(void)
 {
     const char *path = getenv("QUORATE_TEST_VECTORS");
 
-    return path != NULL ? path : "test/vectors";
+    return path != NULL ? path : "test/lib/vectors";
 }
 
 static FILE *open_file(const char *name)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A short form of `make replay`: recorded arrivals, and everything goes wrong.
  */
+#include "bench/replay/replay.h"
+#include "bench/replay/shifting.h"
 #include "lib/test.h"
-#include "replay/replay.h"
-#include "replay/shifting.h"
 
 static const struct replay_setup faulty = {.leader_kill_ms = 20000,
                                            .worker_kill_ms = 30000,
@@ -17,7 +17,7 @@ static struct replay_result run(enum trace_name name, struct replay_setup setup,
     struct replay_result result;
     struct trace trace;
 
-    trace_open(&trace, name, seed, "test/replay/data");
+    trace_open(&trace, name, seed, "test/bench/replay/data");
     replay_run(&trace, &setup, seed, &result);
     trace_close(&trace);
     replay_result_close(&result);

@@ -7,8 +7,8 @@
  * operator.
  *
  * A set's `recovered` is the epoch of its recovery. After a whole pass without
- * an error, a log command resets it to 0. test/models/eviction.py checks the
- * rules. */
+ * an error, a log command resets it to 0. test/sim/models/eviction.py checks
+ * the rules. */
 #include "base/mem.h"
 #include "node/states/disk/disk.h"
 #include "node/states/evicted/evicted.h"

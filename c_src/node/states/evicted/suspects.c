@@ -2,7 +2,7 @@
  * Decides whether to delete the states for which evicted_cleanup.c has found no
  * reason, bucket by bucket. Their sandbox may be removed, or its entry may be
  * lost, and then the state must stay. So the evidence is one read of the whole
- * bucket that matches the log's digest (test/models/deletion.py):
+ * bucket that matches the log's digest (test/sim/models/deletion.py):
  *
  *   the bucket differs                   a doubt is raised; the states stay
  *   its loss was accepted                the states are reported, and kept
