@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The argument of the functions of the module `backup_manager`: a map. Each
- * function uses some of its keys (docs/internals/backup-protocol.md). */
+ * function uses some of its keys (node/backups/README.md). */
 #ifndef QUORATE_API_BACKUP_H
 #define QUORATE_API_BACKUP_H
 

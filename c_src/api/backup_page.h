@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The pages of backup_manager:export_page and import_page
- * (docs/internals/backup-protocol.md). Since cluster version 5. */
+ * (node/backups/README.md). Since cluster version 5. */
 #ifndef QUORATE_API_BACKUP_PAGE_H
 #define QUORATE_API_BACKUP_PAGE_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The manifest of a backup: all of its sandboxes and conflict copies, and where
- * their states are (docs/internals/backup-format.md). It is a sequence of
+ * their states are (backup/README.md). It is a sequence of
  * items, each a type and a block.
  *
  * In format 2 the sandboxes up to some id may be in parts, which are objects of

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The envelope of every object in a repository
- * (docs/internals/backup-format.md). It covers all bytes and the object's name
+ * (backup/README.md). It covers all bytes and the object's name
  * by a checksum, or with a key by authenticated encryption. */
 #ifndef QUORATE_BACKUP_OBJECT_H
 #define QUORATE_BACKUP_OBJECT_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A repository of backups (docs/internals/backup-format.md):
+ * A repository of backups (backup/README.md):
  *
  *   repository                       its id, and a check of the key
  *   backups/SERIES/NAME-N.pack       states

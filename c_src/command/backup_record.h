@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The record of a sandbox or a conflict copy in a backup: everything but its
  * state. Members list records, manifests store them, and the log commands
- * IMPORT and IMPORTED carry them. docs/internals/backup-protocol.md has the
+ * IMPORT and IMPORTED carry them. node/backups/README.md has the
  * encoding, which never changes. */
 #ifndef QUORATE_COMMAND_BACKUP_RECORD_H
 #define QUORATE_COMMAND_BACKUP_RECORD_H

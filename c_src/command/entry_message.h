@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Requests to a member's store of entries, and their answers
- * (docs/internals/entry-store.md); since cluster version 5. They are sent like
+ * (node/states/entries/README.md); since cluster version 5. They are sent like
  * those of state/message.h, and differ from them in the first byte.
  *
  * An item is an encoded entry or tombstone (command/entry.h). */

@@ -14,7 +14,7 @@
 #define PROBE_NAME "$quorate_probe"
 
 enum {
-    MESSAGE_VERSION = 1, /* docs/internals/protocol.md */
+    MESSAGE_VERSION = 1, /* node/links/README.md */
     REFERENCE_WORDS = 3,
     REFERENCE_WORD0_BITS = 18, /* a virtual machine refuses more */
 };

@@ -8,7 +8,7 @@
  * after nok it waits for the other side without reading from its own
  * connection. A node that connects nevertheless, or that drops the attempt
  * which the other has chosen, leaves both without a link.
- * docs/internals/protocol.md, "Simultaneous connections", has all cases.
+ * dist/README.md has all cases.
  */
 #ifndef QUORATE_DIST_SIMULTANEOUS_CONNECT_H
 #define QUORATE_DIST_SIMULTANEOUS_CONNECT_H

@@ -73,7 +73,7 @@ void process_watch_free(struct process_watch *watch);
 bool process_is_gone(uint32_t pid, uint64_t start_time);
 
 /* Return the boot id and the pid namespace of this process in the form of
- * docs/internals/protocol.md; static strings, "" if unknown. */
+ * node/workers/README.md; static strings, "" if unknown. */
 const char *host_boot_id(void);
 const char *host_pid_namespace(void);
 

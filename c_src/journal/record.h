@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The records of an ownership journal (docs/internals/ownership-journal.md):
+ * The records of an ownership journal (verify/README.md):
  * what a member or a worker saw or did that concerns ownership.
  *
  *   crc32c:32   of all that follows

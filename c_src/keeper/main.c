@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * quorate-keeper: confines the virtual machine of one isolated sandbox, and
  * kills it when the worker goes away or its lease ends. It is a port program of
- * the worker; docs/internals/keeper.md has the protocol. */
+ * the worker; keeper/README.md has the protocol. */
 #include "keeper/confine.h"
 #include "keeper/denials.h"
 #include "keeper/launch.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What the worker asks of the keeper: its command line
- * (docs/internals/keeper.md). */
+ * (keeper/README.md). */
 #ifndef QUORATE_KEEPER_PLAN_H
 #define QUORATE_KEEPER_PLAN_H
 

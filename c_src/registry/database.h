@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What the log knows about the PostgreSQL database that stores states
- * (docs/internals/postgres-store.md). Plain data: command/command_database.c
+ * (node/postgres/README.md). Plain data: command/command_database.c
  * decides what may change. Since cluster version 4. */
 #ifndef QUORATE_REGISTRY_DATABASE_H
 #define QUORATE_REGISTRY_DATABASE_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the log knows about evicted sandboxes (docs/internals/eviction.md):
+ * What the log knows about evicted sandboxes (node/eviction/README.md):
  * counts, digests and replicas, but no ids. Since cluster version 5.
  *
  *   asleep ──MARK──> its entry is written ──EVICT──> evicted ──LOAD──> asleep

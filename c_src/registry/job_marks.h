@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The servers with failed or failing jobs, which their owners mark by the
- * option `job_status` (docs/internals/outbox.md#failed-jobs). The index and the
+ * option `job_status` (erl/server/outbox/README.md). The index and the
  * counts follow from the options, and no command depends on them. */
 #ifndef QUORATE_REGISTRY_JOB_MARKS_H
 #define QUORATE_REGISTRY_JOB_MARKS_H

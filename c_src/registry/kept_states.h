@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * States on the members whose entries are lost (docs/internals/eviction.md);
+ * States on the members whose entries are lost (node/eviction/README.md);
  * since cluster version 6. The log keeps their ids, so no member deletes them,
  * and no new sandbox overwrites them. They are no sandboxes yet.
  *

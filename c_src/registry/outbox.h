@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The options of a server with an outbox (docs/internals/outbox.md).
+ * The options of a server with an outbox (erl/server/outbox/README.md).
  *
  *   outbox => true             only workers of cluster version 5 get it
  *   job_options => true        only workers of cluster version 6 get it

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The releases of users' applications, and their deployments
- * (docs/internals/release-protocol.md). Since cluster version 4.
+ * (node/releases/README.md). Since cluster version 4.
  *
  * The release that a sandbox needs is a function of this table and of its id:
  * the new release if its application has an open deployment that has chosen it,

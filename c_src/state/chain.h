@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads chains: stored values that hold a state with its earlier versions and
- * its timers (docs/internals/history-format.md). The owner's node writes them;
+ * its timers (erl/state/README.md). The owner's node writes them;
  * replicas, seals and moves copy them without looking into them.
  *
  *   chain    0xC8 'Q' 'H' format, then records, the oldest first

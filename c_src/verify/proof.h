@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks the ownership journals of a cluster, or of several: did each strong
- * sandbox have only one owner at a time? docs/internals/ownership-journal.md
+ * sandbox have only one owner at a time? verify/README.md
  * has the rules. The check is pure, and never claims more than the records
  * show: undecidable cases are findings with a reason.
  *

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What this node knows of deployments (docs/internals/release-protocol.md),
+%% @doc What this node knows of deployments (c_src/node/releases/README.md),
 %% for all of its processes:
 %% the member's view, the deployment of each sandbox here, and which sandboxes have failed since
 %% an open deployment began. The leader asks for these counts, and compares them.

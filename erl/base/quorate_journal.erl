@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The ownership journal of this worker: files that record which sandboxes ran here,
-%% when, and under which lease. docs/internals/ownership-journal.md has the format, which the
+%% when, and under which lease. c_src/verify/README.md has the format, which the
 %% journals of members share.
 %%
 %% Recording never blocks: the caller sends a message with the time. Records that exceed the

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The requests of quorate_job_console: checks what a person has typed, and calls the functions
-%% of quorate_server. docs/internals/internal-calls.md describes them.
+%% of quorate_server. c_src/api/README.md describes them.
 -module(quorate_job_requests).
 
 -export([keys/1, read/2, is_action/1, run/2, explain/1]).

@@ -2,7 +2,7 @@
 %% @private
 %% @doc The proxy: the child of an isolated sandbox on its worker. The user's child runs in a
 %% virtual machine of its own, and all that enters or leaves that machine passes this process
-%% (docs/internals/keeper.md).
+%% (c_src/keeper/README.md).
 %%
 %% To a handover it is one server. Its mailbox is empty while the child inside is still working, so
 %% it acknowledges a suspension only after the steps below. In all modes it serves the machine,

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The saved starts of one limit: a server whose key is the limit's name. Only a rate with a
-%% long period has such a server (docs/internals/limiters.md).
+%% long period has such a server (erl/limiter/README.md).
 %%
 %% The limiter that has last read the starts is the only one that may change them. So a limiter
 %% that has been replaced can't grant a start that its successor doesn't know.

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Grants the permits of one limit (docs/internals/limiters.md). The limiter for jobs has a
+%% @doc Grants the permits of one limit (erl/limiter/README.md). The limiter for jobs has a
 %% registered name, so the cluster has one; that for projections serves its own node. This
 %% module has the process and its clients, and quorate_limit_claims the work that waits or runs.
 %%

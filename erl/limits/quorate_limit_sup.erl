@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Starts the limiters of this node and their clients on demand (docs/internals/limiters.md).
+%% @doc Starts the limiters of this node and their clients on demand (erl/limiter/README.md).
 %% It owns a table with the clients, and with the usage that the limiters report.
 -module(quorate_limit_sup).
 -behaviour(supervisor).

@@ -3,7 +3,7 @@
 %% @doc Local mode: this process takes the place of the members, for this node only.
 %%
 %% It answers the calls of the API, and speaks the members' protocol with the node's ordinary
-%% agent (docs/internals/protocol.md), which knows it as the member `local'. So sandboxes start,
+%% agent (c_src/node/workers/README.md), which knows it as the member `local'. So sandboxes start,
 %% restart, take checkpoints and sleep by the same code as in a cluster.
 -module(quorate_local).
 -behaviour(gen_server).

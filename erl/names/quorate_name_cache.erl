@@ -6,7 +6,7 @@
 %% An entry is removed when its process exits or its node is lost, because this process monitors
 %% it. (Beyond a limit it doesn't, since a monitor takes more memory than an entry.) With each
 %% renewal of the lease, the member sends the agent all names that were unregistered (`names' in
-%% docs/internals/protocol.md). Each batch of these invalidations renews the cache for
+%% c_src/node/workers/README.md). Each batch of these invalidations renews the cache for
 %% one lease period, so an entry is never staler than that.
 %%
 %% ```

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The bytes of a chain: the stored value of a sandbox with `history', `timers', `patches' or
-%% `app'. docs/internals/history-format.md describes them, and state/chain.c is the members' reader.
+%% `app'. erl/state/README.md describes them, and state/chain.c is the members' reader.
 -module(quorate_chain).
 -compile({no_auto_import, [size/1]}).
 

@@ -18,7 +18,7 @@
 %% other nodes.
 %%
 %% A chain begins with the last plain write that was acknowledged; the replicas refuse later ones
-%% (docs/internals/history-format.md).
+%% (erl/state/README.md).
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,

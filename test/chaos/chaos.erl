@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A cluster of five hosts on a bad day, and what must hold on it: `make chaos'. See
-%% docs/internals/chaos.md.
+%% test/chaos/README.md.
 -module(chaos).
 
 -export([main/1]).

@@ -9,10 +9,10 @@ check=$PWD/test/check/docs.sh
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# What docs.sh reads; of the tests the folders are enough.
-mkdir -p "$work/whole/test"
-cp -r c_src erl docs examples ./*.md LICENSE Makefile "$work/whole/"
-cp -r test/. "$work/whole/test/"
+# What docs.sh reads.
+mkdir "$work/whole"
+cp -r c_src erl test docs examples packaging deploy .ci .github ./*.md LICENSE Makefile \
+    "$work/whole/"
 
 # The same as refuses(), in a tree of its own; its answer is a line or more.
 refuses_in() {
@@ -86,9 +86,9 @@ refuses 'calls: the documents do not have: quorate:status/1' \
 refuses 'calls: the sources do not have: quorum_manager:token/0' \
     c_src/api/function_table.h 's/"token", 0/"token", 1/'
 refuses 'messages to a member: the sources do not have: hallo' \
-    docs/internals/protocol.md 's/^| `raft` | binary/| `hallo` | binary/'
+    c_src/node/links/README.md 's/^| `raft` | binary/| `hallo` | binary/'
 refuses 'messages to an agent: the documents do not have: renewed' \
-    docs/internals/protocol.md '/^| `renewed`/d'
+    c_src/node/workers/README.md '/^| `renewed`/d'
 
 export PARTS=errors
 refuses 'errors: the documents do not have: no_capacity' \
@@ -116,7 +116,7 @@ refuses 'folders of test: the documents do not have: test/sim' \
 
 export PARTS=proofs
 refuses 'proofs: the sources do not have: fencing_SUITE:frozen_walker' \
-    docs/internals/evidence.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
+    test/evidence.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
 refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
     test/erl/state/state_SUITE.erl 's/^kill_nine_fifty(/kill_ten_fifty(/'
 
@@ -127,8 +127,13 @@ refuses 'glossary.md: there is no raft/rift.h' \
     docs/reference/glossary.md 's,`raft/raft\.h`,`raft/rift.h`,'
 refuses 'architecture.md: there is no module quorate_angel' \
     docs/architecture.md 's/`quorate_agent`/`quorate_angel`/'
+refuses 'c_src/raft/README.md: there is no raft/reed.c' \
+    c_src/raft/README.md 's,`raft/read\.c`,`raft/reed.c`,'
 
 export PARTS=links
+refuses 'test/evidence.md: the link leads nowhere' test/evidence.md 's,guarantees.md,promises.md,'
+refuses 'c_src/keeper/main.c: there is no keep/README.md' \
+    c_src/keeper/main.c 's,keeper/README,keep/README,'
 refuses 'README.md: the link leads nowhere: docs/fence.md' \
     README.md 's,(docs/fencing.md),(docs/fence.md),'
 refuses 'pages in docs/README.md: the documents do not have: fencing.md' \

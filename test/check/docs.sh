@@ -15,7 +15,11 @@ fi
 # Bytes are enough, and much faster; comm wants the order of sort.
 export LC_ALL=C
 
-mapfile -t pages < <(files_in md docs)
+# The manual, and the pages beside the code.
+mapfile -t manual < <(files_in md docs)
+mapfile -t beside_code < <(files_in md c_src erl test packaging deploy examples |
+    grep -v -E '/(_build|deps|node_modules)/')
+pages=("${manual[@]}" "${beside_code[@]}")
 mapfile -t c_sources < <(files_in "c h" c_src)
 mapfile -t erlang_sources < <(files_in erl erl)
 architecture=docs/architecture.md
@@ -52,11 +56,11 @@ source_of() {
     find erl -name "$1.erl"
 }
 
-# table HEAD [N]: the rows of all tables of the manual whose head begins so, or
-# of the Nth: cells with single tabs between them, code marks removed.
+# table HEAD: the rows of all tables whose head begins so: cells with single tabs
+# between them, code marks removed.
 table() {
-    awk -v head="$1" -v nth="${2:-0}" '
-        index($0, head) == 1 { on = ++seen == nth || !nth; skip = 1; next }
+    awk -v head="$1" '
+        index($0, head) == 1 { on = skip = 1; next }
         !/^\|/ { on = 0 }
         on && skip { skip = 0; next }
         on {
@@ -177,20 +181,20 @@ check_calls() {
                     else arity = split(args, part, ",")
                     print name "/" arity
                 }
-            }' docs/reference/calls.md docs/internals/internal-calls.md)"
+            }' docs/reference/calls.md c_src/api/README.md)"
 
     # What a member understands (of agents and of members), and what it tells an
     # agent.
     same "kinds of messages to a member" \
         "$(grep -h -o -E 'bytes_is\(kind, "[a-z_]+"\)|^ *\{"[a-z_]+", [a-z]+_|\{\.kind = "[a-z_]+"' \
-            c_src/*/*/*.c c_src/node/*/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
-        "$(table '| Kind' 1 | cut -f 1
-            table '| Kind' 3 | cut -f 1)"
+            c_src/node/*/*.c c_src/node/*/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
+        "$(table '| from the agent' | cut -f 1
+            table '| between members' | cut -f 1)"
     same "kinds of messages to an agent" \
         "$(cat c_src/*/*/*.c c_src/node/*/*/*.c c_src/dist/call.c | tr -s '\n\t ' ' ' |
             grep -o -E '(agent_send|agent_order|links_send_pid|outbox_begin_pid|send_plain)\([^;{]*"[a-z_]+"' |
             sed 's/.*"\([a-z_]*\)"$/\1/')" \
-        "$(table '| Kind' 2 | cut -f 1)"
+        "$(table '| from the member' | cut -f 1)"
 }
 
 check_errors() {
@@ -348,10 +352,10 @@ check_links() {
     }
 
     same "pages in docs/README.md" \
-        "$(printf '%s\n' "${pages[@]#docs/}" | grep -v -x -e '.*README.md' -e operations.md)" \
-        "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-
-            sed -n -E 's,.*\]\((.*)\)$,internals/\1,; s,internals/\.\./,,; /\.md$/p' \
-                docs/internals/README.md)"
+        "$(printf '%s\n' "${manual[@]#docs/}" |
+            grep -v -x -e README.md -e operations.md -e architecture.md -e contributing.md \
+                -e operations/unpublished-versions.md)" \
+        "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
 
     local -A anchors
     while IFS=: read -r document link; do
@@ -365,17 +369,21 @@ check_links() {
             [[ ${anchors[$target]} = *$'\n'"${link#*#}"$'\n'* ]] ||
                 finding "$document: there is no such heading: $link"
         fi
-    done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md "${pages[@]}" |
+    done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md CONTRIBUTING.md "${pages[@]}" |
         sed -E 's/:\]\((.*)\)$/:\1/' | grep -v -E ':(https?|mailto):' || true)
 
-    # Comments and messages name pages too.
+    # Comments and messages name pages too: below the top, c_src, or their own folder. The checks'
+    # own tests name pages that don't exist, and test/compat those of earlier releases.
     while IFS=: read -r source page; do
-        [ -e "$page" ] || finding "$source: there is no $page"
-    done < <(grep -r -o -E '\bdocs/[a-z/-]+\.md' c_src erl | sort -u)
+        [ -e "$page" ] || [ -e "c_src/$page" ] || [ -e "${source%/*}/$page" ] ||
+            finding "$source: there is no $page"
+    done < <(grep -r -I -o -P --exclude='*.md' --exclude-dir={check,compat} \
+        '\bdocs/[a-z/-]+\.md|(?<![\w$/.-])([a-z_]+/)+README\.md' \
+        c_src erl test packaging deploy Makefile | sort -u)
 }
 
 all="tables settings events calls errors servers limits folders proofs paths links"
 for part in ${PARTS:-$all}; do
     "check_$part"
 done
-conclude docs "$compared facts"
+conclude docs "$compared facts, $(cat "${manual[@]}" | LC_ALL=C.UTF-8 wc -w) words in docs/"

@@ -66,7 +66,7 @@ defmodule HexDocs do
       for {false, rule} <- [
             {first == [Quorate.Server], "Quorate.Server must be alone in the first group"},
             {List.starts_with?(tl(paths), reading_order(site)), "pages must follow the README"},
-            {not Enum.any?(paths, &(&1 =~ "internals/")), "the internals must stay out"},
+            {not Enum.any?(paths, &(&1 =~ "architecture")), "the internals must stay out"},
             {site.description =~ "Durable processes", "the description lacks durable processes"}
           ] do
         "mix.exs: #{rule}"
@@ -205,7 +205,7 @@ planted = [
   {"private module", in_page.("`:quorate_call.at/5`")},
   {"private module", HexDocs.specs(site, {":a", {:public, "-type a() :: quorate_call:b()."}})},
   {"two pages", changed.([:pages], &(&1 ++ [{"docs/reference/jobs.md", ""}]))},
-  {"stay out", changed.([:pages], &(&1 ++ [{"docs/internals/raft.md", ""}]))},
+  {"stay out", changed.([:pages], &(&1 ++ [{"docs/architecture.md", ""}]))},
   {"function call is in no group", changed.([:docs, :groups_for_docs], &tl/1)},
   {"in no group", changed.([:modules], &Map.put(&1, "Quorate.New", {:public, ""}))},
   {"first group", changed.([:docs, :groups_for_modules], &Enum.reverse/1)},

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Selects entries of a backup, and writes them into a cluster
- * (docs/internals/backup-protocol.md). It holds one part of the manifest at a
+ * (node/backups/README.md). It holds one part of the manifest at a
  * time, to which all indexes refer. Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_IMPORT_H
 #define QUORATE_CLI_BACKUP_IMPORT_H

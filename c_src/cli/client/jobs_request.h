@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Sends the requests of `quorate jobs`, with the filters of the command line. A
- * worker carries them out (docs/internals/internal-calls.md). Private to cli/.
+ * worker carries them out (api/README.md). Private to cli/.
  */
 #ifndef QUORATE_CLI_CLIENT_JOBS_REQUEST_H
 #define QUORATE_CLI_CLIENT_JOBS_REQUEST_H

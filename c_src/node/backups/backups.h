@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The member's side of backups and restores: the module `backup_manager`, which
- * `quorate backup ...` calls (docs/internals/backup-protocol.md).
+ * `quorate backup ...` calls (node/backups/README.md).
  *
  *   status.c   the status, metrics, and the steps that are one log command
  *   listing.c  the records of all sandboxes and conflict copies

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Forwards calls between members (docs/internals/protocol.md):
+ * Forwards calls between members (node/links/README.md):
  *
  *   forward ──▶ the leader          with the call's request id, and the term
  *   ◀── forwarded: the result       in which the receiver leads

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Takes sleeping sandboxes out of the members' memory, and brings them back
- * (docs/internals/eviction.md).
+ * (node/eviction/README.md).
  *
  *   reads.c    finds and lists them, in both stores
  *   loads.c    brings one back into the registry

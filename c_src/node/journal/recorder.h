@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The ownership journal of this member: what is recorded, and when
- * (docs/internals/ownership-journal.md). No function can fail or block. A
+ * (verify/README.md). No function can fail or block. A
  * journal that is too slow or has no space records the loss itself. */
 #ifndef QUORATE_NODE_JOURNAL_RECORDER_H
 #define QUORATE_NODE_JOURNAL_RECORDER_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * States in PostgreSQL (docs/internals/postgres-store.md). The database is one
+ * States in PostgreSQL (node/postgres/README.md). The database is one
  * more replica, DATABASE_REPLICA, which each member reaches by its own
  * connections.
  *

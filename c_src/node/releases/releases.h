@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Deployments of users' releases (docs/internals/release-protocol.md). The log
+ * Deployments of users' releases (node/releases/README.md). The log
  * has the decisions (command/command_releases.c); a new leader needs nothing
  * else.
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The reports of workers (docs/internals/protocol.md). A row that is invalid is
+ * The reports of workers (node/workers/README.md). A row that is invalid is
  * skipped. */
 #include "base/err.h"
 #include "base/mem.h"

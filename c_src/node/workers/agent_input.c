@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Messages of agents (docs/internals/protocol.md): attach, keep-alives,
+ * Messages of agents (node/workers/README.md): attach, keep-alives,
  * reports. */
 #include "base/mem.h"
 #include "etf/match.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The agents attached to this member (docs/internals/protocol.md), as other
+ * The agents attached to this member (node/workers/README.md), as other
  * parts see them. internal.h has the rest. */
 #ifndef QUORATE_NODE_WORKERS_AGENTS_H
 #define QUORATE_NODE_WORKERS_AGENTS_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The decoded message `attach` of an agent (docs/internals/protocol.md). */
+ * The decoded message `attach` of an agent (node/workers/README.md). */
 #ifndef QUORATE_NODE_WORKERS_ATTACH_MESSAGE_H
 #define QUORATE_NODE_WORKERS_ATTACH_MESSAGE_H
 

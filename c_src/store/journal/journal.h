@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The ownership journal of a member on disk
- * (docs/internals/ownership-journal.md): files of records. When there are too
+ * (verify/README.md): files of records. When there are too
  * many, the oldest one is deleted.
  *
  *   loop, writer of states ──add──▶ buffer ──▶ thread ──▶ newest file

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The work that a member gives to PostgreSQL (pg_store.h), and its results.
- * docs/internals/postgres-store.md describes the tables and the rules. */
+ * node/postgres/README.md describes the tables and the rules. */
 #ifndef QUORATE_STORE_POSTGRES_PG_JOB_H
 #define QUORATE_STORE_POSTGRES_PG_JOB_H
 

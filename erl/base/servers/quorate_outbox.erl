@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The outbox of a server, as it is stored with its state (docs/internals/outbox.md). Pure,
+%% @doc The outbox of a server, as it is stored with its state (erl/server/outbox/README.md). Pure,
 %% apart from the random part of pauses.
 %%
 %% It has an item for each piece of unfinished work: a job, the queue of messages to one receiver,

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The receiver's side of messages between servers: runs `handle_cast/2' once for each message,
-%% however often it is delivered. A part of the server's process; docs/internals/outbox.md has the
-%% protocol, and test/sim/models/messages.py checks it.
+%% however often it is delivered. A part of the server's process; erl/server/outbox/README.md has
+%% the protocol, and test/sim/models/messages.py checks it.
 %%
 %% The receiver saves its position in each sender's messages with its state, and skips what it has
 %% taken. It forgets the position once the sender has removed those messages. A sender without a

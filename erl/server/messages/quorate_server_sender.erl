@@ -2,7 +2,7 @@
 %% @private
 %% @doc The sender's side of messages between servers. The outbox has a queue for each receiver,
 %% with one delivery at a time, so messages arrive in order. A part of the server's process;
-%% docs/internals/outbox.md has the protocol, and test/sim/models/messages.py checks it.
+%% erl/server/outbox/README.md has the protocol, and test/sim/models/messages.py checks it.
 %%
 %% Only permanent errors and crashes of the receiver count as attempts (quorate_server_errors), so
 %% neither an outage nor back pressure makes a message undelivered.

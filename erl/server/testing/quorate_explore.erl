@@ -52,7 +52,7 @@
                | {endless, Events :: pos_integer(), Unfinished :: [term()]}
                | {not_deterministic, term(), term()} | no_such_schedule.
 
-%% docs/internals/server-code.md#exploring defines plan, point and shape. Level N of the search has
+%% erl/server/README.md#exploring defines plan, point and shape. Level N of the search has
 %% the plans with N faults, each a child of the plan without its last fault. `places' are where
 %% processes were found to wait without a timeout, so that later schedules needn't find that out
 %% again.

@@ -2,7 +2,7 @@
 %% @private
 %% @doc Keeps the sandbox option `job_status' in line with the stored outbox. By that mark the
 %% members count and list the servers with failed or failing jobs, without reading any state
-%% (docs/internals/outbox.md#failed-jobs). A failed job has given up. A failing job has failed
+%% (erl/server/outbox/README.md#failed-jobs). A failed job has given up. A failing job has failed
 %% three times in a row, and is still attempted. Failing messages and held work get the mark
 %% `failing' too, for quorate_stuck_work. A part of quorate_server_writer.
 %%

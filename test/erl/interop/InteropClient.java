@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A stock jinterface node: does what docs/reference/interop.md has rows for and prints
+// A stock jinterface node: does what README.md has rows for and prints
 // `FEATURE yes` or `FEATURE no: why` for each.
 //   InteropClient OWN_NAME COOKIE MEMBER PEER
 

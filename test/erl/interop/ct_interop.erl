@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% What a virtual machine must be able to do with a node of ours, one function
-%% for each row of docs/reference/interop.md. Runs on nodes of several releases, so it
+%% for each row of README.md. Runs on nodes of several releases, so it
 %% needs nothing but OTP. `member' is a member of a cluster; `peer' a node made
 %% of the member's own code with test functions (test/lib/peer).
 -module(ct_interop).

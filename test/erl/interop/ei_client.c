@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A stock erl_interface node: does what docs/reference/interop.md has rows for,
+ * A stock erl_interface node: does what README.md has rows for,
  * and prints `FEATURE yes` or `FEATURE no: why` for each. ei_client OWN_NAME
  * COOKIE MEMBER PEER */
 #include <ei.h>

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Rows of docs/reference/interop.md for which Elixir has words of its own; for all others
+# Rows of README.md for which Elixir has words of its own; for all others
 # an Elixir node does what an Erlang node does.
 defmodule InteropElixir do
   def feature(:ping, %{member: member}) do

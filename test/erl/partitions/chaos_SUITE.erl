@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The short form of `make chaos' (docs/internals/chaos.md): some seconds of faults, with at
+%% The short form of `make chaos' (test/chaos/README.md): some seconds of faults, with at
 %% least one member that is lost permanently, and all checks at the end. Where there are no network
 %% namespaces it is skipped, with the reason, and fails with QUORATE_REQUIRE_NETNS=1.
 -module(chaos_SUITE).

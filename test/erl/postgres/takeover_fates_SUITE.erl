@@ -31,7 +31,7 @@ each_kept_function_has_an_example(_) ->
     ?assertEqual({[], []}, {Kept -- Examples, Examples -- Kept}).
 
 each_part_of_the_state_has_a_fate(_) ->
-    Declared = matches(source("docs/internals/takeover-fates.md"), "`(\\w+)`(?=.* \\| .* \\| )"),
+    Declared = matches(source("c_src/takeover/README.md"), "`(\\w+)`(?=.* \\| .* \\| )"),
     [begin
          [Body] = matches(source(File), ["(?s)\nstruct ", Struct, " {(.*?)\n};"]),
          Fields = matches(re:replace(Body, "(?s)/\\*.*?\\*/", "", [global]), "(\\w+)(?:\\[.*])?;"),

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures deployments for docs/internals/release-protocol.md:
+%% Measures deployments for c_src/node/releases/README.md:
 %% three members, a worker of each release, and
 %% default settings. RELEASE_SANDBOXES sets the number of sandboxes, and RELEASE_RUNS the runs.
 -module(releases_bench_SUITE).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A server gets calls before the log has its start (docs/internals/workers.md).
+%% A server gets calls before the log has its start (erl/sandbox/README.md).
 -module(server_start_SUITE).
 -include_lib("stdlib/include/assert.hrl").
 -include_lib("common_test/include/ct.hrl").

@@ -86,7 +86,7 @@ await_same_cluster(Nodes) ->
         end
     end).
 
-%% The record of a sandbox, as docs/internals/backup-protocol.md describes it; by default a counter.
+%% The record of a sandbox, as c_src/node/backups/README.md describes it; by default a counter.
 record(Id, Birth, Status) when is_atom(Status) ->
     record(Id, Birth, #{status => Status, spec => ct_counter:spec(),
                         options => #{checkpoint => #{interval => 60000}}});

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Members that evict sandboxes, in virtual time
- * (docs/internals/eviction-checks.md). They run the production code for
+ * (test/sim/eviction/README.md). They run the production code for
  * eviction in node/, on real stores of entries. These files are linked first,
  * so their functions replace the production functions of the same name:
  *

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The entries of evicted sandboxes on the members, and the rounds that keep
- * them and their states complete (docs/internals/entry-store.md). */
+ * them and their states complete (node/states/entries/README.md). */
 #ifndef QUORATE_NODE_STATES_ENTRIES_ENTRIES_H
 #define QUORATE_NODE_STATES_ENTRIES_ENTRIES_H
 

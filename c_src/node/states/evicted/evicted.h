@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The states of evicted sandboxes: moves to other replicas, states that are
- * left over, and what follows a loss (docs/internals/eviction.md). */
+ * left over, and what follows a loss (node/eviction/README.md). */
 #ifndef QUORATE_NODE_STATES_EVICTED_EVICTED_H
 #define QUORATE_NODE_STATES_EVICTED_EVICTED_H
 

@@ -18,7 +18,7 @@ struct states_lag {
     bool has_stale; /* some are known to be stale */
 };
 
-/* The evidence that a replica may be deleted (docs/internals/eviction.md). */
+/* The evidence that a replica may be deleted (node/eviction/README.md). */
 enum deletion_reason {
     DELETION_REMOVED,          /* the log has removed its sandbox or copy */
     DELETION_MOVED,            /* the log has given it other replicas */
