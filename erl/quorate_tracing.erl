@@ -28,7 +28,7 @@
 %% A map with `name', `kind', `trace_id', `span_id', `parent_id', `node', `timestamp', `duration'
 %% and `attributes', and where they apply `sandbox', `error' and `links'. Times are microseconds;
 %% `timestamp' is Unix time on `node'. An event has `kind => event', `operation_id', `type' and
-%% `metadata'.
+%% `metadata'. The ids are hexadecimal, and `copy' marks a follower's copy of an ownership.
 -type traces() :: #{spans := [span()], missing := [node()], truncated := boolean(),
                     clocks := #{node() => #{ahead := integer(),
                                             uncertainty := non_neg_integer()}}}.

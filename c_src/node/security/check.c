@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * security:setup_secure_cluster: a table of weaknesses, each with a rule that
- * finds it in the facts of a node. docs/operations/security.md lists them. */
+ * finds it in the facts of a node. */
 #include "api/results.h"
 #include "etf/build.h"
 #include "etf/term.h"

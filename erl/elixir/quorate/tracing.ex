@@ -12,6 +12,52 @@ defmodule Quorate.Tracing do
 
   Calls within a span of OpenTelemetry continue its trace, without any setup. Otherwise use
   `with_traceparent/2`, or the option `:traceparent`. [The guide](tracing.md) has the details.
+
+  ## Spans of an ownership
+
+  The node that measures a span is in parentheses.
+
+    * `ownership` (leader) - the whole trace. `cause`: `created`, `woken`, `moved`, `handed_over`,
+      `lease_expired`, `worker_exited`, `failed`, `retried` or `restored`
+    * `lease_expiry` (leader) - from the previous owner's last renewal until its lease ends
+    * `handover` (leader) - from the decision to move until the previous owner reports its stop
+    * `placement` (leader) - from having no owner until the new one is committed
+    * `start` (leader) - from that commit until the process is committed as running
+    * `recover_state` (the owner's member) - fences the previous owner, and reads the newest
+      state; for a wake, only the part after the commit
+    * `start_function` (worker) - your start function
+
+  ## Spans of a request
+
+    * `call`, `cast`, `delete` (caller) - a call by id or to a [server](servers.md), with its
+      retries
+    * `handle_call`, `init`, ... (the server's worker) - a callback of the server
+    * `save` (the server's worker) - the state write. Calls that share it link to the trace with
+      its details
+    * `create_sandbox`, ... (caller) - a call to a member
+    * `quorate:create_sandbox`, ... (member, and leader) - that call, from its arrival to its
+      answer
+    * `await_leader`, `forward`, `read_index`, `commit`, `await_start`, `await_stop`, `replicas`
+      (member or leader) - what the call waited for
+    * `replica` (member) - until the replica on `member` last answers; omitted if it answers after
+      the majority
+
+  ## Limits
+
+    * Beyond 5,000 spans of each kind per second, on each member and each worker: dropped, and
+      counted in `quorate_spans_dropped_total`; `trace_operation` returns `{error, busy}`
+    * Beyond 100 new or woken sandboxes and 1,000 other ownerships per second; about 500 sandboxes
+      of a lost worker, chosen by a hash: no trace; counted in `quorate_ownerships_untraced_total`
+    * In one answer, beyond 64 traces, 1,000 spans or 512 KiB of each kind from each member, and
+      10,000 spans in all: the newest are returned, with `truncated => true`
+
+  ## Erlang's tracer
+
+  If you trace a node, you may find a meta trace by `quorate_process_index` on the `spawn`
+  functions, `group_leader/2` and `process_flag/2`. It lets Quorate stop a sandbox without
+  scanning all processes, and is active from 2,000 processes, or while stops are frequent. You can
+  still trace any process, and Quorate never replaces your patterns. Changing or clearing its
+  patterns only slows stops down until it can set them again.
   """
 
   @typedoc "A span or an event; see `t::quorate_tracing.span/0`."

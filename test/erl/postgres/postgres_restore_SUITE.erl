@@ -23,7 +23,7 @@ init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
 end_per_testcase(_, Config) -> ct_database:close(Config).
 
-%% Follows "Restoring the database" in one-or-two-nodes.md. In the copy, 1 has a job, 2 a timer that
+%% See "Restoring the database" in postgres-recovery.md. In the copy, 1 has a job, 2 a timer that
 %% starts a job, and 3 a timer whose message starts a job at 4.
 nobody_is_charged_twice(Config) ->
     Dir = path(Config, ""),
