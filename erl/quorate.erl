@@ -250,6 +250,20 @@ version() -> read(quorate, version, []).
 %% @doc Returns the status of the member and the cluster. With a majority the read is
 %% linearizable, and the result has `consistency => linearizable'. Without a majority the result
 %% comes from the member's local copy, and has `consistency => local'.
+%%
+%% The result is `#{name, version, commit, cluster_version, role => leader or follower or candidate
+%% or learner, leader => Node or undefined, term, commit_index, applied_index, quorum => boolean(),
+%% members, members_up, members_outdated, failure_tolerance, workers, workers_refused, workers_hung,
+%% workers_killed, store => ok or no_space or io or corrupt, pacing => active or idle or disabled or
+%% unsupported_lmdb or unsupported_file_system, sandboxes, sandboxes_failed, sandboxes_sleeping,
+%% sandboxes_evicted, provisional, conflict_copies, names, clusters_apart, states, states_complete,
+%% states_moving, states_waiting, states_unreachable, states_copied, entries, uptime_ms,
+%% memory_bytes, memory_limit_bytes, snapshot_log_size, sleeping_max, moving, moves_forbidden,
+%% rebalancing_paused_s, consistency => linearizable or local, links => #{up, accepted,
+%% handshakes_failed, closed, silent, replaced, cut_for_input, cut_for_unread, cut_for_memory},
+%% snapshot => #{index, bytes, time, taken, failed, installed}, member_versions => #{Node => Version
+%% or undefined}}'. While voters keep failing to write, `failing_voters' lists them, and
+%% `failure_tolerance' doesn't count them.
 -spec status() -> map() | {error, reason()}.
 status() -> read(quorate, status, []).
 
@@ -260,11 +274,31 @@ status(Options) -> read_with(quorate, status, [], Options).
 
 %% @doc Lists the members with their name, address, role, membership status (`standing'), and
 %% whether they are up.
+%%
+%% The result is a list of `#{name, up => boolean(), role => leader or follower or candidate or
+%% learner or unknown, standing => voter or learner or joining or leaving or none, outdated =>
+%% boolean(), address => binary(), version, silent_ms, lost => boolean(), left => boolean(), zone,
+%% host}'; the last two are binaries, or `undefined'. `lost' means that the member has been
+%% unreachable long enough to be replaced.
+%%
+%% `silent_ms' is the time since the answering member's last heartbeat from that node, so the row
+%% may be that stale. It is `undefined' if a new member hasn't sent a heartbeat yet, or a worker has
+%% no lease.
 -spec members() -> [map()] | {error, reason()}.
 members() -> read(quorate, members, []).
 
 %% @doc Lists the worker nodes with their capacity, load, labels and scheduling status
 %% (`standing').
+%%
+%% The result is a list of `#{name, lease, stop_extension_ms, member, up => boolean(), serves => all
+%% or own or none, sandboxes => Count, capacity => #{cpu, memory, sandboxes}, committed => #{cpu,
+%% memory}, load => #{cpu, memory, run_queue, cpu_pressure, memory_pressure, age_ms}, silent_ms,
+%% standing => open or cordoned or draining or drained, labels => #{binary() => binary()}}'.
+%%
+%% `serves' says which sandboxes the worker accepts: `all'; `own' while its node is starting,
+%% meaning only those it creates or waits for; or `none' if it is leaving or its limit is 0. For
+%% `silent_ms', see {@link members/0}. A lost worker keeps its rows until its lease expires, and
+%% while there is no majority.
 -spec workers() -> [map()] | {error, reason()}.
 workers() -> read(quorate, workers, []).
 
@@ -315,6 +349,9 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %%
 %% Errors: `{already_exists, Sandbox}', `no_capacity', `{no_capacity, Reasons}', `{start_failed,
 %% Reason}'. After `timeout', {@link sandbox/1} tells whether the sandbox was created.
+%%
+%% Rarer errors: `too_many_sandboxes', `state_lost', `{badarg, {placement, Key}}' for contradictory
+%% constraints, and `busy' if the worker already has 1,000 provisional sandboxes.
 -spec create_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 create_sandbox(Id, Spec, Options) ->
     with_options(Options, fun(Map) -> quorate_creation:create(id(Id), Spec, Map) end).
@@ -326,6 +363,8 @@ ensure_sandbox(Id, Spec) -> ensure_sandbox(Id, Spec, #{}).
 %% @doc Creates a sandbox unless it exists, and returns it once it runs. An existing sandbox keeps
 %% its specification and options. Options and errors are those of {@link create_sandbox/3}, except
 %% `already_exists'. With `isolation' a sandbox that exists without it gives `not_isolated'.
+%%
+%% A sandbox that is being stopped gives `busy'.
 -spec ensure_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 ensure_sandbox(Id, Spec, Options) ->
     with_options(Options, fun(Map) -> quorate_creation:ensure(id(Id), Spec, Map) end).
@@ -433,6 +472,9 @@ erase_sandbox(Id) ->
 
 %% @doc Restarts a failed sandbox with its state. Has no effect on a running sandbox. Errors:
 %% `not_found'.
+%%
+%% <em>A sandbox whose state is lost starts empty.</em> One without a specification gives
+%% `{start_failed, entry_lost}', and one that is being restored `{start_failed, importing}'.
 -spec retry_sandbox(any_id()) -> ok | {error, reason()}.
 retry_sandbox(Id) -> once(quorate, retry_sandbox, [id(Id)], ?TIMEOUT_MS).
 
@@ -447,6 +489,8 @@ move_sandbox(Id, Worker) -> move_sandbox(Id, Worker, #{}).
 %% Errors: `not_moved' (the final state could not be saved, or `allow_move' vetoed; the sandbox
 %% keeps running where it is), `not_found', `unknown_worker', `worker_not_ready', `no_capacity',
 %% `moving', `sleeping'.
+%%
+%% A sandbox that already runs there is returned at once. One that waits for a worker gives `busy'.
 -spec move_sandbox(any_id(), node(), opts(#{timeout => time_limit()})) -> result(sandbox()).
 move_sandbox(Id, Worker, Options) ->
     with_options(Options, fun(Map) ->
@@ -462,6 +506,8 @@ move_sandbox(Id, Worker, Options) ->
 %%
 %% `tree' replaces the options of a tree. A sandbox with default checkpoints restarts as a tree with
 %% its state, or stays as it is after `{badarg, {tree, Why}}'.
+%%
+%% `isolation' also restarts the sandbox.
 -spec change_sandbox(any_id(), opts(changes())) -> ok | {error, reason()}.
 change_sandbox(Id, Options) ->
     with_options(Options, fun(Map) -> quorate_creation:change(id(Id), Map) end).
@@ -527,6 +573,8 @@ drain(Worker, Options) ->
 %% '''
 %%
 %% Errors: `unknown_worker', `{badarg, labels}'.
+%%
+%% The label from the setting `zone' stays.
 -spec label_worker(node(), opts(labels())) -> ok | {error, reason()}.
 label_worker(Worker, Labels) ->
     repeatable(quorate, label_worker, [Worker, quorate_input:map(Labels)], ?TIMEOUT_MS).
@@ -538,6 +586,9 @@ sandbox(Id) -> read(quorate, sandbox, [id(Id)]).
 
 %% @doc Like {@link sandbox/1}. With `consistency => local' the member answers from its local copy,
 %% and the result has `applied_index', the last log entry that the copy includes.
+%%
+%% Such a result also has `consistency => local' and `silent_ms'. An id that may be evicted can't be
+%% read locally.
 -spec sandbox(any_id(), read_options()) -> result(sandbox()).
 sandbox(Id, Options) -> traced(Options, fun(Map) -> quorate_client:sandbox(id(Id), Map) end).
 
@@ -548,6 +599,9 @@ sandboxes() -> read(quorate, sandboxes, []).
 %% @doc Lists sandboxes, sorted by id: at most `limit', only ids after `after', only ids that
 %% begin with `prefix', only those on `worker'. Reads this member's copy, unless `consistency'
 %% is `linearizable'. With `failed_jobs' it lists the servers that may have failed or failing jobs.
+%%
+%% Each row has its worker's `silent_ms' ({@link members/0}). Without `worker', the call fails if
+%% evicted sandboxes can't be read.
 -spec sandboxes(#{limit => pos_integer(), 'after' => any_id(), worker => node(),
                   prefix => binary() | atom() | string(), failed_jobs => true,
                   consistency => local | linearizable, timeout => time_limit()}) ->
@@ -602,6 +656,8 @@ recover_state(Id, Timeout) ->
 %% @doc Reads the state from the member's local replica, which may be stale. A state that has not
 %% changed since the sandbox woke keeps its earlier version here. Errors: `not_found', which may
 %% mean that this member holds no replica of the state.
+%%
+%% A state in PostgreSQL is read from there, and an evicted sandbox needs a majority.
 -spec get_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
 get_state(Id) -> read(state_replicator, get_state, [id(Id)]).
 
@@ -625,6 +681,8 @@ state_at(Id, At) -> state_at(Id, At, #{}).
 %% @doc Returns the state that a sandbox had at a version or a time. If that state may have been
 %% dropped, this is the last kept state before it, with `exact => false'. Errors: `not_found' (also
 %% before the oldest version, and for a deleted state), `{badarg, no_history}'.
+%%
+%% With timers, the version also has a `timers_digest', for comparing versions.
 -spec state_at(any_id(), at(), opts(#{timeout => time_limit()})) ->
           {ok, term(), state_version()} | {error, reason()}.
 state_at(Id, At, Options) -> quorate_history_client:state_at(id(Id), At, options(Options)).
@@ -690,6 +748,9 @@ checkpoint_now(Id, Options) ->
 
 %% @doc Returns, for each member, how many states it stores, and how many of these are fully
 %% replicated.
+%%
+%% A row is `#{name, up, stores => boolean(), states, complete, moving, waiting, unreachable}', from
+%% the attached member's copy.
 -spec replicas() -> [map()] | {error, reason()}.
 replicas() -> read(quorate, replicas, []).
 
@@ -740,6 +801,8 @@ send(Name, Message) -> quorate_via:send(Name, Message).
 %% `Meta' can be up to 16 KiB; {@link lookup/1} returns it. The name of a dead process can be
 %% registered again at once. Errors: `{already_exists, Pid}', `{badarg, not_a_worker}', `{badarg,
 %% not_alive}'.
+%%
+%% Only the process's own node may register it; others get `forbidden'.
 -spec register(name(), pid(), map()) ->
           result(epoch()) | {error, {badarg, not_a_worker | not_alive}}.
 register(Name, Pid, Meta) when is_pid(Pid) -> quorate_name_client:register(Name, Pid, Meta);
@@ -780,16 +843,22 @@ names() -> read(consistency_manager, names, []).
 names(Options) -> traced(Options, fun quorate_client:names/1).
 
 %% @doc Returns whether the member that this node is attached to can reach a majority.
+%%
+%% It is `false' while a new cluster waits for `cluster_size' members.
 -spec has_quorum() -> boolean().
 has_quorum() -> read(quorum_manager, has_quorum, []) =:= true.
 
 %% @doc Returns a fencing token by a linearizable read: a number that never decreases.
+%%
+%% The token is greater than the epochs of all earlier owners.
 -spec token() -> result(non_neg_integer()).
 token() -> read(quorum_manager, token, []).
 
 %% @doc Like {@link token/0}, with options. `#{required => K}': the answer is
 %% `{error, {too_few_members, Up}}' if the member reaches fewer than K members, itself
 %% included.
+%%
+%% K is at most 1,024.
 -spec token(#{required => pos_integer(), timeout => time_limit()}) ->
           result(non_neg_integer()) | {error, execute_failure()}.
 token(Options) -> traced(Options, fun quorate_client:token/1).
@@ -822,6 +891,10 @@ detect_partition() -> read(partition_detector, detect_partition, []).
 %% @doc Returns the details behind {@link detect_partition/0}: the expected and missing nodes, the
 %% groups of members that reach each other, round-trip times, and how long sandboxes keep running
 %% without a majority. docs/guides/partitions.md explains each key.
+%%
+%% The result is `#{verdict, since => Ms, quorum => boolean(), deadline => Ms or undefined, expected
+%% => [Node], missing => [Node], unheard => [Node], groups => [[Node]], one_way => [{From, To}], rtt
+%% => #{Node => #{last => Us, median => Us}}}'.
 -spec partition_report() -> map() | {error, reason()}.
 partition_report() -> read(partition_detector, partition_report, []).
 
@@ -833,12 +906,25 @@ expected_nodes() -> read(partition_detector, expected_nodes, []).
 %% @doc Sets the nodes that are expected in addition to the members and the workers with a lease.
 %% They count as missing while they are unreachable. The list replaces the previous list. Only the
 %% member that this node is attached to stores it, until that member restarts.
+%%
+%% It also replaces the setting `expected_nodes'. Anything but a list of at most 256 different node
+%% names gives `{badarg, nodes}'.
 -spec set_expected_nodes([node()]) -> ok | {error, reason()}.
 set_expected_nodes(Nodes) ->
     repeatable(partition_detector, set_expected_nodes, [Nodes], ?TIMEOUT_MS).
 
 %% @doc Returns the problems in the cluster as the attached member sees them, with or without a
 %% majority. docs/reference/health-checks.md lists all checks.
+%%
+%% The result is `#{verdict => ok or warning or critical, member => Node, findings => [Finding],
+%% more => Count, notes => [Note], tolerance => Tolerance}'. `Finding': `#{name, severity => warning
+%% or critical, about => Node or undefined, since => Ms, detail => binary(), meaning => binary(),
+%% action => binary(), advice => binary()}', critical findings first; later releases may add names.
+%% `more': further findings that didn't fit. A `Note' has the same keys, with `severity => note',
+%% and doesn't affect the verdict. The map also has `postgres_failover => true' while a node could
+%% take over. `Tolerance' (here only with five or more voters): `#{voters, cluster_survives,
+%% states_survive, rf_needed}': how many lost voters the log and all states survive, and the `rf'
+%% with which both are equal, or `undefined'.
 -spec perform_health_check() -> map() | {error, reason()}.
 perform_health_check() -> read(health_checker, perform_health_check, []).
 
@@ -874,6 +960,9 @@ execute_plan(Plan) -> execute_plan(Plan, #{}).
 %% @doc Executes a plan from {@link plan_moves/1}, and returns when it has finished, or after
 %% `timeout' (60,000 ms). The result lists sandboxes that were stopped or changed their owner
 %% since the plan as `outdated', and sandboxes that could not move as `left'.
+%%
+%% Only the keys `plan' and `moves' are needed, each move with `id', `epoch' and `to'. The call may
+%% be repeated.
 -spec execute_plan(plan(), opts(#{timeout => time_limit()})) -> result(plan_result()).
 execute_plan(Plan, Options) ->
     with_options(Options, fun(Map) ->
@@ -917,6 +1006,8 @@ node_health_check() -> read(health_checker, node_health_check, []).
 %% The member `node(Reference)' stores the subscription. It is removed when the process exits or
 %% the connection to that member is lost; `erlang:monitor(process, {quorate, node(Reference)})'
 %% detects the latter. Errors: `limit' (256 subscribers).
+%%
+%% A process whose node has no link to the member gives `{badarg, pid}'.
 -spec subscribe(partition | clusters | traces, pid()) -> result(reference()).
 subscribe(Topic, Pid) -> once(quorate, subscribe, [Topic, Pid], ?TIMEOUT_MS).
 
@@ -955,12 +1046,14 @@ server_modules() -> read(quorate, server_modules, []).
 enforce_sandbox_isolation(Id, Policy) -> quorate_isolation:enforce(id(Id), Policy).
 
 %% @doc Returns the policies that are enforced, in the order of their ids.
+%%
+%% Default values are left out.
 -spec enforced_policies() -> [enforced_policy()] | {error, reason()}.
 enforced_policies() -> quorate_isolation:enforced().
 
 %% @doc Removes the record of an enforced policy, which needs the right to manage. A sandbox that
 %% exists stays isolated; the next sandbox of the id gets only what its creator asks for. Errors:
-%% `not_found', `forbidden', `unsupported' before cluster version 5.
+%% `not_found', `forbidden'.
 -spec remove_enforced_policy(any_id()) -> ok | {error, reason()}.
 remove_enforced_policy(Id) -> quorate_isolation:remove(id(Id)).
 
@@ -998,6 +1091,12 @@ violations(Id) -> quorate_violations:list([id(Id)]).
 
 %% @doc Returns the status of the cluster's backups (docs/operations/backups.md). `last_backup'
 %% and `last_drill' are `undefined' or `#{name, time_ms, duration_ms, sandboxes, size}'.
+%%
+%% Further keys: `awaits_restore', `holds_timers', `hold_pending', `cutoff_pending',
+%% `backup_failed_ms', `drill_failed_ms', `since', `repository', `epoch', `sandboxes' and `copies'.
+%% `restore': `undefined' or `#{name, time_ms, ancestors, copy}'. `repositories': `[#{location,
+%% name, id, place}]', the latest first. With PostgreSQL, `lineage' tells `quorate backup' what
+%% stays the same in takeovers.
 -spec backups() -> #{phase := running | stopped | restoring,
                      last_backup | last_drill => map() | undefined, atom() => term()}
                  | {error, reason()}.
@@ -1011,6 +1110,8 @@ history() -> history(#{}).
 %% second, newest first, at most `limit' points. `names' lists the metric of each value in a
 %% point. Counters and histograms only increase, so the difference between two points is a rate. For
 %% earlier states, see {@link state_history/1}.
+%%
+%% A histogram appears as its `_count' and `_sum'.
 -spec history(#{limit => pos_integer(), timeout => time_limit()}) ->
           history() | {error, reason()}.
 history(Options) -> read_with(quorate, history, [], Options).
@@ -1020,6 +1121,14 @@ history(Options) -> read_with(quorate, history, [], Options).
 %% how many are evicted or can't be (`eviction'). `tolerance' says how many lost voters the cluster
 %% and its states survive.
 %% See docs/operations/scaling.md.
+%%
+%% The result is `#{member, resources => [Resource], failover => [Loss], failover_age_ms, tolerance
+%% => Tolerance, eviction => #{sandboxes, evicted, evictable, disk_limit, not_evictable =>
+%% [#{reason, sandboxes}]}}'. `Resource': `#{resource, member => Node or undefined, used, limit,
+%% trend => unknown or steady or growing, growth_per_day, full_in_ms, hours}', in bytes, thousandths
+%% of a core (`cpu') or MiB (`memory'); `undefined' where there is no value. `Loss': `#{without =>
+%% worker or zone or host, name => binary(), fits, majority, sandboxes, no_capacity, no_worker,
+%% unchecked}'.
 -spec capacity() -> #{member := node(), resources := [map()], failover := [map()],
                       failover_age_ms := non_neg_integer() | undefined, eviction => map(),
                       tolerance => map()}
@@ -1028,11 +1137,18 @@ capacity() -> read(quorate, capacity, []).
 
 %% @doc Returns the attached member's alert receivers, and its pending and firing alerts.
 %% See docs/operations/alerts.md.
+%%
+%% The result is `#{member, receivers => [Receiver], alerts => [Alert]}' of this member. `Receiver':
+%% `#{kind, number, active, sent, failed, failing, error, last_success_ms, last_failure_ms}';
+%% `active': this member sends to it now; the times are ages. `Alert': `#{name, severity, about,
+%% status => pending or firing or resolved, since => Ms, detail}'.
 -spec alerts() -> #{member := node(), receivers := [map()], alerts := [map()]} | {error, reason()}.
 alerts() -> read(quorate, alerts, []).
 
 %% @doc Sends a test alert from the attached member to each of its receivers, and returns their
 %% answers, each with `ok => boolean()'. Errors: `busy' during another test.
+%%
+%% An answer is `#{kind, number, ok, status, error, answer, took_ms}'.
 -spec test_alerts() -> [map()] | {error, reason()}.
 test_alerts() ->
     once(quorate, test_alerts, [#{timeout => ?TEST_ALERTS_TIMEOUT_MS}], ?TEST_ALERTS_TIMEOUT_MS).
@@ -1140,6 +1256,8 @@ select_optimal_node(Resources) ->
 
 %% @doc Like {@link select_optimal_node/1}, with the score of every candidate. Options: `profile'
 %% and `placement', as in {@link create_sandbox/3}. Errors: `{no_capacity, #{Reason => Count}}'.
+%%
+%% The result is `{ok, #{node, score, candidates => [#{node, score, verdict}]}}'.
 -spec select(resources(), #{profile => atom(), placement => placement(),
                             timeout => time_limit()}) -> result(map()).
 select(Resources, Options) -> read_with(node_selector, select, [options(Resources)], Options).
@@ -1150,6 +1268,10 @@ select(Resources, Options) -> read_with(node_selector, select, [options(Resource
 %%
 %% An isolated sandbox always has an answer, with its policy under `isolation'. While it runs,
 %% `enforcement' says what its worker uses, and lists all readable paths.
+%%
+%% The result is `{ok, #{id, node, age_ms, cpu, memory, candidates => [#{node, verdict, score, cpu,
+%% memory, sandboxes, preference, load_age_ms, stale => boolean()}]}}'. `node' is `undefined' if no
+%% worker accepts the sandbox.
 -spec explain(any_id()) -> result(map()).
 explain(Id) -> quorate_isolation:explain(id(Id)).
 

@@ -139,6 +139,9 @@ revert(Revision, Options) -> change(revert, [Revision], Options).
 list() -> list(#{}).
 
 %% @doc Lists the values of all labels. Options: `prefix', `consistency' and `timeout'.
+%%
+%% The result is `#{revision, keys => [#{key, label, revision, size, hidden, value}]}'; a hidden key
+%% has no `value'.
 -spec list(options()) -> #{revision := revision(), keys := [map()]} | {error, reason()}.
 list(Options) -> read(list, [], Options).
 
@@ -148,14 +151,23 @@ history() -> history(#{}).
 
 %% @doc Lists the last changes, newest first. Options: `key', `limit', `consistency' and
 %% `timeout'.
+%%
+%% The result is `[#{revision, previous, time_ms, action => set or revert or merge or restore,
+%% keys}]'.
 -spec history(options()) -> [map()] | {error, reason()}.
 history(Options) -> read(history, [], Options).
 
 %% @doc Lists the values that differ between two revisions.
+%%
+%% The result is `[#{key, label, change => added or changed or deleted, hidden, old, new}]'; missing
+%% and hidden values are left out.
 -spec diff(revision() | current, revision() | current) -> [map()] | {error, reason()}.
 diff(From, To) -> supported(quorate_client:read(config_sync, diff, [From, To])).
 
 %% @doc Asks all workers which revision they have applied.
+%%
+%% The result is `#{revision, keys, size, settings, workers => [#{worker, revision, status =>
+%% applied or refused or applying or silent}], reasons}'.
 -spec status() -> map() | {error, reason()}.
 status() -> read(status, [], #{}).
 

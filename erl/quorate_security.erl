@@ -37,11 +37,20 @@ setup_secure_cluster() -> call(setup_secure_cluster, []).
 %% @doc Returns what a node has proved on all its links to members: a `cookie' that is still
 %% accepted, a valid `certificate', and that the certificate names its `host' and its whole `name'.
 %% `{error, not_connected}' if no reachable member has a link to it.
+%%
+%% A link is `#{member, address, role, manage, cookie => current or alternate or retired,
+%% certificate}'. `certificate': `undefined', or `#{status => valid or expired or unknown_authority,
+%% subject, issuer, serial, sha256, authority, expires}'.
 -spec verify_node_identity(node() | binary() | string()) -> quorate:result(identity()).
 verify_node_identity(Node) -> call(verify_node_identity, [Node]).
 
 %% @doc Lists what each member and worker has loaded: the ids of its cookies, its certificate, and
 %% the authorities that it trusts. Needs the right to manage.
+%%
+%% The result is `[#{node, kind => member or worker, tls => off or optional or required or unknown,
+%% cookie, alternate_cookie, serial, expires, authority, trusts, plain_links, stale_links,
+%% reload_error}]'. Cookies are ids; authorities are the first 16 digits of their fingerprints;
+%% `expires' is Unix time, or 0.
 -spec credentials() -> [map()] | {error, quorate:reason()}.
 credentials() -> call(credentials, []).
 
@@ -57,6 +66,8 @@ revoked() -> quorate_client:read(security, revoked, []).
 
 %% @doc A second after this call, all members and workers cut the links whose cookie or certificate
 %% they would now refuse. Calls on these links may fail. Refused like {@link revoke/1}.
+%%
+%% A link counts at both ends.
 -spec disconnect_stale() ->
           #{stale_links := non_neg_integer(), unchecked := [node()]} | {error, quorate:reason()}.
 disconnect_stale() -> call(disconnect_stale, []).

@@ -82,7 +82,7 @@ refuses 'log events: the documents do not have: out_of_paper' \
 
 export PARTS=calls
 refuses 'calls: the documents do not have: quorate:status/1' \
-    docs/reference/calls.md 's/^| `quorate:status()`, `(Opts)`/| `quorate:status()`/'
+    docs/reference/calls.md 's/`quorate:status()`†/`quorate:status()`/'
 refuses 'calls: the sources do not have: quorum_manager:token/0' \
     c_src/api/function_table.h 's/"token", 0/"token", 1/'
 refuses 'messages to a member: the sources do not have: hallo' \

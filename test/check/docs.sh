@@ -83,7 +83,7 @@ check_settings() {
     same "settings of the application" \
         "$(flat "$(source_of quorate_app_settings)" | grep -o -E 'define\(OF_(NODE|BOTH), [^]]*' |
             cut -d '[' -f 2 | tr -d ' ' | tr ',' '\n')" \
-        "$(table '| name | meaning' | cut -f 1)"
+        "$(table '| name | meaning' | cut -f 1 | tr -s ', ' '\n')"
 
     same "exit codes" \
         "$({
@@ -180,6 +180,7 @@ check_calls() {
                     if (sub(/^…, /, "", args)) arity += split(args, part, ",")
                     else arity = split(args, part, ",")
                     print name "/" arity
+                    if (index(cell, "†") == 1) print name "/" arity + 1
                 }
             }' docs/reference/calls.md c_src/api/README.md)"
 
@@ -353,8 +354,7 @@ check_links() {
 
     same "pages in docs/README.md" \
         "$(printf '%s\n' "${manual[@]#docs/}" |
-            grep -v -x -e README.md -e operations.md -e architecture.md -e contributing.md \
-                -e operations/unpublished-versions.md)" \
+            grep -v -x -e README.md -e operations.md -e architecture.md -e contributing.md)" \
         "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
 
     local -A anchors

@@ -32,6 +32,9 @@ for name in "${!prints[@]}"; do
     ${prints[$name]} | sed "$links" >"$work/$name.md"
 done
 
+# The page says once how to name the member.
+sed -i -E 's/ +-t q1@10\.0\.0\.1( |$)/\1/' "$work/commands.md"
+
 # The tables of docs/guides/server-api.md come from the rows of two Erlang modules.
 escript test/check/server_tables.escript "$work"
 for file in "$work"/server_*.md; do
