@@ -44,12 +44,13 @@ defmodule Quorate.Tracing do
 
   ## Limits
 
-    * Beyond 5,000 spans of each kind per second, on each member and each worker: dropped, and
-      counted in `quorate_spans_dropped_total`; `trace_operation` returns `{error, busy}`
-    * Beyond 100 new or woken sandboxes and 1,000 other ownerships per second; about 500 sandboxes
-      of a lost worker, chosen by a hash: no trace; counted in `quorate_ownerships_untraced_total`
-    * In one answer, beyond 64 traces, 1,000 spans or 512 KiB of each kind from each member, and
-      10,000 spans in all: the newest are returned, with `truncated => true`
+    * Each member and worker records 5,000 spans of each kind per second. Further spans are
+      dropped, and counted in `quorate_spans_dropped_total`.
+    * Each second, 100 new or woken sandboxes and 1,000 other ownerships get a trace. So do about
+      500 sandboxes of a lost worker, chosen by a hash. `quorate_ownerships_untraced_total` counts
+      the rest.
+    * An answer has up to 64 traces, 1,000 spans or 512 KiB of each kind from each member, and
+      10,000 spans in all. Beyond that it has the newest, and `truncated: true`.
 
   ## Erlang's tracer
 
