@@ -30,7 +30,8 @@
 %%
 %% Each server is the sandbox `Name/Key'. Its options come from the optional callback `options/0'.
 %% docs/guides/servers.md is the guide. The build adds the tables of docs/guides/server-api.md to
-%% this text.
+%% this text. The functions' options and results are described in full only once, in the Elixir
+%% module `Quorate.Server' (erl/elixir/quorate/server.ex). Its `nil' is `undefined' here.
 -module(quorate_server).
 -compile({no_auto_import, [now/0]}).
 
@@ -158,7 +159,8 @@
 %% With `name', the servers whose ids begin with that name and a slash. This needs no code.
 -type job_query() :: #{atom() => term()} | [{atom(), term()}].
 %% The filters `status', `name', `function', `error', `older_than', `newer_than' and `id', and the
-%% options of the function. docs/reference/job-queries.md has them all.
+%% options of the function. `Quorate.Server.jobs/2' and `Quorate.Server.retry_jobs/2' describe
+%% them all.
 -type listed_job() :: #{server := quorate:id(), key := binary(), id := binary(), name := term(),
                         label := binary(), function := binary(), call := term(), status := atom(),
                         attempts := non_neg_integer(), failures := non_neg_integer(),
@@ -334,7 +336,7 @@ update_all(Module, Function) -> update_all(Module, Function, #{}).
 %% @doc Applies a function to each saved state of a module, and wakes only the servers whose states
 %% change. The function gets the key, the state and `Args'. It runs several times for a key, so it
 %% must be pure, and return `same' for its own result. With `dry_run' nothing changes.
-%% docs/guides/updating-states.md has the options and errors.
+%% `Quorate.Server.update_all/3' describes the options and errors.
 -spec update_all(module(), update_function(), update_options()) ->
           {ok, update_report()} | {error, update_error()}.
 update_all(Module, Function, Options) ->
@@ -430,7 +432,7 @@ job() -> quorate_server_in_job:job().
 
 %% @doc In a job and the processes that it has spawned: calls the function, and saves its result
 %% under this name. Later runs of the job get that result without the call. The function may take
-%% the step's idempotency key. docs/guides/long-jobs.md has the errors that it raises.
+%% the step's idempotency key. The module's documentation has the errors that it raises.
 -spec step(Name :: term(), fun(() -> Result) | fun((IdempotencyKey :: binary()) -> Result)) ->
           Result.
 step(Name, Fun) -> step(Name, Fun, []).

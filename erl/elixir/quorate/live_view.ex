@@ -37,9 +37,7 @@ defmodule Quorate.LiveView do
     * `:streams`: LiveView streams for the [kept events](streams.md#in-a-liveview) of tasks and jobs.
       With `[partial: :answer]`, the events of the job `:answer` are appended to `@streams.partial`,
       in items of the form `%{id: id, events: list}`. The page renders and sends only the new events.
-      The stream is cleared when a run starts or ends, and stops growing after a gap. Each call of
-      this function fills it again with the events so far. To iterate over servers instead, see
-      `Quorate.Server.stream/2`.
+      To iterate over servers instead, see `Quorate.Server.stream/2`.
     * `:replay`: a second assign, with a map from the name of each running task or job to the list
       of its kept events. After a gap the list stops growing. Each event makes the page render and
       send the whole list again, so prefer `:streams` for tokens.
@@ -47,6 +45,22 @@ defmodule Quorate.LiveView do
 
   Raises a `Quorate.Error` if the view can't be read. It doesn't work in a LiveComponent, which gets
   no messages: follow the server in the LiveView, and pass the assign on.
+
+  ## Streams
+
+    * **An item holds any number of events.** A page that opens late or reconnects gets the earlier
+      events in one item. Each item is an element in the browser, and thousands of elements slow
+      down its updates, so publish a very long text in larger pieces.
+    * **The stream is cleared when a run starts or ends**, and is empty in the first, disconnected
+      render.
+    * **After a gap the stream stops growing**, so that the page shows the true beginning of the
+      answer instead of a text with a hole.
+    * **Keep the container on the page**: use `hidden` rather than `:if`, because LiveView forgets
+      items once it has rendered. If you must remove the container, call `follow/4` again when it
+      comes back, which refills the stream.
+    * **Each job needs its own stream**, as in `streams: [partial: :answer, progress: {:tool, 1}]`.
+      Stream names can be atoms or strings, and must be unique on the page, even if it follows
+      several servers.
   """
   @spec follow(socket(), atom(), Server.server(), keyword()) :: socket()
   def follow(socket, name, server, options \\ []) do

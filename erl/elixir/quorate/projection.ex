@@ -34,7 +34,9 @@ defmodule Quorate.Projection do
   the keys that are its fields are written, with their types, and the other keys are left out.
   Columns that the view lacks stay as they are. A `DateTime` is stored in UTC, and with a schema
   each time gets the precision of its field. NUL and invalid UTF-8 become U+FFFD where the column
-  can't hold them.
+  can't hold them. In a key, each byte's hexadecimal value follows, so that keys stay distinct. A
+  UUID as text is stored as a UUID in a `uuid` column. Without a schema, this costs a second query
+  in PostgreSQL, to get the column types.
 
   A deletion sets `deleted`, and keeps the other columns. To overwrite some of them, pass
   `{:deleted, values}` in place of `:deleted`.

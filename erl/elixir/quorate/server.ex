@@ -312,7 +312,8 @@ defmodule Quorate.Server do
   @doc """
   Lists the keys that have a saved state, as sorted strings, without waking any server.
 
-  Options: at most `:limit` keys, only those after the key `:after`. For job limits, see `limit/1`.
+  Options: at most `:limit` keys, only those after the key `:after`. The cost of such a page doesn't
+  depend on the number of keys. For job limits, see `limit/1`.
   """
   @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
   def keys(module, options \\ []),
@@ -376,6 +377,9 @@ defmodule Quorate.Server do
   @doc """
   In a callback: returns the events that the current run of a task or a job has kept so far, oldest
   first. With `:gap` they are only the first events, because of a limit.
+
+  It also works in `c:handle_async/3`, for example to save a partial answer after the last attempt
+  has failed. If there is no run, the list is empty.
   """
   @spec kept_events(term()) :: {:ok | :gap, [term()]}
   def kept_events(name) do
@@ -420,16 +424,95 @@ defmodule Quorate.Server do
   end
 
   @doc """
-  Applies a function to each saved state of a module, and wakes only the servers whose states change.
-
-  The function gets the key and the state, and returns `:same`, `{:ok, state}`,
-  `{:ok, state, actions}` or `:delete`. It runs several times for a key, so it must be pure, and
-  return `:same` for its own result.
+  Applies a function to each saved state of a module, for example to [repair a bug's
+  damage](bad-deployment.md#repair-the-states). It wakes only the servers whose states change.
 
       Quorate.Server.update_all(Shop.Cart, {Shop.Repairs, :tax, []}, dry_run: true)
 
-  The options are `:dry_run`, `:concurrency`, `:after`, `:timeout`, `:max_failures` and `:progress`;
-  see [Updating many states](updating-states.md).
+  **Deploy the fix for the bug first**, because callers keep working during the update, and it never
+  revisits a key.
+
+  ## The function
+
+  Pass `{module, function, args}` or a two-argument function. It gets the key as a string, the state
+  as converted by `load/2`, and then `args`. Its module must be deployed on all nodes, though a
+  function typed into IEx works too. It returns one of these:
+
+    * `:same` - nothing is written, and a sleeping server stays asleep.
+    * `{:ok, state}` - the state is saved. An equal state counts as `:same`.
+    * `{:ok, state, actions}` - the state is saved together with these
+      [actions](server-api.md#actions).
+    * `:delete` - the state is deleted, as by `delete/1`.
+
+  The function first runs on your node, on the saved state. If it returns a change, it runs again on
+  the server's current state, between two calls. No caller's write is lost, and histories,
+  projections and subscribers see an ordinary write. The update doesn't postpone `delete_after`, and
+  never creates a key. A server that it wakes runs `resume/2` as usual, and goes back to sleep once
+  its jobs and messages have had their turn.
+
+  **The function must be pure, and return `:same` for its own result.** Quorate checks this before
+  each write, on the state as `save/1` and `load/2` would restore it. A key that fails the check
+  stays unchanged, and is reported as `:not_idempotent`. To add a credit or start a job once, record
+  that in the state, and return `:same` if it is already recorded.
+
+  ## Options
+
+    * `:dry_run` - only counts, and returns up to ten `samples`. It wakes no server. The default is
+      `false`.
+    * `:concurrency` - how many keys are handled at a time, up to 1,024. Lower it to spare a busy
+      cluster, or if states are large: the calling node holds this many states. The default is 32.
+    * `:after` - begins after this key. Keys are sorted as strings.
+    * `:timeout` - how long your code may take for one state. A server handles no calls while the
+      function runs on its state. The default is 5,000.
+    * `:max_failures` - the update stops once this many keys have failed, or never with `:infinity`.
+      The default is 100.
+    * `:progress` - a function that gets the report so far, about once a second and at the end.
+
+  ## Results
+
+  The result is `{:ok, report}`, even if some keys failed, so **check that `failed` is empty**.
+
+    * `:same`, `:changed` - numbers of keys. A deletion counts as a change.
+    * `:failed` - `{key, reason}` for the first 1,000 failed keys. After the first 100, exceptions
+      are shortened and lack a stack trace.
+    * `:failed_count` - the number of failed keys.
+    * `:samples` - in a dry run: `{key, state, new_state}`, with `:deleted` for a deletion.
+    * `:last` - while the update is unfinished: the last key handled.
+
+  A key can fail for these reasons:
+
+    * `{:exception, kind, reason, stacktrace}` - the function, `load/2` or `save/1` raised, or the
+      function's result is invalid.
+    * `:function_timeout` - one of them exceeded `timeout` and was killed.
+    * `:not_idempotent` - the function would change its own result again.
+    * [an error of a call](server-api.md#errors) - the state can't be read or saved. After
+      `:timeout` and `{:ended, why}` it may have changed; after any other reason it has not.
+
+  ## Interruptions
+
+  An update waits out elections and failovers. If it gives up, it returns
+  `{:error, {:stopped, why, report}}`, where `why` is `:max_failures`, a refusal, or a cluster error
+  such as `:no_quorum`.
+
+  After any interruption, including the loss of the calling node, repeat the update: states that it
+  already changed now count as `same`. Pass `after: report.last` to skip the keys that it has
+  handled, including the failed ones. The calling node logs the start, the result, and the last key
+  every ten seconds.
+
+  ## Refusals
+
+  Except in a dry run, all workers must have the same code. The update checks this at the start and
+  once a second.
+
+    * `{:in_progress, number}` - a [canary or blue-green release](releases.md) of the module's `app`
+      is open, and its rollback could drop the writes. Finish it, or roll it back.
+    * `{:different_code, nodes}` - these workers have another `vsn`, or another version of the
+      function's module. Finish the deployment.
+    * `{:unreachable, nodes}` - these workers are up, but don't answer the calling node. Check the
+      network.
+    * `:forbidden` - the calling node lacks the [right](security.md#roles) to change states.
+    * `:isolated` - the states of [isolated](isolation.md) servers can't be loaded outside them, not
+      even in a dry run. Add a clause to `handle_call/3`, and call each key.
   """
   @spec update_all(module(), :quorate_server.update_function(), keyword()) ::
           {:ok, :quorate_server.update_report()} | {:error, :quorate_server.update_error()}
@@ -439,6 +522,8 @@ defmodule Quorate.Server do
   @doc """
   Counts the saved states of a module by their `:vsn`, without waking any server. For earlier
   states, see `history/1` and `Quorate.History.versions/2`.
+
+  If it can't read a state, it returns an error rather than an incomplete count.
   """
   @spec versions(module()) ::
           {:ok, %{non_neg_integer() => pos_integer()}}
@@ -448,6 +533,8 @@ defmodule Quorate.Server do
   @doc """
   Saves each state of an older `:vsn` under the current `:vsn`. Options and results are those of
   `update_all/3`. Histories and backups keep their old states, which still need `c:load/2`.
+
+  It wakes only the servers with old states.
   """
   @spec upgrade(module(), keyword()) ::
           {:ok, :quorate_server.update_report()} | {:error, :quorate_server.update_error()}
@@ -484,8 +571,15 @@ defmodule Quorate.Server do
   def timers(server), do: server |> check_key() |> :quorate_server.timers() |> checked(server)
 
   @doc """
-  In a job and its tasks: returns the job's `:id`, which is the same in each attempt, and the `:key`
-  of its server. `:run` increases each time the function starts; `:attempt` only after a failure.
+  In a job and its tasks: returns a map that describes this run.
+
+    * `:id` - the same in every run, and unique among all jobs.
+    * `:key` - the key of the job's server.
+    * `:run` - starts at 1, and grows with every restart of the function, whatever the cause.
+    * `:attempt` - starts at 1, and grows after each failure. A snooze or a deployment doesn't raise
+      it, and a saved step resets it.
+
+  A [revert or a restore](job-lifecycle.md#held-work) returns a job to its earlier steps and `run`.
   """
   @spec job() :: :quorate_server.job() | nil
   def job, do: with(:undefined <- :quorate_server.job(), do: nil)
@@ -515,8 +609,9 @@ defmodule Quorate.Server do
   [Workflows](workflows.md).
 
     * `:timeout`: milliseconds from the run that first reaches the wait, a `DateTime`, or
-      `:infinity`, the default.
-    * `:signal`: the name of the signal, by default that of the wait.
+      `:infinity`, the default. With 0, it takes only a signal that has already arrived.
+    * `:signal`: the name of the signal, by default that of the wait. `signal: nil` waits for a
+      signal named `nil`.
 
   #{Quorate.Manual.section("## Errors of waits")}
   """
@@ -535,6 +630,9 @@ defmodule Quorate.Server do
   @doc """
   In a callback: returns the `:id` and the `:status` of this server's job, and what it waits for.
   `nil` means that there is no such job, or it already has its result, so a signal would be dropped.
+
+  The keys for a wait are those of `jobs/2`. They don't tell whether a running job has passed a
+  wait.
   """
   @spec job_info(term()) :: :quorate_server.job_info() | nil
   def job_info(name) do
@@ -590,6 +688,20 @@ defmodule Quorate.Server do
   @doc """
   Defines a [limit for jobs](job-limits.md) for the whole cluster, overriding the setting
   `:limits`. The change is durable; under `Quorate.Case` it applies to the calling test only.
+
+    * `concurrency: n` - at most `n` attempts run at a time.
+    * `rate: {n, period}` - at most `n` attempts start within any period: `:second`, `:minute`,
+      `:hour`, `:day`, or milliseconds. They may all start at once.
+    * `per_tenant: [...]` - the same two keys, for each tenant.
+
+  Counts range from 1 to 1,000,000. A name is an atom or a string of up to 64 ASCII characters. A
+  tenant is an atom, an integer or a string of up to 255 bytes. Jobs without a tenant count as one
+  tenant.
+
+  The change is stored as `job_limits.NAME` in the [cluster's configuration](configuration.md), so
+  it has a history and requires the right to change that. `quorate config set` accepts the JSON that
+  `quorate config get` prints, such as `{"concurrency": 20, "rate": [500, "minute"]}`, and refuses
+  an invalid limit.
   """
   @spec set_limit(atom() | String.t(), :quorate_server.limit()) :: :ok | {:error, term()}
   def set_limit(name, limit), do: name |> :quorate_server.set_limit(limit) |> checked({name, nil})
@@ -610,9 +722,22 @@ defmodule Quorate.Server do
   def resume_limit(name), do: name |> :quorate_server.resume_limit() |> checked({name, nil})
 
   @doc """
-  Lists the [unfinished work](waiting-work.md) of a server or an id, oldest first, without waking
-  the server. `:waiting` is the pause after a failure, whereas `:awaiting` is a wait for a signal;
-  see [The life of a job](job-lifecycle.md).
+  Lists the [outbox](job-lifecycle.md#the-outbox) of a server or an id, oldest first, without waking
+  the server. Each item has these keys:
+
+    * `:kind` - `:job`, with `name`, `id`, `call` and `attempts`; `:message`, with `to` and
+      `message`; or `:projection`.
+    * `:status` - `:running`; `:waiting` for the next attempt at the time `at`; `:queued` since
+      `queued_at`, for its [`limit`](job-limits.md) or as a projection [for its
+      turn](projections.md#a-few-at-a-time); [`:awaiting`](workflows.md#finding-waiting-jobs) a
+      signal or a time; [`:failed`](jobs.md#keeping-failed-jobs); or
+      [`:held`](job-lifecycle.md#held-work).
+    * `:since` - Unix time in milliseconds.
+    * `:failures`, `:reason` - failures in a row, and the kind of the last error. The messages to
+      one receiver share them.
+
+  For jobs, use `jobs/2`, which shows more, and searches many servers. For an
+  [isolated](isolation.md) server, decode the terms with `Quorate.IsolationEnforcer.decode/1`.
   """
   @spec work(server() | String.t()) :: {:ok, [:quorate_server.work()]} | {:error, reason()}
   def work(server), do: for_servers(server, &:quorate_server.work/1)
@@ -631,6 +756,10 @@ defmodule Quorate.Server do
 
   In place of a status it takes the options `:status`, which is `:held` by default, and `:kind`:
   `:job`, `:message` or `:projection`.
+
+  It takes a server, an id, a module or `:all`. Given a module or `:all`, it reads every server's
+  state, which is slow with millions of keys. If some servers fail, it continues with the rest and
+  returns an error.
   """
   @spec release_work(:quorate_server.servers(), :held | :waiting | keyword()) ::
           {:ok, non_neg_integer()} | {:error, reason()}
@@ -657,29 +786,186 @@ defmodule Quorate.Server do
     do: for_servers(servers, &:quorate_server.reset_request_horizon/1)
 
   @doc """
-  Returns a page of the jobs of a server, an id, a module or `:all`, without waking any server. With
-  `summary: true` it counts them by kind and by function, and with `values: true` it returns what
-  they have saved. [Job queries](job-queries.md) has the filters and the results.
+  Returns a page of [jobs](jobs.md), without waking any server.
 
       Quorate.Server.jobs(Shop.Order, status: :failed, error: KeyError)
+
+  Select servers by `{module, key}`, an id, a module, `:all`, or `{:name, "Shop.Order"}` on a node
+  without the module. The second argument has the filters and the options.
+
+  ## Filters
+
+  A job must match all filters. A filter that happens to match nothing returns an empty result. A
+  misspelled filter or status is an error, and so is a selection that can never match: an id without
+  a slash, a module that is no server, or an `older_than` that isn't below `newer_than`. `jobs/2`
+  ignores a filter or option that is `nil`. The *actions* `retry_jobs/2`, `fail_jobs/2` and
+  `discard_jobs/2` take the same filters, but reject `nil`, except for `after`, so that a missing id
+  never selects all jobs.
+
+    * `:status` - one or a list of the [statuses](job-lifecycle.md#statuses), or `:failing` for jobs
+      that have failed three times in a row and continue. The default is all for `jobs/2`, and
+      `:failed` for the actions.
+    * `:name` - the job's name, or its *label*: `:invite` also matches `{:invite, address}`. A
+      complete name as `quorate jobs list` prints it, such as `"{:invite, 7}"`, is compared as text,
+      and never evaluated. The names of an isolated server aren't printed.
+    * `:function` - `Shop.Mailer`, `{Shop.Mailer, :invite}`, `&Shop.Mailer.invite/1`, or text such
+      as `"Shop.Mailer.invite/1"` and `"mailer:invite"`.
+    * `:error` - the kind of the last error, such as `KeyError`, `:timeout` or `"undef"`. Erlang's
+      word for an error and Elixir's exception match each other. For a queued job also its
+      [obstacle](job-limits.md#what-waits), such as `"unknown_limit mail"`.
+    * `:wait` - the name or the label of the wait at which the job stands, also as printed. The
+      command line and the dashboard lack this filter.
+    * `:older_than`, `:newer_than` - milliseconds since its creation, or its last retry or release.
+    * `:id` - the id of one job.
+
+  **Only `:failed` and `:failing` are indexed**. Any other query reads every server's state, which
+  takes minutes for a million keys.
+
+  ## Options
+
+    * `:limit` - jobs per page: 100 by default, and at most 10,000.
+    * `:after` - the `next` of an earlier result. The query is complete only when `next` is `nil`.
+    * `:timeout` - returns with a `next` after about this many milliseconds; unlimited by default.
+    * `:values` - `true`, or a list of names: adds the saved values and options.
+    * `summary: true` - returns `count`, `groups` and `functions` in place of `jobs`.
+
+  ## Result
+
+  The result is `{:ok, %{jobs: jobs, next: next, errors: errors}}`, ordered by server id. Each job
+  has these keys:
+
+    * `:server`, `:key`, `:id` - the server's id and key, and the job's id.
+    * `:name`, `:call` - its name, and its `{module, function, args}`.
+    * `:steps`, `:signals` - the names of its saved steps and waits, and of the signals that no wait
+      has taken. Both are sorted by name, not by time.
+    * `:label`, `:function` - its label and function, as text.
+    * `:status`, `:attempts`, `:failures` - its status, the attempts that count toward
+      `max_attempts`, and its failures in a row.
+    * `:since`, `:at` - when it was created or last retried, and when its pause or wait ends, in
+      Unix milliseconds.
+    * `:limit`, `:tenant`, `:queued_at` - for a job with a [limit](job-limits.md).
+    * `:wait`, `:waits_for`, `:waiting_since` - for an [awaiting job](workflows.md): the name of its
+      wait or sleep, the name of the signal, which a sleep doesn't have, and the start of the wait.
+    * `:reason` - the kind of the last error; for a finished job, that of `handle_async/3`.
+    * `:error` - only with `on_failure: :keep`: the last error, usually `{exception, stacktrace}`,
+      with the exception shortened to 16 KiB. Its strings and collections get shorter, and its
+      structs keep their fields.
+    * `:failed_at` - when such a job gave up.
+    * `:failed_steps`, `:hint` - if it gave up with an error that a step has saved: the names to
+      `:forget` in `retry_jobs/2`, and that advice as text.
+
+  For an [isolated](isolation.md) server, decode `name`, `call`, `error` and each saved name and
+  value with `Quorate.IsolationEnforcer.decode/1`.
+
+  `groups` counts the jobs by `module`, `label`, `function`, `status` and `reason`, with the `since`
+  of the oldest, and `is_string: true` if the label is a string. `functions` counts the jobs that
+  still need each function, and says whether it is `missing` on the calling node. Both return up to
+  1,000 rows, largest first. After a [rename](changing-servers.md#renaming-a-module), `functions`
+  has the new name, and the filter `function` takes both. That needs the former module's name in the
+  option `name`: with any other `name`, a function that still works is listed as missing.
+
+  `errors` lists `{id, reason}` for each omitted server. The call returns early with a `next` after
+  100 errors, or if the next servers can't be listed; the last error then carries the prefix of
+  their ids. If that happens before any server was read, or in a call for a single server, the call
+  returns the error itself.
+
+  ## Saved values
+
+  With `values: true`, each job also has `options`, with the `max_attempts`, `timeout` and
+  `on_failure` that it was saved with, and any `backoff` and `limit`. Its `values` are a map:
+
+    * `:steps` - the result of each step and wait, by name. A wait has `{:ok, value}` or `:timeout`,
+      and a sleep `:ok`.
+    * `:step_errors` - `{kind, reason, stacktrace}` for each step that has saved an error.
+    * `:signals` - the values of the kept signals by name, as lists with the oldest first.
+    * `:result` - only for a finished job: what `handle_async/3` gets.
+    * `:truncated` - the names whose values are shortened.
+
+  A value is shortened to 16 KiB, or further if the job's values could otherwise exceed about 1 MiB.
+  It keeps its outline, with `...` for what is left out. A struct that is still too large without
+  its long strings becomes its name, so that no hidden field can show. An isolated server's large
+  value is replaced entirely. To read whole values, pass their names, as in
+  `values: [{:charge, 1}]`; the `result` is then whole too. A page ends early, with a `next`, once
+  it has 4 MiB of values.
   """
   @spec jobs(:quorate_server.job_servers(), keyword() | map()) ::
           {:ok, map()} | {:error, reason()}
   def jobs(servers, options \\ []), do: for_jobs(servers, &:quorate_server.jobs(&1, options))
 
   @doc """
-  Continues the [failed jobs](jobs.md#keeping-failed-jobs), or those that match the
-  [filters](job-queries.md), after their saved steps and with the same idempotency keys. It never
-  runs held work. With `call:` each job gets another function or other arguments:
+  Runs the [failed jobs](jobs.md#keeping-failed-jobs) now, or those that match the filters, with all
+  their attempts.
+
+  A job keeps its id and its idempotency keys, and continues after its saved steps. With
+  `status: :finished`, `c:handle_async/3` gets the saved result again instead. A retry never runs
+  held work.
 
       Quorate.Server.retry_jobs(Shop.Order, call: fn {module, :ship, args} -> {module, :send, args} end)
-
-  `forget:` makes saved steps and waits run again, `job_options:` changes the saved options, and
-  `status: :finished` offers results to `c:handle_async/3` again. See
-  [Correcting a job](job-queries.md#correcting-a-job). Calls with the same `action_id:` change each
-  job once.
-
       Quorate.Server.retry_jobs(Shop.Order, forget: [:ship], job_options: [timeout: 60_000])
+
+  Like `fail_jobs/2` and `discard_jobs/2`, it takes the servers and filters of `jobs/2`, and returns
+  `{:ok, %{matched: n, changed: n, skipped: n, errors: errors, error_count: n, next: next,
+  action_id: id}}`. A job is skipped if it is running, if it is finished and `status` doesn't name
+  `:finished`, or if it has run or ended since the action read it. Each job therefore changes only
+  once, even if two operators act simultaneously. If no failed job matches, or all are skipped, the
+  result has a `hint`, which is also logged if you gave an `id` or a `wait`. [The life of a
+  job](job-lifecycle.md#what-you-can-do) shows the effect of each action on each status.
+
+  ## Correcting a job
+
+  `forget`, `job_options` and `call` can be combined, and are saved in one write. The job keeps its
+  id and its idempotency keys. They are options of `retry_jobs/2` only: the command line and the
+  dashboard don't have them.
+
+  **`forget: [names]`** drops the saved results and errors of these steps and waits, so that they
+  run again. Give complete names: `:charge` doesn't stand for `{:charge, 1}`. A job that has none of
+  the names is skipped. A dry run also returns the names that it found, in `forgotten_steps`, and
+  those that stay in the same jobs, in `kept_steps`; up to 10,000 of each.
+
+    * **The names apply to every selected job**, whether its step has failed or succeeded, and
+      whether it stands at the wait or has passed it. Narrow the selection with `wait`, `error` or
+      `id`.
+    * **A forgotten step keeps its idempotency key.** A provider that remembers the key returns its
+      first answer, or refuses different parameters. One that doesn't know the key repeats the
+      effect. If you need a new key, rename the step in the code.
+    * **All other steps stay**, even those that used the forgotten result. Name them too if they
+      must run again. A step inside another step runs again only if the outer step does.
+    * **A forgotten wait needs a new signal, and gets a new deadline.** The signal that it took is
+      gone. Kept signals stay, so if one of that name is listed in `signals`, the wait takes it at
+      once. If that is wrong too, forget the wait again.
+    * With `status: :awaiting`, the job runs again now. Name the wait at which it stands if new code
+      has removed or changed that wait. Otherwise the job returns to it with the same deadline, and
+      takes any signal that has arrived by its return, even a late one.
+
+  **`job_options: [...]`** changes any of `timeout`, `max_attempts`, `backoff`, `limit` and
+  `on_failure`, which take the [usual values](server-api.md#of-a-job-or-a-message).
+  `timeout: :infinity` and `limit: nil` remove these two. A `limit` replaces the tenant too, so give
+  `{name, tenant}` if the job has one. A job whose limit changes gives up its place under the old
+  limit, and counts toward `max_queued`. An awaiting job keeps waiting.
+
+  A retry doesn't check that a new function or limit exists, since only the server's node can tell,
+  and it ignores a name in `forget` that the job lacks. Compare `forgotten_steps` with your list,
+  and correct one job before the others.
+
+  ## Common corrections
+
+    * The job fails with the old error, which a step with `save_error` has saved. The listing names
+      it in `failed_steps`. Pass `id: job.id, forget: job.failed_steps`.
+    * The job has saved a wrong value, and hasn't failed because it is waiting. Find it with
+      `values: true` and no `status`. Pass `status: job.status, id: job.id, forget: [:amount]`.
+    * The job still has its old `timeout`, `max_attempts` or `backoff`. Pass
+      `job_options: [timeout: 60_000]`.
+    * The job is queued for a misspelled limit. Pass
+      `status: :queued, id: job.id, job_options: [limit: {:carrier, job.tenant}]`.
+    * The job stands at a wait that you have removed, renamed or shortened. Pass
+      `status: :awaiting, wait: :cool_off, forget: [:cool_off]`. Without `wait`, jobs that have
+      passed it would wait again.
+    * The job began before you added `on_failure: :keep`. Pass
+      `status: [:awaiting, :waiting, :queued], job_options: [on_failure: :keep]`.
+
+  Where the options mention `job`, call `retry_jobs(job.server, options)` for each job of a listing.
+  One list of names for all jobs would repeat a step that has failed in some of them, but succeeded
+  in others.
   """
   @spec retry_jobs(:quorate_server.job_servers(), keyword() | map()) ::
           {:ok, map()} | {:error, reason()}
@@ -687,8 +973,9 @@ defmodule Quorate.Server do
     do: for_jobs(servers, &:quorate_server.retry_jobs(&1, options))
 
   @doc """
-  Ends the failed jobs, or those that match the [filters](job-queries.md), and gives
-  `handle_async/3` their last error, or else `:abandoned`.
+  Ends the failed jobs, or those that match the filters of `jobs/2`. `c:handle_async/3` gets
+  `{:exit, error}` with their last error, or else `:abandoned`. See `retry_jobs/2` for the options
+  and the result.
   """
   @spec fail_jobs(:quorate_server.job_servers(), keyword() | map()) ::
           {:ok, map()} | {:error, reason()}
@@ -696,7 +983,8 @@ defmodule Quorate.Server do
     do: for_jobs(servers, &:quorate_server.fail_jobs(&1, options))
 
   @doc """
-  Drops the failed jobs, or those that match the [filters](job-queries.md), without a callback.
+  Drops the failed jobs, or those that match the filters of `jobs/2`, without a callback. See
+  `retry_jobs/2` for the options and the result.
   """
   @spec discard_jobs(:quorate_server.job_servers(), keyword() | map()) ::
           {:ok, map()} | {:error, reason()}
@@ -711,11 +999,16 @@ defmodule Quorate.Server do
   def reproject(servers), do: for_servers(servers, &:quorate_server.reproject/1)
 
   @doc """
-  Waits until these servers have no tasks, jobs, messages or projections left, for example at the
-  end of a script that seeds data. Takes a server, an id, a module or `:all`.
+  Waits until these servers have no tasks, jobs, messages or projections left, except failed jobs.
+  Takes a server, an id, a module or `:all`.
 
-  It also waits for paused and held work, and for as long as the states change. After `timeout`
-  milliseconds it returns the ids that are `:unfinished`. Tests use `Quorate.Case.await_tasks/1`.
+  A call returns before such work is done. If a script such as `mix run priv/repo/seeds.exs` exits
+  then, the work waits until the application next runs. So end the script with this function. Tests
+  use `Quorate.Case.await_tasks/1`.
+
+  It also waits for paused and held work, and for as long as the states change. In a busy cluster,
+  name only the servers that your script called. After `timeout` milliseconds it returns the ids
+  that are `:unfinished`, and `work/1` shows what is left.
   """
   @spec await_work(:quorate_server.servers(), timeout()) ::
           :ok | {:error, {:unfinished, [String.t()]} | reason()}

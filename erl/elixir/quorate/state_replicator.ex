@@ -29,6 +29,14 @@ defmodule Quorate.StateReplicator do
   has that version (`:undefined`: if there is none); `:timers` sets and cancels [durable
   timers](timers.md) in the same write. Errors: `{:stale_epoch, current}`,
   `{:stale_version, version}`, `{:conflict, version}`, `:not_found`, `:no_space`, `:io`.
+
+      iex> {:ok, %{epoch: epoch}} = Quorate.create_sandbox("stock", {MyApp.Counter, 0})
+      iex> write = &Quorate.StateReplicator.replicate_state("stock", epoch, &1, expect: &2)
+      iex> {:ok, %{version: first}} = write.(10, :undefined)
+      iex> {:ok, %{version: second}} = write.(9, first)
+      iex> {:error, {:conflict, ^second}} = write.(8, first)
+      iex> Quorate.stop_sandbox("stock")
+      :ok
   """
   @spec replicate_state(Quorate.id(), Quorate.epoch(), term(), Quorate.options()) ::
           {:ok, map()} | {:error, Quorate.reason()}

@@ -156,9 +156,8 @@ END
 
 # The model hangs after two tokens. A further call tells when the server has them.
 page_streams() {
-    check_page 4 'elixir late' -- 'elixir '{chat,steps,follow}
+    check_page 3 'elixir late' -- 'elixir '{chat,steps}
     parse steps
-    parse follow
     local so_far='def handle_call(:so_far, _, s), do: {:reply, Quorate.Server.kept_events(:answer), s}'
     cat >streams.block <<END
 # iex -S mix
@@ -206,8 +205,8 @@ END
 }
 
 # The job always fails, and then pauses for at least half an hour.
-page_waiting-work() {
-    check_page 3 'elixir '{work,release,held}
+page_job-lifecycle() {
+    check_page 3 'elixir '{work,held} -- text
     cat >waiting.block <<END
 # iex -S mix
 defmodule Shop.Payment do
@@ -221,19 +220,18 @@ end
 Shop.Payment.call!(7, :pay)
 # A moment later:
 $(block 'elixir work')
-$(block 'elixir release')
 Shop.Payment.call!(7, :cancel)
 :ok = Quorate.Server.revert({Shop.Payment, 7}, :previous)
 # A moment later:
 $(block 'elixir held')
 END
-    run_elixir waiting-work-elixir waiting.block
+    run_elixir job-lifecycle-elixir waiting.block
 }
 
 # A node with an embedded member, which the shell blocks ask. Each deployment replaces the module.
 page_bad-deployment() {
-    check_page 14 'elixir '{dry_run,repair,retry,values,forget,finished,offer,versions} -- \
-        'elixir '{order,fixed,refund} 'sh '{look,decide,plain}
+    check_page 12 'elixir '{dry_run,repair,retry,values,forget,finished,offer} -- \
+        'elixir '{order,refund} 'sh '{look,decide,plain}
     local name
     for name in look decide plain; do block "sh $name" >"bad-$name.sh"; done
     cat >bad-deployment.block <<END
@@ -266,7 +264,7 @@ for text <- [~r/4 +Shop.Order +fulfil +Shop.Order.fulfil.1 +failed +ArgumentErro
 # A moment later:
 Enum.count(Quorate.Server.stream(Shop.Order), &match?({_, %{status: :shipped}}, &1))
 # => 46
-$(block 'elixir fixed')
+$(block 'elixir order' | sed '/String.to_integer/d')
 $(block 'elixir dry_run')
 $(block 'elixir repair')
 {_, 0} = sh.(["-eu", "bad-decide.sh"])
@@ -297,10 +295,6 @@ $(block 'elixir offer')
 # A moment later:
 Shop.Refund.peek!(4)
 # => :paid
-$(block 'elixir versions')
-$(block 'elixir fixed' | sed '/def load(1/d')
-Shop.Order.peek!(50)
-# => %{status: :shipped, address: %{zip: "94103"}}
 END
     run_elixir bad-deployment-story bad-deployment.block
 }
@@ -422,7 +416,7 @@ END
 }
 
 page_changing-servers() {
-    check_page 3 -- 'elixir '{counts,upgrade,cache}
+    check_page 4 -- 'elixir '{counts,split,upgrade,cache}
     cat >changing.block <<END
 # iex -S mix
 defmodule Shop.Before do
@@ -445,21 +439,25 @@ Shop.Cached.peek!(1)
 # => %{items: [:apples], prices: %{}}
 END
     run_elixir changing-servers-states changing.block
-}
-
-page_updating-states() {
-    check_page 1 -- 'elixir repair'
-    cat >updating.block <<END
+    cat >split.block <<END
 # iex -S mix
-defmodule Shop.Taxed do
-  use Quorate.Server
-  def init(_user), do: {:ok, %{}}
-  def handle_call(tax, _from, _cart), do: {:reply, :ok, %{tax: tax}}
+defmodule Split.Before do
+  use Quorate.Server, name: "Split.Account"
+  def init(_tenant), do: {:ok, %{credit: 0, reserved: %{}}}
+  def handle_call(credit, _from, account), do: {:reply, :ok, %{account | credit: credit}}
 end
-for {user, tax} <- [{1, 19}, {2, 91}, {3, 7}], do: Shop.Taxed.call!(user, tax)
-$(block 'elixir repair' | sed 's/Shop.Cart/Shop.Taxed/')
+
+Split.Before.call!("demo", 70)
+
+defmodule Split.Account do
+$(block 'elixir split' | sed 's/^./  &/')
+  def project(_tenant, _change, _version), do: :ok
+end
+
+Split.Account.peek("demo")
+# => {:ok, %{credit: 70}}
 END
-    run_elixir updating-states-repair updating.block
+    run_elixir changing-servers-split split.block
 }
 
 page_timers() {
@@ -484,26 +482,7 @@ END
 }
 
 page_phoenix-production() {
-    check_page 7 -- 'sh '{nodes,restart,rolling} 'elixir split'
+    check_page 6 -- 'sh '{nodes,restart,rolling}
     { block 'sh nodes' && block 'sh restart' && block 'sh rolling'; } >production.sh
     expect 0 phoenix-production-syntax bash -n production.sh
-    cat >split.block <<END
-# iex -S mix
-defmodule Split.Before do
-  use Quorate.Server, name: "Split.Account"
-  def init(_tenant), do: {:ok, %{credit: 0, reserved: %{}}}
-  def handle_call(credit, _from, account), do: {:reply, :ok, %{account | credit: credit}}
-end
-
-Split.Before.call!("demo", 70)
-
-defmodule Split.Account do
-$(block 'elixir split' | sed 's/^./  &/')
-  def project(_tenant, _change, _version), do: :ok
-end
-
-Split.Account.peek("demo")
-# => {:ok, %{credit: 70}}
-END
-    run_elixir phoenix-production-split split.block
 }
