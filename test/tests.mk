@@ -20,7 +20,7 @@ Developing
   make test-all   also packages, upgrades, other OTP releases, load and chaos
   make test-changed  those of them that the changes since BASE (main) can affect
   make docs       writes the tables in docs/ that come from the sources
-  make interop    writes docs/reference/interop.md from what its suite sees
+  make interop    writes test/erl/interop/README.md from what its suite sees
 
 Long series
   make models     the models of the rules that can lose data, with their mutations
@@ -50,7 +50,7 @@ Whether the tests detect mutations (injected bugs)
 Measuring
   make bench      side by side with plain Erlang, Mnesia, ra and etcd;
                   QUORATE_BENCH_ONLY=name: one group of test/bench/run
-  make instructions  counts instructions a call, against docs/bench.md
+  make instructions  counts instructions a call, against test/bench/README.md
   make replay     places the sandboxes of recorded traces in virtual time, beside
                   other ways to choose workers; PLOT=file: and draws it as SVG
 
@@ -360,7 +360,7 @@ packages-test: all erl deps-packaging
 docs:
 	$(Q)CC='$(CC)' test/check/tables.sh write
 
-# docs/reference/interop.md says what its suite sees; a run that sees something else fails.
+# test/erl/interop/README.md says what its suite sees; a run that sees something else fails.
 .PHONY: interop
 interop: deps-suites all erl $B/peer/quorate_peer
 	$(Q)QUORATE_WRITE_INTEROP=1 SUITE=interop_SUITE $(runner) interop long

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% How many instructions a member executes for one call, by callgrind: unlike
 %% times, the count hardly depends on what else the machine does. Prints a row
-%% for each kind of call, and compares it with the table in docs/bench.md.
+%% for each kind of call, and compares it with the table in README.md.
 -module(bench_instructions).
 
 -export([main/1]).
@@ -22,7 +22,7 @@ run(Context, Table) ->
     test_cluster:await("its leadership",
                        fun() -> erpc:call(Member, quorum_manager, has_quorum, []) =:= true end,
                        60000),
-    io:format("~-24s ~14s ~14s~n", ["instructions a call", "counted", "docs/bench.md"]),
+    io:format("~-24s ~14s ~14s~n", ["instructions a call", "counted", "in the table"]),
     Verdicts = [row(Name, count(Context, Pid, Work), Table) || {Name, Work} <- kinds(Member)],
     Failed = length([V || V <- Verdicts, V =:= failed]),
     io:format("instructions: ~b passed, ~b failed~n", [length(Verdicts) - Failed, Failed]),

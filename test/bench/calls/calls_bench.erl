@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What one operation on a sandbox costs three default nodes. See docs/bench.md.
+%% What one operation on a sandbox costs three default nodes. See ../README.md.
 -module(calls_bench).
 -export([main/0]).
 -import(calls_kit, [call/4]).

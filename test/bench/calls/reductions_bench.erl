@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Counts the reductions of a whole node for a read, a write, a wake, a sleep and a workflow, and
-%% compares them with the table in docs/bench.md. Nothing runs concurrently, so no count depends on
+%% compares them with the table in ../README.md. Nothing runs concurrently, so no count depends on
 %% how operations share batches. Timers of the node only add to a sample, so a low sample counts.
 -module(reductions_bench).
 -export([main/0, count/0]).
@@ -22,7 +22,7 @@ main() ->
     Counts = calls_kit:call(hd(Nodes), ?MODULE, count, []),
     ok = calls_kit:stop(Nodes),
     {ok, Page} = file:read_file(os:getenv("BENCH_PAGE")),
-    io:format("~-10s ~8s ~14s~n", ["reductions", "counted", "docs/bench.md"]),
+    io:format("~-10s ~8s ~14s~n", ["reductions", "counted", "in the table"]),
     Verdicts = [row(Name, Count, written(Name, Page)) || {Name, Count} <- Counts],
     [_, Failed, _] = Sums = [length([V || V <- Verdicts, V =:= Verdict])
                              || Verdict <- [passed, failed, skipped]],

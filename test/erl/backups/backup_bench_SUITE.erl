@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures backups and a restore for docs/bench.md. BACKUP_STATES sets the number of states.
+%% Measures backups and a restore. BACKUP_STATES sets the number of states.
 -module(backup_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -compile([export_all, nowarn_export_all]).

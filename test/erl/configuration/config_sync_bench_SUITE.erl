@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures the cluster's configuration for docs/bench.md, with three members and
+%% Measures the cluster's configuration, with three members and
 %% eight workers. It prints lines that begin with `bench:'.
 -module(config_sync_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

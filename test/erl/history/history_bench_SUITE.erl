@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures history and timers for docs/bench.md, with three members and two workers. Each case
+%% Measures history and timers, with three members and two workers. Each case
 %% prints a line that begins with `bench:'. DUE sets the number of timers that are due at once.
 -module(history_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The matrix of docs/reference/interop.md: every feature (ct_interop), every kind of peer,
+%% The matrix of README.md: every feature (ct_interop), every kind of peer,
 %% plain and over TLS. The page is generated from what is seen here, and a run
 %% fails when the page says something else. `make interop' writes it.
 -module(interop_SUITE).
@@ -98,7 +98,7 @@ jinterface(Config) ->
 
 the_page_says_what_is_so(Config) ->
     Rows = ets:tab2list(?config(table, Config)),
-    Page = filename:join(quorate_ct:top(), "docs/reference/interop.md"),
+    Page = filename:join(quorate_ct:top(), "test/erl/interop/README.md"),
     case [C || C <- ?COLUMNS, T <- [plain, tls], not lists:keymember({C, T}, 1, columns(Rows))] of
         [] ->
             Text = unicode:characters_to_binary(page(Rows)),

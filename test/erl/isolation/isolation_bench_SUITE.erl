@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures what isolation costs, for docs/bench.md. It prints lines that begin
+%% Measures what isolation costs. It prints lines that begin
 %% with `bench:'.
 -module(isolation_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

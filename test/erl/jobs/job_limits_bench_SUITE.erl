@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures limits for jobs for docs/bench.md, with three members and three workers. JOBS (20,000)
+%% Measures limits for jobs, with three members and three workers. JOBS (20,000)
 %% jobs of 100 ms on as many servers wait for `concurrency => 50'. Each job tells when its function
 %% began and ended. Each case prints a line that begins with `bench:'.
 -module(job_limits_bench_SUITE).

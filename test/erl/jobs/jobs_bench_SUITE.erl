@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures long jobs for docs/bench.md. ANSWER_MS (10,000) is the length of a short answer; a long
+%% Measures long jobs. ANSWER_MS (10,000) is the length of a short answer; a long
 %% one takes four times as long. Each case prints a line that begins with `bench:'.
 -module(jobs_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures jobs that wait, for docs/bench.md. JOBS (100,000) is their number, and IDLE_S (5) how
+%% Measures jobs that wait. JOBS (100,000) is their number, and IDLE_S (5) how
 %% long they are watched while nothing happens. Each case prints lines that begin with `bench:'.
 -module(waits_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures graceful stops for docs/bench.md: QUORATE_BENCH_ONLY=leaving make bench
+%% Measures graceful stops: QUORATE_BENCH_ONLY=leaving make bench
 -module(leaving_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -compile([export_all, nowarn_export_all]).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Measures the first answers of a node that takes over KEYS (1,000,000) sleeping servers from a
-%% node that has stopped gracefully, for docs/bench.md. It prints lines that begin with `bench:'.
+%% node that has stopped gracefully. It prints lines that begin with `bench:'.
 -module(takeover_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What a dead or hanging collector costs the callers of a member (docs/bench.md):
+%% What a dead or hanging collector costs the callers of a member:
 %%   QUORATE_BENCH_ONLY=tracing make bench
 -module(tracing_bench_SUITE).
 -compile([export_all, nowarn_export_all]).
