@@ -126,7 +126,7 @@ defmodule Quorate.MixProject do
   # For `mix docs`. ExDoc is not a dependency; install it as an archive or an escript.
   defp docs do
     sections = sections()
-    listed = Enum.flat_map(sections, &elem(&1, 1))
+    listed = sections |> Enum.flat_map(&elem(&1, 1)) |> Enum.uniq()
 
     [
       main: "readme",

@@ -143,6 +143,12 @@ refuses 'README.md: there is no such heading: docs/README.md#stop' \
 refuses 'erl/quorate.erl: there is no docs/fence.md' \
     erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
 
+export PARTS=words
+refuses 'existing OTP code" has [0-9]+ words; shorten it to 6000' \
+    docs/guides/trees.md 'p;p'
+refuses '"For servers" in README.md: the documents do not have: guides/workflows.md' \
+    README.md 's,(docs/guides/workflows.md),,'
+
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)
 cat "$work"/answer* | grep -v -x passed || true

@@ -382,8 +382,41 @@ check_links() {
         c_src erl test packaging deploy Makefile | sort -u)
 }
 
-all="tables settings events calls errors servers limits folders proofs paths links"
+# The text that a link of the index leads to: a page, or a section with its subsections.
+linked_text() {
+    local anchor=
+    [[ $1 != *#* ]] || anchor=${1#*#}
+    awk -v anchor="$anchor" '
+        /^```/ { code = !code }
+        !code && /^#+ / {
+            if (length($1) <= level) exit
+            name = tolower(substr($0, length($1) + 2))
+            gsub(/[^a-z0-9_ -]/, "", name)
+            gsub(/ /, "-", name)
+            if (name == anchor) level = length($1)
+        }
+        level || anchor == ""' "docs/${1%%#*}"
+}
+
+# reading_path TITLE [MOST-WORDS]: the README and the index have the same path.
+reading_path() {
+    local links link words
+    targets() { grep -o -E '\]\([^)]+' | sed -E 's,^..(docs/)?,,' || true; }
+    links=$(awk -v title="### $1" '/^#/ { on = $0 == title } on' docs/README.md | targets)
+    same "the path \"$1\" in README.md" "$links" \
+        "$(awk -v title="* **$1:" '!/^ / { on = index($0, title) == 1 } on' README.md | targets)"
+    words=$(for link in $links; do linked_text "$link"; done | LC_ALL=C.UTF-8 wc -w)
+    lengths+=", $words on the path ${1,}"
+    [ "$words" -le "${2:-$words}" ] || finding "the path \"$1\" has $words words; shorten it to $2"
+}
+
+check_words() {
+    reading_path "For existing OTP code" 6000
+    reading_path "For servers"
+}
+
+all="tables settings events calls errors servers limits folders proofs paths links words"
 for part in ${PARTS:-$all}; do
     "check_$part"
 done
-conclude docs "$compared facts, $(cat "${manual[@]}" | LC_ALL=C.UTF-8 wc -w) words in docs/"
+conclude docs "$compared facts, $(cat "${manual[@]}" | LC_ALL=C.UTF-8 wc -w) words in docs/${lengths:-}"

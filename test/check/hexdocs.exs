@@ -74,11 +74,11 @@ defmodule HexDocs do
     ])
   end
 
-  # The links of the README's numbered list.
+  # The whole pages of the README's two paths.
   defp reading_order(site) do
     {_, readme} = List.keyfind(site.pages, "README.md", 0)
-    [list] = Regex.run(~r/^1\. .*?\n\n/ms, readme)
-    for [_, _, target] <- Regex.scan(@link, list), do: target
+    [list] = Regex.run(~r/^\* \*\*For .*?\n\n/ms, readme)
+    for [_, _, target] <- Regex.scan(@link, list), not (target =~ "#"), uniq: true, do: target
   end
 
   defp ungrouped(site) do
