@@ -707,7 +707,7 @@ revert_state(Id, At, Options) -> quorate_history_client:revert(id(Id), At, optio
 %%
 %% With periodic checkpoints, the timer is saved together with the state, by a checkpoint that
 %% begins at once. Otherwise it is saved before this function returns; the option `timers' of {@link
-%% replicate_state/2} saves both in one write. See docs/guides/state.md.
+%% replicate_state/2} saves both in one write. See docs/guides/sandboxes.md#saving-the-state.
 -spec set_timer(Key :: term(), timer_time(), Message :: term()) -> ok | {error, reason()}.
 set_timer(Key, Time, Message) -> quorate_current:change_timers(#{Key => {Time, Message}}).
 

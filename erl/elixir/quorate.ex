@@ -585,7 +585,20 @@ defmodule Quorate do
 
   @doc """
   Sets or replaces a durable timer of the calling process's sandbox, which needs `timers: true`. At
-  that time the child gets `{:quorate_timer, key, message}`; see [Timers](state.md#timers).
+  that time the child gets `{:quorate_timer, key, message}`.
+
+  A server's [limits](timers.md#limits) apply, and there are no periodic or cron timers. In a
+  supervision tree, one process calls `Quorate.receive_timers/0` each time it starts; timers wait
+  until then.
+
+  With periodic checkpoints, setting, canceling or firing a timer starts a checkpoint, which saves
+  the change with the state. Otherwise the change is saved before the function returns.
+  `replicate_state(state, timers: %{key => {time, message}})` saves the state and the timer in one
+  write, and `key => :cancel` removes a timer.
+
+  The receiver's first save after taking the message removes the timer; if it crashes before that,
+  the message comes again. Without periodic checkpoints, save the state or cancel the timer when you
+  handle it. A sandbox that [runs twice](conflicts.md) fires its timers twice.
   """
   @spec set_timer(term(), DateTime.t() | :quorate.timer_time(), term()) ::
           :ok | {:error, reason()}
@@ -818,8 +831,26 @@ defmodule Quorate do
   @doc """
   Returns the process with this name, for calls and messages.
 
-  Lookups are cached on this node, so the result may be up to one lease period old; see the
-  [guarantees](guarantees.md). `Quorate.ConsistencyManager.whereis/1` always asks the cluster.
+  It looks in this node's cache first, and keeps working without a majority while the node has a
+  lease:
+
+    * A process of this node is found while it lives. If another node has freed its name, the cache
+      is wrong until the next lease renewal.
+    * A process of another node is found from the first lookup until it exits. The cache may be
+      wrong for up to one lease, if the name was freed while the process lives, or its node is
+      frozen.
+    * An `:available` sandbox of this node is found while it lives, even without a lease.
+
+  Otherwise the cluster is asked, and if it doesn't answer, a `:via` call exits with `:noproc`. A
+  node caches up to a million names of other nodes, which takes about 250 MB if they are short. It
+  monitors the processes of the first 200,000, and learns about the exit of the others at its next
+  lease renewal.
+
+  So this function says where to send a message, not who owns the name. If you need the owner, use
+  `Quorate.ConsistencyManager.whereis/1`, or set
+  [`lookups`](settings.md#settings-of-the-application) to `:cluster`, which makes each lookup a
+  linearizable read. After its host was suspended, a node may use older answers for a few
+  milliseconds.
   """
   @spec whereis_name(term()) :: pid() | :undefined
   defdelegate whereis_name(name), to: :quorate
@@ -841,7 +872,8 @@ defmodule Quorate do
   `{:quorate, :trace, span}`; see `Quorate.Tracing`.
 
   The member `node(reference)` stores the subscription until the process exits or the connection
-  to that member is lost.
+  to that member is lost. A subscriber is dropped if 64 MiB of output are queued for its node.
+  `:clusters_apart` comes every minute, and finally once with an empty list.
 
       iex> {:ok, reference} = Quorate.subscribe(:partition, self())
       iex> Quorate.unsubscribe(reference)

@@ -92,8 +92,19 @@ defmodule Quorate.ConfigSync do
   `{:error, :store_unavailable}` it is in force, but a takeover by `postgres_failover` would undo
   it, so repeat the call. After any other error nothing has changed.
 
-  Options: `:expect` (a revision), `:label` (`[zone: "a"]`), `:hidden`, `:delete` (keys),
-  `:validate` (true), `:wait` (for the workers; 5,000 ms) and `:timeout` (30,000 ms).
+  ## Options
+
+    * `:expect` - proceed only if the whole configuration still has this revision, from `get`.
+    * `:delete` - keys to delete in the same change.
+    * `:label` - set the values only for [workers with this
+      label](configuration.md#values-for-some-workers).
+    * `:hidden` - keep the values out of lists, diffs and logs; a key stays hidden until
+      `hidden: false`.
+    * `:validate` - `false` skips the first validation.
+    * `:wait` - how long to wait for workers to apply it; 5,000 ms.
+    * `:timeout` - for the whole call; 30,000 ms.
+
+  ## Examples
 
       iex> {:ok, %{revision: revision}} = Quorate.ConfigSync.set(seats: 10)
       iex> {:ok, %{refused: []}} = Quorate.ConfigSync.set([seats: 11], expect: revision)

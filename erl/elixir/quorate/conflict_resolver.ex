@@ -15,6 +15,13 @@ defmodule Quorate.ConflictResolver do
         def resolve(_id, _registered, _duplicate), do: :registered
       end
 
+  Each side is a map with `epoch` and `state` (`{:ok, state}` or `:undefined`). Return
+  `:registered`, `:duplicate` or `{:merge, state}`. The callback runs after both instances have
+  stopped, and is limited to 5 s and 256 MiB. If it fails, the default policy decides. When clusters
+  merge, a merged state keeps both sides' timers.
+
+  ## Examples
+
       iex> {:ok, _} = Quorate.create_sandbox("frank", {MyApp.Counter, 0})
       iex> Quorate.ConflictResolver.copies("frank")
       []
@@ -37,7 +44,28 @@ defmodule Quorate.ConflictResolver do
   @spec conflicts() :: [conflict()] | {:error, Quorate.reason()}
   defdelegate conflicts(), to: :quorate
 
-  @doc "Lists the conflict copies of one sandbox."
+  @doc """
+  Lists the conflict copies of one sandbox.
+
+  Each record has these keys:
+
+    * `:copy`, `:id` - the copy's number and sandbox.
+    * `:epoch`, `:size` - the epoch that wrote the state, and its size in bytes.
+    * `:time` - Unix time in seconds.
+    * `:status` - `:kept` or `:restoring`.
+    * `:about` - for a duplicate, a map with `worker`, `policy`, `owner_epoch` and `decision`, plus
+      `why` if there is no state (`:no_checkpoint`, `:not_running`, `:checkpoint_failed`,
+      `:checkpoint_timeout`). For a state that a copy replaced, `worker`, `decision: :replaced` and
+      `replaced_by`, plus `backup` after a sandbox restore. For a state from a merged cluster,
+      `guest` (that cluster's name), plus `worker` if it was running.
+    * `:outcome` - after a restore, a map with `kept` (`:duplicate`, `:registered` or `:merged`) and
+      `by`, plus `failed` and `why` if the callback failed.
+
+  A [revert](history.md#reverting) makes a temporary copy with `about: %{revert: version}`, which
+  doesn't count toward the [limits](conflicts.md#conflict-copies) or displace other copies. If the
+  revert is interrupted, the copy stays until you discard it, or until any revert more than a day
+  later.
+  """
   @spec copies(Quorate.id()) :: [conflict()] | {:error, Quorate.reason()}
   def copies(id) do
     with :ok <- Options.check_id(id), do: :quorate.copies(id)

@@ -58,6 +58,10 @@ defmodule Quorate.IsolationEnforcer do
   @doc """
   Calls a function of the policy from inside an isolated sandbox; see `:quorate.call_function/3`.
 
+  A sandbox can run 16 functions at a time; further calls return `{:error, :busy}`. The isolated
+  code chooses the timeout (5 s by default, at most an hour). Exceptions could contain the key, and
+  reach the caller only as `{:error, :failed}`.
+
       iex> Quorate.IsolationEnforcer.call_function(:charge, 100)
       {:error, {:badarg, :not_isolated}}
   """
@@ -77,6 +81,26 @@ defmodule Quorate.IsolationEnforcer do
 
   @doc """
   Returns the violations of all sandboxes, newest first.
+
+  Each is a map with `sandbox`, `kind`, `object`, `count`, `worker`, and the times `first` and
+  `last` in Unix milliseconds. Objects are truncated to 255 bytes, with unprintable bytes shown as
+  `\\xNN`. The budget kinds are `:budget_memory`, `:budget_processes`, `:budget_messages` and
+  `:budget_reductions`.
+
+  An isolated sandbox has these further kinds, each with its object:
+
+    * `:read`, `:write` - the path; `write` includes chmod, rename and removal.
+    * `:exec` - the call or the program, for a new process or thread.
+    * `:socket` - `tcp`, `udp`, `unix`, `raw`, `other`, or the call.
+    * `:syscall` - the name of any other system call, such as `kill` or `ptrace`.
+    * `:network` - the host and port.
+    * `:function`, `:api` - the name that the policy lacks, the function of `quorate`,
+      `send:MODULE`, or `limit:NAME`.
+    * `:memory` - the limit.
+    * `:channel` - the frame's defect; the VM restarts.
+    * `:output` - `bytes dropped`, with their number as the count.
+
+  ## Examples
 
       iex> is_list(Quorate.IsolationEnforcer.violations())
       true

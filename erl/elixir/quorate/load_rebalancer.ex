@@ -36,6 +36,19 @@ defmodule Quorate.LoadRebalancer do
   Options: `:limit` (1,000 moves) and `:timeout`. You may delete entries from `:moves` before you
   pass the plan to `execute/2`.
 
+  The reasons are:
+
+    * `resources`, `count` - the sandbox evens out the declared resources, or the number of
+      sandboxes.
+    * `cpu`, `memory` - the sandbox uses much of that on a hot worker.
+    * `hot_worker` - the sandbox leaves a worker that something else keeps hot; this never happens
+      automatically.
+
+  While resources or counts need rebalancing, a plan shows only those moves, because they change the
+  measured load.
+
+  ## Examples
+
       iex> {:ok, %{moves: []}} = Quorate.LoadRebalancer.plan()
   """
   @spec plan(Quorate.options()) :: {:ok, :quorate.plan()} | {:error, Quorate.reason()}
@@ -45,7 +58,8 @@ defmodule Quorate.LoadRebalancer do
   Executes a plan, and returns when it has finished, or after `:timeout` (60,000 ms).
 
   The result lists sandboxes that were stopped or changed their owner since the plan as
-  `:outdated`, and sandboxes that could not move as `:left`.
+  `:outdated`, and sandboxes that could not move as `:left`: there was no capacity, or their final
+  state couldn't be saved. A plan survives a change of leader; `abort/1` cancels it.
 
       iex> {:ok, plan} = Quorate.LoadRebalancer.plan()
       iex> {:ok, %{end: :done, moved: 0}} = Quorate.LoadRebalancer.execute(plan)
