@@ -123,14 +123,14 @@ refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
 export PARTS=paths
 refuses 'architecture.md: there is no node/nose.c' \
     docs/architecture.md 's,`node/member\.c`,`node/nose.c`,'
-refuses 'glossary.md: there is no raft/rift.h' \
-    docs/reference/glossary.md 's,`raft/raft\.h`,`raft/rift.h`,'
 refuses 'architecture.md: there is no module quorate_angel' \
     docs/architecture.md 's/`quorate_agent`/`quorate_angel`/'
 refuses 'c_src/raft/README.md: there is no raft/reed.c' \
     c_src/raft/README.md 's,`raft/read\.c`,`raft/reed.c`,'
 
 export PARTS=links
+refuses 'pages beside the code.*the documents do not have: packaging/README.md' \
+    docs/architecture.md 's,(../packaging/README.md),,'
 refuses 'test/evidence.md: the link leads nowhere' test/evidence.md 's,guarantees.md,promises.md,'
 refuses 'c_src/keeper/main.c: there is no keep/README.md' \
     c_src/keeper/main.c 's,keeper/README,keep/README,'

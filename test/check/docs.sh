@@ -336,7 +336,7 @@ check_paths() {
     # Modules of the application by their name alone.
     while IFS=: read -r document module; do
         [ -n "$(source_of "$module")" ] || finding "$document: there is no module $module"
-    done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/reference/glossary.md | tr -d '`' |
+    done < <(grep -o -E '`quorate_[a-z_]+`' $architecture erl/README.md | tr -d '`' |
         grep -v 'quorate_member$' || true)
 }
 
@@ -356,6 +356,11 @@ check_links() {
         "$(printf '%s\n' "${manual[@]#docs/}" |
             grep -v -x -e README.md -e operations.md -e architecture.md -e contributing.md)" \
         "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
+
+    same "pages beside the code that $architecture or test/README.md links to" \
+        "$(printf '%s\n' "${beside_code[@]}" | grep -E '^(c_src|erl|test|packaging)/')" \
+        "$(grep -o -P '\]\(\.\./\K(c_src|erl|test|packaging)/[^)#]+\.md' $architecture
+            grep -o -P '\]\(\K[a-z][^):#]+\.md' test/README.md | sed 's,^,test/,')"
 
     local -A anchors
     while IFS=: read -r document link; do
