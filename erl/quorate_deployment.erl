@@ -10,8 +10,106 @@
 %% '''
 %%
 %% Members have the same functions, except {@link await/2}, in the module `deployment', for a plain
-%% `rpc'. docs/guides/releases.md is the guide, and docs/reference/deployments.md has all options,
-%% keys and errors.
+%% `rpc'. docs/guides/releases.md is the guide.
+%%
+%% Changes require the right `manage'. Given an application, `discard' uses the latest deployment
+%% that keeps dropped states, and `quorate deploy dropped' lists all of those.
+%%
+%% == Options ==
+%%
+%% Times are in milliseconds; the command line also takes units. Percentages may have two decimal
+%% places. Names follow Nomad's `update' block where possible.
+%%
+%% <ul>
+%% <li>`to' (`plan', `start'): version or digest of the new release. Default: the only other
+%%     release.</li>
+%% <li>`canary' (`plan', `start', `promote'): percent of the sandboxes; 100 is blue-green. Default:
+%%     5, and 100 for `promote'.</li>
+%% <li>`limit' (`plan'): the most ids to return. Default: 10.</li>
+%% <li>`max_parallel' (`start'): sandboxes that move or start at a time, up to 512. Default:
+%%     128.</li>
+%% <li>`min_healthy_time' (`start'): how long all moved sandboxes must run without a bad verdict.
+%%     Default: 10 s.</li>
+%% <li>`healthy_deadline' (`start'): how long moved sandboxes may wait to run. Default: 5 min.</li>
+%% <li>`progress_deadline' (`start'): the longest time without progress. Default: 10 min.</li>
+%% <li>`tolerance' (`start'): percent of the canary that may fail, beyond the rate of the other
+%%     sandboxes. Default: 1.</li>
+%% <li>`auto_revert' (`start'): roll a bad release back; `false': pause. Default: `true'.</li>
+%% <li>`auto_promote' (`start'): promote and finish a healthy deployment. Default: `false'.</li>
+%% <li>`drop_writes' (`start'): confirms that an automatic rollback may drop writes. Default:
+%%     `false'.</li>
+%% <li>`revert_state' (`rollback'): drop the new release's writes, even with equal schemas. Default:
+%%     `false'.</li>
+%% <li>`force' (`rollback'): roll back even if no worker has the old release. Default: `false'.</li>
+%% </ul>
+%%
+%% == Statuses ==
+%%
+%% <ul>
+%% <li>`moving': chosen sandboxes still run on the old release.</li>
+%% <li>`observing': all have moved, and `min_healthy_time' has not passed.</li>
+%% <li>`healthy': it can be promoted or finished.</li>
+%% <li>`open': one of the three above; reported by `list' on members other than the leader.</li>
+%% <li>`paused': by an operator, or because the release is bad; see `reason'.</li>
+%% <li>`rolling_back': sandboxes still run on the new release.</li>
+%% <li>`rolled_back', `finished': it has ended; after a rollback, sandboxes may still wait for an
+%%     old worker.</li>
+%% </ul>
+%%
+%% == Results ==
+%%
+%% <ul>
+%% <li>`app', `canary': the application and the share.</li>
+%% <li>`from', `to': `#{vsn, digest, schema, workers}'; `digest' is `undefined' if modules are
+%%     missing.</li>
+%% <li>`rollback': `keeps_state' or `drops_writes'.</li>
+%% <li>`old_voters': voters embedded in workers of the old release.</li>
+%% <li>`sandboxes' (in `plan'; `status' while open): `total' and `chosen'; of the chosen: `running'
+%%     on the new release, `left' on the old release, `waiting' to run, `sleeping', and
+%%     `without_checkpoint', which lose unsaved changes in a move.</li>
+%% <li>`estimated' (in `plan'; `status' while open): `true' if `chosen' and `sleeping' include only
+%%     the canary's share of the evicted sandboxes, because more than 10,000 are evicted or they
+%%     can't be read. `ids' considers the first 50,000 of them.</li>
+%% <li>`ids' (in `plan'): the first chosen ids.</li>
+%% <li>`deployment', `status', `reason', `started_ms', `changed_ms' (in `status', `list'): its
+%%     number, its status and the cause, and Unix times.</li>
+%% <li>`warning' (in `status', `list'): `untested: ...' if no sandbox has written on the new
+%%     release, else `undefined'.</li>
+%% <li>`moved' (in `status', `list'): sandboxes that have started on the new release.</li>
+%% <li>`dropped' (in `status', `list'): `undefined', or `#{sandboxes, writes, kept}'. `writes' is a
+%%     lower bound, based on the workers' reports.</li>
+%% <li>`options' (in `status'): those of `start'.</li>
+%% <li>`writes', `failures' (in `status' while open): writes on the new release;
+%%     `#{Kind => #{new, old}}', numbers of sandboxes since the start or the last accepted verdict,
+%%     or of workers for `failed_checks'.</li>
+%% </ul>
+%%
+%% Each of the `apps' of `list' is `#{app, current, offered}'. Versions in `quorate:state_history/1'
+%% include `schema', and `deployment' if a deployment wrote them.
+%%
+%% == Errors ==
+%%
+%% A refused call changes nothing. If two operators act at once, only one succeeds.
+%%
+%% <ul>
+%% <li>`unknown_app': no worker has named the application in its `releases' setting.</li>
+%% <li>`not_found': there is no such deployment.</li>
+%% <li>`{no_new_release, Offered}': no worker has another complete release, or the release
+%%     `to'.</li>
+%% <li>`{ambiguous_release, Offered}': workers have several; choose one with `to'.</li>
+%% <li>`{in_progress, Number}': this deployment of the application is open, or is rolling back.</li>
+%% <li>`schema_goes_down': the new release has a lower schema, or a server with a lower `vsn'.</li>
+%% <li>`drop_writes_not_confirmed': the schemas differ; pass `drop_writes' or
+%%     `auto_revert => false'.</li>
+%% <li>`too_many_deployments': all 64 recorded deployments are still needed; discard dropped
+%%     states.</li>
+%% <li>`{not_open, Status}': the deployment has ended.</li>
+%% <li>`share_shrinks': `promote' can't lower the share; roll back instead.</li>
+%% <li>`not_complete': `finish' needs a share of 100 %, and no sandbox on the old release.</li>
+%% <li>`no_old_worker': no worker has the old release; start one, or pass `force'.</li>
+%% <li>`{nothing_dropped, Status}': there is nothing to discard.</li>
+%% <li>`unsupported': local mode, or an unfinished upgrade.</li>
+%% </ul>
 -module(quorate_deployment).
 
 -export([plan/1, plan/2, start/1, start/2, status/1, await/2, promote/1, promote/2, pause/1,

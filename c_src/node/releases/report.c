@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The answers of the module `deployment` (docs/reference/deployments.md). */
+ * The answers of the module `deployment` (erl/quorate_deployment.erl). */
 #include "api/deployment.h"
 #include "base/hex.h"
 #include "etf/build.h"

@@ -15,7 +15,8 @@ defmodule Quorate.Deployment do
       {:ok, %{status: :finished}} = Quorate.Deployment.await(:shop, :timer.minutes(10))
 
   Where a function takes an application, it means its latest deployment; a number names a
-  deployment exactly. See [the guide](releases.md).
+  deployment exactly. See [the guide](releases.md), and `:quorate_deployment` for all statuses,
+  results and errors.
   """
 
   alias Quorate.Options

@@ -21,6 +21,56 @@ defmodule Quorate.Explore do
 
   [Exploring schedules](exploring.md) explains the faults and what isn't covered, and follows a
   bug from its report to its fix. In Erlang, use `:quorate_explore`.
+
+  ## Time
+
+  The clock is manual, so read it with `Quorate.Server.now/0`. It moves:
+
+    * by `advance/1`, which fires the timers in order, and lets their work finish on the way;
+    * by the fault `:timer`, but never as far as `delete_after`;
+    * when nothing else can happen: to the end of a pause, a snooze or a [rate](job-limits.md), to a
+      timer that may answer a waiting call, or to the `timeout` of a job that hangs. Timers that are
+      due by then fire too.
+
+  Otherwise, timers don't fire and jobs' waits don't end. Like `concurrently/1`, `await_tasks/0`
+  waits for the servers' work. `Process.sleep/1` doesn't help, because no event happens while a
+  process sleeps. Remove sleeps from mocks too, because every schedule waits for them. Give
+  `assert_receive` a timeout of several seconds, or call `await_tasks/0` first. Apart from the fault
+  `:timeout`, a call times out only if nothing else can happen for that long.
+
+  ## Mocks, Ecto and other processes
+
+  `setup_all` runs only once, so create everything that a test changes in `setup` or in the body.
+
+    * Mox - set stubs in `setup` or in the body. Prefer `stub` to `expect`, because a fault may
+      repeat a call. `setup :verify_on_exit!` verifies each schedule.
+    * Ecto's SQL sandbox - `use MyApp.DataCase` as usual: each schedule gets a new sandbox. All its
+      processes share one connection, so no fault happens inside a transaction.
+    * an Agent or a GenServer - start it with `start_supervised!/1`. A process of your application
+      that calls servers needs `Quorate.Case.allow/1`, and you have to reset its state.
+    * other tests - `async: true` works, unless the tests share a named process.
+
+  The same faults must lead to the same events. Keys, ids and other data may differ between
+  executions. But if random numbers, the real clock, `Process.send_after/3` or data from an earlier
+  schedule decide what happens next, the test fails as nondeterministic, and shows where two
+  executions diverged. A process that waits for something outside the test holds up the other events
+  for about two seconds, and then runs alongside them.
+
+  ## Details of the extended faults
+
+  **Timeouts** hit calls from jobs, tasks and callbacks, even with a request id, unless they have
+  `timeout: :infinity`. They hit a call of the test, its clients or its pages only if its `timeout`
+  is shorter than the default of 5 s. If the test then fails with that error, or calls a callback
+  that raises it, the schedule passes. With `interrupt_calls: true`, the test's other calls time out
+  too, and it has to handle every timeout.
+
+  **Subscribers** have handled the newest view when `concurrently/1` or `await_tasks/0` returns, so
+  check a page there. That includes a LiveView with `follow/4`. A skip loses no events.
+
+  **Request ids** age only by `advance/1`, and an id never expires while a call with it is in
+  flight. To test a webhook, deliver it, advance by the provider's longest retry interval, and
+  deliver it again. Without `extended`, the id keeps working, and the test logs a warning. Expired
+  request ids still count toward `max_request_ids`.
   """
 
   @compile {:no_warn_undefined, [ExUnit, ExUnit.AssertionError, ExUnit.OnExitHandler]}
@@ -29,20 +79,32 @@ defmodule Quorate.Explore do
   @doc """
   Defines a test that runs its body with up to `:faults` faults and delays, the fewest first.
 
-  A schedule fails if the body raises, if a callback, a task, a job or a projection raises, or if
-  work can never finish. Otherwise the test prints what it has covered. It has the tag `:explore`.
-  As with `ExUnit.Case.test/3`, a pattern for the context may precede the block.
+  A schedule fails in these cases:
+
+    * The body, one of its clients, or an `on_exit` callback raises.
+    * A callback, task, job or projection raises. List expected exceptions in
+      `allow: [Shop.Declined]`. You needn't list those caused by a fault that interrupts a call or
+      times it out, as from `call!/3`.
+    * Work can never finish: a job hangs or snoozes forever, or a message is never accepted. This
+      includes work left at the end of the body, but not unfired timers, held work, kept failed
+      jobs, or jobs in `Quorate.Server.await/2` or `Quorate.Server.sleep/2`.
+
+  Otherwise the test prints what it has covered. It has the tag `:explore`, and ignores ExUnit's
+  `timeout`. As with `ExUnit.Case.test/3`, a pattern for the context may precede the block.
 
   ## Options
 
     * `:faults` - the maximum number of faults in a schedule. The default is 1.
     * `:extended` - if `true`, a cast may be handled late, a call may time out and run later, a
       subscriber may skip a view, and `Quorate.Case.advance/1` expires request ids. Set it in new
-      tests. The default is `false`, so that existing tests keep their schedules.
+      tests. The default is `false`, so that existing tests keep their schedules and their
+      `:replay` strings.
     * `:budget` - stops after this many milliseconds, or `:infinity`. The default is 30,000.
     * `:seed` - the order of the schedules with the same number of faults. The default is ExUnit's
       seed, so that runs that exhaust their budget cover different schedules.
     * `:replay` - runs only this schedule, given as the text from a report.
+      The `replay` string refers to internal positions, not to the report's line numbers. In the
+      log, ids carry a prefix for the schedule.
     * `:allow` - the exceptions that the servers' code may raise: a list of their modules, or a
       function that gets the exception, or `{:exit, reason}` or `{:throw, value}`.
     * `:without` - kinds of faults to leave out: `:delay`, `:crash`, `:sleep`, `:timer`, `:fail`,

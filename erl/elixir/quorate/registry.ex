@@ -20,20 +20,47 @@ defmodule Quorate.Registry do
       iex> Agent.stop(pid)
       :ok
 
-  Differences from `Registry`:
+  ## Differences from Registry and Horde
 
-    * A key belongs to one process **in the cluster**. So `register/3` and `lookup/2` ask a
-      majority, and return `{:error, :no_quorum}` without one, never an empty list. Calls
-      through `:via` names use a cache on the calling node.
-    * A process with a key is killed when its node loses its lease, because a process of
-      another node may get the key then.
-    * A registry is only a name, and need not be started. `start_link/1` exists for
-      supervision trees.
-    * A key is any term without funs, of up to about 220 bytes in external format (255 with the
-      name of the registry). A value can be up to 16 KiB.
-    * There are no duplicate keys (use `:pg`), no listeners and no `meta`.
-    * `send/2` returns the pid, and exits without a receiver. `select/2` returns
-      `{:error, {:badarg, :match_spec}}` for an invalid specification, and doesn't raise.
+    * A key belongs to one process **in the cluster**. There are never two, whereas Horde kills one
+      of two processes when a partition heals. So `register/3` and `lookup/2` ask a majority, and
+      return `{:error, :no_quorum}` without one, never an empty list. Calls through `:via` names use
+      a cache on the calling node, and may be [one lease period old](guarantees.md#names).
+    * A process with a key is killed when its node loses its lease, by default after 2.5 s without a
+      majority, because a process of another node may get the key then. `Quorate.singleton/1`
+      restarts it. Since the lease belongs to the node, the process must be on the calling node,
+      which must be a worker.
+    * A registry is only a name, and need not be started, because the members store the keys.
+      `start_link/1` exists for supervision trees, and replaces `use Horde.Registry`.
+    * Retrying after a lost reply must be safe, so a second `register` by the same process returns
+      `{:ok, pid}`, and the first value stays.
+    * A key is any term without funs, of up to about 220 bytes in external format (255 with the name
+      of the registry). A value can be up to 16 KiB. Every member keeps both in its log and in
+      memory.
+    * `update_value/3` writes to the log, and may return `{:error, reason}`. After `:timeout` the
+      value may still change.
+    * `send/2` returns the pid, and exits with `{:badarg, {name, message}}` without a receiver, like
+      `:global.send/2`.
+    * `select/2` doesn't raise. It returns `{:error, {:badarg, :match_spec}}` for a malformed
+      pattern, and `[]` for a valid pattern that isn't a triple.
+    * There are no duplicate keys (use `:pg`), no listeners (use monitors) and no `meta` (use
+      `:persistent_term`, which is also local to one node).
+    * Horde's `set_members` and `:members` aren't needed: nodes that share members form one cluster.
+
+  `select` and `count` read every key in the registry, and `keys` every key on one node, in pages of
+  5,000 and within 5 s. Each page is linearizable, but together they aren't a snapshot. With
+  hundreds of thousands of keys, don't call these functions on every request.
+
+  `whereis_name`, which `:via` uses, returns `:undefined` both for a free name and without a
+  majority. `whereis` and `lookup` distinguish the two cases. Starting a process under a `:via` name
+  without a majority returns `{:error, {:already_started, :undefined}}`.
+
+  ## How keys are stored
+
+  A key is the name `{:quorate_registry, registry, key}` of `{:via, Quorate, _}`. A binary key is
+  stored unchanged. Other terms use a canonical external form, on which all OTP releases agree: maps
+  are sorted by the bytes of their keys, atoms are UTF-8, and `-0.0` is `0.0`. `1` and `1.0` are
+  different keys, as are `"a"` and `:a`.
 
   See [Migrating from Horde](migrating.md).
   """

@@ -18,19 +18,6 @@ defmodule Quorate.Supervisor do
       iex> Quorate.Supervisor.terminate_child(MyApp.Users, "alice")
       :ok
 
-  Differences from `DynamicSupervisor`:
-
-    * A child runs **once in the cluster**, on any of the workers. When its node is lost it
-      is started elsewhere with its acknowledged state.
-    * Every child's specification needs an id that is unique in the supervisor.
-    * Starting, stopping and listing children need a majority. Without it the answer is
-      `{:error, :no_quorum}`. Calls through `:via` names use a cache.
-    * The start function gets the context (id, epoch, state, version) as an extra last argument,
-      unless the supervisor has `context: false` or `tree: true`.
-    * A child is killed when its node loses its lease.
-    * A child that crashes repeatedly moves to another worker. The supervisor never
-      exits because of its children.
-
   The process under the supervisor's name only holds the options. Start it on each node
   that calls `start_child/2`. Options: `:name`; `:max_restarts` and `:max_seconds`, counted
   for each child; `:extra_arguments`; `:context`; `:await_start`; and those of
@@ -46,6 +33,101 @@ defmodule Quorate.Supervisor do
       end
 
   See [Migrating from Horde](migrating.md).
+
+  ## Differences from DynamicSupervisor and Horde
+
+    * A child runs **once in the cluster**, on any of the workers, which needs the child's code.
+      When its node stops or loses its lease, the child starts elsewhere with its saved state; Horde
+      restarts it without a state. Children keep running when their supervisor stops.
+    * In a `DynamicSupervisor`, children have no ids. Here each needs an id that is unique in the
+      supervisor, and `which_children/1` returns it instead of `:undefined`.
+    * Where `which_children` returns the type and the modules, they are always `:worker` and
+      `:dynamic`, because members don't read specifications.
+    * Starting, stopping and listing children need a majority. Calls through `:via` names use a
+      cache.
+    * Since a majority has to record it, an exit shows a moment later in lists, counts and lookups.
+      `start_child/3` waits for that, and returns no pid that it knows to be dead.
+    * The start function gets the context (id, epoch, state, version) as an extra last argument,
+      unless the supervisor has `context: false` or `tree: true`.
+    * `terminate_child/2` **deletes the state**. There are no stopped children, and no
+      `restart_child` or `delete_child`.
+    * In OTP, a failed start leaves nothing. Here the child stays after its five attempts until it
+      is terminated, because it may already have a state.
+    * In OTP, a start function may return `:ignore`. Here that is a failed start, because a child
+      needs a process.
+    * `restart: :permanent` is the default here too, although `Quorate.create_sandbox/3` defaults to
+      `:transient`. A `:transient` child is restarted after a failed call, and [after `:shutdown`
+      while its node stops](lifecycle.md#when-a-sandbox-is-deleted), because it hasn't finished, and
+      would lose its state.
+    * An unfinished `:temporary` child starts again after a deployment, a move or a failover; see
+      below.
+    * A child that uses up its restarts, by default 3 in 5 s, moves to another worker. The
+      supervisor never exits because of its children.
+    * `:max_children` can only be `:infinity`. A worker's `capacity` limits its sandboxes.
+    * `:profile`, `:resources`, `:priority` and `:placement`, for the supervisor or for one child,
+      replace Horde's `distribution_strategy` and `process_redistribution`.
+
+  ## Work that must not repeat
+
+  A task that has sent a mail, but hasn't exited when its node stops, sends it again on the next
+  node. To run it at most once, save a mark first, and do nothing if the context has it:
+
+      def start_link(mail, context) do
+        Task.start_link(fn ->
+          if context.state == :undefined do
+            {:ok, _} = Quorate.replicate_state(:begun)
+            Mailer.deliver(mail)
+          end
+        end)
+      end
+
+  An interrupted task then stays unfinished, as under a local `Task.Supervisor`. For work that must
+  finish, use a [job](jobs.md).
+
+  ## Additional errors
+
+    * `{:error, :no_quorum}` - this side of a partition has no majority. Report it to your caller;
+      nothing was changed.
+    * `{:error, :timeout}` - the outcome is unknown. Check with `lookup` or `child`.
+    * `{:error, :already_present}` - a starting, unplaced, sleeping or failed child has the id.
+      `Quorate.Supervisor.child` shows its status.
+    * `{:error, {:start_failed, reason}}` - the start function failed. Fix the cause, and call
+      `Quorate.retry_sandbox/1`; `terminate_child` also deletes the state.
+    * `{:error, :no_capacity}` - no worker has capacity for its `:resources`. Add workers.
+
+  ```elixir
+  # iex --name errors@127.0.0.1 --cookie secret -pa _build/prod/lib/quorate/ebin
+  {:ok, _} = Application.ensure_all_started(:quorate)
+  {:ok, _} = Quorate.Supervisor.start_link(name: Sup)
+  # Keys and ids have a size limit.
+  Quorate.Registry.register(Reg, String.duplicate("x", 300), nil)
+  # => {:error, {:badarg, {:key, {:too_long, 300, _}}}}
+  # A fun can't be a key, because it changes with the code of its module.
+  Quorate.Registry.register(Reg, fn -> 1 end, nil)
+  # => {:error, {:badarg, {:key, :has_fun}}}
+  Quorate.Supervisor.start_child(Sup, %{start: {Agent, :start_link, []}})
+  # => {:error, {:badarg, :no_id}}
+  # A child that failed to start stays for inspection, and keeps its id.
+  bad = %{id: :bad, start: {Agent, :no_such_function, []}}
+  Quorate.Supervisor.start_child(Sup, bad)
+  # => {:error, {:start_failed, _}}
+  Quorate.Supervisor.start_child(Sup, bad)
+  # => {:error, :already_present}
+  Quorate.Supervisor.which_children(Sup)
+  # => [{:bad, :undefined, :worker, :dynamic}]
+  Quorate.Supervisor.whereis(Sup, :bad)
+  # => {:error, :not_running}
+  Quorate.Supervisor.terminate_child(Sup, :bad)
+  # => :ok
+  # Without a member the result is an error, never a misleading empty list.
+  :ok = Application.stop(:quorate)
+  Quorate.Registry.lookup(Reg, "alice")
+  # => {:error, :no_member}
+  Quorate.Supervisor.which_children(Sup)
+  # => {:error, :no_member}
+  Agent.start(fn -> 1 end, name: {:via, Quorate.Registry, {Reg, "alice"}})
+  # => {:error, {:already_started, :undefined}}
+  ```
   """
   alias Quorate.Options
 
@@ -178,6 +260,9 @@ defmodule Quorate.Supervisor do
 
   @doc """
   Returns the id of a child's sandbox, for the functions of `Quorate`.
+
+  It is `"NAME/ID"`, with at most 255 bytes. In `NAME`, `/` and `%` become `%2F` and `%25`. `ID` is
+  encoded like a key of `Quorate.Registry`.
 
       iex> Quorate.Supervisor.sandbox_id(MyApp.Users, "alice")
       {:ok, "Elixir.MyApp.Users/alice"}

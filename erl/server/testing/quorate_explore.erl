@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc Runs a test of servers with up to a given number of faults and delays, and tells the story
 %% of the first schedule that fails. It needs local mode. The guide "Exploring schedules" explains
-%% the faults and the options; `Quorate.Explore' is the same for ExUnit.
+%% the faults. `Quorate.Explore' is the same for ExUnit, and describes the options and the clock.
+%% Here `allow' is a function of the class, the reason and the stack trace.
 %%
 %% ```
 %% never_overdrawn(_Config) ->
@@ -13,7 +14,9 @@
 %%     end, #{faults => 2, extended => true}).
 %% '''
 %%
-%% Each schedule runs the function in a new process, with its own keys and clock.
+%% Each schedule runs the function in a new process, with its own keys and clock. Processes linked
+%% to the function end with each schedule. If a mock must sleep, use `timer:sleep/1', because
+%% `receive after' looks like waiting for a message.
 -module(quorate_explore).
 
 -export([explore/2, run/2, format/1, concurrently/1, await_tasks/0, advance/1]).

@@ -7,7 +7,9 @@ defmodule Quorate.LikeOtpTest do
   import Quorate.Eventually
 
   @moduletag capture_log: true, timeout: 180_000
-  @manual File.read!("docs/reference/registry-and-supervisor.md")
+  @manual ~w(registry supervisor)
+          |> Enum.map_join(&File.read!("erl/elixir/quorate/#{&1}.ex"))
+          |> String.replace(~r/\s+/, " ")
 
   @otp %{sup: DynamicSupervisor, reg: Registry, children: OtpChildren, names: OtpNames}
   @ours %{sup: Quorate.Supervisor, reg: Quorate.Registry, children: OurChildren, names: OurNames}
