@@ -17,7 +17,22 @@ defmodule Quorate.Projection do
 
   @doc """
   Writes the newest view into a table of the application, at least once.
-  It runs in its own process. Versions sort in the order of the writes.
+  It runs in its own process.
+
+  It can write anywhere, if it follows the same three rules as `upsert/6`:
+
+    * Store the version, and write only if the new version is higher, because a node that was frozen
+      can write an old view after a newer view.
+    * Return `:ok` even if nothing was written, because a failover repeats a version. `Repo.insert!`
+      with an `on_conflict` query then raises `Ecto.StaleEntryError` on every attempt.
+    * Flag the row of a deleted server, and keep it. Otherwise a late write brings the row back.
+
+  The version is 32 hexadecimal digits. Its bytes sort in write order, even across a deletion or a
+  restore. In PostgreSQL:
+
+      INSERT INTO rooms (key, users, deleted, version) VALUES ($1, $2, $3, $4)
+      ON CONFLICT (key) DO UPDATE SET users = $2, deleted = $3, version = $4
+      WHERE rooms.version COLLATE "C" < $4
   """
   @callback project(key :: String.t(), {:changed, term()} | :deleted, version :: String.t()) ::
               :ok

@@ -82,6 +82,28 @@ defmodule Quorate.Server do
           | {:cancel_task, term()}
           | {:timer, term(), time(), term()}
           | {:cancel, term()}
+  @typedoc """
+  The time of a [timer](timers.md).
+
+  ## Cron expressions
+
+  The five fields are the minute, hour, day of the month, month (1 to 12, or `jan`) and day of the
+  week (0 to 7, or `sun`; both 0 and 7 are Sunday). Each is `*`, a value, a range (`9-17`), an
+  interval, or a comma-separated list of these: `*/15 9-17/2 * * sat,sun`. `@hourly`, `@daily`,
+  `@midnight`, `@weekly`, `@monthly`, `@yearly` and `@annually` replace a whole expression.
+
+    * When daylight saving time begins, the times in the skipped hour fire once together, at the end
+      of the gap.
+    * When it ends, the times in the repeated hour fire only the first time, so `*/5 * * * *` pauses
+      for an hour. Use `"Etc/UTC"` for such work.
+    * After an outage, all missed times fire once together.
+    * A timer that is set again with the same expression and zone keeps its next time, and gets the
+      new payload.
+    * An invalid expression, one that never fires (`0 0 30 2 *`), or an unknown zone fails the
+      callback with an error that names the cause, and nothing is saved.
+    * If the server moves to a node that doesn't know the zone, `c:handle_timer/3` doesn't run. The
+      timer fails, with the cause in the log, and is retried until the node knows the zone.
+  """
   @type time ::
           {:in, non_neg_integer()}
           | {:at, DateTime.t() | integer()}
@@ -328,6 +350,33 @@ defmodule Quorate.Server do
   `{:changed, view}`, `{:event, event}` or `:deleted` as the notice. A subscriber sees only durable
   states, in order, and eventually the newest; see [the guide](subscriptions.md).
 
+  ## Limits and failures
+
+    * A subscriber's node checks for missed changes about every 5 s, so a restored state arrives
+      even if the server is asleep. It checks less often if it follows more than 2,500 servers, or
+      states above 1 MB.
+    * A subscriber's call returns `:timeout` if the notice of its change doesn't arrive in time. It
+      returns without that notice if `view/1` fails, or if the subscriber has too many unread
+      notices.
+    * A server's notices stop while a subscriber has 256 of its views or 4,096 of its events unread,
+      or 4 MiB of that kind. For all servers together, the limit is 8 MiB of memory.
+    * A view of 8 KiB or more travels to other nodes as a patch, so appending to a long transcript
+      sends little more than the addition. Each change still costs CPU time for the whole view, and
+      each subscriber gets all of it.
+
+  With `:replay`:
+
+    * Events lost between nodes are fetched again, leaving no gap. A subscriber whose node is cut
+      off for a whole run never sees that run, but gets the view with its result.
+    * Once a subscriber has 1,024 unread events, further events arrive later, in a batch. It misses
+      them only if it is at a [limit for slow
+      subscribers](subscriptions.md#failures-and-slow-subscribers) when the run ends: it then gets a
+      `:gap`, or nothing if it also missed the run's `:started`.
+    * A canceled job runs until the callback's write completes, so subscribers may get a few more
+      events than that callback read with `kept_events/1`.
+
+  ## Examples
+
       iex> Quorate.Server.subscribe({Shop.Cart, "carol"})
       {:ok, []}
       iex> Shop.Cart.add("carol", :plums)
@@ -360,8 +409,21 @@ defmodule Quorate.Server do
 
   @doc """
   Like `publish/1`. With `keep: true` the event also stays in memory until the run of this task or
-  job is over, for subscribers with `replay: true` and for `kept_events/1`. Beyond a limit it is
-  sent without being kept; see [the guide](streams.md).
+  job is over, for subscribers with `replay: true` and for `kept_events/1`. See [the guide](streams.md).
+
+  ## Limits
+
+  Once encoded, the kept events can take 1 MiB for one run, 8 MiB for one server, and 64 MiB for one
+  node. The memory that a run's name takes counts toward the last two limits. When a run reaches a
+  limit, it stops keeping events, and a warning is logged. `publish/2` doesn't raise, and still
+  sends them. A subscriber that keeps up misses nothing, while one that joins later gets the first
+  events, a `:gap`, and then the new events. For longer output, publish fewer and larger pieces, or
+  split the work into several jobs.
+
+  The events and job names of an [isolated server](isolation.md) must follow the same rules as its
+  replies, and an encoded name can be up to 1 KiB. An event that breaks these rules is logged, and
+  leaves a gap. If the name breaks them, all events of the run are replaced by a gap, and its
+  notices carry the name `{:unsafe_name, number}`.
   """
   @spec publish(term(), keyword()) :: :ok
   def publish(event, options) do
@@ -392,6 +454,10 @@ defmodule Quorate.Server do
 
   It doesn't wake the server or renew `:delete_after`: `c:load/2` and `view/1` run in the caller.
   An isolated server therefore returns `{:error, :isolated}`. The option is `:timeout`.
+
+  If a server crashes during a write, its caller gets no answer, and the restart may drop that
+  write. `peek/1` waits for the restart, unless the server's node doesn't answer. `stream/2` doesn't
+  wait, and may show such a dropped write.
   """
   @spec peek(server(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
   def peek(server, options \\ []),
@@ -612,6 +678,21 @@ defmodule Quorate.Server do
       `:infinity`, the default. With 0, it takes only a signal that has already arrived.
     * `:signal`: the name of the signal, by default that of the wait. `signal: nil` waits for a
       signal named `nil`.
+
+  ## Signals that no wait takes
+
+    * A second signal of one name queues behind the first, for a later wait. A warning is logged,
+      unless a wait with another name has taken the first.
+    * After the wait's deadline, the caller still gets its reply, and the signal is kept for a later
+      wait. To tell the caller that it is too late, keep the deadline in the state.
+    * A signal whose name differs from the wait's, like `"approval"` from `:approval`, is kept, and
+      the job keeps waiting. `jobs/2` shows both names, in `signals` and `waits_for`.
+    * If the job returns without waiting for a signal, the signal is dropped, with a warning.
+    * If the job is canceled or replaced, its signals go with it. The new job starts without
+      signals, steps or waits.
+    * While the job is paused, queued, failed or held, its signals are kept.
+
+  ## Errors
 
   #{Quorate.Manual.section("## Errors of waits")}
   """
