@@ -59,7 +59,7 @@ defmodule Quorate.IsolationEnforcer do
   Calls a function of the policy from inside an isolated sandbox; see `:quorate.call_function/3`.
 
   A sandbox can run 16 functions at a time; further calls return `{:error, :busy}`. The isolated
-  code chooses the timeout (5 s by default, at most an hour). Exceptions could contain the key, and
+  code chooses the timeout (5 s by default, at most an hour). Exceptions could contain a secret, and
   reach the caller only as `{:error, :failed}`.
 
       iex> Quorate.IsolationEnforcer.call_function(:charge, 100)

@@ -38,10 +38,10 @@ defmodule Quorate.LoadRebalancer do
 
   The reasons are:
 
-    * `resources`, `count` - the sandbox evens out the declared resources, or the number of
+    * `:resources`, `:count` - the sandbox evens out the declared resources, or the number of
       sandboxes.
-    * `cpu`, `memory` - the sandbox uses much of that on a hot worker.
-    * `hot_worker` - the sandbox leaves a worker that something else keeps hot; this never happens
+    * `:cpu`, `:memory` - the sandbox uses much of that on a hot worker.
+    * `:hot_worker` - the sandbox leaves a worker that something else keeps hot; this never happens
       automatically.
 
   While resources or counts need rebalancing, a plan shows only those moves, because they change the

@@ -40,15 +40,15 @@ defmodule Quorate.NodeSelector do
 
   Each worker has one of these verdicts:
 
-    * `chosen`, `fits` - it has capacity.
-    * `busy`, `refused` - it has too much measured load.
-    * `not_ready`, `down`, `cordoned`, `draining` - it accepts no sandboxes now.
-    * `no_cpu`, `no_memory`, `no_slot`, `no_resource` - it lacks that capacity.
-    * `excluded` - it has failed the last start.
-    * `no_code`, `release` - it lacks the module or release.
-    * `label`, `no_domain` - it has the wrong labels.
-    * `affinity`, `anti_affinity` - it violates `near` or `apart`.
-    * `group_full`, `unavailable`, `skew` - it violates `max_per_worker`, `max_unavailable` or
+    * `:chosen`, `:fits` - it has capacity.
+    * `:busy`, `:refused` - it has too much measured load.
+    * `:not_ready`, `:down`, `:cordoned`, `:draining` - it accepts no sandboxes now.
+    * `:no_cpu`, `:no_memory`, `:no_slot`, `:no_resource` - it lacks that capacity.
+    * `:excluded` - it has failed the last start.
+    * `:no_code`, `:release` - it lacks the module or release.
+    * `:label`, `:no_domain` - it has the wrong labels.
+    * `:affinity`, `:anti_affinity` - it violates `near` or `apart`.
+    * `:group_full`, `:unavailable`, `:skew` - it violates `max_per_worker`, `max_unavailable` or
       `max_skew`.
 
   With `close_to` it also shows each worker's `round_trip_us`, and the resulting points as
