@@ -185,6 +185,10 @@ defmodule Quorate.Case do
   including those set along the way, and their effects are saved when this returns. `:delete_after`
   and `Quorate.Server.now/0` follow that clock; `:sleep_after` doesn't. It overtakes running jobs,
   unless the test has the option `await_jobs: true`.
+
+  With that option, it waits for up to 5 s of real time. It then moves on, and doesn't wait for that
+  work again in the same call. If a test blocks a job on purpose, tag it with `await_jobs: false` to
+  save the 5 s.
   """
   @spec advance(non_neg_integer()) :: :ok
   def advance(ms) do

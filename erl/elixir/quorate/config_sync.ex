@@ -76,7 +76,8 @@ defmodule Quorate.ConfigSync do
   been called with the current values when this returns. Each call runs in a temporary process.
 
   Options: `:prefix`, the beginning of the keys that the module gets; `:timeout`, after which a
-  callback is killed (10,000 ms; the validation before a change gets at most 5,000 ms).
+  callback is killed (10,000 ms; the validation before a change gets at most 5,000 ms). It is also
+  killed at 256 MiB.
   """
   @spec register(module(), Quorate.options()) :: :ok | error()
   def register(module, options \\ []),

@@ -30,6 +30,12 @@ defmodule Quorate.IsolationEnforcer do
   @doc """
   Returns the policies that are enforced, in the order of their ids.
 
+  The records are limited to 512 KiB in total, which any client can fill.
+
+  A path or host name stays allowed if both the record and a new policy cover it. An address or
+  function needs an identical entry in both. A cut-off worker can start an `available` sandbox under
+  a recorded id, though the members never accept it.
+
       iex> Quorate.IsolationEnforcer.enforced_policies()
       []
   """

@@ -11,6 +11,17 @@ defmodule Quorate.Projection do
 
   `mix quorate.gen.projection` writes the migration. Quorate doesn't depend on Ecto; only an
   application that calls `upsert/6` does. See [Projections](projections.md).
+
+  ## Rare cases
+
+    * A deleted server stays in `quorate sandboxes` until its deletion is projected.
+    * Keys whose last projection failed can use half of the `project_concurrency` places, and at
+      least one.
+    * Waiting for a place isn't a failure, doesn't count toward an attempt's one-minute limit, and
+      doesn't keep the server awake. After a second `Quorate.Server.work/1` shows the projection as
+      `:queued`.
+    * `Quorate.Server.reproject/1` doesn't postpone `delete_after`. Under `Quorate.Case` each test
+      has its own places.
   """
 
   alias Quorate.Projection.{Row, Text}

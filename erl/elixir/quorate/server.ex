@@ -783,6 +783,34 @@ defmodule Quorate.Server do
   it has a history and requires the right to change that. `quorate config set` accepts the JSON that
   `quorate config get` prints, such as `{"concurrency": 20, "rate": [500, "minute"]}`, and refuses
   an invalid limit.
+
+  ## When a limit is exceeded
+
+  A `concurrency` can be exceeded only in these cases:
+
+    * A node is cut off or frozen for more than ten seconds, or doesn't answer while another node
+      takes over the granting. Its places go to other jobs, although its attempts may still be
+      running.
+    * A job leaves processes running that are not linked to it, or it succeeds and leaves linked
+      ones. `concurrency` counts only the job's own attempt.
+
+  A `rate` can be exceeded only in these:
+
+    * The node that grants the places stops, or is cut off. A `rate` with a period of up to a minute
+      restarts its period, so each such event can add `n` starts.
+    * A server is blocked between its job's turn and the start, for longer than both a minute and
+      the period. Another job gets the turn, and the late job starts too.
+    * A rate is added, or its period is made longer. It misses starts that the earlier definition
+      didn't count, or had already forgotten.
+    * The server `quorate.limits/NAME` is deleted, or restored from a backup. A `rate` forgets the
+      starts since then.
+    * The granting node stops while the rate has more than 100,000 counters. Each tenant has one for
+      each hundredth of the period in which it started a job. That can exceed the `per_tenant` rate
+      of the tenants with the oldest starts, because at most that many counters are saved. A warning
+      is logged.
+
+  A limit can also be too strict: a turn in progress when a node fails counts as a start, and a lost
+  node's places stay taken for ten seconds.
   """
   @spec set_limit(atom() | String.t(), :quorate_server.limit()) :: :ok | {:error, term()}
   def set_limit(name, limit), do: name |> :quorate_server.set_limit(limit) |> checked({name, nil})

@@ -29,6 +29,10 @@ defmodule Quorate.StateCheckpointer do
       save. By default the state of the process, or of all children of a supervisor.
 
   `:manual` turns them off for a sandbox that saves every change itself.
+
+  Reading and writing a checkpoint each time out after 5 s, and each timeout doubles the limit, up
+  to 80 s. If a checkpoint fails, the previous state remains and `quorate health` reports the
+  failure.
   """
   @spec schedule_checkpoints(Quorate.id(), Quorate.options() | :manual) ::
           :ok | {:error, Quorate.reason()}

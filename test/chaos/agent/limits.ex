@@ -2,7 +2,7 @@
 defmodule AgentChaos.Limits do
   @moduledoc """
   Keeps three limits full during a round, and compares what really ran with them. The exceptions
-  are those of "When a limit is exceeded" in docs/guides/job-limits.md.
+  are those of "When a limit is exceeded" in `Quorate.Server.set_limit/2`.
   """
   alias AgentChaos.{Check, Ledger, Mode, Nodes, Worker}
 
