@@ -681,8 +681,6 @@ state_at(Id, At) -> state_at(Id, At, #{}).
 %% @doc Returns the state that a sandbox had at a version or a time. If that state may have been
 %% dropped, this is the last kept state before it, with `exact => false'. Errors: `not_found' (also
 %% before the oldest version, and for a deleted state), `{badarg, no_history}'.
-%%
-%% With timers, the version also has a `timers_digest', for comparing versions.
 -spec state_at(any_id(), at(), opts(#{timeout => time_limit()})) ->
           {ok, term(), state_version()} | {error, reason()}.
 state_at(Id, At, Options) -> quorate_history_client:state_at(id(Id), At, options(Options)).
@@ -801,8 +799,6 @@ send(Name, Message) -> quorate_via:send(Name, Message).
 %% `Meta' can be up to 16 KiB; {@link lookup/1} returns it. The name of a dead process can be
 %% registered again at once. Errors: `{already_exists, Pid}', `{badarg, not_a_worker}', `{badarg,
 %% not_alive}'.
-%%
-%% Only the process's own node may register it; others get `forbidden'.
 -spec register(name(), pid(), map()) ->
           result(epoch()) | {error, {badarg, not_a_worker | not_alive}}.
 register(Name, Pid, Meta) when is_pid(Pid) -> quorate_name_client:register(Name, Pid, Meta);
