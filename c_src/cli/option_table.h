@@ -150,7 +150,7 @@
     OPTION(HOLD_TIMERS, hold_timers, 0, FLAG, NULL, NULL, 0,                   \
            "hold work, also that of overdue timers",                           \
            "`store accept`, `store adopt`, `backup restore`, `state revert`: " \
-           "[hold](job-lifecycle.md#held-work) the jobs and messages that "     \
+           "[hold](job-lifecycle.md#held-work) the jobs and messages that "    \
            "return, and those that overdue timers start")                      \
     OPTION(AWAIT_STARTS, await_starts, 0, FLAG, NULL, NULL, 0,                 \
            "fail unless the moved sandboxes start",                            \

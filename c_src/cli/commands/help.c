@@ -12,6 +12,29 @@ enum {
     TEXT_SIZE_MAX = 65536
 };
 
+static const char config_file_rules[] =
+    "\n"
+    "A file contains a JSON object or `key = value` lines, where [shop]\n"
+    "prefixes the following keys with `shop.`. Its extension selects\n"
+    "the rules:\n"
+    "  .env         `export` is ignored, and # after a space begins a\n"
+    "               comment. Variables are not expanded\n"
+    "  .ini         the same, and ; after a space begins a comment too\n"
+    "  .properties  Java's escapes (\\:, \\u00E9), continued lines and\n"
+    "               `key: value`. A comment after a value is refused\n"
+    "  .toml        TOML's keys and values; dates become strings.\n"
+    "               Multi-line strings, arrays of tables, dotted keys\n"
+    "               in inline tables, inf and nan are refused\n"
+    "  any other    and standard input: as .env, but a value that\n"
+    "               depends on the format is refused, such as `a ; b`,\n"
+    "               `a\\:b` or `1_000`\n"
+    "\n"
+    "Files can be UTF-8, or UTF-16 with a byte-order mark, with any\n"
+    "line endings. An error is reported with its line, and nothing is\n"
+    "set. Keys missing from the file are kept. In every format, quoted\n"
+    "values become strings without the quotes, and keys keep their\n"
+    "case.\n";
+
 /* Appends "  LEFT   RIGHT", on two lines if LEFT is too long. */
 static void put_line(struct buf *text, const char *left, const char *right)
 {
@@ -202,6 +225,9 @@ void options_help(struct buf *text, enum options_command topic)
     }
     if (settings == OPTIONS_ALL_SETTINGS) {
         put_settings(text);
+    }
+    if (topic == OPTIONS_CONFIG_SET) {
+        buf_printf(text, "%s", config_file_rules);
     }
 }
 

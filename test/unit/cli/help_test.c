@@ -106,6 +106,13 @@ static void timeout_is_that_of_the_command(void **state)
     assert_non_null(strstr(help_of(OPTIONS_WAIT), "(default 60s; no unit: s)"));
 }
 
+static void config_set_has_the_rules_for_files(void **state)
+{
+    (void)state;
+    assert_non_null(strstr(help_of(OPTIONS_CONFIG_SET), "  .properties "));
+    assert_null(strstr(help_of(OPTIONS_CONFIG_DELETE), "  .properties "));
+}
+
 static void group_lists_its_commands_alone(void **state)
 {
     char text[TEXT_SIZE_MAX];
@@ -188,6 +195,7 @@ int main(void)
         cmocka_unit_test(start_names_every_setting),
         cmocka_unit_test(client_names_target_output_and_timeout),
         cmocka_unit_test(timeout_is_that_of_the_command),
+        cmocka_unit_test(config_set_has_the_rules_for_files),
         cmocka_unit_test(group_lists_its_commands_alone),
         cmocka_unit_test(command_names_what_it_takes_alone),
         cmocka_unit_test(rows_of_commands_are_consistent),
