@@ -39,7 +39,7 @@ Variables
   FOLDERS="a b"   folders of c_src whose tests `make unit` runs
   LTO=no          links quickly; the program is a fifth slower
   SAN=1           address and undefined-behaviour sanitizers, own objects
-  DEBUG=1         unit test programs keep their debug information, for gdb
+  DEBUG=1         full debug information, for gdb; by default only line numbers
   DEPS=no         installs no packages
   WERROR=yes      takes warnings for errors, as tests and checks do
   V=1             shows the commands
@@ -63,17 +63,15 @@ Q := $(if $(V),,@)
 
 # --- What there is -----------------------------------------------------------
 
-LAYERS := $(shell sed -n 's,^\([a-z_/]\+\) \+\([0-9]\+\).*,\1:\2,p' \
-    c_src/layers.txt)
-RANKS := $(sort $(foreach l,$(LAYERS),$(lastword $(subst :, ,$l))))
-folders_of = $(foreach l,$(filter $(addprefix %:,$1),$(LAYERS)),\
-    $(firstword $(subst :, ,$l)))
-ALL_FOLDERS := $(call folders_of,$(RANKS))
-CORE_FOLDERS := $(call folders_of,0 1 2 3)
+# The folders whose rank and use in layers.txt match two regular expressions.
+folders = $(shell awk '/^[a-z]/ && $$2 ~ /^($1)$$/ && $$3 ~ /$2/ { print $$1 }' c_src/layers.txt)
+ALL_FOLDERS := $(call folders,.*,.)
+CORE_FOLDERS := $(call folders,[0-3],.)
 
 # main.c has no place in an archive.
 sources = $(foreach f,$1,$(filter-out %/main.c,$(wildcard c_src/$f/*.c)))
 objects = $(patsubst %.c,$B/%.o,$1)
+objects_that_are = $(call objects,$(call sources,$(call folders,.*,$1)))
 
 SOURCES := $(call sources,$(filter-out keeper,$(ALL_FOLDERS)))
 KEEPER_SOURCES := $(wildcard c_src/keeper/*.c)
@@ -91,47 +89,37 @@ WARNINGS := -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion \
 GCC_WARNINGS := -Wduplicated-cond -Wduplicated-branches -Wlogical-op
 HARDENING := -fstack-protector-strong -fstack-clash-protection -fPIE \
     $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine 2>/dev/null)),-fcf-protection)
-# Line numbers are enough for their reports, and compile a quarter faster.
-SANITIZE := -g1 -O1 -fno-omit-frame-pointer -fno-sanitize-recover=all
+# Backtraces and profiles need only line numbers, which compile a quarter faster.
+DEBUG_INFO := $(if $(DEBUG),-g,-g1)
+SANITIZE := $(DEBUG_INFO) -O1 -fno-omit-frame-pointer -fno-sanitize-recover=all
 
-OPTIMIZE_plain := -g -O3 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3 -Wnull-dereference
+OPTIMIZE_plain := $(DEBUG_INFO) -pipe -O2 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3 -Wnull-dereference
+HOT_plain := -O3
 ifeq ($(IS_CLANG),)
 WARNINGS += -Wcast-align=strict $(GCC_WARNINGS)
-# The program is optimized as a whole: a call then costs a fifth less. The many
+# The hot folders are optimized as a whole: a call then costs a fifth less. The many
 # small programs of the tests are linked from the same objects without that,
 # which takes objects of both kinds; gcc alone makes these.
-OPTIMIZE_plain += -flto -ffat-lto-objects
-WHOLE_plain = \
-    $(if $(filter %/quorate:yes,$@:$(LTO)),-flto=auto,-fno-lto)
-# These folders are not on the path of a call, and would be compiled twice.
-ifeq ($(MODE),plain)
-$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) alerts backup capacity outbound pki verify recovery \
-    node/backups node/dashboard node/merging node/releases)): private HOT := -fno-lto
-endif
+HOT_plain += -flto -ffat-lto-objects
+WHOLE_plain = $(if $(filter %/quorate:yes,$@:$(LTO)),-O3 -flto=auto,-fno-lto)
 endif
 # As a dependency the program is compiled once on each machine, while somebody
-# waits: without debug information and warnings, and only the folders on the
-# path of a call are optimized as a whole.
+# waits: without debug information and warnings, and with less optimization.
 OPTIMIZE_dependency := -pipe -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
+HOT_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
+COLD_dependency := -Og
+WHOLE_dependency := $(HOT_dependency:-flto=-flto=auto)
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := alerts backup capacity outbound $(filter cli%,$(ALL_FOLDERS)) pki verify recovery json settings http \
-    metrics security cluster store/snapshot node/monitoring node/merging node/membership \
-    node/backups node/configuration node/releases \
-    node/dashboard node/tracing node/partitions node/scheduling node/workers
-WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
-$(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
-    private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
-# Of the others, these only run when somebody asks.
-$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) pki verify recovery settings node/dashboard \
-    node/monitoring)): private HOT := -Og
 endif
+$(call objects_that_are,hot): private FOLDER_FLAGS := $(HOT_$(MODE))
+$(call objects_that_are,cold): private FOLDER_FLAGS := $(COLD_$(MODE))
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.
 OPTIMIZE_san := $(SANITIZE) -fsanitize=address,undefined
 ifeq ($(MODE),san)
 # Tests spend less time in these folders than the optimizer does.
-$(call objects,$(call sources,$(filter cli%,$(ALL_FOLDERS)) $(filter node node/%,$(ALL_FOLDERS)))): \
-    private HOT := -O0 $(if $(IS_CLANG),,-Wno-maybe-uninitialized)
+$(call objects,$(call sources,$(filter cli% node%,$(ALL_FOLDERS)))): \
+    private FOLDER_FLAGS := -O0 $(if $(IS_CLANG),,-Wno-maybe-uninitialized)
 endif
 # The analyzer is for C at -O1; more inlining hides from it what it looks for.
 OPTIMIZE_analyzer := -O1 -fanalyzer
@@ -165,7 +153,7 @@ CPPFLAGS += -D_GNU_SOURCE -Ic_src -isystem $(EI)/include \
 MEMBER_RESERVE_MIB := $(shell sed -n 's/^-define(MEMBER_RESERVE_MIB, \([0-9]*\))\./\1/p' \
     erl/agent/quorate_admission.erl)
 CPPFLAGS += -DMEMBER_RESERVE_MIB=$(MEMBER_RESERVE_MIB)
-CFLAGS := -std=c11 $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(EXTRA_CFLAGS)
+CFLAGS = -std=c11 $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(FOLDER_FLAGS) $(EXTRA_CFLAGS)
 # musl takes the default stack size of threads from the program; else it is 128 KiB.
 LDFLAGS += $(if $(filter fuzz,$(MODE)),,-pie) -Wl,-z,relro,-z,now \
     -Wl,-z,noexecstack,-z,stack-size=1048576 -L$(EI)/lib
@@ -175,7 +163,7 @@ LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm -ldl
 progress = $(eval COMPILED += $@)$(if $(filter %00 %50,0$(words \
     $(COMPILED))),$(info quorate: compiled $(words $(COMPILED)) files of C, \
     of $(words $(SOURCES))))
-compile = $(Q)$(CC) $(CPPFLAGS) $1 $(CFLAGS) $(HOT) \
+compile = $(Q)$(CC) $(CPPFLAGS) $(DEFINES) $1 $(CFLAGS) \
     $(if $(filter yes,$(WERROR)),-Werror) -MMD -MP -c -o $@ $<
 archive = $(Q)rm -f $@; $(AR) rcs $@ $(filter %.o,$^)
 link = $(Q)$(CC) $(CFLAGS) $(WHOLE_$(MODE)) $(LDFLAGS) $1 -o $@ \
@@ -191,7 +179,7 @@ remember = $(Q)mkdir -p $(@D); new=$@.$$$$.new; printf '%s\n' $1 >$$new; \
 .PHONY: FORCE
 FORCE:
 $B/flags: FORCE
-	$(call remember,'$(CC) $(CPPFLAGS) $(CFLAGS)')
+	$(call remember,'$(CC) $(CPPFLAGS) $(CFLAGS) $(HOT_$(MODE))')
 # A text in the place of an archive tells the linker where to look.
 LLHTTP_ARCHIVE := $B/libllhttp.a
 $(LLHTTP_ARCHIVE): $B/flags | deps-build
@@ -236,7 +224,7 @@ VERSION := $(shell sed -n 's/^ *{vsn, "\(.*\)"}.*/\1/p' erl/quorate.app.src)
 $B/commit: FORCE
 	$(call remember,"$$(packaging/commit.sh)")
 $B/c_src/base/version.o: erl/quorate.app.src $B/commit
-$B/c_src/base/version.o: private HOT = -DQUORATE_RELEASE='"$(VERSION)"' \
+$B/c_src/base/version.o: private DEFINES = -DQUORATE_RELEASE='"$(VERSION)"' \
     -DQUORATE_COMMIT="\"$$(cat $B/commit)\"" -DQUORATE_EI='"$(EI_VERSION)"'
 # The files of the dashboard are part of the program, as arrays of bytes: without
 # indentation and lines of comments, but with the same line numbers.

@@ -6,7 +6,8 @@
 . "$(dirname "$0")/common.sh"
 
 declare -A rank=() headers=() users=()
-while read -r folder number allowed; do
+while read -r folder number use allowed; do
+    [[ $use =~ ^(hot|warm|cold)$ ]] || finding "c_src/layers.txt: $folder is not hot, warm or cold"
     rank[$folder]=$number
     case $allowed in
     '<'*) users[$folder]=${allowed#<} ;;
