@@ -132,7 +132,7 @@ endif
 # Another compiler may know more warnings than those that were tried: they end
 # tests and checks, and nobody else's build. Not among the flags that are
 # remembered, so that `make test` uses what `make` has compiled.
-WERROR ?= $(if $(filter test test-all test-changed test-rest check check-release unit,$(MAKECMDGOALS))$(filter-out \
+WERROR ?= $(if $(filter test test-% check check-release unit,$(MAKECMDGOALS))$(filter-out \
     plain dependency,$(MODE)),yes)
 ifeq ($(WERROR),yes)
 export WERROR
@@ -276,7 +276,7 @@ outside = QUORATE_PROGRAM='$(CURDIR)/priv/quorate'
 EBIN := _build/prod/lib/quorate/ebin
 # The documentation is compiled with edoc, which the tests install.
 erl: all | $(if $(filter test test-% check check-% packages-test,$(MAKECMDGOALS)),deps-suites)
-	$(Q)MIX_ENV=prod $(outside) mix compile
+	$(Q)MIX_QUORATE_WERROR='$(WERROR)' MIX_ENV=prod $(outside) mix compile
 
 # --- Installation --------------------------------------------------------------
 

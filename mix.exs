@@ -121,7 +121,7 @@ defmodule Quorate.MixProject do
 
   # A later Erlang or Elixir may warn of what is no mistake today: that ends our own
   # tests, and no build of those who depend on this.
-  defp strict?, do: Mix.env() == :test
+  defp strict?, do: Mix.env() == :test or System.get_env("MIX_QUORATE_WERROR") == "yes"
 
   # For `mix docs`. ExDoc is not a dependency; install it as an archive or an escript.
   defp docs do

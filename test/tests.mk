@@ -17,7 +17,8 @@ Developing
   make test EVICT=1         members evict each sleeping sandbox at once
   make test STORE=postgres  the suites about states, with states in PostgreSQL;
                             PARTITIONED=1: in partitioned tables
-  make test-all   also packages, upgrades, other OTP releases, load and chaos
+  make test-medium  the slower suites, the manual's examples and compatibility
+  make test-all   both, and packages, upgrades, other OTP releases, load and chaos
   make test-changed  those of them that the changes since BASE (main) can affect
   make docs       writes the tables in docs/ that come from the sources
   make interop    writes test/erl/interop/README.md from what its suite sees
@@ -257,11 +258,12 @@ $B/chaos/delay: $B/test/chaos/delay.o $B/link
 # --- Everything that must pass -----------------------------------------------
 
 # They use the same folders: asked for together, they run one after another.
-ifneq ($(word 2,$(filter test test-all test-changed test-rest check check-release demo demo-freeze demo-restore demo-release bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
+ifneq ($(word 2,$(filter test test-% check check-release demo demo-% bench chaos fuzz erl \
+    instructions interop,$(MAKECMDGOALS))),)
 .NOTPARALLEL:
 endif
 
-.PHONY: test test-all test-changed test-rest check demo soak chaos bench analyzer core
+.PHONY: test test-medium test-all test-changed test-rest check demo soak chaos bench analyzer core
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
 # test/jobs.config has the jobs of each tier. They build what they alone need.
@@ -281,13 +283,15 @@ endif
 test: $(TESTED)
 	$(Q)$(runner) $@ test
 test-all: $(TESTED)
-	$(Q)$(runner) $@ test long
+	$(Q)$(runner) $@ test medium long
 # What .ci/run runs after `make test`.
+test-medium: $(TESTED)
+	$(Q)$(runner) $@ medium
 test-rest: $(TESTED)
 	$(Q)$(runner) $@ ci check
 test-changed: $(TESTED)
 	$(Q)jobs=$$(test/runner/changed $(BASE)); echo "test-changed: $${jobs:-no further jobs}"; \
-	    [ -z "$$jobs" ] || ONLY=$$jobs $(runner) $@ long
+	    [ -z "$$jobs" ] || ONLY=$$jobs $(runner) $@ medium long
 check: deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models
@@ -297,7 +301,8 @@ sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
 # Several jobs link against this archive, and must not build it at the same time.
 check-release: $(TESTED) $B/libquorate_shell.a
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
-	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 $(runner) $@ long check release
+	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 $(runner) $@ \
+	    medium long check release
 models: deps-models
 	$(Q)ONLY=$(or $(ONLY),models) $(runner) $@ check release
 demo chaos: $(if $(filter postgres,$(STORE))$(FAILOVER),deps-postgres)

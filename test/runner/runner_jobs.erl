@@ -14,6 +14,7 @@
                  limit := pos_integer(), wall := number(), cpu := number(),
                  network => host, namespaces => required, packages => [string()],
                  timeouts => long | default, disk => memory | real,
+                 first => true, gets_suites => true,
                  suite => string(), part => [string()], rerun => string(),
                  subject => string(), has_chosen_cases => true, is_in_ci => true}.
 
@@ -29,18 +30,20 @@
 select(Tiers) ->
     {ok, Config} = file:consult(os:getenv("JOBS_CONFIG", "test/jobs.config")),
     Times = read_times(),
-    All = mark_ci(proplists:get_value(ci, Config, []),
-                  [complete(Job, Times) || Entry <- Config, Job <- jobs(Entry, Config)]),
+    Listed = [complete(Job, Times) || Entry <- Config, Job <- jobs(Entry, Config)],
+    Tiered = mark(proplists:get_value(medium, Config, []), #{tier => medium}, Listed),
+    All = mark(proplists:get_value(ci, Config, []), #{is_in_ci => true}, Tiered),
     Words = case {words("SUITE"), words("ONLY")} of
                 {[], Only} -> Only;
                 {Suites, _} -> [filename:basename(Suite, ".erl") || Suite <- Suites]
             end,
     case [Word || Word <- Words, named(Word, All) =:= []] of
         [] when Words =:= [] ->
-            {ok, with_needs(in_tiers(Tiers, All), All)};
+            {ok, with_suites(with_needs(in_tiers(Tiers, All), All))};
         [] ->
-            Named = lists:append([preferring(Tiers, named(Word, All)) || Word <- Words]),
-            {ok, with_needs([with_cases(Job) || Job <- Named], All)};
+            Wanted = Tiers ++ [medium || lists:member(test, Tiers)],
+            Named = lists:append([preferring(Wanted, named(Word, All)) || Word <- Words]),
+            {ok, with_suites(with_needs([with_cases(Job) || Job <- Named], All))};
         [Unknown | _] ->
             Kinds = lists:usort([Kind || #{kind := Kind} <- All]),
             {error, ["there is no job '", Unknown, "'; name a suite, a unit test, a job of "
@@ -54,10 +57,10 @@ named(Word, Jobs) ->
     [Job || Job <- Jobs,
             lists:member(Word, maps:values(maps:with([name, kind, suite, subject], Job)))].
 
-mark_ci(Names, Jobs) ->
+mark(Names, Mark, Jobs) ->
     {Chosen, Others} = lists:partition(fun(#{name := Name}) -> lists:member(Name, Names) end, Jobs),
-    {unknown_in_ci, []} = {unknown_in_ci, Names -- [Name || #{name := Name} <- Chosen]},
-    [Job#{is_in_ci => true} || Job <- Chosen] ++ Others.
+    {unknown_jobs, []} = {unknown_jobs, Names -- [Name || #{name := Name} <- Chosen]},
+    [maps:merge(Job, Mark) || Job <- Chosen] ++ Others.
 
 in_tiers(Tiers, Jobs) ->
     [Job || #{tier := Tier} = Job <- Jobs,
@@ -78,6 +81,15 @@ with_needs(Jobs, All) ->
     [] = Needs -- [Name || #{name := Name} <- Needed],
     lists:usort(Jobs ++ with_needs(Needed, All)).
 
+with_suites(Jobs) ->
+    Suites = lists:join(",", lists:usort([Suite || #{suite := Suite} <- Jobs])),
+    [case Job of
+         #{gets_suites := true, command := Command} ->
+             Job#{command := lists:flatten(["SELECTED_SUITES=", Suites, " ", Command])};
+         #{} ->
+             Job
+     end || Job <- Jobs].
+
 %% With CASE the parts of a suite become one job again. Its other jobs may have none of the cases.
 with_cases(#{suite := Suite, part := Part} = Job) ->
     case {words("CASE"), Part} of
@@ -96,6 +108,7 @@ with_cases(Job) ->
 purposes(#{packages := Purposes}) -> Purposes;
 purposes(#{counts := nothing}) -> [];
 purposes(#{tier := test}) -> ["test"];
+purposes(#{tier := medium}) -> ["test"];
 purposes(#{tier := check}) -> ["check"];
 purposes(#{}) -> ["long"].
 
@@ -130,7 +143,7 @@ jobs({each, Kind, #{list := List, command := Command} = Job}, _) ->
                             command := Command ++ " " ++ Name}) || Name <- Names];
 jobs({suite, _, _}, _) ->
     [];
-jobs({ci, _}, _) ->
+jobs({List, _}, _) when List =:= ci; List =:= medium ->
     [].
 
 subject(Source) -> filename:basename(filename:dirname(Source)) ++ "/".

@@ -39,7 +39,7 @@ loop(Waiting, Running, Results, Limits, Run) ->
     CanStart = fun(#{needs := Needs} = Job) ->
         maps:with(Needs, Open) =:= #{} andalso fits(Job, Now, Limits)
     end,
-    case lists:search(CanStart, Waiting) of
+    case lists:search(CanStart, candidates(Waiting)) of
         {value, #{needs := Needs} = Job} ->
             Failed = [Name || #{job := #{name := Name}, failed := [_ | _]} <- Results,
                               lists:member(Name, Needs)],
@@ -54,6 +54,16 @@ loop(Waiting, Running, Results, Limits, Run) ->
                 {'EXIT', Pid, Reason} when is_map_key(Pid, Running) ->
                     exit(Reason)
             end
+    end.
+
+%% The cheapest tests report first. Meanwhile only preparations and compilers may start.
+candidates(Waiting) ->
+    case lists:partition(fun(Job) -> is_map_key(first, Job) end, Waiting) of
+        {[], _} ->
+            Waiting;
+        {First, Others} ->
+            First ++ [Job || #{counts := Counts, room := Room} = Job <- Others,
+                             Counts =:= nothing orelse Room =:= background]
     end.
 
 fits(#{room := Room} = Job, Running, #{cpus := Cpus, jobs := Jobs}) ->
