@@ -32,6 +32,7 @@
 -record(batch, {before :: #data{},
                 began :: integer(),
                 count = 0 :: non_neg_integer(),
+                is_optional = false :: boolean(), % see quorate_server_batch:open_optional/1
                 replies = [] :: [{caller(), term(), ran()}]}). % newest first
 
 %% The Erlang timer that interrupts the wait for messages when a durable timer or the outbox is due.

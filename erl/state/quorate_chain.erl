@@ -7,7 +7,7 @@
 
 -export([magic/0, is_chained/1, encode/1, size/1, decode/1, describe/1]).
 -export([extras/2, release_extra/2, mark_deleted/1, is_deleted/1]).
--export([same_state_extra/2, state_since/1, is_filler/1]).
+-export([same_state_extra/2, state_since/1, is_filler/1, timeline_extra/1, follows/1]).
 
 -export_type([head/0, body/0, entry/0]).
 
@@ -27,6 +27,7 @@
 -define(RELEASE, 3).
 -define(DELETED, 4).
 -define(SAME_STATE, 5).
+-define(TIMELINE, 6).
 %% Readers must know the tags of extras from here on.
 -define(REQUIRED, 128).
 
@@ -105,6 +106,21 @@ is_filler(#{after_gap := IsAfterGap} = Head) ->
     case same_state(Head) of
         [<<_:128, 1, _/binary>> | _] -> not IsAfterGap;
         _ -> false
+    end.
+
+%% @doc Returns the extra of a record of a server with the option `timeline'. It names the version
+%% before the record, since the numbers alone don't show whether the end of an epoch was dropped.
+-spec timeline_extra(Before :: head() | none) -> binary().
+timeline_extra(#{version := {Epoch, Seq}}) -> <<?TIMELINE, 16, Epoch:64, Seq:64>>;
+timeline_extra(none) -> <<?TIMELINE, 0>>.
+
+%% @doc Returns the version in that extra. `unknown': the record was written without the option.
+-spec follows(head()) -> quorate:version() | none | unknown.
+follows(#{extras := Extras}) ->
+    case [Value || <<Tag, Size, Value:Size/binary>> <= Extras, Tag =:= ?TIMELINE] of
+        [<<Epoch:64, Seq:64, _/binary>> | _] -> {Epoch, Seq};
+        [_ | _] -> none;
+        [] -> unknown
     end.
 
 %% @doc Returns what {@link quorate:state_history/1} says of a record.

@@ -18,7 +18,7 @@
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
 -export([origin/1, check/2, has_pins/1, restore/1, restore_in/1, is_too_short/1, lengthen/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
--export([written_by/1, timers_held/1]).
+-export([written_by/1, timers_held/1, set_timeline/2]).
 
 -export_type([store/0, change/0]).
 
@@ -201,6 +201,11 @@ has_pins(#store{release = Release}) -> quorate_chain_release:has_pins(Release).
 %% @doc See {@link quorate_history:is_too_short/1}.
 -spec is_too_short(store()) -> boolean().
 is_too_short(#store{history = History}) -> quorate_history:is_too_short(History).
+
+%% @doc See {@link quorate_history:set_timeline/2}.
+-spec set_timeline(boolean(), store()) -> store().
+set_timeline(HasTimeline, #store{history = History} = Store) ->
+    Store#store{history = quorate_history:set_timeline(HasTimeline, History)}.
 
 %% @doc See {@link quorate_history:lengthen/1}.
 -spec lengthen(store()) -> store().

@@ -15,7 +15,7 @@
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
 -export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2, forget/1]).
 -export([timers/1, newest_head/1, is_too_short/1, lengthen/1]).
--export([keeps_versions/1]).
+-export([keeps_versions/1, set_timeline/2, drop_newest/1]).
 
 -export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
@@ -34,6 +34,7 @@
                   size = 0 :: non_neg_integer(),         % of those
                   compacted = {0, 0} :: {Size :: non_neg_integer(), At :: integer()},
                   appended = 0 :: non_neg_integer(),     % records since then
+                  has_timeline = false :: boolean(),     % see set_timeline/2
                   is_long = false :: boolean(),          % see lengthen/1
                   folds = 0 :: number(), % how often a reader copies the content, if it is long
                   is_due = true :: boolean()}).          % the next write must be a compaction
@@ -58,6 +59,11 @@
 %% compactions. With the earlier versions they must not exceed CHAIN_RECORDS_MAX of state/chain.h.
 -define(RECORD_SHARE, (2 * ?KIB)).
 -define(LONG_RECORDS_MAX, 8000).
+%% A timeline keeps this many writes. It appends fewer records, so that a chain that isn't long
+%% stays within the 256 that members of 0.6.0 read.
+-define(TIMELINE_WRITES, 100).
+-define(TIMELINE_RECORDS_MAX, 80).
+-define(TIMELINE_SIZE_DEFAULT_MIN, (256 * ?KIB)).
 
 %% @doc Checks the option `history' as the members do.
 -spec is_option(term()) -> boolean().
@@ -92,15 +98,22 @@ open({Version, <<131, Value/binary>> = Term}, Limits, Now) ->
         Records ->
             try fold(Records, #history{limits = Limits}) of
                 #history{newest = {Head, Content}} = History ->
-                    History#history{newest = {Head, quorate_patch:flatten(Content)}}
+                    History#history{newest = {Head, quorate_patch:flatten(Content)},
+                                    has_timeline = Limits =/= none andalso had_timeline(History)}
             catch error:_ -> error(badarg)
             end
     end.
 
 -spec configure(limits(), history()) -> history().
 configure(Limits, #history{limits = Limits} = History) -> History;
-configure(none, History) -> History#history{limits = none, older = [], is_due = true};
+configure(none, History) ->
+    History#history{limits = none, older = [], has_timeline = false, is_due = true};
 configure(Limits, History) -> History#history{limits = Limits, is_due = true}.
+
+%% @doc Follows a server's option `timeline', with which compactions spare the newest writes. Until
+%% then the newest records decide, because a revert or a start may write before the code is loaded.
+-spec set_timeline(boolean(), history()) -> history().
+set_timeline(HasTimeline, History) -> History#history{has_timeline = HasTimeline}.
 
 %% @doc Sets the versions that every compaction keeps, the newest first. The caller makes sure
 %% that they fit beside the newest version.
@@ -141,7 +154,11 @@ add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
                {#{time := Before}, _} -> max(Now, Before);
                none -> Now
            end,
-    Head = head(Version, Time, Parts, Extras),
+    All = case History#history.has_timeline of
+              true -> list_to_binary([Extras, quorate_chain:timeline_extra(newest_head(History))]);
+              false -> Extras
+          end,
+    Head = head(Version, Time, Parts, All),
     Record = {Head, body(content_size(Head), Content, History)},
     #history{parts = Stored, size = Size, appended = Appended, is_due = IsDue} = History,
     (follow(Record, Content, History))#history{
@@ -191,7 +208,8 @@ compact(Now, #history{limits = Limits, newest = {Head, Newest}, older = All} = H
                              room => ?CHAIN_MAX - 4 - lists:sum([quorate_chain:size(Record)
                                                                  || Record <- [Whole | Pinned]]),
                              keep => versions(Pinned)},
-                quorate_thinning:thin([Whole | Older], Now, maps:merge(Defaults, Limits))
+                quorate_thinning:thin([Whole | Older], Now,
+                                      maps:merge(with_timeline(Defaults, History), Limits))
         end,
     %% Thinning drops pinned versions only from the end, so these are the oldest.
     Cut = [Record || Record <- Pinned, versions([Record]) -- versions(Versions) =/= []],
@@ -225,7 +243,30 @@ content(Place, #history{newest = {First, Bytes}, older = Older}) ->
                                   end, Newest, lists:sublist(Older, Place - 1)),
     split(Head, Content).
 
+%% @doc For a reader of all versions: makes the version before the newest the newest.
+-spec drop_newest(history()) -> history().
+drop_newest(#history{older = []} = History) ->
+    History#history{newest = none};
+drop_newest(#history{older = [{Head, {whole, Whole}} | Older]} = History) ->
+    History#history{newest = {Head, Whole}, older = Older};
+drop_newest(#history{newest = {_, Base}, older = [{Head, {next, Patch}} | Older]} = History) ->
+    History#history{newest = {Head, quorate_patch:apply(Patch, quorate_patch:flatten(Base))},
+                    older = Older}.
+
 %% Internals
+
+%% `quorate backup restore' may have appended a record of its own.
+had_timeline(History) ->
+    lists:any(fun(Head) -> quorate_chain:follows(Head) =/= unknown end,
+              lists:sublist(heads(History), 2)).
+
+with_timeline(#{max_size := Size} = Defaults, #history{has_timeline = true}) ->
+    Defaults#{max_size := max(Size, ?TIMELINE_SIZE_DEFAULT_MIN), recent => ?TIMELINE_WRITES};
+with_timeline(Defaults, _) ->
+    Defaults.
+
+records_max(#history{has_timeline = true}) -> ?TIMELINE_RECORDS_MAX;
+records_max(#history{}) -> ?RECORDS_MAX.
 
 head(Version, Time, {State, Timers}, Extras) ->
     #{version => Version, time => Time, state_size => quorate_patch:size(State),
@@ -235,11 +276,12 @@ content_size(#{state_size := State, timers_size := Timers}) -> State + Timers.
 
 is_full(#history{appended = Appended}) when Appended < ?RECORDS_MIN ->
     false;
-is_full(#history{is_long = false, newest = {Head, _}, appended = Appended}) ->
-    Appended >= ?RECORDS_MAX orelse Appended * content_size(Head) >= ?FOLD_MAX;
-is_full(#history{newest = {Head, _}, appended = Appended, compacted = {Size, _}, folds = Folds}) ->
+is_full(#history{is_long = false, newest = {Head, _}, appended = Appended} = History) ->
+    Appended >= records_max(History) orelse Appended * content_size(Head) >= ?FOLD_MAX;
+is_full(#history{newest = {Head, _}, appended = Appended, compacted = {Size, _},
+                 folds = Folds} = History) ->
     Share = max(Size, content_size(Head)) div ?RECORD_SHARE,
-    Appended >= max(?RECORDS_MAX, min(Share, ?LONG_RECORDS_MAX))
+    Appended >= max(records_max(History), min(Share, ?LONG_RECORDS_MAX))
         orelse Folds * content_size(Head) >= ?FOLD_MAX.
 
 folds({_, {previous, Patch}}, #history{is_long = true, folds = Folds}) ->

@@ -9,7 +9,7 @@
 -module(quorate_outbox_client).
 
 -export([request/2, read/1, read_saved/1, counts/1, log_deleted/2, is_removed/3, knows/2]).
--export([jobs/1, describe_job/3, options_changed/3]).
+-export([jobs/1, describe_job/3, options_changed/3, open/3]).
 
 -define(READ_MS, 5000).
 -define(SAVE_MS, 1000).
@@ -148,6 +148,18 @@ knows(Id, Sender) ->
         {error, Reason} -> {error, Reason}
     end.
 
+%% @doc Returns the outbox in the fields of a stored value as an owner would find it, and the
+%% function that makes terms of its binaries. May raise for an isolated server.
+-spec open(map(), quorate:epoch(), quorate_outbox:restore() | unknown) ->
+          {quorate_outbox:outbox() | none, fun((binary()) -> term())}.
+open(Stored, Epoch, Restore) ->
+    Fields = quorate_outbox_return:decode(fun opened/1, Stored),
+    Decode = case Fields of
+                 Stored -> fun quorate_etf:decode/1;
+                 _ -> fun quorate_untrusted:mark/1
+             end,
+    {quorate_outbox_return:open(Fields, Epoch, Restore, quorate_server_table:now()), Decode}.
+
 %% Internals
 
 %% The id is from an isolated server. The request could crash a sandbox that is no server.
@@ -224,6 +236,9 @@ jobs(Id, Restore) ->
         {error, Reason} -> {error, Reason}
     end.
 
+%% The steps of a finished job are only for its callback.
+checked({Key, #{result := _, steps := _} = Job}) ->
+    checked({Key, maps:remove(steps, Job)});
 checked({_, #{since := Since, attempts := Attempts, failures := Failures}} = Job)
   when is_integer(Since), is_integer(Attempts), is_integer(Failures) ->
     Job.
@@ -233,13 +248,8 @@ with_outbox(Id, Restore, Fun) ->
     case quorate_client:recover_state(Id, ?READ_MS) of
         {ok, {quorate_server, 1, #{} = Stored}, {Epoch, _} = Version} ->
             try
-                Fields = quorate_outbox_return:decode(fun opened/1, Stored),
-                Decode = case Fields of
-                             Stored -> fun quorate_etf:decode/1;
-                             _ -> fun quorate_untrusted:mark/1
-                         end,
-                Now = quorate_server_table:now(),
-                {ok, Fun(quorate_outbox_return:open(Fields, Epoch, Restore, Now), Decode), Version}
+                {Outbox, Decode} = open(Stored, Epoch, Restore),
+                {ok, Fun(Outbox, Decode), Version}
             catch
                 error:_ -> {error, corrupt}
             end;

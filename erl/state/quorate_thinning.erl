@@ -15,9 +15,10 @@
 -export_type([limits/0]).
 
 %% `room' is a hard limit; `max_size' doesn't apply to the versions up to the previous state. A
-%% version in `keep' is dropped only together with all older versions.
+%% version in `keep' is dropped only together with all older versions. The `recent' newest
+%% versions are kept besides, as far as the others leave room for them.
 -type limits() :: #{max_age := pos_integer() | infinity, max_size := non_neg_integer(),
-                    room := integer(), keep => [quorate:version()]}.
+                    room := integer(), keep => [quorate:version()], recent => pos_integer()}.
 -type versions() :: [quorate_chain:entry(), ...].
 
 %% The newest version, and 64 earlier ones.
@@ -26,6 +27,11 @@
 -define(COUNT_MIN, 3).
 
 -spec thin(versions(), Now :: integer(), limits()) -> versions().
+thin(Versions, Now, #{recent := Count, max_age := MaxAge, max_size := MaxSize} = Limits) ->
+    All = expire(Versions, Now, MaxAge),
+    %% The oldest of these writes shows only as the difference from the version before it.
+    add_recent(min(Count + 1, length(All)), All, thin(All, Now, maps:remove(recent, Limits)),
+               min(MaxSize, map_get(room, Limits)));
 thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room} = Limits) ->
     Pinned = maps:get(keep, Limits, []),
     [{Head, _} = Newest | Older] = All = expire(Versions, Now, MaxAge),
@@ -44,6 +50,33 @@ thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room} = Li
     fit(Recent, Now, min(Room, max(MaxSize, size_of(Same ++ Previous))), Keep).
 
 %% Internals
+
+add_recent(0, _, Thinned, _) ->
+    Thinned;
+add_recent(Count, All, Thinned, Max) ->
+    {Recent, [Last | Older]} = lists:split(Count - 1, All),
+    IsOlder = maps:from_list([{key(Record), true} || Record <- Older]),
+    Both = Recent ++ connect(Last, Older, [R || R <- Thinned, is_map_key(key(R), IsOlder)]),
+    case size_of(tl(Both)) =< Max of
+        true -> Both;
+        false -> add_recent(7 * Count div 8, All, Thinned, Max)
+    end.
+
+%% Continues after `Newer' with what thinning has left of the `Older' versions.
+connect(Newer, [], []) ->
+    [Newer];
+connect(Newer, _, []) ->
+    [after_gap(Newer)];
+connect(Newer, Older, [{Head, _} = Next | Thinned]) ->
+    {Dropped, [{_, Body} | _]} = lists:splitwith(fun(R) -> key(R) =/= key(Next) end, Older),
+    Rest = [{Head, combine([Body | lists:reverse([Each || {_, Each} <- Dropped])])} | Thinned],
+    case lists:all(fun({Each, _}) -> quorate_chain:is_filler(Each) end, Dropped) of
+        true -> [Newer | Rest];
+        false -> [after_gap(Newer) | Rest]
+    end.
+
+%% In a chain from another cluster, a version may repeat.
+key({#{version := Version, time := Time}, _}) -> {Version, Time}.
 
 without_fillers(Newer, Older, Pinned) ->
     IsFiller = fun({#{version := Version} = Head, _}) ->

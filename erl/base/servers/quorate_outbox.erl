@@ -17,7 +17,7 @@
 -export([corrected/2, has_job_states/1, is_failing/1, outage_pause/0]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([has_waits/1, signal_count/1, describe_wait/3, name_max/0]).
--export([summary/1, differs_only_in_steps/2]).
+-export([summary/1, differs_only_in_steps/2, count_gap/1]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
          messages/1]).
@@ -37,12 +37,14 @@
 %% `result' waits for its callback. `obstacle': why a wait for a permit may not end. `salt': see
 %% job_id/2. A held job with `failed_at' had failed. `raised': the steps with whose saved error it
 %% has failed. `waits': those that it has left for a forgotten step. `corrected': the last actions
-%% that have changed it. `crashes': how many in a row have interrupted it.
+%% that have changed it. `crashes': how many in a row have interrupted it. `passed': its last wait
+%% that has ended, for the timeline. `truncated': its steps didn't fit beside its result.
+%% A new key must be an atom of the last release, which couldn't read an isolated outbox otherwise.
 -type item() :: #{at := time() | running | queued | held | failed | awaiting, since := time(),
                   wait => wait(), signals => #{Name :: binary() => [Result :: binary()]},
                   woke_at => time(), waits => #{Name :: binary() => wait()},
                   raised => [Step :: binary()], corrected => [Action :: binary()],
-                  crashes => pos_integer(),
+                  crashes => pos_integer(), passed => wait(), truncated => true,
                   on_failure => keep, failed_at => time(),
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
@@ -68,10 +70,11 @@
 -type position() :: {Last :: serial(), quorate:epoch(), delivered | refused,
                      Check :: {time(), non_neg_integer()}}.
 %% `projected': the saved state has been marked for its projection. `timers': the names of overdue
-%% timers (quorate_server_overdue).
+%% timers (quorate_server_overdue). `gap': see count_gap/1.
 -type outbox() :: #{last := serial(), stream := serial(), restore := restore(),
                     projected := boolean(), work := #{key() => item()},
-                    senders := #{sender() => position()}, timers => #{binary() => true}}.
+                    senders := #{sender() => position()}, timers => #{binary() => true},
+                    gap => pos_integer()}.
 -type counts() :: #{jobs | messages | projections | held := non_neg_integer(),
                     failed | failing => pos_integer(), job_options | job_states => true}.
 
@@ -208,6 +211,10 @@ changed(true, Now, Before) ->
                      #{at := At} = Item when At =/= held -> Item#{number => Number};
                      _ -> item(Now, #{number => Number})
                  end, Outbox).
+
+%% @doc Notes for the timeline that results go to their callbacks without having been saved.
+-spec count_gap(outbox()) -> outbox().
+count_gap(Outbox) -> Outbox#{gap => maps:get(gap, Outbox, 0) + 1}.
 
 -spec without_jobs(outbox()) -> outbox().
 without_jobs(Outbox) -> filter(fun(_, Item) -> not is_map_key(call, Item) end, Outbox).

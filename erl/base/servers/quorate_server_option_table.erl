@@ -41,6 +41,10 @@ rows(server) ->
          expected => "a boolean, or the keys :max_age (ms) and :max_size (bytes)",
          meaning => "keeps [earlier states](history.md): `true`, or the limits `max_age` and "
              "`max_size`"}},
+     {timeline, #{type => boolean, off => false,
+         expected => "a boolean; a timeline needs the history, so :history can't be false",
+         meaning => "keeps the last 100 writes and the results of jobs in the history, for "
+             "`timeline/2`"}},
      {project, #{type => boolean, off => false,
          expected => "a boolean; a projection needs true, and project/3",
          meaning => "copies the view into [a table of your application](projections.md)"}},

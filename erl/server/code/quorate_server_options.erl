@@ -46,6 +46,8 @@ check(Given) -> check(Given, column(server, default)).
 
 check(Given, Defaults) ->
     case quorate_input:options(Given) of
+        #{timeline := true, history := false} -> {error, {badarg, timeline}};
+        #{timeline := true} = Map -> add_options(maps:to_list(Map), Defaults#{history => true});
         #{} = Map -> add_options(maps:to_list(Map), Defaults);
         _ -> {error, {badarg, options}}
     end.

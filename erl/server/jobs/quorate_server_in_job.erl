@@ -151,8 +151,7 @@ execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} =
     Call = fun() -> call(Fun, idempotency_key(Id, Key), SavesError) end,
     try
         {{Kind, Term} = Outcome, HasEvents} =
-            quorate_explore_hooks:step(Run#run.id, Name,
-                                       fun() -> quorate_server_run:in_step(Run, Call) end),
+            quorate_explore_hooks:step(Run#run.id, Name, fun() -> measure(Name, Call, Run) end),
         erlang:external_size(Term) =< quorate_server_outbox:size_max()
             orelse fail({step_too_large, Name}),
         case save({save, Key, {Kind, quorate_untrusted:encode(Term), HasEvents}}, Run,
@@ -164,6 +163,16 @@ execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} =
         Class:Reason:Stack ->
             Server ! {?OUTBOX, {step, Run#run.task, none, {abandon, Key}}},
             erlang:raise(Class, Reason, Stack)
+    end.
+
+measure(Name, Call, #run{about = #{id := Id, key := Key, run := Number}} = Run) ->
+    case quorate_telemetry_handlers:any() of
+        true ->
+            Metadata = #{name => Name, job => Run#run.name, id => Id, run => Number},
+            quorate_server_telemetry:step({Run#run.module, Key}, Metadata,
+                                          fun() -> quorate_server_run:in_step(Run, Call) end);
+        false ->
+            quorate_server_run:in_step(Run, Call)
     end.
 
 save(Request, Run, Left) ->

@@ -131,6 +131,8 @@ runs(Job) -> maps:get(runs, Job, 1).
 %% @doc Returns whether a job has saved a step or a wait with one of these names, or has reached
 %% such a wait.
 -spec has_any(Names :: [binary()], quorate_outbox:item()) -> boolean().
+has_any(_, #{result := _}) ->
+    false;
 has_any(Names, Job) ->
     lists:any(fun(Saved) -> maps:with(Names, Saved) =/= #{} end,
               maps:values(maps:with([steps, step_errors, waits], leave_wait(Job)))).
@@ -165,8 +167,9 @@ change({save_step, Name, {Kind, Bytes, HasEvents}}, _, Before) ->
 change({await, #{name := Name} = Wait}, _, Before) ->
     Job = without([Name], waits, Before),
     maps:without([reason, error], Job#{at := awaiting, wait => Wait, attempts := 0, failures := 0});
-change({end_wait, Result}, Now, #{wait := #{name := Name}} = Before) ->
-    case put_step(steps, Name, Result, maps:remove(wait, without([Name], waits, Before))) of
+change({end_wait, Result}, Now, #{wait := #{name := Name} = Wait} = Before) ->
+    Passed = maps:remove(wait, without([Name], waits, Before#{passed => Wait})),
+    case put_step(steps, Name, Result, Passed) of
         #{at := awaiting} = Job -> quorate_outbox:postpone(Now, 0, Job#{woke_at => Now});
         #{at := running} = Job -> Job#{attempts := 1, failures := 0};
         #{at := held} = Job -> Job
@@ -238,6 +241,7 @@ uncount(#{attempts := Attempts} = Job) -> Job#{attempts := Attempts - 1}.
 
 put_step(Field, Name, Value, Job) -> Job#{Field => (maps:get(Field, Job, #{}))#{Name => Value}}.
 
+%% The steps stay for quorate_server:ended_steps/0.
 finish(Result, Now, Job) ->
-    maps:without([steps, step_errors, step_events, error, failed_at, raised, signals, wait, waits],
+    maps:without([step_errors, step_events, error, failed_at, raised, signals, wait, waits],
                  Job#{at := Now, result => Result}).

@@ -63,6 +63,9 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
         {held, _} -> quorate_server_batch:keep_state(Server);
         {running, #{on_failure := keep}} ->
             quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
+        %% Its timeline would also be removed with it.
+        {running, _} when is_map_key(timeline, Server#server.options) ->
+            quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
         {running, _} -> quorate_server_batch:effect(Start, Meta, Server)
     end.
 
@@ -255,7 +258,7 @@ run({{job, Encoded}, _} = Job, #{call := Call, attempts := Attempt} = Item, Meta
     About = #{id => quorate_outbox:job_id(Id, Item), attempt => Attempt},
     Timeout = maps:get(timeout, Item, infinity),
     Run = (quorate_server_run:new(Id, Epoch, Name))#run{
-            job = Job, max_attempts = max_attempts(Item, Server),
+            job = Job, module = Server#server.module, max_attempts = max_attempts(Item, Server),
             is_kept = is_map_key(on_failure, Item), deadline = test_deadline(Timeout),
             about = About#{run => quorate_server_job_states:runs(Item), key => Key}},
     Function = quorate_server_loader:update_call(quorate_etf:decode(Call), Server),
@@ -390,9 +393,29 @@ encode(Result) ->
 %% would lose them all. So some stay in memory, in `unstored', and their jobs stay saved as running.
 store(Key, #{result := Result} = Item, #server{result_bytes = Bytes} = Server)
   when Bytes < ?RESULTS_MAX; byte_size(Result) =< ?SMALL_RESULT ->
-    note_item(Key, Item, Server#server{result_bytes = Bytes + byte_size(Result)});
+    note_item(Key, fit_steps(Key, Item, Server),
+              Server#server{result_bytes = Bytes + byte_size(Result)});
 store(Key, Item, #server{unstored = Unstored} = Server) ->
     Server#server{unstored = Unstored#{Key => Item}}.
+
+%% A finished job keeps its steps for `handle_async/3', but they must not block its result.
+fit_steps({job, Name}, #{steps := _, result := Result} = Item, #server{id = Id} = Server) ->
+    #server{result_bytes = Others, data = #data{store = Store}} = Server,
+    Size = byte_size(Result),
+    FitsOutbox = Size =< ?SMALL_RESULT
+        orelse Size + quorate_server_outbox:used_bytes(Server) =< quorate_server_outbox:size_max(),
+    case FitsOutbox andalso Others + Size + ?SMALL_RESULT =< quorate_server_value:room(Store) of
+        true ->
+            Item;
+        false ->
+            logger:notice("quorate: the steps of the job ~0tP of server ~ts don't fit beside its "
+                          "result, so ended_steps/0 lacks them; store large values elsewhere",
+                          [quorate_redact:term(quorate_etf:decode(Name)), 20,
+                           quorate_log:text(Id)]),
+            maps:remove(steps, Item#{truncated => true})
+    end;
+fit_steps(_, Item, _) ->
+    Item.
 
 store_results(Bytes, #server{unstored = Unstored} = Server) when map_size(Unstored) =:= 0 ->
     Server#server{result_bytes = Bytes};

@@ -10,6 +10,7 @@
               flags :: atomics:atomics_ref(), % what the copies share; see quorate_server_run
               %% Only for a job. `about' is the result of quorate_server:job/0.
               job = none :: quorate_server_jobs:job() | none,
+              module :: module() | undefined, % of the server
               about :: quorate_server:job() | undefined,
               max_attempts = 1 :: pos_integer(),
               is_kept = false :: boolean(), % after its last attempt

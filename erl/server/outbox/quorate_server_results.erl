@@ -11,7 +11,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([expect_failure/2, handle/3, ended_job/0]).
+-export([expect_failure/2, handle/3, ended_job/0, ended_steps/0]).
 
 -type pair() :: {quorate_outbox:key(), quorate_outbox:item()}.
 
@@ -43,7 +43,19 @@ handle({Key, Item}, Run, Before) ->
 
 %% @doc See {@link quorate_server:ended_job/0}.
 -spec ended_job() -> quorate_server:ended_job() | undefined.
-ended_job() -> get(?ENDED).
+ended_job() ->
+    case get(?ENDED) of
+        {About, _} -> About;
+        undefined -> undefined
+    end.
+
+%% @doc See {@link quorate_server:ended_steps/0}.
+-spec ended_steps() -> #{term() => term()} | undefined.
+ended_steps() ->
+    case get(?ENDED) of
+        {_, Steps} -> Steps();
+        undefined -> undefined
+    end.
 
 %% Internals
 
@@ -54,8 +66,10 @@ is_waiting(Key, Server) ->
     end.
 
 run({job, Name}, #{result := Result} = Job, Run, #server{id = Id} = Server) ->
-    _ = put(?ENDED, #{id => quorate_outbox:job_id(Id, Job),
-                      key => map_get(key, Server#server.arguments)}),
+    About = #{id => quorate_outbox:job_id(Id, Job), key => map_get(key, Server#server.arguments)},
+    %% Other processes copy this dictionary, so the function must not hold the state.
+    Names = {Server#server.module, Id, Server#server.arguments},
+    _ = put(?ENDED, {About, fun() -> steps(Job, Names) end}),
     Handled = Run(handle_async, [quorate_etf:decode(Name), decode(Result, Server)],
                   #{repeats => true}, Server),
     _ = erase(?ENDED),
@@ -64,6 +78,14 @@ run(_, #{to := To, messages := [First | _], result := Reason}, Run, Server) ->
     Message = quorate_outbox:message_bytes(First),
     Args = [quorate_etf:decode(To), decode(Message, Server), quorate_etf:decode(Reason)],
     Run(handle_undelivered, Args, #{repeats => true}, Server).
+
+steps(#{truncated := true}, _) ->
+    undefined;
+steps(Job, {Module, Id, Arguments}) ->
+    Renames = {Module, quorate_server_finder:former(Id, Arguments)},
+    maps:from_list([{quorate_etf:decode(Name),
+                     quorate_server_structs:update(Renames, quorate_etf:decode(Bytes))}
+                    || {Name, Bytes} <- maps:to_list(maps:get(steps, Job, #{}))]).
 
 decode(Bytes, Server) -> quorate_server_loader:update(quorate_etf:decode(Bytes), Server).
 

@@ -264,7 +264,17 @@ must_be_saved({{job, _}, #{attempts := Attempts, max := Max}}) -> Attempts > 1 o
 must_be_saved(_) -> false.
 
 save_if(true, Server) -> save(Server);
+save_if(false, #server{options = #{timeline := true}} = Server) -> {ok, save_for_timeline(Server)};
 save_if(false, Server) -> {ok, Server}.
+
+%% Without this write a success would look like a cancellation. If the results don't fit beside the
+%% state, their callbacks run anyway, and the timeline shows a gap.
+save_for_timeline(Before) ->
+    case quorate_server_actions:commit(quorate_server_batch:open_optional(Before)) of
+        {ok, Server} -> Server;
+        {{error, skipped}, Server} ->
+            quorate_server_outbox:note(fun quorate_outbox:count_gap/1, Server)
+    end.
 
 %% Internals: waiting
 

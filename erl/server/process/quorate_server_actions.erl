@@ -123,6 +123,8 @@ committed({{error, Reason}, unknown}) ->
     exit({not_saved, Reason});
 committed({ok, Server}) ->
     {ok, quorate_server_timers:arm(Server)};
+committed({{error, skipped}, _} = Skipped) ->
+    Skipped;
 committed({Error, Server}) ->
     ok = (quorate_host:worker()):count_failure(failed_checkpoints),
     {Error, quorate_server_timers:pause(Server)}.

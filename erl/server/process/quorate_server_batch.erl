@@ -19,6 +19,7 @@
 -export([find_request/3, expire_requests/1]).
 -export([open/1, note_store/2, note_state/2, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
+-export([open_optional/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 -export([take_replies/1, exit_reason/1]).
 
@@ -31,6 +32,13 @@
 %% @doc Begins a batch, unless one is open.
 -spec open(#server{}) -> #server{}.
 open(#server{data = Data} = Server) -> change(Data, Server).
+
+%% @doc Begins a batch for what was noted, to be committed at once. If its write is refused, that
+%% returns `{error, skipped}', and nothing fails or is rolled back.
+-spec open_optional(#server{}) -> #server{}.
+open_optional(#server{batch = none} = Before) ->
+    #server{batch = Batch} = Server = open(Before),
+    Server#server{batch = Batch#batch{is_optional = true}}.
 
 %% @doc Replaces the record of the stored value (quorate_server_value) without beginning a batch.
 %% The next write has its changes.
@@ -214,6 +222,8 @@ commit(#server{batch = #batch{before = Before, replies = Replies}, data = Data} 
             Saved = Data#data{store = Store, requests = Requests, must_write = false},
             Next = Server#server{batch = none, committed = length(Effects), data = Saved},
             {ok, quorate_server_reload:add_structs(Before#data.state, Next)};
+        {refused, _} when (Server#server.batch)#batch.is_optional ->
+            {{error, skipped}, Server#server{batch = none, data = Before}};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
                          "state: ~ts", [quorate_log:text(Id), explain(Reason)]),

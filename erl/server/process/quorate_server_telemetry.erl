@@ -1,14 +1,14 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Publishes the telemetry events below `[quorate, server]' (docs/reference/telemetry.md): a
-%% span around each call, callback, timer, task, job and write. The events are those of
+%% span around each call, callback, timer, task, job, step and write. The events are those of
 %% `telemetry:span/3', except that a returned error can also end a span as an exception.
 -module(quorate_server_telemetry).
 
 -include("../quorate_server.hrl").
 
 -export([call/3, callback/3, task/3, write/2, permit/2, gave_up/2]).
--export([end_job/0]).
+-export([end_job/0, step/3]).
 
 %% Each call runs these.
 -compile({inline, [own_span/4]}).
@@ -37,6 +37,11 @@ callback(What, _, Fun) ->
 %% @doc Runs the function of a task, or one attempt of a job.
 -spec task(task | job, map(), fun(() -> Result)) -> Result.
 task(Kind, Metadata, Fun) -> own_span(Kind, Metadata, Fun, fun returned/1).
+
+%% @doc Runs the function of a step, in any process of its job. The caller has checked that there
+%% are handlers.
+-spec step(identity(), map(), fun(() -> Result)) -> Result.
+step(Identity, Metadata, Fun) -> span(step, Identity, Metadata, Fun, fun stepped/1).
 
 %% @doc Ends the span of a job whose function won't return, because it waits.
 -spec end_job() -> ok.
@@ -89,10 +94,15 @@ answered(_) -> {stop, #{result => ok}}.
 
 returned(_) -> {stop, #{}}.
 
+stepped({{error, {Class, Reason, Stack}}, _}) -> exception(Class, Reason, Stack);
+stepped(_) -> {stop, #{}}.
+
 written({ok, _}) -> {stop, #{}};
 written({_, {exception, Class, Reason, Stack}}) -> exception(Class, Reason, Stack);
 written({_, Reason}) -> exception(exit, {not_saved, Reason}, []).
 
+exception(throw, {'$quorate_snooze', _}, _) ->
+    {stop, #{}};
 exception(Class, Reason, Stack) ->
     {exception, #{kind => Class, reason => Reason, stacktrace => Stack}}.
 

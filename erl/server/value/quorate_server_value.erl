@@ -26,7 +26,7 @@
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
          has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
 -export([save/2, saved_vsn/1, upgrade/2, renew_job_mark/1]).
--export([put_step/4, measure/2, outline/2, has_waits/2]).
+-export([put_step/4, measure/2, outline/2, has_waits/2, room/1]).
 
 -export_type([store/0]).
 
@@ -57,6 +57,7 @@
                 %% The last restore or recovery that has undone writes. If the outbox has not seen
                 %% it yet, its work is held. `unknown': the sandbox lacks the option `outbox'.
                 restore :: quorate_outbox:restore() | unknown,
+                size = 0 :: non_neg_integer(), % of the last write
                 projects = false :: boolean(),
                 warned = [] :: [big | transient]}).
 
@@ -125,6 +126,10 @@ measure(_, #store{outbox = none} = Store) ->
 measure(Hints, #store{outbox = Outbox, storage = Before} = Store) ->
     {Size, Storage} = (quorate_host:storage()):measure(Outbox, Hints, Before),
     {Size, Store#store{storage = Storage}}.
+
+%% @doc Returns by how many bytes the last write could have been larger.
+-spec room(store()) -> integer().
+room(#store{size = Size}) -> ?SIZE_MAX - Size.
 
 %% @doc Returns the outbox, possibly without its latest steps. A step alone doesn't change the
 %% outline, so nothing has to look at all the other work again.
@@ -421,7 +426,7 @@ checked(Size, #store{value = Value, storage = Storage} = Before) ->
     Store = warn_transient(warn_big(Size, keep_summary(Before))),
     Timers = all_timers(Store),
     case (quorate_host:storage()):write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
-        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false,
+        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false, size = Size,
                                           wakes_at = wakes_at(Timers)}};
         Failed -> Failed
     end.

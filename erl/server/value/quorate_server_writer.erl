@@ -42,6 +42,7 @@
                   epoch :: quorate:epoch(),
                   chain :: quorate_chain_store:store() | none,
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
+                  has_timeline = unknown :: boolean() | unknown,           % idem
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   has_job_options :: boolean(), % idem, `job_options'
                   has_job_states :: boolean(), % idem, `job_states'
@@ -109,7 +110,8 @@ has_pins(#storage{chain = Chain}) -> quorate_chain_store:has_pins(Chain).
 %% @doc The limits of the history in the code apply at once, before the sandbox has them.
 -spec configure(quorate_server_options:options(), storage()) -> storage().
 configure(Options, Storage) ->
-    with_history(Storage#storage{history = maps:with([history], Options)}).
+    with_history(Storage#storage{history = maps:with([history], Options),
+                                 has_timeline = is_map_key(timeline, Options)}).
 
 %% @doc The next write drops the earlier versions.
 -spec delete_history(storage()) -> storage().
@@ -261,9 +263,13 @@ chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
         {error, Reason} -> {error, Reason}
     end.
 
-with_history(#storage{chain = Chain, history = #{history := _} = History} = Storage)
-  when Chain =/= none ->
-    Storage#storage{chain = quorate_chain_store:configure(History, Chain)};
+with_history(#storage{chain = Before, history = History, has_timeline = HasTimeline} = Storage)
+  when Before =/= none, HasTimeline =/= unknown ->
+    Chain = case History of
+                #{history := _} -> quorate_chain_store:configure(History, Before);
+                #{} -> Before
+            end,
+    Storage#storage{chain = quorate_chain_store:set_timeline(HasTimeline, Chain)};
 with_history(Storage) ->
     Storage.
 
