@@ -47,6 +47,7 @@
 -export([jobs/1, jobs/2, retry_jobs/1, retry_jobs/2, fail_jobs/1, fail_jobs/2, discard_jobs/1,
          discard_jobs/2]).
 -export([step/2, step/3, is_stopping/0, snooze/1, limit/1, set_limit/2, reset_limit/1]).
+-export([timeline/1, timeline/2, ended_steps/0]).
 -export([pause_limit/1, resume_limit/1]).
 -export([await/1, await/2, sleep/2, job_info/1, ended_job/0, idempotency_key/2]).
 -export([id/1, request_id/0, outcome/1, format_error/1]).
@@ -56,7 +57,7 @@
               context/0, reason/0, result/1, call_result/0]).
 -export_type([servers/0, job/0, work/0, attempt_options/0, job_options/0, limit/0]).
 
--export_type([notice/0, stream/0, wait_time/0, job_info/0, ended_job/0]).
+-export_type([notice/0, stream/0, wait_time/0, job_info/0, ended_job/0, timeline_event/0]).
 -export_type([update_function/0, update_options/0, update_report/0, update_failure/0,
               update_error/0]).
 -export_type([job_servers/0, job_query/0, listed_job/0, job_page/0,
@@ -82,6 +83,7 @@
                      isolation => quorate:policy(), project => boolean(),
                      project_concurrency => pos_integer(), app => atom(),
                      on_failure => keep | handle_async, delete_waits_for => jobs | nothing,
+                     timeline => boolean(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
@@ -120,6 +122,17 @@
 -type rate() :: {Starts :: pos_integer(), second | minute | hour | day | pos_integer()}.
 -type job() :: #{id := binary(), key := binary(), attempt := pos_integer(), run := pos_integer()}.
 -type ended_job() :: #{id := binary(), key := binary()}.
+-type timeline_event() ::
+        #{event := state | job | queued | run | step | step_error | error | paused | wait | signal
+                   | wait_ended | failed | retried | forgotten | held | released | result
+                   | callback_error | ended | reverted | gap,
+          at := integer(), version := quorate:version(), job => term(), id => binary(),
+          name => term(), signal => term(), function => binary(), run => non_neg_integer(),
+          duration => non_neg_integer(), until => integer() | infinity, reason => binary(),
+          outcome => ok | error | timeout | canceled | unknown, to => quorate:version(),
+          cause => dropped | restart | restore | too_large | timeout, vsn => non_neg_integer(),
+          value => term(), truncated => true}.
+%% `at' is the Unix time of the write in ms. `Quorate.Server.timeline/2' explains each event.
 -type job_info() :: #{id := binary(),
                       status := running | waiting | queued | held | failed | awaiting,
                       wait => term(), waits_for => term(), waiting_since => integer(),
@@ -364,6 +377,20 @@ upgrade(Module, Options) ->
 -spec history(server()) -> {ok, [quorate:state_version()]} | {error, reason()}.
 history(Server) -> with_id(Server, fun quorate:state_history/1).
 
+%% @equiv timeline(Server, #{})
+-spec timeline(server() | quorate:id()) -> {ok, [timeline_event()]} | {error, reason()}.
+timeline(Server) -> timeline(Server, #{}).
+
+%% @doc Returns what a server and its jobs have done, oldest first, without waking it. It reads any
+%% `history'. The option `timeline' keeps the last 100 writes and the results of jobs in it. A `gap'
+%% stands for whatever is missing. `values' works as in {@link jobs/2}. Errors: `not_found',
+%% `{badarg, no_history}'.
+-spec timeline(server() | quorate:id(),
+               quorate:opts(#{values => boolean() | [term()], timeout => timeout()})) ->
+          {ok, [timeline_event()]} | {error, reason()}.
+timeline(Server, Options) ->
+    only_outside(timeline, fun() -> quorate_server_timeline:read(Server, Options) end).
+
 %% @doc Returns an earlier state, as `save/1' returned it; see {@link quorate:state_at/3}.
 -spec state_at(server(), quorate:at()) -> {ok, term(), quorate:state_version()} | {error, reason()}.
 state_at(Server, At) ->
@@ -471,6 +498,12 @@ job_info(Name) -> quorate_server_waits:job_info(Name).
 %% a task, and elsewhere, it returns `undefined'.
 -spec ended_job() -> ended_job() | undefined.
 ended_job() -> quorate_server_results:ended_job().
+
+%% @doc In `handle_async/3': returns the results of that job's steps and waits by their names, even
+%% if the job has given up. It returns `undefined' where {@link ended_job/0} does, and if the steps
+%% didn't fit beside the result, into the outbox's 16 MiB and the state's 64 MiB.
+-spec ended_steps() -> #{Name :: term() => Result :: term()} | undefined.
+ended_steps() -> quorate_server_results:ended_steps().
 
 %% @doc Returns the idempotency key that the step with this name gets in the job with this id,
 %% whether or not the step has run.

@@ -614,6 +614,66 @@ defmodule Quorate.Server do
   @spec history(server()) :: {:ok, [Quorate.History.version()]} | {:error, reason()}
   def history(server), do: server |> check_key() |> :quorate_server.history() |> checked(server)
 
+  @doc """
+  Returns what a server and its jobs have done, oldest first, without waking it. It takes a server
+  or its id, and reads any `:history`. With `timeline: true` that keeps the last 100 writes whole.
+
+      Quorate.Server.timeline({Shop.Order, 17}, values: true)
+      # => {:ok, [..., %{event: :step, job: :fulfill, name: :charge, run: 2, value: receipt}, ...]}
+
+  Each event has the `:version` of its write, and its Unix time `:at` in milliseconds, by the real
+  clock even in tests. Changes of the state that share a write are one event. The events of a job
+  have its name as `:job`, and its `:id`.
+
+  | `:event` | meaning | further keys | `:value` |
+  |---|---|---|---|
+  | `:state` | the state has changed | `:vsn` | as `c:save/1` returned it |
+  | `:job` | a job was added | `:function` | its call |
+  | `:queued` | it waits for its limit | | |
+  | `:run` | a run begins | `:run` | |
+  | `:step`, `:step_error` | a step was saved | `:name`, `:run`, `:duration` | its result or error |
+  | `:error` | an attempt has failed | `:reason`, `:run`, `:duration` | with `on_failure: :keep` |
+  | `:paused` | after an error, a snooze or a stop | `:until` | |
+  | `:wait` | a run has ended at a wait | `:name`, `:until`, `:signal` | |
+  | `:signal` | a signal has arrived | `:name` | its value |
+  | `:wait_ended` | with the `:outcome` `:ok` or `:timeout` | `:name`, `:duration` | its result |
+  | `:failed`, `:held` | the job needs an operator | | |
+  | `:retried`, `:released` | by an operator | | |
+  | `:forgotten` | a retry has dropped a step | `:name` | |
+  | `:result` | with the `:outcome` `:ok` or `:error` | `:run`, `:duration` | the job's result |
+  | `:callback_error` | `c:handle_async/3` has failed | `:reason` | |
+  | `:ended` | the job is gone | `:outcome` | |
+  | `:reverted` | an earlier state has returned | `:to`, unless from a backup | |
+  | `:gap` | something may be missing | `:cause` | |
+
+  A job that has ended without a saved result was `:canceled`, which includes replaced and
+  discarded. After a gap, or without the option `:timeline`, that outcome is `:unknown`.
+
+  Only the end of a step is saved. Its `:duration` therefore counts from the run's previous step
+  or start, and is too short for parallel steps. [Telemetry](telemetry.md) has the exact durations.
+
+  The events with the version of a gap happened at some time within it. Its `:cause` is one of:
+
+    * `:dropped` - the history has dropped writes, or began later than the server.
+    * `:restart` - without the option `:timeline`, writes before a restart may be gone unnoticed.
+    * `:restore` - a restore or a recovery may have undone writes of a server with jobs.
+    * `:too_large` - a result didn't fit beside the state.
+    * `:timeout` - there was no time left to read the earlier writes.
+
+  ## Options
+
+    * `:values` - `true` adds `:value`. Above 16 KiB it is shortened, with `truncated: true`. A list
+      of names of steps, signals or jobs adds only their values, whole. The names and values of an
+      isolated server need `Quorate.IsolationEnforcer.decode/1`.
+    * `:timeout` - 10,000 ms by default.
+  """
+  @spec timeline(server() | String.t(), keyword() | map()) ::
+          {:ok, [:quorate_server.timeline_event()]} | {:error, reason()}
+  def timeline(server, options \\ []) do
+    server = if is_binary(server), do: server, else: check_key(server)
+    for_servers(server, &:quorate_server.timeline(&1, options))
+  end
+
   @doc "Returns an earlier state, as `c:save/1` returned it; see `Quorate.History.state_at/3`."
   @spec state_at(server(), Quorate.History.at()) ::
           {:ok, term(), Quorate.History.version()} | {:error, reason()}
@@ -729,6 +789,14 @@ defmodule Quorate.Server do
   """
   @spec ended_job() :: :quorate_server.ended_job() | nil
   def ended_job, do: with(:undefined <- :quorate_server.ended_job(), do: nil)
+
+  @doc """
+  In `c:handle_async/3`: returns the results of that job's steps and waits by their names, even if
+  the job has given up. It returns `nil` where `ended_job/0` does, and if the steps didn't fit
+  beside the result, into the outbox's 16 MiB and the state's 64 MiB.
+  """
+  @spec ended_steps() :: %{optional(term()) => term()} | nil
+  def ended_steps, do: with(:undefined <- :quorate_server.ended_steps(), do: nil)
 
   @doc """
   Returns the idempotency key that the step with this name gets in the job with this id, whether or

@@ -4,7 +4,7 @@
 %% option `values' also their values. `Decode' only marks the terms of an isolated server.
 -module(quorate_server_job_values).
 
--export([names/2, values/3, steps/1]).
+-export([names/2, values/3, value/3, steps/1]).
 
 -type decode() :: fun((binary()) -> term()).
 
@@ -45,6 +45,16 @@ values(Wanted, Job, Decode) ->
                         signals => Named(fun(Kept) -> lists:map(Value, Kept) end, Signals),
                         truncated => lists:map(Decode, lists:usort(Large))}}.
 
+%% @doc Decodes a value, and shortens it to `Max' bytes.
+-spec value(binary(), Max :: pos_integer(), decode()) -> term().
+value(Bytes, Max, Decode) when byte_size(Bytes) =< Max ->
+    Decode(Bytes);
+value(Bytes, Max, Decode) ->
+    case Decode(Bytes) of
+        {'$quorate_isolated', _} -> Decode(quorate_untrusted:encode('...'));
+        Term -> quorate_user_term:shorten(Term, Max)
+    end.
+
 %% @doc Returns the encoded names of the steps and waits that have a saved result or error.
 -spec steps(quorate_outbox:item()) -> [binary()].
 steps(Job) -> maps:keys(maps:merge(maps:get(steps, Job, #{}), maps:get(step_errors, Job, #{}))).
@@ -77,11 +87,3 @@ size_max(true, Job) ->
     max(?VALUE_MIN, min(?VALUE_MAX, ?JOB_MAX div Count));
 size_max(_, _) ->
     quorate_server_outbox:size_max().
-
-value(Bytes, Max, Decode) when byte_size(Bytes) =< Max ->
-    Decode(Bytes);
-value(Bytes, Max, Decode) ->
-    case Decode(Bytes) of
-        {'$quorate_isolated', _} -> Decode(quorate_untrusted:encode('...'));
-        Term -> quorate_user_term:shorten(Term, Max)
-    end.

@@ -9,7 +9,8 @@
 all() ->
     [patches, small_changes_are_small_patches, kept_versions_are_right, older_versions_are_sparser,
      limits, a_wiped_state_is_kept, later_formats, values_of_a_server,
-     a_request_id_is_a_small_patch, long_chains, fillers_displace_no_state].
+     a_request_id_is_a_small_patch, long_chains, fillers_displace_no_state,
+     a_timeline_displaces_no_state, a_timeline_fits_a_short_chain].
 
 init_per_testcase(_, Config) ->
     _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
@@ -45,6 +46,47 @@ small_changes_are_small_patches(_) ->
     {ok, Patch} = quorate_patch:diff(Base, New),
     ?assert(New =:= quorate_patch:apply(Patch, Base)),
     ?assertMatch(Size when Size < 3 * byte_size(New) div 100, byte_size(Patch)).
+
+%% With any limit it keeps what the history alone keeps, and within the limit the newest writes.
+a_timeline_displaces_no_state(_) ->
+    [begin
+         Empty = quorate_history:open(none, #{max_age => infinity, max_size => Max}, 0),
+         {Full, _} = lists:foldl(fun add_step_or_state/2,
+                                 {quorate_history:set_timeline(true, Empty), rand:bytes(2000)},
+                                 lists:seq(1, rand:uniform(500))),
+         [With, Without] = [quorate_history:compact(500, quorate_history:set_timeline(Is, Full))
+                            || Is <- [true, false]],
+         Stored = {{1, 500}, <<131, (quorate_history:bytes_from(0, With))/binary>>},
+         Kept = contents(quorate_history:open(Stored, #{max_age => infinity}, 0)),
+         ?assertEqual({[], []}, {Kept -- contents(Full), contents(Without) -- Kept}),
+         {_, {Newest, _}} = hd(Kept),
+         ?assert(quorate_history:size(With)
+                 =< max(Max + byte_size(Newest) + 128, quorate_history:size(Without))),
+         ?assert(Max < 1000000 orelse lists:prefix(lists:sublist(contents(Full), 101), Kept))
+     end || Max <- [1, 10000, 30000, 60000, 1000000], _ <- lists:seq(1, 6)].
+
+add_step_or_state(Seq, {History, Content}) ->
+    Extras = case Seq > 1 andalso rand:uniform(4) > 1 of
+                 true -> quorate_chain:same_state_extra(quorate_history:newest_head(History), true);
+                 false -> <<>>
+             end,
+    {quorate_history:add({{1, Seq}, Seq}, {Content, <<>>}, Extras, History), edit(Content)}.
+
+contents(History) ->
+    case quorate_history:newest(History) of
+        none -> [];
+        Newest -> [Newest | contents(quorate_history:drop_newest(History))]
+    end.
+
+%% Members of 0.6.0 read 256 records.
+a_timeline_fits_a_short_chain(_) ->
+    Empty = quorate_history:open(none, #{max_age => ?DAY_MS}, 0),
+    lists:foldl(fun(Seq, Before) ->
+        {History, _} = Next = write(Seq, Seq, <<Seq:32>>, Before),
+        ?assert(length(quorate_history:heads(History)) =< 256),
+        ?assertNot(quorate_history:is_too_short(History)),
+        Next
+    end, {quorate_history:set_timeline(true, Empty), <<>>}, lists:seq(1, 5000)).
 
 %% Adds a version as an owner does. Returns the history, and the value as replicas would have it.
 write(Seq, Now, State, {Before, Stored}) ->

@@ -12,7 +12,7 @@ suite() ->
     [{timetrap, {seconds, 120}}].
 
 all() ->
-    [a_call_its_callbacks_and_its_write, exceptions_and_errors, timers, tasks, jobs,
+    [a_call_its_callbacks_and_its_write, exceptions_and_errors, timers, tasks, jobs, steps,
      every_kind_of_write, handlers_are_noticed_at_once, the_sdk_gets_a_complete_tree].
 
 init_per_suite(Config) ->
@@ -94,6 +94,24 @@ jobs(Config) ->
     end).
 
 second_attempt() -> #{attempt := 2} = quorate_server:job().
+
+%% Also in a process of the job. A saved step has no span in a later run.
+steps(Config) ->
+    attached([quorate, server, step], Config, fun() ->
+        ok = change("steps", 1, [{job, order, {?MODULE, three_steps, []}}]),
+        ?assertMatch({stop, #{name := a, job := order, run := 1, id := _}}, span(step, "steps")),
+        ?assertMatch({stop, #{name := b, run := 1}}, span(step, "steps")),
+        ?assertMatch({exception, #{name := b, run := 2, reason := no}}, span(step, "steps")),
+        ?assertMatch({stop, #{name := c, run := 2}}, span(step, "steps"))
+    end).
+
+three_steps() ->
+    #{run := Run} = quorate_server:job(),
+    ok = quorate_server:step(a, fun() -> ok end),
+    Second = fun() when Run =:= 1 -> quorate_server:snooze(0); () -> exit(no) end,
+    try quorate_server:step(b, Second, #{save_error => true}) catch exit:no -> ok end,
+    {_, Ref} = spawn_opt(fun() -> quorate_server:step(c, fun() -> ok end) end, [link, monitor]),
+    receive {'DOWN', Ref, _, _, _} -> ok end.
 
 %% Chains: a first state, a large state, a patch, only a timer; and a sandbox with a history.
 every_kind_of_write(Config) ->
