@@ -153,6 +153,9 @@
     ASK(JOBS_DISCARD, "jobs discard", jobs_change_run, jobs_change_question,   \
         "[MODULE|ID]", 1, CHANGES_JOBS, "drop failed jobs without a callback", \
         "quorate jobs discard --older-than 30d --dry-run -t q1@10.0.0.1")      \
+    ASK(TIMELINE, "timeline", timeline_run, timeline_question, "ID", 1,        \
+        ASKS TAKES(VALUES), "print what a server and its jobs have done",      \
+        "quorate timeline Shop.Order/17 --values -t q1@10.0.0.1")              \
     ASK(WORK_LIST, "work list", work_list_run, work_list_question,             \
         "[MODULE|ID]", 1, ASKS TAKES(KIND) TAKES(STATUS) TAKES(LIMIT),         \
         "list held jobs, messages and projections",                            \

@@ -16,7 +16,8 @@
 -define(FILTERS, [status, name, function, error, id, older_than, newer_than]).
 -define(KEYS, [do, servers, kind, 'after', prefix, after_id, limit, details, run, worker, action_id
                | ?FILTERS]).
--define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading, list_work]).
+-define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading, list_work,
+                   timeline]).
 -define(ACTIONS, [retry, fail, discard, release_work, discard_work]).
 -define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
 %% Keeps an answer below the 1 MiB that members take.
@@ -87,6 +88,10 @@ explain({badarg, Key}) when Key =:= job_name; Key =:= older_than; Key =:= action
     {error, {badarg, Text}};
 explain({badarg, {unknown_option, action_id}}) ->
     {error, {badarg, <<"only an action and its count take action_id">>}};
+explain({badarg, no_history}) ->
+    {error, {badarg, <<"this server keeps no history; give its module the option timeline">>}};
+explain({badarg, server}) ->
+    {error, {badarg, <<"a timeline needs the id of one server, such as Shop.Order/17">>}};
 explain(unsupported) ->
     {error, {unavailable, <<"the cluster answers unsupported; finish its upgrade">>}};
 explain({badarg, Key}) when is_atom(Key) ->
@@ -209,6 +214,11 @@ run(#{do := list, servers := Servers, details := HasDetails} = Request, Filters,
     Options = Filters#{limit => limit(Request), values => HasDetails},
     #{jobs := Jobs} = Page = found(quorate_server:jobs(Servers, Options)),
     (rest(Page))#{jobs => quorate_job_rows:jobs(Jobs, HasDetails)};
+run(#{do := timeline, servers := Id, details := HasDetails}, _, _) ->
+    case quorate_timeline_rows:read(Id, HasDetails) of
+        {error, not_found} -> refuse({"~ts has no saved state", [{key, Id}]});
+        Result -> found(Result)
+    end;
 run(#{do := statuses, servers := Servers}, Filters, _) ->
     Options = Filters#{summary => true, timeout => ?COUNT_MS},
     [Failed, Failing, #{groups := Groups} = All] =

@@ -5,7 +5,7 @@
 %% always shown that way, since formatting them could run its code.
 -module(quorate_job_rows).
 
--export([jobs/2, job/2, group/2, server/1]).
+-export([jobs/2, job/2, group/2, server/1, name/2, event_value/3]).
 
 -define(STEPS_MAX, 10).
 -define(NAME_MAX, 100).
@@ -45,7 +45,25 @@ group(#{label := Label} = Group, HasDetails) ->
 -spec server({quorate:id(), Reason :: binary()}) -> map().
 server({Id, Reason}) -> #{server => Id, key => key(Id), reason => Reason}.
 
+%% @doc For the name of a job, a step or a signal.
+-spec name(term(), HasDetails :: boolean()) -> binary() | undefined.
+name(Name, HasDetails) when not HasDetails; is_atom(Name); ?MARKED(Name) ->
+    quorate_server_details:label(Name);
+name(Name, true) ->
+    text(Name, ?NAME_MAX).
+
+%% @doc For the value of an event in a timeline, unless its server is isolated.
+-spec event_value(Event :: atom(), term(), Max :: pos_integer()) -> binary() | undefined.
+event_value(job, {_, _, Arguments}, Max) when length(Arguments) >= 0 ->
+    cut(arguments(Arguments), Max);
+event_value(error, Error, Max) -> cut(maps:get(message, failure(Error, true), undefined), Max);
+event_value(step_error, Error, Max) -> value(error, Error, Max);
+event_value(Event, Value, Max) -> value(Event, Value, Max).
+
 %% Internals
+
+cut(undefined, _) -> undefined;
+cut(Text, Max) -> quorate_untrusted:text(Text, Max).
 
 %% As dashboard_put_key() of the members.
 key(Id) -> << <<(escape(Byte))/binary>> || <<Byte>> <= Id >>.
@@ -120,11 +138,6 @@ value(result, {exit, Reason} = Result, Max) ->
 value(_, Value, Max) -> text(Value, Max).
 
 names(Names, HasDetails) -> [name(Name, HasDetails) || Name <- lists:sublist(Names, ?STEPS_MAX)].
-
-name(Name, HasDetails) when not HasDetails; is_atom(Name); ?MARKED(Name) ->
-    quorate_server_details:label(Name);
-name(Name, true) ->
-    text(Name, ?NAME_MAX).
 
 %% One by one, since a list of small integers would be shown as characters.
 arguments(Arguments) ->

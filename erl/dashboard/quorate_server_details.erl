@@ -4,7 +4,7 @@
 %% asleep, or falls asleep as usual.
 -module(quorate_server_details).
 
--export([read/1, state/2, may_be_isolated/1, label/1]).
+-export([read/1, state/2, load/3, may_be_isolated/1, label/1, version/1]).
 
 -define(READ_MS, 3000).
 -define(ROWS_MAX, 100).
@@ -27,9 +27,18 @@ read(Id) ->
 -spec state(quorate:id(), quorate:version() | latest) -> {ok, term()} | {error, term()}.
 state(Id, At) ->
     try
-        {Value, {Epoch, _}} = stored(Id, At),
-        Name = quorate_server_metrics:module(Id),
+        {Value, Version} = stored(Id, At),
         _ = is_isolated(Id, Value) andalso throw({error, isolated}),
+        load(Id, Value, Version)
+    catch
+        throw:{error, Reason} -> {error, Reason}
+    end.
+
+%% @doc As {@link state/2}, for a stored value of a server that is known not to be isolated.
+-spec load(quorate:id(), Value :: term(), quorate:version()) -> {ok, term()} | {error, term()}.
+load(Id, Value, {Epoch, _}) ->
+    try
+        Name = quorate_server_metrics:module(Id),
         Arguments = #{module => existing([<<"Elixir.", Name/binary>>, Name]), key => <<>>,
                       scope => <<>>, options => #{}},
         Module = quorate_server_finder:find(Id, Arguments),
@@ -64,6 +73,10 @@ label(Name) ->
         _ -> undefined
     end.
 
+-spec version(quorate:version()) -> binary().
+version({Epoch, Seq}) ->
+    <<(integer_to_binary(Epoch))/binary, ".", (integer_to_binary(Seq))/binary>>.
+
 %% Internals
 
 found({ok, Value}) -> Value;
@@ -82,9 +95,6 @@ value(Id) ->
         _ ->
             #{size => 0, vsn => undefined, version => undefined}
     end.
-
-version({Epoch, Seq}) ->
-    <<(integer_to_binary(Epoch))/binary, ".", (integer_to_binary(Seq))/binary>>.
 
 timers(Id) ->
     [(maps:with([at, every, cron, zone, failures], Timer))#{name => label(Key)}

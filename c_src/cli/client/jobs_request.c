@@ -167,6 +167,14 @@ static struct term_map begin_call(struct client *client, const char *name,
     return map;
 }
 
+static bool lacks_timelines(struct bytes message)
+{
+    static const char refusal[] = "unknown request \"timeline\"";
+
+    message.size = size_min(message.size, strlen(refusal));
+    return bytes_is(message, refusal);
+}
+
 /* The errors of a worker are {Kind, Message}. */
 static enum cli_exit send_call(struct client *client)
 {
@@ -180,6 +188,11 @@ static enum cli_exit send_call(struct client *client)
     if (bytes_is(term_binary(message), "unknown parameter action_id")) {
         jobs_tell(message, "--action-id is unsupported by a worker of Quorate "
                            "0.8 or earlier; finish the upgrade");
+        return CLI_EXIT_TEMPFAIL;
+    }
+    if (lacks_timelines(term_binary(message))) {
+        jobs_tell(message, "a worker of Quorate 0.8 or earlier can't read "
+                           "timelines; try again, or finish the upgrade");
         return CLI_EXIT_TEMPFAIL;
     }
     jobs_tell(message, "{}");

@@ -20,13 +20,14 @@ static const char no_answer[] =
     "no worker has answered; this needs a running worker of Quorate 0.7 or "
     "later; during an upgrade, finish that first";
 
-/* Without `arguments`, `message`, `values` and `options`, which workers don't
- * send here anyway. */
+/* Without `arguments`, `message`, `value`, `values` and `options`, which
+ * workers don't send here anyway. */
 static const char fields[] =
     "status run worker next errors silent jobs servers server key id name "
     "function attempts failures since failed_at at queued_at limit reason "
     "frames steps step_count wait waits_for waiting_since count groups module "
-    "functions missing matched signals signal_count failed_steps hint partial";
+    "functions missing matched signals signal_count failed_steps hint partial "
+    "events event version job signal cause outcome duration until to";
 
 /* Only the worker that has begun a run knows it. A new run goes to any worker
  * that can answer, preferably to one that runs servers. Below cluster version 7

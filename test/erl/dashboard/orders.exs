@@ -5,6 +5,31 @@ defmodule Shop.Card do
   defstruct number: "hidden-field"
 end
 
+defmodule Shop.Checkout do
+  use Quorate.Server, timeline: true, on_failure: :keep
+  alias Quorate.Server
+
+  def init(_key), do: {:ok, {:new, %Shop.Card{}}}
+  def save({status, card}), do: {status, card.number}
+  def load(1, {status, number}), do: {status, %Shop.Card{number: number}}
+  def handle_call(actions, _from, {_, card}), do: {:reply, :ok, {:open, card}, actions}
+  def handle_async(_name, {:ok, status}, {_, card}), do: {:noreply, {status, card}}
+  def handle_timer(_name, _payload, state), do: {:noreply, state}
+
+  def run(address) do
+    Server.step({:reserve, address}, fn -> Process.sleep(200) end)
+
+    Server.step(:charge, fn ->
+      Process.sleep(400)
+      Server.job().run > 1 or raise "the bank has declined\e[2J the card"
+      %{id: "ch_3Nq8", card: %Shop.Card{}}
+    end)
+
+    {:ok, _} = Server.await(:approval, timeout: :timer.hours(72))
+    Server.step(:ship, fn -> Process.sleep(300) && :shipped end)
+  end
+end
+
 defmodule Shop.Order do
   use Quorate.Server, on_failure: :keep
   alias Quorate.Server

@@ -38,7 +38,8 @@ approve(Key) ->
 
 story_of_order() ->
     [state, job, run, {step, reserve}, error, paused, run, {step, charge}, {wait, approval},
-     {signal, approval}, {wait_ended, approval}, run, {step, ship}, {result, ok}, {ended, ok}, state].
+     {signal, approval}, {wait_ended, approval}, run, {step, ship}, {result, ok}, {ended, ok},
+     state].
 
 %% Listing the work would have the server save, and so might add a write.
 run_steps(Key, Count, Size) ->

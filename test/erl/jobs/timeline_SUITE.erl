@@ -117,11 +117,13 @@ end).
 %% Thinning drops the steps at the end of an epoch without a trace in the numbers.
 a_plain_history(Config) -> on(Config, fun() ->
     set(options, #{history => true}),
+    act(7, [open], []),
     run_steps(7, 1, 10),
-    ?assertEqual([job, run, {step, 1}, {ended, unknown}, state], story(7)),
+    ?assertEqual([state, job, run, {step, 1}, {ended, unknown}, state], story(7)),
     sleep(7),
-    run_steps(7, 5, 4000),
-    ?assertMatch([#{cause := restart} | _], of_kind(gap, 7)),
+    act(7, [awake], []),
+    ?assertMatch([#{cause := restart}], of_kind(gap, 7)),
+    [run_steps(7, 5, 4000) || _ <- [1, 2, 3]],
     sleep(7),
     act(7, [later], []),
     ?assert(lists:member({gap, dropped}, story(7))),
@@ -130,7 +132,7 @@ end).
 
 %% Each job makes six writes. A revert writes before the module's options are known.
 the_last_writes_are_whole(Config) -> on(Config, fun() ->
-    [begin run_steps(8, 3, 4000), sleep(8) end || _ <- lists:seq(1, 16)],
+    [begin run_steps(8, 3, 1000), sleep(8) end || _ <- lists:seq(1, 16)],
     ok = quorate_server:revert({ct_outbox, 8}, previous),
     ?assertEqual({[], 48}, {of_kind(gap, 8), length(of_kind(step, 8))}),
     [run_steps(8, 3, 10) || _ <- lists:seq(1, 40)],
@@ -159,8 +161,8 @@ a_revert(Config) -> on(Config, fun() ->
     ct_timeline:approve(11),
     ok = quorate_server:revert({ct_outbox, 11}, Waiting),
     {ok, 1} = quorate_server:release_work(id(11)),
-    ?assertEqual(ct_timeline:story_of_order() ++ [reverted, state, held, released, {wait, approval}],
-                 story(11)),
+    ?assertEqual(ct_timeline:story_of_order()
+                 ++ [reverted, state, held, released, {wait, approval}], story(11)),
     ?assertMatch([#{to := Waiting}], of_kind(reverted, 11))
 end).
 

@@ -4,6 +4,7 @@
 import {plug, pollOf, showsStates} from './api.js';
 import {h} from './dom.js';
 import {bytes, count, duration, latency, time, words} from './format.js';
+import {timelineCard} from './timeline.js';
 import {card, empty, link, more, muted, none, pill, table} from './widgets.js';
 
 const HIDDEN = {
@@ -16,25 +17,34 @@ const HIDDEN = {
   not_found: 'This version is no longer kept.',
 };
 
+async function askWorker(get, params) {
+  try {
+    let answer = await get('jobs', params);
+    while (answer.status === 'pending') answer = await get('jobs', pollOf(answer));
+    return answer;
+  } catch (error) {
+    if (!error.status || error.status === 401) throw error;
+    return {message: error.message}; // The rest of the page is still of use.
+  }
+}
+
 // The servers that can't load their states. Only workers know them, so they are asked only if the
 // health has that finding, or can't tell.
 export async function loadFailing(get, cluster, params) {
   const {findings = [], more: left = 0} = cluster ? cluster.health : {};
   if (plug.mode !== 'local' && left === 0 && !findings.some(({name}) => name === 'servers_not_loading')) return [];
-  try {
-    let answer = await get('jobs', {...params, do: 'not_loading'});
-    while (answer.status === 'pending') answer = await get('jobs', pollOf(answer));
-    return answer.servers;
-  } catch (error) {
-    if (!error.status || error.status === 401) throw error;
-    return []; // The page is more use than this error, and the finding is in its banner.
-  }
+  return (await askWorker(get, {...params, do: 'not_loading'})).servers || [];
 }
 
-// A state is read again only when the server has another version.
+// A state and a timeline are read again only when the server has another version.
 export async function loadServer(get, {id, version}, before) {
   const server = await get('server', {id});
   const {details} = server;
+  if (details && details.counts && details.counts.versions > 0) {
+    server.told = `${id} ${details.versions[0].version}`;
+    server.timeline = before && before.told === server.told && before.timeline.events ? before.timeline
+      : await askWorker(get, {do: 'timeline', servers: id});
+  }
   if (!showsStates || !details || !details.version) return server;
   const shown = `${id} ${version || details.version}`;
   const isKnown = before && before.shown === shown && (before.state.text || HIDDEN[before.state.hidden]);
@@ -95,6 +105,7 @@ export function serverCards(server, params) {
       stat('Tasks', count(counts.tasks), 'Running now'),
       stat('Outbox', count(counts.outbox), failing('outbox'))),
     server.state && stateCard(server, params),
+    server.timeline && timelineCard(server.timeline),
     h('.pair',
       list(details, 'timers', 'No timer is set.', [['Name', label], ['Due', due],
         ['Every', ({every, cron, zone}) => (cron && `${cron} (${zone})`) ||
