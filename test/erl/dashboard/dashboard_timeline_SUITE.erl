@@ -41,7 +41,7 @@ the_page_follows_a_workflow(Config) ->
     act(Config, caller, [{signal, fulfill, approval, <<"Ann">>}]),
     true = await(B, "texts('.story strong').join() === 'State,Job,Run,Step,Error,Paused,Run,Step,"
                     "Wait,Signal,Wait ended,Run,Step,Result,Ended,State'"),
-    Values = iolist_to_binary(texts(B, ".story pre")),
+    Values = iolist_to_binary(texts(B, ".story code")),
     [?assert(has(Values, [Text]), Text) || Text <- [?ADDRESS, <<"ch_3Nq8">>, <<"{:shipped, #Sh">>]],
     ?assertNot(has(Values, [<<"hidden-field">>])),
     ?assertEqual([], texts(B, "main img")),
@@ -54,7 +54,7 @@ values_need_states(Config) ->
     [begin
          B = open(Config, Site, ?PAGE),
          true = await(B, "texts('.story .id').includes('{reserve, ...}')"),
-         ?assertEqual([], texts(B, ".story pre")),
+         ?assertEqual([], texts(B, ".story code")),
          ?assertNot(has(term_to_binary(ct_dashboard_shop:api(Config, Site, Request)),
                         [<<"in-the-state">>, <<"ch_3Nq8">>, <<"declined">>]))
      end || Site <- [?PLUG, ?MEMBER]],

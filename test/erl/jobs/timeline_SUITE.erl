@@ -21,7 +21,7 @@ groups() ->
                   a_failing_callback, a_plain_history, the_last_writes_are_whole,
                   size_and_age_leave_gaps, a_revert, a_deletion, large_values, bad_arguments]},
      {member, [], [an_order, a_revert, a_deletion, an_evicted_server_stays_asleep, isolated,
-                   a_restore, the_largest_state]}].
+                   a_restore, the_largest_state, a_slow_read_leaves_a_gap, rows_are_bounded]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(timeline),
@@ -248,6 +248,24 @@ a_restore(Config) ->
         act(18, [later], []),
         ?assertEqual(Placed ++ [{gap, restore}, held], lists:droplast(story(18)))
     end).
+
+a_slow_read_leaves_a_gap(Config) -> on(Config, fun() ->
+    act(20, [lists:duplicate(100000, a)], []),
+    [act(20, [N], []) || N <- lists:seq(1, 30)],
+    ?awaitMatch({ok, [#{cause := timeout}, #{event := state} | _]},
+                quorate_server:timeline(id(20), #{timeout => rand:uniform(100)}))
+end).
+
+%% Members take answers of 1 MiB.
+rows_are_bounded(Config) -> on(Config, fun() ->
+    Long = binary:copy(<<"a">>, 900),
+    act(21, [], [ct_job:job(Long, [])
+                 | [{signal, Long, {Long, N}, Long} || N <- lists:seq(1, 900)]]),
+    {ok, #{events := [First | _] = Rows}} = quorate_timeline_rows:read(id(21), true),
+    ?assertMatch({#{event := gap, cause := too_many}, 700}, {First, length(Rows)}),
+    ?assert(erlang:external_size(Rows) < ?MIB),
+    act(21, [], [{cancel_task, Long}])
+end).
 
 %% The result doesn't fit beside the state, and reaches its callback as without the option.
 the_largest_state(Config) -> on(Config, fun() ->

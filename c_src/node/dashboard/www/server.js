@@ -7,6 +7,8 @@ import {bytes, count, duration, latency, time, words} from './format.js';
 import {timelineCard} from './timeline.js';
 import {card, empty, link, more, muted, none, pill, table} from './widgets.js';
 
+// A timeline decodes each version, and is read again after each write.
+const TIMELINE_BYTES = 4 << 20;
 const HIDDEN = {
   isolated: 'This server is isolated, so its code doesn’t run here.',
   no_code: 'This node lacks the server’s module.',
@@ -40,7 +42,10 @@ export async function loadFailing(get, cluster, params) {
 export async function loadServer(get, {id, version}, before) {
   const server = await get('server', {id});
   const {details} = server;
-  if (details && details.counts && details.counts.versions > 0) {
+  const hasHistory = details && details.counts && details.counts.versions > 0;
+  if (hasHistory && details.size > TIMELINE_BYTES) {
+    server.timeline = {message: 'This state is too large to follow here. The command quorate timeline prints it'};
+  } else if (hasHistory) {
     server.told = `${id} ${details.versions[0].version}`;
     server.timeline = before && before.told === server.told && before.timeline.events ? before.timeline
       : await askWorker(get, {do: 'timeline', servers: id});

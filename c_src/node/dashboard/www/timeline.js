@@ -24,26 +24,36 @@ function tone({event, outcome}) {
 
 function span(row, i, rows) {
   if (!LASTING.includes(row.event)) return [row.at - (row.event !== 'wait_ended' && row.duration || 0), row.at];
-  const next = rows.slice(i + 1).find(({id, event}) => id === row.id && event !== 'signal');
-  return [row.at, next ? next.at : row.at];
+  const next = rows.slice(i + 1).find(({id, event}) => event === 'gap' || (id === row.id && event !== 'signal'));
+  return [row.at, next && next.id ? next.at : row.at];
+}
+
+// Returns a function from times to percent. Beside a wait of days no step would be visible, so
+// nothing between two events is drawn longer than two of the longest step.
+function scale(events) {
+  const limit = 2 * Math.max(500, ...events.map((row) => (/step|error/.test(row.event) && row.duration) || 0));
+  const places = new Map();
+  let length = 0;
+  events.forEach(({at}, i) => places.set(at, length += i && Math.min(limit, at - events[i - 1].at)));
+  return (at) => (99.5 * places.get(at)) / length || 0;
+}
+
+function line(row, [from, to], place) {
+  if (row.event === 'gap') return h('li.gap.warning', GAPS[row.cause] || 'Earlier events are not shown');
+  return h('li', {class: tone(row)},
+    h('time.muted', {title: `version ${row.version}`}, time(row.at)),
+    h('span.id.muted', row.job),
+    h('.text', h('strong', words(row.event)), ' ',
+      h('span.id', row.name || row.function || row.to || (row.event === 'run' && row.run)), ' ',
+      muted(row.reason || (!row.value && row.outcome), row.until && `until ${time(row.until)}`), ' ',
+      row.value && h('code.label', row.value)),
+    h('.lane', h('i', {style: `left:${place(from)}%;width:${place(to) - place(from)}%`})),
+    muted(to > from && took(to - from)));
 }
 
 export function timelineCard({events = [], message}) {
   if (events.length === 0) return message && card('Timeline', null, muted(sentence(message)));
-  const begin = events[0].at;
-  const length = events.at(-1).at - begin;
-  const percent = (ms) => `${Math.max(0, ms / (length || 1)) * 99.5}%`;
-  return card('Timeline', muted(`${took(length)} from ${time(begin)}`), h('ol.story', {tabindex: 0}, events.map((row, i) => {
-    if (row.event === 'gap') return h('li.gap.warning', GAPS[row.cause] || 'Earlier events are not shown');
-    const [from, to] = span(row, i, events);
-    return h('li', {class: tone(row)},
-      h('time.muted', time(row.at)),
-      h('span.id.muted', row.job),
-      h('.text', h('strong', words(row.event)), ' ',
-        h('span.id', row.name || row.function || row.to || {run: row.run, state: row.version}[row.event]), ' ',
-        muted(row.reason || row.outcome, row.until && `until ${time(row.until)}`),
-        row.value && h('pre.muted', row.value)),
-      h('.lane', h('i', {style: `left:${percent(from - begin)};width:${percent(to - Math.max(from, begin))}`})),
-      muted(to > from && took(to - from)));
-  })));
+  const place = scale(events);
+  return card('Timeline', muted(`${took(events.at(-1).at - events[0].at)} · long waits are not to scale`),
+    h('.story', {tabindex: 0}, h('ol', events.map((row, i) => line(row, span(row, i, events), place)))));
 }
