@@ -137,7 +137,7 @@ END
 
 # The sleep of a day is cut to a millisecond.
 page_workflows() {
-    check_page 3 -- 'elixir '{workflow,reminder,compensation}
+    check_page 5 -- 'elixir '{workflow,reminder,compensation,timeline,archive}
     parse reminder
     parse compensation
     cat >workflows.block <<END
@@ -152,6 +152,24 @@ Shop.Refund.peek!(1)
 # => :refunded
 END
     run_elixir workflows-elixir workflows.block
+    # The same module with the clauses of the archive, and a stand-in for the table.
+    cat >timeline.block <<END
+# iex -S mix
+defmodule Shop.Mailer, do: def(ask_for_approval!(_cents, _key), do: :ok)
+defmodule Shop.Provider, do: def(refund!(_cents, idempotency_key: _key), do: :ok)
+defmodule Table, do: def(upsert(_, _, key, change, _), do: :persistent_term.put(key, change))
+$(block 'elixir workflow' |
+        sed 's/:timer.hours(24)/1/; s/:keep$/&, timeline: true, project: true/; /def handle_async/d; $d')
+$(block 'elixir archive' | sed 's/Quorate.Projection/Table/; s/^./  &/')
+end
+Shop.Refund.call!(17, {:request, 250})
+Shop.Refund.call!(17, {:decide, :approved})
+:ok = Quorate.Server.await_work(Shop.Refund)
+$(block 'elixir timeline')
+:persistent_term.get("17")
+# => {:changed, %{status: "refunded", finished_at: %DateTime{}, receipt: :ok}}
+END
+    run_elixir workflows-timeline timeline.block
 }
 
 # The model hangs after two tokens. A further call tells when the server has them.
