@@ -29,8 +29,8 @@
 %% Members wait half of it for the answers of other nodes.
 -define(TIMEOUT_MS, 20000).
 
-%% @doc Lists the weaknesses of the members and workers, with the commands that fix it. It changes
-%% nothing, since a running node can't change to TLS.
+%% @doc Lists the weaknesses of the members and workers, with the commands that fix them. It changes
+%% nothing, since a running node can't change to TLS. `Quorate.Security' describes each weakness.
 -spec setup_secure_cluster() -> report() | {error, quorate:reason()}.
 setup_secure_cluster() -> call(setup_secure_cluster, []).
 

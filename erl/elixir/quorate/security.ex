@@ -8,7 +8,34 @@ defmodule Quorate.Security do
   """
 
   @doc """
-  Lists the weaknesses of the members and workers, with the commands that fix it.
+  Lists the weaknesses of the members and workers, with the commands that fix them.
+
+  Each finding has one of these names and severities:
+
+    * `:no_tls` (critical) - a node has plain links only.
+    * `:plain_allowed` (critical) - a member has `tls_optional`.
+    * `:peers_not_verified` (critical) - an Erlang node doesn't require valid certificates.
+    * `:weak_cookie` (critical) - a cookie has fewer than 24 characters, or fewer than 10 distinct
+      ones, like those that Erlang generates.
+    * `:cookie_differs` (critical) - the queried member would refuse a node's next connection.
+    * `:authority_missing` (critical) - a node doesn't trust another node's CA.
+    * `:certificate_revoked` (critical) - a node has loaded a revoked certificate.
+    * `:certificate_expires` (warning) - a certificate or its CA expires within 3 weeks.
+    * `:files_rejected` (warning) - changed cookie files or TLS files can't be used.
+    * `:names_not_verified` (warning) - a member has `verify_name = off`.
+    * `:revocation_late` (warning) - an Erlang node would reject a revoked certificate only after
+      the handshake, because it lacks `-ssl_dist_optfile`, or its own `verify_fun` hasn't called
+      `quorate_security:verify_certificate/3` yet. Or it can't read an open link's certificate,
+      and wouldn't cut that link.
+    * `:workers_manage` (warning) - a worker of a standalone member has the *manage* right.
+    * `:http_without_token` (warning) - a member serves HTTP without a token.
+    * `:alternate_cookie` (warning) - a [rotation](rotation.md) is not finished.
+    * `:unused_authority` (warning) - a node trusts a CA that has signed no member or worker.
+    * `:unchecked` (warning) - a node didn't answer, runs an earlier release, or has TLS files
+      that only OTP can read.
+    * `:stale_links` (info) - open links use credentials that would now be refused.
+
+  ## Examples
 
       iex> %{verdict: :critical, findings: findings} = Quorate.Security.setup_secure_cluster()
       iex> Enum.any?(findings, &(&1.name == :no_tls))
