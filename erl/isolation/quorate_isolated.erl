@@ -205,7 +205,7 @@ handle({tcp, Channel, Frame}, #proxy{channel = Channel} = Proxy) ->
 handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Proxy)
   when is_pid(Caller) ->
     ok = quorate_server_use:used(),
-    {Number, Calls} = quorate_isolated_calls:add(From, Before),
+    {Number, Calls} = quorate_isolated_calls:add(From, Request, Before),
     _ = case {Request, is_server(Proxy)} of
             {{'$quorate_server', delete, #{} = Meta}, true} ->
                 later(min(maps:get(timeout, Meta, 5000) div 2, ?DELETE_MAX_MS), {delete, Number});
@@ -257,7 +257,8 @@ is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside.
 without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
-    {Tag, Body, maps:with([module, id, keep_for, idempotent, timeout, create], Meta)};
+    {Tag, Body, maps:with([module, id, call, await, has_run, keep_for, idempotent, timeout, create],
+                          Meta)};
 without_caller(Request) ->
     Request.
 

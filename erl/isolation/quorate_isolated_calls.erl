@@ -5,7 +5,7 @@
 %% may share a monitor (quorate_route_calls).
 -module(quorate_isolated_calls).
 
--export([new/0, add/2, take/2, askers/1, are_awaited/1, excuse/1]).
+-export([new/0, add/2, add/3, take/2, askers/1, are_awaited/1, excuse/1]).
 
 -export_type([calls/0, asker/0]).
 
@@ -34,10 +34,18 @@ add(From, #calls{next = Next, pending = Pending, excused = Excused} = Calls) ->
     add(From, Calls#calls{pending = Kept, excused = maps:intersect(Kept, Excused),
                           sweep_at = max(?SWEEP_MIN, 2 * map_size(Kept))}).
 
+%% @doc A server's caller with `await' repeats its call, and so delays no suspension.
+-spec add(asker(), Request :: term(), calls()) -> {pos_integer(), calls()}.
+add(From, {'$quorate_server', _, #{await := true}}, Before) ->
+    {Number, #calls{excused = Excused} = Calls} = add(From, Before),
+    {Number, Calls#calls{excused = Excused#{Number => From}}};
+add(From, _, Calls) ->
+    add(From, Calls).
+
 -spec take(non_neg_integer(), calls()) -> {asker(), calls()} | error.
-take(Number, #calls{pending = Pending} = Calls) ->
+take(Number, #calls{pending = Pending, excused = Excused} = Calls) ->
     case maps:take(Number, Pending) of
-        {From, Rest} -> {From, Calls#calls{pending = Rest}};
+        {From, Rest} -> {From, Calls#calls{pending = Rest, excused = maps:remove(Number, Excused)}};
         error -> error
     end.
 

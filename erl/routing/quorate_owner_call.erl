@@ -7,7 +7,7 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3, call_tree/3, call_server/4, call_watched/5]).
+-export([call/3, call_tree/3, call_server/4, call_watched/5, poll_server/3]).
 
 -export_type([target/0]).
 
@@ -74,6 +74,20 @@ call_watched(Id, Request, FindMs, Until, Absence) ->
     deliver({server, Absence}, Id, quorate_deadline:in(FindMs), Until,
             fun(Pid, Way) -> exchange(Pid, Way, Request, Until, Id) end).
 
+%% @doc As {@link call_server/4} with `check', for a caller that expects to wait longer, and then
+%% repeats its request. So an open deployment doesn't count the timeout as a failure.
+-spec poll_server(quorate:id(), term(), pos_integer()) ->
+          {ok, term()} | {error, not_sent | quorate:reason()}.
+poll_server(Id, Request, Timeout) ->
+    Kind = {server, check},
+    Until = quorate_deadline:in(Timeout),
+    deliver(Kind, Id, Until, Until, fun(Pid, Way) ->
+        case send(Kind, Pid, Way, Request, Until) of
+            timeout -> ok = quorate_unreachable:note(Pid, timeout), no_reply_yet;
+            Result -> Result
+        end
+    end).
+
 %% Internals
 
 deliver(Kind, Target, Request, Until) ->
@@ -100,6 +114,7 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
                     ok = quorate_unreachable:note(Pid, timeout),
                     ok = quorate_deployment_table:timed_out(Pid, Ms),
                     {error, timeout};
+                no_reply_yet -> {error, timeout};
                 not_a_tree -> {error, {badarg, not_a_tree}};
                 undelivered -> deliver(Kind, Target, FindUntil, Until, Send)
             end;

@@ -87,12 +87,13 @@
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% The module's documentation has a table of all options.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
-                          keep_for => pos_integer(), idempotent => boolean(),
+                          keep_for => pos_integer(), idempotent => boolean(), await => boolean(),
                           create => boolean(), traceparent => term()}.
 -type request_id() :: term().
 %% At most 255 bytes in the external term format.
 -type from() :: gen_server:from().
-%% For the action `reply', or `gen_server:reply/2'. Its pid is not the caller's.
+%% For the action `reply', or `gen_server:reply/2'. Its pid is not the caller's. That of a call with
+%% `await' can be saved, and the action then answers it even after a restart.
 -type action() :: {reply, from(), Reply :: term()}
                 | {publish, Event :: term()}
                 | {after_save, fun(() -> term())}

@@ -20,6 +20,9 @@
 %% Identifies a call that is answered later: by its request id, if it has one.
 -type call_ref() :: {id, term()} | reference().
 
+%% A caller that waits for a later reply, with the keys `call' and `await' of its request.
+-record(waiter, {caller :: caller(), call :: tuple() | none, awaits :: boolean()}).
+
 %% What a write makes durable, and a rollback restores.
 -record(data, {state = unloaded :: {loaded, term()} | unloaded,
                requests :: quorate_server_requests:requests(),
@@ -56,7 +59,9 @@
                  committed = 0 :: non_neg_integer(),
                  %% process/ only:
                  timers_held = 0 :: non_neg_integer(),    % see quorate_server_overdue
-                 waiting = #{} :: #{call_ref() => {Until :: integer(), [caller()]}},
+                 waiting = #{} :: #{call_ref() => {Until :: integer(), [#waiter{}]}},
+                 awaited = none :: quorate_server_repeats:awaited(),
+                 started_at :: integer(),                 % monotonic
                  alarm = none :: #alarm{} | none,         % for durable timers
                  %% The timer that keeps the server from sleeping. `rest': with a longer interval.
                  tick :: {work | rest, reference()} | undefined,

@@ -68,7 +68,7 @@ request(#{id := Id} = Address, Body, Meta, Run) ->
         undefined ->
             Run(false, Meta);
         Scheduler ->
-            Options = maps:with([id, idempotent, timeout], Meta),
+            Options = maps:with([id, idempotent, await, timeout], Meta),
             Result = case ask(Scheduler, {request, Address, Body, Options}) of
                          go -> Run(true, Meta);
                          stall -> Run(true, Meta#{stall => self()})

@@ -17,7 +17,7 @@
 -export([corrected/2, has_job_states/1, is_failing/1, outage_pause/0]).
 -export([pause/3, whole_pause/2, shortened/1, lengthened/1, queued/1, has_job_options/1]).
 -export([has_waits/1, signal_count/1, describe_wait/3, name_max/0]).
--export([summary/1, differs_only_in_steps/2, count_gap/1]).
+-export([has_job/1, summary/1, differs_only_in_steps/2, count_gap/1]).
 -export([is_empty/1, usage/1, count/1, status/2, due/2, next/2, timer/2, job_id/2]).
 -export([message/3, first_message/1, message_number/1, message_bytes/1, max_attempts/1,
          messages/1]).
@@ -215,6 +215,14 @@ changed(true, Now, Before) ->
 %% @doc Notes for the timeline that results go to their callbacks without having been saved.
 -spec count_gap(outbox()) -> outbox().
 count_gap(Outbox) -> Outbox#{gap => maps:get(gap, Outbox, 0) + 1}.
+
+-spec has_job(outbox() | none) -> boolean().
+has_job(#{work := Work}) -> finds_job(maps:next(maps:iterator(Work)));
+has_job(none) -> false.
+
+finds_job({{job, _}, _, _}) -> true;
+finds_job({_, _, Rest}) -> finds_job(maps:next(Rest));
+finds_job(none) -> false.
 
 -spec without_jobs(outbox()) -> outbox().
 without_jobs(Outbox) -> filter(fun(_, Item) -> not is_map_key(call, Item) end, Outbox).

@@ -122,6 +122,9 @@ rows(call) ->
          expected => "a positive number of milliseconds, up to ten years, with a :request_id",
          meaning => "keeps the request id for at least this long, up to ten years. Use it for "
              "[webhooks](servers.md#webhooks)"}},
+     {await, #{type => boolean, implied => false,
+         meaning => "waits for [a job's result](workflows.md#waiting-for-the-result), through "
+             "deployments and crashes. It implies a request id"}},
      {idempotent, #{type => boolean, implied => false,
          meaning => "the call is [safe to run twice](servers.md#calls-that-are-safe-to-repeat), so "
              "it is retried without an id or a write"}},

@@ -56,6 +56,7 @@ defmodule Quorate.Error do
     do:
       ":request_id is true, a string of at most 249 bytes, or a term that encodes to at most 255"
 
+  def bad_argument(:await), do: ":await is true or false"
   def bad_argument(:idempotent), do: ":idempotent is true or false"
 
   def bad_argument(:keep_for),
@@ -110,7 +111,8 @@ defmodule Quorate.Error do
 
   defp explain({:not_saved, {:limit, :long_request_ids}}) do
     "the server keeps :max_long_request_ids ids of calls with :keep_for, or 8 MiB of their " <>
-      "replies; raise that option, or use a shorter :keep_for, smaller replies or more keys"
+      "replies; raise that option, or use a shorter :keep_for, smaller replies or more keys. " <>
+      "Unanswered calls with :await count too"
   end
 
   defp explain({:not_saved, {:limit, limit}}),
@@ -162,7 +164,12 @@ defmodule Quorate.Error do
     do: "the server exited with #{inspect(why)}; a call with :request_id is safe to repeat"
 
   defp explain(:expired), do: "the request id is older than :keep_request_ids"
-  defp explain(:reply_lost), do: "the reply for this request id no longer exists"
+
+  defp explain(:reply_lost) do
+    "the reply for this request id no longer exists. To wait for a job, call with " <>
+      "await: true, and return the action {:reply, from, result} before the last job has ended"
+  end
+
   defp explain(:state_lost), do: "this id may be among lost sandboxes; see `quorate health`"
   defp explain(:store_unavailable), do: "PostgreSQL is not available; see `quorate store status`"
   defp explain(:no_quorum), do: "the cluster has no majority"

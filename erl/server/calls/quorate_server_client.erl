@@ -15,6 +15,7 @@
 -module(quorate_server_client).
 
 -include("../quorate_server.hrl").
+-include("quorate_server_client.hrl").
 
 -export([call/3, cast/3, delete/2, outbox/4]).
 -export([deliver/3]).
@@ -24,12 +25,8 @@
                    catch_up/3]}).
 
 -define(TIMEOUT_MS, 5000).
--define(TIMEOUT_MAX_MS, 3600000).
-%% A call with an id is sent again after this time: its server may be frozen or cut off.
--define(ATTEMPT_MS, 1000).
 -define(ATTEMPT_MAX_MS, 8000).
 -define(PAUSE_MAX_MS, 200).
--define(ID_MAX, 255).
 -define(IS_REPEATED(Meta), (is_map_key(id, Meta) orelse is_map_key(idempotent, Meta))).
 %% A caller in the queue for capacity also tries out of turn: its server may have started.
 -define(QUEUED_MS, 500).
@@ -37,23 +34,6 @@
 %% With less time left than this, a caller makes no further attempt.
 -define(LAST_TRY_MS, 20).
 -define(LOOK_MS, 100).
-
--record(call, {address :: quorate_server_options:address(),
-               body :: {call | cast | outbox, term()} | delete,
-               meta :: map(),
-               until :: integer(),
-               traceparent = none :: term(),
-               is_explored = unknown :: boolean() | unknown,
-               attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
-               %% How `not_found' is established. `guess': the nearest member's answer suffices,
-               %% since the creation checks it. `check': the answer has to be certain.
-               %% `unread': the server may be evicted, and the creation finds that out.
-               absence = guess :: guess | check | unread,
-               pause_ms = 0 :: non_neg_integer(),
-               %% The place in the queue for capacity, and the longest wait before the next try.
-               queued = none :: {quorate_capacity_queue:place(), Ms :: pos_integer()} | none,
-               %% The error of an earlier attempt that may have run.
-               unknown = none :: timeout | {ended, term()} | none}).
 
 -spec call(term(), term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
 call(Server, Request, Options) -> request(Server, {call, Request}, Options).
@@ -176,19 +156,7 @@ with_options([{timeout, Ms}], Now, #call{meta = Meta} = Call)
   when is_integer(Ms), Ms > 0, Ms =< ?TIMEOUT_MAX_MS ->
     {ok, Call#call{until = Now + Ms, meta = Meta#{timeout => Ms}}};
 with_options(Pairs, Now, Call) ->
-    keep_longer(options(Pairs, Now, Call), Pairs).
-
-%% Servers of all releases keep an id beyond the time that comes with it. So a later time is all
-%% that an earlier release needs to honour `keep_for'.
-keep_longer({ok, #call{meta = #{keep_for := Ms, id := {Id, Issued}} = Meta} = Call}, _) ->
-    {ok, Call#call{meta = Meta#{id := {Id, Issued + Ms}}}};
-keep_longer({ok, #call{meta = #{keep_for := _}}} = Result, Pairs) ->
-    case lists:keymember(request_id, 1, Pairs) of
-        true -> Result;
-        false -> {error, {badarg, keep_for}}
-    end;
-keep_longer(Result, _) ->
-    Result.
+    quorate_server_call_options:add(Pairs, Now, Call).
 
 with(_, undefined, Meta) -> Meta;
 with(Key, Value, Meta) -> Meta#{Key => Value}.
@@ -198,45 +166,6 @@ pairs(#{timeout := Timeout} = Options) when map_size(Options) =:= 1 -> [{timeout
 pairs(#{} = Options) -> maps:to_list(Options);
 pairs(Options) when is_list(Options) -> Options;
 pairs(Timeout) -> [{timeout, Timeout}].
-
-%% Casts and deletions take only `timeout' and `traceparent'.
-options([], _, Call) ->
-    {ok, Call};
-options([{Key, Value} | Rest], Now, #call{body = Body} = Call) ->
-    case quorate_server_option_table:find(call, Key) of
-        #{type := Type} when element(1, Body) =:= call; Key =:= timeout; Key =:= traceparent ->
-            case quorate_server_option_table:accepts(Type, Value)
-                andalso (Key =/= request_id orelse erlang:external_size(Value) =< ?ID_MAX) of
-                true -> options(Rest, Now, option(Key, Value, Now, Call));
-                false -> {error, {badarg, Key}}
-            end;
-        _ ->
-            {error, {badarg, {unknown_option, Key}}}
-    end;
-options(_, _, _) ->
-    {error, {badarg, options}}.
-
-%% The server gets an option in `meta' under its own name, unless a clause says otherwise.
-option(timeout, Ms, Now, #call{meta = Meta} = Call) ->
-    Timeout = min(Ms, ?TIMEOUT_MAX_MS),
-    Call#call{until = Now + Timeout, meta = Meta#{timeout => Timeout}};
-option(traceparent, Value, _, Call) ->
-    Call#call{traceparent = Value};
-option(idempotent, true, _, #call{meta = Meta} = Call) ->
-    Call#call{meta = Meta#{idempotent => true}, attempt_ms = ?ATTEMPT_MS};
-option(idempotent, false, _, Call) ->
-    Call;
-%% An absent header or parameter must not become an id that all such requests share.
-option(request_id, None, _, Call)
-  when None =:= nil; None =:= undefined; None =:= false; None =:= <<>>; None =:= [] ->
-    Call;
-option(request_id, true, Now, Call) ->
-    option(request_id, quorate_server_requests:new_id(), Now, Call);
-option(request_id, Id, _, #call{meta = Meta} = Call) ->
-    Issued = quorate_server_requests:issued(Id, quorate_clock:read(now)),
-    Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
-option(Key, Value, _, #call{meta = Meta} = Call) ->
-    Call#call{meta = Meta#{Key => Value}}.
 
 %% Internals: attempts
 
@@ -285,6 +214,10 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
             catch error:{erpc, Reason} -> {error, {ended, Reason}}
             end
     end;
+%% With `await' it is normal that an attempt times out, unless it is the last one.
+send(#call{address = #{id := Id}, body = Body, meta = #{await := true} = Meta} = Call, Ms)
+  when Ms =:= Call#call.attempt_ms, Ms > ?ATTEMPT_MS, Ms =< ?ATTEMPT_MAX_MS ->
+    quorate_owner_call:poll_server(Id, {?REQUEST, Body, Meta}, Ms);
 send(#call{address = #{id := Id}, body = Body, meta = Meta} = Call, Ms) ->
     Request = case Body of
                   {outbox, Operation} -> quorate_outbox_client:request(Operation, Meta);
@@ -327,13 +260,23 @@ send_here(Pid, Id, Request, Ms) ->
 timeout_for(Node, _) when Node =:= node() -> infinity;
 timeout_for(_, Ms) -> Ms.
 
-%% The server looks the request id up before it runs the callback, so the first four errors apply to
-%% earlier attempts, too. Other errors are final only if no earlier attempt may have run.
+%% The server looks the request id up before it runs the callback, so exceptions, `not_saved',
+%% `expired' and `reply_lost' apply to earlier attempts, too.
+%% Other errors are final only if no earlier attempt may have run.
 refused({not_saved, _} = Reason, #call{meta = Meta} = Call) when not is_map_key(id, Meta) ->
     give_up(Reason, Call);
 refused({exception, _, _, _} = Reason, _) -> {error, Reason};
 refused({not_saved, _} = Reason, _) -> {error, Reason};
+%% The id has grown old during an outage.
+refused(expired, #call{is_id_unused = true} = Call) ->
+    again(expired, quorate_server_call_options:renew_id(Call));
 refused(Reason, _) when Reason =:= expired; Reason =:= reply_lost -> {error, Reason};
+refused(Reason, #call{meta = #{await := true}} = Call)
+  when Reason =:= timeout; element(1, Reason) =:= unsafe_reply ->
+    failed(Reason, Call);
+%% A server that stops says this to the callers whose calls it has saved.
+refused({ended, shutdown} = Reason, #call{meta = #{await := true} = Meta} = Call) ->
+    failed(Reason, Call#call{meta = Meta#{has_run => true}});
 refused({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
     failed(Reason, Call);
 refused(Reason, #call{unknown = none}) -> {error, Reason};
@@ -341,6 +284,8 @@ refused(Reason, Call) -> again(Reason, Call).
 
 failed(not_found, #call{body = delete}) ->
     {ok, ok};
+failed(not_found, #call{meta = #{has_run := true}}) ->
+    {error, reply_lost};
 failed(not_found, #call{meta = #{create := false}} = Call) ->
     give_up(not_found, Call);
 failed(not_found, Call) ->
@@ -351,22 +296,41 @@ failed(not_in_memory, Call) ->
 %% creation supplies the missing specification.
 failed({start_failed, entry_lost}, Call) ->
     create(Call);
+failed(not_sent, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
+    again(timeout, timed_out(Call));
 failed(not_sent, Call) ->
-    failed(timeout, Call);
+    give_up(timeout, Call);
 %% The server was gone, or has exited (to sleep, move or be removed) without reading the request.
 failed({ended, Reason}, Call) when ?HAS_NOT_RUN(Reason) ->
     again(timeout, Call);
-failed(timeout, #call{meta = Meta, attempt_ms = Ms} = Call) when ?IS_REPEATED(Meta) ->
-    again(timeout, Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)});
+failed(timeout, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
+    again(timeout, next_copy(timed_out(Call)));
 failed({ended, _} = Reason, #call{meta = Meta} = Call) when ?IS_REPEATED(Meta) ->
-    again(Reason, Call#call{unknown = Reason});
+    again(Reason, next_copy(Call#call{unknown = Reason}));
+failed({unsafe_reply, _} = Reason, #call{meta = #{await := true}}) ->
+    {error, Reason};
 failed(no_capacity, Call) ->
     await_capacity(wake, no_capacity, Call);
+%% The workflow may have begun, and outlasts whatever keeps its server from running now.
+failed(Reason, #call{meta = #{await := true}, unknown = Unknown} = Call)
+  when Unknown =/= none, Reason =/= forbidden ->
+    again(Reason, Call);
 failed(Reason, #call{meta = Meta} = Call) ->
     case ?IS_REPEATED(Meta) andalso quorate_deadline:is_temporary(Reason, server_call) of
         true -> again(Reason, Call);
         false -> give_up(Reason, Call)
     end.
+
+%% In an explored test the scheduler keeps the time.
+timed_out(#call{is_explored = true} = Call) ->
+    Call#call{unknown = timeout};
+timed_out(#call{attempt_ms = Ms} = Call) ->
+    Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)}.
+
+%% Tells the server how much time is left, so that it doesn't stay awake for a caller that has gone.
+next_copy(#call{meta = Meta} = Call) ->
+    Left = min(maps:get(timeout, Meta, ?TIMEOUT_MS), max(1, left(Call))),
+    Call#call{meta = Meta#{timeout => Left}, is_id_unused = false}.
 
 create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
     case quorate_server_options:read(Module) of

@@ -20,7 +20,7 @@
                         #server{}}).
 
 -import(quorate_server_batch,
-        [put_state/2, delete/1, effect/3, answer/3, answer_later/3, revoke_replies/1]).
+        [put_state/2, delete/1, effect/3, answer/3, reply/3, revoke_replies/1]).
 
 %% Each write runs these.
 -compile({inline, [write/1, committed/1]}).
@@ -76,7 +76,7 @@ carry_out({_, Next, Actions}, Meta, Server) ->
               end,
     ok = share_trace(Meta, Changed),
     %% ?LATER tags the `From' that this server gave to an earlier or the present callback.
-    lists:foldl(fun({reply, {_, {?LATER, CallRef}}, Reply}, S) -> answer_later(CallRef, Reply, S);
+    lists:foldl(fun({reply, {_, {?LATER, CallRef}}, Reply}, S) -> reply(CallRef, Reply, S);
                    ({reply, From, Reply}, S) -> answer({From, plain}, {ok, Reply}, S);
                    ({timer, _, _, _} = Timer, S) -> quorate_server_timers:action(Timer, S);
                    ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);

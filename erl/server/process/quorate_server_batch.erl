@@ -16,12 +16,12 @@
 -include("../quorate_server_process.hrl").
 
 -export([put_state/2, put_requests/2, remember/3, delete/1, effect/3]).
--export([find_request/3, expire_requests/1]).
+-export([expire_requests/1, expire_requests/2, settle_requests/2]).
 -export([open/1, note_store/2, note_state/2, change_timers/2, keep_state/1, has_state/1]).
 -export([answer/3, answer/4, fail/4, send/2, commit/1]).
 -export([open_optional/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
--export([take_replies/1, exit_reason/1]).
+-export([reply/3, release/3, take_replies/1, exit_reason/1]).
 
 %% Inlined, because every write runs them.
 -compile({inline, [change/2, write/1, publish_empty/3]}).
@@ -90,19 +90,14 @@ remember(#{id := Id} = Meta, Outcome, #server{data = #data{requests = Requests}}
 remember(_, _, Server) ->
     Server.
 
-%% @doc Decides about a call with a request id. While the clock is in doubt, ids pile up. It may
-%% well be right, so a server that is full believes it, instead of refusing calls.
--spec find_request({term(), integer()}, quorate_server_requests:kind(), #server{}) ->
-          {new | {done, quorate_server_requests:outcome()} | {error, term()}, #server{}}.
-find_request(Tagged, Kind, Before) ->
+%% @doc Notes that the calls with these request ids wait no longer.
+-spec settle_requests([term()], #server{}) -> #server{}.
+settle_requests([], Server) ->
+    Server;
+settle_requests(Ids, #server{options = Options, data = #data{requests = Requests}} = Server) ->
     Now = quorate_server_requests:time(now),
-    case find_request(Tagged, Kind, Now, expire_requests(Before)) of
-        {{error, busy}, Full} -> find_request(Tagged, Kind, Now, expire_requests(Now, Full));
-        Found -> Found
-    end.
-
-find_request(Tagged, Kind, Now, #server{options = Options, data = Data} = Server) ->
-    {quorate_server_requests:find(Tagged, Kind, Now, Options, Data#data.requests), Server}.
+    Settle = fun(Id, Before) -> quorate_server_requests:settle(Id, Now, Options, Before) end,
+    put_requests(lists:foldl(Settle, Requests, Ids), Server).
 
 %% @doc Forgets old request ids. That needs no write of its own: the next write drops them.
 -spec expire_requests(#server{}) -> #server{}.
@@ -112,14 +107,17 @@ expire_requests(#server{data = #data{requests = Requests}} = Server) ->
         false -> expire_requests(quorate_server_requests:time(steady), Server)
     end.
 
-expire_requests(Now, #server{options = Options, data = Data} = Server) ->
-    Requests = quorate_server_requests:expire(Now, Options, Data#data.requests),
+-spec expire_requests(Now :: integer(), #server{}) -> #server{}.
+expire_requests(Now, #server{options = Options, waiting = Waiting, data = Data} = Server) ->
+    Requests = quorate_server_requests:expire(Now, Waiting, Options, Data#data.requests),
     Server#server{data = Data#data{requests = Requests}}.
 
 %% @doc Drops the state. The batch then counts as full, which ends it, so that no call meets a
 %% half-deleted server.
 -spec delete(#server{}) -> #server{}.
-delete(#server{data = #data{store = Store} = Data} = Server) ->
+delete(#server{data = #data{requests = Requests}} = Before) ->
+    #server{data = #data{store = Store} = Data} = Server =
+        settle_requests(quorate_server_requests:pending(Requests), Before),
     Cleared = Data#data{state = unloaded, store = quorate_server_value:clear(Store),
                         renewals = #{}, must_write = true},
     Dropped = #{dropped => quorate_outbox:items(quorate_server_value:outbox(Store))},
@@ -276,26 +274,55 @@ roll_back(Reason, #server{batch = #batch{before = Before, replies = Replies}} = 
 
 %% Later replies
 
-%% @doc Notes a caller that gets its reply later. The copies of a call with a request id share one
-%% `CallRef', and all get the reply.
+%% @doc Notes a caller that gets its reply later. Calls with the same request id share one
+%% `CallRef', and all get the reply. A copy of a call replaces the earlier copy, or an hour's wait
+%% would end with hundreds of replies.
 -spec wait(call_ref(), caller(), map(), #server{}) -> #server{}.
 wait(CallRef, Caller, Meta, #server{waiting = Waiting} = Server) ->
-    {Until, Callers} = maps:get(CallRef, Waiting, {quorate_deadline:now_ms(), []}),
-    Later = max(Until, quorate_deadline:now_ms() + maps:get(timeout, Meta, ?CALL_MS)),
-    Server#server{waiting = Waiting#{CallRef => {Later, [Caller | Callers]}}}.
+    Until = quorate_deadline:now_ms() + maps:get(timeout, Meta, ?CALL_MS),
+    Call = maps:get(call, Meta, none),
+    Waiter = #waiter{caller = Caller, call = Call, awaits = is_map_key(await, Meta)},
+    Entry = case Waiting of
+                #{CallRef := {Earlier, Others}} ->
+                    {max(Earlier, Until), [Waiter | dismiss_copy(Call, Others)]};
+                #{} ->
+                    {Until, [Waiter]}
+            end,
+    Server#server{waiting = Waiting#{CallRef => Entry}}.
 
--spec answer_later(call_ref(), term(), #server{}) -> #server{}.
-answer_later({id, Id} = CallRef, Reply, #server{waiting = Waiting, data = Data} = Server)
-  when is_map_key(CallRef, Waiting) ->
-    Requests = quorate_server_requests:reply(Id, Reply, Data#data.requests),
-    release(CallRef, {ok, Reply}, put_requests(Requests, Server));
-answer_later(CallRef, Reply, Server) ->
+%% Copies may overtake each other, so the caller may still wait for this copy.
+dismiss_copy(Call, Waiters) ->
+    case Call =/= none andalso lists:keytake(Call, #waiter.call, Waiters) of
+        {value, #waiter{caller = Caller}, Others} -> ok = send(Caller, {retry, timeout}), Others;
+        false -> Waiters
+    end.
+
+%% @doc Carries out the action `reply'. A request id gets the reply even if nobody waits, since its
+%% caller may not have found this process yet.
+-spec reply(call_ref(), term(), #server{}) -> #server{}.
+reply({id, Id} = CallRef, Reply, #server{options = Options, data = Data} = Server) ->
+    case quorate_server_requests:reply(Id, Reply, Options, Data#data.requests) of
+        {ok, Requests} -> release(CallRef, {ok, Reply}, put_requests(Requests, Server));
+        same -> release(CallRef, {ok, Reply}, Server)
+    end;
+reply(CallRef, Reply, Server) ->
     release(CallRef, {ok, Reply}, Server).
 
+%% @doc Takes a gen_server:reply/2. Without a waiting caller it is dropped, because it may come from
+%% a callback that has failed.
+-spec answer_later(call_ref(), term(), #server{}) -> #server{}.
+answer_later(CallRef, Reply, #server{waiting = Waiting} = Server)
+  when is_map_key(CallRef, Waiting) ->
+    reply(CallRef, Reply, Server);
+answer_later(_, _, Server) ->
+    Server.
+
+%% @doc Answers the callers that wait for a call.
+-spec release(call_ref(), Result :: term(), #server{}) -> #server{}.
 release(CallRef, Result, #server{waiting = Waiting} = Server) ->
-    {_, Callers} = maps:get(CallRef, Waiting, {0, []}),
-    lists:foldl(fun(Caller, S) -> answer(Caller, Result, earlier, S) end,
-                Server#server{waiting = maps:remove(CallRef, Waiting)}, Callers).
+    {_, Waiters} = maps:get(CallRef, Waiting, {0, []}),
+    lists:foldl(fun(#waiter{caller = Caller}, S) -> answer(Caller, Result, earlier, S) end,
+                Server#server{waiting = maps:remove(CallRef, Waiting)}, Waiters).
 
 %% @doc Adds the replies that were given with gen_server:reply/2 to the batch. A deletion ends the
 %% batch before it reads them, and would then tell their callers that no reply comes.
@@ -326,6 +353,10 @@ expire_waiting(Now, #server{waiting = Waiting} = Server) ->
 
 -spec abandon_waiting(term(), #server{}) -> #server{}.
 abandon_waiting(Reason, #server{waiting = Waiting} = Server) ->
-    _ = [send(Caller, {error, {ended, Reason}})
-         || {_, Callers} <- maps:values(Waiting), Caller <- Callers],
+    _ = [send(Caller, {error, abandoned(Reason, Awaits)})
+         || {_, Waiters} <- maps:values(Waiting),
+            #waiter{caller = Caller, awaits = Awaits} <- Waiters],
     Server#server{waiting = #{}}.
+
+abandoned(deleted, true) -> reply_lost;
+abandoned(Reason, _) -> {ended, Reason}.

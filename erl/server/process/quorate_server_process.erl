@@ -25,14 +25,14 @@
 
 -import(quorate_server_actions, [carry_out/3, commit/1]).
 -import(quorate_server_batch,
-        [put_state/2, put_requests/2, remember/3, delete/1, answer/3, answer/4,
+        [put_state/2, put_requests/2, remember/3, delete/1, answer/3,
          send/2, wait/4, answer_later/3, revoke_replies/1, abandon_waiting/2, has_state/1]).
 -import(quorate_server_effects, [settle/1]).
 -import(quorate_server_loader, [load/2]).
 -import(quorate_server_timers, [arm/1, touch/1]).
 
 %% Inlined, because every call runs them.
--compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, next_for_batch/1]}).
+-compile({inline, [is_full/1, call/4, run/4, hibernate_after/2, next_for_batch/1, idle/1]}).
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
@@ -66,13 +66,14 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     {ok, Defaults} = quorate_server_options:check(#{}),
     ok = (quorate_host:watchers()):started(Id),
     ok = proc_lib:init_ack({ok, self()}),
+    Now = quorate_deadline:now_ms(),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      written_by = maps:get(written_by, Context, 0),
                      timers_held = maps:get(timers_held, Context, 0),
                      module = Module, options = Defaults, data = Data,
                      attempts = quorate_server_outbox:new(), tasks = quorate_server_tasks:new(),
                      is_deleted = quorate_server_value:awaits_removal(Store),
-                     used_at = quorate_deadline:now_ms()},
+                     started_at = Now, used_at = Now},
     case Context of
         #{is_suspect := true} ->
             Ring = fun(Before) -> settle(ring(Before)) end,
@@ -86,9 +87,13 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 loop(#server{batch = none, effects = []} = Committed) ->
     Before = quorate_server_tasks:close_saved(Committed),
     case quorate_server_scheduler:step(fun callback/4, Before) of
-        idle when Before#server.is_stopping ->
-            await_message(quorate_server_lifetime:sleep_if_done(Before));
-        idle -> await_message(Before);
+        idle when Before#server.awaited =:= none ->
+            idle(Before);
+        idle ->
+            case quorate_server_repeats:review(Before) of
+                #server{batch = none} = Server -> idle(Server);
+                Server -> loop(Server)
+            end;
         #server{batch = none, effects = []} = Server ->
             loop(quorate_server_lifetime:remove_if_deleted(Server));
         Server -> loop(Server)
@@ -125,6 +130,12 @@ system_replace_state(Replace, Server) ->
 system_code_change(Server, _, _, _) -> {ok, Server}.
 
 %% Internals: messages
+
+-spec idle(#server{}) -> no_return().
+idle(#server{is_stopping = true} = Server) ->
+    await_message(quorate_server_lifetime:sleep_if_done(Server));
+idle(Server) ->
+    await_message(Server).
 
 -spec await_message(#server{}) -> no_return().
 await_message(#server{options = #{sleep_after := SleepAfter}} = Before) ->
@@ -220,7 +231,12 @@ handle({system, From, Request}, #server{parent = Parent} = Server) ->
                  {replace_state, _} -> element(2, load(#{}, Server));
                  _ -> Server
              end,
-    sys:handle_system_msg(Request, From, Parent, ?MODULE, [], settle(Loaded));
+    Settled = settle(Loaded),
+    case Request of
+        suspend -> quorate_server_repeats:send_away(Settled);
+        _ -> ok
+    end,
+    sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Settled);
 handle(Message, Server) ->
     unless_full(handle_info, Message, Server).
 
@@ -274,37 +290,16 @@ request({call, Request}, Caller, Meta, Server) ->
     end.
 
 %% A repeated request id gets the saved reply, or waits for the reply that is still to come.
-deduplicate(Request, Caller, #{id := Tagged} = Meta, Before) ->
-    Kind = quorate_server_requests:kind(Meta),
-    {Found, Server} = quorate_server_batch:find_request(Tagged, Kind, Before),
+deduplicate(Request, Caller, #{id := _} = Meta, Before) ->
+    {Found, Server} = quorate_server_repeats:find(Meta, Before),
     ok = quorate_server_health:request_found(Found, Server),
     case Found of
         new -> call(Request, Caller, Meta, Server);
-        {done, Outcome} when Kind =:= long -> prolong(Outcome, Caller, Meta, Server);
-        {done, Outcome} -> answer_again(Outcome, Caller, Meta, Server);
+        {done, Outcome} -> quorate_server_repeats:answer(Outcome, Caller, Meta, Server);
         {error, Reason} -> answer(Caller, {error, Reason}, Server)
     end;
 deduplicate(Request, Caller, Meta, Server) ->
     call(Request, Caller, Meta, Server).
-
-%% `keep_for' also applies to a repetition, since the first call may have come without it. If the
-%% server has too many long request ids, the error must not say that the call had no effect.
-prolong(Outcome, Caller, #{id := Tagged, keep_for := Ms} = Meta, Server) ->
-    #server{options = Options, data = #data{requests = Before}} = Server,
-    Time = quorate_server_requests:time(now) + Ms,
-    case quorate_server_requests:prolong(Tagged, Time, Options, Before) of
-        same -> answer_again(Outcome, Caller, Meta, Server);
-        {ok, Requests} -> answer_again(Outcome, Caller, Meta, put_requests(Requests, Server));
-        {error, Reason} -> answer(Caller, {error, {ended, Reason}}, earlier, Server)
-    end.
-
-answer_again({ok, Reply}, Caller, Meta, Server) ->
-    answer(Caller, {ok, quorate_server_loader:update_reply(Reply, Meta, Server)}, earlier, Server);
-answer_again(none, Caller, #{id := {Id, _}} = Meta, #server{waiting = Waiting} = Server)
-  when is_map_key({id, Id}, Waiting) ->
-    wait({id, Id}, Caller, Meta, Server);
-answer_again(none, Caller, _, Server) ->
-    answer(Caller, {error, reply_lost}, earlier, Server).
 
 %% The `From' of the callback leads back to this process, so that gen_server:reply/2 can't
 %% overtake the write.
@@ -316,6 +311,8 @@ call(Request, Caller, Meta, Before) ->
     case maps:get(create, Meta, true) orelse has_state(Before) of
         true ->
             case callback(handle_call, [Request, {self(), {?LATER, CallRef}}], Meta, Before) of
+                {{ok, Result}, Server} when is_map_key(await, Meta) ->
+                    quorate_server_repeats:begin_await(Result, Caller, Meta, Server);
                 {{ok, {none, _, _} = Result}, Server} ->
                     Waiting = wait(CallRef, Caller, Meta, remember(Meta, none, Server)),
                     carry_out(Result, Meta, Waiting);

@@ -23,6 +23,7 @@
 -record(call, {owner :: quorate:id() | test,
                target :: quorate:id(),
                may_repeat :: boolean(),
+               awaits :: boolean(),
                in_query :: boolean(),
                point :: non_neg_integer(),
                left :: integer(),

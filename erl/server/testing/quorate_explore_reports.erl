@@ -134,11 +134,11 @@ event({Pid, Ref, Event}, #schedule{gates = Gates} = Before) ->
     arrived(Gate, Before#schedule{gates = Gates ++ [Gate]}).
 
 %% `{ran, _, true}': handle_call/3 has returned `noreply'. A reply is not saved until it is given,
-%% so after a crash that call can't be sent again.
+%% so after a crash that call can't be sent again, unless it has `await'.
 arrived(#gate{event = {ran, _, true}, owner = Id}, #schedule{calls = Calls} = S) ->
     Now = quorate_server_table:now(),
     S#schedule{calls = maps:map(fun(_, #call{target = To} = Call) when To =:= Id ->
-                                        Call#call{may_repeat = false, since = Now};
+                                        Call#call{may_repeat = Call#call.awaits, since = Now};
                                    (_, Call) ->
                                         Call
                                 end, Calls)};

@@ -386,6 +386,7 @@ request(#gate{event = {request, #{id := Id} = Address, Body, Options}, pid = Pid
     Call = #call{owner = Gate#gate.owner, target = Id, in_query = Gate#gate.in_query,
                  may_repeat = is_map_key(id, Options) orelse is_map_key(idempotent, Options)
                      orelse lists:member(tag(Body), [cast, peek]),
+                 awaits = is_map_key(await, Options),
                  point = S#schedule.count, left = maps:get(timeout, Options, ?CALL_MS),
                  since = quorate_server_table:now()},
     open(Gate, Verdict, S#schedule{servers = quorate_explore_servers:name(Address, Servers),

@@ -93,9 +93,10 @@ status(#use{time = Time, callers = Callers}, Issued, Limit) ->
         false -> forgotten
     end.
 
-%% Only a repetition with `keep_for' prolongs an id.
+%% Only a repetition with `keep_for' or `await' prolongs an id.
 time(#use{time = none}, Meta) -> age() + maps:get(keep_for, Meta, 0);
 time(#use{time = Time}, #{keep_for := Ms}) -> max(Time, age() + Ms);
+time(#use{time = Time}, #{await := true}) -> max(Time, age());
 time(#use{time = Time}, #{}) -> Time.
 
 may_be_kept({ok, _}) -> true;

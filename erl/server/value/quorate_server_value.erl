@@ -461,6 +461,8 @@ warn_transient([Term | _], #store{id = Id} = Store) ->
     warn(transient, "quorate: the state of server ~ts contains ~0tp, which is invalid after a "
                     "restart; leave it out in save/1", [quorate_log:text(Id), Term], Store).
 
+%% The `From' of a call with a request id stays valid.
+transient({_, {'$quorate_server_reply', {id, _}}}) -> [];
 transient(Term) when is_pid(Term); is_port(Term) -> [Term];
 transient(Fun) when is_function(Fun) ->
     case erlang:fun_info(Fun, type) of

@@ -207,14 +207,18 @@ change_requests(1, _, Requests) ->
 change_requests(2, _, Requests) ->
     quorate_server_requests:new(quorate_server_requests:stored(Requests));
 change_requests(Dice, Seq, Requests) when Dice < 20, Seq > 200 ->
-    Expired = quorate_server_requests:expire(100 * Seq, #{keep_request_ids => 20000}, Requests),
+    Expired = quorate_server_requests:expire(100 * Seq, #{}, #{keep_request_ids => 20000},
+                                             Requests),
     {Horizon, Before} = quorate_server_requests:stored(Requests),
     Old = maps:filter(fun(_, {Time, _}) -> Time < 100 * Seq - 20000 end, Before),
     ?assertEqual({lists:max([Horizon | [Time || {Time, _} <- maps:values(Old)]]),
                   maps:without(maps:keys(Old), Before)}, quorate_server_requests:stored(Expired)),
     Expired;
 change_requests(Dice, Seq, Requests) when Dice < 50 ->
-    quorate_server_requests:reply(rand:uniform(200) - Seq, rand:bytes(300), Requests);
+    case quorate_server_requests:reply(rand:uniform(200) - Seq, rand:bytes(300), #{}, Requests) of
+        {ok, Replied} -> Replied;
+        same -> Requests
+    end;
 change_requests(Dice, Seq, Requests) ->
     Outcome = case Dice of 50 -> {ok, rand:bytes(9000)}; _ when Dice < 100 -> none;
                            _ -> {ok, rand:bytes(Dice)} end,
@@ -232,7 +236,8 @@ add_request(Id, Seq, Outcome, Requests) ->
 a_request_id_is_a_small_patch(_) ->
     Put = fun(N, R) -> quorate_server_requests:put({rand:bytes(37), N}, short, N, {ok, N}, R) end,
     Before = lists:foldl(Put, quorate_server_requests:new(none), lists:seq(1, 5000)),
-    After = Put(5002, quorate_server_requests:expire(5002, #{keep_request_ids => 5000}, Before)),
+    After = Put(5002,
+                quorate_server_requests:expire(5002, #{}, #{keep_request_ids => 5000}, Before)),
     Encode = fun(Requests, Encoding) ->
         Value = {quorate_server, 1, #{requests => quorate_server_requests:stored(Requests)}},
         quorate_server_encoding:encode(Value, [], Encoding)
