@@ -16,7 +16,7 @@ prepare() {
 has_case() {
     if [[ $1 = agent/* ]]; then
         grep -q "@faults .*\b${1#*/}\b" "$top/test/chaos/agent/agent_chaos.ex" &&
-            grep -q -F "$2" "$top/test/chaos/agent/check.ex"
+            grep -q -F "$2" "$top"/test/chaos/agent/*.ex
     else
         [ -f "$top/test/chaos/chaos_$1.erl" ] && grep -q -F "$2" "$top"/test/chaos/*.erl
     fi
@@ -68,6 +68,9 @@ try early_signals_are_dropped erl/server/jobs/quorate_server_waits.erl \
 try retry_drops_steps erl/server/jobs/quorate_server_job_states.erl \
     's/without(\[failed_at, error, reason, raised\]/without([failed_at, error, reason, raised, steps]/' \
     agent/crash 'has repeated its step'
+try callers_wait_only_in_memory erl/server/process/quorate_server_repeats.erl \
+    's/Server#server.waiting) orelse has_job(Server)/Server#server.waiting)/' \
+    agent/crash 'lacks its result'
 try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
     agent/crash 'pages: '

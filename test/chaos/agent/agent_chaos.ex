@@ -6,7 +6,7 @@ defmodule AgentChaos do
   them, other jobs keep three limits full (`AgentChaos.Limits`), and orders wait for signals
   (`AgentChaos.Orders`). Failed jobs are retried (`AgentChaos.Retries`).
   """
-  alias AgentChaos.{Check, Ledger, Limits, Mode, Nodes, Orders, Retries, Store}
+  alias AgentChaos.{Callers, Check, Ledger, Limits, Mode, Nodes, Orders, Retries, Store}
   alias Assistant.{Account, Chat}
 
   @faults ~w(stop drain overrun move crash disconnect flap freeze kill outage restart)
@@ -63,6 +63,7 @@ defmodule AgentChaos do
 
     {_, %{node: victim}} = Enum.find(Enum.shuffle(held), &streams?/1)
     others = Nodes.all() -- [victim]
+    callers = Callers.start(id, &move(&1, victim))
     orders = Orders.start(id)
     digests = Enum.map(tenants, &schedule_digest(&1, victim))
     Nodes.call(victim, Quorate, :sleep, [id(Account, hd(tenants))])
@@ -78,6 +79,7 @@ defmodule AgentChaos do
     details = %{name: fault, at: at, victim: victim, limiter: limiter, node: hd(others)}
     check(id, fault, Limits.finish(id, details))
     check(id, fault, Orders.finish(id, orders))
+    check(id, fault, Callers.finish(id, callers, hd(others)))
     check(id, fault, Retries.finish(id, operator, hd(others)))
     Mode.await_effect(hd(others), {Chat, hd(struck)})
     report(id, fault, began)

@@ -24,7 +24,7 @@ groups() ->
     [{local, [], [options, replies_without_a_job, only_the_action_outlasts_a_restart,
                   a_saved_from_is_no_mistake | Both]},
      {slow, [], [no_id_expires_on_a_busy_server, no_id_expires_in_the_mailbox,
-                 an_answer_is_kept_while_there_is_space, large_replies,
+                 an_answer_is_kept_while_there_is_space, large_replies, a_deleted_server_goes,
                  a_caller_keeps_its_server_awake, a_caller_delays_no_handover, explored]},
      {member, [], [a_held_job_times_out, isolated, no_id_expires_during_an_outage | Both]}].
 
@@ -192,6 +192,7 @@ a_saved_from_is_no_mistake(Config) -> on(Config, fun() ->
                 (_, _) ->
                      ignore
              end,
+    ok = logger:set_primary_config(level, warning),
     ok = logger:add_primary_filter(?MODULE, {Report, none}),
     [{ok, a}, {ok, a}] = [run(Key, {reply, a}, #{await => Key =:= 1}) || Key <- [1, 2]],
     ok = logger:remove_primary_filter(?MODULE),
@@ -244,6 +245,16 @@ an_answer_is_kept_while_there_is_space(Config) ->
              timer:sleep(?KEEP_MS div 2),
              ?assertEqual({ok, N}, run(1, {reply, N}, #{}))
          end || N <- lists:seq(1, 10)]
+    end).
+
+%% It sleeps until the deadline of its last caller.
+a_deleted_server_goes(Config) ->
+    on(Config, #{keep_request_ids => ?KEEP_MS, sleep_after => 200}, fun() ->
+        {ok, a} = run(1, {delete, a}, #{timeout => infinity}),
+        {ok, a} = run(2, {delete, a}, #{timeout => 8000}),
+        ?awaitMatch({ok, #{status := sleeping}}, quorate:sandbox(id(1))),
+        ?awaitMatch({error, not_found}, quorate:sandbox(id(2))),
+        ?assertEqual({ok, []}, quorate_server:keys(ct_await))
     end).
 
 %% Each reply alone fills the space for request ids. The server sends it once, not for each copy.

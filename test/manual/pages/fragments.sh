@@ -137,7 +137,7 @@ END
 
 # The sleep of a day is cut to a millisecond.
 page_workflows() {
-    check_page 5 -- 'elixir '{workflow,reminder,compensation,timeline,archive}
+    check_page 6 -- 'elixir '{workflow,reminder,result,compensation,timeline,archive}
     parse reminder
     parse compensation
     cat >workflows.block <<END
@@ -150,6 +150,7 @@ Shop.Refund.call!(1, {:decide, :approved})
 # A moment later:
 Shop.Refund.peek!(1)
 # => :refunded
+$(block 'elixir result')
 END
     run_elixir workflows-elixir workflows.block
     # The same module with the clauses of the archive, and a stand-in for the table.
