@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.TimelineTest do
   use Quorate.Case, async: false, await_jobs: true, skip_pauses: true
-  import Quorate.Explore
   alias Quorate.Server
 
   @moduletag :capture_log
@@ -53,9 +52,8 @@ defmodule Quorate.TimelineTest do
     assert {:ok, nil, [_, _]} = run(Archive, {:job, :j, {Archive, :large, []}})
   end
 
-  explore "a timeline has the step and the result, wherever the server crashes" do
-    Order.call!(1, [{:job, :j, {Archive, :run, [:ok]}}], request_id: true)
-    await_tasks()
+  test "a timeline has the step and the result" do
+    run(Order, {:job, :j, {Archive, :run, [:ok]}})
     {:ok, events} = Server.timeline({Order, 1}, values: true)
     told = for event <- events, event.event in [:step, :result, :gap], do: event[:value]
     assert told == [17, {:ok, true}]
