@@ -81,6 +81,7 @@ defmodule AgentChaos do
     check(id, fault, Orders.finish(id, orders))
     check(id, fault, Callers.finish(id, callers, hd(others)))
     check(id, fault, Retries.finish(id, operator, hd(others)))
+    check(id, fault, AgentChaos.Timelines.check(id, orders, hd(others)))
     Mode.await_effect(hd(others), {Chat, hd(struck)})
     report(id, fault, began)
   end

@@ -5,7 +5,7 @@ defmodule AgentChaos.Retries do
   these jobs from a random node, so the fault finds jobs and retries at any stage. Its retries
   have the job forget a step and a wait, and change its timeout. A signal stays kept until the end.
   """
-  use Quorate.Server, AgentChaos.Mode.server_options()
+  use Quorate.Server, [timeline: true] ++ AgentChaos.Mode.server_options()
   alias AgentChaos.{Check, Ledger, Nodes}
   alias Quorate.Server
 
