@@ -68,15 +68,12 @@ try early_signals_are_dropped erl/server/jobs/quorate_server_waits.erl \
 try retry_drops_steps erl/server/jobs/quorate_server_job_states.erl \
     's/without(\[failed_at, error, reason, raised\]/without([failed_at, error, reason, raised, steps]/' \
     agent/crash 'has repeated its step'
-<<<<<<< Updated upstream
 try callers_wait_only_in_memory erl/server/process/quorate_server_repeats.erl \
     's/Server#server.waiting) orelse has_job(Server)/Server#server.waiting)/' \
     agent/crash 'lacks its result'
-=======
 try results_miss_the_timeline erl/server/outbox/quorate_server_scheduler.erl \
     's/options = #{timeline := true}/options = #{timeline := never}/' \
     agent/crash 'timelines: '
->>>>>>> Stashed changes
 try no_replay erl/server/subscriptions/quorate_server_replay.erl \
     's/notices(Name, Run, 0)/notices(Name, Run, Run#run.size)/' \
     agent/crash 'pages: '
