@@ -93,8 +93,8 @@ without_digest(Error) -> Error.
 
 %% The members skip the versions that a server has marked as having the same state and timers. Older
 %% releases don't write these marks, and local mode doesn't read them. So the versions are compared
-%% too, as in cli/client/state_previous.c. The latest state is read second: after a write in between, the
-%% first answer then stands.
+%% too, as in cli/client/state_previous.c. The latest state is read second: after a write in
+%% between, the first answer then stands.
 previous(Id, Options) ->
     case read(state_at, [Id, previous], Options) of
         {ok, {quorate_server, 1, #{state := _}}, _} = Answer ->
