@@ -68,5 +68,5 @@ find(Name) ->
     end.
 
 %% @doc Returns whether a valid action has a property.
--spec has(is_work | needs_state, Action :: tuple()) -> boolean().
+-spec has(is_saved | is_work | needs_state, Action :: tuple()) -> boolean().
 has(Property, Action) -> is_map_key(Property, find(element(1, Action))).

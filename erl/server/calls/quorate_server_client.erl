@@ -112,7 +112,8 @@ observed(Name, #call{address = #{scope := Scope} = Address, is_explored = unknow
         Send = fun(Sent) -> observed(Name, in_test(IsExplored, Call#call{meta = Sent})) end,
         quorate_server_id_expiry:call(Address, Meta, Send)
     end,
-    quorate_explore_hooks:request(Address, Call#call.body, Call#call.meta, Run);
+    Marked = quorate_server_transactions:mark(Address, Call#call.body, Call#call.meta),
+    quorate_explore_hooks:request(Address, Call#call.body, Marked, Run);
 observed(Name, #call{address = Address, body = Body} = Call) ->
     case quorate_telemetry_handlers:any() of
         true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call) end);

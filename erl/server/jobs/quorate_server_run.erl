@@ -13,7 +13,7 @@
 -include("quorate_server_run.hrl").
 
 -export([new/3, clock/0, open/1, task_ended/1, close/1, read/1]).
--export([enter/1, own/0, find/0, keep/1, leave_gap/0, in_step/2]).
+-export([enter/1, own/0, find/0, server_id/0, keep/1, leave_gap/0, in_step/2]).
 -export([note_progress/1, describe_attempt/1]).
 
 -export_type([run/0]).
@@ -98,6 +98,10 @@ find() ->
         {undefined, Run} -> Run;
         {Run, _} -> Run
     end.
+
+%% @doc In the function of a step: returns the id of the job's server.
+-spec server_id() -> quorate:id().
+server_id() -> (get(?STEP))#run.id.
 
 %% @doc See {@link quorate_server:publish/2}.
 -spec keep(Event :: term()) -> ok | {error, {badarg, not_in_task}}.

@@ -32,6 +32,10 @@
 %% unknown.
 -spec run(atom(), quorate_server_callback:context(), fun(() -> Value), #server{}) ->
           {{ok, Value} | {error, quorate_server:reason()}, #server{}}.
+run(What, #{in_transaction := Mark} = Meta, Fun, #server{data = #data{state = {_, State}}} = Server)
+  when What =:= handle_call; What =:= handle_cast ->
+    Run = fun() -> run(What, maps:remove(in_transaction, Meta), Fun, Server) end,
+    quorate_server_transactions:watch(Mark, State, Run);
 run(What, Meta, Fun, #server{batch = Batch, data = #data{store = Store}} = Before) ->
     Commit = case Batch of
                  none -> undefined;

@@ -43,12 +43,13 @@
 -type coverage() :: #{schedules := pos_integer(), faults := non_neg_integer(),
                       repeated := non_neg_integer(),
                       partial => {Done :: non_neg_integer(), Total :: non_neg_integer()},
-                      replayed => binary(), extended => true}.
+                      replayed => binary(), extended => true, in_transaction => [term(), ...]}.
 %% All schedules with up to `faults' faults pass. `partial': the time in `budget' has ended among
 %% those with one more. `repeated' counts the runs that differed from an earlier run of the same
-%% events.
+%% events. `in_transaction' has the requests that wrote inside an Ecto transaction.
 -type failure() :: #{cause := cause(), replay := binary(), faults := non_neg_integer(),
-                     schedules := pos_integer(), recurs := boolean(), story := [term()]}.
+                     schedules := pos_integer(), recurs := boolean(), story := [term()],
+                     in_transaction => [term(), ...]}.
 %% {@link format/1} words the story.
 -type cause() :: {Where :: test | tuple(), error | exit | throw, term(), erlang:stacktrace()}
                | {stuck, Ms :: pos_integer(), Unfinished :: [term()]}
@@ -65,6 +66,7 @@
                  places = #{} :: quorate_explore_watch:places(),
                  schedules = 0 :: non_neg_integer(),
                  repeated = 0 :: non_neg_integer(),
+                 in_transaction = [] :: [quorate_server_transactions:write()],
                  %% The schedules of this level that can take a further fault, and in how many ways.
                  next = [] :: [{quorate_explore_schedule:plan(), pos_integer()}]}).
 
@@ -196,9 +198,9 @@ warn_of_ids(#{story := Story}) ->
 
 replay({ok, Plan} = Decoded, Tries, Before) ->
     case attempt(Plan, Before) of
-        {#{outcome := ok}, _} ->
-            {ok, #{schedules => 1, faults => 0, repeated => 0,
-                   replayed => quorate_explore_faults:encode(Plan)}};
+        {#{outcome := ok}, Search} ->
+            {ok, with_writes(#{schedules => 1, faults => 0, repeated => 0,
+                               replayed => quorate_explore_faults:encode(Plan)}, Search)};
         {_, Search} when Tries > 1 -> replay(Decoded, Tries - 1, Search);
         {Result, Search} -> fail(no_such_schedule, Plan, Result, false, Search)
     end.
@@ -217,8 +219,8 @@ levels(Faults, #search{next = Parents, schedules = Before} = Search) ->
             {ok, (coverage(Faults, Next))#{partial => {Count - Before, Total}}}
     end.
 
-coverage(Faults, #search{schedules = Count, repeated = Repeated, options = Options}) ->
-    Coverage = #{schedules => Count, faults => Faults, repeated => Repeated},
+coverage(Faults, #search{schedules = Count, repeated = Repeated, options = Options} = Search) ->
+    Coverage = with_writes(#{schedules => Count, faults => Faults, repeated => Repeated}, Search),
     case Options of
         #{extended := true} -> Coverage#{extended => true};
         #{extended := false} -> Coverage
@@ -316,11 +318,20 @@ recurs(Plan, Search) ->
 
 schedule(Plan, #search{body = Body, places = Before, options = Options} = Search) ->
     #{places := Places} = Result = quorate_explore_schedule:run(Body, Plan, Before, Options),
-    {Result, Search#search{places = Places}}.
+    {Result, note_writes(Result, Search#search{places = Places})}.
+
+%% Only the first schedule with such a write warns of it.
+note_writes(#{story := Story}, #search{in_transaction = Known} = Search) ->
+    New = lists:uniq([Write || {_, {in_transaction, Write}} <- Story]) -- Known,
+    lists:foreach(fun quorate_server_transactions:warn/1, New),
+    Search#search{in_transaction = Known ++ New}.
+
+with_writes(Report, #search{in_transaction = []}) -> Report;
+with_writes(Report, #search{in_transaction = Writes}) -> Report#{in_transaction => Writes}.
 
 -spec fail(cause(), quorate_explore_schedule:plan(), quorate_explore_schedule:result(), boolean(),
            #search{}) -> no_return().
-fail(Cause, Plan, #{story := Story}, Recurs, #search{schedules = Count}) ->
-    throw({?MODULE, #{cause => Cause, replay => quorate_explore_faults:encode(Plan),
-                      faults => length(Plan), schedules => Count + 1, recurs => Recurs,
-                      story => Story}}).
+fail(Cause, Plan, #{story := Story}, Recurs, #search{schedules = Count} = Search) ->
+    Failure = #{cause => Cause, replay => quorate_explore_faults:encode(Plan),
+                faults => length(Plan), schedules => Count + 1, recurs => Recurs, story => Story},
+    throw({?MODULE, with_writes(Failure, Search)}).

@@ -162,6 +162,8 @@ note({id_expired, Server, Id}, Pid, #schedule{options = #{extended := false}} = 
     tell({who(Pid, S), {id_overdue, Server, Id}}, S);
 note({Kind, _, _} = Event, Pid, S) when Kind =:= callback; Kind =:= job; Kind =:= id_expired ->
     tell({who(Pid, S), Event}, S);
+note({in_transaction, _} = Event, Pid, S) ->
+    tell({who(Pid, S), Event}, S);
 note({raised, What, {exception, Class, Reason, Stack}}, Pid, Before) ->
     Who = who(Pid, Before),
     S = tell({Who, {raised, What, Class, Reason}}, Before),

@@ -18,6 +18,8 @@
 -define(TERM_MAX, 160).
 
 -spec coverage(quorate_explore:coverage()) -> unicode:chardata().
+coverage(#{in_transaction := Writes} = Coverage) ->
+    [coverage(maps:remove(in_transaction, Coverage)), warnings(Writes)];
 coverage(#{replayed := Plan}) ->
     ["the schedule ", term(Plan), " passes; no other schedule was run"];
 coverage(#{schedules := Count, faults := Faults} = Coverage) ->
@@ -48,6 +50,8 @@ coverage(#{schedules := Count, faults := Faults} = Coverage) ->
 
 %% @doc Returns all of a failure but its cause.
 -spec failure(quorate_explore:failure()) -> unicode:chardata().
+failure(#{in_transaction := Writes} = Failure) ->
+    [failure(maps:remove(in_transaction, Failure)), warnings(Writes), $\n];
 failure(#{cause := {not_deterministic, _, _}, story := Story}) ->
     ["The test is not deterministic, so its schedules can't be explored. One run was:\n\n",
      story(Story)];
@@ -85,6 +89,9 @@ cause(no_such_schedule) ->
     "Remove the option replay.".
 
 %% Internals: lines
+
+warnings(Writes) ->
+    [["\nWarning: ", quorate_server_transactions:describe(Write), $.] || Write <- Writes].
 
 story(Lines) ->
     Numbered = lists:enumerate(texts(Lines)),
@@ -136,6 +143,7 @@ join([]) -> [].
 
 is_told({fault, _, _}) -> true;
 is_told({_, {callback, Callback, _}}) -> Callback =/= handle_call andalso Callback =/= handle_cast;
+is_told({_, {in_transaction, _}}) -> false;
 is_told({_, {returns, Result}}) -> element(1, Result) =:= ok;
 is_told({_, Event}) when is_atom(Event) -> Event =:= times_out;
 is_told({_, Event}) ->

@@ -1,4 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
+Code.require_file("../postgres_helper.exs", __DIR__)
+
 # Quorate doesn't depend on Ecto. This stands in for the two functions that a schema needs.
 defmodule Ecto.Type do
   @moduledoc false
@@ -19,7 +21,6 @@ defmodule Quorate.ProjectionTest do
   # Runs the SQL of upsert/6 in a real PostgreSQL and SQLite, on the table of the generator.
   use Quorate.Case, async: false, repeat_projections: true
   import ExUnit.CaptureIO
-  import Quorate.Eventually
   import Quorate.Projection, only: [upsert: 5, upsert: 6]
   alias Mix.Tasks.Quorate.Gen.Projection, as: Generator
 
@@ -139,34 +140,12 @@ defmodule Quorate.ProjectionTest do
       utc_offset: 3600
   }
 
-  @script Path.expand("../../lib/postgres.sh", __DIR__)
+  @script Quorate.TestPostgres.script()
 
-  # The server listens only on an abstract socket, so it needs no free port.
   setup_all do
-    name = "quorate-projection-#{System.pid()}-#{System.os_time()}"
-    top = Path.join(System.tmp_dir!(), name)
-    on_exit(fn -> File.rm_rf(top) end)
-    data = Path.join(top, "data")
-    {_, 0} = System.cmd(@script, ["create", data])
-    File.write!(Path.join(data, "pg_hba.conf"), "local all all trust\n")
-
-    serve = ["serve", data, "postgres", "-D", data, "-h", ""] ++ ~w(-F -k @#{name} -p 5432)
-
-    # The server ends when its port is closed.
-    start_supervised!(
-      {Task,
-       fn -> Port.open({:spawn_executable, @script}, args: serve) && Process.sleep(:infinity) end}
-    )
-
-    psql = ["client", data] ++ ~w(psql -XqAt -h @#{name} -p 5432 -U admin quorate)
-    ready = fn -> System.cmd(@script, psql ++ ["-c", ""], stderr_to_stdout: true) end
-    eventually(fn -> match?({_, 0}, ready.()) end, 3000)
-
-    %{
-      psql: psql,
-      top: top,
-      table: table(generate(top, ~w(rooms title users:integer open:boolean)))
-    }
+    server = Quorate.TestPostgres.start()
+    migration = generate(server.top, ~w(rooms title users:integer open:boolean))
+    Map.put(server, :table, Quorate.TestPostgres.table(migration, "rooms"))
   end
 
   for database <- [:postgres, :sqlite] do
@@ -379,19 +358,5 @@ defmodule Quorate.ProjectionTest do
     capture_io(fn -> Generator.run(~w(-r Chat.Repo --migrations-path) ++ [directory | args]) end)
     [file] = Path.wildcard(Path.join(directory, "*_create_#{hd(args)}.exs"))
     File.read!(file)
-  end
-
-  # The statement that Ecto makes of the migration.
-  defp table(migration) do
-    columns =
-      for {:add, _, [name, type | options]} <- Macro.prewalker(Code.string_to_quoted!(migration)),
-          do: {name, type, List.flatten(options)}
-
-    definitions =
-      for {name, type, options} <- columns,
-          do: "#{name} #{type}#{if options[:null] == false, do: " NOT NULL"}, "
-
-    key = for {name, _, options} <- columns, options[:primary_key], do: name
-    "CREATE TABLE rooms (#{definitions} PRIMARY KEY (#{Enum.join(key, ", ")}));"
   end
 end

@@ -18,6 +18,7 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
     * `--migrations-path`: the directory, by default that of the repository
   """
   use Mix.Task
+  alias Mix.Quorate.Migration
 
   @usage "mix quorate.gen.projection rooms title:string users:integer"
   @types ~w(string text integer float decimal boolean map binary uuid date time time_usec) ++
@@ -26,29 +27,18 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
 
   @impl true
   def run(args) do
-    if Mix.Project.umbrella?(),
-      do: Mix.raise("mix quorate.gen.projection must run inside an application of the umbrella")
-
     {options, table, columns} = parse(args)
-    app = Mix.Project.config()[:app]
-    repo = repo(options[:repo], Application.get_env(app, :ecto_repos, []))
+    repo = Migration.repo(options)
 
-    unless supported?(repo) do
+    unless Migration.uses?(repo, [:postgrex, :ecto_sqlite3]) do
       Mix.raise(
         "upsert/6 needs PostgreSQL or SQLite, and #{inspect(repo)} uses another database; " <>
           ~s(write the table and project/3 as in "Without Ecto" in the guide "Projections")
       )
     end
 
-    directory = options[:migrations_path] || directory(app, repo)
-
-    for file <- Path.wildcard(Path.join(directory, "*_create_#{table}.exs")),
-        do: Mix.raise("#{file} exists already; change it, or choose another table")
-
-    Mix.Generator.create_file(
-      Path.join(directory, "#{number(directory)}_create_#{table}.exs"),
-      migration(repo, table, columns)
-    )
+    source = migration(repo, table, columns)
+    Migration.create(repo, options, table, source, "change it, or choose another table")
 
     Mix.shell().info("""
 
@@ -62,16 +52,11 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
   end
 
   defp parse(args) do
-    switches = [strict: [repo: :string, migrations_path: :string], aliases: [r: :repo]]
-
-    case OptionParser.parse(args, switches) do
-      {_, _, [{switch, _} | _]} ->
-        Mix.raise("invalid option #{switch}; there are --repo MODULE and --migrations-path PATH")
-
-      {options, [table | columns], []} ->
+    case Migration.parse("quorate.gen.projection", args) do
+      {options, [table | columns]} ->
         {options, name(table, "table"), columns |> Enum.map(&column/1) |> distinct()}
 
-      {_, [], []} ->
+      {_, []} ->
         Mix.raise("expected a table and its columns, as in: #{@usage}")
     end
   end
@@ -104,43 +89,6 @@ defmodule Mix.Tasks.Quorate.Gen.Projection do
     names = Enum.map(columns, &elem(&1, 0))
     for name <- names -- Enum.uniq(names), do: Mix.raise("the column #{name} is given twice")
     columns
-  end
-
-  defp repo(nil, [repo]), do: repo
-
-  defp repo(nil, repos),
-    do: Mix.raise("the setting :ecto_repos is #{inspect(repos)}; name one with --repo MyApp.Repo")
-
-  defp repo(name, _repos) do
-    unless name =~ ~r/\A[A-Z]\w*(\.[A-Z]\w*)*\z/,
-      do: Mix.raise("expected a module, as in --repo MyApp.Repo; got: #{name}")
-
-    Module.concat([name])
-  end
-
-  # The task compiles nothing, so in a new project only the drivers show the database.
-  defp supported?(repo) do
-    Code.append_path(Mix.Project.compile_path())
-
-    if Code.ensure_loaded?(repo) and function_exported?(repo, :__adapter__, 0) do
-      repo.__adapter__() in [Ecto.Adapters.Postgres, Ecto.Adapters.SQLite3]
-    else
-      deps = Enum.map(Mix.Project.config()[:deps], &elem(&1, 0))
-      :postgrex in deps or :ecto_sqlite3 in deps or not (:myxql in deps or :tds in deps)
-    end
-  end
-
-  # Where Ecto looks for the migrations of a repository.
-  defp directory(app, repo) do
-    default = "priv/" <> (repo |> Module.split() |> List.last() |> Macro.underscore())
-    Path.join(Application.get_env(app, repo, [])[:priv] || default, "migrations")
-  end
-
-  # Ecto refuses two migrations with the same number, as from two generators in one second.
-  defp number(directory) do
-    now = DateTime.utc_now() |> Calendar.strftime("%Y%m%d%H%M%S") |> String.to_integer()
-    is_free = &(Path.wildcard(Path.join(directory, "#{&1}_*")) == [])
-    now |> Stream.iterate(&(&1 + 1)) |> Enum.find(is_free)
   end
 
   defp migration(repo, table, columns) do
