@@ -414,8 +414,8 @@
           "This member has less than 384 MiB of memory, and too little of it " \
           "is free for further sleeping sandboxes.",                           \
           "The leader evicts them earlier, unless it has the setting "         \
-          "`sleeping_max` or runs a release before 0.7.0. Evicted sandboxes "  \
-          "can't be used without a majority.",                                 \
+          "`sleeping_max`. Evicted sandboxes can't be used without a "         \
+          "majority.",                                                         \
           "Nothing, if that is acceptable. Otherwise add memory.")             \
     CHECK(worker_memory_full, CLUSTER, NOTE, 0,                                \
           "A worker has refused to start sandboxes in the last 10 s, because " \
