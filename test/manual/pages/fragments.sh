@@ -136,6 +136,11 @@ END
 }
 
 # The sleep of a day is cut to a millisecond.
+page_ecto() {
+    check_page 2 -- 'elixir '{checkout,oban}
+    parse checkout oban
+}
+
 page_workflows() {
     check_page 6 -- 'elixir '{workflow,reminder,result,compensation,timeline,archive}
     parse reminder
