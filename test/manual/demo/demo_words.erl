@@ -2,7 +2,7 @@
 %% How the demonstrations tell what they do.
 -module(demo_words).
 
--export([say/2, progress/2, fail/2, quorate/3]).
+-export([say/2, progress/2, claim/2, fail/2, quorate/3]).
 
 %% One line that is written over on a terminal, and nothing in a file.
 progress(Format, Args) ->
@@ -16,6 +16,9 @@ say(Format, Args) ->
         false -> io:format(Format ++ "~n", Args);
         _ -> io:format("\r\e[K" ++ Format ++ "~n", Args)
     end.
+
+claim(Text, true) -> say("   ok: ~s", [Text]);
+claim(Text, false) -> fail("~s: NO", [Text]).
 
 -spec fail(string(), list()) -> no_return().
 fail(Format, Args) ->

@@ -1,20 +1,25 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The demonstration, told as it goes. This node starts everything as operating
+%% The second part of `make demo'. This node starts everything as operating
 %% system processes, records what the sandboxes say, kills, and checks.
 -module(quorate_demo).
 
--import(demo_words, [say/2, progress/2, fail/2]).
+-import(demo_words, [say/2, progress/2, claim/2, fail/2]).
 
--export([main/1]).
+-export([main/1, play/2]).
 
 -define(SANDBOXES, 300).
 -define(RACED, 50).
 -define(WAIT_MS, 40000).
 
-main([Program, Ebin, Work, Cookie | How]) ->
+main(Arguments) ->
     true = register(?MODULE, self()),
+    play(Arguments, fun story/1).
+
+%% Runs a part with the arguments from `run', and halts.
+-spec play([string()], fun((map()) -> 0)) -> no_return().
+play([Program, Ebin, Work, Cookie | How], Story) ->
     State = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
-    test_cluster:main(Work, fun demo_words:say/2, fun() -> story(how(State, How)) end).
+    test_cluster:main(Work, fun demo_words:say/2, fun() -> Story(how(State, How)) end).
 
 %% `tls', `noepmd', `postgres' and `stay': see test/manual/demo/run.
 how(State, []) ->
@@ -36,7 +41,8 @@ how(State, ["stay" | How]) ->
 story(Given) ->
     State = with_ports(Given),
     Started = now_ms(),
-    say("~n== 1. Three members and three workers on this machine", []),
+    say("~n=== Part 2: a new cluster loses two nodes while hundreds of processes write", []),
+    say("~n== 1. Three members (C nodes) and three workers (two run Erlang, one Elixir)", []),
     Members = start_members(State),
     Workers = start_workers(State, Members),
     await("three workers to be attached", fun() ->
@@ -87,7 +93,7 @@ story(Given) ->
     show_table(Owned2),
     say("~n== 5. What was claimed, checked", []),
     verdict(Log3, Owned2, Live, Others),
-    say("   took ~.1f s", [(now_ms() - Started) / 1000]),
+    say("   this part took ~.1f s", [(now_ms() - Started) / 1000]),
     case State of
         #{stays := true} -> stay(State, Leader, Others);
         #{postgres := _} -> lose_all(State, Others ++ tl(Workers), Log3, Owned2);
@@ -437,9 +443,6 @@ is_live(Pid) ->
     catch
         _:_ -> false
     end.
-
-claim(Text, true) -> say("   ok: ~s", [Text]);
-claim(Text, false) -> fail("~s: NO", [Text]).
 
 await(What, Check) ->
     test_cluster:await(What, Check, ?WAIT_MS).
