@@ -19,7 +19,8 @@ all() -> [{group, local}, {group, member}].
 groups() ->
     [{local, [], [an_order, durations, signals_and_waits, a_repair, canceled_jobs,
                   a_failing_callback, a_plain_history, the_last_writes_are_whole,
-                  size_and_age_leave_gaps, a_revert, a_deletion, large_values, bad_arguments]},
+                  size_and_age_leave_gaps, a_revert, a_deletion, large_values, bad_arguments,
+                  explored]},
      {member, [], [an_order, a_revert, a_deletion, an_evicted_server_stays_asleep, isolated,
                    a_restore, the_largest_state, a_slow_read_leaves_a_gap, rows_are_bounded]}].
 
@@ -203,6 +204,19 @@ bad_arguments(Config) -> on(Config, fun() ->
     act(15, [more], []),
     ?awaitMatch({ok, [#{event := gap}, #{event := state}, #{event := state}]},
                 quorate_server:timeline(id(15)))
+end).
+
+%% No crash loses an event, or doubles it.
+explored(Config) -> on(Config, fun() ->
+    Test = fun() ->
+        Job = {job, j, {ct_timeline, steps, [2, 0]}},
+        {ok, ok} = quorate_server:call({ct_outbox, 22}, {[], [Job]}, #{request_id => true}),
+        quorate_explore:await_tasks(),
+        ?assertEqual([{step, 1}, {step, 2}, {result, ok}, {ended, ok}],
+                     [Event || {_, _} = Event <- story(22)])
+    end,
+    Result = quorate_explore:run(Test, #{faults => 1, budget => infinity}),
+    ?assertMatch({ok, _}, Result, quorate_explore:format(Result))
 end).
 
 an_evicted_server_stays_asleep(Config) -> on(Config, fun() ->
