@@ -61,7 +61,10 @@ story(Given) ->
     [{Victim, VictimPid}, {Survivor, _} | _] = Workers,
     Shopper = demo_cart:start(Victim, Survivor),
     Bank = demo_bank:start(Victim, Survivor),
-    Lost = [Id || #{id := Id, worker := W} <- Owned, W =:= Victim],
+    %% Placement avoids a node that was busy booting, but the victim must have something to lose.
+    _ = [{ok, _} = demo_rpc:call({Survivor, quorate, move_sandbox, [Id, Victim]})
+         || #{id := Id} <- lists:sublist(Owned, 10)],
+    Lost = [Id || #{id := Id, worker := W} <- await_running(Members, ?SANDBOXES, []), W =:= Victim],
     Log1 = drain(Log0),
     T1 = now_ms(),
     test_cluster:kill(VictimPid),

@@ -149,9 +149,9 @@ breakout(#{members := [Q1 | _]} = Hosts) ->
     case show(create(Q1, eve, #{isolation => #{priority => normal}})) of
         {ok, _} ->
             try_to_escape(Hosts);
-        {error, {start_failed, {cannot_isolate, Why}}} ->
-            say("   NOT SHOWN: this machine can't isolate code: ~ts~n"
-                "   docs/guides/threat-model.md says what a host needs.", [Why]),
+        {error, {start_failed, {cannot_isolate, _}}} ->
+            say("   NOT SHOWN: this machine can't isolate code, for the reason above.~n"
+                "   docs/guides/threat-model.md says what a host needs.", []),
             claim("the code doesn't run unconfined instead",
                   running_on(map_get(workers, Hosts), eve) =:= [])
     end.
