@@ -40,7 +40,7 @@ void beat_plan(struct node *node, struct pg_probe *probe)
      * got rows in this cluster. */
     if (ended != NULL && watch->look.action == PG_ACTION_BEAT &&
         node->postgres->row_entries.has_scanned &&
-        node->postgres->row_entries.count == 0) {
+        row_entries_are_current(node)) {
         probe->action = PG_ACTION_DROP;
         *subject = *ended;
         return;

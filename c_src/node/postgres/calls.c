@@ -93,7 +93,7 @@ static void answer_progress(struct node *node, struct request *request)
 
     pair_bool(&map, "done",
               node->postgres->is_leading && !postgres_is_migrating(node) &&
-                  node->postgres->row_entries.count == 0 &&
+                  row_entries_are_current(node) &&
                   !(node->machine.database.target == STORE_MEMBERS &&
                     salvage_is_due(node)));
     put_counts(node, &map);

@@ -97,7 +97,10 @@ struct row_entries {
     struct map newest; /* the last one of each id */
     uint32_t count;    /* of marks */
     uint32_t sent;     /* of these: in a job */
+    uint32_t sleeps;   /* of these: unsent, and only for a sleep */
     uint64_t number;   /* of the last mark */
+    uint64_t sleep_ms; /* until when these sleeps may wait */
+    uint64_t seal_ms;  /* of the last seal, whose commit they can share */
     bool is_paused;    /* until the next tick, after an error */
     struct listing scan;
     struct listing page; /* where its last page began */
@@ -330,6 +333,8 @@ bool row_entries_mark_tables(struct node *node); /* those that have changed */
 bool row_entries_are_marked(const struct node *node, struct bytes key);
 /* Returns whether all marks up to this number were written. */
 bool row_entries_have_written(const struct node *node, uint64_t number);
+/* Returns whether all marks are written, except for sleeps that wait. */
+bool row_entries_are_current(const struct node *node);
 void row_entries_event(struct node *node, const struct command_event *event);
 bool row_entries_may_write(const struct node *node);
 void row_entries_send(struct node *node);

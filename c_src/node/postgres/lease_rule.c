@@ -201,10 +201,13 @@ bool postgres_is_handing_over(struct node *node)
     struct rule *rule = &node->postgres->rule;
     enum lease_rule now = node->machine.database.rule;
 
-    if (!node->settings->postgres_failover || now == LEASE_RULE_OFF ||
-        !postgres_leads(node) || !is_last_member(node) ||
-        registry_count_leases(&node->machine.registry) > 0) {
+    if (!postgres_leads(node) || !is_last_member(node)) {
         return false;
+    }
+    if (!node->settings->postgres_failover || now == LEASE_RULE_OFF ||
+        registry_count_leases(&node->machine.registry) > 0) {
+        return node->postgres->row_entries.count > 0 &&
+               row_entries_may_write(node);
     }
     if (!postgres_is_available(node)) {
         /* It may be beginning a new generation, after a loss of rows. */

@@ -167,8 +167,9 @@ bool postgres_limits_leases(const struct node *node);
 bool postgres_allows_lease(const struct node *node,
                            const struct worker *worker);
 
-/* Lets the next cluster take over at once, if this member is the last. Returns
- * whether that is still under way, and so is to be called again. */
+/* If this member is the last, completes the rows, and lets the next cluster
+ * take over at once. Returns whether that is still under way, and so is to be
+ * called again. */
 bool postgres_is_handing_over(struct node *node);
 
 /* `ret_cluster`: the id with which a member restarts if it is SUCCEEDING. */

@@ -129,6 +129,7 @@ void postgres_submit(struct node *node, const struct state_send *send)
     job->logged = logged_of(node, &request);
     if (brings_entry) {
         (void)add_entry(node, job);
+        postgres->row_entries.seal_ms = node->now_ms;
     } else if (request.kind == STATE_KIND_READ) {
         job->must_have_row =
             row_entries_need_row(node, request.id, request.created_epoch);

@@ -7,6 +7,10 @@
  * writes what the log says at that time: the entry, or the deletion. Entries
  * have versions, so any member may write any of them at any time.
  *
+ * No answer waits for the entry of a sleep, so frequent sleeps share a commit.
+ * If their marks are lost, the next leader's scan writes the entries. A cluster
+ * that adopts the rows before that only starts these sandboxes needlessly.
+ *
  * An id outside the registry may be evicted. Its row is deleted only after the
  * stores of entries have shown that it is not. */
 #include "base/ensure.h"
@@ -15,13 +19,19 @@
 #include "command/backup_record.h"
 #include "node/postgres/internal.h"
 
-enum { SENT_MAX = 512 };
+enum {
+    SENT_MAX = 512,
+    SLEEPS_EVERY_MS = 250, /* between batches of sleeps, */
+    SLEEPS_BURST = 8,      /* ... except for so many after a quiet time */
+    SLEEPS_MAX = 64,       /* in a batch, since seals wait behind it */
+};
 
 struct mark {
     struct list link;
     uint64_t number;
     uint64_t checked; /* an epoch at which it was not evicted; or 0 */
     bool is_sent;     /* or being loaded */
+    bool is_sleep;    /* it is unsent, and nothing else has changed */
     struct bytes id;  /* after this structure */
 };
 
@@ -116,6 +126,7 @@ static void forget(struct row_entries *entries, struct mark *mark)
 {
     ensure(entries->count > 0);
     ensure(!mark->is_sent);
+    ensure(!mark->is_sleep);
     if (map_get(&entries->newest, mark->id) == mark) {
         (void)map_remove(&entries->newest, mark->id);
     }
@@ -130,6 +141,15 @@ static void end_sending(struct row_entries *entries, struct mark *mark)
     ensure(entries->sent > 0);
     entries->sent--;
     mark->is_sent = false;
+}
+
+static void make_urgent(struct row_entries *entries, struct mark *mark)
+{
+    if (mark->is_sleep) {
+        ensure(entries->sleeps > 0);
+        entries->sleeps--;
+        mark->is_sleep = false;
+    }
 }
 
 void row_entries_rescan(struct node *node)
@@ -155,6 +175,7 @@ bool row_entries_mark(struct node *node, struct bytes key)
     uint8_t *room;
 
     if (mark != NULL && !mark->is_sent) {
+        make_urgent(entries, mark);
         return true;
     }
     (void)map_remove(&entries->newest, key);
@@ -207,6 +228,13 @@ bool row_entries_have_written(const struct node *node, uint64_t number)
            LIST_ENTRY(marks->next, struct mark, link)->number > number;
 }
 
+bool row_entries_are_current(const struct node *node)
+{
+    const struct row_entries *entries = &node->postgres->row_entries;
+
+    return entries->count == entries->sleeps;
+}
+
 static bool is_in_database(const uint64_t *replicas, size_t count,
                            const struct next_set *next)
 {
@@ -225,14 +253,31 @@ static bool changes_entry(const struct command_event *event)
            event->sandbox->status == SANDBOX_FAILED;
 }
 
-/* The row of a sandbox that the log has just removed needs no further proof. */
+/* A sandbox that comes asleep with a restore or a merge has had no owner. */
+static bool is_sleep(const struct command_event *event)
+{
+    return event->type == EVENT_UNPLACED && event->worker != NULL &&
+           event->sandbox->status == SANDBOX_SLEEPING &&
+           !event->sandbox->is_restoring;
+}
+
 static void mark_sandbox(struct node *node, const struct command_event *event)
 {
+    struct row_entries *entries = &node->postgres->row_entries;
     struct bytes id = event->sandbox->id;
+    struct mark *mark = map_get(&entries->newest, id);
+    bool may_wait =
+        is_sleep(event) && (mark == NULL || mark->is_sent || mark->is_sleep);
 
-    if (row_entries_mark(node, id) && event->type == EVENT_REMOVED) {
-        struct mark *mark = map_get(&node->postgres->row_entries.newest, id);
-
+    if (!row_entries_mark(node, id)) {
+        return;
+    }
+    mark = map_get(&entries->newest, id);
+    if (may_wait) {
+        mark->is_sleep = true;
+        entries->sleeps++;
+    } else if (event->type == EVENT_REMOVED) {
+        /* The log has just removed it, which needs no further proof. */
         mark->checked = eviction_epoch(node);
     }
 }
@@ -326,6 +371,7 @@ static bool send_mark(struct node *node, struct mark *mark)
 
     ensure(!mark->is_sent);
     ensure(entries->sent < entries->count);
+    make_urgent(entries, mark);
     if (may_be_evicted(node, mark)) {
         mark->is_sent = eviction_load(node, mark->id, was_loaded, mark) == 0;
         entries->sent += mark->is_sent;
@@ -351,6 +397,17 @@ static bool send_mark(struct node *node, struct mark *mark)
     return true;
 }
 
+/* Returns whether the unsent marks may wait for further sleeps. A deferred
+ * answer needs all earlier marks. */
+static bool may_gather(const struct node *node)
+{
+    const struct row_entries *entries = &node->postgres->row_entries;
+
+    return entries->sent + entries->sleeps == entries->count &&
+           entries->sleeps < SLEEPS_MAX && node->postgres->is_leading &&
+           !node->is_leaving && list_is_empty(&node->postgres->deferred);
+}
+
 void row_entries_send(struct node *node)
 {
     struct row_entries *entries = &node->postgres->row_entries;
@@ -361,6 +418,19 @@ void row_entries_send(struct node *node)
     if (entries->sent == entries->count || entries->is_paused ||
         !row_entries_may_write(node)) {
         return;
+    }
+    if (may_gather(node)) {
+        uint64_t earliest_ms =
+            u64_minus(node->now_ms, (uint64_t)SLEEPS_BURST * SLEEPS_EVERY_MS);
+        /* With a seal of this turn they need no commit of their own. */
+        uint64_t early_ms =
+            entries->seal_ms == node->now_ms ? SLEEPS_EVERY_MS / 2 : 0;
+
+        if (node->now_ms + early_ms <= entries->sleep_ms) {
+            return;
+        }
+        entries->sleep_ms =
+            u64_max(entries->sleep_ms, earliest_ms) + SLEEPS_EVERY_MS;
     }
     LIST_FOREACH (link, &entries->marks) {
         struct mark *mark = LIST_ENTRY(link, struct mark, link);
