@@ -23,6 +23,7 @@ enum {
     /* Between batches that aren't full. A sandbox also sleeps for that long
      * first, so that the call that has loaded it can finish. */
     PAUSE_MS = 200,
+    GATHER_MS = 1000, /* see is_batch_due() */
     FAILED_MS = 2000,
     FORGET_MS = 3 * ENTRY_JOB_MS, /* a failure that was not repeated */
 };
@@ -283,6 +284,18 @@ static void wait_for_space(struct node *node, struct batch *batch)
     }
 }
 
+/* With random ids, a commit of entries rewrites most branch pages of its tree,
+ * whether it has a hundred entries or a thousand. So a small excess over
+ * `sleeping_max` waits for more if the last batch was recent. */
+static bool is_batch_due(const struct node *node)
+{
+    uint64_t limit = node_sleeping_max(node);
+    uint64_t excess = u64_minus(node->machine.registry.sleeping_count, limit);
+
+    return excess > 0 && (excess >= u64_min(limit, BATCH_ITEMS) ||
+                          node->now_ms >= node->eviction->evictor.gather_ms);
+}
+
 static void evict_some(struct node *node)
 {
     const struct membership *now = consensus_membership(node);
@@ -290,7 +303,7 @@ static void evict_some(struct node *node)
     struct batch *batch = &node->eviction->evictor.entries;
     struct command command = {.type = COMMAND_MARK};
 
-    if (!node->settings->evict || sleeping <= node_sleeping_max(node) ||
+    if (!node->settings->evict || !is_batch_due(node) ||
         !command_may_evict(&node->machine) || membership_is_joint(now) ||
         !begin(node, batch)) {
         return;
@@ -306,7 +319,9 @@ static void evict_some(struct node *node)
     if (batch->ids.size == 0 || buf_error(&batch->ids) != 0 ||
         consensus_propose(node, &command, marked, batch) != 0) {
         end(batch);
+        return;
     }
+    node->eviction->evictor.gather_ms = node->now_ms + GATHER_MS;
 }
 
 /* After a failed batch the log still awaits the EVICT of its MARK (`marked` is

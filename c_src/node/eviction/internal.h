@@ -43,6 +43,7 @@ struct evictor {
     uint32_t old_number; /* sleepers up to it have slept for a while */
     uint32_t next_number;
     uint64_t aged_ms;
+    uint64_t gather_ms;       /* until when a small batch of entries waits */
     uint64_t evicted_ms;      /* of the last eviction */
     int errors[ENTRY_STORES]; /* of the last write */
     uint64_t retry_ms[ENTRY_STORES];

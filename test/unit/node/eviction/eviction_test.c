@@ -251,6 +251,45 @@ static void replicas_that_differ_need_a_load(void **state)
     await(f, f->node->eviction->loaded == 1);
 }
 
+static void add_sleeper(struct fixture *f, const char *id)
+{
+    struct remote *worker = &f->remotes[0];
+    uint32_t before = REGISTRY(f)->sleep_number_last;
+    unsigned long long epoch = number_of(
+        worker_create(f, worker, id, "#{checkpoint => #{}}"), "epoch");
+
+    assert_string_equal(ask(f, worker, "quorate", "sleep", "[\"%s\"]", id),
+                        "ok");
+    await(f, remote_heard(worker, "stop") != NULL);
+    remote_tell(worker, "quorate", "handed_over",
+                "{\"%s\", %llu, {shutdown, {sleep, infinity}}}", id, epoch);
+    await(f, REGISTRY(f)->sleep_number_last != before);
+    remote_forget(worker);
+}
+
+static void a_small_excess_waits_for_a_larger_batch(void **state)
+{
+    struct fixture *f = *state;
+    struct evictor *evictor;
+
+    (void)given_evicted(f, 1, false);
+    evictor = &f->node->eviction->evictor;
+    assert_in_range(evictor->gather_ms, 1, f->node->now_ms + 1000);
+    evictor->gather_ms = UINT64_MAX;
+    f->members[0].settings.sleeping_max = 2;
+    f->members[0].settings.evict = true;
+    add_sleeper(f, "a");
+    add_sleeper(f, "b");
+    add_sleeper(f, "c");
+    fixture_pass(f, 600);
+    assert_int_equal(evicted_count(REGISTRY(f)), 1);
+    /* Twice the limit doesn't wait, and a smaller excess not for long. */
+    add_sleeper(f, "d");
+    await(f, evicted_count(REGISTRY(f)) == 3);
+    add_sleeper(f, "e");
+    await(f, evicted_count(REGISTRY(f)) == 4);
+}
+
 int main(void)
 {
 #define TEST(name, set_up) \
@@ -259,6 +298,7 @@ int main(void)
         TEST(a_crowded_registry_gets_only_due_alarms, fixture_idle),
         TEST(a_sweep_waits_for_capacity_and_checks, fixture_idle),
         TEST(a_recovery_ends_without_a_load, fixture_idle),
+        TEST(a_small_excess_waits_for_a_larger_batch, fixture_idle),
         TEST(an_open_mark_is_closed, fixture_idle),
         TEST(a_duplicate_learns_of_its_evicted_owner, fixture_idle),
         TEST(a_sandbox_without_a_state_is_not_loaded, fixture_idle),
