@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/state/pacing.h"
 
+#include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/numbers.h"
 #include "store/file.h"
@@ -96,20 +97,48 @@ void pacing_begin(struct pacing *pacing, uint64_t now_us)
     pacing->flush_min_us = UINT64_MAX;
 }
 
+static void release(struct pacing_change *change)
+{
+    if (change->cursor != NULL) {
+        mdb_cursor_close(change->cursor);
+        change->cursor = NULL;
+    }
+}
+
+/* LMDB visits all cursors for each insertion and each spill, so only the last
+ * change of a key keeps its cursor. If two keys have the same hash, the pages
+ * of the first are only written sooner. */
+static void release_earlier(struct pacing *pacing, uint32_t hash)
+{
+    size_t place = pacing->last[hash % PACING_CHANGES_MAX];
+    size_t position =
+        (place + PACING_CHANGES_MAX - pacing->first) % PACING_CHANGES_MAX;
+
+    /* The other places may have the freed cursors of earlier transactions. */
+    if (position < pacing->count && pacing->held[place].hash == hash) {
+        release(&pacing->held[place]);
+    }
+}
+
 void pacing_hold(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi, MDB_val key)
 {
-    MDB_cursor *cursor;
+    size_t place = (pacing->first + pacing->count) % PACING_CHANGES_MAX;
+    struct pacing_change change;
 
     pacing->change_count++;
     if (pacing->is_on && pacing->count == PACING_CHANGES_MAX) {
         stop(pacing);
     }
-    /* Without a cursor, or a place for it, the pages are only written sooner.
-     */
-    if (pacing->is_on && mdb_cursor_open(txn, dbi, &cursor) == 0) {
-        (void)mdb_cursor_get(cursor, &key, NULL, MDB_SET_RANGE);
-        pacing->held[(pacing->first + pacing->count) % PACING_CHANGES_MAX] =
-            cursor;
+    if (!pacing->is_on) {
+        return;
+    }
+    change.hash = crc32c(0, bytes_of(key.mv_data, key.mv_size));
+    release_earlier(pacing, change.hash);
+    /* Without a cursor, the pages are only written sooner. */
+    if (mdb_cursor_open(txn, dbi, &change.cursor) == 0) {
+        (void)mdb_cursor_get(change.cursor, &key, NULL, MDB_SET_RANGE);
+        pacing->held[place] = change;
+        pacing->last[change.hash % PACING_CHANGES_MAX] = (uint16_t)place;
         pacing->count++;
     }
 }
@@ -164,7 +193,7 @@ int pacing_write(struct pacing *pacing, MDB_txn *txn, MDB_dbi dbi, size_t keep)
 
     ensure(pacing->is_on);
     for (; pacing->count > keep; pacing->count--) {
-        mdb_cursor_close(pacing->held[pacing->first]);
+        release(&pacing->held[pacing->first]);
         pacing->first = (pacing->first + 1) % PACING_CHANGES_MAX;
     }
     status = spill(txn, dbi);

@@ -38,6 +38,12 @@ enum pacing_mode {
     PACING_UNSUPPORTED_FILE_SYSTEM, /* or a kernel without sync_file_range() */
 };
 
+struct pacing_change {
+    /* NULL: the key has changed again. LMDB frees it with its txn. */
+    MDB_cursor *cursor;
+    uint32_t hash; /* of the key */
+};
+
 struct pacing {
     _Atomic enum pacing_mode mode;
     _Atomic uint64_t until_us; /* transactions that begin before are paced */
@@ -51,7 +57,9 @@ struct pacing {
     uint64_t flush_min_us;
     size_t first; /* of `held`, a ring with the oldest change first */
     size_t count;
-    MDB_cursor *held[PACING_CHANGES_MAX]; /* LMDB frees them with their txn */
+    struct pacing_change held[PACING_CHANGES_MAX];
+    /* By the hash of a key: where `held` may have its last change. */
+    uint16_t last[PACING_CHANGES_MAX];
 };
 
 /* Finds out whether a file in `dir` can be paced. `pacing` must be zeroed. */

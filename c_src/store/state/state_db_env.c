@@ -316,6 +316,7 @@ int state_env_open_file(struct state_env *env, const char *dir,
         return ERR_UNSUPPORTED;
     }
     pacing_init(&env->pacing, dir);
+    file_tail_init(&env->tail, dir);
     env->reserve = env->map_size / RESERVE_SHARE / page_size * page_size;
     if (env->reserve < RESERVE_MIN) {
         env->reserve = RESERVE_MIN;

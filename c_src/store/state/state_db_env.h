@@ -18,6 +18,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "store/state/file_tail.h"
 #include "store/state/pacing.h"
 
 #include <lmdb.h>
@@ -42,6 +43,7 @@ struct state_env {
     struct state_values *values; /* borrowed; reads get values there, too */
     pthread_rwlock_t remap; /* read lock: readers; write lock: moving the map */
     struct pacing pacing;   /* of the write transactions */
+    struct file_tail tail;
     char dir[STATE_ENV_PATH_SIZE_MAX];
     char path[STATE_ENV_PATH_SIZE_MAX + 16]; /* of the file */
 };

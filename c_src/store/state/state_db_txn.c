@@ -44,10 +44,17 @@ static int error_of_write(const struct state_env *env, int status)
     return rv == ERR_IO && state_env_is_disk_full(env) ? ERR_NO_SPACE : rv;
 }
 
+static void prepare_file(struct state_env *env)
+{
+    file_tail_extend(&env->tail, env->env, env->pacing.change_count);
+}
+
 int state_txn_write_early(struct state_txn *txn, size_t keep)
 {
-    int status = pacing_write(&txn->env->pacing, txn->txn, txn->env->dbi, keep);
+    int status;
 
+    prepare_file(txn->env);
+    status = pacing_write(&txn->env->pacing, txn->txn, txn->env->dbi, keep);
     if (status != 0) {
         state_txn_abort(txn);
     }
@@ -56,10 +63,12 @@ int state_txn_write_early(struct state_txn *txn, size_t keep)
 
 int state_txn_commit(struct state_txn *txn)
 {
-    uint64_t began_us = clock_now_us();
+    uint64_t began_us;
     uint64_t now_us;
     int status;
 
+    prepare_file(txn->env);
+    began_us = clock_now_us();
     pacing_before_end(&txn->env->pacing, txn->txn);
     status = mdb_txn_commit(txn->txn);
     now_us = clock_now_us();

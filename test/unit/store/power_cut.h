@@ -5,7 +5,8 @@
  * ends the process at the n-th one.
  *
  * Of what was written since the last flush of a file, each piece may be on the
- * disk or not; which ones is drawn from a seed. Flushes cost nothing here. */
+ * disk or not; which ones is drawn from a seed. The same goes for a greater
+ * length. Flushes cost nothing here. */
 #ifndef QUORATE_TEST_UNIT_STORE_POWER_CUT_H
 #define QUORATE_TEST_UNIT_STORE_POWER_CUT_H
 
@@ -33,7 +34,7 @@ struct power_cut_write {
     int fd; /* owned */
     ino_t file;
     off_t offset;
-    size_t size;
+    size_t size; /* 0: the file ended at `offset`, and was made longer */
     uint8_t *before;
 };
 
@@ -53,6 +54,9 @@ static void power_cut_now(void)
     for (size_t i = power.count; i > 0; i--) {
         const struct power_cut_write *write = &power.writes[i - 1];
 
+        if (write->size == 0 && (is_all || rng_below(&power.rng, 2) == 0)) {
+            (void)syscall(SYS_ftruncate, write->fd, write->offset);
+        }
         for (size_t at = 0; at < write->size; at += piece) {
             size_t left = write->size - at;
 
@@ -112,7 +116,7 @@ static void power_note(int fd, size_t size, off_t offset)
                                       .file = file.st_ino,
                                       .offset = offset,
                                       .size = size,
-                                      .before = calloc(1, size)};
+                                      .before = calloc(1, size + 1)};
     assert_non_null(write->before);
     /* Behind the end there were zeros. */
     assert_true(syscall(SYS_pread64, write->fd, write->before, size, offset) >=
@@ -149,6 +153,18 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
     power_count();
     power_note(fd, power_size(parts, count), lseek(fd, 0, SEEK_CUR));
     return syscall(SYS_writev, fd, parts, count);
+}
+
+int ftruncate(int fd, off_t length)
+{
+    struct stat file;
+
+    power_count();
+    assert_int_equal(fstat(fd, &file), 0);
+    if (length > file.st_size) {
+        power_note(fd, 0, file.st_size);
+    }
+    return (int)syscall(SYS_ftruncate, fd, length);
 }
 
 static int power_flush(int fd)

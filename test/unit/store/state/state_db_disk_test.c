@@ -243,7 +243,7 @@ static void a_block_that_cannot_be_read_is_damage(void **state)
     assert_int_equal(stat(path, &file), 0);
     /* Reading behind the end of a mapped file raises the signal that a bad
      * block does. */
-    assert_int_equal(truncate(path, file.st_size / 2), 0);
+    assert_int_equal(truncate(path, data_length(path) / 2), 0);
     for (int i = 0; i < IDS; i++) {
         (void)snprintf(id, sizeof(id), "id-%03d", i);
         damaged += read_value(fixture, id, 0) != STATE_STATUS_OK;

@@ -228,7 +228,6 @@ static void a_file_that_lost_its_end_is_no_crash(void **state)
     struct fixture *fixture = *state;
     uint8_t value[VALUE_SIZE];
     char path[2 * PATH_MAX_SIZE];
-    struct stat stat_of;
     size_t corrupt = 0;
     char id[32];
 
@@ -241,8 +240,7 @@ static void a_file_that_lost_its_end_is_no_crash(void **state)
     state_db_close(fixture->db);
     fixture->db = NULL;
     file_path(fixture, "state.mdb", path);
-    assert_int_equal(stat(path, &stat_of), 0);
-    assert_int_equal(truncate(path, stat_of.st_size * 3 / 4), 0);
+    assert_int_equal(truncate(path, data_length(path) * 3 / 4), 0);
     /* What the lost end held decides: the root, or only some values. */
     if (try_open_db(fixture, MAP_SIZE) == ERR_CORRUPT) {
         /* The journal shows that an empty table lacks states. */

@@ -11,6 +11,7 @@
 #include "state/message.h"
 #include "store/state/state_db.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdbool.h>
@@ -79,6 +80,20 @@ static inline void file_path(const struct fixture *fixture, const char *name,
                              char path[2 * PATH_MAX_SIZE])
 {
     (void)snprintf(path, 2 * PATH_MAX_SIZE, "%s/%s", fixture->dir, name);
+}
+
+/* Returns the length of a file without the hole at its end. */
+static inline off_t data_length(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    off_t end = 0;
+    off_t next;
+
+    while ((next = lseek(fd, end, SEEK_DATA)) >= 0) {
+        end = lseek(fd, next, SEEK_HOLE);
+    }
+    assert_int_equal(close(fd), 0);
+    return end;
 }
 
 static inline void remove_dir(const struct fixture *fixture)

@@ -164,7 +164,7 @@ static void change_scattered(struct fixture *fixture)
 /* Counts the values of change_scattered() that the table's file has. */
 static size_t count_written(const struct fixture *fixture)
 {
-    static char bytes[4 * 1024 * 1024];
+    static char bytes[16 * 1024 * 1024];
     char path[2 * PATH_MAX_SIZE];
     size_t count = 0;
     ssize_t size;
@@ -230,6 +230,29 @@ static void pages_are_written_evenly_before_the_commit(void **state)
     assert_all(fixture);
     assert_true(state_writer_pace(&writer, STATE_PACED_MS));
     assert_all_after_a_start(fixture);
+}
+
+/* The second round finds the places of an ended transaction. */
+static void a_key_is_held_once_until_its_last_change(void **state)
+{
+    const struct pacing *pacing = &writer.env.pacing;
+
+    for (size_t round = 0; round < 2; round++) {
+        size_t cursors = 0;
+
+        for (size_t i = 0; i < 5; i++) {
+            change_scattered(*state);
+        }
+        assert_int_equal(pacing->count, 5 * CHANGES);
+        for (size_t i = 0; i < pacing->count; i++) {
+            cursors += pacing->held[pacing->first + i].cursor != NULL;
+        }
+        assert_in_range(cursors, CHANGES, 2 * CHANGES);
+        assert_ok(state_txn_write_early(&writer.txn, CHANGES));
+        assert_in_range(count_written(*state), 0, CHANGES / 2);
+        assert_ok(state_writer_settle(&writer));
+    }
+    assert_all_after_a_start(*state);
 }
 
 static void the_pages_are_written_before_the_log_is_full(void **state)
@@ -580,6 +603,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WRITER_TEST(pages_are_written_evenly_before_the_commit),
+        WRITER_TEST(a_key_is_held_once_until_its_last_change),
         WRITER_TEST(the_pages_are_written_before_the_log_is_full),
         WRITER_TEST(random_changes_are_all_stored),
         WRITER_TEST(a_failed_write_back_loses_nothing),

@@ -45,6 +45,7 @@ struct model {
     uint64_t contents; /* different ones so far */
     uint64_t epochs;
     uint64_t batches;
+    bool had_hole; /* file_tail.h */
 };
 
 struct fixture {
@@ -221,6 +222,7 @@ static void open_store(struct fixture *fixture)
     buf_close(&error);
     fixture->writer.env.pacing.until_us = fixture->is_paced ? UINT64_MAX : 0;
     fixture->writer.env.pacing.slow_us = UINT64_MAX;
+    fixture->writer.env.tail.changes_min = 0;
 }
 
 static void run_batch(struct fixture *fixture)
@@ -254,6 +256,7 @@ static void run_batch(struct fixture *fixture)
         state_item_free(items[i]);
     }
     model->batches++;
+    model->had_hole |= fixture->writer.env.tail.end > 0;
 }
 
 static void work_until_the_power_fails(struct fixture *fixture, uint64_t seed)
@@ -313,6 +316,7 @@ static void what_was_acknowledged_survives_each_power_cut(void **state)
     print_message("%llu batches\n",
                   (unsigned long long)fixture->model->batches);
     assert_true(fixture->model->batches > rounds);
+    assert_true(fixture->model->had_hole);
     /* Large values have had places of their own. */
     assert_true(fixture->writer.env.has_places);
 }
