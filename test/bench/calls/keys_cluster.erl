@@ -2,6 +2,7 @@
 %% A cluster with many sleeping servers, for keys_bench. It is filled as by a restore.
 -module(keys_cluster).
 -export([new/3, start/3, node/2, delete/1, delete_node/1, kill/1, fill/2, key/1, ask/2, sleep/1]).
+-export([fill/3, take/1]).
 -export([cpu/1, members_cpu/1, heap/1, sum/2, settle/1, await/1, command/2, run/2, path/1]).
 
 -define(CALL_MS, 120000).
@@ -59,13 +60,20 @@ sleep(Key) ->
     receive {'DOWN', Ref, _, _, _} -> ok end.
 
 %% Imports the keys 1 to Count, each with the count 1 and other bytes.
-fill(#{nodes := [#{peer := Peer} | _]}, Count) ->
-    peer:call(Peer, erlang, apply, [fun() ->
+fill(Cluster, Count) ->
+    fill(Cluster, Count, fun() ->
         Template = template(),
+        fun(I) -> sandbox(Template, I) end
+    end).
+
+%% Prepare runs on a node, and returns a function from a number to the blocks of a sandbox.
+fill(#{nodes := [#{peer := Peer} | _]}, Count, Prepare) ->
+    peer:call(Peer, erlang, apply, [fun() ->
+        Sandbox = Prepare(),
         ok = backups(begin_restore, #{run => 1, name => <<"fill">>, epoch => 1}),
         servers_load:callers(?LANES, {1, 1}, (Count - 1) div ?PAGE + 1, fun(Page) ->
             Numbers = lists:seq((Page - 1) * ?PAGE + 1, min(Count, Page * ?PAGE)),
-            Bytes = iolist_to_binary([sandbox(Template, I) || I <- Numbers]),
+            Bytes = iolist_to_binary(lists:map(Sandbox, Numbers)),
             ok = backups(import_page, #{run => 1, bytes => Bytes})
         end),
         ok = backups(end_restore, #{run => 1, sandboxes => Count})
@@ -76,16 +84,20 @@ sandbox({Record, [Before, After]}, I) ->
 
 %% The blocks of a sleeping server: its record, cut at its key, and its state, cut in its data.
 template() ->
-    Id = quorate_server:id(server(key(0))),
     1 = ask(key(0), add),
     sleep(key(0)),
+    {Record, State} = take(quorate_server:id(server(key(0)))),
+    {At, Size} = binary:match(State, <<109, 256:32>>),
+    <<Before:(At + Size)/binary, _:64, After/binary>> = State,
+    {binary:split(Record, key(0), [global]), [<<(byte_size(State)):32, Before/binary>>, After]}.
+
+%% Deletes the only sandbox once it sleeps, and returns the block of its record, and its state.
+take(Id) ->
     await(fun() -> maps:get(status, element(2, quorate:sandbox(Id))) =:= sleeping end),
     {ok, <<_:32, 1, Birth:64, _/binary>> = Record} = backups(list_sandboxes, #{}),
     {ok, _, _, _, State} = backups(export, #{id => Id, birth => Birth}),
-    {At, Size} = binary:match(State, <<109, 256:32>>),
-    <<Before:(At + Size)/binary, _:64, After/binary>> = State,
     ok = quorate:stop_sandbox(Id),
-    {binary:split(Record, key(0), [global]), [<<(byte_size(State)):32, Before/binary>>, After]}.
+    {Record, State}.
 
 backups(Function, Options) ->
     [Member | _] = quorate_node_table:members(),

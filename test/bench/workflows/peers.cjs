@@ -2,30 +2,39 @@
 // The workflows of ../calls/servers_flow.erl and their callers, for Restate and DBOS.
 const assert = require("node:assert/strict");
 const http = require("node:http");
+const readline = require("node:readline");
 const { randomUUID } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const SERVICE_PORT = 9080;
 const agent = new http.Agent({ keepAlive: true });
 
-// Returns the workflows a second. Like Quorate's callers, each finishes its last workflow.
-async function rate(work, callers, ms) {
+// A UUID of version 7, which begins with the time.
+function orderedUUID() {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+// Returns the number of workflows. Like Quorate's callers, each finishes its last workflow.
+async function run(work, callers, ms) {
   const began = performance.now();
   let count = 0;
   await Promise.all(Array.from({ length: callers }, async () => {
     while (performance.now() - began < ms) await work(count++);
   }));
-  return (1000 * count) / (performance.now() - began);
+  return count;
 }
 
+// Each line of the input asks for one run.
 async function measure({ steps, approval }) {
-  for (const row of process.env.ROWS.split(" ")) {
-    const [, count, callers] = row.match(/^(?:approval|steps(\d+)):(\d+)$/).map(Number);
-    const work = count
-      ? async (turn) => assert.equal(await steps(count, turn), count)
-      : async (turn) => assert.equal(await approval(turn), 3);
-    await rate(work, callers, Number(process.env.WARM_MS));
-    console.log("row", row, (await rate(work, callers, Number(process.env.TIME_MS))).toFixed(1));
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const [name, callers, keys, ms] = line.split(" ");
+    const newId = keys === "ordered" ? orderedUUID : randomUUID;
+    const count = Number(name.replace("steps", ""));
+    const work = name === "approval"
+      ? async (turn) => assert.equal(await approval(newId(), turn), 3)
+      : async (turn) => assert.equal(await steps(newId(), count, turn), count);
+    console.log(`count ${await run(work, Number(callers), Number(ms))}`);
   }
   process.exit(0);
 }
@@ -77,14 +86,12 @@ function service() {
 
 async function restate(nodes) {
   const call = (turn, ...rest) => request(8080 + (turn % nodes), ...rest);
-  function steps(count, turn) {
-    const id = randomUUID();
+  function steps(id, count, turn) {
     // While a partition changes its leader, Restate may answer that the workflow has started already.
     return call(turn, "POST", `/steps/${id}/run`, count).catch((error) =>
       error.status === 409 ? call(turn, "GET", `/restate/workflow/steps/${id}/attach`) : Promise.reject(error));
   }
-  async function approval(turn) {
-    const id = randomUUID();
+  async function approval(id, turn) {
     await call(turn, "POST", `/approval/${id}/run/send`);
     const result = call(turn, "GET", `/restate/workflow/approval/${id}/attach`);
     await call(turn, "POST", `/approval/${id}/approve`);
@@ -92,7 +99,7 @@ async function restate(nodes) {
   }
   await whenReady(() => request(9070, "POST", "/deployments", { uri: `http://127.0.0.1:${SERVICE_PORT}` }));
   // Enough workflows to reach each node and each partition.
-  await Promise.all(Array.from({ length: 200 }, (_, turn) => whenReady(() => steps(1, turn))));
+  await Promise.all(Array.from({ length: 200 }, (_, turn) => whenReady(() => steps(randomUUID(), 1, turn))));
   await measure({ steps, approval });
 }
 
@@ -103,15 +110,15 @@ async function dbos(url) {
   const waiting = DBOS.registerWorkflow(
     async () => (await step("ask")) + (await DBOS.recv("answer", 600)) + (await step("pay")),
     { name: "approval" });
-  async function approval() {
-    const handle = await DBOS.startWorkflow(waiting)();
+  async function approval(workflowID) {
+    const handle = await DBOS.startWorkflow(waiting, { workflowID })();
     await DBOS.send(handle.workflowID, 1, "answer");
     return handle.getResult();
   }
   DBOS.setConfig({ name: "bench", systemDatabaseUrl: url, systemDatabasePoolSize: Number(process.env.SETTING),
                    logLevel: "error", runAdminServer: false, enableOTLP: false });
   await DBOS.launch();
-  await measure({ steps: (count) => steps(count), approval });
+  await measure({ steps: (id, count) => DBOS.withNextWorkflowID(id, () => steps(count)), approval });
 }
 
 ({ service, restate, dbos })[process.argv[2]](process.argv[3]);

@@ -5,29 +5,54 @@
 
 -define(PAIRS, [{"quorate1", "restate1"}, {"quorate3", "restate3"}, {"quorate_pg", "dbos"}]).
 
+-record(result, {rate, dirtied, device}).
+
 main([File]) ->
     {ok, Text} = file:read_file(File),
     Results = [result(string:lexemes(Line, " "))
                || Line <- string:lexemes(binary_to_list(Text), "\n")],
     Best = maps:from_list(lists:sort(Results)),
-    Rows = lists:usort([Row || {_, Row, _} <- maps:keys(Best)]),
+    Rows = lists:usort([{System, Run, Row} || {System, Run, Row, _} <- maps:keys(Best)]),
     io:nl(),
-    [print(Pair, Row, rounds(Pair, Row, Best)) || Pair <- ?PAIRS, Row <- Rows].
+    [print_rates(Ours, Other, rounds(Ours, {Other, Run, Row -- ["await", "timeline"]}, Best))
+     || {System, Run, Row} = Ours <- Rows, {Paired, Other} <- ?PAIRS, Paired =:= System],
+    [print_bytes(Random, rounds(Random, {System, Run, lists:sort(["ordered" | Row])}, Best))
+     || {System, Run, Row} = Random <- Rows].
 
-result(["long", System, _, Row, Rate | _]) -> {{System, Row ++ " long", "1"}, list_to_float(Rate)};
-result([Round, System, _, Row, Rate | _]) -> {{System, Row, Round}, list_to_float(Rate)}.
+result([Round, System, _, Row, Rate, Dirtied, Device | _]) ->
+    Run = string:trim(Round, leading, "0123456789"),
+    {{System, Run, lists:sort(string:lexemes(Row, ":")), Round},
+     #result{rate = list_to_float(Rate), dirtied = list_to_float(Dirtied),
+             device = list_to_float(Device)}}.
 
-rounds({Ours, Theirs}, Wanted, Best) ->
-    [{Rate, Other, Rate / Other} || {{System, Row, Round}, Rate} <- maps:to_list(Best),
-                                    System =:= Ours, Row =:= Wanted,
-                                    {ok, Other} <- [maps:find({Theirs, Row, Round}, Best)]].
+%% The results of two rows, for each round that has both.
+rounds(First, Second, Best) ->
+    [{Result, Other} || {{System, Run, Row, Round}, Result} <- maps:to_list(Best),
+                        {System, Run, Row} =:= First,
+                        {ok, Other} <- [maps:find(erlang:append_element(Second, Round), Best)]].
 
-print(_, _, []) ->
+print_rates(_, _, []) ->
     ok;
-print({Ours, Theirs}, Row, Rounds) ->
-    {Rates, Others, Ratios} = lists:unzip3(Rounds),
-    io:format("~-16s~-11s~6b  ~-9s~6b  ratio ~.2f [~.2f..~.2f]~n",
-              [Row, Ours, round(median(Rates)), Theirs, round(median(Others)), median(Ratios),
-               lists:min(Ratios), lists:max(Ratios)]).
+print_rates(Row, Other, Rounds) ->
+    io:format("~-50s over ~-9s ~s~n", [name(Row), Other, compare(#result.rate, Rounds)]).
+
+print_bytes(_, []) ->
+    ok;
+print_bytes(Row, Rounds) ->
+    io:format("~-50s over ordered keys: KB dirtied ~s; KB to the device ~s~n",
+              [name(Row), compare(#result.dirtied, Rounds), compare(#result.device, Rounds)]).
+
+name({System, Run, Row}) -> lists:join(" ", [System | Row] ++ [Run]).
+
+compare(Field, Rounds) ->
+    {Firsts, Seconds} = lists:unzip([{element(Field, A), element(Field, B)} || {A, B} <- Rounds]),
+    case [A / B || {A, B} <- lists:zip(Firsts, Seconds), B > 0] of
+        [] ->
+            "unknown";
+        Ratios ->
+            io_lib:format("~b / ~b = ~.2f [~.2f..~.2f]",
+                          [round(median(Firsts)), round(median(Seconds)), median(Ratios),
+                           lists:min(Ratios), lists:max(Ratios)])
+    end.
 
 median(Values) -> lists:nth((length(Values) + 1) div 2, lists:sort(Values)).
