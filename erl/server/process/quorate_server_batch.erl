@@ -291,8 +291,10 @@ wait(CallRef, Caller, Meta, #server{waiting = Waiting} = Server) ->
     Server#server{waiting = Waiting#{CallRef => Entry}}.
 
 %% Copies may overtake each other, so the caller may still wait for this copy.
+dismiss_copy(none, Waiters) ->
+    Waiters;
 dismiss_copy(Call, Waiters) ->
-    case Call =/= none andalso lists:keytake(Call, #waiter.call, Waiters) of
+    case lists:keytake(Call, #waiter.call, Waiters) of
         {value, #waiter{caller = Caller}, Others} -> ok = send(Caller, {retry, timeout}), Others;
         false -> Waiters
     end.

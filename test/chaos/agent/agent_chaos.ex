@@ -177,14 +177,16 @@ defmodule AgentChaos do
   end
 
   defp interrupt("move", _victim, round),
-    do: each(round.struck, fn chat, _ -> move(id(Chat, chat), round.node) end)
+    do: each(struck_ids(round), fn id, _ -> move(id, round.node) end)
 
   defp interrupt("crash", victim, round) do
-    for chat <- round.struck do
-      {:ok, %{pid: pid}} = Nodes.call(victim, Quorate, :sandbox, [id(Chat, chat)])
+    for id <- struck_ids(round) do
+      {:ok, %{pid: pid}} = Nodes.call(victim, Quorate, :await_sandbox, [id])
       Process.exit(pid, :kill)
     end
   end
+
+  defp struck_ids(round), do: Enum.map(round.struck, &id(Chat, &1)) ++ Callers.ids(round.id)
 
   defp await_new_runs(%{id: id, struck: struck, held: before}) do
     Ledger.await("new runs", fn ->

@@ -24,9 +24,11 @@ defmodule AgentChaos.Callers do
       Enum.reject(servers(id), &(ask(hd(Nodes.all()), &1, :begun) >= Enum.count(@callers)))
     end)
 
-    for key <- servers(id), do: place.("#{inspect(__MODULE__)}/#{key}")
+    Enum.each(ids(id), place)
     callers
   end
+
+  def ids(id), do: for(key <- servers(id), do: "#{inspect(__MODULE__)}/#{key}")
 
   @doc "After the fault: ends the remaining jobs, and returns the violations."
   def finish(id, callers, node) do

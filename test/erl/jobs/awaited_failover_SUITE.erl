@@ -81,12 +81,15 @@ a_canary_stays_healthy(Config) ->
         Node
     end,
     [Old] = workers([Install("1")], Config),
-    Crowd = crowd(Old),
+    on(Old, fun() -> [{ok, rang} = ct_await:call(Key, {remind, 1}) || Key <- ?KEYS] end),
     #{node := New} = quorate_ct:attach(Install("2"), get(members), #{}),
     ?awaitMatch({ok, _}, quorate_ct:call(Old, quorate_deployment, start,
-                                         [shop, #{canary => 100, min_healthy_time => 12000}])),
-    ?assertMatch({ok, #{status := healthy}},
-                 quorate_ct:call(Old, quorate_deployment, await, [shop, 120000], infinity)),
+                                         [shop, #{canary => 100, min_healthy_time => 0}])),
+    Status = fun() -> quorate_ct:call(Old, quorate_deployment, await, [shop, 50000]) end,
+    ?assertMatch({ok, #{status := healthy}}, Status()),
+    Crowd = crowd(Old),
+    timer:sleep(10000),
+    ?assertMatch({ok, #{status := healthy}}, Status()),
     ?assertEqual([New], owners(Old)),
     check_results(Crowd, Old).
 
