@@ -148,6 +148,7 @@ static void put_sandboxes(const struct top_page *page, size_t count_max,
     struct term_iterator rows =
         term_elements(term_get(heaviest, heaviest_kind_name(page->order)));
     struct columns columns;
+    size_t count = 0;
 
     columns_init(&columns, COLUMNS);
     columns.line_width = page->width;
@@ -156,8 +157,19 @@ static void put_sandboxes(const struct top_page *page, size_t count_max,
     for (int kind = 0; kind < HEAVIEST_KINDS; kind++) {
         columns_put(&columns, titles[kind]);
     }
-    while (term_next(&rows) && rows.index < count_max) {
+    for (; count < count_max && term_next(&rows); count++) {
         put_row(&columns, heaviest, rows.value);
+    }
+    /* Only isolated sandboxes have a CPU time; others follow by reductions. */
+    rows = term_elements(term_get(heaviest, "reductions"));
+    while (page->order == HEAVIEST_CPU && count < count_max &&
+           term_next(&rows)) {
+        uint64_t cpu;
+
+        if (!find_value(heaviest, "cpu", term_get(rows.value, "id"), &cpu)) {
+            put_row(&columns, heaviest, rows.value);
+            count++;
+        }
     }
     columns_print(&columns, text);
     columns_close(&columns);

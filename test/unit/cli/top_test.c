@@ -206,12 +206,39 @@ static void failing_modules_come_first(void **state)
     with_page(check_servers);
 }
 
+static void check_cpu(struct top_page *page, struct buf *text)
+{
+    struct buf term;
+    struct term_map row;
+
+    buf_init(&term, TERM_SIZE_MAX);
+    etf_put_map(&term, 1);
+    etf_put_atom(&term, "reductions");
+    row = term_map_begin(term_cons(&term));
+    pair_string(&row, "id", "spinning");
+    pair_u64(&row, "value", 1000000);
+    etf_put_nil(&term);
+    page->answers[TOP_HEAVIEST] = buf_bytes(&term);
+    page->order = HEAVIEST_CPU;
+    page->height = 0;
+    top_put_page(page, text);
+    assert_has(text, "\nspinning ");
+    buf_close(&term);
+}
+
+static void sorting_by_cpu_shows_sandboxes_without_isolation(void **state)
+{
+    (void)state;
+    with_page(check_cpu);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_page_is_no_larger_than_the_terminal),
         cmocka_unit_test(what_a_member_does_not_know_is_a_dash),
         cmocka_unit_test(failing_modules_come_first),
+        cmocka_unit_test(sorting_by_cpu_shows_sandboxes_without_isolation),
     };
 
     return cmocka_run_group_tests_name("cli_top", tests, NULL, NULL);
