@@ -25,12 +25,19 @@ run(#{do := Do} = Request, Report) ->
 
 run(list, Filter, #{servers := Servers, details := HasDetails} = Request, _) ->
     Limit = min(maps:get(limit, Request, ?ROWS_DEFAULT), ?ROWS_MAX),
-    Add = fun({Id, Work}, #{matched := Count, work := Rows}) ->
+    Add = fun({Id, Work}, #{matched := Count, work := Rows} = Found) ->
                   Shown = lists:sublist(Work, max(0, Limit - Count)),
-                  #{matched => Count + length(Work),
-                    work => Rows ++ [row(Id, Each, HasDetails) || Each <- Shown]}
+                  Found#{matched := Count + length(Work),
+                         work := Rows ++ [row(Id, Each, HasDetails) || Each <- Shown]}
           end,
-    quorate_server_work:fold_work(Servers, Filter, Add, #{matched => 0, work => []});
+    %% In this order, a timer that fires meanwhile is counted, or its work is listed.
+    case quorate_server_work:count_overdue(Servers, Filter) of
+        {ok, Overdue} ->
+            quorate_server_work:fold_work(Servers, Filter, Add,
+                                          #{matched => 0, work => [], overdue_servers => Overdue});
+        {error, Reason} ->
+            {error, Reason}
+    end;
 run(How, Filter, #{servers := Servers}, Report) ->
     Progress = fun(Count) -> Report(#{matched => Count, changed => Count}) end,
     case quorate_server_work:change(How, Servers, Filter, Progress) of

@@ -9,7 +9,7 @@
 -module(quorate_outbox_client).
 
 -export([request/2, read/1, read_saved/1, counts/1, log_deleted/2, is_removed/3, knows/2]).
--export([jobs/1, describe_job/3, options_changed/3, open/3]).
+-export([jobs/1, describe_job/3, options_changed/3, open/3, has_overdue_timers/1]).
 
 -define(READ_MS, 5000).
 -define(SAVE_MS, 1000).
@@ -87,6 +87,23 @@ options_changed(Pid, _, #{restored := {database, _} = Restore}) when is_pid(Pid)
 options_changed(_, _, _) ->
     ok.
 
+%% @doc Returns whether a server has yet to handle a saved timer whose work will be held
+%% (quorate_server_overdue).
+-spec has_overdue_timers(quorate:id()) -> {ok, boolean()} | {error, quorate:reason()}.
+has_overdue_timers(Id) ->
+    case quorate_chain_store:read(Id, 0, ?READ_MS) of
+        {ok, _, #{timers_held := Cutoff}} ->
+            case quorate_history_client:timers(Id, #{timeout => ?READ_MS}) of
+                {ok, Timers} ->
+                    any_overdue(Id, Cutoff, [Timer || #{key := Key} = Timer <- Timers,
+                                                      Key =/= '$outbox', Key =/= '$delete_after']);
+                {error, Reason} ->
+                    {error, Reason}
+            end;
+        {ok, _, _} -> {ok, false};
+        {error, Reason} -> {error, Reason}
+    end.
+
 %% @doc Counts the work of a sandbox that is about to be deleted.
 -spec counts(term()) -> quorate_outbox:counts() | none | {unknown, quorate:reason()}.
 counts(Id) ->
@@ -161,6 +178,19 @@ open(Stored, Epoch, Restore) ->
     {quorate_outbox_return:open(Fields, Epoch, Restore, quorate_server_table:now()), Decode}.
 
 %% Internals
+
+%% A timer that has failed has a later time, so only the outbox knows that it was overdue.
+any_overdue(Id, Cutoff, Timers) ->
+    IsDue = lists:any(fun(#{at := At}) -> At =< Cutoff end, Timers),
+    HasFailed = lists:any(fun(#{failures := Count}) -> Count > 0 end, Timers),
+    HasNames = fun(#{timers := Names}, _) -> Names =/= #{};
+                  (_, _) -> false
+               end,
+    case HasFailed andalso not IsDue andalso with_outbox(Id, none, HasNames) of
+        false -> {ok, IsDue};
+        {ok, IsOverdue, _} -> {ok, IsOverdue};
+        {error, Reason} -> {error, Reason}
+    end.
 
 %% The id is from an isolated server. The request could crash a sandbox that is no server.
 ask_if_server(Id, Pid, Operation) ->

@@ -41,6 +41,14 @@ static enum cli_exit find(struct client *client)
     enum cli_exit code = jobs_carry_out(client, &request);
 
     ask_disconnect(client); /* the reader of the output may take long */
+    if (code == CLI_EXIT_OK &&
+        term_get_u64(jobs_result(client), "overdue_servers") > 0) {
+        jobs_tell(jobs_result(client),
+                  "more work may be held later, because {#overdue_servers} "
+                  "servers have not handled their overdue timers yet; list it "
+                  "again before you release or discard it, and see `quorate "
+                  "health` if this lasts");
+    }
     return code;
 }
 

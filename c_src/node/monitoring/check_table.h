@@ -530,7 +530,8 @@
     CHECK(work_held, MEMBER, WARNING, 0,                                       \
           "An earlier state of a server has returned with jobs or messages, "  \
           "which may have been carried out before.",                           \
-          "They don't run. The server and its new work do.",                   \
+          "They don't run. The server and its new work do, except a job with " \
+          "`if_exists` that has the name of a held job.",                      \
           "See `quorate work list`. Compare the jobs with your provider's "    \
           "records, and run `quorate work release` or `quorate work "          \
           "discard`, each with `--kind`. After an adoption, release the "      \

@@ -6,7 +6,7 @@
 -module(quorate_server_work).
 
 -export([list/1, held/2, change/3, reset_horizon/1, reproject/1, await/2, skip_pauses/1, ask/2]).
--export([filter/2, fold_work/4, change/4]).
+-export([filter/2, fold_work/4, change/4, count_overdue/2]).
 
 -export_type([filter/0]).
 
@@ -89,6 +89,21 @@ filter(How, Given) ->
                 Acc) -> {ok, Acc} | error().
 fold_work(Servers, Filter, Add, Zero) ->
     fold(Servers, fun(Id) -> matching(Filter, Servers, Id) end, Add, Zero).
+
+%% @doc Counts the servers whose overdue timers may still add work that matches.
+-spec count_overdue(term(), filter()) -> {ok, non_neg_integer()} | error().
+count_overdue(Servers, #{status := held}) ->
+    sum(Servers, fun(Id) ->
+        case quorate_outbox_client:has_overdue_timers(Id) of
+            {ok, true} -> {ok, 1};
+            {ok, false} -> {ok, 0};
+            {error, Reason} when Reason =:= not_found; Reason =:= state_lost; Reason =:= corrupt;
+                                 Reason =:= unsupported; is_tuple(Reason) -> {ok, 0};
+            {error, Reason} -> {error, Reason}
+        end
+    end);
+count_overdue(_, _) ->
+    {ok, 0}.
 
 -spec reset_horizon(term()) -> {ok, non_neg_integer()} | error().
 reset_horizon(Servers) ->

@@ -24,6 +24,11 @@ handle_cast(Actions, Notes) -> {noreply, Notes, Actions}.
 handle_timer(Name, {if_open, Dir, Actions}, Notes) ->
     true = is_open(Dir),
     handle_timer(Name, Actions, Notes);
+handle_timer(Name, {once_open, Dir, Actions} = Payload, Notes) ->
+    case is_open(Dir) of
+        true -> handle_timer(Name, Actions, Notes);
+        false -> timer:sleep(100), handle_timer(Name, Payload, Notes)
+    end;
 handle_timer(_, Actions, Notes) ->
     {noreply, Notes, Actions}.
 

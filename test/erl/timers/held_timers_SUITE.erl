@@ -21,6 +21,7 @@ all() -> [{group, cluster}, {group, local}, {group, isolated}, {group, interrupt
 groups() ->
     [{cluster, [], [a_revert_holds_the_work_of_overdue_timers, past_times_are_overdue,
                     a_failing_timer_stays_overdue, replacing_a_held_job_is_logged,
+                    a_list_says_that_overdue_timers_are_left,
                     discarding_a_message_keeps_the_jobs, the_cutoff_survives_backups]},
      {local, [], [a_revert_holds_the_work_of_overdue_timers]},
      {isolated, [], [a_revert_holds_the_work_of_overdue_timers]},
@@ -85,6 +86,31 @@ a_failing_timer_stays_overdue(Config) -> on(?config(worker, Config), fun() ->
     ct_billing:open(Dir),
     ?awaitMatch({{ok, [new]}, [{job, held}]}, {quorate_server:peek({ct_billing, 3}), work(3)})
 end).
+
+%% The timer of 10 takes long, and that of 11 fails.
+a_list_says_that_overdue_timers_are_left(Config) ->
+    Worker = ?config(worker, Config),
+    Dir = filename:join(map_get(work, ?config(context, Config)), "provider"),
+    ok = file:make_dir(Dir),
+    on(Worker, fun() ->
+        Past = {at, quorate_server:now() - 1000},
+        [begin
+             Version = set(Key, {in, 3600000}, []),
+             ok = call(Key, {note, undone}),
+             ok = revert(Key, Version, ?HOLD),
+             ok = call(Key, [{timer, due, Past, {How, Dir, [job(j)]}}])
+         end || {Key, How} <- [{10, once_open}, {11, if_open}]],
+        ?awaitMatch([_], [Count || {ok, Timers} <- [quorate_server:timers({ct_billing, 11})],
+                                   #{failures := Count} <- Timers, Count > 0])
+    end),
+    Says = fun(Text) ->
+        {0, Output, Errors} = ct_rollbacks:run(["work", "list"], Config),
+        string:find([Output, Errors], Text) =/= nomatch
+    end,
+    ?assert(Says("2 servers have not handled their overdue timers")),
+    ct_billing:open(Dir),
+    ?awaitMatch(false, Says("overdue timers")),
+    ?assert(Says(id(10)) andalso Says(id(11))).
 
 %% Only the first firing of a periodic timer is overdue.
 replacing_a_held_job_is_logged(Config) -> on(?config(worker, Config), fun() ->
