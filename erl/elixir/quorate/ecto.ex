@@ -27,6 +27,9 @@ defmodule Quorate.Ecto do
   @result_max 1024 * 1024
   @age_max :timer.hours(100 * 365 * 24)
   @ask_ms 5000
+  # SQLSTATE prefixes: connections, a read-only standby, an idle transaction, deadlocks and
+  # serialization, resources, and shutdowns or canceled queries.
+  @transient ~w(08 25006 25P03 40 53 57)
 
   @doc """
   Like `Quorate.Server.step/2`, but runs the function in a transaction that commits at most once.
@@ -36,6 +39,7 @@ defmodule Quorate.Ecto do
   |---|---|---|
   | returns any value, even `{:error, reason}` | committed | returns that value in every run |
   | calls `Repo.rollback(reason)` | rolled back | returns `{:error, reason}` in every run |
+  | rolls back with a transient database error, such as a lost connection or a deadlock | rolled back | raises that error |
   | raises, snoozes or is killed | rolled back | runs again in the next attempt |
   | returns more than 1 MiB | rolled back | raises |
 
@@ -44,8 +48,9 @@ defmodule Quorate.Ecto do
   branch: if the connection broke during the commit, only the next attempt can tell the outcome.
 
   The transaction covers only queries of this repository in the calling process. Other effects
-  may repeat, so give them their own steps. Raises inside another transaction of the repository,
-  whose rollback would undo a saved step.
+  may repeat, so give them their own steps, before or after this one. A step inside it raises
+  `{:step_in_transaction, name}`. It also raises inside another transaction of the repository. In
+  both cases a rollback would undo a saved step.
 
   If attempts overlap, the later attempt waits for the earlier transaction, and takes its result.
   PostgreSQL ends a transaction that is idle for `:timeout`, so a frozen node can't block the job.
@@ -83,7 +88,7 @@ defmodule Quorate.Ecto do
         job: Server.job().id
       }
 
-      commit(table, step, fun)
+      :quorate_server_in_job.in_ecto_step(fn -> commit(table, step, fun) end)
     end)
   end
 
@@ -160,11 +165,29 @@ defmodule Quorate.Ecto do
     case Table.transaction(table, run) do
       {:ok, value} -> value
       {:error, :rollback} -> raise aborted(step)
-      # The rollback has freed the key. Unless its result is recorded too, an overlapping attempt
-      # could commit rows of which the job knows nothing.
-      {:error, _} = error -> commit(table, step, fn _key -> error end)
+      {:error, reason} -> rolled_back(table, step, reason)
     end
   end
+
+  # The rollback has freed the key. Unless its result is recorded too, an overlapping attempt
+  # could commit rows of which the job knows nothing.
+  defp rolled_back(table, step, reason) do
+    case transient_error(reason) do
+      nil -> commit(table, step, fn _key -> {:error, reason} end)
+      error -> :erlang.error(error)
+    end
+  end
+
+  defp transient_error(%{__struct__: DBConnection.ConnectionError} = error), do: error
+
+  defp transient_error(%{postgres: %{pg_code: code}} = error) when is_binary(code),
+    do: if(String.starts_with?(code, @transient), do: error)
+
+  # Such as the failure of an Ecto.Multi.
+  defp transient_error(reason) when is_tuple(reason),
+    do: reason |> Tuple.to_list() |> Enum.find_value(&transient_error/1)
+
+  defp transient_error(_reason), do: nil
 
   defp execute(table, step, fun) do
     value = fun.(step.key)
@@ -191,8 +214,9 @@ defmodule Quorate.Ecto do
   end
 
   defp aborted(step) do
-    "the transaction of the step #{inspect(step.name)} was aborted by a failed query or an inner " <>
-      "rollback; to end the step with {:error, reason}, call Repo.rollback(reason) in its function"
+    "the transaction of the step #{inspect(step.name)} was aborted by its :timeout, a failed " <>
+      "query or an inner rollback; to end the step with {:error, reason}, call " <>
+      "Repo.rollback(reason) in its function"
   end
 
   defp recorded(table, step) do

@@ -10,12 +10,13 @@
 -include("quorate_server_run.hrl").
 
 -export([attempt/2, is_own/0, job/0, is_stopping/0, snooze/1, step/3]).
--export([idempotency_key/2, ask/2, format_error/2]).
+-export([in_ecto_step/1, idempotency_key/2, ask/2, format_error/2]).
 
 %% How often the write of a step is tried. A refusal may be due to another change in the same batch,
 %% and giving up would execute the step again.
 -define(SAVES_MAX, 3).
 -define(LOOK_MS, 20).
+-define(IN_ECTO_STEP, '$quorate_in_ecto_step').
 
 %% @doc Calls the function of a job, in the task of its run.
 -spec attempt({module(), atom(), [term()]}, timeout()) -> term().
@@ -78,6 +79,14 @@ step(Name, Fun, Options) when is_function(Fun, 1) ->
     end;
 step(_, _, _) ->
     fail({badarg, step_function}).
+
+%% @doc Calls the function of a `Quorate.Ecto.step/4', in which no other step may be executed.
+-spec in_ecto_step(fun(() -> Value)) -> Value.
+in_ecto_step(Fun) ->
+    undefined = put(?IN_ECTO_STEP, true),
+    try Fun()
+    after erase(?IN_ECTO_STEP)
+    end.
 
 %% @doc See {@link quorate_server:idempotency_key/2}.
 -spec idempotency_key(JobId :: binary(), EncodedStep :: binary()) -> binary().
@@ -150,6 +159,7 @@ call(Fun, IdempotencyKey, SavesError) ->
 execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} = Run) ->
     Call = fun() -> call(Fun, idempotency_key(Id, Key), SavesError) end,
     try
+        ok = check_transaction(Name, Run),
         {{Kind, Term} = Outcome, HasEvents} =
             quorate_explore_hooks:step(Run#run.id, Name, fun() -> measure(Name, Call, Run) end),
         erlang:external_size(Term) =< quorate_server_outbox:size_max()
@@ -163,6 +173,20 @@ execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} =
         Class:Reason:Stack ->
             Server ! {?OUTBOX, {step, Run#run.task, none, {abandon, Key}}},
             erlang:raise(Class, Reason, Stack)
+    end.
+
+%% A rollback would undo the step's rows, and later runs would skip the step. In a transaction that
+%% the job has opened itself this is only logged: programs use such steps for other effects.
+check_transaction(Name, #run{id = Id}) ->
+    get(?IN_ECTO_STEP) =:= undefined orelse fail({step_in_transaction, Name}),
+    case quorate_server_transactions:is_inside() of
+        true ->
+            logger:warning("quorate: the step ~0tP of server ~ts runs inside Repo.transaction. A "
+                           "rollback would lose its rows, because later runs skip a saved step. "
+                           "Write them with Quorate.Ecto.step/3, outside the transaction",
+                           [quorate_redact:term(Name), 20, quorate_log:text(Id)]);
+        false ->
+            ok
     end.
 
 measure(Name, Call, #run{about = #{id := Id, key := Key, run := Number}} = Run) ->
@@ -199,6 +223,9 @@ explain({badarg, step_options}) ->
     "the only option of a step is save_error, which is true or false";
 explain({repeated_step, _}) ->
     "this run already has a step or a wait with this name; in a loop, add the index to the name";
+explain({step_in_transaction, _}) ->
+    "a step inside Quorate.Ecto.step/3 would stay saved after a rollback; run its queries without "
+    "a step, and move other effects before or after the outer step";
 explain({step_too_large, _}) ->
     "the result doesn't fit into the 16 MiB of the server's outbox; store it elsewhere, and "
     "return its address";

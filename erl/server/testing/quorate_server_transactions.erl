@@ -7,7 +7,7 @@
 %% So the caller marks the request with `in_transaction', and the server reports it.
 -module(quorate_server_transactions).
 
--export([mark/3, watch/3, warn/1, describe/1]).
+-export([is_inside/0, mark/3, watch/3, warn/1, describe/1]).
 
 -export_type([write/0]).
 
@@ -17,10 +17,14 @@
 %% In the dictionary of a server while it handles a marked request, so that it marks its own calls.
 -define(MARKED, '$quorate_in_transaction').
 
+%% @doc Returns whether the calling process is inside a transaction. This also works in production.
+-spec is_inside() -> boolean().
+is_inside() -> lists:any(fun is_transaction/1, get()).
+
 %% @doc In the caller: returns the `Meta' to send. Reports a deletion, which has no callback.
 -spec mark(#{id := binary(), module := module(), _ => _}, Body :: term(), Meta :: map()) -> map().
 mark(#{id := Id, module := Module}, Body, Meta) ->
-    case {lists:any(fun is_transaction/1, get()), Body} of
+    case {is_inside(), Body} of
         {false, _} -> Meta;
         {true, delete} -> ok = report(Id, {Module, delete}), Meta;
         {true, {Kind, Request}} -> Meta#{in_transaction => {Id, {Module, label(Kind, Request)}}}

@@ -123,6 +123,36 @@ defmodule Quorate.EctoTest do
     assert credits() == []
   end
 
+  test "a rollback with a transient error of the database is not final" do
+    job = start(1)
+    closed = %{__struct__: DBConnection.ConnectionError, message: "closed"}
+    [deadlock, duplicate] = for code <- ~w(40P01 23505), do: %{postgres: %{pg_code: code}}
+    roll_back = &step(Repo, :credit, fn -> insert("failed") && Repo.rollback(&1) end)
+
+    for {reason, error} <- [{closed, closed}, {{:error, :debit, deadlock, %{}}, deadlock}],
+        do: assert(execute(job, fn -> catch_error(roll_back.(reason)) end) == error)
+
+    assert execute(job, fn -> roll_back.(duplicate) end) == {:error, duplicate}
+    assert credits() == []
+  end
+
+  test "an inner step is refused, so that a rollback can't lose its row" do
+    job = start(1)
+    inner = fn -> Server.step(:inner, fn -> insert("inner") end, save_error: true) end
+    outer = fn -> step(Repo, :outer, fn -> inner.() && raise "failed" end) end
+    assert execute(job, fn -> catch_error(outer.()) end) == {:step_in_transaction, :inner}
+    assert execute(job, inner) == "inner"
+    assert credits() == ["inner"]
+  end
+
+  test "an ordinary step inside the job's own transaction runs, and is logged" do
+    job = start(1)
+    write = fn -> Repo.transaction(fn -> Server.step(:own, fn -> insert("own") end) end) end
+    log = capture_log(fn -> assert execute(job, write) == {:ok, "own"} end)
+    assert log =~ ~r/step :?own .* inside Repo.transaction.*Quorate.Ecto.step/
+    refute capture_log(fn -> credit(job, "good") end) =~ "inside Repo.transaction"
+  end
+
   test "forget repeats a step only after delete_step/3, and the log says so" do
     job = start(1)
     refute capture_log(fn -> credit(job, "first") end) =~ "already committed"
