@@ -15,7 +15,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() -> [{group, local}, {group, cluster}].
 
 groups() ->
-    Cases = [stored_options, store, profile, app, history],
+    Cases = [stored_options, store, profile, app, history, timeline],
     [{local, [], Cases ++ [all_are_covered, name, vsn, sleep_after, max_queue, keep_request_ids,
                            max_request_ids, max_long_request_ids, delete_after, project,
                            project_concurrency, on_failure, delete_waits_for, a_shared_name,
@@ -114,6 +114,21 @@ history(Config) -> on(Config, fun() ->
          end)
      end || {Options, IsKept} <- [{#{history => true}, true},
                                   {#{history => #{max_age => ?HOUR}}, true}, {#{}, false}]]
+end).
+
+timeline(Config) -> on(Config, fun() ->
+    [begin
+         change(Options),
+         await_stored(history, true),
+         Job = {job, Outcome, {erlang, abs, [1]}},
+         {ok, ok} = call(1, fun(State) -> {reply, ok, State, [Job]} end, #{}),
+         true = await(handled, fun() -> state(1) =:= {ok, {Outcome, {ok, 1}}} end),
+         {ok, Events} = quorate_server:timeline(server(1)),
+         ?assertMatch([_, #{event := ended, outcome := Outcome} | _], lists:reverse(Events))
+     end || {Options, Outcome} <- [{#{timeline => true}, ok}, {#{history => true}, unknown}]],
+    change(#{}),
+    await_stored(history, false),
+    ?assertEqual({error, {badarg, no_history}}, quorate_server:timeline(server(1)))
 end).
 
 allow_move(Config) -> on(Config, fun() ->
