@@ -12,6 +12,8 @@
 -type shape() :: {map, Keys :: [atom()]} | {struct, module()} | {record, atom(), pos_integer()}
                | {tuple, non_neg_integer()} | list | atom | other.
 
+-define(IS_DIGIT(Vsn), (is_integer(Vsn) andalso Vsn >= $0 andalso Vsn =< $9)).
+
 -spec shape(Behaviour :: atom(), State :: term()) -> shape().
 shape(gen_statem, {_, Data}) -> shape(Data);
 shape(_, State) -> shape(State).
@@ -72,8 +74,29 @@ vsn(Module) ->
         error:undef -> undefined
     end.
 
+%% Versions such as commit hashes have no order.
+is_newer(Saved, undefined) ->
+    Saved =/= undefined;
+%% The compiler stores "1" as it stores 49. Beside a distant version, that is taken for a digit.
+is_newer(Saved, Own) when ?IS_DIGIT(Saved), is_list(Own) orelse Own < 10 ->
+    is_newer([Saved], Own);
+is_newer(Saved, Own) when ?IS_DIGIT(Own), is_list(Saved) orelse Saved < 10 ->
+    is_newer(Saved, [Own]);
+is_newer(Saved, Own) ->
+    try numbers(Saved) > numbers(Own)
+    catch error:badarg -> false
+    end.
+
+numbers(Vsn) when is_number(Vsn) -> [Vsn];
+numbers(Vsn) when is_atom(Vsn) -> numbers(atom_to_list(Vsn));
+numbers(Vsn) ->
+    [binary_to_integer(Part) || Part <- binary:split(iolist_to_binary(Vsn), <<".">>, [global])].
+
+%% The usual `code_change' accepts any version. Older code would so misread a newer state and save
+%% it under its own version, and the newer code would convert it a second time.
 code_change(Entry, Module, Parts) ->
     Old = maps:get(vsn, Entry, undefined),
+    is_newer(Old, vsn(Module)) andalso throw({cannot_restore, {newer_state, Old, vsn(Module)}}),
     case Old =/= vsn(Module)
         andalso erlang:function_exported(Module, code_change, length(Parts) + 2) of
         true ->

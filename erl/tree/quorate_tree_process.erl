@@ -139,8 +139,8 @@ create_tables(Saved) ->
     _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
     {keep, tables()}.
 
-%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module' and
-%% `is_same_code'. `Convert' gets the saved and the present state.
+%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module',
+%% `is_same_code' and the `movable' handles. `Convert' gets the saved and the present state.
 -spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
           {replace, fun(() -> term())}.
 put_back(Saved, Convert, Fresh) ->
@@ -150,10 +150,11 @@ put_back(Saved, Convert, Fresh) ->
             #{} -> []
         end,
     maps:foreach(fun put_part/2, Saved),
-    State = case Saved of
-                #{state := Old} -> Convert(Old, Fresh);
-                #{} -> Fresh
-            end,
+    {State, Canceled} = case Saved of
+                            #{state := Old} -> follow_moves(Saved, Convert(Old, Fresh), Fresh);
+                            #{} -> {Fresh, []}
+                        end,
+    _ = [erlang:cancel_timer(Timer) || Timer <- Canceled, is_reference(Timer)],
     #own{first = #{made := Made}} = get(?KEY),
     ok = cancel_unused([Timer || {Timer, _, timer} <- Made], {State, dictionary()}),
     {replace, fun() -> with_timeouts(Saved, State) end}.
@@ -338,10 +339,29 @@ table(Key, [Type, KeyPosition | _] = Options, Present) ->
 
 %% Internals: restoring
 
+%% What `init' made was looked up by its place in the saved state. If `code_change' has moved it,
+%% the new place counts. Returns the state, and the timers in it that had been canceled.
+follow_moves(#{movable := []} = Saved, State, _) ->
+    {State, maps:get(canceled, Saved, [])};
+follow_moves(#{movable := Movable, state := Old} = Saved, Converted, Fresh) ->
+    Handles = quorate_tree_terms:handles(Converted),
+    Moved = [Handle || {Handle, _} <- Handles -- quorate_tree_terms:handles(Old),
+                       lists:member(Handle, Movable)],
+    State = quorate_tree_terms:take_from(Fresh, Moved, Converted),
+    Places = [Place || Timer <- maps:get(canceled, Saved, []),
+                       {_, Place} <- [lists:keyfind(Timer, 1, Handles)]],
+    {State, [Timer || {Timer, At} <- quorate_tree_terms:handles(State), lists:member(At, Places)]}.
+
+%% The rows of a key keep their order, which OTP 25 may reverse when it inserts a list into a bag.
+put_rows({Table, Rows}) ->
+    true = ets:delete_all_objects(Table),
+    case ets:info(Table, type) of
+        Set when Set =:= set; Set =:= ordered_set -> true = ets:insert(Table, Rows), ok;
+        _ -> lists:foreach(fun(Row) -> true = ets:insert(Table, Row) end, Rows)
+    end.
+
 put_part(rows, Tables) ->
-    _ = [begin true = ets:delete_all_objects(Table), true = ets:insert(Table, Rows) end
-         || {Table, Rows} <- Tables],
-    ok;
+    lists:foreach(fun put_rows/1, Tables);
 put_part(dictionary, Dictionary) ->
     maps:foreach(fun erlang:put/2, Dictionary);
 put_part(links, Links) ->
@@ -350,8 +370,6 @@ put_part(links, Links) ->
 put_part(monitors, Monitors) ->
     _ = [erlang:monitor(process, Target) || Target <- Monitors -- element(2, ties())],
     ok;
-put_part(canceled, Timers) ->
-    lists:foreach(fun erlang:cancel_timer/1, lists:filter(fun erlang:is_reference/1, Timers));
 put_part(trap_exit, IsTrapping) ->
     _ = process_flag(trap_exit, IsTrapping),
     ok;

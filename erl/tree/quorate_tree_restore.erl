@@ -190,10 +190,14 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
                                         {_, Table} <- [lists:keyfind(Key, 1, Tables)]],
     Code = {Module, Proc#proc.rule, Proc#proc.first},
     IsSameCode = maps:get(code, Entry, none) =:= quorate_tree_code:checksum(Module),
+    Movable = [map_get(Handle, New)
+               || not IsSameCode, not is_tuple(Proc#proc.rule), {Packed, New} <- Parts,
+                  {Handle, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Packed))],
     fun(State) ->
             Saved = lists:foldl(fun(Part, Acc) -> maps:merge(Acc, body(Part, Which)) end,
                                 #{rows => [{Table, unpack(Each)} || {Table, Each} <- Rows],
-                                  module => Module, is_same_code => IsSameCode}, Parts),
+                                  module => Module, is_same_code => IsSameCode,
+                                  movable => Movable}, Parts),
             Convert = fun(Old, Fresh) -> quorate_tree_code:convert(Entry, Code, Old, Fresh) end,
             quorate_tree_process:put_back(Saved, Convert, State)
     end.

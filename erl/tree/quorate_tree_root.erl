@@ -117,8 +117,9 @@ restore(Root, Stored, Empty, Wrapper) ->
             start(Stored, Empty#tree{failed_starts = 1}, Wrapper);
         {error, {cannot_restore, _, _}} = Error ->
             logger:error("quorate: the saved state of tree ~ts can't be restored; go back to the "
-                         "earlier code, deploy a code_change with a new vsn or an adapter, or call "
-                         "Quorate.Tree.reset/2", [quorate_tree_host:name(Wrapper#wrapper.host)]),
+                         "code that saved it, deploy a code_change with a higher vsn or an "
+                         "adapter, or call Quorate.Tree.reset/2",
+                         [quorate_tree_host:name(Wrapper#wrapper.host)]),
             Error;
         Result ->
             Result

@@ -5,7 +5,7 @@
 %% compiled regular expressions.
 -module(quorate_tree_terms).
 
--export([handles/1, type/1, replace/2, mask/1, encode/1]).
+-export([handles/1, type/1, replace/2, take_from/3, mask/1, encode/1]).
 
 -export_type([place/0, type/0, encoded/0]).
 
@@ -52,6 +52,21 @@ replace(Fun, Other) ->
     case is_handle(Other) of
         true -> Fun(Other);
         false -> Other
+    end.
+
+%% @doc Replaces the given handles of a term wherever `Other' has a handle in the same place.
+-spec take_from(Other :: term(), Handles :: [term()], term()) -> term().
+take_from([Other | Others], Handles, [Head | Tail]) ->
+    [take_from(Other, Handles, Head) | take_from(Others, Handles, Tail)];
+take_from(Other, Handles, Tuple) when tuple_size(Other) =:= tuple_size(Tuple) ->
+    list_to_tuple(take_from(tuple_to_list(Other), Handles, tuple_to_list(Tuple)));
+take_from(Other, Handles, Map) when is_map(Other), is_map(Map) ->
+    Take = fun(_, Theirs, Value) -> take_from(Theirs, Handles, Value) end,
+    maps:merge(Map, maps:intersect_with(Take, Other, Map));
+take_from(Other, Handles, Term) ->
+    case lists:member(Term, Handles) andalso handles(Other) =:= [{Other, []}] of
+        true -> Other;
+        false -> Term
     end.
 
 %% @doc Returns what stays the same of a term from one start to the next.

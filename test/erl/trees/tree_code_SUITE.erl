@@ -18,8 +18,11 @@ all() -> [{group, otp25}, {group, otp27}, {group, otp29}].
 
 groups() ->
     [{otp25, [], [states_follow_new_code, a_state_that_does_not_fit_stays_stored,
-                  a_reset_cures_failing_starts, an_absent_child_gets_its_state_back, format_1]},
-     {otp27, [], [format_1]}, {otp29, [], [format_1]}].
+                  a_reset_cures_failing_starts, an_absent_child_gets_its_state_back, format_1,
+                  older_code_refuses_a_newer_state, what_init_made_follows_its_field,
+                  bags_keep_their_order]},
+     {otp27, [], [format_1, bags_keep_their_order]},
+     {otp29, [], [format_1, bags_keep_their_order]}].
 
 init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
 
@@ -60,6 +63,61 @@ a_state_that_does_not_fit_stays_stored(Config) -> on_node(Config, fun() ->
                  {["first() -> 1."],
                   ["-vsn(2).", "first() -> 1.", "code_change(_, _, _) -> no:f()."],
                   {exception, error, undef}}]]
+end).
+
+older_code_refuses_a_newer_state(Config) -> on_node(Config, fun() ->
+    Code = fun(Vsn, Result) ->
+        [lists:flatten(io_lib:format("-vsn(~p).", [Vsn])) || Vsn =/= undefined]
+            ++ ["first() -> 5.", "code_change(_, N, _) -> {ok, " ++ Result ++ "}."]
+    end,
+    [begin
+         replace(Code(Old, "N"), Code(New, "N * 100")),
+         ?assertEqual(500, state(v)),
+         sleep(),
+         {ok, Stored, _} = quorate:recover_state(tree),
+         define(Code(Old, "N")),
+         ?assertEqual({error, {start_failed, {cannot_restore, [v], {newer_state, New, Old}}}},
+                      quorate:wake(tree)),
+         ?assertMatch({ok, Stored, _}, quorate:recover_state(tree))
+     end || {Old, New} <- [{1, 2}, {undefined, 1}, {"1.9", "1.10"}, {<<"9">>, <<"10">>}]],
+    [begin
+         replace(Code(Old, "N"), Code(New, "N * 100")),
+         ?assertEqual(500, state(v))
+     end || {Old, New} <- [{"f00d", "beef"}, {"1", "1.1"}, {"1", 2}]]
+end).
+
+%% The new field moves the running timer to the place of the canceled one.
+what_init_made_follows_its_field(Config) -> on_node(Config, fun() ->
+    Makers = ["timer(Hours) -> erlang:send_after(timer:hours(Hours), self(), tick).",
+              "port() -> open_port({spawn, \"cat\"}, [])."],
+    define(["-vsn(1).", "first() -> {s, timer(1), timer(2), port()}." | Makers]),
+    create([?CHILD]),
+    _ = erlang:cancel_timer(element(3, state(v))),
+    ok = call(v, {set, state(v)}),
+    sleep(),
+    define(["-vsn(2).", "first() -> {s, new, timer(1), timer(2), port()}.",
+            "code_change(1, {s, A, B, P}, _) -> {ok, {s, converted, A, B, P}}." | Makers]),
+    [begin
+         {s, converted, Running, Canceled, Port} = state(v),
+         ?assertMatch(Ms when Ms > 0 andalso Ms =< 3600000, erlang:read_timer(Running)),
+         ?assertEqual({false, {name, "cat"}, []},
+                      {erlang:read_timer(Canceled), erlang:port_info(Port, name),
+                       ct_trees:problems()}),
+         cycle()
+     end || _ <- [converted, saved_again]]
+end).
+
+bags_keep_their_order(Config) -> on_node(Config, fun() ->
+    Rows = [{key, N} || N <- [2, 3, 1]],
+    [begin
+         create([server(a, 0)]),
+         ok = call(a, fun(_) -> Table = ets:new(rows, [Type]),
+                                [ets:insert(Table, Row) || Row <- Rows],
+                                Table
+                      end),
+         cycle(),
+         ?assertEqual(Rows, ets:lookup(state(a), key))
+     end || Type <- [bag, duplicate_bag]]
 end).
 
 a_reset_cures_failing_starts(Config) -> on_node(Config, fun() ->
