@@ -22,10 +22,18 @@ static struct bytes undef_stack(struct bytes reason)
                : term_untag(reason, "undef");
 }
 
+/* {cannot_restore, Path, {newer_state, Saved, Code}} */
+static bool is_newer_tree(struct bytes reason)
+{
+    return term_is(term_at(reason, 0), "cannot_restore") &&
+           term_is(term_at(term_at(reason, 2), 0), "newer_state");
+}
+
 bool missing_code_is(struct bytes reason)
 {
     return term_is(reason, "undef") || undef_stack(reason).size > 0 ||
-           term_untag(reason, "cannot_isolate").size > 0;
+           term_untag(reason, "cannot_isolate").size > 0 ||
+           is_newer_tree(reason);
 }
 
 struct bytes missing_code_reason(void)

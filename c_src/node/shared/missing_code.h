@@ -33,7 +33,8 @@ struct missing_code_leases {
 
 /* Returns whether a start failed for lack of code: `{error, undef, Stack}`,
  * `{undef, Stack}` from a process of OTP, or missing_code_reason(). A worker
- * that can't enforce a policy, `{cannot_isolate, Why}`, is treated alike. */
+ * that can't enforce a policy, `{cannot_isolate, Why}`, is treated alike, and
+ * so is one whose code is older than the state of a tree. */
 bool missing_code_is(struct bytes reason);
 
 /* Returns `undef` alone, which replaces a reason that is too long for the

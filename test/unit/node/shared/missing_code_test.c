@@ -39,6 +39,27 @@ static void put_reason(struct buf *buf, const char *class, const char *module)
     etf_put_nil(buf);
 }
 
+static void older_code_counts_as_missing(void **state)
+{
+    static const char *const whys[] = {"newer_state", "exception"};
+    struct buf buf;
+
+    (void)state;
+    buf_init(&buf, 1000);
+    for (size_t i = 0; i < 2; i++) {
+        buf_clear(&buf);
+        etf_put_tuple(&buf, 3);
+        etf_put_atom(&buf, "cannot_restore");
+        etf_put_nil(&buf);
+        etf_put_tuple(&buf, 3);
+        etf_put_atom(&buf, whys[i]);
+        etf_put_atom(&buf, "2");
+        etf_put_atom(&buf, "1");
+        assert_int_equal(missing_code_is(buf_bytes(&buf)), i == 0);
+    }
+    buf_close(&buf);
+}
+
 static void undef_is_known_in_each_form(void **state)
 {
     struct buf buf;
@@ -168,6 +189,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(undef_is_known_in_each_form),
+        cmocka_unit_test(older_code_counts_as_missing),
         cmocka_unit_test(module_is_found_in_each_form),
         cmocka_unit_test(only_the_start_function_counts_for_a_worker),
         cmocka_unit_test(a_tree_needs_its_module_and_the_library),
