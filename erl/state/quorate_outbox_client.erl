@@ -183,11 +183,16 @@ open(Stored, Epoch, Restore) ->
 any_overdue(Id, Cutoff, Timers) ->
     IsDue = lists:any(fun(#{at := At}) -> At =< Cutoff end, Timers),
     HasFailed = lists:any(fun(#{failures := Count}) -> Count > 0 end, Timers),
+    case HasFailed andalso not IsDue of
+        true -> has_overdue_names(Id);
+        false -> {ok, IsDue}
+    end.
+
+has_overdue_names(Id) ->
     HasNames = fun(#{timers := Names}, _) -> Names =/= #{};
                   (_, _) -> false
                end,
-    case HasFailed andalso not IsDue andalso with_outbox(Id, none, HasNames) of
-        false -> {ok, IsDue};
+    case with_outbox(Id, none, HasNames) of
         {ok, IsOverdue, _} -> {ok, IsOverdue};
         {error, Reason} -> {error, Reason}
     end.
