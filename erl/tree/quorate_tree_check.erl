@@ -46,13 +46,14 @@ tree_options(Options) -> quorate_tree_spec:user_options(Options).
 
 run(Tree, Exercise) ->
     try
-        {Info, Value, Warnings} =
+        {Info, Value, Warnings, Watched} =
             with_tree(Tree, undefined, fun(Wrapper) -> exercise(Wrapper, Tree, Exercise) end),
+        Flushes = flushes(Watched),
         Again = fun(Stored) -> with_tree(Tree, {ok, Stored}, fun settled/1) end,
         #{children := Children, not_carried := Problems} = Info,
         {ok, #{children => [maps:without([pid, restarts], Child) || Child <- Children],
                not_carried => Problems,
-               warnings => lists:uniq(Warnings ++ functions(Value)
+               warnings => lists:uniq(Warnings ++ Flushes ++ functions(Value)
                                       ++ differences(Value, Again(Again(Value)), Problems))}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
@@ -118,15 +119,18 @@ exercise(Wrapper, Tree, Exercise) ->
     Value = settled(Wrapper),
     #{children := Children} = Info = ask(Wrapper, info),
     Entries = maps:from_list(entries(Value)),
+    Unadapted = [{Child, Entry} || #{path := Path, status := carried} = Child <- Children,
+                                   #{Path := #{body := _} = Entry} <- [Entries],
+                                   not is_map_key(adapter, Entry)],
     Unseen = [quorate_tree_report:problem(Path, Of, {Reason, []})
-              || #{path := Path, module := Of, pid := Pid, status := carried} <- Children,
-                 #{Path := #{body := _} = Entry} <- [Entries], not is_map_key(adapter, Entry),
+              || {#{path := Path, module := Of, pid := Pid}, Entry} <- Unadapted,
                  Call <- maps:get(Pid, Calls, []), Reason <- unseen(Call, parts(Entry))],
     Own = [Wrapper | [Pid || #{pid := Pid} <- Children]],
     Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
               || {table, Table} <- maps:keys(Calls), Owner <- [ets:info(Table, owner)],
                  is_pid(Owner), not lists:member(Owner, Own), is_users(Owner)],
-    {Info, Value, Unseen ++ Tables ++ twin(Tree, Module, Children)}.
+    Warnings = Unseen ++ Tables ++ twin(Tree, Module, Children),
+    {Info, Value, Warnings, [Child || {Child, _} <- Unadapted, watch_terminate(Child)]}.
 
 is_users(Owner) ->
     case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
@@ -190,6 +194,30 @@ contents(Value) ->
                                  || {Name, Rows} <- Tables])}}
      || #{status := saved, path := Path, module := Module, tables := Tables} = Saved
             <- quorate_tree_value:states(Value)].
+
+%% Internals: `terminate'
+
+%% It runs after the last save, so a buffer that it flushes returns, and is flushed again. Messages
+%% are traced from its call on, which includes those for files and database connections.
+watch_terminate(#{module := Module, pid := Pid}) ->
+    Pattern = [{'_', [], [{enable_trace, send}, {message, false}]}],
+    _ = erlang:trace_pattern({Module, terminate, '_'}, Pattern, []),
+    erlang:trace_info(Pid, tracer) =:= {tracer, []} andalso erlang:trace(Pid, true, [call]) =:= 1.
+
+flushes(Watched) ->
+    Ref = erlang:trace_delivered(all),
+    receive {trace_delivered, all, Ref} -> ok end,
+    [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
+     || #{path := Path, module := Module, pid := Pid} <- Watched,
+        lists:member(send, take_events(Pid))].
+
+take_events(Pid) ->
+    receive
+        Event when element(1, Event) =:= trace, element(2, Event) =:= Pid ->
+            [element(3, Event) | take_events(Pid)]
+    after 0 ->
+        []
+    end.
 
 %% Internals: the trace
 

@@ -99,7 +99,8 @@ defmodule Quorate.Tree do
 
   The report has `children` and `not_carried`, as in `info/1`. Its `warnings` name what Quorate
   can't see in production: timers and `Registry` keys from after `init/1`, monotonic times,
-  anonymous functions, fixed names, and children that differ after the restores.
+  anonymous functions, fixed names, a `terminate/2` that sends messages, and children that differ
+  after the restores.
 
   Errors: `{:start_failed, reason}`; `{:badarg, :isolation}`, because the code would run unconfined.
   """

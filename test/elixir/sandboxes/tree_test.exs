@@ -140,4 +140,29 @@ defmodule Quorate.TreeTest do
       assert {:ok, %{not_carried: [], warnings: []}} = Tree.check({Agent, &Map.new/0}, [], & &1)
     end
   end
+
+  defmodule Buffer do
+    use GenServer
+
+    def start_link(sink), do: GenServer.start_link(__MODULE__, sink)
+
+    def init(sink) do
+      Process.flag(:trap_exit, true)
+      {:ok, {sink, []}}
+    end
+
+    def handle_call(line, _from, {sink, lines}), do: {:reply, :ok, {sink, [line | lines]}}
+
+    def terminate(_reason, {sink, lines}),
+      do: Enum.each(lines, &Agent.update(sink, Map, :put, [&1, 1]))
+  end
+
+  test "check/3 warns of a buffer that terminate flushes" do
+    Process.register(start_supervised!({Agent, &Map.new/0}), Buffer.Sink)
+    check = &Quorate.Tree.check({Buffer, Buffer.Sink}, [], &1)
+
+    assert {:ok, %{warnings: []}} = check.(fn _ -> :ok end)
+    assert {:ok, %{warnings: [%{reason: :terminate_sends}]}} = check.(&GenServer.call(&1, "line"))
+    refute_received _
+  end
 end
