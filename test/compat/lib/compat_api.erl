@@ -39,6 +39,7 @@ main() ->
                     {"quorate_registry", fun() -> Answers(on(Worker, fun registry/0)) end},
                     {"Elixir", fun() -> Answers(elixir(Worker)) end},
                     {"telemetry", fun() -> Answers(on(Worker, fun compat_telemetry:answers/0)) end},
+                    {"trees", fun() -> Answers(on(Worker, fun compat_trees:answers/0)) end},
                     {"two workers", fun() -> Answers(two_workers(Write)) end},
                     {"members", fun() -> membership('api1@127.0.0.1') end},
                     {"nodes without a port mapper", fun() -> tables('api1@127.0.0.1') end},

@@ -2,7 +2,7 @@
 %% Writes and opens the fixture with what 0.8.0 adds to the database: a hold of work, corrected
 %% jobs, unfinished starts, a lost row, the carryover, and the lineage of a backup.
 -module(compat_carryover).
--export([fixture/0, check/3]).
+-export([fixture/0, check/3, start/1, adopt/4, await_row/1]).
 -import(compat, [ask/4, on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_jobs, [act/3, await_wait/3]).
@@ -21,7 +21,7 @@ fixture() ->
     ok = act(First, Held, [{job, order, {compat_workflow, approval, []}}]),
     #{id := Id} = await_wait(First, Held, paid),
     Member = {?MEMBER, 1, work("after-hold")},
-    Node = hold_work(First, Member),
+    Node = adopt(First, Member, "--hold-work", fun() -> ok end),
     Facts = [{held, Held, [#{id => Id, status => held}]}
              | saved_error(Node) ++ left_wait(Node) ++ unfinished_starts(Node)],
     {0, _} = compat_open:backup("create", [work(?REPOSITORY)], Member),
@@ -67,15 +67,16 @@ start({Name, _, _} = Member) ->
     Node.
 
 %% The rows then seem to come from another server, so the next node waits for `store adopt'.
-hold_work(First, Member) ->
+adopt(First, Member, Hold, WhileStopped) ->
     #{cluster := Cluster} = ask(?MEMBER, store_manager, status, []),
     ok = compat_failover:stop(First),
+    ok = WhileStopped(),
     _ = compat_postgres:sql("UPDATE quorate.clusters SET system_id = 1"),
     Node = compat_failover:start(Member),
     true = compat:await(held, fun() ->
         map_get(postgres, ask(?MEMBER, store_manager, status, [])) =:= held
     end),
-    {1, _} = compat:command(["store", "adopt", "--hold-work", "--cluster", binary_to_list(Cluster)
+    {1, _} = compat:command(["store", "adopt", Hold, "--cluster", binary_to_list(Cluster)
                              | compat_open:target(Member)]),
     ok = await_row("work_holds WHERE NOT pending"),
     ok = compat_failover:await_ready(?MEMBER),

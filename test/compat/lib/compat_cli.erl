@@ -122,7 +122,8 @@ options(false) ->
                                    "--drop-writes", "--revert-state", "--wait", "--exact",
                                    "--copy", "--no-timers", "--etf", "--list", "--adopt",
                                    "--delete-states", "--verbose", "--summary", "--dry-run",
-                                   "--yes", "--values", "--hold-work", "--any-copy"]) of
+                                   "--yes", "--values", "--hold-work", "--any-copy",
+                                   "--hold-timers", "--await-starts"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end

@@ -20,6 +20,7 @@ run() ->
     ok = on(Worker, fun() -> compat_box:exceed_budget(<<"greedy">>) end),
     states(),
     records(Worker),
+    held_work(Worker),
     jobs(Worker),
     config(),
     security(),
@@ -63,6 +64,16 @@ records(Worker) ->
     _ = Keep(),
     once(["conflict discard --prefix compat_server/ -o json"]).
 
+%% The revert brings the ended job back.
+held_work(Worker) ->
+    ok = on(Worker, fun() -> compat_jobs:place_order(1) end),
+    both(["timeline compat_order/1", "timeline compat_order/1 --values"]),
+    once(["timeline compat_order/2", "state revert compat_order/1 previous --hold-timers"]),
+    both(["work list", "work release compat_order --kind job --dry-run"]),
+    once(["work release --kind message --yes -o json", "work discard",
+          "work discard compat_order/1 --status held --yes -o json",
+          "sandbox stop compat_order/1 --yes"]).
+
 %% Leaves a failed job for the HTTP API.
 jobs(Worker) ->
     Fail = fun() -> ok = on(Worker, fun() -> compat_jobs:keep_failed({compat_workflow, 1}) end) end,
@@ -72,6 +83,7 @@ jobs(Worker) ->
           "--function compat_workflow:refuse --newer-than 1h --limit 5 -o json",
           "jobs list --older-than 1h --id 0123456789ABCDEF0123456789ABCDEF -o json",
           "jobs list compat_workflow/1 --values -o json",
+          "jobs retry --action-id fix --dry-run -o json",
           "jobs list nobody", "jobs list --status lost", "jobs retry"]),
     _ = [begin once([Command]), ok = Fail() end
          || Command <- ["jobs retry --yes -o json", "jobs fail --yes -o json",
@@ -126,7 +138,7 @@ monitoring() ->
 
 store() ->
     once(["store migrate members", "store accept", "store migrate postgres -o json",
-          "store start-empty", "store dismiss 0123456789abcdef"]),
+          "store accept --dry-run", "store start-empty", "store dismiss 0123456789abcdef"]),
     both(["store status"]).
 
 backups() ->

@@ -7,17 +7,20 @@
 -define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict,
                   quorate_singleton, quorate_move_policy, quorate_checkpoint, quorate_server,
                   quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing,
-                  quorate_explore]).
+                  quorate_explore, quorate_tree]).
 -define(INTERNAL, ["Elixir.Quorate.Options", "Elixir.Quorate.ServerImports",
                    "Elixir.Quorate.Generated", "Elixir.Quorate.Case.Finisher",
                    "Elixir.Quorate.Manual", "Elixir.Quorate.Projection.Row",
-                   "Elixir.Quorate.Case.Imports", "Elixir.Quorate.Projection.Text"]).
+                   "Elixir.Quorate.Case.Imports", "Elixir.Quorate.Projection.Text",
+                   "Elixir.Quorate.Ecto.Table"]).
 %% Only the code that our own macros generate calls these.
 -define(GENERATED_CALLS, [<<"function Elixir.Quorate.Case:__set_up__/2">>,
                           <<"function Elixir.Quorate.Case:__isolate__/3">>,
                           <<"function Elixir.Quorate.Explore:__run__/3">>,
                           <<"function Elixir.Quorate.Explore:MACRO-__before_compile__/2">>,
                           <<"function Elixir.Quorate.Server:MACRO-__before_compile__/2">>]).
+-define(PRIVATE, [<<"function quorate_checkpoint:read_wrapper/2">>,
+                  <<"function quorate_tree:describe/2">>]).
 
 check() ->
     Now = found(),
@@ -29,7 +32,7 @@ expected() -> compat_shape:read_lines(compat:here("surface/exports.txt")).
 write() ->
     compat_shape:write_lines(compat:here("surface/exports.txt"),
                              "What users may call, implement and name.",
-                             found() -- ?GENERATED_CALLS).
+                             found() -- (?GENERATED_CALLS ++ ?PRIVATE)).
 
 found() ->
     Ebin = filename:join([compat:product(), "_build", "prod", "lib", "quorate", "ebin"]),

@@ -8,7 +8,7 @@
                 cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
                 long_id, cron, cron_at, labels, trial, adopted, awaiting, signaled, slept,
                 long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated,
-                start_failed]).
+                start_failed, retried, overdue]).
 -define(CALL_MS, 30000).
 -define(KEEP_MS, 259200000).
 
@@ -89,6 +89,9 @@ observe({start_failed, Server, _}) ->
         {error, {start_failed, Reason}} -> Reason;
         Other -> Other
     end;
+observe({retried, Server, _}) ->
+    _ = quorate:retry_sandbox(quorate_server:id(Server)),
+    observe({server, Server, unknown});
 observe({reverted, Server, Version, _}) ->
     case quorate_server:revert(Server, Version, ?CALL_MS) of
         ok -> observe({server, Server, unknown});
@@ -129,6 +132,12 @@ observe({held, Server, _}) ->
                 false -> not_yet
             end;
         Error -> Error
+    end;
+%% The work that its timer starts.
+observe({overdue, Server, _}) ->
+    case observe({held, Server, unknown}) of
+        [] -> not_yet;
+        Rows -> Rows
     end;
 observe({job, Server, _}) ->
     case {quorate_server:release_work(Server), quorate_server:work(Server)} of

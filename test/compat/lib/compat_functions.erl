@@ -15,15 +15,18 @@ check(Member) ->
          end || Line <- compat_shape:read_lines(compat:here(?RECORD))],
     ok.
 
-%% Tries each function that the manual names, with each arity.
+%% Tries each function that the manual or the record names, with each arity.
 write(Member) ->
     Pages = [begin {ok, Text} = file:read_file(Page), Text end
              || Page <- filelib:wildcard(filename:join(compat:product(), "docs/*/*calls.md"))],
     {match, Named} = re:run(Pages, "`([a-z_]+):([a-z_]+)\\(",
                             [global, {capture, all_but_first, binary}]),
+    Recorded = [lists:droplast(string:lexemes(Line, ":/"))
+                || Line <- compat_shape:read_lines(compat:here(?RECORD))],
     compat_shape:write_lines(compat:here(?RECORD), "MODULE:FUNCTION/ARITY of a member.",
                              [[Module, ":", Function, "/", integer_to_list(Arity)]
-                              || [Module, Function] <- lists:usort(Named), Arity <- lists:seq(0, 5),
+                              || [Module, Function] <- lists:usort(Named ++ Recorded),
+                                 Arity <- lists:seq(0, 5),
                                  exists(Member, Module, Function, Arity)]).
 
 %% The answer to invalid arguments tells a function from no function.

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The functions for waits, failed jobs, bulk updates and exploring: parts of compat_features and
-%% compat_api. `Tell' calls a function, and notes its answer.
+%% The functions for waits, failed jobs, timelines, bulk updates and exploring: parts of
+%% compat_features and compat_api. `Tell' calls a function, and notes its answer.
 -module(compat_jobs).
--export([servers/3, explore/0, keep_failed/1]).
+-export([servers/3, explore/0, keep_failed/1, place_order/1]).
 
 servers(_, member, _) ->
     ok;
@@ -10,6 +10,8 @@ servers(Tell, _, Key) ->
     waits(Tell, {compat_workflow, <<"waits ", Key/binary>>}),
     failed(Tell, {compat_workflow, <<"failed ", Key/binary>>}),
     corrections(Tell, {compat_workflow, <<"corrected ", Key/binary>>}),
+    timelines(Tell, {compat_order, Key}),
+    pauses(Tell),
     updates(Tell, {compat_counter, Key}).
 
 waits(Tell, Server) ->
@@ -61,10 +63,32 @@ corrections(Tell, Server) ->
     ok = keep_failed(Server, declined),
     Tell(jobs, [Server, #{values => true}], " with values"),
     Tell(retry_jobs, [Server, #{status => finished}], " that are finished"),
+    Tell(call, [Server, {actions, [{job, pay, {erlang, node, []}, #{if_exists => error}}]}],
+         " with a job that exists"),
+    Tell(retry_jobs, [Server, #{action_id => <<"fix">>, dry_run => true}], " with an action id"),
     Correction = #{forget => [charge], job_options => #{on_failure => handle_async}},
     Tell(retry_jobs, [Server, Correction#{dry_run => true}], " with corrections, as a dry run"),
     Tell(retry_jobs, [Server, Correction], " with corrections"),
     await_jobs(Server, fun(Jobs) -> Jobs =:= [] end).
+
+timelines(Tell, Server) ->
+    Tell(call, [Server, {place, charge}, #{await => true, timeout => 30000}], " with await"),
+    Tell(timeline, [Server], ""),
+    Tell(timeline, [Server, #{values => [charge], timeout => 30000}], ""),
+    Tell(timeline, [{compat_order, <<"nobody">>}], " of no server"),
+    Tell(ended_steps, [], " outside"),
+    Tell(reset_request_horizon, [Server], ""),
+    _ = [Tell(Function, [Server, #{kind => job}], " of a kind")
+         || Function <- [held_work, release_work, discard_work]],
+    Tell(revert, [Server, previous, #{hold_timers => true, timeout => 30000}], " with hold_timers"),
+    ok = quorate:stop_sandbox(quorate_server:id(Server)).
+
+pauses(Tell) ->
+    Tell(pause_limit, [pause], " of no limit"),
+    ok = quorate_server:set_limit(pause, #{concurrency => 1}),
+    Tell(pause_limit, [pause], ""),
+    Tell(resume_limit, [pause], ""),
+    ok = quorate_server:reset_limit(pause).
 
 updates(Tell, {Module, _} = Server) ->
     Repair = {compat_workflow, repair, []},
@@ -97,6 +121,12 @@ explore() ->
      {"quorate_explore:run/2 extended", quorate_explore:run(Passes, Options#{extended => true})},
      {"quorate_explore:run/2 that fails", {words, lists:sort(maps:keys(Failure))}},
      {"quorate_explore:format/1", unicode:characters_to_binary(quorate_explore:format(Failed))}].
+
+%% Returns when a job with one step has ended.
+place_order(Key) ->
+    {ok, _} = quorate_server:call({compat_order, Key}, {place, charge},
+                                  #{await => true, timeout => 30000}),
+    ok.
 
 %% Returns when the server has a failed job.
 keep_failed(Server) -> keep_failed(Server, refuse).

@@ -47,6 +47,8 @@ check({postgres, Dump}, Title, [{Name, Number, Dir}] = Members, Facts) ->
     same([Title, ": the adoption loses nothing"], Whole,
          compat_facts:keys_of(Whole, compat_json:decode(last_line(Report)))),
     serve(Title ++ "-adopted", Adopters, Arguments, New, Facts);
+check(adoption, Title, Members, Facts) ->
+    compat_adoption:check(Title, Members, Facts);
 check(carryover, Title, Members, Facts) ->
     compat_carryover:check(Title, Members, Facts);
 check({failover, Dump, Snapshot}, Title, Members, Facts) ->

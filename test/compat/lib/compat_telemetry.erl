@@ -6,7 +6,7 @@
 
 -define(EVENTS, [[sandbox, started], [sandbox, crashed], [sandbox, stopped], [state, written],
                  [call, stop], [server, permit], [limit, usage], [server, job, give_up]]).
--define(SPANS, [call, callback, timer, task, job, write]).
+-define(SPANS, [call, callback, timer, task, job, step, write]).
 
 note(Event, Measurements, Metadata) ->
     case persistent_term:get({?MODULE, Event}, none) of
@@ -30,12 +30,13 @@ answers() ->
     {error, _} = quorate_server:call({compat_outbox, 1}, fail, 30000),
     _ = await([server, job, stop]),
     ok = compat_jobs:keep_failed({compat_workflow, 1}),
+    ok = compat_jobs:place_order(1),
     Spans = [[server, Span, End] || Span <- ?SPANS, End <- [start, stop]]
             ++ [[server, Span, exception] || Span <- [call, callback, job]],
     Answers = [{io_lib:format("telemetry ~w", [[quorate | Event]]), await(Event)}
                || Event <- ?EVENTS ++ Spans],
     _ = [ok = quorate:stop_sandbox(quorate_server:id({Module, 1}))
-         || Module <- [compat_outbox, compat_workflow]],
+         || Module <- [compat_outbox, compat_workflow, compat_order]],
     Answers.
 
 await(Event) ->

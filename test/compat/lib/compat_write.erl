@@ -9,7 +9,8 @@
 
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
-           "restarted3", "carryover" | compat_write_servers:names() ++ compat_write_jobs:names()],
+           "restarted3", "carryover", "adoption", "trees"
+           | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
@@ -234,6 +235,12 @@ fixture("restarted3") ->
 
 fixture("carryover") ->
     compat_carryover:fixture();
+
+fixture("adoption") ->
+    compat_adoption:fixture();
+
+fixture("trees") ->
+    compat_write_trees:fixture();
 
 fixture(Name) ->
     case lists:member(Name, compat_write_jobs:names()) of

@@ -2,7 +2,7 @@
 %% Makes the fixtures with what cluster version 7 adds to servers, in each place where their states
 %% are stored: waits, signals, failed jobs, a long chain, the starts of a rate, and bulk updates.
 -module(compat_write_jobs).
--export([names/0, fixture/1, act/3, await_wait/3]).
+-export([names/0, fixture/1, act/3, await_wait/3, ended/4]).
 -import(compat, [on/2, work/1]).
 -import(compat_facts, [record/2]).
 -import(compat_write_servers, [await_evicted/1, call/3, numbered/1, sleep/2]).

@@ -1,0 +1,40 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% A server with a timeline, whose callers await its job. The fixtures contain its name, its states
+%% and the functions of its jobs, so these must stay as they are.
+-module(compat_order).
+-export([options/0, init/1, handle_call/3, handle_async/3, handle_timer/3]).
+-export([charge/0, approve/0, hang/0]).
+-import(compat_workflow, [phase/0]).
+
+options() -> #{timeline => true}.
+
+init(_Key) -> {ok, new}.
+
+handle_call({place, Function}, From, new) ->
+    {noreply, {placed, From}, [{job, order, {?MODULE, Function, []}}]};
+handle_call({place, _}, _, State) ->
+    {reply, repeated, State};
+handle_call({actions, Actions}, _, State) ->
+    {reply, ok, State, Actions}.
+
+handle_async(order, Result, {placed, From}) ->
+    {noreply, done, [{reply, From, {Result, quorate_server:ended_steps()}}]}.
+
+%% It fails while a fixture is written.
+handle_timer(bill, _, State) ->
+    opened = phase(),
+    {noreply, State, [{job, bill, {?MODULE, charge, []}}]}.
+
+%% Jobs
+
+charge() -> quorate_server:step(charge, fun compat_workflow:phase/0).
+
+approve() ->
+    _ = charge(),
+    quorate_server:await(decision).
+
+hang() ->
+    case phase() of
+        writing -> timer:sleep(infinity);
+        opened -> opened
+    end.
