@@ -22,6 +22,8 @@
 
 -define(TIMEOUT_MS, 10000).
 -define(VALUE_MAX, 16384).
+%% Ten times what an outbox accepts. Comparing signals takes quadratic time at worst.
+-define(SIGNALS_MAX, 10000).
 
 -spec read(Server :: term(), Options :: term()) ->
           {ok, [event()]} | {error, quorate_server:reason()}.
@@ -110,6 +112,8 @@ decode(Head, {_, {Bytes, _}}) ->
 
 open(Restore, #version{head = #{version := {Epoch, _}}, fields = Fields} = Version) ->
     {Outbox, Decode} = quorate_outbox_client:open(Fields, Epoch, Restore),
+    Signals = [quorate_outbox:signal_count(Item) || {_, Item} <- quorate_outbox:items(Outbox)],
+    true = lists:sum(Signals) =< ?SIGNALS_MAX,
     Version#version{outbox = Outbox, decode = Decode}.
 
 %% The work of a restored server is held, although no owner may have saved that yet.
@@ -208,8 +212,9 @@ job_events(Link, Before, After, #query{id = Id} = Query) ->
         ++ [{Name, Job, After,
              quorate_server_job_events:changed(Link, maps:get(Key, Old, none), Job)}
             || {{_, Name} = Key, Job} <- lists:sort(maps:to_list(New))],
-    [decoded(Event#{job => Name, id => quorate_outbox:job_id(Id, Job)}, Decode, Query)
-     || {Name, Job, #version{decode = Decode}, Events} <- Changes, Event <- Events].
+    [decoded(Event#{job => Name, id => JobId}, Decode, Query)
+     || {Name, Job, #version{decode = Decode}, Events} <- Changes, Events =/= [],
+        JobId <- [quorate_outbox:job_id(Id, Job)], Event <- Events].
 
 decoded(#{job := Job} = Encoded, Decode, #query{values = Values}) ->
     Names = maps:map(fun(_, Bytes) -> Decode(Bytes) end, maps:with([job, name, signal], Encoded)),

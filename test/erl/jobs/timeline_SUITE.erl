@@ -22,7 +22,8 @@ groups() ->
                   size_and_age_leave_gaps, a_revert, a_deletion, large_values, bad_arguments,
                   explored]},
      {member, [], [an_order, a_revert, a_deletion, an_evicted_server_stays_asleep, isolated,
-                   a_restore, the_largest_state, a_slow_read_leaves_a_gap, rows_are_bounded]}].
+                   a_restore, the_largest_state, a_slow_read_leaves_a_gap, rows_are_bounded,
+                   oversized_jobs]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(timeline),
@@ -269,6 +270,28 @@ a_slow_read_leaves_a_gap(Config) -> on(Config, fun() ->
     ?awaitMatch({ok, [#{cause := timeout}, #{event := state} | _]},
                 quorate_server:timeline(id(20), #{timeout => rand:uniform(100)}))
 end).
+
+%% An isolated server can store these. Each would keep the reader busy for many minutes.
+oversized_jobs(Config) -> on(Config, fun() ->
+    ct_timeline:place(22),
+    {ok, {quorate_server, 1, #{outbox := Outbox} = Fields}, _} = quorate:recover_state(id(22)),
+    Id = <<"oversized/1">>,
+    {ok, #{epoch := Epoch}} =
+        quorate:create_sandbox(Id, {?MODULE, start_idle, []}, #{history => true}),
+    Store = fun(More) ->
+        Changed = quorate_outbox:map(fun(_, Job) -> maps:merge(Job, More) end, Outbox),
+        Value = {quorate_server, 1, Fields#{outbox := Changed}},
+        {ok, _} = quorate:replicate_state(Id, Epoch, Value, #{timeout => 60000})
+    end,
+    Steps = maps:from_keys([term_to_binary(N) || N <- lists:seq(1, 50000)], <<>>),
+    Store(#{salt => binary:copy(<<0>>, 4 * ?MIB), steps => Steps}),
+    ?assertMatch({ok, [_ | _]}, quorate_server:timeline(Id)),
+    Signals = lists:duplicate(500000, 0),
+    [Store(#{signals => #{<<>> => Signals ++ [Last]}}) || Last <- [1, 2]],
+    ?assertEqual({error, corrupt}, quorate_server:timeline(Id))
+end).
+
+start_idle(_Context) -> gen_event:start_link().
 
 %% Members take answers of 1 MiB.
 rows_are_bounded(Config) -> on(Config, fun() ->
