@@ -8,7 +8,7 @@
                 cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
                 long_id, cron, cron_at, labels, trial, adopted, awaiting, signaled, slept,
                 long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated,
-                start_failed, retried, overdue]).
+                start_failed, retried, overdue, asleep]).
 -define(CALL_MS, 30000).
 -define(KEEP_MS, 259200000).
 
@@ -88,6 +88,11 @@ observe({start_failed, Server, _}) ->
         {error, {ended, _}} -> not_yet;
         {error, {start_failed, Reason}} -> Reason;
         Other -> Other
+    end;
+observe({asleep, Id, _}) ->
+    case {quorate:sleep(Id), quorate:sandbox(Id)} of
+        {_, {ok, #{status := sleeping}}} -> sleeping;
+        _ -> not_yet
     end;
 observe({retried, Server, _}) ->
     _ = quorate:retry_sandbox(quorate_server:id(Server)),

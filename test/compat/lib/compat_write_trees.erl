@@ -65,7 +65,7 @@ tree(Worker) ->
      {call, quorate_tree, info, [?TREE],
       {ok, #{not_carried => [], set_aside => [#{path => [spare], reason => reset}]}}},
      %% The stored specification has the rule that makes this child start fresh.
-     Call(cache, {add, 1}, 1), {call, quorate, sleep, [?TREE], ok}, Call(cache, {add, 0}, 0)].
+     Call(cache, {add, 1}, 1), {asleep, ?TREE, sleeping}, Call(cache, {add, 0}, 0)].
 
 answered(Worker) ->
     Server = {compat_order, "answered"},
