@@ -92,7 +92,7 @@ defmodule Quorate.MixProject do
       erlc_include_path: "erl/include",
       erlc_options: [:debug_info] ++ if(strict?(), do: [:warnings_as_errors], else: []),
       elixirc_paths: ["erl/elixir"],
-      elixirc_options: [warnings_as_errors: strict?()],
+      elixirc_options: [warnings_as_errors: Mix.env() == :test],
       # Mix tasks and tests run where Mix and ExUnit are; a release must not depend on them.
       xref: [
         exclude: [
@@ -120,7 +120,8 @@ defmodule Quorate.MixProject do
   end
 
   # A later Erlang or Elixir may warn of what is no mistake today: that ends our own
-  # tests, and no build of those who depend on this.
+  # tests, and no build of those who depend on this. `make test` sets the variable,
+  # because it compiles the Erlang modules only once.
   defp strict?, do: Mix.env() == :test or System.get_env("MIX_QUORATE_WERROR") == "yes"
 
   # For `mix docs`. ExDoc is not a dependency; install it as an archive or an escript.
