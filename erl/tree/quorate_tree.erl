@@ -115,8 +115,8 @@ decode(Stored) ->
 %% of the sandbox, or the value of `tree'.
 %%
 %% `warnings' names what Quorate can't see in production: timers and `Registry' keys from after
-%% `init', monotonic times, anonymous functions, fixed names, writes to outside tables, a `terminate'
-%% that sends messages, and children that differ after the restores. Errors:
+%% `init', monotonic times, anonymous functions, fixed names, writes to outside tables, a
+%% `terminate' that sends messages, and children that differ after the restores. Errors:
 %% `{start_failed, Reason}'; `{badarg, isolation}', because the code would run unconfined.
 -spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
             Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.

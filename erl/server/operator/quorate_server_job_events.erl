@@ -23,14 +23,11 @@ changed(reverted, _, _) ->
     [#{event => held}];
 changed(_, Same, Same) ->
     [];
-changed(_, none, #{call := Call} = Job) ->
+changed(Link, none, #{call := Call} = Job) ->
     Function = quorate_job_text:function(quorate_job_text:call(Call)),
     [#{event => job, function => Function, value => Call}
-     | differences(#{at => 0, runs => 0, failures => 0}, Job)];
+     | changed(Link, #{at => 0, since => 0, runs => 0, failures => 0}, Job)];
 changed(_, Before, Job) ->
-    differences(Before, Job).
-
-differences(Before, Job) ->
     New = added(steps, Before, Job),
     {Waits, Results} = lists:partition(fun({Name, _}) -> wait(Name, Before, Job) =/= none end, New),
     Passed = [{wait(Name, Before, Job), Result} || {Name, Result} <- Waits],
