@@ -13,9 +13,10 @@ if [ ! -f "$archive" ]; then
     conclude purity nothing
 fi
 
-# `object:symbol` of all that is needed and that no object defines.
+# `object:symbol` of all that is needed and that no object defines. Without a target, nm reads the
+# table for link-time optimization, which omits built-in functions such as malloc and printf.
 needed() {
-    nm -A "$archive" 2>/dev/null | awk -F: '
+    nm -A --target=elf64-little "$archive" 2>/dev/null | awk -F: '
         {
             split($3, field, " ")
             if (field[1] == "U" || field[1] == "w") {
