@@ -230,7 +230,9 @@ the_clock_of_a_sleeper(Config) -> on(Config, fun() ->
     act(2, [a], [{timer, date, {in, 600000}, none}]),
     [sleep(Key) || Key <- [1, 2]],
     ok = quorate_server_table:put_offset(0),
-    _ = sys:replace_state(quorate_clock_watch, fun(Offset) -> Offset + ?DAY_MS end),
+    _ = sys:replace_state(quorate_clock_watch, fun({state, Offset, _, _, _} = State) ->
+        setelement(2, State, Offset + ?DAY_MS)
+    end),
     true = quorate_ct:await(corrected, fun() ->
         timer(1, tick, at) =< quorate_server:now() + 600000
     end),
