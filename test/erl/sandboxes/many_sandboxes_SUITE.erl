@@ -115,7 +115,7 @@ a_stop_scans_no_processes(Config) ->
     ?assertEqual({0, []}, on(crowded(Config), fun() ->
         Descendants = lists:append([descendants(N) || N <- lists:seq(1, 20)]),
         {ok, _} = quorate:create_sandbox(<<"a/b">>, test_crowd:spec()),
-        {ok, []} = quorate_server_work:held(all),
+        {ok, []} = quorate_server:held_work(all),
         #{} = quorate_server_unread:search({a, <<"b">>}, fun(_) -> true end,
                                            quorate_server_unread:own()),
         ok = quorate_remote:erpc(node(), timer, sleep, [0], ?WAIT_MS),
