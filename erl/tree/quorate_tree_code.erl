@@ -5,18 +5,31 @@
 %% so the shapes of the old and the new first state are compared.
 -module(quorate_tree_code).
 
--export([shape/2, describe/1, checksum/1, convert/4]).
+-export([shape/2, records/2, describe/1, checksum/1, is_same/2, convert/4]).
 
--export_type([shape/0]).
+-export_type([shape/0, records/0]).
 
 -type shape() :: {map, Keys :: [atom()]} | {struct, module()} | {record, atom(), pos_integer()}
                | {tuple, non_neg_integer()} | list | atom | other.
+-type records() :: [{Name :: atom(), Size :: pos_integer()}].
 
+%% They are stored in each write. More than these are data, rather than a structure.
+-define(RECORDS_MAX, 32).
 -define(IS_DIGIT(Vsn), (is_integer(Vsn) andalso Vsn >= $0 andalso Vsn =< $9)).
 
 -spec shape(Behaviour :: atom(), State :: term()) -> shape().
 shape(gen_statem, {_, Data}) -> shape(Data);
 shape(_, State) -> shape(State).
+
+%% @doc Returns the records that are nested in the tuples and maps of a first state.
+-spec records(Behaviour :: atom(), State :: term()) -> records().
+records(gen_statem, {_, Data}) ->
+    records(gen_server, Data);
+records(_, State) ->
+    case lists:usort(nested_records(State)) of
+        Records when length(Records) =< ?RECORDS_MAX -> Records;
+        _ -> []
+    end.
 
 %% @doc Returns what a saved entry says about the code that has written it.
 -spec describe(module()) -> #{code := integer(), vsn => term()}.
@@ -31,6 +44,10 @@ checksum(Module) ->
     try binary:decode_unsigned(binary_part(Module:module_info(md5), 0, 7))
     catch error:undef -> 0
     end.
+
+%% @doc Returns whether the present code of a module has written an entry.
+-spec is_same(quorate_tree_value:entry(), module()) -> boolean().
+is_same(Entry, Module) -> maps:get(code, Entry, none) =:= checksum(Module).
 
 %% @doc Returns the state with which a process continues. It runs in that process.
 -spec convert(quorate_tree_value:entry(), {module(), Rule :: term(), quorate_tree_process:first()},
@@ -63,6 +80,15 @@ shape(Tuple) when is_tuple(Tuple) -> {tuple, tuple_size(Tuple)};
 shape(List) when is_list(List) -> list;
 shape(Atom) when is_atom(Atom) -> atom;
 shape(_) -> other.
+
+nested_records(Tuple) when is_tuple(Tuple) -> lists:flatmap(fun records_in/1, tuple_to_list(Tuple));
+nested_records(Map) when is_map(Map) -> lists:flatmap(fun records_in/1, maps:values(Map));
+nested_records(_) -> [].
+
+records_in(Record) when is_atom(element(1, Record)) ->
+    [{element(1, Record), tuple_size(Record)} | nested_records(Record)];
+records_in(Term) ->
+    nested_records(Term).
 
 %% Without a declared version the compiler gives a module its checksum.
 vsn(Module) ->
@@ -112,7 +138,8 @@ code_change(Entry, Module, Parts) ->
 
 %% A state that has left the shape of its first state can't be judged. Nor can the first states of
 %% the same code, which may depend on a file or a database.
-fit(#{shape := Before, code := Code}, Module, #{shape := Now}, State, Fresh) ->
+fit(#{shape := Before} = Entry, Module, #{shape := Now, records := Records}, State, Fresh) ->
+    ok = check_records(maps:get(records, Entry, []), Records, State),
     case {Before, Now, shape(State)} of
         {Same, Same, _} ->
             State;
@@ -122,10 +149,18 @@ fit(#{shape := Before, code := Code}, Module, #{shape := Now}, State, Fresh) ->
             throw({cannot_restore, other_shape});
         {_, _, Saved} ->
             case class(Saved) =:= class(Before) andalso class(Saved) =/= class(Now)
-                andalso Now =/= atom andalso Code =/= checksum(Module) of
+                andalso Now =/= atom andalso not is_same(Entry, Module) of
                 true -> throw({cannot_restore, other_shape});
                 false -> State
             end
+    end.
+
+%% With a record of its earlier size, the process would start, and then crash at each message.
+check_records(Before, Now, State) ->
+    case [Name || {Name, _} = Record <- Before -- Now, lists:keymember(Name, 1, Now -- Before),
+                  lists:member(Record, nested_records(State))] of
+        [] -> ok;
+        [Name | _] -> throw({cannot_restore, {other_record, Name}})
     end.
 
 class({map, _}) -> map;

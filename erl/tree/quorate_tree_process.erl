@@ -12,7 +12,8 @@
 %% What a process was like after its `init'. `made' has its handles by their places.
 -type first() :: #{stamps := atomics:atomics_ref(), behaviour := gen_server | gen_statem | other,
                    made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
-                   shape := quorate_tree_code:shape(), hash := integer(), children := [pid()],
+                   shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
+                   hash := integer(), children := [pid()],
                    tables => [{table_key(), ets:tid()}], state_name => term(),
                    timeouts => quorate_tree_otp:timeouts()}.
 %% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
@@ -218,6 +219,7 @@ examine(Wrapper, Behaviour, Given) ->
     lists:foreach(Attach, Children),
     First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles), children => Children,
               shape => quorate_tree_code:shape(Behaviour, State),
+              records => quorate_tree_code:records(Behaviour, State),
               hash => erlang:phash2(quorate_tree_terms:mask(State))},
     #own{first = case Behaviour of
                      gen_statem -> First#{state_name => element(1, State)};

@@ -19,7 +19,7 @@
 -spec missing({quorate_tree:path(), #proc{}}) -> [missing()].
 missing({Path, #proc{kind = supervisor, saved = {_, #{children := Children} = Entry}} = Proc})
   when Proc#proc.rule =/= fresh ->
-    IsSameCode = maps:get(code, Entry, none) =:= quorate_tree_code:checksum(Proc#proc.module),
+    IsSameCode = quorate_tree_code:is_same(Entry, Proc#proc.module),
     [{Order, Path ++ [Key], Proc#proc.pid, Child}
      || {Key, #{start := {Origin, Order, _}} = Child} <- maps:to_list(Children),
         Origin =:= request orelse IsSameCode orelse is_map_key(hash, Child)];

@@ -189,7 +189,7 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
     Rows = [{Table, Resolve(Packed)} || {Key, _, Packed} <- maps:get(tables, Entry, []),
                                         {_, Table} <- [lists:keyfind(Key, 1, Tables)]],
     Code = {Module, Proc#proc.rule, Proc#proc.first},
-    IsSameCode = maps:get(code, Entry, none) =:= quorate_tree_code:checksum(Module),
+    IsSameCode = quorate_tree_code:is_same(Entry, Module),
     Movable = [map_get(Handle, New)
                || not IsSameCode, not is_tuple(Proc#proc.rule), {Packed, New} <- Parts,
                   {Handle, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Packed))],

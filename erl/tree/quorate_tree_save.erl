@@ -152,7 +152,8 @@ contents(#proc{module = Module, reading = Reading} = Proc, Earlier, Context) ->
 
 about_state(#proc{kind = supervisor}, Entry) -> Entry;
 about_state(#proc{rule = {adapter, Adapter}}, Entry) -> Entry#{adapter => Adapter};
-about_state(#proc{first = #{shape := Shape}}, Entry) -> Entry#{shape => Shape}.
+about_state(#proc{first = #{shape := Shape, records := []}}, Entry) -> Entry#{shape => Shape};
+about_state(#proc{first = First}, Entry) -> maps:merge(Entry, maps:with([shape, records], First)).
 
 twins(#proc{tables = Tables}) ->
     Keys = [Key || {Key, _} <- Tables],
