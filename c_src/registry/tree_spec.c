@@ -116,7 +116,7 @@ static int read_on_restart(struct bytes raw, void *tree)
     return TERM_MATCH(raw, AS_WORD(NULL, "restore", "fresh"));
 }
 
-/* A rule is `fresh`, `keep`, or the module of an adapter. */
+/* A rule is `fresh`, `keep`, `skip_terminate`, or an adapter's module. */
 static int read_children(struct bytes raw, void *tree)
 {
     struct term_iterator rules = term_keywords(raw);

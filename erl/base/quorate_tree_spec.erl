@@ -15,7 +15,8 @@
 -export_type([options/0, why/0]).
 
 -type options() :: #{on_restart => restore | fresh,
-                     children => #{ModuleOrChildId :: term() => fresh | keep | module()},
+                     children => #{ModuleOrChildId :: term() =>
+                                       fresh | keep | skip_terminate | module()},
                      context => true, adopt => true, resets => [term()]}.
 %% The last three are internal. `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.

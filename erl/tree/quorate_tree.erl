@@ -24,8 +24,9 @@
 -callback save(State :: term()) -> Saved :: term().
 -callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
 
--type options() :: true | quorate:opts(#{on_restart => restore | fresh,
-                                         children => #{term() => fresh | keep | module()}}).
+-type options() ::
+        true | quorate:opts(#{on_restart => restore | fresh,
+                              children => #{term() => fresh | keep | skip_terminate | module()}}).
 %% The value of the option `tree'. The keys of `children' are modules or child ids.
 -type child() :: term().
 %% A child's id, its name, its key in a `Registry', or its {@link path()}.

@@ -12,7 +12,7 @@
          kind :: quorate_tree_otp:kind(),
          module :: module(),
          name :: term(),
-         rule :: carry | fresh | keep | {adapter, module()},
+         rule :: carry | fresh | keep | skip_terminate | {adapter, module()},
          has_id = true :: boolean(),
          %% The same after a restart, and another after `start_child' or `restart_child'.
          token :: term(),

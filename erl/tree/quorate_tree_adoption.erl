@@ -50,7 +50,7 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
         {Rule, {server, _}} when Kind =:= server ->
             State = quorate_checkpoint:read(Tree, Until),
             Named([{Type, lists:reverse(Place)}
-                   || Rule =:= carry,
+                   || Rule =:= carry orelse Rule =:= skip_terminate,
                       {Handle, Place} <- quorate_tree_terms:handles(#{state => State}),
                       Type <- [quorate_tree_terms:type(Handle)]] ++ dictionary(Pid));
         {_, {named, _, Children}} ->

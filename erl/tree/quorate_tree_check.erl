@@ -130,7 +130,9 @@ exercise(Wrapper, Tree, Exercise) ->
               || {table, Table} <- maps:keys(Calls), Owner <- [ets:info(Table, owner)],
                  is_pid(Owner), not lists:member(Owner, Own), is_users(Owner)],
     Warnings = Unseen ++ Tables ++ twin(Tree, Module, Children),
-    {Info, Value, Warnings, [Child || {Child, _} <- Unadapted, watch_terminate(Child)]}.
+    Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree),
+                        watch_terminate(Child)],
+    {Info, Value, Warnings, Watched}.
 
 is_users(Owner) ->
     case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
@@ -196,6 +198,13 @@ contents(Value) ->
             <- quorate_tree_value:states(Value)].
 
 %% Internals: `terminate'
+
+skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
+    Id = case Path of
+             [] -> root;
+             _ -> {id, lists:last(Path)}
+         end,
+    quorate_tree_walk:rule(Id, Module, carry, Options) =:= skip_terminate.
 
 %% It runs after the last save, so a buffer that it flushes returns, and is flushed again. Messages
 %% are traced from its call on, which includes those for files and database connections.

@@ -131,7 +131,7 @@ remedy(untracked_timer, _) ->
     "a timer that is started after init is lost in a move; start it again in an adapter";
 remedy(terminate_sends, _) ->
     "terminate sends messages after the last save, so a buffer that it flushes is flushed again "
-    "after a move; leave the buffer out in an adapter, or mark the child as fresh";
+    "after a move; mark the child as skip_terminate, or leave the buffer out in an adapter";
 remedy(registry_key, _) ->
     "a key or group that it joins after init is lost in a move; join again in an adapter";
 remedy(monotonic_time, _) ->

@@ -59,11 +59,11 @@ stop(Reason, #wrapper{mode = Mode} = Before) ->
     Wrapper = without_job(Before),
     Root = pid(Wrapper),
     Ref = erlang:monitor(process, Root),
-    true = exit(Root, Reason),
     Freeze = case Mode of
-                 {suspended, Held} -> Held;
+                 {suspended, Held} -> ok = skip_terminate(Wrapper), Held;
                  _ -> quorate_freeze:new()
              end,
+    true = exit(Root, Reason),
     ok = quorate_handover:await_exit(Root, Freeze, quorate_deadline:in(?STOP_MS)),
     receive {'DOWN', Ref, process, _, Why} -> leave(Why, Wrapper) end.
 
@@ -164,6 +164,15 @@ not_restored(Root, Reason) ->
         true -> true = exit(Root, kill), {error, Reason};
         false -> receive {'EXIT', Root, Own} -> {error, Own} end
     end.
+
+%% The last snapshot has the states of these servers. One that doesn't trap exits stops without
+%% calling `terminate'.
+skip_terminate(#wrapper{tree = Tree}) ->
+    Jobs = [{Pid, fun(_) -> {keep, process_flag(trap_exit, false)} end}
+            || #proc{pid = Pid, kind = server, rule = skip_terminate, problems = []}
+                   <- quorate_tree_walk:procs(Tree)],
+    _ = quorate_tree_process:ask(Jobs, quorate_deadline:in(?KILL_MS)),
+    ok.
 
 %% The reason of the root decides what becomes of the sandbox.
 unless_exited(Wrapper) ->

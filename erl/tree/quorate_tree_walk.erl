@@ -114,7 +114,7 @@ with_rule(Id, #proc{module = Module, children = Children} = Proc, Above, Options
     Proc#proc{rule = Rule, reading = none, problems = [], children = maps:map(Below, Children)}.
 
 -spec rule({id, term()} | root | none, module(), Above :: term(), map()) ->
-          carry | fresh | keep | {adapter, module()}.
+          carry | fresh | keep | skip_terminate | {adapter, module()}.
 rule(_, _, fresh, _) ->
     fresh;
 rule(Id, Module, _, Options) ->
@@ -123,7 +123,7 @@ rule(Id, Module, _, Options) ->
                 {id, Key} when is_map_key(Key, Rules) -> map_get(Key, Rules);
                 _ -> maps:get(Module, Rules, carry)
             end,
-    case lists:member(Given, [carry, fresh, keep]) of
+    case lists:member(Given, [carry, fresh, keep, skip_terminate]) of
         true -> Given;
         false -> {adapter, Given}
     end.

@@ -164,5 +164,10 @@ defmodule Quorate.TreeTest do
     assert {:ok, %{warnings: []}} = check.(fn _ -> :ok end)
     assert {:ok, %{warnings: [%{reason: :terminate_sends}]}} = check.(&GenServer.call(&1, "line"))
     refute_received _
+
+    options = [children: %{Buffer => :skip_terminate}]
+
+    assert {:ok, %{warnings: [], not_carried: []}} =
+             Tree.check({Buffer, Buffer.Sink}, options, &GenServer.call(&1, "line"))
   end
 end

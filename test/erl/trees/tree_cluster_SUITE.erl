@@ -18,6 +18,7 @@ all() -> [{group, workers}, {group, takeovers}].
 
 groups() ->
     [{workers, [], [moves_drains_and_sleep, isolation, no_rebalancing_while_not_carried,
+                    a_buffer_is_flushed_once, the_largest_state,
                     a_deployment, a_stopping_node, a_lost_node, a_backup]},
      {takeovers, [], [a_takeover]}].
 
@@ -88,6 +89,50 @@ no_rebalancing_while_not_carried(Config) -> with_banks(#{}, Config, fun([First |
     ok = quorate:uncordon(First),
     await_note(tree_states_set_aside, "not_carried")
 end).
+
+a_buffer_is_flushed_once(Config) ->
+    File = filename:join(map_get(work, ?config(context, Config)), "flushed"),
+    [#{node := First} = Worker, #{node := Second} | _] = ?config(workers, Config),
+    on(Worker, fun() ->
+        Options = ?WAIT#{tree => #{children => #{ct_buffer => skip_terminate}}},
+        Buffer = ct_buffer:child(File),
+        [begin
+             ok = file:write_file(File, ""),
+             {ok, _} = quorate:create_sandbox(tree, Spec, Options),
+             ok = ct_trees:call(Child, "a"),
+             [move(tree, To) || To <- [First, Second]],
+             ct_trees:cycle(),
+             ok = ct_trees:call(Child, "b"),
+             ?assertEqual({ok, <<>>}, file:read_file(File)),
+             ct_trees:remove(),
+             ?assertEqual({ok, <<"ab">>}, file:read_file(File))
+         end || {Spec, Child} <- [{Buffer, []}, {ct_plant:tree([Buffer]), buffer}]],
+        %% A buffer that can't be carried doesn't return, so it has to be flushed.
+        {ok, _} = quorate:create_sandbox(tree, Buffer, Options),
+        move(tree, First),
+        [ok = ct_trees:call([], Line) || Line <- ["c", make_ref()]],
+        move(tree, Second),
+        ?assertEqual({ok, <<"abc">>}, file:read_file(File)),
+        ct_trees:remove(),
+        ?assertEqual({ok, <<"abc">>}, file:read_file(File))
+    end).
+
+the_largest_state(Config) ->
+    [#{node := First} = Worker, #{node := Second} | _] = ?config(workers, Config),
+    on(Worker, fun() ->
+        Fill = fun(Id, MiB) ->
+            ct_trees:saved(Id, fun(_) -> binary:copy(<<MiB:8192>>, MiB * 1024) end)
+        end,
+        Sizes = fun() -> [ct_trees:call(Id, {ask, fun byte_size/1}) bsr 20 || Id <- [a, b]] end,
+        ct_trees:create([ct_plant:server(Id, <<>>) || Id <- [a, b]]),
+        move(tree, First),
+        ?assertEqual([{ok, ok}, {ok, ok}], [Fill(a, 31), Fill(b, 32)]),
+        ?assertEqual({error, {not_saved, {badarg, {limit, size}}}}, Fill(a, 33)),
+        ct_trees:lose(),
+        move(tree, Second),
+        ?assertEqual([31, 32], Sizes()),
+        ct_trees:remove()
+    end).
 
 a_deployment(Config) ->
     with_banks(#{app => bank}, Config, fun(_) -> ok end),
@@ -174,9 +219,11 @@ all_bookings(Node) ->
         [begin ?awaitMatch({ok, _}, quorate_tree:info(Bank)), bookings(Bank) end || Bank <- ?BANKS]
     end).
 
+%% With its default priority, an isolated tree would starve on a busy machine.
 create(Options) ->
     [begin
-         All = Options#{tree => true, isolation => Bank =:= isolated, timeout => 60000},
+         Isolation = Bank =:= isolated andalso #{priority => normal},
+         All = Options#{tree => true, isolation => Isolation, timeout => 60000},
          {ok, _} = quorate:create_sandbox(Bank, {ct_bank, Bank}, All),
          ok = run(Bank, open, [], #{})
      end || Bank <- ?BANKS].
