@@ -20,7 +20,8 @@ groups() ->
     [{clusters, [parallel],
       [sandboxes_without_resources_always_count, a_full_host_gets_only_requested_moves,
        a_booting_worker_gets_its_share_later, a_run_relieves_a_full_host,
-       a_hot_worker_gets_a_note_and_a_plan, the_cause_is_shed_unless_it_must_stay]}].
+       a_hot_worker_gets_a_note_and_a_plan, the_cause_is_shed_unless_it_must_stay,
+       an_isolated_tree_is_shed]}].
 
 init_per_suite(Config) ->
     case ct_loaded:is_possible() of
@@ -30,7 +31,8 @@ init_per_suite(Config) ->
 
 end_per_suite(_) -> ok.
 
-init_per_testcase(the_cause_is_shed_unless_it_must_stay, Config) ->
+init_per_testcase(Case, Config) when Case =:= the_cause_is_shed_unless_it_must_stay;
+                                     Case =:= an_isolated_tree_is_shed ->
     [{cluster, ct_loaded:start(shed, ["--shed-load=true"])} | Config];
 init_per_testcase(_, Config) ->
     [{cluster, ct_loaded:start(measured, [])} | Config].
@@ -127,6 +129,25 @@ the_cause_is_shed_unless_it_must_stay(Config) ->
     await(shed, fun() -> counts([A, B]) =:= [7, 9] end),
     assert_quiet(A),
     ?assertEqual(Before#{Free := map_get(node, B)}, ct_loaded:owners(A)).
+
+%% Its memory is in another virtual machine than the worker's.
+an_isolated_tree_is_shed(Config) ->
+    [#{node := Node} = A, B] = two_workers(Config),
+    _ = {servers(A, "a", 4), servers(B, "b", 5)},
+    Wait = #{timeout => ?WAIT_MS},
+    Run = fun(Call) -> quorate_ct:call(A, quorate_tree, run, [tree, Call, Wait]) end,
+    Options = Wait#{tree => true, isolation => #{priority => normal}},
+    {ok, _} = ask(A, create_sandbox, [tree, ct_tally, Options]),
+    {ok, _} = ask(A, move_sandbox, [tree, Node, Wait]),
+    {ok, 1} = ask(A, call, [{tree, a}, add, Wait]),
+    [{ok, ok} = Run({persistent_term, put, [N, binary:copy(<<N:8192>>, 1024)]})
+     || N <- lists:seq(1, 40)],
+    Before = ct_loaded:owners(A),
+    ok = ct_loaded:put_memory(A, 90),
+    ok = ask(A, resume_moves, []),
+    await(shed, fun() -> counts([A, B]) =:= [4, 6] end),
+    ?assertEqual({ok, 1}, ask(A, call, [{tree, a}, get, Wait])),
+    ?assertEqual(Before#{<<"tree">> := map_get(node, B)}, ct_loaded:owners(A)).
 
 %% Internals
 
