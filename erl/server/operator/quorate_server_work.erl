@@ -34,6 +34,7 @@ held(Servers, Options) ->
           end,
     case {filter(list, Options), quorate_server_job_query:target(Servers)} of
         {{ok, #{status := held} = Filter}, {ok, _}} ->
+            ok = warn_overdue(count_overdue(Servers, Filter)),
             case fold_work(Servers, Filter, Add, []) of
                 {ok, Ids} -> {ok, lists:reverse(Ids)};
                 {error, Reason} -> {error, Reason}
@@ -143,6 +144,17 @@ ask(Id, Operation) ->
     end.
 
 %% Internals
+
+warn_overdue({ok, 0}) ->
+    ok;
+warn_overdue({ok, Count}) ->
+    logger:warning("quorate: more work may be held later, because ~b servers have not handled "
+                   "their overdue timers yet; list it again before you release or discard it",
+                   [Count]);
+warn_overdue({error, Reason}) ->
+    logger:warning("quorate: overdue timers could not be read (~0tP), and may hold more work "
+                   "later; list it again before you release or discard it",
+                   [quorate_redact:term(Reason), 20]).
 
 %% The request ids of an isolated server are encoded, and a running server may not have saved its
 %% horizon yet. These are always asked.

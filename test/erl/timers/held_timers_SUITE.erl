@@ -108,8 +108,13 @@ a_list_says_that_overdue_timers_are_left(Config) ->
         string:find([Output, Errors], Text) =/= nomatch
     end,
     ?assert(Says("2 servers have not handled their overdue timers")),
+    Warnings = fun() ->
+        ct_job:logged("overdue timers", fun() -> {ok, _} = quorate_server:held_work(all) end)
+    end,
+    ?assertEqual([[2]], on(Worker, Warnings)),
     ct_billing:open(Dir),
     ?awaitMatch(false, Says("overdue timers")),
+    ?assertEqual([], on(Worker, Warnings)),
     ?assert(Says(id(10)) andalso Says(id(11))).
 
 %% Only the first firing of a periodic timer is overdue.
