@@ -57,16 +57,15 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
     end, quorate_server_batch:effect({cancel_task, Name}, Meta, Before)),
     #{number := Number} = find(Key, Server),
     Start = {job, {Key, Number}},
-    case {quorate_server_job_states:state(Job), Fields} of
-        %% A server without a saved state never sleeps, but should with a queued or failed job.
-        {queued, _} -> quorate_server_batch:keep_state(Server);
-        {held, _} -> quorate_server_batch:keep_state(Server);
-        {running, #{on_failure := keep}} ->
+    %% A server without a saved state never sleeps, but should with a queued or failed job. Its
+    %% timeline would also be removed with it.
+    case quorate_server_job_states:state(Job) of
+        queued -> quorate_server_batch:keep_state(Server);
+        held -> quorate_server_batch:keep_state(Server);
+        running when map_get(on_failure, Fields) =:= keep;
+                     is_map_key(timeline, Server#server.options) ->
             quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
-        %% Its timeline would also be removed with it.
-        {running, _} when is_map_key(timeline, Server#server.options) ->
-            quorate_server_batch:effect(Start, Meta, quorate_server_batch:keep_state(Server));
-        {running, _} -> quorate_server_batch:effect(Start, Meta, Server)
+        running -> quorate_server_batch:effect(Start, Meta, Server)
     end.
 
 %% @doc Removes the job with this name. The caller ends its task.
