@@ -31,7 +31,7 @@
 -type options() :: [{atom(), term()}] | map().
 %% `name'; `max_restarts' and `max_seconds', the restart limit of each child;
 %% `extra_arguments', passed before those of a child; `context'; `await_start'; and the options of
-%% {@link quorate:create_sandbox/3}.
+%% {@link quorate:create_sandbox/3}, except `app', `history', `patches' and `timers'.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
                 | {badarg, supervisor | no_id | {id, quorate_registry:bad_key()}}.
