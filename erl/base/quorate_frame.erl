@@ -41,7 +41,7 @@
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
                  | {finding, timer | load | work | held | projection | replaced | horizon
-                             | hung_job,
+                             | hung_job | transaction,
                     binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
@@ -158,7 +158,8 @@ is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
-    lists:member(Kind, [timer, load, work, held, projection, replaced, hung_job, horizon])
+    lists:member(Kind, [timer, load, work, held, projection, replaced, hung_job, horizon,
+                        transaction])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,

@@ -21,12 +21,13 @@
 
 -type kind() :: tree | set_aside | lossy
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
-              | waiting.
+              | transaction | waiting.
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
 -define(KINDS, [tree, set_aside, lossy,
-                timer, load, work, held, projection, replaced, horizon, hung, hung_job, waiting]).
+                timer, load, work, held, projection, replaced, horizon, hung, hung_job,
+                transaction, waiting]).
 -define(ENTRIES_MAX, 10000).
 -define(EXAMPLES, 3).
 -define(CHECK_MS, 1000).
@@ -96,7 +97,7 @@ summary() ->
                                        {checkpoints_lose_state, lossy},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
-                                       {jobs_hung, hung_job}],
+                                       {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
                        {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
 
 -spec init([]) -> {ok, positions()}.
@@ -132,6 +133,7 @@ table(replaced) -> quorate_work_replaced;
 table(horizon) -> quorate_request_horizon_ahead;
 table(hung) -> quorate_servers_hung;
 table(hung_job) -> quorate_jobs_hung;
+table(transaction) -> quorate_steps_in_transactions;
 table(waiting) -> quorate_work_waiting;
 table(load) -> quorate_servers_not_loading.
 

@@ -354,6 +354,12 @@ void check_jobs_hung(const struct node *node, struct findings *findings)
     add_server_problems(node, findings, SERVERS_JOBS_HUNG);
 }
 
+void check_steps_in_transactions(const struct node *node,
+                                 struct findings *findings)
+{
+    add_server_problems(node, findings, SERVERS_STEPS_IN_TRANSACTIONS);
+}
+
 void check_servers_hung(const struct node *node, struct findings *findings)
 {
     add_server_problems(node, findings, SERVERS_HUNG);

@@ -571,6 +571,11 @@
           "a limit.",                                                          \
           "The log of the worker names the job. If it hangs, interrupt it "    \
           "and give it a `timeout`, as the guide to the life of a job shows.") \
+    CHECK(steps_in_transactions, MEMBER, NOTE, 0,                              \
+          "A job has run a step inside `Repo.transaction`.",                   \
+          "The step stays saved after a rollback, so its rows would be lost.", \
+          "The log of the worker names the step. Replace it and the "          \
+          "transaction with `Quorate.Ecto.step/3`.")                           \
     CHECK(limits_paused, CLUSTER, NOTE, 0, "A limit for jobs is paused.",      \
           "Its jobs stay queued.",                                             \
           "Call `Quorate.Server.resume_limit/1` when they may run again.")     \

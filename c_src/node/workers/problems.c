@@ -99,6 +99,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"jobs_hung",
          AS_CALL(read_servers, &agent->servers[SERVERS_JOBS_HUNG])},
+        {"steps_in_transactions",
+         AS_CALL(read_servers, &agent->servers[SERVERS_STEPS_IN_TRANSACTIONS])},
         {"projections_lagging",
          AS_CALL(read_servers, &agent->servers[SERVERS_PROJECTIONS_LAGGING])},
     };

@@ -176,11 +176,12 @@ execute(Name, Key, Fun, SavesError, #run{about = #{id := Id}, server = Server} =
     end.
 
 %% A rollback would undo the step's rows, and later runs would skip the step. In a transaction that
-%% the job has opened itself this is only logged: programs use such steps for other effects.
+%% the job has opened itself this is only reported: programs use such steps for other effects.
 check_transaction(Name, #run{id = Id}) ->
     get(?IN_ECTO_STEP) =:= undefined orelse fail({step_in_transaction, Name}),
     case quorate_server_transactions:is_inside() of
         true ->
+            ok = (quorate_host:findings()):report(Id, transaction, <<"step">>),
             logger:warning("quorate: the step ~0tP of server ~ts runs inside Repo.transaction. A "
                            "rollback would lose its rows, because later runs skip a saved step. "
                            "Write them with Quorate.Ecto.step/3, outside the transaction",

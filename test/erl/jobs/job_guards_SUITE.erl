@@ -1,5 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Jobs whose name is taken, that hang, that kill their node, or whose limit is paused.
+%% Jobs whose name is taken, that hang, that kill their node, whose limit is paused, or whose step
+%% is inside a transaction.
 -module(job_guards_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -22,7 +23,8 @@ all() -> [{group, member}, {group, long}].
 groups() ->
     [{member, [], [a_taken_name_refuses_the_call, without_a_caller_the_job_is_dropped,
                    a_hung_job_gets_a_note, a_paused_limit_starts_nothing,
-                   a_pause_outlasts_other_changes, an_override_is_logged_once]},
+                   a_pause_outlasts_other_changes, an_override_is_logged_once,
+                   a_step_in_a_transaction_gets_a_note]},
      {long, [], [an_isolated_server, healthy_jobs_outlive_a_job_that_kills_the_node]}].
 
 init_per_suite(Config) ->
@@ -113,8 +115,30 @@ an_isolated_server(Config) -> on(Config, fun() ->
          ?assertMatch({ok, #{changed := Count}}, quorate_server:retry_jobs(all, #{action_id => a}))
      end || Count <- [1, 0]],
     ok = quorate_server_clock:advance(61 * ?MINUTE),
-    ?awaitMatch([_], notes(jobs_hung))
+    ?awaitMatch([_], notes(jobs_hung)),
+    act(1, [], [{job, t, {?MODULE, step_in_transaction, []}, []}]),
+    ?awaitMatch([_], notes(steps_in_transactions))
 end).
+
+%% Transactions
+
+a_step_in_a_transaction_gets_a_note(Config) -> on(Config, fun() ->
+    Note = ct_outbox:finding("step", 1),
+    act(1, [], [job(j, [])]),
+    {Run, _} = next(j),
+    done = ct_job:step(Run, outside, done),
+    ?assertEqual([], quorate_server_findings:list(transaction)),
+    finish(Run, fun step_in_transaction/0),
+    await(items, 1, [{j, {ok, done}}]),
+    ?awaitMatch([Note], notes(steps_in_transactions)),
+    ok = quorate_server:delete({ct_outbox, 1}),
+    ?awaitMatch([], notes(steps_in_transactions))
+end).
+
+%% Ecto has this entry in the process dictionary during a transaction.
+step_in_transaction() ->
+    put({'Elixir.Ecto.Adapters.SQL', self()}, #{conn_mode => transaction}),
+    quorate_server:step(inside, fun() -> done end).
 
 %% Limits
 

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc In a test: reports a request that changes a server from inside an Ecto transaction, whose
-%% rollback would not undo the change.
+%% @doc Detects Ecto transactions. In a test, it reports a request that changes a server from inside
+%% a transaction, whose rollback would not undo the change.
 %%
 %% Only the caller knows of the transaction, and only the server knows whether the request writes.
 %% So the caller marks the request with `in_transaction', and the server reports it.
