@@ -112,7 +112,9 @@ cause_trouble() ->
      || {From, Route} <- [{chain3, ["slow"]}, {chain2, ["chain3", "slow"]},
                           {chain1, ["chain2", "chain3", "slow"]}]],
     _ = on_workers(quorate_server_clock, share, [?SCOPE, 0]),
-    _ = sys:replace_state(quorate_clock_watch, fun(Offset) -> Offset + ?DAY_MS end),
+    _ = sys:replace_state(quorate_clock_watch, fun({state, Offset, _, _, _} = State) ->
+        setelement(2, State, Offset + ?DAY_MS)
+    end),
     [ok = call(payroll, {pay, [To], 5, 2})
      || _ <- lists:seq(1, ?SALARIES div 5), To <- ["good", "bad"]],
     true = await("the good receiver", fun() -> map_get(cents, state(good)) =:= ?SALARIES end),
