@@ -8,7 +8,8 @@
  *
  *   LOCAL    answer(), at once
  *   READ     at_read() or answer(), after a linearizable read
- *   LEADER   lead(), on the leader; if it calls request_read(), then as READ
+ *   LEADER   lead(), on the leader, once it has applied the entries of earlier
+ *            leaders; if it calls request_read(), then as READ
  *   STATE    start(), on this member; without a start(), as LEADER, or with
  *            `reads_here` as READ */
 #ifndef QUORATE_NODE_CALLS_HANDLERS_H

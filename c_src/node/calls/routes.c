@@ -241,10 +241,33 @@ static bool is_about_members(const struct request *request)
     return request->api.function->right == RIGHT_MANAGE;
 }
 
+static void leader_caught_up(struct node *node, struct consensus_read *read,
+                             int rv)
+{
+    struct request *request =
+        LIST_ENTRY(&read->link, struct request, read.link);
+
+    if (request->call == NULL && request->link == NULL) {
+        request_drop(node, request); /* as in request_at_read() */
+    } else if (rv == ERR_TIMEOUT) {
+        request_fail(node, request, ERR_NO_QUORUM);
+    } else if (rv != 0) {
+        park(node, request);
+    } else {
+        request_start(node, request);
+    }
+}
+
 static void start_as_leader(struct node *node, struct request *request)
 {
     if (request->is_unknown) {
         request_read(node, request);
+    } else if (consensus_has_quorum(node) && !consensus_is_caught_up(node)) {
+        /* Handlers decide by the registry, such as where a state is stored.
+         * That of a new leader is out of date, or empty after a restart. */
+        request_phase(node, request, PHASE_READ);
+        request->read.done = leader_caught_up;
+        consensus_read(node, &request->read);
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_await_members(node, request);
     } else if (consensus_has_quorum(node) && !mode_is_merging(&node->machine)) {

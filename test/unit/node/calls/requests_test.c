@@ -367,6 +367,38 @@ static void nothing_is_left_when_the_member_ends(void **state)
     assert_null(remote_answer(s->caller, s->caller->asked));
 }
 
+/* After a restart, the registry is empty until the log is applied. The calls
+ * arrive before the election, so they are the first that the leader gets. */
+static void a_new_leader_applies_its_log_before_a_call(void **state)
+{
+    struct fixture *f = *state;
+    uint32_t numbers[FIXTURE_MEMBERS];
+    struct remote *worker;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    (void)fixture_leader(f);
+    worker = fixture_worker(f, FIXTURE_MEMBERS, "w@127.0.0.1", "[]");
+    assert_has(worker_create(f, worker, "a", "#{}"), "{ok,");
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_stop(f, i);
+    }
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_set(f, i, "election_timeout_ms", "500");
+        fixture_start(f, i);
+    }
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        numbers[i] = remote_ask(fixture_connect(f, i, "c@127.0.0.1", i),
+                                "conflict_resolver",
+                                "resolve_duplicate_sandboxes", "[\"a\"]");
+    }
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        assert_string_equal(fixture_await_answer(f, &f->remotes[i], numbers[i]),
+                            "ok");
+    }
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -395,6 +427,9 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(
             a_new_cluster_raises_its_version_for_a_new_function, fixture_idle,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_new_leader_applies_its_log_before_a_call, fixture_three,
             fixture_close),
         TEST(nothing_is_left_when_the_member_ends),
     };
