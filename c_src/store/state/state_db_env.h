@@ -20,6 +20,7 @@
 #include "base/bytes.h"
 #include "store/state/file_tail.h"
 #include "store/state/pacing.h"
+#include "store/state/state_wal.h"
 
 #include <lmdb.h>
 #include <pthread.h>
@@ -75,13 +76,6 @@ int state_env_limit(struct state_env *env, size_t map_size) MUST_USE;
 /* Begins to use the format with places. An earlier release refuses it. */
 int state_env_begin_places(struct state_env *env) MUST_USE;
 
-/* Up to where the table has the write-ahead log: all of the earlier
- * generations, and the records before `number` of this one. Zeros: not known.
- */
-struct state_log_end {
-    uint64_t generation;
-    uint64_t number;
-};
 int state_env_get_log_end(const struct state_env *env, MDB_txn *txn,
                           struct state_log_end *ret_end) MUST_USE;
 int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,

@@ -194,8 +194,7 @@ int state_replay(struct state_wal *journal, uint64_t count,
 
         rv = state_wal_next(journal, &data);
         if (rv == 0 &&
-            (journal->generation > end.generation ||
-             (journal->generation == end.generation && number >= end.number))) {
+            !state_log_end_covers(end, journal->generation, number)) {
             rv = replay_record(txn, data);
         }
     }

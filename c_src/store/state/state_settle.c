@@ -286,43 +286,40 @@ static int replay(struct state_writer *writer, struct state_txn *txn,
                   uint64_t count)
 {
     struct state_wal *journal = &writer->journal;
-    struct state_log_end end;
-    int rv = state_env_get_log_end(&writer->env, txn->txn, &end);
+    struct state_log_end end = journal->in_table;
+    int rv = state_wal_check(journal, end.generation);
 
-    rv = rv == 0 ? state_wal_check(journal, end.generation) : rv;
     if (rv != 0) {
         return rv;
     }
-    if (journal->generation < end.generation) {
-        /* The table has all. The first record may be lost, and with it its
-         * generation. */
+    if (state_log_end_covers(end, journal->generation, count)) {
+        /* The table has more than is left of the log. Even the first record may
+         * be lost, and with it its generation. */
         journal->generation = end.generation;
         state_wal_reset(journal);
         return 0;
-    }
-    if (journal->generation == end.generation && count < end.number) {
-        /* The last one was whole when the table got it. */
-        count = end.number;
     }
     return state_replay(journal, count, txn);
 }
 
 static int recover(struct state_writer *writer)
 {
+    struct state_wal *journal = &writer->journal;
     struct state_txn txn;
     uint64_t count = 0;
-    int rv = state_replay_count(&writer->journal, &writer->values, &count);
+    int rv = state_txn_begin(&writer->env, false, &txn);
 
-    rv = rv == 0 ? state_txn_begin(&writer->env, false, &txn) : rv;
     if (rv != 0) {
         return rv;
     }
-    rv = replay(writer, &txn, count);
+    rv = state_env_get_log_end(&writer->env, txn.txn, &journal->in_table);
+    rv = rv == 0 ? state_replay_count(journal, &writer->values, &count) : rv;
+    rv = rv == 0 ? replay(writer, &txn, count) : rv;
     if (rv != 0) {
         state_txn_abort(&txn);
         return rv;
     }
-    return state_writer_commit(writer, &txn, writer->journal.number);
+    return state_writer_commit(writer, &txn, journal->number);
 }
 
 /* Writes an empty first record, so that the earlier generation is over: its

@@ -193,7 +193,9 @@ static int read_record(struct state_wal *journal, uint64_t offset,
 }
 
 /* Checks for a later valid record of this generation: then the one at the
- * current offset is damaged, not torn. */
+ * current offset is damaged, not torn. Records that the table has don't count,
+ * because a power failure can leave just the later pages of the next
+ * generation's first record, in the middle of this generation. */
 static int look_behind(struct state_wal *journal)
 {
     uint64_t offset = journal->offset + STATE_WAL_PAGE;
@@ -203,7 +205,9 @@ static int look_behind(struct state_wal *journal)
         int rv = read_record(journal, offset, &header);
 
         if (rv == 0 && header.generation == journal->generation &&
-            header.number > journal->number) {
+            header.number > journal->number &&
+            !state_log_end_covers(journal->in_table, header.generation,
+                                  header.number)) {
             return ERR_CORRUPT;
         }
         if (rv != 0 && rv != ERR_NOT_FOUND) {

@@ -31,6 +31,21 @@ enum {
     STATE_WAL_HEADER_SIZE = 32,
 };
 
+/* Up to where the table has the write-ahead log: all of the earlier
+ * generations, and the records before `number` of this one. Zeros: not known.
+ */
+struct state_log_end {
+    uint64_t generation;
+    uint64_t number;
+};
+
+static inline bool state_log_end_covers(struct state_log_end end,
+                                        uint64_t generation, uint64_t number)
+{
+    return generation < end.generation ||
+           (generation == end.generation && number < end.number);
+}
+
 struct state_wal {
     int fd;          /* owned; -1: closed */
     int direct_fd;   /* owned; the same file past the page cache; -1: refused */
@@ -40,6 +55,7 @@ struct state_wal {
     uint64_t offset;     /* and its offset */
     uint64_t committed;  /* generation of LMDB's last commit; 0: not known */
     struct buf record;   /* the record being built, with its header */
+    struct state_log_end in_table; /* when the store was opened */
 };
 
 /* Opens or creates the file `state.journal` in `dir`. state_wal_next() then
@@ -51,8 +67,8 @@ void state_wal_close(struct state_wal *journal);
 
 /* Returns the data of the next record after a crash, borrowed until the next
  * call. ERR_NOT_FOUND at the end; ERR_CORRUPT if a valid record of the same
- * generation follows a damaged one (none follows a torn last record); ERR_IO,
- * ERR_NOMEM. */
+ * generation, which is not `in_table`, follows a damaged one (none follows a
+ * torn last record); ERR_IO, ERR_NOMEM. */
 int state_wal_next(struct state_wal *journal, struct bytes *ret_data) MUST_USE;
 
 /* Checks the log against the generation of LMDB's last commit. ERR_STALE_EPOCH:
