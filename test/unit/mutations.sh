@@ -103,7 +103,7 @@ try lost_takeover_is_ignored c_src/takeover/witness.c \
     takeover/simulation_test one_owner_and_no_silent_loss
 try tail_is_not_made c_src/store/state/file_tail.c 's/changes < tail->changes_min/true/' \
     store/state/file_tail_test the_hole_is_bounded_and_no_data
-try tail_hides_a_cut c_src/store/state/file_tail.c 's/file.st_size >= used/file.st_size > 0/' \
+try tail_hides_a_cut c_src/store/state/file_tail.c 's/st_size >= used/& - 1/' \
     store/state/file_tail_test a_file_that_was_cut_off_is_still_refused
 try tail_shortens_the_file c_src/store/state/file_tail.c 's/file.st_size >= end/file.st_size == end/' \
     store/state/file_tail_test a_longer_file_is_not_shortened

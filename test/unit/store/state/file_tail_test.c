@@ -159,11 +159,11 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
-        TEST(a_scattered_write_is_charged_as_one_page),
         TEST(the_hole_is_bounded_and_no_data),
         TEST(the_file_stays_within_its_limit),
         TEST(a_longer_file_is_not_shortened),
         TEST(a_file_that_was_cut_off_is_still_refused),
+        TEST(a_scattered_write_is_charged_as_one_page),
     };
 
     return cmocka_run_group_tests_name("file_tail", tests, NULL, NULL);
