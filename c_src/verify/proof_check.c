@@ -194,14 +194,13 @@ static void check_grant(struct proof *proof,
                         const struct proof_span *span)
 {
     struct proof_claim *claim = proof_find_claim(proof, subject, span->epoch);
-    const struct proof_place places[2] = {
-        proof_has_grant(claim) ? claim->place : span->begin_place,
-        span->begin_place};
+    struct proof_place places[2] = {span->begin_place, span->begin_place};
 
     if (claim != NULL) {
         claim->has_span = true;
     }
     if (proof_has_grant(claim)) {
+        places[0] = claim->place;
         if (claim->worker != span->run->name) {
             violate(proof, subject, "grant",
                     "it was started by another worker than the log says",
