@@ -165,6 +165,7 @@ isolation(Config) -> on(Config, fun() ->
     Restart(#{isolation => #{priority => normal, send => [ct_outbox]}}),
     ?assertEqual({ok, ok}, Send()),
     ct_outbox:await(items, 2, [hello]),
+    ct_outbox:await(work, 1, []), % an unacknowledged message would wake it again and again
     Restart(#{isolation => #{priority => normal}}),
     ?assertMatch({error, {exception, error, {cannot_send, _, forbidden}, _}}, Send()),
     Restart(#{}),
