@@ -154,7 +154,9 @@ end).
 %% ct_outbox is on the code path of isolated machines. Its worker reads the options at each start.
 isolation(Config) -> on(Config, fun() ->
     ct_outbox:act(1, [plain], []),
+    Policy = #{priority => normal, functions => #{put_row => {ct_outbox, put_row, []}}},
     Restart = fun(Options) ->
+        ct_outbox:await(work, 1, []), % work that is due would wake it again at once
         ct_outbox:set(options, Options),
         ct_outbox:sleep(1),
         true = await(isolated, fun() ->
@@ -162,11 +164,10 @@ isolation(Config) -> on(Config, fun() ->
         end)
     end,
     Send = fun() -> ct_outbox:call(1, {[], [ct_outbox:send(2, hello)]}) end,
-    Restart(#{isolation => #{priority => normal, send => [ct_outbox]}}),
+    Restart(#{isolation => Policy#{send => [ct_outbox]}}),
     ?assertEqual({ok, ok}, Send()),
     ct_outbox:await(items, 2, [hello]),
-    ct_outbox:await(work, 1, []), % an unacknowledged message would wake it again and again
-    Restart(#{isolation => #{priority => normal}}),
+    Restart(#{isolation => Policy}),
     ?assertMatch({error, {exception, error, {cannot_send, _, forbidden}, _}}, Send()),
     Restart(#{}),
     await_log("stay isolated, since the option isolation can't be removed")
