@@ -183,4 +183,24 @@ try tree_snapshot_midway erl/tree/quorate_tree_jobs.erl 's/running = 0, //; s/, 
 try tree_reply_without_write erl/tree/quorate_tree_host.erl \
     's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> ok; &/' \
     tree_chaos_SUITE no_money_is_lost
+try tree_temporary_crash erl/tree/quorate_tree_wrapper.erl \
+    's/notice(restarted, \(quorate_tree_calls:await_down(Pid, Wrapper)\))/\1/' \
+    tree_rules_SUITE a_temporary_crash_rolls_back
+try tree_linked_crash erl/tree/quorate_tree_wrapper.erl 's/_ -> notice({crashed, Pid}, Wrapper)/_ -> Wrapper/' \
+    tree_rules_SUITE a_linked_crash_rolls_back
+try tree_hung_call erl/tree/quorate_tree_calls.erl \
+    's/^        {error, Reason} when IsSaved ->/{error, timeout} when IsSaved -> Wrapper#wrapper{running = Running - 1}; &/' \
+    tree_rules_SUITE a_hung_call_rolls_back
+try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
+    's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
+    tree_rules_SUITE a_rollback_skips_terminate
+try tree_thawed_before_its_stop erl/tree/quorate_tree_root.erl \
+    's/ok = skip_terminate(Wrapper), Held/ok = quorate_freeze:thaw(Held), quorate_freeze:new()/' \
+    tree_rules_SUITE a_stopping_tree_stays_frozen
+try tree_limit_drops_acknowledged erl/tree/quorate_tree_value.erl \
+    's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
+    tree_rules_SUITE the_limit_spares_acknowledged_states
+try tree_call_during_snapshot erl/tree/quorate_tree_calls.erl \
+    's/write = none, done = \[\], waiting/write = none, waiting/; s/when Job =:= none;/when true;/' \
+    tree_rules_SUITE a_reply_follows_its_snapshot
 conclude

@@ -153,7 +153,8 @@ merge(Common, Own) ->
 
 suite(Source, #{suite := Suite} = Job) ->
     {ok, Text} = file:read_file(Source),
-    Releases = [R || R <- ?RELEASES, string:find(Text, ["{group, ", R, "}"]) =/= nomatch],
+    Has = fun(Pattern) -> string:find(Text, Pattern) =/= nomatch end,
+    Releases = [R || R <- ?RELEASES, Has(["{group, ", R, "}"]) orelse Has("ct_trees.hrl")],
     [Long, Default, Postgres, Partitioned] =
         [[atom_to_list(Name) || Name <- maps:get(Key, Job, [])]
          || Key <- [long, default_timeouts, postgres, partitioned]],

@@ -17,12 +17,19 @@ start_node(Suite, Group, Given) ->
                                    (?config(options, Config))#{name => false}),
             ok = case Group of
                      otp25 -> ok;
-                     _ -> load(Node, [Suite, ?MODULE, ct_plant, ct_door, ct_counter, ct_releases,
-                                      quorate_ct, test_cluster, test_time, ct, ct_logs, ct_util])
+                     _ -> load(Node, test_modules(Suite))
                  end,
             _ = ct_nodes:run_application(Node, [{member, local}, {data_dir, temporary}]),
             [{node, Node} | Config]
     end.
+
+%% With each `ct_' module that the suite names.
+test_modules(Suite) ->
+    {ok, {_, [{atoms, Atoms}]}} = beam_lib:chunks(code:which(Suite), [atoms]),
+    Named = [Atom || {_, Atom} <- Atoms, lists:prefix("ct_", atom_to_list(Atom)),
+                     code:which(Atom) =/= non_existing],
+    lists:usort([Suite, ?MODULE, ct_plant, ct_door, ct_counter, ct_releases, quorate_ct,
+                 test_cluster, test_time, ct, ct_logs, ct_util | Named]).
 
 %% That node sees other files.
 load(Node, Tests) ->

@@ -12,24 +12,13 @@
 
 -define(SAVE, #{save => true}).
 
-suite() -> [{timetrap, {seconds, 60}}].
+-include("ct_trees.hrl").
 
-all() -> [{group, otp25}, {group, otp27}, {group, otp29}].
-
-groups() ->
-    Cases = [mistakes_are_refused, no_call_sees_a_fresh_state, a_sleep_waits_for_calls,
-             a_slow_child_delays_no_other, busy_children_are_saved, saved_calls_share_a_write,
-             casts_are_saved, a_snapshot_is_never_torn, no_snapshot_midway, a_failed_run_rolls_back,
-             a_crash_rolls_back, saved_calls_beside_churn, the_root_decides_the_end],
-    [{Release, [], Cases} || Release <- [otp25, otp27, otp29]].
-
-init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
-
-end_per_suite(Config) -> ct_cluster:stop(Config).
-
-init_per_group(Group, Config) -> ct_trees:start_node(?MODULE, Group, Config).
-
-end_per_group(_, Config) -> quorate_ct:kill_node(?config(context, Config), ?config(node, Config)).
+cases() ->
+    [mistakes_are_refused, no_call_sees_a_fresh_state, a_sleep_waits_for_calls,
+     a_slow_child_delays_no_other, busy_children_are_saved, saved_calls_share_a_write,
+     casts_are_saved, a_snapshot_is_never_torn, no_snapshot_midway, a_failed_run_rolls_back,
+     a_crash_rolls_back, saved_calls_beside_churn, the_root_decides_the_end].
 
 mistakes_are_refused(Config) -> on_node(Config, fun() ->
     create([#{id => Id, start => ct_plant:tree([server(twin, Id)])} || Id <- [left, right]]),

@@ -12,25 +12,12 @@
 
 -define(CHILD, #{id => v, start => {gen_server, start_link, [versioned, [], []]}}).
 
-suite() -> [{timetrap, {seconds, 60}}].
+-include("ct_trees.hrl").
 
-all() -> [{group, otp25}, {group, otp27}, {group, otp29}].
-
-groups() ->
-    [{otp25, [], [states_follow_new_code, a_state_that_does_not_fit_stays_stored,
-                  a_reset_cures_failing_starts, an_absent_child_gets_its_state_back, format_1,
-                  older_code_refuses_a_newer_state, what_init_made_follows_its_field,
-                  bags_keep_their_order]},
-     {otp27, [], [format_1, bags_keep_their_order]},
-     {otp29, [], [format_1, bags_keep_their_order]}].
-
-init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
-
-end_per_suite(Config) -> ct_cluster:stop(Config).
-
-init_per_group(Group, Config) -> ct_trees:start_node(?MODULE, Group, Config).
-
-end_per_group(_, Config) -> quorate_ct:kill_node(?config(context, Config), ?config(node, Config)).
+cases() ->
+    [states_follow_new_code, a_state_that_does_not_fit_stays_stored, a_reset_cures_failing_starts,
+     an_absent_child_gets_its_state_back, format_1, older_code_refuses_a_newer_state,
+     what_init_made_follows_its_field, bags_keep_their_order].
 
 states_follow_new_code(Config) -> on_node(Config, fun() ->
     [begin

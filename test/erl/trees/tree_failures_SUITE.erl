@@ -10,9 +10,9 @@
 -import(ct_trees, [on_node/2, create/1, create/2, call/2, saved/2, state/1, pid/1, cycle/0, lose/0,
                    kill/1, problems/0, aside/0, info/1, barrier/0, reached/0]).
 
-suite() -> [{timetrap, {seconds, 60}}].
+-include("ct_trees.hrl").
 
-all() ->
+cases() ->
     [siblings_wait_for_a_failed_restart, a_child_crashes_without_its_siblings_state,
      an_index_finds_its_children_again, an_index_outlasts_a_release_without_them,
      a_linked_helper_returns_with_its_parent, a_table_changes_its_owner,
@@ -20,11 +20,6 @@ all() ->
      casts_after_a_slow_handler, a_hung_child_is_named_and_reset,
      a_rollback_ends_plain_calls_to_the_root, a_caller_gets_the_reason_of_its_crash,
      check_finds_outside_tables].
-
-init_per_suite(Config) ->
-    ct_trees:start_node(?MODULE, otp25, [{context, quorate_ct:start(?MODULE)} | Config]).
-
-end_per_suite(Config) -> ct_cluster:stop(Config).
 
 %% Children that depend on each other
 
