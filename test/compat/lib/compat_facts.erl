@@ -80,6 +80,8 @@ observe({fired, Server, _}) ->
     end;
 observe({request, Server, Id, Request, _}) ->
     quorate_server:call(Server, Request, #{request_id => Id, timeout => ?CALL_MS});
+observe({server, Id, _}) when is_binary(Id) ->
+    quorate:call(Id, get, ?CALL_MS);
 observe({server, Server, _}) ->
     quorate_server:call(Server, get, ?CALL_MS);
 %% The call that wakes it may see its process end instead.

@@ -9,7 +9,7 @@
 
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
-           "restarted3", "carryover", "adoption", "trees"
+           "restarted3", "carryover", "adoption", "trees", "records"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -241,6 +241,9 @@ fixture("adoption") ->
 
 fixture("trees") ->
     compat_write_trees:fixture();
+
+fixture("records") ->
+    compat_write_trees:records();
 
 fixture(Name) ->
     case lists:member(Name, compat_write_jobs:names()) of

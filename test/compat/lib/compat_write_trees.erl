@@ -2,7 +2,7 @@
 %% Makes the fixture with what 0.9.0 adds to states: a tree, a timeline, awaited request ids, a
 %% paused limit, the id of an action on a job, and the count of a job's crashes.
 -module(compat_write_trees).
--export([fixture/0]).
+-export([fixture/0, records/0]).
 -import(compat, [on/2]).
 -import(compat_facts, [record/2]).
 -import(compat_write_jobs, [act/3, await_wait/3, ended/4]).
@@ -22,6 +22,27 @@ fixture() ->
                                                    fun corrected/1, fun paused/1]]),
     compat_write_servers:finish("trees", [Member], [Worker], [],
                                 [{open, members}, {arguments, ?NO_QUARANTINE} | Facts ++ Crashed]).
+
+%% Trees with the key `records' in an entry, and with each rule.
+records() ->
+    [#{name := Name} = Member] = compat_write:members([records], []),
+    ok = compat_write_faults:await_version(Name),
+    Worker = compat:worker("worker", compat_write:settings([Name]), []),
+    Rules = [{atom_to_binary(Rule), #{children => #{compat_ledger => Rule}}}
+             || Rule <- [keep, skip_terminate, compat_ledger]],
+    Sound = [ledger(Worker, Id, steady, Tree) || {Id, Tree} <- [{<<"plain">>, true} | Rules]],
+    Grown = ledger(Worker, <<"grown">>, growing, true),
+    Facts = [{start_failed, Grown, {cannot_restore, [], {other_record, account}}}
+             | [{call, quorate, call, [Id, {add, 0}, 30000], {ok, 70}} || Id <- Sound]],
+    compat_write_servers:finish("records", [Member], [Worker], [], [{open, members} | Facts]).
+
+ledger(Worker, Id, Kind, Tree) ->
+    {ok, 70} = on(Worker, fun() ->
+        {ok, _} = quorate:create_sandbox(Id, {compat_ledger, start_link, [Kind]}, #{tree => Tree}),
+        quorate:call(Id, {add, 70}, ?SAVED)
+    end),
+    ok = sleep(Worker, Id),
+    Id.
 
 %% Two workers are killed during the job. Returns the third.
 crashes(Settings) ->

@@ -1,18 +1,19 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Nodes of an earlier release with default settings, and so with embedded members, are restarted in
-%% the present version one after another. From 0.7.0 and 0.8.0 they also go back, and up again.
+%% the present version one after another. From 0.7.0 on they also go back, and up again.
 -module(embedded_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(LAST_RELEASE, "0c34c2ca").
+-define(LAST_RELEASE, "0070b665").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
 -define(SLEEPER, <<"sleeper">>).
 %% Above the size from which a state is stored outside LMDB.
 -define(BIG, binary:copy(<<"0123456789">>, 30000)).
+-define(SAVED, #{save => true, timeout => 30000}).
 -define(WAIT_MS, 60000).
 
 %% `release': its folder in _build/upgrade. Without volumes, each node starts on an empty disk.
@@ -27,15 +28,16 @@ suite() ->
     [{timetrap, {seconds, 400}}].
 
 all() ->
-    round_trips() ++ [{group, from_0_7_0}, a_hold_outlasts_empty_disks, from_7159a10,
-                      keep_size_acts_as_stay].
+    round_trips() ++ [{group, from_0_8_0}, {group, from_0_7_0}, a_hold_outlasts_empty_disks,
+                      from_7159a10, keep_size_acts_as_stay].
 
-groups() -> [{from_0_7_0, [], round_trips()}].
+groups() -> [{from_0_8_0, [], round_trips()}, {from_0_7_0, [], round_trips()}].
 
 round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
      one_node_with_postgres_failover].
 
+init_per_group(from_0_8_0, Config) -> [{release, "0c34c2ca"} | Config];
 init_per_group(from_0_7_0, Config) -> [{release, "ee0a4273"} | Config].
 
 end_per_group(_, _) -> ok.
@@ -83,7 +85,7 @@ keep_size_acts_as_stay(Config) ->
     Again = [start(Keeping, new, Name) || Name <- ["anna", "bert"]],
     ok = join(Left ++ Again),
     ok = ct_fleet:await_members(Old, Voters, [Standby]),
-    _ = count([Old], Count).
+    _ = count(Plan, [Old], Count).
 
 plan(Config) ->
     #plan{context = ?config(context, Config),
@@ -108,7 +110,8 @@ first_cluster(#plan{names = Names, version = Version} = Plan) ->
     _ = [{ok, _} = quorate_ct:call(First, quorate, create_sandbox, [Id, ct_counter:spec()])
          || Id <- ?COUNTERS],
     ok = put_to_sleep(First),
-    {Nodes, count(Nodes, 0)}.
+    lists:foreach(fun(Id) -> ok = create_tree(First, Id) end, trees(Plan)),
+    {Nodes, count(Plan, Nodes, 0)}.
 
 %% Releases with the same cluster version need no hold. A single node can't have one here, because
 %% its takeover has begun a new cluster with the newest version.
@@ -125,7 +128,7 @@ roll(Plan, Release, Names, Cluster) ->
         Next = stop(Plan, Name, Nodes) ++ [start(Plan, Release, Name)],
         ok = join(Next),
         ok = check_directories(Plan, Next),
-        {Next, count(Next, Before)}
+        {Next, count(Plan, Next, Before)}
     end, Cluster, Names).
 
 %% A node that is new to the cluster reads what the earlier release wrote.
@@ -133,7 +136,7 @@ finish(Plan, {Nodes, Count}) ->
     true = quorate_ct:await(raised, fun() -> versions(Nodes) =:= [?NEWEST_VERSION] end, ?WAIT_MS),
     Fresh = start(Plan, new, "dora"),
     ok = join(Nodes ++ [Fresh]),
-    _ = count([Fresh | Nodes], Count),
+    _ = count(Plan, [Fresh | Nodes], Count),
     ?assertEqual({ok, ?BIG}, quorate_ct:call(Fresh, quorate, call, [?SLEEPER, get, ?WAIT_MS])).
 
 start(#plan{context = Context, settings = Settings, release = Old}, Release, Name) ->
@@ -211,11 +214,27 @@ put_to_sleep(Node) ->
     end),
     ok.
 
+trees(#plan{release = ?LAST_RELEASE}) -> [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
+trees(#plan{}) -> [].
+
+create_tree(Node, Id) ->
+    Children = [ct_tally:child(static, 0), ct_tally:group(group, [ct_tally:child(nested, 0)])],
+    Options = #{tree => #{children => #{nested => keep}}},
+    quorate_ct:on(Node, fun() ->
+        {ok, _} = quorate:create_sandbox(Id, {ct_tally, start_link, [Children]}, Options),
+        Start = {start_child, ct_tally:child(dynamic, 0)},
+        {ok, {ok, _}} = quorate:call({Id, group}, Start, ?SAVED),
+        ok
+    end).
+
 %% Each node adds one to each counter, which must answer exactly the next number.
-count(Nodes, Before) ->
+count(Plan, Nodes, Before) ->
     lists:foldl(fun(Node, Count) ->
         _ = [?assertEqual({Id, {ok, {ok, Count + 1}}},
                           {Id, quorate_ct:call(Node, quorate, call, [Id, add, 30000])})
              || Id <- ?COUNTERS],
+        _ = [?assertEqual({Child, {ok, Count + 1}},
+                          {Child, quorate_ct:call(Node, quorate, call, [Child, add, ?SAVED])})
+             || Id <- trees(Plan), Child <- [{Id, static}, {Id, nested}, {Id, dynamic}]],
         Count + 1
     end, Before, Nodes).

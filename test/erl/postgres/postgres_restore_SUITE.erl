@@ -17,7 +17,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     a_hold_ends_beside_a_damaged_record, nodes_of_the_last_release_prevent_the_hold].
+     a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -196,7 +196,7 @@ a_hold_ends_beside_a_damaged_record(Config) ->
     _ = on(Node, fun() -> call(2, notes) end),
     ?awaitMatch([[{job, held}]], work(Node, [2])).
 
-nodes_of_the_last_release_prevent_the_hold(Config) ->
+nodes_of_0_8_0_prevent_the_hold(Config) ->
     Context = ?config(context, Config),
     #{node := Name} = New = start(Config, "new", []),
     ok = on(New, fun() -> call(1, {note, opened}) end),
