@@ -3,7 +3,7 @@
 %% @doc Starts, rolls back and stops the user's tree. A part of quorate_tree_wrapper.
 -module(quorate_tree_root).
 
--export([start/2, pid/1, roll_back/1, restart/1, stop/2, exited/2, fail/2, reply/3, written/2]).
+-export([start/2, pid/1, roll_back/3, restart/1, stop/2, exited/2, fail/2]).
 
 -include("quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -27,15 +27,14 @@ start(Stored, #wrapper{options = Options} = Wrapper) ->
 pid(#wrapper{tree = #tree{root = #proc{pid = Root}}}) -> Root.
 
 %% @doc Returns the whole tree to its last snapshot, such as when a saved call may be half done.
-%% Only the exit of this process tells the plain callers of the root that no reply will come.
--spec roll_back(#wrapper{}) -> #wrapper{}.
-roll_back(#wrapper{rollbacks = Count, host = Host, tree = Tree, active = Active} = Wrapper) ->
+-spec roll_back(quorate_tree_control:cause(), restart | leave, #wrapper{}) -> #wrapper{}.
+roll_back(_, Then, #wrapper{rollbacks = Count, host = Host, tree = Tree} = Wrapper) ->
     logger:warning("quorate: tree ~ts returns to its last saved state after a failure, so that its "
                    "children stay consistent~ts",
                    [quorate_tree_host:name(Host), quorate_tree_report:exited(Tree)]),
-    case [Call || #call{request = {root, _}} = Call <- maps:values(Active)] of
-        [] -> restart(Wrapper#wrapper{rollbacks = Count + 1});
-        _ -> leave({quorate_tree, rolled_back}, end_tree(Wrapper))
+    case Then of
+        restart -> restart(Wrapper#wrapper{rollbacks = Count + 1});
+        leave -> leave({quorate_tree, rolled_back}, end_tree(Wrapper))
     end.
 
 %% @doc The processes are killed, since `terminate' could pass a half-done change on. Calls that
@@ -45,8 +44,7 @@ restart(#wrapper{tree = Old, saved = Saved} = Before) ->
     Wrapper = end_tree(Before),
     case start({ok, Saved}, Wrapper) of
         {ok, #wrapper{tree = #tree{root = Root} = Tree} = Next} ->
-            Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)},
-                         wake_at = quorate_deadline:now_ms()};
+            Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)}};
         {error, Reason} -> leave({quorate_tree, Reason}, Wrapper);
         ignore -> leave({quorate_tree, ignore}, Wrapper)
     end.
@@ -54,14 +52,14 @@ restart(#wrapper{tree = Old, saved = Saved} = Before) ->
 %% @doc Passes the exit signal of the sandbox on. A frozen tree stays frozen, so that it answers
 %% nobody after its last snapshot.
 -spec stop(term(), #wrapper{}) -> no_return().
-stop(Reason, #wrapper{mode = Mode} = Before) ->
+stop(Reason, #wrapper{freeze = Held} = Before) ->
     ok = unless_exited(Before),
-    Wrapper = without_job(Before),
+    Wrapper = quorate_tree_jobs:cancel(Before),
     Root = pid(Wrapper),
     Ref = erlang:monitor(process, Root),
-    Freeze = case Mode of
-                 {suspended, Held} -> ok = skip_terminate(Wrapper), Held;
-                 _ -> quorate_freeze:new()
+    Freeze = case Held of
+                 none -> quorate_freeze:new();
+                 _ -> ok = skip_terminate(Wrapper), Held
              end,
     true = exit(Root, Reason),
     ok = quorate_handover:await_exit(Root, Freeze, quorate_deadline:in(?STOP_MS)),
@@ -77,23 +75,6 @@ exited(Reason, #wrapper{host = Host} = Wrapper) ->
 fail(Reason, Wrapper) ->
     ok = unless_exited(Wrapper),
     leave({quorate_tree, Reason}, Wrapper).
-
--spec reply(#call{}, {ok, term()} | {error, term()} | retry, #wrapper{}) -> ok.
-reply(#call{request = {root, _}, from = From}, {ok, Reply}, _) ->
-    quorate_remote:reply(From, Reply);
-reply(#call{request = {root, _}}, _, _) ->
-    ok; % its caller would take an error for the reply
-reply(#call{from = From, request = Request}, Result, #wrapper{host = Host}) ->
-    quorate_remote:reply(From, quorate_tree_host:reply(Request, Result, Host)).
-
-%% @doc Answers the calls that have waited for a write.
--spec written(ok | {error, term()}, #wrapper{}) -> #wrapper{}.
-written(Outcome, #wrapper{write = {_, Calls}} = Wrapper) ->
-    _ = [reply(Call, case Outcome of
-                         {error, Reason} when Call#call.is_saved -> {error, {not_saved, Reason}};
-                         _ -> Result
-                     end, Wrapper) || {Call, Result} <- Calls],
-    Wrapper#wrapper{write = none}.
 
 %% Internals
 
@@ -183,9 +164,8 @@ unless_exited(Wrapper) ->
     end.
 
 -spec leave(term(), #wrapper{}) -> no_return().
-leave(Reason, Before) ->
-    #wrapper{waiting = Waiting} = Wrapper = abandon(Reason, Before),
-    _ = [reply(Call, retry, Wrapper) || Call <- Waiting],
+leave(Reason, Wrapper) ->
+    _ = abandon(leaving, Reason, Wrapper),
     ok = send_away(),
     exit(quorate_remote:exit_reason(Reason)).
 
@@ -199,27 +179,15 @@ send_away() ->
     end.
 
 %% Fails the calls that were delivered, and are not in a write.
-abandon(Reason, #wrapper{write = {Ref, _}} = Wrapper) ->
-    receive
-        {?TAG, Ref, process, _, {done, Outcome}} -> abandon(Reason, written(Outcome, Wrapper));
-        {?TAG, Ref, process, _, Why} -> abandon(Reason, written({error, Why}, Wrapper))
-    end;
-abandon(Reason, #wrapper{active = Active, done = Done} = Wrapper) ->
-    _ = [erlang:demonitor(Ref, [flush]) || Ref <- maps:keys(Active)],
-    _ = [reply(Call, {error, {ended, Reason}}, Wrapper)
-         || Call <- maps:values(Active) ++ [Call || {Call, _} <- Done]],
-    (without_job(Wrapper))#wrapper{active = #{}, done = [], running = 0, unsaved_since = none}.
-
-without_job(#wrapper{job = {_, Pid, Ref, _}} = Wrapper) ->
-    true = erlang:demonitor(Ref, [flush]),
-    true = exit(Pid, kill),
-    Wrapper#wrapper{job = none};
-without_job(Wrapper) ->
-    Wrapper.
+abandon(How, Reason, #wrapper{control = Before} = Wrapper) ->
+    Event = {How, Reason, quorate_tree_jobs:await_write(Wrapper)},
+    {Control, Effects} = quorate_tree_control:step(Event, quorate_deadline:now_ms(), Before),
+    _ = [quorate_tree_calls:finish(Effect, Wrapper) || Effect <- Effects],
+    quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none}).
 
 end_tree(Before) ->
     ok = unless_exited(Before),
-    Wrapper = abandon(rolled_back, Before),
+    Wrapper = abandon(ending, rolled_back, Before),
     ok = kill(Wrapper),
     Wrapper.
 

@@ -2,7 +2,7 @@
 %% @private
 %% @doc The child of a sandbox with the option `tree', and the parent of the user's root. It passes
 %% calls and messages on, and exits with the root's reason. Except while it starts or stops the
-%% tree, it never waits for the user's code.
+%% tree, it never waits for the user's code. All its decisions are in quorate_tree_control.
 %%
 %% To a handover it is one server. It acknowledges a suspension once its calls have ended, and the
 %% tree is frozen and read. Until it is resumed, new requests stay in its mailbox.
@@ -16,7 +16,7 @@
 -include("quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
 
--dialyzer({no_improper_lists, [next_message/1, handle/2]}).
+-dialyzer({no_improper_lists, [next_message/3, handle/2]}).
 
 %% For a caller whose timeout is unknown.
 -define(UNKNOWN_MS, 3600000).
@@ -35,7 +35,8 @@ start_link(Start, Options, Stored, Host) ->
 init(Parent, Start, Options, Stored, Host) ->
     _ = process_flag(trap_exit, true),
     {ok, Empty} = quorate_tree_value:open(undefined),
-    New = #wrapper{parent = Parent, host = Host, start = Start, options = Options, saved = Empty},
+    New = #wrapper{parent = Parent, host = Host, start = Start, options = Options, saved = Empty,
+                   control = quorate_tree_control:new()},
     case quorate_tree_root:start(Stored, New) of
         {ok, Wrapper} ->
             Reported = quorate_tree_jobs:report(Wrapper),
@@ -63,55 +64,57 @@ system_replace_state(Fun, Wrapper) -> {ok, Fun(?MODULE), Wrapper}.
 system_code_change(Wrapper, _, _, _) -> {ok, Wrapper}.
 
 -spec loop(#wrapper{}) -> no_return().
-loop(#wrapper{parent = Parent, mode = Mode} = Wrapper) ->
-    case next_message(Wrapper) of
+loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
+    IsRunning = quorate_tree_control:is_running(Control),
+    case next_message(IsRunning, timeout(quorate_tree_control:wake_at(Control)), Control) of
         %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
-        {system, From, {replace_state, _} = Request} when Mode =/= running ->
+        {system, From, {replace_state, _} = Request} when not IsRunning ->
             sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
-        {?TAG, _, process, _, _} = JobEnded ->
-            rest(quorate_tree_jobs:advance(handle(JobEnded, Wrapper)));
+        {?TAG, Ref, process, _, Reason} ->
+            rest(job_ended(Ref, Reason, Wrapper));
         Message ->
-            loop(quorate_tree_jobs:advance(handle(Message, Wrapper)))
+            loop(handle(Message, Wrapper))
     end.
 
-%% Internals
+%% Internals: messages
 
 %% It hibernates right after a checkpoint or not at all, because later that would count as use.
 -spec rest(#wrapper{}) -> no_return().
-rest(#wrapper{tree = #tree{is_idle = true}, mode = running, job = none,
-              wake_at = never} = Wrapper) ->
-    proc_lib:hibernate(?MODULE, loop, [Wrapper]);
-rest(Wrapper) ->
-    loop(Wrapper).
+rest(#wrapper{tree = #tree{is_idle = IsIdle}, control = Control} = Wrapper) ->
+    case IsIdle andalso quorate_tree_control:is_at_rest(Control) of
+        true -> proc_lib:hibernate(?MODULE, loop, [Wrapper]);
+        false -> loop(Wrapper)
+    end.
 
-next_message(#wrapper{mode = running} = Wrapper) ->
+next_message(true, Timeout, _) ->
     receive Message -> Message
-    after timeout(Wrapper) -> {?TAG, wake}
+    after Timeout -> {?TAG, deadline}
     end;
-next_message(#wrapper{active = Active} = Wrapper) ->
+next_message(false, Timeout, Control) ->
+    Active = quorate_tree_control:active(Control),
     receive
         {'$gen_call', _, {?TAG, checkpoint, _, _}} = Message -> Message;
         {[alias | Ref], _} = Message when is_map_key(Ref, Active) -> Message;
         Message when element(1, Message) =:= ?TAG; element(1, Message) =:= system;
                      element(1, Message) =:= 'EXIT'; element(1, Message) =:= 'DOWN' -> Message
-    after timeout(Wrapper) ->
-        {?TAG, wake}
+    after Timeout ->
+        {?TAG, deadline}
     end.
 
-timeout(#wrapper{wake_at = never}) -> infinity;
-timeout(#wrapper{wake_at = At}) -> quorate_deadline:left(At).
+timeout(never) -> infinity;
+timeout(At) -> quorate_deadline:left(At).
 
 handle({'$gen_call', From, {?TAG, Request, IsSaved, Ms}}, Wrapper) ->
-    quorate_tree_calls:add(From, Request, IsSaved, Ms, Wrapper);
-handle({[alias | Ref], Reply}, #wrapper{active = Active} = Wrapper) when is_map_key(Ref, Active) ->
-    quorate_tree_calls:ended(Ref, {ok, Reply}, Wrapper);
+    step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
+handle({[alias | Ref], Reply}, Wrapper) ->
+    call_ended(Ref, {ok, Reply}, Wrapper);
 handle({'$gen_call', {Caller, _} = From, Request}, Wrapper) when is_pid(Caller) ->
-    quorate_tree_calls:add(From, {root, Request}, false, ?UNKNOWN_MS, Wrapper);
-handle({?TAG, Ref, process, _, Result}, Wrapper) ->
-    quorate_tree_jobs:finished(Ref, Result, Wrapper);
-handle({'DOWN', Ref, process, _, Reason}, #wrapper{active = Active} = Wrapper)
-  when is_map_key(Ref, Active) ->
-    quorate_tree_calls:ended(Ref, {error, {ended, Reason}}, Wrapper);
+    step({request, #call{from = From, request = {root, Request}, ms = ?UNKNOWN_MS}}, Wrapper);
+handle({'DOWN', Ref, process, _, Reason} = Message, Wrapper) ->
+    case is_active(Ref, Wrapper) of
+        true -> step({ended, Ref, {error, {ended, Reason}}}, Wrapper);
+        false -> pass_on(Message, Wrapper)
+    end;
 handle({?TAG, Notice}, Wrapper) ->
     notice(Notice, Wrapper);
 handle({'EXIT', Parent, Reason}, #wrapper{parent = Parent} = Wrapper) ->
@@ -123,37 +126,108 @@ handle({'EXIT', Pid, Reason}, Wrapper) ->
         Root -> true = exit(Root, Reason), Wrapper
     end;
 handle({system, From, suspend}, Wrapper) ->
-    quorate_tree_jobs:suspend(From, Wrapper);
+    step({suspend, From}, Wrapper);
 handle({system, From, resume}, Wrapper) ->
     ok = quorate_remote:reply(From, ok),
-    quorate_tree_jobs:resume(Wrapper);
-handle({[alias | _], _}, Wrapper) ->
-    Wrapper; % the reply to a call that has timed out
+    step(resume, Wrapper);
 handle(Message, Wrapper) ->
-    quorate_tree_root:pid(Wrapper) ! Message,
-    Wrapper.
+    pass_on(Message, Wrapper).
 
-notice(wake, Wrapper) ->
-    Wrapper;
-notice({ran, Ref, Result}, #wrapper{active = Active} = Wrapper) when is_map_key(Ref, Active) ->
-    quorate_tree_calls:ended(Ref, Result, Wrapper);
-notice({ran, _, _}, Wrapper) ->
-    Wrapper;
-notice(changed, Wrapper) ->
-    quorate_tree_jobs:update_soon(Wrapper);
+%% A stream of such messages must not hold the deadlines up.
+pass_on(Message, Wrapper) ->
+    quorate_tree_root:pid(Wrapper) ! Message,
+    step(deadline, Wrapper).
+
+call_ended(Ref, Result, Wrapper) ->
+    case is_active(Ref, Wrapper) of
+        true -> step({ended, Ref, Result}, Wrapper);
+        false -> Wrapper % it has timed out
+    end.
+
+is_active(Ref, #wrapper{control = Control}) ->
+    is_map_key(Ref, quorate_tree_control:active(Control)).
+
+job_ended(Ref, Reason, #wrapper{write = Ref} = Wrapper) ->
+    step({written, quorate_tree_jobs:written(Reason)}, Wrapper#wrapper{write = none});
+job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
+    case Reason of
+        {done, Result} ->
+            {Event, Wrapper} = quorate_tree_jobs:finished(Result, Before),
+            step(Event, Wrapper);
+        roll_back -> step({job, roll_back}, Before);
+        Crash -> quorate_tree_root:fail(Crash, Before)
+    end.
+
+notice(Event, Wrapper) when Event =:= deadline; Event =:= changed; Event =:= restarted ->
+    step(Event, Wrapper);
+notice({ran, Ref, Result}, Wrapper) ->
+    call_ended(Ref, Result, Wrapper);
 notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->
-    case [Path || {Path, #proc{token = Token}} <- quorate_tree_walk:list(Tree), Token =:= Pid] of
-        [] -> Wrapper;
-        _ -> notice({crashed, Pid}, Wrapper)
+    case lists:keymember(Pid, #proc.token, quorate_tree_walk:procs(Tree)) of
+        true -> step({crashed, linked, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
+        false -> Wrapper
     end;
-notice({crashed, Pid}, #wrapper{host = Host} = Wrapper) ->
-    ok = quorate_tree_host:tell(crashed, Host),
-    notice(restarted, quorate_tree_calls:await_down(Pid, Wrapper));
-notice(restarted, #wrapper{unsaved_since = none} = Wrapper) ->
-    quorate_tree_calls:restarted(Wrapper);
-notice(restarted, Wrapper) ->
-    quorate_tree_root:roll_back(Wrapper);
+notice({crashed, Pid}, Wrapper) ->
+    step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
 notice({options, Options}, Wrapper) ->
     Wrapper#wrapper{options = Options};
 notice({hook_failed, Why}, Wrapper) ->
     quorate_tree_root:fail({unsupported_supervisor, Why}, Wrapper).
+
+%% Internals: effects
+
+step(Event, Wrapper) -> step(Event, quorate_deadline:now_ms(), [], Wrapper).
+
+%% The effects of an answer follow those that were decided before it.
+step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
+    case quorate_tree_control:step(Event, Now, Before) of
+        {Control, []} -> carry_out(Earlier, Now, Wrapper#wrapper{control = Control});
+        {Control, New} -> carry_out(Earlier ++ New, Now, Wrapper#wrapper{control = Control})
+    end.
+
+carry_out([], _, Wrapper) ->
+    Wrapper;
+carry_out([{ask, {deliver, Call, IsUpdated} = Question} | Rest], Now, Before) ->
+    {Answer, Wrapper} = quorate_tree_calls:deliver(Call, IsUpdated, Before),
+    step({answer, Question, Answer}, Now, Rest, Wrapper);
+carry_out([{ask, Question} | Rest], _, Before) ->
+    {Answer, Wrapper} = answer(Question, Before),
+    step({answer, Question, Answer}, quorate_deadline:now_ms(), Rest, Wrapper);
+carry_out([Effect | Rest], Now, Wrapper) ->
+    carry_out(Rest, Now, effect(Effect, Wrapper)).
+
+answer({roll_back, Cause, Then}, Wrapper) ->
+    {ok, quorate_tree_root:roll_back(Cause, Then, Wrapper)};
+answer(restart, Wrapper) ->
+    {ok, quorate_tree_root:restart(Wrapper)};
+answer({discard, #call{request = {discard, Child}}}, #wrapper{tree = Before} = Wrapper) ->
+    case quorate_tree_value:discard(Child, Before) of
+        {ok, Tree} -> {{ok, ok}, Wrapper#wrapper{tree = Tree}};
+        Error -> {Error, Wrapper}
+    end;
+answer({reset, #call{request = {reset, Token, Child}}, _}, #wrapper{saved = Saved} = Wrapper) ->
+    case quorate_tree_value:reset(Token, Child, Saved) of
+        {ok, Saved} -> {{ok, ok}, Wrapper};
+        {ok, Value} -> {changed, Wrapper#wrapper{saved = Value}};
+        Error -> {Error, Wrapper}
+    end;
+answer(has_callers, #wrapper{freeze = Freeze} = Wrapper) ->
+    Mail = quorate_freeze:mail(fun erlang:is_tuple/1, Freeze),
+    {lists:any(fun({_, AreCalls}) -> lists:member(true, AreCalls) end, Mail), Wrapper}.
+
+effect({start, Job, IsIdle}, Wrapper) ->
+    quorate_tree_jobs:start(Job, IsIdle, Wrapper);
+effect(interrupt, Wrapper) ->
+    quorate_tree_jobs:interrupt(Wrapper);
+effect(keep_snapshot, Wrapper) ->
+    quorate_tree_jobs:keep_snapshot(Wrapper);
+effect({write, Ms}, Wrapper) ->
+    quorate_tree_jobs:write(Ms, Wrapper);
+effect(thaw, #wrapper{freeze = none} = Wrapper) ->
+    Wrapper;
+effect(thaw, #wrapper{freeze = Freeze} = Wrapper) ->
+    ok = quorate_freeze:thaw(Freeze),
+    Wrapper#wrapper{freeze = none};
+effect(Effect, Wrapper) ->
+    ok = quorate_tree_calls:finish(Effect, Wrapper),
+    Wrapper.

@@ -175,22 +175,31 @@ try no_second_look_for_the_signal erl/server/jobs/quorate_server_waits.erl \
 try taken_signal_stays erl/server/jobs/quorate_server_waits.erl \
     's/Job#{signals := maps:remove(Signal, Signals)}/Job/' \
     explore_SUITE signals_arrive_once
-try tree_crash_is_ignored erl/tree/quorate_tree_wrapper.erl \
-    's/^notice(restarted, #wrapper{unsaved_since = none} = Wrapper)/notice(restarted, #wrapper{} = Wrapper)/' \
+control=erl/tree/quorate_tree_control.erl
+try tree_crash_is_ignored $control \
+    's/^\(child_lost(_, Now, #control{\)unsaved_since = none, /\1/; /% rule 3/d' \
     tree_chaos_SUITE no_money_is_lost
-try tree_snapshot_midway erl/tree/quorate_tree_jobs.erl 's/running = 0, //; s/, running = 0//' \
+# Past the assertions: a saved call joins its group only when it ends.
+try tree_snapshot_midway $control \
+    's/group(Running + 1, Done)/Phase/; s/^        {ok, _} when IsSaved ->/{ok, _} when IsSaved, element(1, Phase) =:= reading; IsSaved, element(1, Phase) =:= writing -> emit({reply, Call, {error, timeout}}, State); &/; s/group(Running - 1,/group(0,/' \
     tree_chaos_SUITE no_money_is_lost
 try tree_reply_without_write erl/tree/quorate_tree_host.erl \
     's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> ok; &/' \
     tree_chaos_SUITE no_money_is_lost
-try tree_temporary_crash erl/tree/quorate_tree_wrapper.erl \
-    's/notice(restarted, \(quorate_tree_calls:await_down(Pid, Wrapper)\))/\1/' \
-    tree_rules_SUITE a_temporary_crash_rolls_back
-try tree_linked_crash erl/tree/quorate_tree_wrapper.erl 's/_ -> notice({crashed, Pid}, Wrapper)/_ -> Wrapper/' \
-    tree_rules_SUITE a_linked_crash_rolls_back
-try tree_hung_call erl/tree/quorate_tree_calls.erl \
-    's/^        {error, Reason} when IsSaved ->/{error, timeout} when IsSaved -> Wrapper#wrapper{running = Running - 1}; &/' \
-    tree_rules_SUITE a_hung_call_rolls_back
+# name, what sed changes, the case with real processes. The simulation has to find it too.
+try_control() {
+    try "$1" $control "$2" tree_rules_SUITE "$3"
+    try "$1_simulated" $control "$2" quorate_tree_control_SUITE random_events
+}
+try_control tree_temporary_crash 's/^event({crashed, _,/event({crashed, child, []}, _, S) -> S; &/' \
+    a_temporary_crash_rolls_back
+try_control tree_linked_crash 's/^event({crashed, _,/event({crashed, linked, []}, _, S) -> S; &/' \
+    a_linked_crash_rolls_back
+try_control tree_hung_call \
+    's/^        {error, Reason} when IsSaved ->/{error, timeout} when IsSaved -> {N, Ended} = members(Phase), emit({reply, Call, Result}, State#control{phase = group(N - 1, Ended)}); &/' \
+    a_hung_call_rolls_back
+try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1, Phase) =\/= writing ->/' \
+    a_reply_follows_its_snapshot
 try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
     's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate
@@ -200,7 +209,4 @@ try tree_thawed_before_its_stop erl/tree/quorate_tree_root.erl \
 try tree_limit_drops_acknowledged erl/tree/quorate_tree_value.erl \
     's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
     tree_rules_SUITE the_limit_spares_acknowledged_states
-try tree_call_during_snapshot erl/tree/quorate_tree_calls.erl \
-    's/write = none, done = \[\], waiting/write = none, waiting/; s/when Job =:= none;/when true;/' \
-    tree_rules_SUITE a_reply_follows_its_snapshot
 conclude
