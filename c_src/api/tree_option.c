@@ -72,6 +72,10 @@ int api_wrap_tree(const struct api_request *request, struct buf *args,
     if (is_tree && !term_has(request->options, "checkpoint")) {
         (void)pair_map(&options, "checkpoint");
     }
+    if (tree_spec_needs_timers(term_get(request->options, "tree")) &&
+        !term_has(request->options, "timers")) {
+        pair_bool(&options, "timers", true);
+    }
     etf_put_nil(args);
     return rv != 0 ? rv : buf_error(args);
 }

@@ -138,11 +138,14 @@ int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
     const struct term_key keys[] = {
         {"on_restart", AS_CALL(read_on_restart, tree)},
         {"children", AS_CALL(read_children, tree)},
+        {"carry", AS_WORD(NULL, "all", "state")},
+        {"wake_for_timers", AS_WORD(NULL, "true", "false")},
     };
 
     *ret_key = bytes_of("", 0);
     tree->on_restart = bytes_of("", 0);
     tree->children = bytes_of("", 0);
+    tree->given = given;
     return TERM_MATCH(given, IS_ATOM_OR("true", AS_KEYWORDS(keys, ret_key)));
 }
 
@@ -152,6 +155,18 @@ bool tree_spec_allows_checkpoint(struct bytes checkpoint)
 
     return !term_is(checkpoint, "manual") &&
            (callback.size == 0 || term_is(callback, "get_state"));
+}
+
+bool tree_spec_needs_timers(struct bytes given)
+{
+    struct term_iterator options = term_keywords(given);
+
+    while (term_next(&options)) {
+        if (term_is(options.key, "wake_for_timers")) {
+            return term_is(options.value, "true");
+        }
+    }
+    return false;
 }
 
 /* Only a worker can look into a module for its start function. */
@@ -182,6 +197,42 @@ static void put_present(struct term_map *map, const char *key,
     }
 }
 
+/* Advances to the next option that 0.9.0 doesn't know. */
+static bool next_later_option(struct term_iterator *options)
+{
+    while (term_next(options)) {
+        if (!term_is(options->key, "on_restart") &&
+            !term_is(options->key, "children")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* With later options the rules become a list, in which a key may repeat. */
+static void put_children(struct term_map *map, const struct tree_spec *tree)
+{
+    struct term_iterator options = term_keywords(tree->given);
+    struct term_iterator rules = term_keywords(tree->children);
+    struct buf *out;
+
+    if (!next_later_option(&options)) {
+        put_present(map, "children", tree->children);
+        return;
+    }
+    out = pair_key(map, "children");
+    do {
+        TERM_PUT_TUPLE(term_cons(out),
+                       OF_TUPLE(OF_ATOM("$quorate_option"), OF_RAW(options.key),
+                                OF_RAW(options.value)),
+                       OF_ATOM("keep"));
+    } while (next_later_option(&options));
+    while (term_next(&rules)) {
+        TERM_PUT_TUPLE(term_cons(out), OF_RAW(rules.key), OF_RAW(rules.value));
+    }
+    etf_put_nil(out);
+}
+
 void tree_spec_put(struct buf *stored, const struct tree_spec *tree)
 {
     struct term_map spec = term_map_begin(stored);
@@ -196,7 +247,7 @@ void tree_spec_put(struct buf *stored, const struct tree_spec *tree)
     put_start(stored, tree->start);
     options = term_map_begin(stored);
     put_present(&options, "on_restart", tree->on_restart);
-    put_present(&options, "children", tree->children);
+    put_children(&options, tree);
     put_present(&options, "context", tree->context);
     put_present(&options, "adopt", tree->adopt);
     put_present(&options, "resets", tree->resets);

@@ -24,6 +24,9 @@ struct tree_spec {
     /* The user's options. */
     struct bytes on_restart;
     struct bytes children;
+    /* The option `tree`, if it replaces the stored options. Its other keys are
+     * stored among `children`, where 0.9.0 ignores them. */
+    struct bytes given;
     /* The library's options. */
     struct bytes context;
     struct bytes adopt;
@@ -50,6 +53,9 @@ int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
 /* Returns whether the option `checkpoint` is absent, or has the default
  * callback. */
 bool tree_spec_allows_checkpoint(struct bytes checkpoint);
+
+/* Returns whether the option `tree` implies the option `timers`. */
+bool tree_spec_needs_timers(struct bytes given);
 
 void tree_spec_put(struct buf *stored, const struct tree_spec *tree);
 

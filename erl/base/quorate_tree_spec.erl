@@ -6,31 +6,41 @@
 %% with those of `restart', `shutdown' and `type' that the user's specification has. Members store
 %% no option `tree'. A worker of 0.8.0 lacks `quorate_tree', so it never starts the user's code
 %% without its state. For callers without this library, c_src/registry/tree_spec.c does the same.
+%%
+%% A worker of 0.9.0 refuses options that it doesn't know, but ignores a rule that fits no child. So
+%% each later option is stored in `children', as `{'$quorate_option', Key, Value} => keep'.
 -module(quorate_tree_spec).
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
 -export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
--export([start_module/2]).
+-export([start_module/2, with_implied/1]).
 
 -export_type([options/0, why/0]).
 
 -type options() :: #{on_restart => restore | fresh,
                      children => #{ModuleOrChildId :: term() =>
                                        fresh | keep | skip_terminate | module()},
+                     carry => all | state, wake_for_timers => boolean(),
                      context => true, adopt => true, resets => [term()]}.
 %% The last three are internal. `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
--type why() :: options | on_restart | children | context | adopt | resets
+-type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
              | {unknown_option, term()}.
 
--define(USER_KEYS, [on_restart, children]).
+-define(LATER_KEYS, [carry, wake_for_timers]).
+-define(LATER, '$quorate_option').
+-define(USER_KEYS, [on_restart, children | ?LATER_KEYS]).
 -define(INTERNAL_KEYS, [context, adopt, resets]).
 
 %% Options
 
 %% @doc Checks stored options, and converts `true' and lists to maps. Adds no defaults.
 -spec options(term()) -> {ok, options()} | {error, why()}.
-options(Given) -> options(Given, ?USER_KEYS ++ ?INTERNAL_KEYS).
+options(Given) ->
+    case options(Given, ?USER_KEYS ++ ?INTERNAL_KEYS) of
+        {ok, Stored} -> {ok, from_stored(Stored)};
+        {error, Why} -> {error, Why}
+    end.
 
 %% @doc As {@link options/1}, but refuses the internal keys.
 -spec user_options(term()) -> {ok, options()} | {error, why()}.
@@ -46,6 +56,14 @@ check_checkpoint(#{checkpoint := manual}) -> {error, checkpoint};
 check_checkpoint(#{checkpoint := #{callback := Callback}}) when Callback =/= get_state ->
     {error, checkpoint};
 check_checkpoint(#{}) -> ok.
+
+%% @doc Adds to the options of a sandbox those that its option `tree' needs.
+-spec with_implied(SandboxOptions :: map()) -> map().
+with_implied(Options) ->
+    case user_options(maps:get(tree, Options, true)) of
+        {ok, #{wake_for_timers := true}} -> maps:merge(#{timers => true}, Options);
+        _ -> Options
+    end.
 
 %% Specifications
 
@@ -89,7 +107,8 @@ wrap(Spec, Options) ->
         {ok, #{start := {quorate_tree, start_link, _}}} ->
             {error, {tree, spec}};
         {ok, #{start := Start}} ->
-            {ok, (given_keys(Spec))#{start => {quorate_tree, start_link, [Start, Options]}}};
+            Args = [Start, to_stored(Options)],
+            {ok, (given_keys(Spec))#{start => {quorate_tree, start_link, Args}}};
         {error, Reason} ->
             {error, Reason}
     end.
@@ -117,6 +136,27 @@ options(Given, Keys) ->
         _ -> {error, options}
     end.
 
+to_stored(Options) ->
+    case [{?LATER, Key, Value} || {Key, Value} <- maps:to_list(maps:with(?LATER_KEYS, Options))] of
+        [] ->
+            Options;
+        Later ->
+            Rules = maps:merge(maps:get(children, Options, #{}), maps:from_keys(Later, keep)),
+            maps:without(?LATER_KEYS, Options#{children => Rules})
+    end.
+
+%% The options of still later releases stay among the rules.
+from_stored(Stored) ->
+    Rules = maps:get(children, Stored, #{}),
+    Later = [Each || {?LATER, Key, Value} = Each <- maps:keys(Rules),
+                     lists:member(Key, ?LATER_KEYS), is_valid(Key, Value)],
+    Options = maps:merge(maps:from_list([{Key, Value} || {_, Key, Value} <- Later]), Stored),
+    case maps:without(Later, Rules) of
+        Rules -> Options;
+        None when map_size(None) =:= 0 -> maps:remove(children, Options);
+        Rest -> Options#{children := Rest}
+    end.
+
 check(Options, Keys) ->
     case {maps:keys(maps:without(Keys, Options)),
           [Key || {Key, Value} <- maps:to_list(Options), not is_valid(Key, Value)]} of
@@ -127,6 +167,8 @@ check(Options, Keys) ->
 
 is_valid(on_restart, How) -> How =:= restore orelse How =:= fresh;
 is_valid(children, #{} = Children) -> lists:all(fun is_rule/1, maps:values(Children));
+is_valid(carry, What) -> What =:= all orelse What =:= state;
+is_valid(wake_for_timers, Wakes) -> is_boolean(Wakes);
 is_valid(context, true) -> true;
 is_valid(adopt, true) -> true;
 is_valid(resets, Resets) when length(Resets) >= 0 -> true;

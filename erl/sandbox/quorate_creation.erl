@@ -177,7 +177,8 @@ request(Function, Id, Spec, #{isolation := false} = Options) ->
 request(Function, Id, Spec, #{tree := false} = Options) ->
     request(Function, Id, Spec, maps:remove(tree, Options));
 request(Function, Id, Spec, #{tree := _} = Given) ->
-    Options = maps:merge(#{checkpoint => #{}}, maps:remove(tree, Given)),
+    Options = maps:merge(#{checkpoint => #{}},
+                         maps:remove(tree, quorate_tree_spec:with_implied(Given))),
     case tree(Spec, Given) of
         {ok, Wrapped} -> request(Function, Id, Wrapped, Options);
         {error, Reason} -> {error, {badarg, Reason}}

@@ -108,7 +108,7 @@ wrap(Child, Options) ->
 
 %% A leader of 0.8.0 can't compare specifications.
 write(Spec, Changes, #{digest := Digest}, Store) ->
-    Plain = (maps:remove(tree, Changes))#{spec => Spec},
+    Plain = (maps:remove(tree, quorate_tree_spec:with_implied(Changes)))#{spec => Spec},
     case Store(Plain#{if_spec => Digest}) of
         {error, unsupported} -> Store(Plain);
         Result -> Result
