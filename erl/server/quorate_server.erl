@@ -398,7 +398,7 @@ state_at(Server, At) ->
     case with_id(Server, fun(Id) -> quorate:state_at(Id, At) end) of
         {ok, Value, Version} ->
             case quorate_server_value:saved(Value) of
-                {ok, Saved} -> {ok, Saved, Version};
+                {ok, Saved} -> {ok, quorate_server_structs:renew({?MODULE, []}, Saved), Version};
                 error -> {error, not_found}
             end;
         {error, Reason} ->

@@ -7,14 +7,20 @@
 %% default fields. A state that older code has saved could otherwise fail in the new code. An update
 %% collects the modules of the structs, finds the present name and the defaults of each, and
 %% rebuilds the term if any struct differs.
+%%
+%% The same pass renews what an upgrade of OTP or Elixir breaks: a `Regex', a `MapSet', and a state
+%% of `rand', which counts as a struct of that module.
 -module(quorate_server_structs).
 
--export([modules/2, update/2, convert/3, module/2]).
+-export([modules/2, update/2, renew/2, convert/3, module/2]).
 
 -export_type([renames/0]).
 
 %% The module of a server, and the names that it had, or may have had.
 -type renames() :: {module(), Former :: [binary()]}.
+
+-define(IS_GENERATOR(Map),
+        (is_function(map_get(next, Map), 1) andalso is_atom(map_get(type, Map)))).
 
 %% @doc Returns the modules of the structs among the first `Max' parts of a term.
 -spec modules(term(), Max :: pos_integer() | infinity) -> [module()].
@@ -27,13 +33,18 @@ modules(Term, Max) -> element(2, search(Term, {Max, []})).
 update(Renames, Term) ->
     replace(fun(_, Defaults) -> Defaults end, Renames, Term).
 
+%% @doc As {@link update/2}, without adding fields to the user's structs.
+-spec renew(renames(), term()) -> term().
+renew(Renames, Term) -> replace(fun(Name, _) -> #{'__struct__' => Name} end, Renames, Term).
+
 %% @doc Passes a saved state through the user's load/2, and updates the result. load/2 gets the
 %% structs with their new names and without new fields. If no clause matches, it gets the old names.
 -spec convert(fun((term()) -> term()), renames(), Saved :: term()) -> term().
 convert(Load, Renames, Saved) ->
-    Renamed = replace(fun(Name, _) -> #{'__struct__' => Name} end, Renames, Saved),
+    Renamed = renew(Renames, Saved),
     update(Renames, try Load(Renamed)
-                    catch error:function_clause when Renamed =/= Saved -> Load(Saved)
+                    catch error:function_clause when Renamed =/= Saved ->
+                        Load(renew({?MODULE, []}, Saved))
                     end).
 
 %% @doc Returns the new name of a module that is gone, by the rule of {@link update/2}.
@@ -63,6 +74,8 @@ search(Tuple, {Left, Modules}) when is_tuple(Tuple) ->
     search_tuple(Tuple, 1, {Left - 1, Modules});
 search(#{'__struct__' := Module} = Map, {Left, Modules}) when is_atom(Module) ->
     search_map(maps:iterator(Map), {Left - 1, ordsets:add_element(Module, Modules)});
+search(Map, {Left, Modules}) when ?IS_GENERATOR(Map) ->
+    search_map(maps:iterator(Map), {Left - 1, ordsets:add_element(rand, Modules)});
 search(#{} = Map, {Left, Modules}) ->
     search_map(maps:iterator(Map), {Left - 1, Modules});
 search(_, {Left, Modules}) ->
@@ -87,12 +100,23 @@ search_map(Iterator, Found) ->
 %% `Fields' returns the map to merge under each struct of a module: all defaults, or only the new
 %% name. A term that needs no change is not copied.
 replace(Fields, Renames, Term) ->
-    Structs = maps:from_list([{Module, Fields(Name, Defaults)}
-                              || Module <- modules(Term, infinity),
-                                 #{'__struct__' := Name} = Defaults <- [find(Module, Renames)]]),
+    Structs = maps:from_list([{Module, Change} || Module <- modules(Term, infinity),
+                                                  Change <- change(Module, Fields, Renames, Term)]),
     case map_size(Structs) > 0 andalso is_outdated(Term, Structs) of
         true -> rebuild(Term, Structs);
         false -> Term
+    end.
+
+change(rand, _, _, _) ->
+    [generator];
+change('Elixir.Regex', _, _, Term) ->
+    [{replace, quorate_runtime_terms:regexes(Term)}];
+change(Module, Fields, Renames, _) ->
+    case find(Module, Renames) of
+        %% With the field `version' of Elixir 1.14, a set equals none of a later release.
+        #{'__struct__' := 'Elixir.MapSet'} = Defaults -> [{only, Defaults}];
+        #{'__struct__' := Name} = Defaults -> [Fields(Name, Defaults)];
+        _ -> []
     end.
 
 is_outdated(#{} = Map, Structs) ->
@@ -108,8 +132,14 @@ rebuild(Tuple, Structs) when is_tuple(Tuple) ->
 rebuild(Other, _) -> Other.
 
 fill(#{'__struct__' := Module} = Map, Structs) when is_map_key(Module, Structs) ->
-    #{'__struct__' := Name} = Fields = map_get(Module, Structs),
-    maps:merge(Fields, Map#{'__struct__' := Name});
+    case map_get(Module, Structs) of
+        #{'__struct__' := Name} = Fields -> maps:merge(Fields, Map#{'__struct__' := Name});
+        {only, Fields} -> maps:merge(Fields, maps:intersect(Fields, Map));
+        {replace, Renewed} -> maps:get(Map, Renewed, Map);
+        generator -> Map
+    end;
+fill(Map, #{rand := generator}) when ?IS_GENERATOR(Map) ->
+    quorate_runtime_terms:generator(Map);
 fill(Map, _) ->
     Map.
 

@@ -76,7 +76,7 @@ run({job, Name}, #{result := Result} = Job, Run, #server{id = Id} = Server) ->
     Handled;
 run(_, #{to := To, messages := [First | _], result := Reason}, Run, Server) ->
     Message = quorate_outbox:message_bytes(First),
-    Args = [quorate_etf:decode(To), decode(Message, Server), quorate_etf:decode(Reason)],
+    Args = [quorate_etf:decode(To), decode(Message, Server), decode(Reason, Server)],
     Run(handle_undelivered, Args, #{repeats => true}, Server).
 
 steps(#{truncated := true}, _) ->
