@@ -371,6 +371,7 @@
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \
         0)                                                                     \
+    ONE(STARTS, 4, HEALTH, "starts", 1, READ, READ, A(WORKER), 0)              \
     ONE(PROBES, 1, HEALTH, "probes", 0, LOCAL, READ, A(0), 0)
 
 #endif

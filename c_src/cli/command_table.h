@@ -41,7 +41,7 @@
         "show the status of a member and its cluster",                         \
         "quorate status    -t q1@10.0.0.1")                                    \
     ASK(WAIT, "wait", wait_run, wait_question, NULL, 0,                        \
-        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(FOR),                 \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(FOR) TAKES(WORKER),   \
         "wait until a member is ready",                                        \
         "quorate wait      -t q1@10.0.0.1 --for ready --timeout 60")           \
     ASK(PROBE, "probe", probe_run, probe_question, "startup|ready|live", 1,    \
@@ -107,9 +107,10 @@
         ASKS TAKES(REPOSITORY) TAKES(KEY_FILE) TAKES(YES),                     \
         "delete a sandbox with all its data",                                  \
         "quorate sandbox erase user-42 --repository /backups -t q1@10.0.0.1")  \
-    ASK(SANDBOX_RETRY, "sandbox retry", client_run, sandbox_retry_question,    \
-        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \
-        "restart a failed sandbox",                                            \
+    ASK(SANDBOX_RETRY, "sandbox retry", sandbox_retry_run,                     \
+        sandbox_retry_question, "[ID]", 1,                                     \
+        ASKS TAKES(ALL) TAKES(PREFIX) TAKES(YES),                              \
+        "restart a failed sandbox, or all of them",                            \
         "quorate sandbox retry user-42 -t q1@10.0.0.1")                        \
     ASK(SANDBOX_SLEEP, "sandbox sleep", client_run, sandbox_sleep_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \

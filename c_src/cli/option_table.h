@@ -95,12 +95,23 @@
     OPTION(DELETE_STATES, delete_states, 0, FLAG, NULL, NULL, 0,               \
            "delete the states without an entry",                               \
            "`recover evicted`: also delete these states permanently")          \
-    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas|tolerance", NULL, 0,          \
-        "what to wait for (default ready)",                                    \
+    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas|tolerance|starts",         \
+        NULL, 0, "what to wait for (default ready)",                           \
         "`wait`: `quorum`: a majority is reachable; `ready` (default): also, " \
         "the member has applied all committed entries; `replicas`: also, all " \
         "states are fully replicated; `tolerance`: also, the voters would "    \
-        "keep their majority if one more stopped, which takes at least three") \
+        "keep their majority if one more stopped, which takes at least "       \
+        "three; `starts`: it is ready, and saved states start under the code " \
+        "of its node ([deploying](../start/deploying.md#deploying-new-code))") \
+    OPTION(WORKER, worker, 0, TEXT, "NODE", NULL, 0,                           \
+           "the node that was just deployed",                                  \
+           "`wait --for starts`: the node that was just deployed; by default " \
+           "that of an embedded member, or else the newest worker")            \
+    OPTION(ALL, all, 0, FLAG, NULL, NULL, 0,                                   \
+           "all failed sandboxes that are safe to retry",                      \
+           "`sandbox retry`: all failed sandboxes. It skips and lists those "  \
+           "that are quarantined, stopped by a policy or a budget, or have "   \
+           "lost their state or entry")                                        \
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
            "hold the version, to allow a rollback",                            \
            "`cluster version`: hold the version, to allow a "                  \
@@ -122,8 +133,9 @@
            "`log level`: only this [subsystem](log-events.md)")                \
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
            "only ids or keys that begin with this text",                       \
-           "`sandboxes`, `config list`, `backup`, `conflict`, `recover "       \
-           "evicted`: only ids or keys that begin with this text")             \
+           "`sandboxes`, `sandbox retry`, `config list`, `backup`, "           \
+           "`conflict`, `recover evicted`: only ids or keys that begin "       \
+           "with this text")                                                   \
     OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \
            "the key of an encrypted repository",                               \
            "`backup`, `sandbox erase`: the key of an encrypted "               \

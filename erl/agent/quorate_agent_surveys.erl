@@ -32,6 +32,10 @@ asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = L
                 spawn(fun() -> Answer(quorate_config_server:answer(Question)) end);
             {deployment, App, Number, Round} ->
                 spawn(fun() -> Answer(quorate_deployment_table:report(App, Number, Round)) end);
+            code ->
+                spawn(fun() -> Answer(quorate_code_identity:get()) end);
+            starts ->
+                spawn(fun() -> Answer(quorate_start_review:verdict()) end);
             free_resources ->
                 Answer(quorate_reclaimer:lacks(resources));
             tasks ->

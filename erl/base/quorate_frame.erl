@@ -41,7 +41,7 @@
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
                  | {finding, timer | load | work | held | projection | replaced | horizon
-                             | hung_job | transaction,
+                             | hung_job | transaction | start,
                     binary() | earlier | clear}
                  | {server_write,
                     state_size() | {same_state, state_size()} | none | deleted,
@@ -159,7 +159,7 @@ is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
     lists:member(Kind, [timer, load, work, held, projection, replaced, hung_job, horizon,
-                        transaction])
+                        transaction, start])
         andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({permit, Ticket, What}, _) when What =:= started; What =:= release -> ?IS_COUNT(Ticket);
 is_message({permit, Ticket, #{for := For, tenant := Tenant, waited := Ms, ahead := Ahead,

@@ -10,7 +10,7 @@
 report() ->
     Summary = quorate_server_findings:summary(),
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
-                                              checkpoints_lose_state],
+                                              checkpoints_lose_state, states_not_starting],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -26,6 +26,10 @@ texts(checkpoints_lose_state) ->
     #{meaning => <<"A sandbox has state that its checkpoints don't save or don't restore.">>,
       action => <<"Checkpoints continue, and a restart loses that state.">>,
       advice => <<"Give the sandbox the option `tree: true`.">>};
+texts(states_not_starting) ->
+    #{meaning => <<"Saved states have failed to start on this worker.">>,
+      action => <<"They stay stored.">>,
+      advice => <<"The log has the errors. Correct the code that loads them.">>};
 texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,

@@ -42,7 +42,7 @@
                    state_lost => true, restore => none | {pos_integer(), take | resolve},
                    restored_at => pos_integer(), % Unix time of the cluster's restore or adoption
                    deployment => quorate_deployment_table:order(), traceparent => binary(),
-                   has_crashed => true, is_suspect => true, atom() => term()}.
+                   has_crashed => true, has_failed => true, is_suspect => true, atom() => term()}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
 
@@ -168,13 +168,18 @@ handle_cast({start, #{traceparent := Traceparent} = Order}, #state{id = Id} = St
     quorate_trace_sdk:without(fun() -> quorate_trace:serve(Parent, start_function, Id, Start) end);
 handle_cast({start, #{state_lost := true}}, State) ->
     {stop, {shutdown, {failed, state_lost}}, State};
-handle_cast({start, Order}, State) ->
+handle_cast({start, Order}, Before) ->
+    State = Before#state{blame = case Order of
+                                     #{state := none} -> none;
+                                     #{has_failed := true} -> follows;
+                                     #{} -> own
+                                 end},
     try read(Order, State) of
         {Spec, Options, Recovered, Restore} ->
             Loop = quorate_crash_loop:new(is_map_key(has_crashed, Order)),
             start(Spec, Options, {Restore, Recovered}, State#state{loop = Loop})
     catch
-        error:badarg -> {stop, {shutdown, {failed, unreadable}}, State};
+        error:badarg -> failed(unreadable, State);
         throw:{failed, _} = End -> {stop, {shutdown, End}, State}
     end;
 handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->

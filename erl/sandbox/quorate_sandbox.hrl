@@ -15,6 +15,8 @@
          options = #{} :: map(),
          child :: quorate_spec:child() | undefined,
          pid :: pid() | undefined,
+         %% Set until the child has started, if it has a saved state.
+         blame = none :: quorate_start_failures:blame() | none,
          last = [] :: [pid()],                  % the last child, alive or not
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first

@@ -93,12 +93,14 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
 %% Usually linked already; linking again changes nothing.
 started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
     true = link(Pid),
+    ok = clear_failure(State),
     ok = pass_on_origin(Pid, State),
     Child = quorate_spec:adapt(State#state.child, Pid),
     Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
     Checkpoints = quorate_checkpoint_scheduler:started(State#state.checkpoints),
     State1 = note_unsaved(check_context(State#state{pid = Pid, last = [Pid], child = Child,
-                                                    loop = Loop, checkpoints = Checkpoints})),
+                                                    loop = Loop, checkpoints = Checkpoints,
+                                                    blame = none})),
     ok = quorate_restart_watch:started(Child, Pid),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_start_state:started(Id, State#state.options, Pid),
@@ -107,6 +109,10 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     {min_heap_size, Words} = erlang:system_info(min_heap_size),
     _ = process_flag(min_heap_size, Words),
     {noreply, watch(State1), hibernate}.
+
+%% A server loads its state later, and reports the outcome itself.
+clear_failure(#state{child = #{start := {quorate_server, start_link, _}}}) -> ok;
+clear_failure(#state{id = Id}) -> quorate_start_failures:clear(Id).
 
 %% A server takes these values itself.
 pass_on_origin(_, #state{child = #{start := {quorate_server, start_link, _}}, options = Options})
@@ -153,8 +159,14 @@ failed(Reason, State) ->
     receive
         {over_budget, starting, _, Why} -> finish({failed, {quorate_halt, Why}}, State)
     after 0 ->
+        ok = note_failure(Reason, State),
         finish({failed, Reason}, State)
     end.
+
+note_failure(_, #state{blame = none}) ->
+    ok;
+note_failure(Reason, #state{id = Id, blame = Blame}) ->
+    quorate_start_failures:failed(Id, Reason, Blame).
 
 %% A server that has no state any more (quorate_server.hrl).
 -spec ended(term(), #state{}) -> result().

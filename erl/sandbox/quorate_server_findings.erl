@@ -21,7 +21,8 @@
 
 -type kind() :: tree | set_aside | lossy
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
-              | transaction | waiting.
+              | transaction | waiting
+              | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
@@ -48,6 +49,10 @@ start_link() ->
 %% @doc Notes a problem of a server that runs here, with a text of quorate_reason:kind/1.
 %% `earlier': it began under an earlier process, whose reason this node may know.
 -spec report(quorate:id(), kind(), binary() | earlier) -> ok.
+report(_, start, earlier) ->
+    ok;
+report(Id, start, Text) ->
+    quorate_start_failures:add(Id, Text, own);
 report(Id, Kind, earlier) ->
     report(Id, Kind, case ets:lookup(table(Kind), Id) of
                          [{_, Text, _, _}] -> Text;
@@ -65,6 +70,8 @@ report(Id, Kind, Text) ->
     gen_server:cast(?MODULE, reported).
 
 -spec clear(quorate:id(), kind()) -> ok.
+clear(Id, start) ->
+    quorate_start_failures:clear(Id);
 clear(Id, Kind) ->
     true = ets:delete(table(Kind), Id),
     ok.
@@ -98,7 +105,8 @@ summary() ->
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
                                        {jobs_hung, hung_job}, {steps_in_transactions, transaction}],
-                       {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
+                       {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]
+                   ++ maps:to_list(quorate_start_failures:summary())).
 
 -spec init([]) -> {ok, positions()}.
 init([]) ->

@@ -111,7 +111,8 @@ static int parse_wait(struct bytes value, enum options_wait *ret_wait,
     static const char *const names[] = {[OPTIONS_WAIT_READY] = "ready",
                                         [OPTIONS_WAIT_QUORUM] = "quorum",
                                         [OPTIONS_WAIT_REPLICAS] = "replicas",
-                                        [OPTIONS_WAIT_TOLERANCE] = "tolerance"};
+                                        [OPTIONS_WAIT_TOLERANCE] = "tolerance",
+                                        [OPTIONS_WAIT_STARTS] = "starts"};
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (text_is(value, names[i])) {
@@ -120,9 +121,8 @@ static int parse_wait(struct bytes value, enum options_wait *ret_wait,
         }
     }
     value_put_quoted(error, value);
-    buf_printf(
-        error,
-        " is not a condition; give ready, quorum, replicas or tolerance");
+    buf_printf(error, " is not a condition; give ready, quorum, replicas, "
+                      "tolerance or starts");
     return ERR_BADARG;
 }
 

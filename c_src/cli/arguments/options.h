@@ -50,6 +50,7 @@ enum options_wait {
     OPTIONS_WAIT_QUORUM,
     OPTIONS_WAIT_REPLICAS,
     OPTIONS_WAIT_TOLERANCE,
+    OPTIONS_WAIT_STARTS,
 };
 
 /* The member that a command asks. */

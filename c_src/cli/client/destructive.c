@@ -30,6 +30,9 @@ static enum danger if_state_is_lost(const struct options *options)
     enum danger danger = UNKNOWN;
     struct client client;
 
+    if (options->local.all > 0) {
+        return HARMLESS; /* it skips lost states */
+    }
     ask_init(&client, options);
     client.timeout_ms = (uint32_t)size_min(client.timeout_ms, LOOKUP_MS);
     if (ask(&client, &sandbox_show_question) == CLI_EXIT_OK) {

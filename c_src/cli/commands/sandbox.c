@@ -93,10 +93,6 @@ const struct question sandbox_stop_question = {.module = "quorate",
                                                .function = "stop_sandbox",
                                                .put_call = call_put_words};
 
-const struct question sandbox_retry_question = {.module = "quorate",
-                                                .function = "retry_sandbox",
-                                                .put_call = call_put_words};
-
 const struct question sandbox_sleep_question = {
     .module = "quorate", .function = "sleep", .put_call = call_put_words};
 

@@ -3,6 +3,7 @@
  * member is asked again; a wrong cookie is an error. */
 #include "cli/client/client.h"
 #include "cli/commands.h"
+#include "cli/commands/wait_starts.h"
 #include "cli/output/durations.h"
 #include "cli/output/refusal.h"
 #include "command/command.h"
@@ -115,7 +116,7 @@ static enum cli_exit ask_status(struct client *client)
 }
 
 /* Asks once. Returns CLI_EXIT_OK, or another code with a reason. */
-static enum cli_exit look(struct client *client)
+static enum cli_exit look(struct client *client, struct wait_starts *starts)
 {
     enum cli_exit code = ask_status(client);
     const char *missing;
@@ -125,7 +126,9 @@ static enum cli_exit look(struct client *client)
     }
     missing = missing_in(buf_bytes(&client->answer), client->options->wait);
     if (missing == NULL) {
-        return CLI_EXIT_OK;
+        return client->options->wait == OPTIONS_WAIT_STARTS
+                   ? wait_starts_look(client, starts)
+                   : CLI_EXIT_OK;
     }
     buf_printf(&client->why, "%s", missing);
     if (term_has(buf_bytes(&client->answer), "failing_voters")) {
@@ -157,6 +160,7 @@ static enum cli_exit await(struct client *client)
     uint64_t end_ms = clock_now_ms() + options->timeout_ms;
     uint64_t left_ms = options->timeout_ms;
     char why[SETTINGS_ERROR_SIZE_MAX] = "";
+    struct wait_starts starts = {0};
     uint32_t refusals = 0;
 
     for (;;) {
@@ -164,7 +168,11 @@ static enum cli_exit await(struct client *client)
         uint64_t next_ms;
 
         client->timeout_ms = (uint32_t)size_min(left_ms, QUESTION_MAX_MS);
-        code = look(client);
+        code = look(client, &starts);
+        if (starts.is_final) {
+            print_sentence(&client->why);
+            return code;
+        }
         if (!is_passing(code, client, &refusals)) {
             return client_tell_failure(client, code);
         }

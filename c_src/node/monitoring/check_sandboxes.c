@@ -271,13 +271,13 @@ void check_final_checkpoints_missing(const struct node *node,
 }
 
 static void add_servers(struct findings *findings, const struct agent *agent,
-                        const struct server_problem *problem)
+                        const struct server_problem *problem, const char *noun)
 {
     for (size_t i = 0; agent->link != NULL && i < problem->example_count; i++) {
         if (problem->count > problem->example_count) {
-            findings_add(findings, agent->worker, "%s, among %llu servers",
+            findings_add(findings, agent->worker, "%s, among %llu %s",
                          problem->examples[i],
-                         (unsigned long long)problem->count);
+                         (unsigned long long)problem->count, noun);
         } else {
             findings_add(findings, agent->worker, "%s", problem->examples[i]);
         }
@@ -292,7 +292,8 @@ static void add_server_problems(const struct node *node,
     size_t position = 0;
 
     while ((agent = agents_next(node, &position)) != NULL) {
-        add_servers(findings, agent, &agent->servers[kind]);
+        add_servers(findings, agent, &agent->servers[kind],
+                    kind == STATES_NOT_STARTING ? "sandboxes" : "servers");
     }
 }
 
@@ -341,6 +342,12 @@ void check_projections_lagging(const struct node *node,
                                struct findings *findings)
 {
     add_server_problems(node, findings, SERVERS_PROJECTIONS_LAGGING);
+}
+
+void check_states_not_starting(const struct node *node,
+                               struct findings *findings)
+{
+    add_server_problems(node, findings, STATES_NOT_STARTING);
 }
 
 void check_servers_not_loading(const struct node *node,

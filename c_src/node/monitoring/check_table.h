@@ -571,6 +571,12 @@
           "a limit.",                                                          \
           "The log of the worker names the job. If it hangs, interrupt it "    \
           "and give it a `timeout`, as the guide to the life of a job shows.") \
+    CHECK(states_not_starting, MEMBER, NOTE, 0,                                \
+          "Saved states have failed to start on this worker.",                 \
+          "They stay stored, and run on a worker with other code while there " \
+          "is one.",                                                           \
+          "Stop the deployment, and keep the old nodes running. The log of "   \
+          "the worker has the errors. Deploy a fix or the earlier release.")   \
     CHECK(steps_in_transactions, MEMBER, NOTE, 0,                              \
           "A job has run a step inside `Repo.transaction`.",                   \
           "The step stays saved after a rollback, so its rows would be lost.", \

@@ -108,6 +108,7 @@ struct scheduling {
     uint32_t places_in_flight;  /* proposed, not applied */
     struct list proposed_moves; /* struct place: those of them that move */
     uint64_t due_ms;            /* time of the next search */
+    uint64_t backoffs_end_ms;   /* of the longest one */
     uint64_t admitted_ms;       /* time of the last merge into this cluster */
     uint64_t returned_ms;       /* when a lost worker last got a new lease */
     uint64_t returned_lease;    /* that lease */
@@ -193,6 +194,17 @@ extern const struct handler selector_handlers[];
 
 /* Sets the verdicts of the last selection, and returns its rows. */
 const struct placement_candidate *selector_explain(struct node *node);
+
+/* Returns whether this is the sandbox's first failure on that worker. */
+bool backoffs_note_failure(struct sandbox_local *local,
+                           const struct worker *worker);
+void backoffs_begin(const struct node *node, struct sandbox_local *local,
+                    uint64_t ms);
+/* Returns a worker on which it hasn't failed yet, or NULL. `lease`: only that
+ * worker; 0: any. */
+struct worker *backoffs_untried(const struct node *node,
+                                const struct sandbox_local *local,
+                                uint64_t lease);
 
 void wakeups_turn(struct node *node); /* leader only */
 

@@ -117,6 +117,17 @@ struct planner_sandbox rebalancer_describe(const struct node *node,
                      (local != NULL && scheduler_is_proposed(node, local))};
 }
 
+/* A canary release tries the sandboxes of its application itself. */
+bool rebalancer_may_sample(struct node *node, struct sandbox *sandbox,
+                           const struct worker *to)
+{
+    struct planner_sandbox offer = rebalancer_describe(node, sandbox, true);
+
+    return term_has(sandbox->options, "checkpoint") && !sandbox->has_app &&
+           !offer.is_pinned && !offer.is_forbidden && !offer.is_moving &&
+           !offer.has_stayed && selector_allows_move(node, sandbox, to);
+}
+
 uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
                           const struct worker *worker, bool is_asked,
                           uint32_t max)

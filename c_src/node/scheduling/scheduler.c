@@ -182,7 +182,7 @@ static void wait_for_code(struct node *node, const struct sandbox *sandbox,
         .type = COMMAND_GIVE_UP, .id = sandbox->id, .epoch = sandbox->epoch};
 
     local->return_count++;
-    local->place_after_ms = node->now_ms + backoff_ms(local->return_count);
+    backoffs_begin(node, local, backoff_ms(local->return_count));
     if (is_refused_by_all(node, local)) {
         missing_code_forget(&local->refused);
         if (!sandbox->has_run) {
@@ -211,8 +211,9 @@ static int choose_caller(struct node *node, const struct sandbox_local *local,
     return ERR_NO_CAPACITY;
 }
 
-/* Avoids the worker of the last failed start, unless no other one can take
- * it. */
+/* Avoids the workers of the failed starts, or else that of the last one, unless
+ * no other one can take it. Workers with broken code are the emptiest, so it
+ * would otherwise alternate between two of them. */
 int scheduler_choose(struct node *node, const struct sandbox *sandbox,
                      const struct sandbox_local *local,
                      struct placement_view *ret_view)
@@ -220,14 +221,18 @@ int scheduler_choose(struct node *node, const struct sandbox *sandbox,
     struct placement_request wanted = {.cpu = sandbox->need.cpu,
                                        .memory = sandbox->need.memory,
                                        .profile = PLACEMENT_SPREAD};
-    struct selector_choice choice = {.excluded_lease = local->failed_lease,
-                                     .refused = &local->refused,
-                                     .module =
-                                         missing_code_module(sandbox->spec),
-                                     .options = sandbox->options,
-                                     .sandbox = sandbox};
+    struct selector_choice choice = {
+        .excluded_lease = local->failed_lease,
+        .refused = local->tried.count > 0 ? &local->tried : &local->refused,
+        .module = missing_code_module(sandbox->spec),
+        .options = sandbox->options,
+        .sandbox = sandbox};
     int rv = selector_choose(node, &wanted, &choice, ret_view);
 
+    if (rv != 0 && choice.refused != &local->refused) {
+        choice.refused = &local->refused;
+        rv = selector_choose(node, &wanted, &choice, ret_view);
+    }
     if (rv != 0 && (choice.excluded_lease != 0 || choice.module != 0)) {
         choice.excluded_lease = 0;
         choice.module = 0;
@@ -262,6 +267,9 @@ int scheduler_place(struct node *node, struct sandbox_local *local)
     }
     if (rv != 0) {
         return rv;
+    }
+    if (local->hopeful_lease != 0 && !probation_holds(node, sandbox)) {
+        worker = backoffs_untried(node, local, local->hopeful_lease);
     }
     if (worker == NULL || !selector_prefer(node, worker)) {
         worker = probation_choose(node, sandbox, view.workers[view.chosen]);
@@ -462,10 +470,17 @@ void scheduler_start_failed(const struct node *node,
         term_has(event->sandbox->options, "isolation")) {
         attempts += BACKOFF_ISOLATED_STEPS;
     }
-    if (local != NULL) {
-        local->place_after_ms = node->now_ms + backoff_ms(attempts);
-        local->failed_lease = event->worker != NULL ? event->worker->lease : 0;
+    if (local == NULL) {
+        return;
     }
+    /* A state that doesn't fit one worker's code may fit that of the next. */
+    if (event->worker != NULL && backoffs_note_failure(local, event->worker) &&
+        term_is(term_at(event->sandbox->reason, 0), "cannot_restore") &&
+        backoffs_untried(node, local, 0) != NULL) {
+        attempts = 1;
+    }
+    backoffs_begin(node, local, backoff_ms(attempts));
+    local->failed_lease = event->worker != NULL ? event->worker->lease : 0;
 }
 
 void scheduler_returned(struct node *node, const struct command_event *event)
@@ -484,10 +499,12 @@ void scheduler_returned(struct node *node, const struct command_event *event)
     local->place_after_ms = 0;
     if (worker == NULL) {
         missing_code_forget(&local->refused); /* a user asks to try again */
+        missing_code_forget(&local->tried);
     } else if (full_workers_note(node, local, worker)) {
         return; /* the next one gets it */
     } else if (lacks_code &&
                missing_code_refuse(&local->refused, worker->lease)) {
+        (void)backoffs_note_failure(local, worker);
         owner = worker_local(node, worker);
         if (owner != NULL) {
             missing_code_note(&owner->missing, sandbox->spec, sandbox->reason,
@@ -520,6 +537,9 @@ void scheduler_started(const struct sandbox *sandbox)
 
     if (local != NULL) {
         missing_code_forget(&local->refused);
+        local->has_bounced = local->tried.count > 0 && local->balanced_ms != 0;
+        missing_code_forget(&local->tried);
+        local->hopeful_lease = 0;
         local->is_start_outdated = false;
         local->return_count = 0;
         local->refusal_count = 0;

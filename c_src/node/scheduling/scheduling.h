@@ -100,6 +100,16 @@ bool rebalancer_asks_for_tasks(struct node *node);
 void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox);
 void rebalancer_tasks_known(struct node *node);
 
+/* Returns whether a sandbox may move to a worker in order to try its code. */
+bool rebalancer_may_sample(struct node *node, struct sandbox *sandbox,
+                           const struct worker *to);
+
+/* While backoffs are long, the leader asks each worker for its code. */
+bool backoffs_are_long(const struct node *node);
+/* Returns whether to ask this worker now. */
+bool backoffs_ask_for_code(struct node *node, struct worker *worker);
+void backoffs_take_code(struct node *node, struct bytes name, uint64_t code);
+
 /* Returns whether a worker is drained, and none of its sandboxes is leaving. */
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 

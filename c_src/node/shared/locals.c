@@ -34,6 +34,7 @@ void sandbox_locals_free(struct node *node)
 
         if (local != NULL) {
             missing_code_forget(&local->refused);
+            missing_code_forget(&local->tried);
             mem_free(local);
             sandbox->user_data = NULL;
         }

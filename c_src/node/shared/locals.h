@@ -46,11 +46,14 @@ struct sandbox_local {
     uint32_t return_count;  /* leader: times it was given back */
     uint32_t refusal_count; /* leader: workers in a row that were full */
     struct missing_code_leases refused; /* leader: workers without its code */
-    struct list pace_link;              /* in a list of the restart limit */
-    uint64_t paced_ms;                  /* time when it entered that list */
-    enum restart_ring restart_ring;     /* that list */
-    bool is_waking;                     /* from its wake-up until it runs */
+    struct missing_code_leases tried;   /* see node/scheduling/backoffs.c */
+    uint64_t hopeful_lease; /* of the worker that ended its backoff; or 0 */
+    struct list pace_link;  /* in a list of the restart limit */
+    uint64_t paced_ms;      /* time when it entered that list */
+    enum restart_ring restart_ring; /* that list */
+    bool is_waking;                 /* from its wake-up until it runs */
     bool is_start_outdated; /* it was changed after its start was ordered */
+    bool has_bounced;       /* it failed to start where it was rebalanced to */
     bool is_sent_away;      /* its latest move was automatic */
     bool is_shed;           /* that move counts in its worker's `shed_count` */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
@@ -76,6 +79,10 @@ struct worker_local {
                             refused; 0: none */
     uint64_t refused_last_ms; /* last refusal */
     struct missing_code missing;
+    uint64_t code; /* leader: identifies its code under `code_lease` */
+    uint64_t code_lease;
+    uint64_t code_asked_lease;
+    uint64_t code_asked_ms;
     uint32_t suspects;      /* leader: sandboxes on probation there */
     uint32_t suspects_max;  /* leader: the smallest batch size of these */
     uint32_t row;           /* of the worker in the table of node/scheduling/ */

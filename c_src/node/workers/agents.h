@@ -44,6 +44,7 @@ enum worker_problem_kind {
 enum server_problem_kind {
     SERVERS_TIMERS_FAILING,
     SERVERS_NOT_LOADING,
+    STATES_NOT_STARTING,
     SERVERS_WORK_FAILING,
     SERVERS_WORK_HELD,
     SERVERS_WORK_REPLACED,

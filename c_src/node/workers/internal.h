@@ -73,6 +73,7 @@ struct workers {
 extern const struct handler checkpoints_handlers[];
 extern const struct handler conflicts_handlers[];
 extern const struct handler differences_handlers[];
+extern const struct handler codes_handlers[];
 extern const struct handler reverts_handlers[];
 
 /* conflicts.c: writes the state of a copy for a request; only the value of
@@ -366,6 +367,7 @@ void usage_tick(struct node *node); /* leader */
 
 /* tasks.c */
 void tasks_tick(struct node *node); /* leader */
+void codes_tick(struct node *node); /* leader */
 
 /* conflicts.c */
 void conflicts_event(struct node *node, const struct command_event *event);

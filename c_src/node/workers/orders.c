@@ -129,6 +129,9 @@ static void send_start(struct node *node, const struct agent *agent,
     if (registry_facts(&node->machine.registry, sandbox).crashes > 0) {
         pair_bool(&map, "has_crashed", true);
     }
+    if (sandbox->failures > 0) {
+        pair_bool(&map, "has_failed", true);
+    }
     if (may_have_killed_node(node, sandbox)) {
         pair_bool(&map, "is_suspect", true);
     }

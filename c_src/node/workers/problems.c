@@ -82,6 +82,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_servers, &agent->servers[SERVERS_TIMERS_FAILING])},
         {"servers_not_loading",
          AS_CALL(read_servers, &agent->servers[SERVERS_NOT_LOADING])},
+        {"states_not_starting",
+         AS_CALL(read_servers, &agent->servers[STATES_NOT_STARTING])},
         {"work_failing",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_FAILING])},
         {"work_held",

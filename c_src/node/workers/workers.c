@@ -77,6 +77,7 @@ static void tick(struct node *node)
         servers_tick(node);
         tasks_tick(node);
         usage_tick(node);
+        codes_tick(node);
     }
 }
 
@@ -191,7 +192,7 @@ const struct part workers_part = {
     .place = offsetof(struct node, workers),
     .handlers = PART_HANDLERS(workers_handlers, conflicts_handlers,
                               checkpoints_handlers, differences_handlers,
-                              reverts_handlers),
+                              reverts_handlers, codes_handlers),
     .messages = messages,
     .agent_message = agents_receive,
     .open = open_workers,

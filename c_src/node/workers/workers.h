@@ -24,6 +24,7 @@
  *   servers.c         problems of servers, and the resources of idle ones
  *   usage.c           which sandboxes cause the load of a hot worker
  *   tasks.c           which servers have tasks, for the rebalancer
+ *   codes.c           whether saved states start under a worker's code
  *   differences.c     resolve_registry_conflicts
  *   workers.c         the part `workers` */
 #ifndef QUORATE_NODE_WORKERS_WORKERS_H

@@ -6,6 +6,7 @@
 %% A load finds the module, reads its options, makes the state by `init/1' or from the stored value,
 %% updates the sandbox's stored options, and runs `resume/2'. If this node lacks the module, or the
 %% state is from newer code, the server moves to a worker that can load it, and callers get `retry'.
+%% After any other failure to load a saved state, it tries the workers with other code.
 -module(quorate_server_loader).
 
 -include("../quorate_server.hrl").
@@ -13,7 +14,7 @@
 
 -export([start/2, load/2, update/2, update_call/2, update_reply/3]).
 
-%% A failed search for a worker with newer code is not repeated within this time.
+%% A failed search for a worker with other code is not repeated within this time.
 -define(RELOCATE_MS, 1000).
 
 %% @doc Prepares a server at its start. A server with resume/2 may have work to continue, and loads
@@ -100,18 +101,21 @@ unload(Server) -> quorate_server_batch:note_state(unloaded, Server).
 renames(Module, #server{id = Id, arguments = Arguments}) ->
     {Module, quorate_server_finder:former(Id, Arguments)}.
 
-load_new(Meta, #server{data = #data{store = Store}} = Server) ->
-    What = case quorate_server_value:is_empty(Store) of
-               true -> init;
-               false -> load
-           end,
+source(#server{data = #data{store = Store}}) ->
+    case quorate_server_value:is_empty(Store) of
+        true -> init;
+        false -> load
+    end.
+
+load_new(Meta, Server) ->
+    What = source(Server),
     {Outcome, _} = Result =
         case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
             {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
             %% The code asks for isolation, and the sandbox is about to restart with it.
             {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
-            {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
-            {Error, Next} -> {Error, Next}
+            {{ok, {error, Reason}}, Next} -> refused(Reason, Next);
+            {Error, Next} -> failed(Error, Next)
         end,
     ok = quorate_server_health:loaded(What, Outcome, Server#server.id),
     Result.
@@ -181,33 +185,51 @@ resumed({ok, {none, Next, Actions}}, Meta, Server) ->
     {Now, Resumed} = quorate_server_timers:resumed(Actions, Server),
     {ok, quorate_server_actions:carry_out({none, Next, Now}, Meta, Resumed)};
 resumed(Error, _, Server) ->
-    {Error, unload(Server)}.
+    failed(Error, unload(Server)).
 
-%% After a failed load: counts the failure against an open deployment, and looks for a worker with
-%% the right code. The field `relocation' has the time and the result of the last search.
-relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
+%% A failed write or a full outbox says nothing about the code.
+failed({error, {exception, _, _, _} = Reason}, Server) -> relocate(Reason, Server);
+failed(Error, Server) -> {Error, Server}.
+
+%% Counts the failure against an open deployment, and logs it, as is done for an exception.
+refused(Reason, #server{id = Id, module = Module, relocation = Last} = Before) ->
     ok = (quorate_host:worker()):count_failure(case Reason of
                                                {no_code, _} -> no_code;
                                                _ -> failed_calls
                                            end),
+    {_, #server{relocation = Relocation}} = Result = relocate(Reason, Before),
+    case {Relocation, Reason} of
+        {Last, _} -> ok;
+        {{_, true}, {newer_state, _, _}} -> ok;
+        {{_, true}, {no_code, _}} -> ok;
+        _ -> logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp~ts",
+                          [quorate_log:text(Id), quorate_redact:term(Reason),
+                           remedy(Module, Reason)])
+    end,
+    Result.
+
+%% After a failed load, looks for a worker with the right code. The field `relocation' has the time
+%% and the result of the last search.
+relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
+    ok = quorate_server_health:not_started(source(Server), Reason, Id),
     Now = quorate_deadline:now_ms(),
     {_, IsMoving} = Relocation =
-        case {Reason, Last} of
+        case {needed_vsn(Reason, Server), Last} of
             {_, {At, _}} when Now - At < ?RELOCATE_MS -> Last;
-            {{newer_state, Vsn, _}, _} when is_integer(Vsn) ->
+            {Vsn, _} when is_integer(Vsn) ->
                 {Now, (quorate_host:worker()):relocate(Id, Module, Vsn)};
-            {{no_code, _}, _} -> {Now, (quorate_host:worker()):relocate(Id, Module, 0)};
             _ -> {Now, false}
         end,
-    case IsMoving orelse Relocation =:= Last of
-        true -> ok;
-        false -> logger:error("quorate: server ~ts can't load its state, which stays as it is: "
-                              "~0tp~ts",
-                              [quorate_log:text(Id), quorate_redact:term(Reason),
-                               remedy(Module, Reason)])
-    end,
     {{case IsMoving of true -> retry; false -> error end, Reason},
      Server#server{relocation = Relocation}}.
+
+needed_vsn({newer_state, Vsn, _}, _) -> Vsn;
+needed_vsn({no_code, _}, _) -> 0;
+needed_vsn(_, #server{data = #data{store = Store}} = Server) ->
+    case source(Server) of
+        load -> quorate_server_value:vsn(Store);
+        init -> none
+    end.
 
 remedy(Module, {badarg, What}) ->
     case quorate_server_option_help:explain(quorate_wording:syntax(Module), What) of

@@ -52,6 +52,12 @@ handle(reset_horizon, #server{id = Id, data = #data{requests = Requests}} = Befo
         _ ->
             {{ok, 0}, Before}
     end;
+%% For quorate_start_review. Unlike a call, this doesn't keep the server awake.
+handle(load, Server) ->
+    case quorate_server_batch:has_state(Server) of
+        true -> loaded(quorate_server_loader:load(#{}, Server));
+        false -> {{ok, 0}, Server}
+    end;
 handle(reproject, Server) ->
     case quorate_server_batch:has_state(Server) of
         true -> reproject(quorate_server_loader:load(#{}, Server));
@@ -113,6 +119,9 @@ handle(_, Server) ->
 kind({job, _}) -> job;
 kind({send, _, _}) -> message;
 kind(project) -> projection.
+
+loaded({ok, Server}) -> {{ok, 1}, Server};
+loaded(Failed) -> Failed.
 
 reproject({ok, #server{options = #{project := true}} = Server}) ->
     {{ok, 1}, quorate_server_outbox:change(fun quorate_server_projection:mark/1, Server)};

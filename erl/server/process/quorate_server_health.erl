@@ -11,7 +11,7 @@
 
 -include("../quorate_server_process.hrl").
 
--export([timer_failed/1, loaded/3, waits/2, outbox/3, outbox_refused/2]).
+-export([timer_failed/1, loaded/3, not_started/3, waits/2, outbox/3, outbox_refused/2]).
 -export([request_found/2, horizon/1]).
 -export([outbox_full/3, timer_replaced/5, task_ended/3, jobs_hung/2]).
 
@@ -40,10 +40,16 @@ timer_failed(Reason) ->
 %% @doc Notes the outcome of a load. A failing `init/1' is not reported: a caller may just have used
 %% an invalid key, and no saved state is at risk.
 -spec loaded(init | load, ok | {error | retry, term()}, quorate:id()) -> ok.
-loaded(_, ok, Id) -> tell(load, undefined, Id);
+loaded(_, ok, Id) -> ok = tell(start, undefined, Id), tell(load, undefined, Id);
 loaded(init, {error, {exception, _, _, _}}, _) -> ok;
 loaded(_, {error, Reason}, Id) -> tell(load, quorate_reason:kind(Reason), Id);
 loaded(_, {retry, _}, _) -> ok.
+
+%% @doc Notes that a saved state has failed to load, even if the server then moves to other code.
+-spec not_started(init | load, Reason :: term(), quorate:id()) -> ok.
+not_started(init, _, _) -> ok;
+not_started(load, {newer_state, _, _}, _) -> ok;
+not_started(load, Reason, Id) -> tell(start, quorate_reason:kind(Reason), Id).
 
 %% @doc Runs when the server begins to wait for a message. Checks the timers the `first' time, and
 %% `again' only while some have failures. The reason of failures from before this process is
@@ -55,7 +61,7 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
         again -> ok
     end,
     case IsDeleted of
-        true -> tell(load, undefined, Id);
+        true -> loaded(load, ok, Id);
         false -> ok
     end,
     case get(?TIMER) of

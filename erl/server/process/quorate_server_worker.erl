@@ -18,6 +18,8 @@
 -callback begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
 
 -define(ASK_MS, 1000).
+%% A worker may first have to read its modules.
+-define(CODE_MS, 3000).
 
 %% @doc Begins a move to a worker that has the module with this `vsn' or a later one. Returns
 %% whether there is such a worker. If the application's release declares a schema, there is none:
@@ -28,8 +30,10 @@ relocate(Id, Module, Vsn) ->
                 #{schema := _} -> [];
                 #{} -> other_workers()
             end,
-    Answers = quorate_remote:multicall(Nodes, quorate_server_options, read, [Module], ?ASK_MS),
-    case [Node || {Node, {ok, {ok, #{vsn := Known}}}} <- lists:zip(Nodes, Answers), Known >= Vsn] of
+    Asked = [node() | Nodes],
+    Answers = quorate_remote:multicall(Asked, quorate_server_options, read, [Module], ?ASK_MS),
+    case untried(Id, [Node || {Node, {ok, {ok, #{vsn := Known}}}} <- lists:zip(Asked, Answers),
+                              Known >= Vsn]) of
         [] ->
             false;
         Able ->
@@ -114,6 +118,19 @@ begin_timer(Id, Name, Timer) ->
 time(Kind, Own) -> quorate_clock:correct(Kind, Own).
 
 %% Internals
+
+%% If this node has the right `vsn' too, its code is at fault, and only other code can help.
+untried(_, [Own]) when Own =:= node() ->
+    [];
+untried(Id, [Own | Nodes]) when Own =:= node() ->
+    Answers = quorate_remote:multicall(Nodes, quorate_start_failures, may_try,
+                                       [Id, quorate_code_identity:get()], ?CODE_MS),
+    [Node || {Node, Answer} <- lists:zip(Nodes, Answers), may_try(Answer)];
+untried(_, Nodes) ->
+    Nodes.
+
+may_try({error, {exception, undef, _}}) -> true; % a worker of 0.9.0 or earlier
+may_try(Answer) -> Answer =:= {ok, true}.
 
 other_workers() ->
     case quorate:workers() of

@@ -25,7 +25,7 @@
 -export([configure/2, timers/1, change_timers/2, has_pins/1, keep_state/1, is_kept/1]).
 -export([is_readable/1, project/2, outbox/1, saved_outbox/1, change_outbox/2, open_outbox/1,
          has_unsaved_outbox/1, awaits_removal/1, has_job_options/1, has_job_states/1]).
--export([save/2, saved_vsn/1, upgrade/2, renew_job_mark/1]).
+-export([save/2, saved_vsn/1, vsn/1, upgrade/2, renew_job_mark/1]).
 -export([put_step/4, measure/2, outline/2, has_waits/2, room/1]).
 
 -export_type([store/0]).
@@ -217,6 +217,11 @@ saved(_) -> error.
 -spec saved_vsn(term()) -> {ok, non_neg_integer()} | error.
 saved_vsn({quorate_server, ?FORMAT, #{} = Value}) -> maps:find(vsn, Value);
 saved_vsn(_) -> error.
+
+%% @doc Returns the version of the saved state, or 0.
+-spec vsn(store()) -> non_neg_integer().
+vsn(#store{value = #{vsn := Vsn}}) -> Vsn;
+vsn(#store{}) -> 0.
 
 %% @doc Returns what is saved of a state. Exceptions of save/1 pass through.
 -spec save(module(), State :: term()) -> Saved :: term().
@@ -465,9 +470,10 @@ warn_transient([Term | _], #store{id = Id} = Store) ->
 transient({_, {'$quorate_server_reply', {id, _}}}) -> [];
 transient(Term) when is_pid(Term); is_port(Term) -> [Term];
 transient(Fun) when is_function(Fun) ->
-    case erlang:fun_info(Fun, type) of
-        {type, local} -> [Fun];
-        {type, external} -> []
+    case {erlang:fun_info(Fun, type), erlang:fun_info(Fun, module)} of
+        {_, {module, rand}} -> []; % a load renews them
+        {{type, local}, _} -> [Fun];
+        {{type, external}, _} -> []
     end;
 transient([Head | Tail]) -> transient(Head) ++ transient(Tail);
 transient(Tuple) when is_tuple(Tuple) -> transient(tuple_to_list(Tuple));

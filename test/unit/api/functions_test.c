@@ -157,6 +157,7 @@ static const struct {
     {"health_checker", "perform_health_check", 0, API_CLUSTER_HEALTH,
      API_LOCAL},
     {"health_checker", "node_health_check", 0, API_MEMBER_HEALTH, API_LOCAL},
+    {"health_checker", "starts", 1, API_STARTS, API_READ},
     {"health_checker", "probes", 0, API_PROBES, API_LOCAL},
     {"quorate", "heaviest", 0, API_HEAVIEST, API_LOCAL},
     {"quorate", "server_modules", 0, API_SERVER_MODULES, API_LOCAL},

@@ -456,7 +456,7 @@ static void who_waits_counts_in_seconds(void **state)
     assert_int_equal(options->wait, OPTIONS_WAIT_TOLERANCE);
     assert_int_equal(READ(fixture, "wait", "--for", "godot"), CLI_EXIT_USAGE);
     assert_error(fixture, "--for: 'godot' is not a condition; give ready, "
-                          "quorum, replicas or tolerance");
+                          "quorum, replicas, tolerance or starts");
     with_variable(fixture, "QUORATE_TIMEOUT=1500");
     assert_int_equal(READ(fixture, "wait", "-t", "q@h"), CLI_EXIT_OK);
     assert_int_equal(options->timeout_ms, 1500);

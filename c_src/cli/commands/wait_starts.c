@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/commands/wait_starts.h"
+
+#include "base/numbers.h"
+#include "cli/output/cells.h"
+#include "cluster/members.h"
+#include "store/clock.h"
+
+#include <stdio.h>
+
+enum {
+    /* A state that has failed needs a moment to try the other workers. */
+    FAILING_MS = 3000,
+    /* For what may never end: sandboxes without a place, and busy servers. */
+    SETTLE_MS = 5000,
+};
+
+static struct bytes worker_of(const struct options *options)
+{
+    struct bytes member = bytes_of_string(options->target.name);
+
+    if (options->local.worker != NULL) {
+        return bytes_of_string(options->local.worker);
+    }
+    return members_node_of(member).size > 0 ? members_node_of(member) : member;
+}
+
+static void explain_refusal(struct client *client, struct wait_starts *starts)
+{
+    struct bytes answer = buf_bytes(&client->answer);
+    struct bytes reason = term_untag(answer, "error");
+    struct bytes worker = worker_of(client->options);
+
+    if (term_is(reason, "not_found")) {
+        buf_printf(&client->why,
+                   "%.*s is no worker that accepts sandboxes; `quorate "
+                   "workers` lists them, and --worker chooses one",
+                   (int)worker.size, (const char *)worker.data);
+    } else if (term_untag(reason, "badarg").size > 0) {
+        buf_printf(&client->why, "--worker needs a name such as shop@10.0.0.1");
+        starts->is_final = true;
+    } else {
+        buf_printf(&client->why, "it has no quorum, or its release is too old "
+                                 "to report failed starts");
+    }
+}
+
+static void explain_failures(struct buf *why, struct bytes report)
+{
+    cells_fill(why, report, "the code of {worker} fails to start saved states");
+    cells_fill(why, term_get(report, "review"), " ({#failed}), such as ");
+    cells_fill(why, term_get(term_get(report, "review"), "example"),
+               "{id} with {reason}. Stop no further node; the workers' logs "
+               "have the errors. Deploy a fix or the earlier release, or "
+               "remove the cause and `quorate sandbox move` them to this "
+               "worker");
+}
+
+/* With two nodes, the states would otherwise first meet the new code when the
+ * last old node stops. */
+static enum cli_exit move_samples(struct client *client, struct bytes plan)
+{
+    enum cli_exit code;
+    struct bytes result;
+
+    if (term_count(term_get(plan, "moves")) == 0) {
+        return CLI_EXIT_OK;
+    }
+    call_begin(&client->call, "load_rebalancer", "execute");
+    etf_put_raw(call_argument(&client->call), plan);
+    (void)call_options(&client->call, client->timeout_ms / 2 + 1);
+    code = ask_call(client);
+    result = term_untag(buf_bytes(&client->answer), "ok");
+    if (code == CLI_EXIT_OK && term_get_u64(result, "moved") == 0 &&
+        term_count(term_get(result, "outdated")) == 0) {
+        (void)fputs("quorate: no sandbox has moved to the worker to try its "
+                    "code; that needs the right to manage, and rebalancing "
+                    "must not be paused\n",
+                    stderr);
+    }
+    return code;
+}
+
+static bool is_settled(const struct client *client, struct wait_starts *starts,
+                       struct bytes report)
+{
+    uint64_t first = term_get_u64(report, "first_starting");
+    uint64_t patience_ms = u64_min(SETTLE_MS, client->options->timeout_ms / 3);
+    bool expects_more =
+        clock_now_ms() < starts->sampled_ms + patience_ms &&
+        (term_get_bool(report, "arriving") ||
+         term_get_u64(term_get(report, "review"), "loading") > 0);
+
+    if (expects_more) {
+        starts->last_epoch = 0;
+    } else if (starts->last_epoch == 0) {
+        starts->last_epoch = term_get_u64(report, "last_starting");
+    }
+    return !expects_more && (first == 0 || first > starts->last_epoch);
+}
+
+/* A start can fail between the workers' answers and the member's, so it takes
+ * two clean looks. */
+static enum cli_exit await_outcomes(struct client *client,
+                                    struct wait_starts *starts,
+                                    struct bytes report, bool was_clean)
+{
+    if (starts->sampled_ms == 0) {
+        enum cli_exit code = move_samples(client, term_get(report, "samples"));
+
+        if (code != CLI_EXIT_OK) {
+            return code;
+        }
+        starts->sampled_ms = clock_now_ms();
+    } else {
+        starts->was_clean = is_settled(client, starts, report);
+    }
+    if (was_clean && starts->was_clean) {
+        return CLI_EXIT_OK;
+    }
+    buf_printf(&client->why, "saved states are still starting; `quorate "
+                             "sandboxes` shows which");
+    return CLI_EXIT_TEMPFAIL;
+}
+
+enum cli_exit wait_starts_look(struct client *client,
+                               struct wait_starts *starts)
+{
+    bool was_clean = starts->was_clean;
+    struct bytes report;
+    struct bytes review;
+    enum cli_exit code;
+
+    starts->was_clean = false;
+    call_begin(&client->call, "health_checker", "starts");
+    etf_put_binary(call_argument(&client->call), worker_of(client->options));
+    code = ask_call(client);
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    report = term_untag(buf_bytes(&client->answer), "ok");
+    review = term_get(report, "review");
+    if (report.size == 0) {
+        explain_refusal(client, starts);
+    } else if (review.size == 0) {
+        cells_fill(&client->why, report,
+                   "{worker} doesn't answer, or its release of Quorate is too "
+                   "old to report failed starts");
+    } else if (term_has(review, "silent")) {
+        cells_fill(&client->why, report, "{worker} gets no answer from ");
+        cell_names(&client->why, review, "silent");
+    } else if (term_get_u64(review, "failed") > 0) {
+        if (starts->failing_ms == 0) {
+            starts->failing_ms = clock_now_ms();
+        }
+        starts->is_final = clock_now_ms() >= starts->failing_ms + FAILING_MS;
+        explain_failures(&client->why, report);
+    } else {
+        starts->failing_ms = 0;
+        return await_outcomes(client, starts, report, was_clean);
+    }
+    return CLI_EXIT_TEMPFAIL;
+}

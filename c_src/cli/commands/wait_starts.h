@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate wait --for starts`: whether saved states start under the code of one
+ * worker. Private to cli/. */
+#ifndef QUORATE_CLI_COMMANDS_WAIT_STARTS_H
+#define QUORATE_CLI_COMMANDS_WAIT_STARTS_H
+
+#include "cli/client/ask.h"
+
+/* What the earlier looks have found; all zero at first. */
+struct wait_starts {
+    uint64_t sampled_ms; /* when the samples had moved; 0: not yet */
+    uint64_t failing_ms; /* since when failures are seen; 0: there are none */
+    uint64_t last_epoch; /* later starts aren't awaited, as they never end */
+    bool was_clean;
+    bool is_final; /* there is no use in waiting */
+};
+
+/* Asks a member that is ready. Returns as ask() does, and CLI_EXIT_TEMPFAIL
+ * with a reason while the condition doesn't hold. */
+enum cli_exit wait_starts_look(struct client *client,
+                               struct wait_starts *starts) MUST_USE;
+
+#endif

@@ -1,0 +1,247 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Rolling deployments of default nodes, as "Deploying new code" in deploying.md describes them.
+%% Each release has a tree, `room', and a server, `cart', in a folder of its own.
+-module(broken_release_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [on/2]).
+
+-define(KEYS, lists:seq(1, 6)).
+-define(WAIT, #{timeout => 30000}).
+%% A move, during which the leader may change.
+-define(MOVE_MS, 4000).
+
+suite() -> [{timetrap, {minutes, 3}}].
+
+all() ->
+    [three_nodes, two_nodes, only_idle_servers_fail, beside_earlier_failures,
+     failures_on_another_node_count, other_code_ends_backoffs, retry_takes_all].
+
+init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
+
+end_per_testcase(_, Config) -> ct_cluster:stop(Config).
+
+three_nodes(Config) ->
+    [A, B, C] = cluster(Config, ["a", "b", "c"], []),
+    Watcher = watch(C),
+    Broken = replace(Config, A, broken, [B, C]),
+    ?assertMatch({0, _, _}, wait(Config, Broken, "tolerance")),
+    ok = refuses(Config, Broken),
+    ?awaitMatch(#{verdict := ok, notes := [_ | _]}, health(C)),
+    ?assertWithin(?MOVE_MS, longest_call(C, Watcher)),
+    Fixed = replace(Config, Broken, fixed, [B, C]),
+    ?assertEqual({0, <<>>, <<>>}, wait(Config, Fixed, "starts")),
+    ?awaitMatch(#{notes := []}, health(C)),
+    ok = all_answer(C).
+
+%% Nothing but the command brings the new node a state.
+two_nodes(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
+    Broken = replace(Config, A, broken_room, [B]),
+    ok = refuses(Config, Broken),
+    ok = all_answer(B),
+    Fixed = passes(Config, replace(Config, Broken, fixed, [B])),
+    Last = passes(Config, replace(Config, B, fixed, [Fixed])),
+    ok = on(Last, fun() -> lists:foreach(fun(Key) -> set(Key, 8) end, ?KEYS) end),
+    %% `newer_state' is no failure of the old release.
+    _ = passes(Config, replace(Config, Fixed, first, [Last])),
+    ?assertMatch(#{notes := []}, health(Last)).
+
+only_idle_servers_fail(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
+    ok = refuses(Config, replace(Config, A, broken_cart, [B])),
+    ok = all_answer(B).
+
+beside_earlier_failures(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], []),
+    ok = on(B, fun() ->
+        ok = set(0, poison),
+        [true = ct_releases:sleep(Id) || Id <- [room(0), <<"cart/0">>]],
+        ?assertMatch({error, _}, quorate:call(room(0), get, 1000)),
+        ?assertMatch({error, {exception, _, _, _}}, quorate_server:call({cart, 0}, get, ?WAIT))
+    end),
+    New = passes(Config, replace(Config, A, fixed, [B])),
+    Last = passes(Config, replace(Config, B, fixed, [New])),
+    ok = all_answer(Last),
+    ?awaitMatch(#{notes := [_ | _]}, health(Last)),
+    [ok = quorate_ct:call(Last, quorate, stop_sandbox, [Id]) || Id <- [room(0), <<"cart/0">>]],
+    ?awaitMatch(#{notes := []}, health(Last)).
+
+%% As when the first node was deployed without the command.
+failures_on_another_node_count(Config) ->
+    [A, B, C] = cluster(Config, ["a", "b", "c"], []),
+    Watcher = watch(C),
+    First = replace(Config, A, broken, [B, C]),
+    {0, _, _} = wait(Config, First, "tolerance"),
+    #{node := Name} = Second = replace(Config, B, broken, [First, C]),
+    {0, _, _} = wait(Config, Second, "tolerance"),
+    %% From there it must not alternate between the two empty nodes.
+    _ = quorate_ct:call(C, quorate, move_sandbox, [room(1), map_get(node, First), ?WAIT]),
+    ok = quorate_ct:call(C, quorate, cordon, [Name]),
+    [begin
+         Leader = ct_nodes:own_member(Node),
+         _ = ct_cluster:transfer_leadership(C, #{node => Leader}, Leader),
+         ok = refuses(Config, Second)
+     end || #{node := Node} <- [C, Second]],
+    ?assertWithin(?MOVE_MS, longest_call(C, Watcher)),
+    _ = passes(Config, C).
+
+other_code_ends_backoffs(Config) ->
+    Context = ?config(context, Config),
+    Voters = lists:zip(["m"], quorate_ct:free_ports(1)),
+    Member = quorate_ct:start_member(Context, quorate_ct:member(Context, "m", Voters, [])),
+    Attach = fun(Name, Release) ->
+        Worker = quorate_ct:attach(boot(Config, Name, Release), [Member], #{}),
+        _ = quorate_ct:await_worker(Worker, Member, Worker),
+        Worker
+    end,
+    Logged = fun(Text) -> length(binary:matches(quorate_ct:log_of(Context, Member), Text)) end,
+    Old = Attach("old", first),
+    ok = on(Old, fun() -> set(1, 7) end),
+    ok = ct_fleet:stop([Old]),
+    _ = Attach("a", broken),
+    ?awaitMatch(1, Logged(<<"failures=8 ">>)),
+    _ = Attach("same", broken),
+    _ = Attach("other", broken_room),
+    ?awaitMatch(1, Logged(<<"backoffs_ended worker=other">>)),
+    ?awaitMatch(1, Logged(<<"failures=10 ">>)),
+    %% That backoff takes 51 s. The earlier release is a correction too.
+    Back = Attach("back", first),
+    ?awaitMatch({ok, 7}, quorate_ct:call(Back, quorate, call, [room(1), get])),
+    ?assertEqual({2, 0}, {Logged(<<"backoffs_ended">>), Logged(<<"failures=11 ">>)}).
+
+retry_takes_all(Config) ->
+    [Node] = cluster(Config, ["a"], []),
+    Skipped = [entry_lost, {quorate_halt, budget}, quarantined, state_lost],
+    ok = on(Node, fun() ->
+        _ = ct_fleet:each(fun({Id, Reason}) ->
+            {error, _} = quorate:create_sandbox(Id, {?MODULE, start_unless_broken, [Reason]}, ?WAIT)
+        end, lists:enumerate([refused, undef | Skipped])),
+        persistent_term:put(?MODULE, repaired)
+    end),
+    Context = ?config(context, Config),
+    Retry = fun(Args) -> ct_fleet:cli(Context, Node, ["sandbox", "retry" | Args]) end,
+    [?assertMatch({64, _, _}, Retry(Args)) || Args <- [[], ["1", "--all"], ["1", "--prefix", "1"]]],
+    {0, Table, _} = Retry(["--all"]),
+    ?assertEqual({match, [["retried"], ["retried"] | [["skipped"] || _ <- Skipped]]},
+                 re:run(Table, "^\\d +(\\w+)", [global, multiline, {capture, [1], list}])),
+    Status = fun(Id) -> map_get(status, element(2, quorate:sandbox(Id))) end,
+    Expected = [running, running | [{failed, Reason} || Reason <- Skipped]],
+    ?awaitMatch(Expected, on(Node, fun() -> lists:map(Status, lists:seq(1, 6)) end)).
+
+start_unless_broken(Reason, _) ->
+    case persistent_term:get(?MODULE, broken) of
+        broken -> {error, Reason};
+        repaired -> ct_tally:start_link()
+    end.
+
+%% Releases
+
+modules(first) -> [room(1, "{ok, N}"), cart(1, "N")];
+modules(fixed) -> [room(2, "{ok, N}"), cart(2, "N")];
+modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
+modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
+modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")].
+
+%% No release can start the state `poison'.
+room(Vsn, Conversion) ->
+    {room, ["-vsn(", integer_to_list(Vsn), "). code_change(_, N, _) -> ", Conversion, ". "
+            "start_link() -> gen_server:start_link(room, [], []). "
+            "save(N) -> N. restore(N, _) when N =/= poison -> N. "]}.
+
+cart(Vsn, Conversion) ->
+    {cart, ["options() -> #{vsn => ", integer_to_list(Vsn), "}. "
+            "load(_, poison) -> error(poison); load(_, N) -> ", Conversion, ". "]}.
+
+boot(Config, Name, Release) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Dir = filename:join(Work, Release),
+    _ = [compile(Dir, Module) || ok <- [file:make_dir(Dir)], Module <- modules(Release)],
+    ct_nodes:boot(Context, Name, #{args => ["-pa", Dir]}).
+
+compile(Dir, {Module, Functions}) ->
+    File = filename:join(Dir, lists:concat([Module, ".erl"])),
+    ok = file:write_file(File, ["-module(", atom_to_list(Module), "). ", Functions,
+                                "init(_) -> {ok, 0}. handle_call(get, _, N) -> {reply, N, N}; "
+                                "handle_call({set, N}, _, _) -> {reply, ok, N}.\n"]),
+    {ok, _} = compile:file(File, [export_all, {outdir, Dir}]).
+
+%% Nodes
+
+cluster(Config, Names, Settings) ->
+    Booted = [(boot(Config, Name, first))#{settings => Settings} || Name <- Names],
+    ok = ct_nodes:connect(Booted),
+    [Node | _] = Nodes =
+        ct_fleet:each(fun(Each) -> ct_nodes:run_application(Each, Settings) end, Booted),
+    true = ct_nodes:await_one(Nodes),
+    [{0, _, _} = wait(Config, Node, "tolerance") || length(Nodes) >= 3],
+    ok = on(Node, fun() -> lists:foreach(fun(Key) -> set(Key, 7) end, ?KEYS) end),
+    ok = ct_fleet:await_complete(?config(context, Config), Node),
+    Nodes.
+
+replace(Config, #{name := Name, settings := Settings} = Old, Release, Others) ->
+    ok = ct_fleet:stop([Old]),
+    New = (boot(Config, Name, Release))#{settings => Settings},
+    ok = ct_nodes:connect([New | Others]),
+    true = ct_nodes:await_one([ct_nodes:run_application(New, Settings) | Others]),
+    ok = ct_fleet:await_complete(?config(context, Config), New),
+    New.
+
+wait(Config, Node, Condition) ->
+    ct_fleet:cli(?config(context, Config), Node, ["wait", "--for", Condition, "--timeout", "50"]).
+
+passes(Config, Node) ->
+    ?assertMatch({0, _, _}, wait(Config, Node, "starts")),
+    Node.
+
+refuses(Config, Node) ->
+    {Code, _, Why} = wait(Config, Node, "starts"),
+    ct:log("~ts", [Why]),
+    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, "fails to start saved states"), Why}).
+
+health(Node) ->
+    #{notes := Notes} = Health = quorate_ct:call(Node, quorate, perform_health_check, []),
+    Health#{notes := [Note || #{name := states_not_starting} = Note <- Notes]}.
+
+%% States
+
+room(Key) -> <<"room ", (integer_to_binary(Key))/binary>>.
+
+set(Key, State) ->
+    Rules = maps:from_list([{room, room} || State =:= poison]),
+    {ok, _} = quorate:ensure_sandbox(room(Key), {room, start_link, []},
+                                     ?WAIT#{tree => #{children => Rules}}),
+    {ok, ok} = quorate:call(room(Key), {set, State}, ?WAIT#{save => true}),
+    {ok, ok} = quorate_server:call({cart, Key}, {set, State}, ?WAIT),
+    ok.
+
+%% Returns the longest time that a call has taken.
+call_all() ->
+    Calls = [Call || Key <- ?KEYS,
+                     Call <- [{quorate, [room(Key), get, ?WAIT]},
+                              {quorate_server, [{cart, Key}, get, ?WAIT#{idempotent => true}]}]],
+    lists:max([begin
+                   {Us, Reply} = timer:tc(Module, call, Args),
+                   ?assertEqual({Args, {ok, 7}}, {Args, Reply}),
+                   Us div 1000
+               end || {Module, Args} <- Calls]).
+
+all_answer(Node) -> on(Node, fun() -> _ = call_all(), ok end).
+
+watch(Node) -> on(Node, fun() -> spawn(fun() -> keep_calling(0) end) end).
+
+keep_calling(Longest) ->
+    receive
+        {stop, From} -> From ! {longest, Longest}
+    after 50 ->
+        keep_calling(max(Longest, catch call_all())) % a failure is greater than any number
+    end.
+
+longest_call(Node, Watcher) ->
+    Ms = on(Node, fun() -> Watcher ! {stop, self()}, receive {longest, Most} -> Most end end),
+    ct:log("longest call: ~p ms", [Ms]),
+    ?assert(is_integer(Ms), Ms),
+    Ms.
