@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/map.h"
+#include "base/numbers.h"
 #include "etf/match.h"
 #include "etf/writer.h"
 
@@ -23,6 +24,9 @@ static int read_timer(const struct term_iterator *pair, uint64_t returned_ms,
         at_ms = returned_ms + period_ms;
         read->outdated = time;
         read->deletion_ms = at_ms;
+    }
+    if (term_is(pair->key, "$wake")) { /* see quorate_timers:wake/1 */
+        at_ms = u64_min(at_ms, u64_max(term_u64(term_at(pair->value, 1)), 1));
     }
     if (read->earliest_ms == 0 || at_ms < read->earliest_ms) {
         read->earliest_ms = at_ms;
@@ -108,7 +112,7 @@ uint64_t timers_digest(struct bytes timers)
     uint64_t digest = 0;
 
     while (term_next(&pairs)) {
-        if (!term_is(pairs.key, "$outbox") &&
+        if (!term_is(pairs.key, "$outbox") && !term_is(pairs.key, "$wake") &&
             !term_is(pairs.key, "$delete_after")) {
             digest ^= digest_of(pairs.key, pairs.value);
         }

@@ -43,6 +43,9 @@
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1, put_tree/2, tree/1, is_tree/1]).
+-export([put_wake/2, wake/1, swap_idle/2]).
+
+-export_type([wake/0]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
 -export([put_clock/2, clock/1]).
 -export([note_job_states/1, expects_job_states/1]).
@@ -63,6 +66,8 @@
 %% Of a sandbox: its writes (quorate_writer), and those who are about to call it (quorate_gate).
 -opaque counters() :: atomics:atomics_ref().
 
+%% When a tree has to run again. `awake': it only sleeps on request.
+-type wake() :: pos_integer() | never | awake.
 -type tree() :: carried | not_carried | root_exited.
 -type row() :: #{id := quorate:id(), epoch := quorate:epoch(), leader := pid(),
                  sandbox := pid()}.
@@ -77,6 +82,8 @@
 -define(ALARM, 6).
 -define(MOVING, 7).
 -define(TREE, 8).
+-define(WAKE, 9).
+-define(IDLE, 10).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -249,7 +256,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(8, [{signed, true}]),
+    Counters = atomics:new(10, [{signed, true}]),
     ok = case lookup({id, Id}) of
              [{_, _, Leader, _, Old}] -> atomics:put(Counters, ?TREE, atomics:get(Old, ?TREE));
              _ -> ok
@@ -463,6 +470,33 @@ put_tree(Id, Status) ->
             atomics:put(Counters, ?TREE, map_get(Status, Numbers));
         error ->
             ok
+    end.
+
+-spec put_wake(quorate:id(), wake()) -> ok.
+put_wake(Id, Wake) ->
+    case counters(Id) of
+        {ok, Counters} ->
+            atomics:put(Counters, ?WAKE, maps:get(Wake, #{never => 0, awake => -1}, Wake));
+        error -> ok
+    end.
+
+-spec wake(quorate:id()) -> wake().
+wake(Id) ->
+    case counters(Id) of
+        {ok, Counters} ->
+            Number = atomics:get(Counters, ?WAKE),
+            maps:get(Number, #{0 => never, -1 => awake}, Number);
+        error ->
+            never
+    end.
+
+%% @doc Notes whether `sleep_after' has asked for the next sleep, and returns the earlier note.
+-spec swap_idle(quorate:id(), boolean()) -> boolean().
+swap_idle(Id, IsIdle) ->
+    case counters(Id) of
+        {ok, Counters} when IsIdle -> atomics:exchange(Counters, ?IDLE, 1) =:= 1;
+        {ok, Counters} -> atomics:exchange(Counters, ?IDLE, 0) =:= 1;
+        error -> false
     end.
 
 -spec tree(quorate:any_id()) -> tree() | none.

@@ -13,7 +13,7 @@
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
 -export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
--export([start_module/2, with_implied/1]).
+-export([start_module/2, with_implied/1, carries_all/1]).
 
 -export_type([options/0, why/0]).
 
@@ -21,8 +21,10 @@
                      children => #{ModuleOrChildId :: term() =>
                                        fresh | keep | skip_terminate | module()},
                      carry => all | state, wake_for_timers => boolean(),
-                     context => true, adopt => true, resets => [term()]}.
-%% The last three are internal. `context': the start function takes a context. `adopt': the stored
+                     context => true, adopt => true, resets => [term()],
+                     origin => map(), is_going_to_sleep => boolean()}.
+%% The last two are never stored. The three before are internal.
+%% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
              | {unknown_option, term()}.
@@ -64,6 +66,10 @@ with_implied(Options) ->
         {ok, #{wake_for_timers := true}} -> maps:merge(#{timers => true}, Options);
         _ -> Options
     end.
+
+%% @doc Returns whether timers, mail and outside pids are carried.
+-spec carries_all(map()) -> boolean().
+carries_all(Options) -> maps:get(carry, Options, all) =:= all.
 
 %% Specifications
 

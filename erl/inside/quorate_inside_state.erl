@@ -8,7 +8,7 @@
 %% holds the state, since the garbage collector needs several times its size after a load.
 -module(quorate_inside_state).
 
--export([encode/1, encode/2, decode/1, decode_all/1]).
+-export([encode/1, encode/2, decode/1, decode_all/1, fits/1]).
 
 %% The address space that a load takes at its peak, for each byte on the heap and each encoded byte.
 %% The case `largest_states' of isolation_bench_SUITE tries them with many shapes.
@@ -46,6 +46,13 @@ check_cost(Encoded, Parts, Size, Forms, LoadMax) ->
         true -> {ok, Encoded};
         false -> refuse(Cost, LoadMax)
     end.
+
+%% @doc Returns whether {@link encode/1} would take a state.
+-spec fits(term()) -> boolean().
+fits(State) ->
+    #{state_max := Max, load_max := LoadMax} = quorate_inside:about(),
+    Size = erlang:external_size(State),
+    Size =< Max andalso cost([State], Size, 1) =< max(LoadMax, persistent_term:get(?MODULE, 0)).
 
 %% @doc Returns the state with which the sandbox starts.
 -spec decode(term()) -> term().

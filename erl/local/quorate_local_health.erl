@@ -10,7 +10,8 @@
 report() ->
     Summary = quorate_server_findings:summary(),
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
-                                              checkpoints_lose_state, states_not_starting],
+                                              tree_parts_left_out, checkpoints_lose_state,
+                                              states_not_starting],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -34,8 +35,15 @@ texts(trees_not_carried) ->
     #{meaning => <<"A child of a tree has a state that can't be saved.">>,
       action => <<"After a restart the child returns with an earlier state, or fresh.">>,
       advice => <<"`Quorate.Tree.info/1` names each child, field and remedy.">>};
+texts(tree_parts_left_out) ->
+    #{meaning => <<"A child of a tree has a timer, a message or a registration that can't be "
+                   "saved.">>,
+      action => <<"Its state is saved without that part, which is lost when the tree sleeps or "
+                  "restarts.">>,
+      advice => <<"The `hints` of `Quorate.Tree.info/1` name each child and remedy.">>};
 texts(tree_states_set_aside) ->
-    #{meaning => <<"A tree has saved states that none of its children has taken.">>,
+    #{meaning => <<"A tree has saved states that none of its children has taken, or messages that "
+                   "keep crashing a child.">>,
       action => <<"They stay stored with the tree.">>,
       advice => <<"List them with `Quorate.Tree.info/1`, then delete those that you don't need "
-                  "with `Quorate.Tree.discard/2`.">>}.
+                  "with `Quorate.Tree.discard/2`. `Quorate.Tree.resend/2` sends messages again.">>}.

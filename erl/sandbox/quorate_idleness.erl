@@ -256,7 +256,7 @@ sleep_if_due(#watch{id = Id, 'after' = After, since = Since, seen = Seen} = Watc
 
 %% A sandbox that owes a caller a reply is in use.
 ask_cluster(Id, Pids) ->
-    _ = spawn(fun() -> quorate_callers:are_waiting(Pids) orelse quorate_client:sleep(Id) end),
+    _ = spawn(fun() -> quorate_callers:are_waiting(Pids) orelse quorate_tree_sleep:ask(Id) end),
     ok.
 
 end_if_due(#watch{'after' = After, since = Since} = Watch) ->

@@ -177,7 +177,8 @@ handle_cast({start, Order}, Before) ->
     try read(Order, State) of
         {Spec, Options, Recovered, Restore} ->
             Loop = quorate_crash_loop:new(is_map_key(has_crashed, Order)),
-            start(Spec, Options, {Restore, Recovered}, State#state{loop = Loop})
+            start(Spec, Options, {Restore, Recovered},
+                  State#state{loop = Loop, origin = quorate_start_state:origin(Order)})
     catch
         error:badarg -> failed(unreadable, State);
         throw:{failed, _} = End -> {stop, {shutdown, End}, State}

@@ -47,16 +47,26 @@ start_from({{Copy, How}, Start}, State) ->
     Beginning = Chain#{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
                        recovered => Recovered},
     case quorate_conflict:begin_with(Beginning, Value) of
-        {ok, Begun} -> start_child(Begun, State);
+        {ok, Begun} -> start_child(Begun, How =:= take, State);
         {error, Reason} -> {stop, {shutdown, {failed, {restore, Reason}}}, State}
     end.
 
-start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Child} = State) ->
-    try quorate_start_state:hand_out({Id, Epoch}, Options, Child, Start) of
-        Context -> call_start(Context, State)
+start_child({chain, Store} = Start, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
+    start_child(Start, quorate_chain_store:is_reverted(Store), State);
+start_child(Start, State) ->
+    start_child(Start, false, State).
+
+start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State) ->
+    try quorate_start_state:hand_out({Id, Epoch}, State#state.options, Child, Start) of
+        Context -> call_start(with_origin(Context, IsBack, State), State)
     catch
         error:badarg -> failed(unreadable, State)
     end.
+
+with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}, origin = Origin}) ->
+    Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm()}};
+with_origin(Context, _, _) ->
+    Context.
 
 call_start(_, #state{child = #{needs_isolation := true}, options = Options} = State)
   when not is_map_key(isolation, Options) ->
@@ -347,6 +357,8 @@ explain(move) -> "not moved, because its calls or its final checkpoint did not f
 explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
 explain(not_carried) ->
     "can't be carried whole, so it stays; Quorate.Tree.info/1 says why. Refused";
+explain(wake) ->
+    "stays awake, because the time to wake was not saved; wake_for_timers needs the option timers";
 explain(adoption) -> "becomes a tree only at its next start, because its final checkpoint failed";
 explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
 explain(hold) -> "no final checkpoint, although its node or the majority is about to stop";

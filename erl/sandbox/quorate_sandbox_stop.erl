@@ -62,21 +62,37 @@ leave(Given, End, #state{id = Id, leader = Leader} = State) ->
     Purpose = case Given of sleep -> sleep; _ -> move end,
     ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
-    case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of
+    ok = quorate_tree_sleep:announce(Purpose =:= sleep, Id, State#state.pid),
+    Settled = settle(Purpose, quorate_deadline:in(?MOVE_MS), State1),
+    ok = quorate_tree_sleep:announce(false, Id, State#state.pid),
+    case Settled of
         {ok, Freeze} ->
-            %% The final checkpoint of a tree has just shown whether it would lose something.
-            case Given =/= move andalso quorate_node_table:tree(Id) =:= not_carried of
-                true ->
-                    ok = quorate_freeze:thaw(Freeze),
-                    stay(not_saved, complain({not_carried, Given}, State1));
-                false ->
-                    stop_settled(Freeze, End, State1)
+            case may_leave(Given, State1) of
+                ok -> stop_settled(Freeze, End, State1);
+                {stay, State2} -> ok = quorate_freeze:thaw(Freeze), stay(not_saved, State2)
             end;
         {error, {stale_epoch, _}} ->
             {noreply, _} = stay(not_saved, State1),
             stale(State1);
         {error, Reason} ->
             stay(not_saved, complain_if_alive({Purpose, Reason}, State1))
+    end.
+
+%% The final checkpoint of a tree has just shown whether it would lose something.
+may_leave(Purpose, #state{id = Id, epoch = Epoch, options = Options} = State) ->
+    case {Purpose, quorate_node_table:tree(Id)} of
+        {move, _} ->
+            ok;
+        {_, not_carried} ->
+            {stay, complain({not_carried, Purpose}, State)};
+        {sleep, carried} ->
+            case quorate_tree_sleep:prepare(Id, Epoch, Options) of
+                ok -> ok;
+                awake -> {stay, State};
+                {error, Reason} -> {stay, complain({wake, Reason}, State)}
+            end;
+        _ ->
+            ok
     end.
 
 complain_if_alive(Complaint, #state{pid = Pid} = State) ->

@@ -19,14 +19,14 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside | lossy
+-type kind() :: tree | set_aside | left_out | lossy
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | transaction | waiting
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside, lossy,
+-define(KINDS, [tree, set_aside, left_out, lossy,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
                 transaction, waiting]).
 -define(ENTRIES_MAX, 10000).
@@ -101,6 +101,7 @@ summary() ->
                                        {projections_lagging, projection},
                                        {trees_not_carried, tree},
                                        {tree_states_set_aside, set_aside},
+                                       {tree_parts_left_out, left_out},
                                        {checkpoints_lose_state, lossy},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
@@ -132,6 +133,7 @@ handle_info(_, Positions) ->
 
 table(tree) -> quorate_trees_not_carried;
 table(set_aside) -> quorate_tree_states_set_aside;
+table(left_out) -> quorate_tree_parts_left_out;
 table(lossy) -> quorate_checkpoints_lose_state;
 table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;

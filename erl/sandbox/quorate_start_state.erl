@@ -8,6 +8,7 @@
 -module(quorate_start_state).
 
 -export([open/4, recover/4, value/1, hand_out/4, started/3, changed/4, take_over/4, close/2]).
+-export([origin/1, vm/0]).
 
 -export_type([value/0, start/0]).
 
@@ -46,6 +47,16 @@ recover(Id, Epoch, Options, Timeout) ->
                 {error, Reason} -> {error, Reason}
             end
     end.
+
+%% @doc Returns what a start order says about the origin of a tree (quorate_tree_return).
+-spec origin(Order :: map()) -> map().
+origin(#{origin := Origin} = Order) -> maps:merge(Origin, maps:with([cluster], Order));
+origin(#{}) -> #{}.
+
+%% @doc After its restart, a node without a name gives the same pids to other processes.
+-spec vm() -> integer().
+vm() when node() =:= nonode@nohost -> erlang:phash2(quorate_os:identity());
+vm() -> 0.
 
 %% @doc Returns the state and its version. Raises `badarg' if this node can't decode the state.
 -spec value(start()) -> value().

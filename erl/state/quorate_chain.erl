@@ -64,7 +64,7 @@ decode(_) -> plain.
 extras(Timers, none) when map_size(Timers) =:= 0 ->
     <<>>;
 extras(Timers, none) ->
-    <<?TIMERS, 12, (map_size(Timers)):32, (quorate_timers:earliest(Timers)):64>>;
+    <<?TIMERS, 12, (map_size(Timers)):32, (quorate_timers:alarm(Timers)):64>>;
 extras(Timers, {Epoch, Seq}) ->
     <<(extras(Timers, none))/binary, ?REVERT, 16, Epoch:64, Seq:64>>.
 

@@ -18,7 +18,7 @@
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
 -export([origin/1, check/2, has_pins/1, restore/1, restore_in/1, is_too_short/1, lengthen/1]).
 -export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
--export([written_by/1, timers_held/1, set_timeline/2]).
+-export([written_by/1, is_reverted/1, timers_held/1, set_timeline/2]).
 
 -export_type([store/0, change/0]).
 
@@ -142,6 +142,14 @@ written_by(#store{history = History}) ->
     case quorate_history:newest(History) of
         {{Epoch, _}, _} -> Epoch;
         none -> 0
+    end.
+
+%% @doc Returns whether a revert or a rollback has brought the newest state back.
+-spec is_reverted(store()) -> boolean().
+is_reverted(#store{history = History}) ->
+    case quorate_history:newest_head(History) of
+        none -> false;
+        Head -> is_map_key(reverted_to, quorate_chain:describe(Head))
     end.
 
 %% @doc Returns whether the newest state has this version. After a start it has two: the version
@@ -334,7 +342,7 @@ reopen(Id, Epoch, Options, Stored) ->
 
 %% The agent reports this when the sandbox falls asleep.
 publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->
-    quorate_node_table:put_alarm(Counters, quorate_timers:earliest(Timers));
+    quorate_node_table:put_alarm(Counters, quorate_timers:alarm(Timers));
 publish(#store{counters = Counters}) ->
     quorate_node_table:put_alarm(Counters, unknown).
 

@@ -20,7 +20,7 @@
 -type request() :: {write, #{state := binary(), timers => quorate_timers:changes(),
                              expect => quorate:version() | undefined, seq => pos_integer(),
                              mark => quorate_writer:mark(), plain => pos_integer()}}
-                 | {plan, quorate_timers:changes()} | {receive_timers, pid()}.
+                 | {plan | put_timers, quorate_timers:changes()} | {receive_timers, pid()}.
 -type update() :: {options, map()} | {child, pid()}.
 
 -record(state, {id :: quorate:id(),
@@ -288,6 +288,12 @@ carry_out({plan, Changes}, From, Until, #state{store = Store, delivery = Deliver
         {_, {error, Limit}} -> answer(From, {error, {badarg, Limit}}, State);
         {true, _} -> ask_checkpoint(answer(From, ok, State#state{delivery = Planned}));
         {false, _} -> write(#{}, Changes, {From, Until}, State)
+    end;
+carry_out({put_timers, Changes}, From, Until, #state{store = Store} = State) ->
+    Timers = quorate_chain_store:timers(Store),
+    case quorate_timers:change(Changes, Timers) of
+        Timers -> answer(From, ok, State);
+        _ -> write(#{}, Changes, {From, Until}, State)
     end;
 carry_out({receive_timers, Pid}, From, _, State) ->
     answer(From, ok, put_receiver(Pid, State));

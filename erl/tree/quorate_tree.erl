@@ -16,7 +16,7 @@
 %% it is. Both callbacks run in the child's process, so `restore/2' can start timers and monitors.
 -module(quorate_tree).
 
--export([run/2, run/3, info/1, reset/2, discard/2, decode/1, check/3]).
+-export([run/2, run/3, info/1, reset/2, discard/2, resend/2, send_after/2, decode/1, check/3]).
 -export([start_link/3, describe/2]).
 
 -export_type([options/0, child/0, path/0, info/0, problem/0, report/0, saved_state/0, result/1]).
@@ -26,6 +26,7 @@
 
 -type options() ::
         true | quorate:opts(#{on_restart => restore | fresh,
+                              wake_for_timers => boolean(), carry => all | state,
                               children => #{term() => fresh | keep | skip_terminate | module()}}).
 %% The value of the option `tree'. The keys of `children' are modules or child ids.
 -type child() :: term().
@@ -39,17 +40,20 @@
                                  type := supervisor | worker,
                                  status := carried | fresh | not_carried,
                                  restarts := non_neg_integer(), pid => pid()}],
-                  not_carried := [problem()],
+                  not_carried := [problem()], hints => [problem()],
                   set_aside := [#{path := path(), module := module(), name := term(),
-                                  reason := absent | not_carried | crashed | replaced | reset,
+                                  reason := absent | not_carried | crashed | replaced | reset
+                                            | message,
                                   size := non_neg_integer()}],
                   rollbacks := non_neg_integer()}.
 %% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids,
 %% and its names are text. So are its paths, modules and fields if the worker lacks one of the
 %% atoms.
--type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()]}.
+-type report() :: #{children := [map()], not_carried := [problem()], warnings := [problem()],
+                    hints := [problem()]}.
 -type saved_state() :: #{path := path(), module := module(), status := atom(), state => term(),
-                         tables := [{Name :: atom(), Rows :: [tuple()]}]}.
+                         tables := [{Name :: atom(), Rows :: [tuple()]}],
+                         messages => [{mail | timer | timeout | monitor, term()}]}.
 %% `status' is `saved', or the reason why the state was set aside.
 -type result(Value) :: {ok, Value}
                      | {error, quorate:reason() | no_child | ambiguous | {not_saved, term()}
@@ -85,6 +89,7 @@ run(_, _, _) ->
     {error, {badarg, function}}.
 
 %% @doc Lists the processes of a tree, what can't be carried now, and the states that are set aside.
+%% `hints' has the timers, messages and registrations that are left out of a carried process.
 %% A tree that stays busy for half a second is described as it was last seen.
 -spec info(quorate:target()) -> result(info()).
 info(Id) -> quorate_tree_client:request(Id, info, false, ?TIMEOUT_MS).
@@ -101,6 +106,18 @@ reset(Id, Child) -> without_value(quorate_tree_client:reset(Id, Child, ?RESET_MS
 discard(Id, Child) ->
     without_value(quorate_tree_client:request(Id, {discard, Child}, true, ?TIMEOUT_MS)).
 
+%% @doc Sends a child the messages again that were set aside because they kept crashing it, or with
+%% `all' each child. That restarts the tree with its present states. Errors: `no_child'.
+-spec resend(quorate:any_id(), child() | all) -> ok | {error, term()}.
+resend(Id, Child) -> reset(Id, {'$quorate_tree', resend, Child}).
+
+%% @doc As `erlang:send_after(Ms, self(), Message)', for the `init' of a server. In a tree the
+%% message never arrives before the server has its saved state. Like any timer of `init', it is
+%% replaced by a saved timer of the same loop. Anywhere else this is an ordinary timer.
+-spec send_after(Ms :: non_neg_integer(), Message :: term()) -> reference().
+send_after(Ms, Message) when is_integer(Ms), Ms >= 0 ->
+    quorate_tree_deferred:send_after(Ms, Message).
+
 %% @doc Lists the states in the stored value of a tree, as {@link quorate:recover_state/1} and
 %% {@link quorate:state_at/2} return it, including those that are set aside. It trusts the value, so
 %% it refuses that of an isolated tree.
@@ -115,9 +132,11 @@ decode(Stored) ->
 %% calls `Exercise' with the root, and then saves and restores the tree twice. `Options' are those
 %% of the sandbox, or the value of `tree'.
 %%
-%% `warnings' names what Quorate can't see in production: timers and `Registry' keys from after
-%% `init', monotonic times, anonymous functions, fixed names, writes to outside tables, a
-%% `terminate' that sends messages, and children that differ after the restores. Errors:
+%% `warnings' has the timers that aren't carried, `Registry' keys from after `init', monotonic
+%% times, anonymous functions, fixed names, writes to outside tables, a `terminate' that sends
+%% messages, and children that differ after the restores. `hints' has findings that a working tree
+%% may have too: those of {@link info/1}, servers that act before their restore, monotonic
+%% deadlines, and `is_process_alive' with outside pids. Errors:
 %% `{start_failed, Reason}'; `{badarg, isolation}', because the code would run unconfined.
 -spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
             Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.
@@ -128,13 +147,14 @@ check(Spec, Options, Exercise) -> quorate_tree_check:check(Spec, Options, Exerci
           {ok, pid()} | ignore | {error, term()}.
 start_link({Module, Function, Args} = Start, Given, #{id := Id, state := Stored} = Context) ->
     Host = quorate_tree_host:new(Id),
+    Origin = maps:with([origin], Context),
     case quorate_tree_spec:options(Given) of
         {ok, #{context := true} = Options} ->
-            Empty = Context#{state := undefined, version => undefined},
-            quorate_tree_wrapper:start_link({Module, Function, Args ++ [Empty]}, Options, Stored,
-                                            Host);
+            Empty = maps:remove(origin, Context#{state := undefined, version => undefined}),
+            quorate_tree_wrapper:start_link({Module, Function, Args ++ [Empty]},
+                                            maps:merge(Options, Origin), Stored, Host);
         {ok, Options} ->
-            quorate_tree_wrapper:start_link(Start, Options, Stored, Host);
+            quorate_tree_wrapper:start_link(Start, maps:merge(Options, Origin), Stored, Host);
         {error, Why} ->
             {error, {badarg, {tree, Why}}}
     end.

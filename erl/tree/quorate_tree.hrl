@@ -31,6 +31,7 @@
          polled = none :: term(),
          changed_at = none :: quorate_tree_hook:stamp() | none,
          problems = [] :: [quorate_tree_value:problem()],
+         hints = [] :: [quorate_tree_value:problem()], % what is left out of a carried process
          %% Its entry in the last snapshot, without children. `{restore, _}' has yet to be put
          %% back, and includes the children that have no process yet.
          saved = none :: quorate_tree_value:entry() | {restore, quorate_tree_value:entry()} | none,
@@ -46,6 +47,8 @@
          options :: map(),
          aside = [] :: [quorate_tree_value:aside()],
          resets = [] :: [term()],                  % the tokens of those that have been applied
+         origin = #{} :: quorate_tree_return:origin(),
+         crashes = #{} :: quorate_tree_crashes:counts(), % under earlier wrappers
          %% Dead pids, which stand for saved processes that don't run.
          absent = #{} :: #{quorate_tree:path() => pid()},
          failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned

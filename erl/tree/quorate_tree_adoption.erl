@@ -67,7 +67,7 @@ dictionary(Pid) ->
     case process_info(Pid, dictionary) of
         {_, Entries} ->
             [{not_in_checkpoint, [dictionary, Key]} || {Key, _} <- Entries,
-                                                       quorate_tree_process:is_users(Key)];
+                                                       quorate_tree_otp:is_users(Key)];
         undefined ->
             exit(restarting)
     end.

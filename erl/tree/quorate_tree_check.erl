@@ -9,6 +9,7 @@
 -include("quorate_tree.hrl").
 
 -import(quorate_tree_value, [parts/1]).
+-import(quorate_tree_hints, [leaves/1]).
 
 -define(STEP_MS, 60000).
 %% For children that a timer of `init' starts.
@@ -16,10 +17,6 @@
 -define(TIMERS, [{erlang, send_after}, {erlang, start_timer}, {timer, send_interval},
                  {timer, apply_after}, {timer, apply_interval}]).
 -define(JOINS, [{'Elixir.Registry', register}, {pg, join}]).
--define(CLOCKS, [{erlang, monotonic_time}]).
--define(WRITES, [insert, insert_new, update_counter, update_element]).
-%% Their tables hold no data of the user.
--define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
 
 -spec check(term(), term(), fun((pid()) -> term())) ->
           {ok, quorate_tree:report()} | {error, term()}.
@@ -46,25 +43,62 @@ tree_options(Options) -> quorate_tree_spec:user_options(Options).
 
 run(Tree, Exercise) ->
     try
-        {Info, Value, Warnings, Watched} =
-            with_tree(Tree, undefined, fun(Wrapper) -> exercise(Wrapper, Tree, Exercise) end),
-        Flushes = flushes(Watched),
-        Again = fun(Stored) -> with_tree(Tree, {ok, Stored}, fun settled/1) end,
-        #{children := Children, not_carried := Problems} = Info,
-        {ok, #{children => [maps:without([pid, restarts], Child) || Child <- Children],
-               not_carried => Problems,
-               warnings => lists:uniq(Warnings ++ Flushes ++ functions(Value)
-                                      ++ differences(Value, Again(Again(Value)), Problems))}}
+        {{Report, Value, Watched}, Facts} =
+            observed(Tree, undefined,
+                     fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
+        %% `terminate' runs after the last save, so a buffer that it flushes is flushed again.
+        Flushes = [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
+                   || #{path := Path, module := Module, pid := Pid} <- Watched,
+                      #{Pid := #{terminate_sends := true}} <- [Facts]],
+        {Last, OfRestores} = restore_twice(Tree, Value),
+        #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
+        Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
+                              ++ differences(Value, Last, Problems)),
+        {ok, Report#{warnings := Warnings, hints := lists:uniq(Hints ++ OfRestores) -- Warnings}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
     end.
 
+%% Returns the last value, and the hints.
+restore_twice(Tree, Value) ->
+    Read = fun(Wrapper, _) -> {settled(Wrapper), ask(Wrapper, info)} end,
+    Exits = fun(Path, Of) -> quorate_tree_report:problem(Path, Of, {exits_before_restore, []}) end,
+    try
+        {{Next, #{set_aside := Aside}}, Earlier} = observed(Tree, {ok, Value}, Read),
+        ok = timer:sleep(quorate_tree_hints:pause(Earlier)),
+        {{Last, _}, Later} = observed(Tree, {ok, Next}, Read),
+        {Last, [Exits(Path, Module) || #{reason := absent, path := Path, module := Module} <- Aside]
+               ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)}
+    catch
+        throw:{?MODULE, {start_failed, {exited_before_restore, _}}} ->
+            {Value, [Exits([], Module) || {[], #{module := Module}} <- entries(Value)]};
+        throw:{?MODULE, {ended, _}} = Ended ->
+            lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Value)) orelse throw(Ended),
+            {Value, []}
+    end.
+
+%% A carried timer or message may have changed the state since, or ended the tree.
+is_due(Entry) -> quorate_tree_pending:next_due(Entry) =< os:system_time(millisecond).
+
+observed(Tree, Stored, Fun) ->
+    Observer = quorate_tree_observer:start(),
+    Flags = case Stored of undefined -> []; _ -> [send] end,
+    Follow = fun() -> quorate_tree_observer:follow([self()], Flags, Observer) end,
+    try
+        Result = with_tree(Tree, Stored, Follow, fun(Wrapper) -> Fun(Wrapper, Observer) end),
+        {Result, quorate_tree_observer:facts(Observer)}
+    after
+        quorate_tree_observer:stop(Observer)
+    end.
+
 %% The function runs in the caller, so that the assertions of a test work in it.
-with_tree({Start, Options}, Stored, Fun) ->
+with_tree({Start, Options}, Stored, Prepare, Fun) ->
     Leader = quorate_group_leader:start(),
     Caller = self(),
-    {Parent, Ref} =
-        spawn_monitor(fun() -> parent(Caller, Leader, [Start, Options, Stored, none]) end),
+    {Parent, Ref} = spawn_monitor(fun() ->
+                                          ok = Prepare(),
+                                          parent(Caller, Leader, [Start, Options, Stored, none])
+                                  end),
     try
         receive
             {Parent, {ok, Wrapper}} -> Fun(Wrapper);
@@ -113,33 +147,37 @@ ask(Wrapper, Request) ->
 settled(Wrapper) ->
     receive after ?SETTLE_MS -> element(1, ask(Wrapper, checkpoint)) end.
 
-exercise(Wrapper, Tree, Exercise) ->
+exercise(Wrapper, Observer, Tree, Exercise) ->
     #{children := [#{pid := Root, module := Module} | _] = First} = ask(Wrapper, info),
-    Calls = traced([self() | [Pid || #{pid := Pid} <- First]], fun() -> Exercise(Root) end),
+    ok = quorate_tree_observer:follow([self() | local_pids(First)], [], Observer),
+    _ = Exercise(Root),
+    ok = timer:sleep(?SETTLE_MS),
+    Facts = quorate_tree_observer:facts(Observer),
     Value = settled(Wrapper),
-    #{children := Children} = Info = ask(Wrapper, info),
+    #{children := Children, hints := Hints} = Info = ask(Wrapper, info),
     Entries = maps:from_list(entries(Value)),
     Unadapted = [{Child, Entry} || #{path := Path, status := carried} = Child <- Children,
                                    #{Path := #{body := _} = Entry} <- [Entries],
                                    not is_map_key(adapter, Entry)],
     Unseen = [quorate_tree_report:problem(Path, Of, {Reason, []})
               || {#{path := Path, module := Of, pid := Pid}, Entry} <- Unadapted,
-                 Call <- maps:get(Pid, Calls, []), Reason <- unseen(Call, parts(Entry))],
-    Own = [Wrapper | [Pid || #{pid := Pid} <- Children]],
+                 #{Pid := #{calls := Calls}} <- [Facts], Call <- Calls,
+                 Reason <- unseen(Call, Entry)],
     Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
-              || {table, Table} <- maps:keys(Calls), Owner <- [ets:info(Table, owner)],
-                 is_pid(Owner), not lists:member(Owner, Own), is_users(Owner)],
-    Warnings = Unseen ++ Tables ++ twin(Tree, Module, Children),
-    Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree),
-                        watch_terminate(Child)],
-    {Info, Value, Warnings, Watched}.
+              || #{tables := Written} <- maps:values(Facts), Table <- Written,
+                 quorate_tree_hints:is_outside_table(Table, [Wrapper | local_pids(Children)])],
+    Report = #{children => [maps:with([path, module, name, type, status], Child)
+                            || Child <- Children],
+               not_carried => map_get(not_carried, Info),
+               warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
+               hints => Hints ++ quorate_tree_hints:of_states(entries(Value))
+                        ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
+    Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
+    ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
+    ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
+    {Report, Value, Watched}.
 
-is_users(Owner) ->
-    case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
-        {_, {'Elixir.Registry.Partition', _, _}} -> false;
-        {{ok, Application}, _} -> not lists:member(Application, ?SYSTEM);
-        {undefined, _} -> true
-    end.
+local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
 
 %% A twin has the same arguments, so it may also collide in names that they determine.
 twin({{_, _, Args}, _} = Tree, Module, Children) ->
@@ -151,7 +189,7 @@ twin({{_, _, Args}, _} = Tree, Module, Children) ->
                 not lists:member(lists:droplast([root | Path]), Fresh)],
     case lists:all(fun(#{name := Name}) -> Name =:= undefined end, Children) of
         true ->
-            try with_tree(Tree, undefined, fun(_) -> [] end)
+            try with_tree(Tree, undefined, fun() -> ok end, fun(_) -> [] end)
             catch throw:{?MODULE, _} -> [quorate_tree_report:problem([], Module, {fixed_name, []})]
             end;
         false ->
@@ -168,15 +206,9 @@ is_derived(Name, Given) ->
                       end
               end, Given).
 
-leaves([Head | Tail]) -> leaves(Head) ++ leaves(Tail);
-leaves([]) -> [];
-leaves(Tuple) when is_tuple(Tuple) -> leaves(tuple_to_list(Tuple));
-leaves(Map) when is_map(Map) -> leaves(maps:to_list(Map));
-leaves(Leaf) -> [Leaf].
-
 %% Internals: comparing
 
-entries({?TAG, 1, #{root := Root}}) -> quorate_tree_value:entries([], Root).
+entries({?TAG, _, #{root := Root}}) -> quorate_tree_value:entries([], Root).
 
 functions(Value) ->
     [quorate_tree_report:problem(Path, Module, {anonymous_function, []})
@@ -185,10 +217,15 @@ functions(Value) ->
         {function, _} <- maps:values(quorate_tree_handles:names_in(Packed))].
 
 differences(Before, After, Problems) ->
-    {Old, New} = {contents(Before), contents(After)},
+    {Old, New} = case lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Before)) of
+                     true -> {children(Before), children(After)};
+                     false -> {contents(Before), contents(After)}
+                 end,
     [quorate_tree_report:problem(Path, Module, {differs, []})
      || {Path, Module, _} <- lists:sort((Old -- New) ++ (New -- Old)),
         not lists:any(fun(#{path := Named}) -> lists:prefix(Named, Path) end, Problems)].
+
+children(Value) -> [{Path, Module, any} || {Path, Module, _} <- contents(Value)].
 
 contents(Value) ->
     [{Path, Module, {quorate_tree_terms:mask(maps:find(state, Saved)),
@@ -206,38 +243,22 @@ skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
          end,
     quorate_tree_walk:rule(Id, Module, carry, Options) =:= skip_terminate.
 
-%% It runs after the last save, so a buffer that it flushes returns, and is flushed again. Messages
-%% are traced from its call on, which includes those for files and database connections.
-watch_terminate(#{module := Module, pid := Pid}) ->
-    Pattern = [{'_', [], [{enable_trace, send}, {message, false}]}],
-    _ = erlang:trace_pattern({Module, terminate, '_'}, Pattern, []),
-    erlang:trace_info(Pid, tracer) =:= {tracer, []} andalso erlang:trace(Pid, true, [call]) =:= 1.
-
-flushes(Watched) ->
-    Ref = erlang:trace_delivered(all),
-    receive {trace_delivered, all, Ref} -> ok end,
-    [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
-     || #{path := Path, module := Module, pid := Pid} <- Watched,
-        lists:member(send, take_events(Pid))].
-
-take_events(Pid) ->
-    receive
-        Event when element(1, Event) =:= trace, element(2, Event) =:= Pid ->
-            [element(3, Event) | take_events(Pid)]
-    after 0 ->
-        []
-    end.
-
 %% Internals: the trace
 
-unseen({{Module, Function, _}, Result}, Parts) ->
-    IsSaved = fun() -> lists:member(Result, saved_leaves(Parts)) end,
+unseen({{Module, Function, _}, Result}, Entry) ->
+    Parts = parts(Entry),
+    IsSaved = fun() ->
+                      lists:member(Result, quorate_tree_pending:references(Entry)
+                                           ++ saved_leaves(Parts))
+              end,
     case {lists:member({Module, Function}, ?TIMERS), lists:member({Module, Function}, ?JOINS)} of
         {true, _} when is_reference(Result) ->
             when_true(is_integer(erlang:read_timer(Result)) andalso not IsSaved(), untracked_timer);
         {true, _} -> [untracked_timer];
         {_, true} -> [registry_key];
-        _ -> when_true(has_time_near(Result, saved_leaves(Parts)), monotonic_time)
+        _ when Function =:= monotonic_time ->
+            when_true(has_time_near(Result, saved_leaves(Parts)), monotonic_time);
+        _ -> []
     end.
 
 when_true(true, Reason) -> [Reason];
@@ -249,48 +270,3 @@ saved_leaves(Parts) -> leaves([quorate_tree_handles:unpack(Packed, #{}) || Packe
 has_time_near(Time, Leaves) ->
     lists:any(fun(Leaf) -> is_integer(Leaf) andalso abs(Leaf - Time) =< abs(Time) div 10 end,
               Leaves).
-
-%% The patterns stay, because other checks may be running. They cost nothing in other processes.
-traced(Pids, Fun) ->
-    Return = [{'_', [], [{message, {caller}}, {return_trace}]}],
-    _ = [erlang:trace_pattern({Module, Function, '_'}, Return, [])
-         || {Module, Function} <- ?TIMERS ++ ?JOINS ++ ?CLOCKS,
-            code:ensure_loaded(Module) =:= {module, Module}],
-    _ = erlang:trace_pattern({proc_lib, init_ack, '_'}, true, []),
-    Table = [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]],
-    _ = [erlang:trace_pattern({ets, Function, '_'}, Table, []) || Function <- ?WRITES],
-    Tracer = spawn_link(fun() -> collect(#{}, #{}) end),
-    try
-        _ = [erlang:trace(Pid, true, [call, arity, set_on_spawn, {tracer, Tracer}])
-             || Pid <- Pids, node(Pid) =:= node(), erlang:trace_info(Pid, tracer) =:= {tracer, []}],
-        _ = Fun(),
-        receive after ?SETTLE_MS -> ok end,
-        Ref = erlang:trace_delivered(all),
-        receive {trace_delivered, all, Ref} -> Tracer ! {result, self(), Ref} end,
-        receive {Ref, Calls} -> Calls end
-    after
-        true = unlink(Tracer),
-        exit(Tracer, kill)
-    end.
-
-%% What `init' does is done again, and the timeouts of state machines are carried.
-collect(Calls, Callers) ->
-    receive
-        {trace, Pid, call, {proc_lib, init_ack, _}} ->
-            Clocks = [Call || {{_, monotonic_time, _}, _} = Call <- maps:get(Pid, Calls, [])],
-            collect(Calls#{Pid => Clocks}, Callers);
-        {trace, _, call, {ets, _, _}, Table} when is_atom(Table); is_reference(Table) ->
-            collect(Calls#{{table, Table} => []}, Callers);
-        {trace, Pid, call, _, Caller} ->
-            collect(Calls, Callers#{Pid => Caller});
-        {trace, Pid, return_from, {_, start_timer, _}, _}
-          when element(1, map_get(Pid, Callers)) =:= gen_statem ->
-            collect(Calls, Callers);
-        {trace, Pid, return_from, Function, Result} ->
-            Recent = lists:sublist([{Function, Result} | maps:get(Pid, Calls, [])], 1000),
-            collect(Calls#{Pid => Recent}, Callers);
-        {result, From, Ref} ->
-            From ! {Ref, Calls};
-        _ ->
-            collect(Calls, Callers)
-    end.

@@ -5,21 +5,29 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
--export([processes_in/1, add_absent/1]).
+-export([processes_in/1, add_absent/1, named/2, rewrite/2, new_dead_pid/0, format/1]).
 
--export_type([name/0, names/0, counterparts/0]).
+-export_type([name/0, names/0, counterparts/0, context/0]).
 
 -include("quorate_tree.hrl").
 
 -type name() :: {process, quorate_tree:path()}
               | {table, quorate_tree:path(), quorate_tree_process:table_key()}
               | {made, quorate_tree:path(), quorate_tree_terms:place()} % by that `init'
-              | {function, [{module(), Checksum :: integer()}]} | regex | wrapper | dead.
+              | {function, [{module(), Checksum :: integer()}]} | regex | wrapper | dead
+              | own       % a reference of a timer or monitor of this process, or an id in a timer
+              | outside.  % a pid that stays as it is
+%% With the key `outside', pids from outside the tree can be named.
 -type names() :: #{Handle :: term() => name()}.
+-type context() :: {quorate_tree:path(), #proc{}, names()}.
 -type counterparts() :: #{name() => Handle :: term()}.
 
 -spec names(#tree{}) -> names().
-names(Tree) -> maps:from_list(pairs(Tree)).
+names(#tree{options = Options} = Tree) ->
+    case quorate_tree_spec:carries_all(Options) andalso not quorate_tree_host:is_isolated() of
+        true -> maps:from_list([{outside, outside} | pairs(Tree)]);
+        false -> maps:from_list(pairs(Tree))
+    end.
 
 -spec counterparts(#tree{}) -> counterparts().
 counterparts(Tree) -> maps:from_list([{Name, Handle} || {Handle, Name} <- pairs(Tree)]).
@@ -27,7 +35,7 @@ counterparts(Tree) -> maps:from_list([{Name, Handle} || {Handle, Name} <- pairs(
 %% @doc Returns a term of a process as it is stored, and the handles in it that have no name.
 %% `Earlier' is the same part of the last snapshot, which knows processes that have exited since.
 -spec pack(quorate_tree_terms:encoded(), Earlier :: quorate_tree_value:packed() | none,
-           {quorate_tree:path(), #proc{}, names()}) ->
+           context()) ->
           {quorate_tree_value:packed(), [quorate_tree_value:problem()]}.
 pack({Bytes, [], _}, _, _) ->
     {Bytes, []};
@@ -42,6 +50,35 @@ pack({Bytes, Handles, _}, Earlier, Context) ->
 -spec names_in(quorate_tree_value:packed() | none) -> names().
 names_in({_, Names}) -> quorate_etf:decode(Names);
 names_in(_) -> #{}.
+
+%% @doc Returns the handles of a stored term that have this name.
+-spec named(own | outside, quorate_tree_value:packed()) -> [Handle :: term()].
+named(Name, Packed) -> [Handle || {Handle, Each} <- maps:to_list(names_in(Packed)), Each =:= Name].
+
+%% @doc Returns the format that a term needs. 0.9.0 would not restore its timers and monitors.
+-spec format(quorate_tree_value:packed()) -> 1 | 2.
+format(Packed) ->
+    Names = maps:values(names_in(Packed)),
+    case lists:member(own, Names) orelse lists:member(outside, Names) of
+        true -> 2;
+        false -> 1
+    end.
+
+%% @doc Replaces the handles of a stored term, which keep their names.
+-spec rewrite(fun((term()) -> term()), quorate_tree_value:packed()) -> quorate_tree_value:packed().
+rewrite(Replace, {Bytes, Names}) ->
+    Rewrite = fun(Part) ->
+                      term_to_binary(quorate_tree_terms:replace(Replace, quorate_etf:decode(Part)),
+                                     [{minor_version, 2}])
+              end,
+    {Rewrite(Bytes), Rewrite(Names)};
+rewrite(_, Bytes) ->
+    Bytes.
+
+-spec new_dead_pid() -> pid().
+new_dead_pid() ->
+    {Pid, Ref} = spawn_monitor(fun() -> ok end),
+    receive {'DOWN', Ref, process, _, _} -> Pid end.
 
 %% @doc Returns the new handle for each named one. Throws `{cannot_restore, Why}'.
 -spec resolve(quorate_tree_value:packed(), counterparts()) -> #{Old :: term() => New :: term()}.
@@ -59,7 +96,7 @@ unpack(Bytes, _) ->
 %% @doc Returns whether all processes and tables that a term refers to exist.
 -spec is_ready(quorate_tree_value:packed(), counterparts()) -> boolean().
 is_ready(Packed, Counterparts) ->
-    lists:all(fun(regex) -> true;
+    lists:all(fun(Name) when is_atom(Name) -> true;
                  ({function, _}) -> true;
                  (Name) -> is_map_key(Name, Counterparts)
               end, maps:values(names_in(Packed))).
@@ -115,7 +152,7 @@ made(_) -> [].
 
 name(Handle, _, _, {_, _, Names}) when is_map_key(Handle, Names) ->
     {ok, map_get(Handle, Names)};
-name(Handle, Place, Before, {Path, Proc, _}) ->
+name(Handle, Place, Before, {Path, Proc, Names}) ->
     case {quorate_tree_terms:type(Handle), lists:keyfind(Place, 2, made(Proc)), Before} of
         {regex, _, _} -> {ok, regex};
         {function, _, _} -> {ok, {function, code(Handle)}};
@@ -128,8 +165,30 @@ name(Handle, Place, Before, {Path, Proc, _}) ->
                 true -> {error, pid};
                 false -> {ok, Name}
             end;
-        {Type, _, _} -> {error, Type}
+        {Type, _, _} when Proc#proc.rule =:= keep -> {error, Type};
+        {pid, _, _} when is_map_key(outside, Names) ->
+            case is_outside(Handle, Before, Proc) of
+                true -> {ok, outside};
+                false -> {error, pid}
+            end;
+        {Type, _, _} ->
+            case Proc#proc.reading of
+                #{waits := #{own := #{Handle := _}}} when Type =:= timer; Type =:= reference ->
+                    {ok, own};
+                _ ->
+                    {error, Type}
+            end
     end.
+
+%% What the tree has spawned ends with it, a link passes that end on, and the reply of a task goes
+%% to the old process.
+is_outside(Pid, _, #proc{reading = #{waits := #{tied := Tied}}}) when is_map_key(Pid, Tied) ->
+    false;
+is_outside(Pid, Before, _) when node(Pid) =/= node(); map_get(Pid, Before) =:= outside ->
+    true;
+is_outside(Pid, _, #proc{pid = Holder}) ->
+    process_info(Pid, group_leader) =/= {group_leader, group_leader()}
+        andalso not quorate_tree_otp:is_task_of(Holder, Pid).
 
 code(Fun) ->
     {module, Module} = erlang:fun_info(Fun, module),
@@ -158,10 +217,6 @@ counterpart({process, _}, _, _) ->
     dead_pid();
 counterpart(_, Handle, _) ->
     Handle. % the next snapshot names it
-
-new_dead_pid() ->
-    {Pid, Ref} = spawn_monitor(fun() -> ok end),
-    receive {'DOWN', Ref, process, _, _} -> Pid end.
 
 %% Stands for any other process that is gone. The old pid may belong to another node.
 dead_pid() ->

@@ -86,8 +86,11 @@ list(Since, State) ->
 hook(Handling, Event, _) ->
     case get(?KEY) of
         #hook{wrapper = Wrapper} = Hook ->
-            try handle(quorate_tree_otp:event(Event), Handling, Hook)
-            catch Class:Reason -> Wrapper ! {?TAG, {hook_failed, {Class, Reason}}}, idle
+            try
+                ok = quorate_tree_waits:event(quorate_tree_otp:message(Event)),
+                handle(quorate_tree_otp:event(Event), Handling, Hook)
+            catch
+                Class:Reason -> Wrapper ! {?TAG, {hook_failed, {Class, Reason}}}, idle
             end;
         undefined ->
             idle

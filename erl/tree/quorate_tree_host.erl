@@ -5,6 +5,7 @@
 -module(quorate_tree_host).
 
 -export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
+-export([is_isolated/0, fits/1]).
 
 -export_type([host/0, event/0]).
 
@@ -15,9 +16,20 @@
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
-    case whereis(quorate_inside) of
-        undefined -> {worker, Id};
-        _ -> {inside, Id}
+    case is_isolated() of
+        false -> {worker, Id};
+        true -> {inside, Id}
+    end.
+
+-spec is_isolated() -> boolean().
+is_isolated() -> whereis(quorate_inside) =/= undefined.
+
+%% @doc Returns whether a value is small enough to be written, beside the most durable timers.
+-spec fits(quorate_tree_value:value()) -> boolean().
+fits(Value) ->
+    case is_isolated() of
+        false -> erlang:external_size(Value) + 65536 =< quorate_history:content_max();
+        true -> quorate_inside_state:fits(Value)
     end.
 
 %% @doc A root that is no supervisor gets the durable timers, also after a rollback.
@@ -56,7 +68,9 @@ note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
 note(Id, root_exited) ->
     quorate_node_table:put_tree(Id, root_exited);
-note(Id, {NotCarried, SetAside}) ->
+note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
+    ok = quorate_node_table:put_wake(Id, Wake),
+    ok = finding(Id, left_out, LeftOut),
     Status = case NotCarried of <<>> -> carried; _ -> not_carried end,
     ok = quorate_node_table:put_tree(Id, Status),
     ok = finding(Id, tree, NotCarried),
@@ -107,6 +121,8 @@ finding(Id, Kind, Given) ->
 
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
+log(left_out, Name, Text) ->
+    logger:warning("quorate: tree ~ts is saved without a part: ~ts", [Name, Text]);
 log(set_aside, Name, Text) ->
     logger:warning("quorate: tree ~ts has a state that is set aside (~ts); see Quorate.Tree.info/1",
                    [Name, Text]).

@@ -8,18 +8,26 @@
 -export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, start_child/3]).
--export([timeouts/2, set_timeouts/4]).
+-export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
+-export([is_users/1, own_wrapper/0, is_task_of/2]).
+-export([loop_pattern/0, loop/1, cancel_timeout/3]).
+-export([timeouts/2, set_timeouts/4, await_timeout/1]).
 -export([init/1, callback_mode/0, handle_event/4]).
 
--export_type([kind/0, event/0, timeouts/0]).
+-export_type([kind/0, event/0, message/0, loop/0, timeouts/0]).
 
--dialyzer({no_improper_lists, [system/1, send_call/3]}).
+-dialyzer({no_improper_lists, [system/1, send_call/3, loop_pattern/0]}).
 
 -type kind() :: supervisor | server | event_manager | task | plain.
 -type event() :: {start_child, Request :: term()} | {restart_child, Id :: term()}
                | {exit, pid(), Reason :: term()} | {restart_again, pid()} | {table, ets:table()}
                | message | {started, pid(), State :: term()} | {done, State :: term()}
                | {timer, Type :: term(), UnixMs :: integer()} | other.
+%% What a server takes from its mailbox, and the end of handling it.
+-type message() :: call | {message, term()} | {timeout, Type :: term()} | done.
+%% The timeout of a gen_server, and the arguments of its loop. Since OTP 28 it may be a `timer'.
+-type loop() :: #{message := term(), ms => non_neg_integer(), timer => reference(),
+                  arguments := [term()]}.
 -type timeouts() :: [{Type :: term(), Message :: term()}].
 
 -define(VERIFY_MS, 10000).
@@ -91,6 +99,36 @@ name(Pid, Timeout) ->
         _ -> undefined
     end.
 
+%% @doc In a process dictionary, the keys of OTP and Quorate begin with a dollar sign.
+-spec is_users(Key :: term()) -> boolean().
+is_users(rand_seed) -> false;
+is_users(Key) when is_atom(Key) -> Key < '$' orelse Key >= '%';
+is_users(_) -> true.
+
+%% @doc Returns the wrapper of the tree in which the caller is a server, even during its `init'.
+-spec own_wrapper() -> pid() | none.
+own_wrapper() ->
+    Ancestors = case {get('$ancestors'), quorate_process_kind:is_behaviour_now(self())} of
+                    {[_ | _] = Listed, true} -> Listed;
+                    _ -> []
+                end,
+    case [Pid || Pid <- Ancestors, is_pid(Pid), node(Pid) =:= node(),
+                 element(1, proc_lib:translate_initial_call(Pid)) =:= quorate_tree_wrapper] of
+        [Wrapper | _] -> Wrapper;
+        [] -> none
+    end.
+
+%% @doc Returns whether a local process is an Elixir task that works for another.
+-spec is_task_of(Caller :: pid(), pid()) -> boolean().
+is_task_of(Caller, Pid) ->
+    case process_info(Pid, dictionary) of
+        {_, Dictionary} ->
+            lists:member(Caller, proplists:get_value('$callers', Dictionary, []))
+                andalso quorate_process_kind:of_process(Pid) =:= task;
+        undefined ->
+            false
+    end.
+
 %% Messages
 
 %% @doc As `sys:install/2', without waiting. A second installation changes nothing.
@@ -137,6 +175,74 @@ event({start_timer, {Type, Ms, _, Options}, _}) when is_integer(Ms) ->
         false -> {timer, Type, erlang:system_time(millisecond) + Ms}
     end;
 event(_) -> other.
+
+%% @doc As {@link event/1}, for a server.
+-spec message(sys:system_event()) -> message() | other.
+message({in, {'$gen_call', _, _}}) -> call;
+message({in, Message}) -> {message, Message};
+message({in, {{call, _}, _}, _}) -> call;
+message({in, {cast, Request}, _}) -> {message, {'$gen_cast', Request}};
+message({in, {info, Message}, _}) -> {message, Message};
+message({in, {Type, _}, _}) when Type =/= internal -> {timeout, Type};
+message({out, _, _, _}) -> done;
+message({noreply, _}) -> done;
+message({consume, _, _, _}) -> done;
+message(_) -> other.
+
+%% @doc Returns false for calls and system messages.
+-spec is_mail(Message :: term()) -> boolean().
+is_mail({'$gen_call', _, _}) -> false;
+is_mail({system, _, _}) -> false;
+is_mail(_) -> true.
+
+%% @doc Returns whether the calling process has mail. A long queue is taken to have some.
+-spec has_mail() -> boolean().
+has_mail() ->
+    case process_info(self(), message_queue_len) of
+        {_, 0} -> false;
+        {_, Count} when Count > 16 -> true;
+        _ -> lists:any(fun is_mail/1, element(2, process_info(self(), messages)))
+    end.
+
+%% @doc Puts what a function sends to the calling process before the messages that it has.
+-spec send_first(fun(() -> ok)) -> ok.
+send_first(Send) ->
+    {_, Count} = process_info(self(), message_queue_len),
+    ok = Send(),
+    lists:foreach(fun(_) -> receive Message -> self() ! Message end end, lists:seq(1, Count)).
+
+%% @doc Returns the function that monitors a server during a call.
+-spec call_function() -> mfa().
+call_function() -> {gen, do_call, 4}.
+
+%% The timeout of a gen_server
+
+%% @doc Only a trace shows that timeout. This one reports the arguments of the loop, without the
+%% state, at each {@link send_function/2}.
+-spec loop_pattern() -> quorate_tree_trace:pattern().
+loop_pattern() ->
+    {{gen_server, system_replace_state, 2},
+     [{['_', ['$1', '_' | '$2']], [], [{message, {{'$1', '$2'}}}]}]}.
+
+-spec loop(Reported :: term()) -> loop() | none.
+loop({Name, [Module, Ms, HibernateAfter]}) when is_integer(Ms) ->
+    #{ms => Ms, message => timeout, arguments => [Name, Module, infinity, HibernateAfter]};
+loop({Server, [Ms, []]}) when is_integer(Ms) ->
+    #{ms => Ms, message => timeout, arguments => [Server, infinity, []]};
+loop({Server, [_, [Timer | Message]]}) ->
+    #{timer => Timer, message => Message, arguments => [Server, infinity, []]};
+loop(_) ->
+    none.
+
+%% @doc Continues the calling server without its timeout, as {@link set_timeouts/4} does.
+-spec cancel_timeout(loop(), State :: term(), sys:dbg_fun()) -> no_return().
+cancel_timeout(#{arguments := [First | Rest]}, State, Hook) ->
+    {_, Parent} = case Rest of
+                      [_, _] -> {parent, element(2, First)};
+                      _ -> process_info(self(), parent)
+                  end,
+    Debug = sys:debug_options([{install, {?MODULE, Hook, idle}}]),
+    proc_lib:hibernate(gen_server, system_continue, [Parent, Debug, [First, State | Rest]]).
 
 %% Supervisors
 
@@ -195,16 +301,23 @@ timeouts(Pid, Timeout) ->
     {lists:sort(Timeouts), Postponed =/= []}.
 
 %% @doc Starts timeouts in the calling state machine, within {@link send_function/2}. `sys' can't do
-%% that, so the machine enters its loop again; hibernating drops the stack of the old loop. That
-%% repeats the state enter call, so the first message afterwards puts the data back.
--spec set_timeouts(module(), {State :: term(), Data :: term()}, [gen_statem:action()],
-                   sys:dbg_fun()) -> no_return().
-set_timeouts(Module, {State, Data}, Actions, Hook) ->
-    {_, Count} = process_info(self(), message_queue_len),
-    ok = send_function(self(), fun(_) -> {State, Data} end),
-    _ = [receive Message -> self() ! Message end || _ <- lists:seq(1, Count)],
-    Options = [{debug, [{install, {?MODULE, Hook, idle}}]}],
-    proc_lib:hibernate(gen_statem, enter_loop, [Module, Options, State, Data, self(), Actions]).
+%% that, so the machine enters its loop again; hibernating drops the stack of the old loop. It does
+%% so with this module, and then changes to its own, which avoids a second state enter call. `Then'
+%% runs before it takes any other message.
+-spec set_timeouts(module(), {State :: term(), Data :: term()},
+                   {[{Type :: term(), quorate_deadline:deadline(), Message :: term()}],
+                    Then :: fun(() -> ok)}, sys:dbg_fun()) -> no_return().
+set_timeouts(Module, {State, Data}, {Timeouts, Then}, Hook) ->
+    ok = send_first(fun() -> send_function(self(), fun(Same) -> ok = Then(), Same end) end),
+    Actions = [{change_callback_module, Module}
+               | [{Type, Due, Message, [{abs, true}]} || {Type, Due, Message} <- Timeouts]],
+    proc_lib:hibernate(gen_statem, enter_loop,
+                       [?MODULE, [{debug, [{install, {?MODULE, Hook, idle}}]}], State, Data, self(),
+                        [{next_event, internal, Actions}]]).
+
+%% @doc Takes the message of a timeout that is due from the mailbox of the calling state machine.
+-spec await_timeout(Type :: term()) -> Message :: term().
+await_timeout(Type) -> receive {timeout, _, Type} = Message -> Message end.
 
 %% The check of these assumptions
 
@@ -236,6 +349,7 @@ init(machine) ->
 callback_mode() -> handle_event_function.
 
 -spec handle_event(term(), term(), term(), term()) -> {keep_state_and_data, [tuple()]}.
+handle_event(internal, Actions, _, _) -> {keep_state_and_data, Actions};
 handle_event({call, From}, _, _, _) -> {keep_state_and_data, [{reply, From, ok}]}.
 
 %% Internals
@@ -293,7 +407,8 @@ try_internals() ->
 
 -dialyzer({no_return, enter_again/1}).
 enter_again(Hook) ->
-    fun(State) -> set_timeouts(?MODULE, State, [{state_timeout, 2 * ?VERIFY_MS, late}], Hook) end.
+    Timeouts = [{state_timeout, quorate_deadline:in(2 * ?VERIFY_MS), late}],
+    fun(State) -> set_timeouts(?MODULE, State, {Timeouts, fun() -> ok end}, Hook) end.
 
 events(Pid) ->
     _ = sys:statistics(Pid, get, infinity),

@@ -4,8 +4,8 @@
 %% only be reached from within, so most of this runs in that process, between two of its messages.
 -module(quorate_tree_process).
 
--export([ask/2, send/3, await/2, attach/2, first/3, list/2, read/2, add_timeouts/3]).
--export([create_tables/1, put_back/3, is_users/1]).
+-export([ask/2, send/3, await/2, attach/2, first/3, list/2, read/3, add_timeouts/3]).
+-export([create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
 
@@ -23,7 +23,7 @@
                      tables := [{table_key(), ets:tid(), Options :: [term()],
                                  quorate_tree_terms:encoded() | public}],
                      children := [pid()], problems => [quorate_tree_value:problem()],
-                     atom() => term()}.
+                     waits => quorate_tree_waits:reading(), atom() => term()}.
 %% A table's name. Tables of `init' that share a name differ by their places in its state.
 -type table_key() :: atom() | {atom(), [quorate_tree_terms:place()] | integer()}.
 %% `shrink' is `keep', followed by a garbage collection.
@@ -72,24 +72,21 @@ attach(Pid, Wrapper) ->
             ok
     end.
 
-%% @doc Completes the reading of a state machine. A timeout of `init' starts again with the machine
-%% and can't be canceled from outside, so it has to be the one that is running.
+%% @doc Completes the reading of a state machine. A timeout of `init' starts again with the machine.
+%% Without the trace it can't be canceled, so it has to be the one that is running.
 -spec add_timeouts({quorate_tree_otp:timeouts(), boolean()}, first(), reading()) -> reading().
 add_timeouts({_, true}, _, Reading) ->
     Reading#{problems => [{postponed, []}]};
-add_timeouts({Timeouts, _}, #{timeouts := []}, #{deadlines := Deadlines} = Reading) ->
-    Running = [{Type, maps:get(Type, Deadlines, 0), Message} || {Type, Message} <- Timeouts],
-    Reading#{timeouts => quorate_tree_terms:encode(#{timeouts => Running})};
+add_timeouts({Timeouts, _}, #{timeouts := []}, Reading) ->
+    Running = running(Timeouts, Reading),
+    as_items(Running, Reading#{timeouts => quorate_tree_terms:encode(#{timeouts => Running})});
 add_timeouts({Same, _}, #{timeouts := Same, state_name := Name}, #{state_name := Name} = Reading) ->
-    Reading;
-add_timeouts(_, _, Reading) ->
-    Reading#{problems => [{timeout_of_init, []}]}.
-
-%% @doc In a process dictionary, the keys of OTP and Quorate begin with a dollar sign.
--spec is_users(Key :: term()) -> boolean().
-is_users(rand_seed) -> false;
-is_users(Key) when is_atom(Key) -> Key < '$' orelse Key >= '%';
-is_users(_) -> true.
+    as_items(running(Same, Reading), Reading);
+add_timeouts({Timeouts, _}, First, Reading) ->
+    case can_replace(Timeouts, First, Reading) of
+        true -> as_items(running(Timeouts, Reading), Reading#{format => 2});
+        false -> Reading#{problems => [{timeout_of_init, []}]}
+    end.
 
 %% Jobs
 
@@ -110,8 +107,9 @@ list(Since, State) ->
     #own{first = #{children := Others}} = get(?KEY),
     {keep, {quorate_tree_hook:own_stamp(), Children, Others, Exits}}.
 
--spec read(Rule :: term(), State :: term()) -> reading().
-read(Rule, State) ->
+%% @doc With `state' no timers, monitors and mail are read.
+-spec read(Rule :: term(), frozen | resting | state, State :: term()) -> reading().
+read(Rule, Mode, State) ->
     #own{first = #{children := OfInit} = First} = Own = get(?KEY),
     {Parts, Problems} = try {body(Rule, State, Own), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
@@ -124,11 +122,12 @@ read(Rule, State) ->
     Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
                 children => lists:usort(OfInit ++ Later),
                 tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- tables()]},
+    Whole = with_waits(Rule, Mode, Own, Reading),
     case First of
         #{behaviour := gen_statem} ->
-            Reading#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines()};
+            Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines()};
         #{} ->
-            Reading
+            Whole
     end.
 
 %% @doc Finds or creates the saved tables, and returns all tables of the process.
@@ -141,7 +140,8 @@ create_tables(Saved) ->
     {keep, tables()}.
 
 %% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module',
-%% `is_same_code' and the `movable' handles. `Convert' gets the saved and the present state.
+%% `is_same_code', the `movable' handles, and the function to `resume' with the new state. `Convert'
+%% gets the saved and the present state.
 -spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
           {replace, fun(() -> term())}.
 put_back(Saved, Convert, Fresh) ->
@@ -205,6 +205,7 @@ own(Wrapper, State) ->
 examine(Wrapper, Behaviour, Given) ->
     Attach = fun(Pid) -> attach(Pid, Wrapper) end,
     Stamps = quorate_tree_hook:start(Wrapper, Attach, Given),
+    Timers = quorate_tree_waits:first(Wrapper),
     {Links, Monitors} = ties(),
     {State, Others, Ties} =
         case quorate_tree_otp:own_supervisor(Given) of
@@ -217,8 +218,8 @@ examine(Wrapper, Behaviour, Given) ->
     Handles = quorate_tree_terms:handles(#{state => State, dictionary => dictionary()}),
     Children = own_children(Others ++ [Handle || {Handle, _} <- Handles]) ++ beside_root(Wrapper),
     lists:foreach(Attach, Children),
-    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles), children => Children,
-              shape => quorate_tree_code:shape(Behaviour, State),
+    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
+              children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
               hash => erlang:phash2(quorate_tree_terms:mask(State))},
     #own{first = case Behaviour of
@@ -231,10 +232,13 @@ examine(Wrapper, Behaviour, Given) ->
                                      Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
          ties = Ties, flags = flags(), tables = first_tables(owned(Wrapper), Handles)}.
 
-%% Handles that are keys of one map can't be told apart.
-made(Handles) ->
+%% Handles that are keys of one map can't be told apart. A short timer may have fired already.
+made(Handles, Timers) ->
     Places = maps:groups_from_list(fun({_, Place}) -> Place end, Handles),
-    [{Handle, Place, quorate_tree_terms:type(Handle)} || [{Handle, Place}] <- maps:values(Places)].
+    [{Handle, Place, case lists:member(Handle, Timers) of
+                         true -> timer;
+                         false -> quorate_tree_terms:type(Handle)
+                     end} || [{Handle, Place}] <- maps:values(Places)].
 
 own_children(Terms) -> children_of(self(), Terms).
 
@@ -252,6 +256,48 @@ beside_root(Wrapper) ->
 is_root() -> get(?IS_ROOT) =:= true.
 
 %% Internals: reading
+
+with_waits(_, state, _, Reading) ->
+    ok = quorate_tree_waits:release(),
+    Reading;
+with_waits(Rule, Mode, #own{ties = {_, Monitors}} = Own, #{tables := Tables} = Reading) ->
+    Terms = [map_get(body, Reading) | [Rows || {_, _, _, {_, _, _} = Rows} <- Tables]],
+    Public = [Table || {_, Table, _, public} <- Tables],
+    Read = fun(How) ->
+                   quorate_tree_waits:with_used(Terms, Public,
+                                                quorate_tree_waits:read(How, Monitors))
+           end,
+    case is_tuple(Rule) orelse Own#own.is_supervisor of
+        true -> _ = Read(unused), Reading;
+        false -> Reading#{waits => Read(Mode)}
+    end.
+
+running(Timeouts, #{deadlines := Seen} = Reading) ->
+    Deadlines = case Reading of
+                    #{waits := #{deadlines := Traced}} -> maps:merge(Seen, Traced);
+                    #{} -> Seen
+                end,
+    [{Type, maps:get(Type, Deadlines, 0), Message} || {Type, Message} <- Timeouts].
+
+%% Without the trace, the deadline of a timeout of `init' is unknown.
+as_items(Running, #{waits := #{items := Items} = Waits} = Reading) ->
+    New = [{machine, Due, none, quorate_tree_terms:encode({Type, Message})}
+           || {Type, Due, Message} <- Running, Due > 0 orelse is_map_key(timeouts, Reading)],
+    Reading#{waits := Waits#{items := Items ++ New}};
+as_items(_, Reading) ->
+    Reading.
+
+%% Each timeout of `init' has been set again, or has ended with its state. For any other it is
+%% unknown whether it has to run again.
+can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
+            #{state_name := Name, waits := #{hints := Hints}}) ->
+    not lists:keymember(untraced, 1, Hints)
+        andalso lists:all(fun({Type, _}) ->
+                                  lists:keymember(Type, 1, Timeouts)
+                                      orelse is_atom(Type) andalso Name =/= First
+                          end, OfInit);
+can_replace(_, _, _) ->
+    false.
 
 body(_, _, #own{is_supervisor = true}) ->
     #{};
@@ -282,7 +328,8 @@ ties() ->
 
 flags() -> process_info(self(), [registered_name, trap_exit]).
 
-dictionary() -> maps:from_list([Entry || {Key, _} = Entry <- get(), is_users(Key)]).
+dictionary() ->
+    maps:from_list([Entry || {Key, _} = Entry <- get(), quorate_tree_otp:is_users(Key)]).
 
 options(Table) ->
     [ets:info(Table, type), {keypos, ets:info(Table, keypos)}, ets:info(Table, protection)]
@@ -390,9 +437,13 @@ cancel_unused(Timers, Restored) ->
     Used = [Handle || {Handle, _} <- quorate_tree_terms:handles(Restored)],
     lists:foreach(fun erlang:cancel_timer/1, Timers -- Used).
 
+with_timeouts(#{resume := Resume}, State) ->
+    Resume(State);
 with_timeouts(#{timeouts := [_ | _] = Timeouts, module := Module}, State) ->
     Now = erlang:system_time(millisecond),
-    Actions = [{Type, max(1, At - Now), Message} || {Type, At, Message} <- Timeouts],
-    quorate_tree_otp:set_timeouts(Module, State, Actions, fun quorate_tree_hook:hook/3);
+    Due = [{Type, quorate_deadline:in(max(1, At - Now)), Message}
+           || {Type, At, Message} <- Timeouts],
+    quorate_tree_otp:set_timeouts(Module, State, {Due, fun() -> ok end},
+                                  fun quorate_tree_hook:hook/3);
 with_timeouts(_, State) ->
     State.

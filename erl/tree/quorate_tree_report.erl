@@ -3,15 +3,16 @@
 %% @doc Describes a tree for its user: its children, what can't be carried, and the remedies.
 -module(quorate_tree_report).
 
--export([info/3, problems/1, problem/3, summary/1, exited/1]).
+-export([info/3, problems/1, problem/3, summary/1, exited/1, early_exit/0]).
 
 -export_type([summary/0]).
 
 -include("quorate_tree.hrl").
 
-%% The texts of two health findings, or empty binaries. Whoever may read the health needn't have
+%% The texts of three health findings, or empty binaries. Whoever may read the health needn't have
 %% the right to see states, so they show only the atoms of paths and fields.
--type summary() :: {NotCarried :: binary(), SetAside :: binary()}.
+-type summary() :: {NotCarried :: binary(), SetAside :: binary(), LeftOut :: binary(),
+                    quorate_node_table:wake()}.
 
 -define(SUBJECT_MAX, 130).
 
@@ -20,6 +21,8 @@ info(Tree, Rollbacks, Host) ->
     Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
     #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
       not_carried => problems(Procs), rollbacks => Rollbacks,
+      hints => [problem(Path, Module, Hint)
+                || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints],
       set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
                       reason => Why, size => erlang:external_size(Entry)}
                     || {Path, Why, #{module := Module} = Entry} <- set_aside(Tree, Procs)]}.
@@ -40,9 +43,15 @@ summary(Tree) ->
     Procs = quorate_tree_walk:list(Tree),
     {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs]),
      case set_aside(Tree, Procs) of
+         [{Path, message, #{module := Module}} | _] ->
+             text(subject(Path, Module, []), "a message on which it exits after each restore");
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
-     end}.
+     end, left_out(Procs), wake(Procs, Tree#tree.options)}.
+
+%% @doc Returns the summary of a tree whose root has finished before it got its state.
+-spec early_exit() -> summary().
+early_exit() -> {text("the root", remedy(exits_before_restore, [])), <<>>, <<>>, never}.
 
 %% @doc Names the first servers and supervisors that have exited, for the log.
 -spec exited(#tree{}) -> binary().
@@ -79,6 +88,21 @@ not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | 
     text(subject(Path, Module, Field), remedy(Reason, Field));
 not_carried([]) ->
     <<>>.
+
+left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | _]}} | _]) ->
+    text(subject(Path, Module, []), remedy(Reason, Field));
+left_out([_ | Rest]) -> left_out(Rest);
+left_out([]) -> <<>>.
+
+%% Format 2 marks the trees that `sleep_after' has always left awake, since 0.9.0 can't carry them.
+wake(Procs, #{wake_for_timers := true}) ->
+    lists:min([never | [quorate_tree_pending:next_due(Entry)
+                        || {_, #proc{saved = #{pending := _} = Entry}} <- Procs]]);
+wake(Procs, _) ->
+    case [Path || {Path, #proc{saved = #{format := 2}}} <- Procs] of
+        [] -> never;
+        _ -> awake
+    end.
 
 text(Subject, Rest) ->
     Short = quorate_untrusted:text(iolist_to_binary(Subject), ?SUBJECT_MAX),
@@ -128,7 +152,35 @@ remedy(adapter_failed, _) ->
 remedy(twin_tables, _) ->
     "init makes several tables of one name; give them different names";
 remedy(untracked_timer, _) ->
-    "a timer that is started after init is lost in a move; start it again in an adapter";
+    "this timer is lost in a move; use send_after to the process itself, or an adapter";
+remedy(timer_for_other, _) ->
+    "a timer for another process is lost in a move; let that process set the timer for itself";
+remedy(timer_module, _) ->
+    "what the module timer starts after init is lost in a move; use send_after to self()";
+remedy(left_out, [monitor, _]) ->
+    "a monitor of a task or a linked process is lost in a move; make it again in an adapter";
+remedy(left_out, [_, Type]) ->
+    "a timer or message is left out, because " ++ has(Type) ++ "; send only data";
+remedy(too_large, _) ->
+    "a timer or message is left out, because the tree would be too large; send less";
+remedy(outdated_message, _) ->
+    "a saved timer or message had an anonymous function of older code, and was dropped; send data";
+remedy(mail, _) ->
+    "it keeps getting mail, which isn't saved with an adapter or carry: :state; let init or the "
+    "adapter start that work again";
+remedy(untraced, _) ->
+    "its trace was taken or interrupted, so timers may be lost in a move; stop the debugger, or "
+    "use OTP 27 or later";
+remedy(exits_before_restore, _) ->
+    "it exits before its state is restored; start that work with Quorate.Tree.send_after/2";
+remedy(sends_before_restore, _) ->
+    "it sends messages before its state is restored, at each start; start that work with "
+    "Quorate.Tree.send_after/2";
+remedy(timer_before_restore, _) ->
+    "init sets a timer for a fixed time, which may come before its state is restored; use "
+    "Quorate.Tree.send_after/2";
+remedy(process_alive, _) ->
+    "Process.alive? raises for a pid of another node, as after a move; use a monitor";
 remedy(terminate_sends, _) ->
     "terminate sends messages after the last save, so a buffer that it flushes is flushed again "
     "after a move; mark the child as skip_terminate, or leave the buffer out in an adapter";
@@ -147,13 +199,13 @@ remedy(not_in_checkpoint, _) ->
 remedy(Type, _) ->
     has(Type) ++ "; give the child an adapter, or mark it as fresh".
 
-has(pid) -> "it has a pid from outside the tree";
+has(pid) -> "it has the pid of a process that is linked, spawned or out of reach";
 has(port) -> "it has a port or socket";
 has(reference) -> "it has a reference";
 has(timer) -> "it has a running timer";
 has(table) -> "it has a table from outside the tree";
 has(atomics) -> "it has atomics or counters";
 has(link) -> "it has a link that init doesn't make";
-has(monitor) -> "it monitors a process outside the tree";
+has(monitor) -> "it has a monitor that can't be carried";
 has(regex) -> "it has a compiled regular expression";
 has(_) -> "it has a function that can't be carried".

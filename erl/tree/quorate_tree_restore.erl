@@ -5,7 +5,7 @@
 %%
 %% ```
 %%   1. match the entries with the processes, and repeat the `start_child' of those that are missing
-%%   2. freeze these processes, create their tables, and put their states back
+%%   2. freeze these processes, create their tables, and put their states, timers and mail back
 %%   3. stop the children that had been stopped
 %% '''
 -module(quorate_tree_restore).
@@ -20,8 +20,11 @@
 
 %% @doc Returns the records of a tree that has just started, once it has its state.
 -spec start(Root :: pid(), quorate_tree_value:value(), #tree{}) -> #tree{}.
-start(Root, {?TAG, 1, #{root := Entry, aside := Aside, resets := Resets}}, Empty) ->
-    case quorate_tree_walk:new(Root, Entry, Empty#tree{aside = Aside, resets = Resets}, step()) of
+start(Root, {?TAG, _, #{root := Entry, aside := Aside, resets := Resets} = Value}, Given) ->
+    Empty = Given#tree{aside = Aside, resets = Resets,
+                       origin = maps:get(origin, Value, Given#tree.origin),
+                       crashes = maps:get(crashes, Value, #{})},
+    case quorate_tree_walk:new(Root, Entry, Empty, step()) of
         {ok, New} ->
             %% The second walk finds what `handle_continue' and tasks have started.
             Tree = settle(await_tasks(settle(New, starting, step())), starting, step()),
@@ -68,7 +71,8 @@ restore(Before, Mode) ->
         [] ->
             Before#tree{has_restarts = false};
         _ ->
-            Tree = quorate_tree_handles:add_absent(match(start_children(Before, Mode, #{}), true)),
+            Matched = match(start_children(Before, Mode, #{}), true),
+            Tree = quorate_tree_pending:set_aside(quorate_tree_handles:add_absent(Matched)),
             Exited = maps:from_keys(put_back(Tree, all), true),
             Due = due(Tree),
             lists:foreach(fun({_, Proc}) -> stop_children(Proc, Due) end, Due),
@@ -158,12 +162,18 @@ put_back(Tree, Which) ->
     {Adapted, Plain} =
         lists:partition(fun({_, #proc{rule = Rule}}) -> is_tuple(Rule) end, Receivers),
     Until = step(),
+    {Freeze, Sent} = quorate_tree_early_mail:freeze([Proc || {_, Proc} <- Receivers], Tree, Until),
+    Job = fun({Path, Proc}) when Which =:= plain ->
+                  job(Path, Proc, Handles, plain);
+             ({Path, #proc{pid = Pid} = Proc} = Each) ->
+                  Early = maps:get(Pid, Sent, #{}),
+                  Pending = quorate_tree_pending:open(Each, Handles, Early, Tree),
+                  announce(Path, job(Path, Proc, Handles, Pending), Tree#tree.wrapper)
+          end,
     Send = fun(Procs) ->
-                   [{Path, Pid,
-                     quorate_tree_process:send(Pid, job(Path, Proc, Handles, Which), Until)}
-                    || {Path, #proc{pid = Pid} = Proc} <- Procs]
+                   [{Path, Pid, quorate_tree_process:send(Pid, Job(Each), Until)}
+                    || {Path, #proc{pid = Pid}} = Each <- Procs]
            end,
-    {_, Freeze} = quorate_tree_snapshot:freeze([Pid || {_, #proc{pid = Pid}} <- Receivers], Until),
     Exited = await(Send(Plain), Until),
     Last = case Which of
                all -> Send(Adapted);
@@ -172,14 +182,23 @@ put_back(Tree, Which) ->
     ok = quorate_freeze:thaw(Freeze),
     Exited ++ await(Last, Until).
 
+%% From then on an exit of the root is its own decision.
+announce(Path, Job, Wrapper) ->
+    fun(State) ->
+            Result = Job(State),
+            ok = quorate_tree_trace:mark({restored, Path}),
+            _ = Path =:= [] andalso (Wrapper ! {?TAG, root_restored}),
+            Result
+    end.
+
 await(Requests, Until) ->
     Answers = quorate_tree_process:await([Alias || {_, _, Alias} <- Requests], Until),
     [Pid || {{Path, Pid, _}, Answer} <- lists:zip(Requests, Answers),
             result(Path, Answer, ended) =:= ended].
 
 job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Handles,
-    Which) ->
-    Entry = maps:without([children, newer], Whole),
+    Pending) ->
+    Entry = maps:without([children, newer, pending], Whole),
     Resolve = fun(Packed) ->
                       try {Packed, quorate_tree_handles:resolve(Packed, Handles)}
                       catch throw:{cannot_restore, Why} -> throw({cannot_restore, Path, Why})
@@ -194,18 +213,30 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
                || not IsSameCode, not is_tuple(Proc#proc.rule), {Packed, New} <- Parts,
                   {Handle, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Packed))],
     fun(State) ->
-            Saved = lists:foldl(fun(Part, Acc) -> maps:merge(Acc, body(Part, Which)) end,
-                                #{rows => [{Table, unpack(Each)} || {Table, Each} <- Rows],
-                                  module => Module, is_same_code => IsSameCode,
-                                  movable => Movable}, Parts),
+            {Refs, Resume} = resume(Pending, Code),
+            Swap = fun({Packed, New}) -> {Packed, maps:merge(New, Refs)} end,
+            Saved = lists:foldl(fun(Part, Acc) -> maps:merge(Acc, body(Swap(Part), Pending)) end,
+                                Resume#{rows => [{Table, unpack(Swap(Each))}
+                                                 || {Table, Each} <- Rows],
+                                        module => Module, is_same_code => IsSameCode,
+                                        movable => Movable}, Parts),
             Convert = fun(Old, Fresh) -> quorate_tree_code:convert(Entry, Code, Old, Fresh) end,
             quorate_tree_process:put_back(Saved, Convert, State)
     end.
 
+resume(#{} = Pending, {Module, _, First}) ->
+    {Refs, Resumed} = quorate_tree_resume:start(Pending),
+    {Refs, #{resume => fun(State) -> quorate_tree_resume:finish(State, {Module, First}, Resumed)
+                       end}};
+resume(_, _) ->
+    {#{}, #{}}.
+
 unpack({Packed, Handles}) -> quorate_tree_handles:unpack(Packed, Handles).
 
 %% With `keep', links and monitors may lead out of the tree.
-body({_, Handles} = Part, all) ->
+body(Part, #{}) ->
+    maps:remove(monitors, body(Part, none)); % they are among the pending items
+body({_, Handles} = Part, none) ->
     Own = maps:from_keys(maps:values(Handles), true),
     maps:map(fun(Key, Targets) when Key =:= links; Key =:= monitors ->
                      [Target || Target <- Targets, is_map_key(Target, Own) orelse is_tuple(Target)];

@@ -12,15 +12,25 @@
 -define(STOP_MS, 3600000).
 -define(FIRST_LOOK_MS, 200).
 -define(KILL_MS, 5000).
+-define(WRITE_MS, 5000).
 
 %% @doc The start function runs in this process, so that it is the parent of the root.
--spec start(undefined | {ok, term()}, #wrapper{}) -> {ok, #wrapper{}} | ignore | {error, term()}.
-start(Stored, #wrapper{options = Options} = Wrapper) ->
+%% `finished': the root has exited normally right after its restore.
+-spec start(undefined | {ok, term()}, #wrapper{}) ->
+          {ok, #wrapper{}} | {finished, term(), #wrapper{}} | ignore | {error, term()}.
+start(Stored, #wrapper{options = Options, origin = Origin, host = Host} = Wrapper) ->
     case quorate_tree_value:open(Stored) of
         {error, Why} when Why =:= newer_format; not is_map_key(adopt, Options) ->
             {error, {cannot_restore, [], Why}};
+        {ok, Opened} when Stored =/= undefined ->
+            {MustWrite, Value} = quorate_tree_return:open(Opened, Origin, Options),
+            _ = MustWrite andalso quorate_tree_host:write(Value, ?WRITE_MS, Host),
+            case start_tree({ok, Value}, Wrapper#wrapper{saved = Value}) of
+                {error, _} = Error -> ok = quorate_tree_exits:store_crashes(Value, Host), Error;
+                Result -> Result
+            end;
         _ ->
-            start(Stored, #tree{wrapper = self(), options = Options}, Wrapper)
+            start_tree(Stored, Wrapper)
     end.
 
 -spec pid(#wrapper{}) -> pid().
@@ -42,9 +52,10 @@ roll_back(_, Then, #wrapper{rollbacks = Count, host = Host, tree = Tree} = Wrapp
 -spec restart(#wrapper{}) -> #wrapper{}.
 restart(#wrapper{tree = Old, saved = Saved} = Before) ->
     Wrapper = end_tree(Before),
-    case start({ok, Saved}, Wrapper) of
+    case start_tree({ok, Saved}, Wrapper) of
         {ok, #wrapper{tree = #tree{root = Root} = Tree} = Next} ->
             Next#wrapper{tree = Tree#tree{root = with_restarts(Old#tree.root, Root)}};
+        {finished, Reason, _} -> exited(Reason, Wrapper);
         {error, Reason} -> leave({quorate_tree, Reason}, Wrapper);
         ignore -> leave({quorate_tree, ignore}, Wrapper)
     end.
@@ -58,17 +69,23 @@ stop(Reason, #wrapper{freeze = Held} = Before) ->
     Root = pid(Wrapper),
     Ref = erlang:monitor(process, Root),
     Freeze = case Held of
-                 none -> quorate_freeze:new();
-                 _ -> ok = skip_terminate(Wrapper), Held
+                 none ->
+                     quorate_freeze:new();
+                 _ ->
+                     ok = quorate_tree_exits:drop_saved(Wrapper#wrapper.tree, Wrapper#wrapper.host),
+                     ok = skip_terminate(Wrapper),
+                     Held
              end,
     true = exit(Root, Reason),
     ok = quorate_handover:await_exit(Root, Freeze, quorate_deadline:in(?STOP_MS)),
-    receive {'DOWN', Ref, process, _, Why} -> leave(Why, Wrapper) end.
+    receive {'DOWN', Ref, process, _, Why} -> _ = abandon(leaving, Why, Wrapper), finish(Why) end.
 
 -spec exited(term(), #wrapper{}) -> no_return().
 exited(Reason, #wrapper{host = Host} = Wrapper) ->
-    ok = quorate_tree_host:tell(root_exited, Host),
-    leave(Reason, Wrapper).
+    case quorate_tree_exits:must_stay() of
+        true -> leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
+        false -> ok = quorate_tree_host:tell(root_exited, Host), leave(Reason, Wrapper)
+    end.
 
 %% @doc The sandbox restarts the tree after that, whatever its specification says.
 -spec fail(term(), #wrapper{}) -> no_return().
@@ -78,8 +95,18 @@ fail(Reason, Wrapper) ->
 
 %% Internals
 
-start(Stored, Empty, #wrapper{start = {Module, Function, Args}} = Wrapper) ->
-    try apply(Module, Function, Args) of
+start_tree(Stored, #wrapper{options = Options, origin = Origin} = Wrapper) ->
+    start(Stored, #tree{wrapper = self(), options = Options, origin = maps:remove(is_back, Origin)},
+          Wrapper).
+
+call_start(#wrapper{start = {Module, Function, Args}, options = Options}) ->
+    case quorate_tree_spec:carries_all(Options) of
+        true -> quorate_tree_collector:during(fun() -> apply(Module, Function, Args) end);
+        false -> apply(Module, Function, Args)
+    end.
+
+start(Stored, Empty, Wrapper) ->
+    try call_start(Wrapper) of
         {ok, Root} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {ok, Root, _} when node(Root) =:= node() -> restore(Root, Stored, Empty, Wrapper);
         {error, Reason} -> {error, Reason};
@@ -113,9 +140,9 @@ restore_once(Root, Stored, Empty, Wrapper) ->
         {ok, {ok, Value, Tree}} ->
             ok = quorate_tree_host:started(Root, Wrapper#wrapper.host),
             {ok, Wrapper#wrapper{tree = Tree, saved = Value, index = none}};
-        {ok, {error, Reason}} -> not_restored(Root, Reason);
-        {exit, Reason} -> not_restored(Root, {cannot_restore, [], Reason});
-        timeout -> not_restored(Root, {cannot_restore, [], no_answer})
+        {ok, {error, Reason}} -> not_restored(Root, Reason, Wrapper);
+        {exit, Reason} -> not_restored(Root, {cannot_restore, [], Reason}, Wrapper);
+        timeout -> not_restored(Root, {cannot_restore, [], no_answer}, Wrapper)
     end.
 
 restored(Root, Stored, #tree{options = Options} = Empty) ->
@@ -140,10 +167,17 @@ apply_reset({Token, Child}, Value) ->
         {error, _} -> Value
     end.
 
-not_restored(Root, Reason) ->
+not_restored(Root, Reason, #wrapper{saved = {_, _, #{root := Entry}}, host = Host} = Wrapper) ->
     case is_process_alive(Root) of
-        true -> true = exit(Root, kill), {error, Reason};
-        false -> receive {'EXIT', Root, Own} -> {error, Own} end
+        true ->
+            true = exit(Root, kill),
+            {error, Reason};
+        false ->
+            Own = receive {'EXIT', Root, Why} -> Why end,
+            case quorate_tree_exits:during_start(Own, Entry =/= none, Host) of
+                {finished, _} -> {finished, Own, Wrapper};
+                Error -> Error
+            end
     end.
 
 %% The last snapshot has the states of these servers. One that doesn't trap exits stops without
@@ -166,6 +200,11 @@ unless_exited(Wrapper) ->
 -spec leave(term(), #wrapper{}) -> no_return().
 leave(Reason, Wrapper) ->
     _ = abandon(leaving, Reason, Wrapper),
+    ok = quorate_tree_exits:store_crashes(Wrapper#wrapper.saved, Wrapper#wrapper.host),
+    finish(Reason).
+
+-spec finish(term()) -> no_return().
+finish(Reason) ->
     ok = send_away(),
     exit(quorate_remote:exit_reason(Reason)).
 

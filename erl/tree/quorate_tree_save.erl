@@ -20,7 +20,11 @@ save(#tree{root = Root} = Tree) ->
                 false -> #{}
             end,
     Fresh = [Pid || #proc{pid = Pid, rule = fresh} <- Procs],
-    Tree#tree{root = save([], Root, [], {Names, Fresh})}.
+    Saved = Tree#tree{root = save([], Root, [], {Names, Fresh})},
+    case lists:any(fun has_items/1, Procs) of
+        true -> quorate_tree_pending:fit(Saved);
+        false -> Saved
+    end.
 
 %% @doc Finds the problems, and leaves the entries of the last snapshot.
 -spec inspect(#tree{}) -> #tree{}.
@@ -38,15 +42,21 @@ changed_since(Since, Tree) ->
 
 %% Internals
 
-with_problems(#proc{children = Children} = Proc, #proc{problems = Problems, children = Saved}) ->
-    Proc#proc{problems = Problems,
+with_problems(#proc{children = Children} = Proc, #proc{children = Saved} = Inspected) ->
+    Proc#proc{problems = Inspected#proc.problems, hints = Inspected#proc.hints,
               children =
                   maps:intersect_with(fun(_, A, B) -> with_problems(A, B) end, Children, Saved)}.
+
+has_items(#proc{reading = Reading}) -> items(Reading) =/= [].
+
+items(#{waits := #{items := Items}}) -> Items;
+items(_) -> [].
 
 may_have_handles(#proc{is_saved = true}) -> false;
 may_have_handles(#proc{reading = #{body := {_, [], _}, tables := []} = Reading,
                        request = Request}) ->
-    is_map_key(timeouts, Reading) orelse quorate_tree_terms:handles(Request) =/= [];
+    is_map_key(timeouts, Reading) orelse quorate_tree_terms:handles(Request) =/= []
+        orelse lists:any(fun({_, _, _, {_, Handles, _}}) -> Handles =/= [] end, items(Reading));
 may_have_handles(#proc{rule = Rule}) -> Rule =/= fresh.
 
 has_changed(_, #proc{kind = task, polled = []}) -> false; % it has no tables
@@ -55,7 +65,7 @@ has_changed(Since, #proc{reading = #{stamp := At}}) -> At > Since;
 has_changed(_, _) -> false.
 
 save(_, #proc{rule = fresh} = Proc, _, _) ->
-    Proc#proc{saved = none, problems = []};
+    Proc#proc{saved = none, problems = [], hints = []};
 save(_, #proc{kind = task} = Proc, _, _) ->
     Proc#proc{problems = [{task, []}]};
 save(Path, #proc{is_saved = true} = Proc, [], Known) ->
@@ -78,14 +88,15 @@ save(Path, #proc{kind = Kind, saved = Saved} = Proc, Inherited, Known) ->
                 true -> [];
                 false -> [{parent, []}]
             end,
-    Next = case {Problems, Inherited, Saved} of
-               {[], _, _} -> maps:merge(Entry, Start);
-               {_, [_ | _], none} -> with_newer(Entry, Earlier#{start => unknown});
-               _ -> with_newer(Entry, maps:merge(Start, Earlier))
-           end,
+    {Next, Hints} =
+        case {Problems, Inherited, Saved} of
+            {[], _, _} -> quorate_tree_pending:add(maps:merge(Entry, Start), Earlier, Context);
+            {_, [_ | _], none} -> {with_newer(Entry, Earlier#{start => unknown}), []};
+            _ -> {with_newer(Entry, maps:merge(Start, Earlier)), []}
+        end,
     IsSaved = Problems =:= [] andalso not may_have_handles(Proc),
-    save_children(Path, Proc#proc{problems = Problems, saved = Next, is_saved = IsSaved}, Below,
-                  Known).
+    save_children(Path, Proc#proc{problems = Problems, hints = Hints, saved = Next,
+                                  is_saved = IsSaved}, Below, Known).
 
 save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children) =:= 0 ->
     Proc;
@@ -128,11 +139,12 @@ start(#proc{origin = Origin, request = {Order, Request}} = Proc, Earlier, Contex
              end,
     {Packed, Found} =
         quorate_tree_handles:pack(quorate_tree_terms:encode(Request), Before, Context),
+    Format = with_format(Packed, #{}),
+    IsOptional = Origin =:= init orelse Origin =:= either andalso Proc#proc.has_id,
     case {unless_kept(Found, Proc), Origin} of
-        {[], either} -> {#{start => {either, Order, Packed}}, []};
-        {[], _} -> {#{start => {request, Order, Packed}}, []};
-        {_, init} -> {#{}, []};
-        {_, either} when Proc#proc.has_id -> {#{}, []};
+        {Problems, _} when IsOptional, Problems =/= [] orelse Format =/= #{} -> {#{}, []};
+        {[], either} -> {Format#{start => {either, Order, Packed}}, []};
+        {[], _} -> {Format#{start => {request, Order, Packed}}, []};
         {[{Type, _} | _], _} -> {#{start => unknown}, [{Type, [start_arguments]}]}
     end.
 
@@ -147,7 +159,8 @@ contents(#proc{module = Module, reading = Reading} = Proc, Earlier, Context) ->
                 _ -> maps:to_list(maps:with([body, timeouts], Reading))
             end,
     Add = fun(Part, Acc) -> add(Part, Earlier, Context, Acc) end,
-    lists:foldl(Add, {about_state(Proc, Entry), maps:get(problems, Reading, []) ++ twins(Proc)},
+    lists:foldl(Add, {maps:merge(about_state(Proc, Entry), maps:with([format], Reading)),
+                      maps:get(problems, Reading, []) ++ twins(Proc)},
                 Parts ++ map_get(tables, Reading)).
 
 about_state(#proc{kind = supervisor}, Entry) -> Entry;
@@ -161,7 +174,8 @@ twins(#proc{tables = Tables}) ->
 
 add({Part, Encoded}, Earlier, Context, {Entry, Problems}) ->
     {Packed, Found} = quorate_tree_handles:pack(Encoded, maps:get(Part, Earlier, none), Context),
-    {with_words(Encoded, Entry#{Part => Packed}), Problems ++ lists:map(fun problem/1, Found)};
+    {with_words(Encoded, with_format(Packed, Entry#{Part => Packed})),
+     Problems ++ lists:map(fun problem/1, Found)};
 add({Key, Table, Options, public}, Earlier, {_, #proc{polled = Polled}, _} = Context, Acc) ->
     add({Key, Table, Options, map_get(Table, Polled)}, Earlier, Context, Acc);
 add({Key, _, Options, Encoded}, Earlier, Context, {Entry, Problems}) ->
@@ -172,8 +186,14 @@ add({Key, _, Options, Encoded}, Earlier, Context, {Entry, Problems}) ->
     {Packed, Found} = quorate_tree_handles:pack(Encoded, Before, Context),
     Tables = [{Key, Options, Packed} | maps:get(tables, Entry, [])],
     Name = case Key of {Atom, _} -> Atom; Atom -> Atom end,
-    {with_words(Encoded, Entry#{tables => Tables}),
+    {with_words(Encoded, with_format(Packed, Entry#{tables => Tables})),
      Problems ++ lists:usort([{Type, [table, Name | InRow]} || {Type, [_ | InRow]} <- Found])}.
+
+with_format(Packed, Entry) ->
+    case quorate_tree_handles:format(Packed) of
+        1 -> Entry;
+        2 -> Entry#{format => 2}
+    end.
 
 with_words({_, _, Words}, Entry) -> Entry#{words => Words + maps:get(words, Entry, 0)}.
 

@@ -7,10 +7,11 @@
 %% them again: if each is waiting with an empty mailbox, and has taken no message since it was read,
 %% then all readings were current when that look began. Only a tree that doesn't come to rest is
 %% frozen. If some process takes more than 100 ms to stop, the others are thawed, and the next
-%% attempt waits for the slow processes first.
+%% attempt waits for the slow processes first. Mail that is left after their turns
+%% (quorate_tree_turns) is part of the readings.
 -module(quorate_tree_snapshot).
 
--export([take/2, take_frozen/2, freeze/2]).
+-export([take/2, take_frozen/2]).
 
 -export_type([result/0]).
 
@@ -24,20 +25,13 @@
 -define(FREEZE_MS, 100).
 -define(SLOW_MS, 1000).
 -define(STEP_MS, 20).
-%% A process may send itself messages forever. So after this many turns, or after a second with some
-%% turns, the rest of the mail is left out.
--define(TURNS_MAX, 2000).
--define(TURNS_MS, 1000).
-%% One slow handler may use up that second, which must not cut off a short chain of casts.
--define(TURNS_MIN, 20).
--define(SPARE_MS, 2000).
 
 -spec take(#tree{}, quorate_deadline:deadline()) -> result().
 take(Tree, Until) ->
     try
         {ok, at_rest(forget_outdated(Tree), ?ROUNDS, min(Until, quorate_deadline:in(?FREEZE_MS)))}
     catch
-        throw:{busy, Last} -> attempt(Last, [], quorate_deadline:in(?TURNS_MS), Until);
+        throw:{busy, Last} -> attempt(Last, {[], quorate_freeze:new()}, turns(Last, never), Until);
         throw:{again, Last} -> {again, Last}
     end.
 
@@ -45,16 +39,11 @@ take(Tree, Until) ->
 -spec take_frozen(#tree{}, quorate_deadline:deadline()) ->
           {{ok, quorate_freeze:freeze()} | again | timeout, #tree{}}.
 take_frozen(Tree, Until) ->
-    Limits = #{stop => Until, turns => quorate_deadline:in(?TURNS_MS), read => Until},
-    case frozen(Tree, quorate_freeze:new(), Limits) of
-        {ok, Read, Freeze} -> {{ok, Freeze}, Read};
-        {Failure, Last, Freeze} -> give_up(Failure, Freeze, Last)
+    New = turns(Tree, quorate_deadline:in(quorate_deadline:left(Until) div 3)),
+    case frozen(Tree, quorate_freeze:new(), New, #{stop => Until, read => Until}) of
+        {ok, Read, Freeze, _} -> {{ok, Freeze}, Read};
+        {Failure, Last, Freeze, Turns} -> give_up(Failure, Freeze, Turns, Last)
     end.
-
-%% @doc Suspends servers once they have handled each other's messages.
--spec freeze([pid()], quorate_deadline:deadline()) -> {ok | timeout, quorate_freeze:freeze()}.
-freeze(Pids, Until) ->
-    stop(Pids, quorate_freeze:new(), #{stop => Until, turns => quorate_deadline:in(?TURNS_MS)}).
 
 %% Internals: a tree at rest
 
@@ -76,17 +65,23 @@ forget_outdated(Tree) ->
 at_rest(Tree, 0, _) ->
     throw({busy, Tree});
 at_rest(Before, Rounds, Until) ->
-    Tree = poll(read_new(Before, Until), Until),
+    Tree = poll(read_new(resting, Before, Until), Until),
     try quorate_tree_walk:map(fun(Proc) -> look(Proc, ?LOOKS) end, Tree)
-    catch throw:{running, Pid} -> at_rest(forget(Pid, Tree), Rounds - 1, Until)
+    catch throw:{running, Pid} -> at_rest(forget([Pid], Tree), Rounds - 1, Until)
     end.
 
-forget(Pid, Tree) ->
-    quorate_tree_walk:map(fun(#proc{pid = P, reading = #{} = Reading} = Proc) when P =:= Pid ->
-                                  Proc#proc{reading = Reading#{stamp := 0}};
-                             (Proc) ->
-                                  Proc
-                          end, Tree).
+forget(Pids, Tree) -> change_readings(Pids, #{stamp => 0}, Tree).
+
+change_readings([], _, Tree) ->
+    Tree;
+change_readings(Pids, Changes, Tree) ->
+    Set = maps:from_keys(Pids, true),
+    Change = fun(#proc{pid = Pid, reading = #{} = Reading} = Proc) when is_map_key(Pid, Set) ->
+                     Proc#proc{reading = maps:merge(Reading, Changes)};
+                (Proc) ->
+                     Proc
+             end,
+    quorate_tree_walk:map(Change, Tree).
 
 look(#proc{kind = Kind, rule = Rule} = Proc, _)
   when Rule =:= fresh; Kind =:= task; Kind =:= plain ->
@@ -113,9 +108,9 @@ is_unlisted(_) ->
 %% Internals: reading
 
 %% A reading may reveal further children.
-read_new(Before, Until) ->
+read_new(Mode, Before, Until) ->
     Outdated = [Proc || Proc <- quorate_tree_walk:procs(Before), is_outdated(Proc)],
-    update(read(Outdated, Before, Until), Until).
+    update(read(Outdated, Mode, Before, Until), Until).
 
 update(Before, Until) ->
     case {quorate_tree_walk:update(Before, running, Until), quorate_deadline:left(Until)} of
@@ -125,10 +120,10 @@ update(Before, Until) ->
         {Tree, _} -> throw({again, Tree})
     end.
 
-read([], Tree, _) ->
+read([], _, Tree, _) ->
     Tree;
-read(Procs, Tree, Until) ->
-    Answers = quorate_tree_process:ask([job(Proc, Tree#tree.is_idle) || Proc <- Procs], Until),
+read(Procs, Mode, Tree, Until) ->
+    Answers = quorate_tree_process:ask([job(Proc, Mode, Tree) || Proc <- Procs], Until),
     ByPid = maps:from_list(lists:zip([Pid || #proc{pid = Pid} <- Procs], Answers)),
     guarded(fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, ByPid) ->
                     put_reading(map_get(Pid, ByPid), Proc, Until);
@@ -136,9 +131,10 @@ read(Procs, Tree, Until) ->
                     Proc
             end, Tree).
 
-job(#proc{pid = Pid, rule = Rule}, IsIdle) ->
+job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Options}) ->
     Then = case IsIdle of true -> shrink; false -> keep end,
-    {Pid, fun(State) -> {Then, quorate_tree_process:read(Rule, State)} end}.
+    Mode = case quorate_tree_spec:carries_all(Options) of true -> Given; false -> state end,
+    {Pid, fun(State) -> {Then, quorate_tree_process:read(Rule, Mode, State)} end}.
 
 guarded(Fun, Tree) ->
     try
@@ -168,41 +164,46 @@ put_reading(timeout, _, _) ->
 poll(Tree, Until) ->
     guarded(fun(Proc) ->
                     case quorate_tree_poll:is_needed(Proc) of
-                        true -> quorate_tree_poll:poll(read_unstamped(Proc, Until), Until);
+                        true -> quorate_tree_poll:poll(read_unstamped(Proc, Tree, Until), Until);
                         false -> Proc
                     end
             end, Tree).
 
 %% Other behaviours may never call the hook.
-read_unstamped(#proc{first = #{behaviour := other}} = Proc, Until) ->
-    [Answer] = quorate_tree_process:ask([job(Proc, false)], Until),
+read_unstamped(#proc{first = #{behaviour := other}} = Proc, Tree, Until) ->
+    [Answer] = quorate_tree_process:ask([job(Proc, frozen, Tree#tree{is_idle = false})], Until),
     put_reading(Answer, Proc, Until);
-read_unstamped(Proc, _) ->
+read_unstamped(Proc, _, _) ->
     Proc.
 
 %% Internals: a frozen tree
 
-attempt(Tree, Slow, TurnsUntil, Until) ->
-    case await_slow(Slow, quorate_freeze:new(), quorate_deadline:in(?SLOW_MS), Until) of
+turns(#tree{options = Options} = Tree, Last) ->
+    quorate_tree_turns:new([Pid || quorate_tree_spec:carries_all(Options),
+                                   #proc{pid = Pid, kind = server, rule = Rule}
+                                       <- quorate_tree_walk:procs(Tree), is_atom(Rule)], Last).
+
+%% The busy servers of the last attempt stop after their present turns.
+attempt(Tree, {Slow, Busy}, Before, Until) ->
+    case await_slow(Slow -- busy(Busy), Busy, quorate_deadline:in(?SLOW_MS), Until) of
         {ok, Held} ->
             Ms = ?FREEZE_MS + length(servers(Tree)) div 50,
-            Limits = #{stop => quorate_deadline:in(Ms), turns => TurnsUntil, read => Until},
-            {Result, Last, Freeze} = frozen(Tree, Held, Limits),
-            ok = quorate_freeze:thaw(Freeze),
-            case Result of
-                timeout ->
-                    Busy = lists:usort(quorate_freeze:pids(Held) ++ busy(Freeze)),
-                    attempt(Last, Busy, TurnsUntil, Until);
-                _ ->
+            case frozen(Tree, Held, Before, #{stop => quorate_deadline:in(Ms), read => Until}) of
+                {timeout, Last, Freeze, Turns} ->
+                    attempt(Last, {quorate_freeze:pids(Held), quorate_freeze:thaw_held(Freeze)},
+                            Turns, Until);
+                {Result, Last, Freeze, _} ->
+                    ok = quorate_freeze:thaw(Freeze),
                     {Result, Last}
             end;
         {Failure, Held} ->
-            give_up(Failure, Held, Tree)
+            give_up(Failure, Held, Before, Tree)
     end.
 
-give_up(Failure, Freeze, Tree) ->
+give_up(Failure, Freeze, Turns, Tree) ->
     ok = quorate_freeze:thaw(Freeze),
-    Busy = maps:from_keys(busy(Freeze), true),
+    Busy = maps:from_keys([Pid || Pid <- busy(Freeze),
+                                  not quorate_tree_turns:has_taken(Pid, Turns)], true),
     Name = fun(#proc{pid = Pid} = Proc) when Failure =:= timeout, is_map_key(Pid, Busy) ->
                    Proc#proc{problems = [{no_answer, []}]};
               (Proc) ->
@@ -233,43 +234,24 @@ servers(Tree) ->
     [Pid || #proc{pid = Pid, kind = Kind, rule = Rule} <- quorate_tree_walk:procs(Tree),
             Rule =/= fresh, Kind =/= task, Kind =/= plain].
 
-frozen(Before, Held, #{read := Until} = Limits) ->
-    case stop(servers(Before) -- quorate_freeze:pids(Held), Held, Limits) of
-        {ok, Freeze} ->
-            try update(poll(read_new(forget_outdated(Before), Until), Until), Until) of
+frozen(Before, Held, Earlier, #{stop := Stop, read := Until} = Limits) ->
+    Stopped = quorate_freeze:add(servers(Before) -- quorate_freeze:pids(Held), Stop, Held),
+    case quorate_tree_turns:take(Stopped, Stop, Earlier) of
+        {ok, Freeze, Turns} ->
+            try read_frozen(quorate_tree_turns:cut_off(Turns), Before, Until) of
                 Tree ->
                     case servers(Tree) -- quorate_freeze:pids(Freeze) of
-                        [] -> {ok, Tree, Freeze};
-                        _ -> frozen(Tree, Freeze, Limits)
+                        [] -> {ok, Tree, Freeze, Turns};
+                        _ -> frozen(Tree, Freeze, Turns, Limits)
                     end
             catch
-                throw:{busy, Last} -> {timeout, Last, Freeze};
-                throw:{again, Last} -> {again, Last, Freeze}
+                throw:{busy, Last} -> {timeout, Last, Freeze, Turns};
+                throw:{again, Last} -> {again, Last, Freeze, Turns}
             end;
-        {timeout, Freeze} ->
-            {timeout, Before, Freeze}
+        {timeout, Freeze, Turns} ->
+            {timeout, Before, Freeze, Turns}
     end.
 
-stop(Pids, Freeze, #{stop := Until} = Limits) ->
-    Stopped = quorate_freeze:add(Pids, Until, Freeze),
-    Spare = quorate_deadline:in(min(?SPARE_MS, quorate_deadline:left(Until) div 3)),
-    turns(Stopped, 0, Limits#{spare => Spare}).
-
-%% The calls of other processes stay in the mailboxes.
-turns({ok, Freeze}, Count, #{stop := Until, turns := TurnsUntil, spare := Spare} = Limits) ->
-    Own = maps:from_keys(quorate_freeze:pids(Freeze), true),
-    Mail = quorate_freeze:mail(fun({call, Caller}) -> is_map_key(Caller, Own); (_) -> true end,
-                               Freeze),
-    Due = [Pid || {Pid, Sorted} <- Mail, lists:member(true, Sorted)],
-    Now = quorate_deadline:now_ms(),
-    HasHadSome = Count >= ?TURNS_MIN orelse Count > 0 andalso Now >= Spare,
-    if
-        Due =:= []; Count >= ?TURNS_MAX; HasHadSome, Now >= TurnsUntil ->
-            {ok, Freeze};
-        Now >= Until ->
-            {timeout, Freeze};
-        true ->
-            turns(quorate_freeze:turn(Due, {only, Own}, {await, Until}, Freeze), Count + 1, Limits)
-    end;
-turns(Timeout, _, _) ->
-    Timeout.
+read_frozen(CutOff, Before, Until) ->
+    Read = read_new(frozen, forget(CutOff, forget_outdated(Before)), Until),
+    change_readings(CutOff, #{is_cut_off => true}, update(poll(Read, Until), Until)).

@@ -1,24 +1,28 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The stored value of a tree, in format 1:
+%% @doc The stored value of a tree:
 %%
 %% ```
-%%   {'$quorate_tree', 1, #{root => Entry, aside => [{Path, Why, Entry}], resets => [Token],
-%%                          words => the heap that its terms take}}
+%%   {'$quorate_tree', Format, #{root => Entry, aside => [{Path, Why, Entry}], resets => [Token],
+%%                               words => the heap that its terms take}}
 %% '''
+%%
+%% Optional keys are `origin' and `is_asleep' (quorate_tree_return), and `crashes'
+%% (quorate_tree_crashes). The format is 1, which 0.9.0 opens, unless some entry needs format 2: its
+%% state has outside pids, or references of timers or monitors, or has left a timeout of `init'.
 %%
 %% An entry describes one process, and has the entries of its children. The user's terms are stored
 %% in external term format, so the state of a child that this release lacks passes through unread.
 -module(quorate_tree_value).
 
 -export([store/1, open/1, entry/1, identity/1, set_aside/4, has_state/1, entries/2, states/1]).
--export([reset/3, discard/2, target/1, parts/1]).
+-export([reset/3, discard/2, target/1, parts/1, type/1]).
 
 -export_type([value/0, entry/0, packed/0, aside/0, problem/0]).
 
 -include("quorate_tree.hrl").
 
--type value() :: {?TAG, 1, map()}.
+-type value() :: {?TAG, 1 | 2, map()}.
 %% A term, or a term with the map from its handles to their names (quorate_tree_handles).
 -type packed() :: binary() | {binary(), Names :: binary()}.
 -type entry() ::
@@ -30,13 +34,15 @@
           start => {request | either, Order :: integer(), packed()} | unknown,
           body => packed(), adapter => module(), timeouts => packed(),
           tables => [{quorate_tree_process:table_key(), Options :: [term()], Rows :: packed()}],
-          words => non_neg_integer(),
+          words => non_neg_integer(), format => 2,
+          at => integer(), pending => [quorate_tree_pending:item()], history => binary(),
+          is_partial => true, is_back => true,  % see quorate_tree_pending
           newer => entry(),                     % a later state that could not be carried
           stopped => terminated | deleted,      % `init' starts it, and it was stopped since
           is_reset => true,
           children => #{Key :: term() => entry()}, next => pos_integer(),
           started => pid()}.                    % only while it is being restored
--type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset, entry()}.
+-type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message, entry()}.
 -type problem() :: {Reason :: atom(), Field :: [term()]}.
 
 %% States that were never acknowledged are set aside only up to these limits.
@@ -44,13 +50,19 @@
 -define(UNSAVED_BYTES_MAX, (4 bsl 20)).
 
 -spec store(#tree{}) -> value().
-store(#tree{root = Root, aside = Aside, resets = Resets}) ->
+store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin, options = Options}) ->
     Entry = entry(Root),
-    {?TAG, 1, #{root => Entry, aside => Aside, resets => Resets, words => words(Entry)}}.
+    {Words, Format, HasTimeout} = sum_up(Entry, {0, 1, false}),
+    Value = #{root => Entry, aside => Aside, resets => Resets, words => Words, origin => Origin},
+    case Options of
+        #{is_going_to_sleep := true} when HasTimeout -> {?TAG, Format, Value#{is_asleep => true}};
+        #{} -> {?TAG, Format, Value}
+    end.
 
 -spec open(undefined | {ok, term()}) -> {ok, value()} | {error, newer_format | not_a_tree_state}.
 open(undefined) -> {ok, {?TAG, 1, #{root => none, aside => [], resets => []}}};
-open({ok, {?TAG, 1, #{root := _, aside := _, resets := _}} = Value}) -> {ok, Value};
+open({ok, {?TAG, Format, #{root := _, aside := _, resets := _}} = Value})
+  when Format =:= 1; Format =:= 2 -> {ok, Value};
 open({ok, {?TAG, _, _}}) -> {error, newer_format};
 open({ok, _}) -> {error, not_a_tree_state}.
 
@@ -112,23 +124,40 @@ entries(Path, Entry) ->
 
 %% @doc See {@link quorate_tree:decode/1}.
 -spec states(value()) -> [quorate_tree:saved_state()].
-states({?TAG, 1, #{root := Root, aside := Aside}}) ->
+states({?TAG, _, #{root := Root, aside := Aside}}) ->
     [decode(Path, Status, Entry) || {Top, Status, Above} <- [{[], saved, Root} | Aside],
                                     {Path, Entry} <- entries(Top, Above),
-                                    is_map_key(body, Entry) orelse is_map_key(tables, Entry)].
+                                    is_map_key(body, Entry) orelse is_map_key(tables, Entry)
+                                        orelse Status =:= message].
 
 %% @doc Sets the state of a child aside, once for each token. A dynamic child still starts.
+%% `{?TAG, resend, Child}' returns the messages that are set aside to the child instead.
 -spec reset(Token :: term(), quorate_tree:child(), value()) ->
           {ok, value()} | {error, no_child | ambiguous}.
-reset(Token, Child, {?TAG, 1, #{root := Root, aside := Aside, resets := Done} = Map} = Value) ->
+reset(Token, {?TAG, resend, Child}, {?TAG, Format, #{resets := Done} = Map} = Value) ->
+    #{root := Root, aside := Aside} = Map,
+    Entries = maps:from_list(entries([], Root)),
+    Found = [Each || {Path, message, Entry} = Each <- Aside,
+                     is_map_key(body, maps:get(Path, Entries, #{})),
+                     Child =:= all orelse find(target(Child), [{Path, Entry}]) =/= []],
+    case {lists:member(Token, Done), Found} of
+        {true, _} -> {ok, Value};
+        {false, []} -> {error, no_child};
+        {false, _} ->
+            {ok, {?TAG, Format, Map#{root := lists:foldl(fun resend/2, Root, Found),
+                                     resets := lists:sublist([Token | Done], ?UNSAVED_MAX),
+                                     aside := Aside -- Found}}}
+    end;
+reset(Token, Child, {?TAG, Format, #{resets := Done} = Map} = Value) ->
+    #{root := Root, aside := Aside} = Map,
     case {lists:member(Token, Done), find(target(Child), entries([], Root))} of
         {true, _} ->
             {ok, Value};
         {false, [{Path, Entry}]} ->
             Empty = (maps:with([module, name, hash, start], Entry))#{is_reset => true},
-            {ok, {?TAG, 1, Map#{root := put_entry(Path, Empty, Root),
-                                resets := lists:sublist([Token | Done], ?UNSAVED_MAX),
-                                aside := add_aside(Path, reset, Entry, Aside)}}};
+            {ok, {?TAG, Format, Map#{root := put_entry(Path, Empty, Root),
+                                     resets := lists:sublist([Token | Done], ?UNSAVED_MAX),
+                                     aside := add_aside(Path, reset, Entry, Aside)}}};
         {false, []} ->
             {error, no_child};
         {false, _} ->
@@ -151,12 +180,35 @@ target({via, _, Name}) -> Name;
 target({global, Name}) -> Name;
 target(Child) -> Child.
 
+%% @doc Returns what an item of quorate_tree_waits is to a user.
+-spec type(How :: atom()) -> mail | timer | timeout | monitor.
+type(How) when How =:= send_after; How =:= start_timer -> timer;
+type(first_monitor) -> monitor;
+type(machine) -> timeout;
+type(How) -> How.
+
 %% Internals
 
-words(#{children := Children} = Entry) ->
-    lists:sum([maps:get(words, Entry, 0) | [words(Child) || Child <- maps:values(Children)]]);
-words(#{words := Words}) -> Words;
-words(_) -> 0.
+sum_up(none, Sum) ->
+    Sum;
+sum_up(Entry, {Words, Format, HasTimeout}) ->
+    Sum = {Words + maps:get(words, Entry, 0), max(Format, maps:get(format, Entry, 1)),
+           HasTimeout orelse lists:keymember(timeout, 1, maps:get(pending, Entry, []))},
+    case Entry of
+        #{children := Children} -> lists:foldl(fun sum_up/2, Sum, maps:values(Children));
+        #{} -> Sum
+    end.
+
+%% With a new time the crashes are counted from 0.
+resend({Path, _, #{pending := Items}}, Root) ->
+    {_, Entry} = lists:keyfind(Path, 1, entries([], Root)),
+    Again = [case Item of
+                 {timeout, _, _, Message} -> {mail, none, none, Message};
+                 _ -> Item
+             end || Item <- Items],
+    Changed = Entry#{pending => Again ++ maps:get(pending, Entry, []),
+                     at => max(os:system_time(millisecond), maps:get(at, Entry, 0) + 1)},
+    put_entry(Path, maps:remove(is_back, Changed), Root).
 
 add_aside(Path, Why, Entry, Aside) ->
     case has_state(Entry) of
@@ -177,6 +229,8 @@ limit([], _, _) ->
 decode(Path, Status, #{module := Module} = Entry) ->
     Body = case Entry of
                #{body := Packed} -> maps:with([state], term(Packed));
+               #{pending := Items} ->
+                   #{messages => [{type(How), term(Packed)} || {How, _, _, Packed} <- Items]};
                #{} -> #{}
            end,
     Body#{path => Path, module => Module, status => Status,

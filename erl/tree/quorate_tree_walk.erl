@@ -58,8 +58,11 @@ map(Fun, #tree{root = Root} = Tree) -> Tree#tree{root = map_below(Fun, Root)}.
 -spec with_options(map(), #tree{}) -> #tree{}.
 with_options(Options, #tree{options = Options} = Tree) ->
     Tree;
-with_options(Options, #tree{root = Root} = Tree) ->
-    Tree#tree{root = with_rule(root, Root, carry, Options), options = Options}.
+with_options(Options, #tree{root = Root, options = Before} = Tree) ->
+    case maps:remove(is_going_to_sleep, Options) =:= maps:remove(is_going_to_sleep, Before) of
+        true -> Tree#tree{options = Options};
+        false -> Tree#tree{root = with_rule(root, Root, carry, Options), options = Options}
+    end.
 
 %% @doc Takes the key for a new child that has no id.
 -spec free_key(#proc{}) -> {pos_integer(), #proc{}}.
@@ -343,6 +346,9 @@ remove(Path, Key, Exit, {#proc{children = Children, others = Others} = Parent, W
         {true, Entry} when Origin =:= init, Child#proc.has_id orelse is_pid(Token); IsStopping ->
             {Proc#proc{others = Others#{Key => Entry}}, Walk};
         {true, Entry} ->
+            {Proc, set_aside(Path ++ [Key], crashed, Entry, Walk)};
+        %% Probably because its members have gone since the backup.
+        {false, #{is_back := true} = Entry} when Origin =:= request ->
             {Proc, set_aside(Path ++ [Key], crashed, Entry, Walk)};
         {false, _} when Kind =/= task, Origin =:= init orelse Origin =:= either ->
             Marker = (quorate_tree_value:identity(Child))#{stopped => deleted},

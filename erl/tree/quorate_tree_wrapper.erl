@@ -35,13 +35,17 @@ start_link(Start, Options, Stored, Host) ->
 init(Parent, Start, Options, Stored, Host) ->
     _ = process_flag(trap_exit, true),
     {ok, Empty} = quorate_tree_value:open(undefined),
-    New = #wrapper{parent = Parent, host = Host, start = Start, options = Options, saved = Empty,
+    New = #wrapper{parent = Parent, host = Host, start = Start, saved = Empty,
+                   options = maps:remove(origin, Options), origin = maps:get(origin, Options, #{}),
                    control = quorate_tree_control:new()},
     case quorate_tree_root:start(Stored, New) of
         {ok, Wrapper} ->
             Reported = quorate_tree_jobs:report(Wrapper),
             ok = proc_lib:init_ack({ok, self()}),
             rest(Reported);
+        {finished, Reason, Wrapper} ->
+            ok = proc_lib:init_ack({ok, self()}),
+            quorate_tree_root:exited(Reason, Wrapper);
         Failure ->
             ok = proc_lib:init_ack(Failure),
             exit(normal)
@@ -171,6 +175,10 @@ notice({crashed, Pid}, Wrapper) ->
     step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
 notice({options, Options}, Wrapper) ->
     Wrapper#wrapper{options = Options};
+notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
+    Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
+notice(root_restored, Wrapper) ->
+    Wrapper;
 notice({hook_failed, Why}, Wrapper) ->
     quorate_tree_root:fail({unsupported_supervisor, Why}, Wrapper).
 

@@ -8,6 +8,7 @@
          host :: quorate_tree_host:host(),
          start :: {module(), atom(), [term()]},
          options :: quorate_tree_spec:options(),
+         origin = #{} :: quorate_tree_return:origin(),
          control :: quorate_tree_control:control(),
          tree :: #tree{} | undefined,
          saved :: quorate_tree_value:value(),      % the last snapshot

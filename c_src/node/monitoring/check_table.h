@@ -556,10 +556,18 @@
           "drain the child returns with an earlier state, or fresh.",          \
           "`Quorate.Tree.info/1` names each child, field and remedy.")         \
     CHECK(tree_states_set_aside, MEMBER, NOTE, 0,                              \
-          "A tree has saved states that none of its children has taken.",      \
+          "A tree has saved states that none of its children has taken, or "   \
+          "messages that keep crashing a child.",                              \
           "They stay stored with the tree.",                                   \
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
-          "don't need with `Quorate.Tree.discard/2`.")                         \
+          "don't need with `Quorate.Tree.discard/2`. "                         \
+          "`Quorate.Tree.resend/2` sends messages again.")                     \
+    CHECK(tree_parts_left_out, MEMBER, NOTE, 0,                                \
+          "A child of a tree has a timer, a message or a registration that "   \
+          "can't be saved.",                                                   \
+          "Its state is saved without that part, which is lost when the tree " \
+          "moves, sleeps or restarts.",                                        \
+          "The `hints` of `Quorate.Tree.info/1` name each child and remedy.")  \
     CHECK(checkpoints_lose_state, MEMBER, NOTE, 0,                             \
           "A sandbox has state that its checkpoints don't save or don't "      \
           "restore.",                                                          \

@@ -54,6 +54,12 @@ void check_tree_states_set_aside(const struct node *node,
     add_trees(node, findings, TREES_SET_ASIDE);
 }
 
+void check_tree_parts_left_out(const struct node *node,
+                               struct findings *findings)
+{
+    add_trees(node, findings, TREES_LEFT_OUT);
+}
+
 void check_checkpoints_lose_state(const struct node *node,
                                   struct findings *findings)
 {

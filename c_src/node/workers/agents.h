@@ -55,6 +55,7 @@ enum server_problem_kind {
     SERVERS_PROJECTIONS_LAGGING,
     TREES_NOT_CARRIED,
     TREES_SET_ASIDE,
+    TREES_LEFT_OUT,
     TREES_LOSING_STATE, /* plain sandboxes that need that option */
     SERVER_PROBLEM_KINDS,
 };

@@ -10,6 +10,7 @@
 #include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/servers.h"
+#include "registry/tree_spec.h"
 #include "registry/troubles.h"
 
 enum {
@@ -110,6 +111,19 @@ static bool may_have_killed_node(const struct node *node,
             (sandbox->was_lost || postgres_follows_crash(node)));
 }
 
+/* By these a tree recognizes a state that comes from a backup, or from another
+ * cluster (quorate_tree_return.erl). */
+static void put_origin(const struct node *node, const struct sandbox *sandbox,
+                       struct term_map *order)
+{
+    const struct backups_lineage lineage = postgres_lineage(node);
+    struct term_map map = pair_map(order, "origin");
+
+    pair_u64(&map, "birth", sandbox->created_epoch);
+    pair_u64(&map, "lineage", lineage.key != 0 ? lineage.id : 0);
+    pair_u64(&map, "restored_at", lineage.restored_ms);
+}
+
 /* If the state is lost, the agent fails the start: only it knows that an
  * earlier order has started nothing. An older agent fails for lack of a
  * specification. */
@@ -137,6 +151,9 @@ static void send_start(struct node *node, const struct agent *agent,
     }
     if (restored_ms != 0) {
         pair_u64(&map, "restored_at", restored_ms);
+    }
+    if (tree_spec_is(sandbox->spec)) {
+        put_origin(node, sandbox, &map);
     }
     if (is_lost) {
         pair_bool(&map, "state_lost", true);

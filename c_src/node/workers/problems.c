@@ -97,6 +97,8 @@ int problems_read(struct agent *agent, struct bytes body)
          AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
         {"tree_states_set_aside",
          AS_CALL(read_trees, &agent->servers[TREES_SET_ASIDE])},
+        {"tree_parts_left_out",
+         AS_CALL(read_trees, &agent->servers[TREES_LEFT_OUT])},
         {"checkpoints_lose_state",
          AS_CALL(read_trees, &agent->servers[TREES_LOSING_STATE])},
         {"jobs_hung",

@@ -9,6 +9,7 @@
 -export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
 -export([every/3, cron/3, with_message/2, next/2, failed/2, has_periodic/1, has_cron/1]).
 -export([restored/2, corrections/2, as_set/1]).
+-export([wake/1, alarm/1]).
 -export([once/2, never/0, at/1, message/1, failures/1, interval/1]).
 
 -export_type([timers/0, changes/0, timer/0, period/0]).
@@ -45,6 +46,17 @@ once(At, Message) -> {At, Message, 0}.
 %% @doc Returns the time for a timer that is only there for its message.
 -spec never() -> pos_integer().
 never() -> ?TIME_MAX.
+
+%% @doc Returns the change that wakes a sleeping tree at a time. That is the timer's message, and
+%% the timer itself is never due, because 0.9.0 would give it to the user's root.
+-spec wake(pos_integer() | never) -> changes().
+wake(never) -> #{'$wake' => cancel};
+wake(At) -> #{'$wake' => once(?TIME_MAX, At)}.
+
+%% @doc Returns when a sleeping sandbox has to wake. state/timers.c has the same rule.
+-spec alarm(timers()) -> pos_integer() | infinity.
+alarm(#{'$wake' := {_, At, _}} = Timers) when is_integer(At), At > 0 -> min(At, earliest(Timers));
+alarm(Timers) -> earliest(Timers).
 
 %% @doc Returns the Unix time in ms at which a timer is due.
 -spec at(timer()) -> pos_integer().
@@ -160,7 +172,7 @@ as_set(Timers) ->
                          once -> Timer;
                          Interval -> {Interval, message(Timer)}
                      end
-             end, maps:without(['$outbox', '$delete_after'], Timers)).
+             end, maps:without(['$outbox', '$delete_after', '$wake'], Timers)).
 
 -spec encode(timers()) -> {ok, binary()} | {error, {limit, timers}}.
 encode(Timers) when map_size(Timers) =:= 0 ->
@@ -189,7 +201,7 @@ due(Now, Timers) ->
 
 %% @doc Returns the timers as {@link quorate:timers/1} does.
 -spec list(timers()) -> [quorate:timer()].
-list(Timers) -> [describe(Key, Timer) || {Key, Timer} <- due(infinity, Timers)].
+list(Timers) -> [describe(Key, Timer) || {Key, Timer} <- due(infinity, Timers), Key =/= '$wake'].
 
 %% Internals
 

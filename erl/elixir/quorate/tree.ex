@@ -59,6 +59,7 @@ defmodule Quorate.Tree do
   @doc """
   Lists the tree's `children`, what is `not_carried` now, and the states that are `set_aside`.
 
+  `hints` has the timers, messages and registrations that are left out of a carried process.
   Each problem has the child's `path` and `module`, the `field`, a `reason` and a `remedy`. A tree
   that stays busy for half a second is described as it was last seen.
   """
@@ -81,6 +82,24 @@ defmodule Quorate.Tree do
   end
 
   @doc """
+  Sends a child the messages again that were set aside because they kept crashing it, or with `:all`
+  each child. That restarts the tree with its present states. Errors: `:no_child`.
+  """
+  @spec resend(Quorate.id(), child() | :all) :: :ok | {:error, term()}
+  def resend(id, child) do
+    with :ok <- Options.check_id(id), do: :quorate_tree.resend(id, child)
+  end
+
+  @doc """
+  As `Process.send_after(self(), message, ms)`, for the `init/1` of a server.
+
+  In a tree the message never arrives before the server has its saved state. Like any timer of
+  `init/1`, it is replaced by a saved timer of the same loop. Anywhere else this is an ordinary timer.
+  """
+  @spec send_after(term(), non_neg_integer()) :: reference()
+  def send_after(message, ms), do: :quorate_tree.send_after(ms, message)
+
+  @doc """
   Lists the states in a tree's stored value, including those that are set aside.
 
       {:ok, stored, _version} = Quorate.recover_state("alice")
@@ -97,10 +116,11 @@ defmodule Quorate.Tree do
   It starts the tree, calls `exercise` with the root, and then saves and restores the tree twice.
   `options` are those of the sandbox, or the value of `:tree`.
 
-  The report has `children` and `not_carried`, as in `info/1`. Its `warnings` name what Quorate
-  can't see in production: timers and `Registry` keys from after `init/1`, monotonic times,
+  The report has `children` and `not_carried`, as in `info/1`. Its `warnings` have the timers that
+  aren't carried, `Registry` keys from after `init/1`, monotonic times,
   anonymous functions, fixed names, a `terminate/2` that sends messages, and children that differ
-  after the restores.
+  after the restores. Its `hints` are findings that a working tree may have too: those of `info/1`,
+  servers that act before their restore, monotonic deadlines, and `Process.alive?/1` with outside pids.
 
   Errors: `{:start_failed, reason}`; `{:badarg, :isolation}`, because the code would run unconfined.
   """

@@ -105,8 +105,8 @@ defmodule Quorate.TreeTest do
 
       changes = [
         fine: fn -> 1 end,
-        subscriber: fn -> %{owner: test} end,
-        timer: fn -> is_reference(Process.send_after(self(), :late, 60_000)) end,
+        subscriber: fn -> %{owner: {test, make_ref()}} end,
+        timer: fn -> is_reference(Process.send_after(test, :late, 60_000)) end,
         key: fn -> elem(Registry.register(Quorate.TreeTest.Names, :second, nil), 0) end,
         clock: fn -> System.monotonic_time(:millisecond) + 500 end,
         fun: fn -> fn -> 1 end end
@@ -119,7 +119,9 @@ defmodule Quorate.TreeTest do
                  for {key, fun} <- changes, do: Box.put(key, fun)
                end)
 
-      assert [%{path: [_, 2], field: [:state, :owner], reason: :pid}] = report.not_carried
+      assert [%{path: [_, 2], field: [:state, :owner, 2], reason: :reference}] =
+               report.not_carried
+
       assert %{status: :carried} = Enum.find(report.children, &(&1.path == [:count]))
 
       assert Enum.sort(for w <- report.warnings, do: {List.last(w.path), w.reason}) == [

@@ -193,6 +193,8 @@ open_port() -> open_port({spawn_driver, "ram_file_drv"}, []).
 
 other_handles_are_named(Config) -> on_node(Config, fun() ->
     Self = self(),
+    Outside = spawn(timer, sleep, [60000]),
+    Spawn = fun() -> ct_trees:result(ct_trees:async(fun() -> spawn(timer, sleep, [60000]) end)) end,
     [begin
          create([server(a, 0)]),
          {error, {not_carried, Problems}} = saved(a, fun(_) -> #{field => Make()} end),
@@ -200,22 +202,25 @@ other_handles_are_named(Config) -> on_node(Config, fun() ->
                          remedy := <<_, _/binary>>}],
                       [Each || #{reason := Why} = Each <- Problems, Why =:= Reason])
      end || {Reason, Field, Make} <-
-                [{pid, [state, field], fun() -> Self end},
+                [{pid, [state, field], Spawn},
+                 {link, [], fun() -> link(Outside) end},
                  {port, [state, field], fun open_port/0},
                  {reference, [state, field, 2], fun() -> {id, make_ref()} end},
-                 {timer, [state, field], fun() -> erlang:send_after(60000, self(), x) end},
+                 {timer, [state, field], fun() -> erlang:send_after(60000, Self, x) end},
                  {atomics, [state, field], fun() -> atomics:new(1, []) end},
                  {closure, [state, field], fun() -> fun() -> Self end end},
-                 {pid, [dictionary, key], fun() -> put(key, Self) end},
-                 {pid, [table, t, 2], fun() -> ets:insert(ets:new(t, []), {1, Self}) end},
-                 {monitor, [], fun() -> is_reference(monitor(process, Self)) end}]]
+                 {pid, [dictionary, key], fun() -> put(key, Spawn()) end},
+                 {pid, [table, t, 2], fun() -> ets:insert(ets:new(t, []), {1, Spawn()}) end},
+                 {monitor, [], fun() ->
+                                   is_reference(monitor(process, Self, [{alias, demonitor}])) end}]]
 end).
 
 other_processes_are_named(Config) -> on_node(Config, fun() ->
     Loop = fun() -> {ok, spawn_link(timer, sleep, [infinity])} end,
     create([#{id => loop, start => {erlang, apply, [Loop, []]}}, dynamic(pool, temporary),
             #{id => events, start => {gen_event, start_link, [{local, events}]}},
-            server(atomics, fun() -> atomics:new(1, []) end), server(a, 0), server(b, 0)]),
+            server(atomics, fun() -> atomics:new(1, []) end), server(a, 0), server(b, 0)],
+           #{tree => #{carry => state}}),
     {ok, _} = supervisor:start_child(pool, [{owner, self()}]),
     ok = call(a, fun(_) -> {ok, _} = ct_plant:start_link(late, 0), 1 end),
     ok = gen_event:add_handler(events, ct_plant, 0),
@@ -257,7 +262,7 @@ fresh_keep_and_adapters(Config) -> on_node(Config, fun() ->
     Ref = make_ref(),
     [ok = call(Id, fun(_) -> Ref end) || Id <- [cache, ids]],
     ok = call(alarm, fun(_) -> erlang:send_after(600000, self(), ring) end),
-    ?assertMatch([_, _, _], problems()),
+    ?assertMatch([_, _], problems()),
     Rules = #{cache => fresh, ids => keep, alarm => ?MODULE},
     ok = quorate:change_sandbox(tree, #{tree => #{children => Rules}}),
     ?awaitMatch([], problems()),
@@ -283,7 +288,7 @@ state_machines(Config) -> on_node(Config, fun() ->
     [_, #{pid := Door}] = info(children),
     ok = gen_statem:cast(Door, when_open),
     ?assertEqual([{[door], postponed, []}], problems()),
-    create([ct_door:child([{state_timeout, 600000, idle}])]),
+    create([ct_door:child([{state_timeout, 600000, idle}])], #{tree => #{carry => state}}),
     ?assertEqual([], problems()),
     ok = call(door, {open, 600000}),
     ?assertEqual([{[door], timeout_of_init, []}], problems())

@@ -1,0 +1,138 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Counts how often in a row a carried message has crashed its process. The message returns
+%% with the saved state, so without a limit the process would never recover.
+%%
+%% A process tells the collector when it takes such a message, and when it takes one that doesn't
+%% follow from it. An exit in between counts. The collector keeps the counts, since it outlives the
+%% processes, and the wrapper stores them before it exits.
+-module(quorate_tree_crashes).
+
+-export([expect/2, event/1]).
+-export([new/0, note/3, counts/2, only/2, add/2, limit/0]).
+
+-export_type([key/0, counts/0, news/0, crashes/0, expected/0]).
+
+-type key() :: {quorate_tree:path(), Hash :: integer()}.
+-type counts() :: #{key() => pos_integer()}.
+%% `must_stay': the process may not even finish on that message.
+-type expected() :: #{{message | monitor | timeout, term()} => {key(), must_stay | may_finish}}.
+-type news() :: {handles, Wrapper :: pid(), {key(), must_stay | may_finish}} | handled
+              | {exited, Reason :: term()}.
+
+-record(own, {wrapper :: pid(),
+              expected :: expected(),
+              handling = none :: {quorate_tree_init_timers:kind(), HasMail :: boolean()} | none}).
+
+-record(crashes, {counts = #{} :: #{Wrapper :: pid() => counts()},
+                  handling = #{} :: #{pid() => {reference(), Wrapper :: pid(), tuple()}},
+                  by_tree = #{} :: #{Wrapper :: pid() => #{pid() => true}}}).
+
+-opaque crashes() :: #crashes{}.
+
+-define(KEY, '$quorate_tree_crashes').
+
+-spec limit() -> pos_integer().
+limit() -> 3.
+
+-spec add(counts(), counts()) -> counts().
+add(Counts, More) -> maps:merge_with(fun(_, A, B) -> A + B end, Counts, More).
+
+%% In the restored process
+
+-spec expect(expected(), Wrapper :: pid()) -> ok.
+expect(Expected, Wrapper) -> keep(#own{wrapper = Wrapper, expected = Expected}).
+
+-spec event(quorate_tree_otp:message()) -> ok.
+event(Event) ->
+    case get(?KEY) of
+        undefined -> ok;
+        Own -> keep(event(Event, Own))
+    end.
+
+%% In the collector
+
+-spec new() -> crashes().
+new() -> #crashes{}.
+
+-spec note(pid(), news(), crashes()) -> crashes().
+note(Pid, {handles, Wrapper, Message}, Before) ->
+    #crashes{handling = Handling, by_tree = ByTree} = Crashes = note(Pid, handled, Before),
+    Ref = erlang:monitor(process, Pid, [{tag, ?MODULE}]),
+    Crashes#crashes{handling = Handling#{Pid => {Ref, Wrapper, Message}},
+                    by_tree = ByTree#{Wrapper => (of_tree(Wrapper, ByTree))#{Pid => true}}};
+note(Pid, End, #crashes{counts = Counts, handling = Handling, by_tree = ByTree} = Crashes) ->
+    case maps:take(Pid, Handling) of
+        {{Ref, Wrapper, Message}, Rest} ->
+            true = erlang:demonitor(Ref, [flush]),
+            #crashes{counts = Counts#{Wrapper => count(End, Message, of_tree(Wrapper, Counts))},
+                     by_tree = ByTree#{Wrapper => maps:remove(Pid, of_tree(Wrapper, ByTree))},
+                     handling = Rest};
+        error ->
+            Crashes
+    end.
+
+%% @doc Whoever asks may have seen an exit before the collector.
+-spec counts(Wrapper :: pid(), crashes()) -> {counts(), crashes()}.
+counts(Wrapper, #crashes{by_tree = ByTree} = Before) ->
+    Await = fun(Pid, Acc) ->
+                    receive {?MODULE, _, process, Pid, Why} -> note(Pid, {exited, Why}, Acc) end
+            end,
+    Crashes = lists:foldl(Await, Before, [Pid || Pid <- maps:keys(of_tree(Wrapper, ByTree)),
+                                                 not is_process_alive(Pid)]),
+    {of_tree(Wrapper, Crashes#crashes.counts), Crashes}.
+
+%% @doc Forgets the other trees.
+-spec only(#{Wrapper :: pid() => true}, crashes()) -> crashes().
+only(Wrappers, #crashes{counts = Counts, by_tree = ByTree} = Crashes) ->
+    IsUsed = fun(Wrapper, Map) -> map_size(Map) > 0 andalso is_map_key(Wrapper, Wrappers) end,
+    Crashes#crashes{counts = maps:filter(IsUsed, Counts), by_tree = maps:filter(IsUsed, ByTree)}.
+
+%% Internals
+
+of_tree(Wrapper, Map) -> maps:get(Wrapper, Map, #{}).
+
+count(handled, {Key, _}, Counts) -> maps:remove(Key, Counts);
+count({exited, killed}, _, Counts) -> Counts;
+count({exited, _}, {Key, must_stay}, Counts) -> Counts#{Key => limit()};
+count({exited, shutdown}, _, Counts) -> Counts;
+count({exited, _}, {Key, _}, Counts) -> add(Counts, #{Key => 1}).
+
+keep(#own{expected = None, handling = none}) when map_size(None) =:= 0 ->
+    _ = erase(?KEY),
+    ok;
+keep(Own) ->
+    _ = put(?KEY, Own),
+    ok.
+
+event(done, #own{handling = {Kind, _}} = Own) ->
+    Own#own{handling = {Kind, quorate_tree_otp:has_mail()}};
+event(done, Own) ->
+    Own;
+event(call, Own) ->
+    handled(Own);
+event({_, Message} = Event, #own{wrapper = Wrapper, expected = Expected} = Own) ->
+    Kind = quorate_tree_init_timers:kind(Message),
+    case {take(Event, Expected), Own#own.handling} of
+        {{Carried, Rest}, _} ->
+            ok = quorate_tree_collector:tell({handles, Wrapper, Carried}),
+            Own#own{expected = Rest, handling = {Kind, false}};
+        %% The next step of a countdown, or of a chain of messages.
+        {error, {Last, HasMail}} when Last =:= Kind; HasMail -> Own;
+        {error, _} -> handled(Own)
+    end.
+
+handled(#own{handling = none} = Own) ->
+    Own;
+handled(Own) ->
+    ok = quorate_tree_collector:tell(handled),
+    Own#own{handling = none}.
+
+%% A process that was still there at the restore has really exited since.
+take({message, {_, Ref, process, _, Reason}}, Expected) when is_map_key({monitor, Ref}, Expected) ->
+    case maps:take({monitor, Ref}, Expected) of
+        Found when Reason =:= noproc; Reason =:= noconnection -> Found;
+        {{Key, _}, Rest} -> {{Key, may_finish}, Rest}
+    end;
+take(Event, Expected) ->
+    maps:take(Event, Expected).

@@ -1,0 +1,130 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The call trace that shows the timers and monitors of a tree's processes, which the runtime
+%% can't list. From OTP 27 on it has a session of its own. Before that a process has one tracer and
+%% a function one pattern, and this module never replaces those of a user.
+-module(quorate_tree_trace).
+
+-export([new/0, patterns/0, put_patterns/2, delete_patterns/2]).
+-export([follow/3, release/3, is_following/2, mark/1, mark/2, arguments/0]).
+
+-export_type([trace/0, pattern/0]).
+
+-type trace() :: {Tracer :: pid(), Session :: term() | none}.
+-type pattern() :: {mfa(), MatchSpec :: [tuple()]}.
+
+-define(FLAGS, [call, arity, monotonic_timestamp, set_on_spawn]).
+-define(CALLS, [{erlang, send_after}, {erlang, start_timer}, {timer, send_after},
+                {timer, send_interval}, {timer, apply_after}, {timer, apply_interval},
+                {timer, apply_repeatedly}, {timer, exit_after}, {timer, kill_after},
+                {'Elixir.Registry', register}, {'Elixir.Registry', unregister}, {pg, join},
+                {pg, leave}]).
+
+%% @doc Makes the calling process a tracer.
+-spec new() -> trace().
+new() ->
+    case list_to_integer(erlang:system_info(otp_release)) >= 27 of
+        true -> {self(), session(session_create, [quorate_trees, self(), []])};
+        false -> {self(), none}
+    end.
+
+%% @doc Events have no arguments but those that these patterns add, since a state may be large.
+-spec patterns() -> [pattern()].
+patterns() ->
+    [{'_', [], Call}] = arguments(),
+    First = [{['$1'], [], [{message, '$1'}]}, {['$1', '_'], [], [{message, '$1'}]}],
+    %% Each call of a server ends with a `demonitor'.
+    IsCall = {'=:=', {caller}, {const, quorate_tree_otp:call_function()}},
+    Unless = [{Head, [], [{message, {map_get, IsCall, #{true => false, false => '$1'}}}]}
+              || {Head, _, _} <- First],
+    [{{Module, Name, Arity}, arguments()}
+     || {Module, Name} <- ?CALLS, code:ensure_loaded(Module) =:= {module, Module},
+        Arity <- lists:seq(1, 4), erlang:function_exported(Module, Name, Arity)]
+        ++ [{{erlang, monitor, 2}, [{[process, '_'], [], Call}]},
+            {{erlang, monitor, 3}, [{[process, '_', Options], [], Call}
+                                    || Options <- [[], [{tag, '_'}]]]},
+            {{erlang, demonitor, 1}, First}, {{erlang, demonitor, 2}, Unless},
+            {{erlang, cancel_timer, 1}, First}, {{erlang, cancel_timer, 2}, First},
+            {{timer, cancel, 1}, First}, {{?MODULE, mark, 1}, First},
+            {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
+                                  {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]},
+            quorate_tree_otp:loop_pattern()].
+
+%% @doc Returns the match specification that reports arguments, caller and result.
+-spec arguments() -> [tuple()].
+arguments() -> [{'_', [], [{message, {{'$_', {caller}}}}, {return_trace}]}].
+
+%% @doc Sets the patterns that are free. Returns whether all of them were set already.
+-spec put_patterns([pattern()], trace()) -> boolean().
+put_patterns(Patterns, Trace) ->
+    Missing = [Pattern || Pattern <- Patterns, not is_set(Pattern, Trace)],
+    _ = [put_pattern(Function, Match, Trace) || {Function, Match} <- Missing,
+                                                is_free(Function, Trace)],
+    Missing =:= [].
+
+-spec delete_patterns([pattern()], trace()) -> ok.
+delete_patterns(Patterns, Trace) ->
+    _ = [put_pattern(Function, false, Trace) || {Function, _} = Pattern <- Patterns,
+                                                is_set(Pattern, Trace)],
+    ok.
+
+%% @doc Traces a process and those that it spawns from now on, unless it has another tracer.
+-spec follow(pid(), MoreFlags :: [atom()], trace()) -> ok.
+follow(Pid, More, {Tracer, _} = Trace) ->
+    case info(Pid, tracer, Trace) of
+        Free when Free =:= []; Free =:= Tracer -> put_flags(Pid, true, More ++ ?FLAGS, Trace);
+        _ -> ok
+    end.
+
+-spec release(pid(), all | send, trace()) -> ok.
+release(Pid, Flag, Trace) ->
+    case is_following(Pid, Trace) of
+        true -> put_flags(Pid, false, [Flag], Trace);
+        false -> ok
+    end.
+
+-spec is_following(pid(), trace()) -> boolean().
+is_following(Pid, {Tracer, _} = Trace) -> info(Pid, tracer, Trace) =:= Tracer.
+
+%% @doc Sends the tracer a term, in order with the other events of the calling process.
+-spec mark(tuple()) -> ok.
+mark(_) -> ok.
+
+%% @doc As {@link mark/1}, and turns the tracing of the caller's sends on or off.
+-spec mark(tuple(), boolean()) -> ok.
+mark(_, _) -> ok.
+
+%% Internals
+
+%% OTP 25 lacks the module.
+session(Function, Args) -> apply(trace, Function, Args).
+
+is_free(Function, {_, none} = Trace) -> info(Function, all, Trace) =:= false;
+is_free(_, _) -> true.
+
+is_set({Function, Match}, Trace) -> info(Function, match_spec, Trace) =:= Match.
+
+info(Subject, Item, {_, Session}) ->
+    try
+        {_, Value} = case Session of
+                         none -> erlang:trace_info(Subject, Item);
+                         _ -> session(info, [Session, Subject, Item])
+                     end,
+        Value
+    catch
+        error:_ -> undefined % the process or the session has ended
+    end.
+
+put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match, []);
+put_pattern(Function, Match, {_, Session}) -> session(function, [Session, Function, Match, []]).
+
+put_flags(Pid, IsOn, Flags, {Tracer, Session}) ->
+    try
+        _ = case Session of
+                none -> erlang:trace(Pid, IsOn, [{tracer, Tracer} | Flags]);
+                _ -> session(process, [Session, Pid, IsOn, Flags])
+            end,
+        ok
+    catch
+        error:badarg -> ok % its next reading finds that it isn't traced
+    end.

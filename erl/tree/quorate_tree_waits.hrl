@@ -1,0 +1,45 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% What the trace shows of a process. Times are monotonic.
+
+%% Something that a process has begun, and that may still be running:
+%%
+%%   send_after, start_timer  a timer
+%%   behaviour                a timer that gen_statem or gen_server has set
+%%   given                    a timer that another process has set for this process
+%%   monitor, first_monitor   `message' is its tag; the latter was made when the process started
+%%   {lost, Reason}           it can't be carried; `message' is the `cause' at its beginning
+-record(wait, {how :: atom() | {lost, atom()},
+               to :: term(),
+               message :: term(),
+               began = 0 :: integer(),                % nanoseconds
+               due = never :: integer() | never}).    % milliseconds
+
+%% The events of a process since it last took them.
+-record(events,
+        {waits = #{} :: #{term() => #wait{}},
+         ended = [] :: [reference()],                 % of timers and monitors, the newest first
+         removed = #{} :: #{term() => integer()},     % when waits that aren't here were canceled
+         history = #{} :: quorate_tree_init_timers:history(),
+         loop = none :: quorate_tree_otp:loop() | none, % of a gen_server that has a timeout
+         %% While its sends are traced: `own' for those to itself, or else all by their hashes.
+         sent = none :: none | own | #{{To :: term(), integer()} => true},
+         cause = none :: {quorate_tree_init_timers:kind()} | none, % the message that it handles
+         calls = #{} :: #{mfa() => {Args :: [term()], Caller :: atom()}}, % have yet to return
+         room = 32 :: integer()}).                    % waits that fit until the next pruning
+
+%% Added to a saved deadline, so that converting between the clocks never makes a timer early.
+-define(ROUNDING_MS, 2).
+
+-define(IS_TIMER(How), (How =:= send_after orelse How =:= start_timer)).
+-define(IS_MONITOR(How), (How =:= monitor orelse How =:= first_monitor)).
+
+%% What a server knows of itself, as of the last time that it took its events.
+-record(known,
+        {wrapper :: pid(),
+         generation :: quorate_tree_collector:generation() | untraced,
+         waits = #{} :: #{term() => #wait{}},
+         ended = [] :: [reference()],                 % that its state may still have
+         history = #{} :: quorate_tree_init_timers:history(),
+         started = 0 :: integer(),                    % what began before is repeated by a start
+         offset = 0 :: integer(),                     % of Unix time, in milliseconds
+         hints = [] :: [quorate_tree_value:problem()]}).

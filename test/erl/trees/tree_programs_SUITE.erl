@@ -1,0 +1,99 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Runs seeded random programs of timers, cancellations, monitors and casts twice: undisturbed, and
+%% with a stop and a start after each step. Each process must receive the same.
+%%
+%% The result doesn't depend on the machine's speed: a message is labeled with its origin, and only
+%% messages of one origin have an order. Only timers of an hour are canceled.
+-module(tree_programs_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_waiter, [child/3]).
+-import(ct_trees, [call/2]).
+
+-include("ct_trees.hrl").
+
+-define(NAMES, [a, b, c]).
+-define(HOUR, 3600000).
+-define(SPAN_MS, 60).
+-define(DEPTH, 12).
+
+cases() -> [moves_change_nothing].
+
+moves_change_nothing(Config) ->
+    [First, Runs] = [list_to_integer(os:getenv(Key, Default))
+                     || {Key, Default} <- [{"SEED", "1"}, {"RUNS", "3"}]],
+    [ct_waits:on_node(Config, fun() ->
+         rand:seed(exsss, Seed),
+         Program = program(1, []),
+         Undisturbed = run(Program, fun() -> ok end),
+         ?assertEqual({Seed, Undisturbed}, {Seed, run(Program, fun ct_trees:cycle/0)})
+     end) || Seed <- lists:seq(First, First + Runs - 1)].
+
+%% Programs. `Open' has the steps that end a timer or monitor.
+
+program(N, _) when N > 24 ->
+    [];
+program(N, Open) ->
+    Name = pick(?NAMES),
+    case rand:uniform(6) of
+        1 ->
+            [{Name, [{keep, N, {pick([timer, start_timer]), ?HOUR, N}}]}
+             | program(N + 1, [{Name, [{cancel, N}]} | Open])];
+        2 ->
+            [{Name, {join, N}} | program(N + 1, [{Name, pick([{kill, N}, {leave, N}])} | Open])];
+        Kind when Kind =< 4, Open =/= [] ->
+            Step = pick(Open),
+            [Step | program(N + 1, Open -- [Step])];
+        _ ->
+            Times = lists:uniq([5 * rand:uniform(?SPAN_MS div 5) || _ <- [1, 2, 3, 4]]),
+            [{Name, [timer({N, Ms}) || Ms <- lists:sort(Times)] ++ chain({N, cast}, ?DEPTH)}
+             | program(N + 1, Open)]
+    end.
+
+timer({_, Ms} = Label) ->
+    Message = {do, Label, chain(Label, rand:uniform(3) - 1)},
+    pick([{timer, Ms, Message}, {keep, Label, {timer, Ms, Message}},
+          {keep, Label, {start_timer, Ms, Message}}]).
+
+chain(_, 0) ->
+    [];
+chain(Origin, Left) ->
+    Message = {do, {Origin, Left}, [{sleep, 2} | chain(Origin, Left - 1)]},
+    [pick([{send, Message}, {send, Message}, {cast, pick(?NAMES), Message}])].
+
+pick(List) -> lists:nth(rand:uniform(length(List)), List).
+
+%% Returns what each process has received by its origin, both as logged and as witnessed, and the
+%% timers that are left.
+run(Program, Move) ->
+    ct_trees:create([child(Name, [{timer, ?HOUR, {tick, Name}}], #{}) || Name <- ?NAMES]),
+    Members = lists:foldl(fun(Step, Acc) -> Next = step(Step, Acc), Move(), Next end, #{}, Program),
+    Later = os:system_time(millisecond) + ?HOUR div 2,
+    ?awaitMatch([], [Each || {Type, _, Due} = Each <- ct_waits:waits(),
+                             Type =:= mail orelse Due < Later]),
+    Logged = [{Name, Message} || Name <- ?NAMES, Message <- ct_trees:state(Name)],
+    Result = {by_origin(Logged), by_origin(ct_waits:flush()), ct_trees:problems(),
+              lists:sort(quorate_tree_terms:mask(ct_waits:awaited()))},
+    ct_trees:remove(),
+    lists:foreach(fun ct_trees:kill/1, maps:values(Members)),
+    Result.
+
+step({Name, {join, N}}, Members) ->
+    Pid = ct_waits:member(),
+    step({Name, [{keep, N, {monitor, Pid}}]}, Members#{N => Pid});
+step({Name, {leave, N}}, Members) ->
+    step({Name, {kill, N}}, step({Name, [{demonitor, N}]}, Members));
+step({_, {kill, N}}, Members) ->
+    ok = ct_trees:kill(map_get(N, Members)),
+    Members;
+step({Name, Steps}, Members) ->
+    ok = call(Name, Steps),
+    Members.
+
+by_origin(Received) ->
+    maps:groups_from_list(fun({Name, {Origin, _}}) when Origin =/= down -> {Name, Origin};
+                             (Other) -> Other
+                          end, Received).

@@ -1,0 +1,252 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The timers and timeouts of an unchanged tree, through stops and starts.
+-module(tree_timers_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_waiter, [child/1, child/3]).
+-import(ct_trees, [create/1, create/2, call/2, saved/2, state/1, cycle/0, lose/0, sleep/0, kill/1,
+                   save/0, problems/0]).
+-import(ct_waits, [on_node/2, seen/2, flush/0, waits/0, awaited/0, hints/0, format/0, deploy/1]).
+
+-include("ct_trees.hrl").
+
+-define(HOUR, 3600000).
+-define(WAKES, #{tree => #{wake_for_timers => true}}).
+
+cases() ->
+    [each_timer_fires_once, references_still_cancel, a_loop_neither_stops_nor_doubles,
+     a_canceled_timer_stays_canceled, some_timers_of_init_run_again, server_timeouts,
+     the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
+     sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
+     a_revert_keeps_the_time_left, work_waits_for_the_state, a_root_exits_before_its_restore,
+     an_idle_tree_is_not_written, carry_state].
+
+each_timer_fires_once(Config) -> on_node(Config, fun() ->
+    create([child(a)]),
+    Began = erlang:monotonic_time(millisecond),
+    ok = call(a, [{timer, 240, third}, {keep, x, {start_timer, 220, second}},
+                  {keep, y, {timer, 200, first}}, {token, z, 260}, {timer, 280, a, by_name},
+                  {apply, timer, send_after, [300, last]}]),
+    [cycle() || _ <- [1, 2, 3]],
+    seen(a, last),
+    ?assert(erlang:monotonic_time(millisecond) - Began >= 300),
+    cycle(),
+    ?assertEqual({[first, second, third, {token, z}, by_name, last], [], []},
+                 {state(a), problems(), waits()}),
+    ?assertEqual(5, length(flush()))
+end).
+
+references_still_cancel(Config) -> on_node(Config, fun() ->
+    create([child(a)]),
+    {ok, ok} = saved(a, [{keep, x, {timer, ?HOUR, x}}, {keep, y, {start_timer, ?HOUR + 1, y}}]),
+    [{timer, x, _}, {timer, y, Due}] = waits(),
+    [Event() || Event <- [fun ct_trees:cycle/0, fun ct_trees:lose/0,
+                          fun() -> kill(whereis(a)) end]],
+    ok = call(a, [{cancel, x}]),
+    cycle(),
+    ?assertMatch({[{canceled, x, true}], [{timer, y, At}], 2} when abs(At - Due) < 10,
+                 {state(a), waits(), format()})
+end).
+
+%% Each pair has the steps of `init', and the handlers that lead to a timer `tick'.
+a_loop_neither_stops_nor_doubles(Config) -> on_node(Config, fun() ->
+    Tick = {timer, ?HOUR, tick},
+    [begin
+         create([child(a, Init, On)]),
+         ?awaitMatch([tick], awaited()),
+         [{_, _, Due}] = waits(),
+         [cycle() || _ <- [1, 2, 3]],
+         ?assertMatch({_, [{timer, tick, At}], 1} when abs(At - Due) < 10,
+                      {Init, waits(), format()})
+     end || {Init, On} <- [{[Tick], #{}}, {[{keep, x, Tick}], #{}},
+                           {[{send, go}], #{go => [Tick]}},
+                           {[{then, {continue, go}}], #{go => [Tick]}},
+                           {[{timer, 0, go}], #{go => [Tick]}},
+                           {[{timer, 80, go}], #{go => [Tick]}},
+                           {[{then, 80}], #{timeout => [Tick]}},
+                           {[{timer, 300, go}], #{go => [{send, next}], next => [Tick]}}]],
+    create([child(a, [{keep, x, {timer, 1, tick}}], #{tick => [{keep, x, {timer, 1, tick}}]})]),
+    [cycle() || _ <- lists:seq(1, 10)],
+    ?assertEqual({[tick], []}, {awaited(), problems()})
+end).
+
+a_canceled_timer_stays_canceled(Config) -> on_node(Config, fun() ->
+    create([child(a, [{keep, x, {timer, ?HOUR, close_lobby}}], #{})]),
+    ok = call(a, [{cancel, x}, {keep, x, {timer, ?HOUR, end_turn}}]),
+    [cycle() || _ <- [1, 2]],
+    ?assertEqual([end_turn], awaited()),
+    ok = call(a, [{cancel, x}]),
+    [cycle() || _ <- [1, 2]],
+    ?assertEqual([], awaited())
+end).
+
+some_timers_of_init_run_again(Config) -> on_node(Config, fun() ->
+    Init = [{timer, 50, connect}, {timer, ?HOUR, {poll, 1}}],
+    create([child(a, Init, #{})]),
+    [begin seen(a, connect), cycle() end || _ <- [1, 2]],
+    seen(a, connect),
+    deploy([child(a, Init ++ [{timer, ?HOUR, {poll, 2}}, {timer, ?HOUR + 1, added}], #{})]),
+    seen(a, connect),
+    ?assertEqual([{poll, 1}, {poll, 2}, added], awaited())
+end).
+
+server_timeouts(Config) -> on_node(Config, fun() ->
+    Forms = [{?HOUR, timeout} | [{{timeout, ?HOUR, own}, own}
+                                 || erlang:system_info(otp_release) >= "28"]],
+    [begin
+         create([child(a)]),
+         {ok, ok} = saved(a, [{then, Form}]),
+         [{timeout, Message, Due}] = waits(),
+         timer:sleep(50),
+         lose(),
+         ?assertMatch([{timeout, Message, At}] when abs(At - Due) < 10, waits()),
+         cycle(),
+         ?assertMatch([{timeout, Message, At}] when At - Due >= 40, waits()),
+         ?assertEqual({[], []}, {state(a), waits()})
+     end || {Form, Message} <- Forms],
+    ok = call(a, [{then, 150}]),
+    cycle(),
+    seen(a, timeout),
+    cycle(),
+    ?assertEqual({[], [timeout]}, {waits(), state(a)})
+end).
+
+the_timeout_of_init_ends(Config) -> on_node(Config, fun() ->
+    create([child(a, [{then, ?HOUR}], #{})]),
+    cycle(),
+    ?assertEqual([timeout], awaited()),
+    ok = call(a, []),
+    [cycle() || _ <- [1, 2]],
+    ?assertEqual([], awaited()),
+    {ok, ok} = saved(a, [{send, still_saved}]),
+    lose(),
+    ?assertEqual([still_saved], state(a)),
+    create([child(a, [{then, 50}], #{})]),
+    [begin seen(a, timeout), cycle() end || _ <- [1, 2, 3]]
+end).
+
+machine_timeouts(Config) -> on_node(Config, fun() ->
+    create([ct_light:child([{state_timeout, ?HOUR, unused}])]),
+    [begin
+         ok = call(light, {State, [], []}),
+         [{timeout, {state_timeout, Message}, Due}] = waits(),
+         timer:sleep(50),
+         cycle(),
+         ?assertMatch({[{_, {_, Message}, At}], Format} when abs(At - Due) < 10,
+                      {waits(), format()})
+     end || {State, Message, Format} <- [{off, unused, 1}, {{on, ?HOUR}, dim, 2}]],
+    ok = call(light, {{on, 400}, [{{timeout, z}, 100, z}, {{timeout, a}, 500, a}], [{250, info}]}),
+    sleep(),
+    timer:sleep(520),
+    ?assertEqual({[z, info, dim, a], []}, {state(light), waits()})
+end).
+
+overdue_timers_come_first(Config) -> on_node(Config, fun() ->
+    create([child(a)]),
+    ok = call(a, [{timer, 200 - N, N} || N <- lists:seq(1, 100)]),
+    sleep(),
+    timer:sleep(220),
+    ?assertEqual(lists:seq(100, 1, -1), state(a))
+end).
+
+a_tree_wakes(Config) -> on_node(Config, fun() ->
+    create(child(a), ?WAKES),
+    [begin ok = call([], [Step]), ok = quorate:sleep(tree), seen(a, Message) end
+     || {Step, Message} <- [{{timer, 300, ring}, ring}, {{then, 300}, timeout}]],
+    ok = call([], [{keep, x, {timer, ?HOUR, late}}]),
+    ok = quorate:change_sandbox(tree, #{sleep_after => 100}),
+    ct_releases:await_status(tree, sleeping),
+    ?assertEqual({{ok, []}, [ring, timeout]}, {quorate:timers(tree), state([])})
+end).
+
+sleep_after_leaves_a_waiting_tree_awake(Config) -> on_node(Config, fun() ->
+    Root = create([child(a)]),
+    ok = call(a, [{keep, x, {timer, 600, {do, ring, [{keep, x, {value, nil}}]}}}]),
+    ok = quorate:change_sandbox(tree, #{sleep_after => 100}),
+    ?assert(is_process_alive(Root)),
+    seen(a, ring),
+    ct_releases:await_status(tree, sleeping)
+end).
+
+a_root_finishes_on_an_overdue_timer(Config) -> on_node(Config, fun() ->
+    create(child(a, [], #{close => [{then, stop}]})),
+    ok = call([], [{send, bid}, {timer, 200, close}]),
+    _ = quorate:sleep(tree),
+    timer:sleep(250),
+    ?awaitMatch({error, not_found}, quorate:wake(tree)),
+    ?assertEqual({1, [{a, bid}]}, {seen(a, close), flush()})
+end).
+
+a_revert_keeps_the_time_left(Config) -> on_node(Config, fun() ->
+    create([child(a)], #{history => true}),
+    {ok, ok} = saved(a, [{keep, x, {timer, ?HOUR, ring}}]),
+    [{_, _, Due}] = waits(),
+    {ok, _, Version} = quorate:recover_state(tree),
+    {ok, ok} = saved(a, [{cancel, x}]),
+    timer:sleep(200),
+    {ok, _} = quorate:revert_state(tree, Version, #{timeout => 30000}),
+    ?assertEqual([], state(a)),
+    [{_, ring, Later}] = waits(),
+    ?assert(Later - Due >= 190),
+    timer:sleep(50),
+    lose(),
+    ?assertMatch([{_, ring, At}] when abs(At - Later) < 10, waits())
+end).
+
+work_waits_for_the_state(Config) -> on_node(Config, fun() ->
+    Slow = child(slow, [{sleep, 30}], #{}),
+    create([child(a, [{deferred, 0, poll}, {keep, x, {deferred, ?HOUR, late}}], #{}), Slow]),
+    ?assertEqual([0, 1, 2], [begin Count = seen(a, poll), cycle(), Count end || _ <- [1, 2, 3]]),
+    ?assertEqual({3, [late]}, {seen(a, poll), awaited()}),
+    kill(whereis(a)),
+    ?assertEqual(4, seen(a, poll)),
+    ok = call(a, [{cancel, x}]),
+    ?assertEqual([], awaited()),
+    create([child(a, [{deferred, 0, poll}], #{poll => [{deferred, ?HOUR, poll}]}), Slow]),
+    seen(a, poll),
+    [cycle() || _ <- [1, 2]],
+    ?assertEqual({[poll], [poll]}, {awaited(), state(a)}),
+    {ok, Plain} = ct_waiter:start_link(plain, [{deferred, 0, poll}], #{}),
+    seen(plain, poll),
+    gen_server:stop(Plain)
+end).
+
+a_root_exits_before_its_restore(Config) -> on_node(Config, fun() ->
+    create(child(a, [{if_set, flag, {send, close}}], #{close => [{then, stop}]})),
+    ok = call([], [{send, bid}]),
+    sleep(),
+    ct_waits:set_flag(true),
+    ?assertMatch({error, _}, quorate:wake(tree, #{timeout => 200})),
+    ?awaitMatch([{_, <<"the root: it exits before its state is restored", _/binary>>}],
+                quorate_server_findings:list(tree)),
+    ct_waits:set_flag(false),
+    ?awaitMatch({ok, [bid]}, quorate:call(tree, get))
+end).
+
+an_idle_tree_is_not_written(Config) -> on_node(Config, fun() ->
+    create([child(a)], #{checkpoint => #{interval => 20}}),
+    ok = call(a, [{timer, ?HOUR, ring}, {monitor, self()}]),
+    save(),
+    Before = quorate:recover_state(tree),
+    [] = state(a),
+    save(),
+    {ok, Sandbox, _} = quorate_node_table:sandbox(tree),
+    ?awaitMatch(true, lists:member(Sandbox, quorate_idle_monitor:saved())),
+    ?assertEqual(Before, quorate:recover_state(tree))
+end).
+
+%% As in 0.9.0. Such a state says nothing about timers, so afterwards those of `init' run.
+carry_state(Config) -> on_node(Config, fun() ->
+    create([child(a, [{timer, ?HOUR, tick}], #{})], #{tree => #{carry => state}}),
+    ?assertEqual({tracer, []}, erlang:trace_info(whereis(a), tracer)),
+    ?assertMatch({error, {not_carried, [#{reason := timer}, #{reason := pid}]}},
+                 saved(a, [{keep, 1, {timer, ?HOUR, x}}, {keep, 2, {value, self()}}])),
+    {ok, ok} = saved(a, [{keep, Key, {value, nil}} || Key <- [1, 2]]),
+    ?assertEqual({[], [], 1}, {waits(), hints(), format()}),
+    sleep(),
+    ok = quorate:change_sandbox(tree, #{tree => true}),
+    ?assertEqual({[], [tick]}, {state(a), awaited()})
+end).
