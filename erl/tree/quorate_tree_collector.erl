@@ -40,6 +40,7 @@
 -spec during(fun(() -> Result)) -> Result.
 during(Fun) ->
     ok = follow(self()),
+    _ = is_following() andalso take(), % repairs the patterns, if need be
     try Fun()
     after release()
     end.
@@ -71,16 +72,16 @@ is_following() ->
 -spec take() -> {generation() | untraced, #events{}}.
 take() ->
     Alias = alias([reply]),
-    ok = quorate_tree_trace:mark({take, Alias}),
+    ok = quorate_tree_trace:probe(Alias),
     receive
         {Alias, Answer} -> Answer
     after ?USUAL_MS ->
         Delivered = erlang:trace_delivered(self()),
         receive {trace_delivered, _, Delivered} -> ok end,
-        Events = ask(take, #events{}),
+        ok = catch_up(),
         _ = unalias(Alias),
         receive {Alias, Late} -> Late
-        after 0 -> {untraced, Events}
+        after 0 -> {untraced, ask({take, is_following()}, #events{})}
         end
     end.
 
@@ -88,7 +89,7 @@ take() ->
 -spec observe([quorate_tree_trace:pattern()]) -> quorate_tree_trace:trace() | none.
 observe(Patterns) -> start_and_ask({observe, Patterns}).
 
-%% @doc Returns once the observers have the events that have been delivered.
+%% @doc Returns once the collector has handled the events that have been delivered.
 -spec catch_up() -> ok.
 catch_up() -> ask(catch_up, ok).
 
@@ -106,6 +107,7 @@ start_link() ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
+    ok = quorate_tree_trace:delete(persistent_term:get(?MODULE, none)),
     {Trace, Patterns} = {quorate_tree_trace:new(), quorate_tree_trace:patterns()},
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     ok = persistent_term:put(?MODULE, Trace),
@@ -120,7 +122,8 @@ handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Obs
     {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};
 handle_call(catch_up, _, State) ->
     {reply, ok, State};
-handle_call(take, {Pid, _}, State) ->
+handle_call({take, IsFollowed}, {Pid, _}, #state{trace = Trace, patterns = Patterns} = State) ->
+    _ = IsFollowed andalso quorate_tree_trace:delete_patterns(Patterns, Trace),
     {reply, events(Pid, State), verify(put_events(Pid, #events{}, State))};
 handle_call({crashes, Wrapper}, _, #state{crashes = Before} = State) ->
     {Counts, Crashes} = quorate_tree_crashes:counts(Wrapper, Before),
@@ -158,7 +161,8 @@ handle_info(_, State) ->
 -spec terminate(term(), #state{}) -> ok.
 terminate(_, #state{trace = Trace, patterns = Patterns}) ->
     _ = persistent_term:erase(?MODULE),
-    quorate_tree_trace:delete_patterns(Patterns, Trace).
+    ok = quorate_tree_trace:delete_patterns(Patterns, Trace),
+    quorate_tree_trace:delete(Trace).
 
 %% Internals: in callers
 
@@ -209,7 +213,7 @@ put_events(Pid, #events{room = 0} = Events, #state{trace = Trace} = State) ->
 put_events(Pid, Events, #state{events = All} = State) ->
     State#state{events = All#{Pid => Events}}.
 
-event({_, Pid, call, {quorate_tree_trace, mark, _}, {take, Alias}, _}, Before) ->
+event({_, Pid, call, {erlang, send_after, _}, {probe, Alias}, _}, Before) ->
     State = case quorate_deadline:now_ms() - Before#state.verified >= ?VERIFY_MS of
                 true -> verify(Before);
                 false -> Before

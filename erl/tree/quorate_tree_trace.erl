@@ -5,8 +5,8 @@
 %% a function one pattern, and this module never replaces those of a user.
 -module(quorate_tree_trace).
 
--export([new/0, patterns/0, put_patterns/2, delete_patterns/2]).
--export([follow/3, release/3, is_following/2, mark/1, mark/2, arguments/0]).
+-export([new/0, delete/1, patterns/0, put_patterns/2, delete_patterns/2]).
+-export([follow/3, release/3, is_following/2, probe/1, mark/1, mark/2, arguments/0]).
 
 -export_type([trace/0, pattern/0]).
 
@@ -28,6 +28,10 @@ new() ->
         false -> {self(), none}
     end.
 
+-spec delete(trace() | none) -> ok.
+delete({_, Session}) when Session =/= none -> _ = session(session_destroy, [Session]), ok;
+delete(_) -> ok.
+
 %% @doc Events have no arguments but those that these patterns add, since a state may be large.
 -spec patterns() -> [pattern()].
 patterns() ->
@@ -37,7 +41,11 @@ patterns() ->
     IsCall = {'=:=', {caller}, {const, quorate_tree_otp:call_function()}},
     Unless = [{Head, [], [{message, {map_get, IsCall, #{true => false, false => '$1'}}}]}
               || {Head, _, _} <- First],
-    [{{Module, Name, Arity}, arguments()}
+    Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
+    [{{Module, Name, Arity}, case {Module, Name, Arity} of
+                                 {erlang, send_after, 3} -> [Probe | arguments()];
+                                 _ -> arguments()
+                             end}
      || {Module, Name} <- ?CALLS, code:ensure_loaded(Module) =:= {module, Module},
         Arity <- lists:seq(1, 4), erlang:function_exported(Module, Name, Arity)]
         ++ [{{erlang, monitor, 2}, [{[process, '_'], [], Call}]},
@@ -85,6 +93,13 @@ release(Pid, Flag, Trace) ->
 
 -spec is_following(pid(), trace()) -> boolean().
 is_following(Pid, {Tracer, _} = Trace) -> info(Pid, tracer, Trace) =:= Tracer.
+
+%% @doc Sends the tracer `{probe, Alias}' by way of a timer for nobody, which proves that timers are
+%% traced. In OTP 27 the end of another session can stop that, while all patterns seem to be set.
+-spec probe(reference()) -> ok.
+probe(Alias) ->
+    _ = erlang:send_after(0, ?MODULE, Alias),
+    ok.
 
 %% @doc Sends the tracer a term, in order with the other events of the calling process.
 -spec mark(tuple()) -> ok.

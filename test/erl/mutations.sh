@@ -209,4 +209,13 @@ try tree_thawed_before_its_stop erl/tree/quorate_tree_root.erl \
 try tree_limit_drops_acknowledged erl/tree/quorate_tree_value.erl \
     's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
     tree_rules_SUITE the_limit_spares_acknowledged_states
+# name, module, what sed changes
+try_program() {
+    try "$1" "erl/tree/quorate_tree_$2.erl" "$3" tree_programs_SUITE moves_change_nothing
+}
+try_program tree_mail_is_dropped waits 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
+try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
+try_program tree_timers_of_init_stay resume 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
+try_program tree_monitors_end resume 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
+try_program tree_timers_out_of_order waits 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
 conclude

@@ -22,7 +22,7 @@ cases() ->
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
      sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
      a_revert_keeps_the_time_left, work_waits_for_the_state, a_root_exits_before_its_restore,
-     an_idle_tree_is_not_written, carry_state].
+     an_idle_tree_is_not_written, carry_state, format_2].
 
 each_timer_fires_once(Config) -> on_node(Config, fun() ->
     create([child(a)]),
@@ -250,3 +250,32 @@ carry_state(Config) -> on_node(Config, fun() ->
     ok = quorate:change_sandbox(tree, #{tree => true}),
     ?assertEqual({[], [tick]}, {state(a), awaited()})
 end).
+
+%% The fixture was written once, by write_fixture/1, and must never change. Its member has long
+%% gone, its first timer is overdue, and its second has a century left.
+format_2(Config) ->
+    {ok, Bytes} = file:read_file(fixture()),
+    on_node(Config, fun() ->
+        create(fixture_tree()),
+        sleep(),
+        {ok, #{epoch := Epoch}} = quorate:sandbox(tree),
+        {ok, _} = quorate_writer:write(tree, Epoch, binary_to_term(Bytes), #{seq => 100}),
+        ok = call(a, [{cancel, y}]),
+        ?assertEqual({[{canceled, lobby, true}, soon, {down, ann}, {canceled, y, true}], [dim], []},
+                     {state(a), state(light), awaited()})
+    end).
+
+write_fixture(Config) ->
+    File = fixture(),
+    on_node(Config, fun() ->
+        create(fixture_tree()),
+        ok = call(light, {{on, 1000}, [], []}),
+        {ok, ok} = saved(a, [{cancel, lobby}, {keep, x, {start_timer, 1000, soon}},
+                             {keep, y, {timer, 876000 * ?HOUR, late}},
+                             {keep, ann, {monitor, self()}}]),
+        ok = file:write_file(File, term_to_binary(ct_waits:stored()))
+    end).
+
+fixture() -> filename:join(quorate_ct:top(), "test/erl/trees/format_2.etf").
+
+fixture_tree() -> [child(a, [{keep, lobby, {timer, ?HOUR, close}}], #{}), ct_light:child([])].

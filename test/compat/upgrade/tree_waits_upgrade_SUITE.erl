@@ -1,0 +1,79 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Trees with timers, members and the options for them, beside a worker of 0.9.0.
+-module(tree_waits_upgrade_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_waiter, [child/1, child/3]).
+-import(ct_trees, [create/2, call/2, state/1]).
+
+-define(WAIT, #{timeout => 30000}).
+-define(HOUR, 3600000).
+
+suite() -> [{timetrap, {minutes, 3}}].
+
+all() -> [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(tree_waits_upgrade),
+    Voters = lists:zip(["a"], quorate_ct:free_ports(1)),
+    Member = quorate_ct:start_member(
+               Context, quorate_ct:member(Context, "a", Voters, ct_cluster:long_leases())),
+    New = quorate_ct:worker(Context, "new", [Member], #{}),
+    Ebin = upgrade_release:path("0070b665", "ebin"),
+    Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), [Member], #{}),
+    [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
+    true = ct_backup:await_version(New, [Member]),
+    [{context, Context}, {members, [Member]}, {node, New}, {old, map_get(node, Old)} | Config].
+
+end_per_suite(Config) -> ct_cluster:stop(Config).
+
+%% The time to wake has passed when 0.9.0 runs the root, which must not get a message for it.
+what_0_9_0_could_carry_starts_there(Config) -> ct_trees:on_node(Config, fun() ->
+    Tick = {keep, x, {timer, ?HOUR, tick}},
+    create(child(a, [Tick], #{}), #{tree => #{wake_for_timers => true}}),
+    move(node()),
+    ok = call([], [{cancel, x}, Tick, {timer, 500, ring}]),
+    ok = quorate:cordon(?config(old, Config)),
+    ok = quorate:sleep(tree),
+    timer:sleep(600),
+    ?awaitMatch([_, ring], state([])),
+    ok = quorate:uncordon(?config(old, Config)),
+    move(?config(old, Config)),
+    ok = call([], [{cancel, x}, Tick]),
+    move(node()),
+    ?assertEqual({[{canceled, x, true}, ring, {canceled, x, true}], [tick]},
+                 {state([]), ct_waits:awaited()})
+end).
+
+any_other_tree_waits(Config) -> ct_trees:on_node(Config, fun() ->
+    create([child(a)], #{}),
+    move(node()),
+    ok = call(a, [{keep, x, {timer, ?HOUR, ring}}, {keep, y, {monitor, self()}}]),
+    true = ct_trees:sleep(),
+    ok = quorate:cordon(node()),
+    ?assertMatch({error, _}, quorate:wake(tree, #{timeout => 1000})),
+    ok = quorate:uncordon(node()),
+    ?awaitMatch({ok, []}, quorate:call({tree, a}, get)),
+    ok = call(a, [{cancel, x}, {demonitor, y}]),
+    ?assertEqual([{canceled, x, true}, {demonitored, y, true}], state(a))
+end).
+
+options_by_rpc(Config) -> ct_trees:on_node(Config, fun() ->
+    [#{node := Member}] = ?config(members, Config),
+    Tree = #{wake_for_timers => true, carry => all, children => #{b => fresh}},
+    Create = fun(Given) ->
+        rpc:call(Member, quorate, create_sandbox, [tree, child(a), ?WAIT#{tree => Given}])
+    end,
+    ?assertEqual({error, {badarg, {tree, carry}}}, Create(#{carry => true})),
+    {ok, _} = Create(Tree),
+    move(?config(old, Config)),
+    ok = erpc:call(?config(old, Config), quorate, change_sandbox, [tree, #{spec => child(b)}]),
+    {ok, #{spec := Spec, options := #{timers := true}}} =
+        rpc:call(Member, quorate, specification, [tree]),
+    ?assertMatch({ok, _, Tree}, quorate_tree_spec:unwrap(Spec))
+end).
+
+move(Node) -> {ok, #{worker := Node}} = quorate:move_sandbox(tree, Node, ?WAIT).

@@ -1,0 +1,136 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The timers and members of trees on real nodes: with isolation, eviction, backups and takeovers.
+-module(tree_waits_cluster_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [on/2]).
+-import(ct_waiter, [child/1, child/3]).
+-import(ct_trees, [create/2, call/2, saved/2, state/1]).
+-import(ct_waits, [waits/0]).
+
+-define(WAIT, #{timeout => 60000}).
+-define(HOUR, 3600000).
+-define(WAKES, #{wake_for_timers => true}).
+%% With its default priority, an isolated tree would starve on a busy machine.
+-define(ISOLATED, #{priority => normal}).
+
+suite() -> [{timetrap, {seconds, 180}}].
+
+all() -> [{group, workers}, {group, takeovers}].
+
+groups() ->
+    [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree, backups]},
+     {takeovers, [], [a_takeover]}].
+
+init_per_group(workers, Given) ->
+    Config = ct_cluster:start(quorate_ct:start(tree_waits), ["--sleeping-max", "0"], Given),
+    true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
+    [{workers, [worker(Name, Config) || Name <- ["w1", "w2"]]} | Config];
+init_per_group(takeovers, Config) ->
+    ct_database:open(?MODULE, Config).
+
+end_per_group(workers, Config) -> ct_cluster:stop(Config);
+end_per_group(takeovers, Config) -> ct_takeover:clean_up(Config), ct_database:close(Config).
+
+moves_and_drains(Config) -> on_workers(Config, fun([First, Second]) ->
+    [begin
+         create([child(a, [{keep, tick, {timer, ?HOUR, tick}}], #{})], #{isolation => Isolation}),
+         ok = call(a, [{cancel, tick}, {keep, x, {timer, ?HOUR, x}}
+                       | [{timer, 100 * N, N} || N <- lists:seq(1, 20)]]),
+         [{ok, _} = quorate:move_sandbox(tree, To, ?WAIT) || To <- [Second, First, Second]],
+         ok = quorate:drain(Second, ?WAIT),
+         ok = quorate:uncordon(Second),
+         ?awaitMatch(20, lists:last(state(a))),
+         ok = call(a, [{cancel, x}, {cancel, tick}]),
+         ?assertEqual([{canceled, tick, true} | lists:seq(1, 20)]
+                      ++ [{canceled, x, true}, {canceled, tick, false}], state(a))
+     end || Isolation <- [false, ?ISOLATED]]
+end).
+
+an_evicted_tree_wakes(Config) -> on_workers(Config, fun(_) ->
+    [begin
+         create(child(a), #{tree => ?WAKES, isolation => Isolation}),
+         ok = call([], [{timer, 6000, ring}]),
+         true = ct_trees:sleep(),
+         ct_releases:await_status(tree, running),
+         ?awaitMatch([ring], state([]))
+     end || Isolation <- [false, ?ISOLATED]]
+end).
+
+an_isolated_tree(Config) -> on_workers(Config, fun(_) ->
+    create([child(a, [], #{ring => [{exit, bug}]})], #{isolation => ?ISOLATED}),
+    ?assertMatch({error, {not_carried, [#{reason := pid}]}},
+                 saved(a, [{keep, x, {value, self()}}])),
+    {ok, ok} = saved(a, [{keep, x, {value, nil}}, {timer, 2000, ring}, {timer, ?HOUR, b, x}]),
+    ?assertMatch([#{reason := timer_for_other}], ct_trees:info(hints)),
+    ?awaitMatch([_], ct_trees:aside()),
+    ?awaitMatch([tree_states_set_aside],
+                [Name || #{name := tree_states_set_aside = Name}
+                             <- map_get(notes, quorate:perform_health_check())])
+end).
+
+%% The room stops when its member has left, and that member's node keeps running.
+backups(Config) ->
+    [#{node := Origin} = First | _] = ?config(workers, Config),
+    Due = on(First, fun() ->
+        create(child(room, [], #{{down, ann} => [{then, stop}]}), #{}),
+        register(ann, ct_waits:member()),
+        {ok, ok} = saved([], [{keep, ann, {monitor, whereis(ann)}}, {send, post},
+                              {keep, pid, {value, whereis(ann)}}, {timer, ?HOUR, close}]),
+        due()
+    end),
+    Old = [{member, hd(?config(members, Config))} | Config],
+    _ = ct_rollbacks:backup(["create"], Old),
+    #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = ct_rollbacks:backup(["list"], Old),
+    timer:sleep(500),
+    Look = fun() ->
+        ?awaitMatch({ok, [post]}, quorate:call({tree, []}, get)),
+        {due() - Due > 400, node(call([], {get, pid})), ct_trees:aside()}
+    end,
+    [begin
+         on(First, Before),
+         _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--yes"], Old),
+         ?assertEqual({true, Origin, []}, on(First, Look))
+     end || Before <- [fun() -> call([], [{send, later}]) end, fun ct_trees:remove/0]],
+    [ok = quorate_ct:kill_member(?config(context, Config), M) || M <- ?config(members, Config)],
+    [begin
+         Member = ct_rollbacks:member(Name, Settings, Config),
+         _ = ct_rollbacks:backup(["restore", "--cluster", Cluster | Flags],
+                                 [{member, Member} | Config]),
+         #{node := Own} = Worker = worker(Name ++ "_worker", [{members, [Member]} | Config]),
+         ?assertEqual({true, Own, [{[], message}]}, on(Worker, Look)),
+         ?assertNot(lists:member(Origin, on(Worker, fun() -> nodes(connected) end)))
+     end || {Name, Settings, Flags} <- [{"other", [], ["--sandbox", "tree", "--yes"]},
+                                        {"restored", ["--await-restore", "true"], ["--yes"]}]].
+
+%% The new cluster has only the database, and the member is on a node outside of both.
+a_takeover(Config) ->
+    First = ct_takeover:start(Config, []),
+    Ann = on(ct_takeover:boot(Config), fun ct_waits:member/0),
+    Due = on(First, fun() ->
+        create([child(a)], #{tree => ?WAKES}),
+        ok = call(a, [{keep, pid, {value, Ann}}, {timer, 6000, ring}, {timer, ?HOUR, close}]),
+        At = due(),
+        true = ct_trees:sleep(),
+        At
+    end),
+    on(ct_takeover:deploy(Config, First), fun() ->
+        ct_releases:await_status(tree, running),
+        ?awaitMatch([ring], state(a)),
+        ?assertMatch({Ann, Ms} when abs(Ms) < 20, {call(a, {get, pid}), due() - Due})
+    end).
+
+due() -> element(3, lists:keyfind(close, 2, waits())).
+
+worker(Name, Config) ->
+    [Member | _] = Members = ?config(members, Config),
+    Worker = quorate_ct:worker(?config(context, Config), Name, Members, #{memory => 4096}),
+    _ = quorate_ct:await_worker(?config(client, Config), Member, Worker),
+    Worker.
+
+on_workers(Config, Fun) ->
+    [First | _] = Workers = ?config(workers, Config),
+    on(First, fun() -> Fun([Node || #{node := Node} <- Workers]) end).
