@@ -116,7 +116,7 @@ init([]) ->
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call({follow, Wrapper}, _, #state{wrappers = Wrappers} = State) ->
-    {reply, State#state.trace, verify(State#state{wrappers = watch(Wrapper, true, Wrappers)})};
+    {reply, State#state.trace, State#state{wrappers = watch(Wrapper, true, Wrappers)}};
 handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Observers} = State) ->
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};

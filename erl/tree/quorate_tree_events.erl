@@ -109,16 +109,16 @@ process({Name, Node}) when Node =:= node() -> whereis(Name);
 process(Other) -> Other.
 
 %% @doc The calls of a `library' are left out. Quorate itself adds the timers that it restores.
--spec caller(mfa() | undefined) -> user | behaviour | library.
-caller(undefined) -> user;
+-spec caller(Function :: term()) -> user | behaviour | library.
 caller({Module, _, _}) when Module =:= gen_statem; Module =:= gen_server -> behaviour;
 caller({quorate_tree_deferred, send_after, _}) -> user;
 caller({gen, _, _}) -> library;
-caller({Module, _, _}) ->
+caller({Module, _, _}) when is_atom(Module) ->
     case atom_to_binary(Module) of
         <<"quorate_", _/binary>> -> library;
         _ -> user
-    end.
+    end;
+caller(_) -> user.
 
 %% Internals
 

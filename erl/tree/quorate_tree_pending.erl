@@ -34,7 +34,7 @@
           {quorate_tree_value:entry(), [quorate_tree_value:problem()]}.
 add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
     #{items := Items, history := History, hints := Hints} = Waits,
-    Packed = [pack(Item, Context) || Item <- Items],
+    Packed = pack_all(Items, Given, Context),
     Lost = lists:usort([Problem || {error, Problem} <- Packed]),
     Parts = [{pending, [Item || {ok, Item, _} <- Packed]}, {history, encode(History)},
              {is_partial, Lost =/= []}],
@@ -139,8 +139,16 @@ encode(Plain) -> Plain.
 decode(Bytes) when is_binary(Bytes) -> quorate_etf:decode(Bytes);
 decode(Plain) -> Plain.
 
-pack({How, Due, Id, {_, _, Words} = Encoded}, {Path, #proc{rule = Rule} = Proc, Names}) ->
-    case quorate_tree_handles:pack(Encoded, none, {Path, Proc#proc{rule = carry}, Names}) of
+%% The body has the monitored pids too, so they needn't be examined again.
+pack_all([], _, _) ->
+    [];
+pack_all(Items, #{body := Body}, {Path, Proc, Names}) ->
+    Pids = maps:filter(fun(Handle, _) -> is_pid(Handle) end, quorate_tree_handles:names_in(Body)),
+    Context = {Path, Proc#proc{rule = carry}, maps:merge(Pids, Names)},
+    [pack(Item, Proc#proc.rule, Context) || Item <- Items].
+
+pack({How, Due, Id, {_, _, Words} = Encoded}, Rule, Context) ->
+    case quorate_tree_handles:pack(Encoded, none, Context) of
         {Packed, Found} when Found =:= []; Rule =:= keep, not ?IS_MONITOR(How) ->
             {ok, {How, Due, encode(Id), Packed}, Words};
         _ when How =:= first_monitor -> none; % `init' makes it again

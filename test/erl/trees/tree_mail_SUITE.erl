@@ -19,6 +19,7 @@ cases() ->
     [a_poller_stops_no_save, a_slow_chain_is_awaited, one_loop_runs, a_computation_continues,
      mail_from_others_stays, terminate_handles_no_saved_mail, an_adapter_keeps_its_way,
      a_room_keeps_its_members, members_in_start_arguments, a_revert_deletes_no_room,
+     a_revert_deletes_no_child, a_thousand_members,
      a_message_cannot_trap_a_child, what_is_left_out_is_reported, an_outdated_function,
      too_much_mail, a_lost_trace_is_reported, hints_of_check].
 
@@ -147,6 +148,32 @@ a_revert_deletes_no_room(Config) -> on_node(Config, fun() ->
     {ok, _} = quorate:revert_state(tree, Version, #{timeout => 30000}),
     ?awaitMatch({ok, [post]}, quorate:call({tree, []}, get)),
     ?assertEqual([{[], message}], aside())
+end).
+
+a_revert_deletes_no_child(Config) -> on_node(Config, fun() ->
+    Room = child(room, [], #{{down, ann} => [{then, stop}]}),
+    {ok, _} = supervisor:start_child(create([], #{history => true}), Room#{restart => temporary}),
+    Ann = member(),
+    {ok, ok} = saved(room, [{keep, ann, {monitor, Ann}}]),
+    {ok, _, Version} = quorate:recover_state(tree),
+    kill(Ann),
+    seen(room, {down, ann}),
+    save(),
+    ?assertEqual([], aside()),
+    {ok, _} = quorate:revert_state(tree, Version, #{timeout => 30000}),
+    ?awaitMatch([{[room], crashed}], aside())
+end).
+
+a_thousand_members(Config) -> on_node(Config, fun() ->
+    create([child(room)]),
+    Members = [{N, member()} || N <- lists:seq(1, 1500)],
+    {ok, ok} = saved(room, [Step || {N, Pid} <- Members,
+                                    Step <- [{keep, N, {monitor, Pid}}, {timer, ?HOUR + N, N}]]),
+    cycle(),
+    sleep(),
+    [kill(Pid) || {_, Pid} <- Members],
+    ?assertEqual({[{down, N} || {N, _} <- Members], [N || {N, _} <- Members]},
+                 {lists:sort(state(room)), awaited()})
 end).
 
 %% What isn't carried
