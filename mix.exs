@@ -172,7 +172,13 @@ defmodule Quorate.MixProject do
         Quorate.Tracing
       ],
       "For tests": [Quorate.Case, Quorate.Explore],
-      Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor, Quorate.Tree],
+      Sandboxes: [
+        Quorate,
+        Quorate.Registry,
+        Quorate.Supervisor,
+        Quorate.Tree,
+        Quorate.Tree.Registry
+      ],
       Erlang: ~r"^:?quorate",
       "The cluster's managers": [
         Quorate.ConflictResolver,

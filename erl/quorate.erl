@@ -28,7 +28,7 @@
 -export([move_sandbox/2, move_sandbox/3, pin/1, unpin/1, change_sandbox/2]).
 -export([sleep/1, wake/1, wake/2]).
 -export([cordon/1, uncordon/1, drain/1, drain/2, label_worker/2]).
--export([call/2, call/3]).
+-export([call/2, call/3, cast/2]).
 -export([sandbox/1, sandbox/2, sandboxes/0, sandboxes/1]).
 -export([replicate_state/1, replicate_state/2, replicate_state/3,
          replicate_state/4, recover_state/1, recover_state/2, get_state/1,
@@ -440,6 +440,18 @@ call(Target, Request, []) ->
     call(Target, Request);
 call(Target, Request, Timeout) ->
     call_within(id(Target), Request, quorate_input:timeout(Timeout)).
+
+%% @doc Casts to a child of a {@link quorate_tree. tree}, or with an id alone to its root. It waits
+%% through moves and restarts for up to 15 seconds, wakes the tree, and returns once the message is
+%% in the child's mailbox. A process of that tree doesn't wait. The message arrives at most once,
+%% and its effect is saved with the next checkpoint or saved call.
+%%
+%% Errors: those of {@link call/3}; `{badarg, not_a_tree}'; `unsupported' while a worker of 0.9.0
+%% runs the tree.
+-spec cast(target() | {target(), quorate_tree:child()}, term()) ->
+          ok | {error, reason() | no_child | ambiguous}.
+cast({Id, Child}, Request) -> quorate_tree_names:cast(Id, Child, Request);
+cast(Id, Request) -> quorate_tree_names:cast(Id, [], Request).
 
 %% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
 %% state, use {@link sleep/1}. It logs a warning if a server had unfinished jobs or messages.

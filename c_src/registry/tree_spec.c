@@ -132,6 +132,18 @@ static int read_children(struct bytes raw, void *tree)
     return rules.error;
 }
 
+static int read_save_calls(struct bytes raw, void *unused)
+{
+    struct bytes module;
+    struct bytes function;
+
+    (void)unused;
+    if (term_is(raw, "true") || term_is(raw, "false")) {
+        return 0;
+    }
+    return TERM_MATCH_TUPLE(raw, AS_ATOM(&module), AS_ATOM(&function));
+}
+
 int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
                           struct bytes *ret_key)
 {
@@ -140,6 +152,7 @@ int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
         {"children", AS_CALL(read_children, tree)},
         {"carry", AS_WORD(NULL, "all", "state")},
         {"wake_for_timers", AS_WORD(NULL, "true", "false")},
+        {"save_calls", AS_CALL(read_save_calls, NULL)},
     };
 
     *ret_key = bytes_of("", 0);

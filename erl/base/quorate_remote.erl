@@ -26,7 +26,7 @@
 
 -export_type([task/0]).
 
--type target() :: pid() | atom() | {atom(), node()}.
+-type target() :: pid() | reference() | atom() | {atom(), node()}.
 -type outcome() :: {ok, term()} | {error | exit | throw, term(), erlang:stacktrace()}.
 -opaque task() :: {pid(), reference()} | {done, outcome()}.
 

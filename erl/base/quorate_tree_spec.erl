@@ -21,15 +21,16 @@
                      children => #{ModuleOrChildId :: term() =>
                                        fresh | keep | skip_terminate | module()},
                      carry => all | state, wake_for_timers => boolean(),
+                     save_calls => boolean() | {module(), atom()},
                      context => true, adopt => true, resets => [term()],
                      origin => map(), is_going_to_sleep => boolean()}.
 %% The last two are never stored. The three before are internal.
 %% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
-             | {unknown_option, term()}.
+             | save_calls | {unknown_option, term()}.
 
--define(LATER_KEYS, [carry, wake_for_timers]).
+-define(LATER_KEYS, [carry, wake_for_timers, save_calls]).
 -define(LATER, '$quorate_option').
 -define(USER_KEYS, [on_restart, children | ?LATER_KEYS]).
 -define(INTERNAL_KEYS, [context, adopt, resets]).
@@ -163,6 +164,12 @@ from_stored(Stored) ->
         Rest -> Options#{children := Rest}
     end.
 
+%% An anonymous function would be outdated by the next release.
+check(#{save_calls := Fun} = Options, Keys) when is_function(Fun, 1) ->
+    case maps:from_list(erlang:fun_info(Fun)) of
+        #{type := external, module := M, name := F} -> check(Options#{save_calls := {M, F}}, Keys);
+        #{} -> {error, save_calls}
+    end;
 check(Options, Keys) ->
     case {maps:keys(maps:without(Keys, Options)),
           [Key || {Key, Value} <- maps:to_list(Options), not is_valid(Key, Value)]} of
@@ -175,6 +182,8 @@ is_valid(on_restart, How) -> How =:= restore orelse How =:= fresh;
 is_valid(children, #{} = Children) -> lists:all(fun is_rule/1, maps:values(Children));
 is_valid(carry, What) -> What =:= all orelse What =:= state;
 is_valid(wake_for_timers, Wakes) -> is_boolean(Wakes);
+is_valid(save_calls, {Module, Function}) -> is_atom(Module) andalso is_atom(Function);
+is_valid(save_calls, Saves) -> is_boolean(Saves);
 is_valid(context, true) -> true;
 is_valid(adopt, true) -> true;
 is_valid(resets, Resets) when length(Resets) >= 0 -> true;

@@ -329,6 +329,23 @@ defmodule Quorate do
   end
 
   @doc """
+  Casts to the child `{id, child}` of a [tree](trees.md), or with an id alone to its root.
+
+  It waits through moves and restarts for up to 15 seconds, wakes the tree, and returns once the
+  message is in the child's mailbox. A process of that tree doesn't wait. The message arrives at
+  most once, and its effect is saved with the next checkpoint or saved call.
+
+  Errors: those of `call/3`; `{:badarg, :not_a_tree}`; `:unsupported` while a node of 0.9.0 runs the
+  tree.
+  """
+  @spec cast(target | {target, Quorate.Tree.child()}, term()) :: :ok | {:error, term()}
+        when target: id() | {:via, module(), term()}
+  def cast(target, request) do
+    with :ok <- Options.check_id(with({id, _child} <- target, do: id)),
+         do: :quorate.cast(target, request)
+  end
+
+  @doc """
   Returns a name that resolves to the process of a sandbox, wherever it runs.
 
   Each use waits at most `timeout` ms for the sandbox, as `await_sandbox/2` does. If the process

@@ -44,7 +44,8 @@ first() -> callers(second()).
 second() -> callers(third()).
 third() -> callers(trace()).
 
-callers([{Module, _, _, _} | Frames]) when Module =:= ?MODULE; Module =:= quorate_lookup ->
+callers([{Module, _, _, _} | Frames]) when Module =:= ?MODULE; Module =:= quorate_lookup;
+                                           Module =:= quorate_tree_names ->
     callers(Frames);
 callers(Frames) ->
     Frames.

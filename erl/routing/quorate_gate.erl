@@ -17,7 +17,7 @@
 -module(quorate_gate).
 
 -export([known/3, look/2, send/3, share/1, leave/1, was_dead/3, close/2, await_callers/1]).
--export([check_tree/4, kind/2, admit/3, proxy/3]).
+-export([check_tree/4, check_relayed/3, kind/2, kind_for_relay/2, admit/3, proxy/3]).
 
 -export_type([way/0]).
 
@@ -118,12 +118,20 @@ check_tree({route, Route}, Id, Pid, Until) ->
             end
     end;
 check_tree(_, Id, Pid, Until) ->
-    Ms = min(?CALLERS_MAX_MS, quorate_deadline:timeout(Until)),
-    try quorate_remote:erpc(node(Pid), ?MODULE, kind, [Id, Pid], Ms)
-    catch
-        error:{exception, undef, _} -> other; % 0.8.0
-        error:_ -> unknown
+    case ask_kind(kind, Id, Pid, Until) of
+        unsupported -> other; % 0.8.0
+        Kind -> Kind
     end.
+
+%% @doc As {@link check_tree/4}, for the requests of a relay.
+-spec check_relayed(quorate:id(), pid(), quorate_deadline:deadline()) ->
+          tree | other | unknown | unsupported.
+check_relayed(Id, Pid, _) when node(Pid) =:= node() -> kind(Id, Pid);
+check_relayed(Id, Pid, Until) -> ask_kind(kind_for_relay, Id, Pid, Until).
+
+%% @private Only the releases whose trees serve relays have this function.
+-spec kind_for_relay(quorate:id(), pid()) -> tree | other | unknown.
+kind_for_relay(Id, Pid) -> kind(Id, Pid).
 
 %% @private For a caller of another node.
 -spec kind(quorate:any_id(), pid()) -> tree | other | unknown.
@@ -172,6 +180,14 @@ proxy(Counters, Pid, Caller) ->
     end.
 
 %% Internals
+
+ask_kind(Function, Id, Pid, Until) ->
+    Ms = min(?CALLERS_MAX_MS, quorate_deadline:timeout(Until)),
+    try quorate_remote:erpc(node(Pid), ?MODULE, Function, [Id, Pid], Ms)
+    catch
+        error:{exception, undef, _} -> unsupported;
+        error:_ -> unknown
+    end.
 
 by_porter(Id, Pid) ->
     case quorate_name_client:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of

@@ -7,7 +7,8 @@
 %% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
--export([call/3, call_tree/3, call_server/4, call_watched/5, poll_server/3]).
+-export([call/3, call_tree/3, with_tree/3, tree_id/1]).
+-export([call_server/4, call_watched/5, poll_server/3]).
 
 -export_type([target/0]).
 
@@ -35,10 +36,9 @@ call(_, _, _) ->
 %% because it has the time that is left.
 -spec call_tree(target(), fun(() -> term()), quorate_deadline:deadline()) ->
           {ok, term()} | {error, quorate:reason()}.
-call_tree({via, Module, Name}, Request, Until) ->
-    case subject(Module, Name) of
-        {sandbox, Id} -> call_tree(Id, Request, Until);
-        {name, _} -> {error, {badarg, not_a_tree}};
+call_tree({via, _, _} = Name, Request, Until) ->
+    case tree_id(Name) of
+        {ok, Id} -> call_tree(Id, Request, Until);
         {error, Reason} -> {error, Reason}
     end;
 call_tree(Id, Request, Until) ->
@@ -48,6 +48,33 @@ call_tree(Id, Request, Until) ->
             Kind -> ok = quorate_gate:leave(Way), not_sent(Kind, quorate_deadline:left(Until))
         end
     end).
+
+%% @doc As {@link call_tree/3}, for a relay, which sends its requests itself. A move waits while
+%% the function runs. `unsupported': the wrapper is of 0.9.0, and wouldn't answer them.
+-spec with_tree(quorate:id(), fun((Wrapper :: pid()) -> ok), quorate_deadline:deadline()) ->
+          {ok, ok} | {error, quorate:reason()}.
+with_tree(Id, Fun, Until) ->
+    deliver(any, Id, Until, Until, fun(Pid, Way) ->
+        try quorate_gate:check_relayed(Id, Pid, Until) of
+            tree -> {reply, Fun(Pid)};
+            Kind -> not_sent(Kind, quorate_deadline:left(Until))
+        after
+            quorate_gate:leave(Way)
+        end
+    end).
+
+-spec tree_id(target()) -> {ok, quorate:id()} | {error, quorate:reason()}.
+tree_id({via, Module, Name}) ->
+    case subject(Module, Name) of
+        {sandbox, Id} -> tree_id(Id);
+        {name, _} -> {error, {badarg, not_a_tree}};
+        {error, Reason} -> {error, Reason}
+    end;
+tree_id(AnyId) ->
+    case quorate_node_table:id(quorate_input:id(AnyId)) of
+        {ok, Id} -> {ok, Id};
+        error -> {error, {badarg, id}}
+    end.
 
 %% @doc As {@link call/3}, with fewer messages on a busy node (quorate_route_calls). `not_sent': the
 %% time was over before an owner was found. `not_in_memory', only with `guess': the server is
@@ -116,6 +143,7 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
                     {error, timeout};
                 no_reply_yet -> {error, timeout};
                 not_a_tree -> {error, {badarg, not_a_tree}};
+                unsupported -> {error, unsupported};
                 undelivered -> deliver(Kind, Target, FindUntil, Until, Send)
             end;
         {error, timeout} when Kind =/= any ->
@@ -125,6 +153,7 @@ deliver_to(Owner, Kind, Target, FindUntil, Until, Send) ->
     end.
 
 not_sent(other, _) -> not_a_tree;
+not_sent(unsupported, _) -> unsupported;
 not_sent(unknown, Left) when Left =< ?PAUSE_MIN_MS -> timeout;
 not_sent(unknown, _) -> receive after ?PAUSE_MIN_MS -> undelivered end.
 

@@ -18,7 +18,7 @@
 %% monitors, so callers of their nodes set these themselves.
 -module(quorate_route_calls).
 
--export([call/4, add/1, remove/1, finds_callers/1, carry/5, waiting/1]).
+-export([call/4, add/1, remove/1, finds_callers/1, carry/5, waiting/1, is_calling/2]).
 -export([new/1, closed/3, down/3, sweep/1, stop/1]).
 
 -export_type([calls/0, result/0]).
@@ -62,7 +62,7 @@ call(#route{pid = Pid, senders = Senders} = Route, Request, Until, Monitored) ->
     ok = delete({Senders, Alias}),
     flush(Alias, Result).
 
-%% @doc Notes that the caller is calling this process by a carrier.
+%% @doc Notes that the caller is calling this process by a carrier, or as a tree's relay.
 -spec add(pid()) -> ok.
 add(Pid) ->
     try ets:insert(?CALLS, {self(), self(), Pid}) of
@@ -105,6 +105,16 @@ waiting(Pids) ->
     Called = maps:from_keys(Pids, true),
     [Caller || {_, Caller, Pid} <- ets:tab2list(?CALLS), is_map_key(Pid, Called),
                is_process_alive(Caller)].
+
+%% @doc As {@link waiting/1}, for one process that has used {@link add/1}.
+-spec is_calling(Caller :: pid(), [pid()]) -> boolean().
+is_calling(Caller, Pids) ->
+    try ets:lookup(?CALLS, Caller) of
+        [{_, _, Pid}] -> lists:member(Pid, Pids);
+        [] -> false
+    catch
+        error:badarg -> false
+    end.
 
 %% In the holder
 

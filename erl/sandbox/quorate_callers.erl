@@ -42,7 +42,8 @@ waiting(Pids) ->
     Shared = [Caller || Request <- Sharing, [_ | _] = Callers <- [answer(Request, Until)],
                         Caller <- Callers],
     lists:usort(Busy ++ Shared ++ [Watcher || {Watcher, Leader} <- Watchers,
-                                              is_caller(maps:get(Watcher, Known), Leader)]).
+                                              is_caller(maps:get(Watcher, Known), Leader) orelse
+                                                  quorate_route_calls:is_calling(Watcher, Pids)]).
 
 %% Internals
 

@@ -12,14 +12,22 @@
 %% All functions with an id wait through moves and restarts, and wake the tree. They have the errors
 %% of {@link quorate:call/3}, and `{badarg, not_a_tree}'.
 %%
+%% <b>Names.</b> A process of a tree can have the name `{via, quorate_tree, Id}' or
+%% `{via, quorate_tree, {Id, Key}}', where `Id' is that of its sandbox. Within the tree such a name
+%% is local. From any other process of the cluster, calls and casts to it wait through moves and
+%% restarts, and wake the tree. With the tree's option `save_calls' these calls are saved.
+%% `Quorate.Tree.Registry' describes the order of messages and the errors, which apply here too.
+%%
 %% This is also the behaviour of <em>adapters</em>, which convert a state that can't be carried as
 %% it is. Both callbacks run in the child's process, so `restore/2' can start timers and monitors.
 -module(quorate_tree).
 
 -export([run/2, run/3, info/1, reset/2, discard/2, resend/2, send_after/2, decode/1, check/3]).
+-export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([start_link/3, describe/2]).
 
 -export_type([options/0, child/0, path/0, info/0, problem/0, report/0, saved_state/0, result/1]).
+-export_type([name/0]).
 
 -callback save(State :: term()) -> Saved :: term().
 -callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
@@ -27,8 +35,11 @@
 -type options() ::
         true | quorate:opts(#{on_restart => restore | fresh,
                               wake_for_timers => boolean(), carry => all | state,
+                              save_calls => boolean() | {module(), atom()}
+                                          | fun((Request :: term()) -> boolean()),
                               children => #{term() => fresh | keep | skip_terminate | module()}}).
 %% The value of the option `tree'. The keys of `children' are modules or child ids.
+-type name() :: quorate:any_id() | {quorate:any_id(), Key :: term()}.
 -type child() :: term().
 %% A child's id, its name, its key in a `Registry', or its {@link path()}.
 -type path() :: [term()].
@@ -140,7 +151,29 @@ decode(Stored) ->
 %% `{start_failed, Reason}'; `{badarg, isolation}', because the code would run unconfined.
 -spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
             Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.
-check(Spec, Options, Exercise) -> quorate_tree_check:check(Spec, Options, Exercise).
+check(Spec, Options, Exercise) ->
+    quorate_tree_names:while_checking(
+      fun() -> quorate_tree_check:check(Spec, Options, Exercise) end).
+
+%% @doc Gives a process a name. Raises `{outside_its_tree, Name, Remedy}' unless the caller belongs
+%% to the tree with that id, because each node would otherwise start its own copy.
+-spec register_name(name(), pid()) -> yes | no.
+register_name(Name, Pid) -> quorate_tree_names:register_name(Name, Pid).
+
+%% @doc Frees a name of the caller's own tree.
+-spec unregister_name(name()) -> ok.
+unregister_name(Name) -> quorate_tree_names:unregister_name(Name).
+
+%% @doc Returns the process that has a name, or `undefined' if there certainly is none. Outside of
+%% the tree the result is a relay on this node, which works until the tree is deleted. Exits without
+%% a quorum, or if the tree doesn't answer within 15 seconds.
+-spec whereis_name(name()) -> pid() | undefined.
+whereis_name(Name) -> quorate_tree_names:whereis_name(Name).
+
+%% @doc Sends a message to a name. From outside it waits as {@link whereis_name/1} does, until the
+%% message is in the mailbox. Exits with `{badarg, {Name, Message}}' if no process has the name.
+-spec send(name(), term()) -> pid().
+send(Name, Message) -> quorate_tree_names:send(Name, Message).
 
 %% @private The start function in stored specifications (quorate_tree_spec).
 -spec start_link({module(), atom(), [term()]}, term(), quorate:context()) ->

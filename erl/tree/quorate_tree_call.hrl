@@ -1,11 +1,18 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A request to a tree's wrapper. quorate_tree_control sets the fields from `until' on.
 
+%% With this, the request is `{call, Target, Action}' of quorate_tree_relayed.
+-record(relayed,
+        {id :: quorate_tree_relayed:mail_id(),
+         sender :: integer() | unknown,            % a message to a pid doesn't tell its sender
+         caller :: pid()}).
+
 -record(call,
         {from :: gen_server:from(),
          %% `root' is a plain call to the sandbox, whose reply is passed on as it is.
          request :: quorate_tree_client:request() | {root, term()} | checkpoint,
          is_saved = false :: boolean(),
+         relayed = none :: #relayed{} | none,
          ms :: pos_integer(),
          process :: pid() | undefined,             % that is called, or runs the function
          until = 0 :: quorate_deadline:deadline(),

@@ -4,21 +4,27 @@
 %% A call goes only to a process whose state has been restored.
 -module(quorate_tree_calls).
 
--export([deliver/3, await_down/2, finish/2]).
+-export([deliver/3, await_down/2, last_replies/1, finish/2]).
 
 -include("quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
 
--dialyzer({no_improper_lists, await_down/2}).
+-dialyzer({no_improper_lists, [await_down/2, unread_replies/2]}).
 
-%% @doc `IsUpdated': the records have been updated since the call arrived.
+%% @doc `IsUpdated': the records have been updated since the call arrived. Only relayed messages
+%% can be `done' at once, or wait `behind' another.
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
-          {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting
-           | {error, no_child | ambiguous}, #wrapper{}}.
+          {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
+           | {done, term()} | {error, no_child | ambiguous}, #wrapper{}}.
 deliver(#call{request = {root, Request}} = Call, _, #wrapper{tree = Tree} = Wrapper) ->
     {send(address(Tree#tree.root), Request, Call, 0), Wrapper};
 deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
     deliver(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
+deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
+    case quorate_tree_control:is_behind(Call, Control) of
+        true -> {behind, Wrapper};
+        false -> {relay(Call, IsUpdated, Wrapper), Wrapper}
+    end;
 deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
     {begin_call(Call, 0, Wrapper), Wrapper};
 deliver(Call, IsUpdated, Wrapper) ->
@@ -36,6 +42,16 @@ await_down(Pid, #wrapper{control = Control}) ->
          {'DOWN', Ref, _, _, Why} -> {Ref, {error, {ended, Why}}}
      end || {Ref, #call{process = Called}} <- maps:to_list(quorate_tree_control:active(Control)),
             Called =:= Pid].
+
+%% @doc Returns the results of the relayed calls that were answered before the root has stopped.
+-spec last_replies(#wrapper{}) ->
+          #{gen_server:from() => {ok, term()} | {stopped, term(), boolean()}}.
+last_replies(#wrapper{control = Control, tree = #tree{root = Root}}) ->
+    Answered = unread_replies(quorate_tree_control:active(Control),
+                              quorate_tree_control:unsaved(Control)),
+    Last = lists:keyfind(Root#proc.pid, #call.process, [Call || {Call, _} <- Answered]),
+    maps:from_list([{From, last_reply(Call, Reply, Last, Root)}
+                    || {#call{from = From, relayed = #relayed{}} = Call, {ok, Reply}} <- Answered]).
 
 %% @doc Carries out an effect that ends a call.
 -spec finish(quorate_tree_control:effect(), #wrapper{}) -> ok.
@@ -68,6 +84,21 @@ result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value}) ->
 result(_, Result, _) ->
     Result.
 
+last_reply(#call{is_saved = false}, Reply, _, _) ->
+    {ok, Reply};
+last_reply(#call{relayed = Relayed} = Last, Reply, Last, #proc{first = #{stamps := Stamps}}) ->
+    {stopped, Reply, quorate_tree_hook:is_last_caller(Relayed#relayed.caller, Stamps)};
+last_reply(_, Reply, _, _) ->
+    {stopped, Reply, false}.
+
+unread_replies(Active, Answered) ->
+    receive
+        {[alias | Ref], Reply} when is_map_key(Ref, Active) ->
+            unread_replies(Active, [{map_get(Ref, Active), {ok, Reply}} | Answered])
+    after 0 ->
+        Answered
+    end.
+
 %% A function may call any process by its name, so none may be waiting for its state.
 is_whole(IsUpdated, #wrapper{tree = Tree}) ->
     lists:all(fun(#proc{kind = Kind}) when Kind =:= task; Kind =:= plain -> true;
@@ -83,10 +114,48 @@ begin_call(#call{request = {run, Work}}, Began, _) ->
     Pid ! Ref,
     {ok, Ref, Pid, Began};
 begin_call(#call{request = {call, Child, Request}} = Call, Began, #wrapper{index = Index}) ->
+    case find(Child, Index) of
+        {ok, Address, _} -> send(Address, Request, Call, Began);
+        Failure -> Failure
+    end.
+
+%% A name is free while its process restarts, so only a whole tree can say that nobody has it.
+relay(#call{request = {call, Target, _}, is_saved = IsSaved} = Call, IsUpdated, Wrapper) ->
+    Found = find_holder(Target, Wrapper#wrapper.index),
+    case (IsSaved orelse Found =:= {error, no_child}) andalso not is_whole(IsUpdated, Wrapper) of
+        true -> restarting;
+        false -> pass(Found, Call)
+    end.
+
+pass({ok, {Pid, KnowsAliases}, Value}, #call{request = {call, _, Action}, relayed = Relayed}) ->
+    Began = quorate_tree_hook:now(),
+    Caller = case KnowsAliases of true -> Relayed#relayed.caller; false -> self() end,
+    case quorate_tree_relayed:pass(Action, Pid, Caller, Value) of
+        {done, Reply} -> {done, Reply};
+        Ref -> {ok, Ref, Pid, Began}
+    end;
+pass(Failure, _) ->
+    Failure.
+
+%% A process has its name before its state, and is in the index only with that.
+find_holder({child, Child}, Index) ->
+    find(Child, Index);
+find_holder(Target, Index) ->
+    case quorate_tree_relayed:holder(Target) of
+        {Pid, Value} when is_map_key({?TAG, Pid}, Index) ->
+            {ok, hd(map_get({?TAG, Pid}, Index)), Value};
+        _ ->
+            case find(quorate_tree_relayed:child(Target), Index) of
+                restarting -> restarting;
+                _ -> {error, no_child}
+            end
+    end.
+
+find(Child, Index) ->
     case maps:get(Child, Index, []) of
         [{Pid, _} = Address] ->
             case is_process_alive(Pid) of
-                true -> send(Address, Request, Call, Began);
+                true -> {ok, Address, undefined};
                 false -> restarting
             end;
         [] -> {error, no_child};
@@ -101,7 +170,7 @@ run({Module, Function, Args}) ->
 index(Tree) ->
     Names = [{Name, address(Proc)}
              || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
-                node(Pid) =:= node(), Name <- quorate_tree_walk:names(Path, Proc)],
+                node(Pid) =:= node(), Name <- [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
     maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
 
 address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};

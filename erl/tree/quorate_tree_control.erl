@@ -17,7 +17,7 @@
 %% began before it (quorate_writer).
 -module(quorate_tree_control).
 
--export([new/0, step/3, wake_at/1, active/1, is_running/1, is_at_rest/1]).
+-export([new/0, step/3, wake_at/1, active/1, unsaved/1, is_behind/2, is_running/1, is_at_rest/1]).
 
 -export_type([control/0, event/0, effect/0, job/0, cause/0]).
 
@@ -39,18 +39,20 @@
       | {crashed, child | linked, [{reference(), result()}]} | restarted | changed
       | {job, outcome() | {saved, Problems :: list(), Checkpoint :: term()} | roll_back}
       | {suspend, gen_server:from()} | resume | deadline
+      | {abandoned, quorate_tree_relayed:mail_id()} % its caller has stopped waiting
         %% The tree is about to be killed, or the wrapper to exit. Any write has ended.
       | {ending | leaving, Reason :: term(), written() | none}
       | {answer, question(), term()}.
 %% The wrapper answers these effects before it takes another message.
 -type question() ::
-        {deliver, #call{}, IsUpdated :: boolean()} % {ok, Ref, Pid, Stamp}, restarting, or an error
+        {deliver, #call{}, IsUpdated :: boolean()} % see quorate_tree_calls:deliver/3
       | {discard, #call{}}                         % a result
       | {reset, #call{}, outcome()}                % changed, or a result
       | has_callers                                % does the frozen tree have calls in a mailbox?
       | {roll_back, cause(), restart | leave} | restart. % ok, after the event `ending'
 -type effect() ::
-        {ask, question()} | {reply, #call{}, result() | retry | info | checkpoint}
+        {ask, question()}
+      | {reply, #call{}, result() | retry | info | checkpoint | {stopped, term(), boolean()}}
       | {start, job(), IsIdle :: boolean()} | interrupt | keep_snapshot | {write, pos_integer()}
       | {forget, reference()} | {kill, pid()} | {count, crashed | call_failed}
       | {acknowledge, gen_server:from()} | thaw.
@@ -105,6 +107,21 @@ wake_at(#control{wake_at = At}) -> At.
 -spec active(control()) -> #{reference() => #call{}}.
 active(#control{active = Active}) -> Active.
 
+%% @doc Returns the saved calls that have ended and wait for their snapshot, the last first.
+-spec unsaved(control()) -> done().
+unsaved(#control{phase = {_, _, Done}}) -> Done;
+unsaved(#control{}) -> [].
+
+%% @doc Returns whether a relayed message would overtake one that may have the same sender.
+-spec is_behind(#call{}, control()) -> boolean().
+is_behind(#call{relayed = #relayed{id = {Relay, Number}, sender = Sender}}, State) ->
+    lists:any(fun(#call{relayed = #relayed{id = {Same, Earlier}, sender = Other}})
+                    when Same =:= Relay, Earlier < Number ->
+                      Other =:= Sender orelse Other =:= unknown orelse Sender =:= unknown;
+                 (_) ->
+                      false
+              end, State#control.waiting).
+
 %% @doc Unless that is true, checkpoints are the only requests that may arrive.
 -spec is_running(control()) -> boolean().
 is_running(#control{mode = Mode}) -> Mode =:= running.
@@ -149,6 +166,14 @@ event(resume, _, #control{phase = {reading, final, []}} = State) ->
     end_drain(running, State#control{phase = {reading, resumed, []}});
 event(resume, _, State) ->
     end_drain(running, State);
+event({abandoned, Id}, Now, #control{waiting = Waiting, active = Active} = State) ->
+    Expire = fun(#call{relayed = #relayed{id = Own}} = Call, At) when Own =:= Id ->
+                     Call#call{until = min(At, Call#call.until)};
+                (Call, _) ->
+                     Call
+             end,
+    State#control{waiting = [Expire(Call, Now) || Call <- Waiting], wake_at = Now,
+                  active = maps:map(fun(_, Call) -> Expire(Call, Now + ?GRACE_MS) end, Active)};
 event(deadline, _, State) ->
     State;
 event({ending, Reason, Outcome}, _, #control{tree = {down, _}} = State) ->
@@ -162,6 +187,10 @@ event({leaving, Reason, Outcome}, _, #control{waiting = Waiting, tree = Tree} = 
 answer({deliver, Call, _}, {ok, Ref, Pid, Stamp}, Now, #control{active = Active} = State) ->
     Delivered = Call#call{process = Pid, until = running_until(Call, Now)},
     join(Call, Stamp, State#control{active = Active#{Ref => Delivered}});
+answer({deliver, Call, _}, {done, Reply}, _, State) ->
+    emit({reply, Call, {ok, Reply}}, State);
+answer({deliver, Call, _}, behind, _, State) ->
+    wait(Call, State);
 answer({deliver, Call, true}, {error, _} = Error, _, State) ->
     emit({reply, Call, Error}, State);
 answer({deliver, Call, _}, _, Now, State) ->

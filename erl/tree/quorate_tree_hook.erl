@@ -10,6 +10,7 @@
 -module(quorate_tree_hook).
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
+-export([is_last_caller/2]).
 
 -export_type([stamp/0, request/0, child/0, exits/0]).
 
@@ -50,7 +51,7 @@ install(Pid) -> quorate_tree_otp:install(Pid, fun ?MODULE:hook/3).
 -spec start(Wrapper :: pid(), OnStart :: fun((pid()) -> ok), State :: term()) ->
           atomics:atomics_ref().
 start(Wrapper, OnStart, State) ->
-    Stamps = atomics:new(1, []),
+    Stamps = atomics:new(2, []),
     ok = atomics:put(Stamps, 1, now()),
     Hook = #hook{wrapper = Wrapper, stamps = Stamps, on_start = OnStart,
                  supervisor = quorate_tree_otp:own_supervisor(State)},
@@ -63,6 +64,10 @@ now() -> erlang:unique_integer([monotonic, positive]).
 %% @doc Returns when a process has taken its last message.
 -spec stamp(atomics:atomics_ref()) -> stamp().
 stamp(Stamps) -> atomics:get(Stamps, 1).
+
+%% @doc Returns whether the last message that a process has taken was a call of this caller.
+-spec is_last_caller(pid(), atomics:atomics_ref()) -> boolean().
+is_last_caller(Caller, Stamps) -> atomics:get(Stamps, 2) =:= erlang:phash2(Caller).
 
 -spec own_stamp() -> stamp().
 own_stamp() -> stamp((get(?KEY))#hook.stamps).
@@ -84,6 +89,7 @@ list(Since, State) ->
 %% hook that fails, and then changes would not be saved.
 -spec hook(term(), sys:system_event(), term()) -> term().
 hook(Handling, Event, _) ->
+    ok = note_caller(quorate_tree_otp:caller(Event), get(?KEY)),
     case get(?KEY) of
         #hook{wrapper = Wrapper} = Hook ->
             try
@@ -142,6 +148,11 @@ received({start_child, Request}, _) ->
     {start_child, {erlang:system_time(microsecond), Request}};
 received(Message, _) ->
     Message.
+
+note_caller(Caller, #hook{stamps = Stamps}) when Caller =/= no_message ->
+    atomics:put(Stamps, 2, erlang:phash2(Caller));
+note_caller(_, _) ->
+    ok.
 
 is_crash(Reason) -> quorate_spec:restarts(transient, Reason).
 

@@ -79,7 +79,7 @@ note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
 %% @doc Returns the reply to a request. From inside, the worker refuses pids, functions and atoms
 %% that it doesn't know, so Quorate's own results come with a second form that has text in their
 %% place.
--spec reply(Request :: term(), {ok, term()} | {error, term()} | retry, host()) -> tuple().
+-spec reply(Request :: term(), Result :: tuple() | retry, host()) -> tuple().
 reply(_, {error, {ended, Reason}}, {worker, _}) ->
     {?TAG, {error, {ended, quorate_reason:short(Reason)}}};
 reply(_, {error, Reason} = Error, {inside, _}) ->

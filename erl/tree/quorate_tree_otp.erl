@@ -8,6 +8,7 @@
 -export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, start_child/3]).
+-export([send_system/2, send_stop/2, fail_call/2, caller/1]).
 -export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
 -export([is_users/1, own_wrapper/0, is_task_of/2]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
@@ -16,7 +17,7 @@
 
 -export_type([kind/0, event/0, message/0, loop/0, timeouts/0]).
 
--dialyzer({no_improper_lists, [system/1, send_call/3, loop_pattern/0]}).
+-dialyzer({no_improper_lists, [system/1, send_call/3, send_system/2, fail_call/2, loop_pattern/0]}).
 
 -type kind() :: supervisor | server | event_manager | task | plain.
 -type event() :: {start_child, Request :: term()} | {restart_child, Id :: term()}
@@ -142,6 +143,38 @@ install(Pid, Hook) ->
 send_function(Pid, Fun) ->
     Pid ! system({replace_state, Fun}),
     ok.
+
+%% @doc As {@link send_call/3}, for a request of `sys'.
+-spec send_system(pid(), Request :: term()) -> reference().
+send_system(Pid, Request) ->
+    Ref = erlang:monitor(process, Pid, [{alias, demonitor}]),
+    Pid ! {system, {self(), [alias | Ref]}, Request},
+    Ref.
+
+%% @doc As `sys:terminate/2', without waiting. Returns a monitor.
+-spec send_stop(pid(), Reason :: term()) -> reference().
+send_stop(Pid, Reason) ->
+    Ref = erlang:monitor(process, Pid),
+    Pid ! system({terminate, Reason}),
+    Ref.
+
+%% @doc Makes a caller of this process exit as if the process had. The tag of a call has the
+%% caller's monitor.
+-spec fail_call(gen_server:from(), Reason :: term()) -> ok.
+fail_call({_, [alias | Ref]}, Reason) when is_reference(Ref) ->
+    quorate_remote:send(Ref, {'DOWN', Ref, process, self(), Reason});
+fail_call({Caller, Ref}, Reason) when is_reference(Ref) ->
+    quorate_remote:send(Caller, {'DOWN', Ref, process, self(), Reason});
+fail_call(_, _) ->
+    ok.
+
+%% @doc Returns whose call a debug event begins.
+-spec caller(sys:system_event()) -> pid() | no_call | no_message.
+caller({in, {'$gen_call', {Caller, _}, _}}) -> Caller;
+caller({in, {{call, {Caller, _}}, _}, _}) -> Caller;
+caller({in, {internal, _}, _}) -> no_message;
+caller(Event) when element(1, Event) =:= in -> no_call;
+caller(_) -> no_message.
 
 %% @doc Sends a call in the name of `Caller'. The calling process gets `{[alias | Ref], Reply}', or
 %% the `DOWN' of that reference.

@@ -221,8 +221,17 @@ send_away() ->
 abandon(How, Reason, #wrapper{control = Before} = Wrapper) ->
     Event = {How, Reason, quorate_tree_jobs:await_write(Wrapper)},
     {Control, Effects} = quorate_tree_control:step(Event, quorate_deadline:now_ms(), Before),
-    _ = [quorate_tree_calls:finish(Effect, Wrapper) || Effect <- Effects],
+    Replies = case quorate_spec:restarts(transient, Reason) of
+                  true -> #{};
+                  false -> quorate_tree_calls:last_replies(Wrapper)
+              end,
+    _ = [quorate_tree_calls:finish(with_reply(Effect, Replies), Wrapper) || Effect <- Effects],
     quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none}).
+
+with_reply({reply, #call{from = From} = Call, _}, Replies) when is_map_key(From, Replies) ->
+    {reply, Call, map_get(From, Replies)};
+with_reply(Effect, _) ->
+    Effect.
 
 end_tree(Before) ->
     ok = unless_exited(Before),

@@ -108,6 +108,8 @@ next_message(false, Timeout, Control) ->
 timeout(never) -> infinity;
 timeout(At) -> quorate_deadline:left(At).
 
+handle({'$gen_call', From, {?TAG, {relayed, _, _} = Request, _, _}}, Wrapper) ->
+    step({request, quorate_tree_relayed:to_call(From, Request, Wrapper#wrapper.options)}, Wrapper);
 handle({'$gen_call', From, {?TAG, Request, IsSaved, Ms}}, Wrapper) ->
     step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
 handle({[alias | Ref], Reply}, Wrapper) ->
@@ -163,6 +165,8 @@ job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
     end.
 
 notice(Event, Wrapper) when Event =:= deadline; Event =:= changed; Event =:= restarted ->
+    step(Event, Wrapper);
+notice({abandoned, _} = Event, Wrapper) ->
     step(Event, Wrapper);
 notice({ran, Ref, Result}, Wrapper) ->
     call_ended(Ref, Result, Wrapper);

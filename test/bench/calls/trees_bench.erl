@@ -10,7 +10,7 @@
 
 main() ->
     Count = list_to_integer(os:getenv("TREES", "1000")),
-    Parts = string:lexemes(os:getenv("PARTS", "calls tables idle"), " ,"),
+    Parts = string:lexemes(os:getenv("PARTS", "calls names tables idle"), " ,"),
     io:format("~b trees, ~b callers~n", [Count, ?CALLERS]),
     [part(Part, Count) || Part <- Parts].
 
@@ -24,6 +24,15 @@ part("calls", Count) ->
          compare(Title, Ours, Theirs)
      end || {Title, Request, Base} <- [{"a call to a child, over a plain sandbox", get, plain},
                                        {"a saved call, over a write of a server", add, server}]],
+    calls_kit:stop(Nodes);
+part("names", Count) ->
+    Nodes = cluster(5),
+    create(named, 0, Count, Nodes),
+    _ = measure(named, by_name, Count, Nodes),
+    {Ours, Theirs} = lists:unzip([{measure(named, by_name, Count, Nodes),
+                                   measure(named, get, Count, Nodes)}
+                                  || _ <- lists:seq(1, rounds())]),
+    compare("a call by name, over a call to the child", Ours, Theirs),
     calls_kit:stop(Nodes);
 part("tables", Count) ->
     Nodes = cluster(2),
@@ -62,6 +71,7 @@ create(server, I) ->
 create(Kind, I) ->
     {Function, Arg, Options} = case Kind of
                                    tree -> {start_link, count, #{tree => true}};
+                                   named -> {start_link, name(I), #{tree => true}};
                                    table -> {start_link, table, #{tree => true}};
                                    checkpointed -> {start_link, count, #{checkpoint => #{}}};
                                    plain -> {start_child, count, #{checkpoint => #{}}}
@@ -72,6 +82,9 @@ create(Kind, I) ->
 
 id(Kind, I) -> <<(atom_to_binary(Kind))/binary, "-", (integer_to_binary(I))/binary>>.
 
+name(I) -> {via, quorate_tree, id(named, I)}.
+
+call(named, I, by_name) -> {ok, gen_server:call(name(I), get, ?WAIT_MS)};
 call(server, I, Request) -> quorate_server:call({servers_counter, I}, Request, ?WAIT_MS);
 call(plain, I, get) -> quorate:call(id(plain, I), get, ?WAIT_MS);
 call(checkpointed, I, get) -> quorate:call(id(checkpointed, I), count_children, ?WAIT_MS);

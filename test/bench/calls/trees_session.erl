@@ -14,6 +14,9 @@ start_link(Second, _Context) -> start_link(Second).
 
 start_child(Kind, _Context) -> start_child(Kind).
 
+init({root, {via, _, _} = Name}) ->
+    {ok, {Flags, [First | Others]}} = init({root, count}),
+    {ok, {Flags, [First#{start := {gen_server, start_link, [Name, ?MODULE, count, []]}} | Others]}};
 init({root, Second}) ->
     {ok, {#{}, [#{id => Id, start => {?MODULE, start_child, [Kind]}}
                 || {Id, Kind} <- [{a, count}, {b, Second}, {c, count}]]}};

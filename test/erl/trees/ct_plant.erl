@@ -36,6 +36,8 @@ handle_continue(Fun, _) -> {noreply, Fun()}.
 handle_call(get, _, State) -> {reply, State, State};
 handle_call(add, _, Count) -> {reply, Count + 1, Count + 1};
 handle_call({ask, Fun}, _, State) -> {reply, Fun(State), State};
+handle_call(caller, {Caller, _}, State) -> {reply, Caller, State};
+handle_call({defer, Fun}, From, State) -> _ = Fun(From), {noreply, State};
 handle_call({stop, Reason}, _, State) -> {stop, Reason, ok, State};
 handle_call({idle, Ms}, _, State) -> {reply, ok, State, Ms};
 handle_call({later, Ms}, From, Count) ->

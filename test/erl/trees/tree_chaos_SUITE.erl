@@ -68,25 +68,39 @@ restore(Bank, _) ->
 %% The load
 
 create(Bank) ->
-    Options = ?WAIT#{tree => #{children => #{auditor => ?MODULE}}},
+    Options = ?WAIT#{tree => #{children => #{auditor => ?MODULE}, save_calls => true}},
     until_ok(fun() -> quorate:ensure_sandbox(Bank, {ct_bank, Bank}, Options) end),
     until_ok(fun() -> quorate_tree:run(Bank, {ct_bank, open, [Bank]}, ?WAIT#{save => true}) end),
+    Hire = {supervisor, start_child, [list_to_atom(lists:concat([Bank, "_root"])),
+                                      ct_plant:named(teller(Bank), 0)]},
+    until_ok(fun() -> quorate_tree:run(Bank, Hire, ?WAIT#{save => true}) end),
     until_ok(fun() -> {quorate:schedule_checkpoints(Bank, #{interval => 50}), ok} end).
 
 transfers(Caller, Count) ->
     Bank = lists:nth(Caller rem length(?BANKS) + 1, ?BANKS),
     From = pick([a, b, c]),
     Work = {ct_bank, transfer, [Bank, {Caller, Count}, From, pick([a, b, c] -- [From])]},
-    case anywhere(fun() -> quorate_tree:run(Bank, Work, #{save => true, timeout => 1500}) end) of
+    case anywhere(fun() -> transfer(Caller rem 2, Bank, Work) end) of
         {ok, ok} -> ets:insert(acknowledged, {{Caller, Count}, Bank});
         {error, _} -> timer:sleep(10)
     end,
     receive stop -> Count after rand:uniform(10) -> transfers(Caller, Count + 1) end.
 
+%% Half of the callers use a name, as unchanged code would.
+transfer(0, Bank, Work) ->
+    quorate_tree:run(Bank, Work, #{save => true, timeout => 1500});
+transfer(1, Bank, {Module, Function, Args}) ->
+    Request = {ask, fun(_) -> apply(Module, Function, Args) end},
+    try {ok, gen_server:call(teller(Bank), Request, 1500)}
+    catch exit:Reason -> {error, Reason}
+    end.
+
+teller(Bank) -> {via, quorate_tree, {Bank, teller}}.
+
 await_progress() ->
-    Count = fun(Bank) -> length(ets:match(acknowledged, {'_', Bank})) end,
-    [await({progress, Bank}, fun() -> Count(Bank) > Before + 10 end)
-     || {Bank, Before} <- [{Each, Count(Each)} || Each <- ?BANKS]].
+    Count = fun(Caller) -> length(ets:match(acknowledged, {{Caller, '_'}, '_'})) end,
+    [await({progress, Caller}, fun() -> Count(Caller) > Before + 3 end)
+     || {Caller, Before} <- [{Each, Count(Each)} || Each <- lists:seq(1, ?CALLERS)]].
 
 anywhere(Fun) ->
     try on(ets:lookup_element(workers, pick(?HOSTS), 2), Fun)

@@ -1,0 +1,92 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The requests of a relay, and what the wrapper makes of them. Nodes of other releases
+%% exchange them, so their form must not change. Besides the results of any request, the answer can
+%% be `{stopped, Reply, IsCause}': the root has stopped before a saved call could be saved.
+-module(quorate_tree_relayed).
+
+-export([request/4, to_call/3, is_saved/2, holder/1, child/1, pass/4]).
+
+-export_type([target/0, action/0, mail_id/0]).
+
+-include("quorate_tree.hrl").
+-include("quorate_tree_call.hrl").
+
+-type target() :: {child, quorate_tree:child()} | {name, term()}
+                | {key, Registry :: atom(), term()}.
+-type action() :: {call | system | send, term()} | {stop, Reason :: term()} | find.
+-type mail_id() :: {Relay :: binary(), Number :: pos_integer()}.
+
+%% The relay reports a caller that gives up, unless that one monitors it for another reason.
+-define(PLAIN_MS, 3600000).
+-define(SAVED_MS, 55000).
+
+%% @doc For an isolated tree the worker removes the sender's pid, so a hash keeps the order.
+-spec request(mail_id(), Sender :: pid() | unknown, target(), action()) -> tuple().
+request(MailId, Sender, Target, Action) ->
+    Hash = case Sender of
+               unknown -> unknown;
+               _ -> erlang:phash2(Sender)
+           end,
+    {?TAG, {relayed, Sender, {MailId, Hash, Target, Action}}, false, ?PLAIN_MS}.
+
+-spec to_call(gen_server:from(), {relayed, pid() | unknown, tuple()},
+              quorate_tree_spec:options()) -> #call{}.
+to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Options) ->
+    Caller = case Sender of
+                 unknown -> Relay;
+                 _ -> Sender
+             end,
+    Call = #call{from = From, request = {call, Target, Action}, ms = ?PLAIN_MS,
+                 relayed = #relayed{id = MailId, sender = Hash, caller = Caller}},
+    case is_saved(Action, Options) andalso not is_own(Sender) of
+        true -> Call#call{is_saved = true, ms = ?SAVED_MS};
+        false -> Call
+    end.
+
+%% @doc A request that the user's function has no clause for is saved.
+-spec is_saved(action(), quorate_tree_spec:options()) -> boolean().
+is_saved({call, Request}, #{save_calls := {Module, Function}}) ->
+    try Module:Function(Request) =/= false
+    catch _:_ -> true
+    end;
+is_saved({call, _}, #{save_calls := IsSaved}) ->
+    IsSaved;
+is_saved(_, _) ->
+    false.
+
+%% @doc Returns the process of this node that has a name or key now, and the key's value.
+-spec holder(target()) -> {pid(), Value :: term()} | none.
+holder({name, Name}) ->
+    case quorate_tree_name_table:holder(Name) of
+        undefined -> none;
+        Pid -> {Pid, undefined}
+    end;
+holder({key, Registry, Key}) ->
+    try 'Elixir.Registry':lookup(Registry, Key) of
+        [Entry] -> Entry;
+        _ -> none
+    catch
+        error:_ -> none % that registry doesn't run here
+    end.
+
+%% @doc Returns the term by which the tree's records know a process that was started with the name.
+-spec child(target()) -> quorate_tree:child().
+child({key, Registry, Key}) -> {Registry, Key};
+child({_, Child}) -> Child.
+
+%% @doc Passes a message to a process. With a reference, a reply or a `DOWN' follows.
+-spec pass(action(), pid(), Caller :: pid(), Value :: term()) -> reference() | {done, term()}.
+pass({call, Request}, Pid, Caller, _) -> quorate_tree_otp:send_call(Pid, Caller, Request);
+pass({system, Request}, Pid, _, _) -> quorate_tree_otp:send_system(Pid, Request);
+pass({stop, Reason}, Pid, _, _) -> quorate_tree_otp:send_stop(Pid, Reason);
+pass({send, Message}, Pid, _, _) -> Pid ! Message, {done, ok};
+pass(find, _, _, Value) -> {done, Value}.
+
+%% Internals
+
+%% A process of the tree may have been given a relay's pid. A snapshot would wait for it.
+is_own(Pid) when is_pid(Pid), node(Pid) =:= node() ->
+    process_info(Pid, group_leader) =:= {group_leader, group_leader()};
+is_own(_) ->
+    false.

@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.TreeRegistryTest do
+  use Quorate.Case
+
+  import ExUnit.CaptureLog
+  alias Quorate.Tree.Registry
+
+  @moduletag :capture_log
+  @names __MODULE__.Names
+
+  defmodule Room do
+    use GenServer
+    def start_link(key), do: GenServer.start_link(__MODULE__, nil, name: via(key))
+    def via(key), do: {:via, Registry, {Quorate.TreeRegistryTest.Names, key, :open}}
+    def run(key, fun), do: GenServer.call(via(key), fun, 30_000)
+    def save?(request), do: request != :wait
+    def init(nil), do: {:ok, []}
+    def handle_call(:wait, from, seen), do: {:noreply, tap(seen, &GenServer.reply(from, &1))}
+    def handle_call(:seen, _, seen), do: {:reply, seen, seen}
+    def handle_call(fun, _, seen), do: {:reply, fun.(), seen}
+    def handle_cast(message, seen), do: {:noreply, seen ++ [message]}
+    def handle_info(message, seen), do: {:noreply, seen ++ [message]}
+  end
+
+  test "a key is the id of its sandbox" do
+    start_supervised!({Elixir.Registry, keys: :unique, name: @names})
+    assert Registry.lookup(@names, 7001) == []
+    assert {:noproc, _} = catch_exit(Room.run(7001, :seen))
+    assert_raise ArgumentError, fn -> Registry.send({@names, 7001}, :hello) end
+    assert_raise ArgumentError, ~r/ensure_sandbox/, fn -> Registry.register(@names, 7001, 1) end
+    assert {:error, {%ArgumentError{}, _}} = GenServer.start(Room, nil, name: Room.via(7001))
+    assert_raise ArgumentError, ~r/sandbox_id/, fn -> Room.run({:room, 7001}, :seen) end
+    assert_raise ArgumentError, ~r/unknown registry/, fn -> Registry.lookup(Nowhere, 7001) end
+
+    create(7001, {Room, 7001})
+    assert [{pid, :open}] = Registry.lookup(@names, 7001)
+    assert Room.start_link(7001) == {:error, {:already_started, pid}}
+    GenServer.cast(Room.via(7001), 1)
+    send(pid, 2)
+    Registry.dispatch(@names, 7001, fn [{pid, :open}] -> send(pid, 3) end)
+    assert Registry.send({@names, 7001}, 4) == 4
+    assert Quorate.cast({7001, []}, 5) == :ok
+    assert Room.run(7001, :seen) == [1, 2, 3, 4, 5]
+    assert Room.run(7001, fn -> Registry.lookup(@names, 7001) == [{self(), :open}] end)
+    assert Room.run(7001, fn -> Registry.keys(@names, self()) end) == [7001]
+    assert capture_log(fn -> Registry.count(@names) end) =~ "Quorate.sandboxes"
+  end
+
+  test "a function derives the id, and trees reach each other" do
+    to_id = fn key -> with {room, _} <- key, do: "room:#{room}", else: (_ -> nil) end
+    start_supervised!({Registry, keys: :unique, name: @names, sandbox_id: to_id})
+    for room <- [1, 2], do: create("room:#{room}", {Room, {room, :table}})
+
+    {:ok, _} = Room.run({2, :table}, fn -> Registry.register(@names, {2, :extra}, 5) end)
+    assert [{_, 5}] = Registry.lookup(@names, {2, :extra})
+    assert Registry.lookup(@names, {1, :extra}) == []
+
+    assert Room.run({1, :table}, fn -> Room.run({2, :extra}, &Quorate.sandbox_id/0) end) ==
+             "room:2"
+
+    assert start_supervised!({Room, :lobby}) == GenServer.whereis(Room.via(:lobby))
+  end
+
+  test "a duplicate registry stays local" do
+    start_supervised!({Registry, keys: :duplicate, name: @names})
+    {:ok, _} = Registry.register(@names, "topic", 1)
+    assert Registry.lookup(@names, "topic") == [{self(), 1}]
+  end
+
+  test "an isolated tree needs no registry of its own" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    name = Room.via("confined")
+    agent = {Agent, :start_link, [Kernel, :abs, [1], [name: name]]}
+    spec = {Supervisor, :start_link, [[%{id: :a, start: agent}], [strategy: :one_for_one]]}
+    create("confined", spec, tree: [save_calls: true], isolation: [priority: :normal])
+    :ok = Agent.update(name, Kernel, :+, [1], 30_000)
+    catch_exit(Agent.update(name, Kernel, :/, [0], 30_000))
+    assert Agent.get(name, Kernel, :abs, [], 30_000) == 2
+  end
+
+  test "check/3 runs the client functions" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    exercise = fn root -> assert Task.await(Task.async(Room, :run, ["x", &self/0])) == root end
+    assert {:ok, %{warnings: []}} = Quorate.Tree.check({Room, "x"}, [], exercise)
+  end
+
+  defp create(id, spec, options \\ [tree: true]) do
+    on_exit(fn -> Quorate.stop_sandbox(id) end)
+    {:ok, _} = Quorate.ensure_sandbox(id, spec, [timeout: 30_000] ++ options)
+  end
+end
