@@ -39,6 +39,7 @@
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
+-export([acknowledge/2, saved_at/1]).
 -export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
@@ -84,6 +85,7 @@
 -define(TREE, 8).
 -define(WAKE, 9).
 -define(IDLE, 10).
+-define(SAVED_AT, 11).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -256,7 +258,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(10, [{signed, true}]),
+    Counters = atomics:new(11, [{signed, true}]),
     ok = case lookup({id, Id}) of
              [{_, _, Leader, _, Old}] -> atomics:put(Counters, ?TREE, atomics:get(Old, ?TREE));
              _ -> ok
@@ -349,6 +351,27 @@ raise(Counters, Which, Seq) ->
     case Last >= Seq orelse atomics:compare_exchange(Counters, index(Which), Last, Seq) =:= ok of
         true -> ok;
         false -> raise(Counters, Which, Seq)
+    end.
+
+%% @doc Notes an acknowledged write, and for a tree also its time.
+-spec acknowledge(counters(), non_neg_integer()) -> ok.
+acknowledge(Counters, Seq) ->
+    _ = atomics:get(Counters, ?TREE) =:= 0
+        orelse atomics:put(Counters, ?SAVED_AT, os:system_time(millisecond)),
+    raise(Counters, acknowledged, Seq).
+
+%% @doc Returns when a tree was last written. `earlier': this owner has not tried to write it.
+-spec saved_at(quorate:id()) -> UnixMs :: pos_integer() | earlier | unknown.
+saved_at(Id) ->
+    case counters(Id) of
+        {ok, Counters} ->
+            case {atomics:get(Counters, ?SAVED_AT), writes(Counters, begun)} of
+                {0, 0} -> earlier;
+                {0, _} -> unknown;
+                {At, _} -> At
+            end;
+        error ->
+            unknown
     end.
 
 %% @doc Makes the calling process the writer of a sandbox, unless it has one.

@@ -5,9 +5,10 @@
 %% this module's.
 -module(quorate_tree_details).
 
--export([ask/2, read/2, show/2]).
+-export([ask/2, read/2, read_states/1, show/2]).
 
-%% `atoms': for those who may not see states. `terms' adds integers and binaries.
+%% `atoms': for those who may not see states. `terms' adds integers and binaries, and
+%% {@link ask/2} then also returns the `states' themselves.
 -type detail() :: atoms | terms.
 
 -define(READ_MS, 3000).
@@ -20,6 +21,10 @@
 %% Further siblings are shown only if they have restarted, or aren't carried.
 -define(SIBLINGS, 12).
 -define(SIBLINGS_MAX, 50).
+-define(WAITS_MAX, 20).
+-define(STATES_MAX, 20).
+-define(STATE_BYTES, (1 bsl 20)).
+-define(STATES_MS, 1000).
 -define(PATH_MAX, 32).
 -define(TERM_DEPTH, 3).
 -define(ELEMENTS_MAX, 4).
@@ -29,7 +34,7 @@
 ask(Id, Detail) ->
     case quorate_client:sandbox(Id, #{consistency => local}) of
         {ok, #{status := running, worker := Worker}} ->
-            try quorate_remote:erpc(Worker, ?MODULE, read, [Id, Detail], ?ASK_MS) of
+            try ask(Worker, Id, Detail) of
                 Details -> #{status => ok, age_ms => 0, details => Details}
             catch
                 _:_ -> #{status => no_answer}
@@ -43,8 +48,19 @@ ask(Id, Detail) ->
 -spec read(quorate:id(), detail()) -> map().
 read(Id, Detail) ->
     case quorate_tree:describe(Id, ?READ_MS) of
-        {ok, Description} -> show(Description, Detail);
+        {ok, Description} -> with_time(Id, Description, show(Description, Detail));
         {error, Reason} -> #{error => quorate_reason:kind(Reason)}
+    end.
+
+%% @doc As {@link read/2} with `terms', and with the states of the first workers. An isolated tree
+%% has no pids, so its terms never come out.
+-spec read_states(quorate:id()) -> map().
+read_states(Id) ->
+    case quorate_tree:describe(Id, ?READ_MS) of
+        {ok, Description} ->
+            with_states(Description, with_time(Id, Description, show(Description, terms)));
+        {error, Reason} ->
+            #{error => quorate_reason:kind(Reason)}
     end.
 
 -spec show(Description :: term(), detail()) -> map().
@@ -53,14 +69,63 @@ show(Description, Detail) ->
         #{children := Children, not_carried := NotCarried, set_aside := SetAside,
           rollbacks := Rollbacks} = Description,
         Restarts = lists:sum([count(map_get(restarts, Child)) || Child <- Children]),
+        [Timers, Monitors, Hints] = [maps:get(Key, Description, [])
+                                     || Key <- [timers, monitors, hints]],
+        Soonest = lists:sort(fun(#{at := A}, #{at := B}) -> A =< B end, Timers),
         #{children => children(Children, Detail),
+          timers => [timer(Row, Detail) || Row <- lists:sublist(Soonest, ?WAITS_MAX)],
+          monitors => [monitored(Row, Detail) || Row <- lists:sublist(Monitors, ?WAITS_MAX)],
+          hints => [not_carried(Row, Detail) || Row <- lists:sublist(Hints, ?WAITS_MAX)],
           not_carried => [not_carried(Row, Detail) || Row <- lists:sublist(NotCarried, ?ROWS_MAX)],
           set_aside => [set_aside(Row, Detail) || Row <- lists:sublist(SetAside, ?ROWS_MAX)],
           counts => #{children => length(Children), not_carried => length(NotCarried),
                       set_aside => length(SetAside), restarts => count(Restarts),
-                      rollbacks => count(Rollbacks)}}
+                      rollbacks => count(Rollbacks), timers => length(Timers),
+                      monitors => length(Monitors), hints => length(Hints)}}
     catch
         error:_ -> #{error => <<"malformed">>}
+    end.
+
+%% Internals
+
+ask(Worker, Id, atoms) ->
+    quorate_remote:erpc(Worker, ?MODULE, read, [Id, atoms], ?ASK_MS);
+ask(Worker, Id, terms) ->
+    try quorate_remote:erpc(Worker, ?MODULE, read_states, [Id], ?ASK_MS)
+    catch error:{exception, undef, _} ->
+        quorate_remote:erpc(Worker, ?MODULE, read, [Id, terms], ?ASK_MS) % 0.9.0
+    end.
+
+with_time(_, _, #{error := _} = Failure) ->
+    Failure;
+with_time(Id, Description, Details) ->
+    case {quorate_node_table:saved_at(Id), Description} of
+        {At, _} when is_integer(At) -> Details#{saved_at => At};
+        {earlier, #{changed_at := At}} when is_integer(At), At > 0, At < 1 bsl 48 ->
+            Details#{saved_at => At};
+        _ -> Details#{saved_at => undefined}
+    end.
+
+with_states(_, #{error := _} = Failure) ->
+    Failure;
+with_states(#{children := Children}, #{counts := Counts} = Details) ->
+    Until = quorate_deadline:in(?STATES_MS),
+    Servers = [Child || #{type := worker, status := Status, pid := Pid} = Child <- Children,
+                        Status =/= fresh, is_pid(Pid), quorate_tree_otp:is_server(Pid)],
+    Details#{counts := Counts#{states => length(Servers)},
+             states => [maps:merge(owner(Child, terms), state(Pid, Until))
+                        || #{pid := Pid} = Child <- lists:sublist(Servers, ?STATES_MAX)]}.
+
+state(Pid, Until) ->
+    Copy = fun(State) ->
+                   case erlang:external_size(State) =< ?STATE_BYTES of
+                       true -> {keep, #{state => State}};
+                       false -> {keep, #{hidden => too_large}}
+                   end
+           end,
+    case quorate_tree_process:ask([{Pid, Copy}], max(Until, quorate_deadline:in(50))) of
+        [{ok, Row}] -> Row;
+        [_] -> #{hidden => busy}
     end.
 
 %% Internals: rows
@@ -104,9 +169,21 @@ not_carried(#{path := Path, module := Module, reason := Reason, field := Field} 
 
 set_aside(#{size := Size} = Row, Detail) -> (problem(Row, Detail))#{size => count(Size)}.
 
-problem(#{path := Path, module := Module, reason := Reason}, Detail) ->
-    #{path => path(Path, " / ", Detail), module => label(Module, atoms),
-      reason => quorate_reason:kind(Reason)}.
+timer(#{type := Type, at := At, message := Message} = Row, Detail)
+  when Type =:= timer; Type =:= timeout ->
+    (owner(Row, Detail))#{type => Type, at => count(max(0, At)), message => label(Message, Detail)}.
+
+monitored(#{process := Pid} = Row, Detail) when is_pid(Pid) ->
+    Text = [pid_to_list(Pid), " on ", atom_to_binary(node(Pid))],
+    (owner(Row, Detail))#{process => text(Text, ?LABEL_BYTES)};
+monitored(#{process := Name} = Row, Detail) ->
+    (owner(Row, Detail))#{process => label(Name, Detail)}.
+
+problem(#{reason := Reason} = Row, Detail) ->
+    (owner(Row, Detail))#{reason => quorate_reason:kind(Reason)}.
+
+owner(#{path := Path, module := Module}, Detail) ->
+    #{path => path(Path, " / ", Detail), module => label(Module, atoms)}.
 
 count(N) when is_integer(N), N >= 0, N < 1 bsl 53 -> N.
 

@@ -424,7 +424,7 @@ sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) 
     Size = quorate_history:size(Before#store.history),
     Store = add_base({Seq, Size, Crc}, Base, Before),
     Done = Store#store{status = acknowledged, behind = Behind, replicas = Replicas},
-    ok = quorate_node_table:raise(Done#store.counters, acknowledged, Seq),
+    ok = quorate_node_table:acknowledge(Done#store.counters, Seq),
     ok = quorate_deployment_table:count_write(quorate_chain_release:deployment(Done#store.release)),
     {publish(Done), Done};
 sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->

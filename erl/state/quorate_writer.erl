@@ -231,7 +231,7 @@ write_next(Counters, [_, Epoch, _] = Args, Options) ->
 send(Counters, Args, #{seq := Seq} = Options) ->
     case call(repeatable, Args, Options) of
         {ok, _} = Answer ->
-            ok = quorate_node_table:raise(Counters, acknowledged, Seq),
+            ok = quorate_node_table:acknowledge(Counters, Seq),
             Answer;
         Error ->
             Error

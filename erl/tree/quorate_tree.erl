@@ -56,7 +56,12 @@
                                   reason := absent | not_carried | crashed | replaced | reset
                                             | message,
                                   size := non_neg_integer()}],
+                  timers => [#{path := path(), module := module(), type := timer | timeout,
+                               at := UnixMs :: integer(), message := term()}],
+                  monitors => [#{path := path(), module := module(), process := term()}],
+                  changed_at => UnixMs :: non_neg_integer(),
                   rollbacks := non_neg_integer()}.
+%% A message of over 1 KiB is left out. `changed_at' is the time of the last snapshot with a change.
 %% Restarts and rollbacks count from the tree's start on this worker. An isolated tree has no pids,
 %% and its names are text. So are its paths, modules and fields if the worker lacks one of the
 %% atoms.
@@ -80,6 +85,9 @@ run(Id, Function) -> run(Id, Function, #{}).
 
 %% @doc Runs a function in a new process of the sandbox, where the tree's local names and tables
 %% are, and returns its result. The process is killed after `timeout' (5,000 ms).
+%%
+%% That process exits with the function. So a function that joins or subscribes its caller needs a
+%% {@link name()} instead, and the log warns if the process is monitored, linked or saved.
 %%
 %% With `save => true' the answer comes once all that the function has changed is saved. If it
 %% raises or times out, the whole tree returns to its last saved state. Errors: `{exception, Class,

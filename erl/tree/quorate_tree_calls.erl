@@ -108,10 +108,7 @@ is_whole(IsUpdated, #wrapper{tree = Tree}) ->
               end, quorate_tree_walk:procs(Tree)).
 
 begin_call(#call{request = {run, Work}}, Began, _) ->
-    Self = self(),
-    {Pid, Ref} =
-        spawn_monitor(fun() -> receive Own -> Self ! {?TAG, {ran, Own, run(Work)}} end end),
-    Pid ! Ref,
+    {Pid, Ref} = quorate_tree_runner:start(Work),
     {ok, Ref, Pid, Began};
 begin_call(#call{request = {call, Child, Request}} = Call, Began, #wrapper{index = Index}) ->
     case find(Child, Index) of
@@ -160,11 +157,6 @@ find(Child, Index) ->
             end;
         [] -> {error, no_child};
         _ -> {error, ambiguous}
-    end.
-
-run({Module, Function, Args}) ->
-    try {ok, apply(Module, Function, Args)}
-    catch Class:Reason -> {error, {exception, Class, Reason}}
     end.
 
 index(Tree) ->

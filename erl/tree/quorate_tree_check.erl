@@ -170,7 +170,8 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
                             || Child <- Children],
                not_carried => map_get(not_carried, Info),
                warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
-               hints => Hints ++ quorate_tree_hints:of_states(entries(Value))
+               hints => Hints ++ deferred_replies(Children, Tree)
+                        ++ quorate_tree_hints:of_states(entries(Value))
                         ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
@@ -178,6 +179,11 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
     {Report, Value, Watched}.
 
 local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
+
+deferred_replies(Children, {_, Options}) ->
+    [quorate_tree_report:problem(Path, Module, {deferred_reply, []})
+     || #{path := Path, module := Module, pid := Pid} <- Children, node(Pid) =:= node(),
+        quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), Options)].
 
 %% A twin has the same arguments, so it may also collide in names that they determine.
 twin({{_, _, Args}, _} = Tree, Module, Children) ->

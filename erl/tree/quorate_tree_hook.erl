@@ -10,7 +10,7 @@
 -module(quorate_tree_hook).
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
--export([is_last_caller/2]).
+-export([is_last_caller/2, replies/1]).
 
 -export_type([stamp/0, request/0, child/0, exits/0]).
 
@@ -36,6 +36,7 @@
 -record(hook, {wrapper :: pid(),
                stamps :: atomics:atomics_ref(),
                deadlines = #{} :: #{Type :: term() => UnixMs :: integer()},
+               replies = quorate_tree_replies:new() :: quorate_tree_replies:replies(),
                supervisor :: module() | none,
                on_start :: fun((pid()) -> ok),
                children = #{} :: #{IdOrPid :: term() => #child{}},
@@ -69,6 +70,13 @@ stamp(Stamps) -> atomics:get(Stamps, 1).
 -spec is_last_caller(pid(), atomics:atomics_ref()) -> boolean().
 is_last_caller(Caller, Stamps) -> atomics:get(Stamps, 2) =:= erlang:phash2(Caller).
 
+-spec replies(pid()) -> quorate_tree_replies:replies().
+replies(Pid) ->
+    case process_info(Pid, dictionary) of
+        {_, Dictionary} -> hd([Each || {?KEY, #hook{replies = Each}} <- Dictionary] ++ [unwatched]);
+        undefined -> unwatched
+    end.
+
 -spec own_stamp() -> stamp().
 own_stamp() -> stamp((get(?KEY))#hook.stamps).
 
@@ -89,7 +97,7 @@ list(Since, State) ->
 %% hook that fails, and then changes would not be saved.
 -spec hook(term(), sys:system_event(), term()) -> term().
 hook(Handling, Event, _) ->
-    ok = note_caller(quorate_tree_otp:caller(Event), get(?KEY)),
+    ok = note_call(quorate_tree_otp:call_event(Event), get(?KEY)),
     case get(?KEY) of
         #hook{wrapper = Wrapper} = Hook ->
             try
@@ -149,9 +157,22 @@ received({start_child, Request}, _) ->
 received(Message, _) ->
     Message.
 
-note_caller(Caller, #hook{stamps = Stamps}) when Caller =/= no_message ->
+note_call(_, undefined) ->
+    ok;
+note_call(Event, #hook{replies = unwatched} = Hook) ->
+    note_sender(Event, Hook);
+note_call(Event, #hook{replies = Replies} = Hook) ->
+    _ = put(?KEY, Hook#hook{replies = quorate_tree_replies:event(Event, Replies)}),
+    ok.
+
+note_sender({call, {Caller, _}, _}, #hook{stamps = Stamps}) ->
     atomics:put(Stamps, 2, erlang:phash2(Caller));
-note_caller(_, _) ->
+note_sender({noproc, Pid, How}, Hook) ->
+    idle = tell({used, Pid, How}, Hook), % see quorate_tree_runner
+    note_sender(no_call, Hook);
+note_sender(no_call, #hook{stamps = Stamps}) ->
+    atomics:put(Stamps, 2, -1);
+note_sender(_, _) ->
     ok.
 
 is_crash(Reason) -> quorate_spec:restarts(transient, Reason).

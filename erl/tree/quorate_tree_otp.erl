@@ -8,17 +8,20 @@
 -export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, start_child/3]).
--export([send_system/2, send_stop/2, fail_call/2, caller/1]).
+-export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
 -export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
 -export([is_users/1, own_wrapper/0, is_task_of/2]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
 -export([timeouts/2, set_timeouts/4, await_timeout/1]).
 -export([init/1, callback_mode/0, handle_event/4]).
 
+-export_type([call_event/0]).
 -export_type([kind/0, event/0, message/0, loop/0, timeouts/0]).
 
 -dialyzer({no_improper_lists, [system/1, send_call/3, send_system/2, fail_call/2, loop_pattern/0]}).
 
+-type call_event() :: {call, gen_server:from(), Request :: term()} | {reply, gen_server:from()}
+                    | {noproc, pid(), monitored | linked} | no_call | handled | other.
 -type kind() :: supervisor | server | event_manager | task | plain.
 -type event() :: {start_child, Request :: term()} | {restart_child, Id :: term()}
                | {exit, pid(), Reason :: term()} | {restart_again, pid()} | {table, ets:table()}
@@ -168,13 +171,20 @@ fail_call({Caller, Ref}, Reason) when is_reference(Ref) ->
 fail_call(_, _) ->
     ok.
 
-%% @doc Returns whose call a debug event begins.
--spec caller(sys:system_event()) -> pid() | no_call | no_message.
-caller({in, {'$gen_call', {Caller, _}, _}}) -> Caller;
-caller({in, {{call, {Caller, _}}, _}, _}) -> Caller;
-caller({in, {internal, _}, _}) -> no_message;
-caller(Event) when element(1, Event) =:= in -> no_call;
-caller(_) -> no_message.
+%% @doc Returns what a debug event says of calls and clients. A message begins with `call', `noproc'
+%% or `no_call'.
+-spec call_event(sys:system_event()) -> call_event().
+call_event({in, {'$gen_call', {_, _} = From, Request}}) -> {call, From, Request};
+call_event({in, {{call, {_, _} = From}, Request}, _}) -> {call, From, Request};
+call_event({in, {_, _, process, Pid, noproc}}) when is_pid(Pid) -> {noproc, Pid, monitored};
+call_event({in, {'EXIT', Pid, noproc}}) when is_pid(Pid) -> {noproc, Pid, linked};
+call_event({in, {info, Message}, _}) -> call_event({in, Message});
+call_event({in, {internal, _}, _}) -> other;
+call_event(Event) when element(1, Event) =:= in -> no_call;
+call_event(Event) when element(1, Event) =:= out -> {reply, element(3, Event)};
+call_event({noreply, _}) -> handled;
+call_event({Kind, _, _, _}) when Kind =:= consume; Kind =:= postpone -> handled;
+call_event(_) -> other.
 
 %% @doc Sends a call in the name of `Caller'. The calling process gets `{[alias | Ref], Reply}', or
 %% the `DOWN' of that reference.

@@ -5,7 +5,7 @@
 %% be `{stopped, Reply, IsCause}': the root has stopped before a saved call could be saved.
 -module(quorate_tree_relayed).
 
--export([request/4, to_call/3, is_saved/2, holder/1, child/1, pass/4]).
+-export([request/4, to_call/3, is_saved/2, holder/1, child/1, pass/4, is_own/1]).
 
 -export_type([target/0, action/0, mail_id/0]).
 
@@ -83,9 +83,9 @@ pass({stop, Reason}, Pid, _, _) -> quorate_tree_otp:send_stop(Pid, Reason);
 pass({send, Message}, Pid, _, _) -> Pid ! Message, {done, ok};
 pass(find, _, _, Value) -> {done, Value}.
 
-%% Internals
-
-%% A process of the tree may have been given a relay's pid. A snapshot would wait for it.
+%% @doc Returns whether a sender belongs to this tree, which may have been given a relay's pid. Its
+%% call can't be saved, because the snapshot would wait for it.
+-spec is_own(term()) -> boolean().
 is_own(Pid) when is_pid(Pid), node(Pid) =:= node() ->
     process_info(Pid, group_leader) =:= {group_leader, group_leader()};
 is_own(_) ->

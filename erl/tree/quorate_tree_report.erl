@@ -14,6 +14,7 @@
 -type summary() :: {NotCarried :: binary(), SetAside :: binary(), LeftOut :: binary(),
                     quorate_node_table:wake()}.
 
+-define(MESSAGE_MAX, 1024).
 -define(SUBJECT_MAX, 130).
 
 -spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
@@ -23,6 +24,8 @@ info(Tree, Rollbacks, Host) ->
       not_carried => problems(Procs), rollbacks => Rollbacks,
       hints => [problem(Path, Module, Hint)
                 || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints],
+      timers => waits([timer, timeout], Procs, Host), monitors => waits([monitor], Procs, Host),
+      changed_at => lists:max([0 | [At || {_, #proc{saved = #{at := At}}} <- Procs]]),
       set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
                       reason => Why, size => erlang:external_size(Entry)}
                     || {Path, Why, #{module := Module} = Entry} <- set_aside(Tree, Procs)]}.
@@ -62,6 +65,22 @@ exited(Tree) ->
     iolist_to_binary(lists:sublist(Subjects, 3)).
 
 %% Internals
+
+waits(Types, Procs, Host) ->
+    [(wait(Type, Due, Bytes, Host))#{path => Path, module => Module}
+     || {Path, #proc{module = Module, reading = #{waits := #{items := Items}}}} <- Procs,
+        {How, Due, _, {Bytes, _, _}} <- Items, Type <- Types,
+        Type =:= quorate_tree_value:type(How)].
+
+wait(Type, Due, Bytes, {inside, _}) ->
+    maps:update_with(case Type of monitor -> process; _ -> message end, fun quorate_inside:text/1,
+                     wait(Type, Due, Bytes, none));
+wait(monitor, _, Bytes, _) ->
+    #{process => element(1, quorate_etf:decode(Bytes))};
+wait(Type, Due, Bytes, _) when byte_size(Bytes) =< ?MESSAGE_MAX ->
+    #{type => Type, at => Due, message => quorate_etf:decode(Bytes)};
+wait(Type, Due, _, _) ->
+    #{type => Type, at => Due, message => '...'}.
 
 %% Names are often made at run time, so the worker wouldn't know their atoms.
 child(Path, #proc{name = Name} = Proc, {inside, _}) ->
@@ -179,6 +198,9 @@ remedy(sends_before_restore, _) ->
 remedy(timer_before_restore, _) ->
     "init sets a timer for a fixed time, which may come before its state is restored; use "
     "Quorate.Tree.send_after/2";
+remedy(deferred_reply, _) ->
+    "it replies later, and as a saved call this would block the saves of other calls until then; "
+    "exempt the request with a function in save_calls";
 remedy(process_alive, _) ->
     "Process.alive? raises for a pid of another node, as after a move; use a monitor";
 remedy(terminate_sends, _) ->

@@ -168,6 +168,9 @@ notice(Event, Wrapper) when Event =:= deadline; Event =:= changed; Event =:= res
     step(Event, Wrapper);
 notice({abandoned, _} = Event, Wrapper) ->
     step(Event, Wrapper);
+notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
+    ok = quorate_tree_runner:used(Pid, How, Host),
+    Wrapper;
 notice({ran, Ref, Result}, Wrapper) ->
     call_ended(Ref, Result, Wrapper);
 notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->
@@ -231,7 +234,8 @@ effect({start, Job, IsIdle}, Wrapper) ->
     quorate_tree_jobs:start(Job, IsIdle, Wrapper);
 effect(interrupt, Wrapper) ->
     quorate_tree_jobs:interrupt(Wrapper);
-effect(keep_snapshot, Wrapper) ->
+effect(keep_snapshot, #wrapper{tree = Tree, host = Host} = Wrapper) ->
+    ok = quorate_tree_runner:search(Tree, Host),
     quorate_tree_jobs:keep_snapshot(Wrapper);
 effect({write, Ms}, Wrapper) ->
     quorate_tree_jobs:write(Ms, Wrapper);

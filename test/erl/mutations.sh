@@ -200,6 +200,10 @@ try_control tree_hung_call \
     a_hung_call_rolls_back
 try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1, Phase) =\/= writing ->/' \
     a_reply_follows_its_snapshot
+try tree_cast_overtakes erl/tree/quorate_tree_control.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
+    tree_names_SUITE messages_keep_their_order
+try tree_name_is_not_saved erl/tree/quorate_tree_relayed.erl 's/is_saved = true, ms/ms/' \
+    tree_chaos_SUITE no_money_is_lost
 try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
     's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate

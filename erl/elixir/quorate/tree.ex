@@ -5,7 +5,7 @@ defmodule Quorate.Tree do
 
   With `tree: true`, Quorate runs an unchanged supervisor or server, saves the states and ETS
   tables of its processes, and puts them back after each start. [The guide](trees.md) says what
-  is carried.
+  is carried, and `Quorate.Tree.Registry` lets your own client functions reach it from any node.
 
       {:ok, _} = Quorate.create_sandbox("alice", {Shop.Session, "alice"}, tree: true)
       {:ok, :ok} = Quorate.call({"alice", Shop.Cart}, {:add, :book}, save: true)
@@ -35,6 +35,9 @@ defmodule Quorate.Tree do
   @doc """
   Runs a function in a new process of the sandbox, where the tree's local names and tables are.
 
+  That process exits with the function. So a function that joins or subscribes its caller needs
+  `Quorate.Tree.Registry` instead, and the log warns if the process is monitored, linked or saved.
+
   ## Options
 
     * `:save` - with `true` the answer comes once all that the function has changed is saved. If it
@@ -59,6 +62,7 @@ defmodule Quorate.Tree do
   @doc """
   Lists the tree's `children`, what is `not_carried` now, and the states that are `set_aside`.
 
+  `timers` and `monitors` are those that its processes have now.
   `hints` has the timers, messages and registrations that are left out of a carried process.
   Each problem has the child's `path` and `module`, the `field`, a `reason` and a `remedy`. A tree
   that stays busy for half a second is described as it was last seen.

@@ -84,6 +84,46 @@ defmodule Quorate.TreeRegistryTest do
     assert {:ok, %{warnings: []}} = Quorate.Tree.check({Room, "x"}, [], exercise)
   end
 
+  test "check/3 reports a deferred reply, unless its request is exempt" do
+    start_supervised!({Registry, keys: :unique, name: @names})
+    check = &Quorate.Tree.check({Room, "x"}, [save_calls: &1], fn _ -> Room.run("x", &2) end)
+    assert {:ok, %{warnings: [], hints: [%{reason: :deferred_reply}]}} = check.(true, :wait)
+    assert {:ok, %{hints: []}} = check.(true, :seen)
+    assert {:ok, %{hints: []}} = check.(&Room.save?/1, :wait)
+  end
+
+  test "run/3 warns once if a server takes its process for a client" do
+    watch = fn pid -> fn _ -> Process.monitor(pid) && nil end end
+
+    await_exit = fn pid ->
+      Process.monitor(pid) && receive(do: ({:DOWN, _, _, ^pid, _} -> :ok))
+    end
+
+    for {how, client} <- [
+          {nil, fn agent, _ -> Task.await(Task.async(Agent, :get, [agent, & &1])) end},
+          {"monitored", &Agent.update(&1, watch.(&2))},
+          {"monitored", &Agent.cast(&1, fn _ -> await_exit.(&2) |> watch.(&2).() end)},
+          {"linked", &Agent.update(&1, fn _ -> Process.link(&2) end)},
+          {"saved in a state", &Agent.cast(&1, fn _ -> &2 end)}
+        ] do
+      id = "run-#{System.unique_integer([:positive])}"
+      name = {:via, :quorate_tree, id}
+      create(id, {Agent, :start_link, [Kernel, :abs, [1], [name: name]]})
+      run = {:erlang, :apply, [fn -> client.(name, self()) end, []]}
+
+      log =
+        capture_log(fn ->
+          for _ <- 1..2 do
+            {:ok, _} = Quorate.Tree.run(id, run, timeout: 30_000)
+            :ok = :quorate.checkpoint_now(id, %{timeout: 30_000})
+          end
+        end)
+
+      found = Regex.scan(~r/#{id}:.* was (.*), but .*Tree.Registry/, log, capture: :all_but_first)
+      assert List.flatten(found) == List.wrap(how)
+    end
+  end
+
   defp create(id, spec, options \\ [tree: true]) do
     on_exit(fn -> Quorate.stop_sandbox(id) end)
     {:ok, _} = Quorate.ensure_sandbox(id, spec, [timeout: 30_000] ++ options)

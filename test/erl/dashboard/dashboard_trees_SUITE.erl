@@ -39,6 +39,7 @@ end_per_testcase(_, Config) ->
 %% Cases
 
 a_tree_is_drawn(Config) ->
+    Began = os:system_time(millisecond),
     on(Config, caller, fun troubled_session/0),
     B = open(Config, ?MEMBER, "sandbox?id=user_session_1"),
     true = await(B, "!!$('.not_carried td') && !!$('.set_aside td')"),
@@ -48,6 +49,11 @@ a_tree_is_drawn(Config) ->
     ?assertMatch([<<"uploadsSession.Part">>, <<"state.items._">>, _, <<_, _/binary>>],
                  texts(B, ".not_carried td")),
     ?assert(lists:member(<<"tabs / {tab, closed}">>, texts(B, ".set_aside .id"))),
+    ?assertMatch([<<"cartSession.Part">>, <<"{expire, _}">>, _], texts(B, ".timers td")),
+    ?assertMatch([_, <<"<", _/binary>>], texts(B, ".monitors td")),
+    ?assertEqual([], texts(B, "pre.state")),
+    #{<<"details">> := #{<<"saved_at">> := At}} = api(Config, ?MEMBER, "tree?id=user_session_1"),
+    ?assert(At >= Began andalso At =< os:system_time(millisecond)),
     screenshots(B, "atoms"),
     ct_dashboard_shop:check_api(Config, ["tree?id=user_session_1", "sandbox?id=user_session_1"]),
     ?assertMatch({403, _, _}, get(Config, ?PLUG, "api/tree-terms?id=user_session_1")),
@@ -55,6 +61,7 @@ a_tree_is_drawn(Config) ->
     await_texts(B, ".not_carried [data-title=Field]",
                 [<<"state.items.\"", ?KEY/binary, "\"">>]),
     ?assert(lists:member(<<"{tab, 2}">>, texts(B, ".branch"))),
+    ?assertNotEqual(nomatch, string:find(lists:last(texts(B, "pre.state")), ?KEY)),
     ?assertEqual([], texts(B, "main b")),
     screenshots(B, "terms").
 
@@ -76,7 +83,9 @@ an_isolated_tree(Config) ->
         ok = 'Elixir.Quorate':change_sandbox(confined, [{spec, {ct_tally, 1}}])
     end),
     await_texts(open(Config, ?PLUG, "sandbox?id=confined"), ".branch",
-                [<<"root">>, <<"a">>, <<"b">>]).
+                [<<"root">>, <<"a">>, <<"b">>]),
+    ?assertMatch(#{<<"details">> := #{<<"states">> := []}},
+                 api(Config, ?STATES, "tree-terms?id=confined")).
 
 local_mode(Config) ->
     on(Config, local, fun() -> create(laptop, ?SESSION, []) end),
@@ -108,7 +117,7 @@ a_malformed_description_is_refused(_) ->
 
 %% Helpers
 
-%% A child is removed, another restarts, and a third keeps a process from outside the tree.
+%% A child is removed, another restarts, and a third keeps a reference.
 troubled_session() ->
     Id = <<"user_session_1">>,
     Tabs = [?KEY | lists:seq(2, 15)],
@@ -119,7 +128,8 @@ troubled_session() ->
     ok = 'Elixir.Quorate':change_sandbox(Id, [{spec, {?SESSION, Tabs}}]),
     {ok, Cart} = Call(cart, pid),
     exit(Cart, kill),
-    {ok, ok} = Call(uploads, {put, ?KEY, spawn(timer, sleep, [infinity])}),
+    ?awaitMatch({ok, ok}, Call(cart, {watch, whereis(init)})),
+    {ok, ok} = Call(uploads, {put, ?KEY, make_ref()}),
     ?awaitMatch(ok, quorate:checkpoint_now(Id)).
 
 create(Id, Spec, Options) ->

@@ -31,6 +31,11 @@ defmodule Session.Part do
   @impl true
   def handle_call(:pid, _, state), do: {:reply, self(), state}
 
+  def handle_call({:watch, pid}, _, state) do
+    Process.send_after(self(), {:expire, 7}, 600_000)
+    {:reply, :ok, put_in(state.items[Process.monitor(pid)], pid)}
+  end
+
   def handle_call({:put, key, value}, _, state),
     do: {:reply, :ok, put_in(state.items[key], value)}
 end

@@ -4,7 +4,7 @@
 import {showsStates} from './api.js';
 import {h} from './dom.js';
 import {bytes, count, plural, time, words} from './format.js';
-import {list, stat} from './server.js';
+import {ago, list, stat} from './server.js';
 import {empty, muted, none, pill, prose, table} from './widgets.js';
 
 const TONES = {carried: 'ok', fresh: 'idle', not_carried: 'warning'};
@@ -59,17 +59,17 @@ export function treeCards({status, details, read}) {
       : status === 'not_running' ? empty('The tree doesn’t run now', 'This page doesn’t wake it.')
         : empty('The tree doesn’t answer', details && words(details.error)));
   }
-  const {counts} = details;
+  const {counts, saved_at: saved} = details;
   const child = ['Child', (row) => [code(row.path || 'root'), h('p.muted.id', row.module)]];
   const reason = ['Reason', (row) => words(row.reason)];
   return [
     h('.tiles',
       stat('Processes', count(counts.children), `${plural(counts.not_carried, 'field')} not carried`),
-      stat('Restarts', count(counts.restarts), 'Since the tree started'),
-      stat('Rollbacks', count(counts.rollbacks), 'After failed saved calls'),
+      stat('Restarts', count(counts.restarts), `${plural(counts.rollbacks, 'rollback')} since the tree started`),
+      stat('Last saved', saved ? time(saved) : none(), saved ? `${ago({since: saved})} ago` : 'No save is known'),
       stat('Set aside', count(counts.set_aside), 'States that no child has')),
-    counts.not_carried > 0 && list(details, 'not_carried', '',
-      [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy), 'wide']]),
+    ['not_carried', 'hints'].map((key) => counts[key] > 0 && list(details, key, '',
+      [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy), 'wide']])),
     counts.set_aside > 0 && list(details, 'set_aside', '',
       [child, reason, ['Size', (row) => bytes(row.size), 'number']],
       muted(h('code', 'Quorate.Tree.discard/2'), ' deletes a state')),
@@ -80,5 +80,11 @@ export function treeCards({status, details, read}) {
         ['State', (row) => row.status && pill(TONES[row.status], words(row.status))],
         ['Restarts', (row) => (row.restarts > 0 ? pill('warning', count(row.restarts)) : row.restarts), 'number']],
       withLines(withRest(details.children)))),
+    details.timers && h('.pair',
+      list(details, 'timers', 'No timer is running.',
+        [child, ['Message', (row) => code(row.message)], ['Due', (row) => time(row.at)]]),
+      list(details, 'monitors', 'No process is monitored.', [child, ['Process', (row) => code(row.process)]])),
+    details.states && list(details, 'states', 'Isolated and fresh children show no state.', [child,
+      ['State', (row) => (row.text ? h('pre.state', {tabindex: 0}, row.text) : muted(words(row.hidden))), 'wide']]),
   ];
 }

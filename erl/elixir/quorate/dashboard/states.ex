@@ -28,8 +28,25 @@ defmodule Quorate.Dashboard.States do
     end
   end
 
-  def get("tree-terms", %{"id" => id}), do: {:ok, :quorate_tree_details.ask(id, :terms)}
+  def get("tree-terms", %{"id" => id}) do
+    case :quorate_tree_details.ask(id, :terms) do
+      %{details: %{states: rows}} = tree -> {:ok, put_in(tree.details.states, show_rows(rows))}
+      tree -> {:ok, tree}
+    end
+  end
+
   def get(_, _), do: {:badarg, "a parameter is missing"}
+
+  # An implementation of Inspect may hang too.
+  defp show_rows(rows) do
+    case :quorate_bounded.run(fn -> Enum.map(rows, &show_row/1) end, @timeout, []) do
+      {:ok, shown} -> shown
+      _ -> for row <- rows, do: row |> Map.delete(:state) |> Map.put(:hidden, :failed)
+    end
+  end
+
+  defp show_row(%{state: state} = row), do: Map.merge(Map.delete(row, :state), show_term(state))
+  defp show_row(row), do: row
 
   # load/2 may hang, link, or leave tables and messages behind.
   defp in_process(id, at) do
