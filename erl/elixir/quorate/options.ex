@@ -23,7 +23,7 @@ defmodule Quorate.Options do
     max_children: "only :infinity is supported; :capacity limits the sandboxes of a worker",
     restarts: "expected a map %{max: n, period: ms}",
     context: "expected a boolean",
-    tree: "expected a boolean, or the options :on_restart and :children"
+    tree: "expected a boolean, or the options of a tree, such as :children and :save_calls"
   }
 
   # An option whose value is nil counts as not given.

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule GameTest do
+  use Quorate.Case, async: true
+
+  alias Game.{Chat, Table}
+
+  @moduletag :capture_log
+
+  # Tests share the ids of trees, so each has a room of its own.
+  setup do
+    room = "#{System.unique_integer([:positive])}"
+    on_exit(fn -> Game.close(room) end)
+    %{room: room}
+  end
+
+  test "all of a room is carried", %{room: room} do
+    play = fn _root ->
+      :ok = Table.join(room, "ann")
+      :ok = Table.take(room, "ann", 2)
+      Chat.say(room, "ann", "hello")
+    end
+
+    assert {:ok, %{not_carried: [], warnings: []}} =
+             Quorate.Tree.check({Game.Room, {room, think_ms: 20_000}}, [], play)
+  end
+
+  test "a move, the chat and the bot's thinking outlive a crash", %{room: room} do
+    {:ok, _} = Game.open(room, think_ms: 200)
+    assert room in Game.rooms()
+    Chat.say(room, "ann", "good luck")
+    assert Chat.lines(room) == [{"ann", "good luck"}]
+    :ok = Table.join(room, "ann")
+    :ok = Table.take(room, "ann", 2)
+    crash(room)
+
+    assert_receive {:table, %{turn: "ann", matches: 16}}
+    assert Chat.lines(room) == [{"ann", "good luck"}]
+  end
+
+  test "the turn timer ends a turn after a crash", %{room: room} do
+    {:ok, _} = Game.open(room, turn_ms: 200)
+    :ok = Table.join(room, "ann")
+    crash(room)
+
+    assert_receive {:table, %{turn: :bot, matches: 21}}
+  end
+
+  test "the room still watches its players after a crash", %{room: room} do
+    {:ok, _} = Game.open(room)
+    {:ok, bob} = Agent.start(fn -> Table.join(room, "bob") end)
+    :ok = Table.join(room, "ann")
+    crash(room)
+    assert Table.view(room).online == ["ann", "bob"]
+    Process.exit(bob, :kill)
+
+    assert_receive {:table, %{online: ["ann"]}}
+  end
+
+  test "an empty room closes", %{room: room} do
+    {:ok, %{pid: pid}} = Game.open(room, grace_ms: 500)
+    monitor = Process.monitor(pid)
+
+    assert_receive {:DOWN, ^monitor, _, _, _}
+    refute Game.open?(room)
+  end
+
+  defp crash(room) do
+    {:ok, %{pid: pid}} = Quorate.sandbox("room:" <> room)
+    monitor = Process.monitor(pid)
+    Process.exit(pid, :kill)
+    assert_receive {:DOWN, ^monitor, _, _, _}
+  end
+end
