@@ -4,12 +4,13 @@
 %% that can't be carried is left out without failing a save or a start. 0.9.0 ignores these keys:
 %%
 %% ```
-%%   at       the Unix time in ms of the snapshot in which the entry last changed. Without it
-%%            nothing is known of the timers, so those of the new `init' all run
-%%   pending  the items of quorate_tree_waits. Their references are encoded, their terms packed
-%%   history  encoded: that of quorate_tree_init_timers, with how the last `timeout' has ended
+%%   at          the Unix time in ms of the snapshot in which the entry last changed. Without it
+%%               nothing is known of the timers, so those of the new `init' all run
+%%   pending     the items of quorate_tree_waits. Their references are encoded, their terms packed
+%%   history     encoded: that of quorate_tree_init_timers, how the last `timeout' has ended, and
+%%               the references of `init' that have `ended'
 %%   is_partial  some items were left out
-%%   is_back  it comes from a backup or a revert, and no snapshot has replaced it yet
+%%   is_back     it has monitors, comes from a backup or a revert, and hasn't been saved since
 %% '''
 -module(quorate_tree_pending).
 
@@ -36,8 +37,8 @@ add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
     #{items := Items, history := History, hints := Hints} = Waits,
     Packed = pack_all(Items, Given, Context),
     Lost = lists:usort([Problem || {error, Problem} <- Packed]),
-    Parts = [{pending, [Item || {ok, Item, _} <- Packed]}, {history, encode(History)},
-             {is_partial, Lost =/= []}],
+    Parts = [{pending, [Item || {ok, Item, _} <- Packed]},
+             {history, encode(with_ended(Given, Waits, History))}, {is_partial, Lost =/= []}],
     Words = map_get(words, Given) + lists:sum([Each || {ok, _, Each} <- Packed]),
     Entry = maps:merge(Given#{words := Words},
                        maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [],
@@ -103,8 +104,10 @@ open({Path, #proc{saved = {restore, #{at := _} = Entry}, module = Module, rule =
                         false -> [{outdated_message, []}]
                     end,
             Parts = quorate_tree_value:parts(Entry) ++ [Packed || {_, _, _, Packed} <- Sorted],
-            #{items => Items, history => decode(maps:get(history, Entry, #{})), hints => Hints,
+            History = decode(maps:get(history, Entry, #{})),
+            #{items => Items, history => History, hints => Hints,
               own => [Ref || {{_, _, Ref, _}, _} <- Items, is_reference(Ref)]
+                     ++ maps:get(ended, History, [])
                      ++ [Ref || Part <- Parts, Ref <- quorate_tree_handles:named(own, Part)],
               sent => Sent,
               is_whole => Hints =:= [] andalso not is_map_key(is_partial, Entry)
@@ -138,6 +141,16 @@ encode(Plain) -> Plain.
 
 decode(Bytes) when is_binary(Bytes) -> quorate_etf:decode(Bytes);
 decode(Plain) -> Plain.
+
+%% A reference that seems to come from `init' stays as it is if the next `init' doesn't make one.
+with_ended(_, #{own := None}, History) when map_size(None) =:= 0 ->
+    History;
+with_ended(#{body := Body}, #{own := Own, items := Items}, History) ->
+    case [Ref || {Ref, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Body)),
+                 is_map_key(Ref, Own), not lists:keymember(Ref, 3, Items)] of
+        [] -> History;
+        Ended -> History#{ended => Ended}
+    end.
 
 %% The body has the monitored pids too, so they needn't be examined again.
 pack_all([], _, _) ->

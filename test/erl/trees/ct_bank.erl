@@ -3,7 +3,7 @@
 %% `c' in their states, `b' in a table.
 -module(ct_bank).
 
--export([start_link/1, open/1, transfer/4, bookings/1, kill/2]).
+-export([start_link/1, open/1, transfer/4, bookings/1, kill/2, name/2]).
 -export([init/1, handle_call/3, handle_cast/2]).
 
 start_link(Bank) ->

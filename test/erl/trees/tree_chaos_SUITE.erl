@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Moves money between the children of trees with saved calls, while children crash, nodes die and
 %% links are cut. Three hosts have a member and a worker each. SEED and ROUNDS choose the faults.
+%% Each tree also has a clerk, whose acknowledged timers and monitors must each be handled once.
 -module(tree_chaos_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -37,12 +38,15 @@ no_money_is_lost(Config) ->
     lists:foreach(fun create/1, ?BANKS),
     Callers = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 0}), transfers(N, 1) end)
                || N <- lists:seq(1, ?CALLERS)],
+    Clients = [ct_trees:async(fun() -> rand:seed(exsss, {Seed, N, 1}), appointments(Bank, 1) end)
+               || {N, Bank} <- lists:enumerate(?BANKS)],
     [begin fault(Fault, Config), await_progress() end
      || _ <- lists:seq(1, list_to_integer(os:getenv("ROUNDS", "1"))),
         {_, Fault} <- lists:sort([{rand:uniform(), F} || F <- [crashes, move, kill, cut]])],
-    [Pid ! stop || {Pid, _} <- Callers],
+    [Pid ! stop || {Pid, _} <- Callers ++ Clients],
     Attempts = lists:sum([ct_trees:result(Caller) || Caller <- Callers]),
     lists:foreach(fun check/1, ?BANKS),
+    lists:zipwith(fun check_clerk/2, ?BANKS, lists:map(fun ct_trees:result/1, Clients)),
     {ok, Starts} = file:consult(audits(Config)),
     ct:pal("~b of ~b transfers acknowledged; ~b starts audited",
            [ets:info(acknowledged, size), Attempts, length(Starts)]),
@@ -55,6 +59,14 @@ check(Bank) ->
     ?assertEqual(#{}, maps:filter(fun(_, Amounts) -> lists:sort(Amounts) =/= [-1, 1] end, ByKey)),
     ?assertEqual([], [Key || [Key] <- ets:match(acknowledged, {'$1', Bank}),
                              not is_map_key(Key, ByKey)]).
+
+check_clerk(Bank, Acknowledged) ->
+    Expected = [Message || N <- Acknowledged, Message <- [{ring, N}, {down, N}]],
+    Log = fun() -> until_ok(fun() -> quorate:call({Bank, clerk}, get) end) end,
+    ?assertMatch([_, _, _ | _], Acknowledged),
+    ?awaitMatch([], Expected -- Log()),
+    All = Log(),
+    ?assertEqual([], All -- lists:usort(All)).
 
 %% The auditor's adapter, which runs at each start of a tree, before any call.
 
@@ -71,9 +83,11 @@ create(Bank) ->
     Options = ?WAIT#{tree => #{children => #{auditor => ?MODULE}, save_calls => true}},
     until_ok(fun() -> quorate:ensure_sandbox(Bank, {ct_bank, Bank}, Options) end),
     until_ok(fun() -> quorate_tree:run(Bank, {ct_bank, open, [Bank]}, ?WAIT#{save => true}) end),
-    Hire = {supervisor, start_child, [list_to_atom(lists:concat([Bank, "_root"])),
-                                      ct_plant:named(teller(Bank), 0)]},
+    Hire = {supervisor, start_child, [ct_bank:name(Bank, root), ct_plant:named(teller(Bank), 0)]},
     until_ok(fun() -> quorate_tree:run(Bank, Hire, ?WAIT#{save => true}) end),
+    Clerk = {supervisor, start_child, [ct_bank:name(Bank, root),
+                                       (ct_waiter:child(ct_bank:name(Bank, clerk)))#{id := clerk}]},
+    until_ok(fun() -> quorate_tree:run(Bank, Clerk, ?WAIT#{save => true}) end),
     until_ok(fun() -> {quorate:schedule_checkpoints(Bank, #{interval => 50}), ok} end).
 
 transfers(Caller, Count) ->
@@ -97,6 +111,19 @@ transfer(1, Bank, {Module, Function, Args}) ->
 
 teller(Bank) -> {via, quorate_tree, {Bank, teller}}.
 
+%% Sets a timer, and joins with a process that soon exits. Returns the acknowledged numbers.
+appointments(Bank, N) ->
+    [Delay, Stay] = [rand:uniform(1500) || _ <- [timer, member]],
+    Result = anywhere(fun() ->
+        Steps = [{timer, Delay, {ring, N}}, {keep, N, {monitor, spawn(timer, sleep, [Stay])}}],
+        quorate:call({Bank, clerk}, Steps, #{save => true, timeout => 1500})
+    end),
+    Later = receive stop -> [] after 50 -> appointments(Bank, N + 1) end,
+    case Result of
+        {ok, ok} -> [N | Later];
+        {error, _} -> Later
+    end.
+
 await_progress() ->
     Count = fun(Caller) -> length(ets:match(acknowledged, {{Caller, '_'}, '_'})) end,
     [await({progress, Caller}, fun() -> Count(Caller) > Before + 3 end)
@@ -117,7 +144,7 @@ pick(List) -> lists:nth(rand:uniform(length(List)), List).
 fault(crashes, _) ->
     [begin
          timer:sleep(rand:uniform(30)),
-         Work = {ct_bank, kill, [Bank, pick([a, b, c])]},
+         Work = {ct_bank, kill, [Bank, pick([a, b, c, clerk])]},
          anywhere(fun() -> quorate_tree:run(Bank, Work) end)
      end || _ <- lists:seq(1, 30), Bank <- ?BANKS];
 fault(move, _) ->

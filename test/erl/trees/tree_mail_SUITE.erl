@@ -19,7 +19,7 @@ cases() ->
     [a_poller_stops_no_save, a_slow_chain_is_awaited, one_loop_runs, a_computation_continues,
      mail_from_others_stays, terminate_handles_no_saved_mail, an_adapter_keeps_its_way,
      a_room_keeps_its_members, members_in_start_arguments, a_revert_deletes_no_room,
-     a_revert_deletes_no_child, a_thousand_members,
+     a_revert_deletes_no_child, a_thousand_members, calls_before_the_hook, a_flood_of_timers,
      a_message_cannot_trap_a_child, what_is_left_out_is_reported, an_outdated_function,
      too_much_mail, a_lost_trace_is_reported, hints_of_check].
 
@@ -174,6 +174,34 @@ a_thousand_members(Config) -> on_node(Config, fun() ->
     [kill(Pid) || {_, Pid} <- Members],
     ?assertEqual({[{down, N} || {N, _} <- Members], [N || {N, _} <- Members]},
                  {lists:sort(state(room)), awaited()})
+end).
+
+%% The first call of a dynamic child may come before its hook, and then looks like its `init'.
+calls_before_the_hook(Config) -> on_node(Config, fun() ->
+    Ann = member(),
+    set_flag([{keep, ann, {monitor, Ann}}, {keep, x, {timer, ?HOUR, x}}, {cancel, x},
+              {keep, y, {timer, ?HOUR, y}}]),
+    {ok, _} = supervisor:start_child(create([]), #{id => a, start => {?MODULE, start_called, []}}),
+    set_flag([]),
+    [cycle() || _ <- [1, 2]],
+    kill(Ann),
+    ok = call(a, [{cancel, y}]),
+    ?assertEqual({[{canceled, x, true}, {down, ann}, {canceled, y, true}], []},
+                 {state(a), problems()})
+end).
+
+start_called() ->
+    {ok, Pid} = ct_waiter:start_link(a, [], #{}),
+    {gen_server:call(Pid, persistent_term:get(flag)), Pid}.
+
+%% A fresh child never takes its events.
+a_flood_of_timers(Config) -> on_node(Config, fun() ->
+    create([child(a), child(b)], #{tree => #{children => #{b => fresh}}}),
+    Once = fun(N) -> erlang:cancel_timer(erlang:send_after(?HOUR, self(), N)) end,
+    ok = call(b, [{apply, lists, foreach, [Once, lists:seq(1, 50000)]}]),
+    {ok, ok} = saved(a, [{timer, ?HOUR, x}]),
+    ?assertEqual({[x], []}, {awaited(), hints()}),
+    ?assert(erlang:external_size(sys:get_state(quorate_tree_collector)) < 500000)
 end).
 
 %% What isn't carried
