@@ -46,6 +46,8 @@ await_down(Pid, #wrapper{control = Control}) ->
 %% @doc Returns the results of the relayed calls that were answered before the root has stopped.
 -spec last_replies(#wrapper{}) ->
           #{gen_server:from() => {ok, term()} | {stopped, term(), boolean()}}.
+last_replies(#wrapper{tree = undefined}) ->
+    #{}; % the root has finished during its start
 last_replies(#wrapper{control = Control, tree = #tree{root = Root}}) ->
     Answered = unread_replies(quorate_tree_control:active(Control),
                               quorate_tree_control:unsaved(Control)),
