@@ -18,7 +18,7 @@ story(Context) ->
     say("~n=== Part 1: six failures, and a supervision tree that knows nothing of Quorate~n", []),
     say("   Three hosts are simulated on this machine. Each has a C node (q1, q2, q3) and an~n"
         "   Erlang node (w1, w2, w3). The tree is session_sup, in test/manual/demo/session:~n"
-        "   its child `cart` has a state, and its child `visits` an ETS table.", []),
+        "   its child `cart` has a state, `visits` an ETS table, and `reminder` a timer.", []),
     #{members := [Q1 | _]} = First = demo_hosts:start(Context),
     #{quorum := true} = show_when({Q1, quorum_manager, status, []}, fun is_complete/1),
     partition(First),
@@ -82,6 +82,7 @@ overload(#{members := [Q1 | _], workers := [W1, W2, _] = Workers}) ->
     Users = lists:append([create_users_avoiding(Workers -- [Worker], Q1, lists:seq(N, 30, 3))
                           || {N, Worker} <- lists:enumerate(Workers)]),
     _ = [{ok, ok} = call(save(W2, {User, cart}, {add, User})) || User <- Users],
+    Page = move_with_timer(Q1, W1, W2),
     say("   The load is simulated, since the nodes share this machine. They report these figures,~n"
         "   and the cluster takes some seconds to see that the load lasts.", []),
     demo_hosts:set_load(W1, 95, 90),
@@ -101,7 +102,25 @@ overload(#{members := [Q1 | _], workers := [W1, W2, _] = Workers}) ->
     Carts = [call(items(W2, User)) || User <- Users],
     show_loads(Q1),
     claim("trees have left w1, and kept their carts", Carts =:= [{ok, [User]} || User <- Users]),
+    await_reminder(Page, W2),
     demo_hosts:set_load(W1, 20, 30).
+
+%% The timer runs while the cluster watches the load.
+move_with_timer(Member, From, To) ->
+    say("   First a page joins Ann's tree on w1, a timer starts, and the tree moves to w2.", []),
+    _ = tree_on(Member, ann, From),
+    {Pid, _} = Page = spawn_monitor(fun() -> receive Message -> exit(Message) end end),
+    _ = [{ok, ok} = show({From, quorate, call, [{ann, reminder}, Request, ?PATIENT]})
+         || Request <- [{join, Pid}, {remind_in, 5000}]],
+    _ = tree_on(Member, ann, To),
+    {Page, From}.
+
+await_reminder({{_, Monitor}, Former}, Worker) ->
+    {reminder_from, Node} = receive {'DOWN', Monitor, _, _, Got} -> Got after ?WAIT_MS -> none end,
+    claim("Ann's timer has outlived the move, and has reminded her page", Node =/= Former),
+    eventually("the tree still monitors that page, and sees it close", fun() ->
+        call({Worker, quorate, call, [{ann, reminder}, pages, ?PATIENT]}) =:= {ok, []}
+    end).
 
 create_users_avoiding(Workers, Member, Numbers) ->
     _ = [ok = call({Member, quorate, cordon, [Worker]}) || Worker <- Workers],

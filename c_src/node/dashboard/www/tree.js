@@ -3,8 +3,8 @@
 
 import {showsStates} from './api.js';
 import {h} from './dom.js';
-import {bytes, count, plural, time, words} from './format.js';
-import {ago, list, stat} from './server.js';
+import {bytes, count, duration, plural, time, words} from './format.js';
+import {list, stat} from './server.js';
 import {empty, muted, none, pill, prose, table} from './widgets.js';
 
 const TONES = {carried: 'ok', fresh: 'idle', not_carried: 'warning'};
@@ -66,7 +66,8 @@ export function treeCards({status, details, read}) {
     h('.tiles',
       stat('Processes', count(counts.children), `${plural(counts.not_carried, 'field')} not carried`),
       stat('Restarts', count(counts.restarts), `${plural(counts.rollbacks, 'rollback')} since the tree started`),
-      stat('Last saved', saved ? time(saved) : none(), saved ? `${ago({since: saved})} ago` : 'No save is known'),
+      stat('Last saved', saved ? time(saved) : none(),
+        saved ? `${duration(Math.max(0, read - saved))} before this reading` : 'No save is known'),
       stat('Set aside', count(counts.set_aside), 'States that no child has')),
     ['not_carried', 'hints'].map((key) => counts[key] > 0 && list(details, key, '',
       [child, ['Field', (row) => code(row.field) || none()], reason, ['Remedy', (row) => prose(row.remedy), 'wide']])),

@@ -15,4 +15,5 @@ call(User, Child, Request) ->
 init([]) ->
     {ok, {#{strategy => one_for_one},
           [#{id => cart, start => {session_cart, start_link, []}},
+           #{id => reminder, start => {session_reminder, start_link, []}},
            #{id => visits, start => {session_visits, start_link, []}}]}}.
