@@ -138,7 +138,7 @@ pass(Failure, _) ->
 
 %% A process has its name before its state, and is in the index only with that.
 find_holder({child, Child}, Index) ->
-    find(Child, Index);
+    find(quorate_tree_value:target(Child), Index);
 find_holder(Target, Index) ->
     case quorate_tree_relayed:holder(Target) of
         {Pid, Value} when is_map_key({?TAG, Pid}, Index) ->

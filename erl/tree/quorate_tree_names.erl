@@ -120,7 +120,7 @@ send(Id, Target, Message) ->
 cast(Tree, Child, Request) ->
     case quorate_owner_call:tree_id(Tree) of
         {ok, Id} ->
-            Address = {Id, {child, quorate_tree_value:target(Child)}},
+            Address = {Id, {child, Child}},
             without_value(case surroundings() of
                               {sandbox, Id} -> post(Address, {'$gen_cast', Request});
                               _ -> ask(Address, {send, {'$gen_cast', Request}})

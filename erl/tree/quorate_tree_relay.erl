@@ -23,14 +23,15 @@
 -include("quorate_tree_relay.hrl").
 
 %% The clock runs only while there is mail.
--define(TICK_MS, 250).
+-define(TICK_MS, 1000).
 %% A caller that has exited may have had the default timeout.
 -define(ABANDON_TICKS, (5000 div ?TICK_MS)).
 -define(QUEUE_TICKS, (60000 div ?TICK_MS)).
 -define(FIND_MS, 5000).
+-define(RETRY_MS, 250).
 -define(ROUTE_MS, 400).
 -define(CLOSE_MS, 2000).
--define(IDLE_MS, 30000).
+-define(IDLE_MS, 10000).
 -define(LEAVE_MS, 1000).
 -define(DELETED_MS, 20).
 %% Nothing announces the deletion of a tree that doesn't run, so the relay asks, ever more rarely.
@@ -65,15 +66,14 @@ init({Id, Target}) ->
                         table = erlang:monitor(process, quorate_tree_name_table, [{tag, ?TAG}])})).
 
 -spec loop(#relay{}) -> no_return().
-loop(Before) ->
-    case receive Message -> handle(Message, Before) end of
-        #relay{life = {stopping, Reason}, queue = [], sent = Sent, stopped = []}
-          when map_size(Sent) =:= 0 ->
-            leave(Reason);
-        #relay{is_ticking = false} = Relay ->
-            erlang:hibernate(?MODULE, loop, [Relay]);
-        Relay ->
-            loop(Relay)
+loop(#relay{life = {stopping, Reason}, queue = [], sent = Sent, stopped = []})
+  when map_size(Sent) =:= 0 ->
+    leave(Reason);
+loop(#relay{is_ticking = true} = Relay) ->
+    receive Message -> loop(handle(Message, Relay)) end;
+loop(Relay) ->
+    receive Message -> loop(handle(Message, Relay))
+    after ?IDLE_MS -> erlang:hibernate(?MODULE, loop, [idle(Relay)])
     end.
 
 %% Internals
@@ -211,7 +211,7 @@ searched({error, Reason}, Last, Relay) ->
             case refuse(fun(Mail) -> IsEarlier(Mail) andalso Mail#mail.asker =/= none end, Reason,
                         Relay) of
                 #relay{queue = []} = Empty -> next(Empty);
-                WithCasts -> find(?TICK_MS, WithCasts)
+                WithCasts -> find(?RETRY_MS, WithCasts)
             end;
         _ ->
             next(refuse(IsEarlier, Reason, Relay))
@@ -316,14 +316,15 @@ next(#relay{wrapper = none, pause = Pause} = Relay) ->
           end,
     later(Pause, look, Relay#relay{pause = min(2 * Pause, Max)});
 next(Relay) ->
-    ticking(Relay).
+    Relay.
+
+idle(#relay{is_looked_up = false, stopped = []} = Relay) -> leaving(Relay);
+idle(Relay) -> Relay.
 
 timeout(closed, Relay) ->
     closed(Relay);
 timeout(look, #relay{id = Id, wrapper = none, search = none} = Relay) ->
     search(fun() -> look(Id) end, Relay);
-timeout({idle, Last}, #relay{last = Last, is_ticking = false} = Relay) ->
-    leaving(Relay);
 timeout(leave, #relay{life = leaving, former = {_, Reason}}) ->
     leave(Reason);
 timeout(_, Relay) ->
@@ -346,19 +347,16 @@ ticking(Relay) ->
 tick(#relay{wrapper = {_, Wrapper, _}, sent = Sent} = Relay) when map_size(Sent) > 0 ->
     ok = quorate_route_calls:add(Wrapper),
     ticking(Relay);
-tick(#relay{last = Last} = Relay) ->
+tick(Relay) ->
     ok = quorate_route_calls:remove(self()),
     case Relay of
         #relay{queue = [_ | _]} -> ticking(Relay);
-        #relay{wrapper = {closing, _, _}} -> Relay;
         #relay{wrapper = none, timer = none} -> next(Relay);
-        #relay{wrapper = {_, _, _}, is_looked_up = false, life = serving} ->
-            later(?IDLE_MS, {idle, Last}, Relay);
         _ -> Relay
     end.
 
 expire(#relay{id = Id, tick = Now, queue = Queue, sent = Sent} = Relay) ->
-    IsOld = fun(#mail{tick = Tick}) -> Now - Tick >= ?ABANDON_TICKS end,
+    IsOld = fun(#mail{tick = Tick}) -> Now - Tick > ?ABANDON_TICKS end,
     Mails = Queue ++ maps:values(Sent),
     Abandoned = case lists:any(IsOld, Mails) of
                     true -> lists:filter(IsOld, quorate_tree_relay_mail:abandoned(Mails));
