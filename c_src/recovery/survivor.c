@@ -281,8 +281,10 @@ static void store_ready(void *arg)
 static int open_store(struct survivor *survivor, struct buf *error)
 {
     static struct settings settings;
-    struct state_db_config config = {
-        .dir = survivor->dir, .ready = store_ready, .ready_arg = survivor};
+    struct state_db_config config = {.dir = survivor->dir,
+                                     .never_paces = true,
+                                     .ready = store_ready,
+                                     .ready_arg = survivor};
     int rv = state_db_require(survivor->dir, error);
 
     if (rv == 0) {
@@ -291,8 +293,8 @@ static int open_store(struct survivor *survivor, struct buf *error)
         rv = state_db_open(&config, error, &survivor->db);
     }
     if (rv == 0) {
-        struct entry_db_config entries = {.dir = survivor->dir,
-                                          .size_max = UINT64_MAX};
+        struct entry_db_config entries = {
+            .dir = survivor->dir, .size_max = UINT64_MAX, .never_paces = true};
 
         sys_random(&entries.instance, sizeof(entries.instance));
         rv = entry_db_open(&entries, error, &survivor->entries);

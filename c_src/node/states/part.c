@@ -36,12 +36,31 @@ static void close_states(struct node *node)
     folding_close(node);
 }
 
+/* Nothing runs during a restore, and no write waits for a standby. Evictions
+ * also go on without callers, such as after a restore. */
+static void pace_only_for_callers(struct node *node)
+{
+    struct states *states = node->states;
+    bool is_unused =
+        mode_is_restoring(&node->machine) || standby_is_chosen(node);
+
+    if (states->db != NULL) {
+        state_db_suspend_pacing(states->db, is_unused);
+    }
+    if (states->holder.db != NULL) {
+        entry_db_suspend_pacing(
+            states->holder.db,
+            is_unused || node->now_ms >= states->holder.in_use_until_ms);
+    }
+}
+
 static void tick(struct node *node)
 {
     damaged_tick(node); /* makes room for what the next step finds */
     sizes_tick(node);
     full_tick(node);
     store_tick(node);
+    pace_only_for_callers(node);
     survivors_tick(node);
     takeover_tick(node);
     standby_tick(node);

@@ -56,6 +56,7 @@ struct entry_db {
     struct entry_db_config config;
     struct state_env env;
     atomic_bool is_open;
+    atomic_bool is_unpaced; /* kept here, since `env` may open later */
     bool is_marked;
     pthread_mutex_t lock; /* guards the rest */
     struct lane lanes[LANES];
@@ -166,6 +167,7 @@ static void run_write(struct entry_db *db, struct entry_txn *txn,
 
     txn->rv = prepare_write(db);
     if (txn->rv == 0) {
+        pacing_suspend(&db->env.pacing, db->is_unpaced);
         txn->rv = state_txn_begin(&db->env, false, &write);
     }
     if (txn->rv == 0) {
@@ -426,7 +428,13 @@ struct entry_db_status entry_db_status(struct entry_db *db)
 
 bool entry_db_is_paced(const struct entry_db *db)
 {
-    return db->is_open && clock_now_us() < db->env.pacing.until_us;
+    return db->is_open && !db->is_unpaced &&
+           pacing_is_active(&db->env.pacing, clock_now_us());
+}
+
+void entry_db_suspend_pacing(struct entry_db *db, bool is_suspended)
+{
+    db->is_unpaced = is_suspended;
 }
 
 /* --- Opening and closing -------------------------------------------------- */

@@ -67,5 +67,7 @@ struct entry_db_status entry_db_status(struct entry_db *db);
 
 /* Returns whether the next commit would be paced. */
 bool entry_db_is_paced(const struct entry_db *db);
+/* As pacing_suspend(). */
+void entry_db_suspend_pacing(struct entry_db *db, bool is_suspended);
 
 #endif

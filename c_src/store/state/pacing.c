@@ -63,6 +63,16 @@ void pacing_disable(struct pacing *pacing)
     pacing->until_us = 0;
 }
 
+void pacing_suspend(struct pacing *pacing, bool is_suspended)
+{
+    pacing->is_suspended = is_suspended;
+}
+
+bool pacing_is_active(const struct pacing *pacing, uint64_t now_us)
+{
+    return now_us < pacing->until_us && !pacing->is_suspended;
+}
+
 const char *pacing_status(const struct pacing *pacing, uint64_t now_us)
 {
     enum pacing_mode mode = pacing->mode;
@@ -77,7 +87,7 @@ const char *pacing_status(const struct pacing *pacing, uint64_t now_us)
     case PACING_ALLOWED:
         break;
     }
-    return now_us < pacing->until_us ? "active" : "idle";
+    return pacing_is_active(pacing, now_us) ? "active" : "idle";
 }
 
 static void stop(struct pacing *pacing)
@@ -89,9 +99,10 @@ static void stop(struct pacing *pacing)
 void pacing_begin(struct pacing *pacing, uint64_t now_us)
 {
     ensure(pacing->count == 0);
-    pacing->is_on = now_us < pacing->until_us;
+    pacing->is_on = pacing_is_active(pacing, now_us);
     pacing->was_on = pacing->is_on;
     pacing->change_count = 0;
+    pacing->page_count = 0;
     pacing->flush_count = 0;
     pacing->flush_sum_us = 0;
     pacing->flush_min_us = UINT64_MAX;
@@ -223,11 +234,21 @@ void pacing_before_end(const struct pacing *pacing, MDB_txn *txn)
     }
 }
 
+bool pacing_is_slow(size_t pages, uint64_t commit_us)
+{
+    return commit_us >= PACING_SLOW_US &&
+           commit_us >= pages * PACING_SLOW_PAGE_US;
+}
+
 void pacing_end(struct pacing *pacing, uint64_t commit_us, uint64_t now_us)
 {
+    size_t pages =
+        pacing->page_count != 0 ? pacing->page_count : pacing->change_count;
+
     pacing->count = 0;
     pacing->is_on = false;
-    if (!pacing->was_on && commit_us >= PACING_SLOW_US &&
+    if (!pacing->was_on && !pacing->is_suspended &&
+        pacing_is_slow(pages, commit_us) &&
         pacing->change_count >= PACING_CHANGES_MIN &&
         pacing->change_count <= PACING_CHANGES_MAX &&
         pacing->mode == PACING_ALLOWED) {

@@ -27,6 +27,8 @@
 enum {
     PACING_SLOW_US = 25000, /* a commit that is worth pacing takes this long, */
     PACING_CHANGES_MIN = 16, /* ... and has at least so many changes */
+    /* A commit that takes less for each page is merely large. */
+    PACING_SLOW_PAGE_US = 50,
     /* With more changes the rate matters more than the delay. */
     PACING_CHANGES_MAX = 2048,
 };
@@ -46,12 +48,14 @@ struct pacing_change {
 
 struct pacing {
     _Atomic enum pacing_mode mode;
+    _Atomic bool is_suspended;
     _Atomic uint64_t until_us; /* transactions that begin before are paced */
     uint64_t slow_us;          /* duration of the commit that caused it */
     /* The rest is about the transaction under way. */
     bool is_on;           /* it is paced */
     bool was_on;          /* ... or was, so its commit tells nothing */
     size_t change_count;  /* calls of pacing_hold() */
+    size_t page_count;    /* if the writer sets it; 0: one for each change */
     uint64_t flush_count; /* calls of pacing_flushed() */
     uint64_t flush_sum_us;
     uint64_t flush_min_us;
@@ -66,6 +70,15 @@ struct pacing {
 void pacing_init(struct pacing *pacing, const char *dir);
 
 void pacing_disable(struct pacing *pacing);
+
+/* Pacing only costs time while no caller waits for this disk. Slow commits of
+ * that time don't start it later either. Any thread may call it. */
+void pacing_suspend(struct pacing *pacing, bool is_suspended);
+
+bool pacing_is_slow(size_t pages, uint64_t commit_us);
+
+/* Returns whether a transaction that begins now is paced. Any thread. */
+bool pacing_is_active(const struct pacing *pacing, uint64_t now_us);
 
 /* Returns an atom: `active`, `idle` while no commit is slow, or the reason why
  * commits are never paced. Any thread may call it. */

@@ -193,7 +193,7 @@ static bool prepare_commit(struct state_writer *writer, bool is_idle,
         (!is_idle || writer->env.pacing.count > FEW_CHANGES)) {
         return state_writer_pace(writer, age_ms);
     }
-    return is_idle || age_ms >= STATE_DIRTY_MS;
+    return is_idle || state_writer_is_due(writer, age_ms);
 }
 
 static void settled(struct state_db *db)
@@ -543,6 +543,11 @@ int state_db_trouble(const struct state_db *db, uint64_t *ret_unreadable)
 const char *state_db_pacing(const struct state_db *db)
 {
     return pacing_status(&db->writer.env.pacing, clock_now_us());
+}
+
+void state_db_suspend_pacing(struct state_db *db, bool is_suspended)
+{
+    pacing_suspend(&db->writer.env.pacing, is_suspended);
 }
 
 const struct state_db_figures *state_db_figures(const struct state_db *db)

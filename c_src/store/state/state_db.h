@@ -135,12 +135,15 @@ int state_db_trouble(const struct state_db *db,
 
 /* As pacing_status(). */
 const char *state_db_pacing(const struct state_db *db);
+/* As pacing_suspend(). */
+void state_db_suspend_pacing(struct state_db *db, bool is_suspended);
 
 /* Since the start, but for the size; written by the writer thread. */
 struct state_db_figures {
-    struct histogram flushes;  /* until a batch was on disk */
-    _Atomic uint64_t requests; /* in these batches */
-    _Atomic uint64_t no_room;  /* values refused, as there was no capacity */
+    struct histogram flushes;   /* until a batch was on disk */
+    _Atomic uint64_t requests;  /* in these batches */
+    _Atomic uint64_t committed; /* those that other threads can see */
+    _Atomic uint64_t no_room;   /* values refused, as there was no capacity */
     _Atomic uint64_t no_room_in_a_row; /* ... since the last stored value */
     _Atomic uint64_t used_size;        /* bytes that hold states */
     uint64_t

@@ -146,16 +146,48 @@ int state_writer_commit(struct state_writer *writer, struct state_txn *txn,
     return rv;
 }
 
+static size_t changed_pages(const struct state_writer *writer)
+{
+    size_t table_pages = SIZE_MAX;
+    MDB_stat stat;
+
+    ensure(writer->is_open);
+    if (mdb_stat(writer->txn.txn, writer->env.dbi, &stat) == 0) {
+        table_pages =
+            stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
+    }
+    return commit_delay_pages(&writer->delay, table_pages);
+}
+
+bool state_writer_is_due(struct state_writer *writer, uint64_t age_ms)
+{
+    if (age_ms < STATE_DIRTY_MS) {
+        return false;
+    }
+    return !writer->is_open || writer->env.pacing.was_on ||
+           !commit_delay_allows(&writer->delay, changed_pages(writer), age_ms,
+                                clock_now_us());
+}
+
 static int commit_open(struct state_writer *writer)
 {
     int rv = state_writer_begin(writer);
 
     if (rv == 0) {
+        struct pacing *pacing = &writer->env.pacing;
+        uint64_t began_us = clock_now_us();
+
+        pacing->page_count = changed_pages(writer);
         writer->is_open = false;
         rv = state_writer_commit(writer, &writer->txn, writer->journal.number);
         writer->is_behind = rv != 0;
         if (rv != 0) {
             state_values_undo(&writer->values, true);
+        } else {
+            commit_delay_committed(&writer->delay,
+                                   pacing->was_on ? 0 : pacing->page_count,
+                                   clock_now_us() - began_us);
+            writer->figures.committed = writer->figures.requests;
         }
     }
     return rv;

@@ -31,6 +31,7 @@ static void count_flush(struct state_writer *writer, uint64_t began_us,
     uint64_t duration_us = clock_now_us() - began_us;
 
     pacing_flushed(&writer->env.pacing, duration_us);
+    commit_delay_flushed(&writer->delay, duration_us, began_us);
     histogram_count(&writer->figures.flushes, duration_us);
     histogram_raise(&writer->figures.requests, requests);
 }
@@ -97,6 +98,7 @@ static int try_range(struct state_writer *writer, struct state_item **batch,
         return rv;
     }
     count_flush(writer, began_us, *end - begin);
+    writer->figures.committed = writer->figures.requests;
     return 0;
 }
 
@@ -223,6 +225,8 @@ static int journal_range(struct state_writer *writer, struct state_item **batch,
             struct state_db_key key;
 
             state_replay_put(&writer->journal.record, batch[i]);
+            commit_delay_changed(&writer->delay, batch[i]->request.id,
+                                 state_item_may_place(batch[i]));
             pacing_hold(
                 &writer->env.pacing, writer->txn.txn, writer->env.dbi,
                 state_db_key(&key, batch[i]->request.id, STATE_DB_KEY_RECORD));

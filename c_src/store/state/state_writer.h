@@ -29,6 +29,7 @@
 
 #include "base/attr.h"
 #include "base/err.h"
+#include "store/state/commit_delay.h"
 #include "store/state/state_db.h"
 #include "store/state/state_db_env.h"
 #include "store/state/state_db_item.h"
@@ -62,6 +63,7 @@ struct state_writer {
      * paced; 0: no limit. LMDB has each changed page in memory until the
      * commit, and never frees that memory. */
     size_t changes_max;
+    struct commit_delay delay;
     struct state_db_figures figures;
 };
 
@@ -98,6 +100,10 @@ static inline bool state_writer_is_paced(const struct state_writer *writer)
  * write-ahead log fills up. Returns whether it is time to settle. */
 enum { STATE_DIRTY_MS = 500, STATE_PACED_MS = 2500 };
 bool state_writer_pace(struct state_writer *writer, uint64_t age_ms) MUST_USE;
+
+/* Returns whether it is time to settle a transaction that is not paced: from
+ * STATE_DIRTY_MS on, unless commit_delay.h lets it stay open. */
+bool state_writer_is_due(struct state_writer *writer, uint64_t age_ms);
 
 /* Opens the transaction with all acknowledged changes, unless it is open. */
 int state_writer_begin(struct state_writer *writer) MUST_USE;

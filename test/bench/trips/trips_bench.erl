@@ -6,7 +6,7 @@
 -import(trips_cluster, [ask/2, delays/2, on/2, new_key/0, setting/2, is_wanted/1]).
 -import(servers_load, [together/1]).
 
--define(ZONES, #{link => 500, disk => 2000}).
+-define(ZONES, #{link => 500, disk => setting("FSYNC_US", 2000)}).
 -define(WARM_UP_MS, 1500).
 
 main([Name]) ->
@@ -25,6 +25,7 @@ settings(_) -> #{}.
 part(iops, Nodes) -> scattered("Quorate", 300, Nodes, fill(Nodes), fun() -> ok end);
 part(evicting, Nodes) -> evicting(Nodes);
 part(ra_iops, Nodes) -> ra_scattered(Nodes);
+part(pacing, Nodes) -> pacing(Nodes);
 part(slow, Nodes) -> slow(Nodes);
 part(balance, Nodes) -> balance(Nodes);
 part(Part, Nodes) -> trips_counts:table(Part, Nodes).
@@ -66,6 +67,18 @@ evicting([_, F, _] = Nodes) ->
                      calls_kit:call(F, erlang, spawn, [lists, foreach, [Sleep, Keys]])
              end,
     scattered("Quorate, with evictions", 1200, Nodes, Write, Beside).
+
+%% The disk is quick at first, so that the store commits rarely. Pacing may end again if the machine
+%% can't keep up, so the status is read during the writes.
+pacing([L | _] = Nodes) ->
+    Write = fill(Nodes),
+    Delays = maps:put(iops, setting("IOPS", 3000), ?ZONES),
+    Writer = spawn_link(fun Again() -> latencies(Nodes, Write, Delays), Again() end),
+    IsPaced = fun() -> map_get(pacing, calls_kit:call(L, quorate, status, [])) =:= active end,
+    {Us, ok} = timer:tc(calls_kit, until, [IsPaced, 30000]),
+    true = unlink(Writer),
+    true = exit(Writer, kill),
+    io:format("~b writes a second: paced after ~b ms~n", [rate(), Us div 1000]).
 
 rate() -> setting("RATE", 100).
 

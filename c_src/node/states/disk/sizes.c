@@ -136,12 +136,12 @@ static bool has_begun(const struct walk *walk)
 }
 
 /* Returns the walk that takes a step now, or NULL. The records are read again
- * only if the store's count of requests has changed since their last walk began
+ * only if the store has committed further requests since their last walk began
  * (`sizes_written`); setting that to 0 forces a walk. */
 static struct walk *next_walk(struct node *node, struct sizes_look *look)
 {
     struct states *states = node->states;
-    uint64_t written = state_db_figures(states->db)->requests + 1;
+    uint64_t written = state_db_figures(states->db)->committed + 1;
 
     if (look->records.due_ms <= node->now_ms &&
         (has_begun(&look->records) || states->sizes_written != written)) {

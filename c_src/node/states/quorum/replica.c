@@ -135,6 +135,10 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
         /* The rounds that copy entries slow down while callers write. */
         if (request.kind != STATE_KIND_READ && !request.is_move) {
             node->states->holder.round.has_writes = true;
+            node->states->holder.in_use_until_ms =
+                mode_is_restoring(&node->machine)
+                    ? 0
+                    : node->now_ms + HOLDER_IN_USE_MS;
         }
     }
     return state_db_submit_shared(node->states->db, from, head, value, blob,

@@ -215,8 +215,11 @@ struct entry_repair {
     uint32_t doubts;
 };
 
+enum { HOLDER_IN_USE_MS = 10000 }; /* after a caller's write */
+
 /* All that a member keeps in memory about the entries. */
 struct holder {
+    uint64_t in_use_until_ms; /* callers share the disk, so commits are paced */
     struct entry_db *db;
     struct map tickets; /* of struct entry_call */
     struct list calls;

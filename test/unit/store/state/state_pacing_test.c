@@ -423,7 +423,67 @@ static void only_slow_commits_of_a_moderate_size_start_it(void **state)
     assert_false(is_paced_after(100, PACING_SLOW_US, 60000000));
     assert_false(is_paced_after(100, PACING_SLOW_US - 1, 0));
     assert_false(is_paced_after(PACING_CHANGES_MIN - 1, PACING_SLOW_US, 0));
-    assert_false(is_paced_after(PACING_CHANGES_MAX + 1, PACING_SLOW_US, 0));
+    assert_false(is_paced_after(PACING_CHANGES_MAX + 1, 700000, 0));
+    assert_true(is_paced_after(PACING_CHANGES_MAX, 700000, 0));
+    assert_false(is_paced_after(PACING_CHANGES_MAX, 60000, 0));
+}
+
+static void nothing_is_paced_while_no_caller_waits(void **state)
+{
+    struct pacing *pacing = &writer.env.pacing;
+
+    pacing_suspend(pacing, true);
+    change_scattered(*state);
+    assert_false(state_writer_is_paced(&writer));
+    pacing->until_us = 0;
+    atomic_store(&is_slow, true);
+    assert_ok(state_writer_settle(&writer));
+    atomic_store(&is_slow, false);
+    pacing_suspend(pacing, false);
+    assert_string_equal(pacing_status(pacing, 0), "idle");
+}
+
+/* The many changes of a few keys must not make a slow commit look large. */
+static void a_slow_disk_ends_the_rare_commits(void **state)
+{
+    writer.env.pacing.until_us = 0;
+    for (size_t round = 0; round < 25; round++) {
+        change_scattered(*state);
+    }
+    writer.delay.page_ns = 1000;
+    writer.delay.quick_until_us = UINT64_MAX;
+    assert_false(state_writer_is_due(&writer, COMMIT_DELAY_MAX_MS - 1));
+    assert_true(state_writer_is_due(&writer, COMMIT_DELAY_MAX_MS));
+    atomic_store(&is_slow, true);
+    assert_ok(state_writer_settle(&writer));
+    atomic_store(&is_slow, false);
+    change(*state, 0, VALUE_SIZE);
+    assert_true(state_writer_is_paced(&writer));
+    assert_true(state_writer_is_due(&writer, STATE_DIRTY_MS));
+    assert_all_after_a_start(*state);
+}
+
+static void only_a_short_commit_is_delayed(void **state)
+{
+    static struct commit_delay delay;
+
+    (void)state;
+    commit_delay_flushed(&delay, 200, 0);
+    assert_false(commit_delay_allows(&delay, 500, 500, 0)); /* not measured */
+    commit_delay_committed(&delay, 500, 1000);
+    assert_true(
+        commit_delay_allows(&delay, COMMIT_DELAY_PAGES_MAX - 1, 500, 0));
+    assert_false(commit_delay_allows(&delay, COMMIT_DELAY_PAGES_MAX, 500, 0));
+    commit_delay_committed(&delay, 500, 100000); /* slow */
+    assert_false(commit_delay_allows(&delay, 500, 500, 0));
+    commit_delay_committed(&delay, 500, 15000);
+    assert_true(commit_delay_allows(&delay, 500, 500, 0));
+    assert_false(commit_delay_allows(&delay, 1000, 1000, 0));
+    assert_true(commit_delay_allows(&delay, 1000, 2000, 0));
+    commit_delay_flushed(&delay, 2000, 1000000); /* a network volume */
+    assert_false(commit_delay_allows(&delay, 100, 500, 1000000));
+    commit_delay_changed(&delay, bytes_of_string("large"), true);
+    assert_false(commit_delay_allows(&delay, 1, 500, 0));
 }
 
 static void it_ends_if_the_disk_falls_behind(void **state)
@@ -611,6 +671,9 @@ int main(void)
         WRITER_TEST(paced_commits_leak_no_memory),
         WRITER_TEST(changes_max_limits_what_is_not_paced),
         WRITER_TEST(it_stays_off_without_the_system_call),
+        WRITER_TEST(nothing_is_paced_while_no_caller_waits),
+        WRITER_TEST(a_slow_disk_ends_the_rare_commits),
+        cmocka_unit_test(only_a_short_commit_is_delayed),
         cmocka_unit_test(only_slow_commits_of_a_moderate_size_start_it),
         cmocka_unit_test(it_ends_if_the_disk_falls_behind),
         TEST(the_state_store_paces_and_then_commits),
