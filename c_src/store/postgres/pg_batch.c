@@ -331,13 +331,38 @@ static uint64_t find_changed_epoch(struct pg_lane *lane)
     return epoch;
 }
 
-#define WRITE_SQL \
-    "SELECT quorate.write($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+#define ROWS          "($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+#define WRITE_SQL     "SELECT quorate.write" ROWS
+#define WRITE_ONE_SQL "SELECT quorate.write_one" ROWS
+#define ADVANCE_SQL   ", quorate.advance($1, $12)"
+
+/* An older schema lacks the function for one row, and a role may be unable to
+ * add or run it. The refused statement has changed nothing. */
+static int run_write(struct pg_lane *lane, size_t count, bool advances,
+                     const struct pg_parameters *parameters,
+                     struct pg_result **ret_result)
+{
+    const struct pg_binding *binding = &lane->slots[0].job->binding;
+    struct pg_link *link = &lane->link;
+
+    if (count == 1 && !binding->trusts_service && !link->lacks_short_write) {
+        int rv = pg_run_locking(
+            link, advances ? WRITE_ONE_SQL ADVANCE_SQL : WRITE_ONE_SQL,
+            parameters, binding->key, ret_result);
+
+        if (strcmp(link->code, PG_NO_FUNCTION) != 0 &&
+            strcmp(link->code, PG_NO_PRIVILEGE) != 0) {
+            return rv;
+        }
+        link->lacks_short_write = true;
+    }
+    return pg_run_locking(link, advances ? WRITE_SQL ADVANCE_SQL : WRITE_SQL,
+                          parameters, binding->key, ret_result);
+}
 
 static int write_rows(struct pg_lane *lane)
 {
     uint64_t changed_epoch = find_changed_epoch(lane);
-    const char *sql = WRITE_SQL;
     const struct pg_binding *binding = &lane->slots[0].job->binding;
     uint64_t revision = rng_next(&lane->rng) | 1;
     uint64_t began_us = loop_clock_us();
@@ -357,10 +382,9 @@ static int write_rows(struct pg_lane *lane)
     pg_add_number(&parameters, revision);
     add_rows(lane, count, &parameters);
     if (changed_epoch != 0) {
-        sql = WRITE_SQL ", quorate.advance($1, $12)";
         pg_add_number(&parameters, changed_epoch);
     }
-    rv = pg_run_locking(&lane->link, sql, &parameters, binding->key, &result);
+    rv = run_write(lane, count, changed_epoch != 0, &parameters, &result);
     pg_parameters_close(&parameters);
     if (rv == 0) {
         take_outcomes(lane, pg_bytes(result, 0, 0), revision,

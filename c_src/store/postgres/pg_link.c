@@ -157,6 +157,7 @@ void pg_disconnect(struct pg_link *link)
         link->conn = NULL;
     }
     link->may_not_create = false;
+    link->lacks_short_write = false;
 }
 
 /* `text` NULL: libpq's own message. */

@@ -23,7 +23,8 @@ struct pg_link {
     bool has_leaders;              /* ... and the other tables of that step */
     uint64_t
         waited_ms; /* for answers, beyond the time that their sizes allow */
-    bool may_not_create; /* this connection's role was refused a migration */
+    bool may_not_create;    /* this connection's role was refused a migration */
+    bool lacks_short_write; /* ... or can't run quorate.write_one() */
     char warning[PG_WHY_SIZE_MAX]; /* the last, until it is taken */
     char code[6];                  /* SQLSTATE of the last error; or "" */
     char why[PG_WHY_SIZE_MAX];     /* its text */

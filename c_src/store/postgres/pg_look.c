@@ -30,6 +30,7 @@ enum { HAS_SUPPORT = 1, HAS_TERMS = 2, HAS_LEADERS = 4 };
 #define LOOK_SQL(columns, joins)                                             \
     "WITH s AS (SELECT * FROM quorate.server($1)) "                          \
     "SELECT" HAS("partition_support") " *" HAS("mark_support")               \
+    " *" HAS("short_write_support")                                          \
     " + 2 *" HAS("terms") " + 4 *" HAS("leaders") " v,"                      \
     NUMBERS("s.system_id, s.timeline, s.synchronous,"                        \
         " (s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"       \
@@ -168,7 +169,8 @@ static void take_look(const struct pg_result *result, struct pg_probe *probe)
 bool pg_lacks_schema(const struct pg_link *link)
 {
     return strcmp(link->code, "3F000") == 0 ||
-           strcmp(link->code, "42P01") == 0 || strcmp(link->code, "42883") == 0;
+           strcmp(link->code, "42P01") == 0 ||
+           strcmp(link->code, PG_NO_FUNCTION) == 0;
 }
 
 /* Returns whether that changes the statement. */

@@ -370,6 +370,7 @@ int pg_schema_migrate(struct pg_link *link, bool may_create, bool with_terms)
     put_step(&sql, "partition_support", pg_step_partitions);
     put_step(&sql, "mark_support", pg_step_marks);
     put_step(&sql, "leaders", pg_step_leaders);
+    put_step(&sql, "short_write_support", pg_step_short_write);
     if (with_terms) {
         put_step(&sql, "terms", pg_step_terms);
     }

@@ -25,6 +25,7 @@ enum {
 /* SQLSTATEs. */
 #define PG_READ_ONLY        "25006"
 #define PG_NO_PRIVILEGE     "42501"
+#define PG_NO_FUNCTION      "42883"
 #define PG_LOCK_TIMEOUT     "55P03"
 #define PG_OUTDATED_BINDING "QU001"
 #define PG_UNSAFE_SERVER    "QU002"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The later steps of the schema. Private to pg_schema.c and pg_steps.c. */
+ * The later steps of the schema. Private to the files that define it. */
 #ifndef QUORATE_STORE_POSTGRES_PG_STEPS_H
 #define QUORATE_STORE_POSTGRES_PG_STEPS_H
 
@@ -27,5 +27,6 @@ extern const char *const pg_step_partitions[];
 extern const char *const pg_step_marks[];
 extern const char *const pg_step_terms[];
 extern const char *const pg_step_leaders[];
+extern const char *const pg_step_short_write[]; /* pg_short_write.c */
 
 #endif

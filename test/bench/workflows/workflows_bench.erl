@@ -23,7 +23,8 @@ main() ->
 %% With PostgreSQL's default for the buffers, which tests reduce.
 postgres(Settings) ->
     test_postgres:new(os:getenv("BENCH_TOP"), filename:absname("postgres"),
-                      #{settings => ["shared_buffers=128MB" | Settings]}).
+                      #{settings => ["shared_buffers=128MB" | Settings],
+                        prefix => ["env", "LD_PRELOAD=" ++ os:getenv("BENCH_DISTANCE", "")]}).
 
 %% Run(Row, Ms) returns a number of workflows, and Counts() the counters of this system.
 measure(Run, IsWarm, Counts) ->
