@@ -56,6 +56,7 @@ start_member(Settings) ->
             lists:foreach(fun(Line) -> logger:warning("~ts", [Line]) end,
                           quorate_variables:ignored(Settings, Own, os:env())),
             ok = check_adopt_after(member_setting(adopt_after, Settings)),
+            ok = check_settings_apply(Own, setting(settings, Settings, #{})),
             start_checked(Config);
         {error, Text} ->
             {error, Text}
@@ -200,6 +201,18 @@ member_setting(Key, Settings) ->
         {supervised, #{Key := Value}} -> Value;
         _ -> setting(Key, Settings, undefined)
     end.
+
+%% The worker itself reads two of them. Values are left out, since they may be secret.
+check_settings_apply(none, #{} = OfMember) ->
+    case maps:keys(OfMember) -- [zone, stop_timeout_ms] of
+        [] ->
+            ok;
+        Ignored ->
+            logger:warning("quorate: this node has no embedded member, so it ignores these "
+                           "settings: ~0tp; set them on each standalone member instead", [Ignored])
+    end;
+check_settings_apply(_, _) ->
+    ok.
 
 check_adopt_after(Ms) when is_integer(Ms), Ms > 0, Ms < ?ADOPT_AFTER_MIN_MS ->
     logger:warning("quorate: adopt_after is ~b ms, so the shortest possible wait applies instead. "

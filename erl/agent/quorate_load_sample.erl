@@ -31,13 +31,16 @@
 totals() ->
     Host = 1 + erlang:phash2(maps:get(boot_id, quorate_os:identity(), node()), 1 bsl 32),
     #{memory := Mib} = quorate_os:capacity(),
-    Cores = case erlang:system_info(logical_processors_online) of
-                unknown -> erlang:system_info(schedulers_online);
-                Known -> Known
-            end,
+    %% Only workers with the same cpuset share their CPUs.
+    {Cores, CpuHost} =
+        case {quorate_cpuset:cpus(), erlang:system_info(logical_processors_online)} of
+            {all, unknown} -> {erlang:system_info(schedulers_online), Host};
+            {all, Online} -> {Online, Host};
+            {Cpus, _} -> {length(Cpus), 1 + erlang:phash2({Host, Cpus}, 1 bsl 32)}
+        end,
     Cpu = case quorate_cgroup:cpu(quorate_cgroup:find(cpu)) of
               {Millicores, _} when Millicores < 1000 * Cores -> #{cpu => 1000 * Millicores};
-              _ -> #{cpu => 1000000 * Cores, cpu_host => Host}
+              _ -> #{cpu => 1000000 * Cores, cpu_host => CpuHost}
           end,
     case quorate_cgroup:memory(quorate_cgroup:find(memory)) of
         {Bytes, _} when Bytes bsr 20 =< Mib -> Cpu#{memory => 1024 * Mib};

@@ -18,7 +18,7 @@
 -type identity() :: #{host => binary(), pid => pos_integer(),
                       start_time => non_neg_integer(), boot_id => binary(),
                       pid_namespace => binary()}.
--opaque cpu_sample() :: {Machine :: {Busy :: non_neg_integer(), Total :: non_neg_integer()},
+-opaque cpu_sample() :: {quorate_cpuset:ticks(),
                          quorate_cgroup:cpu() | none, Microseconds :: integer()}.
 -type memory() :: {Percent :: 0..100, Free :: non_neg_integer() | infinity}.
 
@@ -91,13 +91,13 @@ processes_max() ->
 %% @doc Returns a sample for {@link cpu_percent/2}.
 -spec cpu_sample([quorate_cgroup:group()]) -> cpu_sample().
 cpu_sample(Groups) ->
-    {machine_ticks(), quorate_cgroup:cpu(Groups), erlang:monotonic_time(microsecond)}.
+    {quorate_cpuset:ticks(), quorate_cgroup:cpu(Groups), erlang:monotonic_time(microsecond)}.
 
-%% @doc Returns the load of the CPUs between two samples, 0 to 100: of the machine, or of what
-%% this node may use of it, whichever is greater.
+%% @doc Returns the load of the CPUs between two samples, 0 to 100: of the CPUs on which this node
+%% may run, or of its quota, whichever is greater.
 -spec cpu_percent(cpu_sample(), cpu_sample()) -> 0..100.
-cpu_percent({{Busy1, Total1}, Group1, At1}, {{Busy2, Total2}, Group2, At2}) ->
-    Machine = percent(Busy2 - Busy1, max(0, Total2 - Total1)),
+cpu_percent({Ticks1, Group1, At1}, {Ticks2, Group2, At2}) ->
+    Machine = busy_percent(Ticks1, Ticks2),
     case {Group1, Group2} of
         {{Limit, Used1}, {Limit, Used2}} ->
             max(Machine, percent(1000 * (Used2 - Used1), Limit * (At2 - At1)));
@@ -138,19 +138,11 @@ is_process(OsPid, StartTime) ->
 
 %% Internals
 
-machine_ticks() ->
-    case first_line("/proc/stat") of
-        {ok, <<"cpu ", Numbers/binary>>} ->
-            Ticks = [binary_to_integer(N)
-                     || N <- binary:split(Numbers, <<" ">>, [global, trim_all])],
-            %% user nice system idle iowait irq softirq steal; user time includes guest time.
-            Counted = lists:sublist(Ticks, 8),
-            Idle = lists:sum(lists:sublist(Counted, 4, 2)),
-            Total = lists:sum(Counted),
-            {Total - Idle, Total};
-        _ ->
-            {0, 0}
-    end.
+%% The ticks of different CPUs can't be compared. Members ignore a single odd report.
+busy_percent({Cpus, Busy1, Total1}, {Cpus, Busy2, Total2}) ->
+    percent(Busy2 - Busy1, max(0, Total2 - Total1));
+busy_percent(_, _) ->
+    0.
 
 %% In thousandths of a core. The virtual machine rounds a CPU limit to whole schedulers.
 cpu_total() ->

@@ -13,7 +13,8 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [one_stop_timeout, variables_without_an_effect, variables_take_effect_or_are_reported,
-     whose_data_are_named, all_nodes_are_renamed, commands_without_a_member].
+     whose_data_are_named, all_nodes_are_renamed, commands_without_a_member,
+     settings_without_a_member_are_reported].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -65,6 +66,13 @@ variables_take_effect_or_are_reported(Config) ->
                     "QUORATE_CLUSTER has no effect", "have no effect: \\S*QUORATE_COLOUR"]],
     ?assertEqual(nomatch, re:run(ct_fleet:log(?config(context, Config), Node),
                                  "QUORATE_(STOP_TIMEOUT_MS|CLUSTER_SIZE|SERVICE_HOST)")).
+
+settings_without_a_member_are_reported(Config) ->
+    Node = boot(Config, "app", #{}),
+    Settings = [{member, {existing, ['q@127.0.0.1']}}, {settings, [{shed_load, true}, {zone, a}]}],
+    ok = call(Node, application, set_env, [[{quorate, Settings}], [{persistent, true}]]),
+    {ok, _} = call(Node, application, ensure_all_started, [quorate]),
+    ok = await_log(Config, Node, "ignores these settings: \\[shed_load\\]; set them on each").
 
 %% Three nodes of another application have run on this machine, and one of ours on another address.
 whose_data_are_named(Config) ->

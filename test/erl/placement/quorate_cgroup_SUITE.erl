@@ -11,7 +11,7 @@
 all() ->
     [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups,
      processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group,
-     a_cpu_limit_counts_without_cpuacct,
+     a_cpu_limit_counts_without_cpuacct, only_the_cpuset_counts, on_a_real_cpu,
      caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free,
      held_files_show_changes, held_settings_are_read_rarely, a_removed_group_breaks_no_reader,
      a_small_node_is_full_at_its_reserve, freed_memory_blocks_no_start, freed_memory_is_measured,
@@ -126,6 +126,32 @@ a_container_at_its_limit_is_busy(Config) ->
     end,
     Before = Sample("0"),
     ?assertEqual(100, quorate_os:cpu_percent(Before, Sample("1000000"))).
+
+only_the_cpuset_counts(Config) ->
+    Proc = filename:join(?config(priv_dir, Config), "cpuset"),
+    ok = filelib:ensure_path(filename:join(Proc, "self")),
+    ok = file:write_file(filename:join(Proc, "stat"),
+                         "cpu  150 0 0 250 0 0 0 0\ncpu0 10 0 0 90 0 0 0 0\n"
+                         "cpu1 20 0 0 80 0 0 0 0\ncpu2 40 0 0 60 0 0 0 0\n"
+                         "cpu3 80 0 0 20 0 0 0 0\nintr 5 0\n"),
+    Ticks = fun(List) ->
+        Status = ["Name:\tbeam\nCpus_allowed_list:\t", List, "\nMems_allowed:\t1\n"],
+        ok = file:write_file(filename:join(Proc, "self/status"), Status),
+        quorate_cpuset:ticks(Proc)
+    end,
+    ?assertEqual({[3], 80, 100}, Ticks("3")),
+    ?assertEqual({[0, 2, 3], 130, 300}, Ticks("0,2-3")),
+    [?assertEqual({all, 150, 400}, Ticks(List)) || List <- ["0-3", "0-127", "2-5", "9", ""]].
+
+on_a_real_cpu(_) ->
+    Cpu = case quorate_cpuset:cpus() of
+              all -> 0;
+              [First | _] -> First
+          end,
+    Command = lists:concat(
+        ["taskset -c ", Cpu, " erl -noinput -pa '", filename:dirname(code:which(quorate_os)),
+         "' -eval 'io:write(map_get(cpu, quorate_load_sample:totals())), halt()'"]),
+    ?assert(list_to_integer(os:cmd(Command)) =< 1000000).
 
 pressure_of_the_own_group(Config) ->
     Self = files(Config, ?FUNCTION_NAME, "0::/a\n", [{"cgroup2", "/", "rw"}],
