@@ -8,6 +8,17 @@ enum {
     WARM_UP_MS = 3 * HEAT_SETTLE_MS, /* of a sandbox after a move */
 };
 
+static uint8_t percent_of(uint32_t load)
+{
+    return (uint8_t)((load + PLACEMENT_POINT / 2) / PLACEMENT_POINT);
+}
+
+struct heat_percents heat_percents(const struct heat *heat)
+{
+    return (struct heat_percents){percent_of(heat->load[HEAT_CPU]),
+                                  percent_of(heat->load[HEAT_MEMORY])};
+}
+
 void heat_add(struct heat *heat, const struct load *report)
 {
     uint32_t cpu = report->figures[LOAD_CPU] * (uint32_t)PERMILLE;
@@ -30,6 +41,7 @@ bool heat_is_known(const struct heat *heat)
 void heat_describe(const struct heat *heat, struct placement_candidate *row)
 {
     row->cpu_load_permille = (uint16_t)(heat->load[HEAT_CPU] / PERMILLE);
+    row->cpu_passing_permille = 0;
     row->memory_load_permille = (uint16_t)(heat->load[HEAT_MEMORY] / PERMILLE);
 }
 

@@ -30,6 +30,19 @@ static inline uint32_t heat_sum(const uint32_t load[HEAT_RESOURCES])
     return load[HEAT_CPU] + load[HEAT_MEMORY];
 }
 
+/* A load as people are told it. That of a hot worker is never zero. */
+struct heat_percents {
+    uint8_t cpu;
+    uint8_t memory;
+};
+
+struct heat_percents heat_percents(const struct heat *heat);
+
+static inline bool heat_percents_are_set(struct heat_percents load)
+{
+    return load.cpu != 0 || load.memory != 0;
+}
+
 /* Adds the worker's latest report. Call it every HEAT_TICK_MS. */
 void heat_add(struct heat *heat, const struct load *report);
 

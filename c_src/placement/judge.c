@@ -80,6 +80,13 @@ static uint32_t part_or_load(uint32_t part, uint16_t load_permille,
     return *ret_is_load ? load : part;
 }
 
+uint16_t judge_cpu_load(const struct placement_candidate *row, uint32_t cpu)
+{
+    return cpu >= PLACEMENT_HEAVY_CPU
+               ? (uint16_t)(row->cpu_load_permille + row->cpu_passing_permille)
+               : row->cpu_load_permille;
+}
+
 struct placement_terms judge_terms(const struct placement_candidate *row,
                                    const struct placement_request *request)
 {
@@ -91,7 +98,7 @@ struct placement_terms judge_terms(const struct placement_candidate *row,
     };
 
     if (request->profile != PLACEMENT_PACK) {
-        terms.cpu = part_or_load(terms.cpu, row->cpu_load_permille,
+        terms.cpu = part_or_load(terms.cpu, judge_cpu_load(row, request->cpu),
                                  &terms.is_cpu_measured);
         terms.memory = part_or_load(terms.memory, row->memory_load_permille,
                                     &terms.is_memory_measured);
@@ -114,7 +121,7 @@ static bool is_busy(const struct placement_candidate *row,
 {
     return request->profile != PLACEMENT_SPREAD &&
            (part_of(0, request->cpu, row->cpu_capacity) +
-                    load_of(row->cpu_load_permille) >
+                    load_of(judge_cpu_load(row, request->cpu)) >
                 PLACEMENT_SCORE_MAX ||
             part_of(0, request->memory, row->memory_capacity) +
                     load_of(row->memory_load_permille) >

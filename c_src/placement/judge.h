@@ -13,6 +13,9 @@ enum placement_verdict judge_state(const struct placement_candidate *row);
 enum placement_verdict judge_resources(const struct placement_candidate *row,
                                        const struct placement_request *request);
 
+/* Returns the measured CPU load for a sandbox that declares this much. */
+uint16_t judge_cpu_load(const struct placement_candidate *row, uint32_t cpu);
+
 /* The terms without preferences. */
 struct placement_terms judge_terms(const struct placement_candidate *row,
                                    const struct placement_request *request);

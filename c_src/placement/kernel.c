@@ -48,11 +48,18 @@ ALWAYS_INLINE int32_t part_of(const struct placement_amounts *amounts, size_t i,
     return (int32_t)(exact * amounts->scale[i]);
 }
 
+ALWAYS_INLINE int32_t cpu_load(const struct placement_block *block, size_t i,
+                               uint32_t need)
+{
+    return choose(need >= PLACEMENT_HEAVY_CPU, block->latest_cpu[i],
+                  block->cpu.load[i]);
+}
+
 /* Returns whether the measured load leaves no capacity. */
 ALWAYS_INLINE bool is_busy(const struct placement_amounts *amounts, size_t i,
-                           uint32_t need)
+                           uint32_t need, int32_t load)
 {
-    return part_of(amounts, i, need) + amounts->load[i] > PLACEMENT_SCORE_MAX;
+    return part_of(amounts, i, need) + load > PLACEMENT_SCORE_MAX;
 }
 
 ALWAYS_INLINE int32_t weigh(const struct placement_block *block, size_t i,
@@ -68,7 +75,7 @@ ALWAYS_INLINE int32_t weigh(const struct placement_block *block, size_t i,
         /* Only committed resources attract a sandbox, not the measured load. */
         return 4 * (cpu + memory) + sandboxes;
     }
-    cpu = greater(cpu, block->cpu.load[i]);
+    cpu = greater(cpu, cpu_load(block, i, size.cpu));
     memory = greater(memory, block->memory.load[i]);
     if (size.profile == PLACEMENT_BALANCED) {
         return all - 8 * greater(cpu, memory) - sandboxes;
@@ -84,8 +91,10 @@ ALWAYS_INLINE int32_t score_one(const struct placement_block *block, size_t i,
     bool has_memory = fits(&block->memory, i, size.memory);
 
     if (size.profile != PLACEMENT_SPREAD) {
-        bool is_cpu_busy = is_busy(&block->cpu, i, size.cpu);
-        bool is_memory_busy = is_busy(&block->memory, i, size.memory);
+        bool is_cpu_busy =
+            is_busy(&block->cpu, i, size.cpu, cpu_load(block, i, size.cpu));
+        bool is_memory_busy =
+            is_busy(&block->memory, i, size.memory, block->memory.load[i]);
 
         points -= choose(is_cpu_busy | is_memory_busy, KERNEL_BUSY, 0);
     }

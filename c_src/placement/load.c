@@ -90,6 +90,7 @@ void load_put_age(struct placement_candidate *row, uint64_t age_ms,
     }
     if (periods >= LOAD_UNUSED_PERIODS) {
         row->cpu_load_permille = 0;
+        row->cpu_passing_permille = 0;
         row->memory_load_permille = 0;
     }
 }

@@ -6,6 +6,7 @@
  *
  *   workers.h      the table of workers that is searched
  *   load.h         what workers measure
+ *   cpu_history.h  how much of a CPU reading counts
  *   constraints.h  labels, affinity, groups and failure domains
  *   places.h       which workers have a label, or sandboxes of a group
  *   explain.h      the verdict and the terms of the score for each worker
@@ -31,6 +32,10 @@
 #include <stdint.h>
 
 enum { PLACEMENT_CUSTOM_MAX = 4 }; /* custom resources */
+
+/* A sandbox that declares so many thousandths of a core needs them now, so it
+ * is placed by the latest CPU reading. A few of them outweigh any reading. */
+enum { PLACEMENT_HEAVY_CPU = 500 };
 
 /* The first reason counts: the state of the worker, then the rules of the
  * request in their order, its group, and at last resources. */
@@ -86,9 +91,10 @@ struct placement_candidate {
     uint32_t memory_capacity; /* MiB; 0: unlimited */
     uint32_t cpu_committed;   /* including reservations for unfinished claims */
     uint32_t memory_committed;
-    uint32_t sandboxes;         /* including unfinished claims */
-    uint32_t sandboxes_max;     /* 0: unlimited */
-    uint16_t cpu_load_permille; /* measured */
+    uint32_t sandboxes;           /* including unfinished claims */
+    uint32_t sandboxes_max;       /* 0: unlimited */
+    uint16_t cpu_load_permille;   /* measured */
+    int16_t cpu_passing_permille; /* the latest reading, less that load */
     uint16_t memory_load_permille;
     uint16_t domain; /* number of its failure domain; 0: unknown */
     bool is_ready;

@@ -4,6 +4,7 @@
 #include "base/fields.h"
 #include "base/mem.h"
 #include "placement/explain.h"
+#include "placement/judge.h"
 
 enum {
     ROW_FIELDS = 11 + PLACEMENT_CUSTOM_MAX,
@@ -42,7 +43,9 @@ static uint32_t take_number32(struct fields *fields)
 
 /* --- Workers -------------------------------------------------------------- */
 
-static void numbers_of(const struct placement_candidate *row, uint32_t *numbers)
+static void numbers_of(const struct placement_candidate *row,
+                       const struct placement_request *request,
+                       uint32_t *numbers)
 {
     const uint32_t first[] = {
         row->cpu_capacity,
@@ -51,7 +54,7 @@ static void numbers_of(const struct placement_candidate *row, uint32_t *numbers)
         row->memory_committed,
         row->sandboxes,
         row->sandboxes_max,
-        row->cpu_load_permille,
+        judge_cpu_load(row, request->cpu),
         row->memory_load_permille,
         row->domain,
         (uint32_t)row->condition << STATE_BITS |
@@ -88,7 +91,8 @@ static struct placement_candidate row_of(const uint32_t *numbers)
     return row;
 }
 
-static void put_rows(struct buf *buf, const struct placement_workers *workers)
+static void put_rows(struct buf *buf, const struct placement_workers *workers,
+                     const struct placement_request *request)
 {
     uint32_t last[ROW_FIELDS] = {0};
 
@@ -96,7 +100,7 @@ static void put_rows(struct buf *buf, const struct placement_workers *workers)
         uint32_t numbers[ROW_FIELDS];
         uint32_t changed = 0;
 
-        numbers_of(&workers->rows[i], numbers);
+        numbers_of(&workers->rows[i], request, numbers);
         for (size_t j = 0; j < ROW_FIELDS; j++) {
             changed |= (uint32_t)(numbers[j] != last[j]) << j;
         }
@@ -262,7 +266,7 @@ void placement_record_put(struct buf *buf,
     put_number(buf, workers->count);
     put_number(buf, chosen == SIZE_MAX ? 0 : chosen + 1);
     put_request(buf, request, workers->count);
-    put_rows(buf, workers);
+    put_rows(buf, workers, request);
 }
 
 static int take_all(struct fields *fields, struct placement_decision *decision)

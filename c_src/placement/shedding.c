@@ -14,6 +14,7 @@ enum {
     WEIGHT_RATIO = 8,    /* between the sandboxes that move in one round */
     REFUSALS_MAX = 1024, /* by `allows`, for each source */
     CROWDED_PERCENT = 120,
+    SAMPLE_MS = 60000, /* after that, a sample is too old */
 };
 
 struct search {
@@ -50,6 +51,40 @@ static uint32_t lead_over(const struct shedding_worker *from,
                           const struct shedding_worker *to)
 {
     return u32_minus(heat_sum(from->load), heat_sum(to->load));
+}
+
+/* --- Sources -------------------------------------------------------------- */
+
+bool shedding_has_settled(uint64_t changed_ms, uint64_t now_ms)
+{
+    return changed_ms == 0 || now_ms >= changed_ms + HEAT_SETTLE_MS;
+}
+
+bool shedding_takes_part(const struct shedding_evidence *evidence,
+                         uint64_t now_ms)
+{
+    return heat_is_known(evidence->heat) && evidence->sample_ms != 0 &&
+           shedding_has_settled(evidence->moved_ms, now_ms);
+}
+
+bool shedding_is_source(const struct shedding_evidence *evidence,
+                        uint32_t coolest_cpu, bool is_requested,
+                        uint64_t now_ms)
+{
+    const struct heat *heat = evidence->heat;
+
+    if (!shedding_takes_part(evidence, now_ms) || heat->hot_ms == 0 ||
+        evidence->sample_ms < heat->hot_ms ||
+        evidence->sample_ms + SAMPLE_MS < now_ms) {
+        return false;
+    }
+    /* A sample that began before the CPU load underestimates each sandbox, so
+     * too many of them would move. */
+    if (heat->load[HEAT_CPU] > coolest_cpu + HEAT_MARGIN &&
+        evidence->sample_from_ms < heat->hot_ms) {
+        return false;
+    }
+    return is_requested || shedding_has_settled(heat->hot_ms, now_ms);
 }
 
 /* --- Targets -------------------------------------------------------------- */

@@ -5,6 +5,8 @@
  * estimates the effect of each move from the sandbox's sampled usage. The next
  * round waits for new measurements. These rules bring it to rest:
  *
+ * - A worker sheds only after its heat has lasted, and by a recent sample that
+ *   shows that heat. After a move, both workers wait for new measurements.
  * - It begins at HEAT_THRESHOLD but continues to HEAT_MARGIN, so that noise
  *   doesn't start it again.
  * - A move must leave the target clearly cooler than the source was, and below
@@ -47,6 +49,28 @@ struct shedding {
     void (*chosen)(void *arg, const struct planner_move *move);
     void *arg;
 };
+
+/* What is known about a worker, and since when. A time of 0 means never. */
+struct shedding_evidence {
+    const struct heat *heat;
+    uint64_t moved_ms;       /* of the last move from or to it */
+    uint64_t sample_ms;      /* when its sandboxes' usage was asked for */
+    uint64_t sample_from_ms; /* start of the time that this sample covers */
+};
+
+/* Returns whether the measurements reflect a change at this time. */
+bool shedding_has_settled(uint64_t changed_ms, uint64_t now_ms);
+
+/* Returns whether a worker's load and size are known well enough for it to be
+ * a source or a target. */
+bool shedding_takes_part(const struct shedding_evidence *evidence,
+                         uint64_t now_ms);
+
+/* Returns whether a worker sheds load in a round that begins now. `coolest_cpu`
+ * is the CPU load of the coolest worker. */
+bool shedding_is_source(const struct shedding_evidence *evidence,
+                        uint32_t coolest_cpu, bool is_requested,
+                        uint64_t now_ms);
 
 /* Returns the load that this usage causes on a worker. */
 uint32_t shedding_load_of(uint64_t usage, uint64_t total);

@@ -132,6 +132,8 @@ void placement_workers_set(struct placement_workers *workers, size_t index,
                row->cpu_load_permille);
     put_amount(&block->memory, i, row->memory_committed, row->memory_capacity,
                row->memory_load_permille);
+    block->latest_cpu[i] = at_most_all(
+        (uint64_t)judge_cpu_load(row, PLACEMENT_HEAVY_CPU) * PERMILLE);
     block->sandboxes[i] =
         at_most_all((uint64_t)row->sandboxes * PLACEMENT_POINT);
     block->surplus[i] = (int32_t)judge_surplus(row);

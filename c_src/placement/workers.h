@@ -33,8 +33,9 @@ struct placement_amounts {
 struct placement_block {
     struct placement_amounts cpu;
     struct placement_amounts memory;
-    int32_t sandboxes[PLACEMENT_BLOCK]; /* the term of the score */
-    int32_t surplus[PLACEMENT_BLOCK];   /* sandboxes that the term leaves out */
+    int32_t latest_cpu[PLACEMENT_BLOCK]; /* see PLACEMENT_HEAVY_CPU */
+    int32_t sandboxes[PLACEMENT_BLOCK];  /* the term of the score */
+    int32_t surplus[PLACEMENT_BLOCK]; /* sandboxes that the term leaves out */
     uint32_t custom_free[PLACEMENT_CUSTOM_MAX][PLACEMENT_BLOCK];
     uint16_t domains[PLACEMENT_BLOCK];
 };

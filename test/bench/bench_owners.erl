@@ -121,9 +121,6 @@ rounds(Profile, Label, Cluster0, Lose) ->
     {_, Two} = start_worker(One, "b", Second),
     Counts = saved(#{}, 1),
     {Last, _, Times} = lists:foldl(fun(_, {Now, Before, Times}) ->
-        %% A loss right after another worker's return looks like one outage, after which the
-        %% leader waits for all workers (c_src/node/scheduling/arrivals.c).
-        receive after 1500 -> ok end,
         {Took, Next, Counted} = one_round(Now, Before, Lose),
         {Next, Counted, [Took | Times]}
     end, {Two, Counts, []}, lists:seq(1, count())),

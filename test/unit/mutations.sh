@@ -3,7 +3,7 @@
 # Known faults of the short ways in a member that the simulator doesn't take:
 # what the state store answers from memory, large values beside its table,
 # reads that ask few members, and idle links. Also those of the rules for
-# takeovers and switchovers. See test/lib/mutations.sh.
+# takeovers, switchovers and shedding. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -107,5 +107,47 @@ try tail_hides_a_cut c_src/store/state/file_tail.c 's/st_size >= used/& - 1/' \
     store/state/file_tail_test a_file_that_was_cut_off_is_still_refused
 try tail_shortens_the_file c_src/store/state/file_tail.c 's/file.st_size >= end/file.st_size == end/' \
     store/state/file_tail_test a_longer_file_is_not_shortened
+
+try shed_passing_heat_sheds c_src/placement/shedding.c \
+    's/return is_requested || /return true || is_requested || /' \
+    placement/shedding_test a_source_needs_lasting_heat_and_a_sample_of_it
+try shed_a_move_needs_no_measurement c_src/placement/shedding.c \
+    's/shedding_has_settled(evidence->moved_ms/shedding_has_settled(0/' \
+    placement/shedding_test a_source_needs_lasting_heat_and_a_sample_of_it
+try shed_sample_precedes_the_heat c_src/placement/shedding.c \
+    's/evidence->sample_ms < heat->hot_ms/false/' \
+    placement/shedding_test a_source_needs_lasting_heat_and_a_sample_of_it
+try shed_sample_begins_before_the_heat c_src/placement/shedding.c \
+    's/evidence->sample_from_ms < heat->hot_ms/false/' \
+    placement/shedding_test a_source_needs_lasting_heat_and_a_sample_of_it
+try shed_sample_never_ages c_src/placement/shedding.c \
+    's/evidence->sample_ms + SAMPLE_MS < now_ms/false/' \
+    placement/shedding_test a_source_needs_lasting_heat_and_a_sample_of_it
+try shed_begins_at_the_margin c_src/placement/shedding.c \
+    's/lead <= HEAT_THRESHOLD/lead <= HEAT_MARGIN/' \
+    placement/shedding_test the_threshold_is_40_points
+try shed_ends_at_the_threshold c_src/placement/shedding.c \
+    's/lead_over(from, to) > HEAT_MARGIN/lead_over(from, to) > HEAT_THRESHOLD/' \
+    placement/shedding_test only_the_busy_sandboxes_move
+try shed_target_gets_as_hot c_src/placement/shedding.c \
+    's| + u64_max(CLEARLY, relief / 2)||' \
+    placement/shedding_test a_target_stays_clearly_cooler
+try shed_target_has_no_ceiling c_src/placement/shedding.c \
+    's/added > HEAT_CEILING/added > 2 * HEAT_CEILING/' \
+    placement/shedding_test no_target_is_filled_beyond
+try shed_idle_sandboxes_are_shed c_src/placement/shedding.c \
+    's/return relief >= RELIEF_MIN/return relief > 0/' \
+    placement/shedding_test one_that_is_too_hot
+try shed_foreign_load_evacuates c_src/placement/shedding.c \
+    's/round->is_requested && //' \
+    placement/shedding_test foreign_load_moves
+try shed_a_host_gains_no_load c_src/placement/shedding.c \
+    's/ || share(worker, &to, resource)//' \
+    placement/shedding_test workers_on_one_host_gain
+try shed_a_host_loses_no_load c_src/placement/shedding.c \
+    's/ || share(worker, &from, resource)//' \
+    placement/shedding_test workers_on_one_host_lose
+try exit_is_not_told c_src/node/workers/worker_exits.c '/links_tell_members/d' \
+    node/scheduling/scheduler_test a_worker_that_has_exited_is_not_awaited
 
 conclude

@@ -7,12 +7,12 @@
 /* Not `why`, `reason`, `dir`, `file` or `to`: they can quote a state, a path or
  * a setting. */
 static const char fields[] =
-    "action address after_ms asked bytes call cause cluster copy count "
+    "action address after_ms asked bytes call cause cluster copy count cpu "
     "crashes dropped end entries epoch error expected failures holder id "
-    "index into kind lacks leader lease left member members moved moves ms "
-    "name needs nodes_lost owner_epoch peer phase plan prior quorum receiver "
-    "refused repaired role sandboxes signal silent silent_ms size states "
-    "status successor term there took_ms total trace_id values verdict "
+    "index into kind lacks leader lease left member members memory moved moves "
+    "ms name needs nodes_lost owner_epoch peer phase plan prior quorum "
+    "receiver refused repaired role sandboxes signal silent silent_ms size "
+    "states status successor term there took_ms total trace_id values verdict "
     "version voters worker";
 
 void dashboard_keep_events(void)

@@ -6,6 +6,7 @@
 #include "etf/term.h"
 #include "node/calls/requests.h"
 #include "node/dashboard/internal.h"
+#include "node/shared/locals.h"
 
 enum cause {
     CAUSE_LEASE_EXPIRED,
@@ -50,6 +51,13 @@ static enum cause cause_of(const struct command *command,
                                                       : CAUSE_HANDED_OVER;
 }
 
+static struct heat_percents hot_load_of(const struct sandbox *sandbox)
+{
+    const struct sandbox_local *local = sandbox->user_data;
+
+    return local != NULL ? local->hot_load : (struct heat_percents){0};
+}
+
 static void on_event(struct node *node, const struct command_event *event)
 {
     struct past_owners *owners = &node->dashboard->owners;
@@ -65,7 +73,8 @@ static void on_event(struct node *node, const struct command_event *event)
         &(struct ownership){.worker = event->worker->name,
                             .epoch = event->sandbox->epoch,
                             .ended_ms = node->is_ready ? sys_wall_ms() : 0,
-                            .cause = (uint8_t)cause_of(node->command, event)});
+                            .cause = (uint8_t)cause_of(node->command, event),
+                            .hot_load = hot_load_of(event->sandbox)});
 }
 
 /* What ended before a snapshot was never seen here. */

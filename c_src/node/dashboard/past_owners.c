@@ -19,6 +19,7 @@ struct past_owners_record {
     struct worker_name *worker;
     uint32_t step; /* back to the previous record of its bucket; 0: none */
     uint8_t cause;
+    struct heat_percents hot_load;
 };
 
 int past_owners_init(struct past_owners *owners, size_t capacity, uint64_t seed)
@@ -124,7 +125,8 @@ void past_owners_add(struct past_owners *owners, struct bytes id,
         .worker = worker,
         .step =
             is_kept(owners, *bucket) ? (uint32_t)(owners->count - *bucket) : 0,
-        .cause = ownership->cause};
+        .cause = ownership->cause,
+        .hot_load = ownership->hot_load};
     *bucket = owners->count;
 }
 
@@ -144,7 +146,8 @@ size_t past_owners_find(const struct past_owners *owners, struct bytes id,
                 .worker = bytes_of(record->worker->data, record->worker->size),
                 .epoch = record->epoch,
                 .ended_ms = record->ended_ms,
-                .cause = record->cause};
+                .cause = record->cause,
+                .hot_load = record->hot_load};
         }
         number = record->step == 0 ? 0 : number - record->step;
     }

@@ -9,14 +9,16 @@
 #include "base/attr.h"
 #include "base/bytes.h"
 #include "base/map.h"
+#include "placement/heat.h"
 
 #include <stdint.h>
 
 struct ownership {
     struct bytes worker; /* borrowed */
     uint64_t epoch;
-    uint64_t ended_ms; /* Unix time; 0: unknown */
-    uint8_t cause;     /* the caller's code */
+    uint64_t ended_ms;             /* Unix time; 0: unknown */
+    uint8_t cause;                 /* the caller's code */
+    struct heat_percents hot_load; /* if the sandbox left a hot worker */
 };
 
 struct past_owners {

@@ -312,6 +312,11 @@ static void put_owners(const struct past_owners *owners, struct bytes id,
     for (size_t i = 0; i < count; i++) {
         buf_printf(body, "%s{\"worker\":", i == 0 ? "" : ",");
         json_put_string(body, found[i].worker);
+        if (heat_percents_are_set(found[i].hot_load)) {
+            buf_printf(body, ",\"load\":{\"cpu\":%u,\"memory\":%u}",
+                       (unsigned)found[i].hot_load.cpu,
+                       (unsigned)found[i].hot_load.memory);
+        }
         buf_printf(body, ",\"epoch\":%llu,\"cause\":\"%s\",\"ended\":",
                    (unsigned long long)found[i].epoch,
                    dashboard_cause_name(found[i].cause));

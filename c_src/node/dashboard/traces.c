@@ -10,7 +10,8 @@ enum { SPANS_SHOWN = 200 };
 
 static const char fields[] =
     "name kind trace_id span_id parent_id node timestamp duration error "
-    "attributes cause epoch member previous_worker worker";
+    "attributes cause epoch member previous_cpu previous_memory "
+    "previous_worker worker";
 
 /* Appends the last spans of a list. */
 static int put_newest(struct bytes spans, struct buf *body)

@@ -5,7 +5,10 @@
  * - The sandboxes of a merged cluster start on their previous workers, which
  *   attach only after the merge.
  * - An outage of the majority ends all leases at about the same time, and each
- *   worker gets a new lease with its next attempt. */
+ *   worker gets a new lease with its next attempt. A worker whose process has
+ *   exited is not awaited. The log doesn't show that, since a worker that has
+ *   stopped its sandboxes in an outage releases its lease too. So the member
+ *   that has seen the exit tells the others. */
 #include "base/numbers.h"
 #include "etf/term.h"
 #include "node/scheduling/internal.h"
@@ -101,6 +104,7 @@ void arrivals_event(struct node *node, const struct command_event *event)
         /* A worker that has handed over its sandboxes has left on purpose. */
         local->lost_ms =
             event->worker->serves == SERVES_NONE ? 0 : node->now_ms;
+        local->lost_lease = event->lease;
         /* It has worked since the outage, so this is an ordinary failover. */
         if (event->lease >= node->scheduling->returned_lease ||
             local->renewed_ms > node->scheduling->returned_ms + LATE_MS) {
@@ -119,7 +123,8 @@ static bool is_expected(const struct node *node, const struct worker *worker,
 {
     uint64_t since_ms = u64_max(local->lost_ms, node->scheduling->returned_ms);
 
-    return worker->lease == 0 && node->now_ms < since_ms + AWAITED_MS &&
+    return worker->lease == 0 && local->exited_lease != local->lost_lease &&
+           node->now_ms < since_ms + AWAITED_MS &&
            (worker->member == node->self->id ||
             parts_are_hearing(node, worker->member));
 }

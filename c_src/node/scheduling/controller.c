@@ -123,6 +123,7 @@ static void tick(struct node *node)
 {
     read_calendar(node, plans_paused_s(node) > 0 || drains_are_under_way(node));
     standing_tick(node);
+    worker_table_tick(node);
     hot_workers_tick(node);
 }
 

@@ -158,8 +158,10 @@ static bool evens_counts(const struct registry *registry,
            staying >= move->target->sandbox_count + move->target->awaited_count;
 }
 
-/* Returns whether the move counts as shedding. */
-static bool note_move(struct node *node, const struct sandbox *sandbox)
+/* Returns whether the move counts as shedding. Sets `ret_load` if the
+ * rebalancer moves the sandbox away from a hot worker. */
+static bool note_move(struct node *node, const struct sandbox *sandbox,
+                      struct heat_percents *ret_load)
 {
     const struct registry *registry = &node->machine.registry;
     const struct relocation *move = registry_relocation(registry, sandbox);
@@ -181,7 +183,11 @@ static bool note_move(struct node *node, const struct sandbox *sandbox)
         from->shed_count = 0; /* it gets its share again afterwards */
         return false;
     }
-    if (from->heat.hot_ms == 0 || evens_counts(registry, move)) {
+    if (from->heat.hot_ms == 0) {
+        return false;
+    }
+    *ret_load = heat_percents(&from->heat);
+    if (evens_counts(registry, move)) {
         return false;
     }
     from->shed_count++;
@@ -194,11 +200,14 @@ void hot_workers_event(struct node *node, const struct command_event *event)
     struct sandbox_local *local;
 
     if (event->type == EVENT_YIELDING) {
-        bool is_shed = note_move(node, sandbox);
+        struct heat_percents load = {0};
+        bool is_shed = note_move(node, sandbox, &load);
 
-        local = is_shed ? sandbox_local(sandbox) : sandbox->user_data;
+        local = heat_percents_are_set(load) ? sandbox_local(sandbox)
+                                            : sandbox->user_data;
         if (local != NULL) {
             local->is_shed = is_shed;
+            local->hot_load = load;
         }
     } else if (event->type == EVENT_STAYING) {
         struct worker_heat *from = hot_workers_find(node, sandbox->worker);
@@ -207,6 +216,11 @@ void hot_workers_event(struct node *node, const struct command_event *event)
         if (from != NULL && local != NULL && local->is_shed) {
             from->shed_count = u32_minus(from->shed_count, 1);
         }
+    }
+    if ((event->type == EVENT_STAYING || event->type == EVENT_CLAIMED) &&
+        sandbox->user_data != NULL) {
+        local = sandbox->user_data;
+        local->hot_load = (struct heat_percents){0};
     }
 }
 

@@ -39,6 +39,17 @@ struct decisions {
     uint64_t rows; /* workers in the records since then */
 };
 
+/* The run that a user has asked for. rebalancer.c has a diagram. */
+enum rebalancer_run {
+    RUN_NONE,
+    RUN_DUE,          /* it begins when the cluster is calm */
+    RUN_PLANNING,     /* the planner moves sandboxes */
+    RUN_PLANNING_HOT, /* the same, and hot workers get a round afterwards */
+    RUN_SHEDDING,     /* it ends with the shedder's current round */
+    RUN_QUEUED,       /* its own round follows the shedder's current round */
+    RUN_OWED,         /* its round waits for measurements */
+};
+
 /* Rebalancing moves (rebalancer.c). Leader only. */
 struct rebalancer {
     struct planner planner;
@@ -51,11 +62,8 @@ struct rebalancer {
     uint64_t calm_ms; /* when a change of workers is long enough ago */
     bool has_changed; /* the set of workers, since they got their rows */
     bool is_planning;
-    bool is_asked;          /* by a call */
-    bool is_run_due;        /* that run has yet to begin */
-    bool is_run_shedding;   /* it is a round of the shedder */
-    bool is_round_owed;     /* it could not begin with that round */
-    uint64_t owed_until_ms; /* the round is given up then */
+    enum rebalancer_run run;
+    uint64_t owed_until_ms; /* RUN_OWED ends then */
     uint64_t round_due_ms;
     /* Which servers have tasks: */
     bool needs_tasks;

@@ -8,7 +8,16 @@
  *
  * No move starts while workers are joining, leaving, draining or failing over,
  * since their sandboxes come first. Neither does one start during a pause or a
- * plan (plans.c). Automatic moves also wait while a voter is unreachable. */
+ * plan (plans.c). Automatic moves also wait while a voter is unreachable.
+ *
+ * A run that a user has asked for has these states. A further call makes it due
+ * again, and a change of the leader ends it.
+ *
+ *   none ──call──▶ due ──calm──┬──▶ planning, or shedding ───────────▶ none
+ *                              └──▶ planning hot, or queued ──▶ owed ──▶ none
+ *
+ * It takes the lower path if hot workers can't get their round at once. That
+ * round is owed until it begins, or for OWED_MS. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/writer.h"
@@ -30,6 +39,24 @@ struct balancing {
     struct planner_move move;
     struct bytes id; /* after this structure */
 };
+
+/* --- The requested run ---------------------------------------------------- */
+
+/* Returns whether moves follow the rules for a user's request. */
+static bool is_run_active(const struct rebalancer *rebalancer)
+{
+    return rebalancer->run != RUN_NONE && rebalancer->run != RUN_OWED;
+}
+
+static void end_run(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+    bool owes_round =
+        rebalancer->run == RUN_PLANNING_HOT || rebalancer->run == RUN_QUEUED;
+
+    rebalancer->run = owes_round ? RUN_OWED : RUN_NONE;
+    rebalancer->owed_until_ms = node->now_ms + OWED_MS;
+}
 
 /* --- Moves ---------------------------------------------------------------- */
 
@@ -186,7 +213,7 @@ static void look_at(struct node *node, size_t source)
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
     struct planner_move moves[PLANNER_OUT_MAX];
     size_t count = choose_moves(node, &rebalancer->planner, source,
-                                rebalancer->is_asked, allows, moves);
+                                is_run_active(rebalancer), allows, moves);
 
     for (size_t i = 0; i < count; i++) {
         begin_move(node, &moves[i]);
@@ -217,7 +244,8 @@ static bool is_calm(const struct node *node)
            node->machine.version >= COMMAND_VERSION_3 &&
            plans_paused_s(node) == 0 &&
            list_is_empty(&node->scheduling->plans) &&
-           (node->scheduling->rebalancer.is_asked || !is_partitioned(node)) &&
+           (is_run_active(&node->scheduling->rebalancer) ||
+            !is_partitioned(node)) &&
            !drains_are_under_way(node) &&
            !releases_have_active(&node->machine.registry);
 }
@@ -232,7 +260,10 @@ static void end_plan(struct node *node)
     if (has_moves) {
         return;
     }
-    rebalancer->is_asked = false;
+    if (rebalancer->run == RUN_PLANNING ||
+        rebalancer->run == RUN_PLANNING_HOT) {
+        end_run(node);
+    }
     if (rebalancer->moved > 0) {
         log_line(LOG_INFO, "load_evened_out", "moves=%llu",
                  (unsigned long long)rebalancer->moved);
@@ -263,14 +294,14 @@ static void begin_run(struct node *node)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
 
-    rebalancer->is_run_due = false;
-    rebalancer->is_run_shedding = rebalancer_leaves_run_to_shedder(node);
-    rebalancer->is_round_owed = hot_workers_exist(node);
-    if (rebalancer->is_run_shedding) {
-        rebalancer->is_round_owed =
-            !shedder_begin(node, true) && rebalancer->is_round_owed;
-    } else {
+    if (!rebalancer_leaves_run_to_shedder(node)) {
         planner_joined(&rebalancer->planner);
+        rebalancer->run =
+            hot_workers_exist(node) ? RUN_PLANNING_HOT : RUN_PLANNING;
+    } else if (shedder_begin(node, true) || !hot_workers_exist(node)) {
+        rebalancer->run = RUN_SHEDDING;
+    } else {
+        rebalancer->run = RUN_QUEUED;
     }
 }
 
@@ -283,21 +314,20 @@ static void consider_shedding(struct node *node)
         node->settings->shed_load &&
         NODE_SETTING(node, rebalance) != SETTINGS_REBALANCE_NONE;
 
-    if (rebalancer->is_asked) {
-        rebalancer->owed_until_ms = node->now_ms + OWED_MS;
+    if (is_run_active(rebalancer)) {
         return;
     }
     if (node->now_ms >= rebalancer->owed_until_ms) {
-        rebalancer->is_round_owed = false;
+        rebalancer->run = RUN_NONE;
     }
-    if ((!is_automatic && !rebalancer->is_round_owed) ||
+    if ((!is_automatic && rebalancer->run != RUN_OWED) ||
         node->now_ms < rebalancer->round_due_ms || rebalancer->is_planning ||
         !list_is_empty(&rebalancer->moves) || !is_calm(node)) {
         return;
     }
     rebalancer->round_due_ms = node->now_ms + LOOK_MS;
-    if (shedder_begin(node, rebalancer->is_round_owed)) {
-        rebalancer->is_round_owed = false;
+    if (shedder_begin(node, rebalancer->run == RUN_OWED)) {
+        rebalancer->run = RUN_NONE;
     }
 }
 
@@ -309,9 +339,8 @@ static bool is_shedding(struct node *node)
     if (shedder_turn(node, is_calm(node))) {
         return true;
     }
-    if (rebalancer->is_run_shedding) {
-        rebalancer->is_run_shedding = false;
-        rebalancer->is_asked = rebalancer->is_run_due;
+    if (rebalancer->run == RUN_SHEDDING || rebalancer->run == RUN_QUEUED) {
+        end_run(node);
     }
     return false;
 }
@@ -325,13 +354,13 @@ void rebalancer_turn(struct node *node)
         return;
     }
     end_moves(node);
-    if (rebalancer->is_run_due && is_calm(node)) {
+    if (rebalancer->run == RUN_DUE && is_calm(node)) {
         begin_run(node);
     }
     consider_shedding(node);
     if (is_shedding(node) || !is_calm(node) ||
         (NODE_SETTING(node, rebalance) == SETTINGS_REBALANCE_NONE &&
-         !rebalancer->is_asked)) {
+         !is_run_active(rebalancer))) {
         rebalancer->is_planning = false;
         rebalancer->due_ms = node->now_ms + NEXT_MS;
         return;
@@ -399,10 +428,7 @@ void rebalancer_reset(struct node *node)
     rebalancer->rows = NULL;
     rebalancer->row_count = 0;
     rebalancer->moved = 0;
-    rebalancer->is_asked = false;
-    rebalancer->is_run_due = false;
-    rebalancer->is_run_shedding = false;
-    rebalancer->is_round_owed = false;
+    rebalancer->run = RUN_NONE;
     rebalancer->is_planning = false;
     rebalancer->has_changed = true;
     rebalancer->calm_ms = node->now_ms + CALM_MS;
@@ -471,11 +497,10 @@ static void rebalance(struct node *node, struct request *request)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;
 
-    rebalancer->is_asked = true;
+    rebalancer->run = RUN_DUE;
     rebalancer->is_planning = false;
     rebalancer->calm_ms = node->now_ms;
     rebalancer->due_ms = node->now_ms;
-    rebalancer->is_run_due = true;
     request_ok(node, request);
 }
 

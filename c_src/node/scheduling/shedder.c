@@ -12,11 +12,16 @@
 
 enum {
     ROUND_MOVES_MAX = 1000,
-    ROUND_MS = 60000,  /* after that, its measurements are too old */
-    SAMPLE_MS = 60000, /* likewise */
+    ROUND_MS = 60000, /* after that, its measurements are too old */
 };
 
 /* --- Choosing ------------------------------------------------------------- */
+
+enum purpose {
+    TO_MOVE,
+    TO_SHOW,
+    TO_TELL_NEED, /* leaves out the sandboxes that have declined a move */
+};
 
 struct choice {
     struct node *node;
@@ -25,54 +30,30 @@ struct choice {
     struct shedding_offer *offers; /* owned */
     size_t offer_count;
     shedder_move_cb *chosen;
-    bool omits_stayed;
+    enum purpose purpose;
 };
 
-static bool has_settled(const struct node *node, uint64_t changed_ms)
+static struct shedding_evidence evidence_of(const struct worker_heat *record)
 {
-    return changed_ms == 0 || node->now_ms >= changed_ms + HEAT_SETTLE_MS;
-}
-
-/* Returns whether a worker's load and size are known well enough. */
-static bool takes_part(const struct node *node,
-                       const struct worker_heat *record,
-                       const struct placement_candidate *row)
-{
-    return record != NULL && planner_is_open(row) &&
-           heat_is_known(&record->heat) && record->sample.asked_ms != 0 &&
-           has_settled(node, record->moved_ms);
-}
-
-static bool is_source(const struct choice *choice, size_t index)
-{
-    const struct node *node = choice->node;
-    const uint32_t *coolest = node->scheduling->hot_workers.coolest;
-    const struct worker_heat *record =
-        hot_workers_find(node, choice->workers[index]);
-
-    if (!takes_part(node, record, &choice->round.workers[index].row) ||
-        record->heat.hot_ms == 0 ||
-        record->sample.asked_ms < record->heat.hot_ms ||
-        record->sample.asked_ms + SAMPLE_MS < node->now_ms) {
-        return false;
-    }
-    /* A sample that began before the CPU load underestimates each sandbox, so
-     * too many of them would move. */
-    if (record->heat.load[HEAT_CPU] > coolest[HEAT_CPU] + HEAT_MARGIN &&
-        record->sample.from_ms < record->heat.hot_ms) {
-        return false;
-    }
-    return choice->round.is_requested || has_settled(node, record->heat.hot_ms);
+    return (struct shedding_evidence){.heat = &record->heat,
+                                      .moved_ms = record->moved_ms,
+                                      .sample_ms = record->sample.asked_ms,
+                                      .sample_from_ms = record->sample.from_ms};
 }
 
 static void describe(struct node *node, struct worker *worker,
                      struct shedding_worker *ret)
 {
     const struct worker_heat *record = hot_workers_find(node, worker);
+    struct shedding_evidence evidence;
 
     hot_workers_describe(node, worker, &ret->row);
     ret->row.has_shed = false; /* which only keeps the planner away */
-    if (!takes_part(node, record, &ret->row)) {
+    if (record == NULL || !planner_is_open(&ret->row)) {
+        return;
+    }
+    evidence = evidence_of(record);
+    if (!shedding_takes_part(&evidence, node->now_ms)) {
         return;
     }
     ret->is_target = record->heat.hot_ms == 0;
@@ -109,7 +90,7 @@ static void offer(struct choice *choice, const struct heat *heat,
         .cpu = facts.cpu,
         .memory = facts.memory,
         .may_move = planner_may_move(&facts, node->now_ms) &&
-                    !(facts.has_stayed && choice->omits_stayed) &&
+                    !(facts.has_stayed && choice->purpose == TO_TELL_NEED) &&
                     term_has(sandbox->options, "checkpoint") &&
                     heat_may_shed_again(heat, local->shed_ms)};
 }
@@ -165,6 +146,30 @@ static void pass_on(void *arg, const struct planner_move *move)
     }
 }
 
+static void choose_from(struct choice *choice, size_t source,
+                        const struct worker_heat *record)
+{
+    const struct hot_workers *hot = &choice->node->scheduling->hot_workers;
+    const struct shedding_evidence evidence = evidence_of(record);
+    const struct heat_percents load = heat_percents(&record->heat);
+    struct shedding *round = &choice->round;
+    size_t before = round->moves_left;
+
+    if (!shedding_is_source(&evidence, hot->coolest[HEAT_CPU],
+                            round->is_requested, choice->node->now_ms)) {
+        return;
+    }
+    offer_all(choice, choice->workers[source]);
+    shedding_choose(round, source, choice->offers, choice->offer_count);
+    if (choice->purpose == TO_MOVE && round->moves_left < before) {
+        log_line(LOG_INFO, "shedding_load",
+                 "moves=%zu hot_workers=%u worker=%.*s cpu=%u memory=%u",
+                 before - round->moves_left, (unsigned)hot->hot_count,
+                 (int)record->name.size, (const char *)record->name.data,
+                 (unsigned)load.cpu, (unsigned)load.memory);
+    }
+}
+
 static void choose(struct choice *choice)
 {
     struct shedding *round = &choice->round;
@@ -178,15 +183,17 @@ static void choose(struct choice *choice)
         describe(node, choice->workers[i], &round->workers[i]);
     }
     for (size_t i = 0; i < round->worker_count && round->moves_left > 0; i++) {
-        if (is_source(choice, i)) {
-            offer_all(choice, choice->workers[i]);
-            shedding_choose(round, i, choice->offers, choice->offer_count);
+        const struct worker_heat *record =
+            hot_workers_find(node, choice->workers[i]);
+
+        if (record != NULL && planner_is_open(&round->workers[i].row)) {
+            choose_from(choice, i, record);
         }
     }
 }
 
 static size_t choose_round(struct node *node, bool is_requested, size_t max,
-                           shedder_move_cb *chosen, bool omits_stayed)
+                           shedder_move_cb *chosen, enum purpose purpose)
 {
     size_t count = node->machine.registry.workers.count;
     struct choice choice = {.node = node,
@@ -197,7 +204,7 @@ static size_t choose_round(struct node *node, bool is_requested, size_t max,
                                       .chosen = pass_on,
                                       .arg = &choice},
                             .chosen = chosen,
-                            .omits_stayed = omits_stayed};
+                            .purpose = purpose};
 
     if (count == 0 || !hot_workers_exist(node) || shedder_is_settling(node)) {
         return 0;
@@ -220,12 +227,12 @@ static size_t choose_round(struct node *node, bool is_requested, size_t max,
 size_t shedder_choose(struct node *node, bool is_requested, size_t max,
                       shedder_move_cb *chosen)
 {
-    return choose_round(node, is_requested, max, chosen, false);
+    return choose_round(node, is_requested, max, chosen, TO_SHOW);
 }
 
 bool shedder_can_help(struct node *node)
 {
-    return choose_round(node, true, 1, NULL, true) > 0;
+    return choose_round(node, true, 1, NULL, TO_TELL_NEED) > 0;
 }
 
 /* --- Moving --------------------------------------------------------------- */
@@ -258,12 +265,11 @@ static void enqueue(struct node *node, const struct planner_move *chosen,
 
 bool shedder_begin(struct node *node, bool is_requested)
 {
-    size_t count = shedder_choose(node, is_requested, ROUND_MOVES_MAX, enqueue);
+    size_t count =
+        choose_round(node, is_requested, ROUND_MOVES_MAX, enqueue, TO_MOVE);
 
     if (count > 0) {
         node->scheduling->shedder.began_ms = node->now_ms;
-        log_line(LOG_INFO, "shedding_load", "moves=%zu hot_workers=%u", count,
-                 (unsigned)node->scheduling->hot_workers.hot_count);
     }
     return count > 0;
 }
@@ -335,7 +341,7 @@ bool shedder_is_settling(const struct node *node)
     const struct shedder *shedder = &node->scheduling->shedder;
 
     return !list_is_empty(&shedder->moves) ||
-           !has_settled(node, shedder->moved_ms);
+           !shedding_has_settled(shedder->moved_ms, node->now_ms);
 }
 
 void shedder_reset(struct node *node)

@@ -127,6 +127,18 @@ static enum placement_condition condition_of(const struct worker *worker)
     unreachable();
 }
 
+/* The readings of an earlier lease are of sandboxes that have ended, and those
+ * of a starting worker are of its boot. */
+static const struct cpu_history *
+cpu_history_of(const struct worker *worker, const struct worker_local *local)
+{
+    static const struct cpu_history none;
+
+    return local->cpu_lease == worker->lease && worker->serves != SERVES_OWN
+               ? &local->cpu_history
+               : &none;
+}
+
 void selector_describe(struct node *node, struct worker *worker,
                        struct placement_candidate *ret_candidate)
 {
@@ -147,8 +159,49 @@ void selector_describe(struct node *node, struct worker *worker,
         ret_candidate->memory_committed += local->reserved.memory;
         ret_candidate->sandboxes += local->reserved_count;
         load_describe(&local->load, ret_candidate);
+        cpu_history_describe(cpu_history_of(worker, local),
+                             &node->scheduling->table.cpu_floor, ret_candidate);
         load_put_age(ret_candidate, worker_load_age(node, worker),
                      LOAD_PERIOD_MS);
+    }
+}
+
+static void add_cpu_reading(struct node *node, struct worker *worker,
+                            struct worker_local *local)
+{
+    struct placement_candidate row;
+
+    selector_describe(node, worker, &row);
+    load_describe(&local->load, &row);
+    local->cpu_history = *cpu_history_of(worker, local);
+    local->cpu_lease = worker->lease;
+    cpu_history_add(&local->cpu_history, row.cpu_load_permille);
+    if (planner_is_open(&row)) {
+        cpu_floor_add(&node->scheduling->table.cpu_floor, &local->cpu_history);
+    }
+}
+
+void worker_table_tick(struct node *node)
+{
+    struct worker_table *table = &node->scheduling->table;
+    struct registry *registry = &node->machine.registry;
+    struct worker *worker;
+    size_t position = 0;
+
+    if (node->now_ms < table->cpu_due_ms) {
+        return;
+    }
+    /* Late ticks must not add up. */
+    table->cpu_due_ms =
+        (node->now_ms / CPU_HISTORY_TICK_MS + 1) * CPU_HISTORY_TICK_MS;
+    table->cpu_floor = (struct cpu_floor){0};
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        struct worker_local *local = worker_local(node, worker);
+
+        if (local != NULL && worker->lease != 0) {
+            add_cpu_reading(node, worker, local);
+        }
+        registry_worker_changed(registry, worker);
     }
 }
 

@@ -14,6 +14,7 @@
 
 #include "base/attr.h"
 #include "placement/closeness.h"
+#include "placement/cpu_history.h"
 #include "placement/demands.h"
 #include "placement/places.h"
 #include "placement/workers.h"
@@ -76,6 +77,8 @@ struct worker_table {
     uint32_t lacking_count;
     uint32_t old_count;
     uint64_t full_until_ms; /* no worker is full for longer: full_workers.c */
+    struct cpu_floor cpu_floor;
+    uint64_t cpu_due_ms;
     struct label_index labels;
     struct resource_index resources;
     struct placement_places claims; /* by group; group_claims.c */
@@ -88,6 +91,10 @@ void worker_table_close(struct node *node);
 /* Writes the rows of all workers that have changed. On ERR_NOMEM some rows are
  * stale, and the next call continues. */
 int worker_table_refresh(struct node *node) MUST_USE;
+
+/* Records the CPU readings. Every member does, so that a new leader knows which
+ * loads have lasted. */
+void worker_table_tick(struct node *node);
 
 /* Clears all rows after the registry was replaced. */
 void worker_table_reset(struct node *node);
@@ -102,6 +109,8 @@ size_t worker_table_words(const struct worker_table *table);
 /* --- labels.c ------------------------------------------------------------- */
 
 void labels_init(struct label_index *index, uint64_t seed);
+
+/* Drops all label sets, after rows or labels have changed. */
 void labels_close(struct label_index *index);
 
 /* Builds the sets of all labels in the constraints. They are valid until labels
@@ -115,7 +124,7 @@ const uint64_t *labels_find(const struct worker_table *table,
 
 /* --- resources.c ---------------------------------------------------------- */
 
-/* Drops all label sets, after rows or labels have changed. */
+/* Drops what was counted, after rows or labels have changed. */
 void resources_close(struct resource_index *index);
 
 /* Gives each of these resources a column of the refreshed table, and sets the

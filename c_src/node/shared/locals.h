@@ -8,6 +8,8 @@
 #include "base/list.h"
 #include "node/shared/missing_code.h"
 #include "placement/closeness.h"
+#include "placement/cpu_history.h"
+#include "placement/heat.h"
 #include "placement/load.h"
 #include "placement/reachability.h"
 #include "registry/registry.h"
@@ -57,6 +59,8 @@ struct sandbox_local {
     bool is_sent_away;      /* its latest move was automatic */
     bool is_shed;           /* that move counts in its worker's `shed_count` */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
+    /* The load of the hot worker that it is leaving; otherwise zeros. */
+    struct heat_percents hot_load;
 };
 
 /* Returns the local record, and creates it if needed. NULL: no memory. */
@@ -70,9 +74,13 @@ struct worker_local {
     struct bytes name;         /* owned */
     uint64_t renewed_ms;       /* time when a renewal was last applied */
     uint64_t lost_ms;          /* when its last lease was lost; 0: it was not */
+    uint64_t lost_lease;       /* that lease */
+    uint64_t exited_lease;     /* the last whose process was seen to exit */
     uint64_t expire_index;     /* a proposed EXPIRE for this renewal */
     struct resources reserved; /* by proposed claims, not yet applied */
     uint32_t reserved_count;
+    struct cpu_history cpu_history;
+    uint64_t cpu_lease; /* whose readings that has */
     struct load load;
     uint64_t load_ms;    /* time of its report, or since when one is expected */
     uint64_t refused_ms; /* last warning that another node of this name was

@@ -41,9 +41,10 @@ struct ownership {
     struct bytes previous_worker;
     const char *cause;
     bool is_routine;
-    uint64_t previous_epoch;   /* 0: none */
-    uint64_t epoch;            /* 0: not claimed yet */
-    const char *previous_ends; /* name of that span; NULL: none */
+    struct heat_percents hot_load; /* of that worker, if it was hot */
+    uint64_t previous_epoch;       /* 0: none */
+    uint64_t epoch;                /* 0: not claimed yet */
+    const char *previous_ends;     /* name of that span; NULL: none */
     uint64_t began_us;
     uint64_t unplaced_us; /* 0: the previous owner still runs it, or none did */
     uint64_t claimed_us;
@@ -187,6 +188,10 @@ static void describe(const struct node *node, const struct ownership *ownership,
         span_add_text(root, "worker", event->worker->name);
     }
     span_add_text(root, "previous_worker", ownership->previous_worker);
+    if (heat_percents_are_set(ownership->hot_load)) {
+        span_add_number(root, "previous_cpu", ownership->hot_load.cpu);
+        span_add_number(root, "previous_memory", ownership->hot_load.memory);
+    }
     if (ownership->previous_epoch != 0) {
         link_epoch(node, root, "previous_ownership", ownership->previous_epoch);
     }
@@ -311,7 +316,12 @@ static void lost_owner(struct node *node, struct ownership *ownership,
         ownership = begin_unplaced(node, event);
     }
     if (ownership != NULL && ownership->unplaced_us == 0) {
+        const struct sandbox_local *local = event->sandbox->user_data;
+
         ownership->unplaced_us = loop_clock_us();
+        if (local != NULL) {
+            ownership->hot_load = local->hot_load;
+        }
     }
 }
 

@@ -156,6 +156,9 @@ void agent_died(struct node *node, struct agent *agent,
     if (!agent->is_proven_dead) {
         recorder_death(node, &run, cause);
     }
+    if (cause == JOURNAL_CAUSE_EXITED) {
+        worker_exits_tell(node, agent);
+    }
     /* The next tick submits the release, and repeats it until it is applied. */
     agent->is_proven_dead = true;
 }

@@ -93,6 +93,12 @@ void config_updates_event(struct node *node, const struct command_event *event);
 void config_updates_read(struct node *node, struct agent *agent,
                          struct bytes raw);
 
+/* --- worker_exits.c ------------------------------------------------------- */
+
+void worker_exits_tell(struct node *node, const struct agent *agent);
+int worker_exits_receive(struct node *node, struct link *link,
+                         struct bytes body, struct blob *shared) MUST_USE;
+
 /* --- agents.c ------------------------------------------------------------- */
 
 /* Describes the agent's run for the journal. */

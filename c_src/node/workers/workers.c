@@ -142,6 +142,7 @@ static int receive_running(struct node *node, struct link *link,
 }
 
 static const struct member_message messages[] = {
+    {.kind = "exited", .receive = worker_exits_receive},
     {.kind = "load", .receive = loads_receive},
     {.kind = "round_trips", .receive = round_trips_receive},
     {.kind = "unreachable", .receive = unreachable_receive},

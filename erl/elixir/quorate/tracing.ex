@@ -18,7 +18,8 @@ defmodule Quorate.Tracing do
   The node that measures a span is in parentheses.
 
     * `ownership` (leader) - the whole trace. `cause`: `created`, `woken`, `moved`, `handed_over`,
-      `lease_expired`, `worker_exited`, `failed`, `retried` or `restored`
+      `lease_expired`, `worker_exited`, `failed`, `retried` or `restored`. After a move away from a
+      hot worker, `previous_cpu` and `previous_memory` are the load of `previous_worker`, in percent
     * `lease_expiry` (leader) - from the previous owner's last renewal until its lease ends
     * `handover` (leader) - from the decision to move until the previous owner reports its stop
     * `placement` (leader) - from having no owner until the new one is committed

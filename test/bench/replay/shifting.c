@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The decisions are those of placement/heat.h and placement/shedding.h. Their
- * timing imitates node/scheduling/shedder.c. */
+ * The decisions are those of placement/heat.h and placement/shedding.h. Only
+ * the measurements and the moves are simulated. */
 #include "bench/replay/shifting.h"
 
 #include "base/ensure.h"
@@ -35,6 +35,8 @@ struct shifting {
     struct tenant tenants[SANDBOXES];
     uint64_t demands[WORKERS];
     struct heat heats[WORKERS];
+    struct shedding_evidence evidence[WORKERS];
+    uint32_t coolest;
     struct shedding_offer offers[SANDBOXES];
     struct shifting_result result;
 };
@@ -75,6 +77,8 @@ static void move_tenant(void *arg, const struct planner_move *move)
 
     world->demands[tenant->worker] -= tenant->demand;
     world->demands[move->to] += tenant->demand;
+    world->evidence[tenant->worker].moved_ms = world->now_ms;
+    world->evidence[move->to].moved_ms = world->now_ms;
     tenant->worker = move->to;
     tenant->shed_ms = world->now_ms;
     world->moved_ms = world->now_ms;
@@ -100,14 +104,19 @@ static void measure(struct shifting *world)
         }
         coolest = u64_min(coolest, heat_sum(world->heats[i].load));
     }
+    world->coolest = (uint32_t)coolest;
     for (size_t i = 0; i < WORKERS; i++) {
-        heat_compare(&world->heats[i], (uint32_t)coolest, world->now_ms);
+        heat_compare(&world->heats[i], world->coolest, world->now_ms);
     }
 }
 
 /* On an overloaded worker, a sandbox gets less than it needs. */
 static void sample(struct shifting *world)
 {
+    for (size_t i = 0; i < WORKERS; i++) {
+        world->evidence[i].sample_from_ms = world->evidence[i].sample_ms;
+        world->evidence[i].sample_ms = world->now_ms;
+    }
     for (size_t i = 0; i < SANDBOXES; i++) {
         struct tenant *tenant = &world->tenants[i];
 
@@ -150,19 +159,21 @@ static void shed(struct shifting *world)
     if (world->now_ms % SAMPLE_MS == SAMPLE_MS - 1000) {
         sample(world);
     }
-    if (world->now_ms <= world->moved_ms + HEAT_SETTLE_MS) {
+    if (!shedding_has_settled(world->moved_ms, world->now_ms)) {
         return;
     }
     for (size_t i = 0; i < WORKERS; i++) {
-        workers[i] =
-            (struct shedding_worker){.row.sandboxes = SANDBOXES,
-                                     .load = {world->heats[i].load[HEAT_CPU]},
-                                     .total = {FULL, FULL},
-                                     .is_target = world->heats[i].hot_ms == 0};
+        workers[i] = (struct shedding_worker){
+            .row.sandboxes = SANDBOXES,
+            .load = {world->heats[i].load[HEAT_CPU]},
+            .total = {FULL, FULL},
+            .is_target =
+                world->heats[i].hot_ms == 0 &&
+                shedding_takes_part(&world->evidence[i], world->now_ms)};
     }
     for (size_t i = 0; i < WORKERS; i++) {
-        if (!workers[i].is_target &&
-            world->now_ms >= world->heats[i].hot_ms + HEAT_SETTLE_MS) {
+        if (shedding_is_source(&world->evidence[i], world->coolest, false,
+                               world->now_ms)) {
             shedding_choose(&round, i, world->offers, offer(world, i));
         }
     }
@@ -202,6 +213,9 @@ struct shifting_result shifting_run(enum shifting_method method, uint64_t seed)
     rng_init(&world->noise, ~seed);
     for (size_t i = 0; i < SANDBOXES; i++) {
         world->tenants[i].worker = i / EACH;
+    }
+    for (size_t i = 0; i < WORKERS; i++) {
+        world->evidence[i].heat = &world->heats[i];
     }
     for (world->now_ms = 1000; world->now_ms <= END_MS; world->now_ms += 1000) {
         if (world->now_ms % SHIFT_MS == 0) {

@@ -119,6 +119,8 @@ the_cause_is_shed_unless_it_must_stay(Config) ->
     {Servers, _} = {servers(A, "a", 8), servers(B, "b", 8)},
     [Pinned, Vetoed, Bound, Free] = use(A, lists:sublist(Servers, 3, 4), {binary, 70}),
     ok = ask(A, pin, [Pinned]),
+    #{member := Member} = ?config(cluster, Config),
+    {200, _} = quorate_ct:ask(A, Member, {quorate, dashboard}, [<<"events">>]),
     ok = quorate_ct:call(A, persistent_term, put, [{veto, Vetoed}, true]),
     ok = ask(A, label_worker, [Node, #{disk => ssd}]),
     ok = ask(A, change_sandbox, [Bound, #{placement => #{required => #{disk => ssd}}}]),
@@ -128,7 +130,27 @@ the_cause_is_shed_unless_it_must_stay(Config) ->
     ok = ask(A, resume_moves, []),
     await(shed, fun() -> counts([A, B]) =:= [7, 9] end),
     assert_quiet(A),
-    ?assertEqual(Before#{Free := map_get(node, B)}, ct_loaded:owners(A)).
+    ?assertEqual(Before#{Free := map_get(node, B)}, ct_loaded:owners(A)),
+    the_worker_and_its_load_are_named(?config(cluster, Config), A, Free).
+
+the_worker_and_its_load_are_named(#{context := Context, member := Member}, Worker, Id) ->
+    Name = atom_to_binary(map_get(node, Worker)),
+    ?assertMatch({match, _}, re:run(quorate_ct:log_of(Context, Member),
+                                    ["shedding_load .* worker=", Name, " cpu=\\d+ memory=90"])),
+    Get = fun(Path) ->
+        {200, Json} =
+            quorate_ct:ask(Worker, Member, {quorate, dashboard}, [iolist_to_binary(Path)]),
+        ct_json:decode(Json)
+    end,
+    ?assertMatch(#{<<"owners">> := [#{<<"worker">> := Name, <<"cause">> := <<"handed_over">>,
+                                      <<"load">> := #{<<"memory">> := 90}} | _]},
+                 Get(["sandbox?id=", uri_string:quote(Id)])),
+    ?assertMatch([#{<<"cause">> := <<"moved">>, <<"previous_worker">> := Name}],
+                 [Keys || #{<<"attributes">> := #{<<"previous_memory">> := 90} = Keys}
+                              <- Get(["traces?id=", uri_string:quote(Id)])]),
+    ?assertMatch([#{<<"worker">> := Name, <<"cpu">> := _, <<"memory">> := _} | _],
+                 [Fields || #{<<"event">> := <<"shedding_load">>, <<"fields">> := Fields}
+                                <- map_get(<<"events">>, Get("events"))]).
 
 %% Its memory is in another virtual machine than the worker's.
 an_isolated_tree_is_shed(Config) ->

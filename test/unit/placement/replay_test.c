@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A short form of `make replay`: recorded arrivals, and everything goes wrong.
  */
+#include "bench/replay/bursts.h"
 #include "bench/replay/replay.h"
 #include "bench/replay/shifting.h"
 #include "lib/test.h"
@@ -112,6 +113,24 @@ static void shedding_follows_a_shifting_load(void **state)
     assert_true(3 * with.overloaded_s < without.overloaded_s);
 }
 
+static void only_a_lasting_difference_directs_a_burst(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < 10 * BURST_READINGS; seed++) {
+        struct burst_setup setup = {.readings =
+                                        (enum burst_readings)(seed / 10),
+                                    .has_caller = seed % 2 == 1};
+        struct burst_result result = burst_run(setup, seed);
+
+        setup.uses_latest = true;
+        if (setup.readings == BURST_HOT) {
+            assert_true(result.first <= burst_run(setup, seed).first);
+        } else {
+            assert_true(result.fullest <= 1.25);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -122,6 +141,7 @@ int main(void)
         cmocka_unit_test(old_reports_mislead_others),
         cmocka_unit_test(a_seed_determines_all),
         cmocka_unit_test(shedding_follows_a_shifting_load),
+        cmocka_unit_test(only_a_lasting_difference_directs_a_burst),
     };
 
     return cmocka_run_group_tests_name("replay", tests, NULL, NULL);

@@ -248,11 +248,71 @@ static void heat_that_follows_a_sandbox_ends_its_moves(void **state)
     assert_true(heat_may_shed_again(&heat, shed_ms));
 }
 
+static void no_target_is_filled_beyond_the_ceiling(void **state)
+{
+    (void)state;
+    add(0, 5, 20 * POINT, 0);
+    cluster.workers[0].load[HEAT_MEMORY] = 90 * POINT;
+    cluster.workers[1].load[HEAT_CPU] = 66 * POINT;
+    cluster.workers[2].load[HEAT_CPU] = 65 * POINT;
+    assert_int_equal(shed(false), 1);
+    assert_int_equal(cluster.workers[2].row.sandboxes, 1);
+}
+
+static void a_target_stays_clearly_cooler_than_the_source_was(void **state)
+{
+    (void)state;
+    add(0, 1, 0, 50 * POINT);
+    cluster.workers[0].load[HEAT_MEMORY] = 74 * POINT;
+    assert_int_equal(shed(false), 0);
+    cluster.workers[0].load[HEAT_MEMORY] = 75 * POINT;
+    assert_int_equal(shed(false), 1);
+}
+
+static void a_source_needs_lasting_heat_and_a_sample_of_it(void **state)
+{
+    enum { HOT = 100000, LATER = HOT + HEAT_SETTLE_MS };
+    static const struct {
+        uint64_t moved_ms, from_ms, sample_ms, now_ms;
+        uint32_t coolest_cpu;
+        bool is_requested, is_source;
+    } rows[] = {
+        {0, HOT, HOT, LATER, 0, false, true},
+        {0, HOT, HOT, LATER - 1, 0, false, false},
+        {0, HOT, HOT, LATER - 1, 0, true, true},
+        {HOT + 1, HOT, HOT, LATER, 0, true, false},
+        {0, HOT, HOT, HOT + 60001, 0, true, false},
+        {0, HOT - 1, HOT, LATER, 0, true, false},
+        /* Memory has made it hot, which a sample shows at once. */
+        {0, HOT - 1, HOT, LATER, 80 * POINT, true, true},
+        {0, HOT - 1, HOT - 1, LATER, 80 * POINT, true, false},
+    };
+    const struct heat heat = {
+        .load = {90 * POINT, 90 * POINT}, .ticks = 1000, .hot_ms = HOT};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const struct shedding_evidence evidence = {
+            .heat = &heat,
+            .moved_ms = rows[i].moved_ms,
+            .sample_ms = rows[i].sample_ms,
+            .sample_from_ms = rows[i].from_ms};
+
+        assert_int_equal(shedding_is_source(&evidence, rows[i].coolest_cpu,
+                                            rows[i].is_requested,
+                                            rows[i].now_ms),
+                         rows[i].is_source);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_setup(name, set_up)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_source_needs_lasting_heat_and_a_sample_of_it),
+        TEST(no_target_is_filled_beyond_the_ceiling),
+        TEST(a_target_stays_clearly_cooler_than_the_source_was),
         TEST(only_the_busy_sandboxes_move),
         TEST(the_threshold_is_40_points),
         TEST(many_light_sandboxes_add_up),

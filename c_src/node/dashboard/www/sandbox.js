@@ -45,7 +45,8 @@ function owners({sandbox, owners: earlier, owners_since: since}, {status}) {
   return card('Owners', muted(`since ${time(since)}`),
     h('ol.owners',
       sandbox && sandbox.worker && owner(tone, sandbox.worker, sandbox.epoch, title, 'now'),
-      earlier.map(({worker, epoch, cause, ended}) => owner(CAUSES[cause][0], worker, epoch, CAUSES[cause][1],
+      earlier.map(({worker, epoch, cause, ended, load}) => owner(CAUSES[cause][0], worker, epoch,
+        CAUSES[cause][1] + (load ? `; the worker was hot: CPU ${load.cpu} %, memory ${load.memory} %` : ''),
         ended === null ? 'before this member started' : `until ${time(ended)}`))),
     earlier.length === 0 && h('p.muted', 'This member has seen no earlier owner.'));
 }

@@ -42,12 +42,13 @@ function trace(rows, i) {
   const {span: root} = rows[0];
   const begin = Math.min(...rows.map((row) => row.start));
   const length = Math.max(...rows.map((row) => row.start + row.span.duration)) - begin;
-  const {cause, previous_worker: from, worker: to} = root.attributes;
+  const {cause, previous_worker: from, worker: to, previous_cpu: cpu, previous_memory: memory} = root.attributes;
   return h('details.trace', {open: i === 0 && ''},
     h('summary',
       h('strong.text', cause ? words(cause) : root.name),
       root.error && pill('critical', root.error),
       h('span.muted.text', [from, to].filter(Boolean).join(' → ')),
+      cpu !== undefined && pill('warning', `left at CPU ${cpu} %, memory ${memory} %`),
       h('time.muted', time(begin / 1000)),
       h('strong', latency(length / 1000))),
     h('ol', rows.map((row) => spanRow(row, begin, length || 1))),

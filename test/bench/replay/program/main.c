@@ -3,6 +3,7 @@
  *   replay DATA [PLOT]
  * PLOT: an SVG file to write. Exit code 1: a bar was missed. */
 #include "base/ensure.h"
+#include "bench/replay/bursts.h"
 #include "bench/replay/plot.h"
 #include "bench/replay/replay.h"
 #include "bench/replay/shifting.h"
@@ -303,6 +304,54 @@ static bool check_shifting(void)
     return is_met;
 }
 
+/* Random readings sometimes stay apart for so long that they rightly count. So
+ * one burst in a hundred may be uneven. */
+static bool check_burst(const char *name, struct burst_setup setup)
+{
+    enum { BURSTS = 1000 };
+    double first[2] = {0};
+    int uneven[2] = {0};
+
+    (void)printf("%-8s %-11s", name,
+                 setup.has_caller ? "servers" : "sandboxes");
+    for (int i = 0; i < 2; i++) {
+        double fullest = 0;
+
+        setup.uses_latest = i == 1;
+        for (uint64_t seed = 1; seed <= BURSTS; seed++) {
+            struct burst_result result = burst_run(setup, seed);
+
+            fullest += result.fullest / BURSTS;
+            first[i] += (double)result.first / BURSTS;
+            uneven[i] += result.fullest > 1.25;
+        }
+        (void)printf(" %12.2f %7d %6.0f", fullest, uneven[i], first[i]);
+    }
+    (void)printf("\n");
+    return setup.readings == BURST_HOT ? first[0] <= first[1]
+                                       : uneven[0] <= BURSTS / 100;
+}
+
+static bool check_bursts(void)
+{
+    static const char *const names[] = {"jumping", "boot", "dip", "hot"};
+    bool is_met = true;
+
+    (void)printf("\nbursts: 1,000 times 900 without resources on three "
+                 "workers. The fullest over\nthe mean, the bursts above 1.25, "
+                 "and what the first worker gets\n%-20s %27s %27s\n",
+                 "CPU readings", "by what has lasted", "by the latest");
+    for (int i = 0; i < 2 * BURST_READINGS; i++) {
+        const struct burst_setup setup = {
+            .readings = (enum burst_readings)(i / 2), .has_caller = i % 2 == 1};
+
+        is_met = check_burst(names[i / 2], setup) && is_met;
+    }
+    (void)printf("%s  only a lasting difference directs a burst\n",
+                 is_met ? "ok    " : "MISSED");
+    return is_met;
+}
+
 static void write_plot(const char *path)
 {
     static const struct {
@@ -358,6 +407,7 @@ int main(int argc, char *argv[])
     is_good = check_moves() && is_good;
     is_good = check_join(argv[1]) && is_good;
     is_good = check_shifting() && is_good;
+    is_good = check_bursts() && is_good;
     if (argc == 3) {
         write_plot(argv[2]);
     }

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/internal.h"
+#include "node/workers/internal.h"
 #include "unit/node/fixture.h"
 
 #include <string.h>
@@ -261,6 +262,35 @@ static void the_failover_of_one_worker_never_waits(void **state)
     assert_false(arrivals_are_awaited(f->node));
 }
 
+/* Only the member of these workers sees the exit, whichever member leads. */
+static void a_worker_that_has_exited_is_not_awaited(void **state)
+{
+    struct fixture *f = *state;
+    const struct bytes name = bytes_of_string("b@127.0.0.1");
+    struct remote *first;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    await(f, fixture_leader(f) != NULL && f->members[0].node->is_ready &&
+                 f->members[1].node->is_ready && f->members[2].node->is_ready);
+    fixture_keep_leases(f);
+    first = fixture_worker(f, 0, "a@127.0.0.1", "[]");
+    (void)fixture_worker(f, 1, "b@127.0.0.1", "[]");
+    lose(f, first, "a@127.0.0.1");
+    come_back(f, first, "a@127.0.0.1");
+    agent_died(f->node, agents_find(f->node, name), JOURNAL_CAUSE_EXITED);
+    await(f, worker_of(f, "b@127.0.0.1")->lease == 0);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        const struct node *node = f->members[i].node;
+
+        await(f,
+              registry_worker(&node->machine.registry, name) != NULL &&
+                  registry_worker(&node->machine.registry, name)->lease == 0);
+        assert_false(arrivals_are_awaited(node));
+    }
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -277,6 +307,8 @@ int main(void)
         TEST(restarts_wait_for_workers_that_were_lost_together),
         TEST(a_worker_that_stays_away_delays_restarts_briefly),
         TEST(the_failover_of_one_worker_never_waits),
+        cmocka_unit_test_setup_teardown(a_worker_that_has_exited_is_not_awaited,
+                                        fixture_three, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * What workers report of their load, and what the selector gets of it. */
+#include "node/scheduling/internal.h"
 #include "node/workers/internal.h"
 #include "unit/node/fixture.h"
 
@@ -24,6 +25,14 @@ static void report(struct fixture *f, struct remote *worker, const char *load)
     (void)ask(f, worker, "quorate", "version", "[]");
     f->node->workers->loads_due_ms = 0;
     loads_tick(f->node);
+}
+
+static void let_readings_last(struct fixture *f)
+{
+    for (int i = 0; i < CPU_HISTORY_READINGS; i++) {
+        f->node->scheduling->table.cpu_due_ms = 0;
+        worker_table_tick(f->node);
+    }
 }
 
 static void assert_chosen(struct fixture *f, struct remote *remote,
@@ -89,8 +98,52 @@ static void waiting_counts_like_use(void **state)
     for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
         report(f, a, loads[i]);
         report(f, a, loads[i]);
+        let_readings_last(f);
         assert_chosen(f, a, B);
     }
+}
+
+static uint16_t counted_cpu(struct fixture *f, const char *name)
+{
+    const struct worker_table *table = &f->node->scheduling->table;
+
+    assert_ok(worker_table_refresh(f->node));
+    return table->figures.rows[note_of(f, name)->row].cpu_load_permille;
+}
+
+static void a_cpu_reading_counts_when_it_has_lasted(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a;
+
+    fixture_keep_leases(f);
+    f->node->scheduling->table.cpu_due_ms = UINT64_MAX;
+    a = fixture_worker(f, 0, A, "[]");
+    report(f, a, "#{cpu => 95, memory => 5}");
+    report(f, fixture_worker(f, 1, B, "[]"), "#{cpu => 20, memory => 5}");
+    assert_int_equal(counted_cpu(f, A), counted_cpu(f, B));
+    let_readings_last(f);
+    assert_int_equal(counted_cpu(f, A), 950);
+    assert_int_equal(counted_cpu(f, B), 200);
+}
+
+static void a_heavy_sandbox_goes_by_the_latest_reading(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a;
+
+    fixture_keep_leases(f);
+    a = fixture_worker(f, 0, A, "[]");
+    report(f, a, "#{cpu => 5, memory => 5}");
+    report(f, fixture_worker(f, 1, B, "[]"), "#{cpu => 40, memory => 5}");
+    let_readings_last(f);
+    f->node->scheduling->table.cpu_due_ms = UINT64_MAX;
+    report(f, a, "#{cpu => 100, memory => 5}");
+    report(f, a, "#{cpu => 100, memory => 5}");
+    assert_chosen(f, a, A);
+    assert_has(
+        ask(f, a, "node_selector", "select_optimal_node", "[#{cpu => 500}]"),
+        B);
 }
 
 static void an_old_report_makes_a_worker_the_last_choice(void **state)
@@ -120,6 +173,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(wrong_figures_are_counted_and_cost_no_lease),
         TEST(jumps_and_small_changes_have_no_effect),
+        TEST(a_cpu_reading_counts_when_it_has_lasted),
+        TEST(a_heavy_sandbox_goes_by_the_latest_reading),
         TEST(waiting_counts_like_use),
         TEST(an_old_report_makes_a_worker_the_last_choice),
     };
