@@ -218,7 +218,6 @@ static void look_at(struct node *node, size_t source)
     for (size_t i = 0; i < count; i++) {
         begin_move(node, &moves[i]);
     }
-    refresh(node); /* the next pass counts the reservations */
 }
 
 /* Beyond a partition there may be workers that are about to lose their leases,
@@ -365,7 +364,11 @@ void rebalancer_turn(struct node *node)
         rebalancer->due_ms = node->now_ms + NEXT_MS;
         return;
     }
-    if (!rebalancer->is_planning && !begin_plan(node)) {
+    if (rebalancer->is_planning) {
+        /* The next pass must count the new reservations, and must not count at
+         * their source the sandboxes whose moves have just ended. */
+        refresh(node);
+    } else if (!begin_plan(node)) {
         rebalancer->due_ms = node->now_ms + NEXT_MS;
         return;
     }

@@ -172,6 +172,31 @@ static void a_shed_sandbox_rests_after_a_slow_start(void **state)
     assert_int_not_equal(sandbox_local(sandbox)->shed_ms, 0);
 }
 
+static void a_plan_sees_the_moves_that_end_between_its_turns(void **state)
+{
+    struct fixture *f = *state;
+    struct rebalancer *rebalancer = &f->node->scheduling->rebalancer;
+    struct remote *a = given_uneven(f);
+
+    rebalancer->due_ms = UINT64_MAX;
+    assert_string_equal(ask(f, a, "load_rebalancer", "resume", "[]"), "ok");
+    rebalancer->due_ms = 0;
+    rebalancer->calm_ms = 0;
+    rebalancer->tasks_until_ms = UINT64_MAX;
+    rebalancer->run = RUN_DUE;
+    rebalancer_turn(f->node);
+    assert_true(rebalancer->is_planning);
+    rebalancer->due_ms = UINT64_MAX;
+    await(f, worker_of(f, B)->awaited_count == 1);
+    say(f, a, "handed_over", sandbox_of(f, "s")->is_moving ? "s" : "t",
+        "shutdown");
+    await(f, worker_of(f, B)->sandbox_count == 1);
+    rebalancer->due_ms = 0;
+    rebalancer_turn(f->node);
+    assert_int_equal(rebalancer->workers.rows[0].sandboxes, 1);
+    assert_int_equal(rebalancer->workers.rows[1].sandboxes, 1);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -182,6 +207,7 @@ int main(void)
         TEST(filling_a_new_worker_is_not_shedding),
         TEST(a_vetoed_move_is_not_shedding),
         TEST(a_shed_sandbox_rests_after_a_slow_start),
+        TEST(a_plan_sees_the_moves_that_end_between_its_turns),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
