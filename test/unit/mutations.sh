@@ -149,5 +149,9 @@ try shed_a_host_loses_no_load c_src/placement/shedding.c \
     placement/shedding_test workers_on_one_host_lose
 try exit_is_not_told c_src/node/workers/worker_exits.c '/links_tell_members/d' \
     node/scheduling/scheduler_test a_worker_that_has_exited_is_not_awaited
+try plan_keeps_old_rows c_src/node/scheduling/rebalancer.c '/^        refresh(node);/d' \
+    node/scheduling/rebalancer_test a_plan_sees_the_moves
+try passing_cpu_counts c_src/placement/cpu_history.c 's/LATEST_PART = 10/LATEST_PART = 1/' \
+    placement/replay_test only_a_lasting_difference
 
 conclude

@@ -283,10 +283,13 @@ static void a_worker_that_has_exited_is_not_awaited(void **state)
     await(f, worker_of(f, "b@127.0.0.1")->lease == 0);
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         const struct node *node = f->members[i].node;
+        const struct worker_local *local;
 
         await(f,
               registry_worker(&node->machine.registry, name) != NULL &&
                   registry_worker(&node->machine.registry, name)->lease == 0);
+        local = map_get(&node->worker_locals, name);
+        await(f, local->exited_lease != 0);
         assert_false(arrivals_are_awaited(node));
     }
 }
