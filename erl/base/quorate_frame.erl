@@ -35,7 +35,7 @@
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
-                 | {tree, crashed | call_failed | root_exited
+                 | {tree, crashed | call_failed | root_exited | {code_change_skipped, binary()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
@@ -150,6 +150,7 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
     ?IS_NAME(NotCarried) andalso ?IS_NAME(SetAside) andalso ?IS_NAME(LeftOut)
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
+is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
 is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);

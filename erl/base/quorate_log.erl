@@ -5,7 +5,9 @@
 %% itself.
 -module(quorate_log).
 
--export([text/1, lines/2, characters/1, utf8/1]).
+-export([text/1, lines/2, characters/1, utf8/1, is_first/1]).
+
+-define(SUBJECTS_MAX, 4096).
 
 %% @doc Returns one line of printable UTF-8. Other bytes, and the backslash, become `\xNN'.
 -spec text(term()) -> binary().
@@ -29,6 +31,16 @@ characters(Bytes) -> characters(Bytes, "").
 %% @doc Writes the bytes that aren't UTF-8 as `\xNN', and changes nothing else.
 -spec utf8(unicode:chardata()) -> binary().
 utf8(Text) -> utf8(iolist_to_binary(bytes(Text)), <<>>).
+
+%% @doc Returns whether this node warns of a subject for the first time. Subjects may come from
+%% data, so only a limited number of their hashes is kept.
+-spec is_first(Subject :: term()) -> boolean().
+is_first(Subject) ->
+    Key = {?MODULE, erlang:phash2(Subject, ?SUBJECTS_MAX)},
+    case persistent_term:get(Key, first) of
+        first -> ok = persistent_term:put(Key, logged), true;
+        logged -> false
+    end.
 
 %% Internals
 

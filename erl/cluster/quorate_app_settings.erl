@@ -47,6 +47,7 @@
 %%   isolation    #{keeper, bubblewrap, cgroup}: how this node isolates sandboxes
 %%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
 %%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
+%%   tree_rules   rules for the children of all trees (quorate_tree_config)
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
@@ -62,7 +63,7 @@
 %% The settings that only the application has, and those whose name a member has too.
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  stop_timeout, isolation, releases, time_zone_database]).
+                  stop_timeout, isolation, releases, time_zone_database, tree_rules]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
                   state_store, expected_nodes, postgres_failover]).
@@ -93,6 +94,7 @@
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     zone => binary(), time_zone_database => module(),
+                    tree_rules => quorate_tree_config:rules(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     limits => #{quorate_limit:name() => quorate_limit:limit()},
@@ -126,7 +128,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
-                               time_zone_database(Known),
+                               time_zone_database(Known), tree_rules(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
@@ -154,6 +156,14 @@ arguments(#{name := Name, data_dir := DataDir, listen := Listen, members := Memb
     ++ tls_arguments(Tls).
 
 %% Internals
+
+tree_rules(#{tree_rules := Given}) ->
+    case quorate_tree_config:check(Given) of
+        {ok, Rules} -> #{tree_rules => Rules};
+        {error, Text} -> throw({invalid, Text})
+    end;
+tree_rules(_) ->
+    #{}.
 
 releases(#{releases := Given}) ->
     case quorate_release:settings(Given) of

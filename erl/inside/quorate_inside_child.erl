@@ -53,6 +53,7 @@ prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
     true = group_leader(quorate_group_leader:start(), self()),
     ok = logger:set_process_metadata(#{sandbox => Id}),
     ok = quorate_server_table:new(),
+    ok = quorate_tree_config:configure(map_get(tree_rules, Order)),
     prepare_server(Order).
 
 prepare_server(#{server := Start, context := #{id := Id}}) ->

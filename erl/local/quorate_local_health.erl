@@ -11,7 +11,7 @@ report() ->
     Summary = quorate_server_findings:summary(),
     Notes = [note(Name, Id, Text) || Name <- [trees_not_carried, tree_states_set_aside,
                                               tree_parts_left_out, checkpoints_lose_state,
-                                              states_not_starting],
+                                              code_change_skipped, states_not_starting],
                                      {Id, Text} <- element(2, maps:get(Name, Summary, {0, []}))],
     #{verdict => ok, member => local, findings => [], more => 0, notes => Notes}.
 
@@ -41,6 +41,10 @@ texts(tree_parts_left_out) ->
       action => <<"Its state is saved without that part, which is lost when the tree sleeps or "
                   "restarts.">>,
       advice => <<"The `hints` of `Quorate.Tree.info/1` name each child and remedy.">>};
+texts(code_change_skipped) ->
+    #{meaning => <<"A child has a new version, but only its adapter has converted its state.">>,
+      action => <<"`code_change` gets only an unchanged adapter's value of the state's shape.">>,
+      advice => <<"Check that the adapter's `restore/2` converts older values.">>};
 texts(tree_states_set_aside) ->
     #{meaning => <<"A tree has saved states that none of its children has taken, or messages that "
                    "keep crashing a child.">>,

@@ -45,7 +45,7 @@ compute() ->
     Skipped = skipped_paths(),
     Sums = [checksum(Module) || Module <- code:all_available(), counts(Module, Skipped)],
     Rest = {erlang:system_info(version), application:get_key(quorate, vsn),
-            application:get_env(quorate, tree_rules)},
+            quorate_tree_config:rules()},
     <<Code:56, _/binary>> = erlang:md5([<<(erlang:phash2(Rest)):32>> | lists:sort(Sums)]),
     Code.
 

@@ -104,6 +104,10 @@ ensure_once(Id, Spec, Options) ->
              end,
     case Answer of
         {ok, #{epoch := Epoch} = Sandbox} ->
+            ok = case Before of
+                     {error, not_found} -> ok;
+                     _ -> quorate_ensured_rules:check(map_get(id, Sandbox), Options)
+                 end,
             Until = Asked + quorate_client:timeout(Options),
             case {quorate_locator:await(Id, Sandbox, Until), Before} of
                 {{error, Why}, {ok, #{epoch := Epoch}}}

@@ -19,14 +19,14 @@
 -callback report(quorate:id(), kind(), binary() | earlier) -> ok.
 -callback clear(quorate:id(), kind()) -> ok.
 
--type kind() :: tree | set_aside | left_out | lossy
+-type kind() :: tree | set_aside | left_out | skipped | lossy
               | timer | load | work | held | projection | replaced | horizon | hung | hung_job
               | transaction | waiting
               | start. % kept by quorate_start_failures
 %% Where the check of each table continues.
 -type positions() :: #{kind() => quorate:id()} | resting.
 
--define(KINDS, [tree, set_aside, left_out, lossy,
+-define(KINDS, [tree, set_aside, left_out, skipped, lossy,
                 timer, load, work, held, projection, replaced, horizon, hung, hung_job,
                 transaction, waiting]).
 -define(ENTRIES_MAX, 10000).
@@ -102,6 +102,7 @@ summary() ->
                                        {trees_not_carried, tree},
                                        {tree_states_set_aside, set_aside},
                                        {tree_parts_left_out, left_out},
+                                       {code_change_skipped, skipped},
                                        {checkpoints_lose_state, lossy},
                                        {request_horizon_ahead, horizon},
                                        {work_replaced, replaced}, {servers_hung, hung},
@@ -134,6 +135,7 @@ handle_info(_, Positions) ->
 table(tree) -> quorate_trees_not_carried;
 table(set_aside) -> quorate_tree_states_set_aside;
 table(left_out) -> quorate_tree_parts_left_out;
+table(skipped) -> quorate_code_change_skipped;
 table(lossy) -> quorate_checkpoints_lose_state;
 table(timer) -> quorate_timers_failing;
 table(work) -> quorate_work_failing;

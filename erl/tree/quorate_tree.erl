@@ -108,7 +108,8 @@ run(_, _, _) ->
     {error, {badarg, function}}.
 
 %% @doc Lists the processes of a tree, what can't be carried now, and the states that are set aside.
-%% `hints' has the timers, messages and registrations that are left out of a carried process.
+%% `hints' has the timers, messages and registrations that are left out of a carried process, and
+%% the rules that can't apply.
 %% A tree that stays busy for half a second is described as it was last seen.
 -spec info(quorate:target()) -> result(info()).
 info(Id) -> quorate_tree_client:request(Id, info, false, ?TIMEOUT_MS).
@@ -155,7 +156,9 @@ decode(Stored) ->
 %% times, anonymous functions, fixed names, writes to outside tables, a `terminate' that sends
 %% messages, and children that differ after the restores. `hints' has findings that a working tree
 %% may have too: those of {@link info/1}, servers that act before their restore, monotonic
-%% deadlines, and `is_process_alive' with outside pids. Errors:
+%% deadlines, `is_process_alive' with outside pids, and an `init' that reads the configuration or
+%% returns another state after the exercise. To see that, it also starts the tree twice before the
+%% exercise and once after it. Errors:
 %% `{start_failed, Reason}'; `{badarg, isolation}', because the code would run unconfined.
 -spec check(quorate:spec() | module() | {module(), term()}, options() | quorate:opts(map()),
             Exercise :: fun((Root :: pid()) -> term())) -> {ok, report()} | {error, term()}.

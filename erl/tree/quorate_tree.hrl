@@ -20,6 +20,7 @@
          %% `either' the supervisor had no hook yet. With `unknown' it can't be started again.
          origin = init :: init | request | either | unknown,
          request = none :: quorate_tree_hook:request() | none,
+         request_of_init = none :: quorate_tree_hook:request() | none, % only until it is matched
          restarts = 0 :: non_neg_integer(),
          %% These are `none' for a process that has no hook.
          first = none :: quorate_tree_process:first() | none,

@@ -44,7 +44,7 @@ problems(Path, Id, Tree, {Options, Until} = Context) ->
     Named = fun(Own) ->
                     [quorate_tree_report:problem(Path, Module, Each) || Each <- Own ++ tables(Pid)]
             end,
-    case {quorate_tree_walk:rule(Id, Module, carry, Options), Tree} of
+    case {quorate_tree_rules:rule(Id, Module, carry, Options), Tree} of
         {fresh, _} ->
             [];
         {Rule, {server, _}} when Kind =:= server ->

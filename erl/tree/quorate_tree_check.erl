@@ -41,8 +41,10 @@ tree_options(#{isolation := Policy}) when Policy =/= false, Policy =/= nil ->
 tree_options(#{tree := Tree}) -> quorate_tree_spec:user_options(Tree);
 tree_options(Options) -> quorate_tree_spec:user_options(Options).
 
-run(Tree, Exercise) ->
+run({_, Options} = Tree, Exercise) ->
     try
+        element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
+        [First, Second] = [first_states(Tree) || _ <- [1, 2]],
         {{Report, Value, Watched}, Facts} =
             observed(Tree, undefined,
                      fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
@@ -50,17 +52,36 @@ run(Tree, Exercise) ->
         Flushes = [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
                    || #{path := Path, module := Module, pid := Pid} <- Watched,
                       #{Pid := #{terminate_sends := true}} <- [Facts]],
+        Outside = quorate_tree_sources:of_first_states(First, Second, first_states(Tree), Options),
         {Last, OfRestores} = restore_twice(Tree, Value),
         #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
         Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
                               ++ differences(Value, Last, Problems)),
-        {ok, Report#{warnings := Warnings, hints := lists:uniq(Hints ++ OfRestores) -- Warnings}}
+        {ok, Report#{warnings := Warnings,
+                     hints := lists:uniq(Hints ++ OfRestores ++ Outside) -- Warnings}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
     end.
 
+%% A failure is left to the start for the exercise, which reports it.
+first_states(Tree) ->
+    Read = fun(Wrapper) -> {ask(Wrapper, checkpoint), ask(Wrapper, info)} end,
+    try with_tree(Tree, undefined, fun() -> ok end, Read) of
+        {{Value, _}, #{children := Children}} ->
+            ok = drop_messages_about(local_pids(Children)),
+            quorate_tree_value:states(Value)
+    catch
+        throw:{?MODULE, _} -> []
+    end.
+
+%% An exercise may wait for a child to announce itself, and must not get the pid of an earlier run.
+drop_messages_about(Pids) ->
+    {messages, Messages} = process_info(self(), messages),
+    _ = [receive Message -> ok end || Message <- Messages, Pids -- leaves(Message) =/= Pids],
+    ok.
+
 %% Returns the last value, and the hints.
-restore_twice(Tree, Value) ->
+restore_twice({_, Options} = Tree, Value) ->
     Read = fun(Wrapper, _) -> {settled(Wrapper), ask(Wrapper, info)} end,
     Exits = fun(Path, Of) -> quorate_tree_report:problem(Path, Of, {exits_before_restore, []}) end,
     try
@@ -68,7 +89,9 @@ restore_twice(Tree, Value) ->
         ok = timer:sleep(quorate_tree_hints:pause(Earlier)),
         {{Last, _}, Later} = observed(Tree, {ok, Next}, Read),
         {Last, [Exits(Path, Module) || #{reason := absent, path := Path, module := Module} <- Aside]
-               ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)}
+               ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)
+               ++ quorate_tree_sources:of_configuration(quorate_tree_value:states(Value), Earlier,
+                                                        Options)}
     catch
         throw:{?MODULE, {start_failed, {exited_before_restore, _}}} ->
             {Value, [Exits([], Module) || {[], #{module := Module}} <- entries(Value)]};
@@ -220,7 +243,8 @@ functions(Value) ->
     [quorate_tree_report:problem(Path, Module, {anonymous_function, []})
      || {Path, #{module := Module} = Entry} <- entries(Value),
         Packed <- parts(Entry) ++ [Start || {request, _, Start} <- maps:values(Entry)],
-        {function, _} <- maps:values(quorate_tree_handles:names_in(Packed))].
+        {function, Code} <- maps:values(quorate_tree_handles:names_in(Packed)),
+        lists:keydelete(rand, 1, Code) =/= []].
 
 differences(Before, After, Problems) ->
     {Old, New} = case lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Before)) of
@@ -247,7 +271,7 @@ skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
              [] -> root;
              _ -> {id, lists:last(Path)}
          end,
-    quorate_tree_walk:rule(Id, Module, carry, Options) =:= skip_terminate.
+    quorate_tree_rules:rule(Id, Module, carry, Options) =:= skip_terminate.
 
 %% Internals: the trace
 

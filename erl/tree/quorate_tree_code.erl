@@ -6,6 +6,7 @@
 -module(quorate_tree_code).
 
 -export([shape/2, records/2, describe/1, checksum/1, is_same/2, convert/4]).
+-export([is_alike/3, compare_vsn/2, convert_value/4, check_functions/2]).
 
 -export_type([shape/0, records/0]).
 
@@ -49,13 +50,45 @@ checksum(Module) ->
 -spec is_same(quorate_tree_value:entry(), module()) -> boolean().
 is_same(Entry, Module) -> maps:get(code, Entry, none) =:= checksum(Module).
 
-%% @doc Returns the state with which a process continues. It runs in that process.
+%% @doc Returns whether the value of an adapter has the shape of the state, with all of its keys.
+-spec is_alike(Behaviour :: atom(), Value :: term(), State :: term()) -> boolean().
+is_alike(gen_statem, {Name, Value}, {Name, Data}) -> is_alike(gen_server, Value, Data);
+is_alike(gen_statem, _, _) -> false;
+is_alike(_, Value, State) -> outline(Value) =:= outline(State).
+
+%% @doc The usual `code_change' accepts any version. Older code would so misread a newer state and
+%% save it under its own version, and the newer code would convert it a second time.
+-spec compare_vsn(quorate_tree_value:entry(), module()) -> same | changed.
+compare_vsn(Entry, Module) ->
+    case {maps:get(vsn, Entry, undefined), vsn(Module)} of
+        {Same, Same} ->
+            same;
+        {Old, Own} ->
+            is_newer(Old, Own) andalso throw({cannot_restore, {newer_state, Old, Own}}),
+            changed
+    end.
+
+%% @doc Throws if an anonymous function of other code is left in the term that `Read' returns. It is
+%% only called if there is such a function among the saved handles.
+-spec check_functions(Saved :: [term()], Read :: fun(() -> term())) -> ok.
+check_functions(Saved, Read) ->
+    case outdated(Saved) of
+        [] -> ok;
+        _ -> refuse_functions(outdated(Read()))
+    end.
+
+%% @doc Converts a value that has the shape of the state. Whether it fits is left to its adapter.
+-spec convert_value(quorate_tree_value:entry(), {module(), term(), quorate_tree_process:first()},
+                    Value :: term(), Fresh :: term()) -> term().
+convert_value(Entry, {Module, _, #{behaviour := gen_statem} = First}, {Name, Data}, {_, Fresh}) ->
+    [NewName, NewData] = code_change(Entry, Module, [Name, Data]),
+    {NewName, add_keys(Entry, First, NewData, Fresh)};
+convert_value(Entry, {Module, _, First}, Value, Fresh) ->
+    add_keys(Entry, First, hd(code_change(Entry, Module, [Value])), Fresh).
+
+%% @doc Returns the state with which a process without an adapter continues.
 -spec convert(quorate_tree_value:entry(), {module(), Rule :: term(), quorate_tree_process:first()},
               Saved :: term(), Fresh :: term()) -> term().
-convert(#{adapter := _}, {_, {adapter, Adapter}, _}, Saved, Fresh) ->
-    Adapter:restore(Saved, Fresh);
-convert(_, {_, {adapter, Adapter}, _}, Saved, Fresh) ->
-    Adapter:restore(Adapter:save(Saved), Fresh);
 convert(#{adapter := Adapter}, _, _, _) ->
     throw({cannot_restore, {needs_adapter, Adapter}});
 convert(#{module := undefined}, _, Saved, _) ->
@@ -80,6 +113,25 @@ shape(Tuple) when is_tuple(Tuple) -> {tuple, tuple_size(Tuple)};
 shape(List) when is_list(List) -> list;
 shape(Atom) when is_atom(Atom) -> atom;
 shape(_) -> other.
+
+outline(#{} = Map) -> {shape(Map), shape(maps:remove('__struct__', Map))};
+outline(Number) when is_number(Number) -> number;
+outline(Term) -> shape(Term).
+
+outdated(Term) ->
+    [Module || {Fun, _} <- quorate_tree_terms:handles(Term), is_function(Fun),
+               Module <- outdated_in(Fun)].
+
+outdated_in(Fun) ->
+    {module, Module} = erlang:fun_info(Fun, module),
+    case code:ensure_loaded(Module) =:= {module, Module}
+        andalso erlang:fun_info(Fun, new_uniq) =:= {new_uniq, Module:module_info(md5)} of
+        true -> outdated(erlang:fun_info(Fun, env));
+        false -> [Module]
+    end.
+
+refuse_functions([]) -> ok;
+refuse_functions([Module | _]) -> throw({cannot_restore, {old_function, Module}}).
 
 nested_records(Tuple) when is_tuple(Tuple) -> lists:flatmap(fun records_in/1, tuple_to_list(Tuple));
 nested_records(Map) when is_map(Map) -> lists:flatmap(fun records_in/1, maps:values(Map));
@@ -118,12 +170,9 @@ numbers(Vsn) when is_atom(Vsn) -> numbers(atom_to_list(Vsn));
 numbers(Vsn) ->
     [binary_to_integer(Part) || Part <- binary:split(iolist_to_binary(Vsn), <<".">>, [global])].
 
-%% The usual `code_change' accepts any version. Older code would so misread a newer state and save
-%% it under its own version, and the newer code would convert it a second time.
 code_change(Entry, Module, Parts) ->
     Old = maps:get(vsn, Entry, undefined),
-    is_newer(Old, vsn(Module)) andalso throw({cannot_restore, {newer_state, Old, vsn(Module)}}),
-    case Old =/= vsn(Module)
+    case compare_vsn(Entry, Module) =:= changed
         andalso erlang:function_exported(Module, code_change, length(Parts) + 2) of
         true ->
             case apply(Module, code_change, [Old | Parts] ++ [[]]) of
@@ -143,8 +192,8 @@ fit(#{shape := Before} = Entry, Module, #{shape := Now, records := Records}, Sta
     case {Before, Now, shape(State)} of
         {Same, Same, _} ->
             State;
-        {{map, Old}, {map, New}, {map, _}} when is_map(Fresh) ->
-            maps:merge(maps:with(New -- Old, Fresh), State);
+        {{map, _}, {map, _}, {map, _}} ->
+            add_keys(Entry, #{shape => Now}, State, Fresh);
         {{record, Name, _}, {record, Name, _}, Before} ->
             throw({cannot_restore, other_shape});
         {_, _, Saved} ->
@@ -154,6 +203,12 @@ fit(#{shape := Before} = Entry, Module, #{shape := Now, records := Records}, Sta
                 false -> State
             end
     end.
+
+add_keys(#{shape := {map, Old}}, #{shape := {map, New}}, #{} = State, #{} = Fresh)
+  when not is_map_key('__struct__', State) ->
+    maps:merge(maps:with(New -- Old, Fresh), State);
+add_keys(_, _, State, _) ->
+    State.
 
 %% With a record of its earlier size, the process would start, and then crash at each message.
 check_records(Before, Now, State) ->

@@ -5,6 +5,7 @@
 -module(quorate_tree_handles).
 
 -export([names/1, counterparts/1, pack/3, names_in/1, resolve/2, unpack/2, is_ready/2]).
+-export([translate/2]).
 -export([processes_in/1, add_absent/1, named/2, rewrite/2, new_dead_pid/0, format/1]).
 
 -export_type([name/0, names/0, counterparts/0, context/0]).
@@ -83,6 +84,14 @@ new_dead_pid() ->
 %% @doc Returns the new handle for each named one. Throws `{cannot_restore, Why}'.
 -spec resolve(quorate_tree_value:packed(), counterparts()) -> #{Old :: term() => New :: term()}.
 resolve(Packed, Counterparts) ->
+    Handles = translate(Packed, Counterparts),
+    ok = quorate_tree_code:check_functions(maps:values(Handles),
+                                           fun() -> unpack(Packed, Handles) end),
+    Handles.
+
+%% @doc As {@link resolve/2}, but accepts outdated functions, which a conversion may yet replace.
+-spec translate(quorate_tree_value:packed(), counterparts()) -> #{Old :: term() => New :: term()}.
+translate(Packed, Counterparts) ->
     maps:map(fun(Handle, Name) -> counterpart(Name, Handle, Counterparts) end, names_in(Packed)).
 
 %% @doc Decodes a stored term. Its structs get the fields that their modules have gained.
@@ -199,24 +208,10 @@ code(Fun) ->
 
 counterpart(Name, _, Counterparts) when is_map_key(Name, Counterparts) ->
     map_get(Name, Counterparts);
-counterpart(regex, #{'__struct__' := Regex, source := Source, opts := Options}, _) ->
-    Regex:'compile!'(Source, Options);
-counterpart({function, Code}, Fun, _) ->
-    case [Module || {Module, Checksum} <- Code, quorate_tree_code:checksum(Module) =/= Checksum] of
-        [] -> Fun;
-        [Module | _] -> throw({cannot_restore, {old_function, Module}})
-    end;
-counterpart(_, Fun, _) when is_function(Fun) ->
-    {module, Module} = erlang:fun_info(Fun, module),
-    case code:ensure_loaded(Module) =:= {module, Module}
-        andalso erlang:fun_info(Fun, new_uniq) =:= {new_uniq, Module:module_info(md5)} of
-        true -> Fun;
-        false -> throw({cannot_restore, {old_function, Module}})
-    end;
 counterpart({process, _}, _, _) ->
     dead_pid();
 counterpart(_, Handle, _) ->
-    Handle. % the next snapshot names it
+    Handle. % unpack/2 renews a regex, and the next snapshot names any other handle
 
 %% Stands for any other process that is gone. The old pid may belong to another node.
 dead_pid() ->

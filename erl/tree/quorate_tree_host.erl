@@ -4,6 +4,7 @@
 %% channel, and {@link quorate_tree:check/3} has no worker at all.
 -module(quorate_tree_host).
 
+-export([own/0]).
 -export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
 -export([is_isolated/0, fits/1]).
 
@@ -12,7 +13,8 @@
 -include("quorate_tree.hrl").
 
 -type host() :: {worker | inside, quorate:id()} | none.
--type event() :: crashed | call_failed | root_exited | quorate_tree_report:summary().
+-type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
+               | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
@@ -30,6 +32,15 @@ fits(Value) ->
     case is_isolated() of
         false -> erlang:external_size(Value) + 65536 =< quorate_history:content_max();
         true -> quorate_inside_state:fits(Value)
+    end.
+
+%% @doc Returns the host of the tree that the calling process belongs to.
+-spec own() -> host().
+own() ->
+    case {is_isolated(), quorate_node_table:context(group_leader())} of
+        {true, _} -> {inside, <<"in isolation">>};
+        {_, {ok, Id, _}} -> {worker, Id};
+        {_, error} -> none
     end.
 
 %% @doc A root that is no supervisor gets the durable timers, also after a rollback.
@@ -66,6 +77,8 @@ note(Id, crashed) ->
     quorate_deployment_table:count(Id, crashes);
 note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
+note(Id, {code_change_skipped, Text}) ->
+    finding(Id, skipped, Text);
 note(Id, root_exited) ->
     quorate_node_table:put_tree(Id, root_exited);
 note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
@@ -119,6 +132,9 @@ finding(Id, Kind, Given) ->
          end,
     quorate_server_findings:report(Id, Kind, Text).
 
+log(skipped, Name, Text) ->
+    logger:notice("quorate: in tree ~ts, ~ts, so its adapter has to convert the state",
+                  [Name, Text]);
 log(tree, Name, Text) ->
     logger:warning("quorate: tree ~ts can't be carried whole: ~ts", [Name, Text]);
 log(left_out, Name, Text) ->

@@ -3,6 +3,9 @@
 %% @doc Finds the process of each saved child among those that have just started. A child without
 %% an id is recognized by its name, or else by its first state. If `init' has started as many
 %% children of a module as were saved, the rest are paired in the order of their starts.
+%%
+%% A child that `handle_continue' starts is often saved as a request, like any dynamic child. If new
+%% code changes its first state, it is recognized by that request, which may have gained keys.
 -module(quorate_tree_match).
 
 -export([children/2]).
@@ -16,8 +19,8 @@ children(#proc{saved = {restore, #{children := Entries} = Entry}, children = Chi
          IsLast) when map_size(Entries) > 0 ->
     Free = [Each || {_, #proc{saved = none}} = Each <- maps:to_list(Children)],
     Ways = case IsLast of
-               true -> [pid, id, name, hash, module, stopped];
-               false -> [pid, id, name, hash, module]
+               true -> [pid, id, name, hash, module, request, module, grown, stopped];
+               false -> [pid, id, name, hash, module, request, module, grown]
            end,
     Sorted = lists:sort([{is_map_key(start, Each), Key} || {Key, Each} <- maps:to_list(Entries)]),
     {Pairs, Left, Unknown} =
@@ -35,14 +38,18 @@ children(Proc, _) ->
 
 is_earlier({_, #proc{pid = First}}, {_, #proc{pid = Second}}) -> First =< Second.
 
+pair(_, {_, Entries, Procs} = Done) when Entries =:= []; Procs =:= [] ->
+    Done;
 pair(Way, {Pairs, Entries, Procs}) ->
     Saved = maps:groups_from_list(fun({Key, Entry}) -> of_entry(Way, Key, Entry) end, Entries),
     Running = maps:groups_from_list(fun({Key, Proc}) -> of_proc(Way, Key, Proc) end, Procs),
     Found = [Pair || {Sign, Some} <- maps:to_list(Saved), Sign =/= none,
                      #{Sign := Candidates} <- [Running],
                      Way =/= module orelse length(Some) =:= length(Candidates),
-                     Pair <- zip(Some, Candidates), fits(Pair)],
-    {[{Key, with_entry(Way, Entry, Proc)} || {{Key, Entry}, {_, Proc}} <- Found] ++ Pairs,
+                     Pair <- zip(Some, Candidates), fits(Pair),
+                     Way =/= grown orelse has_grown(Pair)],
+    {[{Key, with_entry(Way, Entry, Proc#proc{request_of_init = none})}
+      || {{Key, Entry}, {_, Proc}} <- Found] ++ Pairs,
      without([Key || {{Key, _}, _} <- Found], Entries),
      without([Key || {_, {Key, _}} <- Found], Procs)}.
 
@@ -62,15 +69,41 @@ of_entry(_, _, #{stopped := _}) -> none;
 of_entry(name, _, #{name := Name}) -> {name, Name};
 of_entry(_, _, #{name := _}) -> none;
 of_entry(hash, _, #{module := Module, hash := Hash}) -> {Module, Hash};
+of_entry(request, _, #{module := Module, start := {_, _, Packed}}) -> {Module, request(Packed)};
+of_entry(grown, _, #{module := Module, start := {_, _, _}}) -> {module, Module};
 of_entry(module, _, #{start := {request, _, _}}) -> none;
 of_entry(module, _, #{module := Module}) -> {module, Module};
 of_entry(_, _, _) -> none.
 
 of_proc(pid, _, #proc{pid = Pid}) -> Pid;
 of_proc(id, Key, #proc{has_id = true}) -> {id, Key};
+of_proc(Way, Key, #proc{module = Module} = Proc) when Way =:= request; Way =:= grown ->
+    case {of_proc(module, Key, Proc), request(Proc), Way} of
+        {none, _, _} -> none;
+        {_, none, _} -> none;
+        {_, Request, request} -> {Module, Request};
+        {Sign, _, grown} -> Sign
+    end;
 of_proc(stopped, Key, Proc) ->
     of_entry(stopped, Key, (quorate_tree_value:identity(Proc))#{stopped => deleted});
 of_proc(Way, Key, Proc) -> of_entry(Way, Key, quorate_tree_value:identity(Proc)).
+
+request(#proc{request = {_, Request}}) -> {ok, quorate_tree_terms:mask(Request)};
+request(#proc{request_of_init = {_, Request}}) -> {ok, quorate_tree_terms:mask(Request)};
+request(#proc{}) -> none;
+request(Packed) -> {ok, quorate_tree_terms:mask(quorate_tree_handles:unpack(Packed, #{}))}.
+
+has_grown({{_, #{start := {_, _, Packed}}}, {_, Proc}}) -> is_part(request(Packed), request(Proc)).
+
+is_part(#{} = Old, #{} = New) ->
+    lists:all(fun({Key, Value}) -> is_map_key(Key, New) andalso is_part(Value, map_get(Key, New))
+              end, maps:to_list(Old));
+is_part([{Key, Value} | Old], New) when is_atom(Key), length(New) > 0 ->
+    is_part({Key, Value}, lists:keyfind(Key, 1, New)) andalso (Old =:= [] orelse is_part(Old, New));
+is_part([Head | Old], [Other | New]) -> is_part(Head, Other) andalso is_part(Old, New);
+is_part(Old, New) when is_tuple(Old), is_tuple(New) ->
+    is_part(tuple_to_list(Old), tuple_to_list(New));
+is_part(Old, New) -> Old =:= New.
 
 %% A static child that was deleted, and replaced by another under its id.
 fits({{_, #{start := {request, _, _}, module := Saved} = Entry}, {_, #proc{module = Module}}}) ->

@@ -13,11 +13,13 @@
                               asks_alive => [pid()], restored => quorate_tree:path(),
                               first_timers => [{Kind :: term(), Ms :: integer(), At :: integer()}],
                               early_tables => [ets:table()], early_sends => [term()],
+                              settings => [{ApplicationOrName :: term(), Value :: term()}],
                               reads_clock => true, terminate_sends => true, atom() => term()}}.
 
 -define(WRITES, [insert, insert_new, update_counter, update_element]).
 -define(CLOCKS, [{os, system_time}, {os, timestamp}, {erlang, system_time}, {erlang, timestamp},
                  {erlang, universaltime}, {erlang, localtime}]).
+-define(SETTINGS, [{application, get_env}, {application, get_all_env}, {os, getenv}]).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -61,7 +63,8 @@ ask(Request, Observer) ->
 
 patterns() ->
     Caller = [{'_', [], [{message, {caller}}]}],
-    for([{erlang, monotonic_time}, {erlang, is_process_alive}], quorate_tree_trace:arguments())
+    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS],
+        quorate_tree_trace:arguments())
         ++ for([{proc_lib, init_ack} | ?CLOCKS], Caller)
         ++ for([{ets, Name} || Name <- ?WRITES],
                [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]]).
@@ -120,6 +123,11 @@ note({_, _, call, {proc_lib, init_ack, _}, _, _}, Own) ->
     Own#{calls => Clocks, has_started => true, works_for => none};
 note({_, _, call, {quorate_tree_trace, _, _}, {restored, Path}, _}, Own) ->
     Own#{restored => Path};
+note({_, _, call, {Module, _, _}, {Args, _}, _}, Own) when Module =:= application; Module =:= os ->
+    Own#{setting => hd(Args ++ [all])};
+note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
+  when Module =:= application orelse Module =:= os, not is_map_key(restored, Own) ->
+    add(settings, {Of, Value}, Own);
 note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference(Table) ->
     case is_early(Own) of
         true -> add(tables, Table, add(early_tables, Table, Own));

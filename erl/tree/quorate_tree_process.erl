@@ -122,7 +122,7 @@ read(Rule, Mode, State) ->
     Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
                 children => lists:usort(OfInit ++ Later),
                 tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- tables()]},
-    Whole = with_waits(Rule, Mode, Own, Reading),
+    Whole = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
     case First of
         #{behaviour := gen_statem} ->
             Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines()};
@@ -140,8 +140,8 @@ create_tables(Saved) ->
     {keep, tables()}.
 
 %% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module',
-%% `is_same_code', the `movable' handles, and the function to `resume' with the new state. `Convert'
-%% gets the saved and the present state.
+%% `is_same_code', the `movable' handles, its anonymous `functions', and the function to `resume'
+%% with the new state. `Convert' gets the saved and the present state.
 -spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
           {replace, fun(() -> term())}.
 put_back(Saved, Convert, Fresh) ->
@@ -155,6 +155,10 @@ put_back(Saved, Convert, Fresh) ->
                             #{state := Old} -> follow_moves(Saved, Convert(Old, Fresh), Fresh);
                             #{} -> {Fresh, []}
                         end,
+    Restored = fun() -> {State, dictionary(), maps:find(timeouts, Saved),
+                         [ets:tab2list(Table) || {_, Table} <- tables()]}
+               end,
+    ok = quorate_tree_code:check_functions(map_get(functions, Saved), Restored),
     _ = [erlang:cancel_timer(Timer) || Timer <- Canceled, is_reference(Timer)],
     #own{first = #{made := Made}} = get(?KEY),
     ok = cancel_unused([Timer || {Timer, _, timer} <- Made], {State, dictionary()}),
@@ -256,6 +260,11 @@ beside_root(Wrapper) ->
 is_root() -> get(?IS_ROOT) =:= true.
 
 %% Internals: reading
+
+with_likeness({adapter, _}, {#{state := Value}, State}, #{behaviour := Behaviour}, Reading) ->
+    Reading#{is_like_state => quorate_tree_code:is_alike(Behaviour, Value, State)};
+with_likeness(_, _, _, Reading) ->
+    Reading.
 
 with_waits(_, state, _, Reading) ->
     ok = quorate_tree_waits:release(),

@@ -4,6 +4,7 @@
 -module(quorate_tree_report).
 
 -export([info/3, problems/1, problem/3, summary/1, exited/1, early_exit/0]).
+-export([log_rules/2]).
 
 -export_type([summary/0]).
 
@@ -23,7 +24,8 @@ info(Tree, Rollbacks, Host) ->
     #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
       not_carried => problems(Procs), rollbacks => Rollbacks,
       hints => [problem(Path, Module, Hint)
-                || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints],
+                || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints]
+               ++ rules(Tree),
       timers => waits([timer, timeout], Procs, Host), monitors => waits([monitor], Procs, Host),
       changed_at => lists:max([0 | [At || {_, #proc{saved = #{at := At}}} <- Procs]]),
       set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
@@ -64,6 +66,18 @@ exited(Tree) ->
                        <- quorate_tree_walk:list(Tree), not is_process_alive(Pid)],
     iolist_to_binary(lists:sublist(Subjects, 3)).
 
+%% @doc Logs the rules that can't apply, once for all trees of a module.
+-spec log_rules(#tree{}, quorate_tree_host:host()) -> ok.
+log_rules(_, none) ->
+    ok;
+log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
+    _ = [logger:warning("quorate: tree ~ts, ~ts: ~ts",
+                        [quorate_tree_host:name(Host),
+                         quorate_log:text(iolist_to_binary(subject(Path, Module, []))), Remedy])
+         || #{path := Path, module := Module, remedy := Remedy} <- rules(Tree),
+            quorate_log:is_first({Root, Module, Remedy})],
+    ok.
+
 %% Internals
 
 waits(Types, Procs, Host) ->
@@ -81,6 +95,17 @@ wait(Type, Due, Bytes, _) when byte_size(Bytes) =< ?MESSAGE_MAX ->
     #{type => Type, at => Due, message => quorate_etf:decode(Bytes)};
 wait(Type, Due, _, _) ->
     #{type => Type, at => Due, message => '...'}.
+
+rules(#tree{options = Options} = Tree) ->
+    case is_map_key(children, Options) orelse quorate_tree_config:rules() =/= #{} of
+        true ->
+            Procs = [{Path, Proc, quorate_tree_walk:names(Path, Proc)}
+                     || {Path, Proc} <- quorate_tree_walk:list(Tree)],
+            [problem(Path, Module, Mistake)
+             || {Path, Module, Mistake} <- quorate_tree_rules:mistakes(Procs, Options)];
+        false ->
+            []
+    end.
 
 %% Names are often made at run time, so the worker wouldn't know their atoms.
 child(Path, #proc{name = Name} = Proc, {inside, _}) ->
@@ -141,6 +166,32 @@ word(Atom) when is_atom(Atom) ->
 word(_) ->
     "_".
 
+%% The remedy of a rule shows only atoms too; its field has the whole keys.
+key(List) when length(List) >= 0 -> ["[", lists:join(", ", lists:map(fun key/1, List)), "]"];
+key(Tuple) when is_tuple(Tuple) ->
+    ["{", lists:join(", ", lists:map(fun key/1, tuple_to_list(Tuple))), "}"];
+key(Term) -> quorate_log:text(iolist_to_binary(word(Term))).
+
+remedy(rule_key, [Key | Keys]) ->
+    ["the rule for ", key(Key), " is ignored, because that is a name or a path; use the child's id "
+     "or module: ", lists:join(" or ", lists:map(fun key/1, lists:uniq(Keys)))];
+remedy(rule_unused, [Key, Meant]) ->
+    ["the rule for ", key(Key), " fits no running child; did you mean ", key(Meant), "?"];
+remedy(rule_unused, [Key]) ->
+    ["the rule for ", key(Key), " fits no running child; use an id or a module that info/1 lists"];
+remedy(rule_unknown, [Rule]) ->
+    [key(Rule), " is no rule, and no module with save/1 and restore/2; use fresh to leave a child "
+     "out, or keep, skip_terminate or an adapter"];
+remedy(rule_overridden, _) ->
+    "its stored rule overrides from_init in tree_rules; remove that rule with change_sandbox";
+remedy(rule_field, Field) ->
+    ["from_init names ", key(Field), ", which init doesn't return; give a key or a position"];
+remedy(reads_configuration, _) ->
+    "init reads the configuration, but a restore brings the saved value back; name its field in "
+    "the rule {:from_init, fields} of the setting tree_rules";
+remedy(state_from_outside, _) ->
+    "init loads data that the tree changes elsewhere, and a restore would put an older copy over "
+    "it; mark the child as fresh";
 remedy(Type, [start_arguments]) ->
     has(Type) ++ "; pass a name or data instead, or mark the child as fresh";
 remedy(Type, [Part | _]) when Part =:= table; Part =:= dictionary; Part =:= timeouts ->

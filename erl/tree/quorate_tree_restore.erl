@@ -164,11 +164,12 @@ put_back(Tree, Which) ->
     Until = step(),
     {Freeze, Sent} = quorate_tree_early_mail:freeze([Proc || {_, Proc} <- Receivers], Tree, Until),
     Job = fun({Path, Proc}) when Which =:= plain ->
-                  job(Path, Proc, Handles, plain);
+                  job(Proc, taken(Path, Proc, Tree), Handles, plain);
              ({Path, #proc{pid = Pid} = Proc} = Each) ->
                   Early = maps:get(Pid, Sent, #{}),
                   Pending = quorate_tree_pending:open(Each, Handles, Early, Tree),
-                  announce(Path, job(Path, Proc, Handles, Pending), Tree#tree.wrapper)
+                  announce(Path, job(Proc, taken(Path, Proc, Tree), Handles, Pending),
+                           Tree#tree.wrapper)
           end,
     Send = fun(Procs) ->
                    [{Path, Pid, quorate_tree_process:send(Pid, Job(Each), Until)}
@@ -196,14 +197,13 @@ await(Requests, Until) ->
     [Pid || {{Path, Pid, _}, Answer} <- lists:zip(Requests, Answers),
             result(Path, Answer, ended) =:= ended].
 
-job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Handles,
+taken(Path, #proc{module = Module} = Proc, #tree{options = Options}) ->
+    quorate_tree_rules:from_init(quorate_tree_rules:id(Path, Proc), Module, Options).
+
+job(#proc{saved = {restore, Whole}, module = Module, tables = Tables} = Proc, Taken, Handles,
     Pending) ->
     Entry = maps:without([children, newer, pending], Whole),
-    Resolve = fun(Packed) ->
-                      try {Packed, quorate_tree_handles:resolve(Packed, Handles)}
-                      catch throw:{cannot_restore, Why} -> throw({cannot_restore, Path, Why})
-                      end
-              end,
+    Resolve = fun(Packed) -> {Packed, quorate_tree_handles:translate(Packed, Handles)} end,
     Parts = lists:map(Resolve, maps:values(maps:with([body, timeouts], Entry))),
     Rows = [{Table, Resolve(Packed)} || {Key, _, Packed} <- maps:get(tables, Entry, []),
                                         {_, Table} <- [lists:keyfind(Key, 1, Tables)]],
@@ -212,6 +212,8 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
     Movable = [map_get(Handle, New)
                || not IsSameCode, not is_tuple(Proc#proc.rule), {Packed, New} <- Parts,
                   {Handle, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Packed))],
+    Functions = [Fun || {_, New} <- Parts ++ [Part || {_, Part} <- Rows], Fun <- maps:values(New),
+                        is_function(Fun)],
     fun(State) ->
             {Refs, Resume} = resume(Pending, Code),
             Swap = fun({Packed, New}) -> {Packed, maps:merge(New, Refs)} end,
@@ -219,8 +221,10 @@ job(Path, #proc{saved = {restore, Whole}, module = Module, tables = Tables} = Pr
                                 Resume#{rows => [{Table, unpack(Swap(Each))}
                                                  || {Table, Each} <- Rows],
                                         module => Module, is_same_code => IsSameCode,
-                                        movable => Movable}, Parts),
-            Convert = fun(Old, Fresh) -> quorate_tree_code:convert(Entry, Code, Old, Fresh) end,
+                                        movable => Movable, functions => Functions}, Parts),
+            Convert = fun(Old, Fresh) ->
+                              quorate_tree_conversion:run(Entry, Code, Taken, {Old, Fresh})
+                      end,
             quorate_tree_process:put_back(Saved, Convert, State)
     end.
 

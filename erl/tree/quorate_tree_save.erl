@@ -164,6 +164,9 @@ contents(#proc{module = Module, reading = Reading} = Proc, Earlier, Context) ->
                 Parts ++ map_get(tables, Reading)).
 
 about_state(#proc{kind = supervisor}, Entry) -> Entry;
+about_state(#proc{rule = {adapter, Adapter}, reading = #{is_like_state := true}} = Proc, Entry) ->
+    Entry#{adapter => Adapter, adapter_code => quorate_tree_code:checksum(Adapter),
+           shape => map_get(shape, Proc#proc.first)};
 about_state(#proc{rule = {adapter, Adapter}}, Entry) -> Entry#{adapter => Adapter};
 about_state(#proc{first = #{shape := Shape, records := []}}, Entry) -> Entry#{shape => Shape};
 about_state(#proc{first = First}, Entry) -> maps:merge(Entry, maps:with([shape, records], First)).

@@ -31,6 +31,7 @@
           hash => integer(),                    % of its first state; only without an id
           code => integer(), vsn => term(), shape => quorate_tree_code:shape(),
           records => quorate_tree_code:records(),
+          adapter_code => integer(),            % only if its value has the shape of the state
           start => {request | either, Order :: integer(), packed()} | unknown,
           body => packed(), adapter => module(), timeouts => packed(),
           tables => [{quorate_tree_process:table_key(), Options :: [term()], Rows :: packed()}],

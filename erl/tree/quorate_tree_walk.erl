@@ -4,12 +4,14 @@
 %% have run. A process that has replaced another gets that one's saved entry, to be restored.
 -module(quorate_tree_walk).
 
--export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2, rule/4,
+-export([new/4, update/3, list/1, procs/1, pids/1, map/2, with_options/2,
          free_key/1, aliases/2, names/2]).
 
 -export_type([mode/0]).
 
 -include("quorate_tree.hrl").
+
+-import(quorate_tree_rules, [rule/4]).
 
 -record(walk, {tree :: #tree{},
                until :: quorate_deadline:deadline(),
@@ -21,8 +23,6 @@
 
 %% Each process has this time to answer, even if a slow one has used up the deadline.
 -define(ANSWER_MS, 100).
-%% Their members register again as they start.
--define(FRESH, ['Elixir.Registry.Supervisor', pg]).
 
 %% @doc Begins with the root. `error': it has exited, or doesn't answer.
 -spec new(pid(), quorate_tree_value:entry() | none, #tree{}, quorate_deadline:deadline()) ->
@@ -115,21 +115,6 @@ with_rule(Id, #proc{module = Module, children = Children} = Proc, Above, Options
                (_, Child) -> with_rule(none, Child, Rule, Options)
             end,
     Proc#proc{rule = Rule, reading = none, problems = [], children = maps:map(Below, Children)}.
-
--spec rule({id, term()} | root | none, module(), Above :: term(), map()) ->
-          carry | fresh | keep | skip_terminate | {adapter, module()}.
-rule(_, _, fresh, _) ->
-    fresh;
-rule(Id, Module, _, Options) ->
-    Rules = maps:merge(maps:from_keys(?FRESH, fresh), maps:get(children, Options, #{})),
-    Given = case Id of
-                {id, Key} when is_map_key(Key, Rules) -> map_get(Key, Rules);
-                _ -> maps:get(Module, Rules, carry)
-            end,
-    case lists:member(Given, [carry, fresh, keep, skip_terminate]) of
-        true -> Given;
-        false -> {adapter, Given}
-    end.
 
 %% Tasks come and go at any moment, and a snapshot needs neither them nor fresh processes.
 incomplete(_, #proc{kind = Kind, rule = Rule}, Walk) when Kind =:= task; Rule =:= fresh ->
@@ -401,7 +386,10 @@ add(Path, New, #{origin := Origin, request := Request} = Listed, error, {Before,
             {id, Id} -> {Id, Before};
             none -> free_key(Before)
         end,
-    Child = New#proc{origin = Origin, request = case Origin of init -> none; _ -> Request end},
+    Child = case Origin of
+                init -> New#proc{origin = init, request_of_init = Request};
+                _ -> New#proc{origin = Origin, request = Request}
+            end,
     {Parent#proc{children = Children#{Key => Child}, others = maps:remove(Key, Others)},
      case Others of
          #{Key := Entry} -> set_aside(Path ++ [Key], replaced, Entry, Walk);

@@ -41,6 +41,7 @@ init(Parent, Start, Options, Stored, Host) ->
     case quorate_tree_root:start(Stored, New) of
         {ok, Wrapper} ->
             Reported = quorate_tree_jobs:report(Wrapper),
+            ok = quorate_tree_report:log_rules(Wrapper#wrapper.tree, Host),
             ok = proc_lib:init_ack({ok, self()}),
             rest(Reported);
         {finished, Reason, Wrapper} ->
@@ -180,7 +181,8 @@ notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->
     end;
 notice({crashed, Pid}, Wrapper) ->
     step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
-notice({options, Options}, Wrapper) ->
+notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
+    ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
     Wrapper#wrapper{options = Options};
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};

@@ -585,6 +585,12 @@
           "is one.",                                                           \
           "Stop the deployment, and keep the old nodes running. The log of "   \
           "the worker has the errors. Deploy a fix or the earlier release.")   \
+    CHECK(code_change_skipped, MEMBER, NOTE, 0,                                \
+          "A child has a new version, but only its adapter has converted its " \
+          "state.",                                                            \
+          "`code_change` gets only an unchanged adapter's value of the "       \
+          "state's shape.",                                                    \
+          "Check that the adapter's `restore/2` converts older values.")       \
     CHECK(steps_in_transactions, MEMBER, NOTE, 0,                              \
           "A job has run a step inside `Repo.transaction`.",                   \
           "The step stays saved after a rollback, so its rows would be lost.", \

@@ -65,3 +65,9 @@ void check_checkpoints_lose_state(const struct node *node,
 {
     add_trees(node, findings, TREES_LOSING_STATE);
 }
+
+void check_code_change_skipped(const struct node *node,
+                               struct findings *findings)
+{
+    add_trees(node, findings, TREES_NOT_CONVERTED);
+}

@@ -93,6 +93,8 @@ int problems_read(struct agent *agent, struct bytes body)
         {"work_replaced",
          AS_CALL(read_servers, &agent->servers[SERVERS_WORK_REPLACED])},
         {"servers_hung", AS_CALL(read_servers, &agent->servers[SERVERS_HUNG])},
+        {"code_change_skipped",
+         AS_CALL(read_trees, &agent->servers[TREES_NOT_CONVERTED])},
         {"trees_not_carried",
          AS_CALL(read_trees, &agent->servers[TREES_NOT_CARRIED])},
         {"tree_states_set_aside",

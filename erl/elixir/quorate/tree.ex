@@ -63,7 +63,8 @@ defmodule Quorate.Tree do
   Lists the tree's `children`, what is `not_carried` now, and the states that are `set_aside`.
 
   `timers` and `monitors` are those that its processes have now.
-  `hints` has the timers, messages and registrations that are left out of a carried process.
+  `hints` has the timers, messages and registrations that are left out of a carried process, and
+  the rules that can't apply.
   Each problem has the child's `path` and `module`, the `field`, a `reason` and a `remedy`. A tree
   that stays busy for half a second is described as it was last seen.
   """
@@ -124,7 +125,9 @@ defmodule Quorate.Tree do
   aren't carried, `Registry` keys from after `init/1`, monotonic times,
   anonymous functions, fixed names, a `terminate/2` that sends messages, and children that differ
   after the restores. Its `hints` are findings that a working tree may have too: those of `info/1`,
-  servers that act before their restore, monotonic deadlines, and `Process.alive?/1` with outside pids.
+  servers that act before their restore, monotonic deadlines, `Process.alive?/1` with outside pids,
+  and an `init/1` that reads the configuration or returns another state after the exercise. To see
+  that, it also starts the tree twice before the exercise and once after it.
 
   Errors: `{:start_failed, reason}`; `{:badarg, :isolation}`, because the code would run unconfined.
   """

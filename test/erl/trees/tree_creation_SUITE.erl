@@ -117,7 +117,12 @@ an_isolated_tree(Config) -> on_node(Config, fun() ->
     ?assertEqual(nonode@nohost, call(confined, get)),
     ?assertEqual(ok, change(confined, #{spec => {?MODULE, 1}})),
     ?assertEqual({{quorate_tree_spec, start_module, [?MODULE, [1]]}, #{}}, unwrapped(confined)),
-    ?assertMatch({{quorate_isolated, start_link, [#{}]}, _}, stored(confined))
+    ?assertMatch({{quorate_isolated, start_link, [#{}]}, _}, stored(confined)),
+    ok = application:set_env(quorate, tree_rules, #{ct_tally => {from_init, [typo]}}),
+    true = ct_releases:sleep(confined),
+    {ok, _} = quorate:wake(confined, #{timeout => ?WAIT_MS}),
+    ok = application:unset_env(quorate, tree_rules),
+    ?assertMatch({ok, #{hints := [#{reason := rule_field} | _]}}, quorate_tree:info(confined))
 end).
 
 %% Changes

@@ -268,14 +268,10 @@ end).
 
 an_outdated_function(Config) -> on_node(Config, fun() ->
     create([child(a)]),
-    {ok, ok} = saved(a, [{timer, ?HOUR, fun() -> ok end}, {timer, ?HOUR, data}]),
-    Outdate = fun(_, {function, _}) -> {function, [{?MODULE, 1}]} end,
-    change_items(fun({How, Due, Id, {Term, Names}}) ->
-                         {How, Due, Id,
-                          {Term, term_to_binary(maps:map(Outdate, binary_to_term(Names)))}};
-                    (Item) ->
-                         Item
-                 end),
+    ok = ct_code:load(maker, ["make() -> fun() -> old end."]),
+    {ok, ok} = saved(a, [{timer, ?HOUR, apply(maker, make, [])}, {timer, ?HOUR, data}]),
+    true = ct_trees:sleep(),
+    ok = ct_code:load(maker, ["make() -> fun() -> new end."]),
     ?awaitMatch({ok, []}, quorate:call({tree, a}, get)),
     ?assertEqual({[data], [{[a], outdated_message}]}, {awaited(), hints()})
 end).

@@ -1,0 +1,65 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The setting `tree_rules': rules for the children of all trees, which are deployed with the
+%% code. Only here can a rule be `{from_init, Fields}', because 0.9.0 can't read such a stored rule.
+-module(quorate_tree_config).
+
+-export([check/1, configure/1, read/0, rules/0]).
+
+-export_type([rules/0, field/0]).
+
+-type rules() :: #{ModuleOrChildId :: term() => atom() | {from_init, [field()]}}.
+%% The keys of maps and keyword lists, and the positions in tuples, that lead to a value.
+-type field() :: [term(), ...].
+
+-spec check(term()) -> {ok, rules()} | {error, string()}.
+check(Given) ->
+    try maps:map(fun rule/2, quorate_input:map(Given)) of
+        Rules -> {ok, Rules}
+    catch
+        throw:{invalid, Key, Rule} ->
+            invalid("has ~0tp for ~0tp; a rule is fresh, keep, skip_terminate, an adapter module, "
+                    "or {from_init, Fields}", [Rule, Key]);
+        error:{badmap, _} ->
+            invalid("is a map from modules or child ids to rules, not ~0tp", [Given])
+    end.
+
+%% @doc For rules that aren't in the application's environment.
+-spec configure(rules()) -> ok.
+configure(Rules) -> persistent_term:put(?MODULE, Rules).
+
+%% @doc Also works without the application, as `quorate_tree:check/3' does.
+-spec read() -> {ok, rules()} | {error, string()}.
+read() ->
+    case application:get_env(quorate, tree_rules, nil) of
+        nil -> {ok, persistent_term:get(?MODULE, #{})};
+        Given -> check(Given)
+    end.
+
+%% @doc If the environment has become invalid, the rules from the node's start stay in force.
+-spec rules() -> rules().
+rules() ->
+    case read() of
+        {ok, Rules} -> Rules;
+        {error, _} -> persistent_term:get(?MODULE, #{})
+    end.
+
+%% Internals
+
+rule(Key, [{from_init, _} = Rule]) ->
+    rule(Key, Rule);
+rule(_, {from_init, Fields}) when length(Fields) > 0 ->
+    {from_init, lists:map(fun field/1, Fields)};
+rule(_, {from_init, Field}) when not is_list(Field) ->
+    {from_init, [[Field]]};
+rule(Key, Rule) ->
+    case quorate_tree_spec:user_options(#{children => #{Key => Rule}}) of
+        {ok, _} -> Rule;
+        {error, _} -> throw({invalid, Key, Rule})
+    end.
+
+field(Keys) when length(Keys) > 0 -> Keys;
+field(Key) -> [Key].
+
+invalid(Format, Args) ->
+    {error, lists:flatten(io_lib:format("quorate: tree_rules " ++ Format, Args))}.
