@@ -243,7 +243,7 @@ expand(Plan, Tries, Before) ->
                   #{outcome := ok} ->
                       children(shuffle(further(Plan, Points), Search), Points, Search);
                   #{outcome := diverged} ->
-                      {differs, {not_deterministic, none, last_line(Points)}, Search}
+                      {differs, {not_deterministic, planned, last_line(Points)}, Search}
               end,
     case Outcome of
         {differs, Cause, #search{repeated = Repeated} = Last} ->
@@ -278,8 +278,15 @@ children([Plan | Rest], Expected, #search{until = Until} = Before) ->
 difference([], _) -> none;
 difference([{Shape, Faults, _} | Expected], [{Shape, Faults, _} | Points]) ->
     difference(Expected, Points);
-difference([{_, _, First} | _], Points) ->
-    {not_deterministic, First, last_line(lists:sublist(Points, 1))}.
+difference([{Shape, Faults, First} | _], [{Shape, Others, Second} | _]) ->
+    {not_deterministic, {with_faults, Faults, First}, {with_faults, Others, Second}};
+difference([{Shape, _, First} | _], [{Other, _, Second} | _]) ->
+    case quorate_explore_story:read_alike(First, Second) of
+        true -> {not_deterministic, {with_shape, Shape, First}, {with_shape, Other, Second}};
+        false -> {not_deterministic, First, Second}
+    end;
+difference([{_, _, First} | _], []) ->
+    {not_deterministic, First, none}.
 
 last_line([]) -> none;
 last_line(Points) -> element(3, lists:last(Points)).

@@ -29,10 +29,14 @@ name(_, S) ->
 
 %% @doc Takes in the reports, and forgets the processes that have ended. The notes of servers
 %% precede those of the test, which they may have caused.
+%%
+%% A process that dies with its server may or may not reach a gate before the exit signal arrives.
+%% So the gates of dead processes must leave no trace, not even in the faults that are possible.
 -spec take([report()], #schedule{}) -> #schedule{}.
 take(Events, Before) ->
     {Notes, Gates} = lists:partition(fun({_, Gate, _}) -> Gate =:= note end, Events),
-    S = in_order(Gates, in_order(Notes, Before)),
+    Held = [Event || {Pid, _, _} = Event <- Gates, is_process_alive(Pid)],
+    S = in_order(Held, in_order(Notes, Before)),
     IsAlive = fun(Pid, _) -> is_process_alive(Pid) end,
     S#schedule{gates = [Gate || #gate{pid = Pid} = Gate <- S#schedule.gates,
                                 Pid =:= none orelse is_process_alive(Pid)],

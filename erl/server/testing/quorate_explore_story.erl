@@ -4,7 +4,7 @@
 %% cause of its failure, and what was covered. Terms are in Elixir's syntax where Elixir runs.
 -module(quorate_explore_story).
 
--export([coverage/1, failure/1, cause/1]).
+-export([coverage/1, failure/1, cause/1, read_alike/2]).
 
 -export_type([who/0, line/0]).
 
@@ -88,6 +88,9 @@ cause(no_such_schedule) ->
     "The schedule to replay doesn't exist any more, because the code or the test has changed. "
     "Remove the option replay.".
 
+-spec read_alike(line(), line()) -> boolean().
+read_alike(One, Other) -> string:equal(text(One), text(Other)).
+
 %% Internals: lines
 
 warnings(Writes) ->
@@ -150,7 +153,17 @@ is_told({_, Event}) ->
     not lists:member(element(1, Event), [ran, client, receipt, finish, save_step, id_overdue]).
 
 next(none) -> "the test ends";
+next(planned) -> "a fault happens, which was not possible in the other run";
+next({with_shape, Shape, Line}) -> [text(Line), " (internally ", term(Shape), ")"];
+next({with_faults, [], Line}) -> [text(Line), ", and no fault is possible there"];
+next({with_faults, Faults, Line}) ->
+    [text(Line), ", and these faults are possible there: ",
+     lists:join(", ", lists:map(fun possible/1, Faults))];
 next(Line) -> text(Line).
+
+possible({timer, Number}) -> ["timer ", integer_to_list(Number)];
+possible({Kind, Number}) -> [atom_to_list(Kind), " of server ", integer_to_list(Number)];
+possible(Kind) -> atom_to_list(Kind).
 
 text({_, {clock, Ms}}) ->
     ["the clock moves by ", duration(Ms)];

@@ -19,6 +19,7 @@ all() ->
      correct_applications_hold, each_fault_is_found, a_failure_replays, exceptions, unfinished_work,
      repeated_calls_take_turns, released_processes_take_turns, timeouts_of_calls,
      sleep_ignores_real_time, work_of_a_module, not_deterministic, budget, wrong_use,
+     a_dying_task_leaves_no_trace, differing_events_read_differently,
      an_idle_code_server_delays_nothing, nothing_is_left].
 
 init_per_suite(Config) -> ct_explored_node:start(?MODULE, Config).
@@ -221,6 +222,47 @@ work_of_a_module(Config) ->
             ?assertMatch([_, _], effects())
         end,
         ?assertMatch({ok, _}, run(Test, #{faults => 0}))
+    end).
+
+%% When a server crashes, a task of its job may reach a gate before the exit signal does. Here the
+%% signal is that late in every other run.
+a_dying_task_leaves_no_trace(Config) ->
+    on(Config, fun() ->
+        Runs = atomics:new(1, []),
+        Test = fun() ->
+            IsLate = atomics:add_get(Runs, 1, 1) rem 2 =:= 0,
+            call(a, {add, 1, [{job, j, {?MODULE, call_from_a_task, [IsLate]}}]}),
+            await_tasks()
+        end,
+        Result = run(Test, #{faults => 2, budget => infinity, without => [fail, delay]}),
+        ?assertMatch({ok, _}, Result, quorate_explore:format(Result))
+    end).
+
+call_from_a_task(IsLate) ->
+    Job = self(),
+    Callers = [Job | get('$callers')],
+    Task = spawn(fun() -> put('$callers', Callers), Job ! {self(), call(a, {add, 2})} end),
+    spawn(fun() ->
+              Monitor = monitor(process, Job),
+              receive {'DOWN', Monitor, _, _, _} -> IsLate andalso timer:sleep(5) end,
+              exit(Task, kill)
+          end),
+    IsLate orelse link(Task),
+    receive {Task, Reply} -> Reply end.
+
+%% Only every other run has a timer that a fault could fire.
+differing_events_read_differently(Config) ->
+    on(Config, fun() ->
+        Runs = atomics:new(1, []),
+        Test = fun() ->
+            Timers = [{timer, tick, {in, 1000}, none} || atomics:add_get(Runs, 1, 1) rem 2 =:= 0],
+            call(a, {add, 1, Timers}),
+            call(a, {add, 2})
+        end,
+        #{cause := Cause} = fails(Test, #{}, "two runs continued differently"),
+        [_, First, Second | _] =
+            string:split(iolist_to_binary(quorate_explore_story:cause(Cause)), "\n", all),
+        ?assertNotEqual(First, Second)
     end).
 
 not_deterministic(Config) ->
