@@ -142,6 +142,12 @@ int forwards_receive_result(struct node *node, struct link *link,
 int forwards_receive_refusal(struct node *node, struct link *link,
                              struct bytes body, struct blob *shared) MUST_USE;
 
+/* absence.c: whether this call may not answer `[]` or `not_found` yet, and
+ * whether node->result is such an answer. */
+bool absence_needs_log(const struct node *node, const struct api_request *api);
+bool absence_is_premature(const struct node *node,
+                          const struct api_request *api);
+
 /* answer.c: answer_result() returns the term in node->result, or an error if
  * the term could not be built. The others send it to the calling process, or to
  * the member that forwarded the call. */

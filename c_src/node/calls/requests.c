@@ -83,6 +83,9 @@ void request_finish(struct node *node, struct request *request)
         result_end(node);
         return;
     }
+    if (absence_is_premature(node, &request->api)) {
+        results_put_error_code(result_begin(node), ERR_NO_QUORUM);
+    }
     result = answer_result(node);
     if (request->entry != NULL) {
         audited_finish(node, request);
@@ -255,6 +258,12 @@ static void reply_as_told(struct node *node, struct link *link,
     reply(node, link, call, rv == 0 ? api : NULL);
 }
 
+static bool has_answer(struct node *node, const struct api_request *api)
+{
+    return handler_answer(node, api, result_begin(node)) &&
+           !absence_is_premature(node, api);
+}
+
 /* Answers from memory without a request, as for most calls. False: not possible
  * now. */
 static bool answer_at_once(struct node *node, struct link *link,
@@ -275,7 +284,7 @@ static bool answer_at_once(struct node *node, struct link *link,
     rv = rv == 0 ? check(node, link, call, &api, &why) : rv;
     /* With the option `consistency` it may be a linearizable read. */
     if (rv == 0 && (api.route != API_LOCAL || access_is_audited(link, &api) ||
-                    !handler_answer(node, &api, result_begin(node)))) {
+                    !has_answer(node, &api))) {
         buf_close(&why);
         return false;
     }
@@ -354,7 +363,7 @@ static void start_call(struct node *node, struct link *link,
     }
     if (rv == 0 &&
         (request->api.route != API_LOCAL || arrival->audited != NULL ||
-         !handler_answer(node, &request->api, result_begin(node)))) {
+         !has_answer(node, &request->api))) {
         buf_close(&why);
         wait_for_answer(node, link, call, request);
         return;

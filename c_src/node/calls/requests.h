@@ -7,6 +7,7 @@
  *   audited.c     records management calls in the audit log
  *   validation.c  checks big states in a thread
  *   routes.c      chooses who answers: this member, the leader, or the next one
+ *   absence.c     claims no absence before the log is applied
  *   forwards.c    calls that members forward to each other
  *   evicted.c     loads an evicted sandbox before a handler needs it
  *   evicted_reads.c  reads its state without loading it

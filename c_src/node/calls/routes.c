@@ -241,18 +241,29 @@ static bool is_about_members(const struct request *request)
     return request->api.function->right == RIGHT_MANAGE;
 }
 
-static void leader_caught_up(struct node *node, struct consensus_read *read,
-                             int rv)
+/* A cluster that has just started is about to raise its version. */
+static bool may_raise_version(const struct node *node, uint32_t version)
+{
+    return (node_awaits_members(node) && has_first_members(node)) ||
+           parts_expect_version(node, version);
+}
+
+/* Starts a call again, now that this member has applied the log. */
+static void caught_up(struct node *node, struct consensus_read *read, int rv)
 {
     struct request *request =
         LIST_ENTRY(&read->link, struct request, read.link);
+    bool is_too_new = request->api.since > node->machine.version;
 
     if (request->call == NULL && request->link == NULL) {
         request_drop(node, request); /* as in request_at_read() */
     } else if (rv == ERR_TIMEOUT) {
         request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv != 0) {
+    } else if (rv != 0 ||
+               (is_too_new && may_raise_version(node, request->api.since))) {
         park(node, request);
+    } else if (is_too_new) {
+        request_fail(node, request, ERR_UNSUPPORTED);
     } else {
         request_start(node, request);
     }
@@ -266,7 +277,7 @@ static void start_as_leader(struct node *node, struct request *request)
         /* Handlers decide by the registry, such as where a state is stored.
          * That of a new leader is out of date, or empty after a restart. */
         request_phase(node, request, PHASE_READ);
-        request->read.done = leader_caught_up;
+        request->read.done = caught_up;
         consensus_read(node, &request->read);
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_await_members(node, request);
@@ -299,31 +310,6 @@ void request_retry_read(struct node *node, struct request *request)
         request_fail(node, request, ERR_NO_QUORUM);
     } else {
         park(node, request);
-    }
-}
-
-/* A cluster that has just started is about to raise its version. */
-static bool may_raise_version(const struct node *node, uint32_t version)
-{
-    return (node_awaits_members(node) && has_first_members(node)) ||
-           parts_expect_version(node, version);
-}
-
-static void caught_up(struct node *node, struct consensus_read *read, int rv)
-{
-    struct request *request =
-        LIST_ENTRY(&read->link, struct request, read.link);
-    bool is_too_new = request->api.since > node->machine.version;
-
-    if (rv == ERR_TIMEOUT) {
-        request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv != 0 ||
-               (is_too_new && may_raise_version(node, request->api.since))) {
-        park(node, request);
-    } else if (is_too_new) {
-        request_fail(node, request, ERR_UNSUPPORTED);
-    } else {
-        request_start(node, request);
     }
 }
 
@@ -379,6 +365,24 @@ static bool cannot_hold_work(const struct node *node,
     return false;
 }
 
+/* Returns true if a member that isn't ready has answered from memory, or lets
+ * the call wait. With a majority in reach, it is about to be ready. */
+static bool answers_early(struct node *node, struct request *request)
+{
+    if (!absence_needs_log(node, &request->api) ||
+        !handler_answer(node, &request->api, result_begin(node))) {
+        return false;
+    }
+    if (absence_is_premature(node, &request->api) &&
+        parts_majority(node) == MAJORITY_THERE) {
+        result_end(node);
+        park(node, request);
+    } else {
+        request_finish(node, request);
+    }
+    return true;
+}
+
 void request_start(struct node *node, struct request *request)
 {
     const struct handler *handler = handler_of(node, &request->api);
@@ -392,7 +396,7 @@ void request_start(struct node *node, struct request *request)
         request_fail(node, request, ERR_UNSUPPORTED);
         return;
     }
-    if (awaits_database(node, request)) {
+    if (awaits_database(node, request) || answers_early(node, request)) {
         return;
     }
     if (is_read(node, request)) {

@@ -399,6 +399,47 @@ static void a_new_leader_applies_its_log_before_a_call(void **state)
     }
 }
 
+static void a_restarted_member_claims_no_absence(void **state)
+{
+    static const char *const calls[][4] = {
+        {"quorate", "sandboxes", "[]", "[]"},
+        {"quorate", "sandboxes", "[#{prefix => \"a\"}]", "[]"},
+        {"quorate", "workers", "[]", "[]"},
+        {"quorate", "server_modules", "[]", "[]"},
+        {"state_replicator", "get_state", "[\"a\"]", "{error,not_found}"},
+        {"state_replicator", "replicas", "[\"a\"]", "{error,not_found}"},
+    };
+    const size_t count = sizeof(calls) / sizeof(calls[0]);
+    struct fixture *f = *state;
+    struct remote *caller;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    (void)fixture_leader(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_stop(f, i);
+    }
+    fixture_start(f, 0);
+    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    for (size_t i = 0; i < count; i++) {
+        assert_string_equal(
+            ask(f, caller, calls[i][0], calls[i][1], "%s", calls[i][2]),
+            "{error,no_quorum}");
+    }
+    assert_string_equal(ask(f, caller, "quorate", "sandbox",
+                            "[\"a\", #{consistency => local}]"),
+                        "{error,not_found}");
+    fixture_start(f, 1);
+    await(f, f->node->is_ready);
+    fixture_stop(f, 1);
+    for (size_t i = 0; i < count; i++) {
+        assert_string_equal(
+            ask(f, caller, calls[i][0], calls[i][1], "%s", calls[i][2]),
+            calls[i][3]);
+    }
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -431,6 +472,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             a_new_leader_applies_its_log_before_a_call, fixture_three,
             fixture_close),
+        cmocka_unit_test_setup_teardown(a_restarted_member_claims_no_absence,
+                                        fixture_three, fixture_close),
         TEST(nothing_is_left_when_the_member_ends),
     };
 
