@@ -131,8 +131,10 @@ void witness_send_probe(struct witness *witness)
 void witness_see_current(struct witness *witness,
                          const struct row_sighting *seen, bool has_beaten)
 {
+    witness->has_seen_other_beat |= seen->row.beat > witness->beat;
     witness_note_beat(witness, seen->row.beat);
     if (has_beaten) {
+        witness->has_seen_other_beat = false;
         witness->beaten_ms = seen->sent_ms;
     }
     if (witness->covering_beat == 0) {
@@ -166,6 +168,19 @@ static bool excludes_successor(const struct witness *witness,
            now_ms < witness->beaten_ms + ACTIVE_MS * LEASE_SLOW_PERCENT / 100;
 }
 
+/* Returns whether excludes_successor() fails however soon the server answers.
+ * With the rule on leases, a follower also counts from the beats that it sees.
+ */
+static bool lacks_beat(const struct witness *witness,
+                       const struct database *log,
+                       const struct lease_limit *limit)
+{
+    bool has_followed = witness->beaten_ms == 0 || witness->has_seen_other_beat;
+
+    return has_followed && (log->rule == LEASE_RULE_OFF ||
+                            !lease_limit_covers(limit, log, false, 0));
+}
+
 void witness_see_server(struct witness *witness, const struct database *log,
                         const struct lease_limit *limit,
                         const struct database_server *server, uint64_t now_ms)
@@ -173,6 +188,7 @@ void witness_see_server(struct witness *witness, const struct database *log,
     if (!server_is_same(server, &witness->promoted)) {
         witness->promoted = *server;
         witness->was_in_time = excludes_successor(witness, log, limit, now_ms);
+        witness->lacked_beat = lacks_beat(witness, log, limit);
         witness->check = WITNESS_UNCHECKED;
         witness->proven.count = 0;
     }
@@ -200,7 +216,7 @@ enum witness_step witness_next(const struct witness *witness,
         return witness->has_seen_loss ? WITNESS_LACKS_ROWS : WITNESS_HAS_GAP;
     }
     if (leader != 0 && !witness->was_in_time) {
-        return WITNESS_TOO_LATE;
+        return witness->lacked_beat ? WITNESS_NEW_LEADER : WITNESS_TOO_LATE;
     }
     if (!log->is_suspect || witness->check == WITNESS_CHECKING) {
         return WITNESS_WAIT;

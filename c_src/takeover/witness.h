@@ -54,9 +54,10 @@ struct witness {
     struct witness_members members;
     uint64_t leaving_ms; /* until then a removed member may still write */
 
-    uint64_t generation; /* of the log, for all below */
-    uint64_t beat;       /* the greatest that was seen */
-    uint64_t beaten_ms;  /* when its own last acknowledged beat was sent */
+    uint64_t generation;      /* of the log, for all below */
+    uint64_t beat;            /* the greatest that was seen */
+    uint64_t beaten_ms;       /* when its own last acknowledged beat was sent */
+    bool has_seen_other_beat; /* since then: another member has led */
     struct witness_period newer;
     struct witness_period older; /* has ended before a probe was sent */
     uint64_t covering_beat; /* of `older`; 0: that probe has not returned */
@@ -65,6 +66,7 @@ struct witness {
 
     struct database_server promoted; /* for all below */
     bool was_in_time;
+    bool lacked_beat; /* it had none from which to count that time */
     enum witness_check check;
     struct witness_members proven;
 };
@@ -75,6 +77,7 @@ enum witness_step {
     WITNESS_LACKS_ROWS,
     WITNESS_HAS_GAP,
     WITNESS_TOO_LATE,
+    WITNESS_NEW_LEADER,
     /* The proof is under way. */
     WITNESS_WAIT,
     WITNESS_CHECK,    /* call witness_begin_check() */

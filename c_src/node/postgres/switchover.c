@@ -176,6 +176,9 @@ static void explain(struct node *node, enum witness_step step)
     } else if (step == WITNESS_TOO_LATE) {
         text = "it answered so late that another cluster may have taken over "
                "on the old server";
+    } else if (step == WITNESS_NEW_LEADER) {
+        text = "the leader changed at the same time, and has no heartbeat on "
+               "the old server to prove that no other cluster took over there";
     } else if (postgres_leads(node) && silent != NULL) {
         text = "there is no proof that it has the commits of ";
         name = (const char *)silent->name.data;

@@ -85,6 +85,22 @@ static void the_server_answers_before_any_successor(void **state)
     assert_int_equal(promote(&it, s, 0), WITNESS_NO_SWITCHOVER);
 }
 
+static void a_new_leader_does_not_blame_the_server(void **state)
+{
+    struct witness it;
+    struct scene *s = begin(&it);
+
+    (void)state;
+    s->seen.row.beat++;
+    s->seen.sent_ms += 60000;
+    probe(&it, s, false);
+    assert_int_equal(promote(&it, s, LIMIT_MS), WITNESS_TOO_LATE);
+    s->log.rule = LEASE_RULE_OFF;
+    assert_int_equal(promote(&it, s, s->seen.sent_ms), WITNESS_NEW_LEADER);
+    probe(&it, s, true);
+    assert_int_equal(promote(&it, s, s->seen.sent_ms + 4900), WITNESS_TOO_LATE);
+}
+
 static void a_follower_needs_two_further_beats(void **state)
 {
     struct witness it;
@@ -136,6 +152,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_member_proves_this_server),
         cmocka_unit_test(the_server_answers_before_any_successor),
+        cmocka_unit_test(a_new_leader_does_not_blame_the_server),
         cmocka_unit_test(a_follower_needs_two_further_beats),
         cmocka_unit_test(a_removal_leaves_a_gap_for_a_lease),
         cmocka_unit_test(too_many_rows_leave_a_gap),
