@@ -83,26 +83,18 @@ static void note_gap(struct node *node)
     node->dashboard->owners.since_ms = sys_wall_ms();
 }
 
-static void keep_owners(struct node *node)
-{
-    if (node->dashboard->owners.capacity > 0) {
-        return;
-    }
-    if (past_owners_init(&node->dashboard->owners, DASHBOARD_OWNERS_MAX,
-                         rng_next(&node->rng)) != 0) {
-        log_line(LOG_WARN, "history_off", "why=\"out of memory\"");
-    }
-    note_gap(node);
-}
-
+/* Owners are kept even without `http_listen`, because people first open
+ * Quorate.Dashboard after a failover. The ring takes its memory as it fills. */
 static void open_dashboard(struct node *node)
 {
     list_init(&node->dashboard->reads);
     list_init(&node->dashboard->pending);
     dashboard_keep_events();
-    if (node->settings->http_listen.text[0] != '\0') {
-        keep_owners(node);
+    if (past_owners_init(&node->dashboard->owners, DASHBOARD_OWNERS_MAX,
+                         rng_next(&node->rng)) != 0) {
+        log_line(LOG_WARN, "history_off", "why=\"out of memory\"");
     }
+    note_gap(node);
 }
 
 /* Answers with {Status, Json}. The argument is what follows HTTP_API_PATH. */
@@ -114,7 +106,6 @@ static bool put_page(struct node *node, const struct api_request *api,
     struct http_request request = {.target = HTTP_API_PATH};
     struct http_answer answer = {.status = 200};
 
-    keep_owners(node);
     buf_init(&answer.body, HTTP_BODY_SIZE_MAX);
     if (target.size > sizeof(request.target) - skipped) {
         dashboard_refuse(&answer, 400, "the address is too long");

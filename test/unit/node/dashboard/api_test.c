@@ -83,6 +83,7 @@ static void a_bad_query_names_its_parameter(void **state)
                "\"next\":null");
 }
 
+/* Without `http_listen`, as for Quorate.Dashboard. */
 static void sandboxes_are_searched_and_keep_their_owners(void **state)
 {
     struct fixture *f = (struct fixture *)*state;
@@ -169,7 +170,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_bad_query_names_its_parameter,
                                         with_http, fixture_close),
         cmocka_unit_test_setup_teardown(
-            sandboxes_are_searched_and_keep_their_owners, with_http,
+            sandboxes_are_searched_and_keep_their_owners, fixture_alone,
             fixture_close),
         cmocka_unit_test_setup_teardown(events_have_only_allowed_fields,
                                         with_http, fixture_close),
