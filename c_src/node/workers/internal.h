@@ -172,6 +172,21 @@ void loads_tick(struct node *node);
 void loads_member_up(struct node *node, struct member *member);
 void loads_event(struct node *node, const struct command_event *event);
 
+/* peer_reports.c */
+struct peer_report {
+    const char *kind; /* of the message between members */
+    uint32_t since;   /* the cluster version from which it is sent */
+    /* `local` is NULL for an unknown worker. ERR_MALFORMED. */
+    int (*note)(struct node *node, struct worker_local *local,
+                struct bytes raw);
+};
+
+struct worker_local *peer_reports_worker(struct node *node, struct bytes name);
+void peer_reports_pass(struct node *node, const struct peer_report *report,
+                       struct bytes worker, struct bytes raw);
+int peer_reports_receive(struct node *node, const struct peer_report *report,
+                         struct bytes body) MUST_USE;
+
 /* round_trips.c */
 /* Takes the round trips in a keep-alive, if it has any, and passes them on. */
 void round_trips_report(struct node *node, const struct agent *agent,

@@ -4,7 +4,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/numbers.h"
-#include "etf/build.h"
 #include "etf/match.h"
 #include "node/workers/internal.h"
 
@@ -12,13 +11,6 @@ enum {
     JUDGE_MS = 500,
     VALID_MS = 30000, /* a report, in case its withdrawal is lost */
 };
-
-static struct worker_local *find_local(struct node *node, struct bytes name)
-{
-    struct worker *worker = registry_worker(&node->machine.registry, name);
-
-    return worker == NULL ? NULL : worker_local(node, worker);
-}
 
 /* Reads [Node], which replaces the worker's last report. */
 static int note_report(struct node *node, struct worker_local *local,
@@ -28,6 +20,9 @@ static int note_report(struct node *node, struct worker_local *local,
     struct reachability_report report = {.count = 0};
     struct bytes peer;
 
+    if (local == NULL) {
+        return 0;
+    }
     while (term_next(&peers)) {
         if (report.count == REACHABILITY_PEERS_MAX ||
             TERM_MATCH(peers.value, AS_ATOM(&peer)) != 0 ||
@@ -47,39 +42,26 @@ static int note_report(struct node *node, struct worker_local *local,
     return 0;
 }
 
+static const struct peer_report unreachable_peers = {.kind = "unreachable",
+                                                     .note = note_report};
+
 void unreachable_report(struct node *node, const struct agent *agent,
                         struct bytes raw)
 {
-    struct worker_local *local = find_local(node, agent->worker);
+    const struct worker_local *local = peer_reports_worker(node, agent->worker);
     struct bytes list = raw.size > 0 ? raw : bytes_of_string("j") /* [] */;
-    struct buf *body;
 
-    if (local == NULL || (raw.size == 0 && local->unreached.count == 0)) {
-        return;
+    if (local != NULL && (raw.size > 0 || local->unreached.count > 0)) {
+        peer_reports_pass(node, &unreachable_peers, agent->worker, list);
     }
-    if (note_report(node, local, list) != 0) {
-        node->counters.unknown_messages++;
-        return;
-    }
-    body = result_begin(node);
-    TERM_PUT_TUPLE(body, OF_BINARY(agent->worker), OF_RAW(list));
-    links_tell_members(node, "unreachable", body);
 }
 
 int unreachable_receive(struct node *node, struct link *link, struct bytes body,
                         struct blob *shared)
 {
-    struct worker_local *local;
-    struct bytes name;
-    struct bytes raw;
-
     (void)link;
     (void)shared;
-    if (TERM_MATCH_TUPLE(body, AS_BINARY(&name), AS_RAW(&raw)) != 0) {
-        return ERR_MALFORMED;
-    }
-    local = find_local(node, name);
-    return local == NULL ? 0 : note_report(node, local, raw);
+    return peer_reports_receive(node, &unreachable_peers, body);
 }
 
 static void mark(struct node *node, struct worker *worker, uint32_t reported_by)
