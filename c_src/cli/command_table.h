@@ -95,8 +95,8 @@
     ASK(CLUSTER_MERGE, "cluster merge", client_run, cluster_merge_question,    \
         "plan | apply CLUSTER", 2, ASKS, "list discovered clusters; merge",    \
         "quorate cluster merge apply 0123456789abcdef -t q1@10.0.0.1")         \
-    ASK(SANDBOX_SHOW, "sandbox show", client_run, sandbox_show_question, "ID", \
-        1, ASKS, "show the status and owner of a sandbox",                     \
+    ASK(SANDBOX_SHOW, "sandbox show", sandbox_show_run, sandbox_show_question, \
+        "ID", 1, ASKS, "show the status and owner of a sandbox",               \
         "quorate sandbox show user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_STOP, "sandbox stop", sandbox_stop_run, sandbox_stop_question, \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(YES),        \

@@ -350,6 +350,29 @@ static int put_data_key(struct buf *text, struct etf_reader *reader,
     return put_key(text, reader);
 }
 
+/* Returns the fields of a struct that may be shown; NULL: all. Elixir's own
+ * exceptions hide none, and most of them have no message in a field. */
+static const char *shown_fields(struct bytes raw)
+{
+    static const char of_elixir[] =
+        "Elixir.BadArityError Elixir.BadBooleanError Elixir.BadFunctionError "
+        "Elixir.BadMapError Elixir.BadStructError Elixir.CaseClauseError "
+        "Elixir.Code.LoadError Elixir.ErlangError Elixir.File.CopyError "
+        "Elixir.File.Error Elixir.File.LinkError Elixir.File.RenameError "
+        "Elixir.FunctionClauseError Elixir.IO.StreamError Elixir.KeyError "
+        "Elixir.MatchError Elixir.Protocol.UndefinedError "
+        "Elixir.Quorate.Error Elixir.System.EnvError Elixir.TryClauseError "
+        "Elixir.URI.Error Elixir.UndefinedFunctionError Elixir.WithClauseError";
+    struct bytes name = term_atom(term_get(raw, "__struct__"));
+
+    if (!term_has(raw, "__exception__")) {
+        return "__struct__";
+    }
+    return name.size > 0 && text_is_among(name, of_elixir)
+               ? NULL
+               : "__struct__ __exception__ message";
+}
+
 /* Notes whether a container that has just begun is part of a reason. */
 static void note_reason(struct level *level, bool is_in_reason,
                         enum style style, struct etf_reader before)
@@ -365,9 +388,7 @@ static void note_reason(struct level *level, bool is_in_reason,
                           etf_take_atom(&first, "start_failed")));
     if (is_in_reason && level->kind == LEVEL_OBJECT &&
         etf_read_raw(&before, &raw) == 0 && term_has(raw, "__struct__")) {
-        level->shown = term_has(raw, "__exception__")
-                           ? "__struct__ __exception__ message"
-                           : "__struct__";
+        level->shown = shown_fields(raw);
     }
 }
 

@@ -17,7 +17,8 @@ int json_put_term(struct buf *text, struct bytes raw) MUST_USE;
 
 /* As json_put_term(), for the reason of a failure. Only Elixir knows which
  * fields of a struct are secret, so just its name appears, and the message of
- * an exception. json_put_term() does that within {failed | start_failed, _}. */
+ * an exception. Elixir's own exceptions are whole, apart from the structs in
+ * them. json_put_term() does that within {failed | start_failed, _}. */
 int json_put_reason(struct buf *text, struct bytes raw) MUST_USE;
 
 /* As json_put_term(), with only these fields of maps, at any depth: `fields`

@@ -17,11 +17,12 @@
 -define(KEYS, [do, servers, kind, 'after', prefix, after_id, limit, details, run, worker, action_id
                | ?FILTERS]).
 -define(SEARCHES, [list, summary, statuses, count, count_retry, gave_up, not_loading, list_work,
-                   timeline]).
+                   timeline, failure]).
 -define(ACTIONS, [retry, fail, discard, release_work, discard_work]).
 -define(STATUSES, [failed, failing, waiting, awaiting, queued, running, held, finished]).
 %% Keeps an answer below the 1 MiB that members take.
 -define(ROWS_MAX, 100).
+-define(FAILURE_MAX, 2000).
 -define(ASK_MS, 1000).
 %% Most statuses have no index, so their counts may be those of the first servers only.
 -define(COUNT_MS, 300).
@@ -218,6 +219,13 @@ run(#{do := timeline, servers := Id, details := HasDetails}, _, _) ->
     case quorate_timeline_rows:read(Id, HasDetails) of
         {error, not_found} -> refuse({"~ts has no saved state", [{key, Id}]});
         Result -> found(Result)
+    end;
+run(#{do := failure, details := HasDetails} = Request, _, _) ->
+    case found(quorate_client:sandbox(maps:get(id, Request, <<>>), #{})) of
+        #{status := {failed, Reason}} when HasDetails ->
+            #{failure => quorate_user_term:line(quorate_redact:term(Reason), ?FAILURE_MAX)};
+        #{} ->
+            #{}
     end;
 run(#{do := statuses, servers := Servers}, Filters, _) ->
     Options = Filters#{summary => true, timeout => ?COUNT_MS},

@@ -8,6 +8,9 @@
 #include "store/clock.h"
 
 #include <stdio.h>
+#include <string.h>
+
+enum { FAILURE_WAIT_MS = 2000 };
 
 static const struct column columns[] = {
     {"ID", "id", cell_value},
@@ -88,6 +91,67 @@ const struct question sandbox_show_question = {
     .put_call = call_put_words,
     .name = "sandbox",
 };
+
+static bool has_struct(struct bytes raw)
+{
+    static const char key[] = "__struct__";
+
+    return raw.size > 0 && memmem(raw.data, raw.size, key, strlen(key)) != NULL;
+}
+
+/* Copies the sandbox in the last answer, and adds `failure`: the reason as a
+ * worker prints it, which knows what `Inspect` hides. If no worker can say, the
+ * status still names the structs. */
+static void add_failure(struct client *client, struct buf *whole)
+{
+    struct bytes sandbox = render_unwrap(buf_bytes(&client->answer));
+    struct term_map map = term_map_begin(whole);
+    struct term_map request;
+
+    TERM_FOREACH_PAIR (pair, sandbox) {
+        etf_put_raw(pair_begin(&map), pair.key);
+        etf_put_raw(whole, pair.value);
+    }
+    call_begin(&client->call, "quorate", "ask_about_jobs");
+    request = term_map_begin(call_argument(&client->call));
+    pair_string(&request, "do", "failure");
+    pair_bool(&request, "details", true);
+    pair_binary(&request, "id", term_get_binary(sandbox, "id"));
+    client->timeout_ms = (uint32_t)u64_min(client->timeout_ms, FAILURE_WAIT_MS);
+    if (ask_call(client) == CLI_EXIT_OK) {
+        struct bytes text = term_get_binary(
+            render_unwrap(buf_bytes(&client->answer)), "failure");
+
+        if (text.size > 0) {
+            pair_binary(&map, "failure", text);
+        }
+    }
+}
+
+int sandbox_show_run(const struct options *options)
+{
+    struct client client;
+    struct buf whole;
+    const struct buf *answer = &client.answer;
+    enum cli_exit code;
+
+    ask_init(&client, options);
+    buf_init(&whole, RENDER_SIZE_MAX);
+    code = client_check(&client, ask(&client, &sandbox_show_question));
+    if (code == CLI_EXIT_OK &&
+        has_struct(term_get(render_unwrap(buf_bytes(answer)), "status"))) {
+        add_failure(&client, &whole);
+        answer = &whole;
+        code = client_check_output(options, buf_error(&whole));
+    }
+    ask_disconnect(&client); /* the reader of the output may take long */
+    if (code == CLI_EXIT_OK) {
+        code = client_print(options, buf_bytes(answer));
+    }
+    buf_close(&whole);
+    ask_close(&client);
+    return (int)code;
+}
 
 const struct question sandbox_stop_question = {.module = "quorate",
                                                .function = "stop_sandbox",

@@ -4,7 +4,7 @@
 %% for the terms of an isolated server, since printing may run the code of a struct's module.
 -module(quorate_user_term).
 
--export([shorten/2, text/2, erlang_text/2]).
+-export([shorten/2, text/2, line/2, erlang_text/2]).
 
 -define(STATES, 'Elixir.Quorate.Dashboard.States').
 -define(ELEMENTS_MAX, 20).
@@ -34,6 +34,14 @@ text(Term, Max) ->
             end;
         false ->
             erlang_text(Term, Max)
+    end.
+
+%% @doc As {@link text/2}, in one line.
+-spec line(term(), Max :: pos_integer()) -> binary() | undefined.
+line(Term, Max) ->
+    case text(Term, Max) of
+        undefined -> undefined;
+        Text -> iolist_to_binary(re:replace(Text, "\n *", " ", [global]))
     end.
 
 %% @doc As {@link text/2} in Erlang's syntax, which can't hide any field of a struct.

@@ -15,6 +15,12 @@ defmodule Quorate.HiddenFieldsTest do
     def inspect(_client, _options), do: "#Client<...>"
   end
 
+  defmodule Declined do
+    defexception [:code]
+    def message(error), do: "declined with #{error.code}"
+  end
+
+  def fail(error, _context), do: :erlang.raise(:error, error, [])
   def client(size), do: %Client{api_key: "HIDDEN", body: String.duplicate("x", size)}
   def refuse(size, _context), do: {:error, {:refused, client(size)}}
   def checkpoint(_pid), do: exit(client(3000))
@@ -45,6 +51,23 @@ defmodule Quorate.HiddenFieldsTest do
       if reason != {:refused, client(10)}, do: assert_hidden(reason)
       assert_hidden(log)
       assert_hidden(command(~w(sandbox show hidden -o json)))
+    end
+  end
+
+  test "the command line says what an exception was about" do
+    for {error, expected} <- [
+          {%File.Error{path: "rates.csv", reason: :enoent}, ~s("path":"rates.csv")},
+          {%KeyError{key: :token, term: client(1)}, ~s("key":"token")},
+          {%Declined{code: 402}, "code: 402"}
+        ] do
+      capture_log(fn ->
+        assert {:error, {:start_failed, _}} =
+                 Quorate.create_sandbox("hidden", {__MODULE__, :fail, [error]}, timeout: 30_000)
+
+        eventually(fn -> command(~w(sandbox show hidden -o json)) =~ expected end)
+        refute command(~w(sandbox show hidden -o json)) =~ "HIDDEN"
+        :ok = Quorate.stop_sandbox("hidden")
+      end)
     end
   end
 
