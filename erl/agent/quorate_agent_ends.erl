@@ -2,6 +2,23 @@
 %% @private
 %% @doc The part of the agent that handles the exits of sandboxes. For the member and the journal,
 %% a sandbox has stopped only when its last process has exited.
+%%
+%% An exit arrives as an `End'. The journal records its `Cause', and the member gets a `Kind' with a
+%% `Reason':
+%%
+%% ```
+%%   the sandbox          End                     Cause        Kind, Reason
+%%   has finished         {stopped, Why}          stopped      stopped, Why
+%%   is handed over       {stopped, handed_over}  handed_over  handed_over, shutdown
+%%   falls asleep         {stopped, asleep}       handed_over  handed_over, {shutdown, sleep}
+%%   has failed           {failed, Why}           failed       failed, Why
+%%     as its node leaves {failed, Why}           failed       handed_over, crashed
+%%   is killed            {stopped, Why}          killed       stopped, Why
+%%     as its node leaves {handed_over, killed}   killed       handed_over, killed
+%% '''
+%%
+%% cause/1 and ending/3 are these columns. Then a `Why' is shortened, a sleep gets the time of its
+%% next timer, and a handover without a final checkpoint gets the reason `{not_saved, Time}'.
 -module(quorate_agent_ends).
 
 -include("quorate_agent.hrl").
@@ -45,7 +62,7 @@ kill_late(Entries, #state{table = Table} = State) ->
 -spec gone(quorate_sandbox_table:entry(), atom(), {quorate_sandbox_table:ending(), term()},
            #state{}) -> #state{}.
 gone(#{leader := Leader} = Entry, Cause, End, State) ->
-    {Kind, Reason} = told(ending(End, Entry, State), Entry),
+    {Kind, Reason} = log_end(ending(End, Entry, State), Entry),
     ok = record_end(Entry, Cause, State),
     ok = tell_end(Kind, Reason, Entry),
     ok = quorate_fence:release(State#state.fence, Leader),
@@ -145,11 +162,11 @@ kill_entry(Entry, Cause, End, State) ->
 tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
     quorate_telemetry:ended(Id, Epoch, Kind, Reason).
 
-told({failed, Reason}, #{id := Id, epoch := Epoch, child := Child}) ->
+log_end({failed, Reason}, #{id := Id, epoch := Epoch, child := Child}) ->
     _ = is_pid(Child) orelse quorate_deployment_table:count(Id, failed_starts),
     ok = quorate_reason:report(Id, Epoch, Reason),
     {failed, quorate_reason:short(Reason)};
-told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
+log_end({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
     case quorate_node_table:is_unsaved(Id) of
         true ->
             _ = Reason =:= killed orelse % log_unsaved/2 has named it
@@ -161,7 +178,7 @@ told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
         false ->
             End
     end;
-told(End, _) ->
+log_end(End, _) ->
     End.
 
 %% The members let a sandbox with timers sleep only if they learn when to wake it.

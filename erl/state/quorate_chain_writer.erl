@@ -7,6 +7,16 @@
 %% The sandbox's process starts it before the child, and kills it after the child. If a sandbox
 %% gets its option while it runs, the first caller starts the writer, which then reads the value
 %% from the replicas. The row in quorate_node_table lets only one writer begin.
+%%
+%% One write saves a state together with the changes of timers that belong to it:
+%%
+%% - A *plan* sets or cancels timers without a state. With periodic checkpoints it waits in memory,
+%%   and asks for a checkpoint. Otherwise it is written at once.
+%% - A *cut* is the changes that belong to a state at the moment it is taken: the plans so far, and
+%%   the removal of the timers whose messages were received. An explicit write gets its cut here.
+%% - A checkpoint reads its state some time before it writes. So it brings its own cut (cut/1), and
+%%   a *mark*: the number of the last write that had begun. A later write supersedes the checkpoint.
+%% - settle/2 writes a cut without a state, for a suspended sandbox that takes no checkpoints.
 -module(quorate_chain_writer).
 -behaviour(gen_server).
 

@@ -7,10 +7,8 @@
 %% patches, it gives its sandbox that option, and is the writer of a chain from then on
 %% (quorate_chain_store).
 %%
-%% Workers of earlier releases would mishandle periodic timers, outboxes and options of jobs. Each
-%% of these has a sandbox option that keeps the sandbox away from those workers. So a write first
-%% finds the options that the value needs and the sandbox lacks, has the members add them, and only
-%% then sends the value.
+%% A write first has the members add the sandbox options that its value needs
+%% (quorate_server_features), and only then sends the value.
 -module(quorate_server_writer).
 
 -export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, same_state/1, write/4]).
@@ -43,11 +41,9 @@
                   chain :: quorate_chain_store:store() | none,
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   has_timeline = unknown :: boolean() | unknown,           % idem
-                  may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
-                  has_job_options :: boolean(), % idem, `job_options'
-                  has_job_states :: boolean(), % idem, `job_states'
+                  features :: quorate_server_features:features(),
                   job_mark :: quorate_server_job_mark:marker(),
-                  has_long_ids :: boolean(), % idem, `long_request_ids'
+                  has_long_ids :: boolean(), % the sandbox has the option `long_request_ids'
                   encoding = quorate_server_encoding:new() :: quorate_server_encoding:encoding(),
                   fitted = 0 :: non_neg_integer(), % see quorate_server_binary_heap
                   change = #{} :: quorate_chain_store:change(),          % of the next write
@@ -71,9 +67,7 @@
 -spec new(map()) -> storage().
 new(#{id := Id, epoch := Epoch} = Context) ->
     count_work(#storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
-                        may_repeat = is_map_key(periodic_timers, Context),
-                        has_job_options = is_map_key(job_options, Context),
-                        has_job_states = is_map_key(job_states, Context),
+                        features = quorate_server_features:of_options(Context),
                         job_mark = quorate_server_job_mark:new(Context),
                         has_long_ids = is_map_key(long_request_ids, Context)}).
 
@@ -93,11 +87,11 @@ restore(#storage{chain = Chain}) -> quorate_chain_store:restore(Chain).
 
 %% @doc Returns whether the sandbox is known to have the option `job_options'.
 -spec has_job_options(storage()) -> boolean().
-has_job_options(#storage{has_job_options = Has}) -> Has.
+has_job_options(#storage{features = Known}) -> lists:member(job_options, Known).
 
 %% @doc The same for `job_states'.
 -spec has_job_states(storage()) -> boolean().
-has_job_states(#storage{has_job_states = Has}) -> Has.
+has_job_states(#storage{features = Known}) -> lists:member(job_states, Known).
 
 -spec renew_job_mark(storage()) -> ok | {error, term()}.
 renew_job_mark(#storage{id = Id, epoch = Epoch, job_mark = Marker}) ->
@@ -211,38 +205,13 @@ mark_long_ids(Storage) ->
 %% Gives a write its full time again, after a change of the options or an outage has used some up.
 at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 
-%% Returns the options that the value needs, and that the sandbox may lack. Most of them keep the
-%% sandbox away from workers of earlier releases:
-%% - `outbox' from those that can't read an outbox or its timer.
-%% - `periodic_timers' from those that can't read such timers.
-%% - `job_options' from those that would run its jobs without their limits or their saved steps. The
-%%   same workers don't know cron timers.
-%% - `job_states' from those of 0.6.0, which would give the error of a job that is to be kept to
-%%   handle_async/3, and crash on a failed job.
+%% Returns the options that the value needs, and that the sandbox may lack.
 needs({_, _, Fields}, Timers, #storage{history = History})
   when not is_map_key(outbox, Fields), map_size(Timers) =:= 0, map_size(History) =:= 0 ->
     #{};
-needs(Value, Timers, #storage{chain = Chain, history = History} = Storage) ->
+needs(Value, Timers, #storage{chain = Chain, history = History, features = Known}) ->
     Own = case Chain of none -> History; _ -> #{} end,
-    Needs = maps:merge(Own, timers_need(Timers, Storage)),
-    case has_outbox(Value, Timers) andalso restore(Storage) =:= unknown of
-        true -> Needs#{timers => true, outbox => true};
-        false -> Needs
-    end.
-
-timers_need(Timers, _) when map_size(Timers) =:= 0 ->
-    #{};
-timers_need(Timers, #storage{chain = Chain, may_repeat = MayRepeat, has_job_options = HasOptions,
-                             has_job_states = HasStates}) ->
-    Flags = [{timers, Chain =:= none orelse not quorate_chain_store:has_timers(Chain)},
-             {periodic_timers, not MayRepeat andalso quorate_timers:has_periodic(Timers)},
-             {job_options, not HasOptions andalso (quorate_outbox:has_job_options(Timers)
-                                                   orelse quorate_timers:has_cron(Timers))},
-             {job_states, not HasStates andalso quorate_outbox:has_job_states(Timers)}],
-    maps:from_list([Flag || {_, true} = Flag <- Flags]).
-
-has_outbox({_, _, #{outbox := _}}, _) -> true;
-has_outbox(_, Timers) -> is_map_key('$outbox', Timers).
+    maps:merge(Own, quorate_server_features:missing(Value, Timers, Chain, Known)).
 
 %% Has the members add the `Wanted' options, and opens the chain from the replicas' value.
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
@@ -252,15 +221,10 @@ chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
                      #{job_states := _} -> quorate_node_table:note_job_states(Id);
                      #{} -> ok
                  end,
-            {ok, with_history(Storage#storage{chain = Chain,
-                                              may_repeat = is_map_key(periodic_timers, Options),
-                                              has_job_options = is_map_key(job_options, Options),
-                                              has_job_states = is_map_key(job_states, Options)})};
-        %% Members of an earlier release.
-        {error, {badarg, {unknown_option, Key}}}
-          when Key =:= periodic_timers; Key =:= outbox; Key =:= job_options; Key =:= job_states ->
-            {error, unsupported};
-        {error, Reason} -> {error, Reason}
+            Features = quorate_server_features:of_options(Options),
+            {ok, with_history(Storage#storage{chain = Chain, features = Features})};
+        {error, Reason} ->
+            {error, quorate_server_features:explain_refusal(Reason)}
     end.
 
 with_history(#storage{chain = Before, history = History, has_timeline = HasTimeline} = Storage)
@@ -302,10 +266,11 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
 %% Avoids the compaction of a large value by a long chain, if all workers can read that. The option
 %% `job_states' keeps those of 0.6.0 away afterwards. After a refusal the chain is compacted, so the
 %% next attempt comes many writes later.
-lengthen(#storage{id = Id, chain = Chain, has_job_states = HasOption} = Storage) ->
+lengthen(#storage{id = Id, chain = Chain, features = Known} = Storage) ->
     case quorate_chain_store:is_too_short(Chain) andalso quorate_node_table:has_long_chains()
-        andalso (HasOption orelse add_option(job_states, Id)) of
-        true -> Storage#storage{chain = quorate_chain_store:lengthen(Chain), has_job_states = true};
+        andalso (has_job_states(Storage) orelse add_option(job_states, Id)) of
+        true -> Storage#storage{chain = quorate_chain_store:lengthen(Chain),
+                                features = lists:usort([job_states | Known])};
         false -> Storage
     end.
 
