@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Checks the arguments of calls in local mode, so that code that works there isn't refused
-%% by a member later. Each function throws `{error, {badarg, What}}'.
+%% by a member later. Each function throws `{error, {badarg, What}}'. quorate_local_warnings has
+%% the rules that only cause a warning.
 -module(quorate_local_input).
 
 -export([id/1, name/1, options/2, sandbox_options/2, bytes/3]).
@@ -37,6 +38,7 @@ options(#{} = Options, Keys) ->
                          lists:member(Key, [timeout | Keys]) orelse bad({unknown_option, Key}),
                          is_valid(Key, Value) orelse bad(Key)
                  end, Options),
+    ok = quorate_local_warnings:of_options(Options),
     Options;
 options(_, _) ->
     bad(options).
