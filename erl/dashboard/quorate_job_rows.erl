@@ -5,7 +5,7 @@
 %% always shown that way, since formatting them could run its code.
 -module(quorate_job_rows).
 
--export([jobs/2, job/2, group/2, server/1, name/2, event_value/3]).
+-export([jobs/2, job/2, group/2, server/1, name/2, event_value/3, in_doubt/3]).
 
 -define(STEPS_MAX, 10).
 -define(NAME_MAX, 100).
@@ -60,6 +60,14 @@ event_value(error, Error, Max) -> cut(maps:get(message, failure(Error, true), un
 event_value(step_error, Error, Max) -> value(error, Error, Max);
 event_value(Event, Value, Max) -> value(Event, Value, Max).
 
+%% @doc For the steps in doubt of a job or an event.
+-spec in_doubt([quorate_server:step_in_doubt()], Max :: pos_integer(), HasDetails :: boolean()) ->
+          #{in_doubt := [map()], in_doubt_count := non_neg_integer()}.
+in_doubt(Steps, Max, HasDetails) ->
+    #{in_doubt => [Step#{name := name(Name, HasDetails)}
+                   || #{name := Name} = Step <- lists:sublist(Steps, min(Max, ?STEPS_MAX))],
+      in_doubt_count => length(Steps)}.
+
 %% Internals
 
 cut(undefined, _) -> undefined;
@@ -82,8 +90,10 @@ field(signals, Signals, HasDetails) ->
     #{signal_count => length(Signals), signals => names(Signals, HasDetails)};
 field(failed_steps, Steps, HasDetails) ->
     #{failed_steps => names(Steps, HasDetails)};
-field(hint, Text, _) ->
-    #{hint => Text};
+field(in_doubt, Steps, HasDetails) ->
+    in_doubt(Steps, ?STEPS_MAX, HasDetails);
+field(Key, Value, _) when Key =:= hint; Key =:= next_step_in_doubt ->
+    #{Key => Value};
 field(options, Options, true) ->
     #{options => maps:map(fun(_, Value) -> text(Value, 2 * ?NAME_MAX) end, Options)};
 field(call, {_, _, Arguments}, true) when length(Arguments) >= 0 ->

@@ -31,10 +31,13 @@ newest(Events) ->
     [(maps:with([at, version], Last))#{event => gap, cause => too_many} | Shown].
 
 rows(_, Events, false) ->
-    [row(Event, false) || Event <- Events];
+    without_values(Events, false);
 rows(Id, Events, true) ->
     Max = min(?VALUE_MAX, ?VALUES_SIZE div max(1, length(Events))),
-    Detailed = fun() -> [maps:merge(row(Each, true), value(Id, Each, Max)) || Each <- Events] end,
+    Detailed = fun() ->
+        [maps:merge(Row, value(Id, Event, Max))
+         || {Row, Event} <- lists:zip(without_values(Events, true), Events)]
+    end,
     Result = case quorate_server_details:may_be_isolated(Id) of
                  true -> isolated;
                  false -> quorate_bounded:run(Detailed, ?VALUES_MS, [])
@@ -44,9 +47,20 @@ rows(Id, Events, true) ->
         _ -> rows(Id, Events, false)
     end.
 
+%% All rows together name at most as many steps in doubt as there can be rows.
+without_values(Events, HasDetails) ->
+    Share = ?ROWS_MAX div max(1, length([Event || #{in_doubt := _} = Event <- Events])),
+    [maps:merge(row(Event, HasDetails), in_doubt(Event, Share, HasDetails)) || Event <- Events].
+
+in_doubt(#{in_doubt := Steps}, Max, HasDetails) ->
+    quorate_job_rows:in_doubt(Steps, Max, HasDetails);
+in_doubt(#{}, _, _) ->
+    #{}.
+
 row(Event, HasDetails) -> maps:filtermap(fun(Key, Each) -> field(Key, Each, HasDetails) end, Event).
 
 field(Key, _, _) when Key =:= event; Key =:= cause; Key =:= outcome; Key =:= id -> true;
+field(next_step_in_doubt, _, _) -> true;
 field(Key, Name, HasDetails) when Key =:= job; Key =:= name; Key =:= signal ->
     {true, quorate_job_rows:name(Name, HasDetails)};
 field(Key, Version, _) when Key =:= version; Key =:= to ->

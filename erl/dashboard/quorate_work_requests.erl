@@ -52,5 +52,28 @@ row(Id, Work, HasDetails) ->
 field(Key, _, _) when Key =:= server; Key =:= kind; Key =:= status; Key =:= id -> true;
 field(since, Time, _) -> is_integer(Time) andalso abs(Time) < 1 bsl 53;
 field(Key, Term, true) when Key =:= name; Key =:= to; Key =:= message ->
-    {true, quorate_user_term:text(Term, ?TEXT_MAX)};
+    {true, text(Term)};
 field(_, _, _) -> false.
+
+text({'$quorate_isolated', <<Bytes/binary>>}) ->
+    case quorate_untrusted:decode(Bytes) of
+        {ok, Term} -> quorate_user_term:line(without_structs(Term), ?TEXT_MAX);
+        {error, Why} -> outline(Bytes, Why)
+    end;
+text(Term) ->
+    quorate_user_term:text(Term, ?TEXT_MAX).
+
+%% Printing a struct would run the code of its module on the data of an isolated server.
+without_structs(#{'__struct__' := _} = Struct) ->
+    <<"#", (quorate_reason:kind(Struct))/binary, "<...>">>;
+without_structs(#{} = Map) -> maps:from_list(without_structs(maps:to_list(Map)));
+without_structs([Head | Tail]) -> [without_structs(Head) | without_structs(Tail)];
+without_structs(Tuple) when is_tuple(Tuple) ->
+    list_to_tuple(without_structs(tuple_to_list(Tuple)));
+without_structs(Other) -> Other.
+
+%% For a term that can't be decoded safely, for example because it has a pid or a new atom.
+outline(Bytes, Why) ->
+    Label = try quorate_job_text:label(Bytes) catch error:_ -> <<"other">> end,
+    Line = binary:replace(quorate_untrusted:text(Label, ?TEXT_MAX), <<"\n">>, <<"?">>, [global]),
+    <<Line/binary, " ... (", (quorate_reason:kind(Why))/binary, ")">>.

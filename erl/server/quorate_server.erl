@@ -55,7 +55,8 @@
 
 -export_type([server/0, key/0, options/0, call_options/0, request_id/0, from/0, action/0,
               context/0, reason/0, result/1, call_result/0]).
--export_type([servers/0, job/0, work/0, attempt_options/0, job_options/0, limit/0]).
+-export_type([servers/0, job/0, work/0, attempt_options/0, job_options/0, limit/0,
+              step_in_doubt/0]).
 
 -export_type([notice/0, stream/0, wait_time/0, job_info/0, ended_job/0, timeline_event/0]).
 -export_type([update_function/0, update_options/0, update_report/0, update_failure/0,
@@ -132,8 +133,11 @@
           duration => non_neg_integer(), until => integer() | infinity, reason => binary(),
           outcome => ok | error | timeout | canceled | unknown, to => quorate:version(),
           cause => dropped | restart | restore | too_large | timeout, vsn => non_neg_integer(),
-          value => term(), truncated => true}.
+          value => term(), truncated => true,
+          in_doubt => [step_in_doubt()], next_step_in_doubt => true, warning => binary()}.
 %% `at' is the Unix time of the write in ms. `Quorate.Server.timeline/2' explains each event.
+-type step_in_doubt() :: #{name := term(), idempotency_key := binary()}.
+%% A step that has begun and was not saved, so it may have taken effect.
 -type job_info() :: #{id := binary(),
                       status := running | waiting | queued | held | failed | awaiting,
                       wait => term(), waits_for => term(), waiting_since => integer(),
@@ -180,6 +184,7 @@
                         attempts := non_neg_integer(), failures := non_neg_integer(),
                         since := integer(), steps := [term()], reason => binary(), error => term(),
                         signals := [term()], values => map(), options => map(),
+                        in_doubt => [step_in_doubt()], next_step_in_doubt => true,
                         failed_at => integer(), atom() => term()}.
 -type job_page() :: #{jobs := [listed_job()], next := binary() | undefined,
                       errors := [{quorate:id(), reason()}]}.

@@ -90,18 +90,31 @@ enum cli_exit client_print(const struct options *options, struct bytes answer)
                : question->judge(options, render_unwrap(answer));
 }
 
-int client_run(const struct options *options)
+int client_run_with(const struct options *options,
+                    enum cli_exit (*command)(struct client *client))
 {
     struct client client;
     enum cli_exit code;
 
     ask_init(&client, options);
-    code = ask(&client, cli_command(options->command)->question);
-    ask_disconnect(&client); /* the reader of the output may take long */
-    code = client_check(&client, code);
-    if (code == CLI_EXIT_OK) {
-        code = client_print(options, buf_bytes(&client.answer));
-    }
+    code = command(&client);
     ask_close(&client);
     return (int)code;
+}
+
+static enum cli_exit ask_and_print(struct client *client)
+{
+    const struct options *options = client->options;
+    enum cli_exit code = ask(client, cli_command(options->command)->question);
+
+    ask_disconnect(client); /* the reader of the output may take long */
+    code = client_check(client, code);
+    return code == CLI_EXIT_OK
+               ? client_print(options, buf_bytes(&client->answer))
+               : code;
+}
+
+int client_run(const struct options *options)
+{
+    return client_run_with(options, ask_and_print);
 }

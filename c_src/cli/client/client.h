@@ -21,4 +21,8 @@ enum cli_exit client_check_output(const struct options *options, int rv);
 /* Prints and judges an answer as the command's question says. */
 enum cli_exit client_print(const struct options *options, struct bytes answer);
 
+/* Runs a command that asks several questions, and returns its exit code. */
+int client_run_with(const struct options *options,
+                    enum cli_exit (*command)(struct client *client));
+
 #endif

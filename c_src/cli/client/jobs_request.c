@@ -2,6 +2,7 @@
 #include "cli/client/jobs_request.h"
 
 #include "base/err.h"
+#include "cli/client/destructive.h"
 #include "cli/output/refusal.h"
 #include "cli/output/render.h"
 #include "settings/text.h"
@@ -11,6 +12,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { TEXT_FILTERS = 7, TEXT_SIZE_MAX = 4096 };
 
@@ -118,6 +120,21 @@ static void put_filters(struct term_map *map, const struct options_local *local)
     put_age(map, "newer_than", local->newer_than);
 }
 
+bool jobs_is_confirmed(const struct options *options, const char *verb,
+                       const char *refusal)
+{
+    if (options->local.yes > 0) {
+        (void)fputs("\n", stderr);
+        return true;
+    }
+    if (isatty(STDIN_FILENO) == 0) {
+        (void)fprintf(stderr, "%s\n", refusal);
+        return false;
+    }
+    (void)fprintf(stderr, "; %s? [y/N] ", verb);
+    return destructive_read_yes();
+}
+
 /* --- Requests ------------------------------------------------------------- */
 
 struct bytes jobs_result(const struct client *client)
@@ -140,6 +157,31 @@ void jobs_mask_unprintable(struct buf *text, size_t start)
         if (character == TEXT_NO_CHARACTER || !text_is_printable(character)) {
             memset(text->data + at, character == '\n' ? ' ' : '?', size);
         }
+    }
+}
+
+void jobs_put_doubts(struct buf *text, struct bytes row, const char *before,
+                     const char *after)
+{
+    struct bytes steps = term_get(row, "in_doubt");
+    uint64_t count = term_get_u64(row, "in_doubt_count");
+
+    TERM_FOREACH (step, steps) {
+        size_t start = text->size;
+
+        buf_printf(text, "%s", before);
+        cells_fill(text, step,
+                   "step {name} may have taken effect, with the idempotency "
+                   "key {idempotency_key}");
+        jobs_mask_unprintable(text, start);
+        buf_printf(text, "%s", after);
+    }
+    if (count > term_count(steps)) {
+        buf_printf(text, "%s%" PRIu64 " steps are in doubt in all%s", before,
+                   count, after);
+    }
+    if (term_get_bool(row, "next_step_in_doubt")) {
+        buf_printf(text, "%sthe next step may have run%s", before, after);
     }
 }
 

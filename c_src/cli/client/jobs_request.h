@@ -23,12 +23,23 @@ int jobs_read_words(struct options *options, struct buf *error) MUST_USE;
 enum cli_exit jobs_carry_out(struct client *client,
                              const struct jobs_request *request) MUST_USE;
 
+/* Continues a line on standard error that has said what matches: asks whether
+ * to `verb` it, unless --yes is given. Without a terminal it prints `refusal`.
+ */
+bool jobs_is_confirmed(const struct options *options, const char *verb,
+                       const char *refusal);
+
 /* Returns the map of the last answer. */
 struct bytes jobs_result(const struct client *client);
 bool jobs_has_status(const struct client *client, const char *status);
 
 /* Makes one line of users' text, which must not control the terminal. */
 void jobs_mask_unprintable(struct buf *text, size_t start);
+
+/* Appends what may have taken effect in a job or an event, with each statement
+ * between `before` and `after`. */
+void jobs_put_doubts(struct buf *text, struct bytes row, const char *before,
+                     const char *after);
 
 /* Prints a sentence to standard error, as cells_fill() makes it. */
 void jobs_tell(struct bytes map, const char *form);

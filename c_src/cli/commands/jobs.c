@@ -9,7 +9,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <strings.h>
-#include <unistd.h>
 
 enum { LIMIT_DEFAULT = 100 };
 
@@ -76,6 +75,7 @@ static void cell_steps(struct buf *text, struct bytes row, const char *path)
 
 static void cell_message(struct buf *text, struct bytes row, const char *path)
 {
+    jobs_put_doubts(text, row, "(", ") ");
     if (term_has(row, "failed_steps")) {
         buf_printf(text, "(saved by ");
         cell_names(text, row, "failed_steps");
@@ -150,6 +150,7 @@ static void describe_job(struct buf *text, struct bytes job)
     TERM_FOREACH (step, term_get(job, "failed_steps")) {
         put_line(text, step, "  saved by {}; needs retry_jobs with forget");
     }
+    jobs_put_doubts(text, job, "  in doubt: ", "\n");
     TERM_FOREACH (value, values) {
         put_line(text, value, "  {kind} {name}: {value}");
     }
@@ -269,13 +270,8 @@ static enum cli_exit summarize(struct client *client)
 
 int jobs_list_run(const struct options *options)
 {
-    struct client client;
-    enum cli_exit code;
-
-    ask_init(&client, options);
-    code = options->local.summary > 0 ? summarize(&client) : list(&client);
-    ask_close(&client);
-    return (int)code;
+    return client_run_with(options,
+                           options->local.summary > 0 ? summarize : list);
 }
 
 /* --- jobs retry, fail and discard ----------------------------------------- */
@@ -296,21 +292,13 @@ const struct question jobs_change_question = {.read_words = jobs_read_words,
 static bool is_confirmed(const struct options *options,
                          const struct jobs_request *action)
 {
-    bool may_ask = isatty(STDIN_FILENO) != 0;
+    char refusal[64];
 
     (void)fprintf(stderr, "quorate: %" PRIu64 " %s", action->total,
                   action->total == 1 ? "job matches" : "jobs match");
-    if (options->local.yes > 0) {
-        (void)fputs("\n", stderr);
-        return true;
-    }
-    if (!may_ask) {
-        (void)fprintf(stderr, "; nothing was changed; add --yes to %s\n",
-                      action->name);
-        return false;
-    }
-    (void)fprintf(stderr, "; %s? [y/N] ", action->name);
-    return destructive_read_yes();
+    (void)snprintf(refusal, sizeof(refusal),
+                   "; nothing was changed; add --yes to %s", action->name);
+    return jobs_is_confirmed(options, action->name, refusal);
 }
 
 /* The last answer is the count. Its cursor `start` carries the id of the
@@ -413,11 +401,5 @@ static enum cli_exit change(struct client *client)
 
 int jobs_change_run(const struct options *options)
 {
-    struct client client;
-    enum cli_exit code;
-
-    ask_init(&client, options);
-    code = change(&client);
-    ask_close(&client);
-    return (int)code;
+    return client_run_with(options, change);
 }

@@ -17,7 +17,7 @@ static void cell_duration(struct buf *text, struct bytes row, const char *path)
     }
 }
 
-static void cell_event(struct buf *text, struct bytes row, const char *path)
+static void put_event(struct buf *text, struct bytes row, const char *path)
 {
     static const struct {
         const char *key;
@@ -40,16 +40,23 @@ static void cell_event(struct buf *text, struct bytes row, const char *path)
     }
 }
 
+static void cell_event(struct buf *text, struct bytes row, const char *path)
+{
+    put_event(text, row, path);
+    jobs_put_doubts(text, row, "; ", "");
+}
+
 static void cell_event_with_value(struct buf *text, struct bytes row,
                                   const char *path)
 {
     size_t start = text->size;
 
-    cell_event(text, row, path);
+    put_event(text, row, path);
     if (term_has(row, "value")) {
         cells_fill(text, row, " = {value}");
     }
     jobs_mask_unprintable(text, start);
+    jobs_put_doubts(text, row, "; ", "");
 }
 
 static const struct advice advice[] = {
@@ -78,19 +85,20 @@ static int print(const struct options *options, struct bytes result)
     return print_answer(&table, options->output, term_get(result, "events"));
 }
 
+static enum cli_exit show(struct client *client)
+{
+    const struct options *options = client->options;
+    const struct jobs_request request = {.name = "timeline"};
+    enum cli_exit code = jobs_carry_out(client, &request);
+
+    ask_disconnect(client); /* the reader of the output may take long */
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    return client_check_output(options, print(options, jobs_result(client)));
+}
+
 int timeline_run(const struct options *options)
 {
-    const struct jobs_request request = {.name = "timeline"};
-    struct client client;
-    enum cli_exit code;
-
-    ask_init(&client, options);
-    code = jobs_carry_out(&client, &request);
-    ask_disconnect(&client); /* the reader of the output may take long */
-    if (code == CLI_EXIT_OK) {
-        code =
-            client_check_output(options, print(options, jobs_result(&client)));
-    }
-    ask_close(&client);
-    return (int)code;
+    return client_run_with(options, show);
 }

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate work list`, `release` and `discard`. */
-#include "cli/client/destructive.h"
 #include "cli/client/jobs_request.h"
 #include "cli/commands.h"
 #include "cli/output/cells.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
 
 static const struct column columns[] = {
     {"SERVER", "server", cell_value},   {"KIND", "kind", cell_value},
@@ -52,41 +50,34 @@ static enum cli_exit find(struct client *client)
     return code;
 }
 
-int work_list_run(const struct options *options)
+static enum cli_exit list(struct client *client)
 {
-    struct client client;
-    enum cli_exit code;
+    enum cli_exit code = find(client);
 
-    ask_init(&client, options);
-    code = find(&client);
     if (code == CLI_EXIT_OK) {
-        struct bytes result = jobs_result(&client);
+        struct bytes result = jobs_result(client);
 
-        code = client_print(options, result);
+        code = client_print(client->options, result);
         if (term_get_u64(result, "matched") >
             term_count(term_get(result, "work"))) {
             jobs_tell(result, "{#matched} match in all; name a module or a "
                               "server, or raise --limit up to 1000");
         }
     }
-    ask_close(&client);
-    return (int)code;
+    return code;
+}
+
+int work_list_run(const struct options *options)
+{
+    return client_run_with(options, list);
 }
 
 static bool is_confirmed(const struct options *options, const char *verb,
                          uint64_t count)
 {
-    bool may_ask = options->local.yes == 0 && isatty(STDIN_FILENO) != 0;
-
-    (void)fprintf(stderr, "quorate: work to %s: %" PRIu64 "%s", verb, count,
-                  may_ask ? "; continue? [y/N] " : "\n");
-    if (may_ask) {
-        return destructive_read_yes();
-    }
-    if (options->local.yes == 0) {
-        (void)fputs("quorate: nothing was changed; add --yes\n", stderr);
-    }
-    return options->local.yes > 0;
+    (void)fprintf(stderr, "quorate: work to %s: %" PRIu64, verb, count);
+    return jobs_is_confirmed(options, "continue",
+                             "\nquorate: nothing was changed; add --yes");
 }
 
 static enum cli_exit change(struct client *client)
@@ -118,11 +109,5 @@ static enum cli_exit change(struct client *client)
 
 int work_change_run(const struct options *options)
 {
-    struct client client;
-    enum cli_exit code;
-
-    ask_init(&client, options);
-    code = change(&client);
-    ask_close(&client);
-    return (int)code;
+    return client_run_with(options, change);
 }

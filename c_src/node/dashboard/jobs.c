@@ -27,7 +27,8 @@ static const char fields[] =
     "function attempts failures since failed_at at queued_at limit reason "
     "frames steps step_count wait waits_for waiting_since count groups module "
     "functions missing matched signals signal_count failed_steps hint partial "
-    "events event version job signal cause outcome duration until to";
+    "events event version job signal cause outcome duration until to "
+    "in_doubt in_doubt_count idempotency_key next_step_in_doubt";
 
 /* Only the worker that has begun a run knows it. A new run goes to any worker
  * that can answer, preferably to one that runs servers. Below cluster version 7

@@ -39,12 +39,14 @@
 %% has failed. `waits': those that it has left for a forgotten step. `corrected': the last actions
 %% that have changed it. `crashes': how many in a row have interrupted it. `passed': its last wait
 %% that has ended, for the timeline. `truncated': its steps didn't fit beside its result.
+%% `open' and `interrupted': see quorate_server_doubt.
 %% A new key must be an atom of the last release, which couldn't read an isolated outbox otherwise.
 -type item() :: #{at := time() | running | queued | held | failed | awaiting, since := time(),
                   wait => wait(), signals => #{Name :: binary() => [Result :: binary()]},
                   woke_at => time(), waits => #{Name :: binary() => wait()},
                   raised => [Step :: binary()], corrected => [Action :: binary()],
                   crashes => pos_integer(), passed => wait(), truncated => true,
+                  open => [Step :: binary()], interrupted => true,
                   on_failure => keep, failed_at => time(),
                   failures := non_neg_integer(), queued_at => time(), obstacle => binary(),
                   salt => binary(), timeout => pos_integer(), limit => {binary(), binary()},
@@ -70,11 +72,11 @@
 -type position() :: {Last :: serial(), quorate:epoch(), delivered | refused,
                      Check :: {time(), non_neg_integer()}}.
 %% `projected': the saved state has been marked for its projection. `timers': the names of overdue
-%% timers (quorate_server_overdue). `gap': see count_gap/1.
+%% timers (quorate_server_overdue). `gap': see count_gap/1. `canceled': see quorate_server_doubt.
 -type outbox() :: #{last := serial(), stream := serial(), restore := restore(),
                     projected := boolean(), work := #{key() => item()},
                     senders := #{sender() => position()}, timers => #{binary() => true},
-                    gap => pos_integer()}.
+                    gap => pos_integer(), canceled => #{serial() => map()}}.
 -type counts() :: #{jobs | messages | projections | held := non_neg_integer(),
                     failed | failing => pos_integer(), job_options | job_states => true}.
 
@@ -225,7 +227,8 @@ finds_job({_, _, Rest}) -> finds_job(maps:next(Rest));
 finds_job(none) -> false.
 
 -spec without_jobs(outbox()) -> outbox().
-without_jobs(Outbox) -> filter(fun(_, Item) -> not is_map_key(call, Item) end, Outbox).
+without_jobs(Outbox) ->
+    filter(fun(_, Item) -> not is_map_key(call, Item) end, maps:remove(canceled, Outbox)).
 
 %% @doc Returns whether a queue has a message up to this number.
 -spec has_message(key(), serial(), outbox() | none) -> boolean().

@@ -8,9 +8,10 @@
 
 -export_type([job/0]).
 
-%% `name' and `error' are terms of the user's. An isolated server tells neither.
+%% An isolated server tells none of the optional keys, most of which have terms of the user's.
 -type job() :: #{id := binary(), function := binary(), reason := binary(),
-                 attempts := non_neg_integer(), name => term(), error => term()}.
+                 attempts := non_neg_integer(), name => term(), error => term(),
+                 in_doubt => [map()], next_step_in_doubt => true, warning => binary()}.
 
 -define(JOBS_MAX, 200).
 -define(BYTES_MAX, 8192).
@@ -24,7 +25,8 @@ new() ->
 -spec add(quorate:id(), job()) -> ok.
 add(Id, Job) ->
     Number = ets:update_counter(?MODULE, count, 1, {count, 0}),
-    Row = fitting([error, name], Job#{server => Id, failed_at => os:system_time(millisecond)}),
+    Row = fitting([error, name, in_doubt],
+                  Job#{server => Id, failed_at => os:system_time(millisecond)}),
     %% Encoded, because a part of a large binary would keep all of it.
     true = ets:insert(?MODULE, {Number rem ?JOBS_MAX, Number, term_to_binary(Row)}),
     ok.

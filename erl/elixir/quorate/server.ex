@@ -649,6 +649,9 @@ defmodule Quorate.Server do
   A job that has ended without a saved result was `:canceled`, which includes replaced and
   discarded. After a gap, or without the option `:timeline`, that outcome is `:unknown`.
 
+  The event that ends a run or a job names the [steps in doubt](workflows.md#steps-in-doubt) at that
+  time, with the keys `:in_doubt`, `:next_step_in_doubt` and `:warning` of `jobs/2`.
+
   Only the end of a step is saved. Its `:duration` therefore counts from the run's previous step
   or start, and is too short for parallel steps. [Telemetry](telemetry.md) has the exact durations.
 
@@ -1028,6 +1031,10 @@ defmodule Quorate.Server do
       with the exception shortened to 16 KiB. Its strings and collections get shorter, and its
       structs keep their fields.
     * `:failed_at` - when such a job gave up.
+    * `:in_doubt` - if steps have begun and were not saved: the `:name` and `:idempotency_key` of
+      each. They [may have taken effect](workflows.md#steps-in-doubt).
+    * `:next_step_in_doubt` - `true` after a crash, or if not all names fitted into the write: a step
+      that is not named may have run. With either key, `:warning` says so in words.
     * `:failed_steps`, `:hint` - if it gave up with an error that a step has saved: the names to
       `:forget` in `retry_jobs/2`, and that advice as text.
 

@@ -109,7 +109,7 @@ state(#{at := At}) when is_integer(At) -> scheduled.
 -spec move(move(), Now :: integer(), quorate_outbox:item()) -> quorate_outbox:item().
 move(Move, Now, Job) ->
     Name = case is_atom(Move) of true -> Move; false -> element(1, Move) end,
-    Changed = check(Name, Job, change(Move, Now, clear_crashes(Move, Job))),
+    Changed = check(Name, Job, change(Move, Now, clear_doubt(Move, clear_crashes(Move, Job)))),
     case lists:member(Name, [queue, count, withdraw, postpone]) orelse state(Changed) =:= queued of
         true -> Changed;
         false -> maps:remove(queued_at, Changed)
@@ -148,6 +148,17 @@ clear_crashes(Move, #{crashes := _} = Job) ->
         false -> maps:remove(crashes, Job)
     end;
 clear_crashes(_, Job) -> Job.
+
+%% See quorate_server_doubt. A run that makes progress is past the point of an interruption.
+clear_doubt({save_step, Name, _}, #{open := Names} = Job) ->
+    case lists:delete(Name, Names) of
+        [] -> maps:without([open, interrupted], Job);
+        Others -> maps:remove(interrupted, Job#{open := Others})
+    end;
+clear_doubt({save_step, _, _}, Job) -> maps:remove(interrupted, Job);
+clear_doubt({await, _}, Job) -> maps:remove(interrupted, Job);
+clear_doubt({succeed, _}, Job) -> maps:remove(interrupted, Job);
+clear_doubt(_, Job) -> Job.
 
 change(crash, _, Job) ->
     Job#{crashes => maps:get(crashes, Job, 0) + 1};

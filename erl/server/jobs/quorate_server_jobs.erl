@@ -50,11 +50,12 @@ add({job, Name, Call, Given}, Meta, #server{id = Id} = Before) ->
     ok = tell_story(replaced, Name, Before),
     Fields = quorate_server_failures:with_default(Given, Before),
     Job = new(Call, count_replaced(Name, Meta, Fields, Before), Meta),
+    Noted = quorate_server_doubt:note_canceled(Name, Before),
     Server = change(fun(Earlier) ->
         {Next, Outbox} = quorate_outbox:number(Earlier),
         Item = quorate_server_job_states:replacing(quorate_outbox:find(Key, Outbox), Job),
         quorate_outbox:put(Key, with_number(Next, Item), Outbox)
-    end, quorate_server_batch:effect({cancel_task, Name}, Meta, Before)),
+    end, quorate_server_batch:effect({cancel_task, Name}, Meta, Noted)),
     #{number := Number} = find(Key, Server),
     Start = {job, {Key, Number}},
     %% A server without a saved state never sleeps, but should with a queued or failed job. Its
@@ -77,7 +78,8 @@ cancel(Name, #server{id = Id} = Server) ->
             ok = quorate_server_failures:log_dropped([{Key, find(Key, Server)}],
                                                      "a callback has cancelled them", Id),
             ok = tell_story(canceled, Name, Server),
-            change(fun(Outbox) -> quorate_outbox:remove(Key, Outbox) end, Server);
+            change(fun(Outbox) -> quorate_outbox:remove(Key, Outbox) end,
+                   quorate_server_doubt:note_canceled(Name, Server));
         false ->
             Server
     end.
@@ -166,8 +168,11 @@ time_out(Task, #server{id = Id} = Before) ->
 -spec interrupt(Task :: pid(), #server{}) -> #server{}.
 interrupt(Task, Before) ->
     case quorate_server_tasks:find(Task, Before) of
-        #run{name = Name, job = Job} -> interrupted(Job, quorate_server_tasks:cancel(Name, Before));
-        none -> Before
+        #run{name = Name, job = Job} ->
+            Server = quorate_server_tasks:cancel(Name, Before),
+            interrupted(Job, quorate_server_doubt:note_lost(Job, Server));
+        none ->
+            Before
     end.
 
 %% @doc Kills the attempts whose time is over by the clock of a test.
@@ -191,7 +196,8 @@ review(Now, Before) ->
             Server;
         Counted ->
             Alive = [Job || #run{job = Job} <- quorate_server_tasks:jobs(Server)],
-            end_lost(Counted -- (Alive ++ unstored(Before)), Server)
+            Lost = Counted -- (Alive ++ unstored(Before)),
+            end_lost(Lost, lists:foldl(fun quorate_server_doubt:note_lost/2, Server, Lost))
     end.
 
 %% @doc Ends the attempts at a graceful stop. Those without a stored result don't count.
@@ -431,7 +437,7 @@ unstored(#server{unstored = Unstored}) ->
 
 %% `ended': the run had already sent its result, which counts.
 kill(#run{task = Task, name = Name, job = Job}, Before) ->
-    Server = quorate_server_tasks:cancel(Name, Before),
+    Server = quorate_server_tasks:cancel(Name, quorate_server_doubt:note_end(Task, Before)),
     receive
         {quorate_server_callback, Task, Result} -> {ended, done(Job, Result, Server)}
     after 0 ->

@@ -22,6 +22,7 @@
               %% the steps that the run has opened, with the process that executes each.
               meta = #{} :: quorate_server_callback:context(),
               steps = #{} :: #{Name :: binary() => pid() | done},
+              abandoned = #{} :: #{Name :: binary() => true}, % have raised since the last save
               progress_at :: integer(), % of its start or last step, by quorate_server_run:clock/0
               %% Also only there: a step whose exception was not saved, with its process and the
               %% steps that were opened afterwards; and how often a timer has replaced this task.

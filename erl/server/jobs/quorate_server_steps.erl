@@ -35,8 +35,8 @@ handle(Task, From, Request, Server) ->
     case {find(Task, Server), Request} of
         {none, {abandon, _}} -> Server;
         {none, _} -> reply(From, {error, run_ended}, Server);
-        {{#run{steps = Names} = Run, _}, {abandon, Name}} ->
-            Noted = abandoned(Name, Run),
+        {{#run{steps = Names, abandoned = Earlier} = Run, _}, {abandon, Name}} ->
+            Noted = abandoned(Name, Run#run{abandoned = Earlier#{Name => true}}),
             quorate_server_tasks:update(Noted#run{steps = maps:remove(Name, Names)}, Server);
         {{Run, Item}, {open, Name}} -> open(Name, step, From, Run, Item, Server);
         {{Run, Item}, {wait, Name, Wait}} -> open(Name, Wait, From, Run, Item, Server);
@@ -153,9 +153,12 @@ save(Name, {_, Result, _} = Outcome, {Pid, _} = From, #run{job = {Key, _}} = Run
     case quorate_server_outbox:used_bytes(Server) + byte_size(Name) + byte_size(Result) =< Max of
         true ->
             ok = quorate_server_run:note_progress(Run),
-            Saved = quorate_server_job_states:move({save_step, Name, Outcome},
+            Moved = quorate_server_job_states:move({save_step, Name, Outcome},
                                                    quorate_server_table:now(), Item),
-            Open = quorate_server_batch:open(put_name(saving(Name, Pid, Run), Name, done, Server)),
+            Abandoned = maps:keys(maps:remove(Name, Run#run.abandoned)),
+            Saved = quorate_server_doubt:add(Abandoned, Moved, Server),
+            Next = saving(Name, Pid, Run#run{abandoned = #{}}),
+            Open = quorate_server_batch:open(put_name(Next, Name, done, Server)),
             quorate_server_batch:answer({From, wrapped}, {ok, ok},
                                         quorate_server_outbox:note_step(Key, Name, Saved, Open));
         false ->

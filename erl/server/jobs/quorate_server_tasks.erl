@@ -10,7 +10,7 @@
 
 -export([new/0, async/4, start/4, take/2, died/3, cancel/2, cancel_all/2, close_saved/1]).
 -export([publish/1, find/2, update/2, jobs/1, count/1, exists/2, is_to_cancel/2, has_test_ended/0]).
--export([deadlines/1]).
+-export([find_named/2, deadlines/1]).
 
 -export_type([tasks/0]).
 
@@ -128,6 +128,10 @@ publish(#server{id = Id, tasks = #tasks{order = Order, job_count = Jobs}} = Serv
 
 -spec find(Task :: term(), #server{}) -> #run{} | none.
 find(Task, #server{tasks = #tasks{runs = Runs}}) -> maps:get(Task, Runs, none).
+
+-spec find_named(Name :: term(), #server{}) -> #run{} | none.
+find_named(Name, #server{tasks = #tasks{names = Names}} = Server) ->
+    find(maps:get(Name, Names, none), Server).
 
 -spec update(#run{}, #server{}) -> #server{}.
 update(#run{task = Task} = Run, #server{tasks = #tasks{runs = Runs} = Tasks} = Server) ->

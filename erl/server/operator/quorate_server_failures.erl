@@ -45,8 +45,12 @@ gave_up({job, Name}, #{call := Call, attempts := Attempts, reason := Reason} = I
             reason => Reason, error => Error},
     IsKept = is_map_key(on_failure, Item),
     case IsKept of
-        true -> ok;
-        false -> ok = (quorate_host:worker()):note_gave_up(Id, Job#{attempts => Attempts})
+        true ->
+            ok;
+        false ->
+            Doubt = quorate_server_doubt:describe(map_get(id, Job), Item, fun quorate_etf:decode/1),
+            Row = maps:merge(Doubt, Job#{attempts => Attempts}),
+            ok = (quorate_host:worker()):note_gave_up(Id, Row)
     end,
     quorate_server_telemetry:gave_up(Attempts, Job#{kept => IsKept}).
 

@@ -54,7 +54,8 @@ row(Id, {_, Job} = Pair, Decode) ->
     Error = maps:map(fun(_, Bytes) -> Decode(Bytes) end, maps:with([error], Job)),
     Row = lists:foldl(fun(More, Before) -> maps:merge(Before, More) end, Work,
                       [maps:remove(module, group(Id, Pair)), maps:with([failed_at], Job), Error,
-                       quorate_server_job_values:names(Job, Decode)]),
+                       quorate_server_job_values:names(Job, Decode),
+                       quorate_server_doubt:describe(map_get(id, Work), Job, Decode)]),
     Row#{server => Id, key => element(2, split(Id))}.
 
 %% Returns the name of a server's module, and its key.

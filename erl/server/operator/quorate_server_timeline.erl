@@ -207,14 +207,29 @@ jobs(#version{outbox = Outbox}) ->
 %% A job is decoded by the rules of the version that has it, since only that may be isolated.
 job_events(Link, Before, After, #query{id = Id} = Query) ->
     {Old, New} = {jobs(Before), jobs(After)},
-    Changes = [{Name, Job, Before, quorate_server_job_events:removed(Link, Job)}
+    Later = case Before#version.decode =:= After#version.decode of
+                true -> After#version.outbox;
+                false -> none
+            end,
+    Last = fun(Job) -> quorate_server_doubt:of_removed(Job, Later, Link =:= incomplete) end,
+    Changes = [{Name, Last(Job), Before, quorate_server_job_events:removed(Link, Job)}
                || {{_, Name}, Job} <- lists:sort(maps:to_list(maps:without(maps:keys(New), Old)))]
         ++ [{Name, Job, After,
              quorate_server_job_events:changed(Link, maps:get(Key, Old, none), Job)}
             || {{_, Name} = Key, Job} <- lists:sort(maps:to_list(New))],
     [decoded(Event#{job => Name, id => JobId}, Decode, Query)
      || {Name, Job, #version{decode = Decode}, Events} <- Changes, Events =/= [],
-        JobId <- [quorate_outbox:job_id(Id, Job)], Event <- Events].
+        JobId <- [quorate_outbox:job_id(Id, Job)],
+        Event <- with_doubt(Events, JobId, Job, Decode)].
+
+%% Of the events of one write, the first that ends a run or the job names the steps in doubt.
+with_doubt([#{event := Kind} = Event | Events], JobId, Job, Decode) ->
+    case lists:member(Kind, [error, result, paused, wait, ended]) of
+        true -> [maps:merge(Event, quorate_server_doubt:describe(JobId, Job, Decode)) | Events];
+        false -> [Event | with_doubt(Events, JobId, Job, Decode)]
+    end;
+with_doubt([], _, _, _) ->
+    [].
 
 decoded(#{job := Job} = Encoded, Decode, #query{values = Values}) ->
     Names = maps:map(fun(_, Bytes) -> Decode(Bytes) end, maps:with([job, name, signal], Encoded)),

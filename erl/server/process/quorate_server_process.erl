@@ -364,7 +364,7 @@ task_done(Task, Result, Before) ->
                   true -> settle(Before);
                   false -> Before
               end,
-    case quorate_server_tasks:take(Task, Settled) of
+    case quorate_server_tasks:take(Task, quorate_server_doubt:note_end(Task, Settled)) of
         {{job, Job}, Server} -> quorate_server_jobs:done(Job, Result, Server);
         {{async, Name, Meta}, Server} -> notify(handle_async, [Name, Result], Meta, Server);
         error -> Settled

@@ -3,9 +3,30 @@
 -module(ct_dashboard).
 -include_lib("common_test/include/ct.hrl").
 
+-export([start/3, stop/1, browser_verdict/1]).
 -export([keys/1, screenshot/2, ns/2, await_view/2, shell/2]).
 
 -import(ct_browser, [await/3]).
+
+%% Builds the network, or skips the suite. `Start' returns a Config with `context', `net' and
+%% `browser'.
+start(Name, Hosts, Start) ->
+    case test_net:build("qd" ++ os:getpid(), Hosts) of
+        {ok, Net} -> Start(quorate_ct:start(Name), Net);
+        {error, Why} -> ct_net:skip(Why)
+    end.
+
+stop(Config) ->
+    ok = ct_browser:stop(?config(browser, Config)),
+    ok = quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)),
+    test_net:tear_down(?config(net, Config)).
+
+%% Fails a case during which the browser has reported errors.
+browser_verdict(Config) ->
+    case ct_browser:errors(?config(browser, Config)) of
+        [] -> ok;
+        Errors -> {fail, Errors}
+    end.
 
 %% Without keys that are data: labels, the fields of events, and node names.
 keys(#{} = Map) ->

@@ -6,7 +6,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 
--export([start/3, stop/1, compile/3, load/2]).
+-export([start/3, compile/3, load/2]).
 -export([api/3, await_texts/3, check_api/2, get/3, has/2]).
 -export([busy_server/0, pay/0, call/2, sleep/1, on/3, open/3, screenshot/2]).
 
@@ -18,10 +18,7 @@
 %% Three members, the workers `web' and `caller' with Elixir, the node `local' in local mode, and a
 %% browser on host 1. `Script' has the application.
 start(Name, Script, Config) ->
-    case test_net:build("qs" ++ os:getpid(), ?HOSTS) of
-        {ok, Net} -> start(quorate_ct:start(Name), Net, Script, Config);
-        {error, Why} -> ct_net:skip(Why)
-    end.
+    ct_dashboard:start(Name, ?HOSTS, fun(Context, Net) -> start(Context, Net, Script, Config) end).
 
 start(Context, Net, Script, Config) ->
     Args = ["--http-listen", "127.0.0.1:9470", "--role", "*@viewer=client"],
@@ -71,11 +68,6 @@ load(Elixir, Modules) ->
     true = code:add_pathz(Elixir),
     {ok, _} = application:ensure_all_started(elixir),
     [{module, _} = code:load_binary(Module, "", Beam) || {Module, Beam} <- Modules].
-
-stop(Config) ->
-    ok = ct_browser:stop(?config(browser, Config)),
-    ok = quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)),
-    test_net:tear_down(?config(net, Config)).
 
 busy_server() ->
     {ok, ok} = call("busy", {add, ?ITEM}),

@@ -42,10 +42,7 @@ all() ->
         ++ [measure || os:getenv("QUORATE_MEASURE") =/= false] ++ [a_dead_member_is_named].
 
 init_per_suite(Config) ->
-    case test_net:build("qd" ++ os:getpid(), ?HOSTS) of
-        {ok, Net} -> start(quorate_ct:start(dashboard), Net, Config);
-        {error, Why} -> ct_net:skip(Why)
-    end.
+    ct_dashboard:start(dashboard, ?HOSTS, fun(Context, Net) -> start(Context, Net, Config) end).
 
 start(Context, Net, Config) ->
     _ = [start_member(Context, Net, I) || I <- ?HOSTS],
@@ -90,17 +87,11 @@ shop(Carts) ->
     timer:sleep(rand:uniform(100)),
     shop(Carts).
 
-end_per_suite(Config) ->
-    ok = ct_browser:stop(browser(Config)),
-    ok = quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)),
-    test_net:tear_down(?config(net, Config)).
+end_per_suite(Config) -> ct_dashboard:stop(Config).
 
 end_per_testcase(_, Config) ->
     ok = cut(Config, []),
-    case ct_browser:errors(browser(Config)) of
-        [] -> ok;
-        Errors -> {fail, Errors}
-    end.
+    ct_dashboard:browser_verdict(Config).
 
 %% Views
 

@@ -36,13 +36,9 @@ all() ->
 
 init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_servers, <<"shop.exs">>, Config).
 
-end_per_suite(Config) -> ct_dashboard_shop:stop(Config).
+end_per_suite(Config) -> ct_dashboard:stop(Config).
 
-end_per_testcase(_, Config) ->
-    case ct_browser:errors(?config(browser, Config)) of
-        [] -> ok;
-        Errors -> {fail, Errors}
-    end.
+end_per_testcase(_, Config) -> ct_dashboard:browser_verdict(Config).
 
 %% Cases
 

@@ -21,17 +21,15 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [the_page_follows_a_workflow, values_need_states, the_command, a_gap_in_local_mode].
+all() ->
+    [the_page_follows_a_workflow, values_need_states, the_command, a_gap_in_local_mode,
+     a_failed_job_names_its_step_in_doubt].
 
 init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_timeline, <<"orders.exs">>, Config).
 
-end_per_suite(Config) -> ct_dashboard_shop:stop(Config).
+end_per_suite(Config) -> ct_dashboard:stop(Config).
 
-end_per_testcase(_, Config) ->
-    case ct_browser:errors(?config(browser, Config)) of
-        [] -> ok;
-        Errors -> {fail, Errors}
-    end.
+end_per_testcase(_, Config) -> ct_dashboard:browser_verdict(Config).
 
 %% The next two cases read this workflow.
 the_page_follows_a_workflow(Config) ->
@@ -45,6 +43,8 @@ the_page_follows_a_workflow(Config) ->
     [?assert(has(Values, [Text]), Text) || Text <- [?ADDRESS, <<"ch_3Nq8">>, <<"{:shipped, #Sh">>]],
     ?assertNot(has(Values, [<<"hidden-field">>])),
     ?assertEqual([], texts(B, "main img")),
+    ?assertMatch([<<"Step charge may have taken effect. Idempotency key: ", _:32/binary>>],
+                 texts(B, ".story p")),
     ?assert(ct_browser:run(B, "parseFloat($('.story li:nth-child(8) i').style.width)", []) > 0),
     screenshots(B, "values").
 
@@ -71,6 +71,10 @@ the_command(Config) ->
     {0, Plain, _} = Run("Shop.Checkout/17 -o table"),
     {0, Values, _} = Run("Shop.Checkout/17 -o table --values"),
     ct:pal("~ts", [Values]),
+    [[#{<<"idempotency_key">> := Key}]] =
+        [Steps || #{<<"in_doubt">> := Steps} <- map_get(<<"timeline">>, ct_json:decode(Json))],
+    Doubt = <<"step charge may have taken effect, with the idempotency key ", Key/binary>>,
+    ?assert(has(Plain, [Doubt]) andalso has(Values, [Doubt])),
     ?assertEqual([true, false, true, false],
                  [has(Plain, [<<"step charge">>]), has(Plain, [<<"ch_3Nq8">>]),
                   has(Values, [<<"ch_3Nq8">>]), has(Values, [<<"hidden-field">>, <<"\e">>])]),
@@ -93,6 +97,17 @@ a_gap_in_local_mode(Config) ->
     ct_browser:emulate(B, 360, light),
     ?assert(ct_browser:run(B, "document.documentElement.scrollWidth", []) =< 360),
     ct_dashboard:screenshot(B, "timeline-phone").
+
+a_failed_job_names_its_step_in_doubt(Config) ->
+    act(Config, caller, [{job, fulfill, {?SERVER, run, [?ADDRESS]}, [{max_attempts, 1}]}]),
+    B = open(Config, ?MEMBER, "jobs"),
+    true = await(B, "texts('.job p').some((text) => text.startsWith('Step charge may have'))"),
+    screenshots(B, "jobs"),
+    [begin
+         Command = ["quorate jobs list -t q1@10.77.1.2=10.77.1.2:4370 -o table", Option],
+         {0, Table, _} = ct_dashboard:shell(Config, Command),
+         ?assert(has(Table, [<<"step charge may have taken effect">>]), Table)
+     end || Option <- ["", " --values"]].
 
 act(Config, Node, Actions) ->
     {ok, ok} = on(Config, Node, fun() -> quorate_server:call({?SERVER, 17}, Actions, 60000) end).

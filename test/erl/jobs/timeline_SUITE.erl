@@ -20,10 +20,10 @@ groups() ->
     [{local, [], [an_order, durations, signals_and_waits, a_repair, canceled_jobs,
                   a_failing_callback, a_plain_history, the_last_writes_are_whole,
                   size_and_age_leave_gaps, a_revert, a_deletion, large_values, bad_arguments,
-                  explored]},
+                  explored, a_step_in_doubt, doubt_after_each_kind_of_end, many_steps_in_doubt]},
      {member, [], [an_order, a_revert, a_deletion, an_evicted_server_stays_asleep, isolated,
                    a_restore, the_largest_state, a_slow_read_leaves_a_gap, rows_are_bounded,
-                   oversized_jobs]}].
+                   oversized_jobs, a_step_in_doubt, isolated_work_is_readable]}].
 
 init_per_group(local, Config) ->
     Context = quorate_ct:start(timeline),
@@ -105,6 +105,73 @@ canceled_jobs(Config) -> on(Config, fun() ->
     ?assertEqual([state, job, run, {ended, canceled}, job, run, {ended, canceled}, job, run, error,
                   {result, error}, {ended, error}, state], story(5))
 end).
+
+%% The second run fails before it reaches the step, which settles nothing.
+a_step_in_doubt(Config) -> on(Config, fun() ->
+    act(30, [], [ct_job:job(pay, [{on_failure, keep}, {max_attempts, 2}, {backoff, 1}])]),
+    {First, Charge} = begin_step(pay, charge),
+    First ! {finish, fun() -> exit(bad_gateway) end},
+    ct_job:finish(element(1, ct_job:next(pay)), fun() -> exit(too_early) end),
+    ?assertMatch(#{in_doubt := [Charge], error := too_early, warning := _},
+                 ct_job:await_status(30, failed)),
+    ?assertEqual([{error, [Charge]}, {error, [Charge]}], doubts(30)),
+    ?assertMatch([#{value := bad_gateway, version := {_, 2}}, #{version := {_, 4}}],
+                 of_kind(error, 30)),
+    {ok, #{changed := 1}} = quorate_server:retry_jobs(id(30), #{}),
+    {Third, _} = ct_job:next(pay),
+    ?assertMatch([#{in_doubt := [Charge]}], ct_job:listed(30)),
+    paid = ct_job:step(Third, charge, paid),
+    ?assertNotMatch([#{warning := _}], ct_job:listed(30)),
+    act(30, [], [{cancel_task, pay}]),
+    ?assertEqual([{error, [Charge]}, {error, [Charge]}], doubts(30))
+end).
+
+doubt_after_each_kind_of_end(Config) -> on(Config, fun() ->
+    Begin = fun(Key) ->
+        act(Key, [], [ct_job:job(Key, [{max_attempts, 1}, {timeout, 3600000}])]),
+        begin_step(Key, charge)
+    end,
+    Server = fun(Key) -> quorate_server_table:process(id(Key)) end,
+    [begin
+         {Run, Step} = Begin(Key),
+         End(Run),
+         Expected = [{Event, [Step]} || Event <- Events],
+         ?awaitMatch(Expected, doubts(Key))
+     end || {Key, Events, End} <-
+                [{31, [ended], fun(_) -> act(31, [], [{cancel_task, 31}]) end},
+                 {32, [ended], fun(_) -> act(32, [], [{job, 32, {erlang, abs, [1]}}]) end},
+                 {33, [error, ended], fun(Run) -> exit(Run, kill) end},
+                 {34, [error, ended], fun(Run) -> Server(34) ! {'$outbox', {timeout, Run}} end},
+                 {35, [paused], fun ct_job:snooze/1}]],
+    act(35, [], [{cancel_task, 35}]),
+    _ = Begin(36),
+    exit(Server(36), kill),
+    ?awaitMatch([{error, next}, {ended, next}], doubts(36))
+end).
+
+%% The job rescues their errors, and the write of another step takes the names along.
+many_steps_in_doubt(Config) -> on(Config, fun() ->
+    act(37, [], [ct_job:job(many, [])]),
+    {Run, _} = ct_job:next(many),
+    [{raised, no} = ct_job:do(Run, fun() -> quorate_server:step(Name, fun() -> error(no) end) end)
+     || N <- lists:seq(1, 40), Name <- [binary:copy(<<N>>, 1000)]],
+    done = ct_job:step(Run, other, done),
+    [#{in_doubt := Steps, next_step_in_doubt := true}] = ct_job:listed(37),
+    ?assertEqual(16, length(Steps)),
+    act(37, [], [{cancel_task, many}])
+end).
+
+%% Has the next run of a job enter a step, in which it obeys the test.
+begin_step(Job, Name) ->
+    {Run, _} = ct_job:next(Job),
+    Test = self(),
+    Step = fun(Key) -> Test ! {Run, Key}, ct_job:obey() end,
+    ct_job:finish(Run, fun() -> quorate_server:step(Name, Step) end),
+    receive {Run, Given} -> {Run, #{name => Name, idempotency_key => Given}} end.
+
+doubts(Key) ->
+    [{Kind, maps:get(in_doubt, Event, next)}
+     || #{event := Kind, warning := _} = Event <- events(Key)].
 
 a_failing_callback(Config) -> on(Config, fun() ->
     set(failing, [bad]),
@@ -243,8 +310,23 @@ isolated(Config) -> on(Config, fun() ->
     ?assertMatch([open, #{charge := {receipt, 17}}], ct_outbox:items(Server)),
     {ok, #{events := Rows}} = quorate_timeline_rows:read(id(Server), true),
     ?assertEqual([], [Row || #{value := _} = Row <- Rows]),
+    ?assertMatch([[#{name := <<"charge">>}]], [Steps || #{in_doubt := Steps} <- Rows]),
     ?assertMatch([<<"reserve">> | _], [Name || #{name := Name} <- Rows])
 end).
+
+isolated_work_is_readable(Config) ->
+    Id = on(Config, fun() ->
+        Server = {ct_timeline, 38},
+        Names = [{mail, <<"a\e[2J\n">>}, #{'__struct__' => card, number => 4242}],
+        Jobs = [{job, Name, {quorate_server, snooze, [3600000]}} || Name <- Names],
+        {ok, ok} = quorate_server:call(Server, {[open], Jobs}, 120000),
+        await(work, Server, [{job, waiting}, {job, waiting}]),
+        id(Server)
+    end),
+    {0, Json, _} =
+        ct_rollbacks:run(["work", "list", Id, "--status", "waiting", "-o", "json"], Config),
+    ?assertEqual([<<"{mail,<<\"a\\e[2J\\n\">>}">>, <<"<<\"#card<...>\">>">>],
+                 [Name || #{<<"name">> := Name} <- map_get(<<"work">>, ct_json:decode(Json))]).
 
 %% Over the existing server, whose history stays, and then in place of the deleted server.
 a_restore(Config) ->

@@ -7,6 +7,7 @@ import {h, redraw} from './dom.js';
 import {frame} from './exceptions.js';
 import {count, duration, plural, sentence, shellWord, textOf, time, words} from './format.js';
 import {ago, label, workStatus} from './server.js';
+import {doubts} from './timeline.js';
 import {card, choices, command, commandLine, empty, heading, link, mark, more, muted, none, pill, table}
   from './widgets.js';
 
@@ -146,7 +147,7 @@ function jobRow(job) {
         job.step_count > 0 && ` · ${plural(job.step_count, 'saved step')}`,
         job.signal_count > 0 && ` · ${plural(job.signal_count, 'kept signal')}`,
         ` · ${duration(Date.now() - job.since)} old`),
-      !open.has(key) && failure(job),
+      !open.has(key) && failure(job), doubts(job),
       job.failed_steps && h('p.warning.text', 'The error is saved in ',
         h('span.id', job.failed_steps.map((name) => name || 'a step').join(', ')),
         ', so a plain retry fails again. Call ', h('code', 'retry_jobs'), ' with ', h('code', 'forget'), '.')),
@@ -189,7 +190,8 @@ function gaveUp({jobs, silent}) {
     h('header', h('h2', 'Latest jobs that gave up'), muted('Their servers got the error, so they can’t be retried')),
     jobs.length > 0 && table([
       ['Server', serverLink], ['Name', label, 'optional'], ['Function', (job) => h('span.id', job.function)],
-      ['Error', failure, 'wide'], ['Attempts', (job) => count(job.attempts), 'number optional'],
+      ['Error', (job) => [failure(job), doubts(job)], 'wide'],
+      ['Attempts', (job) => count(job.attempts), 'number optional'],
       ['When', (job) => h('time.muted', time(job.failed_at)), 'number'],
     ], jobs),
     silent.length > 0 && h('footer', h('span.warning.text', `No answer from ${silent.join(', ')}`)));

@@ -38,6 +38,14 @@ function scale(events) {
   return (at) => (99.5 * places.get(at)) / length || 0;
 }
 
+// For an event or a job.
+export const doubts = ({in_doubt: steps = [], in_doubt_count: total, next_step_in_doubt: isNext}) => [
+  ...steps.map((step) => ['Step ', h('b.id', step.name || '…'), ' may have taken effect. Idempotency key: ',
+    h('span.id', step.idempotency_key)]),
+  total > steps.length && `${total} steps are in doubt in all.`,
+  isNext && 'The next step may have run.',
+].map((text) => text && h('p.warning.text', text));
+
 function line(row, [from, to], place) {
   if (row.event === 'gap') return h('li.gap.warning', GAPS[row.cause] || 'Earlier events are not shown');
   return h('li', {class: tone(row)},
@@ -46,7 +54,7 @@ function line(row, [from, to], place) {
     h('.text', h('strong', words(row.event)), ' ',
       h('span.id', row.name || row.function || row.to || (row.event === 'run' && row.run)), ' ',
       muted(row.reason || (!row.value && row.outcome), row.until && `until ${time(row.until)}`), ' ',
-      row.value && h('code.label', row.value)),
+      row.value && h('code.label', row.value), doubts(row)),
     h('.lane', h('i', {style: `left:${place(from)}%;width:${place(to) - place(from)}%`})),
     muted(to > from && took(to - from)));
 }
