@@ -76,7 +76,8 @@ struct worker {
     uint32_t extension_ms;  /* added to stop_budget_ms and to the term, for a
                                node with many processes */
     struct bytes process;   /* the process with the lease, in the form of
-                               cluster/process.h; owned; empty: unknown */
+                               cluster/worker_process.h; owned;
+                               empty: unknown */
     uint64_t ordered_epoch; /* suspects up to it were told to start here */
     uint8_t loss_tag;       /* of the end of its last lease: troubles.h */
     enum worker_serves serves;

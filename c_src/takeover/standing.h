@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The rules that keep one owner, and lose no write in silence, when a cluster
- * in PostgreSQL is taken over or its server changes. They are pure: a member's
- * standing and the rows that it has read go in, and node/postgres/ carries out
- * the result. test/sim/takeovers.c runs them in virtual time.
- *
- *   lease_limit.h  until when a member may grant leases
- *   terms.h        what a leader promises a successor
- *   successor.h    when a member takes over, or follows a successor
- *   verdict.h      whether the database is the one that the log names
- *   witness.h      whether a promoted standby has lost nothing */
+ * A member's standing: the input of the rules in this folder (README.md). */
 #ifndef QUORATE_TAKEOVER_STANDING_H
 #define QUORATE_TAKEOVER_STANDING_H
 

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Where backups go, and the ways to get data out of them. Production is one member with a worker.
-%% It runs the shell blocks of staging.md and exporting.md.
+%% It runs the shell blocks of docs/operations/copying.md.
 -module(backup_data_SUITE).
 -behaviour(quorate_server).
 -include_lib("common_test/include/ct.hrl").
