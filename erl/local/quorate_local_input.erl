@@ -48,8 +48,11 @@ sandbox_options(_, #{isolation := _}) ->
     bad({isolation, {mode, <<"local mode can't isolate; start this node with a name">>}});
 sandbox_options(create, Options) ->
     maps:remove(timeout, options(Options, [mode, durability, profile | ?CHANGEABLE]));
+sandbox_options(change, #{timeout := Ms} = Options) ->
+    ok = quorate_local_warnings:warn({timeout, Ms}, {unknown_option, timeout}),
+    sandbox_options(change, maps:remove(timeout, Options));
 sandbox_options(change, Options) ->
-    maps:remove(timeout, options(Options, [spec, if_spec | ?CHANGEABLE])).
+    options(Options, [spec, if_spec | ?CHANGEABLE]).
 
 %% @doc Encodes a term of at most `Max' bytes.
 -spec bytes(term(), pos_integer(), term()) -> binary().

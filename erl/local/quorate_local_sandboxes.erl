@@ -188,6 +188,7 @@ specification(Id, All) ->
 
 -spec list(map(), sandboxes()) -> [quorate:sandbox()].
 list(Options, #sandboxes{entries = Entries}) ->
+    ok = quorate_local_warnings:of_range(Options),
     [After, Prefix] = [case maps:get(Key, Options, <<>>) of
                            None when None =:= <<>>; None =:= [] -> <<>>;
                            Id -> quorate_local_input:id(Id)

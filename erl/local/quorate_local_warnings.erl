@@ -7,7 +7,7 @@
 %% lacks. local_options_SUITE compares them with a real member.
 -module(quorate_local_warnings).
 
--export([of_options/1]).
+-export([of_options/1, of_range/1, warn/2]).
 
 -define(IS_IN(Number, Min, Max), (is_integer(Number) andalso Number >= Min andalso Number =< Max)).
 -define(OPTIONS_MAX, 16384).
@@ -33,9 +33,13 @@ of_options(Options) ->
         [] -> ok
     end.
 
-%% Internals
+%% @doc For a listing of sandboxes. In a listing of names, `after' is any term.
+-spec of_range(map()) -> ok.
+of_range(#{'after' := Id}) when Id =:= <<>>; Id =:= [] -> warn({'after', Id}, 'after');
+of_range(#{}) -> ok.
 
-%% Each server of a module has the same options.
+%% @doc A warning is not repeated at once, since each server of a module has the same options.
+-spec warn(Option :: {atom(), term()}, What :: term()) -> ok.
 warn(Option, What) ->
     Now = quorate_deadline:now_ms(),
     case get(?WARNED) of
@@ -48,6 +52,8 @@ warn(Option, What) ->
                            [quorate_redact:term(Option), 20,
                             {error, {badarg, quorate_redact:term(What)}}, 20])
     end.
+
+%% Internals
 
 %% Returns what a member names in `{badarg, What}'. It stops at the first error.
 errors(resources, Resources) ->
@@ -67,6 +73,7 @@ is_valid(checkpoint, How) -> How =:= manual orelse is_map(How);
 is_valid(restarts, Limit) -> is_map(Limit);
 is_valid(sleep_after, Ms) -> Ms =:= infinity orelse ?IS_IN(Ms, 100, 16#ffffffff);
 is_valid(timeout, Ms) -> ?IS_IN(Ms, 1, 3600000);
+is_valid(wait, Ms) -> ?IS_IN(Ms, 0, 3600000);
 is_valid(limit, Count) -> Count =< 10000;
 is_valid(required, Count) -> Count =< 1024;
 is_valid(seq, Seq) -> Seq < 1 bsl 63;

@@ -242,11 +242,11 @@ static void nobody_waits_for_who_is_gone(void **state)
                         "{error,no_quorum}");
     assert_string_equal(ask(f, caller, "quorate", "sandbox", "[\"a\"]"),
                         "{error,no_quorum}");
-    /* By default this one is answered from memory. */
     assert_string_equal(ask(f, caller, "quorate", "sandboxes",
                             "[#{consistency => linearizable}]"),
                         "{error,no_quorum}");
-    assert_string_equal(ask(f, caller, "quorate", "sandboxes", "[]"), "[]");
+    assert_string_equal(ask(f, caller, "quorate", "sandboxes", "[]"),
+                        "{error,no_quorum}");
     assert_int_equal(f->node->calls->requests.count, 0);
 }
 
