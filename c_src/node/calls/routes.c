@@ -366,15 +366,14 @@ static bool cannot_hold_work(const struct node *node,
 }
 
 /* Returns true if a member that isn't ready has answered from memory, or lets
- * the call wait. With a majority in reach, it is about to be ready. */
+ * the call wait for a leader, like other calls right after a start. */
 static bool answers_early(struct node *node, struct request *request)
 {
     if (!absence_needs_log(node, &request->api) ||
         !handler_answer(node, &request->api, result_begin(node))) {
         return false;
     }
-    if (absence_is_premature(node, &request->api) &&
-        parts_majority(node) == MAJORITY_THERE) {
+    if (absence_is_premature(node, &request->api)) {
         result_end(node);
         park(node, request);
     } else {

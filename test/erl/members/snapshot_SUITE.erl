@@ -342,9 +342,8 @@ counts(Config, Member) ->
 
 lease(Config, Member, #{node := Worker}) ->
     quorate_ct:await(lease, fun() ->
-        case [L || #{name := N, up := true, lease := L} <-
-                       quorate_ct:ask(?config(client, Config), Member, {quorate, workers}, []),
-                   N =:= Worker] of
+        Rows = quorate_ct:ask(?config(client, Config), Member, {quorate, workers}, []),
+        case [L || is_list(Rows), #{name := N, up := true, lease := L} <- Rows, N =:= Worker] of
             [Lease] -> {true, Lease};
             [] -> false
         end

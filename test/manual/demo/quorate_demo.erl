@@ -46,7 +46,8 @@ story(Given) ->
     Members = start_members(State),
     Workers = start_workers(State, Members),
     await("three workers to be attached", fun() ->
-        length([W || #{up := true} = W <- ask(Members, quorate, workers, [])]) =:= 3
+        Rows = ask(Members, quorate, workers, []),
+        is_list(Rows) andalso length([W || #{up := true} = W <- Rows]) =:= 3
     end),
     show_members(Members),
     show_dashboards(State),
