@@ -68,6 +68,7 @@ defmodule Quorate.GenReleaseTest do
       Generator.run(["--platform", platform])
       once = File.read!("config/runtime.exs")
       Generator.run(["--platform", platform])
+      assert once =~ "Choose `adopt_after`"
       assert File.read!("config/runtime.exs") == once
       assert Config.Reader.read!("config/runtime.exs", env: :dev) == []
 

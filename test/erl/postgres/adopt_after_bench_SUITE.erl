@@ -9,7 +9,7 @@
 
 -import(quorate_ct, [on/2]).
 
-%% The manual says that servers outlast an outage that is this much shorter than `adopt_after'.
+%% Servers should outlast an outage that is this much shorter than an `adopt_after' of up to 60 s.
 -define(MARGIN_S, 5).
 -define(PATIENCE_MS, 1800000).
 

@@ -185,6 +185,16 @@ defmodule Mix.Tasks.Quorate.Gen.Release do
   defp failover(platform) do
     """
     # Any one node that reaches the database serves all keys, and needs no volume.
+    #
+    # Choose `adopt_after` at least 5 s and 2 % above your database's longest failover:
+    #
+    #   nodes  adopt_after      an outage stops all servers after  a lost leader costs
+    #   2      "15s" (default)  13 s                               16 s
+    #   2      "60s"            57 s                               61 s
+    #   3      "60s"            57 s                               4 s
+    #
+    # During a shorter outage, awake servers answer reads until they have to write. Writes wait,
+    # and other keys get :store_unavailable. While a takeover is pending, calls get :no_quorum.
     if config_env() == :prod do
       config :quorate,
         postgres_url: System.fetch_env!("DATABASE_URL"),
