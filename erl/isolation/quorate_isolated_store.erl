@@ -63,7 +63,7 @@ carry_out({write, Given, Timers, Received}, Bytes, #store{server = none} = Befor
                   [] -> Limited;
                   _ -> Limited#{timers => changes(Timers, Store)}
               end,
-    Write = fun() -> quorate_writer:write(Id, Epoch, quorate_untrusted:mark(Bytes), Options) end,
+    Write = fun() -> write_state(Id, Epoch, quorate_untrusted:mark(Bytes), Options) end,
     {case Received of
          none -> elsewhere(Write);
          _ -> as_receiver(Write, Store)
@@ -168,6 +168,22 @@ crashed(_, _) ->
     ok.
 
 %% Internals
+
+write_state(Id, Epoch, State, Options) ->
+    case quorate_node_table:is_tree(Id) of
+        true -> write_tree(Id, Epoch, State, Options);
+        false -> quorate_writer:write(Id, Epoch, State, Options)
+    end.
+
+write_tree(Id, Epoch, State, Options) ->
+    Write = fun() -> quorate_writer:write(Id, Epoch, State, Options) end,
+    case quorate_writer:with_patches(Id, Epoch, State, quorate_client:timeout(Options), Write) of
+        {ok, #{version := Version}} = Written ->
+            ok = quorate_checkpoint_scheduler:acknowledged(Id, Version, State),
+            Written;
+        Error ->
+            Error
+    end.
 
 write({server_write, deleted, Timers, DeleteAfter}, Bytes, Outbox, Store) ->
     write_after(fun quorate_server_writer:delete_history/1,

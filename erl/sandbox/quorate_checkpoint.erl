@@ -87,9 +87,11 @@ read({nameless, _, Children}, Until) ->
 read(Stateless, _) ->
     exit({no_state, Stateless}).
 
-%% @private Returns the snapshot of a sandbox with the option `tree', and the processes that have to
-%% run for it to change (quorate_tree_client has the form of the call).
--spec read_wrapper(pid(), Until :: integer()) -> {term(), [pid()] | unknown}.
+%% @private Returns the snapshot of a sandbox with the option `tree', the processes that have to run
+%% for it to change, and the version under which a saved call has stored just this value
+%% (quorate_tree_client has the form of the call).
+-spec read_wrapper(pid(), Until :: integer()) ->
+          {term(), [pid()] | unknown, quorate:version() | none}.
 read_wrapper(Pid, Until) ->
     Ms = quorate_deadline:timeout(Until),
     case gen_server:call(Pid, {'$quorate_tree', checkpoint, false, Ms}, Ms) of

@@ -5,12 +5,13 @@
 %% that doesn't answer delays no stop. There is at most one saver at a time.
 %%
 %% {@link quorate_writer} orders checkpoints and explicit writes. A checkpoint is skipped only
-%% if the state equals that of the last checkpoint, and nothing was written since.
+%% if the state equals that of the last checkpoint, or of a tree's last saved call, and no other
+%% write has begun since.
 -module(quorate_checkpoint_scheduler).
 
 -export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
 -export([handle/4, request/4, cancel/2, follow/2, started/1, add_losses/2]).
--export([start_final/4, is_in_callback/1, final/2, take/2]).
+-export([start_final/4, is_in_callback/1, final/2, take/2, acknowledged/3]).
 
 -export_type([checkpoints/0]).
 
@@ -101,8 +102,19 @@ handle({'DOWN', Ref, process, Pid, Result}, Child, Watch,
        #checkpoints{saver = {Pid, Ref, _}} = Checkpoints) ->
     {Outcome, Watch1} = quorate_idleness:saved(Result, Watch),
     finished(outcome(Outcome), Child, Watch1, Checkpoints#checkpoints{saver = undefined});
+handle({?MODULE, Epoch, Saved}, _, Watch, #checkpoints{epoch = Epoch} = Checkpoints) ->
+    {ok, Watch, Checkpoints#checkpoints{saved = Saved}};
 handle(_, _, _, _) ->
     unknown.
+
+%% @doc Tells the process of a sandbox that no checkpoint has to repeat this write. It is for an
+%% isolated tree, whose own word can't be taken for that.
+-spec acknowledged(quorate:id(), quorate:version(), State :: term()) -> ok.
+acknowledged(Id, {Epoch, Seq}, State) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, Sandbox, _} -> Sandbox ! {?MODULE, Epoch, {Seq, digest({State, []})}}, ok;
+        error -> ok
+    end.
 
 %% @doc Suspends or resumes the periodic checkpoints, after any change of the watch.
 -spec follow(quorate_idleness:watch(), checkpoints()) -> checkpoints().
@@ -150,7 +162,7 @@ cancel(Watch, #checkpoints{saver = {Pid, Ref, _}, served = Served, waiting = Wai
           {pid(), reference()}.
 start_final(Child, Tree, Until, Checkpoints) ->
     Timeout = fun() -> quorate_deadline:timeout(Until) end,
-    spawn_for(fun() -> save(Child, Tree, Timeout, Checkpoints) end).
+    spawn_for(fun() -> save_last(Child, Tree, Timeout, Checkpoints) end).
 
 %% @doc Returns whether a saver is running the user's callback.
 -spec is_in_callback(pid()) -> boolean().
@@ -177,7 +189,7 @@ take(undefined, _) ->
 take(Child, #checkpoints{config = Config}) ->
     {Pid, Ref} = spawn_for(fun() -> {taken, read(Child, unlisted, Config, ?TAKE_MS)} end),
     receive
-        {'DOWN', Ref, process, Pid, {taken, {Value, _}}} -> #{state => {ok, Value}};
+        {'DOWN', Ref, process, Pid, {taken, {Value, _, _}}} -> #{state => {ok, Value}};
         {'DOWN', Ref, process, Pid, _} -> #{state => undefined, why => checkpoint_failed}
     after ?TAKE_MS ->
         true = erlang:demonitor(Ref, [flush]),
@@ -308,17 +320,31 @@ spawn_for(Fun) ->
 exit_with(Fun) ->
     exit(Fun()).
 
-save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
+%% A stop doesn't wait for patches, unless an earlier write has just asked for them.
+save_last(Child, Tree, Timeout, #checkpoints{id = Id} = Checkpoints) ->
+    case {save(Child, Tree, Timeout, false, Checkpoints), quorate_node_table:is_tree(Id)} of
+        {superseded, true} -> save(Child, Tree, Timeout, true, Checkpoints);
+        {Outcome, _} -> Outcome
+    end.
+
+save(Child, Tree, Timeout, #checkpoints{id = Id} = Checkpoints) ->
+    save(Child, Tree, Timeout, quorate_node_table:is_tree(Id), Checkpoints).
+
+save(Child, Tree, Timeout, MayPatch,
+     #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
     Mark = quorate_writer:mark(Id, Epoch),
     try quorate_checkpoint_timers:read(Id, Timeout(),
                                        fun() -> read(Child, Tree, Config, Timeout()) end) of
-        {{Value, Omitted}, Timers} ->
+        {{Value, Omitted, Acknowledged}, Timers} ->
             Digest = digest({Value, Omitted}),
-            case {{quorate_writer:mark(Id, Epoch), Digest}, Timers} =:= {Saved, #{}} of
-                true ->
+            Latest = quorate_writer:mark(Id, Epoch),
+            if
+                Timers =:= #{}, Saved =:= {Latest, Digest} ->
                     unchanged;
-                false ->
-                    case quorate_writer:write_after(Mark, Id, Epoch, {Value, Timers}, Timeout()) of
+                Timers =:= #{}, Acknowledged =:= {Epoch, Latest} ->
+                    {saved, {Latest, Digest}, Omitted};
+                true ->
+                    case write(MayPatch, Mark, {Id, Epoch}, {Value, Timers}, Timeout) of
                         {ok, Written} -> {saved, {Written, Digest}, Omitted};
                         Other -> Other
                     end
@@ -328,6 +354,12 @@ save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config,
         exit:{restarting, _} = Restarting -> {error, Restarting};
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
     end.
+
+write(true, Mark, {Id, Epoch}, {Value, _} = Content, Timeout) ->
+    Write = fun() -> write(false, Mark, {Id, Epoch}, Content, Timeout) end,
+    quorate_writer:with_patches(Id, Epoch, Value, Timeout(), Write);
+write(false, Mark, {Id, Epoch}, Content, Timeout) ->
+    quorate_writer:write_after(Mark, Id, Epoch, Content, Timeout()).
 
 is_saved(Child, {saved, Saved, _}, Checkpoints) ->
     is_saved(Child, unchanged, Checkpoints#checkpoints{saved = Saved});
@@ -344,10 +376,11 @@ is_saved(_, _, _) ->
     false.
 
 read_again(Child, {wrapper, _}, Until) ->
-    {Value, Servers} = quorate_checkpoint:read_wrapper(Child, Until),
+    {Value, Servers, _} = quorate_checkpoint:read_wrapper(Child, Until),
     {{Value, []}, Servers};
 read_again(Child, Tree, _) ->
-    {read(Child, Tree, #{}, ?TAKE_MS), quorate_checkpoint:servers(Tree)}.
+    {Value, Omitted, _} = read(Child, Tree, #{}, ?TAKE_MS),
+    {{Value, Omitted}, quorate_checkpoint:servers(Tree)}.
 
 digest(ValueAndOmitted) -> erlang:md5(term_to_binary(ValueAndOmitted)).
 
@@ -355,13 +388,18 @@ read(Child, _, #{callback := {Module, Function}}, _) ->
     _ = put(?MODULE, in_callback),
     Value = Module:Function(Child),
     _ = erase(?MODULE),
-    {Value, []};
+    {Value, [], none};
 read(Child, Listed, _, Timeout) ->
     Until = quorate_deadline:in(Timeout),
-    Tree = case Listed of
-               unlisted -> quorate_checkpoint:tree(Child, Until);
-               _ -> Listed
-           end,
+    case Listed of
+        unlisted -> read(quorate_checkpoint:tree(Child, Until), Until);
+        _ -> read(Listed, Until)
+    end.
+
+read({wrapper, Pid}, Until) ->
+    {Value, _, Acknowledged} = quorate_checkpoint:read_wrapper(Pid, Until),
+    {Value, [], Acknowledged};
+read(Tree, Until) ->
     Value = quorate_checkpoint:read(Tree, Until),
     Losses = lists:ukeysort(1, quorate_checkpoint_losses:find(Tree)),
-    {Value, lists:usort(quorate_checkpoint:omitted(Tree)) ++ Losses}.
+    {Value, lists:usort(quorate_checkpoint:omitted(Tree)) ++ Losses, none}.

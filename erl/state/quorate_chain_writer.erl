@@ -30,7 +30,8 @@
 -type request() :: {write, #{state := binary(), timers => quorate_timers:changes(),
                              expect => quorate:version() | undefined, seq => pos_integer(),
                              mark => quorate_writer:mark(), plain => pos_integer()}}
-                 | {plan | put_timers, quorate_timers:changes()} | {receive_timers, pid()}.
+                 | {plan | put_timers, quorate_timers:changes()} | {receive_timers, pid()}
+                 | {add, patches}.
 -type update() :: {options, map()} | {child, pid()}.
 
 -record(state, {id :: quorate:id(),
@@ -246,6 +247,7 @@ answer(From, Answer, State) ->
 prepare(Request, Until, #state{store = unloaded} = State) ->
     Wanted = case Request of
                  {write, #{expect := _}} -> #{patches => true};
+                 {add, patches} -> #{patches => true};
                  _ -> #{}
              end,
     case load(Wanted, quorate_deadline:timeout(Until), State) of
@@ -266,7 +268,7 @@ prepare(Request, Until, #state{id = Id, options = Options} = State) ->
     end.
 
 needs_timers({write, Write}) -> maps:get(timers, Write, #{}) =/= #{};
-needs_timers({Kind, _}) -> Kind =/= settle.
+needs_timers({Kind, _}) -> Kind =/= settle andalso Kind =/= add.
 
 %% Under its number it is a repetition or stale, as at a replica, and can't take effect twice.
 carry_out({write, #{plain := Seq} = Write}, From, Until, #state{loaded = Loaded} = State)
@@ -305,6 +307,8 @@ carry_out({put_timers, Changes}, From, Until, #state{store = Store} = State) ->
         Timers -> answer(From, ok, State);
         _ -> write(#{}, Changes, {From, Until}, State)
     end;
+carry_out({add, patches}, From, _, State) ->
+    answer(From, ok, State);
 carry_out({receive_timers, Pid}, From, _, State) ->
     answer(From, ok, put_receiver(Pid, State));
 carry_out({settle, Suspended}, From, Until, #state{options = Options} = State) ->

@@ -22,7 +22,7 @@
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
-         is_acknowledged_after/3, recover/3, is_chained/2]).
+         is_acknowledged_after/3, recover/3, is_chained/2, with_patches/5]).
 
 -export_type([mark/0]).
 
@@ -31,6 +31,8 @@
 
 -type mark() :: non_neg_integer().
 %% The number of the latest write that has begun.
+
+-define(PATCHED_MIN, 16384).
 
 %% @doc See {@link quorate:replicate_state/4}.
 -spec write(quorate:any_id(), quorate:epoch(), term(), map()) -> quorate:result(map()).
@@ -141,6 +143,21 @@ recover(Id, Epoch, Timeout) ->
 %% @doc Returns whether the writes of a sandbox on this node go into a chain.
 -spec is_chained(quorate:id(), quorate:epoch()) -> boolean().
 is_chained(Id, Epoch) -> is_chained(quorate_node_table:counters(Id, Epoch)).
+
+%% @doc Runs a write, after it has given a sandbox of this node the option `patches' if the state is
+%% large. If that fails the write is plain, and the next tries again. Nobody has asked for a chain,
+%% so a state above the limit has the error of a plain write.
+-spec with_patches(quorate:id(), quorate:epoch(), State :: term(), pos_integer(),
+                   Write :: fun(() -> Result)) -> Result | {error, quorate:reason()}.
+with_patches(Id, Epoch, State, Timeout, Write) ->
+    _ = case is_chained(Id, Epoch) orelse erlang:external_size(State) < ?PATCHED_MIN of
+            true -> ok;
+            false -> quorate_chain_writer:request(Id, Epoch, {add, patches}, Timeout div 2 + 1)
+        end,
+    case Write() of
+        {error, {badarg, state}} -> {error, {badarg, {limit, size}}};
+        Result -> Result
+    end.
 
 %% Internals: chained sandboxes
 

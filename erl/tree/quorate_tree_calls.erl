@@ -79,10 +79,10 @@ finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = H
 
 result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host}) ->
     {ok, quorate_tree_report:info(Tree, Rollbacks, Host)};
-result(checkpoint, checkpoint, #wrapper{saved = Value, tree = Tree}) ->
-    {ok, {Value, quorate_tree_jobs:witnesses(Tree)}};
-result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value}) ->
-    {ok, {Value, Witnesses}};
+result(checkpoint, checkpoint, #wrapper{tree = Tree} = Wrapper) ->
+    result(checkpoint, {ok, quorate_tree_jobs:witnesses(Tree)}, Wrapper);
+result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value, version = Version}) ->
+    {ok, {Value, Witnesses, Version}};
 result(_, Result, _) ->
     Result.
 

@@ -28,7 +28,7 @@
 -type done() :: [{#call{}, result()}].
 -type written() :: ok | {error, term()}.
 -type outcome() :: ok | again | timeout.
--type cause() :: {call | run, Reason :: term()} | crashed | restarted | restore | reset.
+-type cause() :: {Failed :: #call{}, Reason :: term()} | crashed | restarted | restore | reset.
 -type job() :: {update, Attempts :: non_neg_integer()} | {info | final, Until :: time()}
              | {save, Until :: time(), Since :: integer() | none, ForCheckpoint :: boolean()}
              | {reset, quorate_tree:child()}.
@@ -246,13 +246,13 @@ ended({Ref, Result}, #control{active = Active, phase = Phase} = Before) ->
             {Running, Done} = members(Phase),
             State#control{phase = group(Running - 1, [{Call, Result} | Done])};
         {error, Reason} when IsSaved ->
-            Cause = {kind(Call), Reason},
+            Cause = {Call, Reason},
             roll_back(Cause, emit({count, failure(Cause)}, emit({reply, Call, Result}, State)));
         _ ->
             emit({reply, Call, Result}, State)
     end.
 
-failure({call, {ended, _}}) -> crashed;
+failure({#call{request = {call, _, _}}, {ended, _}}) -> crashed;
 failure(_) -> call_failed.
 
 %% A reset or a discard has changed the value, so its reply waits for the next write.

@@ -55,16 +55,19 @@ started(Root, {inside, _}) ->
 started(_, none) ->
     ok.
 
--spec write(quorate_tree_value:value(), pos_integer(), host()) -> ok | {error, term()}.
+-spec write(quorate_tree_value:value(), pos_integer(), host()) ->
+          {ok, quorate:version() | none} | {error, term()}.
 write(Value, Ms, {worker, Id}) ->
-    written(quorate_writer:write(Id, quorate_current:epoch(), Value, #{timeout => Ms}));
+    Epoch = quorate_current:epoch(),
+    Write = fun() -> quorate_writer:write(Id, Epoch, Value, #{timeout => Ms}) end,
+    written(quorate_writer:with_patches(Id, Epoch, Value, Ms, Write));
 write(Value, Ms, {inside, _}) ->
     case quorate_inside_state:encode(Value) of
         {ok, Bytes} -> written(quorate_inside:write(#{timeout => Ms}, [], Bytes));
         error -> {error, {badarg, state}}
     end;
 write(_, _, none) ->
-    ok.
+    {ok, none}.
 
 -spec tell(event(), host()) -> ok.
 tell(Event, {worker, Id}) -> note(Id, Event);
@@ -118,7 +121,7 @@ processes(_) ->
 
 %% Internals
 
-written({ok, _}) -> ok;
+written({ok, #{version := Version}}) -> {ok, Version};
 written({error, Reason}) -> {error, Reason}.
 
 %% A problem that comes and goes is logged once.

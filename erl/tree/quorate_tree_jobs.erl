@@ -5,7 +5,7 @@
 -module(quorate_tree_jobs).
 
 -export([start/3, interrupt/1, cancel/1, finished/2, keep_snapshot/1, witnesses/1]).
--export([write/2, written/1, await_write/1, report/1]).
+-export([write/2, written/2, await_write/1, report/1]).
 
 -include("quorate_tree.hrl").
 -include("quorate_tree_wrapper.hrl").
@@ -55,8 +55,11 @@ finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
 
 %% @doc Makes the new snapshot the one to write, and to roll back to.
 -spec keep_snapshot(#wrapper{}) -> #wrapper{}.
-keep_snapshot(#wrapper{tree = Tree} = Wrapper) ->
-    Wrapper#wrapper{saved = quorate_tree_value:store(Tree)}.
+keep_snapshot(#wrapper{tree = Tree, saved = Before} = Wrapper) ->
+    case quorate_tree_value:store(Tree) of
+        Value when Value =:= Before -> Wrapper#wrapper{saved = Value};
+        Value -> Wrapper#wrapper{saved = Value, version = none}
+    end.
 
 %% @doc Returns the processes whose reductions show every change, if there are such
 %% (quorate_idleness).
@@ -73,14 +76,17 @@ write(Ms, #wrapper{write = none, saved = Value, host = Host} = Wrapper) ->
     {_, Ref} = spawn_for(fun() -> quorate_tree_host:write(Value, Ms, Host) end, []),
     Wrapper#wrapper{write = Ref}.
 
-%% @doc Translates the exit reason of a write.
--spec written(term()) -> ok | {error, term()}.
-written({done, Outcome}) -> Outcome;
-written(Crash) -> {error, Crash}.
+%% @doc Takes the exit reason of a write.
+-spec written(term(), #wrapper{}) -> {ok | {error, term()}, #wrapper{}}.
+written({done, {ok, Version}}, Wrapper) -> {ok, Wrapper#wrapper{write = none, version = Version}};
+written({done, Error}, Wrapper) -> {Error, Wrapper#wrapper{write = none}};
+written(Crash, Wrapper) -> written({done, {error, Crash}}, Wrapper).
 
 -spec await_write(#wrapper{}) -> ok | {error, term()} | none.
-await_write(#wrapper{write = none}) -> none;
-await_write(#wrapper{write = Ref}) -> receive {?TAG, Ref, process, _, Why} -> written(Why) end.
+await_write(#wrapper{write = none}) ->
+    none;
+await_write(#wrapper{write = Ref} = Wrapper) ->
+    receive {?TAG, Ref, process, _, Why} -> element(1, written(Why, Wrapper)) end.
 
 %% @doc Tells the worker what can't be carried, and what is set aside, if that has changed.
 -spec report(#wrapper{}) -> #wrapper{}.

@@ -14,6 +14,8 @@
                     quorate_tree_value:entry()}.
 
 -define(START_MS, 30000).
+%% More siblings of one kind than this are instances of one thing, such as rooms.
+-define(DISTINCT_MAX, 8).
 
 %% @doc `either' may have come from an `init' that new code has changed.
 -spec missing({quorate_tree:path(), #proc{}}) -> [missing()].
@@ -35,12 +37,15 @@ start_some(Missing, Tree) ->
     IsReady = fun({_, _, _, #{start := {_, _, Request}}}) ->
                       quorate_tree_handles:is_ready(Request, Handles)
               end,
-    [{_, First, _, _} | _] = Ready = case lists:filter(IsReady, Missing) of
+    [{_, _, First, _} | _] = Ready = case lists:filter(IsReady, Missing) of
                                          [] -> [hd(Missing)];
                                          Some -> Some
                                      end,
-    Results = [{Parent, Path, start_child(Each, Handles)}
-               || {_, Path, Parent, _} = Each <- Ready, level(Path) =:= level(First)],
+    Levels = levels([], Tree#tree.root, #{}),
+    {Level, _} = map_get(First, Levels),
+    Peers = maps:from_list([{Pid, Proc} || {Pid, {At, Proc}} <- maps:to_list(Levels),
+                                           At =:= Level]),
+    Results = start_each(Ready, Peers#{First := begun}, Handles),
     Started = maps:groups_from_list(fun({Parent, _, _}) -> Parent end, Results),
     Note = fun(#proc{pid = Pid} = Proc) ->
                    lists:foldl(fun note_start/2, Proc, maps:get(Pid, Started, []))
@@ -62,7 +67,39 @@ stop_child(Parent, Child, How) ->
 
 %% Internals
 
-level(Path) -> [case is_integer(Key) of true -> 0; false -> Key end || Key <- lists:droplast(Path)].
+%% Returns the level of each parent. Instances of one thing share a level, and so do the supervisors
+%% in the same place below them, whose ids may contain the name of their instance.
+levels(Level, #proc{pid = Pid, children = Children} = Proc, Levels) ->
+    Parents = [Each || {_, #proc{kind = Kind, children = Below}} = Each <- maps:to_list(Children),
+                       Kind =:= supervisor orelse map_size(Below) > 0],
+    Groups = maps:groups_from_list(fun group/1, Parents),
+    lists:foldl(fun({Place, Child}, Acc) -> levels([Place | Level], Child, Acc) end,
+                Levels#{Pid => {Level, Proc}}, lists:flatmap(fun places/1, maps:to_list(Groups))).
+
+group({Key, _}) when is_integer(Key) -> numbered;
+group({Key, #proc{module = Module, origin = Origin}}) -> {Module, Origin, is_atom(Key)}.
+
+places({Group, Members}) when Group =:= numbered; length(Members) > ?DISTINCT_MAX ->
+    [{Group, Proc} || {_, Proc} <- Members];
+places({Group, Members}) ->
+    [{{Group, Rank}, Proc} || {Rank, {_, Proc}} <- lists:enumerate(lists:keysort(1, Members))].
+
+%% If an earlier child has called another supervisor of the level, that one waits a round.
+start_each([{_, Path, Parent, _} = Child | Rest], Peers, Handles) ->
+    case is_undisturbed(maps:get(Parent, Peers, other_level)) of
+        true ->
+            Result = start_child(Child, Handles),
+            [{Parent, Path, Result} | start_each(Rest, Peers#{Parent := begun}, Handles)];
+        false ->
+            start_each(Rest, Peers, Handles)
+    end;
+start_each([], _, _) ->
+    [].
+
+is_undisturbed(#proc{first = #{stamps := Stamps}, listed_at = At}) ->
+    quorate_tree_hook:stamp(Stamps) =:= At;
+is_undisturbed(Other) ->
+    Other =:= begun.
 
 note_start({_, Path, Pid}, #proc{saved = {restore, #{children := Children} = Entry}} = Proc)
   when is_pid(Pid) ->
@@ -94,12 +131,19 @@ request_start(Parent, Key, #{start := {_, _, Packed}} = Entry, Handles) ->
     try
         Request =
             quorate_tree_handles:unpack(Packed, quorate_tree_handles:resolve(Packed, Handles)),
-        ok = case Entry of
-                 #{hash := _} -> ok;
-                 #{} -> stop_child(Parent, Key, deleted)
-             end,
-        quorate_tree_otp:start_child(Parent, Request, ?START_MS)
+        Result = quorate_tree_otp:start_child(Parent, Request, ?START_MS),
+        case is_taken(Result) andalso not is_map_key(hash, Entry) of
+            true ->
+                ok = stop_child(Parent, Key, deleted),
+                quorate_tree_otp:start_child(Parent, Request, ?START_MS);
+            false ->
+                Result
+        end
     catch
         throw:{cannot_restore, Why} -> {error, Why};
         exit:{Reason, {gen_server, call, _}} -> {error, Reason}
     end.
+
+%% The saved child had replaced a child of `init' under its id.
+is_taken({error, {already_started, _}}) -> true;
+is_taken(Result) -> Result =:= {error, already_present}.

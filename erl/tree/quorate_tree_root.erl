@@ -38,10 +38,10 @@ pid(#wrapper{tree = #tree{root = #proc{pid = Root}}}) -> Root.
 
 %% @doc Returns the whole tree to its last snapshot, such as when a saved call may be half done.
 -spec roll_back(quorate_tree_control:cause(), restart | leave, #wrapper{}) -> #wrapper{}.
-roll_back(_, Then, #wrapper{rollbacks = Count, host = Host, tree = Tree} = Wrapper) ->
+roll_back(Cause, Then, #wrapper{rollbacks = Count, host = Host, tree = Tree} = Wrapper) ->
     logger:warning("quorate: tree ~ts returns to its last saved state after a failure, so that its "
-                   "children stay consistent~ts",
-                   [quorate_tree_host:name(Host), quorate_tree_report:exited(Tree)]),
+                   "children stay consistent: ~ts~ts",
+                   [quorate_tree_host:name(Host), cause(Cause), quorate_tree_report:exited(Tree)]),
     case Then of
         restart -> restart(Wrapper#wrapper{rollbacks = Count + 1});
         leave -> leave({quorate_tree, rolled_back}, end_tree(Wrapper))
@@ -180,6 +180,25 @@ not_restored(Root, Reason, #wrapper{saved = {_, _, #{root := Entry}}, host = Hos
             end
     end.
 
+%% Requests and exit reasons may contain the user's data, so they are left out.
+cause({#call{request = {run, {Module, Name, Args}}}, Reason}) ->
+    ["a saved run of ", quorate_log:text({Module, Name, length(Args)}),
+     case Reason of
+         timeout -> " has timed out";
+         {exception, _, _} -> " has raised an exception";
+         _ -> " has exited"
+     end];
+cause({#call{request = Request}, Reason}) ->
+    ["a saved call to child ", quorate_log:text(element(2, Request)),
+     case Reason of
+         timeout -> " was still unanswered 5 s after its timeout";
+         _ -> " has ended with the exit of that child"
+     end];
+cause(crashed) -> "a child has crashed during a saved call";
+cause(restarted) -> "a child was restarted during a saved call";
+cause(restore) -> "a supervisor was restarted, and other children have the pids of its children";
+cause(reset) -> "a child was reset while others didn't answer".
+
 %% The last snapshot has the states of these servers. One that doesn't trap exits stops without
 %% calling `terminate'.
 skip_terminate(#wrapper{tree = Tree}) ->
@@ -226,7 +245,8 @@ abandon(How, Reason, #wrapper{control = Before} = Wrapper) ->
                   false -> quorate_tree_calls:last_replies(Wrapper)
               end,
     _ = [quorate_tree_calls:finish(with_reply(Effect, Replies), Wrapper) || Effect <- Effects],
-    quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none}).
+    quorate_tree_jobs:cancel(Wrapper#wrapper{control = Control, write = none, freeze = none,
+                                             version = none}).
 
 with_reply({reply, #call{from = From} = Call, _}, Replies) when is_map_key(From, Replies) ->
     {reply, Call, map_get(From, Replies)};

@@ -154,8 +154,9 @@ call_ended(Ref, Result, Wrapper) ->
 is_active(Ref, #wrapper{control = Control}) ->
     is_map_key(Ref, quorate_tree_control:active(Control)).
 
-job_ended(Ref, Reason, #wrapper{write = Ref} = Wrapper) ->
-    step({written, quorate_tree_jobs:written(Reason)}, Wrapper#wrapper{write = none});
+job_ended(Ref, Reason, #wrapper{write = Ref} = Before) ->
+    {Outcome, Wrapper} = quorate_tree_jobs:written(Reason, Before),
+    step({written, Outcome}, Wrapper);
 job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
     case Reason of
         {done, Result} ->

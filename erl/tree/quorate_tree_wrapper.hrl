@@ -12,6 +12,7 @@
          control :: quorate_tree_control:control(),
          tree :: #tree{} | undefined,
          saved :: quorate_tree_value:value(),      % the last snapshot
+         version = none :: quorate:version() | none, % of a write of just that value
          rollbacks = 0 :: non_neg_integer(),
          reported :: quorate_tree_report:summary() | undefined,
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,

@@ -184,7 +184,7 @@ try tree_snapshot_midway $control \
     's/group(Running + 1, Done)/Phase/; s/^        {ok, _} when IsSaved ->/{ok, _} when IsSaved, element(1, Phase) =:= reading; IsSaved, element(1, Phase) =:= writing -> emit({reply, Call, {error, timeout}}, State); &/; s/group(Running - 1,/group(0,/' \
     tree_chaos_SUITE no_money_is_lost
 try tree_reply_without_write erl/tree/quorate_tree_host.erl \
-    's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> ok; &/' \
+    's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> {ok, none}; &/' \
     tree_chaos_SUITE no_money_is_lost
 # name, what sed changes, the case with real processes. The simulation has to find it too.
 try_control() {

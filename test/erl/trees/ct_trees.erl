@@ -93,6 +93,10 @@ info(Key) ->
     {ok, Info} = quorate_tree:info(tree),
     map_get(Key, Info).
 
+options(Id) ->
+    {ok, _, Options} = quorate_chain_store:read(atom_to_binary(Id), 0, 30000),
+    Options.
+
 problems() ->
     ok = save(),
     [{Path, Reason, Field}
@@ -127,6 +131,18 @@ kill(Pid) ->
     Ref = monitor(process, Pid),
     exit(Pid, kill),
     receive {'DOWN', Ref, _, _, _} -> ok end.
+
+%% From now on the caller can wait for a text in the log.
+follow_log() ->
+    Forward = fun(Event, Pid) -> Pid ! {logged, logger_formatter:format(Event, #{})}, Event end,
+    ok = logger:set_primary_config(level, warning),
+    _ = logger:remove_primary_filter(?MODULE),
+    ok = logger:add_primary_filter(?MODULE, {Forward, self()}).
+
+await_log(Part) ->
+    receive {logged, Text} -> string:find(Text, Part) =/= nomatch orelse await_log(Part)
+    after 10000 -> error({not_logged, Part})
+    end.
 
 async(Fun) -> spawn_monitor(fun() -> exit({result, Fun()}) end).
 

@@ -81,7 +81,7 @@ progress(#{running := Running, job := Job, write := Write, is_frozen := IsFrozen
 
 events(#{control := Control} = World) ->
     Requests = case quorate_tree_control:is_running(Control) of
-                   true -> [{request, pick([{call, a, add}, {run, add}]), pick([true, true, false])},
+                   true -> [{request, pick([{call, a, add}, {run, add}]), pick([true, false])},
                             {request, {call, a, add}, true}, pick(other_requests())];
                    false -> [pick([resume, suspend, {request, checkpoint, false}]), {wait, 100}]
                end,

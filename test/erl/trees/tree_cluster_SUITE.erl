@@ -18,7 +18,7 @@ all() -> [{group, workers}, {group, takeovers}].
 
 groups() ->
     [{workers, [], [moves_drains_and_sleep, isolation, no_rebalancing_while_not_carried,
-                    a_buffer_is_flushed_once, the_largest_state,
+                    a_buffer_is_flushed_once, the_largest_state, only_changes_are_written,
                     a_deployment, a_stopping_node, a_lost_node, a_backup]},
      {takeovers, [], [a_takeover]}].
 
@@ -70,6 +70,23 @@ isolation(Config) -> with_banks(#{}, Config, fun(_) ->
     ?awaitMatch({ok, #{not_carried := [], rollbacks := 2}}, quorate_tree:info(isolated)),
     ?assertEqual(ok, quorate_tree:reset(isolated, a)),
     ?assertEqual([], bookings(isolated))
+end).
+
+%% Saved calls continue while a tree gets the option `patches'.
+only_changes_are_written(Config) -> with_banks(#{}, Config, fun([First, Second | _]) ->
+    [begin
+         book(Bank, #{save => true}),
+         {ok, _, Version} = quorate:recover_state(Bank),
+         ok = quorate:checkpoint_now(Bank, ?WAIT),
+         ?assertMatch({ok, _, Version}, quorate:recover_state(Bank)),
+         {ok, ok} = quorate:call({Bank, b}, {binary:copy(<<"large">>, 4000), 0}, ?WAIT),
+         Checkpoint = ct_trees:async(fun() -> quorate:checkpoint_now(Bank, ?WAIT) end),
+         book(Bank, #{save => true}),
+         ?assertEqual(ok, ct_trees:result(Checkpoint)),
+         ?assertMatch(#{patches := true}, ct_trees:options(Bank))
+     end || Bank <- ?BANKS],
+    survive(fun(Bank) -> move(Bank, First), move(Bank, Second) end),
+    survive(fun ct_releases:sleep/1)
 end).
 
 no_rebalancing_while_not_carried(Config) -> with_banks(#{}, Config, fun([First | Others]) ->

@@ -31,22 +31,26 @@ end).
 crash_during_a_run(Child) ->
     create([named(a, 0), Child]),
     {ok, 1} = saved(victim, add),
+    ct_trees:follow_log(),
     Run = fun() ->
         [gen_server:call(Name, add) || Name <- [a, victim]],
         kill(whereis(victim)),
         timer:sleep(200)
     end,
     ?assertEqual({error, {ended, rolled_back}}, run(Run, ?SAVE)),
-    ?assertEqual({0, 1}, {state(a), state(victim)}).
+    ?assertEqual({0, 1}, {state(a), state(victim)}),
+    ct_trees:await_log("a child has crashed during a saved call").
 
 a_hung_call_rolls_back(Config) -> on_node(Config, fun() ->
     create([named(a, 0), named(b, 0)]),
     {ok, 1} = saved(b, add),
     2 = call(b, add),
+    ct_trees:follow_log(),
     ?assertEqual({error, timeout},
                  quorate:call({tree, a}, {later, 3600000}, ?SAVE#{timeout => 500})),
     ?awaitMatch({ok, 1}, quorate:call({tree, b}, get)),
-    ?assertEqual(1, info(rollbacks))
+    ?assertEqual(1, info(rollbacks)),
+    ct_trees:await_log("a saved call to child a was still unanswered 5 s after its timeout")
 end).
 
 a_rollback_skips_terminate(Config) -> on_node(Config, fun() ->
