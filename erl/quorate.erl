@@ -420,7 +420,8 @@ call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 %%
 %% `{Id, Child}' calls a child of a {@link quorate_tree. tree}, once its state is restored. With the
 %% option `save => true' the reply comes only when the call's changes are saved. Further errors:
-%% `no_child', `ambiguous', and those of {@link quorate_tree:run/3}.
+%% `no_child', `ambiguous', and those of {@link quorate_tree:run/3}. A saved call that is still
+%% unanswered 5 s after its timeout rolls the tree back, including other callers' unsaved changes.
 -spec call(target() | {target(), quorate_tree:child()}, term(),
            time_limit() | opts(#{timeout => time_limit(), save => boolean()})) ->
           quorate_tree:result(term()).

@@ -39,8 +39,16 @@ trust(Term) -> Term.
 
 %% @doc See {@link quorate:decode_isolated/1}.
 -spec open(term()) -> {ok, term()} | {error, why()}.
-open({?MARK, Bytes}) when is_binary(Bytes) -> read(Bytes);
-open(Term) -> {ok, Term}.
+open({?MARK, Bytes}) when is_binary(Bytes) ->
+    case read(Bytes) of
+        %% Its states are encoded once more, so quorate_tree:decode/1 has to check them too.
+        {ok, {'$quorate_tree', _, #{} = Map} = Tree} ->
+            {ok, setelement(3, Tree, Map#{is_untrusted => true})};
+        Result ->
+            Result
+    end;
+open(Term) ->
+    {ok, Term}.
 
 %% @doc Decodes a reply, or another term of at most 1 MiB.
 -spec decode(binary()) -> {ok, term()} | {error, why()}.

@@ -310,7 +310,8 @@ defmodule Quorate do
 
   `{id, child}` calls a child of a [tree](trees.md), once its state is restored. With `save: true`
   the reply comes only when the call's changes are saved. Further errors: `:no_child`, `:ambiguous`,
-  and those of `Quorate.Tree.run/3`.
+  and those of `Quorate.Tree.run/3`. A saved call that is still unanswered 5 s after its timeout
+  rolls the tree back, including other callers' unsaved changes.
 
       iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
       iex> Quorate.call("grace", :next)

@@ -178,6 +178,7 @@ encode(Read) ->
         {ok, Bytes} -> {ok, Bytes};
         error -> {error, too_large, <<"the state is too large for the policy's memory">>}
     catch
+        exit:{too_large, state} -> {error, too_large, <<"the state takes over 64 MiB">>};
         exit:{restarting, _} -> {error, restarting, <<>>};
         exit:{timeout, _} -> {error, timeout, <<>>};
         Class:Reason:Stack -> {error, failed, quorate_inside:text({Class, Reason, Stack})}

@@ -96,6 +96,7 @@ read_wrapper(Pid, Until) ->
     Ms = quorate_deadline:timeout(Until),
     case gen_server:call(Pid, {'$quorate_tree', checkpoint, false, Ms}, Ms) of
         {_, {ok, Result}} -> Result;
+        {_, {error, {badarg, state}}, _} -> exit({too_large, state}); % of an isolated tree
         {_, retry} -> exit({restarting, root});
         {_, {error, Reason}} -> exit({Reason, {?MODULE, read_wrapper, [Pid]}})
     end.

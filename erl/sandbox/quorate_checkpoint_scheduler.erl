@@ -351,6 +351,7 @@ save(Child, Tree, Timeout, MayPatch,
             end
     catch
         exit:{timeout, {_, _, _}} -> {error, timeout};
+        exit:{{badarg, _} = TooLarge, {_, read_wrapper, _}} -> {error, TooLarge};
         exit:{restarting, _} = Restarting -> {error, Restarting};
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
     end.

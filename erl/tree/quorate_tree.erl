@@ -139,13 +139,19 @@ send_after(Ms, Message) when is_integer(Ms), Ms >= 0 ->
     quorate_tree_deferred:send_after(Ms, Message).
 
 %% @doc Lists the states in the stored value of a tree, as {@link quorate:recover_state/1} and
-%% {@link quorate:state_at/2} return it, including those that are set aside. It trusts the value, so
-%% it refuses that of an isolated tree.
--spec decode(term()) -> {ok, [saved_state()]} | {error, newer_format | not_a_tree_state}.
+%% {@link quorate:state_at/2} return it, including those that are set aside. Pass the value of an
+%% isolated tree through {@link quorate:decode_isolated/1} first. Each of its states is then checked
+%% in the same way, with the same errors.
+-spec decode(term()) -> {ok, [saved_state()]} | {error, atom() | {unknown_atom, binary()}}.
 decode(Stored) ->
     case quorate_tree_value:open({ok, Stored}) of
-        {ok, Value} -> {ok, quorate_tree_value:states(Value)};
-        {error, Reason} -> {error, Reason}
+        {ok, Value} ->
+            try {ok, quorate_tree_value:states(Value)}
+            catch throw:{refused, Why} -> {error, Why};
+                  error:_ -> {error, malformed}
+            end;
+        {error, Reason} ->
+            {error, Reason}
     end.
 
 %% @doc Tells in a test, without a cluster, what of a tree will be carried. It starts the tree,

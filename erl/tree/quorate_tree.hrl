@@ -27,7 +27,8 @@
          listed_at = none :: quorate_tree_hook:stamp() | none,
          tables = [] :: [{quorate_tree_process:table_key(), ets:tid()}],
          reading = none :: quorate_tree_process:reading() | none,
-         reductions = 0 :: non_neg_integer(),      % when the reading was last found to be current
+         %% When the reading was last found to be current.
+         reductions = 0 :: non_neg_integer() | unknown,
          %% What a hook can't watch: see quorate_tree_poll.
          polled = none :: term(),
          changed_at = none :: quorate_tree_hook:stamp() | none,
@@ -54,6 +55,7 @@
          absent = #{} :: #{quorate_tree:path() => pid()},
          failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned
          is_idle = true :: boolean(),              % the snapshot is not for a saved call
+         is_part = false :: boolean(),             % only some processes (quorate_tree_quick)
          %% What the last update has found.
          has_restarts = false :: boolean(),
          is_complete = true :: boolean(),

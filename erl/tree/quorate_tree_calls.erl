@@ -81,6 +81,8 @@ result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host}) ->
     {ok, quorate_tree_report:info(Tree, Rollbacks, Host)};
 result(checkpoint, checkpoint, #wrapper{tree = Tree} = Wrapper) ->
     result(checkpoint, {ok, quorate_tree_jobs:witnesses(Tree)}, Wrapper);
+result(checkpoint, {ok, _}, #wrapper{is_too_large = true, host = {_, _} = Host}) ->
+    quorate_tree_host:too_large(Host);
 result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value, version = Version}) ->
     {ok, {Value, Witnesses, Version}};
 result(_, Result, _) ->
@@ -102,7 +104,10 @@ unread_replies(Active, Answered) ->
     end.
 
 %% A function may call any process by its name, so none may be waiting for its state.
-is_whole(IsUpdated, #wrapper{tree = Tree}) ->
+is_whole(IsUpdated, #wrapper{tree = Tree, quick = Quick}) ->
+    quorate_tree_quick:is_whole(Tree, Quick) orelse are_restored(IsUpdated, Tree).
+
+are_restored(IsUpdated, Tree) ->
     lists:all(fun(#proc{kind = Kind}) when Kind =:= task; Kind =:= plain -> true;
                  %% Dynamic children may end faster than updates can follow.
                  (#proc{has_id = false}) when IsUpdated -> true;

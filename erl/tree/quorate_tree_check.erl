@@ -195,6 +195,7 @@ exercise(Wrapper, Observer, Tree, Exercise) ->
                warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
                hints => Hints ++ deferred_replies(Children, Tree)
                         ++ quorate_tree_hints:of_states(entries(Value))
+                        ++ quorate_tree_hints:of_children(Children)
                         ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
     Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
     ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),

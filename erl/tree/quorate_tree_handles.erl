@@ -44,9 +44,8 @@ pack({Bytes, Handles, _}, Earlier, Context) ->
     Before = names_in(Earlier),
     Results = [{Handle, Place, name(Handle, Place, Before, Context)} || {Handle, Place} <- Handles],
     Named = maps:from_list([{Handle, Name} || {Handle, _, {ok, Name}} <- Results]),
-    {{Bytes, term_to_binary(Named, [{minor_version, 2}])},
-     [{Type, lists:reverse(Place)} || {Handle, Place, {error, Type}} <- Results,
-                                      not is_map_key(Handle, Named)]}.
+    Unnamed = [Each || {Handle, _, {error, _}} = Each <- Results, not is_map_key(Handle, Named)],
+    {{Bytes, term_to_binary(Named, [{minor_version, 2}])}, problems(Unnamed, Bytes, Context)}.
 
 -spec names_in(quorate_tree_value:packed() | none) -> names().
 names_in({_, Names}) -> quorate_etf:decode(Names);
@@ -127,6 +126,14 @@ add_absent(#tree{absent = Before} = Tree) ->
     Tree#tree{absent = maps:merge(Before, maps:from_list(New))}.
 
 %% Internals
+
+%% With `keep' nobody is shown them.
+problems(Unnamed, _, {_, #proc{rule = keep}, _}) ->
+    [{Type, lists:reverse(Place)} || {_, Place, {error, Type}} <- Unnamed];
+problems(Unnamed, Bytes, _) ->
+    Types = maps:from_list([{Handle, Type} || {Handle, _, {error, Type}} <- Unnamed]),
+    Shown = quorate_tree_terms:shown(Bytes, [{Handle, Place} || {Handle, Place, _} <- Unnamed]),
+    [{map_get(Handle, Types), lists:reverse(Place)} || {Handle, Place} <- Shown].
 
 update_structs(Term) -> quorate_server_structs:update({?MODULE, []}, Term).
 

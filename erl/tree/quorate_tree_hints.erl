@@ -3,6 +3,7 @@
 %% @doc The findings of {@link quorate_tree:check/3} that a working tree may have too.
 -module(quorate_tree_hints).
 
+-export([of_children/1]).
 -export([of_states/1, of_calls/3, of_restores/3, pause/1, is_outside_table/2, leaves/1]).
 
 %% Their tables hold no data of the user.
@@ -11,6 +12,15 @@
 -define(TOLERANCE_MS, 50).
 
 -type entries() :: [{quorate_tree:path(), quorate_tree_value:entry()}].
+
+%% @doc A fixed number of partitions that equals the default can't be told from it.
+-spec of_children([map()]) -> [quorate_tree:problem()].
+of_children(Children) ->
+    Parents = [lists:droplast(Path) || #{path := [_ | _] = Path} <- Children],
+    [quorate_tree_report:problem(Path, Module, {partitions, []})
+     || #{path := Path, module := 'Elixir.PartitionSupervisor' = Module, status := carried}
+            <- Children,
+        length([At || At <- Parents, At =:= Path]) =:= erlang:system_info(schedulers_online)].
 
 %% @doc The monotonic clock begins at a huge negative number, which no other value resembles.
 -spec of_states(entries()) -> [quorate_tree:problem()].

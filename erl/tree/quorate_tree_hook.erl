@@ -11,8 +11,9 @@
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
 -export([is_last_caller/2, replies/1]).
+-export([children/1, verify/1, timeout_hashes/0]).
 
--export_type([stamp/0, request/0, child/0, exits/0]).
+-export_type([stamp/0, request/0, child/0, listing/0, exits/0]).
 
 -compile({no_auto_import, [now/0]}).
 
@@ -21,28 +22,38 @@
 -type stamp() :: integer().
 -type request() :: {Order :: integer(), term()}.
 %% `is_recorded': the hook has seen the request. Otherwise it comes from the supervisor's state.
+%% `is_missed': a request has started it while the hook was missing.
 -type child() :: #{pid := pid() | undefined | restarting, token := term(), id => term(),
-                   request := request() | none, is_recorded := boolean(),
+                   request := request() | none, is_recorded := boolean(), is_missed := boolean(),
                    is_temporary := boolean(), restarts := non_neg_integer()}.
 -type exits() :: #{Token :: term() => {crashed | shutdown, stamp()}}.
 
 -record(child, {token :: term(),
+                id :: term(),
                 pid :: pid() | undefined | restarting,
                 request = none :: request() | none,
                 is_recorded = false :: boolean(),
                 is_temporary = false :: boolean(),
+                is_transient = false :: boolean(),
+                is_missed = false :: boolean(),
                 restarts = 0 :: non_neg_integer()}).
 
 -record(hook, {wrapper :: pid(),
                stamps :: atomics:atomics_ref(),
                deadlines = #{} :: #{Type :: term() => UnixMs :: integer()},
                replies = quorate_tree_replies:new() :: quorate_tree_replies:replies(),
+               hashes = #{} :: #{Type :: term() => integer()}, % of the messages of those
+               listed_at = none :: stamp() | none,
                supervisor :: module() | none,
                on_start :: fun((pid()) -> ok),
                children = #{} :: #{IdOrPid :: term() => #child{}},
                exits = #{} :: exits()}).
 
+-opaque listing() :: {HasIds :: boolean(), #{term() => #child{}}}.
+
 -define(KEY, '$quorate_tree_hook').
+%% In these supervisors the hook sees each change of the children.
+-define(IS_FOLLOWED(Module), (Module =:= supervisor orelse Module =:= 'Elixir.DynamicSupervisor')).
 
 %% @doc Installs the hook, which does nothing until {@link start/3}.
 -spec install(pid()) -> ok.
@@ -84,14 +95,37 @@ own_stamp() -> stamp((get(?KEY))#hook.stamps).
 -spec deadlines() -> #{Type :: term() => UnixMs :: integer()}.
 deadlines() -> (get(?KEY))#hook.deadlines.
 
+-spec timeout_hashes() -> #{Type :: term() => integer()}.
+timeout_hashes() -> (get(?KEY))#hook.hashes.
+
 %% @doc Lists the children of the calling supervisor, and those that have failed after `Since'.
--spec list(Since :: stamp() | none, State :: term()) -> {[child()], exits()}.
+%% Whoever asks twice without a message in between has found the records wrong.
+-spec list(Since :: stamp() | none, State :: term()) -> {listing(), exits()}.
 list(Since, State) ->
-    #hook{children = Children, exits = All} = Hook = follow(none, State, get(?KEY)),
+    Stamp = own_stamp(),
+    #hook{children = Children, exits = All} = Hook =
+        case get(?KEY) of
+            #hook{supervisor = Module} = Other when not ?IS_FOLLOWED(Module) ->
+                follow(none, State, Other);
+            #hook{listed_at = Stamp} = Doubted -> catch_up(State, Doubted);
+            Current -> Current
+        end,
     Exits = maps:filter(fun(_, {_, At}) -> Since =:= none orelse At > Since end, All),
-    _ = put(?KEY, Hook#hook{exits = Exits}),
-    HasIds = quorate_tree_otp:has_ids(State),
-    {[export(HasIds, Key, Child) || {Key, Child} <- maps:to_list(Children)], Exits}.
+    _ = put(?KEY, Hook#hook{exits = Exits, listed_at = Stamp}),
+    {{quorate_tree_otp:has_ids(State), Children}, Exits}.
+
+%% @doc Runs in the job, to spare the supervisor.
+-spec children(listing()) -> [child()].
+children({HasIds, Children}) ->
+    [export(HasIds, Key, Child) || {Key, Child} <- maps:to_list(Children)].
+
+%% @doc In a supervisor: finds what has happened while `sys:no_debug/1' had removed the hook.
+-spec verify(State :: term()) -> ok.
+verify(State) ->
+    case get(?KEY) of
+        #hook{supervisor = none} -> ok;
+        Hook -> _ = put(?KEY, catch_up(State, Hook)), ok
+    end.
 
 %% @doc Its own state is the message that a supervisor is handling. OTP would silently remove a
 %% hook that fails, and then changes would not be saved.
@@ -114,8 +148,9 @@ hook(Handling, Event, _) ->
 
 handle(other, Handling, _) ->
     Handling;
-handle({timer, Type, At}, Handling, #hook{deadlines = Deadlines} = Hook) ->
-    _ = put(?KEY, Hook#hook{deadlines = Deadlines#{Type => At}}),
+handle({timer, Type, {At, Message}}, Handling, #hook{deadlines = Deadlines} = Hook) ->
+    _ = put(?KEY, Hook#hook{deadlines = Deadlines#{Type => At},
+                            hashes = (Hook#hook.hashes)#{Type => erlang:phash2(Message)}}),
     Handling;
 handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when Module =/= none ->
     ok = (Hook#hook.on_start)(Pid), % first, because the caller has its reply already
@@ -125,6 +160,11 @@ handle({done, State}, {exit, Pid, Reason}, Hook) ->
     changed(exited(Pid, Reason, State, Hook));
 handle({done, State}, {restart_again, Pid}, Hook) ->
     changed(follow(Pid, State, Hook));
+handle({done, State}, {terminate_child, Pid}, #hook{children = Children} = Hook) ->
+    case quorate_tree_otp:has_ids(State) of
+        true -> handle({done, State}, message, Hook);
+        false -> _ = put(?KEY, Hook#hook{children = maps:remove(Pid, Children)}), idle
+    end;
 handle({done, State}, message, #hook{children = Before} = Hook) ->
     %% A restart that had failed before. Listing dynamic children would make each call slow.
     case quorate_tree_otp:has_ids(State) of
@@ -207,20 +247,31 @@ started(Handling, Pid, State, #hook{children = Children} = Hook) ->
     end.
 
 new(Key, Pid, State, #hook{supervisor = Module}) ->
-    Child = #child{token = now(), pid = Pid},
+    Child = #child{token = now(), id = Key, pid = Pid},
     case quorate_tree_otp:request_of(Module, Key, State) of
-        {ok, Request} -> Child#child{request = {erlang:system_time(microsecond), Request}};
+        {ok, Request} ->
+            Child#child{request = {erlang:system_time(microsecond), Request},
+                        is_transient = quorate_tree_otp:is_transient(Module, Key, State)};
         temporary -> Child#child{is_temporary = true};
         unknown -> Child
     end.
 
+%% Only a restart needs a look at the other children.
 exited(Pid, Reason, State, #hook{children = Children} = Hook) ->
-    case {Children, quorate_tree_otp:has_ids(State)} of
-        {#{Pid := #child{is_temporary = true} = Child}, false} ->
-            note_exit([Child], Reason, Hook#hook{children = maps:remove(Pid, Children)});
-        {#{Pid := Child}, false} ->
+    HasIds = quorate_tree_otp:has_ids(State),
+    case {find(Pid, HasIds, Children), HasIds} of
+        {{Key, #child{is_temporary = true} = Child}, _} ->
+            note_exit([Child], Reason, Hook#hook{children = maps:remove(Key, Children)});
+        {{Key, #child{is_transient = true} = Child}, _}
+          when Reason =:= normal; Reason =:= shutdown; Reason =:= {shutdown, element(2, Reason)} ->
+            Rest = case HasIds of
+                       true -> Children#{Key := Child#child{pid = undefined}};
+                       false -> maps:remove(Key, Children)
+                   end,
+            note_exit([Child], Reason, Hook#hook{children = Rest});
+        {{_, Child}, false} ->
             note_exit([Child], Reason, follow(Pid, State, Hook));
-        {_, false} ->
+        {none, false} ->
             Hook;
         {_, true} ->
             %% A strategy such as one_for_all also ends temporary siblings.
@@ -228,6 +279,36 @@ exited(Pid, Reason, State, #hook{children = Children} = Hook) ->
             note_exit([Child || {Id, Child} <- maps:to_list(Children),
                                 Child#child.pid =:= Pid orelse not is_map_key(Id, Left)],
                       Reason, Next)
+    end.
+
+find(Pid, false, Children) when is_map_key(Pid, Children) ->
+    {Pid, map_get(Pid, Children)};
+find(_, false, _) ->
+    none;
+find(Pid, true, Children) ->
+    case lists:keyfind(Pid, #child.pid, maps:values(Children)) of
+        #child{id = Id} = Child -> {Id, Child};
+        false -> none
+    end.
+
+%% Nobody knows why a child has gone meanwhile, so it counts as crashed, and keeps its state.
+catch_up(State, #hook{supervisor = Module, children = Known, stamps = Stamps} = Before) ->
+    case follow(none, State, Before) of
+        #hook{children = Known} ->
+            Before;
+        #hook{children = Children} = Hook when ?IS_FOLLOWED(Module) ->
+            ok = atomics:put(Stamps, 1, now()),
+            Gone = [Child || #child{pid = Pid} = Child
+                                 <- maps:values(maps:without(maps:keys(Children), Known)),
+                             is_pid(Pid)],
+            _ = [tell({crashed, Pid}, Hook) || #child{pid = Pid} <- Gone],
+            Mark = fun(Key, Child) when is_map_key(Key, Known) -> Child;
+                      (_, Child) -> Child#child{is_missed = true}
+                   end,
+            note_exit(Gone, unseen, Hook#hook{children = maps:map(Mark, Children)});
+        Hook ->
+            ok = atomics:put(Stamps, 1, now()),
+            Hook
     end.
 
 note_exit(Children, Reason, #hook{exits = Exits} = Hook) ->
@@ -288,4 +369,5 @@ export(true, Id, Child) ->
     (export(false, Id, Child))#{id => Id};
 export(false, _, #child{pid = Pid, token = Token, request = Request} = Child) ->
     #{pid => Pid, token => Token, request => Request, is_recorded => Child#child.is_recorded,
-      is_temporary => Child#child.is_temporary, restarts => Child#child.restarts}.
+      is_temporary => Child#child.is_temporary, restarts => Child#child.restarts,
+      is_missed => Child#child.is_missed}.

@@ -6,7 +6,7 @@
 
 -export([own/0]).
 -export([new/1, started/2, write/3, tell/2, note/2, reply/3, name/1, processes/1]).
--export([is_isolated/0, fits/1]).
+-export([is_isolated/0, fits/1, too_large/1]).
 
 -export_type([host/0, event/0]).
 
@@ -68,6 +68,11 @@ write(Value, Ms, {inside, _}) ->
     end;
 write(_, _, none) ->
     {ok, none}.
+
+%% @doc Returns what {@link write/3} answers for a value above the limit.
+-spec too_large(host()) -> {error, {badarg, state | {limit, size}}}.
+too_large({inside, _}) -> {error, {badarg, state}};
+too_large(_) -> {error, {badarg, {limit, size}}}.
 
 -spec tell(event(), host()) -> ok.
 tell(Event, {worker, Id}) -> note(Id, Event);

@@ -4,7 +4,7 @@
 %% update of the records, a snapshot, or a write. A part of quorate_tree_wrapper.
 -module(quorate_tree_jobs).
 
--export([start/3, interrupt/1, cancel/1, finished/2, keep_snapshot/1, witnesses/1]).
+-export([start/3, fetch/3, interrupt/1, cancel/1, finished/2, keep_snapshot/1, witnesses/1]).
 -export([write/2, written/2, await_write/1, report/1]).
 
 -include("quorate_tree.hrl").
@@ -20,9 +20,18 @@
 %% @doc The wrapper gets `{?TAG, Ref, process, Pid, Reason}' when a job or a write has ended.
 -spec start(quorate_tree_control:job(), IsIdle :: boolean(), #wrapper{}) -> #wrapper{}.
 start(Job, IsIdle, #wrapper{job = none, tree = Before, options = Options} = Wrapper) ->
-    Tree = quorate_tree_walk:with_options(Options, Before#tree{is_idle = IsIdle}),
-    {Pid, Ref} = spawn_for(fun() -> run(Job, Tree) end, [{min_heap_size, ?HEAP_WORDS}]),
+    Tree = quorate_tree_walk:with_options(Options, Before),
+    {Pid, Ref} = spawn_for(work(Job, IsIdle, Tree, Wrapper), [{min_heap_size, ?HEAP_WORDS}]),
     Wrapper#wrapper{job = {Job, Pid, Ref}}.
+
+%% @doc Sends a job more of the tree, unless it has been canceled.
+-spec fetch(pid(), tree | known | [quorate_tree:path()], #wrapper{}) -> #wrapper{}.
+fetch(Pid, What, #wrapper{job = {_, Pid, _}, quick = Before} = Wrapper) ->
+    {Answer, Quick} = quorate_tree_quick:answer(What, Before),
+    Pid ! {?TAG, Answer},
+    Wrapper#wrapper{quick = Quick};
+fetch(_, _, Wrapper) ->
+    Wrapper.
 
 %% @doc Makes a snapshot give up if it is waiting for a slow child.
 -spec interrupt(#wrapper{}) -> #wrapper{}.
@@ -39,14 +48,23 @@ cancel(Wrapper) ->
     Wrapper.
 
 %% @doc Takes the result of a job.
--spec finished({term(), #tree{}}, #wrapper{}) -> {quorate_tree_control:event(), #wrapper{}}.
+-spec finished({part, quorate_tree_quick:part()} | {term(), #tree{}}, #wrapper{}) ->
+          {quorate_tree_control:event(), #wrapper{}}.
+finished({part, Part}, #wrapper{job = {{save, _, _, ForCheckpoint}, _, _}} = Before) ->
+    case quorate_tree_quick:finish(Part, Before#wrapper.quick) of
+        {Tree, Quick, IsReportDue} ->
+            Wrapper = Before#wrapper{job = none, tree = Tree, quick = Quick},
+            {saved([], ForCheckpoint, Tree),
+             case IsReportDue of true -> report(Wrapper); false -> Wrapper end};
+        too_large ->
+            {{job, again}, Before#wrapper{job = none, quick = none}}
+    end;
 finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
-    Wrapper = report(Before#wrapper{job = none, tree = Tree, index = none}),
+    Wrapper = report(Before#wrapper{job = none, tree = Tree, index = none, quick = none}),
     case {Job, Outcome} of
         {{save, _, Since, ForCheckpoint}, ok} ->
             Problems = quorate_tree_report:problems(quorate_tree_save:changed_since(Since, Tree)),
-            Witnesses = case ForCheckpoint of true -> witnesses(Tree); false -> unknown end,
-            {{job, {saved, Problems, Witnesses}}, Wrapper};
+            {saved(Problems, ForCheckpoint, Tree), Wrapper};
         {_, {ok, Freeze}} ->
             {{job, ok}, Wrapper#wrapper{freeze = Freeze}};
         _ ->
@@ -55,11 +73,14 @@ finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
 
 %% @doc Makes the new snapshot the one to write, and to roll back to.
 -spec keep_snapshot(#wrapper{}) -> #wrapper{}.
-keep_snapshot(#wrapper{tree = Tree, saved = Before} = Wrapper) ->
-    case quorate_tree_value:store(Tree) of
-        Value when Value =:= Before -> Wrapper#wrapper{saved = Value};
-        Value -> Wrapper#wrapper{saved = Value, version = none}
-    end.
+keep_snapshot(#wrapper{quick = none, tree = Tree} = Wrapper) ->
+    Value = quorate_tree_value:store(Tree),
+    Quick = quorate_tree_quick:new(Tree, Value),
+    IsTooLarge = Quick =:= none
+        andalso lists:any(fun is_too_large/1, quorate_tree_walk:procs(Tree)),
+    keep(Value, Wrapper#wrapper{quick = Quick, is_too_large = IsTooLarge});
+keep_snapshot(#wrapper{quick = Quick} = Wrapper) ->
+    keep(quorate_tree_quick:value(Quick), Wrapper).
 
 %% @doc Returns the processes whose reductions show every change, if there are such
 %% (quorate_idleness).
@@ -72,6 +93,9 @@ witnesses(Tree) ->
     end.
 
 -spec write(Ms :: pos_integer(), #wrapper{}) -> #wrapper{}.
+write(_, #wrapper{write = none, is_too_large = true, host = Host} = Wrapper) ->
+    {_, Ref} = spawn_for(fun() -> quorate_tree_host:too_large(Host) end, []),
+    Wrapper#wrapper{write = Ref};
 write(Ms, #wrapper{write = none, saved = Value, host = Host} = Wrapper) ->
     {_, Ref} = spawn_for(fun() -> quorate_tree_host:write(Value, Ms, Host) end, []),
     Wrapper#wrapper{write = Ref}.
@@ -97,6 +121,23 @@ report(#wrapper{tree = Tree, reported = Before, host = Host} = Wrapper) ->
     end.
 
 %% Internals
+
+%% A job gets a copy of all that its function refers to.
+work({save, Until, _, _} = Job, IsIdle, Tree, #wrapper{quick = Quick}) ->
+    case quorate_tree_quick:plan({Tree, IsIdle}, Quick) of
+        {ok, Plan} -> fun() -> after_part(quorate_tree_quick:take(Plan, Until), Job) end;
+        none -> fun() -> run(Job, Tree#tree{is_idle = IsIdle}) end
+    end;
+work(Job, IsIdle, Tree, _) ->
+    fun() -> run(Job, Tree#tree{is_idle = IsIdle}) end.
+
+saved(Problems, true, Tree) -> {job, {saved, Problems, witnesses(Tree)}};
+saved(Problems, false, _) -> {job, {saved, Problems, unknown}}.
+
+is_too_large(#proc{problems = Problems}) -> lists:keymember(state_too_large, 1, Problems).
+
+keep(Value, #wrapper{saved = Before, version = Version} = Wrapper) ->
+    Wrapper#wrapper{saved = Value, version = case Value of Before -> Version; _ -> none end}.
 
 spawn_for(Fun, Options) ->
     {_, _} =
@@ -124,6 +165,9 @@ run({final, Until}, Tree) ->
     conclude(quorate_tree_snapshot:take_frozen(Tree, Until), fun quorate_tree_save:save/1);
 run({reset, Child}, Tree) ->
     conclude(quorate_tree_reset:snapshot(Child, Tree), fun(Saved) -> Saved end).
+
+after_part({whole, Tree}, Job) -> run(Job, Tree);
+after_part(Result, _) -> Result.
 
 %% The wrapper must never get the record of a process that has yet to be restored.
 conclude({Failure, Tree}, _) when Failure =:= again; Failure =:= timeout ->

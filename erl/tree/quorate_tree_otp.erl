@@ -7,16 +7,15 @@
 
 -export([verify/0, kind/1, is_server/1, own_behaviour/0, own_supervisor/1]).
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
--export([children/2, has_ids/1, request_id/1, request_of/3, start_child/3]).
+-export([children/2, has_ids/1, request_id/1, request_of/3, is_transient/3, start_child/3]).
 -export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
 -export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
 -export([is_users/1, own_wrapper/0, is_task_of/2]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
--export([timeouts/2, set_timeouts/4, await_timeout/1]).
+-export([machine/2, timeouts/2, set_timeouts/4, await_timeout/1]).
 -export([init/1, callback_mode/0, handle_event/4]).
 
--export_type([call_event/0]).
--export_type([kind/0, event/0, message/0, loop/0, timeouts/0]).
+-export_type([kind/0, event/0, message/0, loop/0, timeouts/0, machine/0, call_event/0]).
 
 -dialyzer({no_improper_lists, [system/1, send_call/3, send_system/2, fail_call/2, loop_pattern/0]}).
 
@@ -26,13 +25,17 @@
 -type event() :: {start_child, Request :: term()} | {restart_child, Id :: term()}
                | {exit, pid(), Reason :: term()} | {restart_again, pid()} | {table, ets:table()}
                | message | {started, pid(), State :: term()} | {done, State :: term()}
-               | {timer, Type :: term(), UnixMs :: integer()} | other.
+               | {timer, Type :: term(), {UnixMs :: integer(), Message :: term()}}
+               | {terminate_child, pid()} | other.
 %% What a server takes from its mailbox, and the end of handling it.
 -type message() :: call | {message, term()} | {timeout, Type :: term()} | done.
 %% The timeout of a gen_server, and the arguments of its loop. Since OTP 28 it may be a `timer'.
 -type loop() :: #{message := term(), ms => non_neg_integer(), timer => reference(),
                   arguments := [term()]}.
 -type timeouts() :: [{Type :: term(), Message :: term()}].
+%% `count' includes the timeouts that `format_status' hides.
+-type machine() :: #{timeouts := timeouts(), count := non_neg_integer(), modules := [module()],
+                     has_postponed := boolean()}.
 
 -define(VERIFY_MS, 10000).
 
@@ -198,6 +201,7 @@ send_call(Pid, Caller, Request) ->
 -spec event(sys:system_event()) -> event().
 event({in, {'$gen_call', _, {start_child, Request}}}) -> {start_child, Request};
 event({in, {'$gen_call', _, {restart_child, Id}}}) -> {restart_child, Id};
+event({in, {'$gen_call', _, {terminate_child, Pid}}}) when is_pid(Pid) -> {terminate_child, Pid};
 event({in, {'EXIT', Pid, Reason}}) when is_pid(Pid) -> {exit, Pid, Reason};
 event({in, {'$gen_restart', Pid}}) -> {restart_again, Pid};
 event({in, {'$gen_cast', Again}}) when element(1, Again) =:= try_again_restart ->
@@ -212,10 +216,10 @@ event({out, {ok, Pid}, _, State}) when is_pid(Pid) -> {started, Pid, State};
 event({out, {ok, Pid, _}, _, State}) when is_pid(Pid) -> {started, Pid, State};
 event({out, _, _, State}) -> {done, State};
 event({noreply, State}) -> {done, State};
-event({start_timer, {Type, Ms, _, Options}, _}) when is_integer(Ms) ->
+event({start_timer, {Type, Ms, Message, Options}, _}) when is_integer(Ms) ->
     case proplists:get_bool(abs, Options) of
-        true -> {timer, Type, erlang:time_offset(millisecond) + Ms};
-        false -> {timer, Type, erlang:system_time(millisecond) + Ms}
+        true -> {timer, Type, {erlang:time_offset(millisecond) + Ms, Message}};
+        false -> {timer, Type, {erlang:system_time(millisecond) + Ms, Message}}
     end;
 event(_) -> other.
 
@@ -329,6 +333,13 @@ request_of(supervisor, Child, State) ->
 request_of(_, _, _) ->
     unknown.
 
+-spec is_transient(module(), IdOrPid :: term(), State :: term()) -> boolean().
+is_transient('Elixir.DynamicSupervisor', Pid, #{children := Children}) ->
+    element(2, map_get(Pid, Children)) =:= transient;
+is_transient(supervisor, Child, State) ->
+    {ok, #{restart := Restart}} = answer(supervisor, {get_childspec, Child}, State),
+    Restart =:= transient.
+
 -spec start_child(pid(), Request :: term(), timeout()) -> term().
 start_child(Supervisor, Request, Timeout) ->
     gen_server:call(Supervisor, {start_child, Request}, Timeout).
@@ -338,10 +349,16 @@ start_child(Supervisor, Request, Timeout) ->
 %% @doc Returns the running timeouts of a state machine, and whether it has postponed events.
 -spec timeouts(pid(), timeout()) -> {timeouts(), HasPostponed :: boolean()}.
 timeouts(Pid, Timeout) ->
+    #{timeouts := Timeouts, has_postponed := HasPostponed} = machine(Pid, Timeout),
+    {Timeouts, HasPostponed}.
+
+-spec machine(pid(), timeout()) -> machine().
+machine(Pid, Timeout) ->
     Data = lists:append([Items || {data, Items} <- status(Pid, Timeout)]),
-    {_, {_, Timeouts}} = lists:keyfind("Time-outs", 1, Data),
-    {_, Postponed} = lists:keyfind("Postponed", 1, Data),
-    {lists:sort(Timeouts), Postponed =/= []}.
+    [{Count, Shown}, Postponed, Modules] =
+        [proplists:get_value(Key, Data) || Key <- ["Time-outs", "Postponed", "Modules"]],
+    #{timeouts => lists:sort([Each || is_list(Shown), {_, _} = Each <- Shown]), count => Count,
+      modules => Modules, has_postponed => Postponed =/= []}.
 
 %% @doc Starts timeouts in the calling state machine, within {@link send_function/2}. `sys' can't do
 %% that, so the machine enters its loop again; hibernating drops the stack of the old loop. It does

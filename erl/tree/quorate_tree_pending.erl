@@ -162,6 +162,7 @@ pack_all(Items, #{body := Body}, {Path, Proc, Names}) ->
 
 pack({How, Due, Id, {_, _, Words} = Encoded}, Rule, Context) ->
     case quorate_tree_handles:pack(Encoded, none, Context) of
+        {_, [{state_too_large, _}]} -> {error, {too_large, []}};
         {Packed, Found} when Found =:= []; Rule =:= keep, not ?IS_MONITOR(How) ->
             {ok, {How, Due, encode(Id), Packed}, Words};
         _ when How =:= first_monitor -> none; % `init' makes it again

@@ -46,11 +46,25 @@ read(#proc{kind = plain, pid = Pid, reductions = Before} = Proc, _) ->
 read(#proc{kind = event_manager, pid = Pid, polled = {First, _}} = Proc, Until) ->
     Proc#proc{polled = {First, handlers(Pid, Until)}};
 read(#proc{first = #{made := Made}, reading = #{body := Body, tables := Tables}} = Proc, _) ->
-    Rows = [{Table, quorate_tree_terms:encode(rows(Table))} || {_, Table, _, public} <- Tables],
+    Rows = [{Table, encode(Table, Proc#proc.polled)} || {_, Table, _, public} <- Tables],
     Values = [{Ref, values(Ref)} || {Ref, _, atomics} <- Made],
     Proc#proc{polled = maps:from_list([{body, Body} | Rows ++ Values])};
 read(Ended, _) ->
     Ended.
+
+%% Unchanged rows need no search for handles. New rows may share huge binaries.
+encode(Table, Polled) ->
+    Rows = rows(Table),
+    case Polled of
+        #{Table := {Bytes, _, _} = Before} ->
+            case erlang:external_size(Rows) < 2 * byte_size(Bytes)
+                andalso term_to_binary(Rows, [{minor_version, 2}]) =:= Bytes of
+                true -> Before;
+                false -> quorate_tree_terms:encode(Rows)
+            end;
+        _ ->
+            quorate_tree_terms:encode(Rows)
+    end.
 
 tables(Pid) ->
     [{Table, ets:info(Table, size), erlang:md5(term_to_binary(rows(Table)))}

@@ -4,7 +4,7 @@
 %% only be reached from within, so most of this runs in that process, between two of its messages.
 -module(quorate_tree_process).
 
--export([ask/2, send/3, await/2, attach/2, first/3, list/2, read/3, add_timeouts/3]).
+-export([ask/2, send/3, await/2, await/3, attach/2, first/3, list/2, read/3, add_timeouts/3]).
 -export([create_tables/1, put_back/3]).
 
 -export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
@@ -57,8 +57,17 @@ send(Pid, Job, Until) ->
     Alias.
 
 -spec await([reference()], quorate_deadline:deadline()) -> [answer()].
-await(Aliases, Until) ->
-    Answers = collect(maps:from_keys(Aliases, timeout), length(Aliases), Until),
+await(Aliases, Until) -> await(Aliases, Until, {fun(_) -> false end, Until}).
+
+%% @doc Waits longer for the answers whose positions `IsAwaited' accepts at the first deadline.
+-spec await([reference()], quorate_deadline:deadline(),
+            {IsAwaited :: fun((pos_integer()) -> boolean()), quorate_deadline:deadline()}) ->
+          [answer()].
+await(Aliases, Until, {IsAwaited, Later}) ->
+    InTime = collect(maps:from_keys(Aliases, timeout), length(Aliases), Until),
+    Late = [Alias || {Index, Alias} <- lists:enumerate(Aliases), map_get(Alias, InTime) =:= timeout,
+                     IsAwaited(Index)],
+    Answers = maps:merge(InTime, collect(maps:from_keys(Late, timeout), length(Late), Later)),
     [begin true = erlang:demonitor(Alias), map_get(Alias, Answers) end || Alias <- Aliases].
 
 %% @doc Begins to watch a process that has just started, and those below it. It doesn't wait.
@@ -100,7 +109,7 @@ first(Wrapper, false, State) ->
 
 %% @doc Lists the children of a supervisor, and the other processes that it has started.
 -spec list(quorate_tree_hook:stamp() | none, State :: term()) ->
-          {keep, {quorate_tree_hook:stamp(), [quorate_tree_hook:child()], [pid()],
+          {keep, {quorate_tree_hook:stamp(), quorate_tree_hook:listing(), [pid()],
                   quorate_tree_hook:exits()}}.
 list(Since, State) ->
     {Children, Exits} = quorate_tree_hook:list(Since, State),
@@ -114,18 +123,22 @@ read(Rule, Mode, State) ->
     {Parts, Problems} = try {body(Rule, State, Own), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
-    {_, Handles, _} = Body = quorate_tree_terms:encode(Parts),
+    {_, Handles, _} = Body = quorate_tree_terms:encode(with_generator(Mode, Parts)),
+    ok = quorate_tree_hook:verify(State),
+    Tables = tables(),
     Later = case Rule of
                 {adapter, _} -> []; % it has to start them again
                 _ -> own_children([Handle || {Handle, _} <- Handles] -- OfInit)
             end,
     Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
                 children => lists:usort(OfInit ++ Later),
-                tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- tables()]},
+                hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
+                tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- Tables]},
     Whole = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
     case First of
         #{behaviour := gen_statem} ->
-            Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines()};
+            Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines(),
+                   timeout_hashes => quorate_tree_hook:timeout_hashes()};
         #{} ->
             Whole
     end.
@@ -134,6 +147,7 @@ read(Rule, Mode, State) ->
 -spec create_tables([{table_key(), Options :: [term()]}]) -> {keep, [{table_key(), ets:tid()}]}.
 create_tables(Saved) ->
     Present = tables(),
+    ok = quorate_tree_extras:first([Table || {_, Table} <- Present]),
     Tables = [{table(Key, Options, Present), Key} || {Key, Options} <- Saved],
     #own{tables = Before} = Own = get(?KEY),
     _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
@@ -222,6 +236,8 @@ examine(Wrapper, Behaviour, Given) ->
     Handles = quorate_tree_terms:handles(#{state => State, dictionary => dictionary()}),
     Children = own_children(Others ++ [Handle || {Handle, _} <- Handles]) ++ beside_root(Wrapper),
     lists:foreach(Attach, Children),
+    Tables = owned(Wrapper),
+    ok = quorate_tree_extras:first(Tables),
     First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
               children => Children, shape => quorate_tree_code:shape(Behaviour, State),
               records => quorate_tree_code:records(Behaviour, State),
@@ -234,7 +250,7 @@ examine(Wrapper, Behaviour, Given) ->
          timers = maps:from_list([{Ref, quorate_deadline:in(Ms)}
                                   || {Ref, _, timer} <- map_get(made, First),
                                      Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
-         ties = Ties, flags = flags(), tables = first_tables(owned(Wrapper), Handles)}.
+         ties = Ties, flags = flags(), tables = first_tables(Tables, Handles)}.
 
 %% Handles that are keys of one map can't be told apart. A short timer may have fired already.
 made(Handles, Timers) ->
@@ -307,6 +323,9 @@ can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
                           end, OfInit);
 can_replace(_, _, _) ->
     false.
+
+with_generator(state, Body) -> Body;
+with_generator(_, Body) -> maps:merge(Body, quorate_tree_extras:generator()).
 
 body(_, _, #own{is_supervisor = true}) ->
     #{};
@@ -427,6 +446,9 @@ put_part(links, Links) ->
     ok;
 put_part(monitors, Monitors) ->
     _ = [erlang:monitor(process, Target) || Target <- Monitors -- element(2, ties())],
+    ok;
+put_part(rand, Seed) ->
+    _ = rand:seed(Seed),
     ok;
 put_part(trap_exit, IsTrapping) ->
     _ = process_flag(trap_exit, IsTrapping),

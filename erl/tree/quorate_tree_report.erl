@@ -192,6 +192,22 @@ remedy(reads_configuration, _) ->
 remedy(state_from_outside, _) ->
     "init loads data that the tree changes elsewhere, and a restore would put an older copy over "
     "it; mark the child as fresh";
+remedy(state_too_large, _) ->
+    "nothing is saved, because it takes over 64 MiB when shared terms count for each use; keep "
+    "less, or mark it as fresh";
+remedy(heir, _) ->
+    "a table's heir is lost in a move; create the table and set its heir in init";
+remedy(generator, _) ->
+    "this algorithm of rand starts over after a move; seed it in init, or use a built-in one";
+remedy(callback_module, _) ->
+    "it returns to its first callback module in a move; dispatch from that module instead";
+remedy(hidden_timeouts, _) ->
+    "format_status hides or alters its timeouts, so a move loses them; leave that key as it is";
+remedy(absent_process, _) ->
+    "it has a dead pid for a child that didn't return; restore that child or reset this one, and "
+    "use fixed partitions";
+remedy(partitions, _) ->
+    "its partitions may follow the node's schedulers; set partitions to a fixed number";
 remedy(Type, [start_arguments]) ->
     has(Type) ++ "; pass a name or data instead, or mark the child as fresh";
 remedy(Type, [Part | _]) when Part =:= table; Part =:= dictionary; Part =:= timeouts ->

@@ -5,26 +5,38 @@
 %% could be carried, and so do the processes that depend on it.
 -module(quorate_tree_save).
 
--export([save/1, inspect/1, changed_since/2]).
+-export([save/1, known/1, part/2, inspect/1, changed_since/2]).
+
+-export_type([known/0]).
 
 -include("quorate_tree.hrl").
 
 -define(PROBLEMS_MAX, 5).
 -define(NEWER_BYTES_MAX, (1 bsl 20)).
 
+%% What the entry of a process with handles needs to know of the rest of the tree.
+-type known() :: {quorate_tree_handles:names(), Fresh :: [pid()], Absent :: [pid()]}.
+
 -spec save(#tree{}) -> #tree{}.
 save(#tree{root = Root} = Tree) ->
     Procs = quorate_tree_walk:procs(Tree),
-    Names = case lists:any(fun may_have_handles/1, Procs) of
-                true -> quorate_tree_handles:names(Tree);
-                false -> #{}
-            end,
-    Fresh = [Pid || #proc{pid = Pid, rule = fresh} <- Procs],
-    Saved = Tree#tree{root = save([], Root, [], {Names, Fresh})},
+    Saved = Tree#tree{root = save([], Root, [], if_needed(Procs, fun() -> known(Tree) end))},
     case lists:any(fun has_items/1, Procs) of
         true -> quorate_tree_pending:fit(Saved);
         false -> Saved
     end.
+
+-spec known(#tree{}) -> known().
+known(#tree{absent = Absent} = Tree) ->
+    Fresh = [Pid || #proc{pid = Pid, rule = fresh} <- quorate_tree_walk:procs(Tree)],
+    {quorate_tree_handles:names(Tree), Fresh, maps:values(Absent)}.
+
+%% @doc Saves some processes, whose parents are carried.
+-spec part(Records, fun(() -> known())) -> Records
+          when Records :: #{quorate_tree:path() => #proc{}}.
+part(Records, Fetch) ->
+    Known = if_needed(maps:values(Records), Fetch),
+    maps:map(fun(Path, Proc) -> save(Path, Proc, [], Known) end, Records).
 
 %% @doc Finds the problems, and leaves the entries of the last snapshot.
 -spec inspect(#tree{}) -> #tree{}.
@@ -46,6 +58,12 @@ with_problems(#proc{children = Children} = Proc, #proc{children = Saved} = Inspe
     Proc#proc{problems = Inspected#proc.problems, hints = Inspected#proc.hints,
               children =
                   maps:intersect_with(fun(_, A, B) -> with_problems(A, B) end, Children, Saved)}.
+
+if_needed(Procs, Known) ->
+    case lists:any(fun may_have_handles/1, Procs) of
+        true -> Known();
+        false -> {#{}, [], []}
+    end.
 
 has_items(#proc{reading = Reading}) -> items(Reading) =/= [].
 
@@ -95,7 +113,8 @@ save(Path, #proc{kind = Kind, saved = Saved} = Proc, Inherited, Known) ->
             _ -> {with_newer(Entry, maps:merge(Start, Earlier)), []}
         end,
     IsSaved = Problems =:= [] andalso not may_have_handles(Proc),
-    save_children(Path, Proc#proc{problems = Problems, hints = Hints, saved = Next,
+    All = Hints ++ hints(Proc) ++ absent(Next, element(3, Known)),
+    save_children(Path, Proc#proc{problems = Problems, hints = All, saved = Next,
                                   is_saved = IsSaved}, Below, Known).
 
 save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children) =:= 0 ->
@@ -103,6 +122,20 @@ save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children
 save_children(Path, #proc{children = Children} = Proc, Inherited, Known) ->
     Proc#proc{children = maps:from_list([{Key, save(Path ++ [Key], Child, Inherited, Known)}
                                          || {Key, Child} <- maps:to_list(Children)])}.
+
+hints(#proc{reading = #{hints := Hints}}) -> Hints;
+hints(_) -> [].
+
+%% Such a pid stands for a process that this start of the tree lacks.
+absent(_, []) ->
+    [];
+absent(Entry, Absent) ->
+    Handles = [Handle || Part <- quorate_tree_value:parts(Entry),
+                         Handle <- maps:keys(quorate_tree_handles:names_in(Part))],
+    case Absent -- Handles of
+        Absent -> [];
+        _ -> [{absent_process, []}]
+    end.
 
 with_newer(Entry, Earlier) ->
     Contents = fun(Each) -> maps:with([body, tables], Each) end,

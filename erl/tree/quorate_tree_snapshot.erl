@@ -5,13 +5,13 @@
 %%
 %% Usually nothing has to stop for that. It reads the processes that have run, and looks at all of
 %% them again: if each is waiting with an empty mailbox, and has taken no message since it was read,
-%% then all readings were current when that look began. Only a tree that doesn't come to rest is
-%% frozen. If some process takes more than 100 ms to stop, the others are thawed, and the next
-%% attempt waits for the slow processes first. Mail that is left after their turns
-%% (quorate_tree_turns) is part of the readings.
+%% then all readings were current when that look began. Only the processes that don't come to rest
+%% are frozen. If one takes more than 100 ms to stop, the others are thawed, and the next attempt
+%% waits for the slow processes first. Mail that is left after their turns (quorate_tree_turns) is
+%% part of the readings.
 -module(quorate_tree_snapshot).
 
--export([take/2, take_frozen/2]).
+-export([take/2, take_frozen/2, is_listed/1]).
 
 -export_type([result/0]).
 
@@ -21,15 +21,20 @@
 -type result() :: {ok | again | timeout, #tree{}}.
 
 -define(ROUNDS, 6).
--define(LOOKS, 3).
+%% A process may need a moment after its reading, and after a large one a garbage collection.
+-define(YIELDS, 3).
+-define(RETURN_MS, 200).
+%% If further processes have become busy this often, all are frozen.
+-define(ADDITIONS, 3).
 -define(FREEZE_MS, 100).
 -define(SLOW_MS, 1000).
 -define(STEP_MS, 20).
 
 -spec take(#tree{}, quorate_deadline:deadline()) -> result().
 take(Tree, Until) ->
+    Soon = min(Until, quorate_deadline:in(?FREEZE_MS)),
     try
-        {ok, at_rest(forget_outdated(Tree), ?ROUNDS, min(Until, quorate_deadline:in(?FREEZE_MS)))}
+        {ok, at_rest(forget_outdated(Tree), ?ROUNDS, Soon, Until)}
     catch
         throw:{busy, Last} -> attempt(Last, {[], quorate_freeze:new()}, turns(Last, never), Until);
         throw:{again, Last} -> {again, Last}
@@ -40,10 +45,16 @@ take(Tree, Until) ->
           {{ok, quorate_freeze:freeze()} | again | timeout, #tree{}}.
 take_frozen(Tree, Until) ->
     New = turns(Tree, quorate_deadline:in(quorate_deadline:left(Until) div 3)),
-    case frozen(Tree, quorate_freeze:new(), New, #{stop => Until, read => Until}) of
+    case frozen(Tree, quorate_freeze:new(), New, #{stop => Until, read => Until, additions => 0}) of
         {ok, Read, Freeze, _} -> {{ok, Freeze}, Read};
         {Failure, Last, Freeze, Turns} -> give_up(Failure, Freeze, Turns, Last)
     end.
+
+%% @doc Returns whether all processes are alive, and no supervisor has run since it was listed.
+-spec is_listed(#tree{}) -> boolean().
+is_listed(#tree{is_part = true, root = #proc{children = Records}}) ->
+    lists:all(fun(#proc{pid = Pid} = Proc) -> is_process_alive(Pid) andalso not is_unlisted(Proc)
+              end, maps:values(Records)).
 
 %% Internals: a tree at rest
 
@@ -62,12 +73,16 @@ forget_outdated(Tree) ->
             end,
     quorate_tree_walk:map(Check, Tree).
 
-at_rest(Tree, 0, _) ->
+at_rest(Tree, 0, _, _) ->
     throw({busy, Tree});
-at_rest(Before, Rounds, Until) ->
-    Tree = poll(read_new(resting, Before, Until), Until),
-    try quorate_tree_walk:map(fun(Proc) -> look(Proc, ?LOOKS) end, Tree)
-    catch throw:{running, Pid} -> at_rest(forget([Pid], Tree), Rounds - 1, Until)
+at_rest(Before, Rounds, Soon, Until) ->
+    Read = try poll(update(read_resting(Before, Soon, Until), Soon), Soon)
+           catch throw:{busy, Last} -> throw({busy, look(#{}, Last)})
+           end,
+    Tree = look(#{}, Read),
+    case restless(Tree) of
+        [] -> Tree;
+        _ -> at_rest(Tree, Rounds - 1, Soon, Until)
     end.
 
 forget(Pids, Tree) -> change_readings(Pids, #{stamp => 0}, Tree).
@@ -83,35 +98,67 @@ change_readings(Pids, Changes, Tree) ->
              end,
     quorate_tree_walk:map(Change, Tree).
 
-look(#proc{kind = Kind, rule = Rule} = Proc, _)
-  when Rule =:= fresh; Kind =:= task; Kind =:= plain ->
-    Proc;
-look(#proc{pid = Pid} = Proc, Looks) ->
+%% Afterwards the reductions are `unknown' for just the processes that are not at rest, or frozen.
+look(Frozen, Tree) ->
+    Look = fun(#proc{pid = Pid, kind = Kind, rule = Rule} = Proc)
+                 when Rule =:= fresh; Kind =:= task; Kind =:= plain; is_map_key(Pid, Frozen) ->
+                   Proc;
+              (Proc) ->
+                   look_at(Proc, 0)
+           end,
+    quorate_tree_walk:map(Look, Tree).
+
+look_at(#proc{pid = Pid, first = First, reductions = Before} = Proc, Looks) ->
     Info = process_info(Pid, [message_queue_len, status, reductions]),
+    IsJustRead = Before =:= unknown orelse First =:= none,
     case {Info, is_outdated(Proc) orelse is_unlisted(Proc)} of
-        {[{_, 0}, {_, waiting}, {_, Reductions}], false} -> Proc#proc{reductions = Reductions};
-        %% It may still be returning from its reading.
-        {[{_, 0}, _, _], false} when Looks > 0 -> true = erlang:yield(), look(Proc, Looks - 1);
-        _ -> throw({running, Pid})
+        {[{_, 0}, {_, waiting}, {_, Now}], false} when IsJustRead; Now - Before =< ?NOISE ->
+            Proc#proc{reductions = Now};
+        {[{_, 0}, _, _], false} when Looks < ?YIELDS ->
+            true = erlang:yield(),
+            look_at(Proc, Looks + 1);
+        {[{_, 0}, _, _], false}
+          when IsJustRead, Looks < ?RETURN_MS, map_get(behaviour, First) =/= other ->
+            receive after 1 -> look_at(Proc, Looks + 1) end;
+        _ when Proc#proc.reading =:= none ->
+            Proc#proc{reductions = unknown};
+        _ ->
+            Proc#proc{reductions = unknown, reading = (Proc#proc.reading)#{stamp := 0}}
     end.
+
+restless(Tree) ->
+    [Pid || #proc{pid = Pid, rule = Rule, reductions = unknown} <- quorate_tree_walk:procs(Tree),
+            Rule =/= fresh].
 
 is_outdated(#proc{rule = Rule, first = First}) when Rule =:= fresh; First =:= none -> false;
 is_outdated(#proc{reading = none}) -> true;
 is_outdated(#proc{first = #{stamps := Stamps}, reading = #{stamp := At}}) ->
     quorate_tree_hook:stamp(Stamps) =/= At.
 
-is_unlisted(#proc{kind = supervisor, reading = #{stamp := At}, listed_at = Listed}) ->
-    At =/= Listed;
+is_unlisted(#proc{kind = supervisor, first = #{stamps := Stamps}, listed_at = Listed}) ->
+    quorate_tree_hook:stamp(Stamps) =/= Listed;
 is_unlisted(_) ->
     false.
 
 %% Internals: reading
 
-%% A reading may reveal further children.
-read_new(Mode, Before, Until) ->
-    Outdated = [Proc || Proc <- quorate_tree_walk:procs(Before), is_outdated(Proc)],
-    update(read(Outdated, Mode, Before, Until), Until).
+outdated(Tree) -> [Proc || Proc <- quorate_tree_walk:procs(Tree), is_outdated(Proc)].
 
+%% The update may have used the time up to find new children, and many take a while to be scheduled.
+read_resting(Tree, Soon, Until) ->
+    Procs = outdated(Tree),
+    Begin = case lists:keymember(none, #proc.reading, Procs) of
+                true -> quorate_deadline:in(?FREEZE_MS);
+                false -> Soon
+            end,
+    read(Procs, resting, Tree, {min(Until, Begin + length(Procs) div 2), Until}).
+
+%% A reading may reveal further children.
+update(#tree{is_part = true} = Part, _) ->
+    case is_listed(Part) of
+        true -> Part;
+        false -> throw({again, Part})
+    end;
 update(Before, Until) ->
     case {quorate_tree_walk:update(Before, running, Until), quorate_deadline:left(Until)} of
         {#tree{has_restarts = true} = Tree, _} -> throw({again, Tree});
@@ -122,14 +169,41 @@ update(Before, Until) ->
 
 read([], _, Tree, _) ->
     Tree;
-read(Procs, Mode, Tree, Until) ->
-    Answers = quorate_tree_process:ask([job(Proc, Mode, Tree) || Proc <- Procs], Until),
-    ByPid = maps:from_list(lists:zip([Pid || #proc{pid = Pid} <- Procs], Answers)),
-    guarded(fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, ByPid) ->
-                    put_reading(map_get(Pid, ByPid), Proc, Until);
-               (Proc) ->
-                    Proc
-            end, Tree).
+read(Procs, Mode, Before, {_, Until} = Limits) ->
+    lists:foreach(fun restore_hook/1, Procs),
+    Asked = lists:zip(Procs, ask([{Proc, job(Proc, Mode, Before)} || Proc <- Procs], Limits)),
+    Answers = maps:from_list([{Pid, with_timeouts(Answer, Proc, status_ms(Mode, Until))}
+                              || {#proc{pid = Pid} = Proc, Answer} <- Asked]),
+    Put = fun(#proc{pid = Pid} = Proc) -> put_reading(maps:get(Pid, Answers, unasked), Proc) end,
+    Tree = quorate_tree_walk:map(Put, Before),
+    case lists:member(timeout, maps:values(Answers)) of
+        true -> throw({busy, Tree});
+        false -> Tree
+    end.
+
+%% `sys:no_debug/1' removes the hook. Then a server runs without a new stamp.
+restore_hook(#proc{pid = Pid, first = #{stamps := Stamps}, reading = #{read_at := At}} = Proc) ->
+    case Proc#proc.kind =:= supervisor orelse quorate_tree_hook:stamp(Stamps) =:= At of
+        true -> quorate_tree_hook:install(Pid);
+        false -> ok
+    end;
+restore_hook(#proc{pid = Pid}) ->
+    quorate_tree_hook:install(Pid).
+
+%% A reading that has begun in time may take as long as its size needs. An adapter may hang instead.
+ask(Jobs, {Begin, Until}) ->
+    Begun = atomics:new(length(Jobs), []),
+    Send = fun(_, {#proc{rule = {adapter, _}}, {Pid, Job}}) ->
+                   quorate_tree_process:send(Pid, Job, Begin);
+              (Index, {_, {Pid, Job}}) ->
+                   Marked = fun(State) -> ok = atomics:put(Begun, Index, 1), Job(State) end,
+                   quorate_tree_process:send(Pid, Marked, Begin)
+           end,
+    quorate_tree_process:await([Send(Index, Job) || {Index, Job} <- lists:enumerate(Jobs)], Begin,
+                               {fun(Index) -> atomics:get(Begun, Index) =:= 1 end, Until}).
+
+status_ms(resting, _) -> ?FREEZE_MS;
+status_ms(frozen, Until) -> quorate_deadline:timeout(Until).
 
 job(#proc{pid = Pid, rule = Rule}, Given, #tree{is_idle = IsIdle, options = Options}) ->
     Then = case IsIdle of true -> shrink; false -> keep end,
@@ -144,22 +218,27 @@ guarded(Fun, Tree) ->
         exit:{_, {sys, _, _}} -> throw({again, Tree})
     end.
 
-put_reading({ok, #{tables := Tables} = Given}, #proc{pid = Pid, first = First} = Proc, Until) ->
-    Reading = case First of
-                  #{behaviour := gen_statem} ->
-                      Timeouts = quorate_tree_otp:timeouts(Pid, quorate_deadline:timeout(Until)),
-                      quorate_tree_process:add_timeouts(Timeouts, First, Given);
-                  #{} ->
-                      Given
-              end,
-    Proc#proc{reading = Reading, is_saved = false,
+with_timeouts({ok, #{hints := Hints, timeout_hashes := Hashes} = Reading}, Proc, Ms) ->
+    #proc{pid = Pid, module = Module, first = First} = Proc,
+    try quorate_tree_otp:machine(Pid, Ms) of
+        #{timeouts := Timeouts, has_postponed := HasPostponed} = Machine ->
+            All = Hints ++ quorate_tree_extras:of_machine(Machine, Module, Hashes),
+            {ok, quorate_tree_process:add_timeouts({Timeouts, HasPostponed}, First,
+                                                   Reading#{hints := All})}
+    catch
+        exit:{timeout, _} -> timeout;
+        exit:{_, {sys, _, _}} -> ended
+    end;
+with_timeouts(Answer, _, _) ->
+    Answer.
+
+put_reading({ok, #{tables := Tables, stamp := At} = Reading}, Proc) ->
+    Proc#proc{reading = Reading#{read_at => At}, is_saved = false, reductions = unknown,
               tables = [{Key, Table} || {Key, Table, _, _} <- Tables]};
-put_reading({error, Reason}, #proc{module = Module}, _) ->
+put_reading({error, Reason}, #proc{module = Module}) ->
     exit({unsupported_process, Module, Reason});
-put_reading(ended, Proc, _) ->
-    Proc; % its supervisor tells what that means
-put_reading(timeout, _, _) ->
-    exit({timeout, reading}).
+put_reading(_, Proc) ->
+    Proc. % if it has ended, its supervisor tells what that means
 
 poll(Tree, Until) ->
     guarded(fun(Proc) ->
@@ -171,8 +250,10 @@ poll(Tree, Until) ->
 
 %% Other behaviours may never call the hook.
 read_unstamped(#proc{first = #{behaviour := other}} = Proc, Tree, Until) ->
-    [Answer] = quorate_tree_process:ask([job(Proc, frozen, Tree#tree{is_idle = false})], Until),
-    put_reading(Answer, Proc, Until);
+    case quorate_tree_process:ask([job(Proc, frozen, Tree#tree{is_idle = false})], Until) of
+        [timeout] -> exit({timeout, reading});
+        [Answer] -> put_reading(Answer, Proc)
+    end;
 read_unstamped(Proc, _, _) ->
     Proc.
 
@@ -188,7 +269,8 @@ attempt(Tree, {Slow, Busy}, Before, Until) ->
     case await_slow(Slow -- busy(Busy), Busy, quorate_deadline:in(?SLOW_MS), Until) of
         {ok, Held} ->
             Ms = ?FREEZE_MS + length(servers(Tree)) div 50,
-            case frozen(Tree, Held, Before, #{stop => quorate_deadline:in(Ms), read => Until}) of
+            Limits = #{stop => quorate_deadline:in(Ms), read => Until, additions => ?ADDITIONS},
+            case frozen(forget_outdated(Tree), Held, Before, Limits) of
                 {timeout, Last, Freeze, Turns} ->
                     attempt(Last, {quorate_freeze:pids(Held), quorate_freeze:thaw_held(Freeze)},
                             Turns, Until);
@@ -234,16 +316,17 @@ servers(Tree) ->
     [Pid || #proc{pid = Pid, kind = Kind, rule = Rule} <- quorate_tree_walk:procs(Tree),
             Rule =/= fresh, Kind =/= task, Kind =/= plain].
 
-frozen(Before, Held, Earlier, #{stop := Stop, read := Until} = Limits) ->
-    Stopped = quorate_freeze:add(servers(Before) -- quorate_freeze:pids(Held), Stop, Held),
-    case quorate_tree_turns:take(Stopped, Stop, Earlier) of
+%% The others are looked at before and after the reading, so they were at rest all through it.
+frozen(Before, Held, Earlier, Limits) ->
+    {Pids, Tree} = to_freeze(Before, Held, Limits),
+    freeze(Pids, Tree, {Held, Earlier}, Limits).
+
+freeze(Pids, Before, {Held, Earlier}, #{stop := Stop, additions := Left} = Limits) ->
+    case quorate_tree_turns:take(quorate_freeze:add(Pids, Stop, Held), Stop, Earlier) of
         {ok, Freeze, Turns} ->
-            try read_frozen(quorate_tree_turns:cut_off(Turns), Before, Until) of
-                Tree ->
-                    case servers(Tree) -- quorate_freeze:pids(Freeze) of
-                        [] -> {ok, Tree, Freeze, Turns};
-                        _ -> frozen(Tree, Freeze, Turns, Limits)
-                    end
+            try read_if_all_rest(to_freeze(Before, Freeze, Limits), Freeze, Turns, Limits) of
+                {[], Tree} -> {ok, Tree, Freeze, Turns};
+                {_, Tree} -> frozen(Tree, Freeze, Turns, Limits#{additions := max(0, Left - 1)})
             catch
                 throw:{busy, Last} -> {timeout, Last, Freeze, Turns};
                 throw:{again, Last} -> {again, Last, Freeze, Turns}
@@ -252,6 +335,30 @@ frozen(Before, Held, Earlier, #{stop := Stop, read := Until} = Limits) ->
             {timeout, Before, Freeze, Turns}
     end.
 
-read_frozen(CutOff, Before, Until) ->
-    Read = read_new(frozen, forget(CutOff, forget_outdated(Before)), Until),
-    change_readings(CutOff, #{is_cut_off => true}, update(poll(Read, Until), Until)).
+%% Without stamps a process isn't known to be at rest.
+to_freeze(Tree, Freeze, #{additions := 0}) ->
+    {servers(Tree) -- quorate_freeze:pids(Freeze), Tree};
+to_freeze(Before, Freeze, _) ->
+    Frozen = quorate_freeze:pids(Freeze),
+    Tree = look(maps:from_keys(Frozen, true), Before),
+    Resting = [Pid || #proc{pid = Pid, first = #{behaviour := Behaviour}, reductions = Reductions}
+                          <- quorate_tree_walk:procs(Tree),
+                      Behaviour =/= other, Reductions =/= unknown],
+    {servers(Tree) -- (Frozen ++ Resting), Tree}.
+
+%% Only the update tells what has become of a process that has exited.
+read_if_all_rest({Others, Tree}, Freeze, Turns, Limits) ->
+    case lists:any(fun erlang:is_process_alive/1, Others) of
+        true -> {Others, Tree};
+        false ->
+            to_freeze(read_frozen(quorate_tree_turns:cut_off(Turns), Tree, Freeze, Limits), Freeze,
+                      Limits)
+    end.
+
+%% A supervisor that isn't frozen may be starting a child that calls a frozen process.
+read_frozen(CutOff, Before, Freeze, #{stop := Stop, read := Until, additions := Left}) ->
+    Listed = case Left of 0 -> Until; _ -> Stop end,
+    Tree = forget(CutOff, forget_outdated(Before)),
+    Procs = [Proc || Proc <- outdated(Tree), quorate_freeze:is_held(Proc#proc.pid, Freeze)],
+    Read = update(read(Procs, frozen, Tree, {Until, Until}), Listed),
+    change_readings(CutOff, #{is_cut_off => true}, update(poll(Read, Until), Listed)).

@@ -16,7 +16,7 @@
 -module(quorate_tree_value).
 
 -export([store/1, open/1, entry/1, identity/1, set_aside/4, has_state/1, entries/2, states/1]).
--export([reset/3, discard/2, target/1, parts/1, type/1]).
+-export([replace/3, reset/3, discard/2, target/1, parts/1, type/1]).
 
 -export_type([value/0, entry/0, packed/0, aside/0, problem/0]).
 
@@ -59,6 +59,14 @@ store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin, option
         #{is_going_to_sleep := true} when HasTimeout -> {?TAG, Format, Value#{is_asleep => true}};
         #{} -> {?TAG, Format, Value}
     end.
+
+%% @doc Replaces the entry of one process by an entry of the same format. Its children stay.
+-spec replace(quorate_tree:path(), entry(), value()) -> value().
+replace(Path, New, {?TAG, Format, #{root := Root, words := Words} = Map}) ->
+    Old = lists:foldl(fun(Key, #{children := Children}) -> map_get(Key, Children) end, Root, Path),
+    Entry = maps:merge(New, maps:with([children, next], Old)),
+    {?TAG, Format, Map#{root := put_entry(Path, Entry, Root),
+                        words := Words - maps:get(words, Old, 0) + maps:get(words, New, 0)}}.
 
 -spec open(undefined | {ok, term()}) -> {ok, value()} | {error, newer_format | not_a_tree_state}.
 open(undefined) -> {ok, {?TAG, 1, #{root => none, aside => [], resets => []}}};
@@ -123,13 +131,13 @@ entries(Path, Entry) ->
     [{Path, Entry} | [Below || {Key, Child} <- maps:to_list(maps:get(children, Entry, #{})),
                                Below <- entries(Path ++ [Key], Child)]].
 
-%% @doc See {@link quorate_tree:decode/1}.
+%% @doc See {@link quorate_tree:decode/1}. Throws `{refused, Why}' for an isolated tree.
 -spec states(value()) -> [quorate_tree:saved_state()].
-states({?TAG, _, #{root := Root, aside := Aside}}) ->
-    [decode(Path, Status, Entry) || {Top, Status, Above} <- [{[], saved, Root} | Aside],
-                                    {Path, Entry} <- entries(Top, Above),
-                                    is_map_key(body, Entry) orelse is_map_key(tables, Entry)
-                                        orelse Status =:= message].
+states({?TAG, _, #{root := Root, aside := Aside} = Map}) ->
+    Term = fun(Packed) -> term(Packed, is_map_key(is_untrusted, Map)) end,
+    [decode(Path, Status, Entry, Term)
+     || {Top, Status, Above} <- [{[], saved, Root} | Aside], {Path, Entry} <- entries(Top, Above),
+        is_map_key(body, Entry) orelse is_map_key(tables, Entry) orelse Status =:= message].
 
 %% @doc Sets the state of a child aside, once for each token. A dynamic child still starts.
 %% `{?TAG, resend, Child}' returns the messages that are set aside to the child instead.
@@ -227,19 +235,26 @@ limit([Acknowledged | Rest], Count, Bytes) ->
 limit([], _, _) ->
     [].
 
-decode(Path, Status, #{module := Module} = Entry) ->
+decode(Path, Status, #{module := Module} = Entry, Term) ->
     Body = case Entry of
-               #{body := Packed} -> maps:with([state], term(Packed));
+               #{body := Packed} -> maps:with([state], Term(Packed));
                #{pending := Items} ->
-                   #{messages => [{type(How), term(Packed)} || {How, _, _, Packed} <- Items]};
+                   #{messages => [{type(How), Term(Packed)} || {How, _, _, Packed} <- Items]};
                #{} -> #{}
            end,
     Body#{path => Path, module => Module, status => Status,
-          tables => [{case Key of {Name, _} -> Name; Name -> Name end, term(Rows)}
+          tables => [{case Key of {Name, _} -> Name; Name -> Name end, Term(Rows)}
                      || {Key, _, Rows} <- maps:get(tables, Entry, [])]}.
 
-term({Bytes, _}) -> quorate_etf:decode(Bytes);
-term(Bytes) -> quorate_etf:decode(Bytes).
+term({Bytes, _}, IsUntrusted) ->
+    term(Bytes, IsUntrusted);
+term(Bytes, false) ->
+    quorate_etf:decode(Bytes);
+term(<<Bytes/binary>>, true) ->
+    case quorate_untrusted:open(quorate_untrusted:mark(Bytes)) of
+        {ok, Term} -> Term;
+        {error, Why} -> throw({refused, Why})
+    end.
 
 find(Child, Entries) ->
     [Found || {Path, Entry} = Found <- Entries,

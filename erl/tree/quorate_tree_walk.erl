@@ -252,7 +252,8 @@ children(#proc{kind = supervisor, first = #{stamps := Stamps}, listed_at = At} =
         false ->
             Job = fun(State) -> quorate_tree_process:list(At, State) end,
             case quorate_tree_process:ask([{Proc#proc.pid, Job}], until(Walk)) of
-                [{ok, {Stamp, Children, Others, Exits}}] ->
+                [{ok, {Stamp, Listing, Others, Exits}}] ->
+                    Children = quorate_tree_hook:children(Listing),
                     {Stamp, [Child#{origin => origin(Child, IsPrivate)} || Child <- Children]
                                 ++ linked(Others, Others), Exits};
                 [{error, Reason}] -> exit({unsupported_process, Proc#proc.module, Reason});
@@ -268,6 +269,8 @@ children(#proc{first = #{children := OfInit}, reading = Reading, children = Know
 
 origin(#{is_recorded := true}, _) -> request;
 origin(_, true) -> init;
+origin(#{is_missed := true, request := {_, _}}, _) -> request;
+origin(#{is_missed := true}, _) -> unknown;
 origin(#{request := {_, _}}, _) -> either;
 origin(#{id := _}, _) -> init;
 origin(_, _) -> unknown.

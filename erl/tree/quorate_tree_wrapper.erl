@@ -173,6 +173,8 @@ notice({abandoned, _} = Event, Wrapper) ->
 notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
     ok = quorate_tree_runner:used(Pid, How, Host),
     Wrapper;
+notice({fetch, Job, What}, Wrapper) ->
+    quorate_tree_jobs:fetch(Job, What, Wrapper);
 notice({ran, Ref, Result}, Wrapper) ->
     call_ended(Ref, Result, Wrapper);
 notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->

@@ -13,6 +13,8 @@
          tree :: #tree{} | undefined,
          saved :: quorate_tree_value:value(),      % the last snapshot
          version = none :: quorate:version() | none, % of a write of just that value
+         quick = none :: quorate_tree_quick:quick(),
+         is_too_large = false :: boolean(),        % that snapshot lacks a state for this reason
          rollbacks = 0 :: non_neg_integer(),
          reported :: quorate_tree_report:summary() | undefined,
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,

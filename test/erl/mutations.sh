@@ -204,6 +204,10 @@ try tree_cast_overtakes erl/tree/quorate_tree_control.erl 's/Same =:= Relay, Ear
     tree_names_SUITE messages_keep_their_order
 try tree_name_is_not_saved erl/tree/quorate_tree_relayed.erl 's/is_saved = true, ms/ms/' \
     tree_chaos_SUITE no_money_is_lost
+try tree_part_ignores_mail erl/tree/quorate_tree_quick.erl 's/{_, 0}, {_, waiting}/_, _/' \
+    tree_costs_SUITE a_cast_reaches_an_idle_child
+try tree_part_ignores_reductions erl/tree/quorate_tree_quick.erl 's/{_, Before}\], At/_], At/' \
+    tree_costs_SUITE a_part_equals_the_whole
 try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
     's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate

@@ -110,9 +110,10 @@ defmodule Quorate.Tree do
       {:ok, stored, _version} = Quorate.recover_state("alice")
       {:ok, [%{path: [Shop.Cart], status: :saved, state: [:book]}]} = Quorate.Tree.decode(stored)
 
-  It trusts the value, so it refuses that of an isolated tree.
+  Pass the value of an isolated tree through `Quorate.IsolationEnforcer.decode/1` first. Each of its
+  states is then checked in the same way, with the same errors.
   """
-  @spec decode(term()) :: {:ok, [:quorate_tree.saved_state()]} | {:error, atom()}
+  @spec decode(term()) :: {:ok, [:quorate_tree.saved_state()]} | {:error, term()}
   defdelegate decode(stored), to: :quorate_tree
 
   @doc """

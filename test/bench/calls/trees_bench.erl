@@ -10,7 +10,7 @@
 
 main() ->
     Count = list_to_integer(os:getenv("TREES", "1000")),
-    Parts = string:lexemes(os:getenv("PARTS", "calls names tables idle"), " ,"),
+    Parts = string:lexemes(os:getenv("PARTS", "calls names tables sizes idle"), " ,"),
     io:format("~b trees, ~b callers~n", [Count, ?CALLERS]),
     [part(Part, Count) || Part <- Parts].
 
@@ -35,13 +35,39 @@ part("names", Count) ->
     compare("a call by name, over a call to the child", Ours, Theirs),
     calls_kit:stop(Nodes);
 part("tables", Count) ->
-    Nodes = cluster(2),
-    [Few, Many] = [begin
-                       create(table, From, To, Nodes),
-                       [measure(table, add, To, Nodes) || _ <- lists:seq(1, rounds())]
-                   end || {From, To} <- [{0, Count}, {Count, 10 * Count}]],
-    compare(io_lib:format("a saved call among ~b trees with a table, over ~b", [10 * Count, Count]),
-            Many, Few),
+    [begin
+         Nodes = cluster(I),
+         [Few, Many] = [begin
+                            create(Kind, From, To, Nodes),
+                            [measure(Kind, add, To, Nodes) || _ <- lists:seq(1, rounds())]
+                        end || {From, To} <- [{0, Count}, {Count, 10 * Count}]],
+         compare(io_lib:format(Title, [10 * Count, Count]), Many, Few),
+         calls_kit:stop(Nodes)
+     end || {I, Kind, Title} <- [{2, table, "a saved call among ~b trees with a table, over ~b"},
+                                 {11, server, "a write among ~b servers, over ~b"}]];
+part("sizes", Count) ->
+    [Node] = Nodes = calls_kit:cluster([40], #{lease_profile => patient, log_level => warn},
+                                       os:getenv("QUORATE_EBIN")),
+    Do = fun(Function, Args) -> calls_kit:call(Node, trees_large, Function, Args) end,
+    Compare = fun(Title, Measure, Large, Small) ->
+                      Rounds = [{Measure(Large), Measure(Small)} || _ <- lists:seq(1, rounds())],
+                      {Ours, Theirs} = lists:unzip(Rounds),
+                      compare([Title, " ", Large, ", over ", Small], Ours, Theirs)
+              end,
+    Small = Do(create, [children, 3]),
+    [begin
+         Id = Do(create, [Kind, Size]),
+         Compare("a saved call in", fun(Each) -> saved_calls(Each, Calls, Nodes) end, Id, Small),
+         io:format("  reductions of an idle child: ~.1f~n", [Do(neighbor, [Id])]),
+         ok = calls_kit:call(Node, quorate, stop_sandbox, [Id])
+     end || {Kind, Size, Calls} <- [{children, 3 * Count div 10, 512}, {children, 3 * Count, 128},
+                                    {protected, 100 * Count, 128}, {public, 10 * Count, 64}]],
+    Compare("a wake of", fun(Id) -> Do(wake, [Id]) end, Do(create, [rooms, Count]),
+            Do(create, [rooms, Count div 10])),
+    Compare("a transient child finishes in", fun(Id) -> Do(finish, [Id, 50 div rounds()]) end,
+            Do(create, [pool, 10 * Count]), Do(create, [pool, 100])),
+    io:format("~nms to refuse shared terms of 512 MiB: ~s~n",
+              [spread("", [Do(refuse, [Small]) || _ <- lists:seq(1, rounds())])]),
     calls_kit:stop(Nodes);
 part("idle", Count) ->
     Clusters = servers_load:together([fun() -> cluster(I) end || I <- [3, 4]]),
@@ -100,6 +126,14 @@ measure(Kind, Request, Count, Nodes) ->
         calls_kit:minus(calls_kit:sample(Nodes), Before),
     [{"cpu us", (Beams + Members) / Calls}, {"  of the nodes", Beams / Calls},
      {"reductions", Reductions / Calls}, {"a second", 1000 * Calls / ms()}].
+
+saved_calls(Id, Calls, [Node] = Nodes) ->
+    Before = calls_kit:sample(Nodes),
+    ok = calls_kit:call(Node, trees_large, add, [Id, Calls]),
+    #{beam_cpu := Beams, member_cpu := Members, reductions := Reductions, written := Bytes} =
+        calls_kit:minus(calls_kit:sample(Nodes), Before),
+    [{"cpu us", (Beams + Members) / Calls}, {"reductions", Reductions / Calls},
+     {"bytes written", max(1, Bytes) / Calls}]. % a tmpfs counts none
 
 %% The default time covers one interval of the checkpoints.
 idle(Count, EmptyBytes, Nodes) ->

@@ -15,7 +15,105 @@
 
 cases() ->
     [a_checkpoint_repeats_no_write, a_large_tree_gets_patches, waking_many_rooms,
-     a_room_may_start_a_child_in_another].
+     a_room_may_start_a_child_in_another, idle_children_cost_little, idle_siblings_are_left_alone,
+     a_cast_reaches_an_idle_child, a_part_equals_the_whole, a_child_finishes_among_many,
+     shared_terms_are_refused_unencoded].
+
+idle_children_cost_little(Config) -> on_node(Config, fun() ->
+    [begin
+         [Few, Many] = [begin
+                            create_large([server(N, Init) || N <- lists:seq(1, Count)]),
+                            lists:min([used(fun() -> {ok, _} = saved(1, Change) end)
+                                       || _ <- lists:seq(1, 10)])
+                        end || Count <- [3, 303]],
+         ?assert(Many - Few < 80 * 300, {Few, Many})
+     end || {Init, Change} <- [{0, add}, {fun() -> [self()] end, fun(Pids) -> [1 | Pids] end}]]
+end).
+
+%% Neither a slow reading nor a sibling that has to be frozen makes the next snapshot read them.
+idle_siblings_are_left_alone(Config) -> on_node(Config, fun() ->
+    Fill = fun() -> ets:insert(ets:new(rows, []), [{N, N} || N <- lists:seq(1, 300000)]) end,
+    create([server(a, 0), named(owner, Fill), named(loop, 0), dynamic(pool, transient)]),
+    loop ! fun Again(N) -> self() ! Again, N + 1 end,
+    [{ok, _} = saved(a, add) || _ <- [1, 2]],
+    Start = fun(N) -> {ok, _} = supervisor:start_child(pool, [0]), N end,
+    [?assert(lists:min([used(owner, fun() -> {ok, _} = saved(a, Change) end)
+                        || _ <- [1, 2, 3]]) < 9)
+     || Change <- [add, Start]]
+end).
+
+%% It hasn't run when the snapshot begins, and shows nothing but its mail.
+a_cast_reaches_an_idle_child(Config) -> on_node(Config, fun() ->
+    create([named(a, 0), named(b, 0)]),
+    [{ok, 0} = saved(a, get) || _ <- [1, 2]],
+    true = erlang:suspend_process(whereis(b)),
+    Transfer = fun(N) -> gen_server:cast(b, fun(M) -> M + 1 end), N - 1 end,
+    Call = ct_trees:async(fun() -> saved(a, Transfer) end),
+    ?awaitMatch(-1, state(a)),
+    timer:sleep(50),
+    true = erlang:resume_process(whereis(b)),
+    {ok, ok} = ct_trees:result(Call),
+    lose(),
+    ?assertEqual({-1, 1}, {state(a), state(b)})
+end).
+
+%% After `info' the next snapshot takes the whole tree, and must find nothing new to write.
+a_part_equals_the_whole(Config) -> on_node(Config, fun() ->
+    rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
+    Pick = fun(List) -> lists:nth(rand:uniform(length(List)), List) end,
+    Public = fun() -> ets:new(shared, [public, named_table]) end,
+    create([named(a, 0), named(b, 0), dynamic(pool, transient), server(owner, Public),
+            #{id => inner, start => ct_plant:tree([named(c, 0)]), type => supervisor}]),
+    Outside = self(),
+    [begin
+         [One, Other] = Pick([[a, b], [b, c], [c, a]]),
+         Set = fun(_) -> N end,
+         Change = Pick([Set, fun(_) -> whereis(Other) end, fun(_) -> Outside end,
+                        fun(_) -> gen_server:cast(Other, Set) end,
+                        fun(_) -> sys:replace_state(Other, Set) end,
+                        fun(_) -> ets:insert(shared, {N}) end, fun(_) -> ets:new(own, []) end,
+                        fun(_) -> erlang:send_after(3600000, self(), N) end,
+                        fun(_) -> supervisor:start_child(pool, [N]) end]),
+         {ok, ok} = saved(One, Change),
+         Part = stored(),
+         ct_trees:info(children),
+         save(),
+         ?assertEqual(Part, stored())
+     end || N <- lists:seq(1, 80)]
+end).
+
+%% Without the deadlines, which follow the wall clock.
+stored() ->
+    {ok, {_, Format, #{root := Root, words := Words}}, _} = quorate:recover_state(tree),
+    {Format, Words, [{Path, maps:without([children, at, pending], Entry),
+                      length(maps:get(pending, Entry, []))}
+                     || {Path, Entry} <- quorate_tree_value:entries([], Root)]}.
+
+a_child_finishes_among_many(Config) -> on_node(Config, fun() ->
+    create([dynamic(pool, transient)]),
+    Pids = [element(2, supervisor:start_child(pool, [0])) || _ <- lists:seq(1, 1000)],
+    save(),
+    %% The call waits for the update that follows.
+    Finish = fun(Pid) -> gen_server:stop(Pid), quorate:call({tree, nobody}, get, 30000) end,
+    Used = [used(pool, fun() -> Finish(Pid) end) || Pid <- lists:sublist(Pids, 5)],
+    ?assert(lists:min(Used) < 2000, Used),
+    cycle(),
+    ?assertEqual(995, length(ct_trees:states(pool)))
+end).
+
+shared_terms_are_refused_unencoded(Config) -> on_node(Config, fun() ->
+    create([server(a, 0), server(b, 0)]),
+    {ok, 1} = saved(a, add),
+    Double = fun(_) -> lists:foldl(fun(_, T) -> {T, T} end, <<0:800>>, lists:seq(1, 40)) end,
+    Reason = {badarg, {limit, size}},
+    ?assertEqual({error, {not_saved, Reason}}, saved(b, Double)),
+    ?assertEqual({error, {not_saved, Reason}}, saved(a, add)),
+    ?assertEqual({error, Reason}, quorate:checkpoint_now(tree)),
+    ?assertMatch([#{path := [b], reason := state_too_large}], ct_trees:info(not_carried)),
+    {ok, ok} = saved(b, fun(_) -> small end),
+    lose(),
+    ?assertEqual({2, small}, {state(a), state(b)})
+end).
 
 a_checkpoint_repeats_no_write(Config) -> on_node(Config, fun() ->
     create([server(a, 0)], #{timers => true}),
@@ -97,6 +195,11 @@ used(Fun) ->
     {Before, _} = statistics(exact_reductions),
     Fun(),
     element(1, statistics(exact_reductions)) - Before.
+
+used(Name, Fun) ->
+    {_, Before} = process_info(whereis(Name), reductions),
+    Fun(),
+    element(2, process_info(whereis(Name), reductions)) - Before.
 
 writes(Fun) ->
     {ok, _, {Epoch, Before}} = quorate:recover_state(tree),

@@ -1,0 +1,71 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What OTP keeps for a process outside its state. The generator of `rand' is carried. The rest
+%% can't be read whole, so its loss is reported as a hint. This runs in that process, except for
+%% {@link of_machine/3}.
+-module(quorate_tree_extras).
+
+-export([first/1, generator/0, hints/1, of_machine/3]).
+
+-define(KEY, '$quorate_tree_extras').
+%% Each supported release of OTP can continue these.
+-define(ALGORITHMS, [exsss, exro928ss, exrop, exs1024s, exsp, exs64, exsplus, exs1024]).
+
+%% @doc Notes what the next start will make again.
+-spec first([ets:tid()]) -> ok.
+first(Tables) ->
+    case uncarried(Tables) of
+        [] -> ok;
+        Found -> _ = put(?KEY, lists:usort(Found ++ of_start())), ok
+    end.
+
+%% @doc Returns the part of a body for `rand:seed/1', which 0.9.0 ignores.
+-spec generator() -> #{rand => rand:export_state()}.
+generator() ->
+    case seed() of
+        {carried, Seed} -> #{rand => Seed};
+        _ -> #{}
+    end.
+
+-spec hints([ets:tid()]) -> [quorate_tree_value:problem()].
+hints(Tables) -> lists:usort([Hint || {Hint, _} <- uncarried(Tables) -- of_start()]).
+
+%% @doc Compares the status of a state machine with its start, and with the hashes of the messages
+%% with which the hook saw its timeouts begin.
+-spec of_machine(quorate_tree_otp:machine(), module(), #{Type :: term() => integer()}) ->
+          [quorate_tree_value:problem()].
+of_machine(#{timeouts := Shown, count := Count, modules := Modules}, Module, Hashes) ->
+    Altered = [Type || erlang:function_exported(Module, format_status, 1), {Type, Message} <- Shown,
+                       #{Type := Hash} <- [Hashes], erlang:phash2(Message) =/= Hash],
+    [{Reason, []} || {Reason, true} <- [{hidden_timeouts, length(Shown) - length(Altered) < Count},
+                                        {callback_module, Modules =/= [Module]}]].
+
+%% Internals
+
+of_start() ->
+    case get(?KEY) of
+        undefined -> [];
+        Found -> Found
+    end.
+
+%% ETS doesn't tell the data that an heir would get.
+uncarried(Tables) ->
+    Heirs = [{{heir, [table, ets:info(Table, name)]}, {Table, Heir}}
+             || Table <- Tables, Heir <- [ets:info(Table, heir)], is_pid(Heir)],
+    case seed() of
+        {other, Seed} -> [{{generator, []}, Seed} | Heirs];
+        _ -> Heirs
+    end.
+
+seed() ->
+    case rand:export_seed() of
+        undefined ->
+            none;
+        {crypto, _} ->
+            {other, crypto}; % it has no sequence to continue
+        {Algorithm, _} = Seed ->
+            case lists:member(Algorithm, ?ALGORITHMS) of
+                true -> {carried, Seed};
+                false -> {other, Seed}
+            end
+    end.
