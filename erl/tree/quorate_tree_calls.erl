@@ -7,6 +7,7 @@
 -export([deliver/3, await_down/2, last_replies/1, finish/2]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_wrapper.hrl").
 
 -dialyzer({no_improper_lists, [await_down/2, unread_replies/2]}).
@@ -38,7 +39,7 @@ deliver(Call, IsUpdated, Wrapper) ->
 -spec await_down(pid(), #wrapper{}) -> [{reference(), {ok, term()} | {error, term()}}].
 await_down(Pid, #wrapper{control = Control}) ->
     [receive
-         {[alias | Ref], Reply} -> {Ref, {ok, Reply}};
+         ?REPLY(Ref, Reply) -> {Ref, {ok, Reply}};
          {'DOWN', Ref, _, _, Why} -> {Ref, {error, {ended, Why}}}
      end || {Ref, #call{process = Called}} <- maps:to_list(quorate_tree_control:active(Control)),
             Called =:= Pid].
@@ -97,7 +98,7 @@ last_reply(_, Reply, _, _) ->
 
 unread_replies(Active, Answered) ->
     receive
-        {[alias | Ref], Reply} when is_map_key(Ref, Active) ->
+        ?REPLY(Ref, Reply) when is_map_key(Ref, Active) ->
             unread_replies(Active, [{map_get(Ref, Active), {ok, Reply}} | Answered])
     after 0 ->
         Answered

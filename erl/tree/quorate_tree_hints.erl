@@ -6,6 +6,8 @@
 -export([of_children/1]).
 -export([of_states/1, of_calls/3, of_restores/3, pause/1, is_outside_table/2, leaves/1]).
 
+-include("quorate_tree_otp.hrl").
+
 %% Their tables hold no data of the user.
 -define(SYSTEM, [kernel, stdlib, elixir, logger, ex_unit, mix, quorate]).
 -define(YEAR_S, 31536000).
@@ -124,7 +126,7 @@ tolerance(_) -> ?TOLERANCE_MS.
 
 is_users(Owner) ->
     case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of
-        {_, {'Elixir.Registry.Partition', _, _}} -> false;
+        {_, {?REGISTRY_PARTITION, _, _}} -> false;
         {{ok, Application}, _} -> not lists:member(Application, ?SYSTEM);
         {undefined, _} -> true
     end.

@@ -9,6 +9,7 @@
 -export([id/1, surroundings/0, while_checking/1, whereis/2, lookup/2, send/3, cast/3]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 
 -type target() :: quorate_tree_relayed:target().
 
@@ -107,7 +108,7 @@ lookup(Id, Target) ->
 %% @doc A cast never waits. Any other message does, because its sender expects an error if nobody
 %% has the name.
 -spec send(quorate:id(), target(), term()) -> Relay :: pid() | undefined.
-send(Id, Target, {'$gen_cast', _} = Cast) ->
+send(Id, Target, ?CAST(_) = Cast) ->
     or_exit(post({Id, Target}, Cast), Id);
 send(Id, Target, Message) ->
     case or_exit(ask({Id, Target}, {send, Message}), Id) of
@@ -122,8 +123,8 @@ cast(Tree, Child, Request) ->
         {ok, Id} ->
             Address = {Id, {child, Child}},
             without_value(case surroundings() of
-                              {sandbox, Id} -> post(Address, {'$gen_cast', Request});
-                              _ -> ask(Address, {send, {'$gen_cast', Request}})
+                              {sandbox, Id} -> post(Address, ?CAST(Request));
+                              _ -> ask(Address, {send, ?CAST(Request)})
                           end);
         {error, Reason} ->
             {error, Reason}

@@ -10,7 +10,7 @@
 -export([children/2, has_ids/1, request_id/1, request_of/3, is_transient/3, start_child/3]).
 -export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
 -export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
--export([is_users/1, own_wrapper/0, is_task_of/2]).
+-export([is_users/1, own_wrapper/0, is_task_of/2, words/1, counters/1]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
 -export([machine/2, timeouts/2, set_timeouts/4, await_timeout/1]).
 -export([init/1, callback_mode/0, handle_event/4]).
@@ -135,6 +135,16 @@ is_task_of(Caller, Pid) ->
         undefined ->
             false
     end.
+
+%% Terms
+
+%% @doc Returns the heap that a term takes once it is decoded.
+-spec words(term()) -> non_neg_integer().
+words(Term) -> erts_debug:flat_size(Term).
+
+%% @doc Returns the array of `counters' that has this reference inside.
+-spec counters(reference()) -> {write_concurrency, reference()}.
+counters(Ref) -> {write_concurrency, Ref}.
 
 %% Messages
 

@@ -78,7 +78,7 @@ rows(Table) ->
 
 values(Ref) ->
     try values(atomics, Ref)
-    catch error:badarg -> values(counters, {write_concurrency, Ref})
+    catch error:badarg -> values(counters, quorate_tree_otp:counters(Ref))
     end.
 
 values(Module, Array) ->

@@ -20,6 +20,7 @@
 -export([init/1, loop/1]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_relay.hrl").
 
 %% The clock runs only while there is mail.
@@ -139,7 +140,7 @@ enter(Id, Wrapper) ->
 send_queue(#relay{wrapper = {open, Wrapper, _}, line = Line, target = Target} = Relay) ->
     Send = fun(#mail{number = Number, sender = Sender, action = Action} = Mail, Sent) ->
                    Request = quorate_tree_relayed:request({Line, Number}, Sender, Target, Action),
-                   Call = {'$gen_call', {self(), {?TAG, Number}}, Request},
+                   Call = ?CALL({self(), {?TAG, Number}}, Request),
                    ok = quorate_remote:send(Wrapper, Call),
                    Sent#{Number => Mail}
            end,

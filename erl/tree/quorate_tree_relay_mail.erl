@@ -6,16 +6,17 @@
 -export([new/1, answer/2, fail/3, is_absent/1, is_temporary/1, abandoned/1]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_relay.hrl").
 
 -define(LOG_MS, 60000).
 
 -spec new(Message :: term()) -> #mail{}.
-new({'$gen_call', {Caller, _} = From, Request}) when is_pid(Caller) ->
+new(?CALL({Caller, _} = From, Request)) when is_pid(Caller) ->
     #mail{sender = Caller, action = {call, Request}, asker = {call, From}};
-new({system, {Caller, _} = From, {terminate, Reason}}) when is_pid(Caller) ->
+new(?SYSTEM_MESSAGE({Caller, _} = From, {terminate, Reason})) when is_pid(Caller) ->
     #mail{sender = Caller, action = {stop, Reason}, asker = {call, From}};
-new({system, {Caller, _} = From, Request}) when is_pid(Caller) ->
+new(?SYSTEM_MESSAGE({Caller, _} = From, Request)) when is_pid(Caller) ->
     #mail{sender = Caller, action = {system, Request}, asker = {call, From}};
 new({?TAG, {ask, Sender, Alias, Action}}) ->
     #mail{sender = Sender, action = Action, asker = {alias, Alias}};

@@ -6,6 +6,7 @@
 -export([start/2, pid/1, roll_back/3, restart/1, stop/2, exited/2, fail/2]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_wrapper.hrl").
 
 %% The sandbox kills the tree at the shutdown time of its specification.
@@ -229,7 +230,7 @@ finish(Reason) ->
 
 send_away() ->
     receive
-        {'$gen_call', From, {?TAG, _, _, _}} ->
+        ?CALL(From, {?TAG, _, _, _}) ->
             ok = quorate_remote:reply(From, {?TAG, retry}),
             send_away()
     after 0 ->

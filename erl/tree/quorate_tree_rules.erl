@@ -10,11 +10,12 @@
 -export_type([id/0]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 
 -type id() :: {id, term()} | root | none.
 
 %% Their members register again as they start.
--define(BUILT_IN, #{'Elixir.Registry.Supervisor' => fresh, pg => fresh}).
+-define(BUILT_IN, #{?REGISTRY_SUPERVISOR => fresh, pg => fresh}).
 -define(WORDS, [carry, fresh, keep, skip_terminate]).
 -define(COMPARED_MAX, 100).
 

@@ -39,10 +39,11 @@ type(Fun) when is_function(Fun) ->
         false -> closure
     end;
 type(Ref) ->
+    Counters = quorate_tree_otp:counters(Ref),
     Tests = [{timer, fun() -> is_integer(erlang:read_timer(Ref)) end},
              {table, fun() -> ets:info(Ref, id) =:= Ref end},
              {atomics, fun() -> is_map(atomics:info(Ref)) end},
-             {atomics, fun() -> is_map(apply(counters, info, [{write_concurrency, Ref}])) end}],
+             {atomics, fun() -> is_map(apply(counters, info, [Counters])) end}],
     case lists:search(fun({_, Test}) -> try Test() catch error:_ -> false end end, Tests) of
         {value, {Type, _}} -> Type;
         false -> reference
@@ -84,7 +85,8 @@ mask(Term) -> replace(fun(_) -> '_' end, Term).
 -spec encode(term()) -> encoded().
 encode(Term) ->
     try checked_handles(Term) of
-        Handles -> {term_to_binary(Term, [{minor_version, 2}]), Handles, erts_debug:flat_size(Term)}
+        Handles ->
+            {term_to_binary(Term, [{minor_version, 2}]), Handles, quorate_tree_otp:words(Term)}
     catch
         throw:too_large -> {term_to_binary(#{}), [{state_too_large, [state]}], 0}
     end.
@@ -122,6 +124,7 @@ count([Byte | Tail], Left, Mode) when is_integer(Byte), Byte >= 0, Byte < 256 ->
     count(Tail, Left - 1, Mode);
 count([Head | Tail], Left, Mode) -> count(Tail, count(Head, Left, Mode), Mode);
 count([], Left, _) -> Left - 1;
+count({First, Second}, Left, Mode) -> count(Second, count(First, Left - 2, Mode), Mode);
 count(Tuple, Left, Mode) when is_tuple(Tuple) ->
     count_elements(Tuple, tuple_size(Tuple), Left - 2, Mode);
 count(Bits, Left, _) when is_bitstring(Bits) -> Left - 5 - byte_size(Bits);

@@ -14,6 +14,7 @@
          system_code_change/4]).
 
 -include("quorate_tree.hrl").
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_wrapper.hrl").
 
 -dialyzer({no_improper_lists, [next_message/3, handle/2]}).
@@ -73,7 +74,7 @@ loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
     IsRunning = quorate_tree_control:is_running(Control),
     case next_message(IsRunning, timeout(quorate_tree_control:wake_at(Control)), Control) of
         %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
-        {system, From, {replace_state, _} = Request} when not IsRunning ->
+        ?SYSTEM_MESSAGE(From, {replace_state, _} = Request) when not IsRunning ->
             sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
         {?TAG, Ref, process, _, Reason} ->
             rest(job_ended(Ref, Reason, Wrapper));
@@ -98,10 +99,11 @@ next_message(true, Timeout, _) ->
 next_message(false, Timeout, Control) ->
     Active = quorate_tree_control:active(Control),
     receive
-        {'$gen_call', _, {?TAG, checkpoint, _, _}} = Message -> Message;
-        {[alias | Ref], _} = Message when is_map_key(Ref, Active) -> Message;
-        Message when element(1, Message) =:= ?TAG; element(1, Message) =:= system;
-                     element(1, Message) =:= 'EXIT'; element(1, Message) =:= 'DOWN' -> Message
+        ?CALL(_, {?TAG, checkpoint, _, _}) = Message -> Message;
+        ?REPLY(Ref, _) = Message when is_map_key(Ref, Active) -> Message;
+        ?SYSTEM_MESSAGE(_, _) = Message -> Message;
+        Message when element(1, Message) =:= ?TAG; element(1, Message) =:= 'EXIT';
+                     element(1, Message) =:= 'DOWN' -> Message
     after Timeout ->
         {?TAG, deadline}
     end.
@@ -109,13 +111,13 @@ next_message(false, Timeout, Control) ->
 timeout(never) -> infinity;
 timeout(At) -> quorate_deadline:left(At).
 
-handle({'$gen_call', From, {?TAG, {relayed, _, _} = Request, _, _}}, Wrapper) ->
+handle(?CALL(From, {?TAG, {relayed, _, _} = Request, _, _}), Wrapper) ->
     step({request, quorate_tree_relayed:to_call(From, Request, Wrapper#wrapper.options)}, Wrapper);
-handle({'$gen_call', From, {?TAG, Request, IsSaved, Ms}}, Wrapper) ->
+handle(?CALL(From, {?TAG, Request, IsSaved, Ms}), Wrapper) ->
     step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
-handle({[alias | Ref], Reply}, Wrapper) ->
+handle(?REPLY(Ref, Reply), Wrapper) ->
     call_ended(Ref, {ok, Reply}, Wrapper);
-handle({'$gen_call', {Caller, _} = From, Request}, Wrapper) when is_pid(Caller) ->
+handle(?CALL({Caller, _} = From, Request), Wrapper) when is_pid(Caller) ->
     step({request, #call{from = From, request = {root, Request}, ms = ?UNKNOWN_MS}}, Wrapper);
 handle({'DOWN', Ref, process, _, Reason} = Message, Wrapper) ->
     case is_active(Ref, Wrapper) of
@@ -132,9 +134,9 @@ handle({'EXIT', Pid, Reason}, Wrapper) ->
         _ when Reason =:= normal -> Wrapper;
         Root -> true = exit(Root, Reason), Wrapper
     end;
-handle({system, From, suspend}, Wrapper) ->
+handle(?SYSTEM_MESSAGE(From, suspend), Wrapper) ->
     step({suspend, From}, Wrapper);
-handle({system, From, resume}, Wrapper) ->
+handle(?SYSTEM_MESSAGE(From, resume), Wrapper) ->
     ok = quorate_remote:reply(From, ok),
     step(resume, Wrapper);
 handle(Message, Wrapper) ->

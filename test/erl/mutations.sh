@@ -212,7 +212,7 @@ try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
     's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate
 try tree_thawed_before_its_stop erl/tree/quorate_tree_root.erl \
-    's/ok = skip_terminate(Wrapper), Held/ok = quorate_freeze:thaw(Held), quorate_freeze:new()/' \
+    's/^ *Held$/ok = quorate_freeze:thaw(Held), quorate_freeze:new()/' \
     tree_rules_SUITE a_stopping_tree_stays_frozen
 try tree_limit_drops_acknowledged erl/tree/quorate_tree_value.erl \
     's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
