@@ -96,6 +96,8 @@ failover(Names, Config) ->
 
 up_back_and_up(#plan{names = [First | Others] = Names, version = Version} = Plan) ->
     Held = hold(Plan, roll(Plan, new, [First], first_cluster(Plan))),
+    ?assertMatch({0, _, _}, ct_fleet:cli(Plan#plan.context, lists:last(element(1, Held)),
+                                         ["wait", "--for", "starts"])),
     {Nodes, _} = Back = roll(Plan, old, Names, roll(Plan, new, Others, Held)),
     ?assertEqual([Version], versions(Nodes)),
     {[Node | _], _} = Upgraded = roll(Plan, new, Names, Back),
