@@ -110,7 +110,10 @@ members_choose_the_path(Config) ->
             "REVOKE CREATE ON SCHEMA quorate FROM quorate",
     ?assertEqual(<<"f">>, IsShort(older, Older, [])),
     ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
-    ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])).
+    ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])),
+    %% A member of 0.9.0 runs on the new schema.
+    Program = filename:join(quorate_ct:top(), "_build/upgrade/0070b665/quorate/priv/quorate"),
+    ?assertEqual(<<"f">>, IsShort(released, "", [{daemon_path, Program}])).
 
 %% Helpers
 
