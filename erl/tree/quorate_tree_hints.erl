@@ -33,19 +33,19 @@ of_states(Entries) ->
                   leaves([quorate_tree_handles:unpack(Part, #{})
                           || Part <- parts(Entry) ++ parts(maps:get(newer, Entry, #{}))]))].
 
-%% @doc Finds `is_process_alive' in a server with outside pids, whether or not it was called.
+%% @doc Finds `is_process_alive' in a server with outside pids, whether or not it was called, and
+%% children that a server starts under a supervisor outside the tree.
 -spec of_calls(entries(), Children :: [map()], quorate_tree_observer:facts()) ->
           [quorate_tree:problem()].
 of_calls(Entries, Children, Facts) ->
     ByPath = maps:from_list(Entries),
     Own = [Pid || #{pid := Pid} <- Children]
         ++ [Pid || {Pid, #{works_for := _}} <- maps:to_list(Facts), is_in_tree(Pid, Children)],
-    [quorate_tree_report:problem(Path, Module, {process_alive, []})
+    [quorate_tree_report:problem(Path, Module, {Reason, []})
      || #{path := Path, module := Module, pid := Pid} <- Children, #{Path := Entry} <- [ByPath],
-        case maps:get(asks_alive, maps:get(Pid, Facts, #{}), []) of
-            [] -> has_outside_pids(Entry) andalso may_ask_alive(Module);
-            Asked -> Asked -- Own =/= []
-        end].
+        Done <- [maps:get(Pid, Facts, #{})],
+        {Reason, true} <- [{process_alive, asks_alive(Done, Entry, Own)},
+                           {outside_child, maps:get(starts, Done, []) -- Own =/= []}]].
 
 %% @doc Compares two starts with a saved state.
 -spec of_restores(entries(), Earlier :: quorate_tree_observer:facts(),
@@ -94,8 +94,15 @@ is_monotonic(_) ->
 is_in_tree(Pid, [#{pid := Root} | _]) ->
     lists:member(process_info(Pid, group_leader), [undefined, process_info(Root, group_leader)]).
 
-has_outside_pids(Entry) ->
-    lists:any(fun(Part) -> quorate_tree_handles:named(outside, Part) =/= [] end, parts(Entry)).
+%% Registries and loggers ask about their own processes.
+asks_alive(Done, #{module := Module} = Entry, Own) ->
+    Saved = [Pid || Part <- parts(Entry), Pid <- quorate_tree_handles:named(outside, Part)],
+    IsOutside = fun({Pid, Caller}) ->
+                        lists:member(Pid, Saved)
+                            orelse Caller =:= Module andalso not lists:member(Pid, Own)
+                end,
+    lists:any(IsOutside, maps:get(asks_alive, Done, []))
+        orelse Saved =/= [] andalso may_ask_alive(Module).
 
 may_ask_alive(Module) ->
     case code:get_object_code(Module) of
@@ -109,7 +116,9 @@ may_ask_alive(Module) ->
 by_path(Facts) -> maps:from_list([{Path, Own} || #{restored := Path} = Own <- maps:values(Facts)]).
 
 sends(Own, Facts) ->
-    lists:any(fun(To) -> not is_map_key(To, Facts) end, maps:get(early_sends, Own, []))
+    OfInit = [To || To <- maps:get(init_sends, Own, []), is_pid(To),
+                    node(To) =/= node() orelse not is_service(To)],
+    lists:any(fun(To) -> not is_map_key(To, Facts) end, OfInit ++ maps:get(early_sends, Own, []))
         orelse lists:any(fun(Table) -> is_outside_table(Table, []) end,
                          maps:get(early_tables, Own, [])).
 
@@ -123,6 +132,11 @@ has_fixed_time(_, _) ->
 
 tolerance(Ms) when Ms rem 1000 =:= 0 -> 1000;
 tolerance(_) -> ?TOLERANCE_MS.
+
+%% Such as the logger's handlers.
+is_service(Pid) ->
+    Pid =:= whereis(code_server)
+        orelse is_tuple(process_info(Pid, registered_name)) andalso not is_users(Pid).
 
 is_users(Owner) ->
     case {application:get_application(Owner), proc_lib:translate_initial_call(Owner)} of

@@ -10,7 +10,8 @@
 
 %% `calls' are the newest since `init', and `first_timers' those from before the restore.
 -type facts() :: #{pid() => #{calls => [{mfa(), Result :: term()}], tables => [ets:table()],
-                              asks_alive => [pid()], restored => quorate_tree:path(),
+                              asks_alive => [{pid(), Caller :: module()}], starts => [pid()],
+                              init_sends => [term()], restored => quorate_tree:path(),
                               first_timers => [{Kind :: term(), Ms :: integer(), At :: integer()}],
                               early_tables => [ets:table()], early_sends => [term()],
                               settings => [{ApplicationOrName :: term(), Value :: term()}],
@@ -20,6 +21,7 @@
 -define(CLOCKS, [{os, system_time}, {os, timestamp}, {erlang, system_time}, {erlang, timestamp},
                  {erlang, universaltime}, {erlang, localtime}]).
 -define(SETTINGS, [{application, get_env}, {application, get_all_env}, {os, getenv}]).
+-define(STARTS, [{supervisor, start_child}, {'Elixir.DynamicSupervisor', start_child}]).
 -define(LIST_MAX, 1000).
 
 -spec start() -> pid().
@@ -63,7 +65,7 @@ ask(Request, Observer) ->
 
 patterns() ->
     Caller = [{'_', [], [{message, {caller}}]}],
-    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS],
+    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS],
         quorate_tree_trace:arguments())
         ++ for([{proc_lib, init_ack} | ?CLOCKS], Caller)
         ++ for([{ets, Name} || Name <- ?WRITES],
@@ -137,6 +139,18 @@ note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
 note({_, _, send, _, _, _}, #{terminates := true} = Own) ->
     Own#{terminate_sends => true};
+note({_, _, send, Message, To, _}, Own) when not is_map_key(has_started, Own) ->
+    case quorate_tree_otp:is_mail(Message) andalso not is_io(Message) of
+        true -> add(init_sends, quorate_tree_events:process(To), Own);
+        false -> Own
+    end;
+note({_, _, call, {erlang, is_process_alive, _}, {[Pid], {Module, _, _} = Caller}, _}, Own) ->
+    case quorate_tree_events:caller(Caller) of
+        user -> add(asks_alive, {Pid, Module}, Own);
+        _ -> Own
+    end;
+note({_, _, return_from, {_, start_child, _}, {ok, Pid}, _}, Own) when is_pid(Pid) ->
+    add(starts, Pid, Own);
 note({_, _, send, _, _, _} = Event, Own) ->
     case is_early(Own) of
         true -> early_send(Event, Own);
@@ -158,8 +172,6 @@ note({_, _, return_from, Function, Result, _}, Own) when is_map_key(Function, Ow
 note(_, Own) ->
     Own.
 
-call({erlang, is_process_alive, _}, [Pid], _, Own) ->
-    add(asks_alive, Pid, Own);
 call({erlang, Name, _}, [Ms, _, Message | _], At, Own)
   when Name =/= monitor, is_integer(Ms), not is_map_key(restored, Own) ->
     add(first_timers, {quorate_tree_init_timers:kind(Message), Ms, At}, Own);
@@ -175,6 +187,9 @@ early_send({_, _, send, Message, To, _}, Own) ->
 is_internal({{quorate_freeze, _, _}, _}) -> true;
 is_internal({Tag, _}) -> is_reference(Tag) orelse is_list(Tag); % a reply
 is_internal(_) -> false.
+
+is_io({io_request, _, _, _}) -> true;
+is_io(_) -> false.
 
 is_service(To) ->
     Services = [code_server, quorate_table_index, quorate_tree_collector],

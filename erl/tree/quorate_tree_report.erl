@@ -268,6 +268,9 @@ remedy(timer_before_restore, _) ->
 remedy(deferred_reply, _) ->
     "it replies later, and as a saved call this would block the saves of other calls until then; "
     "exempt the request with a function in save_calls";
+remedy(outside_child, _) ->
+    "it starts a process under a supervisor outside the tree, whose state isn't carried; move that "
+    "supervisor into the tree";
 remedy(process_alive, _) ->
     "Process.alive? raises for a pid of another node, as after a move; use a monitor";
 remedy(terminate_sends, _) ->

@@ -301,6 +301,7 @@ a_lost_trace_is_reported(Config) -> on_node(Config, fun() ->
 end).
 
 hints_of_check(Config) -> on_node(Config, fun() ->
+    {ok, Outside} = supervisor:start_link(ct_plant, {children, #{}, []}),
     Check = fun(Init, Steps) ->
         set_flag(false),
         Exercise = fun(Root) -> ok = gen_server:call(Root, Steps), set_flag(true) end,
@@ -315,5 +316,8 @@ hints_of_check(Config) -> on_node(Config, fun() ->
              {[exits_before_restore], [{if_set, flag, {send, close}}], []},
              {[timer_before_restore], [{until, os:system_time(millisecond) + ?HOUR, close}], []},
              {[monotonic_time], [{keep, x, {value, erlang:monotonic_time(second) + 60}}], []},
+             {[sends_before_restore], [{cast, member(), connected}], []},
+             {[outside_child], [], [{apply, supervisor, start_child, [Outside, child({b})]}]},
+             {[], [], [{apply, logger, error, ["libraries ask whether their processes live"]}]},
              {[process_alive], [], [{apply, erlang, is_process_alive, [self()]}]}]]
 end).
