@@ -10,7 +10,7 @@
 
 main() ->
     Count = list_to_integer(os:getenv("TREES", "1000")),
-    Parts = string:lexemes(os:getenv("PARTS", "calls names tables sizes idle"), " ,"),
+    Parts = string:lexemes(os:getenv("PARTS", "calls names tables sizes idle timers"), " ,"),
     io:format("~b trees, ~b callers~n", [Count, ?CALLERS]),
     [part(Part, Count) || Part <- Parts].
 
@@ -69,19 +69,43 @@ part("sizes", Count) ->
     io:format("~nms to refuse shared terms of 512 MiB: ~s~n",
               [spread("", [Do(refuse, [Small]) || _ <- lists:seq(1, rounds())])]),
     calls_kit:stop(Nodes);
+part("release", Count) ->
+    Clusters = servers_load:together([fun() -> cluster(6) end,
+                                      fun() -> cluster(7, os:getenv("BASE_EBIN")) end]),
+    [create(Kind, 0, Count, Nodes) || Kind <- [tree, server], Nodes <- Clusters],
+    [begin
+         Rounds = [list_to_tuple([measure(Kind, Request, Count, Nodes) || Nodes <- Clusters])
+                   || _ <- lists:seq(1, rounds())],
+         {Ours, Theirs} = lists:unzip(Rounds),
+         compare([Title, ", over the other build"], Ours, Theirs)
+     end || {Title, Kind, Request} <- [{"a call to a child", tree, get},
+                                       {"a saved call", tree, add},
+                                       {"a read of a server", server, get},
+                                       {"a write of a server", server, add}]],
+    calls_kit:stop(lists:append(Clusters));
+part("timers", Count) ->
+    [Node] = Nodes = calls_kit:cluster([41], #{lease_profile => patient, log_level => warn},
+                                       os:getenv("QUORATE_EBIN")),
+    trees_timers:cost(Node, Count),
+    trees_timers:memory(Node, Count, 10 * list_to_integer(os:getenv("IDLE_S", "30"))),
+    calls_kit:stop(Nodes);
 part("idle", Count) ->
-    Clusters = servers_load:together([fun() -> cluster(I) end || I <- [3, 4]]),
+    Clusters = servers_load:together([fun() -> cluster(I) end || I <- [3, 4, 8]]),
     Empty = [memory(Nodes) || Nodes <- Clusters],
-    [create(Kind, 0, Count, Nodes) || {Kind, Nodes} <- lists:zip([tree, checkpointed], Clusters)],
-    [Ours, Theirs] = servers_load:together([fun() -> idle(Count, Bytes, Nodes) end
-                                            || {Bytes, Nodes} <- lists:zip(Empty, Clusters)]),
+    [create(Kind, 0, Count, Nodes)
+     || {Kind, Nodes} <- lists:zip([tree, checkpointed, timed], Clusters)],
+    [Ours, Theirs, Timed] =
+        servers_load:together([fun() -> idle(Count, Bytes, Nodes) end
+                               || {Bytes, Nodes} <- lists:zip(Empty, Clusters)]),
     compare("idle trees, over the same with plain checkpoints", [Ours], [Theirs]),
+    compare("idle trees with a timer of an hour, over those without", [Timed], [Ours]),
     calls_kit:stop(lists:append(Clusters)).
 
-cluster(I) ->
+cluster(I) -> cluster(I, os:getenv("QUORATE_EBIN")).
+
+cluster(I, Ebin) ->
     Nodes = calls_kit:cluster(lists:seq(3 * I - 2, 3 * I),
-                              #{lease_profile => patient, log_level => warn},
-                              os:getenv("QUORATE_EBIN")),
+                              #{lease_profile => patient, log_level => warn}, Ebin),
     ok = calls_kit:call(hd(Nodes), quorate, pause_moves, [3600000]),
     Nodes.
 
@@ -98,6 +122,7 @@ create(Kind, I) ->
     {Function, Arg, Options} = case Kind of
                                    tree -> {start_link, count, #{tree => true}};
                                    named -> {start_link, name(I), #{tree => true}};
+                                   timed -> {start_link, timer, #{tree => true}};
                                    table -> {start_link, table, #{tree => true}};
                                    checkpointed -> {start_link, count, #{checkpoint => #{}}};
                                    plain -> {start_child, count, #{checkpoint => #{}}}
@@ -139,11 +164,11 @@ saved_calls(Id, Calls, [Node] = Nodes) ->
 idle(Count, EmptyBytes, Nodes) ->
     Before = calls_kit:sample(Nodes),
     timer:sleep(1000 * list_to_integer(os:getenv("IDLE_S", "30"))),
-    #{beam_cpu := Beams, member_cpu := Members, reductions := Reductions, us := Us} =
-        calls_kit:minus(calls_kit:sample(Nodes), Before),
+    #{beam_cpu := Beams, member_cpu := Members, reductions := Reductions, us := Us,
+      flushes := Flushes} = calls_kit:minus(calls_kit:sample(Nodes), Before),
     [{"bytes a tree", (memory(Nodes) - EmptyBytes) / Count},
      {"cpu us a second", 1.0e6 * (Beams + Members) / Us}, {"  of the nodes", 1.0e6 * Beams / Us},
-     {"reductions a second", 1.0e6 * Reductions / Us}].
+     {"reductions a second", 1.0e6 * Reductions / Us}, {"flushes, plus one", Flushes + 1.0}].
 
 memory(Nodes) ->
     lists:sum([Bytes || N <- Nodes,

@@ -24,6 +24,9 @@ init(table) ->
     Table = ets:new(?MODULE, []),
     true = ets:insert(Table, [{I, I} || I <- lists:seq(1, 10)]),
     {ok, {0, Table}};
+init(timer) ->
+    _ = erlang:send_after(3600000, self(), ring),
+    init(count);
 init(count) ->
     {ok, {0, element(1, rand:bytes_s(256, rand:seed_s(exsss)))}}.
 

@@ -54,17 +54,17 @@ defmodule Quorate.TreeTest do
     end
 
     test "check/3 advises fixed partitions" do
-    for {options, reasons} <- [
-          {[], [:partitions]},
-          {[partitions: System.schedulers_online() + 1], []}
-        ] do
-      spec = {PartitionSupervisor, [child_spec: DynamicSupervisor, name: :parts] ++ options}
-      assert {:ok, %{hints: hints}} = Tree.check(spec, [], fn _ -> :ok end)
-      assert Enum.map(hints, & &1.reason) == reasons
+      for {options, reasons} <- [
+            {[], [:partitions]},
+            {[partitions: System.schedulers_online() + 1], []}
+          ] do
+        spec = {PartitionSupervisor, [child_spec: DynamicSupervisor, name: :parts] ++ options}
+        assert {:ok, %{hints: hints}} = Tree.check(spec, [], fn _ -> :ok end)
+        assert Enum.map(hints, & &1.reason) == reasons
+      end
     end
-  end
 
-  test "keeps agents, dynamic children, their names and regular expressions" do
+    test "keeps agents, dynamic children, their names and regular expressions" do
       for key <- [:permanent, :temporary] do
         assert Tree.run("session", {Session, :open, [key, key]}, @wait) == {:ok, :ok}
         make = fn -> Regex.compile!("^#{key}$", "i") end
