@@ -82,7 +82,7 @@ try saver_outlives_the_move erl/sandbox/quorate_checkpoint_scheduler.erl \
     '/^cancel(Watch, #checkpoints{saver = {/,/DOWN/{/exit(Pid, kill)/d;/DOWN/d}' \
     worker_property_SUITE paused_checkpoints
 try compared_with_the_last_checkpoint erl/sandbox/quorate_checkpoint_scheduler.erl \
-    's/{quorate_writer:mark(Id, Epoch), Digest}/{(catch element(1, Saved)), Digest}/' \
+    's/Saved =:= {Latest, Digest}/element(2, Saved) =:= Digest/' \
     worker_property_SUITE servers
 try manual_is_automatic erl/base/quorate_spec.erl \
     's/^    {ok, manual};/    checkpoint(#{checkpoint => #{}});/' \
