@@ -67,7 +67,7 @@ run({_, Options} = Tree, Exercise) ->
 first_states(Tree) ->
     Read = fun(Wrapper) -> {ask(Wrapper, checkpoint), ask(Wrapper, info)} end,
     try with_tree(Tree, undefined, fun() -> ok end, Read) of
-        {{Value, _}, #{children := Children}} ->
+        {{Value, _, _}, #{children := Children}} ->
             ok = drop_messages_about(local_pids(Children)),
             quorate_tree_value:states(Value)
     catch
