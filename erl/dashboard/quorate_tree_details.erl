@@ -174,7 +174,8 @@ timer(#{type := Type, at := At, message := Message} = Row, Detail)
     (owner(Row, Detail))#{type => Type, at => count(max(0, At)), message => label(Message, Detail)}.
 
 monitored(#{process := Pid} = Row, Detail) when is_pid(Pid) ->
-    Text = [pid_to_list(Pid), " on ", atom_to_binary(node(Pid))],
+    [_, Number] = string:split(pid_to_list(Pid), "."), % the first part differs on each node
+    Text = ["<0.", Number, " on ", atom_to_binary(node(Pid))],
     (owner(Row, Detail))#{process => text(Text, ?LABEL_BYTES)};
 monitored(#{process := Name} = Row, Detail) ->
     (owner(Row, Detail))#{process => label(Name, Detail)}.

@@ -102,8 +102,11 @@ handle({?TAG, {ask, _, Alias, stay}}, Before) ->
     Relay = ticking(serving(Before)),
     Alias ! {Alias, {ok, ok}},
     Relay;
-handle(Message, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
-    Mail = (quorate_tree_relay_mail:new(Message))#mail{number = Last + 1, tick = Tick},
+handle(Message, Relay) ->
+    add(quorate_tree_relay_mail:new(Message), Relay).
+
+add(New, #relay{last = Last, queue = Queue, tick = Tick} = Relay) ->
+    Mail = New#mail{number = Last + 1, tick = Tick},
     forward(ticking(serving(Relay#relay{last = Last + 1, queue = [Mail | Queue]}))).
 
 %% Internals: the way there
@@ -237,11 +240,12 @@ answered({?TAG, retry}, Mail, #relay{queue = Queue} = Relay) ->
     close(Relay#relay{queue = [Mail | Queue]}); % closed/1 restores the order
 answered({?TAG, {stopped, Reply, IsCause}}, Mail, #relay{stopped = Stopped} = Relay) ->
     close(Relay#relay{stopped = [{Mail, Reply, IsCause} | Stopped]});
-%% `gen_server:stop/1' goes on to wait for the exit of the pid that it has.
-answered({?TAG, {error, {ended, _}}}, #mail{action = {stop, Reason}} = Mail, Relay) ->
+%% `gen_server:stop/1' goes on to wait for the exit of the pid that it has. A failure of a saved
+%% call would roll the tree back, so the save is a second request.
+answered({?TAG, {error, {ended, Why}}}, #mail{action = {stop, Reason}} = Mail, Relay)
+  when Why =/= rolled_back ->
     ok = set_status(leaving, Relay),
-    ok = quorate_tree_relay_mail:answer(Mail, ok),
-    Relay#relay{life = {stopping, Reason}};
+    add(Mail#mail{action = {save, Reason}}, Relay#relay{life = {stopping, Reason}});
 answered(Answer, Mail, #relay{id = Id} = Relay) ->
     Reason = case Answer of
                  {?TAG, {error, Why}} -> Why;

@@ -32,6 +32,9 @@ answer(#mail{asker = none}, _) -> ok.
 
 %% @doc A caller exits. As in OTP, a message to a name that nobody has is dropped in silence.
 -spec fail(#mail{}, Reason :: term(), quorate:id()) -> ok.
+fail(#mail{action = {save, Stop}} = Mail, Reason, _)
+  when Reason =:= not_found; Reason =:= {ended, Stop} ->
+    answer(Mail, ok); % the stopped process was the root
 fail(#mail{asker = {call, From}}, Reason, _) ->
     quorate_tree_otp:fail_call(From, exit_reason(Reason));
 fail(#mail{asker = {alias, Alias}}, Reason, _) ->

@@ -14,7 +14,8 @@
 
 -type target() :: {child, quorate_tree:child()} | {name, term()}
                 | {key, Registry :: atom(), term()}.
--type action() :: {call | system | send, term()} | {stop, Reason :: term()} | find.
+-type action() :: {call | system | send, term()} | {stop | save, Reason :: term()} | find.
+%% `save' follows a `stop' that has succeeded.
 -type mail_id() :: {Relay :: binary(), Number :: pos_integer()}.
 
 %% The relay reports a caller that gives up, unless that one monitors it for another reason.
@@ -32,6 +33,9 @@ request(MailId, Sender, Target, Action) ->
 
 -spec to_call(gen_server:from(), {relayed, pid() | unknown, tuple()},
               quorate_tree_spec:options()) -> #call{}.
+to_call(From, {relayed, Sender, {_, _, _, {save, _}}}, Options) ->
+    #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS,
+          is_saved = maps:get(save_calls, Options, false) =/= false andalso not is_own(Sender)};
 to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Options) ->
     Caller = case Sender of
                  unknown -> Relay;

@@ -15,7 +15,7 @@
 cases() ->
     [names_reach_their_processes, absent_names, a_pid_lasts_as_long_as_its_tree,
      a_restarted_child_has_its_state, messages_keep_their_order, a_slow_call_delays_nobody,
-     calls_are_saved, failures_exit_the_caller, a_call_stops_the_root,
+     calls_are_saved, a_stop_is_saved, failures_exit_the_caller, a_call_stops_the_root,
      a_restarted_root_acknowledges_no_lost_change, casts_by_id, nothing_remains].
 
 names_reach_their_processes(Config) -> on_node(Config, fun() ->
@@ -121,6 +121,15 @@ calls_are_saved(Config) -> on_node(Config, fun() ->
     ?assertEqual({2, 2}, After(fun(_) -> call(b, add), gen_server:call(Relay, add) end)),
     ?assertEqual({error, {badarg, {tree, save_calls}}},
                  quorate:change_sandbox(tree, #{tree => #{save_calls => fun(_) -> true end}}))
+end).
+
+a_stop_is_saved(Config) -> on_node(Config, fun() ->
+    ct_trees:create([ct_plant:dynamic(pool, transient)], #{tree => #{save_calls => true}}),
+    {ok, _} = supervisor:start_child(pool, [name(a), 0]),
+    ?assertEqual(1, call(a, add)),
+    ok = gen_server:stop(name(a)),
+    ct_trees:lose(),
+    ?assertEqual(undefined, where(a))
 end).
 
 failures_exit_the_caller(Config) -> on_node(Config, fun() ->

@@ -26,15 +26,20 @@ defmodule Quorate.Tree.Registry do
   an owner for at most a minute, and the log reports casts that were dropped.
 
   The pid of such a name belongs to a relay on the caller's node. It works until the tree is deleted
-  or that node stops, so a monitor of it reports neither moves nor restarts. `GenServer.stop/1` ends
-  both the server and the relay, but links and exit signals reach only the relay: replace
-  `DynamicSupervisor.terminate_child/2` by `Quorate.stop_sandbox/1`.
+  or that node stops, so a monitor of it reports neither a move nor the exit of a child. Another
+  tree should keep the name instead, because that tree outlives the node.
+
+  `GenServer.stop/1` ends both the server and the relay, but links and exit signals reach only the
+  relay, and no supervisor knows its pid. So call `DynamicSupervisor.terminate_child/2` within the
+  tree, through `Quorate.Tree.run/3`. `Quorate.stop_sandbox/1` deletes the whole tree.
 
   ## Saved calls
 
   With `tree: [save_calls: true]`, a call from outside gets its reply only once its changes are
-  saved, as with `save: true` in `Quorate.call/3`. Casts, and calls within the tree, stay as they
-  are. To exempt requests, pass a quick function that returns `false` for them, such as
+  saved, as with `save: true` in `Quorate.call/3`. So does `GenServer.stop/1`. Casts, and calls
+  within the tree, stay as they are.
+
+  To exempt requests, pass a quick function that returns `false` for them, such as
   `save_calls: &Game.Room.save?/1`. Exempt each request whose reply waits for another call, since
   that call's save would wait for the reply.
 
