@@ -16,6 +16,7 @@
               | {table, quorate_tree:path(), quorate_tree_process:table_key()}
               | {made, quorate_tree:path(), quorate_tree_terms:place()} % by that `init'
               | {function, [{module(), Checksum :: integer()}]} | regex | wrapper | dead
+              | {relay, Address :: term()} % from a lookup of another tree; it ends with its node
               | own       % a reference of a timer or monitor of this process, or an id in a timer
               | outside.  % a pid that stays as it is
 %% With the key `outside', pids from outside the tree can be named.
@@ -59,7 +60,8 @@ named(Name, Packed) -> [Handle || {Handle, Each} <- maps:to_list(names_in(Packed
 -spec format(quorate_tree_value:packed()) -> 1 | 2.
 format(Packed) ->
     Names = maps:values(names_in(Packed)),
-    case lists:member(own, Names) orelse lists:member(outside, Names) of
+    case lists:member(own, Names) orelse lists:member(outside, Names)
+        orelse lists:keymember(relay, 1, Names) of
         true -> 2;
         false -> 1
     end.
@@ -106,6 +108,7 @@ unpack(Bytes, _) ->
 is_ready(Packed, Counterparts) ->
     lists:all(fun(Name) when is_atom(Name) -> true;
                  ({function, _}) -> true;
+                 ({relay, _}) -> true;
                  (Name) -> is_map_key(Name, Counterparts)
               end, maps:values(names_in(Packed))).
 
@@ -184,7 +187,7 @@ name(Handle, Place, Before, {Path, Proc, Names}) ->
         {Type, _, _} when Proc#proc.rule =:= keep -> {error, Type};
         {pid, _, _} when is_map_key(outside, Names) ->
             case is_outside(Handle, Before, Proc) of
-                true -> {ok, outside};
+                true -> {ok, outside_name(Handle, Before)};
                 false -> {error, pid}
             end;
         {Type, _, _} ->
@@ -194,6 +197,14 @@ name(Handle, Place, Before, {Path, Proc, Names}) ->
                 _ ->
                     {error, Type}
             end
+    end.
+
+outside_name(Pid, Before) when map_get(Pid, Before) =:= outside ->
+    outside;
+outside_name(Pid, _) ->
+    case quorate_tree_name_table:address(Pid) of
+        {ok, Address} -> {relay, Address};
+        error -> outside
     end.
 
 %% What the tree has spawned ends with it, a link passes that end on, and the reply of a task goes
@@ -215,6 +226,8 @@ code(Fun) ->
 
 counterpart(Name, _, Counterparts) when is_map_key(Name, Counterparts) ->
     map_get(Name, Counterparts);
+counterpart({relay, Address}, _, _) ->
+    quorate_tree_names:lasting_relay(Address);
 counterpart({process, _}, _, _) ->
     dead_pid();
 counterpart(_, Handle, _) ->

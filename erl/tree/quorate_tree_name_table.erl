@@ -9,7 +9,7 @@
 -behaviour(gen_server).
 
 -export([start_link/0, run/1, holder/1, register/2, unregister/1]).
--export([relay/1, start_relay/2, set_status/2]).
+-export([relay/1, address/1, start_relay/2, set_status/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -compile({no_auto_import, [register/2, unregister/1]}).
@@ -42,6 +42,14 @@ relay(Address) ->
     case lookup({relay, Address}) of
         [{_, Pid, Status}] -> {Status, Pid};
         [] -> none
+    end.
+
+%% @doc Returns what a relay of this node stands for.
+-spec address(term()) -> {ok, Address :: term()} | error.
+address(Pid) ->
+    case lookup({address, Pid}) of
+        [{_, Address}] -> {ok, Address};
+        [] -> error
     end.
 
 %% @doc Starts a relay, unless it runs. It must not descend from its first caller, which may belong
@@ -78,10 +86,14 @@ handle_call({register, Key, Pid}, _, Monitors) ->
     end;
 handle_call({unregister, Key}, _, Monitors) ->
     {reply, ok, remove(Key, Monitors)};
-handle_call({start, Key, {Module, Function, Args}}, _, Monitors) ->
+handle_call({start, {relay, Address} = Key, {Module, Function, Args}}, _, Monitors) ->
     case alive(Key) of
-        undefined -> {reply, ok, add(Key, spawn(Module, Function, Args), Monitors)};
-        _ -> {reply, ok, Monitors}
+        undefined ->
+            Pid = spawn(Module, Function, Args),
+            true = ets:insert(?MODULE, {{address, Pid}, Address}),
+            {reply, ok, add(Key, Pid, Monitors)};
+        _ ->
+            {reply, ok, Monitors}
     end.
 
 -spec handle_cast(term(), state()) -> {noreply, state()}.
@@ -119,7 +131,8 @@ remove(Key, Monitors) ->
     case maps:take(Key, Monitors) of
         {Ref, Others} ->
             true = erlang:demonitor(Ref),
-            true = ets:delete(?MODULE, Key),
+            [{_, Pid, _}] = ets:take(?MODULE, Key),
+            true = ets:delete(?MODULE, {address, Pid}),
             Others;
         error ->
             Monitors

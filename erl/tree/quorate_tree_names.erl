@@ -7,6 +7,7 @@
 
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([id/1, surroundings/0, while_checking/1, whereis/2, lookup/2, send/3, cast/3]).
+-export([lasting_relay/1]).
 
 -include("quorate_tree.hrl").
 -include("quorate_tree_otp.hrl").
@@ -104,6 +105,14 @@ lookup(Id, Target) ->
         undefined -> [];
         Found -> [Found]
     end.
+
+%% @doc Returns the pid that a lookup would, without waking the tree. If that tree doesn't exist,
+%% the relay soon exits.
+-spec lasting_relay({quorate:id(), target()}) -> pid().
+lasting_relay(Address) ->
+    {ok, Relay} = relay(Address),
+    Relay ! {?TAG, last},
+    Relay.
 
 %% @doc A cast never waits. Any other message does, because its sender expects an error if nobody
 %% has the name.

@@ -96,6 +96,8 @@ handle({timeout, Timer, {?TAG, Purpose}}, #relay{timer = Timer} = Relay) ->
     timeout(Purpose, Relay#relay{timer = none});
 handle({timeout, _, {?TAG, _}}, Relay) ->
     Relay;
+handle({?TAG, last}, Relay) ->
+    ticking(serving(Relay#relay{is_looked_up = true}));
 handle({?TAG, {ask, _, _, stay}}, #relay{life = {stopping, _}} = Relay) ->
     Relay; % the caller waits for the exit
 handle({?TAG, {ask, _, Alias, stay}}, Before) ->

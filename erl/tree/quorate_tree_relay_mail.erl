@@ -13,7 +13,7 @@
 
 -spec new(Message :: term()) -> #mail{}.
 new(?CALL({Caller, _} = From, Request)) when is_pid(Caller) ->
-    #mail{sender = Caller, action = {call, Request}, asker = {call, From}};
+    #mail{sender = Caller, action = call(Request), asker = {call, From}};
 new(?SYSTEM_MESSAGE({Caller, _} = From, {terminate, Reason})) when is_pid(Caller) ->
     #mail{sender = Caller, action = {stop, Reason}, asker = {call, From}};
 new(?SYSTEM_MESSAGE({Caller, _} = From, Request)) when is_pid(Caller) ->
@@ -67,6 +67,15 @@ abandoned(Mails) ->
     Abandoned.
 
 %% Internals
+
+%% A supervisor knows only the real pid of a child that was looked up.
+call({terminate_child, Pid} = Request) ->
+    case quorate_tree_name_table:address(Pid) of
+        {ok, {_, Target}} -> {terminate_child, Target};
+        error -> {call, Request}
+    end;
+call(Request) ->
+    {call, Request}.
 
 take_monitor(#mail{sender = Sender} = Mail, {Abandoned, Monitors}) ->
     case Monitors of

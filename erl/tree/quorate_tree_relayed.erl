@@ -14,7 +14,8 @@
 
 -type target() :: {child, quorate_tree:child()} | {name, term()}
                 | {key, Registry :: atom(), term()}.
--type action() :: {call | system | send, term()} | {stop | save, Reason :: term()} | find.
+-type action() :: {call | system | send, term()} | {stop | save, Reason :: term()} | find
+                | {terminate_child, target()}.
 %% `save' follows a `stop' that has succeeded.
 -type mail_id() :: {Relay :: binary(), Number :: pos_integer()}.
 
@@ -56,11 +57,15 @@ is_saved({call, Request}, #{save_calls := {Module, Function}}) ->
     end;
 is_saved({call, _}, #{save_calls := IsSaved}) ->
     IsSaved;
+is_saved({terminate_child, _} = Request, Options) ->
+    is_saved({call, Request}, Options);
 is_saved(_, _) ->
     false.
 
 %% @doc Returns the process of this node that has a name or key now, and the key's value.
 -spec holder(target()) -> {pid(), Value :: term()} | none.
+holder({child, _}) ->
+    none;
 holder({name, Name}) ->
     case quorate_tree_name_table:holder(Name) of
         undefined -> none;
@@ -85,7 +90,13 @@ pass({call, Request}, Pid, Caller, _) -> quorate_tree_otp:send_call(Pid, Caller,
 pass({system, Request}, Pid, _, _) -> quorate_tree_otp:send_system(Pid, Request);
 pass({stop, Reason}, Pid, _, _) -> quorate_tree_otp:send_stop(Pid, Reason);
 pass({send, Message}, Pid, _, _) -> Pid ! Message, {done, ok};
-pass(find, _, _, Value) -> {done, Value}.
+pass(find, _, _, Value) -> {done, Value};
+pass({terminate_child, Target}, Supervisor, Caller, _) ->
+    Child = case holder(Target) of
+                {Pid, _} -> Pid;
+                none -> self() % no child, so the supervisor answers `not_found'
+            end,
+    quorate_tree_otp:send_call(Supervisor, Caller, {terminate_child, Child}).
 
 %% @doc Returns whether a sender belongs to this tree, which may have been given a relay's pid. Its
 %% call can't be saved, because the snapshot would wait for it.

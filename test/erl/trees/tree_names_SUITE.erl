@@ -124,12 +124,15 @@ calls_are_saved(Config) -> on_node(Config, fun() ->
 end).
 
 a_stop_is_saved(Config) -> on_node(Config, fun() ->
-    ct_trees:create([ct_plant:dynamic(pool, transient)], #{tree => #{save_calls => true}}),
-    {ok, _} = supervisor:start_child(pool, [name(a), 0]),
-    ?assertEqual(1, call(a, add)),
-    ok = gen_server:stop(name(a)),
-    ct_trees:lose(),
-    ?assertEqual(undefined, where(a))
+    #{start := {_, _, [_ | Args]}} = ct_plant:dynamic(pool, transient),
+    ct_trees:create({supervisor, start_link, [?ROOT | Args]}, #{tree => #{save_calls => true}}),
+    [begin
+         {ok, _} = supervisor:start_child(?ROOT, [name(a), 0]),
+         ?assertEqual(1, call(a, add)),
+         ok = Stop(where(a)),
+         ct_trees:lose(),
+         ?assertEqual(undefined, where(a))
+     end || Stop <- [fun gen_server:stop/1, fun(Pid) -> supervisor:terminate_child(?ROOT, Pid) end]]
 end).
 
 failures_exit_the_caller(Config) -> on_node(Config, fun() ->

@@ -16,7 +16,7 @@ suite() -> [{timetrap, {seconds, 240}}].
 
 all() ->
     [no_call_fails_in_moves_and_restarts, an_isolated_tree, a_caller_gives_up, a_lost_node,
-     no_quorum_is_no_absence].
+     a_tree_watches_another, no_quorum_is_no_absence].
 
 init_per_suite(Given) ->
     Config = ct_cluster:start(quorate_ct:start(tree_names), ["--sleeping-max", "0"], Given),
@@ -84,6 +84,24 @@ a_lost_node(Config) ->
         ?assertEqual(42, gen_server:call(Pid, add, ?WAIT_MS)),
         true = ct_releases:sleep(lost),
         ?assertEqual(43, gen_server:call(Pid, add, ?WAIT_MS))
+    end).
+
+a_tree_watches_another(Config) ->
+    #{node := Node} = Leaver = worker("leaver", Config),
+    on(?config(home, Config), fun() ->
+        [begin create(Id, #{tree => true}), move(Id, Node) end || Id <- [watcher, watched]],
+        ok = call(watcher, fun(_) ->
+                                   Pid = quorate_tree:whereis_name({watched, a}),
+                                   {monitor(process, Pid), Pid}
+                           end)
+    end),
+    ok = on(Leaver, fun() -> application:stop(quorate) end),
+    on(?config(home, Config), fun() ->
+        {Ref, Pid} = call(watcher, get),
+        ?assertEqual(#{}, gen_server:call(Pid, get, ?WAIT_MS)),
+        ?assertEqual({Ref, Pid}, call(watcher, get)),
+        ok = quorate:stop_sandbox(watched),
+        ?awaitMatch({got, {'DOWN', Ref, process, Pid, _}}, call(watcher, get))
     end).
 
 no_quorum_is_no_absence(Config) ->

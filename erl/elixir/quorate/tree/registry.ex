@@ -26,12 +26,12 @@ defmodule Quorate.Tree.Registry do
   an owner for at most a minute, and the log reports casts that were dropped.
 
   The pid of such a name belongs to a relay on the caller's node. It works until the tree is deleted
-  or that node stops, so a monitor of it reports neither a move nor the exit of a child. Another
-  tree should keep the name instead, because that tree outlives the node.
+  or that node stops, so a monitor of it reports neither a move nor the exit of a child. A tree
+  that has looked up another gets a new relay wherever it starts.
 
-  `GenServer.stop/1` ends both the server and the relay, but links and exit signals reach only the
-  relay, and no supervisor knows its pid. So call `DynamicSupervisor.terminate_child/2` within the
-  tree, through `Quorate.Tree.run/3`. `Quorate.stop_sandbox/1` deletes the whole tree.
+  `GenServer.stop/1` ends both the server and the relay. `DynamicSupervisor.terminate_child/2` takes
+  the pid if that supervisor has such a name too; `Quorate.stop_sandbox/1` deletes a whole tree.
+  Links and exit signals reach only the relay.
 
   ## Saved calls
 
