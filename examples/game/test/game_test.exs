@@ -57,7 +57,7 @@ defmodule GameTest do
   end
 
   test "an empty room closes", %{room: room} do
-    {:ok, %{pid: pid}} = Game.open(room, grace_ms: 500)
+    {:ok, %{pid: pid}} = Game.open(room, grace_ms: 2000)
     monitor = Process.monitor(pid)
 
     assert_receive {:DOWN, ^monitor, _, _, _}

@@ -77,23 +77,25 @@ a_restarted_child_has_its_state(Config) -> on_node(Config, fun() ->
             Read <- [fun() -> call(a, get) end, fun() -> gen_server:call(where(a), get) end]]
 end).
 
-%% Saved calls wait for the write before them, and later casts must not pass them.
+%% Once a call of a group has ended, the next saved call waits for that group's write. Its sender's
+%% casts must not pass it, but the read of another caller may.
 messages_keep_their_order(Config) -> on_node(Config, fun() ->
-    create(#{save_calls => true}),
-    ok = call(a, fun(_) -> [] end),
-    Send = fun(To) ->
-        Self = self(),
-        Note = fun(N) -> fun(Notes) -> [{erlang:phash2(Self), N} | Notes] end end,
-        [begin
-             Request = gen_server:send_request(To, Note(N)),
-             ok = gen_server:cast(To, Note(N + 1)),
-             {reply, ok} = gen_server:receive_response(Request, 30000),
-             ok = gen_server:cast(To, Note(N + 2))
-         end || N <- lists:seq(1, 150, 3)],
-        lists:reverse(proplists:get_all_values(erlang:phash2(Self), call(a, get)))
-    end,
-    Senders = [async(fun() -> Send(To) end) || To <- [name(a), where(a)], _ <- [1, 2, 3]],
-    [?assertEqual(lists:seq(1, 150), result(Sender)) || Sender <- Senders]
+    create(#{save_calls => {?MODULE, is_write}}),
+    Pid = where(a),
+    Note = fun(N) -> fun(Notes) -> Notes ++ [N] end end,
+    Wait = barrier(),
+    Slow = async(fun() -> call(b, fun(_) -> Wait() end) end),
+    Blocked = reached(),
+    _ = gen_server:send_request(name(a), fun(_) -> [1] end),
+    ?assertEqual([1], call(a, get)),
+    _ = gen_server:send_request(name(a), Note(2)),
+    ok = gen_server:cast(name(a), Note(3)),
+    ?assertEqual([1], result(async(fun() -> call(a, get) end))),
+    ok = gen_server:cast(Pid, Note(4)),
+    ok = gen_server:cast(name(a), Note(5)),
+    Blocked ! go,
+    ?assertEqual([1, 2, 3, 4, 5], call(a, get)),
+    ok = result(Slow)
 end).
 
 a_slow_call_delays_nobody(Config) -> on_node(Config, fun() ->
