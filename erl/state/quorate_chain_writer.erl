@@ -20,7 +20,7 @@
 -module(quorate_chain_writer).
 -behaviour(gen_server).
 
--export([start/3, stop/1, tell/2, request/4, receiver/2, cut/1, settle/2]).
+-export([start/3, stop/1, tell/2, request/4, receiver/2, options/1, cut/1, settle/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([request/0, update/0]).
@@ -110,6 +110,19 @@ receiver(Id, Timeout) ->
         error -> none
     end.
 
+%% @doc Returns the options of a sandbox that has a writer, unless that is busy.
+-spec options(quorate:id()) -> map().
+options(Id) ->
+    case quorate_node_table:writer(Id) of
+        {ok, Writer, _} ->
+            case call(Writer, options, ?CUT_MS) of
+                {ok, Options} -> Options;
+                {error, timeout} -> #{}
+            end;
+        error ->
+            #{}
+    end.
+
 %% @doc Returns the changes of timers that belong to the caller's present state.
 -spec cut(pid()) -> {ok, quorate_timers:changes()} | {error, timeout}.
 cut(Writer) -> call(Writer, cut, ?CUT_MS).
@@ -154,6 +167,8 @@ handle_call(receiver, From, #state{options = Options, delivery = Delivery} = Sta
                           true -> {ok, self(), quorate_chain_timers:receiver(Delivery)};
                           false -> none
                       end, State));
+handle_call(options, From, #state{options = Options} = State) ->
+    next(answer(From, {ok, Options}, State));
 handle_call(cut, {Pid, _} = From, #state{delivery = Delivery} = State) ->
     next(answer(From, {ok, quorate_chain_timers:cut(Pid, Delivery)}, State));
 handle_call({Request, Until}, From, Before) ->

@@ -22,7 +22,7 @@
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
-         is_acknowledged_after/3, recover/3, is_chained/2, with_patches/5]).
+         is_acknowledged_after/3, recover/3, is_chained/2, with_patches/5, too_large/1]).
 
 -export_type([mark/0]).
 
@@ -145,8 +145,7 @@ recover(Id, Epoch, Timeout) ->
 is_chained(Id, Epoch) -> is_chained(quorate_node_table:counters(Id, Epoch)).
 
 %% @doc Runs a write, after it has given a sandbox of this node the option `patches' if the state is
-%% large. If that fails the write is plain, and the next tries again. Nobody has asked for a chain,
-%% so a state above the limit has the error of a plain write.
+%% large. If that fails the write is plain, and the next tries again.
 -spec with_patches(quorate:id(), quorate:epoch(), State :: term(), pos_integer(),
                    Write :: fun(() -> Result)) -> Result | {error, quorate:reason()}.
 with_patches(Id, Epoch, State, Timeout, Write) ->
@@ -155,8 +154,17 @@ with_patches(Id, Epoch, State, Timeout, Write) ->
             false -> quorate_chain_writer:request(Id, Epoch, {add, patches}, Timeout div 2 + 1)
         end,
     case Write() of
-        {error, {badarg, state}} -> {error, {badarg, {limit, size}}};
+        {error, {badarg, state}} -> too_large(Id);
         Result -> Result
+    end.
+
+%% @doc Returns the error for a tree above the limit. Patches that nobody has asked for must not
+%% change it from that of a plain write to that of a chain.
+-spec too_large(quorate:id()) -> {error, {badarg, state | {limit, size}}}.
+too_large(Id) ->
+    case quorate_chain:is_chained(maps:remove(patches, quorate_chain_writer:options(Id))) of
+        true -> {error, {badarg, state}};
+        false -> {error, {badarg, {limit, size}}}
     end.
 
 %% Internals: chained sandboxes

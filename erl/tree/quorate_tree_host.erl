@@ -72,7 +72,8 @@ write(_, _, none) ->
 %% @doc Returns what {@link write/3} answers for a value above the limit.
 -spec too_large(host()) -> {error, {badarg, state | {limit, size}}}.
 too_large({inside, _}) -> {error, {badarg, state}};
-too_large(_) -> {error, {badarg, {limit, size}}}.
+too_large({worker, Id}) -> quorate_writer:too_large(Id);
+too_large(none) -> {error, {badarg, {limit, size}}}.
 
 -spec tell(event(), host()) -> ok.
 tell(Event, {worker, Id}) -> note(Id, Event);

@@ -14,7 +14,8 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() -> [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc].
+all() ->
+    [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc, a_large_tree].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(tree_waits_upgrade),
@@ -74,6 +75,19 @@ options_by_rpc(Config) -> ct_trees:on_node(Config, fun() ->
     {ok, #{spec := Spec, options := #{timers := true}}} =
         rpc:call(Member, quorate, specification, [tree]),
     ?assertMatch({ok, _, Tree}, quorate_tree_spec:unwrap(Spec))
+end).
+
+%% It is written as patches without an option.
+a_large_tree(Config) -> ct_trees:on_node(Config, fun() ->
+    create([child(a)], #{}),
+    Large = rand:bytes(100000),
+    [begin
+         move(Node),
+         [{ok, ok} = ct_trees:saved(a, [{keep, x, {value, Large}}, {send, N}]) || N <- [1, 2]]
+     end || Node <- [node(), ?config(old, Config), node()]],
+    ?assertMatch({ok, #{options := #{patches := true}}},
+                 quorate_client:read(quorate, specification, [tree])),
+    ?assertEqual({[1, 2, 1, 2, 1, 2], Large}, {state(a), call(a, {get, x})})
 end).
 
 move(Node) -> {ok, #{worker := Node}} = quorate:move_sandbox(tree, Node, ?WAIT).
