@@ -44,7 +44,7 @@ tree_options(Options) -> quorate_tree_spec:user_options(Options).
 run({_, Options} = Tree, Exercise) ->
     try
         element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
-        [First, Second] = [first_states(Tree) || _ <- [1, 2]],
+        [{First, OfInit}, {Second, _}] = [first_states(Tree) || _ <- [1, 2]],
         {{Report, Value, Watched}, Facts} =
             observed(Tree, undefined,
                      fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
@@ -52,26 +52,33 @@ run({_, Options} = Tree, Exercise) ->
         Flushes = [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
                    || #{path := Path, module := Module, pid := Pid} <- Watched,
                       #{Pid := #{terminate_sends := true}} <- [Facts]],
-        Outside = quorate_tree_sources:of_first_states(First, Second, first_states(Tree), Options),
+        {Third, _} = first_states(Tree),
+        Outside = quorate_tree_sources:of_first_states(First, Second, Third, Options),
         {Last, OfRestores} = restore_twice(Tree, Value),
         #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
         Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
                               ++ differences(Value, Last, Problems)),
         {ok, Report#{warnings := Warnings,
-                     hints := lists:uniq(Hints ++ OfRestores ++ Outside) -- Warnings}}
+                     hints := lists:uniq(Hints ++ OfInit ++ OfRestores ++ Outside) -- Warnings}}
     catch
         throw:{?MODULE, Reason} -> {error, Reason}
     end.
 
+%% Returns the states after `init', and hints. Only the very first start may show an outside child.
 %% A failure is left to the start for the exercise, which reports it.
 first_states(Tree) ->
-    Read = fun(Wrapper) -> {ask(Wrapper, checkpoint), ask(Wrapper, info)} end,
-    try with_tree(Tree, undefined, fun() -> ok end, Read) of
-        {{Value, _, _}, #{children := Children}} ->
+    Read = fun(Wrapper, Observer) ->
+                   {Value, _, _} = ask(Wrapper, checkpoint),
+                   #{children := Children} = ask(Wrapper, info),
+                   Facts = quorate_tree_observer:facts(Observer),
+                   {Value, Children, quorate_tree_hints:of_calls(entries(Value), Children, Facts)}
+           end,
+    try observed(Tree, undefined, Read) of
+        {{Value, Children, Hints}, _} ->
             ok = drop_messages_about(local_pids(Children)),
-            quorate_tree_value:states(Value)
+            {quorate_tree_value:states(Value), Hints}
     catch
-        throw:{?MODULE, _} -> []
+        throw:{?MODULE, _} -> {[], []}
     end.
 
 %% An exercise may wait for a child to announce itself, and must not get the pid of an earlier run.

@@ -91,6 +91,9 @@
 -define(FINAL_MS, 10000).
 -define(LOOK_MS, 100).
 
+%% Each call runs these several times.
+-compile({inline, [emit/2, ask/2, wake/2, join/3, is_for_a_child/1, running_until/2]}).
+
 -spec new() -> control().
 new() -> #control{}.
 

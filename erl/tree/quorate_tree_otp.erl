@@ -143,7 +143,7 @@ is_task_of(Caller, Pid) ->
 words(Term) -> erts_debug:flat_size(Term).
 
 %% @doc Returns the array of `counters' that has this reference inside.
--spec counters(reference()) -> {write_concurrency, reference()}.
+-spec counters(Ref) -> {write_concurrency, Ref}.
 counters(Ref) -> {write_concurrency, Ref}.
 
 %% Messages

@@ -12,6 +12,9 @@
 -include("quorate_tree.hrl").
 -include("quorate_tree_call.hrl").
 
+%% Only Elixir's callers ask for keys, and Quorate doesn't depend on Elixir.
+-define(REGISTRY, list_to_existing_atom("Elixir.Registry")).
+
 -type target() :: {child, quorate_tree:child()} | {name, term()}
                 | {key, Registry :: atom(), term()}.
 -type action() :: {call | system | send, term()} | {stop | save, Reason :: term()} | find
@@ -72,7 +75,7 @@ holder({name, Name}) ->
         Pid -> {Pid, undefined}
     end;
 holder({key, Registry, Key}) ->
-    try 'Elixir.Registry':lookup(Registry, Key) of
+    try apply(?REGISTRY, lookup, [Registry, Key]) of
         [Entry] -> Entry;
         _ -> none
     catch

@@ -190,8 +190,8 @@ remedy(reads_configuration, _) ->
     "init reads the configuration, but a restore brings the saved value back; name its field in "
     "the rule {:from_init, fields} of the setting tree_rules";
 remedy(state_from_outside, _) ->
-    "init loads data that the tree changes elsewhere, and a restore would put an older copy over "
-    "it; mark the child as fresh";
+    "init seems to load data that the tree changes elsewhere; if a store that all nodes share has "
+    "the whole state, mark the child as fresh, or else a restore puts an older copy over it";
 remedy(state_too_large, _) ->
     "nothing is saved, because it takes over 64 MiB when shared terms count for each use; keep "
     "less, or mark it as fresh";

@@ -86,12 +86,23 @@ keep(Known) ->
 %% @doc `resting': the reading counts only if the mailbox is empty. `unused': nothing is carried.
 -spec read(frozen | resting | unused, FirstMonitors :: [term()]) -> reading().
 read(Mode, FirstMonitors) ->
-    {#known{waits = Seen} = Updated, #events{loop = Loop}} = update(),
-    Offset = Updated#known.offset + ?ROUNDING_MS,
+    {#known{waits = Seen, ended = Ended} = Known, #events{loop = Loop}} = update(),
     Timeouts = case Mode of
                    unused -> [];
                    _ -> quorate_tree_timeout:read(Loop, Seen)
                end,
+    case process_info(self(), [monitors, links]) of
+        %% Most servers wait for nothing, and each saved call reads one.
+        [{_, []}, {_, Links}] when Mode =/= frozen, Seen =:= #{}, Ended =:= [], Timeouts =:= [] ->
+            ok = keep(Known),
+            #{items => [], history => history(Known), tied => maps:from_keys(Links, true),
+              own => #{}, deadlines => #{}, hints => lists:usort(Known#known.hints)};
+        _ ->
+            read(Mode, FirstMonitors, Timeouts, Known)
+    end.
+
+read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
+    Offset = Updated#known.offset + ?ROUNDING_MS,
     Sorted = lists:sort([{Due, Began, Key, Wait}
                          || {Key, #wait{due = Due, began = Began} = Wait} <- maps:to_list(Seen)]),
     {Running, Links, Monitors, Messages} = look([{Key, Wait} || {_, _, Key, Wait} <- Sorted], Mode),
@@ -114,7 +125,8 @@ read(Mode, FirstMonitors) ->
                 || {How, Due, Id, Term} <- Items, Mode =/= unused],
       history => history(Known), tied => maps:from_keys(Links ++ Untraced, true),
       own => maps:from_keys([Ref || {_, _, Ref, _} <- Items, is_reference(Ref)]
-                            ++ [Ref || {_, #wait{message = Term}} <- Timers, Ref <- tokens(Term)]
+                            ++ [Ref || {_, #wait{message = Term}} <- Timers,
+                                       Ref <- quorate_tree_events:tokens(Term)]
                             ++ Known#known.ended, true),
       deadlines => maps:from_list([{Type, Due + Offset}
                                    || {Due, _, _, #wait{how = behaviour, message = Type}}
@@ -227,9 +239,13 @@ end_cause() ->
         _ -> ok
     end.
 
-merge(#events{waits = New, removed = Removed, ended = Ended} = Events,
-      #known{waits = Before} = Known) ->
-    Waits = maps:merge(Before, quorate_tree_deferred:take()),
+merge(Events, #known{waits = Before} = Known) ->
+    add_events(Events, Known#known{waits = maps:merge(Before, quorate_tree_deferred:take())}).
+
+add_events(Events, Known) when Events =:= #events{} ->
+    Known;
+add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
+           #known{waits = Waits} = Known) ->
     Gone = maps:intersect(Removed, Waits),
     Cancel = fun(Key, Wait, Acc) -> quorate_tree_events:canceled(Wait, map_get(Key, Removed), Acc)
              end,
@@ -253,8 +269,6 @@ with_offset(#known{offset = Before} = Known) ->
 
 references(Waits) ->
     [Ref || {Key, Wait} <- maps:to_list(Waits), Ref <- quorate_tree_events:references(Key, Wait)].
-
-tokens(Message) -> quorate_tree_events:tokens(Message).
 
 %% Internals: reading
 

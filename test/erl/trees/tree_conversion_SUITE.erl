@@ -139,14 +139,15 @@ hints_about_sources(Config) -> on_node(Config, fun() ->
           since => os:system_time(second)}
     end)],
     Write = fun(_) -> counters:add(Rows, 1, 1) end,
-    ?assertEqual([{reads_configuration, [state, header]}, {state_from_outside, [state, row]}],
+    ?assertEqual([{reads_configuration, [state, header]}, {sends_before_restore, []},
+                  {state_from_outside, [state, row]}],
                  check(Children, #{}, fun(Root) ->
                      receive {started, Pid} -> ?assert(is_process_alive(Pid)) end,
                      Write(Root)
                  end)),
     ?assertEqual([], check(Children, #{children => #{a => fresh}}, Write)),
     rules(#{a => {from_init, [header]}}),
-    ?assertEqual([], check(Children, #{}, fun(_) -> ok end))
+    ?assertEqual([{sends_before_restore, []}], check(Children, #{}, fun(_) -> ok end))
 end).
 
 %% With a pause, the hook of their supervisor sees the requests. The fourth worker is started later.

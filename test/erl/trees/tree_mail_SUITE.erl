@@ -280,7 +280,11 @@ too_much_mail(Config) -> on_node(Config, fun() ->
     create([child(a)]),
     Large = binary:copy(<<0:8192>>, 65 * 1024),
     ?assertEqual({ok, ok}, saved(a, [{timer, ?HOUR, Large}, {timer, ?HOUR, small}])),
-    ?assertEqual({[small], [{[a], too_large}]}, {awaited(), hints()})
+    ?assertEqual({[small], [{[a], too_large}]}, {awaited(), hints()}),
+    [begin
+         create([child(a)], Options),
+         ?assertEqual({error, {not_saved, {badarg, Why}}}, saved(a, [{keep, x, {value, Large}}]))
+     end || {Options, Why} <- [{#{}, {limit, size}}, {#{history => true}, state}]]
 end).
 
 %% The timers from before and after the gap are carried. A session is safe from debuggers.
@@ -317,6 +321,7 @@ hints_of_check(Config) -> on_node(Config, fun() ->
              {[timer_before_restore], [{until, os:system_time(millisecond) + ?HOUR, close}], []},
              {[monotonic_time], [{keep, x, {value, erlang:monotonic_time(second) + 60}}], []},
              {[sends_before_restore], [{cast, member(), connected}], []},
+             {[outside_child], [{apply, supervisor, start_child, [Outside, child({c})]}], []},
              {[outside_child], [], [{apply, supervisor, start_child, [Outside, child({b})]}]},
              {[], [], [{apply, logger, error, ["libraries ask whether their processes live"]}]},
              {[process_alive], [], [{apply, erlang, is_process_alive, [self()]}]}]]
