@@ -12,9 +12,6 @@
 -include("quorate_tree.hrl").
 -include("quorate_tree_call.hrl").
 
-%% Only Elixir's callers ask for keys, and Quorate doesn't depend on Elixir.
--define(REGISTRY, list_to_existing_atom("Elixir.Registry")).
-
 -type target() :: {child, quorate_tree:child()} | {name, term()}
                 | {key, Registry :: atom(), term()}.
 -type action() :: {call | system | send, term()} | {stop | save, Reason :: term()} | find
@@ -75,12 +72,15 @@ holder({name, Name}) ->
         Pid -> {Pid, undefined}
     end;
 holder({key, Registry, Key}) ->
-    try apply(?REGISTRY, lookup, [Registry, Key]) of
+    try lookup('Elixir.Registry', Registry, Key) of
         [Entry] -> Entry;
         _ -> none
     catch
         error:_ -> none % that registry doesn't run here
     end.
+
+%% The module is a variable for xref and Dialyzer, which run without Elixir.
+lookup('Elixir.Registry' = Module, Registry, Key) -> Module:lookup(Registry, Key).
 
 %% @doc Returns the term by which the tree's records know a process that was started with the name.
 -spec child(target()) -> quorate_tree:child().
