@@ -16,7 +16,7 @@ all() ->
      words_and_units_as_typed, a_failed_sandbox_shows_its_reason,
      unknown_command, unknown_option, bad_values, no_target, no_cookie, wrong_cookie,
      nobody_there, silent_target, wait_names_the_cause, restarted_target, without_quorum,
-     variables_by_other_names, clean_stop].
+     no_empty_listings_without_quorum, variables_by_other_names, clean_stop].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(cli),
@@ -417,6 +417,18 @@ without_quorum(Config) ->
     {0, _, <<>>} = ask(Config, B, ["status"]),
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     {0, <<>>, <<>>} = ask(Config, A, ["wait", "--timeout", "20"]).
+
+%% A restarted member hasn't applied its log yet, so it would list nothing.
+no_empty_listings_without_quorum(Config) ->
+    Context = ?config(context, Config),
+    [A, B, C] = Members = ?config(members, Config),
+    [ok = quorate_ct:kill_member(Context, M) || M <- Members],
+    _ = quorate_ct:start_member(Context, A),
+    Answers = [ask(Config, A, [Command, "--timeout", "10"]) || Command <- ["sandboxes", "workers"]],
+    [_ = quorate_ct:start_member(Context, M) || M <- [B, C]],
+    {0, <<>>, <<>>} = ask(Config, A, ["wait", "--timeout", "20"]),
+    ?assertMatch([{75, <<>>, _}, {75, <<>>, _}], Answers),
+    [one_line(Error, "quorum") || {_, _, Error} <- Answers].
 
 %% What has no effect is named; what a file of variables has around a value is not
 %% part of it.
