@@ -17,7 +17,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
-     a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold].
+     a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold,
+     a_held_job_goes_back_to_0_8_0].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -68,9 +69,13 @@ nobody_is_charged_twice(Config) ->
     ?awaitMatch([[], [], []], work(Node, [1, 2, 3])),
     ?assertEqual({[charge], [1, 2, 4, 5]}, {on(Node, fun() -> call(1, notes) end), charged(Dir)}).
 
+a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0070b665").
+
+a_held_job_goes_back_to_0_8_0(Config) -> hold_and_go_back(Config, "0c34c2ca").
+
 %% The server has no timer until it starts, which is after a takeover. Its held job then goes
-%% back to the last release.
-a_pending_cutoff_survives_a_takeover(Config) ->
+%% back to an earlier release.
+hold_and_go_back(Config, Release) ->
     Node = start(Config, "a", []),
     on(Node, fun() -> sleep_with_a_past_deadline(1) end),
     Old = cluster(Node),
@@ -91,7 +96,7 @@ a_pending_cutoff_survives_a_takeover(Config) ->
     await_end(Config),
     ok = on(Node, fun() -> call(1, forget) end),
     ok = ct_database:stop(Node),
-    Last = ct_nodes:run_application(boot_old(Config, "last"), old_member()),
+    Last = ct_nodes:run_application(boot_old(Config, "last", Release), old_member(Release)),
     true = await_readiness(Last, ok),
     ?assertEqual({ok, 1}, quorate_ct:call(Last, quorate_server, release_work, [id(1)])),
     ?awaitMatch([j], on(Last, fun() -> call(1, notes) end)).
@@ -212,12 +217,12 @@ nodes_of_0_8_0_prevent_the_hold(Config) ->
          end || Args <- [["store", "accept"], ["store", "adopt", "--cluster", cluster(New)],
                          ["backup", "restore", path(Config, "backups"), "--prefix", "ct"]]]
     end,
-    Worker = boot_old(Config, "worker"),
+    Worker = boot_old(Config, "worker", "0c34c2ca"),
     _ = ct_nodes:run_application(Worker, [{member, {existing, [ct_nodes:own_member(Name)]}}]),
     AreRefused(New),
     ok = quorate_ct:kill_node(Context, Worker),
     ?awaitMatch({error, not_suspect}, Accept()),
-    Old = ct_database:start(Config, "old", old_member()),
+    Old = ct_database:start(Config, "old", old_member("0c34c2ca")),
     ok = ct_nodes:connect([Old, New]),
     true = ct_nodes:await_one([Old, New]),
     ok = ct_nodes:await_member(Old, [New]),
@@ -233,12 +238,12 @@ sleep_with_a_past_deadline(Key) ->
     ok = call(Key, {note, {on_resume, [Timer]}}),
     ct_billing:sleep(Key).
 
-boot_old(Config, Name) ->
-    Ebin = upgrade_release:path("0c34c2ca", "ebin"),
+boot_old(Config, Name, Release) ->
+    Ebin = upgrade_release:path(Release, "ebin"),
     ct_nodes:boot(?config(context, Config), Name, #{ebin => Ebin}).
 
-old_member() ->
-    [{postgres_failover, true}, {daemon_path, upgrade_release:path("0c34c2ca", "priv/quorate")}].
+old_member(Release) ->
+    [{postgres_failover, true}, {daemon_path, upgrade_release:path(Release, "priv/quorate")}].
 
 work(Node, Keys) -> on(Node, fun() -> lists:map(fun ct_billing:work/1, Keys) end).
 
