@@ -7,6 +7,7 @@
 -export([add/2, put/3, prune/2, canceled/3, listed/1, due/2, references/2, tokens/1]).
 -export([caller/1, process/1]).
 
+-include("quorate_tree_otp.hrl").
 -include("quorate_tree_waits.hrl").
 
 %% A state often keeps the reference of a timer that has fired.
@@ -20,7 +21,7 @@
 -spec add(TraceMessage :: tuple(), #events{}) -> #events{}.
 add({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Events) ->
     marked(Mark, Events);
-add({_, _, call, {gen_server, _, _}, Loop, _}, Events) ->
+add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
 add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)
   when is_list(Args) ->
@@ -110,9 +111,9 @@ process(Other) -> Other.
 
 %% @doc The calls of a `library' are left out. Quorate itself adds the timers that it restores.
 -spec caller(Function :: term()) -> user | behaviour | library.
-caller({Module, _, _}) when Module =:= gen_statem; Module =:= gen_server -> behaviour;
+caller({Module, _, _}) when ?SETS_TIMEOUTS(Module) -> behaviour;
 caller({quorate_tree_deferred, send_after, _}) -> user;
-caller({gen, _, _}) -> library;
+caller({?CALL_MODULE, _, _}) -> library;
 caller({Module, _, _}) when is_atom(Module) ->
     case atom_to_binary(Module) of
         <<"quorate_", _/binary>> -> library;

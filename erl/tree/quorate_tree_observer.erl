@@ -17,6 +17,8 @@
                               settings => [{ApplicationOrName :: term(), Value :: term()}],
                               reads_clock => true, terminate_sends => true, atom() => term()}}.
 
+-include("quorate_tree_otp.hrl").
+
 -define(WRITES, [insert, insert_new, update_counter, update_element]).
 -define(CLOCKS, [{os, system_time}, {os, timestamp}, {erlang, system_time}, {erlang, timestamp},
                  {erlang, universaltime}, {erlang, localtime}]).
@@ -162,7 +164,7 @@ note({_, _, call, _, {_, _, _} = Caller, _}, Own) when not is_map_key(restored, 
         _ -> Own
     end;
 note({_, _, call, Function, {Args, Caller}, At}, Own)
-  when is_list(Args), element(1, Function) =/= gen_server ->
+  when is_list(Args), Function =/= ?LOOP_FUNCTION ->
     case quorate_tree_events:caller(Caller) of
         user -> call(Function, Args, At div 1000000, Own#{Function => called});
         _ -> Own

@@ -17,6 +17,8 @@
 
 -export_type([kind/0, event/0, message/0, loop/0, timeouts/0, machine/0, call_event/0]).
 
+-include("quorate_tree_otp.hrl").
+
 -dialyzer({no_improper_lists, [system/1, send_call/3, send_system/2, fail_call/2, loop_pattern/0]}).
 
 -type call_event() :: {call, gen_server:from(), Request :: term()} | {reply, gen_server:from()}
@@ -278,8 +280,7 @@ call_function() -> {gen, do_call, 4}.
 %% state, at each {@link send_function/2}.
 -spec loop_pattern() -> quorate_tree_trace:pattern().
 loop_pattern() ->
-    {{gen_server, system_replace_state, 2},
-     [{['_', ['$1', '_' | '$2']], [], [{message, {{'$1', '$2'}}}]}]}.
+    {?LOOP_FUNCTION, [{['_', ['$1', '_' | '$2']], [], [{message, {{'$1', '$2'}}}]}]}.
 
 -spec loop(Reported :: term()) -> loop() | none.
 loop({Name, [Module, Ms, HibernateAfter]}) when is_integer(Ms) ->

@@ -7,6 +7,12 @@
 %% To quorate_tree_otp:send_call/3.
 -define(REPLY(Ref, Reply), {[alias | Ref], Reply}).
 
+%% In traces: the function of quorate_tree_otp:loop_pattern/0, the modules that set the timers for
+%% timeouts, and the one that sets the monitors of calls.
+-define(LOOP_FUNCTION, {gen_server, system_replace_state, 2}).
+-define(SETS_TIMEOUTS(Module), (Module =:= gen_statem orelse Module =:= gen_server)).
+-define(CALL_MODULE, gen).
+
 %% Private modules of Elixir's `Registry'.
 -define(REGISTRY_SUPERVISOR, 'Elixir.Registry.Supervisor').
 -define(REGISTRY_PARTITION, 'Elixir.Registry.Partition').
