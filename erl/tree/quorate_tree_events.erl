@@ -21,6 +21,8 @@
 -spec add(TraceMessage :: tuple(), #events{}) -> #events{}.
 add({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Events) ->
     marked(Mark, Events);
+add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
+    Events#events{started = Now};
 add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
 add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)

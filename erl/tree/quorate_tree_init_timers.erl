@@ -33,18 +33,21 @@ kind(Message) -> kind(Message, 2).
 -spec hash(Message :: term()) -> integer().
 hash(Message) -> erlang:phash2(quorate_tree_terms:mask(Message)).
 
-%% @doc Begins with the timers from before the process had its hook, and when each was set and due.
-%% Nobody saw their causes, so a new kind succeeds the timers that were due before it was set.
--spec new([{Message :: term(), Set :: integer(), Due :: integer()}], history()) -> history().
+%% @doc Begins with the timers from before the process had its hook, and when each was set and
+%% fired. Nobody saw their causes, so a new kind succeeds the timers that fired before it was set.
+%% A timer that `init' itself has set has no cause, however long that took.
+-spec new([{Message :: term(), Set :: integer() | init, Fired :: integer() | never}], history()) ->
+          history().
 new([], Seen) ->
     Seen;
 new(Timers, Seen) ->
-    Sorted = lists:sort([{kind(Message), Set, Due, Message} || {Message, Set, Due} <- Timers]),
+    Sorted = lists:sort([{kind(Message), {Set =/= init, Set}, Fired, Message}
+                         || {Message, Set, Fired} <- Timers]),
     First = lists:sublist(lists:ukeysort(1, Sorted), ?KINDS_MAX),
     lists:foldl(fun({Message, Cause}, History) -> began(Message, {Cause}, History) end,
                 Seen#{init => [{Kind, hash(Message)} || {Kind, _, _, Message} <- Sorted]},
-                [{Message, Cause} || {_, Set, _, Message} <- First, {Cause, _, Due, _} <- First,
-                                     Due < Set]).
+                [{Message, Cause} || {_, {true, Set}, _, Message} <- First,
+                                     {Cause, _, Fired, _} <- First, Fired =/= never, Fired < Set]).
 
 -spec began(Message :: term(), Cause :: {kind()} | none, history()) -> history().
 began(Message, Cause, Before) ->

@@ -69,7 +69,7 @@ patterns() ->
     Caller = [{'_', [], [{message, {caller}}]}],
     for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS],
         quorate_tree_trace:arguments())
-        ++ for([{proc_lib, init_ack} | ?CLOCKS], Caller)
+        ++ for(?CLOCKS, Caller)
         ++ for([{ets, Name} || Name <- ?WRITES],
                [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]]).
 

@@ -41,6 +41,7 @@ patterns() ->
     IsCall = {'=:=', {caller}, {const, quorate_tree_otp:call_function()}},
     Unless = [{Head, [], [{message, {map_get, IsCall, #{true => false, false => '$1'}}}]}
               || {Head, _, _} <- First],
+    Started = [{'_', [], [{message, started}]}],
     Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
     [{{Module, Name, Arity}, case {Module, Name, Arity} of
                                  {erlang, send_after, 3} -> [Probe | arguments()];
@@ -56,6 +57,7 @@ patterns() ->
             {{timer, cancel, 1}, First}, {{?MODULE, mark, 1}, First},
             {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
                                   {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]},
+            {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
             quorate_tree_otp:loop_pattern()].
 
 %% @doc Returns the match specification that reports arguments, caller and result.

@@ -22,7 +22,7 @@ cases() ->
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
      sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
      a_revert_keeps_the_time_left, work_waits_for_the_state, a_root_exits_before_its_restore,
-     an_idle_tree_is_not_written, carry_state, format_2].
+     a_slow_init_has_no_successors, an_idle_tree_is_not_written, carry_state, format_2].
 
 each_timer_fires_once(Config) -> on_node(Config, fun() ->
     create([child(a)]),
@@ -194,6 +194,19 @@ a_revert_keeps_the_time_left(Config) -> on_node(Config, fun() ->
     timer:sleep(50),
     lose(),
     ?assertMatch([{_, ring, At}] when abs(At - Later) < 10, waits())
+end).
+
+%% The first timer is due before the second is set, but hasn't caused it.
+a_slow_init_has_no_successors(Config) -> on_node(Config, fun() ->
+    Rest = [{sleep, 5}, {timer, ?HOUR, late}],
+    [begin
+         create([child(a, Init, #{rest => Rest}), child(slow, [{sleep, 30}], #{})]),
+         seen(a, connect),
+         cycle(),
+         seen(a, connect),
+         ?assertEqual([late], awaited())
+     end || Init <- [[{timer, 0, connect} | Rest], [{deferred, 0, connect} | Rest],
+                     [{deferred, 0, connect}, {then, {continue, rest}}]]]
 end).
 
 work_waits_for_the_state(Config) -> on_node(Config, fun() ->
