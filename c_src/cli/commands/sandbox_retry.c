@@ -142,22 +142,22 @@ static enum cli_exit retry_each(struct client *client, struct bytes ids)
                                : code;
 }
 
-int sandbox_retry_run(const struct options *options)
+static enum cli_exit retry_all(struct client *client)
 {
-    struct client client;
     enum cli_exit code;
     struct buf ids;
 
-    if (options->local.all == 0) {
-        return client_run(options);
-    }
-    ask_init(&client, options);
     buf_init(&ids, ASK_RESULT_SIZE_MAX);
-    code = find_failed(&client, &ids);
+    code = find_failed(client, &ids);
     if (code == CLI_EXIT_OK) {
-        code = retry_each(&client, buf_bytes(&ids));
+        code = retry_each(client, buf_bytes(&ids));
     }
     buf_close(&ids);
-    ask_close(&client);
-    return (int)code;
+    return code;
+}
+
+int sandbox_retry_run(const struct options *options)
+{
+    return options->local.all == 0 ? client_run(options)
+                                   : client_run_with(options, retry_all);
 }

@@ -9,9 +9,7 @@
 
 static void note_exit(struct node *node, struct bytes name, uint64_t lease)
 {
-    struct worker *worker = registry_worker(&node->machine.registry, name);
-    struct worker_local *local =
-        worker == NULL ? NULL : worker_local(node, worker);
+    struct worker_local *local = peer_reports_worker(node, name);
 
     if (local != NULL) {
         local->exited_lease = lease;
