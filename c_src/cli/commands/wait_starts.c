@@ -6,8 +6,6 @@
 #include "cluster/members.h"
 #include "store/clock.h"
 
-#include <stdio.h>
-
 enum {
     /* A state that has failed needs a moment to try the other workers. */
     FAILING_MS = 3000,
@@ -73,10 +71,11 @@ static enum cli_exit move_samples(struct client *client, struct bytes plan)
     result = term_untag(buf_bytes(&client->answer), "ok");
     if (code == CLI_EXIT_OK && term_get_u64(result, "moved") == 0 &&
         term_count(term_get(result, "outdated")) == 0) {
-        (void)fputs("quorate: no sandbox has moved to the worker to try its "
-                    "code; that needs the right to manage, and rebalancing "
-                    "must not be paused\n",
-                    stderr);
+        buf_printf(&client->why,
+                   "no sandbox has moved to the worker to try its code; that "
+                   "needs the right to manage and free capacity there, and "
+                   "rebalancing must not be paused");
+        return CLI_EXIT_TEMPFAIL;
     }
     return code;
 }

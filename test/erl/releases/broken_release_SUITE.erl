@@ -41,6 +41,11 @@ three_nodes(Config) ->
 two_nodes(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
     Broken = replace(Config, A, broken_room, [B]),
+    ok = quorate_ct:call(B, quorate, pause_moves, [60000]),
+    {Code, _, Why} = ct_fleet:cli(?config(context, Config), Broken,
+                                  ["wait", "--for", "starts", "--timeout", "8"]),
+    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, "no sandbox has moved"), Why}),
+    ok = quorate_ct:call(B, quorate, resume_moves, []),
     ok = refuses(Config, Broken),
     ok = all_answer(B),
     Fixed = passes(Config, replace(Config, Broken, fixed, [B])),
