@@ -162,12 +162,24 @@ with_patches(Id, Epoch, State, Timeout, Write) ->
 %% change it from that of a plain write to that of a chain.
 -spec too_large(quorate:id()) -> {error, {badarg, state | {limit, size}}}.
 too_large(Id) ->
-    case quorate_chain:is_chained(maps:remove(patches, quorate_chain_writer:options(Id))) of
+    case quorate_chain:is_chained(maps:remove(patches, quorate_chain_writer:options(Id)))
+        orelse has_asked_for_patches(Id) of
         true -> {error, {badarg, state}};
         false -> {error, {badarg, {limit, size}}}
     end.
 
 %% Internals: chained sandboxes
+
+has_asked_for_patches(Id) ->
+    case quorate_client:read(quorate, specification, [Id]) of
+        {ok, #{spec := Spec}} ->
+            case quorate_tree_spec:unwrap(Spec) of
+                {ok, _, #{patches := true}} -> true;
+                _ -> false
+            end;
+        {error, _} ->
+            false
+    end.
 
 is_chained({ok, Counters}) -> quorate_node_table:is_chained(Counters);
 is_chained(error) -> false.

@@ -284,7 +284,13 @@ too_much_mail(Config) -> on_node(Config, fun() ->
     [begin
          create([child(a)], Options),
          ?assertEqual({error, {not_saved, {badarg, Why}}}, saved(a, [{keep, x, {value, Large}}]))
-     end || {Options, Why} <- [{#{}, {limit, size}}, {#{history => true}, state}]]
+     end || {Options, Why} <- [{#{}, {limit, size}}, {#{history => true}, state},
+                               {#{patches => true}, state}]],
+    create([child(a)]),
+    ok = quorate:change_sandbox(tree, #{patches => true}),
+    ok = quorate:change_sandbox(tree, #{tree => #{save_calls => true}}),
+    cycle(),
+    ?assertEqual({error, {not_saved, {badarg, state}}}, saved(a, [{keep, x, {value, Large}}]))
 end).
 
 %% The timers from before and after the gap are carried. A session is safe from debuggers.
