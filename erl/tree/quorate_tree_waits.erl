@@ -40,8 +40,8 @@ first(Wrapper) ->
                      end, maps:merge(Seen, quorate_tree_deferred:take())),
     Timers = maps:filter(fun(_, Wait) -> is_own(Wait) orelse Wait#wait.how =:= given end, Waits),
     Now = erlang:monotonic_time(nanosecond),
-    Due = [{Message, set_at(Began, Events), fired_at(Ref, At)}
-           || {Ref, #wait{message = Message, began = Began, due = At}} <- maps:to_list(Timers)]
+    Due = [{Message, set_at(Began, Events), fired_at(Ref, Wait)}
+           || {Ref, #wait{message = Message, began = Began} = Wait} <- maps:to_list(Timers)]
         ++ [{Message, quorate_tree_events:due(Now, 0), quorate_tree_events:due(Now, 0)}
             || Message <- quorate_tree_timeout:first(Events#events.loop)],
     History = quorate_tree_init_timers:new(Due, Events#events.history),
@@ -236,11 +236,11 @@ mark_cause(Event, Last, Unseen) ->
 set_at(Began, #events{started = Started}) when is_integer(Started), Began =< Started -> init;
 set_at(Began, _) -> quorate_tree_events:due(Began, 0).
 
-%% A deferred timer can be due without having fired.
-fired_at(Ref, Due) ->
-    case erlang:read_timer(Ref) of
-        false -> Due;
-        _ -> never
+%% A deferred timer can be due without having fired, and a message that waits has caused nothing.
+fired_at(Ref, #wait{due = Due} = Wait) ->
+    case erlang:read_timer(Ref) =:= false andalso not is_in_mailbox({Ref, Wait}) of
+        true -> Due;
+        false -> never
     end.
 
 end_cause() ->

@@ -22,7 +22,8 @@ cases() ->
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
      sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
      a_revert_keeps_the_time_left, work_waits_for_the_state, a_root_exits_before_its_restore,
-     a_slow_init_has_no_successors, an_idle_tree_is_not_written, carry_state, format_2].
+     a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
+     an_idle_tree_is_not_written, carry_state, format_2].
 
 each_timer_fires_once(Config) -> on_node(Config, fun() ->
     create([child(a)]),
@@ -207,6 +208,18 @@ a_slow_init_has_no_successors(Config) -> on_node(Config, fun() ->
          ?assertEqual([late], awaited())
      end || Init <- [[{timer, 0, connect} | Rest], [{deferred, 0, connect} | Rest],
                      [{deferred, 0, connect}, {then, {continue, rest}}]]]
+end).
+
+%% Only at the first start does the timer fire during `handle_continue', which then sets another.
+a_slow_continue_has_no_successors(Config) -> on_node(Config, fun() ->
+    persistent_term:put(is_slow, true),
+    Rest = [{if_set, is_slow, {sleep, 1100}}, {timer, ?HOUR, late}],
+    create([child(a, [{timer, 1000, connect}, {then, {continue, rest}}], #{rest => Rest})]),
+    seen(a, connect),
+    persistent_term:erase(is_slow),
+    cycle(),
+    seen(a, connect),
+    ?assertEqual([late], awaited())
 end).
 
 work_waits_for_the_state(Config) -> on_node(Config, fun() ->
