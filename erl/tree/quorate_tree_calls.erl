@@ -16,7 +16,7 @@
 %% can be `done' at once, or wait `behind' another.
 -spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
           {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
-           | {done, term()} | {error, no_child | ambiguous}, #wrapper{}}.
+           | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
 deliver(#call{request = {root, Request}} = Call, _, #wrapper{tree = Tree} = Wrapper) ->
     {send(address(Tree#tree.root), Request, Call, 0), Wrapper};
 deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
@@ -24,7 +24,17 @@ deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} 
 deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
     case quorate_tree_control:is_behind(Call, Control) of
         true -> {behind, Wrapper};
-        false -> {relay(Call, IsUpdated, Wrapper), Wrapper}
+        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
+    end;
+%% A rollback since the stop may have brought the process back.
+deliver(#call{saves_stop_of = Relay} = Call, IsUpdated, #wrapper{stops = Stops} = Before)
+  when is_map_key(Relay, Stops) ->
+    {Root, Rest} = maps:take(Relay, Stops),
+    Wrapper = Before#wrapper{stops = Rest},
+    case {IsUpdated andalso is_whole(true, Before), root(Before)} of
+        {false, _} -> {restarting, Before};
+        {true, Root} -> deliver(Call, true, Wrapper);
+        {true, _} -> {{error, {ended, rolled_back}}, Wrapper}
     end;
 deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
     {begin_call(Call, 0, Wrapper), Wrapper};
@@ -131,6 +141,14 @@ relay(#call{request = {call, Target, _}, is_saved = IsSaved} = Call, IsUpdated, 
         true -> restarting;
         false -> pass(Found, Call)
     end.
+
+note_stop({ok, _, _, _} = Result, #call{request = {call, _, {stop, _}}} = Call, Wrapper) ->
+    #relayed{id = {Relay, _}} = Call#call.relayed,
+    {Result, Wrapper#wrapper{stops = (Wrapper#wrapper.stops)#{Relay => root(Wrapper)}}};
+note_stop(Result, _, Wrapper) ->
+    {Result, Wrapper}.
+
+root(#wrapper{tree = #tree{root = #proc{pid = Pid}}}) -> Pid.
 
 pass({ok, {Pid, KnowsAliases}, Value}, #call{request = {call, _, Action}, relayed = Relayed}) ->
     Began = quorate_tree_hook:now(),

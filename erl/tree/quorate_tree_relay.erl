@@ -242,8 +242,8 @@ answered({?TAG, retry}, Mail, #relay{queue = Queue} = Relay) ->
     close(Relay#relay{queue = [Mail | Queue]}); % closed/1 restores the order
 answered({?TAG, {stopped, Reply, IsCause}}, Mail, #relay{stopped = Stopped} = Relay) ->
     close(Relay#relay{stopped = [{Mail, Reply, IsCause} | Stopped]});
-%% `gen_server:stop/1' goes on to wait for the exit of the pid that it has. A failure of a saved
-%% call would roll the tree back, so the save is a second request.
+%% `gen_server:stop/1' then waits for the exit of the pid that it has. A failure of a saved call
+%% would roll the tree back, so the save is a second request.
 answered({?TAG, {error, {ended, Why}}}, #mail{action = {stop, Reason}} = Mail, Relay)
   when Why =/= rolled_back ->
     ok = set_status(leaving, Relay),

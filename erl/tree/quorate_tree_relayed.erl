@@ -34,8 +34,8 @@ request(MailId, Sender, Target, Action) ->
 
 -spec to_call(gen_server:from(), {relayed, pid() | unknown, tuple()},
               quorate_tree_spec:options()) -> #call{}.
-to_call(From, {relayed, Sender, {_, _, _, {save, _}}}, Options) ->
-    #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS,
+to_call(From, {relayed, Sender, {{Relay, _}, _, _, {save, _}}}, Options) ->
+    #call{from = From, request = {run, {timer, sleep, [0]}}, ms = ?SAVED_MS, saves_stop_of = Relay,
           is_saved = maps:get(save_calls, Options, false) =/= false andalso not is_own(Sender)};
 to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Options) ->
     Caller = case Sender of

@@ -16,6 +16,8 @@
          quick = none :: quorate_tree_quick:quick(),
          is_too_large = false :: boolean(),        % that snapshot lacks a state for this reason
          rollbacks = 0 :: non_neg_integer(),
+         %% The relays that have stopped a process and have yet to save that, with the root then.
+         stops = #{} :: #{binary() => pid()},
          reported :: quorate_tree_report:summary() | undefined,
          index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,
          freeze = none :: quorate_freeze:freeze() | none,

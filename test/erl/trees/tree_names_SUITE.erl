@@ -15,7 +15,8 @@
 cases() ->
     [names_reach_their_processes, absent_names, a_pid_lasts_as_long_as_its_tree,
      a_restarted_child_has_its_state, messages_keep_their_order, a_slow_call_delays_nobody,
-     calls_are_saved, a_stop_is_saved, failures_exit_the_caller, a_call_stops_the_root,
+     calls_are_saved, a_stop_is_saved, a_rollback_undoes_a_stop, failures_exit_the_caller,
+     a_call_stops_the_root,
      a_restarted_root_acknowledges_no_lost_change, casts_by_id, nothing_remains].
 
 names_reach_their_processes(Config) -> on_node(Config, fun() ->
@@ -135,6 +136,27 @@ a_stop_is_saved(Config) -> on_node(Config, fun() ->
          ct_trees:lose(),
          ?assertEqual(undefined, where(a))
      end || Stop <- [fun gen_server:stop/1, fun(Pid) -> supervisor:terminate_child(?ROOT, Pid) end]]
+end).
+
+%% The relay learns of the exit only after the rollback.
+a_rollback_undoes_a_stop(Config) -> on_node(Config, fun() ->
+    ct_trees:create([(ct_plant:named(name(Key), 0))#{id := Key, restart => transient}
+                     || Key <- [a, b]], #{tree => #{save_calls => true}}),
+    {Relay, Child} = {where(a), ct_trees:pid(a)},
+    ?assertEqual(1, call(a, add)),
+    Wait = barrier(),
+    ok = gen_server:cast(Child, fun(N) -> Wait(), N end),
+    Child = reached(),
+    Stop = async(fun() -> catch gen_server:stop(Relay) end),
+    ?awaitMatch([_], [Each || {system, _, {terminate, _}} = Each
+                                  <- element(2, process_info(Child, messages))]),
+    true = erlang:suspend_process(Relay),
+    Child ! go,
+    ?awaitMatch(false, is_process_alive(Child)),
+    ?assertExit({boom, _}, call(b, fun(_) -> exit(boom) end)),
+    ?awaitMatch({ok, #{rollbacks := 1}}, quorate_tree:info(tree)),
+    true = erlang:resume_process(Relay),
+    ?assertMatch({'EXIT', {rolled_back, _}}, result(Stop))
 end).
 
 failures_exit_the_caller(Config) -> on_node(Config, fun() ->
