@@ -4,6 +4,7 @@
 -module(outbox_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -import(ct_outbox, [act/3, call/2, send/2, set/2, id/1, items/1, await/3, sleep/1, finding/2, job/2,
@@ -135,6 +136,9 @@ without_the_callback(Config) -> on(Config, fun() ->
     set(failing, [b]),
     act(Sender, [sent], [{send, {ct_outbox, 2}, Item, ?ONCE} || Item <- [poison, b]]),
     await(work, Sender, [{message, waiting}, {message, waiting}]),
+    %% A worker that has just attached wakes the servers with stuck messages, for their findings.
+    [?awaitMatch(idle, sys:get_state({quorate_stuck_work, Node}))
+     || is_alive(), #{node := Node} <- ?config(workers, Config)],
     sleep(Sender),
     {ok, [#{at := At} | _]} = quorate_server:work(Sender),
     ?assert(At > quorate_server:now() + 3000000),
