@@ -76,10 +76,18 @@ first_states(Tree) ->
     try observed(Tree, undefined, Read) of
         {{Value, Children, Hints}, _} ->
             ok = drop_messages_about(local_pids(Children)),
-            {quorate_tree_value:states(Value), Hints}
+            {steady_states(Value), Hints}
     catch
         throw:{?MODULE, _} -> {[], []}
     end.
+
+%% A timer that is about to fire may have fired already when another start is read.
+steady_states(Value) ->
+    Soon = os:system_time(millisecond) + ?SETTLE_MS,
+    Changing = [Path || {Path, Entry} <- entries(Value),
+                        quorate_tree_pending:next_due(Entry) =< Soon],
+    [State || #{path := Path} = State <- quorate_tree_value:states(Value),
+              not lists:member(Path, Changing)].
 
 %% An exercise may wait for a child to announce itself, and must not get the pid of an earlier run.
 drop_messages_about(Pids) ->
