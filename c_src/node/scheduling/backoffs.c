@@ -12,6 +12,7 @@
 enum {
     LONG_MS = 1000,
     ASK_AGAIN_MS = 5000,
+    OTHERS_MS = 2000, /* for their answers; a worker of 0.9.0 gives none */
 };
 
 /* Codes share a list with leases, which are far smaller. */
@@ -100,8 +101,7 @@ bool backoffs_are_long(const struct node *node)
 static bool offer_code(const struct node *node, struct sandbox_local *local,
                        const struct worker *worker, uint64_t code)
 {
-    if (local == NULL || local->tried.count == 0 ||
-        has_tried(local, code | CODE_BIT)) {
+    if (local->tried.count == 0 || has_tried(local, code | CODE_BIT)) {
         return false;
     }
     note_tried(local, code | CODE_BIT);
@@ -113,27 +113,78 @@ static bool offer_code(const struct node *node, struct sandbox_local *local,
     return true;
 }
 
+/* Offers the code to the sandboxes that have tried this worker, or to all. */
+static void offer_to_unplaced(const struct node *node,
+                              const struct worker *worker, bool is_for_all)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct worker_local *own = worker->user_data;
+    uint32_t ended = 0;
+
+    for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
+        LIST_FOREACH (item, &registry->unplaced[i]) {
+            struct sandbox_local *local =
+                LIST_ENTRY(item, struct sandbox, worker_link)->user_data;
+
+            if (local != NULL &&
+                (is_for_all || has_tried(local, worker->lease))) {
+                ended += offer_code(node, local, worker, own->code);
+            }
+        }
+    }
+    if (ended > 0) {
+        log_line(LOG_INFO, "backoffs_ended", "worker=%.*s sandboxes=%u",
+                 (int)worker->name.size, (const char *)worker->name.data,
+                 (unsigned)ended);
+    }
+}
+
 void backoffs_take_code(struct node *node, struct bytes name, uint64_t code)
 {
-    struct registry *registry = &node->machine.registry;
-    struct worker *worker = registry_worker(registry, name);
+    struct worker *worker = registry_worker(&node->machine.registry, name);
     struct worker_local *local = worker == NULL ? NULL : worker->user_data;
-    uint32_t ended = 0;
 
     if (local == NULL || local->code_asked_lease != worker->lease) {
         return;
     }
     local->code = code;
     local->code_lease = worker->lease;
-    for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
-        LIST_FOREACH (item, &registry->unplaced[i]) {
-            ended += offer_code(
-                node, LIST_ENTRY(item, struct sandbox, worker_link)->user_data,
-                worker, code);
+    local->code_offer_ms = node->now_ms + OTHERS_MS;
+    offer_to_unplaced(node, worker, false);
+}
+
+static bool are_codes_known(const struct map *workers)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(workers, &position)) != NULL) {
+        const struct worker_local *local = worker->user_data;
+
+        if (is_open(worker) && local != NULL &&
+            local->code_lease != worker->lease) {
+            return false;
         }
     }
-    if (ended > 0) {
-        log_line(LOG_INFO, "backoffs_ended", "worker=%.*s sandboxes=%u",
-                 (int)name.size, (const char *)name.data, (unsigned)ended);
+    return true;
+}
+
+/* Until the other workers have answered, a code may be one that has failed. */
+void backoffs_offer_codes(const struct node *node)
+{
+    const struct map *workers = &node->machine.registry.workers;
+    bool are_known = are_codes_known(workers);
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(workers, &position)) != NULL) {
+        struct worker_local *local = worker->user_data;
+
+        if (local != NULL && local->code_lease == worker->lease &&
+            local->code_offer_ms != 0 &&
+            (are_known || node->now_ms >= local->code_offer_ms)) {
+            local->code_offer_ms = 0;
+            offer_to_unplaced(node, worker, true);
+        }
     }
 }

@@ -109,6 +109,8 @@ bool backoffs_are_long(const struct node *node);
 /* Returns whether to ask this worker now. */
 bool backoffs_ask_for_code(struct node *node, struct worker *worker);
 void backoffs_take_code(struct node *node, struct bytes name, uint64_t code);
+/* Ends the backoffs of the sandboxes that haven't tried the codes taken. */
+void backoffs_offer_codes(const struct node *node);
 
 /* Returns whether a worker is drained, and none of its sandboxes is leaving. */
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);

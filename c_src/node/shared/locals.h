@@ -91,6 +91,7 @@ struct worker_local {
     uint64_t code_lease;
     uint64_t code_asked_lease;
     uint64_t code_asked_ms;
+    uint64_t code_offer_ms; /* the latest time to end backoffs; 0: done */
     uint32_t suspects;      /* leader: sandboxes on probation there */
     uint32_t suspects_max;  /* leader: the smallest batch size of these */
     uint32_t row;           /* of the worker in the table of node/scheduling/ */

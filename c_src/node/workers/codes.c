@@ -47,8 +47,11 @@ void codes_tick(struct node *node)
     struct worker *worker;
     size_t position = 0;
 
-    while (backoffs_are_long(node) &&
-           (worker = map_next(workers, &position)) != NULL) {
+    if (!backoffs_are_long(node)) {
+        return;
+    }
+    backoffs_offer_codes(node);
+    while ((worker = map_next(workers, &position)) != NULL) {
         const struct survey_config survey = {.question = OF_ATOM("code"),
                                              .worker = worker,
                                              .deadline_ms =

@@ -47,6 +47,7 @@ a_crash_loop_backs_off(Config) ->
         length(Times) >= 6 andalso {true, Times}
     end),
     ?assert(lists:nth(6, Starts) - lists:nth(5, Starts) >= 1500),
+    ?assertNot(is_logged("backoffs_ended", Config)), % both workers have the same code
     ?assertMatch([#{detail := <<"failed ", _:1/binary, " times in a row: \"loop\"">>}],
                  findings(sandbox_crash_loop, Config)),
     ?assert(is_logged("sandbox_start_failed id=\"loop\".* crashes=3 reason=\"'no_luck'\"", Config)),
