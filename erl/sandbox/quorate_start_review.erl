@@ -39,15 +39,19 @@ verdict() ->
     end.
 
 %% @doc Runs on each worker. A server loads its state only when it is used, so the workers that have
-%% the code `Tried' first make theirs load.
+%% the code `Tried' first make theirs load. `loading' counts those that haven't answered, which may
+%% merely be busy. `in_load' has the ones among them whose load has begun and not ended.
 -spec failures(Tried :: code() | none) ->
-          #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer()}.
+          #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer(),
+            in_load := [quorate:id()]}.
 failures(Tried) ->
     Code = quorate_code_identity:get(),
-    Servers = [Pid || Code =:= Tried, {Id, Pid, _} <- quorate_server_table:uses(),
-                      not quorate_start_failures:has(Id)],
-    Loading = length([timeout || timeout <- load(Servers)]),
-    #{code => Code, rows => quorate_start_failures:list(), loading => Loading}.
+    Servers = [Server || Code =:= Tried, {Id, _, _} = Server <- quorate_server_table:uses(),
+                         not quorate_start_failures:has(Id)],
+    Answers = load([Pid || {_, Pid, _} <- Servers]),
+    Late = [Server || {Server, timeout} <- lists:zip(Servers, Answers)],
+    #{code => Code, rows => quorate_start_failures:list(), loading => length(Late),
+      in_load => [Id || {Id, _, Use} <- Late, quorate_server_use:is_loading(Use)]}.
 
 %% @doc Runs on each worker, and returns those of the sandboxes that run there with their states.
 -spec working([quorate:id()]) -> [quorate:id()].
@@ -151,6 +155,7 @@ compare({Same, Others}) ->
                                                 Reason =/= none]),
     #{workers => [Node || #{node := Node} <- Same],
       loading => lists:sum([Count || #{loading := Count} <- Same]),
+      in_load => example([{Id, timeout} || #{in_load := Late} <- Same, Id <- Late]),
       failed => length(Failed),
       example => example(Failed)}.
 

@@ -145,6 +145,7 @@ enum cli_exit wait_starts_look(struct client *client,
         cells_fill(&client->why, report,
                    "{worker} doesn't answer, or its release of Quorate is too "
                    "old to report failed starts");
+        buf_clear(&client->answer); /* it counts as a timeout */
     } else if (term_has(review, "silent")) {
         cells_fill(&client->why, report, "{worker} gets no answer from ");
         cell_names(&client->why, review, "silent");
@@ -154,6 +155,11 @@ enum cli_exit wait_starts_look(struct client *client,
         }
         starts->is_final = clock_now_ms() >= starts->failing_ms + FAILING_MS;
         explain_failures(&client->why, report);
+    } else if (term_has(term_get(review, "in_load"), "id")) {
+        cells_fill(&client->why, term_get(review, "in_load"),
+                   "server {id} is still loading its state under the new code, "
+                   "and may hang. Stop no further node; deploy a fix or the "
+                   "earlier release");
     } else {
         starts->failing_ms = 0;
         return await_outcomes(client, starts, report, was_clean);

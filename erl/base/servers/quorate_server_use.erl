@@ -5,7 +5,7 @@
 -module(quorate_server_use).
 
 -export([new/0, own/0, busy/0, waits/3, used/0, idle/1, ran_at/1, postpone/2]).
--export([mark_if_busy/1, offer/0, take/1]).
+-export([mark_if_busy/1, put_loading/1, is_loading/1, offer/0, take/1]).
 
 -export_type([use/0, state/0, offer/0]).
 
@@ -21,6 +21,7 @@
 -define(STATE, 1).
 -define(USED_AT, 2).
 -define(RAN_AT, 3).
+-define(LOADING, 4).
 -define(FOREVER, (1 bsl 58)).
 %% Values of the state. A positive value is that of `has_ids'.
 -define(IDLE, 0).
@@ -35,7 +36,7 @@
 %% @doc Returns the record of the calling process.
 -spec new() -> use().
 new() ->
-    Use = atomics:new(3, [{signed, true}]),
+    Use = atomics:new(4, [{signed, true}]),
     ok = atomics:put(Use, ?STATE, ?STARTING),
     ok = postpone(Use, ?START_MS),
     _ = put(?MODULE, Use),
@@ -111,6 +112,14 @@ mark_if_busy(Use) ->
         ?STARTING -> still_busy;
         _ -> waiting
     end.
+
+%% @doc Notes whether the calling server is loading a saved state, for quorate_start_review.
+-spec put_loading(boolean()) -> ok.
+put_loading(true) -> atomics:put(own(), ?LOADING, 1);
+put_loading(false) -> atomics:put(own(), ?LOADING, 0).
+
+-spec is_loading(use()) -> boolean().
+is_loading(Use) -> atomics:get(Use, ?LOADING) =:= 1.
 
 %% @doc Returns an offer to end. The server takes it to accept, and its sandbox to withdraw it.
 -spec offer() -> offer().

@@ -109,6 +109,7 @@ source(#server{data = #data{store = Store}}) ->
 
 load_new(Meta, Server) ->
     What = source(Server),
+    ok = quorate_server_use:put_loading(What =:= load),
     {Outcome, _} = Result =
         case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
             {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
@@ -117,6 +118,7 @@ load_new(Meta, Server) ->
             {{ok, {error, Reason}}, Next} -> refused(Reason, Next);
             {Error, Next} -> failed(Error, Next)
         end,
+    ok = quorate_server_use:put_loading(false),
     ok = quorate_server_health:loaded(What, Outcome, Server#server.id),
     Result.
 

@@ -42,9 +42,7 @@ two_nodes(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
     Broken = replace(Config, A, broken_room, [B]),
     ok = quorate_ct:call(B, quorate, pause_moves, [60000]),
-    {Code, _, Why} = ct_fleet:cli(?config(context, Config), Broken,
-                                  ["wait", "--for", "starts", "--timeout", "8"]),
-    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, "no sandbox has moved"), Why}),
+    ok = gives_up(Config, Broken, "no sandbox has moved"),
     ok = quorate_ct:call(B, quorate, resume_moves, []),
     ok = refuses(Config, Broken),
     ok = all_answer(B),
@@ -57,8 +55,10 @@ two_nodes(Config) ->
 
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
-    ok = refuses(Config, replace(Config, A, broken_cart, [B])),
-    ok = all_answer(B).
+    Broken = replace(Config, A, broken_cart, [B]),
+    ok = refuses(Config, Broken),
+    ok = all_answer(B),
+    ok = gives_up(Config, replace(Config, Broken, hanging_cart, [B]), "cart/. is still loading").
 
 beside_earlier_failures(Config) ->
     [A, B] = cluster(Config, ["a", "b"], []),
@@ -149,7 +149,8 @@ modules(first) -> [room(1, "{ok, N}"), cart(1, "N")];
 modules(fixed) -> [room(2, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
-modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")].
+modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
+modules(hanging_cart) -> [room(1, "{ok, N}"), cart(2, "timer:sleep(infinity), N")].
 
 %% No release can start the state `poison'.
 room(Vsn, Conversion) ->
@@ -206,6 +207,11 @@ refuses(Config, Node) ->
     {Code, _, Why} = wait(Config, Node, "starts"),
     ct:log("~ts", [Why]),
     ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, "fails to start saved states"), Why}).
+
+gives_up(Config, Node, Pattern) ->
+    {Code, _, Why} = ct_fleet:cli(?config(context, Config), Node,
+                                  ["wait", "--for", "starts", "--timeout", "15"]),
+    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, Pattern), Why}).
 
 health(Node) ->
     #{notes := Notes} = Health = quorate_ct:call(Node, quorate, perform_health_check, []),
