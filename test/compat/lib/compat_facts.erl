@@ -8,7 +8,7 @@
                 cart, rolled_back, periodic, held, job, message, projection, steps, limit, queued,
                 long_id, cron, cron_at, labels, trial, adopted, awaiting, signaled, slept,
                 long_chain, failed, retry_jobs, fail_jobs, marked, jobs_failed, rate, updated,
-                start_failed, retried, overdue, asleep]).
+                start_failed, retried, overdue, asleep, awake, wakes_again, received, in_doubt]).
 -define(CALL_MS, 30000).
 -define(KEEP_MS, 259200000).
 
@@ -95,6 +95,26 @@ observe({asleep, Id, _}) ->
     case {quorate:sleep(Id), quorate:sandbox(Id)} of
         {_, {ok, #{status := sleeping}}} -> sleeping;
         _ -> not_yet
+    end;
+observe({awake, Id, _}) ->
+    running_after(Id, 0);
+observe({wakes_again, Id, _}) ->
+    case {quorate:sandbox(Id), quorate:sleep(Id)} of
+        {{ok, #{epoch := Epoch}}, ok} ->
+            compat:await({wakes_again, Id}, fun() ->
+                running_after(Id, Epoch) =:= running andalso {true, running}
+            end);
+        _ -> not_yet
+    end;
+observe({received, Id, _}) ->
+    case compat_room:call(Id, {get, received}) of
+        none -> not_yet;
+        Message -> Message
+    end;
+observe({in_doubt, Server, _}) ->
+    case quorate_server:timeline(Server) of
+        {ok, Events} -> [{Event, Steps} || #{event := Event, in_doubt := Steps} <- Events];
+        Error -> Error
     end;
 observe({retried, Server, _}) ->
     _ = quorate:retry_sandbox(quorate_server:id(Server)),
@@ -248,6 +268,13 @@ observe({rate, Server, _}) ->
     end;
 observe({updated, Module, Function, _}) ->
     quorate_server:update_all(Module, Function).
+
+%% This doesn't wake the sandbox.
+running_after(Id, OldEpoch) ->
+    case quorate:sandbox(Id) of
+        {ok, #{status := running, epoch := Epoch}} when Epoch > OldEpoch -> running;
+        _ -> not_yet
+    end.
 
 %% The server's job, from a query for its whole module.
 listed({Module, Key} = Server, Status) ->

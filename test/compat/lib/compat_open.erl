@@ -102,7 +102,10 @@ serve(Title, [{_, _, Dir} | _] = Members, Arguments, Started, Facts, Then) ->
             {shop, Releases} ->
                 [compat_shop:worker(lists:concat(["new", N, "-", Title]), filename:dirname(Dir), N,
                                     Settings) || N <- Releases];
-            false -> [compat:worker(Name ++ Title, Settings, []) || Name <- worker_names(Facts)]
+            false ->
+                %% A fixture may contain compiled modules.
+                [compat:worker(Name ++ Title, Settings, ["-pz", filename:dirname(Dir)])
+                 || Name <- worker_names(Facts)]
         end,
     ok = compat_facts:check(Title, Worker, Facts),
     _ = Then(),

@@ -3,7 +3,7 @@
 %% and the functions of its jobs, so these must stay as they are.
 -module(compat_order).
 -export([options/0, init/1, handle_call/3, handle_async/3, handle_timer/3]).
--export([charge/0, approve/0, hang/0]).
+-export([charge/0, approve/0, hang/0, stall/1]).
 -import(compat_workflow, [phase/0]).
 
 options() -> #{timeline => true}.
@@ -32,6 +32,14 @@ charge() -> quorate_server:step(charge, fun compat_workflow:phase/0).
 approve() ->
     _ = charge(),
     quorate_server:await(decision).
+
+%% Stays inside its step until it is told to fail.
+-spec stall(ServerKey :: term()) -> no_return().
+stall(ServerKey) ->
+    quorate_server:step(charge, fun(Key) ->
+        persistent_term:put({?MODULE, ServerKey}, {self(), Key}),
+        receive fail -> exit(bad_gateway) end
+    end).
 
 hang() ->
     case phase() of

@@ -9,7 +9,7 @@
 
 main() ->
     All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
-           "restarted3", "carryover", "adoption", "trees", "records"
+           "restarted3", "carryover", "adoption", "trees", "records", "rooms", "rooms_postgres"
            | compat_write_servers:names() ++ compat_write_jobs:names()],
     Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
@@ -244,6 +244,12 @@ fixture("trees") ->
 
 fixture("records") ->
     compat_write_trees:records();
+
+fixture("rooms") ->
+    compat_write_rooms:on_members();
+
+fixture("rooms_postgres") ->
+    compat_write_rooms:in_postgres();
 
 fixture(Name) ->
     case lists:member(Name, compat_write_jobs:names()) of
