@@ -10,4 +10,4 @@ COMPAT_ELIXIR_EBIN=$(elixir -e 'IO.write(:code.lib_dir(:elixir))')/ebin
 export COMPAT_ELIXIR_EBIN
 drive compat_api compat_shape compat_exports compat_moves compat_features compat_functions \
     compat_cart compat_server compat_shop compat_telemetry telemetry compat_outbox compat_work \
-    compat_counter compat_jobs compat_workflow compat_order compat_tree compat_trees
+    compat_counter compat_jobs compat_workflow compat_order compat_tree compat_trees compat_room

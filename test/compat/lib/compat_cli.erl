@@ -26,7 +26,8 @@ main() ->
                  {"recover", fun recover/0}, {"journals", fun journals/0},
                  {"two workers", fun compat_commands:run/0},
                  {"events", fun() -> compat_names:events(Write) end},
-                 {"metrics", fun() -> compat_names:metrics(Write) end}]],
+                 {"metrics", fun() -> compat_names:metrics(Write) end},
+                 {"findings", fun() -> compat_names:findings(Write) end}]],
         case Write of
             true ->
                 compat_shape:write(compat:here(?COMMANDS),
@@ -123,7 +124,7 @@ options(false) ->
                                    "--copy", "--no-timers", "--etf", "--list", "--adopt",
                                    "--delete-states", "--verbose", "--summary", "--dry-run",
                                    "--yes", "--values", "--hold-work", "--any-copy",
-                                   "--hold-timers", "--await-starts"]) of
+                                   "--hold-timers", "--await-starts", "--all"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end
@@ -395,6 +396,7 @@ operate(Live, #{node := Node} = Worker, First) ->
     _ = [tell(Command, Arguments(Command) ++ Live)
          || Command <- ["wait", "wait --for quorum --timeout 9", "wait --for replicas",
                         "wait --for tolerance --timeout 200ms",
+                        "wait --for starts --worker WORKER --timeout 25s",
                         "sandbox pin box", "sandbox unpin box", "sandbox retry box",
                         "sandbox sleep sleeper", "sandbox wake sleeper", "sandbox wake nobody",
                         "sandbox move box nobody@127.0.0.1", "explain nobody", "rebalance run",

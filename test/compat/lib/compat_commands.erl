@@ -21,6 +21,9 @@ run() ->
     states(),
     records(Worker),
     held_work(Worker),
+    doubts(Worker),
+    tree(Worker),
+    failed_sandboxes(Worker),
     jobs(Worker),
     config(),
     security(),
@@ -73,6 +76,30 @@ held_work(Worker) ->
     once(["work release --kind message --yes -o json", "work discard",
           "work discard compat_order/1 --status held --yes -o json",
           "sandbox stop compat_order/1 --yes"]).
+
+doubts(Worker) ->
+    ok = on(Worker, fun() -> compat_jobs:keep_failed({compat_order, 3}, in_doubt) end),
+    both(["jobs list compat_order/3", "timeline compat_order/3"]),
+    api("jobs?servers=compat_order/3"),
+    ok = on(Worker, fun() -> quorate:stop_sandbox(<<"compat_order/3">>) end).
+
+tree(Worker) ->
+    ok = on(Worker, fun compat_trees:open_room/0),
+    api("tree?id=room"),
+    ok = on(Worker, fun() -> quorate:stop_sandbox(<<"room">>) end).
+
+failed_sandboxes(Worker) ->
+    Id = <<"refusing">>,
+    lists:foreach(fun(Command) ->
+        {error, {start_failed, _}} =
+            on(Worker, fun() -> quorate:create_sandbox(Id, {compat_box, refuse, []}) end),
+        once([Command]),
+        ok = on(Worker, fun() -> quorate:stop_sandbox(Id) end)
+    end, ["sandbox retry --all", "sandbox retry --all --prefix refus -o json"]).
+
+api(Path) ->
+    {Label, Shape} = compat_http:api_answer(compat:base() + 12, Path),
+    compat_cli:compare(Label, Shape).
 
 %% Leaves a failed job for the HTTP API.
 jobs(Worker) ->

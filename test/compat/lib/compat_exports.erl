@@ -32,7 +32,16 @@ expected() -> compat_shape:read_lines(compat:here("surface/exports.txt")).
 write() ->
     compat_shape:write_lines(compat:here("surface/exports.txt"),
                              "What users may call, implement and name.",
-                             found() -- (?GENERATED_CALLS ++ ?PRIVATE)).
+                             found() -- (?GENERATED_CALLS ++ ?PRIVATE ++ delegated())).
+
+%% Quorate.Tree.Registry has each function of `Registry', and those depend on the release of Elixir.
+delegated() ->
+    ok = compat:start_elixir(),
+    Own = [child_spec, dispatch, lookup, register, register_name, send, unregister_name,
+           whereis_name],
+    [format("function Elixir.Quorate.Tree.Registry:~s/~b", [F, A])
+     || {F, A} <- 'Elixir.Registry':module_info(exports) -- [{start_link, 1}],
+        not lists:member(F, Own)].
 
 found() ->
     Ebin = filename:join([compat:product(), "_build", "prod", "lib", "quorate", "ebin"]),

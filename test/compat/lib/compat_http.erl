@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% What a member serves over HTTP: its paths, and its metrics with their types and labels.
 -module(compat_http).
--export([answers/2, probes/1]).
+-export([answers/2, probes/1, api_answer/2]).
 
 %% In the answers of /api/, these depend on the moment or on the machine.
 -define(VARIES, [verdict, findings, more, notes, load, silent_ms, rtt, failover, failover_age_ms,
@@ -29,6 +29,9 @@ answers(Port, Id) ->
 probes(Port) ->
     [{["GET ", Path, " of probe_listen"], integer_to_atom(element(1, get(Port, Path)))}
      || Path <- ["/startupz", "/readyz", "/livez", "/metrics"]].
+
+-spec api_answer(inet:port_number(), string()) -> {Label :: iolist(), Shape :: term()}.
+api_answer(Port, Path) -> {["GET /api/", Path], json(Path, api(Port, Path))}.
 
 api() ->
     ["status", "health", "members", "partitions", "replicas", "workers", "heaviest", "capacity",

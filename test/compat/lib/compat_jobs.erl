@@ -2,7 +2,7 @@
 %% The functions for waits, failed jobs, timelines, bulk updates and exploring: parts of
 %% compat_features and compat_api. `Tell' calls a function, and notes its answer.
 -module(compat_jobs).
--export([servers/3, explore/0, keep_failed/1, place_order/1]).
+-export([servers/3, explore/0, keep_failed/1, keep_failed/2, place_order/1]).
 
 servers(_, member, _) ->
     ok;
@@ -11,6 +11,7 @@ servers(Tell, _, Key) ->
     failed(Tell, {compat_workflow, <<"failed ", Key/binary>>}),
     corrections(Tell, {compat_workflow, <<"corrected ", Key/binary>>}),
     timelines(Tell, {compat_order, Key}),
+    doubts(Tell, {compat_order, <<"in doubt ", Key/binary>>}),
     pauses(Tell),
     updates(Tell, {compat_counter, Key}).
 
@@ -81,6 +82,11 @@ timelines(Tell, Server) ->
     _ = [Tell(Function, [Server, #{kind => job}], " of a kind")
          || Function <- [held_work, release_work, discard_work]],
     Tell(revert, [Server, previous, #{hold_timers => true, timeout => 30000}], " with hold_timers"),
+    ok = quorate:stop_sandbox(quorate_server:id(Server)).
+
+doubts(Tell, Server) ->
+    ok = keep_failed(Server, in_doubt),
+    Tell(jobs, [Server], " with a step in doubt"),
     ok = quorate:stop_sandbox(quorate_server:id(Server)).
 
 pauses(Tell) ->

@@ -1,12 +1,13 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The log events of the members that compat_cli has run, and the names of all metrics.
+%% The log events of the members that compat_cli has run, and the names of all metrics and findings.
 -module(compat_names).
--export([events/1, metrics/1]).
+-export([events/1, metrics/1, findings/1]).
 -import(compat, [holds/3, work/1]).
 -import(compat_cli, [table/1]).
 
 -define(EVENTS, "surface/events.txt").
 -define(METRICS, "surface/metrics.txt").
+-define(FINDINGS, "surface/findings.txt").
 
 %% What was logged, with the keys of each event; and, of events that did not come about
 %% here, whether the program knows their names.
@@ -59,14 +60,22 @@ events(Write) ->
 
 %% Some metrics appear only with TLS, receivers of alerts, or failures. Of these and all others, the
 %% program must know the names.
-metrics(Write) ->
+metrics(Write) -> documented(Write, "metric", ?METRICS, "metrics.md", "^\\| `(quorate_\\w+)").
+
+%% The findings and notes of health checks, which alerts and scripts select by name.
+-spec findings(Write :: boolean()) -> [boolean()].
+findings(Write) ->
+    documented(Write, "finding", ?FINDINGS, "health-checks.md",
+               "^\\| `(\\w+)` \\| (?:critical|warning|note)").
+
+documented(Write, Kind, Record, PageName, Pattern) ->
     {ok, Program} = file:read_file(filename:join([compat:product(), "priv", "quorate"])),
     Write andalso
         begin
-            {ok, Page} = file:read_file(compat:product() ++ "/docs/reference/metrics.md"),
-            {match, Names} = re:run(Page, "^\\| `(quorate_\\w+)",
+            {ok, Page} = file:read_file(compat:product() ++ "/docs/reference/" ++ PageName),
+            {match, Names} = re:run(Page, Pattern,
                                     [global, multiline, {capture, all_but_first, binary}]),
-            compat_shape:write_lines(compat:here(?METRICS), "METRIC.", Names)
+            compat_shape:write_lines(compat:here(Record), [string:uppercase(Kind), "."], Names)
         end,
-    [holds(binary:match(Program, <<Name/binary, 0>>) =/= nomatch, ["metric ", Name], unknown)
-     || Name <- compat_shape:read_lines(compat:here(?METRICS))].
+    [holds(binary:match(Program, <<Name/binary, 0>>) =/= nomatch, [Kind, " ", Name], unknown)
+     || Name <- compat_shape:read_lines(compat:here(Record))].

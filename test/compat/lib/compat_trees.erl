@@ -1,13 +1,31 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The functions for trees, in Erlang and Elixir: a part of compat_api.
 -module(compat_trees).
--export([answers/0]).
+-export([answers/0, open_room/0, configured_rules/0]).
 
 -define(ID, <<"tree">>).
+-define(ROOM, <<"room">>).
 -define(SPEC, {compat_tree, start_link, []}).
 
 %% On a worker: [{Label, Answer}].
-answers() -> answers(quorate, quorate_tree) ++ answers('Elixir.Quorate', 'Elixir.Quorate.Tree').
+answers() ->
+    ok = compat:start_elixir(),
+    answers(quorate, quorate_tree) ++ answers('Elixir.Quorate', 'Elixir.Quorate.Tree')
+        ++ room() ++ registry().
+
+%% Starts a tree with a timer, a monitor, and a timer that is left out.
+-spec open_room() -> ok.
+open_room() ->
+    Tree = #{save_calls => true, wake_for_timers => true, carry => all},
+    {ok, _} = quorate:create_sandbox(?ROOM, {compat_room, start_link, [?ROOM]}, #{tree => Tree}),
+    ok = compat_room:call(?ROOM, {join, init}),
+    compat_room:call(?ROOM, {timer, 3600000, late}).
+
+%% On a worker with the setting `tree_rules': the children that start fresh.
+-spec configured_rules() -> [[atom()]].
+configured_rules() ->
+    {ok, #{children := Children}} = quorate_tree:check(?SPEC, true, fun(_) -> ok end),
+    [Path || #{path := Path, status := fresh} <- Children].
 
 answers(Quorate, Tree) ->
     Saved = [{save, true}, {timeout, 30000}],
@@ -18,6 +36,8 @@ answers(Quorate, Tree) ->
                          {Quorate, call, [{?ID, nobody}, {add, 1}], " of no child"},
                          {Tree, run, [?ID, {erlang, abs, [1]}], ""},
                          {Tree, run, [?ID, {erlang, abs, [1]}, Saved], ""},
+                         {Quorate, cast, [{<<"nobody">>, cash}, hello], " to no tree"},
+                         {Tree, resend, [?ID, all], " without a message"},
                          {Tree, reset, [?ID, cash], ""},
                          {Tree, info, [?ID], ""},
                          {Tree, discard, [?ID, all], ""},
@@ -26,6 +46,38 @@ answers(Quorate, Tree) ->
     {ok, Stored, _} = quorate:recover_state(?ID),
     ok = quorate:stop_sandbox(?ID),
     [answer({Tree, decode, [Stored], ""}) | Answers].
+
+room() ->
+    ok = open_room(),
+    Answers = lists:map(fun answer/1,
+                        [{quorate_tree, info, [?ROOM], " with timers, monitors and hints"},
+                         {quorate_tree, whereis_name, [?ROOM], ""},
+                         {quorate_tree, whereis_name, [{?ROOM, nobody}], " of no process"},
+                         {quorate_tree, send, [?ROOM, hello], ""},
+                         {quorate_tree, send_after, [3600000, late], ""},
+                         {'Elixir.Quorate.Tree', send_after, [late, 3600000], ""},
+                         {quorate, cast, [{?ROOM, []}, hello], ""},
+                         {'Elixir.Quorate', cast, [{?ROOM, []}, hello], ""}]),
+    ok = quorate:stop_sandbox(?ROOM),
+    Answers.
+
+registry() ->
+    Registry = 'Elixir.Quorate.Tree.Registry',
+    Options = [{keys, unique}, {name, rooms}, {sandbox_id, fun({Tree, _}) -> Tree end}],
+    {ok, Pid} = Registry:start_link(Options),
+    Key = {<<"registered">>, host},
+    Name = {via, Registry, {rooms, Key, value}},
+    Start = {gen_server, start_link, [Name, compat_room, [], []]},
+    {ok, #{id := Id}} = quorate:create_sandbox(element(1, Key), Start, #{tree => true}),
+    Answers = lists:map(fun answer/1,
+                        [{Registry, lookup, [rooms, Key], ""},
+                         {Registry, lookup, [rooms, {Id, nobody}], " of no process"},
+                         {Registry, dispatch, [rooms, Key, fun(_) -> ok end], ""},
+                         {Registry, send, [{rooms, Key}, hello], ""},
+                         {gen_server, call, [Name, {get, received}, 30000], " by a tree's key"}]),
+    ok = quorate:stop_sandbox(Id),
+    ok = gen_server:stop(Pid),
+    Answers.
 
 answer({Module, Function, Arguments, Label}) ->
     {io_lib:format("~s:~s/~b~s", [Module, Function, length(Arguments), Label]),

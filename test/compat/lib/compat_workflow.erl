@@ -4,6 +4,7 @@
 -module(compat_workflow).
 -export([init/1, handle_call/3, handle_async/3, view/1]).
 -export([approval/0, nap/1, long/0, fragile/0, declined/0, phase/0, refuse/0, repair/2]).
+-export([in_doubt/0]).
 
 -define(MONTH_MS, (30 * 86400000)).
 -define(STEPS, 450).
@@ -61,6 +62,9 @@ fragile() ->
     end.
 
 declined() -> quorate_server:step(charge, fun refuse/0, #{save_error => true}).
+
+-spec in_doubt() -> no_return().
+in_doubt() -> quorate_server:step(charge, fun refuse/0).
 
 refuse() -> error(declined).
 
