@@ -127,7 +127,8 @@ discard(Id, Child) ->
     without_value(quorate_tree_client:request(Id, {discard, Child}, true, ?TIMEOUT_MS)).
 
 %% @doc Sends a child the messages again that were set aside because they kept crashing it, or with
-%% `all' each child. That restarts the tree with its present states. Errors: `no_child'.
+%% `all' each child. That restarts the tree with its present states. A message is dropped if
+%% `init' has begun its periodic loop again. Errors: `no_child'.
 -spec resend(quorate:any_id(), child() | all) -> ok | {error, term()}.
 resend(Id, Child) -> reset(Id, {'$quorate_tree', resend, Child}).
 

@@ -15,7 +15,7 @@
 -module(quorate_tree_init_timers).
 
 -export([kind/1, hash/1, new/2, began/3, canceled/2, merge/2, stored/1, of_init/1]).
--export([is_replaced/3, replaced/3]).
+-export([is_replaced/3, replaced/3, doubles_loop/3]).
 
 -export_type([kind/0, history/0]).
 
@@ -84,11 +84,10 @@ of_init(History) -> closure([Kind || {Kind, _} <- maps:get(init, History, [])], 
 -spec is_replaced(kind(), Awaited :: [kind()], history()) -> boolean().
 is_replaced(Kind, Awaited, History) ->
     IsCanceled = fun(Each) -> maps:get(Each, part(canceled, History), false) end,
-    IsLoop = fun(Each) -> lists:member(Each, closure(successors(Each, History), History)) end,
     IsCanceled(Kind)
         orelse lists:any(fun(Each) ->
                                  lists:member(Each, Awaited)
-                                     orelse IsCanceled(Each) andalso IsLoop(Each)
+                                     orelse IsCanceled(Each) andalso is_loop(Each, History)
                          end, closure([Kind], History)).
 
 %% @doc Selects from the timers of the new process, given the saved messages and history.
@@ -101,6 +100,19 @@ replaced(New, Saved, History) ->
                                    fun({Key, Message}) -> {Key, hash(Message)} end, New),
     [Key || {Kind, Timers} <- maps:to_list(ByKind), is_replaced(Kind, maps:keys(Awaited), History),
             {Key, _} <- of_kind(Kind, Timers, Awaited, History)].
+
+%% @doc Returns whether an old message belongs to a loop of `init' that has begun again. If `init'
+%% has a loop for each of several items, only the whole message tells.
+-spec doubles_loop(Message :: term(), Awaited :: [term()], history()) -> boolean().
+doubles_loop(Message, Awaited, History) ->
+    Kind = kind(Message),
+    IsSingleLoop = is_loop(Kind, History)
+        andalso length([Each || {Each, _} <- maps:get(init, History, []), Each =:= Kind]) =< 1,
+    Continues = fun(Other) ->
+                        hash(Other) =:= hash(Message)
+                            orelse IsSingleLoop andalso leads_to(kind(Other), Kind, History)
+                end,
+    lists:member(Kind, of_init(History)) andalso lists:any(Continues, Awaited).
 
 %% Internals
 
@@ -122,6 +134,10 @@ put(Part, Kind, Value, History) ->
     end.
 
 successors(Kind, History) -> maps:get(Kind, part(successors, History), []).
+
+is_loop(Kind, History) -> leads_to(Kind, Kind, History).
+
+leads_to(Kind, Later, History) -> lists:member(Later, closure(successors(Kind, History), History)).
 
 add_successors(Kind, New, History) ->
     All = ordsets:union(New, successors(Kind, History)),

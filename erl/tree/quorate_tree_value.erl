@@ -214,10 +214,17 @@ resend({Path, _, #{pending := Items}}, Root) ->
     Again = [case Item of
                  {timeout, _, _, Message} -> {mail, none, none, Message};
                  _ -> Item
-             end || Item <- Items],
+             end || Item <- Items, not doubles_loop(Item, Entry)],
     Changed = Entry#{pending => Again ++ maps:get(pending, Entry, []),
                      at => max(os:system_time(millisecond), maps:get(at, Entry, 0) + 1)},
     put_entry(Path, maps:remove(is_back, Changed), Root).
+
+doubles_loop({_, _, _, Message}, #{history := History, pending := Items}) ->
+    quorate_tree_init_timers:doubles_loop(term(Message, false),
+                                          [term(Each, false) || {_, _, _, Each} <- Items],
+                                          term(History, false));
+doubles_loop(_, _) ->
+    false.
 
 add_aside(Path, Why, Entry, Aside) ->
     case has_state(Entry) of

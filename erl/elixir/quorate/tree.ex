@@ -88,7 +88,8 @@ defmodule Quorate.Tree do
 
   @doc """
   Sends a child the messages again that were set aside because they kept crashing it, or with `:all`
-  each child. That restarts the tree with its present states. Errors: `:no_child`.
+  each child. That restarts the tree with its present states. A message is dropped if `init` has
+  begun its periodic loop again. Errors: `:no_child`.
   """
   @spec resend(Quorate.id(), child() | :all) :: :ok | {:error, term()}
   def resend(id, child) do

@@ -20,8 +20,8 @@ cases() ->
      mail_from_others_stays, terminate_handles_no_saved_mail, an_adapter_keeps_its_way,
      a_room_keeps_its_members, members_in_start_arguments, a_revert_deletes_no_room,
      a_revert_deletes_no_child, a_thousand_members, calls_before_the_hook, a_flood_of_timers,
-     a_message_cannot_trap_a_child, what_is_left_out_is_reported, an_outdated_function,
-     too_much_mail, a_lost_trace_is_reported, hints_of_check].
+     a_message_cannot_trap_a_child, resend_doubles_no_loop, what_is_left_out_is_reported,
+     an_outdated_function, too_much_mail, a_lost_trace_is_reported, hints_of_check].
 
 %% Mail
 
@@ -225,6 +225,21 @@ a_message_cannot_trap_a_child(Config) -> on_node(Config, fun() ->
          ?assertEqual([{error, no_child}, ok], [quorate_tree:resend(tree, Id) || Id <- [b, a]]),
          ?assertEqual({[kept, ring], [], [late]}, {state(a), aside(), awaited()})
      end || Spec <- [[Child], ct_plant:tree([Child], #{intensity => 1}), Child]]
+end).
+
+%% Each start of the child begins the loop again, and its timer may be set aside each time.
+resend_doubles_no_loop(Config) -> on_node(Config, fun() ->
+    Tick = {timer, ?HOUR, tick},
+    create([child(a, [Tick], #{tick => [{if_set, flag, {exit, bug}}, Tick]})]),
+    set_flag(true),
+    [begin
+         {ok, ok} = saved(a, []),
+         expire(tick),
+         ?awaitMatch(Count, catch length(aside()))
+     end || Count <- [1, 2]],
+    set_flag(false),
+    ok = quorate_tree:resend(tree, all),
+    ?assertEqual({[], [tick]}, {aside(), awaited()})
 end).
 
 %% Restarts the tree as if the time of a saved timer had come.
