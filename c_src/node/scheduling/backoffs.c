@@ -15,7 +15,7 @@ enum {
     OTHERS_MS = 2000, /* for their answers; a worker of 0.9.0 gives none */
 };
 
-/* Codes share a list with leases, which are far smaller. */
+/* Codes share a list with the ids of leases, which lack this bit. */
 #define CODE_BIT (UINT64_C(1) << 63)
 
 static bool has_tried(const struct sandbox_local *local, uint64_t what)
@@ -35,10 +35,10 @@ bool backoffs_note_failure(struct sandbox_local *local,
                            const struct worker *worker)
 {
     const struct worker_local *owner = worker->user_data;
-    bool is_first = !has_tried(local, worker->lease);
+    bool is_first = !has_tried(local, selector_lease_id(worker));
 
     local->hopeful_lease = 0;
-    note_tried(local, worker->lease);
+    note_tried(local, selector_lease_id(worker));
     if (owner != NULL && owner->code_lease == worker->lease) {
         note_tried(local, owner->code | CODE_BIT);
     }
@@ -68,8 +68,9 @@ struct worker *backoffs_untried(const struct node *node,
     size_t position = 0;
 
     while ((worker = map_next(workers, &position)) != NULL) {
-        if (is_open(worker) && (lease == 0 || worker->lease == lease) &&
-            !has_tried(local, worker->lease)) {
+        if (is_open(worker) &&
+            (lease == 0 || selector_lease_id(worker) == lease) &&
+            !has_tried(local, selector_lease_id(worker))) {
             break;
         }
     }
@@ -105,10 +106,10 @@ static bool offer_code(const struct node *node, struct sandbox_local *local,
         return false;
     }
     note_tried(local, code | CODE_BIT);
-    if (has_tried(local, worker->lease)) {
+    if (has_tried(local, selector_lease_id(worker))) {
         return false;
     }
-    local->hopeful_lease = worker->lease;
+    local->hopeful_lease = selector_lease_id(worker);
     local->place_after_ms = u64_min(local->place_after_ms, node->now_ms);
     return true;
 }
@@ -127,7 +128,7 @@ static void offer_to_unplaced(const struct node *node,
                 LIST_ENTRY(item, struct sandbox, worker_link)->user_data;
 
             if (local != NULL &&
-                (is_for_all || has_tried(local, worker->lease))) {
+                (is_for_all || has_tried(local, selector_lease_id(worker)))) {
                 ended += offer_code(node, local, worker, own->code);
             }
         }

@@ -93,9 +93,9 @@ static bool is_avoided(const struct node *node, size_t i,
     const struct worker_row *row = &table->rows[i];
 
     return (choice->excluded_lease != 0 &&
-            row->lease == choice->excluded_lease) ||
+            row->lease_id == choice->excluded_lease) ||
            (choice->refused != NULL &&
-            missing_code_refused(choice->refused, row->lease)) ||
+            missing_code_refused(choice->refused, row->lease_id)) ||
            (choice->is_move && row->is_crowded) ||
            (row->lacks_chains && options_are_chained(choice->options)) ||
            (row->lacks_periodic && options_need_version_5(choice->options)) ||

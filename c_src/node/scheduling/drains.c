@@ -98,7 +98,8 @@ static bool move_away(struct node *node, const struct worker *worker,
         return false;
     }
     if (!scheduler_lacks_store(node, sandbox) &&
-        selector_choose_move(node, sandbox, worker->lease, &view) == 0 &&
+        selector_choose_move(node, sandbox, selector_lease_id(worker), &view) ==
+            0 &&
         scheduler_propose(node, sandbox, view.workers[view.chosen],
                           COMMAND_RELOCATE) == 0) {
         return true;
@@ -112,10 +113,10 @@ int scheduler_move(struct node *node, struct sandbox *sandbox)
     const struct placement_request wanted = {.cpu = sandbox->need.cpu,
                                              .memory = sandbox->need.memory,
                                              .profile = PLACEMENT_SPREAD};
-    const struct selector_choice choice = {.excluded_lease =
-                                               sandbox->worker->lease,
-                                           .options = sandbox->options,
-                                           .sandbox = sandbox};
+    const struct selector_choice choice = {
+        .excluded_lease = selector_lease_id(sandbox->worker),
+        .options = sandbox->options,
+        .sandbox = sandbox};
     struct placement_view view;
     int rv = scheduler_lacks_store(node, sandbox)
                  ? ERR_NO_CAPACITY

@@ -154,9 +154,14 @@ struct scheduling {
     uint64_t wakeups;
 };
 
+/* A lease is the index of a log entry, so workers that attach together have the
+ * same one. Whatever names a worker to avoid or to prefer uses this id instead.
+ * It has 63 bits, and is 0 without a lease. */
+uint64_t selector_lease_id(const struct worker *worker);
+
 /* Restricts the choice of a worker. */
 struct selector_choice {
-    uint64_t excluded_lease; /* lease of a worker to avoid; 0: none */
+    uint64_t excluded_lease; /* the id of a lease to avoid; 0: none */
     const struct missing_code_leases *refused; /* leases to avoid; NULL: none */
     uint64_t module;               /* avoid workers that lacked it; 0: none */
     struct bytes options;          /* of the sandbox; empty: unknown */

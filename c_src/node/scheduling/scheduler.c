@@ -111,7 +111,7 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
     place->is_move = type == COMMAND_RELOCATE;
     list_init(&place->link);
     if (place->is_move) {
-        place->from_lease = sandbox->worker->lease;
+        place->from_lease = selector_lease_id(sandbox->worker);
         list_append(&node->scheduling->proposed_moves, &place->link);
     }
     scheduler_reserve(node, worker, sandbox->need);
@@ -132,6 +132,7 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
 
 uint32_t scheduler_leaving(const struct node *node, const struct worker *worker)
 {
+    uint64_t lease_id = selector_lease_id(worker);
     uint32_t count = 0;
 
     LIST_FOREACH (link, &node->machine.registry.relocations) {
@@ -139,8 +140,7 @@ uint32_t scheduler_leaving(const struct node *node, const struct worker *worker)
                  worker;
     }
     LIST_FOREACH (link, &node->scheduling->proposed_moves) {
-        count +=
-            LIST_ENTRY(link, struct place, link)->from_lease == worker->lease;
+        count += LIST_ENTRY(link, struct place, link)->from_lease == lease_id;
     }
     return count;
 }
@@ -165,7 +165,7 @@ static bool is_refused_by_all(const struct node *node,
 
     while ((worker = map_next(workers, &position)) != NULL) {
         if (worker->lease != 0 && worker->serves != SERVES_NONE &&
-            !missing_code_refused(&local->refused, worker->lease)) {
+            !missing_code_refused(&local->refused, selector_lease_id(worker))) {
             return false;
         }
     }
@@ -480,7 +480,8 @@ void scheduler_start_failed(const struct node *node,
         attempts = 1;
     }
     backoffs_begin(node, local, backoff_ms(attempts));
-    local->failed_lease = event->worker != NULL ? event->worker->lease : 0;
+    local->failed_lease =
+        event->worker != NULL ? selector_lease_id(event->worker) : 0;
 }
 
 void scheduler_returned(struct node *node, const struct command_event *event)
@@ -502,8 +503,8 @@ void scheduler_returned(struct node *node, const struct command_event *event)
         missing_code_forget(&local->tried);
     } else if (full_workers_note(node, local, worker)) {
         return; /* the next one gets it */
-    } else if (lacks_code &&
-               missing_code_refuse(&local->refused, worker->lease)) {
+    } else if (lacks_code && missing_code_refuse(&local->refused,
+                                                 selector_lease_id(worker))) {
         (void)backoffs_note_failure(local, worker);
         owner = worker_local(node, worker);
         if (owner != NULL) {
@@ -515,7 +516,7 @@ void scheduler_returned(struct node *node, const struct command_event *event)
          * while. */
         local->return_count++;
         local->place_after_ms = node->now_ms + backoff_ms(local->return_count);
-        local->failed_lease = worker->lease;
+        local->failed_lease = selector_lease_id(worker);
     }
 }
 

@@ -42,6 +42,13 @@ void scheduler_unreserve(struct node *node, struct bytes name,
     }
 }
 
+uint64_t selector_lease_id(const struct worker *worker)
+{
+    uint64_t sum = members_id_of(worker->name) + worker->lease;
+
+    return worker->lease == 0 ? 0 : 1 + sum % INT64_MAX;
+}
+
 int selector_choose(struct node *node, const struct placement_request *request,
                     const struct selector_choice *choice,
                     struct placement_view *ret_view)

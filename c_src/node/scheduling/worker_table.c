@@ -226,7 +226,10 @@ static void write_row(struct node *node, struct worker *worker,
         row->is_old && !worker_process_repeats_timers(worker->process);
     row->lacks_chains =
         row->is_old && !worker_process_reads_chains(worker->process);
-    row->lease = worker->lease;
+    if (row->lease != worker->lease) {
+        row->lease = worker->lease;
+        row->lease_id = selector_lease_id(worker);
+    }
     row->is_starting = worker->lease != 0 && worker->serves == SERVES_OWN;
     row->is_crowded =
         worker->awaited_count + local->reserved_count >= MOVES_IN_MAX;

@@ -55,6 +55,7 @@ struct group_claim {
 /* What placement/ doesn't know of a worker. */
 struct worker_row {
     uint64_t lease;
+    uint64_t lease_id;      /* see selector_lease_id() */
     uint64_t id;            /* members_id_of() its name */
     uint32_t tally;         /* of one group, while its sandboxes are counted */
     bool is_starting;       /* accepts only what its own node creates */

@@ -101,6 +101,29 @@ static void obey(struct fixture *f, struct remote *from, struct remote *to,
     }
 }
 
+/* As after an outage, one entry of the log grants both leases. */
+static void a_drain_finds_a_worker_with_the_same_lease(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a = fixture_connect(f, 0, "a@127.0.0.1", 0);
+    struct remote *b = fixture_connect(f, 1, "b@127.0.0.1", 0);
+
+    await(f, f->node->machine.version >= COMMAND_VERSION_3);
+    worker_attach(a, WORKER_RUN, 1000, "[]", "");
+    worker_attach(b, WORKER_RUN, 1000, "[]", "");
+    await(f, remote_heard(a, "attached") != NULL &&
+                 remote_heard(b, "attached") != NULL);
+    assert_int_equal(worker_of(f, "a@127.0.0.1")->lease,
+                     worker_of(f, "b@127.0.0.1")->lease);
+    assert_string_equal(ask(f, b, "quorate", "cordon", "['b@127.0.0.1']"),
+                        "ok");
+    (void)worker_create(f, a, "s", "#{}");
+    assert_string_equal(ask(f, b, "quorate", "uncordon", "['b@127.0.0.1']"),
+                        "ok");
+    (void)remote_ask(b, "quorate", "drain", "['a@127.0.0.1']");
+    await(f, sandbox_of(f, "s")->is_moving);
+}
+
 static void a_drain_moves_a_few_at_a_time(void **state)
 {
     struct fixture *f = *state;
@@ -241,6 +264,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_move_is_one_entry),
         TEST(one_that_is_not_saved_stays),
+        TEST(a_drain_finds_a_worker_with_the_same_lease),
         TEST(a_drain_moves_a_few_at_a_time),
         TEST(a_slow_log_lets_no_more_leave),
         TEST(a_plan_moves_a_few_at_a_time),

@@ -104,7 +104,7 @@ static void a_start_that_fails_is_tried_ever_later(void **state)
         scheduler_start_failed(f->node, &event);
         assert_int_equal(local->place_after_ms - f->node->now_ms, rows[i].ms);
     }
-    assert_int_equal(local->failed_lease, 3);
+    assert_int_equal(local->failed_lease, selector_lease_id(&worker));
     sandboxes_free_idle_note(&sandbox);
     assert_null(sandbox.user_data);
 }
