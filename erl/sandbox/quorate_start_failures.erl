@@ -33,6 +33,8 @@ failed(Id, {cannot_restore, _, Why}, Blame) ->
     add(Id, <<"cannot_restore: ", (quorate_reason:kind(Why))/binary>>, Blame);
 failed(Id, {Class, Reason, Stack}, Blame) when is_list(Stack) ->
     add(Id, quorate_reason:kind({exception, Class, Reason, Stack}), Blame);
+failed(Id, {Reason, [{_, _, _, _} | _] = Stack}, Blame) ->
+    failed(Id, {error, Reason, Stack}, Blame);
 failed(Id, Reason, Blame) ->
     add(Id, quorate_reason:kind(Reason), Blame).
 

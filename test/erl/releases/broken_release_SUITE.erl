@@ -18,7 +18,8 @@ suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
     [three_nodes, two_nodes, only_idle_servers_fail, beside_earlier_failures,
-     failures_on_another_node_count, other_code_ends_backoffs, retry_takes_all].
+     failures_on_another_node_count, other_code_ends_backoffs, retry_takes_all,
+     a_crash_is_named].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -136,6 +137,13 @@ retry_takes_all(Config) ->
     Status = fun(Id) -> map_get(status, element(2, quorate:sandbox(Id))) end,
     Expected = [running, running | [{failed, Reason} || Reason <- Skipped]],
     ?awaitMatch(Expected, on(Node, fun() -> lists:map(Status, lists:seq(1, 6)) end)).
+
+%% That is how a root exits if a carried timer makes it raise.
+a_crash_is_named(_) ->
+    Reason = {#{'__struct__' => 'Elixir.RuntimeError'}, [{room, handle_info, 2, []}]},
+    ok = quorate_start_failures:new(),
+    ok = quorate_start_failures:failed(room(1), Reason, own),
+    ?assertEqual([{room(1), <<"error: RuntimeError">>, own}], quorate_start_failures:list()).
 
 start_unless_broken(Reason, _) ->
     case persistent_term:get(?MODULE, broken) of
