@@ -49,9 +49,9 @@ static void explain_failures(struct buf *why, struct bytes report)
     cells_fill(why, term_get(report, "review"), " ({#failed}), such as ");
     cells_fill(why, term_get(term_get(report, "review"), "example"),
                "{id} with {reason}. Stop no further node; the workers' logs "
-               "have the errors. Deploy a fix or the earlier release, or "
-               "remove the cause and `quorate sandbox move` them to this "
-               "worker");
+               "have the errors. Deploy a fix, or remove the cause and "
+               "`quorate sandbox move` them to this worker. The earlier "
+               "release can't load what this one has saved with a higher vsn");
 }
 
 /* With two nodes, the states would otherwise first meet the new code when the
@@ -158,8 +158,7 @@ enum cli_exit wait_starts_look(struct client *client,
     } else if (term_has(term_get(review, "in_load"), "id")) {
         cells_fill(&client->why, term_get(review, "in_load"),
                    "server {id} is still loading its state under the new code, "
-                   "and may hang. Stop no further node; deploy a fix or the "
-                   "earlier release");
+                   "and may hang. Stop no further node, and deploy a fix");
     } else {
         starts->failing_ms = 0;
         return await_outcomes(client, starts, report, was_clean);

@@ -584,7 +584,8 @@
           "They stay stored, and run on a worker with other code while there " \
           "is one.",                                                           \
           "Stop the deployment, and keep the old nodes running. The log of "   \
-          "the worker has the errors. Deploy a fix or the earlier release.")   \
+          "the worker has the errors. Deploy a fix. The earlier release "      \
+          "can't load states that were saved with a higher `vsn`.")            \
     CHECK(code_change_skipped, MEMBER, NOTE, 0,                                \
           "A child has a new version, but only its adapter has converted its " \
           "state.",                                                            \
