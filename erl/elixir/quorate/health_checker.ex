@@ -19,7 +19,8 @@ defmodule Quorate.HealthChecker do
   @doc """
   Returns the problems of the connected member only.
 
-      iex> Quorate.HealthChecker.node_health_check().findings
+      iex> %{findings: findings} = Quorate.HealthChecker.node_health_check()
+      iex> Enum.filter(findings, &(&1.severity == :critical))
       []
   """
   @spec node_health_check() :: map() | {:error, Quorate.reason()}

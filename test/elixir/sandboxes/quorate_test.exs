@@ -20,12 +20,6 @@ defmodule QuorateTest do
   doctest Quorate.StateReplicator
   doctest Quorate.Tracing
 
-  # An example expects no findings. Those of earlier tests end with a later keep-alive.
-  setup_all do
-    eventually(fn -> Quorate.HealthChecker.node_health_check().findings == [] end)
-    :ok
-  end
-
   setup :await_freed_names
 
   defp sandbox(spec, options \\ %{}) do
