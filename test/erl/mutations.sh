@@ -33,8 +33,12 @@ build_program() {
     [[ $mutant != *.c ]] || (cd "$top" && $compiler -w -o "$QUORATE_PROGRAM" "$copy/$mutant" $libraries)
 }
 
+# The long jobs of most tree suites repeat their cases on other OTP releases, which the copy lacks.
 run_test() {
-    build_application && build_program && SUITE=$1 CASE=$2 test/runner/run mutation test long
+    local tiers=(test long)
+
+    if grep -q ct_trees.hrl test/erl/*/"$1.erl"; then tiers=(test); fi
+    build_application && build_program && SUITE=$1 CASE=$2 test/runner/run mutation "${tiers[@]}"
 }
 
 has_failed() {
