@@ -55,12 +55,14 @@ configure(Config, #checkpoints{config = Config} = Checkpoints) ->
 configure(Config, #checkpoints{id = Id, timer = Timer} = Checkpoints) ->
     _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
     ok = quorate_checkpoint_health:forget(Id),
-    schedule(without_losses(Checkpoints#checkpoints{config = Config, timer = undefined,
-                                                    saved = undefined})).
+    %% No checkpoint can find an earlier restart.
+    Lasting = [restarted || is_map(Config), restarted <- Checkpoints#checkpoints.losses],
+    schedule(keep_losses(Lasting, Checkpoints#checkpoints{config = Config, timer = undefined,
+                                                          saved = undefined})).
 
 %% @doc Notes that the child has started with its saved state.
 -spec started(checkpoints()) -> checkpoints().
-started(Checkpoints) -> without_losses(Checkpoints).
+started(Checkpoints) -> keep_losses([], Checkpoints).
 
 %% @doc Reports each cause once, if Quorate takes the checkpoints.
 -spec add_losses([quorate_checkpoint_losses:loss()], checkpoints()) -> checkpoints().
@@ -199,12 +201,12 @@ take(Child, #checkpoints{config = Config}) ->
 
 %% Internals: in the sandbox's process
 
-%% The next checkpoint finds those that remain.
-without_losses(#checkpoints{losses = []} = Checkpoints) ->
+%% The next checkpoint finds the others again, if they remain.
+keep_losses(Kept, #checkpoints{losses = Kept} = Checkpoints) ->
     Checkpoints;
-without_losses(#checkpoints{id = Id} = Checkpoints) ->
-    ok = quorate_checkpoint_losses:report(Id, []),
-    Checkpoints#checkpoints{losses = [], saved = undefined}.
+keep_losses(Kept, #checkpoints{id = Id} = Checkpoints) ->
+    ok = quorate_checkpoint_losses:report(Id, Kept),
+    Checkpoints#checkpoints{losses = Kept, saved = undefined}.
 
 schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
     Ms = case Checkpoints#checkpoints.is_parked of

@@ -12,49 +12,60 @@
 -export([start_link/0, started/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
-%% Whether each module of supervisors is traced.
--type modules() :: #{module() => boolean()}.
-
+%% A table of {Module, IsTraced}.
+-define(TRIED, ?MODULE).
+-define(TRACE_MS, 5000).
 -define(COMMON, [supervisor, 'Elixir.DynamicSupervisor', supervisor2, supervisor3]).
 
 -spec start_link() -> gen_server:start_ret().
 start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
-%% @doc Notes the start of a child, which may have loaded a module of supervisors.
+%% @doc Notes the start of a child. If it has loaded a module of supervisors, waits until that is
+%% traced, so that no restart after the start is missed.
 -spec started(quorate_spec:child(), pid()) -> ok.
-started(#{start := {Own, _, _}}, _) when Own =:= quorate_server; Own =:= quorate_tree -> ok;
-started(_, Pid) -> gen_server:cast(?MODULE, {started, Pid}).
-
--spec init([]) -> {ok, modules()}.
-init([]) ->
-    _ = process_flag(trap_exit, true),
-    {ok, #{}}.
-
--spec handle_call(term(), gen_server:from(), modules()) -> {reply, {error, unknown}, modules()}.
-handle_call(_, _, Modules) -> {reply, {error, unknown}, Modules}.
-
--spec handle_cast({started, pid()}, modules()) -> {noreply, modules()}.
-handle_cast({started, Pid}, Modules) ->
+started(#{start := {Own, _, _}}, _) when Own =:= quorate_server; Own =:= quorate_tree ->
+    ok;
+started(_, Pid) ->
     {Root, _, _} = proc_lib:translate_initial_call(Pid),
     Used = lists:filter(fun quorate_spec:is_other_supervisor/1, [Root]) ++ ?COMMON,
-    New = [{Module, trace(Module)} || Module <- lists:usort(Used), not is_map_key(Module, Modules),
-                                      erlang:module_loaded(Module)],
-    {noreply, maps:merge(Modules, maps:from_list(New))}.
+    try
+        _ = [gen_server:call(?MODULE, {trace, Module}, ?TRACE_MS)
+             || Module <- Used, erlang:module_loaded(Module), not ets:member(?TRIED, Module)],
+        ok
+    catch
+        %% This server is restarting or slow. The next start asks again.
+        error:badarg -> ok;
+        exit:_ -> ok
+    end.
 
--spec handle_info(term(), modules()) -> {noreply, modules()}.
-handle_info({trace_ts, Supervisor, call, _, _}, Modules) ->
+-spec init([]) -> {ok, none}.
+init([]) ->
+    _ = process_flag(trap_exit, true),
+    ?TRIED = ets:new(?TRIED, [named_table]),
+    {ok, none}.
+
+-spec handle_call({trace, module()}, gen_server:from(), none) -> {reply, ok, none}.
+handle_call({trace, Module}, _, none) ->
+    _ = ets:member(?TRIED, Module) orelse ets:insert(?TRIED, {Module, trace(Module)}),
+    {reply, ok, none}.
+
+-spec handle_cast(term(), none) -> {noreply, none}.
+handle_cast(_, none) -> {noreply, none}.
+
+-spec handle_info(term(), none) -> {noreply, none}.
+handle_info({trace_ts, Supervisor, call, _, _}, none) ->
     ok = case process_info(Supervisor, group_leader) of
              {_, Leader} -> restarted(Supervisor, quorate_node_table:context(Leader));
              undefined -> ok % it has given up
          end,
-    {noreply, Modules};
-handle_info(_, Modules) ->
-    {noreply, Modules}.
+    {noreply, none};
+handle_info(_, none) ->
+    {noreply, none}.
 
--spec terminate(term(), modules()) -> ok.
-terminate(_, Modules) ->
+-spec terminate(term(), none) -> ok.
+terminate(_, none) ->
     _ = [erlang:trace_pattern({Module, add_restart, 1}, false, [meta])
-         || Module <- maps:keys(Modules),
+         || {Module, true} <- ets:tab2list(?TRIED),
             erlang:trace_info({Module, add_restart, 1}, meta) =:= {meta, self()}],
     ok.
 

@@ -14,6 +14,7 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [get_or_start_after_an_exit, a_quick_child_runs_once, losers_wait_for_the_start,
+     the_first_restart_is_noticed, new_options_keep_a_loss,
      lost_state_is_reported, another_supervisor_restarts, a_drain_names_failed_starts,
      close_to_a_hidden_node, a_release_names_standalone_members, restarts_pause_a_deployment,
      usual_restarts_pause_nothing, no_exit_in_a_rollback_is_final, a_new_spec_during_a_start,
@@ -101,6 +102,32 @@ lost_state_is_reported(Config) ->
         {ok, _} = quorate_supervisor:start_child(bare, Spec, #{checkpoint => #{}}),
         await_loss("bare/a", "context: false"),
         await(no_other_note, fun() -> losses() =:= [] end)
+    end).
+
+%% The trace begins with the first plain sandbox of a node, and a busy node is slow to set it.
+the_first_restart_is_noticed(Config) ->
+    on(?config(old, Config), fun() ->
+        {parent, Parent} = process_info(whereis(quorate_restart_watch), parent),
+        ok = supervisor:terminate_child(Parent, quorate_restart_watch),
+        {ok, Watch} = supervisor:restart_child(Parent, quorate_restart_watch),
+        ok = sys:suspend(Watch),
+        {ok, _} = timer:apply_after(1000, sys, resume, [Watch]),
+        Root = supervisor(first, #{placement => #{close_to => node()}}),
+        ct_plain:crash(Root),
+        await_loss("first", "first arguments")
+    end).
+
+new_options_keep_a_loss(Config) ->
+    on(?config(old, Config), fun() ->
+        Root = supervisor(changed, #{}),
+        ct_plain:crash(Root),
+        Lossy = fun() -> erpc:call(node(Root), quorate_server_findings, list, [lossy]) end,
+        await(noticed, fun() -> lists:keymember(<<"changed">>, 1, Lossy()) end),
+        {ok, Sandbox, _} = erpc:call(node(Root), quorate_node_table, sandbox, [changed]),
+        ok = quorate_sandbox:change(Sandbox, term_to_binary(#{checkpoint => #{interval => 7000}})),
+        _ = sys:get_state(Sandbox),
+        ?assert(lists:keymember(<<"changed">>, 1, Lossy())),
+        await_loss("changed", "first arguments")
     end).
 
 another_supervisor_restarts(Config) ->
