@@ -421,10 +421,7 @@ verify(Context) ->
     chaos_log:say("quorate verify ~ts", [lists:last(["gave no verdict"
                                          | [L || L <- string:lexemes(Text, "\n"),
                                                  string:prefix(L, "verdict") =/= nomatch]])]),
-    %% Late is a worker that its member could not kill, being frozen itself. It is no proof,
-    %% so all of that is printed.
-    Good = ["ok", "late"],
-    _ = lists:any(fun(Verdict) -> string:find(Text, "verdict: " ++ Verdict) =/= nomatch end, Good)
+    _ = chaos_journals:are_accepted(Text, chaos_log:worker_kills())
         orelse chaos_log:violation("the journals are not accepted", []),
     ok.
 

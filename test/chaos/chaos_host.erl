@@ -275,6 +275,7 @@ gone(Service, Status, #state{host = Host, wanted = Wanted} = State) ->
     chaos_log:event("exit ~s~b status ~b ~s", [Service, Host, Status,
                                                 case Killed of true -> "as told"; _ -> "" end]),
     ok = judge(Service, Host, Status, Killed or not Wanted),
+    _ = {Service, Status} =:= {worker, 137} andalso chaos_log:worker_killed(Host),
     Wait = max(?RESTART_MS, left_of(Held)),
     Gone = Record#service{port = undefined, os_pid = undefined, frozen = [], killed = false},
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),

@@ -5,6 +5,7 @@
 -module(chaos_log).
 
 -export([open/1, say/2, event/2, violation/2, violations/0, count/1, counts/0, fault/3, faults/0]).
+-export([worker_killed/1, worker_kills/0]).
 
 %% The calling process owns the counters; they go with it.
 -spec open(file:filename()) -> ok.
@@ -72,3 +73,13 @@ fault(FromUs, ToUs, Fault) ->
 -spec faults() -> [{FromUs :: integer(), ToUs :: integer(), chaos_plan:fault()}].
 faults() ->
     [{From, To, Fault} || {{fault, From, _}, To, Fault} <- ets:tab2list(?MODULE)].
+
+%% On the clock of the ownership journals.
+-spec worker_killed(pos_integer()) -> ok.
+worker_killed(Host) ->
+    true = ets:insert(?MODULE, {{worker_killed, Host, quorate_os:clock()}}),
+    ok.
+
+-spec worker_kills() -> [{Host :: pos_integer(), Ms :: integer()}].
+worker_kills() ->
+    [{Host, Ms} || {{worker_killed, Host, Ms}} <- ets:tab2list(?MODULE)].
