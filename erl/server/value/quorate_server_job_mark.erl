@@ -24,7 +24,9 @@
 -opaque marker() :: {mark(), Setter :: pid() | none}.
 -type owner() :: {quorate:id(), quorate:epoch()}.
 
--define(CALL_MS, 2000).
+%% As long as a member tries a call. If the caller gave up sooner, the member could apply this
+%% change after the next one.
+-define(CALL_MS, 5000).
 -define(PAUSE_MIN_MS, 250).
 -define(PAUSE_MAX_MS, 30000).
 

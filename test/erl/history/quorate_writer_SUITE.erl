@@ -13,7 +13,8 @@ all() ->
     [a_refused_write_is_repeated, a_loaded_write_is_acknowledged, a_loaded_write_is_not_repeated,
      another_write_with_that_number_was_loaded, a_refused_checkpoint_is_not_acknowledged,
      patches_leave_time_for_a_plain_write, a_mark_is_set_in_the_background,
-     the_mark_failed_comes_last, appends_beside_a_late_replica].
+     the_mark_failed_comes_last,
+     a_mark_outlasts_the_attempts_of_its_member, appends_beside_a_late_replica].
 
 %% A plain sandbox with the state `old'.
 init_per_testcase(_, Config) ->
@@ -108,6 +109,19 @@ the_mark_failed_comes_last(_) ->
     ok = gen_server:reply(First, {error, no_quorum}),
     {Second, {_, [_, #{job_status := {failed, _}}]}} = take(change_sandbox),
     ?assertNot(is_process_alive(Setter)),
+    ok = gen_server:reply(Second, ok),
+    {ok, _} = serve(Writer).
+
+%% A member tries a call for 5 s. After an election it may apply the waiting calls in any order.
+a_mark_outlasts_the_attempts_of_its_member(_) ->
+    Began = quorate_deadline:now_ms(),
+    Marker = follow(#{}, quorate_server_job_mark:new(#{job_status => {failed, 1}})),
+    {_, {_, [_, #{job_status := {none, _}}]}} = take(change_sandbox),
+    Writer = run(fun() ->
+        quorate_server_job_mark:before_write(#{failed => 1}, Marker, {?ID, ?EPOCH}, ?WAIT_MS)
+    end),
+    {Second, {_, [_, #{job_status := {failed, _}}]}} = take(change_sandbox),
+    ?assertMatch(Ms when Ms > 5000, quorate_deadline:now_ms() - Began),
     ok = gen_server:reply(Second, ok),
     {ok, _} = serve(Writer).
 
