@@ -51,6 +51,9 @@ handle_call({timer, Ms, Message}, _, State) ->
     {reply, ok, State};
 handle_call({timeout, Ms}, _, State) ->
     {reply, ok, State, Ms};
+handle_call(poll, _, State) ->
+    self() ! poll,
+    {reply, ok, State};
 handle_call({seed, Seed}, _, State) ->
     _ = rand:seed(exsss, Seed),
     {reply, ok, State};
@@ -75,6 +78,15 @@ handle_info({'DOWN', Ref, process, Pid, _}, #{watched := {Ref, Pid}} = State) ->
 handle_info(tick, State) ->
     _ = erlang:send_after(?TICK_MS, self(), tick),
     {noreply, State#{received => tick}};
+%% It stays in the mailbox while a fixture is written.
+handle_info(poll, State) ->
+    case compat_workflow:phase() of
+        opened ->
+            {noreply, State#{received => poll}};
+        _ ->
+            self() ! poll,
+            {noreply, State}
+    end;
 %% It crashes the server while a fixture is written.
 handle_info(poison, State) ->
     opened = compat_workflow:phase(),

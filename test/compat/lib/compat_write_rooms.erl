@@ -20,7 +20,7 @@ on_members() ->
     {Member, Worker} = start(rooms, []),
     Parts = [fun saved_calls/1, fun state_only/1, fun relay/1, fun adapter/1, fun generator/1,
              fun patches/1, fun poison/1, fun failed_step/1, fun interrupted/1, fun canceled/1,
-             fun timeout/1, fun alarm/1],
+             fun asked_patches/1, fun mail/1, fun left_out/1, fun timeout/1, fun alarm/1],
     Facts = lists:append([Part(Worker) || Part <- Parts]),
     compat_write_servers:finish("rooms", [Member], [Worker], [?ADAPTER], [{open, members} | Facts]).
 
@@ -95,6 +95,21 @@ patches(Worker) ->
     [stored(Id, score, 3), call(Id, {get, score}, 3), call(Id, {put, score, 4}, ok),
      {asleep, Id, sleeping}, call(Id, {get, score}, 4),
      call(Id, {checksum, board}, erlang:crc32(Board))].
+
+%% Its specification records that the user has asked for them.
+asked_patches(Worker) ->
+    Id = room(Worker, <<"patched">>, true, [{put, score, 5}]),
+    ok = on(Worker, fun() -> quorate:change_sandbox(Id, #{patches => true}) end),
+    [call(Id, {get, score}, 5)].
+
+mail(Worker) ->
+    [{received, room(Worker, <<"polling">>, true, [poll]), poll}].
+
+%% A port can't be carried, so the entry has `is_partial'.
+left_out(Worker) ->
+    Port = on(Worker, fun() -> hd(erlang:ports()) end),
+    Id = room(Worker, <<"partial">>, true, [{timer, ?HOUR_MS, Port}, {timer, ?HOUR_MS, late}]),
+    [{call, compat_room, timers, [Id], [late]}].
 
 poison(Worker) ->
     Id = room(Worker, <<"poisoned">>, true, [{timer, 2000, poison}]),
