@@ -248,7 +248,9 @@ static int read_options(struct bytes raw, struct api_request *request,
         {IF(CHECKPOINT, "tree"), AS_ARGUMENT(arguments_tree)},
         {IF(CHAIN, "history"), AS_CALL(read_history, request)},
         {IF(CHAIN, "timers"), AS_SWITCH(&noted->needs_chains)},
-        {IF(CHAIN, "patches"), AS_SWITCH(&noted->needs_chains)},
+        /* A large tree sets `auto` itself (quorate_writer.erl). */
+        {IF(CHAIN, "patches"),
+         AS_NOTED(&noted->needs_chains, AS_WORD(NULL, "true", "auto"))},
         /* A server sets such an option before it first uses the feature. */
         {IF(CHAIN, "periodic_timers"), AS_SWITCH(&noted->needs_version_5)},
         {IF(CHAIN, "outbox"), AS_SWITCH(&noted->needs_version_5)},

@@ -13,7 +13,7 @@
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
 -export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
--export([start_module/2, with_implied/1, note_patches/2, carries_all/1]).
+-export([start_module/2, with_implied/1, carries_all/1]).
 
 -export_type([options/0, why/0]).
 
@@ -22,19 +22,18 @@
                                        fresh | keep | skip_terminate | module()},
                      carry => all | state, wake_for_timers => boolean(),
                      save_calls => boolean() | {module(), atom()},
-                     context => true, adopt => true, resets => [term()], patches => true,
+                     context => true, adopt => true, resets => [term()],
                      origin => map(), is_going_to_sleep => boolean()}.
-%% The last two are never stored. The four before are internal.
+%% The last two are never stored. The three before are internal.
 %% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
-%% `patches': the user has asked for that option of the sandbox, which a large tree gets anyway.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
-             | save_calls | patches | {unknown_option, term()}.
+             | save_calls | {unknown_option, term()}.
 
--define(LATER_KEYS, [carry, wake_for_timers, save_calls, patches]).
+-define(LATER_KEYS, [carry, wake_for_timers, save_calls]).
 -define(LATER, '$quorate_option').
--define(USER_KEYS, [on_restart, children, carry, wake_for_timers, save_calls]).
--define(INTERNAL_KEYS, [context, adopt, resets, patches]).
+-define(USER_KEYS, [on_restart, children | ?LATER_KEYS]).
+-define(INTERNAL_KEYS, [context, adopt, resets]).
 
 %% Options
 
@@ -68,11 +67,6 @@ with_implied(Options) ->
         {ok, #{wake_for_timers := true}} -> maps:merge(#{timers => true}, Options);
         _ -> Options
     end.
-
-%% @doc See {@link quorate_writer:too_large/1}.
--spec note_patches(SandboxOptions :: map(), options()) -> options().
-note_patches(#{patches := true}, Options) -> Options#{patches => true};
-note_patches(#{}, Options) -> Options.
 
 %% @doc Returns whether timers, mail and outside pids are carried.
 -spec carries_all(map()) -> boolean().
@@ -192,7 +186,6 @@ is_valid(save_calls, {Module, Function}) -> is_atom(Module) andalso is_atom(Func
 is_valid(save_calls, Saves) -> is_boolean(Saves);
 is_valid(context, true) -> true;
 is_valid(adopt, true) -> true;
-is_valid(patches, true) -> true;
 is_valid(resets, Resets) when length(Resets) >= 0 -> true;
 is_valid(_, _) -> false.
 

@@ -77,9 +77,10 @@ is_valid(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
 is_valid(Key, Value) when Key =:= conflict; Key =:= allow_move; Key =:= worker -> is_atom(Value);
 is_valid(Key, Value) when Key =:= limit; Key =:= seq; Key =:= required ->
     is_integer(Value) andalso Value > 0;
-is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= patches;
-                          Key =:= outbox; Key =:= job_options; Key =:= job_states;
-                          Key =:= long_request_ids; Key =:= failed_jobs ->
+is_valid(patches, Value) -> Value =:= true orelse Value =:= auto;
+is_valid(Key, Value) when Key =:= timers; Key =:= periodic_timers; Key =:= outbox;
+                          Key =:= job_options; Key =:= job_states; Key =:= long_request_ids;
+                          Key =:= failed_jobs ->
     Value =:= true;
 is_valid(job_status, {Mark, Epoch}) ->
     lists:member(Mark, [none, failing, failed]) andalso is_integer(Epoch);

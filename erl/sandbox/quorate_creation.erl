@@ -195,12 +195,9 @@ request(Function, Id, Spec, Given) ->
 
 tree(Spec, #{tree := Given} = Options) ->
     case {quorate_tree_spec:user_options(Given), quorate_tree_spec:check_checkpoint(Options)} of
-        {{ok, Tree}, ok} ->
-            Child = case Options of
-                        #{isolation := _} -> quorate_tree_spec:unloaded_spec(Spec);
-                        #{} -> quorate_tree_spec:spec(Spec)
-                    end,
-            quorate_tree_spec:wrap(Child, quorate_tree_spec:note_patches(Options, Tree));
+        {{ok, Tree}, ok} when is_map_key(isolation, Options) ->
+            quorate_tree_spec:wrap(quorate_tree_spec:unloaded_spec(Spec), Tree);
+        {{ok, Tree}, ok} -> quorate_tree_spec:wrap(quorate_tree_spec:spec(Spec), Tree);
         {{error, Why}, _} -> {error, {tree, Why}};
         {_, {error, Why}} -> {error, {tree, Why}}
     end.

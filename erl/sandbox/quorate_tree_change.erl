@@ -54,7 +54,6 @@ is_tree(Id) ->
 may_concern_tree(#{tree := _}) -> true;
 may_concern_tree(#{spec := #{start := {quorate_server, start_link, _}}}) -> false;
 may_concern_tree(#{spec := _}) -> true;
-may_concern_tree(#{patches := true}) -> true;
 may_concern_tree(Changes) -> quorate_tree_spec:check_checkpoint(Changes) =/= ok.
 
 stored(Id) ->
@@ -85,8 +84,7 @@ change(_, {error, Reason}, Changes, _)
 change(_, {error, _}, Changes, Store) ->
     Store(Changes).
 
-next_spec(Child, Stored, Changes, #{options := Present}) ->
-    Before = quorate_tree_spec:note_patches(Changes, Stored),
+next_spec(Child, Before, Changes, #{options := Present}) ->
     ok = valid(quorate_tree_spec:check_checkpoint(Changes)),
     Options = case Changes of
                   #{tree := false} -> refuse(irreversible);
@@ -121,7 +119,7 @@ write(Spec, Changes, #{digest := Digest}, Store) ->
 adopt(Id, #{spec := Before, options := Present} = Stored, Changes, Store) ->
     {Child, Internal} = adopted_child(Before),
     ok = check_adoptable(Present, Changes),
-    Spec = next_spec(Child, quorate_tree_spec:note_patches(Present, Internal), Changes, Stored),
+    Spec = next_spec(Child, Internal, Changes, Stored),
     {ok, _, Options} = quorate_tree_spec:unwrap(Spec),
     Root = running(Id, quorate_deadline:in(?ADOPT_MS)),
     ok = check_state(Root, Options),

@@ -262,7 +262,7 @@ answer(From, Answer, State) ->
 prepare(Request, Until, #state{store = unloaded} = State) ->
     Wanted = case Request of
                  {write, #{expect := _}} -> #{patches => true};
-                 {add, patches} -> #{patches => true};
+                 {add, patches} -> #{patches => auto};
                  _ -> #{}
              end,
     case load(Wanted, quorate_deadline:timeout(Until), State) of

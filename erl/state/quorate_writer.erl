@@ -144,8 +144,9 @@ recover(Id, Epoch, Timeout) ->
 -spec is_chained(quorate:id(), quorate:epoch()) -> boolean().
 is_chained(Id, Epoch) -> is_chained(quorate_node_table:counters(Id, Epoch)).
 
-%% @doc Runs a write, after it has given a sandbox of this node the option `patches' if the state is
-%% large. If that fails the write is plain, and the next tries again.
+%% @doc Runs a write, after it has given a sandbox of this node the option `patches => auto' if the
+%% state is large. If that fails, as with a member of 0.9.0, the write is plain, and the next tries
+%% again.
 -spec with_patches(quorate:id(), quorate:epoch(), State :: term(), pos_integer(),
                    Write :: fun(() -> Result)) -> Result | {error, quorate:reason()}.
 with_patches(Id, Epoch, State, Timeout, Write) ->
@@ -162,24 +163,16 @@ with_patches(Id, Epoch, State, Timeout, Write) ->
 %% change it from that of a plain write to that of a chain.
 -spec too_large(quorate:id()) -> {error, {badarg, state | {limit, size}}}.
 too_large(Id) ->
-    case quorate_chain:is_chained(maps:remove(patches, quorate_chain_writer:options(Id)))
-        orelse has_asked_for_patches(Id) of
+    Asked = case quorate_chain_writer:options(Id) of
+                #{patches := auto} = Options -> maps:remove(patches, Options);
+                Options -> Options
+            end,
+    case quorate_chain:is_chained(Asked) of
         true -> {error, {badarg, state}};
         false -> {error, {badarg, {limit, size}}}
     end.
 
 %% Internals: chained sandboxes
-
-has_asked_for_patches(Id) ->
-    case quorate_client:read(quorate, specification, [Id]) of
-        {ok, #{spec := Spec}} ->
-            case quorate_tree_spec:unwrap(Spec) of
-                {ok, _, #{patches := true}} -> true;
-                _ -> false
-            end;
-        {error, _} ->
-            false
-    end.
 
 is_chained({ok, Counters}) -> quorate_node_table:is_chained(Counters);
 is_chained(error) -> false.

@@ -83,7 +83,7 @@ only_changes_are_written(Config) -> with_banks(#{}, Config, fun([First, Second |
          Checkpoint = ct_trees:async(fun() -> quorate:checkpoint_now(Bank, ?WAIT) end),
          book(Bank, #{save => true}),
          ?assertEqual(ok, ct_trees:result(Checkpoint)),
-         ?assertMatch(#{patches := true}, ct_trees:options(Bank))
+         ?assertMatch(#{patches := auto}, ct_trees:options(Bank))
      end || Bank <- ?BANKS],
     survive(fun(Bank) -> move(Bank, First), move(Bank, Second) end),
     survive(fun ct_releases:sleep/1)

@@ -140,7 +140,7 @@ a_large_tree_gets_patches(Config) -> on_node(Config, fun() ->
          ?assertNotMatch(#{patches := _}, ct_trees:options(tree)),
          ok = call(b, fun(_) -> Large end),
          Save(),
-         ?assertMatch(#{patches := true}, ct_trees:options(tree)),
+         ?assertMatch(#{patches := auto}, ct_trees:options(tree)),
          lose(),
          ?assertEqual({1, Large}, {state(a), state(b)})
      end || Save <- [fun ct_trees:save/0, fun() -> {ok, 1} = saved(a, get) end]]

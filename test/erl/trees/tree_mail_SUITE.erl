@@ -302,8 +302,9 @@ too_much_mail(Config) -> on_node(Config, fun() ->
      end || {Options, Why} <- [{#{}, {limit, size}}, {#{history => true}, state},
                                {#{patches => true}, state}]],
     create([child(a)]),
+    {ok, ok} = saved(a, [{keep, x, {value, binary:part(Large, 0, 20000)}}]),
+    ?assertMatch(#{patches := auto}, ct_trees:options(tree)),
     ok = quorate:change_sandbox(tree, #{patches => true}),
-    ok = quorate:change_sandbox(tree, #{tree => #{save_calls => true}}),
     cycle(),
     ?assertEqual({error, {not_saved, {badarg, state}}}, saved(a, [{keep, x, {value, Large}}]))
 end).
