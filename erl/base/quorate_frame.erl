@@ -37,7 +37,7 @@
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, crashed | call_failed | root_exited | {code_change_skipped, binary()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
-                 | {had_outage, quorate:epoch()}
+                 | {had_outage, quorate:epoch()} | {loading, boolean()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
                  | {time_zone, Zone :: binary(), UnixSeconds :: integer()}
                  | {permit, Ticket :: pos_integer(), map() | started | release}
@@ -161,6 +161,7 @@ is_message({gave_up, Job, Function, Reason, Attempts}, _) ->
     ?IS_NAME(Job) andalso ?IS_NAME(Function) andalso ?IS_NAME(Reason) andalso ?IS_COUNT(Attempts);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
+is_message({loading, IsLoading}, _) -> is_boolean(IsLoading);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
 is_message({finding, Kind, Text}, _) ->
     lists:member(Kind, [timer, load, work, held, projection, replaced, hung_job, horizon,

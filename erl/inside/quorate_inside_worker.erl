@@ -10,7 +10,7 @@
 -behaviour(quorate_time_zone).
 
 -export([relocate/3, follow/4, may_run/4, begin_timer/3, count_failure/1, count_exception/2]).
--export([note_gave_up/2, time/2]).
+-export([note_gave_up/2, note_loading/1, time/2]).
 -export([put_tasks/2, is_stopping/1, may_begin_job/1, count_cut/1, count_failed/1]).
 -export([had_outage/2]).
 -export([request/2, report_start/1, release/1, report/3, clear/2, offset/2]).
@@ -42,6 +42,9 @@ count_exception(Callback, Exception) ->
 -spec note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
 note_gave_up(_, #{id := Id, function := Function, reason := Reason, attempts := Attempts}) ->
     quorate_inside:tell({gave_up, Id, quorate_untrusted:text(Function, 255), Reason, Attempts}).
+
+-spec note_loading(boolean()) -> ok.
+note_loading(IsLoading) -> quorate_inside:tell({loading, IsLoading}).
 
 %% The worker's correction is reused for a moment. A step of the clock ends that moment too.
 -spec time(quorate_clock:kind(), integer()) -> integer().

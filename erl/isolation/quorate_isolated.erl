@@ -451,6 +451,9 @@ message({gave_up, Job, Function, Reason, Attempts}, _, _,
         _ -> ok
     end,
     Proxy;
+message({loading, IsLoading}, _, _, #proxy{start = {quorate_server, _, _}} = Proxy) ->
+    ok = quorate_server_worker:note_loading(IsLoading),
+    Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
     Proxy;

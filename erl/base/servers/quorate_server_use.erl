@@ -113,7 +113,7 @@ mark_if_busy(Use) ->
         _ -> waiting
     end.
 
-%% @doc Notes whether the calling server is loading a saved state, for quorate_start_review.
+%% @doc The caller is a server, or the proxy of an isolated server.
 -spec put_loading(boolean()) -> ok.
 put_loading(true) -> atomics:put(own(), ?LOADING, 1);
 put_loading(false) -> atomics:put(own(), ?LOADING, 0).

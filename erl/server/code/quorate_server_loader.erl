@@ -109,7 +109,7 @@ source(#server{data = #data{store = Store}}) ->
 
 load_new(Meta, Server) ->
     What = source(Server),
-    ok = quorate_server_use:put_loading(What =:= load),
+    ok = note_loading(What, true),
     {Outcome, _} = Result =
         case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
             {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
@@ -118,9 +118,12 @@ load_new(Meta, Server) ->
             {{ok, {error, Reason}}, Next} -> refused(Reason, Next);
             {Error, Next} -> failed(Error, Next)
         end,
-    ok = quorate_server_use:put_loading(false),
+    ok = note_loading(What, false),
     ok = quorate_server_health:loaded(What, Outcome, Server#server.id),
     Result.
+
+note_loading(load, IsLoading) -> (quorate_host:worker()):note_loading(IsLoading);
+note_loading(init, _) -> ok.
 
 %% Takes the digest of the module's code first, so that a change during the load is noticed.
 read(Meta, #server{id = Id, arguments = Arguments} = Server) ->

@@ -6,7 +6,7 @@
 -module(quorate_server_worker).
 
 -export([relocate/3, follow/4, may_run/4, count_failure/1, count_exception/2, begin_timer/3]).
--export([note_gave_up/2, time/2]).
+-export([note_gave_up/2, note_loading/1, time/2]).
 
 -callback relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 -callback follow(quorate:id(), Arguments :: map(), module(), Options :: map()) -> ok.
@@ -14,6 +14,7 @@
 -callback count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 -callback count_exception(atom(), quorate_server_callback:exception()) -> ok.
 -callback note_gave_up(quorate:id(), quorate_server_gave_up:job()) -> ok.
+-callback note_loading(boolean()) -> ok.
 -callback time(quorate_clock:kind(), integer()) -> integer().
 -callback begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
 
@@ -96,6 +97,10 @@ note_gave_up(Id, Job) ->
         <<>> -> quorate_server_gave_up:add(Id, Job);
         _ -> ok
     end.
+
+%% @doc Notes whether the calling server is loading a saved state, for quorate_start_review.
+-spec note_loading(boolean()) -> ok.
+note_loading(IsLoading) -> quorate_server_use:put_loading(IsLoading).
 
 %% @doc Notes that the callback of a timer is about to run. `crashed': the previous process of this
 %% server died after it had begun the same timer, so the timer counts as failed and must not run

@@ -13,13 +13,14 @@
 -define(WAIT, #{timeout => 30000}).
 %% A move, during which the leader may change.
 -define(MOVE_MS, 4000).
+-define(ISOLATED, "isolation => #{priority => normal}, ").
 
 suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
-    [three_nodes, two_nodes, only_idle_servers_fail, beside_earlier_failures,
-     failures_on_another_node_count, other_code_ends_backoffs, retry_takes_all,
-     a_crash_is_named].
+    [three_nodes, two_nodes, only_idle_servers_fail, an_isolated_load_hangs,
+     beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
+     retry_takes_all, a_crash_is_named].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -60,6 +61,10 @@ only_idle_servers_fail(Config) ->
     ok = refuses(Config, Broken),
     ok = all_answer(B),
     ok = gives_up(Config, replace(Config, Broken, hanging_cart, [B]), "cart/. is still loading").
+
+an_isolated_load_hangs(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], isolated, [{settings, #{rebalance => none}}]),
+    ok = gives_up(Config, replace(Config, A, hanging_isolated, [B]), "cart/. is still loading").
 
 beside_earlier_failures(Config) ->
     [A, B] = cluster(Config, ["a", "b"], []),
@@ -158,7 +163,9 @@ modules(fixed) -> [room(2, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
 modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
-modules(hanging_cart) -> [room(1, "{ok, N}"), cart(2, "timer:sleep(infinity), N")].
+modules(hanging_cart) -> [room(1, "{ok, N}"), cart(2, "timer:sleep(infinity), N")];
+modules(isolated) -> [room(1, "{ok, N}"), cart(1, ?ISOLATED, "N")];
+modules(hanging_isolated) -> [room(1, "{ok, N}"), cart(2, ?ISOLATED, "timer:sleep(infinity), N")].
 
 %% No release can start the state `poison'.
 room(Vsn, Conversion) ->
@@ -166,8 +173,10 @@ room(Vsn, Conversion) ->
             "start_link() -> gen_server:start_link(room, [], []). "
             "save(N) -> N. restore(N, _) when N =/= poison -> N. "]}.
 
-cart(Vsn, Conversion) ->
-    {cart, ["options() -> #{vsn => ", integer_to_list(Vsn), "}. "
+cart(Vsn, Conversion) -> cart(Vsn, "", Conversion).
+
+cart(Vsn, Options, Conversion) ->
+    {cart, ["options() -> #{", Options, "vsn => ", integer_to_list(Vsn), "}. "
             "load(_, poison) -> error(poison); load(_, N) -> ", Conversion, ". "]}.
 
 boot(Config, Name, Release) ->
@@ -185,8 +194,10 @@ compile(Dir, {Module, Functions}) ->
 
 %% Nodes
 
-cluster(Config, Names, Settings) ->
-    Booted = [(boot(Config, Name, first))#{settings => Settings} || Name <- Names],
+cluster(Config, Names, Settings) -> cluster(Config, Names, first, Settings).
+
+cluster(Config, Names, Release, Settings) ->
+    Booted = [(boot(Config, Name, Release))#{settings => Settings} || Name <- Names],
     ok = ct_nodes:connect(Booted),
     [Node | _] = Nodes =
         ct_fleet:each(fun(Each) -> ct_nodes:run_application(Each, Settings) end, Booted),
