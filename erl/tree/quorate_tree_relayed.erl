@@ -22,6 +22,8 @@
 %% The relay reports a caller that gives up, unless that one monitors it for another reason.
 -define(PLAIN_MS, 3600000).
 -define(SAVED_MS, 55000).
+%% The wrapper waits for the function of `save_calls', and so does each other caller.
+-define(FUNCTION_MS, 2000).
 
 %% @doc For an isolated tree the worker removes the sender's pid, so a hash keeps the order.
 -spec request(mail_id(), Sender :: pid() | unknown, target(), action()) -> tuple().
@@ -49,11 +51,13 @@ to_call({Relay, _} = From, {relayed, Sender, {MailId, Hash, Target, Action}}, Op
         false -> Call
     end.
 
-%% @doc A request that the user's function has no clause for is saved.
+%% @doc A request is saved if the user's function has no clause for it, or doesn't return.
 -spec is_saved(action(), quorate_tree_spec:options()) -> boolean().
 is_saved({call, Request}, #{save_calls := {Module, Function}}) ->
-    try Module:Function(Request) =/= false
-    catch _:_ -> true
+    case quorate_bounded:run(fun() -> is_exempt(Module, Function, Request) end, ?FUNCTION_MS, []) of
+        {ok, IsExempt} -> not IsExempt;
+        {exit, _} -> true;
+        timeout -> ok = log_timeout(Module, Function), true
     end;
 is_saved({call, _}, #{save_calls := IsSaved}) ->
     IsSaved;
@@ -61,6 +65,16 @@ is_saved({terminate_child, _} = Request, Options) ->
     is_saved({call, Request}, Options);
 is_saved(_, _) ->
     false.
+
+is_exempt(Module, Function, Request) ->
+    try Module:Function(Request) =:= false
+    catch _:_ -> false
+    end.
+
+log_timeout(Module, Function) ->
+    logger:warning("quorate: the function ~ts of save_calls has not returned within ~b ms, so the "
+                   "call is saved; it must only look at the request, since the whole tree waits",
+                   [quorate_log:text({Module, Function, 1}), ?FUNCTION_MS]).
 
 %% @doc Returns the process of this node that has a name or key now, and the key's value.
 -spec holder(target()) -> {pid(), Value :: term()} | none.

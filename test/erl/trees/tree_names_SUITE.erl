@@ -16,7 +16,7 @@ cases() ->
     [names_reach_their_processes, absent_names, a_pid_lasts_as_long_as_its_tree,
      a_restarted_child_has_its_state, messages_keep_their_order, a_slow_call_delays_nobody,
      calls_are_saved, a_stop_is_saved, a_rollback_undoes_a_stop, failures_exit_the_caller,
-     a_call_stops_the_root,
+     a_call_stops_the_root, the_function_of_save_calls_hangs,
      a_restarted_root_acknowledges_no_lost_change, casts_by_id, nothing_remains].
 
 names_reach_their_processes(Config) -> on_node(Config, fun() ->
@@ -111,6 +111,15 @@ a_slow_call_delays_nobody(Config) -> on_node(Config, fun() ->
     ok = gen_server:reply(From, late),
     ?assertEqual(late, result(Slow)),
     ?awaitMatch(false, quorate_callers:are_waiting([Wrapper]))
+end).
+
+the_function_of_save_calls_hangs(Config) -> on_node(Config, fun() ->
+    create(#{save_calls => {?MODULE, hangs_on_add}}),
+    ct_trees:follow_log(),
+    ?assertEqual(1, call(a, add)),
+    ct_trees:await_log("of save_calls has not returned"),
+    ct_trees:lose(),
+    ?assertEqual(1, call(a, get))
 end).
 
 calls_are_saved(Config) -> on_node(Config, fun() ->
@@ -232,6 +241,9 @@ end).
 is_write(get) -> false;
 is_write({ask, _}) -> false;
 is_write(add) -> true.
+
+hangs_on_add(add) -> timer:sleep(infinity);
+hangs_on_add(_) -> false.
 
 name(Key) -> {via, quorate_tree, {tree, Key}}.
 
