@@ -139,8 +139,11 @@ note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference
     end;
 note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
-note({_, _, send, _, _, _}, #{terminates := true} = Own) ->
-    Own#{terminate_sends => true};
+note({_, _, send, _, To, _}, #{terminates := true} = Own) ->
+    case is_service(To) orelse is_log_handler(To) of
+        true -> Own;
+        false -> Own#{terminate_sends => true}
+    end;
 note({_, _, send, Message, To, _}, Own) when not is_map_key(has_started, Own) ->
     case quorate_tree_otp:is_mail(Message) andalso not is_io(Message) of
         true -> add(init_sends, quorate_tree_events:process(To), Own);
@@ -193,9 +196,12 @@ is_internal(_) -> false.
 is_io({io_request, _, _, _}) -> true;
 is_io(_) -> false.
 
-is_service(To) ->
-    Services = [code_server, quorate_table_index, quorate_tree_collector],
-    lists:member(To, Services ++ lists:map(fun erlang:whereis/1, Services)).
+is_service(To) -> is_one_of([code_server, quorate_table_index, quorate_tree_collector], To).
+
+%% Before Elixir 1.15 its Logger is a process.
+is_log_handler(To) -> is_one_of([logger_std_h_default, 'Elixir.Logger'], To).
+
+is_one_of(Names, To) -> lists:member(To, Names ++ lists:map(fun erlang:whereis/1, Names)).
 
 add(Key, Value, Own) ->
     Before = maps:get(Key, Own, []),

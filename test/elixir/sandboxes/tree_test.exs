@@ -166,11 +166,14 @@ defmodule Quorate.TreeTest do
 
     def handle_call(line, _from, {sink, lines}), do: {:reply, :ok, {sink, [line | lines]}}
 
-    def terminate(_reason, {sink, lines}),
-      do: Enum.each(lines, &Agent.update(sink, Map, :put, [&1, 1]))
+    def terminate(_reason, {sink, lines}) do
+      :logger.error("the buffer stops with ~b lines", [length(lines)])
+      Enum.each(lines, &Agent.update(sink, Map, :put, [&1, 1]))
+    end
   end
 
-  test "check/3 warns of a buffer that terminate flushes" do
+  @tag :capture_log
+  test "check/3 warns of a buffer that terminate flushes, but not of its log" do
     Process.register(start_supervised!({Agent, &Map.new/0}), Buffer.Sink)
     check = &Quorate.Tree.check({Buffer, Buffer.Sink}, [], &1)
 
