@@ -34,9 +34,13 @@ started(_, Pid) ->
         ok
     catch
         %% This server is restarting or slow. The next start asks again.
-        error:badarg -> ok;
-        exit:_ -> ok
+        error:badarg -> log_unwatched();
+        exit:_ -> log_unwatched()
     end.
+
+log_unwatched() ->
+    logger:notice("quorate: a sandbox starts before its supervisors are watched, so health may "
+                  "miss an early restart of a child").
 
 -spec init([]) -> {ok, none}.
 init([]) ->
