@@ -26,7 +26,7 @@
 
 %% As long as a member tries a call. If the caller gave up sooner, the member could apply this
 %% change after the next one.
--define(CALL_MS, 5000).
+-define(CALL_MS, quorate_client:timeout(#{})).
 -define(PAUSE_MIN_MS, 250).
 -define(PAUSE_MAX_MS, 30000).
 
