@@ -707,7 +707,8 @@ revert_state(Id, At) -> revert_state(Id, At, #{}).
 %% dropped, it takes the last kept state before that time, and logs a warning. Errors: those of
 %% {@link state_at/3}; `{badarg, future_time}'; `{thinned, Nearest}' for a version that was dropped,
 %% and with `exact' for such a time or `previous'. For `hold_timers', see {@link
-%% quorate_server:revert/3}.
+%% quorate_server:revert/3}; for a tree it sets the overdue timers aside, until {@link
+%% quorate_tree:resend/2}.
 -spec revert_state(any_id(), at(), opts(#{timeout => time_limit(), exact => boolean(),
                                           hold_timers => boolean()})) ->
           result(sandbox()).

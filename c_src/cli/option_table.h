@@ -163,7 +163,8 @@
            "hold work, also that of overdue timers",                           \
            "`store accept`, `store adopt`, `backup restore`, `state revert`: " \
            "[hold](job-lifecycle.md#held-work) the jobs and messages that "    \
-           "return, and those that overdue timers start")                      \
+           "return, those that overdue timers start, and the overdue timers "  \
+           "of trees")                                                         \
     OPTION(AWAIT_STARTS, await_starts, 0, FLAG, NULL, NULL, 0,                 \
            "fail unless the moved sandboxes start",                            \
            "`worker drain`: waits until the moved sandboxes run, and fails "   \

@@ -5,6 +5,7 @@
 #include "etf/term.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
+#include "registry/tree_spec.h"
 
 bool options_have_outbox(struct bytes options)
 {
@@ -60,6 +61,9 @@ bool outbox_lacks_cutoff(struct bytes spec, struct bytes options,
 
     if (cutoff_ms == 0 || term_get_u64(options, "timers_held") >= cutoff_ms) {
         return false;
+    }
+    if (tree_spec_is(spec)) {
+        return true;
     }
     if (!isolation_unwrap(spec, &inner)) {
         inner = spec;

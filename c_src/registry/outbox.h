@@ -50,8 +50,9 @@ bool outbox_is_idle(struct bytes value);
  * yet to follow, other than a copy for staging. */
 bool outbox_awaits_owner(struct bytes options, struct bytes value);
 
-/* Returns whether a sandbox is a server whose `timers_held` is before a time.
- * Even a server without timers may set one for a past time when it starts. */
+/* Returns whether a sandbox is a server or a tree whose `timers_held` is before
+ * a time. Even a server without timers may set one for a past time when it
+ * starts, and a tree has its timers in its state. */
 bool outbox_lacks_cutoff(struct bytes spec, struct bytes options,
                          uint64_t cutoff_ms);
 

@@ -46,8 +46,9 @@ texts(code_change_skipped) ->
       action => <<"`code_change` gets only an unchanged adapter's value of the state's shape.">>,
       advice => <<"Check that the adapter's `restore/2` converts older values.">>};
 texts(tree_states_set_aside) ->
-    #{meaning => <<"A tree has saved states that none of its children has taken, or messages that "
-                   "keep crashing a child.">>,
+    #{meaning => <<"A tree has saved states that none of its children has taken, messages that "
+                   "keep crashing a child, or timers that `--hold-timers` has held.">>,
       action => <<"They stay stored with the tree.">>,
       advice => <<"List them with `Quorate.Tree.info/1`, then delete those that you don't need "
-                  "with `Quorate.Tree.discard/2`. `Quorate.Tree.resend/2` sends messages again.">>}.
+                  "with `Quorate.Tree.discard/2`. `Quorate.Tree.resend/2` delivers messages and "
+                  "timers.">>}.

@@ -36,7 +36,7 @@
                        copy := pos_integer(), how := take | resolve,
                        recovered := {undefined | {ok, term()},
                                      undefined | quorate:version()},
-                       chain => term()}.
+                       is_tree := boolean(), chain => term()}.
 
 %% Decides which side wins, or returns a merged state. `Registered' is the owner by the log, with
 %% its last acknowledged state.
@@ -86,10 +86,10 @@ surrender(Duplicate, GroupLeader) ->
         {'DOWN', Monitor, process, _, _} -> ok
     end.
 
-%% @private Returns the state that the sandbox starts with, once it is acknowledged. The state
-%% that it replaces is kept as a conflict copy.
+%% @private Returns the state that the sandbox starts with, once it is acknowledged, and the
+%% options for that start. The state that it replaces is kept as a conflict copy.
 -spec begin_with(beginning(), undefined | {ok, term()}) ->
-          {ok, quorate_start_state:start()} | {error, term()}.
+          {ok, quorate_start_state:start(), Options :: map()} | {error, term()}.
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
         {Given, Read} = read_copy(Beginning),
@@ -105,11 +105,12 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner, Record),
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
         Held = hold_work(Kept, Beginning, Record, Given, Registered),
-        Begun = write(Kept, Held, {Taken, Record, Given}, hold_timers(Record, Given, Able)),
+        #{options := Options} = Ready = hold_timers(Record, Given, Able),
+        Begun = write(Kept, Held, {Taken, Record, Given}, Ready),
         ok = end_restore(Beginning, Outcome),
         _ = is_needless(Record, Other, Kept, Owner) andalso
             quorate_call:once(conflict_resolver, discard_copy, [Id, Copy], ?CALL_MS),
-        {ok, Begun}
+        {ok, Begun, Options}
     catch
         throw:Reason -> {error, Reason}
     end.
@@ -229,14 +230,23 @@ allow_timers(_, Chain, Beginning) ->
 hold_timers(#{about := #{hold_timers := Hold}}, {ok, {quorate_server, _, _}},
             #{id := Id, epoch := Epoch} = Beginning) ->
     Until = quorate_deadline:in(?RESTORE_MS),
-    Change = [Id, #{timers_held => quorate_history_client:cutoff(Hold)}],
-    ok = carry(fun(Ms) -> quorate_client:repeatable(quorate, change_sandbox, Change, Ms) end,
-               Until),
+    _ = put_cutoff(Id, Hold, Until),
     Load = fun(Ms) -> quorate_chain_store:load(Id, Epoch, #{timers => true}, Ms) end,
     {ok, Store, _} = carry(Load, Until),
     Beginning#{chain => Store};
+hold_timers(#{about := #{hold_timers := Hold}}, _,
+            #{is_tree := true, id := Id, options := Options} = Beginning) ->
+    Cutoff = put_cutoff(Id, Hold, quorate_deadline:in(?RESTORE_MS)),
+    Beginning#{options := Options#{timers_held => Cutoff}};
 hold_timers(_, _, Beginning) ->
     Beginning.
+
+put_cutoff(Id, Hold, Until) ->
+    Cutoff = quorate_history_client:cutoff(Hold),
+    Change = [Id, #{timers_held => Cutoff}],
+    ok = carry(fun(Ms) -> quorate_client:repeatable(quorate, change_sandbox, Change, Ms) end,
+               Until),
+    Cutoff.
 
 record(Id, Copy, Until) ->
     Rows = again(copies, [Id], Until),

@@ -45,11 +45,13 @@ start_from({{Copy, How}, Start}, State) ->
                 _ -> #{}
             end,
     Beginning = Chain#{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
-                       recovered => Recovered},
+                       recovered => Recovered, is_tree => is_tree(State)},
     case quorate_conflict:begin_with(Beginning, Value) of
-        {ok, Begun} -> start_child(Begun, How =:= take, State);
+        {ok, Begun, Current} -> start_child(Begun, How =:= take, State#state{options = Current});
         {error, Reason} -> {stop, {shutdown, {failed, {restore, Reason}}}, State}
     end.
+
+is_tree(#state{child = #{start := {Module, _, _}}}) -> Module =:= quorate_tree.
 
 start_child({chain, Store} = Start, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
     start_child(Start, quorate_chain_store:is_reverted(Store), State);
@@ -63,7 +65,8 @@ start_child(Start, IsBack, #state{id = Id, epoch = Epoch, child = Child} = State
         error:badarg -> failed(unreadable, State)
     end.
 
-with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}, origin = Origin}) ->
+with_origin(Context, IsBack, #state{child = #{start := {quorate_tree, _, _}}} = State) ->
+    Origin = maps:merge(State#state.origin, maps:with([timers_held], State#state.options)),
     Context#{origin => Origin#{is_back => IsBack, vm => quorate_start_state:vm()}};
 with_origin(Context, _, _) ->
     Context.

@@ -54,7 +54,7 @@
                   not_carried := [problem()], hints => [problem()],
                   set_aside := [#{path := path(), module := module(), name := term(),
                                   reason := absent | not_carried | crashed | replaced | reset
-                                            | message,
+                                            | message | held,
                                   size := non_neg_integer()}],
                   timers => [#{path := path(), module := module(), type := timer | timeout,
                                at := UnixMs :: integer(), message := term()}],
@@ -126,9 +126,10 @@ reset(Id, Child) -> without_value(quorate_tree_client:reset(Id, Child, ?RESET_MS
 discard(Id, Child) ->
     without_value(quorate_tree_client:request(Id, {discard, Child}, true, ?TIMEOUT_MS)).
 
-%% @doc Sends a child the messages again that were set aside because they kept crashing it, or with
-%% `all' each child. That restarts the tree with its present states. A message is dropped if
-%% `init' has begun its periodic loop again. Errors: `no_child'.
+%% @doc Sends a child, or with `all' each child, the messages that were set aside: those that kept
+%% crashing it, and the timers that `hold_timers' has held. That restarts the tree with its present
+%% states. A message is dropped if `init' has begun its periodic loop again, and so is a held
+%% timeout that its state machine has left behind. Errors: `no_child'.
 -spec resend(quorate:any_id(), child() | all) -> ok | {error, term()}.
 resend(Id, Child) -> reset(Id, {'$quorate_tree', resend, Child}).
 

@@ -5,6 +5,8 @@
 -define(TAG, '$quorate_tree').
 %% The reductions that a waiting process may use without running, as in quorate_idleness.
 -define(NOISE, 8).
+%% An entry that is set aside for one of these reasons has timers or mail, and no state.
+-define(IS_MESSAGES(Why), (Why =:= message orelse Why =:= held)).
 
 %% One process, with those below it. Its path is made of the keys that lead to it.
 -record(proc,

@@ -14,7 +14,7 @@
 %% '''
 -module(quorate_tree_pending).
 
--export([add/3, fit/1, set_aside/1, open/4, items/1, references/1, next_due/1]).
+-export([add/3, fit/1, set_aside/1, open/4, items/1, history/1, references/1, next_due/1]).
 
 -export_type([item/0, opened/0]).
 
@@ -104,7 +104,7 @@ open({Path, #proc{saved = {restore, #{at := _} = Entry}, module = Module, rule =
                         false -> [{outdated_message, []}]
                     end,
             Parts = quorate_tree_value:parts(Entry) ++ [Packed || {_, _, _, Packed} <- Sorted],
-            History = decode(maps:get(history, Entry, #{})),
+            History = history(Entry),
             #{items => Items, history => History, hints => Hints,
               own => [Ref || {{_, _, Ref, _}, _} <- Items, is_reference(Ref)]
                      ++ maps:get(ended, History, [])
@@ -120,6 +120,9 @@ open(_, _, _, _) ->
 
 -spec items(quorate_tree_value:entry()) -> [item()].
 items(Entry) -> maps:get(pending, Entry, []).
+
+-spec history(quorate_tree_value:entry()) -> map().
+history(Entry) -> decode(maps:get(history, Entry, #{})).
 
 -spec references(quorate_tree_value:entry()) -> [reference()].
 references(Entry) -> [decode(Id) || {_, _, Id, _} <- items(Entry), is_binary(Id)].

@@ -50,6 +50,8 @@ summary(Tree) ->
      case set_aside(Tree, Procs) of
          [{Path, message, #{module := Module}} | _] ->
              text(subject(Path, Module, []), "a message on which it exits after each restore");
+         [{Path, held, #{module := Module}} | _] ->
+             text(subject(Path, Module, []), "overdue timers that --hold-timers has held");
          [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
          [] -> <<>>
      end, left_out(Procs), wake(Procs, Tree#tree.options)}.

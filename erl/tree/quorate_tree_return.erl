@@ -22,7 +22,8 @@
 -include("quorate_tree.hrl").
 
 -type origin() :: #{cluster => integer(), lineage => integer(), birth => integer(),
-                    restored_at => integer(), vm => term(), is_back => boolean()}.
+                    restored_at => integer(), vm => term(), is_back => boolean(),
+                    timers_held => UnixMs :: integer()}. % see quorate_tree_hold
 
 %% @doc With `true' the result has to be written, since the next start may not know why.
 -spec open(quorate_tree_value:value(), origin(), quorate_tree_spec:options()) ->
@@ -63,7 +64,7 @@ saved_at(Root) -> lists:max([0 | [At || {_, #{at := At}} <- quorate_tree_value:e
 map_entries(Fun, #{root := Root, aside := Aside} = Value) ->
     Value#{root := map_below(Fun, Root),
            aside := [case Each of
-                         {Path, message, Entry} -> {Path, message, Fun(Entry)};
+                         {Path, Why, Entry} when ?IS_MESSAGES(Why) -> {Path, Why, Fun(Entry)};
                          _ -> Each
                      end || Each <- Aside]}.
 

@@ -24,7 +24,9 @@ start(Stored, #wrapper{options = Options, origin = Origin, host = Host} = Wrappe
         {error, Why} when Why =:= newer_format; not is_map_key(adopt, Options) ->
             {error, {cannot_restore, [], Why}};
         {ok, Opened} when Stored =/= undefined ->
-            {MustWrite, Value} = quorate_tree_return:open(Opened, Origin, Options),
+            Held = quorate_tree_hold:set_aside(Opened, Origin),
+            {HasReturned, Value} = quorate_tree_return:open(Held, Origin, Options),
+            MustWrite = HasReturned orelse Held =/= Opened,
             _ = MustWrite andalso quorate_tree_host:write(Value, ?WRITE_MS, Host),
             case start_tree({ok, Value}, Wrapper#wrapper{saved = Value}) of
                 {error, _} = Error -> ok = quorate_tree_exits:store_crashes(Value, Host), Error;

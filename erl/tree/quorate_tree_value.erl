@@ -16,7 +16,7 @@
 -module(quorate_tree_value).
 
 -export([store/1, open/1, entry/1, identity/1, set_aside/4, has_state/1, entries/2, states/1]).
--export([replace/3, reset/3, discard/2, target/1, parts/1, type/1]).
+-export([replace/3, reset/3, discard/2, target/1, parts/1, type/1, state_name/1]).
 
 -export_type([value/0, entry/0, packed/0, aside/0, problem/0]).
 
@@ -38,12 +38,14 @@
           words => non_neg_integer(), format => 2,
           at => integer(), pending => [quorate_tree_pending:item()], history => binary(),
           is_partial => true, is_back => true,  % see quorate_tree_pending
+          state_name => integer() | none,       % of a machine whose timeouts are held
           newer => entry(),                     % a later state that could not be carried
           stopped => terminated | deleted,      % `init' starts it, and it was stopped since
           is_reset => true,
           children => #{Key :: term() => entry()}, next => pos_integer(),
           started => pid()}.                    % only while it is being restored
--type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message, entry()}.
+-type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held,
+                  entry()}.
 -type problem() :: {Reason :: atom(), Field :: [term()]}.
 
 %% States that were never acknowledged are set aside only up to these limits.
@@ -63,7 +65,7 @@ store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin, option
 %% @doc Replaces the entry of one process by an entry of the same format. Its children stay.
 -spec replace(quorate_tree:path(), entry(), value()) -> value().
 replace(Path, New, {?TAG, Format, #{root := Root, words := Words} = Map}) ->
-    Old = lists:foldl(fun(Key, #{children := Children}) -> map_get(Key, Children) end, Root, Path),
+    Old = get_entry(Path, Root),
     Entry = maps:merge(New, maps:with([children, next], Old)),
     {?TAG, Format, Map#{root := put_entry(Path, Entry, Root),
                         words := Words - maps:get(words, Old, 0) + maps:get(words, New, 0)}}.
@@ -137,7 +139,7 @@ states({?TAG, _, #{root := Root, aside := Aside} = Map}) ->
     Term = fun(Packed) -> term(Packed, is_map_key(is_untrusted, Map)) end,
     [decode(Path, Status, Entry, Term)
      || {Top, Status, Above} <- [{[], saved, Root} | Aside], {Path, Entry} <- entries(Top, Above),
-        is_map_key(body, Entry) orelse is_map_key(tables, Entry) orelse Status =:= message].
+        is_map_key(body, Entry) orelse is_map_key(tables, Entry) orelse ?IS_MESSAGES(Status)].
 
 %% @doc Sets the state of a child aside, once for each token. A dynamic child still starts.
 %% `{?TAG, resend, Child}' returns the messages that are set aside to the child instead.
@@ -146,7 +148,7 @@ states({?TAG, _, #{root := Root, aside := Aside} = Map}) ->
 reset(Token, {?TAG, resend, Child}, {?TAG, Format, #{resets := Done} = Map} = Value) ->
     #{root := Root, aside := Aside} = Map,
     Entries = maps:from_list(entries([], Root)),
-    Found = [Each || {Path, message, Entry} = Each <- Aside,
+    Found = [Each || {Path, Why, Entry} = Each <- Aside, ?IS_MESSAGES(Why),
                      is_map_key(body, maps:get(Path, Entries, #{})),
                      Child =:= all orelse find(target(Child), [{Path, Entry}]) =/= []],
     case {lists:member(Token, Done), Found} of
@@ -196,6 +198,14 @@ type(first_monitor) -> monitor;
 type(machine) -> timeout;
 type(How) -> How.
 
+%% @doc Returns a hash of the state that a state machine is in.
+-spec state_name(entry()) -> integer() | none.
+state_name(#{body := Body}) ->
+    case term(Body, false) of
+        #{state := {Name, _}} -> erlang:phash2(quorate_tree_terms:mask(Name));
+        #{} -> none % new code has made it another kind of server
+    end.
+
 %% Internals
 
 sum_up(none, Sum) ->
@@ -209,12 +219,13 @@ sum_up(Entry, {Words, Format, HasTimeout}) ->
     end.
 
 %% With a new time the crashes are counted from 0.
-resend({Path, _, #{pending := Items}}, Root) ->
-    {_, Entry} = lists:keyfind(Path, 1, entries([], Root)),
+resend({Path, _, #{pending := Items} = Aside}, Root) ->
+    Entry = get_entry(Path, Root),
     Again = [case Item of
                  {timeout, _, _, Message} -> {mail, none, none, Message};
                  _ -> Item
-             end || Item <- Items, not doubles_loop(Item, Entry)],
+             end || Item <- Items, not doubles_loop(Item, Entry),
+                    not is_outdated(Item, Aside, Entry)],
     Changed = Entry#{pending => Again ++ maps:get(pending, Entry, []),
                      at => max(os:system_time(millisecond), maps:get(at, Entry, 0) + 1)},
     put_entry(Path, maps:remove(is_back, Changed), Root).
@@ -224,6 +235,15 @@ doubles_loop({_, _, _, Message}, #{history := History, pending := Items}) ->
                                           [term(Each, false) || {_, _, _, Each} <- Items],
                                           term(History, false));
 doubles_loop(_, _) ->
+    false.
+
+%% A held timeout must not arrive in another state of its machine, or replace a newer timeout.
+is_outdated({machine, _, _, Packed}, #{state_name := Name}, Entry) ->
+    {Type, _} = term(Packed, false),
+    Running = [term(Each, false) || {machine, _, _, Each} <- maps:get(pending, Entry, [])],
+    lists:keymember(Type, 1, Running)
+        orelse Type =:= state_timeout andalso state_name(Entry) =/= Name;
+is_outdated(_, _, _) ->
     false.
 
 add_aside(Path, Why, Entry, Aside) ->
@@ -273,6 +293,9 @@ aliases(Path, Entry) ->
              false -> [lists:last(Path)]
          end,
     quorate_tree_walk:aliases(Id, maps:get(name, Entry, undefined)).
+
+get_entry(Path, Root) ->
+    lists:foldl(fun(Key, #{children := Children}) -> map_get(Key, Children) end, Root, Path).
 
 put_entry([], New, _) ->
     New;

@@ -556,12 +556,13 @@
           "drain the child returns with an earlier state, or fresh.",          \
           "`Quorate.Tree.info/1` names each child, field and remedy.")         \
     CHECK(tree_states_set_aside, MEMBER, NOTE, 0,                              \
-          "A tree has saved states that none of its children has taken, or "   \
-          "messages that keep crashing a child.",                              \
+          "A tree has saved states that none of its children has taken, "      \
+          "messages that keep crashing a child, or timers that "               \
+          "`--hold-timers` has held.",                                         \
           "They stay stored with the tree.",                                   \
           "List them with `Quorate.Tree.info/1`, then delete those that you "  \
           "don't need with `Quorate.Tree.discard/2`. "                         \
-          "`Quorate.Tree.resend/2` sends messages again.")                     \
+          "`Quorate.Tree.resend/2` delivers messages and timers.")             \
     CHECK(tree_parts_left_out, MEMBER, NOTE, 0,                                \
           "A child of a tree has a timer, a message or a registration that "   \
           "can't be saved.",                                                   \

@@ -16,8 +16,8 @@
  * node/states/repair/held_work.c adds it. The hold ends once a whole scan has
  * found none.
  *
- * With `--hold-timers` the hold also has a cutoff, which every server gets in
- * the same way, as its option `timers_held`. */
+ * With `--hold-timers` the hold also has a cutoff, which every server and every
+ * tree gets in the same way, as its option `timers_held`. */
 #include "base/err.h"
 #include "base/fields.h"
 #include "etf/term.h"

@@ -87,9 +87,12 @@ defmodule Quorate.Tree do
   end
 
   @doc """
-  Sends a child the messages again that were set aside because they kept crashing it, or with `:all`
-  each child. That restarts the tree with its present states. A message is dropped if `init` has
-  begun its periodic loop again. Errors: `:no_child`.
+  Sends a child, or with `:all` each child, the messages that were set aside: those that kept
+  crashing it, and the timers that `--hold-timers` has held.
+
+  That restarts the tree with its present states. A message is dropped if `init` has begun its
+  periodic loop again, and so is a held timeout that its state machine has left behind.
+  Errors: `:no_child`.
   """
   @spec resend(Quorate.id(), child() | :all) :: :ok | {:error, term()}
   def resend(id, child) do

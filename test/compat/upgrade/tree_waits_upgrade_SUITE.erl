@@ -15,7 +15,8 @@
 suite() -> [{timetrap, {minutes, 3}}].
 
 all() ->
-    [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc, a_large_tree].
+    [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc, a_large_tree,
+     requested_patches_keep_their_error, held_timers_outlast_0_9_0].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(tree_waits_upgrade),
@@ -85,9 +86,38 @@ a_large_tree(Config) -> ct_trees:on_node(Config, fun() ->
          move(Node),
          [{ok, ok} = ct_trees:saved(a, [{keep, x, {value, Large}}, {send, N}]) || N <- [1, 2]]
      end || Node <- [node(), ?config(old, Config), node()]],
-    ?assertMatch({ok, #{options := #{patches := true}}},
+    ?assertMatch({ok, #{options := #{patches := auto}}},
                  quorate_client:read(quorate, specification, [tree])),
     ?assertEqual({[1, 2, 1, 2, 1, 2], Large}, {state(a), call(a, {get, x})})
+end).
+
+requested_patches_keep_their_error(Config) -> ct_trees:on_node(Config, fun() ->
+    [#{node := Member}] = ?config(members, Config),
+    Huge = {apply, binary, copy, [<<0:8192>>, 65 * 1024]},
+    [begin
+         {ok, _} = rpc:call(Creator, quorate, create_sandbox,
+                            [tree, child(a), ?WAIT#{tree => true, patches => true}]),
+         move(node()),
+         ?assertEqual({error, {not_saved, {badarg, state}}}, ct_trees:saved(a, [{keep, x, Huge}])),
+         ok = ct_trees:remove()
+     end || Creator <- [?config(old, Config), Member]]
+end).
+
+held_timers_outlast_0_9_0(Config) -> ct_trees:on_node(Config, fun() ->
+    create([child(a)], #{history => true}),
+    move(node()),
+    {ok, ok} = ct_trees:saved(a, [{timer, 1000, charge}]),
+    {ok, _, Version} = quorate:recover_state(tree),
+    ?awaitMatch([charge], state(a)),
+    ok = quorate:cordon(?config(old, Config)),
+    {ok, _} = quorate:revert_state(tree, Version, ?WAIT#{hold_timers => true}),
+    ok = quorate:uncordon(?config(old, Config)),
+    move(?config(old, Config)),
+    {ok, ok} = ct_trees:saved(a, [{send, old}]),
+    ?assertEqual([{[a], held}], ct_trees:aside()),
+    move(node()),
+    ok = quorate_tree:resend(tree, a),
+    ?assertEqual([old, charge], state(a))
 end).
 
 move(Node) -> {ok, #{worker := Node}} = quorate:move_sandbox(tree, Node, ?WAIT).

@@ -18,7 +18,7 @@ all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
      a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold,
-     a_held_job_goes_back_to_0_8_0].
+     a_held_job_goes_back_to_0_8_0, the_timers_of_a_tree_are_held].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -68,6 +68,33 @@ nobody_is_charged_twice(Config) ->
      || Args <- [["discard", "--kind", "message"], ["release", "ct_billing/1"], ["discard"]]],
     ?awaitMatch([[], [], []], work(Node, [1, 2, 3])),
     ?assertEqual({[charge], [1, 2, 4, 5]}, {on(Node, fun() -> call(1, notes) end), charged(Dir)}).
+
+%% The running tree starts before its row has the cutoff, and the sleeping one after a takeover.
+the_timers_of_a_tree_are_held(Config) ->
+    Node = start(Config, "a", []),
+    Trees = [<<"running">>, <<"sleeping">>],
+    Ask = fun(Fun) -> on(Node, fun() -> lists:map(Fun, Trees) end) end,
+    Log = fun(Id) -> quorate:call(Id, get, 30000) end,
+    _ = Ask(fun(Id) ->
+        {ok, _} = quorate:create_sandbox(Id, ct_waiter:child(Id), #{tree => true}),
+        {ok, ok} = quorate:call(Id, [{timer, 8000, charge}], #{save => true})
+    end),
+    ok = on(Node, fun() -> ct_rollbacks:sleep_and_wait(<<"sleeping">>) end),
+    Old = cluster(Node),
+    Copy = copy(Config),
+    ?awaitMatch([{ok, [charge]}, {ok, [charge]}], Ask(Log)),
+    ok = ct_database:stop(Node),
+    restore(Config, Copy),
+    ct_restore:delay_marks(Config),
+    _ = await_status(ct_nodes:run_application(Node, [{data_dir, path(Config, "empty")}]), held),
+    {1, _} = command(Config, Node, ["store", "adopt", "--cluster", Old, "--hold-timers"]),
+    ?awaitMatch({ok, #{set_aside := [_]}}, quorate_ct:call(Node, quorate_tree, info, [running])),
+    ct_restore:allow_marks(Config),
+    await_end(Config),
+    true = await_readiness(replace(Config, Node, []), ok),
+    ?assertEqual([{ok, []}, {ok, []}], Ask(Log)),
+    ?assertEqual([ok, ok], Ask(fun(Id) -> quorate_tree:resend(Id, all) end)),
+    ?assertEqual([{ok, [charge]}, {ok, [charge]}], Ask(Log)).
 
 a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0070b665").
 

@@ -21,7 +21,8 @@ cases() ->
      a_canceled_timer_stays_canceled, some_timers_of_init_run_again, server_timeouts,
      the_timeout_of_init_ends, machine_timeouts, overdue_timers_come_first, a_tree_wakes,
      sleep_after_leaves_a_waiting_tree_awake, a_root_finishes_on_an_overdue_timer,
-     a_revert_keeps_the_time_left, work_waits_for_the_state, a_root_exits_before_its_restore,
+     a_revert_keeps_the_time_left, a_revert_holds_overdue_timers, held_timeouts_of_a_machine,
+     work_waits_for_the_state, a_root_exits_before_its_restore,
      a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
      an_idle_tree_is_not_written, carry_state, format_2].
 
@@ -196,6 +197,51 @@ a_revert_keeps_the_time_left(Config) -> on_node(Config, fun() ->
     lose(),
     ?assertMatch([{_, ring, At}] when abs(At - Later) < 10, waits())
 end).
+
+%% `tick' is a loop of `init'.
+a_revert_holds_overdue_timers(Config) -> on_node(Config, fun() ->
+    Loop = [{timer, 1500, tick}],
+    create([child(a, Loop, #{tick => [{timer, ?HOUR, tick}]}), child(b)], #{history => true}),
+    {ok, ok} = saved(b, [{timer, 1500, remind}]),
+    {ok, ok} = saved(a, [{keep, x, {start_timer, 1500, charge}}, {timer, ?HOUR, late}]),
+    {ok, _, Version} = quorate:recover_state(tree),
+    [seen(Name, Message) || {Name, Message} <- [{a, tick}, {b, remind}, {a, charge}]],
+    ok = revert_and_hold(Version),
+    ?assertEqual([{[a], held}, {[b], held}], ct_trees:aside()),
+    {ok, States} = quorate_tree:decode(ct_waits:stored()),
+    ?assertEqual([[{timer, charge}], [{timer, remind}]],
+                 lists:sort([Messages || #{status := held, messages := Messages} <- States])),
+    ?assertMatch([_], [Note || #{name := tree_states_set_aside} = Note
+                                   <- map_get(notes, quorate:perform_health_check())]),
+    seen(a, tick),
+    cycle(),
+    ?assertEqual({[tick], [], [late, tick]}, {state(a), state(b), lists:sort(awaited())}),
+    ok = quorate_tree:discard(tree, b),
+    ok = quorate_tree:resend(tree, all),
+    cycle(),
+    ?assertEqual({[tick, charge], [], []}, {state(a), state(b), ct_trees:aside()})
+end).
+
+%% A timeout is dropped if the machine has left its state, or has set it again.
+held_timeouts_of_a_machine(Config) -> on_node(Config, fun() ->
+    [begin
+         create([ct_light:child([])], #{history => true}),
+         {ok, ok} = saved(light, {red, [{state_timeout, 1000, first}], []}),
+         {ok, _, Version} = quorate:recover_state(tree),
+         ?awaitMatch([first], state(light)),
+         ok = revert_and_hold(Version),
+         ?assertEqual({[], [{[light], held}]}, {awaited(), ct_trees:aside()}),
+         ok = call(light, Next),
+         ok = quorate_tree:resend(tree, light),
+         ?assertEqual(Expected, {state(light), awaited()})
+     end || {Next, Expected} <- [{{red, [], []}, {[first], []}}, {{green, [], []}, {[], []}},
+                                 {{red, [{state_timeout, ?HOUR, second}], []},
+                                  {[], [{state_timeout, second}]}}]]
+end).
+
+revert_and_hold(Version) ->
+    {ok, _} = quorate:revert_state(tree, Version, #{timeout => 30000, hold_timers => true}),
+    ok.
 
 %% The first timer is due before the second is set, but hasn't caused it.
 a_slow_init_has_no_successors(Config) -> on_node(Config, fun() ->

@@ -19,21 +19,22 @@
 
 suite() -> [{timetrap, {seconds, 180}}].
 
-all() -> [{group, workers}, {group, takeovers}].
+all() -> [{group, workers}, {group, holds}, {group, takeovers}].
 
 groups() ->
     [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree, backups]},
+     {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]}].
 
-init_per_group(workers, Given) ->
+init_per_group(Group, Given) when Group =/= takeovers ->
     Config = ct_cluster:start(quorate_ct:start(tree_waits), ["--sleeping-max", "0"], Given),
     true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
     [{workers, [worker(Name, Config) || Name <- ["w1", "w2"]]} | Config];
 init_per_group(takeovers, Config) ->
     ct_database:open(?MODULE, Config).
 
-end_per_group(workers, Config) -> ct_cluster:stop(Config);
-end_per_group(takeovers, Config) -> ct_takeover:clean_up(Config), ct_database:close(Config).
+end_per_group(takeovers, Config) -> ct_takeover:clean_up(Config), ct_database:close(Config);
+end_per_group(_, Config) -> ct_cluster:stop(Config).
 
 moves_and_drains(Config) -> on_workers(Config, fun([First, Second]) ->
     [begin
@@ -71,6 +72,39 @@ an_isolated_tree(Config) -> on_workers(Config, fun(_) ->
                 [Name || #{name := tree_states_set_aside = Name}
                              <- map_get(notes, quorate:perform_health_check())])
 end).
+
+%% One after the other: over the running tree, after its deletion, and into a new cluster. Nothing
+%% but its timer wakes it.
+restores_hold_overdue_timers(Config) ->
+    [First | _] = ?config(workers, Config),
+    Old = [{member, hd(?config(members, Config))} | Config],
+    Look = fun() ->
+        ct_releases:await_status(tree, running),
+        ?assertEqual({[], [{[a], held}]}, {state(a), ct_trees:aside()}),
+        ok = quorate_tree:resend(tree, a),
+        ?assertEqual([charge], state(a))
+    end,
+    [begin
+         on(First, fun() ->
+             create([child(a)], #{tree => ?WAKES, isolation => Isolation}),
+             {ok, ok} = saved(a, [{timer, 6000, charge}]),
+             true = ct_trees:sleep()
+         end),
+         _ = ct_rollbacks:backup(["create"], Old),
+         on(First, fun() -> ?awaitMatch([charge], state(a)) end),
+         [begin
+              on(First, Before),
+              _ = ct_rollbacks:backup(["restore", "--sandbox", "tree", "--hold-timers", "--yes"],
+                                      Old),
+              on(First, Look)
+          end || Before <- [fun() -> ok end, fun ct_trees:remove/0]]
+     end || Isolation <- [?ISOLATED, false]],
+    #{<<"backups">> := [#{<<"cluster">> := Cluster} | _]} = ct_rollbacks:backup(["list"], Old),
+    [ok = quorate_ct:kill_member(?config(context, Config), M) || M <- ?config(members, Config)],
+    Member = ct_rollbacks:member("held", ["--await-restore", "true"], Config),
+    _ = ct_rollbacks:backup(["restore", "--cluster", Cluster, "--hold-timers", "--yes"],
+                            [{member, Member} | Config]),
+    on(worker("held_worker", [{members, [Member]} | Config]), Look).
 
 %% The room stops when its member has left, and that member's node keeps running.
 backups(Config) ->
