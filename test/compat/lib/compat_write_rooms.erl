@@ -20,7 +20,8 @@ on_members() ->
     {Member, Worker} = start(rooms, []),
     Parts = [fun saved_calls/1, fun state_only/1, fun relay/1, fun adapter/1, fun generator/1,
              fun patches/1, fun poison/1, fun failed_step/1, fun interrupted/1, fun canceled/1,
-             fun asked_patches/1, fun mail/1, fun left_out/1, fun timeout/1, fun alarm/1],
+             fun asked_patches/1, fun mail/1, fun left_out/1, fun held/1, fun timeout/1,
+             fun alarm/1],
     Facts = lists:append([Part(Worker) || Part <- Parts]),
     compat_write_servers:finish("rooms", [Member], [Worker], [?ADAPTER], [{open, members} | Facts]).
 
@@ -96,7 +97,7 @@ patches(Worker) ->
      {asleep, Id, sleeping}, call(Id, {get, score}, 4),
      call(Id, {checksum, board}, erlang:crc32(Board))].
 
-%% Its specification records that the user has asked for them.
+%% Its option is `true', whereas that of the large tree is `auto'.
 asked_patches(Worker) ->
     Id = room(Worker, <<"patched">>, true, [{put, score, 5}]),
     ok = on(Worker, fun() -> quorate:change_sandbox(Id, #{patches => true}) end),
@@ -120,6 +121,20 @@ poison(Worker) ->
     ok = sleep(Worker, Id),
     [{call, quorate_tree, info, [Id], Aside}, {call, quorate_tree, resend, [Id, all], ok},
      {received, Id, poison}].
+
+held(Worker) ->
+    Id = room(Worker, <<"held">>, true, []),
+    ok = on(Worker, fun() -> quorate:change_sandbox(Id, #{history => true}) end),
+    {ok, _} = on(Worker, fun() ->
+        {ok, ok} = quorate:call(Id, {timer, 1000, charge}, ?SAVED),
+        {ok, _, Version} = quorate:recover_state(Id),
+        timer:sleep(1100),
+        quorate:revert_state(Id, Version, #{hold_timers => true})
+    end),
+    ok = sleep(Worker, Id),
+    [{call, quorate_tree, info, [Id], {ok, #{set_aside => [#{path => [], reason => held}]}}},
+     call(Id, {get, received}, none), {call, quorate_tree, resend, [Id, all], ok},
+     {received, Id, charge}].
 
 %% The timeout would be overdue, but starts over after a sleep.
 timeout(Worker) ->
