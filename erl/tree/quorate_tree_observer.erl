@@ -39,12 +39,13 @@ start() ->
 follow(Pids, Flags, Observer) -> ask({follow, Pids, Flags}, Observer).
 
 %% @doc Messages are traced from the call of `terminate' on, which includes those for files and
-%% database connections.
+%% database connections. What the handlers of the log send is left out.
 -spec watch_terminate([module()], Observer :: pid()) -> ok.
 watch_terminate(Modules, Observer) ->
     Patterns = for([{Module, terminate} || Module <- lists:usort(Modules)],
                    [{'_', [], [{enable_trace, send}]}]),
-    ask({observe, Patterns ++ patterns()}, Observer).
+    Logging = for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}]),
+    ask({observe, Patterns ++ Logging ++ patterns()}, Observer).
 
 -spec facts(Observer :: pid()) -> facts().
 facts(Observer) -> ask(facts, Observer).
@@ -139,8 +140,12 @@ note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference
     end;
 note({_, _, call, {_, terminate, _}, _}, Own) ->
     Own#{terminates => true};
+note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
+    Own#{is_logging => true};
+note({_, _, return_from, {Module, Name, _}, _, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
+    maps:remove(is_logging, Own);
 note({_, _, send, _, To, _}, #{terminates := true} = Own) ->
-    case is_service(To) orelse is_log_handler(To) of
+    case is_service(To) orelse is_map_key(is_logging, Own) of
         true -> Own;
         false -> Own#{terminate_sends => true}
     end;
@@ -196,12 +201,9 @@ is_internal(_) -> false.
 is_io({io_request, _, _, _}) -> true;
 is_io(_) -> false.
 
-is_service(To) -> is_one_of([code_server, quorate_table_index, quorate_tree_collector], To).
-
-%% Before Elixir 1.15 its Logger is a process.
-is_log_handler(To) -> is_one_of([logger_std_h_default, 'Elixir.Logger'], To).
-
-is_one_of(Names, To) -> lists:member(To, Names ++ lists:map(fun erlang:whereis/1, Names)).
+is_service(To) ->
+    Services = [code_server, quorate_table_index, quorate_tree_collector],
+    lists:member(To, Services ++ lists:map(fun erlang:whereis/1, Services)).
 
 add(Key, Value, Own) ->
     Before = maps:get(Key, Own, []),

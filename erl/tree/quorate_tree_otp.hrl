@@ -16,3 +16,5 @@
 %% Private modules of Elixir's `Registry'.
 -define(REGISTRY_SUPERVISOR, 'Elixir.Registry.Supervisor').
 -define(REGISTRY_PARTITION, 'Elixir.Registry.Partition').
+%% It calls the handlers of the log, in the process that logs. Its arity depends on the release.
+-define(LOG_FUNCTION, {logger_backend, log_allowed}).
