@@ -36,6 +36,8 @@
          unsent :: {node(), [term(), ...]} | undefined, % reports of starts, newest first
          asleep = [] :: [term()],                      % of servers that have ended themselves
          is_flush_due = false :: boolean(),            % a timer runs for these two
+         %% The latest report of each ownership, while no member is attached.
+         postponed = #{} :: #{{quorate:id(), quorate:epoch()} => quorate_sandbox_table:report()},
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
          leave_timer :: reference() | undefined,       % runs until the rest is killed
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs

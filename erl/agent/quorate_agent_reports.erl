@@ -8,7 +8,7 @@
 
 -export([say/4, report/2, restarted/2, flush/1, confirm/3, stale/2, tell_running/3, serve/2,
          tell_serves/1, tell_asked/4, answer/2, offer/1, put_child/1]).
--export([started_soon/2, asleep/2, flush_all/1]).
+-export([started_soon/2, asleep/2, flush_all/1, attached/1]).
 
 %% How long a report waits for others.
 -define(SOON_MS, 1).
@@ -23,22 +23,36 @@ say(Member, started, Body, #state{unsent = {Member, Bodies}} = State) ->
 say(Member, Kind, Body, State) ->
     say(Member, Kind, Body, flush(State)).
 
-%% @doc Reports to the member, if there is one. Otherwise the next attach lists what runs, and
-%% repeated orders get their answers again.
+%% @doc Reports to the member. Without one, a start or an exit waits for the next member, because an
+%% attach that is under way lists the old process. Other reports answer orders that are repeated.
 -spec report({atom(), term()}, #state{}) -> #state{}.
-report({Kind, Body}, #state{lease = Lease} = State) ->
+report({Kind, Body} = Report, #state{lease = Lease} = State) ->
     case quorate_lease:member(Lease) of
-        undefined -> State;
-        Member when Kind =:= stopped -> say(Member, Kind, Body, flush_all(State)); % see asleep/2
+        undefined -> postpone(Report, State);
         Member -> say(Member, Kind, Body, State)
     end.
+
+%% Without a lease, the log gives this node no sandbox.
+postpone({Kind, {Id, Epoch, _}} = Report, #state{lease = Lease, postponed = Postponed} = State)
+  when Kind =:= started; Kind =:= failed; Kind =:= stopped; Kind =:= handed_over ->
+    case quorate_lease:id(Lease) of
+        undefined -> State;
+        _ -> State#state{postponed = Postponed#{{Id, Epoch} => Report}}
+    end;
+postpone(_, State) ->
+    State.
+
+%% @doc Sends the reports that have waited for a member.
+-spec attached(#state{}) -> #state{}.
+attached(#state{postponed = Postponed} = State) ->
+    flush_all(lists:foldl(fun report/2, State#state{postponed = #{}}, maps:values(Postponed))).
 
 %% @doc Keeps the report of a start with `bulk' for the next message. A message costs both nodes
 %% about as much as the start.
 -spec restarted(term(), #state{}) -> #state{}.
 restarted(Body, #state{lease = Lease, unsent = Unsent} = State) ->
     case {quorate_lease:member(Lease), Unsent} of
-        {undefined, _} -> State;
+        {undefined, _} -> postpone({started, Body}, State);
         {Member, {Member, Bodies}} -> State#state{unsent = {Member, [Body | Bodies]}};
         {Member, _} -> (flush(State))#state{unsent = {Member, [Body]}}
     end.
@@ -56,8 +70,7 @@ flush(#state{unsent = {Member, Bodies}} = State) ->
 started_soon(Body, State) -> flush_soon(restarted(Body, State)).
 
 %% @doc Reports a server that has ended itself. No order asks for this report again, and an attach
-%% that is under way lists the server. So the report waits for a member. It precedes the answer
-%% to a stop order that has come too late, which would restart the server.
+%% that is under way lists the server. So the report waits for a member.
 -spec asleep(term(), #state{}) -> #state{}.
 asleep(Body, #state{asleep = Bodies} = State) -> flush_soon(State#state{asleep = [Body | Bodies]}).
 

@@ -132,18 +132,21 @@ confirm(Id, Epoch, #table{entries = Entries} = Table) ->
 %% @doc Decides about an order to stop a sandbox of this epoch or a lower one. A sandbox that is
 %% still starting can't be stopped gracefully, so it is killed. A sandbox that isn't here counts
 %% as ended: its order to start may still be in transit from the previous member, and arrive after
-%% the log has forgotten the sandbox.
+%% the log has forgotten the sandbox. If it has ended here, the first report may be lost, and is
+%% repeated: its reason decides whether the sandbox sleeps, restarts or is deleted.
 -spec stop(quorate:id(), quorate:epoch(), table()) ->
           {stop | kill, entry()} | {report, report(), table()} | nothing.
 stop(Id, Epoch, #table{entries = Entries} = Table) ->
-    case Entries of
-        #{Id := #{epoch := Present, stopping := true}} when Present =< Epoch ->
+    case {Entries, last_end(Id, Table)} of
+        {#{Id := #{epoch := Present, stopping := true}}, _} when Present =< Epoch ->
             nothing;
-        #{Id := #{epoch := Present, child := undefined} = Entry} when Present =< Epoch ->
+        {#{Id := #{epoch := Present, child := undefined} = Entry}, _} when Present =< Epoch ->
             {kill, Entry};
-        #{Id := #{epoch := Present} = Entry} when Present =< Epoch ->
+        {#{Id := #{epoch := Present} = Entry}, _} when Present =< Epoch ->
             {stop, Entry};
-        #{} ->
+        {_, {Epoch, Kind, Reason}} ->
+            {report, {Kind, {Id, Epoch, Reason}}, Table};
+        _ ->
             {report, {stopped, {Id, Epoch, not_running}},
              put_end(Id, {Epoch, stopped, not_running}, Table)}
     end.

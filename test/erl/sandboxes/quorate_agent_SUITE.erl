@@ -18,6 +18,7 @@
          end_of_the_child_is_the_end_of_all/1, stop_is_the_end_of_all/1,
          what_hangs_has_not_ended/1, what_hangs_is_waited_for_at_the_end_of_the_lease/1,
          many_that_end_at_once/1, end_of_lease_kills_every_process/1,
+         reports_wait_for_the_next_member/1, reports_do_not_outlast_the_lease/1,
          lost_member_keeps_sandboxes/1, lease_lost_kills_and_attaches_anew/1,
          greater_epoch_replaces_what_runs/1, claim_of_an_older_lease_is_not_started/1,
          writes_are_numbered/1, stale_checkpoint_kills/1, planned_stop_hands_over/1,
@@ -274,7 +275,7 @@ stop_order_ends_the_child(Config) ->
     ?assertEqual({?ID, 11, shutdown}, report(Config, stopped)),
     ?assertNot(is_process_alive(Pid)),
     ok = send_stop(Config, 11),
-    ?assertEqual({?ID, 11, not_running}, report(Config, stopped)),
+    ?assertEqual({?ID, 11, shutdown}, report(Config, stopped)),
     ok = send_start(Config, order(11)),
     ?assertEqual({?ID, 11, shutdown}, report(Config, stopped)).
 
@@ -510,6 +511,58 @@ lost_member_keeps_sandboxes(Config) ->
                  quorate_member_double:attached(Other)),
     ?assert(is_process_alive(Pid)),
     quorate_member_double:stop(Other).
+
+%% The attach has listed them as running, so no order asks for them again.
+reports_wait_for_the_next_member(Config) ->
+    _ = start(Config),
+    ok = answer(Config, fun(state_replicator, recover_state, [_]) -> {ok, newest, {11, 3}} end),
+    [Finishes, Restarts, Fails] =
+        [begin
+             ok = send_start(Config, (with_options(11, Options))#{id := Id}),
+             {Id, 11, Pid} = report(Config, started),
+             Pid
+         end || {Id, Options} <- [{<<"finishes">>, #{}}, {<<"restarts">>, #{}},
+                                  {<<"fails">>, #{restarts => #{max => 0}}}]],
+    Attach = unanswered_attach(Config),
+    Finishes ! {exit, normal},
+    Fails ! {exit, crash},
+    Restarts ! {exit, crash},
+    Again = test_cluster:await(changed, fun() ->
+        case {quorate_node_table:list(), quorate_node_table:child(<<"restarts">>)} of
+            {[_], {ok, Pid, _}} when Pid =/= Restarts -> {true, Pid};
+            _ -> false
+        end
+    end, ?WAIT_MS),
+    ok = grant(Config, Attach),
+    ?assertEqual({<<"finishes">>, 11, normal}, report(Config, stopped)),
+    ?assertEqual({<<"fails">>, 11, crash}, report(Config, failed)),
+    ?assertEqual({<<"restarts">>, 11, Again}, report(Config, started)).
+
+%% The next lease may be from another cluster, with the same ids and epochs.
+reports_do_not_outlast_the_lease(Config) ->
+    _ = start(Config),
+    Pid = running(Config, order(11)),
+    #{incarnation := I} = unanswered_attach(Config),
+    Pid ! {exit, normal},
+    true = test_cluster:await(ended, fun() -> quorate_node_table:list() =:= [] end, ?WAIT_MS),
+    ok = quorate_member_double:order(double(Config), lease_lost, #{incarnation => I}),
+    ok = new_incarnation(Config, I),
+    ok = grant(Config, report(Config, attach)),
+    settle(Config),
+    no_report(Config, stopped).
+
+%% The agent turns to another member, which doesn't exist, and then back to the first.
+unanswered_attach(Config) ->
+    _ = report(Config, attach),
+    ok = quorate_member_double:set(double(Config), #{attach => false}),
+    ok = quorate_agent:member_ready('absent@127.0.0.1'),
+    report(Config, attach).
+
+grant(Config, #{incarnation := I, clock := Clock}) ->
+    #{node := Node} = Double = double(Config),
+    quorate_member_double:order(Double, attached,
+                                #{incarnation => I, lease => 10, clock => Clock, members => [Node],
+                                  ttl_owner => ?MANY_MS, keepalive_interval => 100}).
 
 lease_lost_kills_and_attaches_anew(Config) ->
     _ = start(Config),

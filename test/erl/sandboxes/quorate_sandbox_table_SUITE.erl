@@ -19,7 +19,7 @@
          prior_epoch_goes_on/1, what_goes_on_has_the_later_epoch/1, others_are_taken/1,
          stop_of_a_running_one_is_done_once/1, stop_of_a_starting_one_kills/1,
          stop_of_nothing_is_answered/1, start_behind_its_stop_is_none/1,
-         stop_of_an_older_epoch_spares_a_newer_one/1,
+         stop_of_an_older_epoch_spares_a_newer_one/1, stop_of_an_ended_one_repeats_its_report/1,
          running_lists_what_has_a_pid/1, ends_are_forgotten_after_a_while/1,
          forgetting_costs_the_same_for_many_ends/1, a_dropped_end_never_starts_again/1,
          specifications_are_taken_apart/1, wrong_specifications_are_refused/1,
@@ -208,6 +208,17 @@ stop_of_a_starting_one_kills(_) ->
 stop_of_nothing_is_answered(_) ->
     ?assertMatch({report, {stopped, {?ID, 5, not_running}}, _},
                  ?TABLE:stop(?ID, 5, ?TABLE:new())).
+
+%% The first report was lost. `not_running' would restart a sandbox that has finished or sleeps.
+stop_of_an_ended_one_repeats_its_report(_) ->
+    {ok, Entry} = ?TABLE:find(self(), running(5)),
+    [begin
+         {Report, Table} = ?TABLE:ended(Entry, Kind, Reason, running(5)),
+         ?assertEqual({report, Report, Table}, ?TABLE:stop(?ID, 5, Table)),
+         ?assertMatch({report, {stopped, {?ID, 6, not_running}}, _}, ?TABLE:stop(?ID, 6, Table))
+     end || {Kind, Reason} <- [{stopped, normal}, {failed, {quorate_halt, why}},
+                               {handed_over, {shutdown, {sleep, infinity}}},
+                               {handed_over, {not_saved, 1}}]].
 
 %% The start was sent by the member before, the stop by the one that is asked now.
 start_behind_its_stop_is_none(_) ->
