@@ -527,7 +527,8 @@ change_sandbox(Id, Options) ->
 
 %% @doc Puts a sandbox to sleep, without waiting: its state is saved and its processes are
 %% stopped. A sleeping sandbox uses no capacity on any worker. {@link call/3}, {@link via/2} and
-%% {@link wake/2} restart it. To pause a job, see {@link quorate_server:sleep/2}. Errors:
+%% {@link wake/2} restart it. It stays awake if the save fails or its worker is lost first, which
+%% {@link sandbox/1} shows. To pause a job, see {@link quorate_server:sleep/2}. Errors:
 %% `not_found', `{badarg, no_checkpoint}', `pinned', `busy' (it is starting or moving).
 -spec sleep(any_id()) -> ok | {error, reason()}.
 sleep(Id) -> quorate_client:sleep(id(Id)).

@@ -425,7 +425,8 @@ defmodule Quorate do
   Puts a sandbox to sleep, without waiting. To pause a job, see `Quorate.Server.sleep/2`.
 
   Its state is saved and its processes are stopped. It uses no capacity on any worker until
-  `call/3`, `via/2`, `wake/2` or a timer restarts it. Errors: `:not_found`,
+  `call/3`, `via/2`, `wake/2` or a timer restarts it. It stays awake if the save fails or its
+  worker is lost first, which `sandbox/1` shows. Errors: `:not_found`,
   `{:badarg, :no_checkpoint}`, `:pinned`, `:busy` (it is starting or moving).
 
       iex> {:ok, _} = Quorate.create_sandbox("heidi", {MyApp.Counter, 41}, checkpoint: %{})
