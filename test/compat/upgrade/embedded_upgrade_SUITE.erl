@@ -204,17 +204,28 @@ versions(Nodes) ->
 
 ask(Node, Function) -> ct_database:ask(Node, quorum_manager, Function, []).
 
+%% A sandbox that is falling asleep restarts if its worker loses the lease. Up to 0.9.0 it also does
+%% if the worker changes its member, as a node that has just joined does.
 put_to_sleep(Node) ->
-    {ok, #{pid := Pid}} =
-        quorate_ct:call(Node, quorate, create_sandbox,
-                        [?SLEEPER, ct_counter:spec(), #{checkpoint => #{interval => 60000}}]),
-    _ = quorate_ct:on(Node, fun() -> sys:replace_state(Pid, fun(_) -> ?BIG end) end),
-    ok = quorate_ct:call(Node, quorate, sleep, [?SLEEPER]),
+    {ok, _} = quorate_ct:call(Node, quorate, create_sandbox,
+                              [?SLEEPER, ct_counter:spec(), #{checkpoint => #{interval => 60000}}]),
     true = quorate_ct:await(sleeps, fun() ->
-        {ok, #{status := Status}} = quorate_ct:call(Node, quorate, sandbox, [?SLEEPER]),
-        Status =:= sleeping
+        case quorate_ct:call(Node, quorate, sandbox, [?SLEEPER]) of
+            {ok, #{status := sleeping}} -> true;
+            {ok, #{status := running, pid := Pid}} -> {running, fill_and_sleep(Node, Pid)};
+            Other -> Other
+        end
     end),
     ok.
+
+fill_and_sleep(Node, Pid) ->
+    quorate_ct:on(Node, fun() ->
+        try sys:replace_state(Pid, fun(_) -> ?BIG end) of
+            _ -> quorate:sleep(?SLEEPER)
+        catch
+            exit:_ -> has_exited
+        end
+    end).
 
 trees(#plan{release = ?LAST_RELEASE}) -> [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
 trees(#plan{}) -> [].
