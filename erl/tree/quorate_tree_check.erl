@@ -91,8 +91,8 @@ steady_states(Value) ->
 
 %% An exercise may wait for a child to announce itself, and must not get the pid of an earlier run.
 drop_messages_about(Pids) ->
-    {messages, Messages} = process_info(self(), messages),
-    _ = [receive Message -> ok end || Message <- Messages, Pids -- leaves(Message) =/= Pids],
+    _ = [receive Message -> ok end || Message <- quorate_tree_mailbox:messages(),
+                                      Pids -- leaves(Message) =/= Pids],
     ok.
 
 %% Returns the last value, and the hints.

@@ -9,7 +9,7 @@
 -export([install/2, send_function/2, send_call/3, event/1, name/2]).
 -export([children/2, has_ids/1, request_id/1, request_of/3, is_transient/3, start_child/3]).
 -export([send_system/2, send_stop/2, fail_call/2, call_event/1]).
--export([message/1, is_mail/1, has_mail/0, send_first/1, call_function/0]).
+-export([message/1, is_mail/1, has_mail/0, call_function/0]).
 -export([is_users/1, own_wrapper/0, is_task_of/2, words/1, counters/1]).
 -export([loop_pattern/0, loop/1, cancel_timeout/3]).
 -export([machine/2, timeouts/2, set_timeouts/4, await_timeout/1]).
@@ -263,13 +263,6 @@ has_mail() ->
         _ -> lists:any(fun is_mail/1, element(2, process_info(self(), messages)))
     end.
 
-%% @doc Puts what a function sends to the calling process before the messages that it has.
--spec send_first(fun(() -> ok)) -> ok.
-send_first(Send) ->
-    {_, Count} = process_info(self(), message_queue_len),
-    ok = Send(),
-    lists:foreach(fun(_) -> receive Message -> self() ! Message end end, lists:seq(1, Count)).
-
 %% @doc Returns the function that monitors a server during a call.
 -spec call_function() -> mfa().
 call_function() -> {gen, do_call, 4}.
@@ -379,7 +372,8 @@ machine(Pid, Timeout) ->
                    {[{Type :: term(), quorate_deadline:deadline(), Message :: term()}],
                     Then :: fun(() -> ok)}, sys:dbg_fun()) -> no_return().
 set_timeouts(Module, {State, Data}, {Timeouts, Then}, Hook) ->
-    ok = send_first(fun() -> send_function(self(), fun(Same) -> ok = Then(), Same end) end),
+    First = system({replace_state, fun(Same) -> ok = Then(), Same end}),
+    ok = quorate_tree_mailbox:put_first([First]),
     Actions = [{change_callback_module, Module}
                | [{Type, Due, Message, [{abs, true}]} || {Type, Due, Message} <- Timeouts]],
     proc_lib:hibernate(gen_statem, enter_loop,

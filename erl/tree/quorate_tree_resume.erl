@@ -98,7 +98,7 @@ replace_timers(Awaited, History, #known{waits = Waits} = Known) ->
     Own = [{Ref, Wait, erlang:read_timer(Ref)}
            || {Ref, #wait{how = How} = Wait} <- maps:to_list(Waits),
               How =:= given orelse quorate_tree_waits:is_own(Wait)],
-    {_, Mailbox} = process_info(self(), messages),
+    Mailbox = quorate_tree_mailbox:messages(),
     %% Of the fired timers with one message, only the last can still be in the mailbox.
     Fired = maps:from_list([{quorate_tree_waits:message(Ref, Wait), {Ref, Wait#wait.message}}
                             || {Ref, Wait, false} <- Own]),
@@ -113,7 +113,7 @@ replace_timers(Awaited, History, #known{waits = Waits} = Known) ->
 drop_sent(_, _, #{sent := None}) when map_size(None) =:= 0 ->
     ok;
 drop_sent(Items, Awaited, #{sent := Sent, is_whole := IsWhole}) ->
-    {_, Mailbox} = process_info(self(), messages),
+    Mailbox = quorate_tree_mailbox:messages(),
     From = fun(Sender) -> [Message || Message <- Mailbox, quorate_tree_otp:is_mail(Message),
                                       maps:get(erlang:phash2(Message), Sent, none) =:= Sender]
            end,
@@ -239,11 +239,12 @@ expect(Event, {_, Blame}, #resumed{expected = Expected} = Resumed) ->
 deliver([]) ->
     ok;
 deliver(Due) ->
-    Messages = [case Each of
-                    {timeout, Type} -> {message, quorate_tree_otp:await_timeout(Type)};
-                    _ -> Each
-                end || Each <- Due],
-    Send = fun({message, Message}) -> self() ! Message;
-              ({idle, {At, Ms, Message}}) -> quorate_tree_timeout:start(At, Ms, Message)
-           end,
-    quorate_tree_otp:send_first(fun() -> lists:foreach(Send, Messages) end).
+    quorate_tree_mailbox:put_first([message(Each) || Each <- Due]).
+
+message({message, Message}) ->
+    Message;
+message({timeout, Type}) ->
+    quorate_tree_otp:await_timeout(Type);
+message({idle, {At, Ms, Message}}) ->
+    ok = quorate_tree_timeout:fired(At, Ms, Message),
+    Message.

@@ -5,7 +5,8 @@
 %% stands in for it.
 -module(quorate_tree_timeout).
 
--export([first/1, event/1, read/2, start/3, cancel/0, without_own/1, outcome/0, put_outcome/1]).
+-export([first/1, event/1, read/2, start/3, fired/3, cancel/0, without_own/1]).
+-export([outcome/0, put_outcome/1]).
 
 -export_type([outcome/0]).
 
@@ -67,12 +68,14 @@ read(Loop, Waits) ->
 %% @doc A timeout that is due comes before any message from now on.
 -spec start(Due :: integer(), Ms :: non_neg_integer(), Message :: term()) -> ok.
 start(Due, Ms, Message) ->
-    Timer = case Due > erlang:monotonic_time(millisecond) of
-                true -> erlang:send_after(Due, self(), Message, [{abs, true}]);
-                false -> self() ! Message, make_ref()
-            end,
-    _ = put(?KEY, #timeout{timer = Timer, due = Due, ms = Ms, message = Message}),
-    ok.
+    case Due > erlang:monotonic_time(millisecond) of
+        true -> keep(erlang:send_after(Due, self(), Message, [{abs, true}]), Due, Ms, Message);
+        false -> self() ! Message, fired(Due, Ms, Message)
+    end.
+
+%% @doc Notes a timeout that is due, and whose message the caller puts into the mailbox.
+-spec fired(Due :: integer(), Ms :: non_neg_integer(), Message :: term()) -> ok.
+fired(Due, Ms, Message) -> keep(make_ref(), Due, Ms, Message).
 
 -spec cancel() -> ok.
 cancel() ->
@@ -111,3 +114,7 @@ put_outcome(Outcome) -> _ = put(?OUTCOME, Outcome), ok.
 finish(Outcome) ->
     ok = put_outcome(Outcome),
     cancel().
+
+keep(Timer, Due, Ms, Message) ->
+    _ = put(?KEY, #timeout{timer = Timer, due = Due, ms = Ms, message = Message}),
+    ok.

@@ -182,8 +182,7 @@ drop(Count) ->
     _ = [cancel(Ref, Wait) || {Ref, Wait} <- maps:to_list(Waits), is_own(Wait)],
     _ = [erlang:demonitor(Ref, [flush]) || {Ref, #wait{how = monitor, to = To}}
                                                <- maps:to_list(Waits), not is_local(To)],
-    {_, Messages} = process_info(self(), messages),
-    Mail = [Each || Each <- Messages, is_mail(Each, Waits)],
+    Mail = [Each || Each <- quorate_tree_mailbox:messages(), is_mail(Each, Waits)],
     {Saved, Late} = lists:split(min(Count, length(Mail)), Mail),
     _ = [receive Message -> ok after 0 -> ok end || Message <- Saved],
     length(Late).
@@ -290,6 +289,7 @@ look_again(Waits, Mode) ->
                frozen -> [links, monitors, messages];
                _ -> [links, monitors]
            end,
+    ok = quorate_tree_mailbox:fetch(),
     [{_, Links}, {_, Listed} | Mailbox] = process_info(self(), Keys),
     Soon = quorate_deadline:in(1),
     case [Each || {_, #wait{due = Due}} = Each <- Waits, Due =< Soon, not is_running(Each)] of
@@ -329,7 +329,7 @@ without_ended(Running, #known{waits = Seen, history = History} = Known) ->
 
 is_in_mailbox({Ref, #wait{due = Due} = Wait}) ->
     Due =< quorate_deadline:in(1)
-        andalso lists:member(message(Ref, Wait), element(2, process_info(self(), messages))).
+        andalso lists:member(message(Ref, Wait), quorate_tree_mailbox:messages()).
 
 %% A durable timer stays stored until it is handled, and links aren't carried.
 is_mail({quorate_timer, _, _}, _) -> false;

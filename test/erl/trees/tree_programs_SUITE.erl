@@ -22,7 +22,9 @@
 
 cases() -> [moves_change_nothing].
 
+%% Each scheduler fires its own timers, so two timers have an order only if there is one scheduler.
 moves_change_nothing(Config) ->
+    _ = quorate_ct:call(?config(node, Config), erlang, system_flag, [schedulers_online, 1]),
     [First, Runs] = [list_to_integer(os:getenv(Key, Default))
                      || {Key, Default} <- [{"SEED", "1"}, {"RUNS", "3"}]],
     [ct_waits:on_node(Config, fun() ->

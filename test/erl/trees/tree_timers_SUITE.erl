@@ -24,6 +24,7 @@ cases() ->
      a_revert_keeps_the_time_left, a_revert_holds_overdue_timers, held_timeouts_of_a_machine,
      work_waits_for_the_state, a_root_exits_before_its_restore,
      a_slow_init_has_no_successors, a_slow_continue_has_no_successors,
+     timers_fire_during_a_move, restored_messages_come_first,
      an_idle_tree_is_not_written, carry_state, format_2].
 
 each_timer_fires_once(Config) -> on_node(Config, fun() ->
@@ -152,6 +153,29 @@ overdue_timers_come_first(Config) -> on_node(Config, fun() ->
     sleep(),
     timer:sleep(220),
     ?assertEqual(lists:seq(100, 1, -1), state(a))
+end).
+
+%% Reading many timers takes a while, so some fire after the server's last `receive'.
+timers_fire_during_a_move(Config) -> on_node(Config, fun() ->
+    create([child(a)]),
+    Numbers = lists:seq(1, 3000),
+    ok = call(a, [{timer, N, N} || N <- Numbers]),
+    ?awaitMatch([], begin cycle(), awaited() end),
+    ?assertEqual({[], []}, {Numbers -- state(a), state(a) -- Numbers})
+end).
+
+%% The others keep their order too, including a few that arrive meanwhile. The reductions vary the
+%% moment at which this process is interrupted.
+restored_messages_come_first(Config) -> on_node(Config, fun() ->
+    Numbers = lists:seq(1, 8),
+    [begin
+         Self = self(),
+         _ = spawn_link(fun() -> [begin Self ! N, erlang:yield() end || N <- Numbers] end),
+         _ = [erlang:yield() || _ <- lists:seq(1, Round rem 10)],
+         true = erlang:bump_reductions(Round),
+         ok = quorate_tree_mailbox:put_first([a, b]),
+         ?assertEqual([a, b | Numbers], [receive Each -> Each end || _ <- [a, b | Numbers]])
+     end || Round <- lists:seq(1, 4000)]
 end).
 
 a_tree_wakes(Config) -> on_node(Config, fun() ->
