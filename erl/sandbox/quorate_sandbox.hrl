@@ -13,7 +13,7 @@
          agent :: pid(),
          leader :: pid(),
          options = #{} :: map(),
-         origin = #{} :: map(),                 % of a tree; see quorate_tree_return
+         origin = #{} :: map(),                 % of a tree; see quorate_tree_origin
          child :: quorate_spec:child() | undefined,
          pid :: pid() | undefined,
          %% Set until the child has started, if it has a saved state.

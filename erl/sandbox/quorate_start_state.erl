@@ -48,7 +48,7 @@ recover(Id, Epoch, Options, Timeout) ->
             end
     end.
 
-%% @doc Returns what a start order says about the origin of a tree (quorate_tree_return).
+%% @doc Returns what a start order says about the origin of a tree (quorate_tree_origin).
 -spec origin(Order :: map()) -> map().
 origin(#{origin := Origin} = Order) -> maps:merge(Origin, maps:with([cluster], Order));
 origin(#{}) -> #{}.

@@ -51,13 +51,13 @@
          options :: map(),
          aside = [] :: [quorate_tree_value:aside()],
          resets = [] :: [term()],                  % the tokens of those that have been applied
-         origin = #{} :: quorate_tree_return:origin(),
+         origin = #{} :: quorate_tree_origin:origin(),
          crashes = #{} :: quorate_tree_crashes:counts(), % under earlier wrappers
          %% Dead pids, which stand for saved processes that don't run.
          absent = #{} :: #{quorate_tree:path() => pid()},
          failed_starts = 0 :: 0 | 1,               % the root gave up while its children returned
          is_idle = true :: boolean(),              % the snapshot is not for a saved call
-         is_part = false :: boolean(),             % only some processes (quorate_tree_quick)
+         is_part = false :: boolean(),             % only some processes (quorate_tree_incremental)
          %% What the last update has found.
          has_restarts = false :: boolean(),
          is_complete = true :: boolean(),

@@ -1,9 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A request to a tree's wrapper. quorate_tree_control sets the fields from `until' on.
 
-%% With this, the request is `{call, Target, Action}' of quorate_tree_relayed.
+%% With this, the request is `{call, Target, Action}' of quorate_tree_relay_protocol.
 -record(relayed,
-        {id :: quorate_tree_relayed:mail_id(),
+        {id :: quorate_tree_relay_protocol:mail_id(),
          sender :: integer() | unknown,            % a message to a pid doesn't tell its sender
          caller :: pid()}).
 

@@ -55,7 +55,8 @@ compile(File, Beam, Options) ->
         false -> compile:file(File, Options) =:= error andalso halt(1)
     end.
 
-%% The folders within a folder are one layer.
+%% The folders within a folder are one layer, except those of trees.
+folder("erl/tree/" ++ _ = File) -> string:prefix(filename:dirname(File), "erl/");
 folder("erl/" ++ Path) -> hd(filename:split(filename:dirname(Path))).
 
 module(Module, File, Layers) ->

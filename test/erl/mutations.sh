@@ -179,7 +179,7 @@ try no_second_look_for_the_signal erl/server/jobs/quorate_server_waits.erl \
 try taken_signal_stays erl/server/jobs/quorate_server_waits.erl \
     's/Job#{signals := maps:remove(Signal, Signals)}/Job/' \
     explore_SUITE signals_arrive_once
-control=erl/tree/quorate_tree_control.erl
+control=erl/tree/wrapper/quorate_tree_control.erl
 try tree_crash_is_ignored $control \
     's/^\(child_lost(_, Now, #control{\)unsaved_since = none, /\1/; /% rule 3/d' \
     tree_chaos_SUITE no_money_is_lost
@@ -187,7 +187,7 @@ try tree_crash_is_ignored $control \
 try tree_snapshot_midway $control \
     's/group(Running + 1, Done)/Phase/; s/^        {ok, _} when IsSaved ->/{ok, _} when IsSaved, element(1, Phase) =:= reading; IsSaved, element(1, Phase) =:= writing -> emit({reply, Call, {error, timeout}}, State); &/; s/group(Running - 1,/group(0,/' \
     tree_chaos_SUITE no_money_is_lost
-try tree_reply_without_write erl/tree/quorate_tree_host.erl \
+try tree_reply_without_write erl/tree/base/quorate_tree_host.erl \
     's/^write(Value, Ms, {worker, Id}) ->/write(_, Ms, _) when Ms < 2000 -> {ok, none}; &/' \
     tree_chaos_SUITE no_money_is_lost
 # name, what sed changes, the case with real processes. The simulation has to find it too.
@@ -204,30 +204,30 @@ try_control tree_hung_call \
     a_hung_call_rolls_back
 try_control tree_call_during_snapshot 's/element(1, Phase) =:= open ->/element(1, Phase) =\/= writing ->/' \
     a_reply_follows_its_snapshot
-try tree_cast_overtakes erl/tree/quorate_tree_control.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
+try tree_cast_overtakes erl/tree/wrapper/quorate_tree_control.erl 's/Same =:= Relay, Earlier < Number/&, Earlier < 0/' \
     tree_names_SUITE messages_keep_their_order
-try tree_name_is_not_saved erl/tree/quorate_tree_relayed.erl 's/is_saved = true, ms/ms/' \
+try tree_name_is_not_saved erl/tree/names/quorate_tree_relay_protocol.erl 's/is_saved = true, ms/ms/' \
     tree_chaos_SUITE no_money_is_lost
-try tree_part_ignores_mail erl/tree/quorate_tree_quick.erl 's/{_, 0}, {_, waiting}/_, _/' \
+try tree_part_ignores_mail erl/tree/save/quorate_tree_incremental.erl 's/{_, 0}, {_, waiting}/_, _/' \
     tree_costs_SUITE a_cast_reaches_an_idle_child
-try tree_part_ignores_reductions erl/tree/quorate_tree_quick.erl 's/{_, Before}\], At/_], At/' \
+try tree_part_ignores_reductions erl/tree/save/quorate_tree_incremental.erl 's/{_, Before}\], At/_], At/' \
     tree_costs_SUITE a_part_equals_the_whole
-try tree_rollback_terminates erl/tree/quorate_tree_root.erl \
+try tree_rollback_terminates erl/tree/wrapper/quorate_tree_root.erl \
     's/^    ok = kill(Wrapper),/ok = proc_lib:stop(pid(Wrapper), shutdown, infinity), &/' \
     tree_rules_SUITE a_rollback_skips_terminate
-try tree_thawed_before_its_stop erl/tree/quorate_tree_root.erl \
+try tree_thawed_before_its_stop erl/tree/wrapper/quorate_tree_root.erl \
     's/^ *Held$/ok = quorate_freeze:thaw(Held), quorate_freeze:new()/' \
     tree_rules_SUITE a_stopping_tree_stays_frozen
-try tree_limit_drops_acknowledged erl/tree/quorate_tree_value.erl \
+try tree_limit_drops_acknowledged erl/tree/value/quorate_tree_value.erl \
     's/\[Acknowledged | \(limit(Rest, Count, Bytes)\)\]/\1/' \
     tree_rules_SUITE the_limit_spares_acknowledged_states
 # name, module, what sed changes
 try_program() {
-    try "$1" "erl/tree/quorate_tree_$2.erl" "$3" tree_programs_SUITE moves_change_nothing
+    try "$1" erl/tree/*/"quorate_tree_$2.erl" "$3" tree_programs_SUITE moves_change_nothing
 }
-try_program tree_mail_is_dropped waits 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
+try_program tree_mail_is_dropped waits_read 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
 try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
-try_program tree_timers_of_init_stay resume 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
-try_program tree_monitors_end resume 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
-try_program tree_timers_out_of_order waits 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
+try_program tree_timers_of_init_stay waits_restore 's/replaced(New, Awaited, History)/replaced(New, [], History)/'
+try_program tree_monitors_end waits_restore 's/erlang:monitor(process, To, \[{tag, Tag}\])/make_ref()/'
+try_program tree_timers_out_of_order waits_read 's/{How, Due + Offset, Ref, Message}/{How, -Due, Ref, Message}/'
 conclude

@@ -112,7 +112,7 @@ static bool may_have_killed_node(const struct node *node,
 }
 
 /* By these a tree recognizes a state that comes from a backup, or from another
- * cluster (quorate_tree_return.erl). */
+ * cluster (quorate_tree_origin.erl). */
 static void put_origin(const struct node *node, const struct sandbox *sandbox,
                        struct term_map *order)
 {

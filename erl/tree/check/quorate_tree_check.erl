@@ -1,0 +1,318 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Carries out {@link quorate_tree:check/3}. The tree runs under the same wrapper as in a
+%% sandbox. A call trace finds the losses that no snapshot can see.
+-module(quorate_tree_check).
+
+-export([check/3]).
+
+-include("../quorate_tree.hrl").
+
+-import(quorate_tree_value, [parts/1]).
+-import(quorate_tree_hints, [leaves/1]).
+
+-define(STEP_MS, 60000).
+%% For children that a timer of `init' starts.
+-define(SETTLE_MS, 100).
+-define(TIMERS, [{erlang, send_after}, {erlang, start_timer}, {timer, send_interval},
+                 {timer, apply_after}, {timer, apply_interval}]).
+-define(JOINS, [{'Elixir.Registry', register}, {pg, join}]).
+
+-spec check(term(), term(), fun((pid()) -> term())) ->
+          {ok, quorate_tree:report()} | {error, term()}.
+check(Spec, Given, Exercise) when is_function(Exercise, 1) ->
+    case tree_options(quorate_input:options(Given)) of
+        {ok, Options} ->
+            case quorate_spec:parse(quorate_tree_spec:spec(Spec)) of
+                {ok, #{start := Start}} -> run({Start, Options}, Exercise);
+                {error, Reason} -> {error, {badarg, Reason}}
+            end;
+        {error, Why} ->
+            {error, {badarg, Why}}
+    end;
+check(_, _, _) ->
+    {error, {badarg, function}}.
+
+%% Internals
+
+%% Code that is to be isolated must not run here.
+tree_options(#{isolation := Policy}) when Policy =/= false, Policy =/= nil ->
+    {error, isolation};
+tree_options(#{tree := Tree}) -> quorate_tree_spec:user_options(Tree);
+tree_options(Options) -> quorate_tree_spec:user_options(Options).
+
+run({_, Options} = Tree, Exercise) ->
+    try
+        element(1, quorate_tree_config:read()) =:= ok orelse throw({?MODULE, {badarg, tree_rules}}),
+        [{First, OfInit}, {Second, _}] = [first_states(Tree) || _ <- [1, 2]],
+        {{Report, Value, Watched}, Facts} =
+            observed(Tree, undefined,
+                     fun(Wrapper, Observer) -> exercise(Wrapper, Observer, Tree, Exercise) end),
+        %% `terminate' runs after the last save, so a buffer that it flushes is flushed again.
+        Flushes = [quorate_tree_report:problem(Path, Module, {terminate_sends, []})
+                   || #{path := Path, module := Module, pid := Pid} <- Watched,
+                      #{Pid := #{terminate_sends := true}} <- [Facts]],
+        {Third, _} = first_states(Tree),
+        Outside = quorate_tree_sources:of_first_states(First, Second, Third, Options),
+        {Last, OfRestores} = restore_twice(Tree, Value),
+        #{not_carried := Problems, warnings := Found, hints := Hints} = Report,
+        Warnings = lists:uniq(Found ++ Flushes ++ functions(Value)
+                              ++ differences(Value, Last, Problems)),
+        {ok, Report#{warnings := Warnings,
+                     hints := lists:uniq(Hints ++ OfInit ++ OfRestores ++ Outside) -- Warnings}}
+    catch
+        throw:{?MODULE, Reason} -> {error, Reason}
+    end.
+
+%% Returns the states after `init', and hints. Only the very first start may show an outside child.
+%% A failure is left to the start for the exercise, which reports it.
+first_states(Tree) ->
+    Read = fun(Wrapper, Observer) ->
+                   {Value, _, _} = ask(Wrapper, checkpoint),
+                   #{children := Children} = ask(Wrapper, info),
+                   Facts = quorate_tree_observer:facts(Observer),
+                   {Value, Children, quorate_tree_hints:of_calls(entries(Value), Children, Facts)}
+           end,
+    try observed(Tree, undefined, Read) of
+        {{Value, Children, Hints}, _} ->
+            ok = drop_messages_about(local_pids(Children)),
+            {steady_states(Value), Hints}
+    catch
+        throw:{?MODULE, _} -> {[], []}
+    end.
+
+%% A timer that is about to fire may have fired already when another start is read.
+steady_states(Value) ->
+    Soon = os:system_time(millisecond) + ?SETTLE_MS,
+    Changing = [Path || {Path, Entry} <- entries(Value),
+                        quorate_tree_waits_stored:next_due(Entry) =< Soon],
+    [State || #{path := Path} = State <- quorate_tree_value:states(Value),
+              not lists:member(Path, Changing)].
+
+%% An exercise may wait for a child to announce itself, and must not get the pid of an earlier run.
+drop_messages_about(Pids) ->
+    _ = [receive Message -> ok end || Message <- quorate_tree_mailbox:messages(),
+                                      Pids -- leaves(Message) =/= Pids],
+    ok.
+
+%% Returns the last value, and the hints.
+restore_twice({_, Options} = Tree, Value) ->
+    Read = fun(Wrapper, _) -> {settled(Wrapper), ask(Wrapper, info)} end,
+    Exits = fun(Path, Of) -> quorate_tree_report:problem(Path, Of, {exits_before_restore, []}) end,
+    try
+        {{Next, #{set_aside := Aside}}, Earlier} = observed(Tree, {ok, Value}, Read),
+        ok = timer:sleep(quorate_tree_hints:pause(Earlier)),
+        {{Last, _}, Later} = observed(Tree, {ok, Next}, Read),
+        {Last, [Exits(Path, Module) || #{reason := absent, path := Path, module := Module} <- Aside]
+               ++ quorate_tree_hints:of_restores(entries(Value), Earlier, Later)
+               ++ quorate_tree_sources:of_configuration(quorate_tree_value:states(Value), Earlier,
+                                                        Options)}
+    catch
+        throw:{?MODULE, {start_failed, {exited_before_restore, _}}} ->
+            {Value, [Exits([], Module) || {[], #{module := Module}} <- entries(Value)]};
+        throw:{?MODULE, {ended, _}} = Ended ->
+            lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Value)) orelse throw(Ended),
+            {Value, []}
+    end.
+
+%% A carried timer or message may have changed the state since, or ended the tree.
+is_due(Entry) -> quorate_tree_waits_stored:next_due(Entry) =< os:system_time(millisecond).
+
+observed(Tree, Stored, Fun) ->
+    Observer = quorate_tree_observer:start(),
+    Flags = case Stored of undefined -> []; _ -> [send] end,
+    Follow = fun() -> quorate_tree_observer:follow([self()], Flags, Observer) end,
+    try
+        Result = with_tree(Tree, Stored, Follow, fun(Wrapper) -> Fun(Wrapper, Observer) end),
+        {Result, quorate_tree_observer:facts(Observer)}
+    after
+        quorate_tree_observer:stop(Observer)
+    end.
+
+%% The function runs in the caller, so that the assertions of a test work in it.
+with_tree({Start, Options}, Stored, Prepare, Fun) ->
+    Leader = quorate_group_leader:start(),
+    Caller = self(),
+    {Parent, Ref} = spawn_monitor(fun() ->
+                                          ok = Prepare(),
+                                          parent(Caller, Leader, [Start, Options, Stored, none])
+                                  end),
+    try
+        receive
+            {Parent, {ok, Wrapper}} -> Fun(Wrapper);
+            {Parent, {error, Reason}} -> throw({?MODULE, {start_failed, Reason}});
+            {Parent, ignore} -> throw({?MODULE, {start_failed, ignore}})
+        after ?STEP_MS ->
+            true = exit(Parent, kill),
+            ok = end_all(Leader),
+            throw({?MODULE, {start_failed, timeout}})
+        end
+    after
+        Parent ! stop,
+        receive {'DOWN', Ref, process, _, _} -> ok end
+    end.
+
+parent(Caller, Leader, Args) ->
+    _ = process_flag(trap_exit, true),
+    Ref = erlang:monitor(process, Caller),
+    true = group_leader(Leader, self()),
+    Started = apply(quorate_tree_wrapper, start_link, Args),
+    Caller ! {self(), Started},
+    receive stop -> ok; {'DOWN', Ref, process, _, _} -> ok end,
+    case Started of
+        {ok, Wrapper} ->
+            true = exit(Wrapper, shutdown),
+            receive {'EXIT', Wrapper, _} -> ok after 5000 -> ok end;
+        _ ->
+            ok
+    end,
+    end_all(Leader).
+
+end_all(Leader) ->
+    ok = quorate_process_tree:reap_all([{[], Leader}], []),
+    true = exit(Leader, kill),
+    ok.
+
+ask(Wrapper, Request) ->
+    try gen_server:call(Wrapper, {?TAG, Request, false, 5000}, ?STEP_MS) of
+        {?TAG, {ok, Result}} -> Result;
+        {?TAG, {error, Reason}} -> throw({?MODULE, {checkpoint_failed, Reason}});
+        {?TAG, retry} -> throw({?MODULE, {ended, unknown}})
+    catch
+        exit:{Reason, _} -> throw({?MODULE, {ended, Reason}})
+    end.
+
+settled(Wrapper) ->
+    receive after ?SETTLE_MS -> element(1, ask(Wrapper, checkpoint)) end.
+
+exercise(Wrapper, Observer, Tree, Exercise) ->
+    #{children := [#{pid := Root, module := Module} | _] = First} = ask(Wrapper, info),
+    ok = quorate_tree_observer:follow([self() | local_pids(First)], [], Observer),
+    _ = Exercise(Root),
+    ok = timer:sleep(?SETTLE_MS),
+    Facts = quorate_tree_observer:facts(Observer),
+    Value = settled(Wrapper),
+    #{children := Children, hints := Hints} = Info = ask(Wrapper, info),
+    Entries = maps:from_list(entries(Value)),
+    Unadapted = [{Child, Entry} || #{path := Path, status := carried} = Child <- Children,
+                                   #{Path := #{body := _} = Entry} <- [Entries],
+                                   not is_map_key(adapter, Entry)],
+    Unseen = [quorate_tree_report:problem(Path, Of, {Reason, []})
+              || {#{path := Path, module := Of, pid := Pid}, Entry} <- Unadapted,
+                 #{Pid := #{calls := Calls}} <- [Facts], Call <- Calls,
+                 Reason <- unseen(Call, Entry)],
+    Tables = [quorate_tree_report:problem([], Module, {outside_table, [ets:info(Table, name)]})
+              || #{tables := Written} <- maps:values(Facts), Table <- Written,
+                 quorate_tree_hints:is_outside_table(Table, [Wrapper | local_pids(Children)])],
+    Report = #{children => [maps:with([path, module, name, type, status], Child)
+                            || Child <- Children],
+               not_carried => map_get(not_carried, Info),
+               warnings => Unseen ++ Tables ++ twin(Tree, Module, Children),
+               hints => Hints ++ deferred_replies(Children, Tree)
+                        ++ quorate_tree_hints:of_states(entries(Value))
+                        ++ quorate_tree_hints:of_children(Children)
+                        ++ quorate_tree_hints:of_calls(entries(Value), Children, Facts)},
+    Watched = [Child || {Child, _} <- Unadapted, not skips_terminate(Child, Tree)],
+    ok = quorate_tree_observer:follow(local_pids(Watched), [], Observer),
+    ok = quorate_tree_observer:watch_terminate([Of || #{module := Of} <- Watched], Observer),
+    {Report, Value, Watched}.
+
+local_pids(Children) -> [Pid || #{pid := Pid} <- Children, node(Pid) =:= node()].
+
+deferred_replies(Children, {_, Options}) ->
+    [quorate_tree_report:problem(Path, Module, {deferred_reply, []})
+     || #{path := Path, module := Module, pid := Pid} <- Children, node(Pid) =:= node(),
+        quorate_tree_replies:blocks_saves(quorate_tree_hook:replies(Pid), Options)].
+
+%% A twin has the same arguments, so it may also collide in names that they determine.
+twin({{_, _, Args}, _} = Tree, Module, Children) ->
+    Given = leaves(Args),
+    Fresh = [[root | Path] || #{path := Path, status := fresh} <- Children],
+    Fixed = [quorate_tree_report:problem(Path, Of, {fixed_name, [Name]})
+             || #{path := Path, module := Of, name := Name} <- Children, Name =/= undefined,
+                is_atom(Name), not is_derived(Name, Given),
+                not lists:member(lists:droplast([root | Path]), Fresh)],
+    case lists:all(fun(#{name := Name}) -> Name =:= undefined end, Children) of
+        true ->
+            try with_tree(Tree, undefined, fun() -> ok end, fun(_) -> [] end)
+            catch throw:{?MODULE, _} -> [quorate_tree_report:problem([], Module, {fixed_name, []})]
+            end;
+        false ->
+            Fixed
+    end.
+
+is_derived(Name, Given) ->
+    lists:any(fun(Leaf) ->
+                      case quorate_node_table:id(quorate_input:id(Leaf)) of
+                          {ok, <<_, _/binary>> = Text} ->
+                              binary:match(atom_to_binary(Name), Text) =/= nomatch;
+                          _ ->
+                              false
+                      end
+              end, Given).
+
+%% Internals: comparing
+
+entries({?TAG, _, #{root := Root}}) -> quorate_tree_value:entries([], Root).
+
+functions(Value) ->
+    [quorate_tree_report:problem(Path, Module, {anonymous_function, []})
+     || {Path, #{module := Module} = Entry} <- entries(Value),
+        Packed <- parts(Entry) ++ [Start || {request, _, Start} <- maps:values(Entry)],
+        {function, Code} <- maps:values(quorate_tree_handles:names_in(Packed)),
+        lists:keydelete(rand, 1, Code) =/= []].
+
+differences(Before, After, Problems) ->
+    {Old, New} = case lists:any(fun({_, Entry}) -> is_due(Entry) end, entries(Before)) of
+                     true -> {children(Before), children(After)};
+                     false -> {contents(Before), contents(After)}
+                 end,
+    [quorate_tree_report:problem(Path, Module, {differs, []})
+     || {Path, Module, _} <- lists:sort((Old -- New) ++ (New -- Old)),
+        not lists:any(fun(#{path := Named}) -> lists:prefix(Named, Path) end, Problems)].
+
+children(Value) -> [{Path, Module, any} || {Path, Module, _} <- contents(Value)].
+
+contents(Value) ->
+    [{Path, Module, {quorate_tree_terms:mask(maps:find(state, Saved)),
+                     lists:sort([{Name, lists:sort(quorate_tree_terms:mask(Rows))}
+                                 || {Name, Rows} <- Tables])}}
+     || #{status := saved, path := Path, module := Module, tables := Tables} = Saved
+            <- quorate_tree_value:states(Value)].
+
+%% Internals: `terminate'
+
+skips_terminate(#{path := Path, module := Module}, {_, Options}) ->
+    Id = case Path of
+             [] -> root;
+             _ -> {id, lists:last(Path)}
+         end,
+    quorate_tree_rules:rule(Id, Module, carry, Options) =:= skip_terminate.
+
+%% Internals: the trace
+
+unseen({{Module, Function, _}, Result}, Entry) ->
+    Parts = parts(Entry),
+    IsSaved = fun() ->
+                      lists:member(Result, quorate_tree_waits_stored:references(Entry)
+                                           ++ saved_leaves(Parts))
+              end,
+    case {lists:member({Module, Function}, ?TIMERS), lists:member({Module, Function}, ?JOINS)} of
+        {true, _} when is_reference(Result) ->
+            when_true(is_integer(erlang:read_timer(Result)) andalso not IsSaved(), untracked_timer);
+        {true, _} -> [untracked_timer];
+        {_, true} -> [registry_key];
+        _ when Function =:= monotonic_time ->
+            when_true(has_time_near(Result, saved_leaves(Parts)), monotonic_time);
+        _ -> []
+    end.
+
+when_true(true, Reason) -> [Reason];
+when_true(false, _) -> [].
+
+saved_leaves(Parts) -> leaves([quorate_tree_handles:unpack(Packed, #{}) || Packed <- Parts]).
+
+%% The monotonic clock begins at a huge negative number, so this also finds deadlines.
+has_time_near(Time, Leaves) ->
+    lists:any(fun(Leaf) -> is_integer(Leaf) andalso abs(Leaf - Time) =< abs(Time) div 10 end,
+              Leaves).

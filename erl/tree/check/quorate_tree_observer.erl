@@ -1,0 +1,213 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Records for quorate_tree_check what the processes of one run of a tree do. It gets the
+%% events from the collector, because a process has only one tracer before OTP 27.
+-module(quorate_tree_observer).
+
+-export([start/0, follow/3, watch_terminate/2, facts/1, stop/1]).
+
+-export_type([facts/0]).
+
+%% `calls' are the newest since `init', and `first_timers' those from before the restore.
+-type facts() :: #{pid() => #{calls => [{mfa(), Result :: term()}], tables => [ets:table()],
+                              asks_alive => [{pid(), Caller :: module()}], starts => [pid()],
+                              init_sends => [term()], restored => quorate_tree:path(),
+                              first_timers => [{Kind :: term(), Ms :: integer(), At :: integer()}],
+                              early_tables => [ets:table()], early_sends => [term()],
+                              settings => [{ApplicationOrName :: term(), Value :: term()}],
+                              reads_clock => true, terminate_sends => true, atom() => term()}}.
+
+-include("../quorate_tree_otp.hrl").
+
+-define(WRITES, [insert, insert_new, update_counter, update_element]).
+-define(CLOCKS, [{os, system_time}, {os, timestamp}, {erlang, system_time}, {erlang, timestamp},
+                 {erlang, universaltime}, {erlang, localtime}]).
+-define(SETTINGS, [{application, get_env}, {application, get_all_env}, {os, getenv}]).
+-define(STARTS, [{supervisor, start_child}, {'Elixir.DynamicSupervisor', start_child}]).
+-define(LIST_MAX, 1000).
+
+-spec start() -> pid().
+start() ->
+    Caller = self(),
+    spawn(fun() ->
+                  _ = erlang:monitor(process, Caller),
+                  loop(quorate_tree_collector:observe(patterns()), #{})
+          end).
+
+%% @doc Follows these processes and what they spawn. Their earlier calls are forgotten.
+-spec follow([pid()], Flags :: [send], Observer :: pid()) -> ok.
+follow(Pids, Flags, Observer) -> ask({follow, Pids, Flags}, Observer).
+
+%% @doc Messages are traced from the call of `terminate' on, which includes those for files and
+%% database connections. What the handlers of the log send is left out.
+-spec watch_terminate([module()], Observer :: pid()) -> ok.
+watch_terminate(Modules, Observer) ->
+    Patterns = for([{Module, terminate} || Module <- lists:usort(Modules)],
+                   [{'_', [], [{enable_trace, send}]}]),
+    Logging = for([?LOG_FUNCTION], [{'_', [], [{return_trace}]}]),
+    ask({observe, Patterns ++ Logging ++ patterns()}, Observer).
+
+-spec facts(Observer :: pid()) -> facts().
+facts(Observer) -> ask(facts, Observer).
+
+-spec stop(Observer :: pid()) -> ok.
+stop(Observer) -> ask(stop, Observer).
+
+%% Internals
+
+ask(Request, Observer) ->
+    Delivered = erlang:trace_delivered(all),
+    receive {trace_delivered, all, Delivered} -> ok end,
+    ok = quorate_tree_collector:catch_up(),
+    Alias = erlang:monitor(process, Observer, [{alias, reply_demonitor}]),
+    Observer ! {Request, Alias},
+    receive
+        {Alias, Answer} -> Answer;
+        {'DOWN', Alias, process, _, Reason} -> exit(Reason)
+    end.
+
+patterns() ->
+    Caller = [{'_', [], [{message, {caller}}]}],
+    for([{erlang, monotonic_time}, {erlang, is_process_alive} | ?SETTINGS ++ ?STARTS],
+        quorate_tree_trace:arguments())
+        ++ for(?CLOCKS, Caller)
+        ++ for([{ets, Name} || Name <- ?WRITES],
+               [{['$1' | lists:duplicate(N, '_')], [], [{message, '$1'}]} || N <- [1, 2, 3]]).
+
+for(Functions, Match) ->
+    [{{Module, Name, Arity}, Match} || {Module, Name} <- Functions, Arity <- lists:seq(0, 4),
+                                       erlang:function_exported(Module, Name, Arity)].
+
+loop(Trace, Facts) ->
+    receive
+        {trace_ts, Pid, spawned, Parent, _, _} when is_map_key(Parent, Facts) ->
+            loop(Trace, Facts#{Pid => #{works_for => employer(Parent, Facts)}});
+        Event when element(1, Event) =:= trace_ts ->
+            loop(Trace, event(element(2, Event), Event, Facts));
+        {{follow, Pids, Flags}, Alias} ->
+            _ = [quorate_tree_trace:follow(Pid, [procs | Flags], Trace) || Pid <- Pids],
+            Alias ! {Alias, ok},
+            Known = maps:merge(maps:from_keys(Pids, #{}), Facts),
+            loop(Trace, maps:map(fun(_, Own) -> maps:without([calls, tables], Own) end, Known));
+        {{observe, Patterns}, Alias} ->
+            _ = quorate_tree_collector:observe(Patterns),
+            Alias ! {Alias, ok},
+            loop(Trace, Facts);
+        {facts, Alias} ->
+            Alias ! {Alias, Facts},
+            loop(Trace, Facts);
+        {stop, Alias} ->
+            _ = [quorate_tree_trace:release(Pid, all, Trace) || Pid <- maps:keys(Facts)],
+            Alias ! {Alias, ok};
+        {'DOWN', _, process, _, _} ->
+            ok
+    end.
+
+is_early(Own) -> is_map_key(has_started, Own) andalso not is_map_key(restored, Own).
+
+%% What a task does counts for the server that has started it before its restore.
+employer(Parent, Facts) ->
+    case is_early(map_get(Parent, Facts)) of
+        true -> Parent;
+        false -> none
+    end.
+
+event(Pid, Event, Facts) ->
+    case {Event, Facts} of
+        {{_, _, send, _, _, _}, #{Pid := #{works_for := Employer}}} when is_pid(Employer) ->
+            Facts#{Employer := early_send(Event, map_get(Employer, Facts))};
+        {_, #{Pid := Own}} ->
+            Facts#{Pid := note(Event, Own)};
+        _ ->
+            Facts % of another tree
+    end.
+
+%% What `init' does is done again.
+note({_, _, call, {proc_lib, init_ack, _}, _, _}, Own) ->
+    Clocks = [Call || {{_, monotonic_time, _}, _} = Call <- maps:get(calls, Own, [])],
+    Own#{calls => Clocks, has_started => true, works_for => none};
+note({_, _, call, {quorate_tree_trace, _, _}, {restored, Path}, _}, Own) ->
+    Own#{restored => Path};
+note({_, _, call, {Module, _, _}, {Args, _}, _}, Own) when Module =:= application; Module =:= os ->
+    Own#{setting => hd(Args ++ [all])};
+note({_, _, return_from, {Module, _, _}, Value, _}, #{setting := Of} = Own)
+  when Module =:= application orelse Module =:= os, not is_map_key(restored, Own) ->
+    add(settings, {Of, Value}, Own);
+note({_, _, call, {ets, _, _}, Table, _}, Own) when is_atom(Table); is_reference(Table) ->
+    case is_early(Own) of
+        true -> add(tables, Table, add(early_tables, Table, Own));
+        false -> add(tables, Table, Own)
+    end;
+note({_, _, call, {_, terminate, _}, _}, Own) ->
+    Own#{terminates => true};
+note({_, _, call, {Module, Name, _}, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
+    Own#{is_logging => true};
+note({_, _, return_from, {Module, Name, _}, _, _}, Own) when {Module, Name} =:= ?LOG_FUNCTION ->
+    maps:remove(is_logging, Own);
+note({_, _, send, _, To, _}, #{terminates := true} = Own) ->
+    case is_service(To) orelse is_map_key(is_logging, Own) of
+        true -> Own;
+        false -> Own#{terminate_sends => true}
+    end;
+note({_, _, send, Message, To, _}, Own) when not is_map_key(has_started, Own) ->
+    case quorate_tree_otp:is_mail(Message) andalso not is_io(Message) of
+        true -> add(init_sends, quorate_tree_events:process(To), Own);
+        false -> Own
+    end;
+note({_, _, call, {erlang, is_process_alive, _}, {[Pid], {Module, _, _} = Caller}, _}, Own) ->
+    case quorate_tree_events:caller(Caller) of
+        user -> add(asks_alive, {Pid, Module}, Own);
+        _ -> Own
+    end;
+note({_, _, return_from, {_, start_child, _}, {ok, Pid}, _}, Own) when is_pid(Pid) ->
+    add(starts, Pid, Own);
+note({_, _, send, _, _, _} = Event, Own) ->
+    case is_early(Own) of
+        true -> early_send(Event, Own);
+        false -> Own
+    end;
+note({_, _, call, _, {_, _, _} = Caller, _}, Own) when not is_map_key(restored, Own) ->
+    case quorate_tree_events:caller(Caller) of
+        user -> Own#{reads_clock => true};
+        _ -> Own
+    end;
+note({_, _, call, Function, {Args, Caller}, At}, Own)
+  when is_list(Args), Function =/= ?LOOP_FUNCTION ->
+    case quorate_tree_events:caller(Caller) of
+        user -> call(Function, Args, At div 1000000, Own#{Function => called});
+        _ -> Own
+    end;
+note({_, _, return_from, Function, Result, _}, Own) when is_map_key(Function, Own) ->
+    add(calls, {Function, Result}, maps:remove(Function, Own));
+note(_, Own) ->
+    Own.
+
+call({erlang, Name, _}, [Ms, _, Message | _], At, Own)
+  when Name =/= monitor, is_integer(Ms), not is_map_key(restored, Own) ->
+    add(first_timers, {quorate_tree_init_timers:kind(Message), Ms, At}, Own);
+call(_, _, _, Own) ->
+    Own.
+
+early_send({_, _, send, Message, To, _}, Own) ->
+    case is_reference(To) orelse is_internal(Message) orelse is_service(To) of
+        true -> Own;
+        false -> add(early_sends, quorate_tree_events:process(To), Own)
+    end.
+
+is_internal({{quorate_freeze, _, _}, _}) -> true;
+is_internal({Tag, _}) -> is_reference(Tag) orelse is_list(Tag); % a reply
+is_internal(_) -> false.
+
+is_io({io_request, _, _, _}) -> true;
+is_io(_) -> false.
+
+is_service(To) ->
+    Services = [code_server, quorate_table_index, quorate_tree_collector],
+    lists:member(To, Services ++ lists:map(fun erlang:whereis/1, Services)).
+
+add(Key, Value, Own) ->
+    Before = maps:get(Key, Own, []),
+    case lists:member(Value, Before) of
+        true -> Own;
+        false -> Own#{Key => lists:sublist([Value | Before], ?LIST_MAX)}
+    end.

@@ -1,0 +1,226 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The caller's side of the names of trees: `{via, quorate_tree, Name}', the keys of
+%% `Quorate.Tree.Registry', and {@link quorate:cast/2}. Within its own tree a name is local.
+%% Everywhere else it leads to a relay (quorate_tree_relay).
+-module(quorate_tree_names).
+
+-export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
+-export([id/1, surroundings/0, while_checking/1, whereis/2, lookup/2, send/3, cast/3]).
+-export([lasting_relay/1]).
+
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_otp.hrl").
+
+-type target() :: quorate_tree_relay_protocol:target().
+
+%% Longer than a failover.
+-define(WAIT_MS, 15000).
+
+%% The callbacks of `{via, quorate_tree, Name}'
+
+-spec register_name(quorate_tree:name(), pid()) -> yes | no.
+register_name(Given, Pid) ->
+    case parse(Given) of
+        {own, Name} ->
+            quorate_tree_name_table:register(Name, Pid);
+        {{other, _}, _} ->
+            error({outside_its_tree, Given,
+                   <<"start the process with quorate:ensure_sandbox/3 and the option tree, "
+                     "under the id that is in its name">>})
+    end.
+
+-spec unregister_name(quorate_tree:name()) -> ok.
+unregister_name(Given) ->
+    case parse(Given) of
+        {own, Name} -> quorate_tree_name_table:unregister(Name);
+        {{other, _}, _} -> ok
+    end.
+
+-spec whereis_name(quorate_tree:name()) -> pid() | undefined.
+whereis_name(Given) ->
+    case parse(Given) of
+        {own, Name} -> quorate_tree_name_table:holder(Name);
+        {{other, Id}, Name} -> whereis(Id, {name, Name})
+    end.
+
+-spec send(quorate_tree:name(), term()) -> pid().
+send(Given, Message) ->
+    Receiver = case parse(Given) of
+                   {own, Name} -> send_here(quorate_tree_name_table:holder(Name), Message);
+                   {{other, Id}, Name} -> send(Id, {name, Name}, Message)
+               end,
+    case Receiver of
+        undefined -> exit({badarg, {Given, Message}});
+        _ -> Receiver
+    end.
+
+%% For all kinds of names
+
+-spec id(term()) -> {ok, quorate:id()} | error.
+id(AnyId) -> quorate_node_table:id(quorate_input:id(AnyId)).
+
+%% @doc An isolated tree and a tree under test can reach no other, so all names are theirs.
+-spec surroundings() -> {sandbox, quorate:id()} | isolated | check | none.
+surroundings() ->
+    case {whereis(quorate_inside), quorate_node_table:context(group_leader())} of
+        {undefined, {ok, Id, _}} ->
+            {sandbox, Id};
+        {undefined, error} ->
+            case persistent_term:get(?MODULE, false) andalso is_checking(self()) of
+                true -> check;
+                false -> none
+            end;
+        _ ->
+            isolated
+    end.
+
+%% @doc Makes all names local for the calling process and its descendants, while the function runs.
+-spec while_checking(fun(() -> Result)) -> Result.
+while_checking(Fun) ->
+    ok = persistent_term:put(?MODULE, true),
+    ok = persistent_term:put({?MODULE, self()}, true),
+    try Fun()
+    after persistent_term:erase({?MODULE, self()})
+    end.
+
+%% @doc A call needn't ask the tree first: it exits with `noproc' if nobody has the name. So it
+%% also waits no longer than its own timeout. Only tail calls may lead here
+%% (quorate_lookup_caller).
+-spec whereis(quorate:id(), target()) -> pid() | undefined.
+whereis(Id, Target) ->
+    case quorate_lookup_caller:of_lookup() of
+        call ->
+            or_exit(relay({Id, Target}), Id);
+        _ ->
+            case lookup(Id, Target) of
+                [{Relay, _}] -> Relay;
+                [] -> undefined
+            end
+    end.
+
+-spec lookup(quorate:id(), target()) -> [{Relay :: pid(), Value :: term()}].
+lookup(Id, Target) ->
+    case or_exit(ask({Id, Target}, find), Id) of
+        undefined -> [];
+        Found -> [Found]
+    end.
+
+%% @doc Returns the pid that a lookup would, without waking the tree. If that tree doesn't exist,
+%% the relay soon exits.
+-spec lasting_relay({quorate:id(), target()}) -> pid().
+lasting_relay(Address) ->
+    {ok, Relay} = relay(Address),
+    Relay ! {?TAG, last},
+    Relay.
+
+%% @doc A cast never waits. Any other message does, because its sender expects an error if nobody
+%% has the name.
+-spec send(quorate:id(), target(), term()) -> Relay :: pid() | undefined.
+send(Id, Target, ?CAST(_) = Cast) ->
+    or_exit(post({Id, Target}, Cast), Id);
+send(Id, Target, Message) ->
+    case or_exit(ask({Id, Target}, {send, Message}), Id) of
+        {Relay, _} -> Relay;
+        undefined -> undefined
+    end.
+
+%% @doc See {@link quorate:cast/2}. A process of the tree must not wait, since a move waits for it.
+-spec cast(quorate:target(), quorate_tree:child(), term()) -> ok | {error, term()}.
+cast(Tree, Child, Request) ->
+    case quorate_owner_call:tree_id(Tree) of
+        {ok, Id} ->
+            Address = {Id, {child, Child}},
+            without_value(case surroundings() of
+                              {sandbox, Id} -> post(Address, ?CAST(Request));
+                              _ -> ask(Address, {send, ?CAST(Request)})
+                          end);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Internals
+
+parse({AnyId, Key}) ->
+    {Place, Id} = parse_id(AnyId),
+    {Place, {Id, Key}};
+parse(AnyId) ->
+    parse_id(AnyId).
+
+parse_id(AnyId) ->
+    case {id(AnyId), surroundings()} of
+        {error, _} -> error({badarg, {id, AnyId}});
+        {{ok, Id}, Own} when Own =:= {sandbox, Id}; Own =:= isolated; Own =:= check -> {own, Id};
+        {{ok, Id}, _} -> {{other, Id}, Id}
+    end.
+
+is_checking(Pid) when is_pid(Pid), node(Pid) =:= node() ->
+    persistent_term:get({?MODULE, Pid}, false) orelse case process_info(Pid, parent) of
+                                                          {_, Parent} -> is_checking(Parent);
+                                                          undefined -> false
+                                                      end;
+is_checking(_) ->
+    false.
+
+send_here(undefined, _) -> undefined;
+send_here(Pid, Message) -> Pid ! Message, Pid.
+
+without_value({ok, _}) -> ok;
+without_value(Error) -> Error.
+
+or_exit({ok, Value}, _) ->
+    Value;
+or_exit({error, Reason}, Id) ->
+    case quorate_tree_relay_mail:is_absent(Reason) of
+        true -> undefined;
+        false -> exit({Reason, {quorate_tree, whereis_name, [Id]}})
+    end.
+
+relay(Address) ->
+    case quorate_tree_name_table:relay(Address) of
+        {serving, Relay} ->
+            {ok, Relay};
+        {leaving, Relay} ->
+            case request(Relay, stay) of
+                {ok, _} -> {ok, Relay};
+                {error, Reason} -> {error, Reason};
+                {down, _} -> new_relay(Address)
+            end;
+        none ->
+            new_relay(Address)
+    end.
+
+new_relay(Address) ->
+    case quorate_tree_name_table:start_relay(Address, {quorate_tree_relay, init, [Address]}) of
+        ok -> relay(Address);
+        {error, Reason} -> {error, Reason}
+    end.
+
+post(Address, Message) ->
+    case relay(Address) of
+        {ok, Relay} -> Relay ! {?TAG, {post, self(), Message}}, {ok, Relay};
+        {error, Reason} -> {error, Reason}
+    end.
+
+ask(Address, Action) -> ask(relay(Address), Address, Action).
+
+ask({ok, Relay}, Address, Action) ->
+    case request(Relay, Action) of
+        {ok, Value} -> {ok, {Relay, Value}};
+        {error, Reason} -> {error, Reason};
+        {down, _} when Action =:= find -> ask(new_relay(Address), Address, Action);
+        {down, Reason} -> {error, {ended, Reason}}
+    end;
+ask({error, Reason}, _, _) ->
+    {error, Reason}.
+
+request(Relay, Request) ->
+    Alias = erlang:monitor(process, Relay, [{alias, reply_demonitor}]),
+    Relay ! {?TAG, {ask, self(), Alias, Request}},
+    receive
+        {Alias, Result} -> Result;
+        {'DOWN', Alias, process, _, Reason} -> {down, Reason}
+    after ?WAIT_MS ->
+        true = erlang:demonitor(Alias, [flush]),
+        receive {Alias, Result} -> Result after 0 -> {error, timeout} end
+    end.

@@ -1,0 +1,480 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Reads and restores one process of a tree. Private tables, links, monitors and timers can
+%% only be reached from within, so most of this runs in that process, between two of its messages.
+-module(quorate_tree_process).
+
+-export([ask/2, send/3, await/2, await/3, attach/2, first/3, list/2, read/3, add_timeouts/3]).
+-export([create_tables/1, put_back/3]).
+
+-export_type([first/0, reading/0, table_key/0, answer/0, job/0]).
+
+%% What a process was like after its `init'. `made' has its handles by their places.
+-type first() :: #{stamps := atomics:atomics_ref(), behaviour := gen_server | gen_statem | other,
+                   made := [{term(), quorate_tree_terms:place(), quorate_tree_terms:type()}],
+                   shape := quorate_tree_code:shape(), records := quorate_tree_code:records(),
+                   hash := integer(), children := [pid()],
+                   tables => [{table_key(), ets:tid()}], state_name => term(),
+                   timeouts => quorate_tree_otp:timeouts()}.
+%% `body' is a map with `state', and possibly `dictionary', `links', `monitors', `trap_exit',
+%% `registered_name' and `canceled' timers. Anybody may change a public table, so its rows are not
+%% read here.
+-type reading() :: #{stamp := quorate_tree_hook:stamp(), body := quorate_tree_terms:encoded(),
+                     tables := [{table_key(), ets:tid(), Options :: [term()],
+                                 quorate_tree_terms:encoded() | public}],
+                     children := [pid()], problems => [quorate_tree_value:problem()],
+                     waits => quorate_tree_waits_read:reading(), atom() => term()}.
+%% A table's name. Tables of `init' that share a name differ by their places in its state.
+-type table_key() :: atom() | {atom(), [quorate_tree_terms:place()] | integer()}.
+%% `shrink' is `keep', followed by a garbage collection.
+-type job() :: fun((State :: term()) ->
+                       {keep | shrink, Result :: term()} | {replace, fun(() -> term())}).
+-type answer() :: {ok, term()} | {error, term()} | ended | timeout.
+
+-record(own, {first :: first(),
+              wrapper :: pid(),
+              is_supervisor :: boolean(),
+              ties :: {Links :: [term()], Monitors :: [term()]},
+              flags :: [{registered_name | trap_exit, term()}],
+              timers :: #{reference() => Due :: quorate_deadline:deadline() | canceled},
+              tables :: #{ets:tid() => table_key()}}).
+
+-define(KEY, '$quorate_tree_process').
+-define(SMALL_WORDS, 8192).
+-define(EARLY_MS, 50).
+-define(IS_ROOT, '$quorate_tree_is_root').
+
+%% From outside
+
+-spec ask([{pid(), job()}], quorate_deadline:deadline()) -> [answer()].
+ask(Jobs, Until) -> await([send(Pid, Job, Until) || {Pid, Job} <- Jobs], Until).
+
+%% @doc Has a process run a job, unless it gets to it only after the deadline.
+-spec send(pid(), job(), quorate_deadline:deadline()) -> reference().
+send(Pid, Job, Until) ->
+    Alias = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
+    ok = quorate_tree_otp:send_function(Pid, fun(State) -> run(Job, State, Alias, Until) end),
+    Alias.
+
+-spec await([reference()], quorate_deadline:deadline()) -> [answer()].
+await(Aliases, Until) -> await(Aliases, Until, {fun(_) -> false end, Until}).
+
+%% @doc Waits longer for the answers whose positions `IsAwaited' accepts at the first deadline.
+-spec await([reference()], quorate_deadline:deadline(),
+            {IsAwaited :: fun((pos_integer()) -> boolean()), quorate_deadline:deadline()}) ->
+          [answer()].
+await(Aliases, Until, {IsAwaited, Later}) ->
+    InTime = collect(maps:from_keys(Aliases, timeout), length(Aliases), Until),
+    Late = [Alias || {Index, Alias} <- lists:enumerate(Aliases), map_get(Alias, InTime) =:= timeout,
+                     IsAwaited(Index)],
+    Answers = maps:merge(InTime, collect(maps:from_keys(Late, timeout), length(Late), Later)),
+    [begin true = erlang:demonitor(Alias), map_get(Alias, Answers) end || Alias <- Aliases].
+
+%% @doc Begins to watch a process that has just started, and those below it. It doesn't wait.
+-spec attach(pid(), Wrapper :: pid()) -> ok.
+attach(Pid, Wrapper) ->
+    case quorate_tree_otp:is_server(Pid) of
+        true ->
+            ok = quorate_tree_hook:install(Pid),
+            quorate_tree_otp:send_function(Pid, fun(State) -> _ = own(Wrapper, State), State end);
+        false ->
+            ok
+    end.
+
+%% @doc Completes the reading of a state machine. A timeout of `init' starts again with the machine.
+%% Without the trace it can't be canceled, so it has to be the one that is running.
+-spec add_timeouts({quorate_tree_otp:timeouts(), boolean()}, first(), reading()) -> reading().
+add_timeouts({_, true}, _, Reading) ->
+    Reading#{problems => [{postponed, []}]};
+add_timeouts({Timeouts, _}, #{timeouts := []}, Reading) ->
+    Running = running(Timeouts, Reading),
+    as_items(Running, Reading#{timeouts => quorate_tree_terms:encode(#{timeouts => Running})});
+add_timeouts({Same, _}, #{timeouts := Same, state_name := Name}, #{state_name := Name} = Reading) ->
+    as_items(running(Same, Reading), Reading);
+add_timeouts({Timeouts, _}, First, Reading) ->
+    case can_replace(Timeouts, First, Reading) of
+        true -> as_items(running(Timeouts, Reading), Reading#{format => 2});
+        false -> Reading#{problems => [{timeout_of_init, []}]}
+    end.
+
+%% Jobs
+
+-spec first(Wrapper :: pid(), IsRoot :: boolean(), State :: term()) -> {keep, first()}.
+first(Wrapper, true, State) ->
+    _ = put(?IS_ROOT, true),
+    first(Wrapper, false, State);
+first(Wrapper, false, State) ->
+    #own{first = First} = own(Wrapper, State),
+    {keep, First#{tables => tables()}}.
+
+%% @doc Lists the children of a supervisor, and the other processes that it has started.
+-spec list(quorate_tree_hook:stamp() | none, State :: term()) ->
+          {keep, {quorate_tree_hook:stamp(), quorate_tree_hook:listing(), [pid()],
+                  quorate_tree_hook:exits()}}.
+list(Since, State) ->
+    {Children, Exits} = quorate_tree_hook:list(Since, State),
+    #own{first = #{children := Others}} = get(?KEY),
+    {keep, {quorate_tree_hook:own_stamp(), Children, Others, Exits}}.
+
+%% @doc With `state' no timers, monitors and mail are read.
+-spec read(Rule :: term(), frozen | resting | state, State :: term()) -> reading().
+read(Rule, Mode, State) ->
+    #own{first = #{children := OfInit} = First} = Own = get(?KEY),
+    {Parts, Problems} = try {body(Rule, State, Own), []}
+                        catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
+                        end,
+    {_, Handles, _} = Body = quorate_tree_terms:encode(with_generator(Mode, Parts)),
+    ok = quorate_tree_hook:verify(State),
+    Tables = tables(),
+    Later = case Rule of
+                {adapter, _} -> []; % it has to start them again
+                _ -> own_children([Handle || {Handle, _} <- Handles] -- OfInit)
+            end,
+    Reading = #{stamp => quorate_tree_hook:own_stamp(), body => Body, problems => Problems,
+                children => lists:usort(OfInit ++ Later),
+                hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
+                tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- Tables]},
+    Whole = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
+    case First of
+        #{behaviour := gen_statem} ->
+            Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines(),
+                   timeout_hashes => quorate_tree_hook:timeout_hashes()};
+        #{} ->
+            Whole
+    end.
+
+%% @doc Finds or creates the saved tables, and returns all tables of the process.
+-spec create_tables([{table_key(), Options :: [term()]}]) -> {keep, [{table_key(), ets:tid()}]}.
+create_tables(Saved) ->
+    Present = tables(),
+    ok = quorate_tree_extras:first([Table || {_, Table} <- Present]),
+    Tables = [{table(Key, Options, Present), Key} || {Key, Options} <- Saved],
+    #own{tables = Before} = Own = get(?KEY),
+    _ = put(?KEY, Own#own{tables = maps:merge(Before, maps:from_list(Tables))}),
+    {keep, tables()}.
+
+%% @doc Gives the process what was saved of it: a body, with `rows', `timeouts', `module',
+%% `is_same_code', the `movable' handles, its anonymous `functions', and the function to `resume'
+%% with the new state. `Convert' gets the saved and the present state.
+-spec put_back(map(), Convert :: fun((term(), term()) -> term()), State :: term()) ->
+          {replace, fun(() -> term())}.
+put_back(Saved, Convert, Fresh) ->
+    %% New code may need keys that the saved process never had.
+    _ = case Saved of
+            #{state := _, is_same_code := true} -> [erase(Key) || Key <- maps:keys(dictionary())];
+            #{} -> []
+        end,
+    maps:foreach(fun put_part/2, Saved),
+    {State, Canceled} = case Saved of
+                            #{state := Old} -> follow_moves(Saved, Convert(Old, Fresh), Fresh);
+                            #{} -> {Fresh, []}
+                        end,
+    Restored = fun() -> {State, dictionary(), maps:find(timeouts, Saved),
+                         [ets:tab2list(Table) || {_, Table} <- tables()]}
+               end,
+    ok = quorate_tree_code:check_functions(map_get(functions, Saved), Restored),
+    _ = [erlang:cancel_timer(Timer) || Timer <- Canceled, is_reference(Timer)],
+    #own{first = #{made := Made}} = get(?KEY),
+    ok = cancel_unused([Timer || {Timer, _, timer} <- Made], {State, dictionary()}),
+    {replace, fun() -> with_timeouts(Saved, State) end}.
+
+%% Internals
+
+run(Job, State, Alias, Until) ->
+    quorate_deadline:now_ms() =< Until orelse throw(too_late),
+    try Job(State) of
+        {keep, Result} -> Alias ! {Alias, {ok, Result}}, throw(unchanged);
+        {shrink, Result} -> Alias ! {Alias, {ok, Result}}, true = shrink(), throw(unchanged);
+        {replace, NewState} -> Alias ! {Alias, {ok, ok}}, NewState()
+    catch
+        throw:{cannot_restore, Why} -> Alias ! {Alias, {error, Why}}, throw(unchanged);
+        Class:Reason -> Alias ! {Alias, {error, {exception, Class, Reason}}}, throw(unchanged)
+    end.
+
+%% A reading leaves a small process with several times its memory.
+shrink() ->
+    {_, Words} = process_info(self(), total_heap_size),
+    Words > ?SMALL_WORDS orelse erlang:garbage_collect().
+
+collect(Answers, 0, _) ->
+    Answers;
+collect(Answers, Left, Until) ->
+    receive
+        {Alias, Answer} when is_map_key(Alias, Answers) ->
+            collect(Answers#{Alias := Answer}, Left - 1, Until);
+        {'DOWN', Alias, process, _, _} when is_map_key(Alias, Answers) ->
+            collect(Answers#{Alias := ended}, Left - 1, Until)
+    after quorate_deadline:left(Until) ->
+        Answers
+    end.
+
+%% Internals: the first state
+
+own(Wrapper, State) ->
+    case get(?KEY) of
+        undefined ->
+            Own = examine(Wrapper, quorate_tree_otp:own_behaviour(), State),
+            _ = put(?KEY, Own),
+            Own;
+        Own ->
+            Own
+    end.
+
+examine(Wrapper, Behaviour, Given) ->
+    Attach = fun(Pid) -> attach(Pid, Wrapper) end,
+    Stamps = quorate_tree_hook:start(Wrapper, Attach, Given),
+    Timers = quorate_tree_waits_read:first(Wrapper),
+    {Links, Monitors} = ties(),
+    {State, Others, Ties} =
+        case quorate_tree_otp:own_supervisor(Given) of
+            none ->
+                {Given, Links, {Links, Monitors}};
+            Module ->
+                Supervised = [Pid || {_, Pid} <- quorate_tree_otp:children(Module, Given)],
+                {supervisor, Links -- Supervised, {[], []}}
+        end,
+    Handles = quorate_tree_terms:handles(#{state => State, dictionary => dictionary()}),
+    Children = own_children(Others ++ [Handle || {Handle, _} <- Handles]) ++ beside_root(Wrapper),
+    lists:foreach(Attach, Children),
+    Tables = owned(Wrapper),
+    ok = quorate_tree_extras:first(Tables),
+    First = #{stamps => Stamps, behaviour => Behaviour, made => made(Handles, Timers),
+              children => Children, shape => quorate_tree_code:shape(Behaviour, State),
+              records => quorate_tree_code:records(Behaviour, State),
+              hash => erlang:phash2(quorate_tree_terms:mask(State))},
+    #own{first = case Behaviour of
+                     gen_statem -> First#{state_name => element(1, State)};
+                     _ -> First
+                 end,
+         wrapper = Wrapper, is_supervisor = quorate_tree_otp:own_supervisor(Given) =/= none,
+         timers = maps:from_list([{Ref, quorate_deadline:in(Ms)}
+                                  || {Ref, _, timer} <- map_get(made, First),
+                                     Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
+         ties = Ties, flags = flags(), tables = first_tables(Tables, Handles)}.
+
+%% Handles that are keys of one map can't be told apart. A short timer may have fired already.
+made(Handles, Timers) ->
+    Places = maps:groups_from_list(fun({_, Place}) -> Place end, Handles),
+    [{Handle, Place, case lists:member(Handle, Timers) of
+                         true -> timer;
+                         false -> quorate_tree_terms:type(Handle)
+                     end} || [{Handle, Place}] <- maps:values(Places)].
+
+own_children(Terms) -> children_of(self(), Terms).
+
+children_of(Parent, Terms) ->
+    [Pid || Pid <- lists:usort(Terms), is_pid(Pid), node(Pid) =:= node(),
+            process_info(Pid, parent) =:= {parent, Parent}].
+
+%% The start function of the root runs in the wrapper. What else it makes belongs to the root.
+beside_root(Wrapper) ->
+    case is_root() of
+        true -> children_of(Wrapper, element(2, process_info(Wrapper, links))) -- [self()];
+        false -> []
+    end.
+
+is_root() -> get(?IS_ROOT) =:= true.
+
+%% Internals: reading
+
+with_likeness({adapter, _}, {#{state := Value}, State}, #{behaviour := Behaviour}, Reading) ->
+    Reading#{is_like_state => quorate_tree_code:is_alike(Behaviour, Value, State)};
+with_likeness(_, _, _, Reading) ->
+    Reading.
+
+with_waits(_, state, _, Reading) ->
+    ok = quorate_tree_waits_read:release(),
+    Reading;
+with_waits(Rule, Mode, #own{ties = {_, Monitors}} = Own, #{tables := Tables} = Reading) ->
+    Terms = [map_get(body, Reading) | [Rows || {_, _, _, {_, _, _} = Rows} <- Tables]],
+    Public = [Table || {_, Table, _, public} <- Tables],
+    Read = fun(How) ->
+                   quorate_tree_waits_read:with_used(Terms, Public,
+                                                quorate_tree_waits_read:read(How, Monitors))
+           end,
+    case is_tuple(Rule) orelse Own#own.is_supervisor of
+        true -> _ = Read(unused), Reading;
+        false -> Reading#{waits => Read(Mode)}
+    end.
+
+running(Timeouts, #{deadlines := Seen} = Reading) ->
+    Deadlines = case Reading of
+                    #{waits := #{deadlines := Traced}} -> maps:merge(Seen, Traced);
+                    #{} -> Seen
+                end,
+    [{Type, maps:get(Type, Deadlines, 0), Message} || {Type, Message} <- Timeouts].
+
+%% Without the trace, the deadline of a timeout of `init' is unknown.
+as_items(Running, #{waits := #{items := Items} = Waits} = Reading) ->
+    New = [{machine, Due, none, quorate_tree_terms:encode({Type, Message})}
+           || {Type, Due, Message} <- Running, Due > 0 orelse is_map_key(timeouts, Reading)],
+    Reading#{waits := Waits#{items := Items ++ New}};
+as_items(_, Reading) ->
+    Reading.
+
+%% Each timeout of `init' has been set again, or has ended with its state. For any other it is
+%% unknown whether it has to run again.
+can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
+            #{state_name := Name, waits := #{hints := Hints}}) ->
+    not lists:keymember(untraced, 1, Hints)
+        andalso lists:all(fun({Type, _}) ->
+                                  lists:keymember(Type, 1, Timeouts)
+                                      orelse is_atom(Type) andalso Name =/= First
+                          end, OfInit);
+can_replace(_, _, _) ->
+    false.
+
+with_generator(state, Body) -> Body;
+with_generator(_, Body) -> maps:merge(Body, quorate_tree_extras:generator()).
+
+body(_, _, #own{is_supervisor = true}) ->
+    #{};
+body({adapter, Adapter}, State, Own) ->
+    maps:without([links, monitors], body(carry, Adapter:save(State), Own));
+body(_, State, #own{ties = {FirstLinks, FirstMonitors}, flags = Flags} = Own) ->
+    {Links, Monitors} = ties(),
+    Parts = [{dictionary, dictionary()}, {canceled, canceled(State, Own)},
+             {links, Links -- FirstLinks},
+             {monitors, Monitors -- FirstMonitors} | flags() -- Flags],
+    maps:from_list([{state, State} | [Part || {_, Value} = Part <- Parts, Value =/= [],
+                                              Value =/= #{}]]).
+
+%% A timer of `init' may stay in the state after it was canceled. One that has fired may have been
+%% set again, so only an early end counts.
+canceled(_, #own{timers = None}) when map_size(None) =:= 0 ->
+    [];
+canceled(State, #own{timers = Before} = Own) ->
+    Canceled = [Ref || {Ref, _} <- quorate_tree_terms:handles(State), #{Ref := Due} <- [Before],
+                       erlang:read_timer(Ref) =:= false,
+                       Due =:= canceled orelse quorate_deadline:left(Due) > ?EARLY_MS],
+    _ = put(?KEY, Own#own{timers = maps:merge(Before, maps:from_keys(Canceled, canceled))}),
+    Canceled.
+
+ties() ->
+    [{_, Links}, {_, Monitors}] = process_info(self(), [links, monitors]),
+    {Links, [Target || {_, Target} <- Monitors]}.
+
+flags() -> process_info(self(), [registered_name, trap_exit]).
+
+dictionary() ->
+    maps:from_list([Entry || {Key, _} = Entry <- get(), quorate_tree_otp:is_users(Key)]).
+
+options(Table) ->
+    [ets:info(Table, type), {keypos, ets:info(Table, keypos)}, ets:info(Table, protection)]
+        ++ [Flag || Flag <- [named_table, compressed], ets:info(Table, Flag)]
+        ++ [{Key, Value} || Key <- [read_concurrency, write_concurrency],
+                            Value <- [ets:info(Table, Key)], Value =/= false].
+
+rows(Table) ->
+    case ets:info(Table, protection) of
+        public -> public;
+        _ -> quorate_tree_terms:encode(ets:tab2list(Table))
+    end.
+
+%% Internals: tables
+
+owned(Wrapper) ->
+    case is_root() of
+        true -> [Table || Table <- quorate_table_index:owned(Wrapper),
+                          ets:info(Table, protection) =:= public];
+        false -> []
+    end ++ quorate_table_index:owned(self()).
+
+first_tables(Tables, Handles) ->
+    ByName = maps:groups_from_list(fun(Table) -> ets:info(Table, name) end, Tables),
+    maps:from_list([{Table, case length(Twins) =:= 1 orelse ets:info(Table, named_table) of
+                                true -> Name;
+                                false -> {Name, lists:sort([At || {T, At} <- Handles, T =:= Table])}
+                            end} || {Name, Twins} <- maps:to_list(ByName), Table <- Twins]).
+
+tables() ->
+    #own{wrapper = Wrapper, tables = Known} = Own = get(?KEY),
+    Tables = [{Table, table_key(Table, Known)} || Table <- owned(Wrapper)],
+    _ = put(?KEY, Own#own{tables = maps:from_list(Tables)}),
+    lists:sort([{Key, Table} || {Table, Key} <- Tables]).
+
+table_key(Table, Known) ->
+    case {ets:info(Table, named_table), Known} of
+        {true, _} -> ets:info(Table, name);
+        {false, #{Table := Key}} -> Key;
+        {false, #{}} -> {ets:info(Table, name), erlang:system_time() + quorate_tree_hook:now()}
+    end.
+
+table(Key, [Type, KeyPosition | _] = Options, Present) ->
+    case {lists:keyfind(Key, 1, Present), Key} of
+        {{_, Table}, _} ->
+            case {ets:info(Table, type), {keypos, ets:info(Table, keypos)}} of
+                {Type, KeyPosition} -> Table;
+                _ -> throw({cannot_restore, {other_table, ets:info(Table, name)}})
+            end;
+        {false, {Name, _}} -> ets:new(Name, Options);
+        {false, Name} ->
+            try ets:info(ets:new(Name, Options), id)
+            catch error:badarg -> throw({cannot_restore, {table_exists, Name}})
+            end
+    end.
+
+%% Internals: restoring
+
+%% What `init' made was looked up by its place in the saved state. If `code_change' has moved it,
+%% the new place counts. Returns the state, and the timers in it that had been canceled.
+follow_moves(#{movable := []} = Saved, State, _) ->
+    {State, maps:get(canceled, Saved, [])};
+follow_moves(#{movable := Movable, state := Old} = Saved, Converted, Fresh) ->
+    Handles = quorate_tree_terms:handles(Converted),
+    Moved = [Handle || {Handle, _} <- Handles -- quorate_tree_terms:handles(Old),
+                       lists:member(Handle, Movable)],
+    State = quorate_tree_terms:take_from(Fresh, Moved, Converted),
+    Places = [Place || Timer <- maps:get(canceled, Saved, []),
+                       {_, Place} <- [lists:keyfind(Timer, 1, Handles)]],
+    {State, [Timer || {Timer, At} <- quorate_tree_terms:handles(State), lists:member(At, Places)]}.
+
+%% The rows of a key keep their order, which OTP 25 may reverse when it inserts a list into a bag.
+put_rows({Table, Rows}) ->
+    true = ets:delete_all_objects(Table),
+    case ets:info(Table, type) of
+        Set when Set =:= set; Set =:= ordered_set -> true = ets:insert(Table, Rows), ok;
+        _ -> lists:foreach(fun(Row) -> true = ets:insert(Table, Row) end, Rows)
+    end.
+
+put_part(rows, Tables) ->
+    lists:foreach(fun put_rows/1, Tables);
+put_part(dictionary, Dictionary) ->
+    maps:foreach(fun erlang:put/2, Dictionary);
+put_part(links, Links) ->
+    _ = [try link(Pid) catch error:noproc -> ok end || Pid <- Links],
+    ok;
+put_part(monitors, Monitors) ->
+    _ = [erlang:monitor(process, Target) || Target <- Monitors -- element(2, ties())],
+    ok;
+put_part(rand, Seed) ->
+    _ = rand:seed(Seed),
+    ok;
+put_part(trap_exit, IsTrapping) ->
+    _ = process_flag(trap_exit, IsTrapping),
+    ok;
+put_part(registered_name, Name) ->
+    case process_info(self(), registered_name) of
+        [] -> true = register(Name, self()), ok;
+        _ -> ok
+    end;
+put_part(_, _) ->
+    ok.
+
+%% The saved process had dropped these timers of its `init', so they had fired or were canceled.
+cancel_unused([], _) ->
+    ok;
+cancel_unused(Timers, Restored) ->
+    Used = [Handle || {Handle, _} <- quorate_tree_terms:handles(Restored)],
+    lists:foreach(fun erlang:cancel_timer/1, Timers -- Used).
+
+with_timeouts(#{resume := Resume}, State) ->
+    Resume(State);
+with_timeouts(#{timeouts := [_ | _] = Timeouts, module := Module}, State) ->
+    Now = erlang:system_time(millisecond),
+    Due = [{Type, quorate_deadline:in(max(1, At - Now)), Message}
+           || {Type, At, Message} <- Timeouts],
+    quorate_tree_otp:set_timeouts(Module, State, {Due, fun() -> ok end},
+                                  fun quorate_tree_hook:hook/3);
+with_timeouts(_, State) ->
+    State.

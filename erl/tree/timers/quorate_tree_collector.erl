@@ -1,0 +1,245 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The tracer of all trees of a virtual machine. It keeps the events of each process until that
+%% process takes them, so its exit loses only what happened since the last readings.
+%%
+%% It starts with the first tree, and exits some time after the last. Its parent is a supervisor of
+%% the kernel, because isolated trees and `check/3' run without Quorate's application, and the
+%% cleanup of a sandbox would kill a process that descends from it.
+-module(quorate_tree_collector).
+-behaviour(gen_server).
+
+-export([during/1, follow/1, release/0, is_following/0, take/0, tell/1, crashes/1]).
+-export([observe/1, catch_up/0]).
+-export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+
+-export_type([generation/0]).
+
+-include("../quorate_tree_waits.hrl").
+
+%% Changes whenever events may have been missed.
+-type generation() :: {pid(), non_neg_integer()}.
+
+-record(state, {trace :: quorate_tree_trace:trace(),
+                patterns :: [quorate_tree_trace:pattern()],
+                verified :: integer(),
+                gaps = 0 :: non_neg_integer(),
+                events = #{} :: #{pid() => #events{}},
+                wrappers = #{} :: #{pid() => true},
+                observers = #{} :: #{pid() => [quorate_tree_trace:pattern()]},
+                named = #{} :: #{pid() => [Timer :: reference()]},
+                crashes = quorate_tree_crashes:new() :: quorate_tree_crashes:crashes()}).
+
+-define(USUAL_MS, 20).
+-define(ANSWER_MS, 5000).
+-define(VERIFY_MS, 100).
+-define(SWEEP_MS, 10000).
+-define(BACKLOG_MAX, 200000).
+
+%% @doc Follows the processes that a function starts in the calling wrapper.
+-spec during(fun(() -> Result)) -> Result.
+during(Fun) ->
+    ok = follow(self()),
+    _ = is_following() andalso take(), % repairs the patterns, if need be
+    try Fun()
+    after release()
+    end.
+
+%% @doc Follows the calling process from now on, if possible.
+-spec follow(Wrapper :: pid()) -> ok.
+follow(Wrapper) ->
+    case start_and_ask({follow, Wrapper}) of
+        none -> ok;
+        Trace -> quorate_tree_trace:follow(self(), [], Trace)
+    end.
+
+-spec release() -> ok.
+release() ->
+    case persistent_term:get(?MODULE, none) of
+        none -> ok;
+        Trace -> quorate_tree_trace:release(self(), all, Trace)
+    end.
+
+-spec is_following() -> boolean().
+is_following() ->
+    case persistent_term:get(?MODULE, none) of
+        none -> false;
+        Trace -> quorate_tree_trace:is_following(self(), Trace)
+    end.
+
+%% @doc Returns all events of the calling process since the last time. The request is an event
+%% itself. If a direct request overtakes it, the process isn't traced any more.
+-spec take() -> {generation() | untraced, #events{}}.
+take() ->
+    Alias = alias([reply]),
+    ok = quorate_tree_trace:probe(Alias),
+    receive
+        {Alias, Answer} -> Answer
+    after ?USUAL_MS ->
+        Delivered = erlang:trace_delivered(self()),
+        receive {trace_delivered, _, Delivered} -> ok end,
+        ok = catch_up(),
+        _ = unalias(Alias),
+        receive {Alias, Late} -> Late
+        after 0 -> {untraced, ask({take, is_following()}, #events{})}
+        end
+    end.
+
+%% @doc Until it exits, the caller gets all events, and these functions are traced too.
+-spec observe([quorate_tree_trace:pattern()]) -> quorate_tree_trace:trace() | none.
+observe(Patterns) -> start_and_ask({observe, Patterns}).
+
+%% @doc Returns once the collector has handled the events that have been delivered.
+-spec catch_up() -> ok.
+catch_up() -> ask(catch_up, ok).
+
+%% @doc `named': these timers are carried, and would outlive the process since they go to its name.
+-spec tell({named, [reference()]} | quorate_tree_crashes:news()) -> ok.
+tell(News) -> gen_server:cast(?MODULE, {self(), News}).
+
+-spec crashes(Wrapper :: pid()) -> quorate_tree_crashes:counts().
+crashes(Wrapper) -> ask({crashes, Wrapper}, #{}).
+
+-spec start_link() -> gen_server:start_ret().
+start_link() ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, [],
+                          [{spawn_opt, [{priority, high}, {min_heap_size, 28690}]}]).
+
+-spec init([]) -> {ok, #state{}}.
+init([]) ->
+    ok = quorate_tree_trace:delete(persistent_term:get(?MODULE, none)),
+    {Trace, Patterns} = {quorate_tree_trace:new(), quorate_tree_trace:patterns()},
+    _ = quorate_tree_trace:put_patterns(Patterns, Trace),
+    ok = persistent_term:put(?MODULE, Trace),
+    _ = erlang:send_after(?SWEEP_MS, self(), sweep),
+    {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms()}}.
+
+-spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
+handle_call({follow, Wrapper}, _, #state{wrappers = Wrappers} = State) ->
+    {reply, State#state.trace, State#state{wrappers = watch(Wrapper, true, Wrappers)}};
+handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Observers} = State) ->
+    _ = quorate_tree_trace:put_patterns(Patterns, Trace),
+    {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};
+handle_call(catch_up, _, State) ->
+    {reply, ok, State};
+handle_call({take, IsFollowed}, {Pid, _}, #state{trace = Trace, patterns = Patterns} = State) ->
+    _ = IsFollowed andalso quorate_tree_trace:delete_patterns(Patterns, Trace),
+    {reply, events(Pid, State), verify(put_events(Pid, #events{}, State))};
+handle_call({crashes, Wrapper}, _, #state{crashes = Before} = State) ->
+    {Counts, Crashes} = quorate_tree_crashes:counts(Wrapper, Before),
+    {reply, Counts, State#state{crashes = Crashes}}.
+
+-spec handle_cast({pid(), term()}, #state{}) -> {noreply, #state{}}.
+handle_cast({Pid, {named, Timers}}, #state{named = Named} = State) ->
+    {noreply, State#state{named = watch(Pid, Timers, Named)}};
+handle_cast({Pid, News}, #state{crashes = Crashes} = State) ->
+    {noreply, State#state{crashes = quorate_tree_crashes:note(Pid, News, Crashes)}}.
+
+-spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
+handle_info(Event, #state{observers = Observers} = State) when element(1, Event) =:= trace_ts ->
+    _ = [Observer ! Event || Observer <- maps:keys(Observers)],
+    {noreply, event(Event, State)};
+handle_info({quorate_tree_crashes, _, process, Pid, Reason}, State) ->
+    handle_cast({Pid, {exited, Reason}}, State);
+handle_info({'DOWN', _, process, Pid, _}, #state{observers = Before, named = Named} = State) ->
+    _ = [erlang:cancel_timer(Timer) || Timer <- maps:get(Pid, Named, [])],
+    Observers = maps:remove(Pid, Before),
+    Unused = maps:get(Pid, Before, []) -- lists:append(maps:values(Observers)),
+    ok = quorate_tree_trace:delete_patterns(Unused, State#state.trace),
+    {noreply, State#state{observers = Observers, named = maps:remove(Pid, Named),
+                          wrappers = maps:remove(Pid, State#state.wrappers)}};
+handle_info(sweep, #state{wrappers = Wrappers, observers = Observers} = State)
+  when map_size(Wrappers) + map_size(Observers) =:= 0 ->
+    {stop, normal, State};
+handle_info(sweep, #state{events = Events, wrappers = Wrappers, crashes = Crashes} = State) ->
+    _ = erlang:send_after(?SWEEP_MS, self(), sweep),
+    {noreply, State#state{events = maps:filtermap(fun sweep/2, Events),
+                          crashes = quorate_tree_crashes:only(Wrappers, Crashes)}};
+handle_info(_, State) ->
+    {noreply, State}.
+
+-spec terminate(term(), #state{}) -> ok.
+terminate(_, #state{trace = Trace, patterns = Patterns}) ->
+    _ = persistent_term:erase(?MODULE),
+    ok = quorate_tree_trace:delete_patterns(Patterns, Trace),
+    quorate_tree_trace:delete(Trace).
+
+%% Internals: in callers
+
+start_and_ask(Request) ->
+    case ask(Request, none) of
+        none ->
+            %% The supervisor may not have seen the exit of the last collector yet.
+            Child = #{id => {?MODULE, make_ref()}, start => {?MODULE, start_link, []},
+                      restart => temporary},
+            _ = supervisor:start_child(kernel_safe_sup, Child),
+            ask(Request, none);
+        Answer ->
+            Answer
+    end.
+
+ask(Request, Default) ->
+    try gen_server:call(?MODULE, Request, ?ANSWER_MS)
+    catch exit:_ -> Default
+    end.
+
+%% Internals: in the collector
+
+watch(Pid, Value, Watched) when is_map_key(Pid, Watched) ->
+    Watched#{Pid := Value};
+watch(Pid, Value, Watched) ->
+    _ = erlang:monitor(process, Pid),
+    Watched#{Pid => Value}.
+
+%% Debuggers clear all patterns when they stop.
+verify(#state{trace = Trace, patterns = Patterns, gaps = Gaps} = State) ->
+    State#state{verified = quorate_deadline:now_ms(),
+                gaps = case quorate_tree_trace:put_patterns(Patterns, Trace) of
+                           true -> Gaps;
+                           false -> Gaps + 1
+                       end}.
+
+events(Pid, #state{events = All}) -> maps:get(Pid, All, #events{}).
+
+put_events(Pid, Events, #state{events = All} = State) when Events =:= #events{} ->
+    State#state{events = maps:remove(Pid, All)};
+put_events(Pid, #events{room = 0} = Events, #state{trace = Trace} = State) ->
+    %% The process that floods the collector is the most likely to get here. It reports the gap.
+    ok = case process_info(self(), message_queue_len) of
+             {_, Count} when Count > ?BACKLOG_MAX -> quorate_tree_trace:release(Pid, all, Trace);
+             _ -> ok
+         end,
+    put_events(Pid, quorate_tree_events:prune(Pid, Events), State);
+put_events(Pid, Events, #state{events = All} = State) ->
+    State#state{events = All#{Pid => Events}}.
+
+event({_, Pid, call, {erlang, send_after, _}, {probe, Alias}, _}, Before) ->
+    State = case quorate_deadline:now_ms() - Before#state.verified >= ?VERIFY_MS of
+                true -> verify(Before);
+                false -> Before
+            end,
+    Alias ! {Alias, {{self(), State#state.gaps}, events(Pid, State)}},
+    put_events(Pid, #events{}, State);
+event(Event, #state{trace = Trace, observers = Observers} = State) ->
+    Pid = element(2, Event),
+    case {Event, quorate_tree_events:add(Event, events(Pid, State))} of
+        {{_, _, send, _, _, _}, #events{sent = none}} when map_size(Observers) =:= 0 ->
+            ok = quorate_tree_trace:release(Pid, send, Trace), % it has inherited that flag
+            State;
+        {{_, _, return_from, {erlang, _, _}, Ref, _}, #events{waits = Waits} = Events} ->
+            give(Pid, Ref, maps:get(Ref, Waits, none), put_events(Pid, Events, State));
+        {_, Events} ->
+            put_events(Pid, Events, State)
+    end.
+
+%% A start function may set the first timer of a loop, which the saved timer has to replace.
+give(Pid, Ref, #wait{how = send_after, to = Name} = Wait, State)
+  when is_atom(Name), Name =/= undefined ->
+    give(Pid, Ref, Wait#wait{to = whereis(Name)}, State);
+give(Pid, Ref, #wait{how = send_after, to = To} = Wait, State) when is_pid(To), To =/= Pid ->
+    put_events(To, quorate_tree_events:put(Ref, Wait#wait{how = given}, events(To, State)), State);
+give(_, _, _, State) ->
+    State.
+
+sweep(Pid, Events) ->
+    is_process_alive(Pid) andalso {true, quorate_tree_events:prune(Pid, Events)}.

@@ -1,0 +1,188 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Sums up the trace events of one process until it takes them. A process may never do so, so
+%% everything is bounded except for what the runtime holds as well.
+-module(quorate_tree_events).
+
+-export([add/2, put/3, prune/2, canceled/3, listed/1, due/2, references/2, tokens/1]).
+-export([caller/1, process/1]).
+
+-include("../quorate_tree_otp.hrl").
+-include("../quorate_tree_waits.hrl").
+
+%% A state often keeps the reference of a timer that has fired.
+-define(ENDED_MAX, 1000).
+-define(SENT_MAX, 10000).
+-define(MONITORS_MAX, 1000).
+-define(ROOM_MIN, 32).
+%% Asking the runtime whether a timer has fired would cost more than tracing it.
+-define(FIRED_MS, 1000).
+
+-spec add(TraceMessage :: tuple(), #events{}) -> #events{}.
+add({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Events) ->
+    marked(Mark, Events);
+add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
+    Events#events{started = Now};
+add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
+    Events#events{loop = quorate_tree_otp:loop(Loop)};
+add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)
+  when is_list(Args) ->
+    Events#events{calls = Calls#{Function => {Args, caller(Caller)}}};
+add({_, _, call, {timer, cancel, _}, {_, Ref}, Now}, Events) ->
+    remove(Ref, Now, Events);
+add({_, _, call, {erlang, _, _}, Ref, Now}, Events) when is_reference(Ref) ->
+    remove(Ref, Now, Events);
+add({_, Pid, return_from, {Module, Name, _} = Function, Result, Now}, Before)
+  when is_map_key(Function, Before#events.calls) ->
+    {{Args, Caller}, Calls} = maps:take(Function, Before#events.calls),
+    Events = Before#events{calls = Calls},
+    case effect({Module, Name, Args}, Result, Caller, Now) of
+        {Key, #wait{} = Wait} -> put(Key, Wait#wait{began = Now}, with_history(Pid, Wait, Events));
+        {Key, removed} -> remove(Key, Now, Events);
+        none -> Events
+    end;
+add({_, Pid, send, Message, To, _}, #events{sent = own, cause = Cause} = Events) ->
+    case process(To) of
+        Pid ->
+            Events#events{history = quorate_tree_init_timers:began(Message, Cause,
+                                                                   Events#events.history)};
+        _ ->
+            Events
+    end;
+add({_, _, send, Message, To, _}, #events{sent = #{} = Before} = Events) ->
+    Sent = case map_size(Before) < ?SENT_MAX of true -> Before; false -> #{} end,
+    Events#events{sent = Sent#{{process(To), erlang:phash2(Message)} => true}};
+add(_, Events) ->
+    Events.
+
+-spec put(term(), #wait{}, #events{}) -> #events{}.
+put(Key, #wait{how = How} = Given, #events{waits = Waits, room = Room} = Events) ->
+    Wait = case How of
+               {lost, _} -> Given#wait{message = Events#events.cause};
+               _ -> Given
+           end,
+    Events#events{waits = Waits#{Key => Wait}, room = Room - 1}.
+
+%% @doc Forgets the timers that have fired, and the monitors that have ended.
+-spec prune(pid(), #events{}) -> #events{}.
+prune(Pid, #events{waits = Before, ended = Ended} = Events) ->
+    Past = quorate_deadline:in(0) - ?FIRED_MS,
+    All = maps:to_list(Before),
+    Over = [Each || {_, #wait{due = Due}} = Each <- All, Due < Past] ++ ended_monitors(Pid, All),
+    Waits = maps:without([Key || {Key, _} <- Over], Before),
+    Own = [Ref || {Key, Wait} <- Over, Ref <- references(Key, Wait)],
+    Events#events{waits = Waits, ended = lists:sublist(Own ++ Ended, ?ENDED_MAX),
+                  room = max(?ROOM_MIN, map_size(Waits))}.
+
+%% @doc Notes the end of a wait at a time in nanoseconds. Canceling a fired timer changes nothing.
+-spec canceled(#wait{}, integer(), quorate_tree_init_timers:history()) ->
+          quorate_tree_init_timers:history().
+canceled(#wait{how = How, due = Due, message = Message}, Now, History)
+  when ?IS_TIMER(How), Now < (Due - 1) * 1000000 ->
+    quorate_tree_init_timers:canceled(Message, History);
+canceled(_, _, History) ->
+    History.
+
+%% @doc Returns the target of a monitor as `process_info/2' lists it.
+-spec listed(term()) -> term().
+listed(Name) when is_atom(Name) -> {Name, node()};
+listed(Target) -> Target.
+
+%% @doc Returns the millisecond in which a timer fires that is set at a time in nanoseconds.
+-spec due(integer(), non_neg_integer()) -> integer().
+due(Now, Ms) -> erlang:convert_time_unit(Now, nanosecond, millisecond) + 1 + Ms.
+
+%% @doc Returns the references that are only ids once a wait has ended.
+-spec references(Key :: term(), #wait{}) -> [reference()].
+references(Ref, #wait{how = How, message = Message}) when ?IS_TIMER(How) -> [Ref | tokens(Message)];
+references(Ref, #wait{how = How}) when ?IS_MONITOR(How) -> [Ref];
+references(_, _) -> [].
+
+%% @doc Returns the references by which a process recognizes the message of its current timer. One
+%% beside a pid is a caller's address instead.
+-spec tokens(Message :: term()) -> [reference()].
+tokens(Ref) when is_reference(Ref) -> [Ref];
+tokens({Pid, _}) when is_pid(Pid) -> [];
+tokens(Tuple) when is_tuple(Tuple) -> lists:flatmap(fun tokens/1, tuple_to_list(Tuple));
+tokens(_) -> [].
+
+-spec process(Destination :: term()) -> term().
+process(Name) when is_atom(Name) -> whereis(Name);
+process({Name, Node}) when Node =:= node() -> whereis(Name);
+process(Other) -> Other.
+
+%% @doc The calls of a `library' are left out. Quorate itself adds the timers that it restores.
+-spec caller(Function :: term()) -> user | behaviour | library.
+caller({Module, _, _}) when ?SETS_TIMEOUTS(Module) -> behaviour;
+caller({quorate_tree_deferred, send_after, _}) -> user;
+caller({?CALL_MODULE, _, _}) -> library;
+caller({Module, _, _}) when is_atom(Module) ->
+    case atom_to_binary(Module) of
+        <<"quorate_", _/binary>> -> library;
+        _ -> user
+    end;
+caller(_) -> user.
+
+%% Internals
+
+marked({cause, Cause}, Events) -> Events#events{cause = Cause};
+marked({sent, Sent}, Events) -> Events#events{sent = Sent};
+marked(_, Events) -> Events.
+
+effect(_, _, library, _) ->
+    none;
+effect({erlang, How, [Time, To, Message | Options]}, Ref, Caller, Now) when ?IS_TIMER(How) ->
+    Due = case lists:member({abs, true}, lists:append(Options)) of
+              true -> Time;
+              false -> due(Now, Time)
+          end,
+    {Ref, #wait{how = case Caller of user -> How; _ -> Caller end, to = To, message = Message,
+                due = Due}};
+effect({erlang, monitor, [_, To | Options]}, Ref, user, _) ->
+    Tag = proplists:get_value(tag, lists:append(Options), 'DOWN'),
+    {Ref, #wait{how = monitor, to = To, message = Tag}};
+effect({timer, _, [Ms | _]}, {ok, {once, Ref}}, _, Now) ->
+    {Ref, #wait{how = {lost, timer_module}, due = due(Now, Ms)}};
+effect({timer, _, _}, {ok, {interval, Ref}}, _, _) ->
+    {Ref, #wait{how = {lost, timer_module}}};
+effect({'Elixir.Registry', register, [Registry, Key, _]}, {ok, _}, _, _) ->
+    {{Registry, Key}, #wait{how = {lost, registry_key}}};
+effect({'Elixir.Registry', unregister, [Registry, Key]}, _, _, _) ->
+    {{Registry, Key}, removed};
+effect({pg, Name, [_, _] = Args}, Result, Caller, Now) ->
+    effect({pg, Name, [pg | Args]}, Result, Caller, Now);
+effect({pg, join, [Scope, Group, _]}, _, _, _) ->
+    {{Scope, Group}, #wait{how = {lost, registry_key}}};
+effect({pg, leave, [Scope, Group, _]}, _, _, _) ->
+    {{Scope, Group}, removed};
+effect(_, _, _, _) ->
+    none.
+
+with_history(Pid, #wait{how = How, to = To, message = Message}, #events{history = History} = Events)
+  when ?IS_TIMER(How), To =:= Pid orelse is_atom(To) ->
+    Events#events{history = quorate_tree_init_timers:began(Message, Events#events.cause, History)};
+with_history(_, _, Events) ->
+    Events.
+
+%% The process checks its timers and monitors itself, so it can do without some of `removed'.
+remove(Key, Now, #events{waits = Waits, ended = Ended, removed = Removed} = Events) ->
+    case maps:take(Key, Waits) of
+        {Wait, Rest} ->
+            Events#events{waits = Rest, ended = references(Key, Wait) ++ Ended,
+                          history = canceled(Wait, Now, Events#events.history)};
+        error when map_size(Removed) < ?ENDED_MAX -> Events#events{removed = Removed#{Key => Now}};
+        error -> Events
+    end.
+
+ended_monitors(Pid, Waits) ->
+    case [Each || {_, #wait{how = monitor}} = Each <- Waits] of
+        Monitors when length(Monitors) > ?MONITORS_MAX ->
+            Running = case process_info(Pid, monitors) of
+                          {_, Listed} -> maps:from_keys(Listed, true);
+                          undefined -> #{}
+                      end,
+            [Each || {_, #wait{to = To}} = Each <- Monitors,
+                     not is_map_key({process, listed(To)}, Running)];
+        _ ->
+            []
+    end.

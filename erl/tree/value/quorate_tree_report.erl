@@ -1,0 +1,305 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Describes a tree for its user: its children, what can't be carried, and the remedies.
+-module(quorate_tree_report).
+
+-export([info/3, problems/1, problem/3, summary/1, exited/1, early_exit/0]).
+-export([log_rules/2]).
+
+-export_type([summary/0]).
+
+-include("../quorate_tree.hrl").
+
+%% The texts of three health findings, or empty binaries. Whoever may read the health needn't have
+%% the right to see states, so they show only the atoms of paths and fields.
+-type summary() :: {NotCarried :: binary(), SetAside :: binary(), LeftOut :: binary(),
+                    quorate_node_table:wake()}.
+
+-define(MESSAGE_MAX, 1024).
+-define(SUBJECT_MAX, 130).
+
+-spec info(#tree{}, non_neg_integer(), quorate_tree_host:host()) -> quorate_tree:info().
+info(Tree, Rollbacks, Host) ->
+    Procs = lists:keysort(1, quorate_tree_walk:list(Tree)),
+    #{children => [child(Path, Proc, Host) || {Path, Proc} <- Procs],
+      not_carried => problems(Procs), rollbacks => Rollbacks,
+      hints => [problem(Path, Module, Hint)
+                || {Path, #proc{module = Module, hints = Hints}} <- Procs, Hint <- Hints]
+               ++ rules(Tree),
+      timers => waits([timer, timeout], Procs, Host), monitors => waits([monitor], Procs, Host),
+      changed_at => lists:max([0 | [At || {_, #proc{saved = #{at := At}}} <- Procs]]),
+      set_aside => [#{path => Path, module => Module, name => maps:get(name, Entry, undefined),
+                      reason => Why, size => erlang:external_size(Entry)}
+                    || {Path, Why, #{module := Module} = Entry} <- set_aside(Tree, Procs)]}.
+
+-spec problems([{quorate_tree:path(), #proc{}}]) -> [quorate_tree:problem()].
+problems(Procs) ->
+    [problem(Path, Module, Problem) || {Path, #proc{module = Module} = Proc} <- Procs,
+                                       Problem <- lists:uniq(Proc#proc.problems)].
+
+-spec problem(quorate_tree:path(), module(), quorate_tree_value:problem()) ->
+          quorate_tree:problem().
+problem(Path, Module, {Reason, Field}) ->
+    #{path => Path, module => Module, field => Field, reason => Reason,
+      remedy => list_to_binary(remedy(Reason, Field))}.
+
+-spec summary(#tree{}) -> summary().
+summary(Tree) ->
+    Procs = quorate_tree_walk:list(Tree),
+    {not_carried([Each || {_, #proc{problems = [_ | _]}} = Each <- Procs]),
+     case set_aside(Tree, Procs) of
+         [{Path, message, #{module := Module}} | _] ->
+             text(subject(Path, Module, []), "a message on which it exits after each restore");
+         [{Path, held, #{module := Module}} | _] ->
+             text(subject(Path, Module, []), "overdue timers that --hold-timers has held");
+         [{Path, Why, #{module := Module}} | _] -> text(subject(Path, Module, []), word(Why));
+         [] -> <<>>
+     end, left_out(Procs), wake(Procs, Tree#tree.options)}.
+
+%% @doc Returns the summary of a tree whose root has finished before it got its state.
+-spec early_exit() -> summary().
+early_exit() -> {text("the root", remedy(exits_before_restore, [])), <<>>, <<>>, never}.
+
+%% @doc Names the first servers and supervisors that have exited, for the log.
+-spec exited(#tree{}) -> binary().
+exited(Tree) ->
+    Subjects = [["; ", subject(Path, Module, []), " has exited"]
+                || {Path, #proc{pid = Pid, module = Module, first = #{}}}
+                       <- quorate_tree_walk:list(Tree), not is_process_alive(Pid)],
+    iolist_to_binary(lists:sublist(Subjects, 3)).
+
+%% @doc Logs the rules that can't apply, once for all trees of a module.
+-spec log_rules(#tree{}, quorate_tree_host:host()) -> ok.
+log_rules(_, none) ->
+    ok;
+log_rules(#tree{root = #proc{module = Root}} = Tree, Host) ->
+    _ = [logger:warning("quorate: tree ~ts, ~ts: ~ts",
+                        [quorate_tree_host:name(Host),
+                         quorate_log:text(iolist_to_binary(subject(Path, Module, []))), Remedy])
+         || #{path := Path, module := Module, remedy := Remedy} <- rules(Tree),
+            quorate_log:is_first({Root, Module, Remedy})],
+    ok.
+
+%% Internals
+
+waits(Types, Procs, Host) ->
+    [(wait(Type, Due, Bytes, Host))#{path => Path, module => Module}
+     || {Path, #proc{module = Module, reading = #{waits := #{items := Items}}}} <- Procs,
+        {How, Due, _, {Bytes, _, _}} <- Items, Type <- Types,
+        Type =:= quorate_tree_value:type(How)].
+
+wait(Type, Due, Bytes, {inside, _}) ->
+    maps:update_with(case Type of monitor -> process; _ -> message end, fun quorate_inside:text/1,
+                     wait(Type, Due, Bytes, none));
+wait(monitor, _, Bytes, _) ->
+    #{process => element(1, quorate_etf:decode(Bytes))};
+wait(Type, Due, Bytes, _) when byte_size(Bytes) =< ?MESSAGE_MAX ->
+    #{type => Type, at => Due, message => quorate_etf:decode(Bytes)};
+wait(Type, Due, _, _) ->
+    #{type => Type, at => Due, message => '...'}.
+
+rules(#tree{options = Options} = Tree) ->
+    case is_map_key(children, Options) orelse quorate_tree_config:rules() =/= #{} of
+        true ->
+            Procs = [{Path, Proc, quorate_tree_walk:names(Path, Proc)}
+                     || {Path, Proc} <- quorate_tree_walk:list(Tree)],
+            [problem(Path, Module, Mistake)
+             || {Path, Module, Mistake} <- quorate_tree_rules:mistakes(Procs, Options)];
+        false ->
+            []
+    end.
+
+%% Names are often made at run time, so the worker wouldn't know their atoms.
+child(Path, #proc{name = Name} = Proc, {inside, _}) ->
+    Text = case Name of undefined -> Name; _ -> quorate_inside:text(Name) end,
+    maps:remove(pid, child(Path, Proc#proc{name = Text}, none));
+child(Path, #proc{pid = Pid, module = Module, name = Name, restarts = Restarts} = Proc, _) ->
+    #{path => Path, module => Module, name => Name, pid => Pid, restarts => Restarts,
+      type => case Proc of #proc{kind = supervisor} -> supervisor; _ -> worker end,
+      status => case Proc of
+                    #proc{rule = fresh} -> fresh;
+                    #proc{problems = []} -> carried;
+                    _ -> not_carried
+                end}.
+
+set_aside(#tree{aside = Aside}, Procs) ->
+    Aside ++ [{Path ++ [Key], absent, Entry} || {Path, #proc{others = Others}} <- Procs,
+                                                {Key, Entry} <- maps:to_list(Others),
+                                                quorate_tree_value:has_state(Entry)].
+
+%% Tasks end soon, so any other problem says more.
+not_carried([{_, #proc{kind = task}} | [_ | _] = Others]) ->
+    not_carried(Others);
+not_carried([{Path, #proc{module = Module, problems = [{Reason, Field} | _]}} | _]) ->
+    text(subject(Path, Module, Field), remedy(Reason, Field));
+not_carried([]) ->
+    <<>>.
+
+left_out([{Path, #proc{module = Module, hints = [{Reason, Field} | _]}} | _]) ->
+    text(subject(Path, Module, []), remedy(Reason, Field));
+left_out([_ | Rest]) -> left_out(Rest);
+left_out([]) -> <<>>.
+
+%% Format 2 marks the trees that `sleep_after' has always left awake, since 0.9.0 can't carry them.
+wake(Procs, #{wake_for_timers := true}) ->
+    lists:min([never | [quorate_tree_waits_stored:next_due(Entry)
+                        || {_, #proc{saved = #{pending := _} = Entry}} <- Procs]]);
+wake(Procs, _) ->
+    case [Path || {Path, #proc{saved = #{format := 2}}} <- Procs] of
+        [] -> never;
+        _ -> awake
+    end.
+
+text(Subject, Rest) ->
+    Short = quorate_untrusted:text(iolist_to_binary(Subject), ?SUBJECT_MAX),
+    quorate_untrusted:text(iolist_to_binary([Short, ": ", Rest]), 255).
+
+subject([], Module, []) -> ["the root (", word(Module), ")"];
+subject(Path, Module, []) -> ["child ", words("/", Path), " (", word(Module), ")"];
+subject(Path, Module, Field) -> [subject(Path, Module, []), ", field ", words(".", Field)].
+
+words(Separator, Terms) -> lists:join(Separator, lists:map(fun word/1, Terms)).
+
+word(Atom) when is_atom(Atom) ->
+    case atom_to_binary(Atom) of
+        <<"Elixir.", Name/binary>> -> Name;
+        Name -> Name
+    end;
+word(_) ->
+    "_".
+
+%% The remedy of a rule shows only atoms too; its field has the whole keys.
+key(List) when length(List) >= 0 -> ["[", lists:join(", ", lists:map(fun key/1, List)), "]"];
+key(Tuple) when is_tuple(Tuple) ->
+    ["{", lists:join(", ", lists:map(fun key/1, tuple_to_list(Tuple))), "}"];
+key(Term) -> quorate_log:text(iolist_to_binary(word(Term))).
+
+remedy(rule_key, [Key | Keys]) ->
+    ["the rule for ", key(Key), " is ignored, because that is a name or a path; use the child's id "
+     "or module: ", lists:join(" or ", lists:map(fun key/1, lists:uniq(Keys)))];
+remedy(rule_unused, [Key, Meant]) ->
+    ["the rule for ", key(Key), " fits no running child; did you mean ", key(Meant), "?"];
+remedy(rule_unused, [Key]) ->
+    ["the rule for ", key(Key), " fits no running child; use an id or a module that info/1 lists"];
+remedy(rule_unknown, [Rule]) ->
+    [key(Rule), " is no rule, and no module with save/1 and restore/2; use fresh to leave a child "
+     "out, or keep, skip_terminate or an adapter"];
+remedy(rule_overridden, _) ->
+    "its stored rule overrides from_init in tree_rules; remove that rule with change_sandbox";
+remedy(rule_field, Field) ->
+    ["from_init names ", key(Field), ", which init doesn't return; give a key or a position"];
+remedy(reads_configuration, _) ->
+    "init reads the configuration, but a restore brings the saved value back; name its field in "
+    "the rule {:from_init, fields} of the setting tree_rules";
+remedy(state_from_outside, _) ->
+    "init seems to load data that the tree changes elsewhere; if a store that all nodes share has "
+    "the whole state, mark the child as fresh, or else a restore puts an older copy over it";
+remedy(state_too_large, _) ->
+    "nothing is saved, because it takes over 64 MiB when shared terms count for each use; keep "
+    "less, or mark it as fresh";
+remedy(heir, _) ->
+    "a table's heir is lost in a move; create the table and set its heir in init";
+remedy(generator, _) ->
+    "this algorithm of rand starts over after a move; seed it in init, or use a built-in one";
+remedy(callback_module, _) ->
+    "it returns to its first callback module in a move; dispatch from that module instead";
+remedy(hidden_timeouts, _) ->
+    "format_status hides or alters its timeouts, so a move loses them; leave that key as it is";
+remedy(absent_process, _) ->
+    "it has a dead pid for a child that didn't return; restore that child or reset this one, and "
+    "use fixed partitions";
+remedy(partitions, _) ->
+    "its partitions may follow the node's schedulers; set partitions to a fixed number";
+remedy(Type, [start_arguments]) ->
+    has(Type) ++ "; pass a name or data instead, or mark the child as fresh";
+remedy(Type, [Part | _]) when Part =:= table; Part =:= dictionary; Part =:= timeouts ->
+    has(Type) ++ "; store only data there, or mark the child as keep or fresh";
+remedy(reference, _) ->
+    has(reference) ++ "; mark the child as keep if it is only an id, or else give it an adapter";
+remedy(task, _) ->
+    "a running task is lost in a move; let it finish, or mark it or its supervisor as fresh";
+remedy(no_answer, _) ->
+    "nothing is saved until it answers; if it hangs, use Quorate.Tree.reset/2, or mark it as fresh";
+remedy(outside_table, _) ->
+    "rows in a table outside the tree are lost in a move; create it in the tree's start function";
+remedy(unreadable, _) ->
+    "it doesn't answer system messages; use a GenServer or an Agent, or mark it as fresh";
+remedy(unknown_start, _) ->
+    "its start arguments are unknown; start it in init or under a static supervisor, or mark it "
+    "as fresh";
+remedy(parent, _) ->
+    "its parent can't be carried; fix that first";
+remedy(handlers, _) ->
+    "its event handlers have changed; keep their state in a server, or mark it as fresh";
+remedy(postponed, _) ->
+    "it has postponed events; let it handle them, or mark it as fresh";
+remedy(timeout_of_init, _) ->
+    "it has left a timeout that init sets; set that timeout later, or mark it as fresh";
+remedy(adapter_failed, _) ->
+    "save/1 of its adapter has raised, or doesn't exist; fix the adapter";
+remedy(twin_tables, _) ->
+    "init makes several tables of one name; give them different names";
+remedy(untracked_timer, _) ->
+    "this timer is lost in a move; use send_after to the process itself, or an adapter";
+remedy(timer_for_other, _) ->
+    "a timer for another process is lost in a move; let that process set the timer for itself";
+remedy(timer_module, _) ->
+    "what the module timer starts after init is lost in a move; use send_after to self()";
+remedy(left_out, [monitor, _]) ->
+    "a monitor of a task or a linked process is lost in a move; make it again in an adapter";
+remedy(left_out, [_, Type]) ->
+    "a timer or message is left out, because " ++ has(Type) ++ "; send only data";
+remedy(too_large, _) ->
+    "a timer or message is left out, because the tree would be too large; send less";
+remedy(outdated_message, _) ->
+    "a saved timer or message had an anonymous function of older code, and was dropped; send data";
+remedy(mail, _) ->
+    "it keeps getting mail, which isn't saved with an adapter or carry: :state; let init or the "
+    "adapter start that work again";
+remedy(untraced, _) ->
+    "its trace was taken or interrupted, so timers may be lost in a move; stop the debugger, or "
+    "use OTP 27 or later";
+remedy(exits_before_restore, _) ->
+    "it exits before its state is restored; start that work with Quorate.Tree.send_after/2";
+remedy(sends_before_restore, _) ->
+    "it sends messages before its state is restored, at each start; start that work with "
+    "Quorate.Tree.send_after/2";
+remedy(timer_before_restore, _) ->
+    "init sets a timer for a fixed time, which may come before its state is restored; use "
+    "Quorate.Tree.send_after/2";
+remedy(deferred_reply, _) ->
+    "it replies later, and as a saved call this would block the saves of other calls until then; "
+    "exempt the request with a function in save_calls";
+remedy(outside_child, _) ->
+    "it starts a process under a supervisor outside the tree, whose state isn't carried; move that "
+    "supervisor into the tree";
+remedy(process_alive, _) ->
+    "Process.alive? raises for a pid of another node, as after a move; use a monitor";
+remedy(terminate_sends, _) ->
+    "terminate sends messages after the last save, so a buffer that it flushes is flushed again "
+    "after a move; mark the child as skip_terminate, or leave the buffer out in an adapter";
+remedy(registry_key, _) ->
+    "a key or group that it joins after init is lost in a move; join again in an adapter";
+remedy(monotonic_time, _) ->
+    "monotonic times mean nothing on another node; store system time, or convert it in an adapter";
+remedy(anonymous_function, _) ->
+    "an anonymous function fails the start once its module has changed; use a named function";
+remedy(fixed_name, _) ->
+    "a fixed name allows one such tree per node; derive names from an argument, or use isolation";
+remedy(differs, _) ->
+    "it differs after a restore; if a timer starts it, give it a name, or else give it an adapter";
+remedy(not_in_checkpoint, _) ->
+    "a default checkpoint lacks it; switch while it is empty, or mark it as fresh";
+remedy(Type, _) ->
+    has(Type) ++ "; give the child an adapter, or mark it as fresh".
+
+has(pid) -> "it has the pid of a process that is linked, spawned or out of reach";
+has(port) -> "it has a port or socket";
+has(reference) -> "it has a reference";
+has(timer) -> "it has a running timer";
+has(table) -> "it has a table from outside the tree";
+has(atomics) -> "it has atomics or counters";
+has(link) -> "it has a link that init doesn't make";
+has(monitor) -> "it has a monitor that can't be carried";
+has(regex) -> "it has a compiled regular expression";
+has(_) -> "it has a function that can't be carried".

@@ -1,0 +1,207 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The timers, monitors and mail in the entry of a process. Each is packed separately, so one
+%% that can't be carried is left out without failing a save or a start. 0.9.0 ignores these keys:
+%%
+%% ```
+%%   at          the Unix time in ms of the snapshot in which the entry last changed. Without it
+%%               nothing is known of the timers, so those of the new `init' all run
+%%   pending     the items of quorate_tree_waits_read, with encoded references and packed terms
+%%   history     encoded: that of quorate_tree_init_timers, how the last `timeout' has ended, and
+%%               the references of `init' that have `ended'
+%%   is_partial  some items were left out
+%%   is_back     it has monitors, comes from a backup or a revert, and hasn't been saved since
+%% '''
+-module(quorate_tree_waits_stored).
+
+-export([add/3, fit/1, set_aside/1, open/4, items/1, history/1, references/1, next_due/1]).
+
+-export_type([item/0, opened/0]).
+
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_waits.hrl").
+
+-type item() :: {atom(), integer() | none, binary() | integer() | none,
+                 quorate_tree_value:packed()}.
+%% `sent' has the hashes of the messages from before the restore, with their senders. `is_whole':
+%% the same code has saved the entry, and nothing was left out.
+-type opened() :: #{items := [{quorate_tree_waits_read:item(),
+                               {quorate_tree_crashes:key(), atom()}}],
+                    history := map(), own := [reference()], hints := [quorate_tree_value:problem()],
+                    sent := #{integer() => self | sibling}, is_whole := boolean()}.
+
+%% @doc Completes a new entry. Returns it with what was left out.
+-spec add(quorate_tree_value:entry(), Earlier :: quorate_tree_value:entry(),
+          quorate_tree_handles:context()) ->
+          {quorate_tree_value:entry(), [quorate_tree_value:problem()]}.
+add(Given, Earlier, {_, #proc{reading = #{waits := Waits}}, _} = Context) ->
+    #{items := Items, history := History, hints := Hints} = Waits,
+    Packed = pack_all(Items, Given, Context),
+    Lost = lists:usort([Problem || {error, Problem} <- Packed]),
+    Parts = [{pending, [Item || {ok, Item, _} <- Packed]},
+             {history, encode(with_ended(Given, Waits, History))}, {is_partial, Lost =/= []}],
+    Words = map_get(words, Given) + lists:sum([Each || {ok, _, Each} <- Packed]),
+    Entry = maps:merge(Given#{words := Words},
+                       maps:from_list([Part || {_, Value} = Part <- Parts, Value =/= [],
+                                               Value =/= false])),
+    IsSame = fun(Key) -> maps:find(Key, Entry) =:= maps:find(Key, Earlier) end,
+    case is_map_key(at, Earlier) andalso lists:all(IsSame, [body, tables, pending]) of
+        true -> {Entry#{at => map_get(at, Earlier)}, Lost ++ Hints};
+        false -> {Entry#{at => os:system_time(millisecond)}, Lost ++ Hints}
+    end;
+add(Entry, _, {_, #proc{reading = #{is_cut_off := true}}, _}) ->
+    {Entry, [{mail, []}]};
+add(Entry, _, _) ->
+    {Entry, []}.
+
+%% @doc Leaves out the largest items until the tree can be written.
+-spec fit(#tree{}) -> #tree{}.
+fit(Tree) ->
+    Sizes = [erlang:external_size(Item)
+             || #proc{saved = #{pending := Items}} <- quorate_tree_walk:procs(Tree), Item <- Items],
+    case Sizes =:= [] orelse quorate_tree_host:fits(quorate_tree_value:store(Tree)) of
+        true ->
+            Tree;
+        false ->
+            Max = lists:max(Sizes) div 2,
+            fit(quorate_tree_walk:map(fun(Proc) -> without_larger(Max, Proc) end, Tree))
+    end.
+
+%% @doc Before a restore: sets the items aside that keep crashing their processes.
+-spec set_aside(#tree{}) -> #tree{}.
+set_aside(#tree{wrapper = Wrapper, crashes = Stored, aside = Aside} = Tree) ->
+    Due = [{Path, Pid, Entry}
+           || {Path, #proc{pid = Pid, saved = {restore, #{pending := _} = Entry}}}
+                  <- quorate_tree_walk:list(Tree)],
+    Counts = case Due of
+                 [] -> #{};
+                 _ -> quorate_tree_crashes:add(Stored, quorate_tree_collector:crashes(Wrapper))
+             end,
+    Found = maps:from_list([{Pid, {Path, Entry, Items}}
+                            || map_size(Counts) > 0, {Path, Pid, Entry} <- Due,
+                               [_ | _] = Items <- [crashing(Path, Entry, Counts)]]),
+    Remove = fun(#proc{pid = Pid} = Proc) when is_map_key(Pid, Found) ->
+                     {_, Entry, Items} = map_get(Pid, Found),
+                     Proc#proc{saved = {restore, without(Items, Entry)}};
+                (Proc) ->
+                     Proc
+             end,
+    New = [{Path, message, (maps:with([module, name, hash], Entry))#{pending => Items}}
+           || {Path, Entry, Items} <- maps:values(Found)],
+    quorate_tree_walk:map(Remove, Tree#tree{aside = New ++ Aside}).
+
+%% @doc Prepares the restore of a process.
+-spec open({quorate_tree:path(), #proc{}}, quorate_tree_handles:counterparts(),
+           Sent :: #{integer() => self | sibling}, #tree{}) -> opened() | none.
+open({Path, #proc{saved = {restore, #{at := _} = Entry}, module = Module, rule = Rule}}, Handles,
+     Sent, #tree{options = Options}) when is_atom(Rule) ->
+    case quorate_tree_spec:carries_all(Options) of
+        true ->
+            Sorted = lists:sort(fun(A, B) -> order(A) =< order(B) end, items(Entry)),
+            Items = [{Resolved, {key(Path, Entry, Item), ending(Path, Entry, Item)}}
+                     || Item <- Sorted, Resolved <- resolve(Item, Handles)],
+            Hints = case length(Items) =:= length(Sorted) of
+                        true -> [];
+                        false -> [{outdated_message, []}]
+                    end,
+            Parts = quorate_tree_value:parts(Entry) ++ [Packed || {_, _, _, Packed} <- Sorted],
+            History = history(Entry),
+            #{items => Items, history => History, hints => Hints,
+              own => [Ref || {{_, _, Ref, _}, _} <- Items, is_reference(Ref)]
+                     ++ maps:get(ended, History, [])
+                     ++ [Ref || Part <- Parts, Ref <- quorate_tree_handles:named(own, Part)],
+              sent => Sent,
+              is_whole => Hints =:= [] andalso not is_map_key(is_partial, Entry)
+                              andalso quorate_tree_code:is_same(Entry, Module)};
+        false ->
+            none
+    end;
+open(_, _, _, _) ->
+    none.
+
+-spec items(quorate_tree_value:entry()) -> [item()].
+items(Entry) -> maps:get(pending, Entry, []).
+
+-spec history(quorate_tree_value:entry()) -> map().
+history(Entry) -> decode(maps:get(history, Entry, #{})).
+
+-spec references(quorate_tree_value:entry()) -> [reference()].
+references(Entry) -> [decode(Id) || {_, _, Id, _} <- items(Entry), is_binary(Id)].
+
+%% @doc Returns when a saved process next has something to do.
+-spec next_due(quorate_tree_value:entry()) -> UnixMs :: pos_integer() | never.
+next_due(Entry) ->
+    lists:min([never | [max(1, order(Item)) || {How, _, _, _} = Item <- items(Entry),
+                                               not ?IS_MONITOR(How)]]).
+
+%% Internals
+
+order({_, none, _, _}) -> 0;
+order({_, Due, _, _}) -> Due.
+
+encode(None) when None =:= #{} -> [];
+encode(Term) when is_map(Term); is_reference(Term) -> term_to_binary(Term, [{minor_version, 2}]);
+encode(Plain) -> Plain.
+
+decode(Bytes) when is_binary(Bytes) -> quorate_etf:decode(Bytes);
+decode(Plain) -> Plain.
+
+%% A reference that seems to come from `init' stays as it is if the next `init' doesn't make one.
+with_ended(_, #{own := None}, History) when map_size(None) =:= 0 ->
+    History;
+with_ended(#{body := Body}, #{own := Own, items := Items}, History) ->
+    case [Ref || {Ref, {made, _, _}} <- maps:to_list(quorate_tree_handles:names_in(Body)),
+                 is_map_key(Ref, Own), not lists:keymember(Ref, 3, Items)] of
+        [] -> History;
+        Ended -> History#{ended => Ended}
+    end.
+
+%% The body has the monitored pids too, so they needn't be examined again.
+pack_all([], _, _) ->
+    [];
+pack_all(Items, #{body := Body}, {Path, Proc, Names}) ->
+    Pids = maps:filter(fun(Handle, _) -> is_pid(Handle) end, quorate_tree_handles:names_in(Body)),
+    Context = {Path, Proc#proc{rule = carry}, maps:merge(Pids, Names)},
+    [pack(Item, Proc#proc.rule, Context) || Item <- Items].
+
+pack({How, Due, Id, {_, _, Words} = Encoded}, Rule, Context) ->
+    case quorate_tree_handles:pack(Encoded, none, Context) of
+        {_, [{state_too_large, _}]} -> {error, {too_large, []}};
+        {Packed, Found} when Found =:= []; Rule =:= keep, not ?IS_MONITOR(How) ->
+            {ok, {How, Due, encode(Id), Packed}, Words};
+        _ when How =:= first_monitor -> none; % `init' makes it again
+        {_, [{Type, _} | _]} -> {error, {left_out, [quorate_tree_value:type(How), Type]}}
+    end.
+
+resolve({How, Due, Id, Packed}, Handles) ->
+    try [{How, Due, decode(Id), {Packed, quorate_tree_handles:resolve(Packed, Handles)}}]
+    catch throw:{cannot_restore, _} -> []
+    end.
+
+without_larger(Max, #proc{saved = #{pending := Items} = Entry, hints = Hints} = Proc) ->
+    case [Item || Item <- Items, erlang:external_size(Item) > Max] of
+        [] ->
+            Proc;
+        Large ->
+            Words = [Each || {_, _, _, Packed} <- Large,
+                             {_, _, Each} <- [quorate_tree_terms:encode(
+                                                quorate_tree_handles:unpack(Packed, #{}))]],
+            Smaller = Entry#{words := max(0, map_get(words, Entry) - lists:sum(Words))},
+            Proc#proc{saved = without(Large, Smaller), is_saved = false,
+                      hints = lists:usort([{too_large, []} | Hints])}
+    end;
+without_larger(_, Proc) ->
+    Proc.
+
+without(Items, #{pending := All} = Entry) -> Entry#{pending := All -- Items, is_partial => true}.
+
+%% The time keeps apart the same message in different snapshots.
+key(Path, #{at := At}, {How, _, Id, Packed}) -> {Path, erlang:phash2({At, How, Id, Packed})}.
+
+crashing(Path, #{pending := Items} = Entry, Counts) ->
+    [Item || Item <- Items,
+             maps:get(key(Path, Entry, Item), Counts, 0) >= quorate_tree_crashes:limit()].
+
+%% Its members have gone since the backup, which must not delete what was just brought back.
+ending([], #{is_back := true}, {How, _, _, _}) when ?IS_MONITOR(How) -> must_stay;
+ending(_, _, _) -> may_finish.

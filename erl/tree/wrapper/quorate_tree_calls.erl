@@ -1,0 +1,200 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Delivers calls and runs functions in a tree, and replies. A part of quorate_tree_wrapper.
+%% A call goes only to a process whose state has been restored.
+-module(quorate_tree_calls).
+
+-export([deliver/3, await_down/2, last_replies/1, finish/2]).
+
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_otp.hrl").
+-include("quorate_tree_wrapper.hrl").
+
+-dialyzer({no_improper_lists, [await_down/2, unread_replies/2]}).
+
+%% @doc `IsUpdated': the records have been updated since the call arrived. Only relayed messages
+%% can be `done' at once, or wait `behind' another.
+-spec deliver(#call{}, IsUpdated :: boolean(), #wrapper{}) ->
+          {{ok, reference(), pid(), quorate_tree_hook:stamp()} | restarting | behind
+           | {done, term()} | {error, no_child | ambiguous | {ended, rolled_back}}, #wrapper{}}.
+deliver(#call{request = {root, Request}} = Call, _, #wrapper{tree = Tree} = Wrapper) ->
+    {send(address(Tree#tree.root), Request, Call, 0), Wrapper};
+deliver(#call{request = {call, _, _}} = Call, IsUpdated, #wrapper{index = none} = Wrapper) ->
+    deliver(Call, IsUpdated, Wrapper#wrapper{index = index(Wrapper#wrapper.tree)});
+deliver(#call{relayed = #relayed{}} = Call, IsUpdated, #wrapper{control = Control} = Wrapper) ->
+    case quorate_tree_control:is_behind(Call, Control) of
+        true -> {behind, Wrapper};
+        false -> note_stop(relay(Call, IsUpdated, Wrapper), Call, Wrapper)
+    end;
+%% A rollback since the stop may have brought the process back.
+deliver(#call{saves_stop_of = Relay} = Call, IsUpdated, #wrapper{stops = Stops} = Before)
+  when is_map_key(Relay, Stops) ->
+    {Root, Rest} = maps:take(Relay, Stops),
+    Wrapper = Before#wrapper{stops = Rest},
+    case {IsUpdated andalso is_whole(true, Before), root(Before)} of
+        {false, _} -> {restarting, Before};
+        {true, Root} -> deliver(Call, true, Wrapper);
+        {true, _} -> {{error, {ended, rolled_back}}, Wrapper}
+    end;
+deliver(#call{request = {call, _, _}, is_saved = false} = Call, _, Wrapper) ->
+    {begin_call(Call, 0, Wrapper), Wrapper};
+deliver(Call, IsUpdated, Wrapper) ->
+    case is_whole(IsUpdated, Wrapper) of
+        true -> {begin_call(Call, quorate_tree_hook:now(), Wrapper), Wrapper};
+        false -> {restarting, Wrapper}
+    end.
+
+%% @doc Returns the results of the calls to a crashed child. So its callers get the exit reason,
+%% before a rollback fails them.
+-spec await_down(pid(), #wrapper{}) -> [{reference(), {ok, term()} | {error, term()}}].
+await_down(Pid, #wrapper{control = Control}) ->
+    [receive
+         ?REPLY(Ref, Reply) -> {Ref, {ok, Reply}};
+         {'DOWN', Ref, _, _, Why} -> {Ref, {error, {ended, Why}}}
+     end || {Ref, #call{process = Called}} <- maps:to_list(quorate_tree_control:active(Control)),
+            Called =:= Pid].
+
+%% @doc Returns the results of the relayed calls that were answered before the root has stopped.
+-spec last_replies(#wrapper{}) ->
+          #{gen_server:from() => {ok, term()} | {stopped, term(), boolean()}}.
+last_replies(#wrapper{tree = undefined}) ->
+    #{}; % the root has finished during its start
+last_replies(#wrapper{control = Control, tree = #tree{root = Root}}) ->
+    Answered = unread_replies(quorate_tree_control:active(Control),
+                              quorate_tree_control:unsaved(Control)),
+    Last = lists:keyfind(Root#proc.pid, #call.process, [Call || {Call, _} <- Answered]),
+    maps:from_list([{From, last_reply(Call, Reply, Last, Root)}
+                    || {#call{from = From, relayed = #relayed{}} = Call, {ok, Reply}} <- Answered]).
+
+%% @doc Carries out an effect that ends a call.
+-spec finish(quorate_tree_control:effect(), #wrapper{}) -> ok.
+finish({forget, Ref}, _) ->
+    true = erlang:demonitor(Ref, [flush]),
+    ok;
+finish({kill, Runner}, _) ->
+    true = exit(Runner, kill),
+    ok;
+finish({count, Failure}, #wrapper{host = Host}) ->
+    quorate_tree_host:tell(Failure, Host);
+finish({acknowledge, From}, _) ->
+    quorate_remote:reply(From, ok);
+finish({reply, #call{request = {root, _}, from = From}, {ok, Reply}}, _) ->
+    quorate_remote:reply(From, Reply);
+finish({reply, #call{request = {root, _}}, _}, _) ->
+    ok; % its caller would take an error for the reply
+finish({reply, #call{from = From, request = Request}, Result}, #wrapper{host = Host} = Wrapper) ->
+    quorate_remote:reply(From,
+                         quorate_tree_host:reply(Request, result(Request, Result, Wrapper), Host)).
+
+%% Internals
+
+result(info, info, #wrapper{tree = Tree, rollbacks = Rollbacks, host = Host}) ->
+    {ok, quorate_tree_report:info(Tree, Rollbacks, Host)};
+result(checkpoint, checkpoint, #wrapper{tree = Tree} = Wrapper) ->
+    result(checkpoint, {ok, quorate_tree_jobs:witnesses(Tree)}, Wrapper);
+result(checkpoint, {ok, _}, #wrapper{is_too_large = true, host = {_, _} = Host}) ->
+    quorate_tree_host:too_large(Host);
+result(checkpoint, {ok, Witnesses}, #wrapper{saved = Value, version = Version}) ->
+    {ok, {Value, Witnesses, Version}};
+result(_, Result, _) ->
+    Result.
+
+last_reply(#call{is_saved = false}, Reply, _, _) ->
+    {ok, Reply};
+last_reply(#call{relayed = Relayed} = Last, Reply, Last, #proc{first = #{stamps := Stamps}}) ->
+    {stopped, Reply, quorate_tree_hook:is_last_caller(Relayed#relayed.caller, Stamps)};
+last_reply(_, Reply, _, _) ->
+    {stopped, Reply, false}.
+
+unread_replies(Active, Answered) ->
+    receive
+        ?REPLY(Ref, Reply) when is_map_key(Ref, Active) ->
+            unread_replies(Active, [{map_get(Ref, Active), {ok, Reply}} | Answered])
+    after 0 ->
+        Answered
+    end.
+
+%% A function may call any process by its name, so none may be waiting for its state.
+is_whole(IsUpdated, #wrapper{tree = Tree, quick = Quick}) ->
+    quorate_tree_incremental:is_whole(Tree, Quick) orelse are_restored(IsUpdated, Tree).
+
+are_restored(IsUpdated, Tree) ->
+    lists:all(fun(#proc{kind = Kind}) when Kind =:= task; Kind =:= plain -> true;
+                 %% Dynamic children may end faster than updates can follow.
+                 (#proc{has_id = false}) when IsUpdated -> true;
+                 (#proc{pid = Pid}) -> is_process_alive(Pid)
+              end, quorate_tree_walk:procs(Tree)).
+
+begin_call(#call{request = {run, Work}}, Began, _) ->
+    {Pid, Ref} = quorate_tree_runner:start(Work),
+    {ok, Ref, Pid, Began};
+begin_call(#call{request = {call, Child, Request}} = Call, Began, #wrapper{index = Index}) ->
+    case find(Child, Index) of
+        {ok, Address, _} -> send(Address, Request, Call, Began);
+        Failure -> Failure
+    end.
+
+%% A name is free while its process restarts, so only a whole tree can say that nobody has it.
+relay(#call{request = {call, Target, _}, is_saved = IsSaved} = Call, IsUpdated, Wrapper) ->
+    Found = find_holder(Target, Wrapper#wrapper.index),
+    case (IsSaved orelse Found =:= {error, no_child}) andalso not is_whole(IsUpdated, Wrapper) of
+        true -> restarting;
+        false -> pass(Found, Call)
+    end.
+
+note_stop({ok, _, _, _} = Result, #call{request = {call, _, {stop, _}}} = Call, Wrapper) ->
+    #relayed{id = {Relay, _}} = Call#call.relayed,
+    {Result, Wrapper#wrapper{stops = (Wrapper#wrapper.stops)#{Relay => root(Wrapper)}}};
+note_stop(Result, _, Wrapper) ->
+    {Result, Wrapper}.
+
+root(#wrapper{tree = #tree{root = #proc{pid = Pid}}}) -> Pid.
+
+pass({ok, {Pid, KnowsAliases}, Value}, #call{request = {call, _, Action}, relayed = Relayed}) ->
+    Began = quorate_tree_hook:now(),
+    Caller = case KnowsAliases of true -> Relayed#relayed.caller; false -> self() end,
+    case quorate_tree_relay_protocol:pass(Action, Pid, Caller, Value) of
+        {done, Reply} -> {done, Reply};
+        Ref -> {ok, Ref, Pid, Began}
+    end;
+pass(Failure, _) ->
+    Failure.
+
+%% A process has its name before its state, and is in the index only with that.
+find_holder({child, Child}, Index) ->
+    find(quorate_tree_value:target(Child), Index);
+find_holder(Target, Index) ->
+    case quorate_tree_relay_protocol:holder(Target) of
+        {Pid, Value} when is_map_key({?TAG, Pid}, Index) ->
+            {ok, hd(map_get({?TAG, Pid}, Index)), Value};
+        _ ->
+            case find(quorate_tree_relay_protocol:child(Target), Index) of
+                restarting -> restarting;
+                _ -> {error, no_child}
+            end
+    end.
+
+find(Child, Index) ->
+    case maps:get(Child, Index, []) of
+        [{Pid, _} = Address] ->
+            case is_process_alive(Pid) of
+                true -> {ok, Address, undefined};
+                false -> restarting
+            end;
+        [] -> {error, no_child};
+        _ -> {error, ambiguous}
+    end.
+
+index(Tree) ->
+    Names = [{Name, address(Proc)}
+             || {Path, #proc{pid = Pid} = Proc} <- quorate_tree_walk:list(Tree),
+                node(Pid) =:= node(), Name <- [{?TAG, Pid} | quorate_tree_walk:names(Path, Proc)]],
+    maps:groups_from_list(fun({Name, _}) -> Name end, fun({_, Address}) -> Address end, Names).
+
+address(#proc{pid = Pid, first = #{behaviour := other}}) -> {Pid, false};
+address(#proc{pid = Pid, kind = Kind}) -> {Pid, Kind =/= plain}.
+
+%% The child sees the real caller, unless it would send its reply there.
+send({Pid, KnowsAliases}, Request, #call{from = {Caller, _}}, Began) ->
+    Sender = case KnowsAliases of true -> Caller; false -> self() end,
+    {ok, quorate_tree_otp:send_call(Pid, Sender, Request), Pid, Began}.

@@ -1,0 +1,176 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Runs whatever may wait for the user's code or for the cluster in a process of its own: an
+%% update of the records, a snapshot, or a write. A part of quorate_tree_wrapper.
+-module(quorate_tree_jobs).
+
+-export([start/3, fetch/3, interrupt/1, cancel/1, finished/2, keep_snapshot/1, witnesses/1]).
+-export([write/2, written/2, await_write/1, report/1]).
+
+-include("../quorate_tree.hrl").
+-include("quorate_tree_wrapper.hrl").
+
+%% An update waits this long for a busy process, and longer with each attempt.
+-define(PATIENCE_MS, 100).
+-define(PATIENCE_MAX_MS, 5000).
+-define(PAUSE_MAX_MS, 50).
+%% Enough for the snapshot of a small tree without a garbage collection.
+-define(HEAP_WORDS, 4185).
+
+%% @doc The wrapper gets `{?TAG, Ref, process, Pid, Reason}' when a job or a write has ended.
+-spec start(quorate_tree_control:job(), IsIdle :: boolean(), #wrapper{}) -> #wrapper{}.
+start(Job, IsIdle, #wrapper{job = none, tree = Before, options = Options} = Wrapper) ->
+    Tree = quorate_tree_walk:with_options(Options, Before),
+    {Pid, Ref} = spawn_for(work(Job, IsIdle, Tree, Wrapper), [{min_heap_size, ?HEAP_WORDS}]),
+    Wrapper#wrapper{job = {Job, Pid, Ref}}.
+
+%% @doc Sends a job more of the tree, unless it has been canceled.
+-spec fetch(pid(), tree | known | [quorate_tree:path()], #wrapper{}) -> #wrapper{}.
+fetch(Pid, What, #wrapper{job = {_, Pid, _}, quick = Before} = Wrapper) ->
+    {Answer, Quick} = quorate_tree_incremental:answer(What, Before),
+    Pid ! {?TAG, Answer},
+    Wrapper#wrapper{quick = Quick};
+fetch(_, _, Wrapper) ->
+    Wrapper.
+
+%% @doc Makes a snapshot give up if it is waiting for a slow child.
+-spec interrupt(#wrapper{}) -> #wrapper{}.
+interrupt(#wrapper{job = {_, Pid, _}} = Wrapper) ->
+    Pid ! interrupt,
+    Wrapper.
+
+-spec cancel(#wrapper{}) -> #wrapper{}.
+cancel(#wrapper{job = {_, Pid, Ref}} = Wrapper) ->
+    true = erlang:demonitor(Ref, [flush]),
+    true = exit(Pid, kill),
+    Wrapper#wrapper{job = none};
+cancel(Wrapper) ->
+    Wrapper.
+
+%% @doc Takes the result of a job.
+-spec finished({part, quorate_tree_incremental:part()} | {term(), #tree{}}, #wrapper{}) ->
+          {quorate_tree_control:event(), #wrapper{}}.
+finished({part, Part}, #wrapper{job = {{save, _, _, ForCheckpoint}, _, _}} = Before) ->
+    case quorate_tree_incremental:finish(Part, Before#wrapper.quick) of
+        {Tree, Quick, IsReportDue} ->
+            Wrapper = Before#wrapper{job = none, tree = Tree, quick = Quick},
+            {saved([], ForCheckpoint, Tree),
+             case IsReportDue of true -> report(Wrapper); false -> Wrapper end};
+        too_large ->
+            {{job, again}, Before#wrapper{job = none, quick = none}}
+    end;
+finished({Outcome, Tree}, #wrapper{job = {Job, _, _}} = Before) ->
+    Wrapper = report(Before#wrapper{job = none, tree = Tree, index = none, quick = none}),
+    case {Job, Outcome} of
+        {{save, _, Since, ForCheckpoint}, ok} ->
+            Problems = quorate_tree_report:problems(quorate_tree_save:changed_since(Since, Tree)),
+            {saved(Problems, ForCheckpoint, Tree), Wrapper};
+        {_, {ok, Freeze}} ->
+            {{job, ok}, Wrapper#wrapper{freeze = Freeze}};
+        _ ->
+            {{job, Outcome}, Wrapper}
+    end.
+
+%% @doc Makes the new snapshot the one to write, and to roll back to.
+-spec keep_snapshot(#wrapper{}) -> #wrapper{}.
+keep_snapshot(#wrapper{quick = none, tree = Tree} = Wrapper) ->
+    Value = quorate_tree_value:store(Tree),
+    Quick = quorate_tree_incremental:new(Tree, Value),
+    IsTooLarge = Quick =:= none
+        andalso lists:any(fun is_too_large/1, quorate_tree_walk:procs(Tree)),
+    keep(Value, Wrapper#wrapper{quick = Quick, is_too_large = IsTooLarge});
+keep_snapshot(#wrapper{quick = Quick} = Wrapper) ->
+    keep(quorate_tree_incremental:value(Quick), Wrapper).
+
+%% @doc Returns the processes whose reductions show every change, if there are such
+%% (quorate_idleness).
+-spec witnesses(#tree{}) -> [pid()] | unknown.
+witnesses(Tree) ->
+    Procs = quorate_tree_walk:procs(Tree),
+    case lists:any(fun quorate_tree_poll:is_needed/1, Procs) of
+        true -> unknown;
+        false -> [Pid || #proc{pid = Pid, reading = #{}} <- Procs]
+    end.
+
+-spec write(Ms :: pos_integer(), #wrapper{}) -> #wrapper{}.
+write(_, #wrapper{write = none, is_too_large = true, host = Host} = Wrapper) ->
+    {_, Ref} = spawn_for(fun() -> quorate_tree_host:too_large(Host) end, []),
+    Wrapper#wrapper{write = Ref};
+write(Ms, #wrapper{write = none, saved = Value, host = Host} = Wrapper) ->
+    {_, Ref} = spawn_for(fun() -> quorate_tree_host:write(Value, Ms, Host) end, []),
+    Wrapper#wrapper{write = Ref}.
+
+%% @doc Takes the exit reason of a write.
+-spec written(term(), #wrapper{}) -> {ok | {error, term()}, #wrapper{}}.
+written({done, {ok, Version}}, Wrapper) -> {ok, Wrapper#wrapper{write = none, version = Version}};
+written({done, Error}, Wrapper) -> {Error, Wrapper#wrapper{write = none}};
+written(Crash, Wrapper) -> written({done, {error, Crash}}, Wrapper).
+
+-spec await_write(#wrapper{}) -> ok | {error, term()} | none.
+await_write(#wrapper{write = none}) ->
+    none;
+await_write(#wrapper{write = Ref} = Wrapper) ->
+    receive {?TAG, Ref, process, _, Why} -> element(1, written(Why, Wrapper)) end.
+
+%% @doc Tells the worker what can't be carried, and what is set aside, if that has changed.
+-spec report(#wrapper{}) -> #wrapper{}.
+report(#wrapper{tree = Tree, reported = Before, host = Host} = Wrapper) ->
+    case quorate_tree_report:summary(Tree) of
+        Before -> Wrapper;
+        Summary -> ok = quorate_tree_host:tell(Summary, Host), Wrapper#wrapper{reported = Summary}
+    end.
+
+%% Internals
+
+%% A job gets a copy of all that its function refers to.
+work({save, Until, _, _} = Job, IsIdle, Tree, #wrapper{quick = Quick}) ->
+    case quorate_tree_incremental:plan({Tree, IsIdle}, Quick) of
+        {ok, Plan} -> fun() -> after_part(quorate_tree_incremental:take(Plan, Until), Job) end;
+        none -> fun() -> run(Job, Tree#tree{is_idle = IsIdle}) end
+    end;
+work(Job, IsIdle, Tree, _) ->
+    fun() -> run(Job, Tree#tree{is_idle = IsIdle}) end.
+
+saved(Problems, true, Tree) -> {job, {saved, Problems, witnesses(Tree)}};
+saved(Problems, false, _) -> {job, {saved, Problems, unknown}}.
+
+is_too_large(#proc{problems = Problems}) -> lists:keymember(state_too_large, 1, Problems).
+
+keep(Value, #wrapper{saved = Before, version = Version} = Wrapper) ->
+    Wrapper#wrapper{saved = Value, version = case Value of Before -> Version; _ -> none end}.
+
+spawn_for(Fun, Options) ->
+    {_, _} =
+        spawn_opt(erlang, apply, [fun exit_with/1, [Fun]], [{monitor, [{tag, ?TAG}]} | Options]).
+
+%% Internals: in a job
+
+-spec exit_with(fun(() -> term())) -> no_return().
+exit_with(Fun) ->
+    exit(try {done, Fun()}
+         catch throw:Reason -> Reason
+         end).
+
+run({update, Attempts}, Before) ->
+    receive after min(Attempts, ?PAUSE_MAX_MS) -> ok end,
+    Ms = min(?PATIENCE_MS bsl min(Attempts, 10), ?PATIENCE_MAX_MS),
+    Tree = quorate_tree_walk:update(Before, running, quorate_deadline:in(Ms)),
+    {case Tree of #tree{is_complete = true} -> ok; _ -> again end,
+     quorate_tree_restore:restore(Tree)};
+run({save, Until, _, _}, Tree) ->
+    conclude(quorate_tree_snapshot:take(Tree, Until), fun quorate_tree_save:save/1);
+run({info, Until}, Tree) ->
+    conclude(quorate_tree_snapshot:take(Tree, Until), fun quorate_tree_save:inspect/1);
+run({final, Until}, Tree) ->
+    conclude(quorate_tree_snapshot:take_frozen(Tree, Until), fun quorate_tree_save:save/1);
+run({reset, Child}, Tree) ->
+    conclude(quorate_tree_reset:snapshot(Child, Tree), fun(Saved) -> Saved end).
+
+after_part({whole, Tree}, Job) -> run(Job, Tree);
+after_part(Result, _) -> Result.
+
+%% The wrapper must never get the record of a process that has yet to be restored.
+conclude({Failure, Tree}, _) when Failure =:= again; Failure =:= timeout ->
+    {Failure, quorate_tree_restore:restore(Tree)};
+conclude({Success, Tree}, Finish) ->
+    {Success, Finish(Tree)}.

@@ -1,0 +1,257 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The child of a sandbox with the option `tree', and the parent of the user's root. It passes
+%% calls and messages on, and exits with the root's reason. Except while it starts or stops the
+%% tree, it never waits for the user's code. All its decisions are in quorate_tree_control.
+%%
+%% To a handover it is one server. It acknowledges a suspension once its calls have ended, and the
+%% tree is frozen and read. Until it is resumed, new requests stay in its mailbox.
+-module(quorate_tree_wrapper).
+
+-export([start_link/4]).
+-export([init/5, loop/1]).
+-export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
+         system_code_change/4]).
+
+-include("../quorate_tree.hrl").
+-include("../quorate_tree_otp.hrl").
+-include("quorate_tree_wrapper.hrl").
+
+-dialyzer({no_improper_lists, [next_message/3, handle/2]}).
+
+%% For a caller whose timeout is unknown.
+-define(UNKNOWN_MS, 3600000).
+
+-spec start_link({module(), atom(), [term()]}, quorate_tree_spec:options(),
+                 Stored :: undefined | {ok, term()}, quorate_tree_host:host()) ->
+          {ok, pid()} | ignore | {error, term()}.
+start_link(Start, Options, Stored, Host) ->
+    case quorate_tree_otp:verify() of
+        ok -> proc_lib:start_link(?MODULE, init, [self(), Start, Options, Stored, Host]);
+        {error, Reason} -> {error, Reason}
+    end.
+
+-spec init(pid(), {module(), atom(), [term()]}, quorate_tree_spec:options(),
+           undefined | {ok, term()}, quorate_tree_host:host()) -> no_return().
+init(Parent, Start, Options, Stored, Host) ->
+    _ = process_flag(trap_exit, true),
+    {ok, Empty} = quorate_tree_value:open(undefined),
+    New = #wrapper{parent = Parent, host = Host, start = Start, saved = Empty,
+                   options = maps:remove(origin, Options), origin = maps:get(origin, Options, #{}),
+                   control = quorate_tree_control:new()},
+    case quorate_tree_root:start(Stored, New) of
+        {ok, Wrapper} ->
+            Reported = quorate_tree_jobs:report(Wrapper),
+            ok = quorate_tree_report:log_rules(Wrapper#wrapper.tree, Host),
+            ok = proc_lib:init_ack({ok, self()}),
+            rest(Reported);
+        {finished, Reason, Wrapper} ->
+            ok = proc_lib:init_ack({ok, self()}),
+            quorate_tree_root:exited(Reason, Wrapper);
+        Failure ->
+            ok = proc_lib:init_ack(Failure),
+            exit(normal)
+    end.
+
+-spec system_continue(pid(), [sys:dbg_opt()], #wrapper{}) -> no_return().
+system_continue(_, _, Wrapper) -> loop(Wrapper).
+
+-spec system_terminate(term(), pid(), [sys:dbg_opt()], #wrapper{}) -> no_return().
+system_terminate(Reason, _, _, Wrapper) -> quorate_tree_root:stop(Reason, Wrapper).
+
+-spec system_get_state(#wrapper{}) -> {ok, ?MODULE}.
+system_get_state(_) -> {ok, ?MODULE}.
+
+%% A handover uses this to run a function here.
+-spec system_replace_state(fun((term()) -> term()), #wrapper{}) -> {ok, term(), #wrapper{}}.
+system_replace_state(Fun, Wrapper) -> {ok, Fun(?MODULE), Wrapper}.
+
+-spec system_code_change(#wrapper{}, module(), term(), term()) -> {ok, #wrapper{}}.
+system_code_change(Wrapper, _, _, _) -> {ok, Wrapper}.
+
+-spec loop(#wrapper{}) -> no_return().
+loop(#wrapper{parent = Parent, control = Control} = Wrapper) ->
+    IsRunning = quorate_tree_control:is_running(Control),
+    case next_message(IsRunning, timeout(quorate_tree_control:wake_at(Control)), Control) of
+        %% Requests such as `sys:get_state/1' and `gen_server:stop/1' are meant for the root.
+        ?SYSTEM_MESSAGE(From, {replace_state, _} = Request) when not IsRunning ->
+            sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Wrapper);
+        {?TAG, Ref, process, _, Reason} ->
+            rest(job_ended(Ref, Reason, Wrapper));
+        Message ->
+            loop(handle(Message, Wrapper))
+    end.
+
+%% Internals: messages
+
+%% It hibernates right after a checkpoint or not at all, because later that would count as use.
+-spec rest(#wrapper{}) -> no_return().
+rest(#wrapper{tree = #tree{is_idle = IsIdle}, control = Control} = Wrapper) ->
+    case IsIdle andalso quorate_tree_control:is_at_rest(Control) of
+        true -> proc_lib:hibernate(?MODULE, loop, [Wrapper]);
+        false -> loop(Wrapper)
+    end.
+
+next_message(true, Timeout, _) ->
+    receive Message -> Message
+    after Timeout -> {?TAG, deadline}
+    end;
+next_message(false, Timeout, Control) ->
+    Active = quorate_tree_control:active(Control),
+    receive
+        ?CALL(_, {?TAG, checkpoint, _, _}) = Message -> Message;
+        ?REPLY(Ref, _) = Message when is_map_key(Ref, Active) -> Message;
+        ?SYSTEM_MESSAGE(_, _) = Message -> Message;
+        Message when element(1, Message) =:= ?TAG; element(1, Message) =:= 'EXIT';
+                     element(1, Message) =:= 'DOWN' -> Message
+    after Timeout ->
+        {?TAG, deadline}
+    end.
+
+timeout(never) -> infinity;
+timeout(At) -> quorate_deadline:left(At).
+
+handle(?CALL(From, {?TAG, {relayed, _, _} = Request, _, _}), Wrapper) ->
+    Call = quorate_tree_relay_protocol:to_call(From, Request, Wrapper#wrapper.options),
+    step({request, Call}, Wrapper);
+handle(?CALL(From, {?TAG, Request, IsSaved, Ms}), Wrapper) ->
+    step({request, #call{from = From, request = Request, is_saved = IsSaved, ms = Ms}}, Wrapper);
+handle(?REPLY(Ref, Reply), Wrapper) ->
+    call_ended(Ref, {ok, Reply}, Wrapper);
+handle(?CALL({Caller, _} = From, Request), Wrapper) when is_pid(Caller) ->
+    step({request, #call{from = From, request = {root, Request}, ms = ?UNKNOWN_MS}}, Wrapper);
+handle({'DOWN', Ref, process, _, Reason} = Message, Wrapper) ->
+    case is_active(Ref, Wrapper) of
+        true -> step({ended, Ref, {error, {ended, Reason}}}, Wrapper);
+        false -> pass_on(Message, Wrapper)
+    end;
+handle({?TAG, Notice}, Wrapper) ->
+    notice(Notice, Wrapper);
+handle({'EXIT', Parent, Reason}, #wrapper{parent = Parent} = Wrapper) ->
+    quorate_tree_root:stop(Reason, Wrapper);
+handle({'EXIT', Pid, Reason}, Wrapper) ->
+    case quorate_tree_root:pid(Wrapper) of
+        Pid -> quorate_tree_root:exited(Reason, Wrapper);
+        _ when Reason =:= normal -> Wrapper;
+        Root -> true = exit(Root, Reason), Wrapper
+    end;
+handle(?SYSTEM_MESSAGE(From, suspend), Wrapper) ->
+    step({suspend, From}, Wrapper);
+handle(?SYSTEM_MESSAGE(From, resume), Wrapper) ->
+    ok = quorate_remote:reply(From, ok),
+    step(resume, Wrapper);
+handle(Message, Wrapper) ->
+    pass_on(Message, Wrapper).
+
+%% A stream of such messages must not hold the deadlines up.
+pass_on(Message, Wrapper) ->
+    quorate_tree_root:pid(Wrapper) ! Message,
+    step(deadline, Wrapper).
+
+call_ended(Ref, Result, Wrapper) ->
+    case is_active(Ref, Wrapper) of
+        true -> step({ended, Ref, Result}, Wrapper);
+        false -> Wrapper % it has timed out
+    end.
+
+is_active(Ref, #wrapper{control = Control}) ->
+    is_map_key(Ref, quorate_tree_control:active(Control)).
+
+job_ended(Ref, Reason, #wrapper{write = Ref} = Before) ->
+    {Outcome, Wrapper} = quorate_tree_jobs:written(Reason, Before),
+    step({written, Outcome}, Wrapper);
+job_ended(Ref, Reason, #wrapper{job = {_, _, Ref}} = Before) ->
+    case Reason of
+        {done, Result} ->
+            {Event, Wrapper} = quorate_tree_jobs:finished(Result, Before),
+            step(Event, Wrapper);
+        roll_back -> step({job, roll_back}, Before);
+        Crash -> quorate_tree_root:fail(Crash, Before)
+    end.
+
+notice(Event, Wrapper) when Event =:= deadline; Event =:= changed; Event =:= restarted ->
+    step(Event, Wrapper);
+notice({abandoned, _} = Event, Wrapper) ->
+    step(Event, Wrapper);
+notice({used, Pid, How}, #wrapper{host = Host} = Wrapper) ->
+    ok = quorate_tree_runner:used(Pid, How, Host),
+    Wrapper;
+notice({fetch, Job, What}, Wrapper) ->
+    quorate_tree_jobs:fetch(Job, What, Wrapper);
+notice({ran, Ref, Result}, Wrapper) ->
+    call_ended(Ref, Result, Wrapper);
+notice({link_crashed, Pid}, #wrapper{tree = Tree} = Wrapper) ->
+    case lists:keymember(Pid, #proc.token, quorate_tree_walk:procs(Tree)) of
+        true -> step({crashed, linked, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
+        false -> Wrapper
+    end;
+notice({crashed, Pid}, Wrapper) ->
+    step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
+notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
+    ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
+    Wrapper#wrapper{options = Options};
+notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
+    Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
+notice(root_restored, Wrapper) ->
+    Wrapper;
+notice({hook_failed, Why}, Wrapper) ->
+    quorate_tree_root:fail({unsupported_supervisor, Why}, Wrapper).
+
+%% Internals: effects
+
+step(Event, Wrapper) -> step(Event, quorate_deadline:now_ms(), [], Wrapper).
+
+%% The effects of an answer follow those that were decided before it.
+step(Event, Now, Earlier, #wrapper{control = Before} = Wrapper) ->
+    case quorate_tree_control:step(Event, Now, Before) of
+        {Control, []} -> carry_out(Earlier, Now, Wrapper#wrapper{control = Control});
+        {Control, New} -> carry_out(Earlier ++ New, Now, Wrapper#wrapper{control = Control})
+    end.
+
+carry_out([], _, Wrapper) ->
+    Wrapper;
+carry_out([{ask, {deliver, Call, IsUpdated} = Question} | Rest], Now, Before) ->
+    {Answer, Wrapper} = quorate_tree_calls:deliver(Call, IsUpdated, Before),
+    step({answer, Question, Answer}, Now, Rest, Wrapper);
+carry_out([{ask, Question} | Rest], _, Before) ->
+    {Answer, Wrapper} = answer(Question, Before),
+    step({answer, Question, Answer}, quorate_deadline:now_ms(), Rest, Wrapper);
+carry_out([Effect | Rest], Now, Wrapper) ->
+    carry_out(Rest, Now, effect(Effect, Wrapper)).
+
+answer({roll_back, Cause, Then}, Wrapper) ->
+    {ok, quorate_tree_root:roll_back(Cause, Then, Wrapper)};
+answer(restart, Wrapper) ->
+    {ok, quorate_tree_root:restart(Wrapper)};
+answer({discard, #call{request = {discard, Child}}}, #wrapper{tree = Before} = Wrapper) ->
+    case quorate_tree_value:discard(Child, Before) of
+        {ok, Tree} -> {{ok, ok}, Wrapper#wrapper{tree = Tree}};
+        Error -> {Error, Wrapper}
+    end;
+answer({reset, #call{request = {reset, Token, Child}}, _}, #wrapper{saved = Saved} = Wrapper) ->
+    case quorate_tree_value:reset(Token, Child, Saved) of
+        {ok, Saved} -> {{ok, ok}, Wrapper};
+        {ok, Value} -> {changed, Wrapper#wrapper{saved = Value}};
+        Error -> {Error, Wrapper}
+    end;
+answer(has_callers, #wrapper{freeze = Freeze} = Wrapper) ->
+    Mail = quorate_freeze:mail(fun erlang:is_tuple/1, Freeze),
+    {lists:any(fun({_, AreCalls}) -> lists:member(true, AreCalls) end, Mail), Wrapper}.
+
+effect({start, Job, IsIdle}, Wrapper) ->
+    quorate_tree_jobs:start(Job, IsIdle, Wrapper);
+effect(interrupt, Wrapper) ->
+    quorate_tree_jobs:interrupt(Wrapper);
+effect(keep_snapshot, #wrapper{tree = Tree, host = Host} = Wrapper) ->
+    ok = quorate_tree_runner:search(Tree, Host),
+    quorate_tree_jobs:keep_snapshot(Wrapper);
+effect({write, Ms}, Wrapper) ->
+    quorate_tree_jobs:write(Ms, Wrapper);
+effect(thaw, #wrapper{freeze = none} = Wrapper) ->
+    Wrapper;
+effect(thaw, #wrapper{freeze = Freeze} = Wrapper) ->
+    ok = quorate_freeze:thaw(Freeze),
+    Wrapper#wrapper{freeze = none};
+effect(Effect, Wrapper) ->
+    ok = quorate_tree_calls:finish(Effect, Wrapper),
+    Wrapper.

@@ -1,0 +1,26 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Private to quorate_tree_wrapper and its parts, which run in one process.
+
+-include("../quorate_tree_call.hrl").
+
+-record(wrapper,
+        {parent :: pid(),
+         host :: quorate_tree_host:host(),
+         start :: {module(), atom(), [term()]},
+         options :: quorate_tree_spec:options(),
+         origin = #{} :: quorate_tree_origin:origin(),
+         control :: quorate_tree_control:control(),
+         tree :: #tree{} | undefined,
+         saved :: quorate_tree_value:value(),      % the last snapshot
+         version = none :: quorate:version() | none, % of a write of just that value
+         quick = none :: quorate_tree_incremental:quick(),
+         is_too_large = false :: boolean(),        % that snapshot lacks a state for this reason
+         rollbacks = 0 :: non_neg_integer(),
+         %% The relays that have stopped a process and have yet to save that, with the root then.
+         stops = #{} :: #{binary() => pid()},
+         reported :: quorate_tree_report:summary() | undefined,
+         index = none :: #{term() => [{pid(), KnowsAliases :: boolean()}]} | none,
+         freeze = none :: quorate_freeze:freeze() | none,
+         %% At most one process works on the tree, and one writes.
+         job = none :: {quorate_tree_control:job(), pid(), reference()} | none,
+         write = none :: reference() | none}).
