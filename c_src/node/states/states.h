@@ -5,9 +5,9 @@
  *   shared/   what all of them keep in memory; sends their messages
  *   disk/     this member's store: its health, its scrub, and deletions
  *   sets/     which replica sets are complete, reachable or urgent
- *   quorum/   the write path: reads and writes with a majority of the replicas
- *   entries/  the entries of evicted sandboxes, and the rounds that copy them
- *   evicted/  the states of evicted sandboxes: moves, cleanup and losses
+ *   replicator/ the write path: reads and writes with a majority of the
+ * replicas entries/  the entries of evicted sandboxes, and the rounds that copy
+ * them evicted/  the states of evicted sandboxes: moves, cleanup and losses
  *   repair/   the states in the registry: missed writes, damage, other replicas
  *   standby/  a copy of all states, for the takeover from a leaver
  *
@@ -16,8 +16,8 @@
 #define QUORATE_NODE_STATES_STATES_H
 
 #include "node/states/disk/disk.h"
-#include "node/states/quorum/quorum.h"
 #include "node/states/repair/repair.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/sets/sets.h"
 
 /* --- part.c --------------------------------------------------------------- */

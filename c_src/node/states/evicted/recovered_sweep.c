@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "node/states/disk/disk.h"
 #include "node/states/evicted/evicted.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/sets/sets.h"
 #include "node/states/shared/data.h"
 

@@ -11,8 +11,8 @@
  * has to wait. */
 #include "base/ensure.h"
 #include "base/mem.h"
-#include "node/states/quorum/quorum.h"
 #include "node/states/repair/repair.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 
 enum {

@@ -22,8 +22,8 @@
 #include "base/mem.h"
 #include "base/numbers.h"
 #include "node/membership/membership.h"
-#include "node/states/quorum/quorum.h"
 #include "node/states/repair/repair.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "registry/tables.h"
 

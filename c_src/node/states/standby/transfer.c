@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/states/entries/entries.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "node/states/standby/standby.h"
 

@@ -13,7 +13,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/reader.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "registry/outbox.h"
 #include "registry/releases.h"

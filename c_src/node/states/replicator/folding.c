@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "etf/keys.h"
 #include "etf/reader.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "registry/releases.h"
 

@@ -14,7 +14,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/journal/recorder.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "state/message.h"
 

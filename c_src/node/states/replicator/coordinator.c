@@ -6,7 +6,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/spans/spans.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "state/message.h"
 

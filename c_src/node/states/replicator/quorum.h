@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The write path: reads and writes a state with a majority of its replicas. */
-#ifndef QUORATE_NODE_STATES_QUORUM_QUORUM_H
-#define QUORATE_NODE_STATES_QUORUM_QUORUM_H
+#ifndef QUORATE_NODE_STATES_REPLICATOR_QUORUM_H
+#define QUORATE_NODE_STATES_REPLICATOR_QUORUM_H
 
 #include "node/states/shared/shared.h"
 

@@ -17,7 +17,7 @@
 #include "base/err.h"
 #include "etf/build.h"
 #include "node/postgres/postgres.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "registry/conflict_copies.h"
 #include "registry/options.h"

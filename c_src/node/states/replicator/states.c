@@ -15,7 +15,7 @@
 #include "etf/writer.h"
 #include "node/journal/recorder.h"
 #include "node/spans/spans.h"
-#include "node/states/quorum/quorum.h"
+#include "node/states/replicator/quorum.h"
 #include "node/states/shared/data.h"
 #include "registry/lost_states.h"
 #include "registry/tables.h"
