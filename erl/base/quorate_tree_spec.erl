@@ -13,14 +13,14 @@
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
 -export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
--export([start_module/2, with_implied/1, carries_all/1]).
+-export([start_module/2, with_implied/1, carries_all/1, is_durable/1, wakes_for_timers/1]).
 
 -export_type([options/0, why/0]).
 
 -type options() :: #{on_restart => restore | fresh,
                      children => #{ModuleOrChildId :: term() =>
                                        fresh | keep | skip_terminate | module()},
-                     carry => all | state, wake_for_timers => boolean(),
+                     durable => boolean(), carry => all | state, wake_for_timers => boolean(),
                      save_calls => boolean() | {module(), atom()},
                      context => true, adopt => true, resets => [term()],
                      origin => map(), is_going_to_sleep => boolean()}.
@@ -28,11 +28,12 @@
 %% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
-             | save_calls | {unknown_option, term()}.
+             | save_calls | durable | {contradicts_durable, carry | save_calls}
+             | {unknown_option, term()}.
 
 -define(LATER_KEYS, [carry, wake_for_timers, save_calls]).
 -define(LATER, '$quorate_option').
--define(USER_KEYS, [on_restart, children | ?LATER_KEYS]).
+-define(USER_KEYS, [on_restart, children, durable | ?LATER_KEYS]).
 -define(INTERNAL_KEYS, [context, adopt, resets]).
 
 %% Options
@@ -64,13 +65,22 @@ check_checkpoint(#{}) -> ok.
 -spec with_implied(SandboxOptions :: map()) -> map().
 with_implied(Options) ->
     case user_options(maps:get(tree, Options, true)) of
-        {ok, #{wake_for_timers := true}} -> maps:merge(#{timers => true}, Options);
-        _ -> Options
+        {ok, Tree} ->
+            maps:merge(maps:from_list([{timers, true} || wakes_for_timers(Tree)]), Options);
+        {error, _} -> Options
     end.
 
 %% @doc Returns whether timers, mail and outside pids are carried.
 -spec carries_all(map()) -> boolean().
 carries_all(Options) -> maps:get(carry, Options, all) =:= all.
+
+%% @doc Returns whether the rules of durable trees apply.
+-spec is_durable(map()) -> boolean().
+is_durable(Options) -> maps:get(durable, Options, false).
+
+%% @doc Returns whether a sleeping tree wakes for its next timer.
+-spec wakes_for_timers(map()) -> boolean().
+wakes_for_timers(Options) -> maps:get(wake_for_timers, Options, is_durable(Options)).
 
 %% Specifications
 
@@ -143,6 +153,8 @@ options(Given, Keys) ->
         _ -> {error, options}
     end.
 
+to_stored(#{durable := false} = Options) ->
+    to_stored(maps:remove(durable, Options));
 to_stored(Options) ->
     case [{?LATER, Key, Value} || {Key, Value} <- maps:to_list(maps:with(?LATER_KEYS, Options))] of
         [] ->
@@ -173,11 +185,17 @@ check(#{save_calls := Fun} = Options, Keys) when is_function(Fun, 1) ->
 check(Options, Keys) ->
     case {maps:keys(maps:without(Keys, Options)),
           [Key || {Key, Value} <- maps:to_list(Options), not is_valid(Key, Value)]} of
-        {[], []} -> {ok, Options};
+        {[], []} -> check_together(Options);
         {[], [Key | _]} -> {error, Key};
         {[Key | _], _} -> {error, {unknown_option, Key}}
     end.
 
+check_together(#{durable := true, carry := state}) -> {error, {contradicts_durable, carry}};
+check_together(#{durable := true, save_calls := false}) ->
+    {error, {contradicts_durable, save_calls}};
+check_together(Options) -> {ok, Options}.
+
+is_valid(durable, IsDurable) -> is_boolean(IsDurable);
 is_valid(on_restart, How) -> How =:= restore orelse How =:= fresh;
 is_valid(children, #{} = Children) -> lists:all(fun is_rule/1, maps:values(Children));
 is_valid(carry, What) -> What =:= all orelse What =:= state;

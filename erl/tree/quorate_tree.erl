@@ -33,7 +33,7 @@
 -callback restore(Saved :: term(), Fresh :: term()) -> State :: term().
 
 -type options() ::
-        true | quorate:opts(#{on_restart => restore | fresh,
+        true | quorate:opts(#{durable => boolean(), on_restart => restore | fresh,
                               wake_for_timers => boolean(), carry => all | state,
                               save_calls => boolean() | {module(), atom()}
                                           | fun((Request :: term()) -> boolean()),
