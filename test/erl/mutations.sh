@@ -16,8 +16,8 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    "$top/test/compat/upgrade/build" 571b85b3 "$top/_build/upgrade/571b85b3/quorate"
-    "$top/test/compat/upgrade/build" 7aebba5e "$top/_build/upgrade/7aebba5e/quorate"
+    "$top/test/compat/upgrade/build" 0.5
+    "$top/test/compat/upgrade/build" 0.6.0
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }

@@ -22,7 +22,7 @@
 %% so a late or repeated firing doesn't shift the later ones.
 %%
 %% The time of a cron timer is the first of its schedule after `Since'. Its period is a pair too:
-%% 571b85b3 can list such a timer, and fails to fire it, but would cancel a timer of another shape.
+%% 0.5 can list such a timer, and fails to fire it, but would cancel a timer of another shape.
 -type period() :: {Ms :: pos_integer(), Phase :: non_neg_integer()}
                 | {cron, {Expression :: binary(), Zone :: binary(), Since :: integer()}}.
 -type timers() :: #{Key :: term() => timer()}.

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Many concurrent writes of plain states and chains, with members and workers of 1a699bf0 and of
+%% Many concurrent writes of plain states and chains, with members and workers of 0.4 and of
 %% this version.
 -module(batches_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -65,4 +65,4 @@ add(Key, Before) ->
 item(Key, 1) when Key rem 2 =:= 0 -> binary:copy(<<Key>>, 20000);
 item(Key, N) -> {Key, N}.
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

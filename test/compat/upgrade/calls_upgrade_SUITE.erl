@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Concurrent calls, and many request ids, beside a member and a worker of 1a699bf0.
+%% Concurrent calls, and many request ids, beside a member and a worker of 0.4.
 -module(calls_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -compile([export_all, nowarn_export_all]).
@@ -34,4 +34,4 @@ run(Name, Options, Config) ->
      || Worker <- Workers],
     quorate_ct:call(New, ct_busy_calls, Name, [[Node || #{node := Node} <- Workers]]).
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

@@ -64,7 +64,7 @@ a_new_node_joins_an_old_node(Config) ->
     quorate_ct:await(dropped, fun() -> sync(New, get, [a]) =:= {error, not_found} end).
 
 previous(Path) ->
-    filename:join([quorate_ct:top(), "_build/upgrade/previous/quorate", Path]).
+    upgrade_release:path("0.3", Path).
 
 sync(Node, Function, Args) -> quorate_ct:call(Node, quorate_config_sync, Function, Args).
 

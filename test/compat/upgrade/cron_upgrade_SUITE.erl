@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Cron timers beside workers and members of 571b85b3, which can't fire them.
+%% Cron timers beside workers and members of 0.5, which can't fire them.
 -module(cron_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -67,4 +67,4 @@ add(Item, Actions) ->
     quorate_ct:retry(version, [unsupported, {not_saved, unsupported}],
                      fun() -> ct_reminder:add(1, Item, Actions) end).
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

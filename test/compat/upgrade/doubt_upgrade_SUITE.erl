@@ -19,7 +19,7 @@ an_old_worker_continues_the_job(Config) ->
     Context = ?config(context, Config),
     [Member] = Members = quorate_ct:members(Context, ["q"], []),
     New = quorate_ct:worker(Context, "new", Members, #{}),
-    Booted = quorate_ct:node(Context, "old", #{ebin => upgrade_release:path("0070b665", "ebin")}),
+    Booted = quorate_ct:node(Context, "old", #{ebin => upgrade_release:path("0.9.0", "ebin")}),
     #{node := Old} = Worker = quorate_ct:attach(Booted, Members, #{}),
     _ = [quorate_ct:await_worker(New, Member, Node) || Node <- [New, Worker]],
     true = ct_backup:await_version(New, Members),

@@ -7,7 +7,7 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(LAST_RELEASE, "0070b665").
+-define(LAST_RELEASE, "0.10.0").
 -define(NAMES, ["anna", "bert", "cleo"]).
 -define(COUNTERS, [<<"counter ", (integer_to_binary(I))/binary>> || I <- lists:seq(1, 12)]).
 -define(SLEEPER, <<"sleeper">>).
@@ -16,7 +16,7 @@
 -define(SAVED, #{save => true, timeout => 30000}).
 -define(WAIT_MS, 60000).
 
-%% `release': its folder in _build/upgrade. Without volumes, each node starts on an empty disk.
+%% Without volumes, each node starts on an empty disk.
 -record(plan, {context :: quorate_ct:context(),
                release :: string(),
                version = 7 :: pos_integer(),
@@ -28,17 +28,18 @@ suite() ->
     [{timetrap, {seconds, 400}}].
 
 all() ->
-    round_trips() ++ [{group, from_0_8_0}, {group, from_0_7_0}, a_hold_outlasts_empty_disks,
-                      from_7159a10, keep_size_acts_as_stay].
+    round_trips() ++ [{group, from_0_9_0}, {group, from_0_8_0}, {group, from_0_7_0},
+                      a_hold_outlasts_empty_disks, from_0_3, keep_size_acts_as_stay].
 
-groups() -> [{from_0_8_0, [], round_trips()}, {from_0_7_0, [], round_trips()}].
+groups() -> [{Group, [], round_trips()} || Group <- [from_0_9_0, from_0_8_0, from_0_7_0]].
 
 round_trips() ->
     [with_volumes, without_volumes, two_nodes_with_postgres_failover,
      one_node_with_postgres_failover].
 
-init_per_group(from_0_8_0, Config) -> [{release, "0c34c2ca"} | Config];
-init_per_group(from_0_7_0, Config) -> [{release, "ee0a4273"} | Config].
+init_per_group(from_0_9_0, Config) -> [{release, "0.9.0"} | Config];
+init_per_group(from_0_8_0, Config) -> [{release, "0.8.0"} | Config];
+init_per_group(from_0_7_0, Config) -> [{release, "0.7.0"} | Config].
 
 end_per_group(_, _) -> ok.
 
@@ -62,19 +63,19 @@ one_node_with_postgres_failover(Config) -> up_back_and_up(failover(["anna"], Con
 
 %% Each new node first forms a cluster of its own, whose version is above the held version.
 a_hold_outlasts_empty_disks(Config) ->
-    Plan = (plan(Config))#plan{release = "7aebba5e", version = 6},
+    Plan = (plan(Config))#plan{release = "0.6.0", version = 6},
     Held = hold(Plan, roll(Plan, new, ["anna"], first_cluster(Plan))),
     Upgraded = roll(Plan#plan{has_volumes = false}, new, ["bert", "cleo"], Held),
     {Nodes, _} = roll(Plan, old, ?NAMES, Upgraded),
     ?assertEqual([6], versions(Nodes)).
 
-from_7159a10(Config) ->
-    Plan = (plan(Config))#plan{release = "previous", version = 3},
+from_0_3(Config) ->
+    Plan = (plan(Config))#plan{release = "0.3", version = 3},
     finish(Plan, roll(Plan, new, ?NAMES, first_cluster(Plan))).
 
 %% Beside a member of 0.8.0 nothing is handed over, although a standby runs.
 keep_size_acts_as_stay(Config) ->
-    Plan = (plan(Config))#plan{release = "0c34c2ca"},
+    Plan = (plan(Config))#plan{release = "0.8.0"},
     Keeping = Plan#plan{settings = [{on_stop, keep_size}]},
     {[Old | _] = Voters, Count} = roll(Keeping, new, ["anna", "bert"], first_cluster(Plan)),
     Standby = start(Keeping, new, "dora"),
@@ -142,7 +143,7 @@ finish(Plan, {Nodes, Count}) ->
     ?assertEqual({ok, ?BIG}, quorate_ct:call(Fresh, quorate, call, [?SLEEPER, get, ?WAIT_MS])).
 
 start(#plan{context = Context, settings = Settings, release = Old}, Release, Name) ->
-    Ebin = filename:join([quorate_ct:top(), "_build/upgrade", Old, "quorate/ebin"]),
+    Ebin = upgrade_release:path(Old, "ebin"),
     Options = case Release of
                   old -> #{ebin => Ebin};
                   new -> #{}
@@ -227,7 +228,8 @@ fill_and_sleep(Node, Pid) ->
         end
     end).
 
-trees(#plan{release = ?LAST_RELEASE}) -> [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
+trees(#plan{release = Release}) when Release =:= ?LAST_RELEASE; Release =:= "0.9.0" ->
+    [<<"tree 1">>, <<"tree 2">>, <<"tree 3">>];
 trees(#plan{}) -> [].
 
 create_tree(Node, Id) ->

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A cluster of 1a699bf0 with many sleeping sandboxes is upgraded while a worker of that release
+%% A cluster of 0.4 with many sleeping sandboxes is upgraded while a worker of that release
 %% uses it, and then evicts them. SLEEPERS=1000000 runs it at the former limit.
 -module(evicted_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -113,4 +113,4 @@ each(Numbers, Fun) ->
     Runs = [erpc:send_request(node(), lists, foreach, [Fun, Share]) || Share <- Shares],
     lists:foreach(fun erpc:receive_response/1, Runs).
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

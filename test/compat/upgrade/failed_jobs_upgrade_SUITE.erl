@@ -61,4 +61,4 @@ start(Options, Temporary) ->
     quorate_ct:retry(version, [unsupported | Temporary],
                      fun() -> ct_outbox:call(1, {[], [Job]}) end).
 
-old(Path) -> upgrade_release:path("7aebba5e", Path).
+old(Path) -> upgrade_release:path("0.6.0", Path).

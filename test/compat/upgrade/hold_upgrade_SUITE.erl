@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The hold of the cluster version, in an upgrade from 1a699bf0.
+%% The hold of the cluster version, in an upgrade from 0.4.
 -module(hold_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -74,8 +74,7 @@ an_old_member_holds(Config) ->
 %% Internals
 
 old(Member) ->
-    Member#{program => filename:join(quorate_ct:top(),
-                                     "_build/upgrade/1a699bf0/quorate/priv/quorate")}.
+    Member#{program => upgrade_release:path("0.4", "priv/quorate")}.
 
 restart(Config, Members, All) ->
     lists:foreach(fun(Member) ->

@@ -25,7 +25,7 @@ init_per_suite(Config) ->
     true = ct_backup:await_version(New, Members),
     ok = quorate_ct:call(New, quorate_server, set_limit, [l, #{concurrency => 1}]),
     ok = quorate_ct:call(New, quorate_server, pause_limit, [l]),
-    Ebin = upgrade_release:path("0c34c2ca", "ebin"),
+    Ebin = upgrade_release:path("0.8.0", "ebin"),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), Members, #{}),
     quorate_ct:await_worker(New, Member, Old),
     [{context, Context}, {new, New}, {old, map_get(node, Old)} | Config].

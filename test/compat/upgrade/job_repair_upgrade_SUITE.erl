@@ -23,8 +23,8 @@ groups() ->
      {with_0_7_0, [], [an_old_worker_refuses_corrections, an_old_worker_continues_a_corrected_job,
                        a_large_error_of_an_old_worker_is_hidden]}].
 
-init_per_group(with_0_8_0, Config) -> start("0c34c2ca", Config);
-init_per_group(with_0_7_0, Config) -> start("ee0a4273", Config).
+init_per_group(with_0_8_0, Config) -> start("0.8.0", Config);
+init_per_group(with_0_7_0, Config) -> start("0.7.0", Config).
 
 start(Release, Config) ->
     Context = quorate_ct:start(job_repair_upgrade),

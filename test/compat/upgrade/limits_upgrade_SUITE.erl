@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Jobs with a limit or a timeout beside workers and members of 571b85b3, which would ignore these.
+%% Jobs with a limit or a timeout beside workers and members of 0.5, which would ignore these.
 -module(limits_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -23,7 +23,7 @@ an_old_worker(Config) ->
     [Member] = Members = quorate_ct:members(Context, ["q"]),
     New = quorate_ct:worker(Context, "new", Members, #{}),
     quorate_ct:await_worker(New, Member, New),
-    #{node := OldNode} = Old = upgrade_release:cordoned_worker(Context, "571b85b3", Member, New),
+    #{node := OldNode} = Old = upgrade_release:cordoned_worker(Context, "0.5", Member, New),
     on(New, fun() ->
         [act(Key, [first], [?JOB(Options)])
          || {Key, Options} <- [{1, [{limit, l}]}, {2, [{timeout, 9000}]}, {3, []}]]
@@ -53,4 +53,4 @@ an_old_member(Config) ->
         await(items, 1, [a, {j, {ok, 1}}])
     end).
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Request ids with `keep_for' while a server moves between this release and 571b85b3.
+%% Request ids with `keep_for' while a server moves between this release and 0.5.
 -module(long_ids_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -68,4 +68,4 @@ move(#{node := Node}) ->
         node(ct_server:pid(1)) =:= Node
     end).
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

@@ -25,14 +25,14 @@ into_version_6(Config) ->
     ?assertEqual({ok, 1}, call(Node, 2, {job, #{on_failure => keep}})),
     ?assertEqual({ok, 1}, call(Node, 3, add)),
     ?assertEqual([job_options, job_states, outbox, timers], options(Node, 3)),
-    ok = merge(Node, "7aebba5e", Config),
+    ok = merge(Node, "0.6.0", Config),
     ?assertEqual([{ok, 2}, {ok, 2}, {ok, 2}], [call(Node, Key, add) || Key <- [1, 2, 3]]),
     ?assertEqual([job_options, outbox, timers], options(Node, 3)).
 
 %% That version has no chains, so the state arrives as a plain value.
 into_version_3(Config) ->
     Node = single_node(Config),
-    ok = merge(Node, "previous", Config),
+    ok = merge(Node, "0.3", Config),
     true = quorate_ct:await(answer, fun() -> call(Node, 1, get) =:= {ok, 1} end, ?WAIT_MS).
 
 single_node(Config) ->

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Outboxes beside workers and members of 1a699bf0, which can't read them.
+%% Outboxes beside workers and members of 0.4, which can't read them.
 -module(outbox_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -22,7 +22,7 @@ an_old_worker(Config) ->
     [Member] = Members = quorate_ct:members(Context, ["q"]),
     #{node := NewNode} = New = quorate_ct:worker(Context, "new", Members, #{}),
     quorate_ct:await_worker(New, Member, New),
-    #{node := OldNode} = Old = upgrade_release:cordoned_worker(Context, "1a699bf0", Member, New),
+    #{node := OldNode} = Old = upgrade_release:cordoned_worker(Context, "0.4", Member, New),
     on(New, fun() -> [act(Key, [first], []) || Key <- [1, 2]] end),
     ok = quorate_ct:call(New, quorate, uncordon, [OldNode]),
     on(New, fun() ->
@@ -56,4 +56,4 @@ an_old_member(Config) ->
         ?assertEqual(#{vsn => 1, state => [a, b]}, ct_outbox:value(1))
     end).
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

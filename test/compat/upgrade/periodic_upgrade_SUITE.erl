@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Periodic timers beside workers and members of 1a699bf0, which can't read them.
+%% Periodic timers beside workers and members of 0.4, which can't read them.
 -module(periodic_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -57,4 +57,4 @@ an_old_member_refuses_the_timer(Config) ->
         ?assertEqual([a], ct_reminder:items(1))
     end).
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% `previous' in a history that a worker of 571b85b3 has written, without marks on the versions of
-%% its outbox, and in one of this release, whose marks a member of 571b85b3 has to skip.
+%% `previous' in a history that a worker of 0.5 has written, without marks on the versions of
+%% its outbox, and in one of this release, whose marks a member of 0.5 has to skip.
 -module(previous_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -40,4 +40,4 @@ the_previous_state_is_found(Config) ->
                       quorate_ct:call(New, quorate_server, peek, [{ct_outbox, Key}, 60000]))
      end || {Key, Id} <- [{1, Unmarked}, {2, Marked}]].
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

@@ -22,7 +22,7 @@ suite() ->
     [{timetrap, {seconds, 600}}].
 
 all() ->
-    [from_1a699bf0, from_571b85b3, from_7aebba5e].
+    [from_0_4, from_0_5, from_0_6_0].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -30,13 +30,13 @@ init_per_testcase(Case, Config) ->
 end_per_testcase(_, Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-from_1a699bf0(Config) ->
-    forward_back_and_forward(#plan{context = ?config(context, Config), release = "1a699bf0",
+from_0_4(Config) ->
+    forward_back_and_forward(#plan{context = ?config(context, Config), release = "0.4",
                                    version = 4}).
 
-from_571b85b3(Config) -> with_eviction("571b85b3", 5, Config).
+from_0_5(Config) -> with_eviction("0.5", 5, Config).
 
-from_7aebba5e(Config) -> with_eviction("7aebba5e", 6, Config).
+from_0_6_0(Config) -> with_eviction("0.6.0", 6, Config).
 
 with_eviction(Release, Version, Config) ->
     forward_back_and_forward(#plan{context = ?config(context, Config), release = Release,
@@ -84,7 +84,7 @@ forward_back_and_forward(#plan{version = Released, settings = Settings, cold = C
 %% Nodes
 
 start(#plan{context = Context, release = Release}, Name, Version, Settings) ->
-    Ebin = filename:join([quorate_ct:top(), "_build/upgrade", Release, "quorate/ebin"]),
+    Ebin = upgrade_release:path(Release, "ebin"),
     Options = maps:from_list([{ebin, Ebin} || Version =:= old]),
     ct_nodes:run_application(ct_nodes:boot(Context, Name, Options), Settings).
 

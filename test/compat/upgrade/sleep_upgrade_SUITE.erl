@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Servers start, sleep and wake on a worker of 1a699bf0 and on a current worker, each time for
+%% Servers start, sleep and wake on a worker of 0.4 and on a current worker, each time for
 %% callers on the other worker.
 -module(sleep_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -47,4 +47,4 @@ cycle(Owner, N) ->
 
 add(_, Items) -> {reply, {node(), length(Items)}, [x | Items]}.
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Steps of jobs beside workers and members of 571b85b3, which don't know them.
+%% Steps of jobs beside workers and members of 0.5, which don't know them.
 -module(steps_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -48,4 +48,4 @@ start() ->
                                 fun() -> ct_outbox:call(1, {[], [ct_job:job(j, [])]}) end),
     element(1, ct_job:next(j)).
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Kept events and large views beside a worker of 571b85b3, which is first relay and then owner.
+%% Kept events and large views beside a worker of 0.5, which is first relay and then owner.
 -module(streams_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -48,4 +48,4 @@ an_old_relay_and_an_old_owner(Config) ->
         ?assertEqual([{changed, [second | View]}, {event, last}], [next(), next()])
     end).
 
-old(Path) -> upgrade_release:path("571b85b3", Path).
+old(Path) -> upgrade_release:path("0.5", Path).

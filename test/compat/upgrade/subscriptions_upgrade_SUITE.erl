@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A subscriber beside a member and an owner of 1a699bf0, which sends no notices.
+%% A subscriber beside a member and an owner of 0.4, which sends no notices.
 -module(subscriptions_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -43,4 +43,4 @@ an_old_owner(Config) ->
         ?assertEqual({error, unsupported}, quorate_registry:update_value(names, key, fun abs/1))
     end).
 
-old(Path) -> upgrade_release:path("1a699bf0", Path).
+old(Path) -> upgrade_release:path("0.4", Path).

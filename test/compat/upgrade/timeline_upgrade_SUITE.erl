@@ -17,12 +17,12 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(timeline_upgrade),
-    Program = upgrade_release:path("0c34c2ca", "priv/quorate"),
+    Program = upgrade_release:path("0.8.0", "priv/quorate"),
     Planned = quorate_ct:member(Context, "q", lists:zip(["q"], quorate_ct:free_ports(1)), []),
     Member = quorate_ct:start_member(Context, Planned#{program => Program}),
     Members = [Member],
     New = quorate_ct:worker(Context, "new", Members, #{}),
-    Ebin = upgrade_release:path("0c34c2ca", "ebin"),
+    Ebin = upgrade_release:path("0.8.0", "ebin"),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), Members, #{}),
     [begin
          quorate_ct:await_worker(New, Member, Node),

@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(RELEASE, "0070b665").
+-define(RELEASE, "0.9.0").
 -define(WAIT, #{timeout => 30000}).
 
 suite() -> [{timetrap, {minutes, 3}}].

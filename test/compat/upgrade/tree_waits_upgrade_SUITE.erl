@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Trees with timers, members and the options for them, beside a worker of 0.9.0.
+%% Trees with timers, members and the options for them, beside a worker of 0.10.0 or 0.9.0.
 -module(tree_waits_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -14,23 +14,42 @@
 
 suite() -> [{timetrap, {minutes, 3}}].
 
-all() ->
-    [what_0_9_0_could_carry_starts_there, any_other_tree_waits, options_by_rpc, a_large_tree,
-     requested_patches_keep_their_error, held_timers_outlast_0_9_0].
+all() -> [{group, with_0_10_0}, {group, with_0_9_0}].
 
-init_per_suite(Config) ->
+groups() ->
+    Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
+            held_timers_outlast_the_old_worker],
+    [{with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
+     {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits | Both]}].
+
+init_per_group(with_0_10_0, Config) -> start("0.10.0", Config);
+init_per_group(with_0_9_0, Config) -> start("0.9.0", Config).
+
+start(Release, Config) ->
     Context = quorate_ct:start(tree_waits_upgrade),
     Voters = lists:zip(["a"], quorate_ct:free_ports(1)),
     Member = quorate_ct:start_member(
                Context, quorate_ct:member(Context, "a", Voters, ct_cluster:long_leases())),
     New = quorate_ct:worker(Context, "new", [Member], #{}),
-    Ebin = upgrade_release:path("0070b665", "ebin"),
+    Ebin = upgrade_release:path(Release, "ebin"),
     Old = quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), [Member], #{}),
     [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
     true = ct_backup:await_version(New, [Member]),
     [{context, Context}, {members, [Member]}, {node, New}, {old, map_get(node, Old)} | Config].
 
-end_per_suite(Config) -> ct_cluster:stop(Config).
+end_per_group(_, Config) -> ct_cluster:stop(Config).
+
+timers_and_monitors_go_back_and_forth(Config) -> ct_trees:on_node(Config, fun() ->
+    create([child(a)], #{}),
+    move(node()),
+    [begin
+         ok = call(a, [{keep, x, {timer, ?HOUR, ring}}, {keep, y, {monitor, self()}}]),
+         move(Node),
+         ok = call(a, [{cancel, x}, {demonitor, y}])
+     end || Node <- [?config(old, Config), node()]],
+    Carried = [{canceled, x, true}, {demonitored, y, true}],
+    ?assertEqual(Carried ++ Carried, state(a))
+end).
 
 %% The time to wake has passed when 0.9.0 runs the root, which must not get a message for it.
 what_0_9_0_could_carry_starts_there(Config) -> ct_trees:on_node(Config, fun() ->
@@ -103,7 +122,7 @@ requested_patches_keep_their_error(Config) -> ct_trees:on_node(Config, fun() ->
      end || Creator <- [?config(old, Config), Member]]
 end).
 
-held_timers_outlast_0_9_0(Config) -> ct_trees:on_node(Config, fun() ->
+held_timers_outlast_the_old_worker(Config) -> ct_trees:on_node(Config, fun() ->
     create([child(a)], #{history => true}),
     move(node()),
     {ok, ok} = ct_trees:saved(a, [{timer, 1000, charge}]),

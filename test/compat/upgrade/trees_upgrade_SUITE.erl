@@ -6,7 +6,7 @@
 -include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(RELEASE, "0c34c2ca").
+-define(RELEASE, "0.8.0").
 -define(WAIT_MS, 30000).
 
 suite() -> [{timetrap, {minutes, 3}}].

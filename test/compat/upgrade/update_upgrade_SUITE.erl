@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% update_all/3 and upgrade/2 beside a worker of 7aebba5e, which doesn't know them.
+%% update_all/3 and upgrade/2 beside a worker of 0.6.0, which doesn't know them.
 -module(update_upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -16,7 +16,7 @@ end_per_testcase(_, Config) -> ct_cluster:stop(Config).
 an_old_worker_prevents_the_update(Config) ->
     Context = ?config(context, Config),
     [Member] = Members = quorate_ct:members(Context, ["q"]),
-    Ebin = upgrade_release:path("7aebba5e", "ebin"),
+    Ebin = upgrade_release:path("0.6.0", "ebin"),
     #{node := OldNode} = Old =
         quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => Ebin}), Members, #{}),
     quorate_ct:await_worker(Old, Member, Old),

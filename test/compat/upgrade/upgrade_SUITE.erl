@@ -81,7 +81,7 @@ ebin(old) -> #{ebin => filename:join(first_release(), "ebin")};
 ebin(new) -> #{}.
 
 first_release() ->
-    filename:join(quorate_ct:top(), "_build/upgrade/first/quorate").
+    filename:join(quorate_ct:top(), "_build/upgrade/0.1/quorate").
 
 worker(Context, Name, Version, Members, Capacity) ->
     Worker = quorate_ct:node(Context, Name, ebin(Version)),

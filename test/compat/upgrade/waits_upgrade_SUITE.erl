@@ -77,4 +77,4 @@ start(Key, Job) ->
     {ok, ok} = quorate_ct:retry(version, [unsupported, {not_saved, unsupported}],
                                 fun() -> ct_outbox:call(Key, {[], [Job]}) end).
 
-old(Path) -> upgrade_release:path("7aebba5e", Path).
+old(Path) -> upgrade_release:path("0.6.0", Path).

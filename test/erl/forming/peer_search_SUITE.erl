@@ -14,7 +14,7 @@
 suite() -> [{timetrap, {minutes, 2}}].
 
 all() ->
-    [settings, any_names, another_cookie, a_cluster_of_1a699bf0,
+    [settings, any_names, another_cookie, a_cluster_of_0_4,
      a_restore_beside_another_cookie, a_cluster_without_a_majority, no_peer, dns_fails,
      a_dns_error_is_no_empty_answer,
      a_frozen_peer, wrong_answers, over_tls, an_adoption_waits_for_the_search].
@@ -87,8 +87,8 @@ another_cookie(Config) ->
     _ = start(Config, "old", #{}, []),
     first_answer(start(Config, "newa", #{}, [?SOON]), Box).
 
-a_cluster_of_1a699bf0(Config) ->
-    Release = #{ebin => filename:join(quorate_ct:top(), "_build/upgrade/1a699bf0/quorate/ebin")},
+a_cluster_of_0_4(Config) ->
+    Release = #{ebin => upgrade_release:path("0.4", "ebin")},
     Old = start(Config, "app-old", Release, []),
     Foreign = start(Config, "foreign", Release, [{cluster, staging}]),
     Box = ct_nodes:create(Old, box),

@@ -196,7 +196,7 @@ workers_that_cannot_isolate(Config) ->
 
 an_older_worker(Config) ->
     [Member] = ?config(members, Config),
-    Ebin = filename:join(quorate_ct:top(), "_build/upgrade/previous/quorate/ebin"),
+    Ebin = upgrade_release:path("0.3", "ebin"),
     _ = attach(Config, quorate_ct:node(?config(context, Config), "older", #{ebin => Ebin}), []),
     Ask = fun(Function, Args) ->
                   quorate_ct:retry(Function, [no_quorum], fun() ->

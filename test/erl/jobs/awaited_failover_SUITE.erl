@@ -95,7 +95,7 @@ a_canary_stays_healthy(Config) ->
 
 %% A worker of 0.8.0 answers as for a request id, and keeps what this release has stored.
 an_old_worker(Config) ->
-    Ebin = #{ebin => upgrade_release:path("0c34c2ca", "ebin")},
+    Ebin = #{ebin => upgrade_release:path("0.8.0", "ebin")},
     [New, Old] = workers([node("new", Config),
                           quorate_ct:node(?config(context, Config), "old", Ebin)], Config),
     on(New, fun() ->

@@ -15,7 +15,7 @@ suite() ->
 all() ->
     [voters_are_replaced_under_writes, all_voters_leave_at_once, readiness_waits_once,
      a_spare_waits_for_the_standby, a_standby_without_space_is_not_ready,
-     a_new_voter_waits_for_its_replicas, a_cluster_of_1a699bf0_is_replaced].
+     a_new_voter_waits_for_its_replicas, a_cluster_of_0_4_is_replaced].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -106,9 +106,9 @@ a_new_voter_waits_for_its_replicas(Config) ->
                  [Row || #{name := Name} = Row <- Rows, Name =:= map_get(node, D)]).
 
 %% The old members have no time to hand over any state. Only the probe paces the deployment.
-a_cluster_of_1a699bf0_is_replaced(Config) ->
+a_cluster_of_0_4_is_replaced(Config) ->
     Context = ?config(context, Config),
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/1a699bf0/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.4", "priv/quorate"),
     Args = ["--replace-after-ms", "3000", "--replace-well-ms", "1000"],
     {Old, New, Worker} =
         cluster(Context, 1000, #{program => Program, args => ["--stop-timeout-ms", "100" | Args]}),

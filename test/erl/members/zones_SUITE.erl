@@ -189,7 +189,7 @@ a_standby_makes_room_for_the_third_zone(Config) ->
 
 an_old_member_prevents_swaps(Config) ->
     Context = ?config(context, Config),
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/571b85b3/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.5", "priv/quorate"),
     [#{node := Name, args := Args} = Upgraded | New] =
         plan(Context, "m", 3, [[] | in_zones("aabc")]),
     {Early, Late} = lists:split(3, [Upgraded#{program => Program} | New]),
@@ -275,7 +275,7 @@ a_label_alone_gives_a_note(Config) ->
 
 health_without_notes_is_printed(Config) ->
     Context = ?config(context, Config),
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/7aebba5e/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.6.0", "priv/quorate"),
     Planned = quorate_ct:member(Context, "q", lists:zip(["q"], quorate_ct:free_ports(1)), []),
     Member = quorate_ct:start_member(Context, Planned#{program => Program}),
     ?awaitMatch({0, <<"ok, as ", _/binary>>, <<>>}, cli(#{context => Context}, Member, ["health"])),

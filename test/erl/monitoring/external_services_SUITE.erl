@@ -173,7 +173,7 @@ web_identity(Config) ->
 
 key_of_the_previous_release(Config) ->
     Context = ?config(context, Config),
-    Previous = filename:join(quorate_ct:top(), "_build/upgrade/1a699bf0/quorate/priv/quorate"),
+    Previous = upgrade_release:path("0.4", "priv/quorate"),
     Voters = lists:zip(["old"], quorate_ct:free_ports(1)),
     Old = (quorate_ct:member(Context, "old", Voters, []))#{program => Previous},
     true = ct_backup:await_version(?config(client, Config),

@@ -134,7 +134,7 @@ without_the_flag_work_repeats(Config) ->
     ?assert(has(Refusal, "adopted without --hold-timers"), Refusal).
 
 a_member_of_the_last_release_prevents_a_hold(Config) ->
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/ee0a4273/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.7.0", "priv/quorate"),
     Old = start(Config, "old", [{daemon_path, Program}]),
     ok = call(Old, 1, {charge, path(Config, "")}),
     New = ct_database:start(Config, "new", [{postgres_failover, true}]),

@@ -79,7 +79,7 @@ a_rename_is_logged_once(Config) ->
 
 %% Its member has created the schema, stores no name, and keeps working.
 beside_the_last_release(Config) ->
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/1a699bf0/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.4", "priv/quorate"),
     Old = start(Config, "old", [{daemon_path, Program}, {cluster, shop}]),
     Box = fill(Old, before),
     New = start(Config, "new", [{cluster, blog}, ?ADOPTS]),

@@ -266,7 +266,7 @@ an_earlier_file_of_entries(Given) ->
 
 %% Its schema opens, and its member keeps working after this release has added to the schema.
 the_previous_release(Given) ->
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/571b85b3/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.5", "priv/quorate"),
     Config = [{members, [(member(Given))#{program => Program}]} | Given],
     start(0, Config),
     fill(1, 20, 0, Config),
@@ -287,7 +287,7 @@ the_previous_release(Given) ->
 %% working with the functions that this release has replaced.
 partitioned_tables(Given) ->
     _ = test_postgres:partition(ct_database:server(Given)),
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/7aebba5e/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.6.0", "priv/quorate"),
     Config = [{members, [(member(Given))#{program => Program}]} | Given],
     start(0, Config),
     #{args := Args} = Other = member(Config, "upgraded"),

@@ -18,7 +18,7 @@ all() ->
     [nobody_is_charged_twice, a_pending_cutoff_survives_a_takeover, accept_counts_its_losses,
      a_final_backup_and_a_merge_wait_for_the_hold, a_damaged_entry_is_a_lost_state,
      a_hold_ends_beside_a_damaged_record, nodes_of_0_8_0_prevent_the_hold,
-     a_held_job_goes_back_to_0_8_0, the_timers_of_a_tree_are_held].
+     a_held_job_goes_back_to_0_8_0, a_held_job_goes_back_to_0_9_0, the_timers_of_a_tree_are_held].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -96,9 +96,11 @@ the_timers_of_a_tree_are_held(Config) ->
     ?assertEqual([ok, ok], Ask(fun(Id) -> quorate_tree:resend(Id, all) end)),
     ?assertEqual([{ok, [charge]}, {ok, [charge]}], Ask(Log)).
 
-a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0070b665").
+a_pending_cutoff_survives_a_takeover(Config) -> hold_and_go_back(Config, "0.10.0").
 
-a_held_job_goes_back_to_0_8_0(Config) -> hold_and_go_back(Config, "0c34c2ca").
+a_held_job_goes_back_to_0_9_0(Config) -> hold_and_go_back(Config, "0.9.0").
+
+a_held_job_goes_back_to_0_8_0(Config) -> hold_and_go_back(Config, "0.8.0").
 
 %% The server has no timer until it starts, which is after a takeover. Its held job then goes
 %% back to an earlier release.
@@ -244,12 +246,12 @@ nodes_of_0_8_0_prevent_the_hold(Config) ->
          end || Args <- [["store", "accept"], ["store", "adopt", "--cluster", cluster(New)],
                          ["backup", "restore", path(Config, "backups"), "--prefix", "ct"]]]
     end,
-    Worker = boot_old(Config, "worker", "0c34c2ca"),
+    Worker = boot_old(Config, "worker", "0.8.0"),
     _ = ct_nodes:run_application(Worker, [{member, {existing, [ct_nodes:own_member(Name)]}}]),
     AreRefused(New),
     ok = quorate_ct:kill_node(Context, Worker),
     ?awaitMatch({error, not_suspect}, Accept()),
-    Old = ct_database:start(Config, "old", old_member("0c34c2ca")),
+    Old = ct_database:start(Config, "old", old_member("0.8.0")),
     ok = ct_nodes:connect([Old, New]),
     true = ct_nodes:await_one([Old, New]),
     ok = ct_nodes:await_member(Old, [New]),

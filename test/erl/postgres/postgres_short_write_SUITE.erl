@@ -16,7 +16,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [the_same_checks, a_write_waits_behind_a_fence, a_promotion_behind_a_pooler,
-     members_choose_the_path].
+     members_choose_the_path, a_member_of_0_10_0_runs_on_the_schema,
+     a_member_of_0_9_0_runs_on_the_schema].
 
 %% A member creates the schema and its cluster's row, and is then stopped.
 init_per_testcase(Case, Given) ->
@@ -91,31 +92,42 @@ a_promotion_behind_a_pooler(Config) ->
     end.
 
 members_choose_the_path(Config) ->
+    note_calls(Config),
+    IsShort = fun(Name, Before, Settings) -> is_short(Config, Name, Before, Settings) end,
+    %% The schema of 0.9.0, first for a role that may not update it.
+    Older = "DROP FUNCTION quorate.write_one; DROP TABLE quorate.short_write_support;"
+            "REVOKE CREATE ON SCHEMA quorate FROM quorate",
+    ?assertEqual(<<"f">>, IsShort(older, Older, [])),
+    ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
+    ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])).
+
+a_member_of_0_10_0_runs_on_the_schema(Config) ->
+    ?assertEqual(<<"t">>, is_short_in("0.10.0", Config)).
+
+a_member_of_0_9_0_runs_on_the_schema(Config) ->
+    ?assertEqual(<<"f">>, is_short_in("0.9.0", Config)).
+
+%% Helpers
+
+note_calls(Config) ->
     sql(Config, "UPDATE quorate.states SET birth = 0 WHERE id = 'old';"
                 "DELETE FROM quorate.states WHERE id = 'old';"
                 "CREATE TABLE public.calls (query text); GRANT ALL ON public.calls TO quorate;"
                 "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN "
                 " INSERT INTO public.calls VALUES (current_query()); RETURN NEW; END';"
                 "CREATE TRIGGER note AFTER UPDATE ON quorate.states "
-                " FOR EACH ROW EXECUTE FUNCTION note()"),
-    IsShort = fun(Name, Before, Settings) ->
-        sql(Config, ["TRUNCATE public.calls;", Before]),
-        Node = ct_nodes:run_application(?config(node, Config), Settings),
-        ok = ct_nodes:kept(Node, ct_database:fill(Node, Name)),
-        ok = ct_database:stop(Node),
-        sql(Config, "SELECT bool_or(query LIKE '%write_one%') FROM public.calls")
-    end,
-    %% The schema of 0.9.0, first for a role that may not update it.
-    Older = "DROP FUNCTION quorate.write_one; DROP TABLE quorate.short_write_support;"
-            "REVOKE CREATE ON SCHEMA quorate FROM quorate",
-    ?assertEqual(<<"f">>, IsShort(older, Older, [])),
-    ?assertEqual(<<"t">>, IsShort(updated, "GRANT CREATE ON SCHEMA quorate TO quorate", [])),
-    ?assertEqual(<<"f">>, IsShort(service, "", [{postgres_durability, service}])),
-    %% A member of 0.9.0 runs on the new schema.
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/0070b665/quorate/priv/quorate"),
-    ?assertEqual(<<"f">>, IsShort(released, "", [{daemon_path, Program}])).
+                " FOR EACH ROW EXECUTE FUNCTION note()").
 
-%% Helpers
+is_short_in(Release, Config) ->
+    note_calls(Config),
+    is_short(Config, released, "", [{daemon_path, upgrade_release:path(Release, "priv/quorate")}]).
+
+is_short(Config, Name, Before, Settings) ->
+    sql(Config, ["TRUNCATE public.calls;", Before]),
+    Node = ct_nodes:run_application(?config(node, Config), Settings),
+    ok = ct_nodes:kept(Node, ct_database:fill(Node, Name)),
+    ok = ct_database:stop(Node),
+    sql(Config, "SELECT bool_or(query LIKE '%write_one%') FROM public.calls").
 
 write(Config, Id, Expected) ->
     io_lib:format("SELECT quorate.write_one('{~s}', ~b, '{~s}', '{~b}', '{2}', '{~b}', '{6}', "

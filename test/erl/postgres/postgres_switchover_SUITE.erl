@@ -83,7 +83,7 @@ an_adoption_is_lost(Config) ->
     needs_an_operator(Config, Node, "commits are missing").
 
 a_member_of_0_8_0_proves_nothing(Config) ->
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/0c34c2ca/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.8.0", "priv/quorate"),
     [A, _] = two(Config, [{daemon_path, Program}]),
     ok = switch_over(Config),
     needs_an_operator(Config, A, "no proof that it has the commits of quorate-b").

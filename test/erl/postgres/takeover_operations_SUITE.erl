@@ -201,7 +201,7 @@ deleted_rows_stay_lost(Config) ->
                  [call(Node, Key, items) || Key <- [running, evicted, gone]]).
 
 the_last_release_in_between(Config) ->
-    Program = filename:join(quorate_ct:top(), "_build/upgrade/ee0a4273/quorate/priv/quorate"),
+    Program = upgrade_release:path("0.7.0", "priv/quorate"),
     Node = start(Config, [{daemon_path, Program}]),
     {ok, ok} = call(Node, key, {add, 1}),
     _ = backup(Config, Node),

@@ -110,7 +110,7 @@ embedded_members(Config) ->
 
 previous_worker(Context, Node) ->
     #{name := Member} = quorate_ct:call(Node, quorate, status, []),
-    Ebin = filename:join(quorate_ct:top(), "_build/upgrade/previous/quorate/ebin"),
+    Ebin = upgrade_release:path("0.3", "ebin"),
     quorate_ct:attach(quorate_ct:node(Context, "cleo", #{ebin => Ebin}), [#{node => Member}], #{}).
 
 %% The sandboxes sleep, so only the table in the database says that their states are dropped.
