@@ -598,6 +598,26 @@
           "The step stays saved after a rollback, so its rows would be lost.", \
           "The log of the worker names the step. Replace it and the "          \
           "transaction with `Quorate.Ecto.step/3`.")                           \
+    CHECK(saves_behind, MEMBER, NOTE, 0,                                       \
+          "Background saves on this worker have waited 3 s or more for their " \
+          "turn, so a crash would lose more changes.",                         \
+          "Only a few run at a time. Saved calls and final checkpoints "       \
+          "don't wait for a turn.",                                            \
+          "Add nodes or cores, or raise the `interval` of `checkpoint`.")      \
+    CHECK(restores_behind, MEMBER, NOTE, 0,                                    \
+          "Sandboxes have waited 3 s or more for their turn to start on this " \
+          "worker.",                                                           \
+          "Only a few are restored at a time, so that the worker keeps its "   \
+          "lease.",                                                            \
+          "Let them start before you stop another node. More nodes or cores "  \
+          "shorten the wait.")                                                 \
+    CHECK(stop_timeout_short, MEMBER, NOTE, 0,                                 \
+          "This worker probably has more sandboxes than it can save within "   \
+          "`stop_timeout`.",                                                   \
+          "A stop saves as many as it can, and logs the others, which lose "   \
+          "their changes since the last checkpoint.",                          \
+          "Raise `stop_timeout` and the platform's grace period, add nodes, "  \
+          "or drain the node before you stop it.")                             \
     CHECK(limits_paused, CLUSTER, NOTE, 0, "A limit for jobs is paused.",      \
           "Its jobs stay queued.",                                             \
           "Call `Quorate.Server.resume_limit/1` when they may run again.")     \

@@ -38,6 +38,10 @@ enum worker_problem_kind {
     PROBLEM_CHECKPOINTS_FAILING,
     PROBLEM_CHECKPOINTS_INCOMPLETE, /* children are omitted */
     PROBLEM_WORKERS_APART,
+    /* The `example` of these three is a duration. */
+    PROBLEM_SAVES_BEHIND,
+    PROBLEM_RESTORES_BEHIND,
+    PROBLEM_STOP_TIMEOUT_SHORT,
     WORKER_PROBLEM_KINDS,
 };
 
