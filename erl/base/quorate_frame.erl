@@ -36,6 +36,7 @@
                  | {outbox, outbox_request()}
                  | {time, quorate_clock:kind(), UnixMs :: integer()}
                  | {tree, crashed | call_failed | root_exited | {code_change_skipped, binary()}
+                          | {has_work, boolean()}
                           | {binary(), binary(), binary(), quorate_node_table:wake()}}
                  | {had_outage, quorate:epoch()} | {loading, boolean()}
                  | {jobs, is_stopping | may_begin | was_cut | has_failed}
@@ -151,6 +152,7 @@ is_message({tree, {NotCarried, SetAside, LeftOut, Wake}}, _) ->
         andalso (Wake =:= never orelse Wake =:= awake
                  orelse is_integer(Wake) andalso Wake > 0 andalso Wake < 1 bsl 62);
 is_message({tree, {code_change_skipped, Text}}, _) -> ?IS_NAME(Text);
+is_message({tree, {has_work, HasWork}}, _) -> is_boolean(HasWork);
 is_message({tree, Event}, _) -> lists:member(Event, [crashed, call_failed, root_exited]);
 is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);

@@ -44,7 +44,7 @@
 -export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, put_moving/2, is_moving/1, sandbox/1]).
 -export([urge_move/1, is_move_urgent/1, put_tree/2, tree/1, is_tree/1]).
--export([put_wake/2, wake/1, swap_idle/2]).
+-export([put_wake/2, wake/1, swap_idle/2, put_flag/3, flag/2]).
 
 -export_type([wake/0]).
 -export([cluster/0, put_cluster/1, has_outboxes/0, has_long_chains/0, put_support/1]).
@@ -86,6 +86,8 @@
 -define(WAKE, 9).
 -define(IDLE, 10).
 -define(SAVED_AT, 11).
+-define(IS_DURABLE, 12).
+-define(HAS_WORK, 13).
 -define(ALARM_UNKNOWN, -1).
 -define(ALARM_NEVER, -2).
 
@@ -258,11 +260,9 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(11, [{signed, true}]),
-    ok = case lookup({id, Id}) of
-             [{_, _, Leader, _, Old}] -> atomics:put(Counters, ?TREE, atomics:get(Old, ?TREE));
-             _ -> ok
-         end,
+    Counters = atomics:new(13, [{signed, true}]),
+    _ = [atomics:put(Counters, Index, atomics:get(Old, Index))
+         || {_, _, Of, _, Old} <- lookup({id, Id}), Of =:= Leader, Index <- [?TREE, ?IS_DURABLE]],
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
                                {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
@@ -521,6 +521,25 @@ swap_idle(Id, IsIdle) ->
         {ok, Counters} -> atomics:exchange(Counters, ?IDLE, 0) =:= 1;
         error -> false
     end.
+
+%% @doc Sets whether a tree is durable, or whether its final snapshot has found running work.
+-spec put_flag(quorate:id(), is_durable | has_work, boolean()) -> ok.
+put_flag(Id, Flag, IsSet) ->
+    case counters(Id) of
+        {ok, Counters} when IsSet -> atomics:put(Counters, flag_index(Flag), 1);
+        {ok, Counters} -> atomics:put(Counters, flag_index(Flag), 0);
+        error -> ok
+    end.
+
+-spec flag(quorate:id(), is_durable | has_work) -> boolean().
+flag(Id, Flag) ->
+    case counters(Id) of
+        {ok, Counters} -> atomics:get(Counters, flag_index(Flag)) =:= 1;
+        error -> false
+    end.
+
+flag_index(is_durable) -> ?IS_DURABLE;
+flag_index(has_work) -> ?HAS_WORK.
 
 -spec tree(quorate:any_id()) -> tree() | none.
 tree(Id) ->

@@ -14,7 +14,7 @@
 
 -type host() :: {worker | inside, quorate:id()} | none.
 -type event() :: crashed | call_failed | root_exited | {code_change_skipped, binary()}
-               | quorate_tree_report:summary().
+               | {has_work, boolean()} | quorate_tree_report:summary().
 
 -spec new(quorate:id()) -> host().
 new(Id) ->
@@ -88,6 +88,8 @@ note(Id, call_failed) ->
     quorate_deployment_table:count(Id, failed_calls);
 note(Id, {code_change_skipped, Text}) ->
     finding(Id, skipped, Text);
+note(Id, {has_work, HasWork}) ->
+    quorate_node_table:put_flag(Id, has_work, HasWork);
 note(Id, root_exited) ->
     quorate_node_table:put_tree(Id, root_exited);
 note(Id, {NotCarried, SetAside, LeftOut, Wake}) ->
@@ -106,6 +108,8 @@ reply(_, {error, {ended, Reason}}, {worker, _}) ->
     {?TAG, {error, {ended, quorate_reason:short(Reason)}}};
 reply(_, {error, Reason} = Error, {inside, _}) ->
     {?TAG, Error, {error, error_as_text(Reason)}};
+reply(work, {ok, Work}, {inside, _}) ->
+    {?TAG, {ok, lists:map(fun quorate_inside:text/1, Work)}};
 reply(info, {ok, Info} = Result, {inside, _}) ->
     {?TAG, Result, {ok, maps:map(fun(_, Rows) -> rows_as_text(Rows) end, Info)}};
 reply(_, Result, _) ->
