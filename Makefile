@@ -40,6 +40,7 @@ Variables
   LTO=no          links quickly; the program is a fifth slower
   SAN=1           address and undefined-behaviour sanitizers, own objects
   DEBUG=1         full debug information, for gdb; by default only line numbers
+  CC_LAUNCHER=ccache  runs the C compiler through that command
   DEPS=no         installs no packages
   WERROR=yes      takes warnings for errors, as tests and checks do
   V=1             shows the commands
@@ -163,7 +164,7 @@ LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm -ldl
 progress = $(eval COMPILED += $@)$(if $(filter %00 %50,0$(words \
     $(COMPILED))),$(info quorate: compiled $(words $(COMPILED)) files of C, \
     of $(words $(SOURCES))))
-compile = $(Q)$(CC) $(CPPFLAGS) $(DEFINES) $1 $(CFLAGS) \
+compile = $(Q)$(CC_LAUNCHER) $(CC) $(CPPFLAGS) $(DEFINES) $1 $(CFLAGS) \
     $(if $(filter yes,$(WERROR)),-Werror) -MMD -MP -c -o $@ $<
 archive = $(Q)rm -f $@; $(AR) rcs $@ $(filter %.o,$^)
 link = $(Q)$(CC) $(CFLAGS) $(WHOLE_$(MODE)) $(LDFLAGS) $1 -o $@ \

@@ -8,6 +8,7 @@ cd "$(dirname "$0")/../.."
 here=$PWD/test/check
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+export CHECK_CACHE=$work/cache
 passed=0
 failed=0
 

@@ -1,9 +1,10 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # clang-tidy (.clang-tidy) over all of c_src. A file that has passed is not
-# looked at again until it, a header of it, or the rules change.
+# looked at again, in any clone, until it, a header of it, or the rules change.
 #   tidy.sh            without clang's static analyzer, which takes two thirds of the time
 #   tidy.sh analyzer   all checks
+. "$(dirname "$0")/../cache/common.sh"
 . "$(dirname "$0")/common.sh"
 
 # The start of clang-tidy takes a third of the time for one file. The analyzer still gets a process
@@ -14,8 +15,9 @@ analyzer) export CHECKS='' BATCH=1 ;;
 *) echo "usage: $0 [analyzer]" >&2 && exit 64 ;;
 esac
 export ERL_INCLUDE=${ERL_ROOT:-/usr/lib/erlang}/usr/include
-export CACHE=_build/tidy
-mkdir -p "$CACHE"
+# shellcheck disable=SC2154 # from cache/common.sh
+export CACHE=$cache/tidy OUTPUT=_build/tidy
+mkdir -p "$CACHE" "$OUTPUT"
 # States that the analyzer looks at in a function. The default, 225,000, takes
 # six times as long for a few large functions.
 export STATES_MAX=50000
@@ -24,8 +26,9 @@ export STATES_MAX=50000
 COMMON_KEY=$({
     echo "$CHECKS"
     cat .clang-tidy test/check/tidy.sh
+    find c_src -name .clang-tidy -print -exec cat {} +
     clang-tidy --version
-    find /usr/include /usr/share/include "$ERL_INCLUDE/" -printf '%p %s %T@\n' 2>&1 || true
+    system_headers_key
 } | sha256sum)
 export COMMON_KEY
 
@@ -63,7 +66,7 @@ tidy_files() {
         fi
     done
     [ ${#changed[@]} -gt 0 ] || return 0
-    log=${marks[0]}.log
+    log=$OUTPUT/${marks[0]##*/}.log
     if clang-tidy --quiet --checks="$CHECKS" "${analyzer[@]}" "${changed[@]}" -- "${flags[@]}" \
         >"$log" 2>"$log.err"; then
         touch "${marks[@]}"
