@@ -58,7 +58,8 @@ Measuring
 Releasing
   make check-release  `make check`, what test-all adds to `make test`, cppcheck, gcc's
                   analyzer, each long series once, and dist-test, from a new seed; it
-                  continues after an interruption; KEEP_PASSED=1: also after a commit
+                  continues after an interruption; KEEP_PASSED=1: also after a commit;
+                  MUTATIONS=all: also those of files that are as in the last release
   make dist-test  tests the programs, and installs them on a Debian without a
                   compiler; takes root
   make packages-test  projects that depend on Quorate, its package and its service,
@@ -296,13 +297,13 @@ check: deps-check all erl
 	$(Q)$(runner) $@ check
 .PHONY: check-release models
 # What has passed counts until a file changes, unless KEEP_PASSED=1.
-sources_sum = $(shell git ls-files -z --cached --others --exclude-standard | \
+sources_sum = $(shell git ls-files -z --cached --others --exclude-standard ':!test/runner/times' | \
     LC_ALL=C sort -z | xargs -0 cat 2>/dev/null | cksum | tr ' ' -)
 # Several jobs link against this archive, and must not build it at the same time.
 check-release: $(TESTED) $B/libquorate_shell.a
 	$(Q)test/runner/seeded '_build/check-release/$(sources_sum)' \
-	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 $(runner) $@ \
-	    medium long check release
+	    env QUORATE_REQUIRE_NETNS=1 QUORATE_REQUIRE_OTP27=1 TIMES=$(or $(TIMES),write) \
+	    MUTATIONS=$(or $(MUTATIONS),changed) $(runner) $@ medium long check release
 models: deps-models
 	$(Q)ONLY=$(or $(ONLY),models) $(runner) $@ check release
 demo chaos: $(if $(filter postgres,$(STORE))$(FAILOVER),deps-postgres)

@@ -38,6 +38,10 @@ run_test() {
         "$top/test/chaos/run" && touch passed
 }
 
+files_of() {
+    echo "test/chaos/(agent/|[^/]*$)|examples/agent/"
+}
+
 has_failed() {
     grep -q "VIOLATION: ${1%/*}: .*$2" log
 }

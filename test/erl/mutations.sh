@@ -16,8 +16,7 @@ prepare() {
     cp -a "$top/_build/prod" _build
     [ ! -d "$top/_build/test" ] || cp -a "$top/_build/test" _build
     # The copy has no history from which a suite's earlier release could be built.
-    "$top/test/compat/upgrade/build" 0.5
-    "$top/test/compat/upgrade/build" 0.6.0
+    for release in 0.5 0.6.0 0.10.0; do "$top/test/compat/upgrade/build" $release; done
     ln -s "$top"/_build/{c,upgrade} _build
     export QUORATE_PROGRAM=$copy/priv/quorate QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin
 }
@@ -39,6 +38,10 @@ run_test() {
 
     if grep -q ct_trees.hrl test/erl/*/"$1.erl"; then tiers=(test); fi
     build_application && build_program && SUITE=$1 CASE=$2 test/runner/run mutation "${tiers[@]}"
+}
+
+files_of() {
+    echo "test/erl/.*/$1.erl"
 }
 
 has_failed() {

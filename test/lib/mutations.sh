@@ -4,10 +4,12 @@
 # a test fails which passes without it. The script that reads this file defines
 #   prepare                 fills the copy, which is the current directory
 #   has_case TEST CASE      whether the sources have that case
+#   files_of TEST           prints a pattern for the paths of its sources
 #   run_test TEST CASE      runs it in the copy; fails if that can't be done.
 #                           $mutant is the changed file, or empty
 #   has_failed TEST CASE    whether `log`, its output, says that the case failed
 # ONLY="name name" tries only these. DRY=1 runs no test (test/check/mutations.sh).
+. test/lib/mutation_choice.sh
 top=$PWD
 only=${ONLY:-}
 copy=$(mktemp -d)
@@ -45,6 +47,7 @@ try() {
     if [ -n "$only" ] && [[ " $only " != *" $1 "* ]]; then
         return
     fi
+    is_chosen "$1" "$2" "$(files_of "$4")" || return 0
     if [ "${DRY:-}" != 1 ] && [ -z "$is_prepared" ]; then
         prepare
         is_prepared=1

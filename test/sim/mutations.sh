@@ -47,6 +47,12 @@ if [ "${DRY:-}" = 1 ]; then
     exit "$failed"
 fi
 
+# These faults are switches in the sources of one program, so they run together or not at all.
+. test/lib/mutation_choice.sh
+mapfile -t mutated < <(grep -rlE 'IS_MUTATED|_is_mutated' c_src)
+is_chosen raft-mutations "${mutated[@]}" 'test/sim/(program/|system/|[^/]*\.(c|h|sh)$)' \
+    test/unit/store/state/ || exit 0
+
 build=${1:-$(mktemp -d)}
 mkdir -p "$build"
 program=$build/raft_mutations

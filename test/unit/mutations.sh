@@ -18,6 +18,10 @@ has_case() {
     grep -q "^static void $2" "$top/test/unit/$1.c"
 }
 
+files_of() {
+    echo "test/unit/$1.c"
+}
+
 run_test() {
     local program=_build/c/plain/test/unit/$1
 

@@ -35,6 +35,10 @@ run_test() {
             QUORATE_EBIN=$copy/_build/prod/lib/quorate/ebin test/chaos/deploy/run
 }
 
+files_of() {
+    echo test/chaos/deploy/
+}
+
 has_failed() {
     grep -q VIOLATION log
 }

@@ -7,6 +7,7 @@
 #   DRY=1                             only checks that each mutation still applies
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
+. test/lib/mutation_choice.sh
 compiler=${1:-}
 libraries=${2:-}
 seeds=${SEEDS:-5000}
@@ -21,6 +22,7 @@ try() {
     if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $1 "* ]]; then
         return
     fi
+    is_chosen "$1" "c_src/$2" 'test/sim/eviction/.*\.[ch]$' || return 0
     source=$(<"c_src/$2")
     printf '%s\n' "${source/"$3"/"$4"}" >"$copy/mutant.c"
     # shellcheck disable=SC2086
