@@ -11,7 +11,7 @@ permissions:
 
 jobs:
   ci:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
       image: debian:12
@@ -19,15 +19,23 @@ jobs:
       options: --privileged --init
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           # The tests of upgrades build earlier versions.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       # For the newer releases of Erlang and Elixir that the tests install from conda-forge.
       - run: apt-get install -y --no-install-recommends bzip2 curl
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v2.0.5
         with:
+          micromamba-version: 2.1.1-0
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: .ci/run
+      - if: failure()
+        run: tar -czf logs.tgz _build/test-logs
+      - if: failure()
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4
+        with:
+          name: logs
+          path: logs.tgz

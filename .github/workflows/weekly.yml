@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         kind: [series, simulators, mutations, models, erlang, upgrade, packages]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:
       image: debian:12
@@ -26,19 +26,19 @@ jobs:
       options: --privileged --init
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           # Some mutations are found beside an earlier version.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
-      - run: make check-release ONLY=${{ matrix.kind }}
+      - run: make check-release MUTATIONS=all ONLY=${{ matrix.kind }}
         env:
           SEED: ${{ inputs.seed }}
           QUORATE_REQUIRE_NETNS: '1'
       - if: failure()
         run: tar -czf logs.tgz _build/test-logs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4
         with:
           name: logs-${{ matrix.kind }}
           path: logs.tgz

@@ -6,9 +6,6 @@
 
 -export([main/1, purposes/1]).
 
-%% Lines shown of the log of a failed job.
--define(TAIL, 60).
-
 -spec main([string()]) -> no_return().
 main([Title | Tiers]) ->
     ok = io:setopts([{encoding, unicode}]),
@@ -76,21 +73,9 @@ report(#{job := #{name := Name}, wall := Wall, cpu := Cpu} = Result) ->
               end,
     io:put_chars([io_lib:format("~-7s ~6.1f s ~6.1f cpu ~5b passed  ~ts~n",
                                 [Verdict, Wall, Cpu, Passed, Name]),
-                  lines("    failed: ", Failed), lines("    too slow: ", Slow), log(Result)]),
+                  lines("    failed: ", Failed), lines("    too slow: ", Slow),
+                  runner_logs:format(Result)]),
     Result.
-
-log(#{log := Log, failed := Failed}) ->
-    Lines = string:split(string:trim(runner_result:text(Log), trailing), "\n", all),
-    case {os:getenv("V", ""), Failed} of
-        {"", []} -> [];
-        {"", _} -> [[["    | ", Line, "\n"] || Line <- last(?TAIL, Lines)], "    log: ", Log, "\n"];
-        _ -> [[Line, "\n"] || Line <- Lines]
-    end;
-log(_) ->
-    [].
-
-last(Count, List) ->
-    lists:nthtail(max(0, length(List) - Count), List).
 
 summary(Title, First, Second) ->
     Failed = all(failed, First ++ Second) ++ all(slow, Second) ++ all(skipped, Second),

@@ -21,8 +21,8 @@
 -define(TIMES, "test/runner/times").
 %% Jobs that take fewer seconds are not recorded there.
 -define(SHORT, 2).
-%% Groups with these names run on another release of OTP, as jobs of the tier `long'.
--define(RELEASES, ["otp27", "otp29"]).
+%% Groups with these names run on another release of OTP, as jobs of these tiers.
+-define(RELEASES, #{"otp26" => release, "otp27" => long, "otp28" => release, "otp29" => long}).
 
 %% The jobs of these tiers, or those that ONLY, SUITE, CASE and FOLDERS name; with all that they
 %% need.
@@ -57,10 +57,16 @@ named(Word, Jobs) ->
     [Job || Job <- Jobs,
             lists:member(Word, maps:values(maps:with([name, kind, suite, subject], Job)))].
 
-mark(Names, Mark, Jobs) ->
+mark(Entries, Mark, Jobs) ->
+    Names = lists:uniq(lists:append([names(Entry, Jobs) || Entry <- Entries])),
     {Chosen, Others} = lists:partition(fun(#{name := Name}) -> lists:member(Name, Names) end, Jobs),
     {unknown_jobs, []} = {unknown_jobs, Names -- [Name || #{name := Name} <- Chosen]},
     [maps:merge(Job, Mark) || Job <- Chosen] ++ Others.
+
+names({Subject, Group}, Jobs) ->
+    [_ | _] = [Name || #{name := Name} <- named(Subject, Jobs), lists:suffix(":" ++ Group, Name)];
+names(Name, _) ->
+    [Name].
 
 in_tiers(Tiers, Jobs) ->
     [Job || #{tier := Tier} = Job <- Jobs,
@@ -154,7 +160,8 @@ merge(Common, Own) ->
 suite(Source, #{suite := Suite} = Job) ->
     {ok, Text} = file:read_file(Source),
     Has = fun(Pattern) -> string:find(Text, Pattern) =/= nomatch end,
-    Releases = [R || R <- ?RELEASES, Has(["{group, ", R, "}"]) orelse Has("ct_trees.hrl")],
+    Releases = [R || R <- maps:keys(?RELEASES),
+                     Has(["{group, ", R, "}"]) orelse Has("ct_trees.hrl")],
     [Long, Default, Postgres, Partitioned] =
         [[atom_to_list(Name) || Name <- maps:get(Key, Job, [])]
          || Key <- [long, default_timeouts, postgres, partitioned]],
@@ -178,7 +185,7 @@ suite(Source, #{suite := Suite} = Job) ->
         ++ Only(Partitioned, ":partitioned",
                 #{kind => "partitioned", tier => long,
                   part => [list(only, Partitioned), "store=postgres", "partitioned=1"]})
-        ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],
+        ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => map_get(R, ?RELEASES), needs => [R],
                          part => [list(only, [R])]}) || R <- Releases].
 
 list(Key, Names) ->
@@ -200,7 +207,10 @@ read_times() ->
     maps:from_list([{Name, #{wall => Wall, cpu => Cpu}} || {Name, Wall, Cpu} <- Rows]).
 
 -spec write_times([runner_result:result()]) -> ok.
-write_times(Results) ->
+write_times(All) ->
+    %% A job that was skipped says nothing about its time.
+    Results = [Result || #{passed := Passed, skipped := Skipped} = Result <- All,
+                         Passed > 0 orelse Skipped =:= []],
     Measured = [{Name, #{wall => max(0.1, Wall), cpu => Cpu}}
                 || #{job := #{name := Name, counts := Counts}, wall := Wall, cpu := Cpu,
                      failed := []} <- Results, Counts =/= cmocka orelse Wall >= ?SHORT],

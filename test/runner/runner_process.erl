@@ -78,7 +78,8 @@ run(_, #{pauses := [_ | _], unshare := none}) ->
 run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     #{tmp := Base, logs := Logs, seed := Seed} = Host,
     Log = filename:join(Logs, re:replace(Name, "[/: ]", ".", [global, {return, list}]) ++ ".log"),
-    _ = [file:del_dir_r(Old) || Old <- [Log, Log ++ ".pauses", filename:rootname(Log)]],
+    _ = [file:del_dir_r(filename:rootname(Log) ++ Ending)
+         || Ending <- ["", ".log", ".log.pauses", ".nodes"]],
     Tmp = filename:join(Base, integer_to_list(erlang:unique_integer([positive, monotonic]))),
     ok = file:make_dir(Tmp),
     ok = file:change_mode(Tmp, 8#1777),
@@ -88,6 +89,8 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
            | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]]
           ++ [{"QUORATE_SLEEPING_MAX", "0"} || os:getenv("EVICT") =:= "1"]
           ++ timeouts(Job) ++ [{"JOB_TMPFS", "1"} || #{disk := memory} <- [Job]]
+          %% A test that compiles does so as a user would.
+          ++ [{"CC_LAUNCHER", false} || map_get(counts, Job) =/= nothing]
           ++ pauses(Job, Host, Tmp),
     Start = erlang:monotonic_time(millisecond),
     Port = open_port({spawn_executable, filename:absname("test/runner/job")},

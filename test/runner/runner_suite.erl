@@ -6,7 +6,8 @@
 -behaviour(gen_event).
 
 -export([main/1, results/1]).
--export([init/2, post_groups/2, post_all/3, pre_init_per_testcase/4, post_end_per_testcase/5]).
+-export([init/2, post_groups/2, post_all/3, pre_init_per_testcase/4, pre_end_per_testcase/4,
+         post_end_per_testcase/5]).
 -export([init/1, handle_event/2, handle_call/2]).
 
 -type verdict() :: passed | failed | skipped | slow.
@@ -36,7 +37,13 @@ main([Suite | Words]) ->
                              {logopts, [no_src]}, {ct_hooks, [?MODULE]},
                              {multiply_timetraps, ?CROWDING},
                              {event_handler, {?MODULE, [file(Log)]}}]),
+    %% A setup that fails leaves its nodes behind.
+    _ = [keep_logs('end') || lists:keymember(failed, 1, results(Log))],
     halt(0).
+
+keep_logs(Label) ->
+    _ = os:cmd(lists:concat(["timeout -k 1 20 \"$QUORATE_TOP/test/runner/keep_logs\" ", Label])),
+    ok.
 
 -spec results(file:filename()) -> [{verdict(), Case :: string(), Why :: string()}].
 results(Log) ->
@@ -105,6 +112,12 @@ not_for_store(Suite, Store) ->
         true -> Suite:not_in_postgres();
         false -> #{}
     end.
+
+%% Before the cleanup deletes the logs, or later cases bury their last lines.
+-spec pre_end_per_testcase(module(), atom(), [tuple()], []) -> {[tuple()], []}.
+pre_end_per_testcase(_, Case, Config, State) ->
+    _ = [keep_logs(Case) || {tc_status, {failed, _}} <- Config],
+    {Config, State}.
 
 -spec post_end_per_testcase(module(), atom(), term(), term(), []) -> {term(), []}.
 post_end_per_testcase(_, _, Config, Return, State) ->

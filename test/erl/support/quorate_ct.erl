@@ -131,7 +131,7 @@ release(Context, Release) ->
             end
     end.
 
-%% For init_per_group/2 of the groups otp25 (this release), otp27 and otp29: how
+%% For init_per_group/2 of the groups otp25 (this release) to otp29: how
 %% their nodes are started is under `options'.
 -spec in_release(atom(), [tuple()]) -> [tuple()] | {skip, string()}.
 in_release(otp25, Config) ->
@@ -304,12 +304,18 @@ node(#{keeper := Keeper, work := Work, env := Env, cookie := Own} = Context, Nam
 %% Standard error, where also its embedded member writes, goes to NAME.log.
 program_of(Options) ->
     Program = case Options of
-                  #{root := Root} -> [os:find_executable("chroot"), Root, "/usr/bin/erl"];
+                  #{root := Root} -> erl_in(Root);
                   #{netns := Ns} ->
                       [os:find_executable("ip"), "netns", "exec", Ns, os:find_executable("erl")];
                   _ -> maps:get(prefix, Options, []) ++ [os:find_executable("erl")]
               end,
     #{exec => {"/bin/sh", ["-c", "exec \"$0\" \"$@\" 2>>\"$CT_LOG\"" | Program]}}.
+
+erl_in(Root) ->
+    case filelib:is_dir(filename:join(Root, "conda-meta")) of
+        true -> [filename:join(Root, "bin/erl")];
+        false -> [os:find_executable("chroot"), Root, "/usr/bin/erl"]
+    end.
 
 paths(#{root := _}) ->
     [];

@@ -6,7 +6,7 @@ suite() -> [{timetrap, {seconds, 60}}].
 
 all() -> [{group, Release} || {Release, _, _} <- groups()].
 
-groups() -> [{Release, [], cases()} || Release <- [otp25, otp27, otp29]].
+groups() -> [{Release, [], cases()} || Release <- [otp25, otp26, otp27, otp28, otp29]].
 
 init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
 

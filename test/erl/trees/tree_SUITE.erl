@@ -12,7 +12,7 @@
 
 suite() -> [{timetrap, {seconds, 60}}].
 
-all() -> [{group, otp25}, {group, otp27}, {group, otp29}].
+all() -> [{group, otp25}, {group, otp26}, {group, otp27}, {group, otp28}, {group, otp29}].
 
 groups() ->
     Cases = [a_single_server, dynamic_children, many_dynamic_children, children_of_init_start_once,
@@ -22,7 +22,7 @@ groups() ->
              fresh_keep_and_adapters, state_machines, a_restarted_child_gets_its_state,
              restarts_that_fail_at_first, a_crash_discards_nothing, an_idle_tree_is_left_alone,
              durable_timers, changed_internals_fail_the_start],
-    [{Release, [], Cases} || Release <- [otp25, otp27, otp29]].
+    [{Release, [], Cases} || Release <- [otp25, otp26, otp27, otp28, otp29]].
 
 init_per_suite(Config) -> [{context, quorate_ct:start(?MODULE)} | Config].
 

@@ -19,10 +19,11 @@
 
 suite() -> [{timetrap, {seconds, 180}}].
 
-all() -> [{group, workers}, {group, holds}, {group, takeovers}].
+all() -> [{group, workers}, {group, restores}, {group, holds}, {group, takeovers}].
 
 groups() ->
-    [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree, backups]},
+    [{workers, [], [moves_and_drains, an_evicted_tree_wakes, an_isolated_tree]},
+     {restores, [], [backups]},
      {holds, [], [restores_hold_overdue_timers]},
      {takeovers, [], [a_takeover]}].
 
