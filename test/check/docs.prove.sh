@@ -109,6 +109,8 @@ refuses 'limits: the sources do not have: ETF_DEEP_MAX' \
 export PARTS=folders
 refuses 'folders of c_src: the documents do not have: raft 2' \
     docs/architecture.md '/^│ [0-9]/s,raft/,raft ,'
+refuses 'systems in c_src/README.md: the documents do not have: tracing' \
+    c_src/README.md '/^| `tracing`/d'
 refuses 'folders of c_src: the documents do not have: io 5' \
     c_src/layers.txt 's,^io  *4,io 5,'
 refuses 'folders of test: the documents do not have: test/sim' \

@@ -287,6 +287,9 @@ check_folders() {
                 }
             }' $architecture)"
 
+    same "systems in c_src/README.md" "$(table '| module by `rpc`' | cut -d , -f 1)" \
+        "$(table '| system | entry' | cut -f 1 | tr -d '*')"
+
     same "folders of test" \
         "$(find test -mindepth 1 -maxdepth 1 -type d)" \
         "$(grep -h -o -E '`test/[a-z0-9]+/?`' test/README.md | tr -d '`' | sed 's,/$,,')"
