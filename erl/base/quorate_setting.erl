@@ -73,6 +73,7 @@ kind(stop_timeout) -> milliseconds;
 kind(adopt_after) -> milliseconds;
 kind(postgres_durability) -> {word, [server, service]};
 kind(state_store) -> {word, [members, postgres]};
+kind(local_keys) -> boolean;
 kind(lookups) -> {word, [memory, cluster]};
 kind(verify_name) -> {word, [strict, off]};
 kind(settings) -> settings;

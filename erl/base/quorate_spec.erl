@@ -18,6 +18,7 @@
                    shutdown := brutal_kill | timeout(),
                    type := worker | supervisor,
                    is_untyped => true,
+                   quorate_creator => binary(), % see quorate_first_start
                    needs_isolation => true}.
 %% `unless_stopped' is the default of a process tree. Its supervisor exits with `shutdown'
 %% when it gives up. For a `transient' child that would be a normal end, which deletes the
@@ -48,9 +49,10 @@ parse(#{start := Start} = Map) ->
                   true -> #{};
                   false -> #{is_untyped => true}
               end,
-    check(Untyped#{start => Start, type => Type,
-                   restart => maps:get(restart, Map, restart(Type)),
-                   shutdown => maps:get(shutdown, Map, shutdown(Type))});
+    Marks = maps:merge(Untyped, maps:with([quorate_creator], Map)),
+    check(Marks#{start => Start, type => Type,
+                 restart => maps:get(restart, Map, restart(Type)),
+                 shutdown => maps:get(shutdown, Map, shutdown(Type))});
 parse({_, Start, Restart, Shutdown, Type, _}) ->
     check(#{start => Start, type => Type, restart => Restart,
             shutdown => Shutdown});

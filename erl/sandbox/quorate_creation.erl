@@ -181,6 +181,7 @@ request(Function, Id, Spec, #{isolation := false} = Options) ->
 request(Function, Id, Spec, #{tree := false} = Options) ->
     request(Function, Id, Spec, maps:remove(tree, Options));
 request(Function, Id, Spec, #{tree := _} = Given) ->
+    ok = quorate_test_trees:starting(Id),
     Options = maps:merge(#{checkpoint => #{}},
                          maps:remove(tree, quorate_tree_spec:with_implied(Given))),
     case tree(Spec, Given) of

@@ -21,13 +21,14 @@
 
 -spec register_name(quorate_tree:name(), pid()) -> yes | no.
 register_name(Given, Pid) ->
-    case parse(Given) of
-        {own, Name} ->
+    {Place, Name} = parse(Given),
+    case Place =:= own orelse quorate_tree_local_keys:may_register() of
+        true ->
             quorate_tree_name_table:register(Name, Pid);
-        {{other, _}, _} ->
+        false ->
             error({outside_its_tree, Given,
                    <<"start the process with quorate:ensure_sandbox/3 and the option tree, "
-                     "under the id that is in its name">>})
+                     "under the id that is in its name; in tests, set local_keys to true">>})
     end.
 
 -spec unregister_name(quorate_tree:name()) -> ok.
@@ -143,9 +144,15 @@ cast(Tree, Child, Request) ->
 
 parse({AnyId, Key}) ->
     {Place, Id} = parse_id(AnyId),
-    {Place, {Id, Key}};
+    unless_local({Place, {Id, Key}});
 parse(AnyId) ->
-    parse_id(AnyId).
+    unless_local(parse_id(AnyId)).
+
+unless_local({Place, Name}) ->
+    case quorate_tree_local_keys:holder({name, Name}) of
+        none -> {Place, Name};
+        _ -> {own, Name}
+    end.
 
 parse_id(AnyId) ->
     case {id(AnyId), surroundings()} of

@@ -1,0 +1,92 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Remembers which ExUnit test has started a tree. Mocks and database sandboxes find their test
+%% through `$callers', which each process of the tree needs again after each start. The rows stay
+%% until Quorate stops, and there are none without ExUnit.
+-module(quorate_test_trees).
+
+-export([new/0, starting/1, inherit/0, created_in/1, crash/1]).
+
+-spec new() -> ok.
+new() ->
+    ?MODULE = ets:new(?MODULE, [named_table, public]),
+    ok.
+
+%% @doc Before the calling process creates a tree, or finds that it exists.
+-spec starting(quorate:any_id()) -> ok.
+starting(AnyId) ->
+    case is_testing() andalso quorate_node_table:id(AnyId) of
+        {ok, Id} -> remember(Id, quorate_client:sandbox(Id, #{}) =:= {error, not_found});
+        _ -> ok
+    end.
+
+%% @doc In a process of a tree, before it gets its state.
+-spec inherit() -> ok.
+inherit() ->
+    case is_testing() andalso {get('$callers'), own_tree()} of
+        {undefined, {[_ | _] = Callers, _}} -> _ = put('$callers', Callers), ok;
+        _ -> ok
+    end.
+
+%% @doc Returns the trees that a test of Quorate.Case has created, and those that they have created.
+-spec created_in(Scope :: binary()) -> [quorate:id()].
+created_in(Scope) ->
+    [Id || is_testing(), [Id] <- ets:match(?MODULE, {'$1', '_', Scope})].
+
+%% @doc Kills a tree as the loss of its node would. Its processes are suspended first, so that none
+%% runs `terminate'.
+-spec crash(Wrapper :: pid()) -> ok.
+crash(Wrapper) ->
+    Pids = linked_below(Wrapper),
+    lists:foreach(fun suspend/1, Pids),
+    lists:foreach(fun(Pid) -> exit(Pid, kill) end, Pids).
+
+%% Internals
+
+linked_below(Pid) ->
+    Links = case process_info(Pid, links) of
+                {_, Linked} -> lists:filter(fun is_alive/1, Linked);
+                undefined -> []
+            end,
+    [Pid | [Each || Link <- Links, process_info(Link, parent) =:= {parent, Pid},
+                    Each <- linked_below(Link)]].
+
+suspend(Pid) ->
+    try erlang:suspend_process(Pid)
+    catch error:_ -> false % it has exited
+    end.
+
+is_testing() ->
+    whereis('Elixir.ExUnit.Server') =/= undefined andalso ets:whereis(?MODULE) =/= undefined.
+
+remember(Id, IsNew) ->
+    {Callers, Scope} = starter(),
+    {Earlier, CreatedIn} = row(Id),
+    Row = case {IsNew, lists:any(fun is_alive/1, Earlier)} of
+              {true, _} -> {Id, Callers, Scope};
+              {false, false} -> {Id, Callers, CreatedIn};
+              {false, true} -> {Id, Earlier, CreatedIn}
+          end,
+    true = ets:insert(?MODULE, Row),
+    ok.
+
+starter() ->
+    case {own_tree(), get('$callers')} of
+        {{[_ | _], _} = Inherited, _} -> Inherited;
+        {_, Callers} when is_list(Callers) -> {[self() | Callers], quorate_server_table:scope()};
+        _ -> {[self()], quorate_server_table:scope()}
+    end.
+
+own_tree() ->
+    case quorate_node_table:context(group_leader()) of
+        {ok, Id, _} -> row(Id);
+        error -> {[], <<>>}
+    end.
+
+row(Id) ->
+    case ets:lookup(?MODULE, Id) of
+        [{_, Callers, Scope}] -> {Callers, Scope};
+        [] -> {[], <<>>}
+    end.
+
+is_alive(Pid) -> is_pid(Pid) andalso node(Pid) =:= node() andalso is_process_alive(Pid).

@@ -1,0 +1,39 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The setting `local_keys', for tests: a process outside of all sandboxes may take a name or
+%% key of a tree. The processes of this node then find it in place of that tree.
+-module(quorate_tree_local_keys).
+
+-export([configure/1, may_register/0, holder/1]).
+
+%% @doc For a setting that isn't in the application's environment.
+-spec configure(boolean()) -> ok.
+configure(IsOn) -> persistent_term:put(?MODULE, IsOn).
+
+-spec may_register() -> boolean().
+may_register() -> is_on() andalso is_outside(self()).
+
+-spec holder(quorate_tree_relay_protocol:target()) -> pid() | none.
+holder(Target) ->
+    case is_on() andalso quorate_tree_relay_protocol:holder(Target) of
+        {Pid, _} ->
+            case is_outside(Pid) of
+                true -> Pid;
+                false -> none
+            end;
+        _ ->
+            none
+    end.
+
+%% Internals
+
+is_on() ->
+    not quorate_mode:is_release()
+        andalso (persistent_term:get(?MODULE, false)
+                 orelse application:get_env(quorate, local_keys) =:= {ok, true}).
+
+is_outside(Pid) ->
+    case process_info(Pid, group_leader) of
+        {_, Leader} -> quorate_node_table:context(Leader) =:= error;
+        undefined -> false
+    end.
