@@ -306,18 +306,16 @@ is_idle(_, _) ->
 
 %% Reading the links takes reductions of a process, so these are read afterwards.
 look_at_all(#watch{child = Child, sandbox = Sandbox}) ->
-    {group_leader, Leader} = process_info(self(), group_leader),
     maps:from_list([{Pid, Figures}
-                    || {Pid, own} <- maps:to_list(follow([Child], Leader, #{Sandbox => other})),
+                    || {Pid, own} <- maps:to_list(follow([Child], #{Sandbox => other})),
                        {_, _} = Figures <- [figures(Pid)]]).
 
-follow([], _, Seen) ->
+follow([], Seen) ->
     Seen;
-follow([Pid | More], Leader, Seen) when not is_pid(Pid); is_map_key(Pid, Seen);
-                                        node(Pid) =/= node() ->
-    follow(More, Leader, Seen);
-follow([Pid | More], Leader, Seen) ->
-    case process_info(Pid, [group_leader, links]) of
-        [{_, Leader}, {_, Links}] -> follow(Links ++ More, Leader, Seen#{Pid => own});
-        _ -> follow(More, Leader, Seen#{Pid => other})
+follow([Pid | More], Seen) when not is_pid(Pid); is_map_key(Pid, Seen); node(Pid) =/= node() ->
+    follow(More, Seen);
+follow([Pid | More], Seen) ->
+    case quorate_process_kind:own_links(Pid) of
+        {links, Links} -> follow(Links ++ More, Seen#{Pid => own});
+        undefined -> follow(More, Seen#{Pid => other})
     end.

@@ -83,9 +83,8 @@ follow([], _, _) ->
 follow([Pid | More], Set, Seen) when not is_pid(Pid); is_map_key(Pid, Seen); node(Pid) =/= node() ->
     follow(More, Set, Seen);
 follow([Pid | More], Set, Seen) ->
-    Leader = group_leader(),
-    case process_info(Pid, [group_leader, links]) of
-        [{_, Leader}, {_, Links}] ->
+    case quorate_process_kind:own_links(Pid) of
+        {links, Links} ->
             _ = quorate_process_kind:is_behaviour_now(Pid) andalso tell(Pid, Set),
             follow(Links ++ More, Set, Seen#{Pid => true});
         _ ->

@@ -6,6 +6,7 @@
 %% there. So the exports of that module decide, and otherwise the bottom of the call stack.
 -module(quorate_process_kind).
 
+-export([own_links/1]).
 -export([of_process/1, is_behaviour_now/1]).
 
 -export_type([kind/0]).
@@ -47,6 +48,15 @@ is_behaviour_now(Pid) ->
             end;
         Kind ->
             Kind =:= server
+    end.
+
+%% @doc Returns the links of a process of the caller's sandbox. Any other process isn't asked for
+%% them: a registry may be linked with all sandboxes of the node, and listing links doesn't yield.
+-spec own_links(pid()) -> {links, [pid() | port()]} | undefined.
+own_links(Pid) ->
+    case process_info(Pid, group_leader) =:= {group_leader, group_leader()} of
+        true -> process_info(Pid, links);
+        false -> undefined
     end.
 
 %% Internals
