@@ -320,7 +320,7 @@ from_node({timeout, Timer, tick}, #state{timer = Timer} = State) ->
 from_node({timeout, Timer, turn}, #state{turn_timer = Timer} = State) ->
     quorate_agent_starts:next_turn(State);
 from_node({sandbox, Sandbox, {started, Child}}, State) ->
-    quorate_agent_starts:started(Sandbox, Child, State);
+    quorate_agent_starts:started(Sandbox, Child, quorate_agent_lease:on_time(State));
 from_node({sleep, Id, Server, Otherwise}, State) ->
     quorate_agent_stops:sleep(Id, Server, Otherwise, quorate_agent_lease:on_time(State));
 from_node({sandbox, Sandbox, {stays_awake, Otherwise}}, State) ->

@@ -16,6 +16,10 @@
 %% sandboxes. On a node that stops, no job begins. If no callee would get a next owner, step 1 also
 %% waits for that work, as long as no final checkpoint and no handover needs the time.
 %%
+%% Stopping a sandbox costs more than saving it, and a kill can replace it. So while the handovers
+%% are too slow for the time that is left, sandboxes are only saved, and stay suspended until all
+%% others have had their turn.
+%%
 %% This runs in a process of its own, linked to the agent.
 -module(quorate_node_drain).
 
@@ -29,7 +33,7 @@
 -define(EARLY_COUNT, 32).
 -define(EARLY_MS, 500).
 -define(ASK_MS, 1000).
-%% While servers wait for their work, this many of those that have finished leave at each look.
+%% While servers wait for their work, this many of those that have finished leave at a time.
 -define(FINISHED_MAX, 128).
 -define(LOOK_MS, 50).
 
@@ -60,9 +64,10 @@ run(Agent, Entries, Limits) ->
     Agent ! {drain, self(), stop_accepting},
     Current = receive {accepts_none, All} -> All end,
     {Last, First} = busy(Current, Marks, deadlines([], Limits)),
-    ok = hand_over(First, Agent, IsHeld, Rest),
-    {Left, Leaving} = await_work(Last, [], Marks, deadlines(Last, Limits), Limits),
-    ok = hand_over(Left, Agent, IsHeld, quorate_pacer:rest(Limits)),
+    Saved = hand_over(First, length(Last), Agent, IsHeld, Rest),
+    {Left, Leaving} = await_work(Last, [], Marks, deadlines(Saved ++ Last, Limits), Limits),
+    SavedLast = hand_over(Left, 0, Agent, IsHeld, quorate_pacer:rest(Limits)),
+    _ = quorate_pacer:each(stop(leave), Saved ++ SavedLast, quorate_pacer:rest(Limits)),
     _ = quorate_pacer:each(fun(_, _) -> ok end, Leaving, quorate_pacer:rest(Limits)),
     ok.
 
@@ -70,9 +75,10 @@ run(Agent, Entries, Limits) ->
 
 %% A merge or a backup of the cluster waits for all nodes, so there jobs get no more than tasks.
 deadlines(Waiting, Limits) ->
-    TasksUntil = quorate_pacer:tasks_until(length(Waiting), Limits),
+    NeedMs = quorate_pacer:need_ms(Waiting),
+    TasksUntil = quorate_pacer:tasks_until(NeedMs, Limits),
     case quorate_leaving:is_announced() of
-        true -> {TasksUntil, quorate_pacer:jobs_until(length(Waiting), Limits)};
+        true -> {TasksUntil, quorate_pacer:jobs_until(NeedMs, Limits)};
         false -> {TasksUntil, TasksUntil}
     end.
 
@@ -89,35 +95,52 @@ busy(Entries, Marks, Deadlines) ->
 %% A server leaves when its own work has finished, since its next jobs wait for that. A handover
 %% that hangs must not delay the others, so none is awaited here. Returns the servers that have yet
 %% to be handed over, and those whose handover has begun.
-await_work(Entries, Leaving, Marks, Deadlines, Limits) ->
+await_work(Entries, Begun, Marks, Deadlines, Limits) ->
+    Leaving = [Entry || #{sandbox := Sandbox} = Entry <- Begun, is_process_alive(Sandbox)],
     case busy(Entries, Marks, Deadlines) of
         {[], Finished} ->
             {Finished, Leaving};
         {Busy, Finished} ->
-            {Now, Later} = lists:split(min(?FINISHED_MAX, length(Finished)), Finished),
+            Room = ?FINISHED_MAX - length(Leaving),
+            {Now, Later} = lists:split(min(Room, length(Finished)), Finished),
             Until = quorate_pacer:patience(100, quorate_pacer:rest(Limits)),
             _ = [quorate_sandbox:hand_over(Sandbox, leave, Until) || #{sandbox := Sandbox} <- Now],
             receive after ?LOOK_MS -> ok end,
             await_work(Later ++ Busy, Now ++ Leaving, Marks, Deadlines, Limits)
     end.
 
-hand_over(Entries, Agent, IsHeld, Limits) ->
+%% Returns the sandboxes that have only been saved. To suspend a tree takes a snapshot, so with too
+%% many trees step 3 would use up the time before the first write.
+hand_over(Entries, Later, Agent, IsHeld, Limits) ->
     Children = children(Entries),
+    Trees = [Entry || #{id := Id} = Entry <- Entries, quorate_node_table:is_tree(Id)],
     IsQuiesced = length(Children) > 1 andalso not IsHeld andalso is_last_worker()
+        andalso quorate_pacer:covers(Trees, Limits)
         andalso quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) =:= ok,
-    Purpose = case IsQuiesced of
-                  true -> quiesced;
-                  false -> leave
-              end,
-    HandOver = fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
-    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Entries, Limits), Limits),
-    ok.
+    if
+        IsQuiesced ->
+            _ = quorate_pacer:each(stop(quiesced), save_first(Agent, Entries, Limits), Limits),
+            [];
+        IsHeld ->
+            _ = quorate_pacer:each(stop(leave), Entries, Limits),
+            [];
+        true ->
+            Save = fun(Entry, Until) -> only_save(Entry, Agent, Until) end,
+            quorate_pacer:each_or_save({stop(leave), Save}, Entries, Later, Limits)
+    end.
 
-%% Stopping a sandbox costs more than saving it, and can be replaced by a kill if the time runs out.
+stop(Purpose) -> fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end.
+
+%% Callers wait for the next owner. A sandbox that has nothing to save keeps answering.
+only_save(#{id := Id, leader := Leader, sandbox := Sandbox}, Agent, Until) ->
+    ok = case quorate_node_table:is_unsaved(Id) of
+             true -> quorate_node_table:delete_child(Id, Leader);
+             false -> ok
+         end,
+    quorate_sandbox:hold(Sandbox, Agent, leave, Until).
+
 %% Returns the saved sandboxes last.
-save_first(leave, _, Entries, _) ->
-    Entries;
-save_first(quiesced, Agent, Entries, Limits) ->
+save_first(Agent, Entries, Limits) ->
     {Unsaved, Others} =
         lists:partition(fun(#{id := Id, mode := Mode, stopping := IsStopping}) ->
                                 Mode =:= strong andalso not IsStopping

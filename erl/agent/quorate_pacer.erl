@@ -13,11 +13,13 @@
 -module(quorate_pacer).
 
 -export([limits/1, patience/2, tasks_until/2, jobs_until/2, rest/1, each/3]).
+-export([each_or_save/4, need_ms/1, covers/2, summary/0]).
 
 -export_type([limits/0]).
 
 -opaque limits() :: {Since :: integer(), PatienceMs :: non_neg_integer(), Until :: integer()}.
 -type start() :: fun((Sandbox :: pid(), Until :: integer()) -> ok).
+-type save() :: fun((quorate_sandbox_table:entry(), Until :: integer()) -> ok).
 
 %% The time for one sandbox, unless half of the whole time is longer.
 -define(PATIENCE_MS, 11000).
@@ -27,8 +29,13 @@
 -define(ANSWER_MS, 100).
 %% The time for the tasks of servers, unless a fifth of the whole time is longer.
 -define(TASKS_MS, 5000).
-%% The wait for tasks leaves this time for handovers, and one more ms for each sandbox.
+%% The wait for tasks leaves this time for handovers, beyond what need_ms/1 expects.
 -define(HANDOVER_MS, 2000).
+%% An estimate for the handover of a small tree, of which only a part can use further cores.
+-define(SAVE_MS, 6).
+-define(CORES_MAX, 4).
+%% Of the time for all turns: after the first part their pace is known, and the last is a margin.
+-define(PARTS, 8).
 -define(WINDOW_MIN, 16).
 -define(WINDOW_MAX, 128).
 -define(LOOK_MS, 25).
@@ -38,6 +45,11 @@
 
 -record(pacer,
         {start :: start(),
+         save = none :: save() | none,
+         saved = [] :: [quorate_sandbox_table:entry()], % by that function
+         count :: non_neg_integer(), % of all sandboxes that have to stop in this time
+         begun = 0 :: non_neg_integer(),
+         since :: integer(),
          rest :: [quorate_sandbox_table:entry()],
          open = #{} :: #{pid() => reference()},
          window = #{} :: #{pid() => {quorate:id(), Since :: integer()}},
@@ -59,16 +71,39 @@ limits(Ms) ->
 patience(Percent, {Since, PatienceMs, _}) ->
     Since + PatienceMs * Percent div 100.
 
-%% @doc Returns how long tasks may run if this many sandboxes are handed over afterwards.
--spec tasks_until(Count :: non_neg_integer(), limits()) -> integer().
-tasks_until(Count, {Since, _, Until}) ->
+%% @doc Returns how long tasks may run if the handovers after them need this time.
+-spec tasks_until(NeedMs :: non_neg_integer(), limits()) -> integer().
+tasks_until(NeedMs, {Since, _, Until}) ->
     Ms = Until - Since,
-    min(Since + min(Ms div 2, max(?TASKS_MS, Ms div 5)), Until - ?HANDOVER_MS - Count).
+    min(Since + min(Ms div 2, max(?TASKS_MS, Ms div 5)), Until - ?HANDOVER_MS - NeedMs).
 
 %% @doc As {@link tasks_until/2} for jobs, which get all that the rest of the stop doesn't need.
--spec jobs_until(Count :: non_neg_integer(), limits()) -> integer().
-jobs_until(Count, {_, _, Until} = Limits) ->
-    max(tasks_until(Count, Limits), Until - quorate_leaving:reserve_ms() - ?HANDOVER_MS - Count).
+-spec jobs_until(NeedMs :: non_neg_integer(), limits()) -> integer().
+jobs_until(NeedMs, {_, _, Until} = Limits) ->
+    max(tasks_until(NeedMs, Limits), Until - quorate_leaving:reserve_ms() - ?HANDOVER_MS - NeedMs).
+
+%% @doc Estimates the time for the handover of these sandboxes.
+-spec need_ms([quorate_sandbox_table:entry()]) -> non_neg_integer().
+need_ms(Entries) ->
+    Saves = length([Id || #{id := Id} <- Entries, quorate_node_table:is_unsaved(Id)]),
+    saves_ms(Saves) + length(Entries) - Saves.
+
+%% @doc Returns whether the time that is left should suffice for these sandboxes.
+-spec covers([quorate_sandbox_table:entry()], limits()) -> boolean().
+covers(Entries, {_, _, Until}) -> need_ms(Entries) =< quorate_deadline:left(Until).
+
+%% @doc Returns the key for a keep-alive, if a stop would lack the time for all final checkpoints.
+-spec summary() -> #{stop_timeout_short => {pos_integer(), binary()}}.
+summary() ->
+    Count = quorate_checkpoint_health:automatic_count(),
+    Ms = saves_ms(Count),
+    case Count > ?WINDOW_MAX andalso Ms + ?HANDOVER_MS > quorate_leaving:left_ms() of
+        true ->
+            Seconds = integer_to_binary(ceil((Ms + ?HANDOVER_MS) / 1000)),
+            #{stop_timeout_short => {Count, <<Seconds/binary, " s">>}};
+        false ->
+            #{}
+    end.
 
 %% @doc Returns the limits for the time that is left.
 -spec rest(limits()) -> limits().
@@ -78,12 +113,28 @@ rest({_, _, Until}) -> limits(Until - quorate_deadline:now_ms()).
 %% exited or has sent `{held, Sandbox, IsSaved}', or until the last deadline. Returns how many have
 %% sent `false', or have not finished.
 -spec each(start(), [quorate_sandbox_table:entry()], limits()) -> non_neg_integer().
-each(Start, Entries, {_, _, Until} = Limits) ->
-    Now = quorate_deadline:now_ms(),
-    run(#pacer{start = Start, rest = changed_first(Entries), look = Now, last = Now, until = Until,
-               turn_ms = max(?TURN_MIN_MS, patience(100, Limits) - Now)}).
+each(Start, Entries, Limits) ->
+    #pacer{failed = Failed, open = Open, rest = Rest} = run(new(Start, Entries, Limits)),
+    Failed + map_size(Open) + length(Rest).
+
+%% @doc As {@link each/3}, but calls the cheaper `Save' instead while the pace is too slow for these
+%% sandboxes and the `Later' ones. Returns the sandboxes for which it did.
+-spec each_or_save({start(), save()}, [quorate_sandbox_table:entry()], Later :: non_neg_integer(),
+                   limits()) -> [quorate_sandbox_table:entry()].
+each_or_save({Start, Save}, Entries, Later, Limits) ->
+    Pacer = new(Start, Entries, Limits),
+    #pacer{saved = Saved} = run(Pacer#pacer{save = Save, count = Pacer#pacer.count + Later}),
+    lists:reverse(Saved).
 
 %% Internals
+
+saves_ms(Count) -> Count * ?SAVE_MS div min(?CORES_MAX, erlang:system_info(schedulers_online)).
+
+new(Start, Entries, {_, _, Until} = Limits) ->
+    Now = quorate_deadline:now_ms(),
+    #pacer{start = Start, rest = changed_first(Entries), count = length(Entries), since = Now,
+           look = Now, last = Now, until = Until,
+           turn_ms = max(?TURN_MIN_MS, patience(100, Limits) - Now)}.
 
 %% If the time runs out, the sandboxes that are left have the least to lose.
 changed_first(Entries) ->
@@ -93,9 +144,9 @@ changed_first(Entries) ->
 
 run(Before) ->
     Now = quorate_deadline:now_ms(),
-    #pacer{open = Open, rest = Rest, failed = Failed} = Pacer = fill(Now, look(Now, Before)),
+    Pacer = fill(Now, look(Now, Before)),
     case is_over(Now, Pacer) of
-        true -> Failed + map_size(Open) + length(Rest);
+        true -> Pacer;
         false -> run(await(Pacer))
     end.
 
@@ -103,15 +154,33 @@ is_over(Now, #pacer{rest = [_ | _], until = Until}) when Now < Until -> false;
 is_over(Now, #pacer{open = Open, last = Last}) ->
     map_size(Open) =:= 0 orelse Now > Last + ?ANSWER_MS.
 
-fill(Now, #pacer{rest = [#{id := Id, sandbox := Sandbox} | Rest], window = Window, size = Size,
-                 start = Start, open = Open, turn_ms = TurnMs, until = Until} = Pacer)
+fill(Now, #pacer{rest = [#{id := Id, sandbox := Sandbox} = Entry | Rest], window = Window,
+                 size = Size, open = Open, turn_ms = TurnMs, until = Until} = Before)
   when map_size(Window) < Size, Now < Until ->
     Last = min(Now + TurnMs, Until),
-    ok = Start(Sandbox, Last),
+    Pacer = begin_turn(is_late(Now, Before), Entry, Last, Before),
     fill(Now, Pacer#pacer{rest = Rest, last = Last, window = Window#{Sandbox => {Id, Now}},
                           open = Open#{Sandbox => erlang:monitor(process, Sandbox)}});
 fill(_, Pacer) ->
     Pacer.
+
+begin_turn(false, #{sandbox := Sandbox}, Until, #pacer{start = Start, begun = Begun} = Pacer) ->
+    ok = Start(Sandbox, Until),
+    Pacer#pacer{begun = Begun + 1};
+begin_turn(true, Entry, Until, #pacer{save = Save, begun = Begun, saved = Saved} = Pacer) ->
+    ok = Save(Entry, Until),
+    Pacer#pacer{begun = Begun + 1, saved = [Entry | Saved]}.
+
+is_late(_, #pacer{save = Save, count = Count}) when Save =:= none; Count =< ?WINDOW_MAX ->
+    false;
+is_late(Now, #pacer{count = Count, begun = Begun, since = Since, until = Until} = Pacer) ->
+    {Spent, Part} = {Now - Since, (Until - Since) div ?PARTS},
+    %% Mere saves make the pace look better than that of handovers, so they need a wider margin.
+    AimMs = case Pacer#pacer.saved of
+                [] -> (?PARTS - 1) * Part;
+                _ -> ?PARTS div 2 * Part
+            end,
+    Spent > Part andalso Spent * Count > AimMs * (Begun - map_size(Pacer#pacer.window)).
 
 await(#pacer{open = Open, failed = Failed} = Pacer) ->
     receive

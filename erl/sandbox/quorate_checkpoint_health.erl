@@ -6,15 +6,28 @@
 -module(quorate_checkpoint_health).
 
 -export([new/0, failed/3, succeeded/1, omitted/3, forget/1, is_failing/1, summary/0]).
+-export([configured/2, automatic_count/0]).
 
 -define(FAILING, quorate_checkpoints_failing).
 -define(INCOMPLETE, quorate_checkpoints_incomplete).
+-define(AUTOMATIC, quorate_checkpoints_automatic).
 
 %% @doc Creates the tables. The calling process owns them.
 -spec new() -> ok.
 new() ->
     lists:foreach(fun(Table) -> Table = ets:new(Table, [named_table, public, ordered_set]) end,
-                  [?FAILING, ?INCOMPLETE]).
+                  [?FAILING, ?INCOMPLETE, ?AUTOMATIC]).
+
+%% @doc Forgets the problems of a sandbox with new options, and notes whether Quorate saves it.
+-spec configured(quorate:id(), IsAutomatic :: boolean()) -> ok.
+configured(Id, IsAutomatic) ->
+    ok = forget(Id),
+    true = ets:insert(?AUTOMATIC, [{Id} || IsAutomatic]),
+    ok.
+
+%% @doc Returns how many sandboxes need a final checkpoint when this node stops.
+-spec automatic_count() -> non_neg_integer().
+automatic_count() -> ets:info(?AUTOMATIC, size).
 
 -spec failed(quorate:id(), quorate:epoch(), term()) -> ok.
 failed(Id, Epoch, Reason) ->
@@ -49,6 +62,7 @@ omitted(Id, Epoch, Paths) ->
 
 -spec forget(quorate:id()) -> ok.
 forget(Id) ->
+    ok = delete(?AUTOMATIC, Id),
     ok = delete(?FAILING, Id),
     delete(?INCOMPLETE, Id).
 

@@ -2,7 +2,8 @@
 %% @private
 %% @doc The checkpoints of one sandbox: periodic, requested and final. This is a part of the
 %% sandbox's process. Each checkpoint runs in a short-lived process, the saver, so that a child
-%% that doesn't answer delays no stop. There is at most one saver at a time.
+%% that doesn't answer delays no stop. There is at most one saver at a time. A periodic checkpoint
+%% first waits for its turn at {@link quorate_throttle}.
 %%
 %% {@link quorate_writer} orders checkpoints and explicit writes. A checkpoint is skipped only
 %% if the state equals that of the last checkpoint, or of a tree's last saved call, and no other
@@ -36,6 +37,7 @@
          config = none :: quorate_spec:checkpoint() | manual | none,
          timer :: reference() | undefined,       % until the next checkpoint
          is_parked = false :: boolean(),         % the timer is a long one
+         ticket :: quorate_throttle:ticket() | undefined,
          saver :: {pid(), reference(), Overdue :: integer()} | undefined,
          save_ms = ?SAVE_MS :: pos_integer(),
          saved :: saved(),                       % the last checkpoint
@@ -54,7 +56,7 @@ configure(Config, #checkpoints{config = Config} = Checkpoints) ->
     Checkpoints;
 configure(Config, #checkpoints{id = Id, timer = Timer} = Checkpoints) ->
     _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
-    ok = quorate_checkpoint_health:forget(Id),
+    ok = quorate_checkpoint_health:configured(Id, is_map(Config)),
     %% No checkpoint can find an earlier restart.
     Lasting = [restarted || is_map(Config), restarted <- Checkpoints#checkpoints.losses],
     schedule(keep_losses(Lasting, Checkpoints#checkpoints{config = Config, timer = undefined,
@@ -95,15 +97,17 @@ has_callback(_) -> false.
 %% @doc Handles a message to the sandbox's process. `Child' is undefined during a restart.
 -spec handle(term(), pid() | undefined, quorate_idleness:watch(), checkpoints()) ->
           step() | unknown.
-handle({timeout, Timer, checkpoint}, Child, Watch, #checkpoints{timer = Timer} = Checkpoints) ->
-    start(Child, Watch, schedule(end_overdue(Checkpoints)));
-handle({quorate_idle_monitor, changed}, Child, Watch,
-       #checkpoints{is_parked = true} = Checkpoints) ->
-    start(Child, quorate_idleness:unpark(Watch), Checkpoints);
+handle({timeout, Timer, checkpoint}, _, Watch, #checkpoints{timer = Timer} = Checkpoints) ->
+    {ok, Watch, ask_for_turn(schedule(end_overdue(Checkpoints)))};
+handle({quorate_idle_monitor, changed}, _, Watch, #checkpoints{is_parked = true} = Checkpoints) ->
+    {ok, quorate_idleness:unpark(Watch), ask_for_turn(Checkpoints)};
+handle({quorate_throttle, Ticket, _, _, _}, Child, Watch,
+       #checkpoints{ticket = Ticket} = Checkpoints) ->
+    start(Child, Watch, Checkpoints);
 handle({'DOWN', Ref, process, Pid, Result}, Child, Watch,
        #checkpoints{saver = {Pid, Ref, _}} = Checkpoints) ->
     {Outcome, Watch1} = quorate_idleness:saved(Result, Watch),
-    finished(outcome(Outcome), Child, Watch1, Checkpoints#checkpoints{saver = undefined});
+    finished(outcome(Outcome), Child, Watch1, end_turn(Checkpoints#checkpoints{saver = undefined}));
 handle({?MODULE, Epoch, Saved}, _, Watch, #checkpoints{epoch = Epoch} = Checkpoints) ->
     {ok, Watch, Checkpoints#checkpoints{saved = Saved}};
 handle(_, _, _, _) ->
@@ -150,13 +154,13 @@ request({From, Until}, Child, Watch, #checkpoints{id = Id, epoch = Epoch} = Chec
 %% than all later writes.
 -spec cancel(quorate_idleness:watch(), checkpoints()) -> {quorate_idleness:watch(), checkpoints()}.
 cancel(Watch, #checkpoints{saver = undefined} = Checkpoints) ->
-    {Watch, Checkpoints};
+    {Watch, end_turn(Checkpoints)};
 cancel(Watch, #checkpoints{saver = {Pid, Ref, _}, served = Served, waiting = Waiting} = Running) ->
     true = exit(Pid, kill),
     receive {'DOWN', Ref, process, Pid, _} -> ok end,
     ok = reply(Served ++ Waiting, {error, busy}),
     {_, Watch1} = quorate_idleness:saved(undefined, Watch),
-    {Watch1, Running#checkpoints{saver = undefined, served = [], waiting = []}}.
+    {Watch1, end_turn(Running#checkpoints{saver = undefined, served = [], waiting = []})}.
 
 %% @doc Starts the saver of a final checkpoint, after {@link cancel/2}. Its exit reason is for
 %% {@link final/2}.
@@ -217,6 +221,17 @@ schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
 schedule(Checkpoints) ->
     Checkpoints.
 
+ask_for_turn(#checkpoints{ticket = undefined, saver = undefined} = Checkpoints) ->
+    Checkpoints#checkpoints{ticket = quorate_throttle:ask(saves)};
+ask_for_turn(Checkpoints) ->
+    Checkpoints.
+
+end_turn(#checkpoints{ticket = undefined} = Checkpoints) ->
+    Checkpoints;
+end_turn(#checkpoints{ticket = Ticket} = Checkpoints) ->
+    ok = quorate_throttle:done(Ticket),
+    Checkpoints#checkpoints{ticket = undefined}.
+
 %% A callback that never returns would prevent all further checkpoints.
 end_overdue(#checkpoints{saver = {Pid, _, Overdue}} = Checkpoints) ->
     _ = quorate_deadline:now_ms() > Overdue andalso exit(Pid, {error, timeout}),
@@ -235,7 +250,7 @@ start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpo
             {ok, Watch1, Bare#checkpoints{saver = {Pid, Ref, quorate_deadline:now_ms() + 3 * Ms},
                                           served = Waiting}};
         false ->
-            {reply(Waiting, {error, busy}), Watch, Checkpoints#checkpoints{waiting = []}}
+            {reply(Waiting, {error, busy}), Watch, end_turn(Checkpoints#checkpoints{waiting = []})}
     end;
 start(_, Watch, Checkpoints) ->
     {ok, Watch, Checkpoints}.

@@ -13,6 +13,7 @@
 -module(quorate_freeze).
 
 -export([new/0, pids/1, is_held/2, add/3, turn/4, call/3, mail/2, thaw/1, thaw_held/1]).
+-export([ask_gradually/3]).
 
 -export_type([freeze/0, turn/0]).
 
@@ -32,6 +33,7 @@
 %% A busy server may wait for a held server indirectly, through some other process. So all held
 %% servers get a full turn after this time, and again at doubling intervals.
 -define(STUCK_MS, 100).
+-define(AT_A_TIME, 32).
 
 -spec new() -> freeze().
 new() ->
@@ -50,6 +52,11 @@ is_held(Pid, #freeze{held = Held}) ->
 add(Pids, Until, #freeze{busy = Busy} = Freeze) ->
     lists:foreach(fun(Pid) -> Pid ! suspend(Pid, Freeze) end, Pids),
     await(Until, Freeze#freeze{busy = maps:merge(Busy, maps:from_keys(Pids, true))}).
+
+%% @doc Asks servers whose suspension is costly, a few at a time. Servers that don't answer make way
+%% for the next. A following {@link add/3} waits for the rest of the answers.
+-spec ask_gradually([pid()], Until :: integer(), freeze()) -> {ok | timeout, freeze()}.
+ask_gradually(Pids, Until, Freeze) -> ask_gradually(Pids, ?AT_A_TIME, Until, Freeze).
 
 %% @doc Gives servers a turn. With `await' it returns when all servers are suspended again, and
 %% any caller may get a reply meanwhile. With `nowait' the turn is just started.
@@ -95,6 +102,24 @@ thaw_held(Freeze) ->
 
 %% Internals
 
+ask_gradually([], _, _, Freeze) ->
+    {ok, Freeze};
+ask_gradually([Pid | Rest], Max, Until, #freeze{busy = Busy} = Freeze) when map_size(Busy) < Max ->
+    Pid ! suspend(Pid, Freeze),
+    ask_gradually(Rest, Max, Until, Freeze#freeze{busy = Busy#{Pid => true}});
+ask_gradually(Pids, Max, Until, #freeze{ref = Ref} = Freeze) ->
+    case quorate_deadline:left(Until) of
+        0 ->
+            {timeout, Freeze};
+        _ ->
+            receive {{?MODULE, Ref, Pid}, _} -> ask_gradually(Pids, Max, Until, held(Pid, Freeze))
+            after ?STUCK_MS -> ask_gradually(Pids, 2 * Max, Until, Freeze)
+            end
+    end.
+
+held(Pid, #freeze{held = Held, busy = Busy} = Freeze) ->
+    Freeze#freeze{held = Held#{Pid => true}, busy = maps:remove(Pid, Busy)}.
+
 kind({'$gen_call', {Caller, _}, _}) -> [{call, Caller}];
 kind({'EXIT', _, _}) -> [exit];
 kind({system, _, _}) -> [];
@@ -133,10 +158,10 @@ await(Until, Poll, {Stuck, Period} = Escalation, Freeze) ->
 %% Receives answers until none has come for `Ms'. Servers that have exited are dropped.
 collect(_, #freeze{busy = Busy} = Freeze) when map_size(Busy) =:= 0 ->
     Freeze;
-collect(Ms, #freeze{ref = Ref, held = Held, busy = Busy} = Freeze) ->
+collect(Ms, #freeze{ref = Ref, busy = Busy} = Freeze) ->
     receive
         {{?MODULE, Ref, Pid}, _} ->
-            collect(Ms, Freeze#freeze{held = Held#{Pid => true}, busy = maps:remove(Pid, Busy)})
+            collect(Ms, held(Pid, Freeze))
     after Ms ->
         Freeze#freeze{busy = maps:filter(fun(Pid, _) -> is_process_alive(Pid) end, Busy)}
     end.

@@ -193,7 +193,11 @@ suspend(Trees, #handover{roots = Roots, until = Until, freeze = Freeze} = Handov
         [] ->
             {Trees, Handover};
         Pids ->
-            Next = turns(held(quorate_freeze:add(Pids, Until, Freeze), Handover)),
+            %% A wrapper takes a snapshot of its tree before it answers.
+            Wrappers = [Pid || {wrapper, Pid} <- Trees, not quorate_freeze:is_held(Pid, Freeze)],
+            #handover{freeze = Asked} =
+                held(quorate_freeze:ask_gradually(Wrappers, Until, Freeze), Handover),
+            Next = turns(held(quorate_freeze:add(Pids -- Wrappers, Until, Asked), Handover)),
             suspend(lists:zipwith(fun(Root, Tree) -> tree_again(Root, Tree, Next) end,
                                   Roots, Trees), Next)
     end.
