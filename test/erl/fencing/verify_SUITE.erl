@@ -16,6 +16,7 @@ suite() ->
 
 all() ->
     [what_happened_is_proven, lost_states_are_found, lost_host_is_proven,
+     chaos_accepts_only_a_start_lost_in_a_kill,
      own_member_and_worker_share_a_directory,
      restarted_journal_says_that_the_run_before_is_gone, journal_of_version_1_is_gone_on_with,
      small_journal_keeps_to_its_size, journal_has_a_place_of_its_own].
@@ -125,6 +126,27 @@ lost_host_is_proven(Config) ->
     [Name | _] = string:split(atom_to_list(Node), "@"),
     _ = worker(Config, Name, #{members => Others}),
     {0, #{<<"proven">> := #{<<"lease">> := 1}}} = verify(Config, all(Config)).
+
+%% A copy of the journal from before the start is what a kill at that moment leaves.
+chaos_accepts_only_a_start_lost_in_a_kill(Config) ->
+    Worker = worker(Config, "w1", #{}),
+    ok = flush(Worker),
+    Copy = dir(Config, "copy"),
+    "" = os:cmd(lists:concat(["cp -a ", dir(Config, "w1"), " ", Copy])),
+    {ok, _} = create(Worker, <<"late">>),
+    {Text, Ms} = quorate_ct:await(incomplete, fun() ->
+        {_, Output} = show(Config, all(Config) -- [dir(Config, "w1")]),
+        case re:run(Output, "no record of that.*? (\\d+) claimed", [dotall, {capture, [1], list}]) of
+            {match, [At]} -> {true, {binary_to_list(Output), list_to_integer(At)}};
+            nomatch -> false
+        end
+    end),
+    ?assert(chaos_journals:are_accepted(Text, [{1, Ms + 100}])),
+    [?assertNot(chaos_journals:are_accepted(Text, Kills))
+     || Kills <- [[], [{2, Ms}], [{1, Ms + 1000}], [{1, Ms - 1000}]]],
+    ?assertNot(chaos_journals:are_accepted("incomplete (another)\n" ++ Text, [{1, Ms}])),
+    {_, WithoutJournal} = show(Config, all(Config) -- [dir(Config, "w1"), Copy]),
+    ?assertNot(chaos_journals:are_accepted(binary_to_list(WithoutJournal), [{1, Ms}])).
 
 own_member_and_worker_share_a_directory(Config) ->
     Context = #{work := Work} = ?config(context, Config),
