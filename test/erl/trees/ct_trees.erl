@@ -45,9 +45,27 @@ load_beam(Node, {Module, Beam, File}) ->
         {module, _} ->
             ok;
         {error, _} ->
+            New = recompile(Node, Beam),
+            {module, _} = quorate_ct:call(Node, code, load_binary, [Module, File, New])
+    end.
+
+%% That takes longer than most suites, so they share the results.
+recompile(Node, Beam) ->
+    Compiler = quorate_ct:call(Node, code, lib_dir, [compiler]),
+    Hash = binary_to_list(binary:encode_hex(erlang:md5([Compiler, Beam]))),
+    Path = filename:join([quorate_ct:top(), "_build/test/recompiled", Hash]),
+    case file:read_file(Path) of
+        {ok, Known} ->
+            Known;
+        {error, enoent} ->
             {ok, {_, [{_, {_, Forms}}]}} = beam_lib:chunks(Beam, [abstract_code]),
             {ok, _, New} = quorate_ct:call(Node, compile, forms, [Forms, [no_copt, no_ssa_opt]]),
-            {module, _} = quorate_ct:call(Node, code, load_binary, [Module, File, New])
+            %% Jobs in different namespaces can have the same process id.
+            Own = lists:concat([Path, ".", os:system_time()]),
+            ok = filelib:ensure_dir(Own),
+            ok = file:write_file(Own, New),
+            ok = file:rename(Own, Path),
+            New
     end.
 
 on_node(Config, Fun) ->
