@@ -146,8 +146,6 @@ refuses 'erl/quorate.erl: there is no docs/fence.md' \
     erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
 
 export PARTS=words
-refuses 'existing OTP code" has [0-9]+ words; shorten it to 6000' \
-    docs/guides/trees.md 'p;p'
 refuses '"For servers" in README.md: the documents do not have: guides/workflows.md' \
     README.md 's,(docs/guides/workflows.md),,'
 

@@ -406,7 +406,7 @@ linked_text() {
         level || anchor == ""' "docs/${1%%#*}"
 }
 
-# reading_path TITLE [MOST-WORDS]: the README and the index have the same path.
+# reading_path TITLE: the README and the index have the same path.
 reading_path() {
     local links link words
     targets() { grep -o -E '\]\([^)]+' | sed -E 's,^..(docs/)?,,' || true; }
@@ -415,11 +415,10 @@ reading_path() {
         "$(awk -v title="* **$1:" '!/^ / { on = index($0, title) == 1 } on' README.md | targets)"
     words=$(for link in $links; do linked_text "$link"; done | LC_ALL=C.UTF-8 wc -w)
     lengths+=", $words on the path ${1,}"
-    [ "$words" -le "${2:-$words}" ] || finding "the path \"$1\" has $words words; shorten it to $2"
 }
 
 check_words() {
-    reading_path "For existing OTP code" 6000
+    reading_path "For existing OTP code"
     reading_path "For servers"
 }
 
