@@ -4,7 +4,7 @@
 %% code. Only here can a rule be `{from_init, Fields}', because 0.9.0 can't read such a stored rule.
 -module(quorate_tree_config).
 
--export([check/1, configure/1, read/0, rules/0]).
+-export([check/1, configure/1, read/0, rules/0, configure_carry/1, carry/0]).
 
 -export_type([rules/0, field/0]).
 
@@ -42,6 +42,17 @@ rules() ->
     case read() of
         {ok, Rules} -> Rules;
         {error, _} -> persistent_term:get(?MODULE, #{})
+    end.
+
+-spec configure_carry(all | state) -> ok.
+configure_carry(What) -> persistent_term:put({?MODULE, carry}, What).
+
+%% @doc Returns the setting `tree_carry', which is read like the rules.
+-spec carry() -> all | state.
+carry() ->
+    case application:get_env(quorate, tree_carry) of
+        {ok, What} when What =:= all; What =:= state -> What;
+        _ -> persistent_term:get({?MODULE, carry}, all)
     end.
 
 %% Internals

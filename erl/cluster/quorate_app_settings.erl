@@ -48,6 +48,7 @@
 %%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
 %%   limits       #{Name => #{concurrency, rate, per_tenant}} for jobs (quorate_limit)
 %%   tree_rules   rules for the children of all trees (quorate_tree_config)
+%%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
@@ -63,7 +64,7 @@
 %% The settings that only the application has, and those whose name a member has too.
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
-                  stop_timeout, isolation, releases, time_zone_database, tree_rules]).
+                  stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
                   state_store, expected_nodes, postgres_failover]).
@@ -94,7 +95,7 @@
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     zone => binary(), time_zone_database => module(),
-                    tree_rules => quorate_tree_config:rules(),
+                    tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     limits => #{quorate_limit:name() => quorate_limit:limit()},
@@ -128,7 +129,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
-                               time_zone_database(Known), tree_rules(Known),
+                               time_zone_database(Known), tree_rules(Known), tree_carry(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
@@ -164,6 +165,11 @@ tree_rules(#{tree_rules := Given}) ->
     end;
 tree_rules(_) ->
     #{}.
+
+tree_carry(#{tree_carry := What}) when What =/= all, What =/= state ->
+    invalid("tree_carry is all or state, not ~0tp", [What]);
+tree_carry(Known) ->
+    maps:with([tree_carry], Known).
 
 releases(#{releases := Given}) ->
     case quorate_release:settings(Given) of

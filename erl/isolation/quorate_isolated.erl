@@ -121,6 +121,7 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
                     end,
     {Store, Server} = quorate_isolated_store:new(Child, Context),
     Order = Server#{child => Child, tree_rules => quorate_tree_config:rules(),
+                    tree_carry => quorate_tree_config:carry(),
                     context => maps:with([id, epoch, state, version, written_by, timers_held,
                                           origin], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),

@@ -9,7 +9,7 @@
 %% before it calls the start function, and passes them on by a system message afterwards.
 -module(quorate_origin).
 
--export([as_creator/2, adopt/1, context/0, pass_on/2]).
+-export([as_creator/2, adopt/1, context/0, pass_on/2, own_metadata/0]).
 
 %% The tag of a request that is answered by way of an alias.
 -dialyzer({no_improper_lists, [tell/2]}).
@@ -54,6 +54,15 @@ pass_on(Id, Child) ->
     Set = fun(State) -> ok = set(Id, Callers, Metadata), State end,
     follow([Child], Set, #{self() => true}).
 
+%% @doc Returns the logger's metadata of the calling process, without what it has from Quorate.
+-spec own_metadata() -> [{atom(), term()}].
+own_metadata() ->
+    Own = maps:to_list(maps:without([sandbox | quorate_trace_context:log_keys()], metadata())),
+    case get('$quorate_inherited') of
+        undefined -> Own;
+        Inherited -> Own -- maps:to_list(Inherited)
+    end.
+
 %% Internals
 
 callers() ->
@@ -72,6 +81,7 @@ metadata() ->
 set(Id, Callers, Inherited) ->
     Metadata = maps:without(quorate_trace_context:log_keys(), Inherited),
     _ = Callers =/= [] andalso put_new('$callers', Callers),
+    _ = map_size(Metadata) > 1 andalso put('$quorate_inherited', Metadata),
     _ = put_new('$process_label', {quorate_sandbox, Id}),
     logger:set_process_metadata(maps:merge(Metadata, metadata())).
 

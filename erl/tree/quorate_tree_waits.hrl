@@ -18,6 +18,9 @@
 -record(events,
         {waits = #{} :: #{term() => #wait{}},
          ended = [] :: [reference()],                 % of timers and monitors, the newest first
+         older = none :: quorate_tree_ended:filter(), % those that don't fit into `ended'
+         hints = [] :: [quorate_tree_value:problem()],
+         generator = unchanged :: seeded | unseeded | unchanged,
          removed = #{} :: #{term() => integer()},     % when waits that aren't here were canceled
          history = #{} :: quorate_tree_init_timers:history(),
          started = none :: integer() | none,          % when `init' returned
@@ -40,6 +43,8 @@
          generation :: quorate_tree_collector:generation() | untraced,
          waits = #{} :: #{term() => #wait{}},
          ended = [] :: [reference()],                 % that its state may still have
+         older = [] :: [quorate_tree_ended:filter()], % further such references
+         is_unseeded = false :: boolean(),            % its generator of `rand'
          history = #{} :: quorate_tree_init_timers:history(),
          started = 0 :: integer(),                    % what began before is repeated by a start
          offset = 0 :: integer(),                     % of Unix time, in milliseconds

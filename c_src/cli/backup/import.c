@@ -11,6 +11,7 @@
 #include "cli/backup/transfer.h"
 #include "io/sys.h"
 #include "registry/outbox.h"
+#include "registry/tree_spec.h"
 #include "state/timers.h"
 
 /* --- The manifest --------------------------------------------------------- */
@@ -279,18 +280,27 @@ int import_select_states(struct import *import)
     return import_select(import);
 }
 
+/* Its timers count from the time in `restored` (quorate_tree_origin.erl). */
+static bool is_tree_with_timers(const struct backup_record *record)
+{
+    return tree_spec_is(record->sandbox.spec) &&
+           term_has(record->sandbox.options, "timers");
+}
+
 /* The server wakes to report its work, and to project its state again. */
 int import_hold_work(const struct import *import, bool is_copy,
                      struct backup_record *record, struct buf *options)
 {
     struct outbox_hold hold = {.kind = is_copy ? OUTBOX_COPY : OUTBOX_BACKUP};
+    bool has_work;
     int rv;
 
     buf_init(options, REGISTRY_OPTIONS_SIZE_MAX);
     if (import->is_lossless || record->kind != BACKUP_SANDBOX) {
         return 0;
     }
-    if (options_have_outbox(record->sandbox.options)) {
+    has_work = options_have_outbox(record->sandbox.options);
+    if (has_work || is_tree_with_timers(record)) {
         hold.number = sys_wall_ms();
     }
     if (outbox_lacks_cutoff(record->sandbox.spec, record->sandbox.options,
@@ -302,8 +312,7 @@ int import_hold_work(const struct import *import, bool is_copy,
     }
     rv = outbox_add_hold(record->sandbox.options, hold, options);
     record->sandbox.options = buf_bytes(options);
-    if (hold.number != 0 && !is_copy &&
-        record->sandbox.status == BACKUP_SLEEPING) {
+    if (has_work && !is_copy && record->sandbox.status == BACKUP_SLEEPING) {
         record->sandbox.status = BACKUP_ACTIVE;
     }
     return rv;

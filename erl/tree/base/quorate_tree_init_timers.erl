@@ -15,14 +15,15 @@
 -module(quorate_tree_init_timers).
 
 -export([kind/1, hash/1, new/2, began/3, canceled/2, merge/2, stored/1, of_init/1]).
--export([is_replaced/3, replaced/3, doubles_loop/3]).
+-export([is_replaced/3, replaced/3, doubles_loop/3, fingerprint/1, chain/2]).
 
 -export_type([kind/0, history/0]).
 
 -type kind() :: term().
 %% It is stored. `canceled' says how the last timer of each kind has ended.
 -type history() :: #{init => [{kind(), Hash :: integer()}], successors => #{kind() => [kind()]},
-                     canceled => #{kind() => boolean()}}.
+                     canceled => #{kind() => boolean()}, is_full => true,
+                     spent => [Hash :: integer()]}. % see quorate_tree_spent
 
 -define(KINDS_MAX, 64).
 
@@ -32,6 +33,15 @@ kind(Message) -> kind(Message, 2).
 %% @doc Returns the same number for the same message in each start.
 -spec hash(Message :: term()) -> integer().
 hash(Message) -> erlang:phash2(quorate_tree_terms:mask(Message)).
+
+%% @doc Returns hashes of a message's kind and of its small parts. Its size doesn't affect the cost.
+-spec fingerprint(Message :: term()) -> {integer(), integer()}.
+fingerprint({timeout, Ref, Message}) when is_reference(Ref) -> fingerprint(Message);
+fingerprint(Message) -> {erlang:phash2(kind(Message)), erlang:phash2(small_parts(Message, 2))}.
+
+%% @doc Returns the kind of a message with its successors.
+-spec chain(Message :: term(), history()) -> [kind()].
+chain(Message, History) -> closure([kind(Message)], History).
 
 %% @doc Begins with the timers from before the process had its hook, and when each was set and
 %% fired. Nobody saw their causes, so a new kind succeeds the timers that fired before it was set.
@@ -63,7 +73,8 @@ canceled(Message, History) -> put(canceled, kind(Message), true, History).
 
 %% @doc Adds what has happened later.
 -spec merge(history(), Later :: history()) -> history().
-merge(History, Later) ->
+merge(Earlier, Later) ->
+    History = maps:merge(Earlier, maps:with([is_full], Later)),
     maps:fold(fun(Kind, IsCanceled, Acc) -> put(canceled, Kind, IsCanceled, Acc) end,
               maps:fold(fun add_successors/3, History, part(successors, Later)),
               part(canceled, Later)).
@@ -99,7 +110,8 @@ replaced(New, Saved, History) ->
     ByKind = maps:groups_from_list(fun({_, Message}) -> kind(Message) end,
                                    fun({Key, Message}) -> {Key, hash(Message)} end, New),
     [Key || {Kind, Timers} <- maps:to_list(ByKind), is_replaced(Kind, maps:keys(Awaited), History),
-            {Key, _} <- of_kind(Kind, Timers, Awaited, History)].
+            {Key, Hash} <- of_kind(Kind, Timers, Awaited, History),
+            not lists:member(Hash, maps:get(spent, History, []))].
 
 %% @doc Returns whether an old message belongs to a loop of `init' that has begun again. If `init'
 %% has a loop for each of several items, only the whole message tells.
@@ -123,6 +135,11 @@ kind(Tuple, Depth) when tuple_size(Tuple) =< 8, Depth > 0 ->
     [kind(Element, Depth - 1) || Element <- tuple_to_list(Tuple)];
 kind(_, _) -> '_'.
 
+small_parts(Term, _) when is_number(Term); byte_size(Term) =< 64 -> Term;
+small_parts(Tuple, Depth) when tuple_size(Tuple) =< 8, Depth > 0 ->
+    [small_parts(Element, Depth - 1) || Element <- tuple_to_list(Tuple)];
+small_parts(_, _) -> '_'.
+
 part(Part, History) -> maps:get(Part, History, #{}).
 
 put(Part, Kind, Value, History) ->
@@ -130,7 +147,7 @@ put(Part, Kind, Value, History) ->
         #{Kind := Value} -> History;
         Map when map_size(Map) < ?KINDS_MAX; is_map_key(Kind, Map) ->
             History#{Part => Map#{Kind => Value}};
-        _ -> History
+        _ -> History#{is_full => true}
     end.
 
 successors(Kind, History) -> maps:get(Kind, part(successors, History), []).

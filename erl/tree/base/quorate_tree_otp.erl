@@ -367,10 +367,15 @@ machine(Pid, Timeout) ->
 %% @doc Starts timeouts in the calling state machine, within {@link send_function/2}. `sys' can't do
 %% that, so the machine enters its loop again; hibernating drops the stack of the old loop. It does
 %% so with this module, and then changes to its own, which avoids a second state enter call. `Then'
-%% runs before it takes any other message.
+%% runs before it takes any other message. With `enter' that call is made, and its data dropped.
 -spec set_timeouts(module(), {State :: term(), Data :: term()},
                    {[{Type :: term(), quorate_deadline:deadline(), Message :: term()}],
-                    Then :: fun(() -> ok)}, sys:dbg_fun()) -> no_return().
+                    Then :: fun(() -> ok) | enter}, sys:dbg_fun()) -> no_return().
+set_timeouts(Module, {State, Data}, {Timeouts, enter}, Hook) ->
+    ok = quorate_tree_mailbox:put_first([system({replace_state, fun(_) -> {State, Data} end})]),
+    proc_lib:hibernate(gen_statem, enter_loop,
+                       [Module, [{debug, [{install, {?MODULE, Hook, idle}}]}], State, Data, self(),
+                        [{Type, Due, Message, [{abs, true}]} || {Type, Due, Message} <- Timeouts]]);
 set_timeouts(Module, {State, Data}, {Timeouts, Then}, Hook) ->
     First = system({replace_state, fun(Same) -> ok = Then(), Same end}),
     ok = quorate_tree_mailbox:put_first([First]),

@@ -1,13 +1,18 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What OTP keeps for a process outside its state. The generator of `rand' is carried. The rest
-%% can't be read whole, so its loss is reported as a hint. This runs in that process, except for
-%% {@link of_machine/3}.
+%% @doc What OTP keeps for a process outside its state. The generator of `rand', the logger's
+%% metadata and the label are carried. The rest can't be read whole, so its loss is reported as a
+%% hint. This runs in that process, except for {@link of_machine/3}.
 -module(quorate_tree_extras).
 
--export([first/1, generator/0, hints/1, of_machine/3]).
+-export([first/1, labels/0, parts/1, put_labels/1, hints/1, of_machine/3]).
+
+-export_type([labels/0]).
+
+-type labels() :: [{label | {metadata, atom()}, term()}].
 
 -define(KEY, '$quorate_tree_extras').
+-define(LABEL, '$process_label').
 %% Each supported release of OTP can continue these.
 -define(ALGORITHMS, [exsss, exro928ss, exrop, exs1024s, exsp, exs64, exsplus, exs1024]).
 
@@ -19,13 +24,30 @@ first(Tables) ->
         Found -> _ = put(?KEY, lists:usort(Found ++ of_start())), ok
     end.
 
-%% @doc Returns the part of a body for `rand:seed/1', which 0.9.0 ignores.
--spec generator() -> #{rand => rand:export_state()}.
-generator() ->
-    case seed() of
-        {carried, Seed} -> #{rand => Seed};
-        _ -> #{}
+%% @doc Returns the label and metadata that the process has given itself.
+-spec labels() -> labels().
+labels() ->
+    Metadata = [{{metadata, Key}, Value} || {Key, Value} <- quorate_origin:own_metadata()],
+    case get(?LABEL) of
+        undefined -> Metadata;
+        {quorate_sandbox, _} -> Metadata;
+        Label -> [{label, Label} | Metadata]
     end.
+
+%% @doc Returns parts of a body, which a release that doesn't know them ignores. What `init' has set
+%% may describe the node, so it isn't saved. Nor is a label with a handle, which could fail a save.
+-spec parts(OfInit :: labels()) -> #{rand => rand:export_state() | atom(), labels => labels()}.
+parts(OfInit) ->
+    case [Label || Label <- labels() -- OfInit, quorate_tree_terms:handles(Label) =:= []] of
+        [] -> generator();
+        Labels -> (generator())#{labels => Labels}
+    end.
+
+-spec put_labels(labels()) -> ok.
+put_labels(Labels) ->
+    _ = [put(?LABEL, Label) || {label, Label} <- Labels],
+    logger:update_process_metadata(
+      maps:from_list([{Key, Value} || {{metadata, Key}, Value} <- Labels])).
 
 -spec hints([ets:tid()]) -> [quorate_tree_value:problem()].
 hints(Tables) -> lists:usort([Hint || {Hint, _} <- uncarried(Tables) -- of_start()]).
@@ -41,6 +63,14 @@ of_machine(#{timeouts := Shown, count := Count, modules := Modules}, Module, Has
                                         {callback_module, Modules =/= [Module]}]].
 
 %% Internals
+
+%% The argument for `rand:seed/1'. Nobody expects an unseeded generator to repeat its numbers.
+generator() ->
+    case {seed(), quorate_tree_waits_read:is_unseeded()} of
+        {{carried, {Algorithm, _}}, true} -> #{rand => Algorithm};
+        {{carried, Seed}, false} -> #{rand => Seed};
+        _ -> #{}
+    end.
 
 of_start() ->
     case get(?KEY) of

@@ -10,7 +10,7 @@
 -module(quorate_tree_hook).
 
 -export([install/1, hook/3, start/3, now/0, stamp/1, own_stamp/0, deadlines/0, list/2]).
--export([is_last_caller/2, replies/1]).
+-export([is_last_caller/2, replies/1, handling/1]).
 -export([children/1, verify/1, timeout_hashes/0]).
 
 -export_type([stamp/0, request/0, child/0, listing/0, exits/0]).
@@ -25,7 +25,8 @@
 %% `is_missed': a request has started it while the hook was missing.
 -type child() :: #{pid := pid() | undefined | restarting, token := term(), id => term(),
                    request := request() | none, is_recorded := boolean(), is_missed := boolean(),
-                   is_temporary := boolean(), restarts := non_neg_integer()}.
+                   is_temporary := boolean(), restarts := non_neg_integer(),
+                   stopped := pid() | none}.
 -type exits() :: #{Token :: term() => {crashed | shutdown, stamp()}}.
 
 -record(child, {token :: term(),
@@ -36,6 +37,7 @@
                 is_temporary = false :: boolean(),
                 is_transient = false :: boolean(),
                 is_missed = false :: boolean(),
+                stopped = none :: pid() | none, % the last predecessor that has exited normally
                 restarts = 0 :: non_neg_integer()}).
 
 -record(hook, {wrapper :: pid(),
@@ -52,6 +54,10 @@
 -opaque listing() :: {HasIds :: boolean(), #{term() => #child{}}}.
 
 -define(KEY, '$quorate_tree_hook').
+%% The stamps have these after the time and the caller. They outlast their process.
+-define(IS_BUSY, 3).
+-define(KIND, 4).
+-define(PARTS, 5).
 %% In these supervisors the hook sees each change of the children.
 -define(IS_FOLLOWED(Module), (Module =:= supervisor orelse Module =:= 'Elixir.DynamicSupervisor')).
 
@@ -63,7 +69,7 @@ install(Pid) -> quorate_tree_otp:install(Pid, fun ?MODULE:hook/3).
 -spec start(Wrapper :: pid(), OnStart :: fun((pid()) -> ok), State :: term()) ->
           atomics:atomics_ref().
 start(Wrapper, OnStart, State) ->
-    Stamps = atomics:new(2, []),
+    Stamps = atomics:new(5, []),
     ok = atomics:put(Stamps, 1, now()),
     Hook = #hook{wrapper = Wrapper, stamps = Stamps, on_start = OnStart,
                  supervisor = quorate_tree_otp:own_supervisor(State)},
@@ -80,6 +86,14 @@ stamp(Stamps) -> atomics:get(Stamps, 1).
 %% @doc Returns whether the last message that a process has taken was a call of this caller.
 -spec is_last_caller(pid(), atomics:atomics_ref()) -> boolean().
 is_last_caller(Caller, Stamps) -> atomics:get(Stamps, 2) =:= erlang:phash2(Caller).
+
+%% @doc Returns the fingerprint of the message that a process is handling, or has exited on.
+-spec handling(atomics:atomics_ref()) -> {integer(), integer()} | none.
+handling(Stamps) ->
+    case [atomics:get(Stamps, Index) || Index <- [?IS_BUSY, ?KIND, ?PARTS]] of
+        [1, Kind, Parts] when Kind >= 0 -> {Kind, Parts};
+        _ -> none
+    end.
 
 -spec replies(pid()) -> quorate_tree_replies:replies().
 replies(Pid) ->
@@ -135,7 +149,9 @@ hook(Handling, Event, _) ->
     case get(?KEY) of
         #hook{wrapper = Wrapper} = Hook ->
             try
-                ok = quorate_tree_waits_read:event(quorate_tree_otp:message(Event)),
+                Message = quorate_tree_otp:message(Event),
+                ok = note_message(Message, Event, Hook#hook.stamps),
+                ok = quorate_tree_waits_read:event(Message),
                 handle(quorate_tree_otp:event(Event), Handling, Hook)
             catch
                 Class:Reason -> Wrapper ! {?TAG, {hook_failed, {Class, Reason}}}, idle
@@ -157,7 +173,7 @@ handle({started, Pid, State}, Handling, #hook{supervisor = Module} = Hook) when 
     changed(started(Handling, Pid, State, Hook));
 handle({done, State}, {exit, Pid, Reason}, Hook) ->
     _ = is_crash(Reason) andalso is_child(Pid, Hook) andalso tell({crashed, Pid}, Hook),
-    changed(exited(Pid, Reason, State, Hook));
+    changed(exited(Pid, Reason, State, note_stop(Pid, Reason, State, Hook)));
 handle({done, State}, {restart_again, Pid}, Hook) ->
     changed(follow(Pid, State, Hook));
 handle({done, State}, {terminate_child, Pid}, #hook{children = Children} = Hook) ->
@@ -196,6 +212,16 @@ received({start_child, Request}, _) ->
     {start_child, {erlang:system_time(microsecond), Request}};
 received(Message, _) ->
     Message.
+
+note_message({_, Message}, _, Stamps) ->
+    {Kind, Parts} = quorate_tree_init_timers:fingerprint(Message),
+    ok = atomics:put(Stamps, ?KIND, Kind),
+    ok = atomics:put(Stamps, ?PARTS, Parts),
+    atomics:put(Stamps, ?IS_BUSY, 1);
+note_message(call, _, Stamps) -> atomics:put(Stamps, ?KIND, -1);
+note_message(done, _, Stamps) -> atomics:put(Stamps, ?IS_BUSY, 0);
+note_message(other, {continue, _}, Stamps) -> atomics:put(Stamps, ?IS_BUSY, 1);
+note_message(other, _, _) -> ok.
 
 note_call(_, undefined) ->
     ok;
@@ -254,6 +280,12 @@ new(Key, Pid, State, #hook{supervisor = Module}) ->
                         is_transient = quorate_tree_otp:is_transient(Module, Key, State)};
         temporary -> Child#child{is_temporary = true};
         unknown -> Child
+    end.
+
+note_stop(Pid, Reason, State, #hook{children = Children} = Hook) ->
+    case {is_crash(Reason), find(Pid, quorate_tree_otp:has_ids(State), Children)} of
+        {false, {Key, Child}} -> Hook#hook{children = Children#{Key := Child#child{stopped = Pid}}};
+        _ -> Hook
     end.
 
 %% Only a restart needs a look at the other children.
@@ -370,4 +402,4 @@ export(true, Id, Child) ->
 export(false, _, #child{pid = Pid, token = Token, request = Request} = Child) ->
     #{pid => Pid, token => Token, request => Request, is_recorded => Child#child.is_recorded,
       is_temporary => Child#child.is_temporary, restarts => Child#child.restarts,
-      is_missed => Child#child.is_missed}.
+      is_missed => Child#child.is_missed, stopped => Child#child.stopped}.

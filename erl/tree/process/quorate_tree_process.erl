@@ -35,6 +35,7 @@
               wrapper :: pid(),
               is_supervisor :: boolean(),
               ties :: {Links :: [term()], Monitors :: [term()]},
+              labels :: quorate_tree_extras:labels(),
               flags :: [{registered_name | trap_exit, term()}],
               timers :: #{reference() => Due :: quorate_deadline:deadline() | canceled},
               tables :: #{ets:tid() => table_key()}}).
@@ -123,7 +124,8 @@ read(Rule, Mode, State) ->
     {Parts, Problems} = try {body(Rule, State, Own), []}
                         catch _:_ -> {body(carry, State, Own), [{adapter_failed, []}]}
                         end,
-    {_, Handles, _} = Body = quorate_tree_terms:encode(with_generator(Mode, Parts)),
+    Extras = extras(Mode, Own),
+    {_, Handles, _} = Body = quorate_tree_terms:encode(maps:merge(Parts, Extras)),
     ok = quorate_tree_hook:verify(State),
     Tables = tables(),
     Later = case Rule of
@@ -134,7 +136,11 @@ read(Rule, Mode, State) ->
                 children => lists:usort(OfInit ++ Later),
                 hints => quorate_tree_extras:hints([Table || {_, Table} <- Tables]),
                 tables => [{Key, Table, options(Table), rows(Table)} || {Key, Table} <- Tables]},
-    Whole = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
+    Read = with_waits(Rule, Mode, Own, with_likeness(Rule, {Parts, State}, First, Reading)),
+    Whole = case extras(Mode, Own) of % only now is it known who has seeded the generator
+                Extras -> Read;
+                Newer -> Read#{body := quorate_tree_terms:encode(maps:merge(Parts, Newer))}
+            end,
     case First of
         #{behaviour := gen_statem} ->
             Whole#{state_name => element(1, State), deadlines => quorate_tree_hook:deadlines(),
@@ -250,6 +256,7 @@ examine(Wrapper, Behaviour, Given) ->
          timers = maps:from_list([{Ref, quorate_deadline:in(Ms)}
                                   || {Ref, _, timer} <- map_get(made, First),
                                      Ms <- [erlang:read_timer(Ref)], is_integer(Ms)]),
+         labels = quorate_tree_extras:labels(),
          ties = Ties, flags = flags(), tables = first_tables(Tables, Handles)}.
 
 %% Handles that are keys of one map can't be told apart. A short timer may have fired already.
@@ -315,8 +322,8 @@ as_items(_, Reading) ->
 %% Each timeout of `init' has been set again, or has ended with its state. For any other it is
 %% unknown whether it has to run again.
 can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
-            #{state_name := Name, waits := #{hints := Hints}}) ->
-    not lists:keymember(untraced, 1, Hints)
+            #{state_name := Name, waits := _} = Reading) ->
+    not lists:keymember(0, 2, running(Timeouts, Reading))
         andalso lists:all(fun({Type, _}) ->
                                   lists:keymember(Type, 1, Timeouts)
                                       orelse is_atom(Type) andalso Name =/= First
@@ -324,8 +331,8 @@ can_replace(Timeouts, #{timeouts := OfInit, state_name := First},
 can_replace(_, _, _) ->
     false.
 
-with_generator(state, Body) -> Body;
-with_generator(_, Body) -> maps:merge(Body, quorate_tree_extras:generator()).
+extras(state, _) -> #{};
+extras(_, #own{labels = OfInit}) -> quorate_tree_extras:parts(OfInit).
 
 body(_, _, #own{is_supervisor = true}) ->
     #{};
@@ -450,6 +457,8 @@ put_part(monitors, Monitors) ->
 put_part(rand, Seed) ->
     _ = rand:seed(Seed),
     ok;
+put_part(labels, Labels) ->
+    quorate_tree_extras:put_labels(Labels);
 put_part(trap_exit, IsTrapping) ->
     _ = process_flag(trap_exit, IsTrapping),
     ok;
@@ -470,11 +479,11 @@ cancel_unused(Timers, Restored) ->
 
 with_timeouts(#{resume := Resume}, State) ->
     Resume(State);
-with_timeouts(#{timeouts := [_ | _] = Timeouts, module := Module}, State) ->
+with_timeouts(#{timeouts := [_ | _] = Timeouts, module := Module} = Saved, State) ->
     Now = erlang:system_time(millisecond),
     Due = [{Type, quorate_deadline:in(max(1, At - Now)), Message}
            || {Type, At, Message} <- Timeouts],
-    quorate_tree_otp:set_timeouts(Module, State, {Due, fun() -> ok end},
-                                  fun quorate_tree_hook:hook/3);
+    Then = case Saved of #{repeats_enter := true} -> enter; #{} -> fun() -> ok end end,
+    quorate_tree_otp:set_timeouts(Module, State, {Due, Then}, fun quorate_tree_hook:hook/3);
 with_timeouts(_, State) ->
     State.

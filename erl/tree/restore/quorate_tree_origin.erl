@@ -15,7 +15,7 @@
 %% Monitoring a pid of another cluster, or sending to it, would connect to its node.
 -module(quorate_tree_origin).
 
--export([open/3]).
+-export([open/3, stored/1]).
 
 -export_type([origin/0]).
 
@@ -23,6 +23,8 @@
 
 -type origin() :: #{cluster => integer(), lineage => integer(), birth => integer(),
                     restored_at => integer(), vm => term(), is_back => boolean(),
+                    restored => {atom(), integer()},              % the sandbox's option
+                    is_permanent => boolean(), had_waits => true, % see quorate_tree_carry
                     timers_held => UnixMs :: integer()}. % see quorate_tree_hold
 
 %% @doc With `true' the result has to be written, since the next start may not know why.
@@ -30,7 +32,7 @@
           {MustWrite :: boolean(), quorate_tree_value:value()}.
 open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
     Old = maps:get(origin, Stored, #{}),
-    New = maps:merge(Old, maps:remove(is_back, Given)),
+    New = maps:merge(Old, stored(Given)),
     Differs = fun(Key) -> is_map_key(Key, Old) andalso map_get(Key, Old) =/= map_get(Key, New) end,
     IsSuccessor = maps:get(lineage, Old, 0) =/= 0 andalso not Differs(lineage),
     IsElsewhere = Differs(restored_at) orelse Differs(cluster) andalso not IsSuccessor,
@@ -39,7 +41,7 @@ open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
     Now = os:system_time(millisecond),
     Shifted = case IsBack of
                   true ->
-                      Ms = max(0, Now - saved_at(Root)),
+                      Ms = max(0, returned_at(Old, Given, Options, Now) - saved_at(Root)),
                       map_entries(fun(Entry) -> shift(Ms, Entry) end, Stored);
                   false ->
                       Stored
@@ -57,7 +59,26 @@ open({?TAG, Format, #{root := Root} = Stored}, Given, Options) ->
     {IsBack andalso Fitted =/= Stored,
      {?TAG, Format, maps:remove(is_asleep, Awake#{origin => New})}}.
 
+%% @doc Leaves out what describes only this start.
+-spec stored(origin()) -> origin().
+stored(Origin) -> maps:without([is_back, is_permanent], Origin).
+
 %% Internals
+
+%% A sleeping tree first starts at the old deadline of its timer, so the time that was left has to
+%% count from the restore.
+returned_at(Old, Given, Options, Now) ->
+    At = restore_time(Given),
+    case quorate_tree_spec:wakes_for_timers(Options) andalso At > restore_time(Old)
+        andalso not maps:get(is_back, Given, false) of
+        true -> min(At, Now);
+        false -> Now
+    end.
+
+restore_time(#{restored := {Kind, At}} = Origin) when Kind =:= backup; Kind =:= copy ->
+    max(At, maps:get(restored_at, Origin, 0));
+restore_time(Origin) ->
+    maps:get(restored_at, Origin, 0).
 
 saved_at(Root) -> lists:max([0 | [At || {_, #{at := At}} <- quorate_tree_value:entries([], Root)]]).
 

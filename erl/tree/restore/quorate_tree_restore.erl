@@ -167,7 +167,10 @@ put_back(Tree, Which) ->
                   job(Proc, taken(Path, Proc, Tree), Handles, plain);
              ({Path, #proc{pid = Pid} = Proc} = Each) ->
                   Early = maps:get(Pid, Sent, #{}),
-                  Pending = quorate_tree_waits_stored:open(Each, Handles, Early, Tree),
+                  Pending = case Tree#tree.options of
+                                #{repeats_enter := true} -> repeats_enter;
+                                #{} -> quorate_tree_waits_stored:open(Each, Handles, Early, Tree)
+                            end,
                   announce(Path, job(Proc, taken(Path, Proc, Tree), Handles, Pending),
                            Tree#tree.wrapper)
           end,
@@ -233,6 +236,8 @@ resume(#{} = Pending, {Module, _, First}) ->
     {Refs, #{resume => fun(State) ->
                             quorate_tree_waits_restore:finish(State, {Module, First}, Resumed)
                        end}};
+resume(repeats_enter, _) ->
+    {#{}, #{repeats_enter => true}};
 resume(_, _) ->
     {#{}, #{}}.
 
@@ -241,7 +246,7 @@ unpack({Packed, Handles}) -> quorate_tree_handles:unpack(Packed, Handles).
 %% With `keep', links and monitors may lead out of the tree.
 body(Part, #{}) ->
     maps:remove(monitors, body(Part, none)); % they are among the pending items
-body({_, Handles} = Part, none) ->
+body({_, Handles} = Part, Pending) when Pending =/= plain ->
     Own = maps:from_keys(maps:values(Handles), true),
     maps:map(fun(Key, Targets) when Key =:= links; Key =:= monitors ->
                      [Target || Target <- Targets, is_map_key(Target, Own) orelse is_tuple(Target)];
@@ -292,7 +297,7 @@ finish(#proc{saved = {restore, Entry}, others = Others, children = Running} = Pr
     Absent = [{Key, maps:without([newer, started], Child)}
               || {Key, Child} <- maps:to_list(children(Entry)), not is_map_key(Key, Running),
                  quorate_tree_value:has_state(Child)],
-    Proc#proc{saved = maps:without([children, next, newer, is_reset], Entry), reading = none,
-              others = maps:merge(Others, maps:from_list(Absent))};
+    Proc#proc{saved = maps:without([children, next, newer, is_reset, failed_at], Entry),
+              reading = none, others = maps:merge(Others, maps:from_list(Absent))};
 finish(Proc) ->
     Proc.

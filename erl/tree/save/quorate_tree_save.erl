@@ -99,7 +99,7 @@ save(Path, #proc{kind = Kind, saved = Saved} = Proc, Inherited, Known) ->
     Own = OfStart ++ unless_kept(OfContents ++ registrations(Proc, element(2, Known)), Proc),
     Problems = case Own of
                    [] -> Inherited;
-                   _ -> lists:sublist(Own, ?PROBLEMS_MAX)
+                   _ -> lists:sublist(with_gap(Own, Proc), ?PROBLEMS_MAX)
                end,
     %% The children of a supervisor don't depend on its tables.
     Below = case Problems =:= [] orelse (Kind =:= supervisor andalso OfStart ++ Inherited =:= []) of
@@ -122,6 +122,14 @@ save_children(_, #proc{children = Children} = Proc, _, _) when map_size(Children
 save_children(Path, #proc{children = Children} = Proc, Inherited, Known) ->
     Proc#proc{children = maps:from_list([{Key, save(Path ++ [Key], Child, Inherited, Known)}
                                          || {Key, Child} <- maps:to_list(Children)])}.
+
+%% With an unbroken trace these might have been carried.
+with_gap(Problems, #proc{reading = #{waits := #{hints := Hints}}}) ->
+    Traceable = [pid, reference, timer, monitor, timeout_of_init],
+    lists:usort([Hint || {untraced, _} = Hint <- Hints, {Reason, _} <- Problems,
+                         lists:member(Reason, Traceable)]) ++ Problems;
+with_gap(Problems, _) ->
+    Problems.
 
 hints(#proc{reading = #{hints := Hints}}) -> Hints;
 hints(_) -> [].

@@ -25,7 +25,8 @@
                 verified :: integer(),
                 gaps = 0 :: non_neg_integer(),
                 events = #{} :: #{pid() => #events{}},
-                wrappers = #{} :: #{pid() => true},
+                wrappers = #{} :: #{pid() => IsTraced :: boolean()},
+                servers = quorate_tree_repair:new() :: quorate_tree_repair:servers(),
                 observers = #{} :: #{pid() => [quorate_tree_trace:pattern()]},
                 named = #{} :: #{pid() => [Timer :: reference()]},
                 crashes = quorate_tree_crashes:new() :: quorate_tree_crashes:crashes()}).
@@ -33,6 +34,7 @@
 -define(USUAL_MS, 20).
 -define(ANSWER_MS, 5000).
 -define(VERIFY_MS, 100).
+-define(REPAIR_MS, 2000).
 -define(SWEEP_MS, 10000).
 -define(BACKLOG_MAX, 200000).
 
@@ -94,7 +96,9 @@ observe(Patterns) -> start_and_ask({observe, Patterns}).
 catch_up() -> ask(catch_up, ok).
 
 %% @doc `named': these timers are carried, and would outlive the process since they go to its name.
--spec tell({named, [reference()]} | quorate_tree_crashes:news()) -> ok.
+%% `server': the caller belongs to this tree. `released': that tree is no longer to be traced.
+-spec tell({named, [reference()]} | {server | released, Wrapper :: pid()}
+           | quorate_tree_crashes:news()) -> ok.
 tell(News) -> gen_server:cast(?MODULE, {self(), News}).
 
 -spec crashes(Wrapper :: pid()) -> quorate_tree_crashes:counts().
@@ -112,11 +116,13 @@ init([]) ->
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     ok = persistent_term:put(?MODULE, Trace),
     _ = erlang:send_after(?SWEEP_MS, self(), sweep),
+    _ = erlang:send_after(?REPAIR_MS, self(), repair),
     {ok, #state{trace = Trace, patterns = Patterns, verified = quorate_deadline:now_ms()}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
-handle_call({follow, Wrapper}, _, #state{wrappers = Wrappers} = State) ->
-    {reply, State#state.trace, State#state{wrappers = watch(Wrapper, true, Wrappers)}};
+handle_call({follow, Wrapper}, {Pid, _}, #state{wrappers = Wrappers} = State) ->
+    {reply, State#state.trace,
+     add_server(Pid, Wrapper, State#state{wrappers = watch(Wrapper, true, Wrappers)})};
 handle_call({observe, Patterns}, {Pid, _}, #state{trace = Trace, observers = Observers} = State) ->
     _ = quorate_tree_trace:put_patterns(Patterns, Trace),
     {reply, Trace, State#state{observers = watch(Pid, Patterns, Observers)}};
@@ -132,6 +138,10 @@ handle_call({crashes, Wrapper}, _, #state{crashes = Before} = State) ->
 -spec handle_cast({pid(), term()}, #state{}) -> {noreply, #state{}}.
 handle_cast({Pid, {named, Timers}}, #state{named = Named} = State) ->
     {noreply, State#state{named = watch(Pid, Timers, Named)}};
+handle_cast({Pid, {server, Wrapper}}, State) ->
+    {noreply, add_server(Pid, Wrapper, State)};
+handle_cast({_, {released, Wrapper}}, #state{wrappers = Wrappers} = State) ->
+    {noreply, State#state{wrappers = watch(Wrapper, false, Wrappers)}};
 handle_cast({Pid, News}, #state{crashes = Crashes} = State) ->
     {noreply, State#state{crashes = quorate_tree_crashes:note(Pid, News, Crashes)}}.
 
@@ -155,6 +165,9 @@ handle_info(sweep, #state{events = Events, wrappers = Wrappers, crashes = Crashe
     _ = erlang:send_after(?SWEEP_MS, self(), sweep),
     {noreply, State#state{events = maps:filtermap(fun sweep/2, Events),
                           crashes = quorate_tree_crashes:only(Wrappers, Crashes)}};
+handle_info(repair, #state{trace = Trace} = State) ->
+    _ = erlang:send_after(?REPAIR_MS, self(), repair),
+    {noreply, repair(quorate_tree_trace:has_session(Trace), State)};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -190,6 +203,29 @@ watch(Pid, Value, Watched) when is_map_key(Pid, Watched) ->
 watch(Pid, Value, Watched) ->
     _ = erlang:monitor(process, Pid),
     Watched#{Pid => Value}.
+
+add_server(Pid, Wrapper, #state{trace = Trace, wrappers = Wrappers, servers = Servers} = State) ->
+    case {Wrappers, quorate_tree_trace:has_session(Trace)} of
+        {#{Wrapper := true}, false} when Pid =/= Wrapper ->
+            State#state{servers = quorate_tree_repair:add(Pid, Wrapper, Servers)};
+        _ ->
+            State
+    end.
+
+%% An idle tree isn't read, so its next call would be the first to meet a broken trace. In a session
+%% only a probe shows the damage.
+repair(true, #state{trace = Trace} = State) ->
+    _ = spawn(fun() -> ok = quorate_tree_trace:follow(self(), [], Trace), take() end),
+    State;
+repair(false, #state{trace = Trace, wrappers = Wrappers} = State) ->
+    NoteGap = fun(Pid, Acc) ->
+                      put_events(Pid, quorate_tree_events:hint({untraced, []}, events(Pid, Acc)),
+                                 Acc)
+              end,
+    case quorate_tree_repair:run(Wrappers, Trace, State#state.servers) of
+        {taken, Servers} -> State#state{servers = Servers}; % our patterns would flood the debugger
+        {Pids, Servers} -> lists:foldl(NoteGap, verify(State#state{servers = Servers}), Pids)
+    end.
 
 %% Debuggers clear all patterns when they stop.
 verify(#state{trace = Trace, patterns = Patterns, gaps = Gaps} = State) ->

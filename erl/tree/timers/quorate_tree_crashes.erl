@@ -83,7 +83,7 @@ counts(Wrapper, #crashes{by_tree = ByTree} = Before) ->
     {of_tree(Wrapper, Crashes#crashes.counts), Crashes}.
 
 %% @doc Forgets the other trees.
--spec only(#{Wrapper :: pid() => true}, crashes()) -> crashes().
+-spec only(#{Wrapper :: pid() => boolean()}, crashes()) -> crashes().
 only(Wrappers, #crashes{counts = Counts, by_tree = ByTree} = Crashes) ->
     IsUsed = fun(Wrapper, Map) -> map_size(Map) > 0 andalso is_map_key(Wrapper, Wrappers) end,
     Crashes#crashes{counts = maps:filter(IsUsed, Counts), by_tree = maps:filter(IsUsed, ByTree)}.

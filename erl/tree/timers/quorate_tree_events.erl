@@ -5,13 +5,14 @@
 -module(quorate_tree_events).
 
 -export([add/2, put/3, prune/2, canceled/3, listed/1, due/2, references/2, tokens/1]).
--export([caller/1, process/1]).
+-export([caller/1, process/1, hint/2]).
 
 -include("../quorate_tree_otp.hrl").
 -include("../quorate_tree_waits.hrl").
 
 %% A state often keeps the reference of a timer that has fired.
 -define(ENDED_MAX, 1000).
+-define(REMOVED_MAX, 100000).
 -define(SENT_MAX, 10000).
 -define(MONITORS_MAX, 1000).
 -define(ROOM_MIN, 32).
@@ -23,6 +24,8 @@ add({_, _, call, {quorate_tree_trace, mark, _}, Mark, _}, Events) ->
     marked(Mark, Events);
 add({_, _, call, {proc_lib, init_ack, _}, _, Now}, Events) ->
     Events#events{started = Now};
+add({_, _, call, {rand, seed, _}, How, _}, Events) when How =:= seeded; How =:= unseeded ->
+    Events#events{generator = How};
 add({_, _, call, ?LOOP_FUNCTION, Loop, _}, Events) ->
     Events#events{loop = quorate_tree_otp:loop(Loop)};
 add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)
@@ -30,6 +33,10 @@ add({_, _, call, Function, {Args, Caller}, _}, #events{calls = Calls} = Events)
     Events#events{calls = Calls#{Function => {Args, caller(Caller)}}};
 add({_, _, call, {timer, cancel, _}, {_, Ref}, Now}, Events) ->
     remove(Ref, Now, Events);
+%% The process checks its timers and monitors itself, so it can do without these in `removed'.
+add({_, _, call, {erlang, _, _}, Ref, _}, #events{waits = Waits, removed = Removed} = Events)
+  when map_size(Removed) >= ?ENDED_MAX, not is_map_key(Ref, Waits) ->
+    Events;
 add({_, _, call, {erlang, _, _}, Ref, Now}, Events) when is_reference(Ref) ->
     remove(Ref, Now, Events);
 add({_, Pid, return_from, {Module, Name, _} = Function, Result, Now}, Before)
@@ -49,8 +56,10 @@ add({_, Pid, send, Message, To, _}, #events{sent = own, cause = Cause} = Events)
         _ ->
             Events
     end;
-add({_, _, send, Message, To, _}, #events{sent = #{} = Before} = Events) ->
-    Sent = case map_size(Before) < ?SENT_MAX of true -> Before; false -> #{} end,
+add({_, _, send, _, _, _} = Event, #events{sent = Sent} = Events)
+  when map_size(Sent) >= ?SENT_MAX ->
+    add(Event, hint({too_many, [early_messages]}, Events#events{sent = #{}}));
+add({_, _, send, Message, To, _}, #events{sent = #{} = Sent} = Events) ->
     Events#events{sent = Sent#{{process(To), erlang:phash2(Message)} => true}};
 add(_, Events) ->
     Events.
@@ -63,6 +72,9 @@ put(Key, #wait{how = How} = Given, #events{waits = Waits, room = Room} = Events)
            end,
     Events#events{waits = Waits#{Key => Wait}, room = Room - 1}.
 
+-spec hint(quorate_tree_value:problem(), #events{}) -> #events{}.
+hint(Hint, #events{hints = Hints} = Events) -> Events#events{hints = lists:usort([Hint | Hints])}.
+
 %% @doc Forgets the timers that have fired, and the monitors that have ended.
 -spec prune(pid(), #events{}) -> #events{}.
 prune(Pid, #events{waits = Before, ended = Ended} = Events) ->
@@ -70,9 +82,10 @@ prune(Pid, #events{waits = Before, ended = Ended} = Events) ->
     All = maps:to_list(Before),
     Over = [Each || {_, #wait{due = Due}} = Each <- All, Due < Past] ++ ended_monitors(Pid, All),
     Waits = maps:without([Key || {Key, _} <- Over], Before),
-    Own = [Ref || {Key, Wait} <- Over, Ref <- references(Key, Wait)],
-    Events#events{waits = Waits, ended = lists:sublist(Own ++ Ended, ?ENDED_MAX),
-                  room = max(?ROOM_MIN, map_size(Waits))}.
+    Own = [Ref || {Key, Wait} <- Over, Ref <- references(Key, Wait)] ++ Ended,
+    {Newer, Older} = lists:split(min(?ENDED_MAX, length(Own)), Own),
+    Events#events{waits = Waits, ended = Newer, room = max(?ROOM_MIN, map_size(Waits)),
+                  older = quorate_tree_ended:add(Older, Events#events.older)}.
 
 %% @doc Notes the end of a wait at a time in nanoseconds. Canceling a fired timer changes nothing.
 -spec canceled(#wait{}, integer(), quorate_tree_init_timers:history()) ->
@@ -164,14 +177,15 @@ with_history(Pid, #wait{how = How, to = To, message = Message}, #events{history 
 with_history(_, _, Events) ->
     Events.
 
-%% The process checks its timers and monitors itself, so it can do without some of `removed'.
 remove(Key, Now, #events{waits = Waits, ended = Ended, removed = Removed} = Events) ->
     case maps:take(Key, Waits) of
         {Wait, Rest} ->
             Events#events{waits = Rest, ended = references(Key, Wait) ++ Ended,
                           history = canceled(Wait, Now, Events#events.history)};
-        error when map_size(Removed) < ?ENDED_MAX -> Events#events{removed = Removed#{Key => Now}};
-        error -> Events
+        error when map_size(Removed) < ?REMOVED_MAX ->
+            Events#events{removed = Removed#{Key => Now}};
+        error ->
+            hint({too_many, [cancellations]}, Events)
     end.
 
 ended_monitors(Pid, Waits) ->

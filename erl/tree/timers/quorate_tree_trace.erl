@@ -7,6 +7,7 @@
 
 -export([new/0, delete/1, patterns/0, put_patterns/2, delete_patterns/2]).
 -export([follow/3, release/3, is_following/2, probe/1, mark/1, mark/2, arguments/0]).
+-export([tracer/2, has_session/1]).
 
 -export_type([trace/0, pattern/0]).
 
@@ -41,6 +42,8 @@ patterns() ->
     IsCall = {'=:=', {caller}, {const, quorate_tree_otp:call_function()}},
     Unless = [{Head, [], [{message, {map_get, IsCall, #{true => false, false => '$1'}}}]}
               || {Head, _, _} <- First],
+    _ = code:ensure_loaded(rand),
+    Seeded = {'_', [], [{message, seeded}]},
     Started = [{'_', [], [{message, started}]}],
     Probe = {['_', ?MODULE, '$1'], [], [{message, {{probe, '$1'}}}]},
     [{{Module, Name, Arity}, case {Module, Name, Arity} of
@@ -57,6 +60,8 @@ patterns() ->
             {{timer, cancel, 1}, First}, {{?MODULE, mark, 1}, First},
             {{?MODULE, mark, 2}, [{['$1', true], [], [{enable_trace, send}, {message, '$1'}]},
                                   {['$1', false], [], [{disable_trace, send}, {message, '$1'}]}]},
+            {{rand, seed, 1}, [{['$1'], [{is_atom, '$1'}], [{message, unseeded}]}, Seeded]},
+            {{rand, seed, 2}, [Seeded]},
             {{proc_lib, init_ack, 1}, Started}, {{proc_lib, init_ack, 2}, Started},
             quorate_tree_otp:loop_pattern()].
 
@@ -96,6 +101,18 @@ release(Pid, Flag, Trace) ->
 -spec is_following(pid(), trace()) -> boolean().
 is_following(Pid, {Tracer, _} = Trace) -> info(Pid, tracer, Trace) =:= Tracer.
 
+-spec tracer(pid(), trace()) -> own | other | none | ended.
+tracer(Pid, {Tracer, _} = Trace) ->
+    case info(Pid, tracer, Trace) of
+        Tracer -> own;
+        [] -> none;
+        undefined -> ended;
+        _ -> other
+    end.
+
+-spec has_session(trace()) -> boolean().
+has_session({_, Session}) -> Session =/= none.
+
 %% @doc Sends the tracer `{probe, Alias}' by way of a timer for nobody, which proves that timers are
 %% traced. In OTP 27 the end of another session can stop that, while all patterns seem to be set.
 -spec probe(reference()) -> ok.
@@ -132,8 +149,13 @@ info(Subject, Item, {_, Session}) ->
         error:_ -> undefined % the process or the session has ended
     end.
 
-put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match, []);
-put_pattern(Function, Match, {_, Session}) -> session(function, [Session, Function, Match, []]).
+put_pattern(Function, Match, {_, none}) -> erlang:trace_pattern(Function, Match, scope(Function));
+put_pattern(Function, Match, {_, Session}) ->
+    session(function, [Session, Function, Match, scope(Function)]).
+
+%% `rand' seeds itself by a local call.
+scope({rand, _, _}) -> [local];
+scope(_) -> [].
 
 put_flags(Pid, IsOn, Flags, {Tracer, Session}) ->
     try

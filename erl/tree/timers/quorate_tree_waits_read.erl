@@ -5,7 +5,7 @@
 -module(quorate_tree_waits_read).
 
 -export([first/1, event/1, update/0, keep/1, read/2, with_used/3, release/0]).
--export([listen/0, sent/0, drop/1, is_own/1, message/2, cancel/2]).
+-export([listen/0, sent/0, drop/1, is_own/1, message/2, cancel/2, is_unseeded/0]).
 
 -export_type([item/0, reading/0]).
 
@@ -34,6 +34,7 @@
 %% @doc Takes all that the process has begun so far for the work of `init'. Returns those timers.
 -spec first(Wrapper :: pid()) -> [reference()].
 first(Wrapper) ->
+    ok = quorate_tree_collector:tell({server, Wrapper}),
     {Generation, #events{waits = Seen} = Events} = take_if_followed(),
     Waits = maps:map(fun(_, #wait{how = monitor} = Wait) -> Wait#wait{how = first_monitor};
                         (_, Wait) -> Wait
@@ -47,7 +48,9 @@ first(Wrapper) ->
     History = quorate_tree_init_timers:new(Due, Events#events.history),
     _ = Due =/= [] andalso put(?CAUSE, {none, quorate_tree_init_timers:of_init(History)}),
     ok = keep(#known{wrapper = Wrapper, generation = Generation, waits = Waits, started = Now,
-                     ended = Events#events.ended, history = History}),
+                     ended = Events#events.ended, history = History,
+                     older = [Events#events.older] -- [none],
+                     is_unseeded = Events#events.generator =:= unseeded}),
     maps:keys(Timers).
 
 %% @doc Called by the hook.
@@ -135,24 +138,38 @@ read(Mode, FirstMonitors, Timeouts, #known{waits = Seen} = Updated) ->
 
 %% @doc Forgets the references that occur in none of these terms and tables any more.
 -spec with_used([quorate_tree_terms:encoded()], Public :: [ets:tid()], reading()) -> reading().
-with_used(_, _, #{own := None} = Reading) when map_size(None) =:= 0 ->
+with_used(Terms, Public, Reading) -> with_used(Terms, Public, (get(?KEY))#known.older, Reading).
+
+with_used(_, _, [], #{own := None} = Reading) when map_size(None) =:= 0 ->
     Reading;
-with_used(_, [_ | _], #{own := Own} = Reading) when map_size(Own) < ?UNCHECKED_MAX ->
+with_used(_, [_ | _], [], #{own := Own} = Reading) when map_size(Own) < ?UNCHECKED_MAX ->
     ok = keep((get(?KEY))#known{ended = maps:keys(Own)}),
     Reading;
-with_used(Terms, Public, #{items := Items, own := Before} = Reading) ->
+with_used(Terms, Public, Older, #{items := Items, own := Before} = Reading) ->
     Found = [Handles || {_, Handles, _} <- Terms ++ [Term || {_, _, _, Term} <- Items]]
         ++ [quorate_tree_terms:handles(ets:tab2list(Table)) || Table <- Public],
-    Own = maps:with([Handle || {Handle, _} <- lists:append(Found)], Before),
-    ok = keep((get(?KEY))#known{ended = maps:keys(Own)}),
+    Used = [Handle || {Handle, _} <- lists:append(Found)],
+    Ended = [Ref || Filter <- Older, Ref <- Used, quorate_tree_ended:is_member(Ref, Filter)],
+    Own = maps:merge(maps:with(Used, Before), maps:from_keys(Ended, true)),
+    ok = keep((get(?KEY))#known{ended = maps:keys(Own), older = []}),
     Reading#{own := Own}.
+
+%% @doc Returns whether `rand' had certainly chosen its own seed, as of the last reading.
+-spec is_unseeded() -> boolean().
+is_unseeded() ->
+    #known{is_unseeded = IsUnseeded, hints = Hints} = get(?KEY),
+    IsUnseeded andalso not lists:keymember(untraced, 1, Hints).
 
 %% @doc Ends the trace of the process, after its tree has got the option `carry => state'.
 -spec release() -> ok.
 release() ->
     case get(?KEY) of
-        #known{generation = untraced} -> ok;
-        Known -> ok = keep(Known#known{generation = untraced}), quorate_tree_collector:release()
+        #known{generation = untraced} ->
+            ok;
+        Known ->
+            ok = keep(Known#known{generation = untraced}),
+            ok = quorate_tree_collector:tell({released, Known#known.wrapper}),
+            quorate_tree_collector:release()
     end.
 
 %% @doc Traces the sends of the process, until {@link sent/0}.
@@ -261,6 +278,12 @@ add_events(#events{waits = New, removed = Removed, ended = Ended} = Events,
     History = maps:fold(Cancel, Known#known.history, Gone),
     Known#known{waits = maps:merge(maps:without(maps:keys(Gone), Waits), New),
                 ended = references(Gone) ++ Ended ++ Known#known.ended,
+                older = [Events#events.older | Known#known.older] -- [none],
+                hints = lists:usort(Events#events.hints ++ Known#known.hints),
+                is_unseeded = case Events#events.generator of
+                                  unchanged -> Known#known.is_unseeded;
+                                  How -> How =:= unseeded
+                              end,
                 history = quorate_tree_init_timers:merge(History, Events#events.history)}.
 
 with_offset(#known{offset = Before} = Known) ->
@@ -353,7 +376,8 @@ history(#known{history = History, hints = Hints}) ->
 
 losses(Running, Awaited, #known{started = Started, history = History}) ->
     [{Reason, []} || {_, #wait{began = Began} = Wait} <- Running, Began > Started,
-                     Reason <- loss(Wait, Awaited, History)].
+                     Reason <- loss(Wait, Awaited, History)]
+        ++ [{too_many, [kinds_of_timers]} || #{init := _, is_full := true} <- [History]].
 
 %% A timer of `init' that runs at each start also repeats what it has begun.
 loss(#wait{how = {lost, Reason}, message = {Cause}}, Awaited, History) ->

@@ -24,9 +24,14 @@
 -type context() :: {quorate_tree:path(), #proc{}, names()}.
 -type counterparts() :: #{name() => Handle :: term()}.
 
+%% @doc A tree that gets `carry => state' while it has outside pids or references of timers goes on
+%% saving those as they are. Otherwise it would lose all its changes from then on.
 -spec names(#tree{}) -> names().
 names(#tree{options = Options} = Tree) ->
-    case quorate_tree_spec:carries_all(Options) andalso not quorate_tree_host:is_isolated() of
+    HasOutside = quorate_tree_spec:carries_all(Options)
+        orelse [Pid || #proc{pid = Pid, saved = #{format := 2}} <- quorate_tree_walk:procs(Tree)]
+                   =/= [],
+    case HasOutside andalso not quorate_tree_host:is_isolated() of
         true -> maps:from_list([{outside, outside} | pairs(Tree)]);
         false -> maps:from_list(pairs(Tree))
     end.
@@ -194,6 +199,10 @@ name(Handle, Place, Before, {Path, Proc, Names}) ->
             case Proc#proc.reading of
                 #{waits := #{own := #{Handle := _}}} when Type =:= timer; Type =:= reference ->
                     {ok, own};
+                Reading when Type =:= timer orelse Type =:= reference, is_atom(Proc#proc.rule),
+                             Proc#proc.kind =:= server, not is_map_key(waits, Reading),
+                             map_get(format, Proc#proc.saved) =:= 2 ->
+                    {ok, own}; % see names/1
                 _ ->
                     {error, Type}
             end

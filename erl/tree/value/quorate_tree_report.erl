@@ -257,8 +257,11 @@ remedy(mail, _) ->
     "it keeps getting mail, which isn't saved with an adapter or carry: :state; let init or the "
     "adapter start that work again";
 remedy(untraced, _) ->
-    "its trace was taken or interrupted, so timers may be lost in a move; stop the debugger, or "
-    "use OTP 27 or later";
+    "its trace was taken or interrupted, as by dbg or recon_trace, so timers and monitors of that "
+    "time can't be carried; stop the debugger, or use OTP 28 or later";
+remedy(too_many, [What]) ->
+    ["it has too many ", string:replace(word(What), "_", " ", all), " to track, so a move may "
+     "repeat some; use fewer, or give it an adapter"];
 remedy(exits_before_restore, _) ->
     "it exits before its state is restored; start that work with Quorate.Tree.send_after/2";
 remedy(sends_before_restore, _) ->

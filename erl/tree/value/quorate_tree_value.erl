@@ -10,6 +10,7 @@
 %% Optional keys are `origin' and `is_asleep' (quorate_tree_origin), and `crashes'
 %% (quorate_tree_crashes). The format is 1, which 0.9.0 opens, unless some entry needs format 2: its
 %% state has outside pids, or references of timers or monitors, or has left a timeout of `init'.
+%% With `carry => state' it is always 1, because a restore then does no more than 0.9.0 does.
 %%
 %% An entry describes one process, and has the entries of its children. The user's terms are stored
 %% in external term format, so the state of a child that this release lacks passes through unread.
@@ -43,6 +44,7 @@
           stopped => terminated | deleted,      % `init' starts it, and it was stopped since
           is_reset => true,
           children => #{Key :: term() => entry()}, next => pos_integer(),
+          failed_at => integer(),               % see quorate_tree_spent
           started => pid()}.                    % only while it is being restored
 -type aside() :: {quorate_tree:path(), not_carried | crashed | replaced | reset | message | held,
                   entry()}.
@@ -58,6 +60,7 @@ store(#tree{root = Root, aside = Aside, resets = Resets, origin = Origin, option
     {Words, Format, HasTimeout} = sum_up(Entry, {0, 1, false}),
     Value = #{root => Entry, aside => Aside, resets => Resets, words => Words, origin => Origin},
     case Options of
+        #{carry := state} when Format =:= 2 -> {?TAG, 1, Value};
         #{is_going_to_sleep := true} when HasTimeout -> {?TAG, Format, Value#{is_asleep => true}};
         #{} -> {?TAG, Format, Value}
     end.
@@ -255,7 +258,11 @@ add_aside(Path, Why, Entry, Aside) ->
 limit([{_, not_carried, Entry} = First | Rest], Count, Bytes) ->
     case Bytes - erlang:external_size(Entry) of
         Left when Left >= 0, Count > 0 -> [First | limit(Rest, Count - 1, Left)];
-        _ -> limit(Rest, Count, Bytes)
+        _ ->
+            logger:warning("quorate: a tree drops a state of ~ts that could not be carried, "
+                           "because too many are set aside; see Quorate.Tree.info/1",
+                           [quorate_log:text(map_get(module, Entry))]),
+            limit(Rest, Count, Bytes)
     end;
 limit([Acknowledged | Rest], Count, Bytes) ->
     [Acknowledged | limit(Rest, Count, Bytes)];

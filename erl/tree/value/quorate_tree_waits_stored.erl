@@ -69,14 +69,20 @@ fit(Tree) ->
 
 %% @doc Before a restore: sets the items aside that keep crashing their processes.
 -spec set_aside(#tree{}) -> #tree{}.
-set_aside(#tree{wrapper = Wrapper, crashes = Stored, aside = Aside} = Tree) ->
+set_aside(#tree{wrapper = Wrapper, aside = Aside} = Tree) ->
     Due = [{Path, Pid, Entry}
            || {Path, #proc{pid = Pid, saved = {restore, #{pending := _} = Entry}}}
                   <- quorate_tree_walk:list(Tree)],
-    Counts = case Due of
-                 [] -> #{};
-                 _ -> quorate_tree_crashes:add(Stored, quorate_tree_collector:crashes(Wrapper))
-             end,
+    Seen = case Due of
+               [] -> #{};
+               _ -> quorate_tree_collector:crashes(Wrapper)
+           end,
+    %% The collector sees only the attempts that follow a restore.
+    First = [key(Path, Entry, Item) || {Path, _, #{failed_at := Time} = Entry} <- Due,
+                                       {How, _, _, _} = Item <- items(Entry),
+                                       not ?IS_MONITOR(How), order(Item) =< Time],
+    Stored = maps:merge(maps:from_keys(First -- maps:keys(Seen), 1), Tree#tree.crashes),
+    Counts = quorate_tree_crashes:add(Stored, Seen),
     Found = maps:from_list([{Pid, {Path, Entry, Items}}
                             || map_size(Counts) > 0, {Path, Pid, Entry} <- Due,
                                [_ | _] = Items <- [crashing(Path, Entry, Counts)]]),
@@ -88,7 +94,7 @@ set_aside(#tree{wrapper = Wrapper, crashes = Stored, aside = Aside} = Tree) ->
              end,
     New = [{Path, message, (maps:with([module, name, hash], Entry))#{pending => Items}}
            || {Path, Entry, Items} <- maps:values(Found)],
-    quorate_tree_walk:map(Remove, Tree#tree{aside = New ++ Aside}).
+    quorate_tree_walk:map(Remove, Tree#tree{aside = New ++ Aside, crashes = Stored}).
 
 %% @doc Prepares the restore of a process.
 -spec open({quorate_tree:path(), #proc{}}, quorate_tree_handles:counterparts(),

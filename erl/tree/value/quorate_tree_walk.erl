@@ -373,11 +373,15 @@ id(#{id := Id}) ->
 id(#{}) ->
     none.
 
-add(_, New, _, {ok, Key}, {#proc{children = Children} = Parent, #walk{tree = Tree} = Walk}) ->
+add(_, New, Listed, {ok, Key}, {#proc{children = Children} = Parent, #walk{tree = Tree} = Walk}) ->
     #proc{origin = Origin, request = Request} = Old = map_get(Key, Children),
+    Exit = case Listed of
+               #{stopped := Pid} when Pid =:= Old#proc.pid -> stopped;
+               #{} -> failed
+           end,
     Entry = case Tree#tree.options of
                 #{on_restart := fresh} when Walk#walk.mode =/= starting -> none;
-                #{} -> quorate_tree_value:entry(Old)
+                #{} -> quorate_tree_spent:after_exit(Exit, Old, quorate_tree_value:entry(Old))
             end,
     Child = to_restore(Entry, New#proc{origin = Origin, request = Request,
                                        restarts = max(New#proc.restarts, Old#proc.restarts + 1)}),

@@ -33,7 +33,8 @@ start_link(Start, Options, Stored, Host) ->
 
 -spec init(pid(), {module(), atom(), [term()]}, quorate_tree_spec:options(),
            undefined | {ok, term()}, quorate_tree_host:host()) -> no_return().
-init(Parent, Start, Options, Stored, Host) ->
+init(Parent, Start, Given, Stored, Host) ->
+    Options = quorate_tree_carry:at_start(Given, Stored),
     _ = process_flag(trap_exit, true),
     {ok, Empty} = quorate_tree_value:open(undefined),
     New = #wrapper{parent = Parent, host = Host, start = Start, saved = Empty,
@@ -189,7 +190,7 @@ notice({crashed, Pid}, Wrapper) ->
     step({crashed, child, quorate_tree_calls:await_down(Pid, Wrapper)}, Wrapper);
 notice({options, Options}, #wrapper{tree = Tree, host = Host} = Wrapper) ->
     ok = quorate_tree_report:log_rules(quorate_tree_walk:with_options(Options, Tree), Host),
-    Wrapper#wrapper{options = Options};
+    Wrapper#wrapper{options = quorate_tree_carry:after_change(Options, Wrapper#wrapper.options)};
 notice({is_going_to_sleep, Sleeps}, #wrapper{options = Options} = Wrapper) ->
     Wrapper#wrapper{options = Options#{is_going_to_sleep => Sleeps}};
 notice(root_restored, Wrapper) ->

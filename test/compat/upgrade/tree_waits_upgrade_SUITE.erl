@@ -20,7 +20,8 @@ groups() ->
     Both = [options_by_rpc, a_large_tree, requested_patches_keep_their_error,
             held_timers_outlast_the_old_worker],
     [{with_0_10_0, [], [timers_and_monitors_go_back_and_forth | Both]},
-     {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits | Both]}].
+     {with_0_9_0, [], [what_0_9_0_could_carry_starts_there, any_other_tree_waits,
+                       carry_state_lets_it_go_back | Both]}].
 
 init_per_group(with_0_10_0, Config) -> start("0.10.0", Config);
 init_per_group(with_0_9_0, Config) -> start("0.9.0", Config).
@@ -80,6 +81,16 @@ any_other_tree_waits(Config) -> ct_trees:on_node(Config, fun() ->
     ?awaitMatch({ok, []}, quorate:call({tree, a}, get)),
     ok = call(a, [{cancel, x}, {demonitor, y}]),
     ?assertEqual([{canceled, x, true}, {demonitored, y, true}], state(a))
+end).
+
+carry_state_lets_it_go_back(Config) -> ct_trees:on_node(Config, fun() ->
+    create([child(a)], #{}),
+    move(node()),
+    {ok, ok} = ct_trees:saved(a, [{keep, ann, {value, self()}}, {keep, y, {monitor, self()}}]),
+    ok = quorate:change_sandbox(tree, #{tree => #{carry => state}}),
+    ok = call(a, [{send, later}]),
+    move(?config(old, Config)),
+    ?assertEqual({[later], self(), []}, {state(a), call(a, {get, ann}), ct_trees:aside()})
 end).
 
 options_by_rpc(Config) -> ct_trees:on_node(Config, fun() ->
