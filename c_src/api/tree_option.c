@@ -9,11 +9,17 @@
 int arguments_tree(struct bytes raw, struct api_request *request,
                    struct buf *reason)
 {
-    struct tree_spec tree;
+    struct tree_spec tree = {0};
     struct bytes key;
     int rv = tree_spec_set_options(&tree, raw, &key);
+    const char *contradiction = rv == 0 ? tree_spec_contradiction(&tree) : NULL;
 
     request->has_tree = true;
+    if (contradiction != NULL) {
+        return arguments_fail(
+            term_tagged(term_tagged(reason, "tree"), "contradicts_durable"),
+            contradiction);
+    }
     if (rv == 0 || term_is(raw, "false")) {
         return 0;
     }

@@ -20,10 +20,11 @@ enum { WORKER_PROCESS_TEXT_MAX = 255 }; /* bytes of each text */
 
 /* What an agent has said that it can do, as bits. */
 enum {
-    WORKER_READS_CHAINS = 1,    /* state/chain.h */
-    WORKER_REPEATS_TIMERS = 2,  /* has periodic timers */
-    WORKER_HAS_JOB_OPTIONS = 4, /* registry/outbox.h */
-    WORKER_HAS_JOB_STATES = 8,  /* idem; since cluster version 7 */
+    WORKER_READS_CHAINS = 1,       /* state/chain.h */
+    WORKER_REPEATS_TIMERS = 2,     /* has periodic timers */
+    WORKER_HAS_JOB_OPTIONS = 4,    /* registry/outbox.h */
+    WORKER_HAS_JOB_STATES = 8,     /* idem; since cluster version 7 */
+    WORKER_HAS_DURABLE_TREES = 16, /* no rule of the log reads this */
 };
 
 struct worker_process {
@@ -56,6 +57,9 @@ bool worker_process_has_job_options(struct bytes bytes);
 
 /* Returns whether it may get sandboxes with the option `job_states`. */
 bool worker_process_has_job_states(struct bytes bytes);
+
+/* Returns whether it may get trees with the option `durable`. */
+bool worker_process_has_durable_trees(struct bytes bytes);
 
 /* Returns whether `pid` is a process number in the system with these texts. */
 bool worker_process_is_on(const struct worker_process *process,

@@ -36,6 +36,16 @@ static void read_keys(struct bytes spec, struct tree_spec *tree)
     tree->type = term_get(spec, "type");
 }
 
+static void read_adopt(struct bytes stored, struct tree_spec *tree)
+{
+    struct bytes adopts = term_untag(stored, "durable");
+
+    tree->is_durable = adopts.size > 0;
+    if (!term_is(adopts, "false")) {
+        tree->adopt = tree->is_durable ? adopts : stored;
+    }
+}
+
 bool tree_spec_read(struct bytes stored, struct tree_spec *ret_tree)
 {
     struct bytes arguments[2];
@@ -53,8 +63,8 @@ bool tree_spec_read(struct bytes stored, struct tree_spec *ret_tree)
                            .on_restart = term_get(arguments[1], "on_restart"),
                            .children = term_get(arguments[1], "children"),
                            .context = term_get(arguments[1], "context"),
-                           .adopt = term_get(arguments[1], "adopt"),
                            .resets = term_get(arguments[1], "resets")};
+    read_adopt(term_get(arguments[1], "adopt"), ret_tree);
     read_keys(spec, ret_tree);
     return true;
 }
@@ -64,6 +74,13 @@ bool tree_spec_is(struct bytes stored)
     struct tree_spec tree;
 
     return tree_spec_read(stored, &tree);
+}
+
+bool tree_spec_is_durable(struct bytes stored)
+{
+    struct tree_spec tree;
+
+    return tree_spec_read(stored, &tree) && tree.is_durable;
 }
 
 struct bytes tree_spec_module(const struct tree_spec *tree)
@@ -150,6 +167,7 @@ int tree_spec_set_options(struct tree_spec *tree, struct bytes given,
     const struct term_key keys[] = {
         {"on_restart", AS_CALL(read_on_restart, tree)},
         {"children", AS_CALL(read_children, tree)},
+        {"durable", AS_BOOL(&tree->is_durable)},
         {"carry", AS_WORD(NULL, "all", "state")},
         {"wake_for_timers", AS_WORD(NULL, "true", "false")},
         {"save_calls", AS_CALL(read_save_calls, NULL)},
@@ -170,16 +188,33 @@ bool tree_spec_allows_checkpoint(struct bytes checkpoint)
            (callback.size == 0 || term_is(callback, "get_state"));
 }
 
-bool tree_spec_needs_timers(struct bytes given)
+static bool is_given(struct bytes given, const char *key, const char *value)
 {
     struct term_iterator options = term_keywords(given);
 
     while (term_next(&options)) {
-        if (term_is(options.key, "wake_for_timers")) {
-            return term_is(options.value, "true");
+        if (term_is(options.key, key)) {
+            return term_is(options.value, value);
         }
     }
     return false;
+}
+
+bool tree_spec_needs_timers(struct bytes given)
+{
+    return is_given(given, "wake_for_timers", "true") ||
+           is_given(given, "durable", "true");
+}
+
+const char *tree_spec_contradiction(const struct tree_spec *tree)
+{
+    if (!tree->is_durable) {
+        return NULL;
+    }
+    if (is_given(tree->given, "carry", "state")) {
+        return "carry";
+    }
+    return is_given(tree->given, "save_calls", "false") ? "save_calls" : NULL;
 }
 
 /* Only a worker can look into a module for its start function. */
@@ -210,11 +245,12 @@ static void put_present(struct term_map *map, const char *key,
     }
 }
 
-/* Advances to the next option that 0.9.0 doesn't know. */
+/* Advances to the next option that 0.9.0 is to ignore. */
 static bool next_later_option(struct term_iterator *options)
 {
     while (term_next(options)) {
         if (!term_is(options->key, "on_restart") &&
+            !term_is(options->key, "durable") &&
             !term_is(options->key, "children")) {
             return true;
         }
@@ -262,7 +298,12 @@ void tree_spec_put(struct buf *stored, const struct tree_spec *tree)
     put_present(&options, "on_restart", tree->on_restart);
     put_children(&options, tree);
     put_present(&options, "context", tree->context);
-    put_present(&options, "adopt", tree->adopt);
+    if (tree->is_durable) {
+        TERM_PUT_TUPLE(pair_key(&options, "adopt"), OF_ATOM("durable"),
+                       OF_BOOL(tree->adopt.size > 0));
+    } else {
+        put_present(&options, "adopt", tree->adopt);
+    }
     put_present(&options, "resets", tree->resets);
     etf_put_nil(stored);
 }

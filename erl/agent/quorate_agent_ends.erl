@@ -11,6 +11,7 @@
 %%   has finished         {stopped, Why}          stopped      stopped, Why
 %%   is handed over       {stopped, handed_over}  handed_over  handed_over, shutdown
 %%   falls asleep         {stopped, asleep}       handed_over  handed_over, {shutdown, sleep}
+%%     after a crash      {stopped, until_called} handed_over  the same, but no timer wakes it
 %%   has failed           {failed, Why}           failed       failed, Why
 %%     as its node leaves {failed, Why}           failed       handed_over, crashed
 %%   is killed            {stopped, Why}          killed       stopped, Why
@@ -149,6 +150,7 @@ ended_entry(Entry, Crash, State) ->
 
 cause({stopped, handed_over}) -> handed_over;
 cause({stopped, asleep}) -> handed_over;
+cause({stopped, until_called}) -> handed_over;
 cause({Kind, _}) -> Kind.
 
 %% Kills a sandbox. Doesn't wait long for processes in native code, because the lease needs
@@ -195,6 +197,7 @@ with_alarm(_, Reason, _) ->
 %% A sandbox that fails while this node leaves is handed over, unless it was halted.
 ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};
 ending({stopped, asleep}, _, _) -> {handed_over, {shutdown, sleep}};
+ending({stopped, until_called}, _, _) -> {handed_over, {shutdown, {asleep, infinity}}};
 ending({failed, {quorate_halt, _}} = End, _, _) -> End;
 ending({failed, _}, #{child := Child}, #state{leave_until = Until})
   when is_pid(Child), Until =/= undefined ->

@@ -126,7 +126,7 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              provisional => quorate_sandbox_table:provisional(Table),
              limited_leases => true,
              surveys => true, chains => true, periodic_timers => true, config => true,
-             holds_timers => true,
+             holds_timers => true, durable_trees => true,
              job_options => true, job_states => true, serves => State#state.serves,
              zone => State#state.zone},
     quorate_agent_reports:say(Member, attach, maps:merge(quorate_release:offer(), Body), State);

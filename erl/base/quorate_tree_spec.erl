@@ -9,10 +9,13 @@
 %%
 %% A worker of 0.9.0 refuses options that it doesn't know, but ignores a rule that fits no child. So
 %% each later option is stored in `children', as `{'$quorate_option', Key, Value} => keep'.
+%%
+%% `durable' must not be ignored, so it is stored as `adopt => {durable, Adopts}'. Earlier workers
+%% refuse that value, and earlier members keep it when they change the specification.
 -module(quorate_tree_spec).
 
 -export([options/1, user_options/1, with_user_options/2, check_checkpoint/1]).
--export([spec/1, unloaded_spec/1, wrap/2, unwrap/1]).
+-export([spec/1, unloaded_spec/1, wrap/2, unwrap/1, is_durable_spec/1]).
 -export([start_module/2, with_implied/1, carries_all/1, is_durable/1, wakes_for_timers/1]).
 
 -export_type([options/0, why/0]).
@@ -40,6 +43,10 @@
 
 %% @doc Checks stored options, and converts `true' and lists to maps. Adds no defaults.
 -spec options(term()) -> {ok, options()} | {error, why()}.
+options(#{adopt := {durable, true}} = Given) ->
+    options(Given#{durable => true, adopt := true});
+options(#{adopt := {durable, false}} = Given) ->
+    options(maps:remove(adopt, Given#{durable => true}));
 options(Given) ->
     case options(Given, ?USER_KEYS ++ ?INTERNAL_KEYS) of
         {ok, Stored} -> {ok, from_stored(Stored)};
@@ -50,9 +57,10 @@ options(Given) ->
 -spec user_options(term()) -> {ok, options()} | {error, why()}.
 user_options(Given) -> options(Given, ?USER_KEYS).
 
-%% @doc Replaces the user's options, and keeps the internal keys.
--spec with_user_options(options(), options()) -> options().
-with_user_options(User, Stored) -> maps:merge(maps:without(?USER_KEYS, Stored), User).
+%% @doc Replaces the user's options, and keeps the internal keys. An omitted `durable' stays too.
+-spec with_user_options(options(), options()) -> {ok, options()} | {error, why()}.
+with_user_options(User, Stored) ->
+    check_together(maps:merge(maps:without(?USER_KEYS -- [durable], Stored), User)).
 
 %% @doc A tree saves its state itself, so only the interval of its checkpoints can be set.
 -spec check_checkpoint(SandboxOptions :: map()) -> ok | {error, checkpoint}.
@@ -65,9 +73,10 @@ check_checkpoint(#{}) -> ok.
 -spec with_implied(SandboxOptions :: map()) -> map().
 with_implied(Options) ->
     case user_options(maps:get(tree, Options, true)) of
-        {ok, Tree} ->
-            maps:merge(maps:from_list([{timers, true} || wakes_for_timers(Tree)]), Options);
-        {error, _} -> Options
+        {ok, Tree} when map_get(durable, Tree); map_get(wake_for_timers, Tree) ->
+            maps:merge(#{timers => true}, Options);
+        _ ->
+            Options
     end.
 
 %% @doc Returns whether timers, mail and outside pids are carried.
@@ -142,6 +151,14 @@ unwrap({quorate_isolated, start_link, [Stored]}) ->
 unwrap(_) ->
     error.
 
+%% @doc Returns whether a stored specification is that of a durable tree.
+-spec is_durable_spec(Stored :: term()) -> boolean().
+is_durable_spec(Stored) ->
+    case unwrap(Stored) of
+        {ok, _, Options} -> is_durable(Options);
+        error -> false
+    end.
+
 %% Internals
 
 options(true, _) ->
@@ -153,6 +170,8 @@ options(Given, Keys) ->
         _ -> {error, options}
     end.
 
+to_stored(#{durable := true} = Options) ->
+    to_stored(maps:remove(durable, Options#{adopt => {durable, is_map_key(adopt, Options)}}));
 to_stored(#{durable := false} = Options) ->
     to_stored(maps:remove(durable, Options));
 to_stored(Options) ->

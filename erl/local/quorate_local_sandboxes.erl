@@ -472,6 +472,8 @@ reported(failed, {quorate_halt, _} = Reason, Entry, All) ->
 reported(stopped, Reason, Entry, All)
   when Reason =:= normal; Reason =:= shutdown; element(1, Reason) =:= shutdown ->
     remove(Entry, All);
+reported(handed_over, {shutdown, {asleep, Alarm}}, #entry{waiting = []} = Entry, All) ->
+    fall_asleep(Entry#entry{alarm = Alarm}, All);
 reported(_, {shutdown, {sleep, Alarm}}, #entry{status = dozing, waiting = []} = Entry, All) ->
     fall_asleep(Entry#entry{alarm = Alarm}, All);
 reported(_, _, #entry{status = dozing, waiting = [], options = Options} = Entry, All)

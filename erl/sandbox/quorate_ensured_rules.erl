@@ -50,5 +50,6 @@ warn(_, _, error) ->
     ok.
 
 with_defaults(Options) ->
-    maps:merge(#{children => #{}, on_restart => restore, carry => all, wake_for_timers => false,
-                 save_calls => false}, Options).
+    maps:merge(#{children => #{}, on_restart => restore, carry => all, durable => false,
+                 wake_for_timers => quorate_tree_spec:wakes_for_timers(Options),
+                 save_calls => quorate_tree_spec:is_durable(Options)}, Options).

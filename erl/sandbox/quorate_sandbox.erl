@@ -22,7 +22,7 @@
 -include("quorate_sandbox.hrl").
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/3, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/2, hold/4, halt/2, end_if_idle/3]).
+         change/2, change_spec/2, checkpoint/2, hold/4, halt/2, end_if_idle/3, is_durable/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -import(quorate_sandbox_child, [read/2, start/4, over_budget/3, failed/2, ended/2, finish/2,
@@ -130,6 +130,11 @@ hold(Sandbox, Holder, Purpose, Until) ->
 halt(Sandbox, Why) ->
     gen_server:cast(Sandbox, {halt, Why}).
 
+%% @doc Returns whether the child is a tree that has been given the option `durable'.
+-spec is_durable(pid(), pos_integer()) -> boolean() | unknown.
+is_durable(Sandbox, Timeout) ->
+    try gen_server:call(Sandbox, is_durable, Timeout) catch exit:_ -> unknown end.
+
 -spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
@@ -141,11 +146,13 @@ init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}
                                                   quorate_checkpoint_scheduler:new(Id, Epoch)}).
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
-          {reply, ok | {error, unknown}, #state{}} | result().
+          {reply, ok | boolean() | {error, unknown}, #state{}} | result().
 handle_call({checkpoint, _}, _, #state{held = {_, _}} = State) ->
     {reply, ok, State};
 handle_call({checkpoint, Until}, From, State) ->
     request_checkpoint({From, Until}, State);
+handle_call(is_durable, _, #state{child = Child} = State) ->
+    {reply, quorate_tree_spec:is_durable_spec(Child), State};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 

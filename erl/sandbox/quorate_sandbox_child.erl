@@ -189,8 +189,31 @@ ended({shutdown, quorate_delete} = Reason, State) ->
     finish({stopped, Reason}, State);
 ended({shutdown, {quorate_halt, _}} = Reason, State) ->
     failed(Reason, State);
-ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
-    #state{id = Id, epoch = Epoch} = State,
+ended(Reason, #state{id = Id, child = #{restart := temporary} = Child} = State) ->
+    HasRootCrashed = quorate_node_table:tree(Id) =:= root_exited
+        andalso quorate_spec:restarts(transient, Reason),
+    case HasRootCrashed andalso quorate_tree_spec:is_durable_spec(Child) of
+        true -> keep_after_crash(Reason, State);
+        false -> ended(Reason, temporary, State)
+    end;
+ended(Reason, #state{child = #{restart := Restart}} = State) ->
+    ended(Reason, Restart, State).
+
+%% A pinned sandbox can't sleep. The members would start it again at once, and without a limit.
+keep_after_crash(Reason, #state{id = Id, epoch = Epoch} = State) ->
+    case quorate_locator:in_memory(Id, #{consistency => local}) of
+        {ok, #{pinned := true}} ->
+            ended(Reason, transient, State);
+        _ ->
+            logger:warning("quorate: tree ~ts keeps its state, and sleeps until it is called: its "
+                           "temporary root has crashed with reason ~0tP",
+                           [quorate_log:text(Id), quorate_redact:term(Reason), 30]),
+            ok = quorate_deployment_table:count(Id, crashes),
+            ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
+            finish({stopped, until_called}, note_unsaved(without_saver(State)))
+    end.
+
+ended(Reason, Restart, #state{id = Id, epoch = Epoch, limit = {Max, Period}} = State) ->
     Now = quorate_deadline:now_ms(),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
     Restarts = quorate_spec:restarts(during_stop(Restart), Reason) orelse has_wrapper_failed(Id),

@@ -74,7 +74,7 @@ repeat(Attempt, Until) ->
 change(Id, {ok, #{spec := Spec} = Stored}, Changes, Store) ->
     case {quorate_tree_spec:unwrap(Spec), maps:get(tree, Changes, false)} of
         {{ok, Child, Options}, _} ->
-            write(next_spec(Child, Options, Changes, Stored), Changes, Stored, Store);
+            replace(Id, next_spec(Child, Options, Changes, Stored), Changes, Stored, Store);
         {error, false} -> Store(maps:remove(tree, Changes));
         {error, _} -> adopt(Id, Stored, Changes, Store)
     end;
@@ -90,7 +90,7 @@ next_spec(Child, Before, Changes, #{options := Present}) ->
                   #{tree := false} -> refuse(irreversible);
                   #{tree := Given} ->
                       User = valid(quorate_tree_spec:user_options(Given)),
-                      quorate_tree_spec:with_user_options(User, Before);
+                      valid(quorate_tree_spec:with_user_options(User, Before));
                   #{} -> Before
               end,
     case Changes of
@@ -104,6 +104,19 @@ wrap(Child, Options) ->
     case quorate_tree_spec:wrap(Child, Options) of
         {ok, Spec} -> Spec;
         {error, Reason} -> throw({error, {badarg, Reason}})
+    end.
+
+replace(Id, Spec, Changes, #{spec := Before} = Stored, Store) ->
+    case {quorate_tree_spec:is_durable_spec(Before), quorate_tree_spec:is_durable_spec(Spec)} of
+        {Same, Same} ->
+            write(Spec, Changes, Stored, Store);
+        {false, true} ->
+            ok = found(quorate_tree_durability:check_owner(Id)),
+            ok = found(write(Spec, Changes, Stored, Store)),
+            quorate_tree_durability:await(Id, true);
+        {true, false} ->
+            ok = found(write(Spec, Changes, Stored, Store)),
+            quorate_tree_durability:await(Id, false)
     end.
 
 %% A leader of 0.8.0 can't compare specifications.
@@ -122,6 +135,8 @@ adopt(Id, #{spec := Before, options := Present} = Stored, Changes, Store) ->
     Spec = next_spec(Child, Internal, Changes, Stored),
     {ok, _, Options} = quorate_tree_spec:unwrap(Spec),
     Root = running(Id, quorate_deadline:in(?ADOPT_MS)),
+    _ = quorate_tree_spec:is_durable(Options)
+        andalso found(quorate_tree_durability:check_owner(Id)),
     ok = check_state(Root, Options),
     case write(Spec, Changes, Stored, Store) of
         ok -> await_tree(Id, Root, quorate_deadline:in(?ADOPT_MS));
@@ -177,6 +192,7 @@ runs_as_tree(AnyId, Worker) ->
 
 %% Internals: errors
 
+found(ok) -> ok;
 found({ok, Value}) -> Value;
 found({error, _} = Error) -> throw(Error).
 

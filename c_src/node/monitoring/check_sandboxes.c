@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks of workers and sandboxes. None of them iterates over all sandboxes. */
+#include "cluster/worker_process.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
@@ -11,6 +12,7 @@
 #include "node/workers/workers.h"
 #include "registry/conflict_copies.h"
 #include "registry/job_marks.h"
+#include "registry/tree_spec.h"
 #include "registry/troubles.h"
 
 /* --- Workers -------------------------------------------------------------- */
@@ -114,12 +116,55 @@ static void add_count(struct findings *findings, uint64_t count)
     }
 }
 
+/* Looks only at those that have waited longest. */
+static const struct sandbox *
+waiting_durable_tree(const struct registry *registry)
+{
+    enum { EXAMINED_MAX = 1000 };
+    size_t examined = 0;
+
+    for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
+        LIST_FOREACH (item, &registry->unplaced[i]) {
+            const struct sandbox *sandbox =
+                LIST_ENTRY(item, struct sandbox, worker_link);
+
+            if (tree_spec_is_durable(sandbox->spec)) {
+                return sandbox;
+            }
+            if (++examined >= EXAMINED_MAX) {
+                break;
+            }
+        }
+    }
+    return NULL;
+}
+
+static void add_old_workers(const struct registry *registry,
+                            struct findings *findings)
+{
+    const struct sandbox *tree = waiting_durable_tree(registry);
+    const struct worker *worker;
+    size_t position = 0;
+
+    while (tree != NULL &&
+           (worker = map_next(&registry->workers, &position)) != NULL) {
+        if (worker->lease != 0 &&
+            !worker_process_has_durable_trees(worker->process)) {
+            findings_add(findings, worker->name,
+                         "can't run durable trees such as \"%s\"; upgrade this "
+                         "worker and its member to 0.11.0 or later",
+                         sandboxes_label(tree).text);
+        }
+    }
+}
+
 void check_sandboxes_unplaced(const struct node *node,
                               struct findings *findings)
 {
     /* More workers wouldn't help, and another finding has the cause. */
     if (!checks_blame_database(node)) {
         add_count(findings, node->machine.registry.unplaced_count);
+        add_old_workers(&node->machine.registry, findings);
     }
 }
 

@@ -5,12 +5,14 @@
  * that is on another worker. */
 #include "api/results.h"
 #include "base/err.h"
+#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
+#include "registry/tree_spec.h"
 
 void moving_answer(struct node *node, struct request *request,
                    struct sandbox *sandbox)
@@ -83,6 +85,9 @@ static void begin(struct node *node, struct request *request)
     } else if (sandbox->worker == NULL ||
                (sandbox->worker == target && !sandbox->is_moving)) {
         moving_answer(node, request, sandbox);
+    } else if (tree_spec_is_durable(sandbox->spec) &&
+               !worker_process_has_durable_trees(target->process)) {
+        request_fail(node, request, ERR_UNSUPPORTED);
     } else if (postgres_refuses_start(node, sandbox)) {
         request_fail(node, request, ERR_STORE);
     } else {
@@ -162,6 +167,10 @@ static int put_stored_options(struct bytes given, struct buf *options)
             etf_put_raw(pair_begin(&map), pair.key);
             etf_put_raw(options, pair.value);
         }
+    }
+    if (tree_spec_needs_timers(term_get(given, "tree")) &&
+        !term_has(given, "timers")) {
+        pair_bool(&map, "timers", true);
     }
     return buf_error(options);
 }

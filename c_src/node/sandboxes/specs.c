@@ -4,6 +4,7 @@
  * builds on the present specification, and must not overtake another change. */
 #include "api/results.h"
 #include "base/err.h"
+#include "cluster/worker_process.h"
 #include "etf/build.h"
 #include "etf/term.h"
 #include "node/sandboxes/internal.h"
@@ -107,6 +108,28 @@ static bool refuse(struct node *node, struct request *request,
     return false;
 }
 
+/* False: the request has been refused. */
+static bool check_durable(struct node *node, struct request *request,
+                          const struct sandbox *sandbox, struct bytes spec)
+{
+    static const char use_library[] =
+        "the state of a durable tree has to be converted; call "
+        "quorate:change_sandbox/2 on a node with the quorate application";
+    bool is_durable = tree_spec_is_durable(spec);
+
+    if (is_durable == tree_spec_is_durable(sandbox->spec)) {
+        return true;
+    }
+    if (!is_durable && request->api.has_tree) {
+        return refuse(node, request, (struct term_value)OF_STRING(use_library));
+    }
+    if (is_durable && sandbox->worker != NULL &&
+        !worker_process_has_durable_trees(sandbox->worker->process)) {
+        return refuse(node, request, (struct term_value)OF_ATOM("unsupported"));
+    }
+    return true;
+}
+
 bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
 {
     static const char use_library[] =
@@ -135,6 +158,12 @@ bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
     if (why != NULL) {
         return refuse(node, request, (struct term_value)OF_ATOM(why));
     }
+    why = is_tree ? tree_spec_contradiction(&tree) : NULL;
+    if (why != NULL) {
+        return refuse(node, request,
+                      (struct term_value)OF_TUPLE(
+                          OF_ATOM("contradicts_durable"), OF_ATOM(why)));
+    }
     if (buf_error(spec) == ERR_LIMIT) {
         request_badarg(node, request, "spec");
         return false;
@@ -143,6 +172,10 @@ bool specs_prepare(struct node *node, struct request *request, struct buf *spec)
         (spec->size > 0 && (is_tree || expected.size > 0) &&
          is_being_replaced(node, request))) {
         request_fail(node, request, ERR_BUSY);
+        return false;
+    }
+    if (sandbox != NULL && spec->size > 0 &&
+        !check_durable(node, request, sandbox, buf_bytes(spec))) {
         return false;
     }
     request->replaces_spec = spec->size > 0;

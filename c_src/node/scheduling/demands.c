@@ -10,6 +10,7 @@
 #include "registry/options.h"
 #include "registry/outbox.h"
 #include "registry/releases.h"
+#include "registry/tree_spec.h"
 
 /* For each preferred label that a worker has. It outweighs half of the load. */
 enum { PREFERRED_POINTS = 50 * PLACEMENT_POINT };
@@ -86,6 +87,14 @@ static bool is_too_early(const struct worker_row *row,
            (choice->origin == 0 || choice->origin != row->id);
 }
 
+/* A new tree may go to an old worker, which refuses it. It is then placed
+ * like an existing one. */
+static bool is_durable_tree(const struct selector_choice *choice)
+{
+    return choice->sandbox != NULL &&
+           tree_spec_is_durable(choice->sandbox->spec);
+}
+
 static bool is_avoided(const struct node *node, size_t i,
                        const struct selector_choice *choice)
 {
@@ -101,7 +110,9 @@ static bool is_avoided(const struct node *node, size_t i,
            (row->lacks_periodic && options_need_version_5(choice->options)) ||
            (row->lacks_job_options &&
             options_have_job_options(choice->options)) ||
-           (row->is_old && options_have_job_states(choice->options)) ||
+           (row->lacks_job_states &&
+            options_have_job_states(choice->options)) ||
+           (row->lacks_durable && is_durable_tree(choice)) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_local *)table->workers[i]->user_data)

@@ -219,7 +219,12 @@ static void write_row(struct node *node, struct worker *worker,
     /* A lease keeps its features, so they are not decoded for each claim. */
     row->is_old = worker->lease != 0 &&
                   (row->is_old || row->lease != worker->lease) &&
-                  !worker_process_has_job_states(worker->process);
+                  !(worker_process_has_durable_trees(worker->process) &&
+                    worker_process_has_job_states(worker->process));
+    row->lacks_durable =
+        row->is_old && !worker_process_has_durable_trees(worker->process);
+    row->lacks_job_states =
+        row->is_old && !worker_process_has_job_states(worker->process);
     row->lacks_job_options =
         row->is_old && !worker_process_has_job_options(worker->process);
     row->lacks_periodic =

@@ -61,7 +61,9 @@ struct worker_row {
     bool is_starting;       /* accepts only what its own node creates */
     bool is_crowded;        /* many sandboxes are about to come */
     bool lacks_code;        /* of some modules */
-    bool is_old;            /* has a lease, and can't keep failed jobs */
+    bool is_old;            /* has a lease, and lacks one of these features: */
+    bool lacks_durable;     /* is old, and has no durable trees */
+    bool lacks_job_states;  /* is old, and can't keep failed jobs */
     bool lacks_job_options; /* is old, and has no options for jobs either */
     bool lacks_periodic;    /* is old, and has no periodic timers either */
     bool lacks_chains;      /* is old, and can't read chains either */

@@ -115,6 +115,7 @@ struct agent {
     bool repeats_timers;
     bool has_job_options;
     bool has_job_states;
+    bool has_durable_trees;
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */

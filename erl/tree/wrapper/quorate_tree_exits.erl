@@ -3,7 +3,7 @@
 %% @doc What carried messages mean for the end of a tree. A part of quorate_tree_wrapper.
 -module(quorate_tree_exits).
 
--export([must_stay/0, during_start/3, store_crashes/2, drop_saved/2]).
+-export([must_stay/0, reason/3, during_start/3, store_crashes/2, drop_saved/2]).
 
 -include("../quorate_tree.hrl").
 
@@ -16,6 +16,23 @@
 must_stay() ->
     lists:any(fun({{Path, _}, Count}) -> Path =:= [] andalso Count >= quorate_tree_crashes:limit()
               end, maps:to_list(quorate_tree_collector:crashes(self()))).
+
+%% @doc Returns the reason with which the wrapper follows its root. In a durable tree no crash may
+%% look like a normal exit. A supervisor that gives up exits with `shutdown', and so does a server
+%% that is linked to it.
+-spec reason(term(), #tree{} | undefined, quorate_tree_spec:options()) -> term().
+reason(shutdown, #tree{} = Tree, #{durable := true}) ->
+    case lists:any(fun is_supervisor/1, quorate_tree_walk:procs(Tree)) of
+        true -> reached_max_restart_intensity;
+        false -> shutdown
+    end;
+reason({shutdown, interrupted}, _, #{durable := true}) ->
+    interrupted;
+reason(Reason, _, _) ->
+    Reason.
+
+is_supervisor(#proc{kind = Kind, module = Module}) ->
+    Kind =:= supervisor orelse quorate_spec:is_other_supervisor(Module).
 
 %% @doc Tells a root that has finished its work, such as on an overdue timer, from one that has
 %% finished because it lacked its state.

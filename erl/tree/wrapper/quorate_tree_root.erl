@@ -84,7 +84,8 @@ stop(Reason, #wrapper{freeze = Held} = Before) ->
     receive {'DOWN', Ref, process, _, Why} -> _ = abandon(leaving, Why, Wrapper), finish(Why) end.
 
 -spec exited(term(), #wrapper{}) -> no_return().
-exited(Reason, #wrapper{host = Host} = Wrapper) ->
+exited(Given, #wrapper{host = Host, tree = Tree, options = Options} = Wrapper) ->
+    Reason = quorate_tree_exits:reason(Given, Tree, Options),
     case quorate_tree_exits:must_stay() of
         true -> leave({quorate_tree, {exited_on_restored_down, Reason}}, Wrapper);
         false -> ok = quorate_tree_host:tell(root_exited, Host), leave(Reason, Wrapper)
