@@ -243,12 +243,32 @@ refuses 'three_SUITE.erl: it is not in' suites
 mutation_with() {
     fresh
     mkdir -p "$work/tree"/test/{lib,erl/one}
-    cp test/lib/mutations.sh "$work/tree/test/lib/"
+    cp test/lib/mutation{s,_choice}.sh "$work/tree/test/lib/"
     sed '/^try /,$d' test/erl/mutations.sh >"$work/tree/test/erl/mutations.sh"
     append test/erl/mutations.sh "try planted erl/one.erl $1 one_SUITE $2" conclude
     chmod +x "$work/tree/test/erl/mutations.sh"
     append test/erl/one/one_SUITE.erl 'finds_it(_) -> ok.'
 }
+
+# Before a release, a mutation runs only if its file or its test has changed.
+#   chooses yes|no CHANGED-FILE
+chooses() {
+    local is_chosen=no
+    mutation_with s/one/two/ finds_it
+    cp --parents test/compat/commit "$work/tree"
+    append test/compat/commits.txt '1.0 HEAD'
+    sed -i 's/^try /prepare() { echo chosen; exit; }\n&/' "$work/tree/test/erl/mutations.sh"
+    (cd "$work/tree" && git init -q && git add . &&
+        git -c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -q -m one)
+    append "$2" ''
+    MUTATIONS=changed "$work/tree/test/erl/mutations.sh" >"$work/output" 2>&1
+    if grep -q -x chosen "$work/output"; then is_chosen=yes; fi
+    if [ $is_chosen = "$1" ]; then note ok; else note bad "chosen after a change of $2: $is_chosen"; fi
+}
+chooses yes erl/one.erl
+chooses yes test/erl/one/one_SUITE.erl
+chooses no test/one.sh
+
 mutation_with s/one/two/ finds_it
 accepts mutations
 mutation_with s/three/two/ finds_it

@@ -226,7 +226,8 @@ try tree_limit_drops_acknowledged erl/tree/value/quorate_tree_value.erl \
     tree_rules_SUITE the_limit_spares_acknowledged_states
 # name, module, what sed changes
 try_program() {
-    try "$1" erl/tree/*/"quorate_tree_$2.erl" "$3" tree_programs_SUITE moves_change_nothing
+    try "$1" "$(cd "$top" && echo erl/tree/*/"quorate_tree_$2.erl")" "$3" \
+        tree_programs_SUITE moves_change_nothing
 }
 try_program tree_mail_is_dropped waits_read 's/ Message} || Message <- Mail\]/ Message} || Message <- []]/'
 try_program tree_references_are_stale restore 's/maps:merge(New, Refs)/maps:merge(Refs, New)/'
