@@ -50,6 +50,7 @@
 %%   tree_rules   rules for the children of all trees (quorate_tree_config)
 %%   tree_carry   all, or state for the behavior of 0.9.0 (quorate_tree_carry)
 %%   time_zone_database  a Calendar.TimeZoneDatabase for cron timers; by default Elixir's
+%%   local_keys   true: in tests, any process may take a key of a tree (quorate_tree_local_keys)
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
@@ -64,6 +65,7 @@
 %% The settings that only the application has, and those whose name a member has too.
 -define(OF_NODE, [autostart, members, daemon_path, tls, settings, adopt_after, peers, peers_timeout,
                   cluster, capacity, max_load, lookups, ownership_journal, limits, bootstrap_wait,
+                  local_keys,
                   stop_timeout, isolation, releases, time_zone_database, tree_rules, tree_carry]).
 -define(OF_BOTH, [member, name, join, data_dir, listen, cookie_file, postgres_durability,
                   cluster_size, found, on_stop, await_replicas, zone, vote, postgres_url,
@@ -94,7 +96,7 @@
                  optional => boolean()}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
-                    zone => binary(), time_zone_database => module(),
+                    zone => binary(), time_zone_database => module(), local_keys => boolean(),
                     tree_rules => quorate_tree_config:rules(), tree_carry => all | state,
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     releases => quorate_release:settings(), peers => quorate_peers:settings(),
@@ -129,6 +131,7 @@ check(Settings, Node, Defaults) ->
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known, Defaults),
                                cookie_file(Known), zone(Known, Defaults), limits(Known),
+                               local_keys(Known),
                                time_zone_database(Known), tree_rules(Known), tree_carry(Known),
                                isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
@@ -170,6 +173,17 @@ tree_carry(#{tree_carry := What}) when What =/= all, What =/= state ->
     invalid("tree_carry is all or state, not ~0tp", [What]);
 tree_carry(Known) ->
     maps:with([tree_carry], Known).
+
+local_keys(#{local_keys := IsOn}) when is_boolean(IsOn) ->
+    case IsOn andalso quorate_mode:is_release() of
+        true -> invalid("local_keys is only for tests, because each node could run its own copy of "
+                        "a process; move it to config/test.exs", []);
+        false -> #{local_keys => IsOn}
+    end;
+local_keys(#{local_keys := Other}) ->
+    invalid("local_keys is true or false, not ~0tp", [Other]);
+local_keys(#{}) ->
+    #{}.
 
 releases(#{releases := Given}) ->
     case quorate_release:settings(Given) of

@@ -93,14 +93,23 @@ call_start(#{version := Version} = Context, #state{child = Child, options = Opti
     try apply(M, F, Args ++ [Context]) of
         {ok, Pid} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
         {ok, Pid, _} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
-        {error, Reason} -> failed(Reason, State);
-        ignore -> failed(ignore, State);
+        {error, Reason} -> not_started(Reason, Context, State);
+        ignore -> not_started(ignore, Context, State);
         Other -> failed({bad_return, Other}, State)
     catch
         exit:Reason -> failed(Reason, State);
         error:undef:Stack ->
             failed({error, undef, quorate_input:explain_start({M, F, Args}, Stack)}, State);
         Class:Reason:Stack -> failed({Class, Reason, Stack}, State)
+    end.
+
+not_started(Reason, Context, #state{id = Id, child = Child} = State) ->
+    case quorate_first_start:is_refused(Child, Context, Reason) of
+        true ->
+            ok = quorate_deployment_table:count(Id, failed_starts),
+            finish({stopped, {shutdown, refused}}, State);
+        false ->
+            failed(Reason, State)
     end.
 
 %% Usually linked already; linking again changes nothing.

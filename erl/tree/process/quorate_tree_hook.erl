@@ -69,6 +69,7 @@ install(Pid) -> quorate_tree_otp:install(Pid, fun ?MODULE:hook/3).
 -spec start(Wrapper :: pid(), OnStart :: fun((pid()) -> ok), State :: term()) ->
           atomics:atomics_ref().
 start(Wrapper, OnStart, State) ->
+    ok = quorate_test_trees:inherit(),
     Stamps = atomics:new(5, []),
     ok = atomics:put(Stamps, 1, now()),
     Hook = #hook{wrapper = Wrapper, stamps = Stamps, on_start = OnStart,
