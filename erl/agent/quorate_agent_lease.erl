@@ -142,11 +142,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                 none -> #{};
                 Index -> #{names => Index}
             end,
-    Problems = maps:merge(quorate_checkpoint_health:summary(), quorate_server_findings:summary()),
-    Health = maps:merge(maps:merge(Problems, quorate_unreachable:summary()),
-                        quorate_config_table:report()),
     Extra = maps:merge(maps:merge(Heaviest, Names),
-                       maps:merge(Health, quorate_server_metrics:take_report())),
+                       maps:merge(health(), quorate_server_metrics:take_report())),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
     Rare = maps:merge(maps:merge(Request, quorate_round_trips:take()), quorate_trace:take_counts()),
     quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Rare),
@@ -204,6 +201,12 @@ effect({refused, busy}, State) ->
 effect({refused, Reason}, State) ->
     logger:debug("quorate: attach refused: ~0tp", [Reason]),
     State.
+
+health() ->
+    lists:foldl(fun maps:merge/2, #{},
+                [quorate_checkpoint_health:summary(), quorate_server_findings:summary(),
+                 quorate_unreachable:summary(), quorate_config_table:report(),
+                 quorate_throttle:summary(), quorate_pacer:summary()]).
 
 take_load(#state{admission = Admission} = State) ->
     case quorate_node_table:take_load() of

@@ -185,7 +185,8 @@ handle_cast({start, Order}, Before) ->
         {Spec, Options, Recovered, Restore} ->
             Loop = quorate_crash_loop:new(is_map_key(has_crashed, Order)),
             start(Spec, Options, {Restore, Recovered},
-                  State#state{loop = Loop, origin = quorate_start_state:origin(Order)})
+                  State#state{loop = Loop, origin = quorate_start_state:origin(Order),
+                              urgency = urgency(Order)})
     catch
         error:badarg -> failed(unreadable, State);
         throw:{failed, _} = End -> {stop, {shutdown, End}, State}
@@ -267,3 +268,9 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
         Step ->
             checkpoint_step(Step, State)
     end.
+
+%% Internals
+
+urgency(#{bulk := true}) -> bulk;
+urgency(#{state := none}) -> at_once;
+urgency(#{}) -> awaited.
