@@ -23,8 +23,8 @@
 suite() -> [{timetrap, {minutes, 5}}].
 
 all() ->
-    [a_tree_is_drawn, the_page_wakes_nothing, an_isolated_tree, local_mode, a_large_tree_is_cut,
-     a_malformed_description_is_refused].
+    [failed_starts_are_in_the_headline, a_tree_is_drawn, the_page_wakes_nothing, an_isolated_tree,
+     local_mode, a_large_tree_is_cut, a_malformed_description_is_refused].
 
 init_per_suite(Config) -> ct_dashboard_shop:start(dashboard_trees, <<"trees.exs">>, Config).
 
@@ -33,6 +33,23 @@ end_per_suite(Config) -> ct_dashboard:stop(Config).
 end_per_testcase(_, Config) -> ct_dashboard:browser_verdict(Config).
 
 %% Cases
+
+%% The tree returns to the other node, so the verdict stays `ok'.
+failed_starts_are_in_the_headline(Config) ->
+    Init = "init(_) -> {ok, 0}.",
+    on(Config, caller, fun() ->
+        ok = ct_code:load(room, [Init]),
+        {ok, _} = quorate:create_sandbox(room, {gen_server, start_link, [room, [], []]},
+                                         #{tree => true, timeout => ?WAIT_MS})
+    end),
+    on(Config, web, fun() ->
+        ok = ct_code:load(room, ["-vsn(2).", Init, "code_change(_, _, _) -> error(bug)."]),
+        quorate:move_sandbox(room, node(), #{timeout => ?WAIT_MS})
+    end),
+    B = open(Config, ?MEMBER, ""),
+    true = await(B, "texts('.hero.warning').join().includes('Saved states fail to start on shop')"),
+    ok = on(Config, web, fun() -> quorate:stop_sandbox(room) end),
+    true = await(B, "!texts('.hero').join().includes('Saved states')").
 
 a_tree_is_drawn(Config) ->
     Began = os:system_time(millisecond),

@@ -43,6 +43,7 @@ const CHECKS = {
   server_calls_raising: ['Calls to MODULE keep raising', 'servers'],
   timers_failing: ['Timers of servers fail', 'servers?sort=timers_failing'],
   servers_not_loading: ['Servers can’t load their states', 'servers'],
+  states_not_starting: ['Saved states fail to start on NODE'],
   workers_apart: ['NODE can’t connect to other workers'],
   servers_hung: ['Callbacks of servers hang'],
   work_failing: ['Jobs or messages keep failing'],

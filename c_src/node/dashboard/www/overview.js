@@ -23,16 +23,21 @@ function service({status, members, health}) {
       : 'It can’t afford to lose a voter.'}`;
 }
 
+// Failed starts are only a note while other nodes run the states, but the deployment has to stop.
+const problemsOf = ({health: {findings, notes = []}}) =>
+  [...findings, ...notes.filter((note) => note.name === 'states_not_starting').slice(0, 1)
+    .map((note) => ({...note, severity: 'warning'}))];
+
 // The tone and the headline of the cluster, also for the other views.
 export function verdictOf(cluster) {
-  const {verdict, findings} = cluster.health;
-  if (findings.length > 0) return {tone: verdict, title: titleOf(findings[0], cluster)};
+  const [first] = problemsOf(cluster);
+  if (first) return {tone: first.severity, title: titleOf(first, cluster)};
   return cluster.status.quorum ? {tone: 'ok', title: 'The cluster is healthy'}
     : {tone: 'warning', title: 'The cluster waits for members'};
 }
 
 function advice(cluster) {
-  const [first, ...others] = cluster.health.findings;
+  const [first, ...others] = problemsOf(cluster);
   if (!first) return null;
   return h('.advice',
     h('h3', 'What to do'),
@@ -46,7 +51,7 @@ function advice(cluster) {
 
 function hero(cluster, slots) {
   const {tone, title} = verdictOf(cluster);
-  const [first] = cluster.health.findings;
+  const [first] = problemsOf(cluster);
   return h('section.card.hero', {class: tone},
     h('.verdict',
       h('h1', mark(tone), h('span.text', title)),
