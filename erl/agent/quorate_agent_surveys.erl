@@ -39,7 +39,7 @@ asked({_, Survey, _, Question} = Envelope, #state{table = Table, leave_until = L
             free_resources ->
                 Answer(quorate_reclaimer:lacks(resources));
             tasks ->
-                spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
+                spawn(fun() -> Answer(tasks()) end);
             {usage, 0} ->
                 spawn(fun() -> Answer(quorate_load_sample:totals()) end);
             {usage, Count} when is_integer(Count), Count > 0 ->
@@ -92,6 +92,11 @@ handle({confirm, Id, Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State).
 
 %% Internals
+
+%% Members before 0.11.0 stop reading at the first element that is no id.
+tasks() ->
+    Failures = quorate_start_failures:for_rebalancer(),
+    within(?IDS_BYTES - erlang:external_size(Failures), quorate_task_table:ids()) ++ Failures.
 
 within(Bytes, [Id | Ids]) when Bytes > 0 -> [Id | within(Bytes - byte_size(Id) - 5, Ids)];
 within(_, _) -> [].

@@ -4,7 +4,7 @@
 %% that a crash may contain, for example a state or the arguments of each call.
 -module(quorate_reason).
 
--export([short/1, short_exit/1, kind/1, report/3]).
+-export([short/1, short_exit/1, kind/1, newer_state/2, report/3]).
 
 %% The limit of the members (REGISTRY_REASON_SIZE_MAX).
 -define(SIZE_MAX, 1024).
@@ -12,6 +12,7 @@
 -define(CHARACTERS_MAX, 900).
 -define(WIDE_CHARACTERS_MAX, 220). % of four bytes each
 -define(KIND_MAX, 96).
+-define(VSN_MAX, 20).
 
 %% @doc Returns the reason, or its beginning as text if it is too long.
 -spec short(term()) -> term().
@@ -44,6 +45,12 @@ kind(Reason) ->
     Text = iolist_to_binary(lists:join(": ", words(Reason))),
     binary_part(Text, 0, min(byte_size(Text), ?KIND_MAX)).
 
+%% @doc As {@link kind/1} for a state that is newer than the code, with both versions.
+-spec newer_state(Saved :: term(), Own :: term()) -> binary().
+newer_state(Saved, Own) ->
+    unicode:characters_to_binary(["newer_state (saved with ", version(Saved), ", but the code has ",
+                                  version(Own), ")"]).
+
 %% @doc Writes the reason to the log of this node.
 -spec report(quorate:id(), quorate:epoch(), term()) -> ok.
 report(Id, Epoch, Reason) ->
@@ -51,6 +58,11 @@ report(Id, Epoch, Reason) ->
                    [quorate_log:text(Id), Epoch, text(Reason)]).
 
 %% Internals
+
+version(undefined) -> "no vsn";
+version({format, Number}) when is_integer(Number) -> ["format ", integer_to_list(Number)];
+version(Vsn) when is_binary(Vsn) -> version(binary_to_list(Vsn));
+version(Vsn) -> ["vsn ", string:slice(io_lib:format("~0p", [Vsn]), 0, ?VSN_MAX)].
 
 words({exception, Class, Reason, _}) -> [leading(Class), leading(Reason)];
 words({not_saved, Reason}) -> [<<"not_saved">> | words(Reason)];

@@ -69,13 +69,17 @@ counts({Name, File, IsLoaded}, Skipped) when is_list(File) ->
 counts(_, _) ->
     false.
 
+%% A module's MD5 doesn't cover its attributes, and `vsn' alone decides whether a tree starts.
 checksum({Name, _, true}) ->
-    info(Name, md5);
+    with_vsn(info(Name, md5), info(Name, attributes));
 checksum({_, File, false}) ->
-    case beam_lib:md5(File) of
-        {ok, {_, Sum}} -> Sum;
-        {error, _, _} -> []
+    case {beam_lib:md5(File), beam_lib:chunks(File, [attributes])} of
+        {{ok, {_, Sum}}, {ok, {_, [{_, Attributes}]}}} -> with_vsn(Sum, Attributes);
+        {{ok, {_, Sum}}, _} -> with_vsn(Sum, []);
+        {{error, _, _}, _} -> []
     end.
+
+with_vsn(Sum, Attributes) -> [Sum, <<(erlang:phash2(proplists:get_value(vsn, Attributes))):32>>].
 
 info(Name, Key) ->
     try erlang:get_module_info(list_to_existing_atom(Name), Key)

@@ -11,6 +11,10 @@
 %%   otherwise                                    they don't count
 %% '''
 %%
+%% States with a higher version than the code reach the old nodes of a sound deployment too. Only
+%% the order of the starts tells that from a rollback. So these states don't count on a node that
+%% has successors: workers with some other code, all of which have started after that node.
+%%
 %% A deployment removes the old workers, and with them their evidence. So the conclusions are kept
 %% in this node's table, and a process repeats the review while that table has entries.
 -module(quorate_start_review).
@@ -40,17 +44,23 @@ verdict() ->
 
 %% @doc Runs on each worker. A server loads its state only when it is used, so the workers that have
 %% the code `Tried' first make theirs load. `loading' counts those that haven't answered, which may
-%% merely be busy. `in_load' has the ones among them whose load has begun and not ended.
+%% merely be busy. `in_load' has the ones among them whose load has begun and not ended. The
+%% rows in `newer' are apart because a worker of 0.10.0 would always count them.
 -spec failures(Tried :: code() | none) ->
           #{code := code(), rows := [quorate_start_failures:row()], loading := non_neg_integer(),
-            in_load := [quorate:id()]}.
+            in_load := [quorate:id()], newer := [quorate_start_failures:row()], age_ms := integer(),
+            skipped := [map()]}.
 failures(Tried) ->
+    AgeMs = quorate_start_failures:age_ms(), % before the waits, which differ between workers
     Code = quorate_code_identity:get(),
     Servers = [Server || Code =:= Tried, {Id, _, _} = Server <- quorate_server_table:uses(),
                          not quorate_start_failures:has(Id)],
     Answers = load([Pid || {_, Pid, _} <- Servers]),
     Late = [Server || {Server, timeout} <- lists:zip(Servers, Answers)],
-    #{code => Code, rows => quorate_start_failures:list(), loading => length(Late),
+    {Newer, Rows} = lists:partition(fun({_, Why, _}) -> quorate_start_failures:is_newer(Why) end,
+                                    quorate_start_failures:list()),
+    #{code => Code, rows => Rows, newer => Newer, age_ms => AgeMs, loading => length(Late),
+      skipped => warning(node(), quorate_server_findings:list(skipped)),
       in_load => [Id || {Id, _, Use} <- Late, quorate_server_use:is_loading(Use)]}.
 
 %% @doc Runs on each worker, and returns those of the sandboxes that run there with their states.
@@ -78,7 +88,8 @@ handle_info(review, {Unchecked}) ->
     Left = forget_deleted(Unchecked, ?CHECKED_MAX),
     _ = case workers() of
             [_, _ | _] = Nodes -> review(Nodes, none);
-            _ -> alone
+            [_] -> quorate_start_failures:put_review({[node()], true});
+            [] -> no_answer
         end,
     {noreply, review_later(Left)};
 handle_info(_, State) ->
@@ -90,6 +101,7 @@ handle_info(_, State) ->
 review_later(Unchecked) ->
     case [Id || {Id, _, _} <- quorate_start_failures:list()] of
         [] ->
+            ok = quorate_start_failures:put_review(none),
             resting;
         Ids ->
             _ = erlang:send_after(?REVIEW_MS + length(Ids), self(), review),
@@ -125,9 +137,10 @@ ask(Nodes, Module, Function, Argument) ->
 
 review(Nodes, Tried) ->
     Code = quorate_code_identity:get(),
+    Own = #{code => Code, age_ms => quorate_start_failures:age_ms()},
     Reports = lists:flatmap(fun report/1, ask(Nodes, ?MODULE, failures, Tried)),
     case Nodes -- [Node || #{node := Node} <- Reports] of
-        [] -> compare(lists:partition(fun(#{code := Its}) -> Its =:= Code end, Reports));
+        [] -> conclude(Own, Reports);
         Silent -> #{silent => Silent}
     end.
 
@@ -142,34 +155,79 @@ report({Node, {error, {exception, undef, _}}}) ->
 report(_) ->
     [].
 
-compare({Same, Others}) ->
-    Rows = maps:groups_from_list(fun({Id, _, _}) -> Id end, rows(Same)),
-    FailsElsewhere = maps:from_keys(failing_under_all(Others), true),
+conclude(#{code := Code} = Own, Reports) ->
+    {Same, Others} = lists:partition(fun(#{code := Its}) -> Its =:= Code end, Reports),
+    Workers = [Node || #{node := Node} <- Same],
+    Successors = successors(Own, Reports),
+    Failed = counted(compare(Same, Others), Successors),
+    ok = quorate_start_failures:put_review(case quorate_start_failures:list() of
+                                               [] -> none;
+                                               _ -> {Workers, Successors =:= []}
+                                           end),
+    #{workers => Workers,
+      successors => Successors,
+      loading => lists:sum([Count || #{loading := Count} <- Same]),
+      in_load => example([{Id, timeout} || #{in_load := Late} <- Same, Id <- Late]),
+      failed => length(Failed),
+      example => example(Failed),
+      is_rollback => Failed =/= [] andalso without_newer(Failed) =:= [],
+      failing_elsewhere => lists:append([failing(Other, Reports) || Other <- Others]),
+      skipped => lists:append([Skipped || #{skipped := Skipped} <- Same])}.
+
+successors(#{code := Code} = Report, Reports) ->
+    [Node || {Other, Group} <- maps:to_list(by_code(Reports)), Other =/= Code,
+             lists:all(fun(Each) -> age_ms(Each) < age_ms(Report) end, Group),
+             #{node := Node} <- Group].
+
+%% A worker before 0.11.0 counts as older than any other.
+age_ms(Report) -> maps:get(age_ms, Report, infinity).
+
+counted(Failed, []) -> Failed;
+counted(Failed, _Successors) -> without_newer(Failed).
+
+without_newer(Failed) ->
+    [Each || {_, Reason} = Each <- Failed, not quorate_start_failures:is_newer(Reason)].
+
+failing(#{node := Node} = Report, Reports) ->
+    Failed = [{Id, Reason} || {Id, <<_/binary>> = Reason, own} <- all_rows([Report])],
+    warning(Node, counted(Failed, successors(Report, Reports))).
+
+warning(_, []) ->
+    [];
+warning(Node, [{Id, Reason} | _] = All) ->
+    [#{worker => Node, count => length(All), id => Id, reason => Reason}].
+
+%% Returns the failures that this code has caused. That a state is too new for other code is no
+%% excuse for failing in another way.
+compare(Same, Others) ->
+    Rows = maps:groups_from_list(fun({Id, _, _}) -> Id end, all_rows(Same)),
+    TooNewForAll = failing_under_all(fun newer_rows/1, Same ++ Others),
+    FailsElsewhere = maps:from_keys(failing_under_all(fun rows/1, Others)
+                                    ++ [Id || Others =/= [], Id <- TooNewForAll], true),
     Ids = maps:keys(maps:merge(Rows, FailsElsewhere)),
     Works = maps:merge(working(Others, Ids, other_code), working(Same, Ids, this_code)),
     Judged = [{Id, judge(maps:get(Id, Works, nowhere), is_map_key(Id, FailsElsewhere),
                          [Blame || {_, _, Blame} <- maps:get(Id, Rows, [])])} || Id <- Ids],
     lists:foreach(fun remember/1, Judged),
-    Failed = lists:ukeysort(1, [{Id, Reason} || {Id, own} <- Judged,
-                                                {_, Reason, _} <- maps:get(Id, Rows, []),
-                                                Reason =/= none]),
-    #{workers => [Node || #{node := Node} <- Same],
-      loading => lists:sum([Count || #{loading := Count} <- Same]),
-      in_load => example([{Id, timeout} || #{in_load := Late} <- Same, Id <- Late]),
-      failed => length(Failed),
-      example => example(Failed)}.
+    lists:ukeysort(1, [{Id, Reason} || {Id, own} <- Judged,
+                                       {_, Reason, _} <- maps:get(Id, Rows, []), Reason =/= none]).
 
 example([{Id, Reason} | _]) -> #{id => Id, reason => Reason};
 example([]) -> none.
 
 rows(Reports) -> [Row || #{rows := Rows} <- Reports, Row <- Rows].
 
-failing_under_all([]) ->
+newer_rows(Reports) -> [Row || #{newer := Rows} <- Reports, Row <- Rows].
+
+all_rows(Reports) -> rows(Reports) ++ newer_rows(Reports).
+
+by_code(Reports) -> maps:groups_from_list(fun(#{code := Code}) -> Code end, Reports).
+
+failing_under_all(_, []) ->
     [];
-failing_under_all(Reports) ->
-    ByCode = maps:groups_from_list(fun(#{code := Code}) -> Code end, Reports),
-    ordsets:intersection([lists:usort([Id || {Id, Reason, _} <- rows(Some), Reason =/= none])
-                          || Some <- maps:values(ByCode)]).
+failing_under_all(Rows, Reports) ->
+    ordsets:intersection([lists:usort([Id || {Id, Reason, _} <- Rows(Some), Reason =/= none])
+                          || Some <- maps:values(by_code(Reports))]).
 
 working(Reports, Ids, Where) ->
     Nodes = [Node || Ids =/= [], #{node := Node} <- Reports],

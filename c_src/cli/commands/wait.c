@@ -154,13 +154,15 @@ static bool is_passing(enum cli_exit code, const struct client *client,
     return code == CLI_EXIT_TEMPFAIL || code == CLI_EXIT_UNAVAILABLE;
 }
 
-static enum cli_exit await(struct client *client)
+static enum cli_exit await(struct client *client, struct wait_starts *starts)
 {
     const struct options *options = client->options;
     uint64_t end_ms = clock_now_ms() + options->timeout_ms;
     uint64_t left_ms = options->timeout_ms;
     char why[SETTINGS_ERROR_SIZE_MAX] = "";
-    struct wait_starts starts = {0};
+    /* A worker takes its time before it reports another as silent. */
+    uint64_t enough_ms = options->wait == OPTIONS_WAIT_STARTS ? QUESTION_MAX_MS
+                                                              : QUESTION_MIN_MS;
     uint32_t refusals = 0;
 
     for (;;) {
@@ -168,8 +170,8 @@ static enum cli_exit await(struct client *client)
         uint64_t next_ms;
 
         client->timeout_ms = (uint32_t)size_min(left_ms, QUESTION_MAX_MS);
-        code = look(client, &starts);
-        if (starts.is_final) {
+        code = look(client, starts);
+        if (starts->is_final) {
             print_sentence(&client->why);
             return code;
         }
@@ -179,7 +181,7 @@ static enum cli_exit await(struct client *client)
         /* The last question has only the rest of the time. If it times out, the
          * reason of the previous question stays. */
         if (why[0] == '\0' || code != CLI_EXIT_TEMPFAIL ||
-            client->answer.size > 0 || left_ms >= QUESTION_MIN_MS) {
+            client->answer.size > 0 || left_ms >= enough_ms) {
             (void)snprintf(why, sizeof(why), "%.*s", (int)client->why.size,
                            (const char *)client->why.data);
         }
@@ -198,11 +200,18 @@ static enum cli_exit await(struct client *client)
 
 int wait_run(const struct options *options)
 {
+    struct wait_starts starts;
     struct client client;
     enum cli_exit code;
 
+    if (options->local.worker != NULL && options->wait != OPTIONS_WAIT_STARTS) {
+        (void)fprintf(stderr, "quorate: warning: --worker is ignored without "
+                              "--for starts, so no saved state is tried\n");
+    }
+    wait_starts_init(&starts);
     ask_init(&client, options);
-    code = await(&client);
+    code = await(&client, &starts);
+    wait_starts_finish(&starts, code == CLI_EXIT_OK);
     ask_close(&client);
     return (int)code;
 }

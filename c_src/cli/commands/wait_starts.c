@@ -3,6 +3,7 @@
 
 #include "base/numbers.h"
 #include "cli/output/cells.h"
+#include "cli/output/render.h"
 #include "cluster/members.h"
 #include "store/clock.h"
 
@@ -11,6 +12,7 @@ enum {
     FAILING_MS = 3000,
     /* For what may never end: sandboxes without a place, and busy servers. */
     SETTLE_MS = 5000,
+    REPORT_SIZE_MAX = 2 * 1024 * 1024,
 };
 
 static struct bytes worker_of(const struct options *options)
@@ -45,18 +47,28 @@ static void explain_refusal(struct client *client, struct wait_starts *starts)
 
 static void explain_failures(struct buf *why, struct bytes report)
 {
+    struct bytes review = term_get(report, "review");
+
     cells_fill(why, report, "the code of {worker} fails to start saved states");
-    cells_fill(why, term_get(report, "review"), " ({#failed}), such as ");
-    cells_fill(why, term_get(term_get(report, "review"), "example"),
-               "{id} with {reason}. Stop no further node; the workers' logs "
-               "have the errors. Deploy a fix, or remove the cause and "
-               "`quorate sandbox move` them to this worker. The earlier "
-               "release can't load what this one has saved with a higher vsn");
+    cells_fill(why, review,
+               " ({#failed}), such as {example.id} with {example.reason}. Stop "
+               "no further node");
+    if (term_get_bool(review, "is_rollback")) {
+        buf_printf(why, ": only the newer release can run them. Deploy it here "
+                        "again, or a fix that keeps its vsn");
+    } else {
+        buf_printf(
+            why,
+            "; the workers' logs have the errors. Deploy a fix, or remove the "
+            "cause and `quorate sandbox move` them to this worker. The earlier "
+            "release can't load what this one has saved with a higher vsn");
+    }
 }
 
 /* With two nodes, the states would otherwise first meet the new code when the
  * last old node stops. */
-static enum cli_exit move_samples(struct client *client, struct bytes plan)
+static enum cli_exit move_samples(struct client *client,
+                                  struct wait_starts *starts, struct bytes plan)
 {
     enum cli_exit code;
     struct bytes result;
@@ -69,6 +81,7 @@ static enum cli_exit move_samples(struct client *client, struct bytes plan)
     (void)call_options(&client->call, client->timeout_ms / 2 + 1);
     code = ask_call(client);
     result = term_untag(buf_bytes(&client->answer), "ok");
+    starts->tried += term_get_u64(result, "moved");
     if (code == CLI_EXIT_OK && term_get_u64(result, "moved") == 0 &&
         term_count(term_get(result, "outdated")) == 0) {
         buf_printf(&client->why,
@@ -105,7 +118,8 @@ static enum cli_exit await_outcomes(struct client *client,
                                     struct bytes report, bool was_clean)
 {
     if (starts->sampled_ms == 0) {
-        enum cli_exit code = move_samples(client, term_get(report, "samples"));
+        enum cli_exit code =
+            move_samples(client, starts, term_get(report, "samples"));
 
         if (code != CLI_EXIT_OK) {
             return code;
@@ -139,6 +153,10 @@ enum cli_exit wait_starts_look(struct client *client,
     }
     report = term_untag(buf_bytes(&client->answer), "ok");
     review = term_get(report, "review");
+    if (term_has(review, "workers")) {
+        buf_clear(&starts->report);
+        etf_put_raw(&starts->report, report);
+    }
     if (report.size == 0) {
         explain_refusal(client, starts);
     } else if (review.size == 0) {
@@ -164,4 +182,62 @@ enum cli_exit wait_starts_look(struct client *client,
         return await_outcomes(client, starts, report, was_clean);
     }
     return CLI_EXIT_TEMPFAIL;
+}
+
+void wait_starts_init(struct wait_starts *starts)
+{
+    *starts = (struct wait_starts){.tried = 0};
+    buf_init(&starts->report, REPORT_SIZE_MAX);
+}
+
+/* Completes a line from a map, prints it, and empties the buffer. */
+static void print_line(struct buf *line, struct bytes map, const char *form)
+{
+    cells_fill(line, map, form);
+    print_sentence(line);
+    buf_clear(line);
+}
+
+static void print_warnings(struct buf *line, struct bytes report)
+{
+    struct bytes review = term_get(report, "review");
+
+    if (term_count(term_get(review, "successors")) > 0) {
+        cells_fill(line, report,
+                   "warning: {worker} is an old node. Other code has started "
+                   "since, on ");
+        cell_names(line, review, "successors");
+        print_line(
+            line, report,
+            "; to try that code, run the command there, or use --worker");
+    }
+    TERM_FOREACH (other, term_get(review, "failing_elsewhere")) {
+        print_line(line, other,
+                   "warning: {worker} has other code, which fails to start "
+                   "saved states ({#count}), such as {id} with {reason}");
+    }
+    TERM_FOREACH (skipped, term_get(review, "skipped")) {
+        print_line(line, skipped,
+                   "warning: trees on {worker} may run with unconverted states "
+                   "({#count}), such as {id}: {reason}. See "
+                   "`code_change_skipped` in `quorate health`");
+    }
+}
+
+void wait_starts_finish(struct wait_starts *starts, bool has_passed)
+{
+    struct bytes report = buf_bytes(&starts->report);
+    struct buf line;
+
+    buf_init(&line, REPORT_SIZE_MAX);
+    if (has_passed) {
+        cells_fill(&line, report, "{worker} passes: ");
+        buf_printf(
+            &line, "tried %llu saved state%s from workers with other code",
+            (unsigned long long)starts->tried, starts->tried == 1 ? "" : "s");
+        print_line(&line, report, "; sandboxes there now: {sandboxes}");
+    }
+    print_warnings(&line, report);
+    buf_close(&line);
+    buf_close(&starts->report);
 }

@@ -8,6 +8,7 @@
 #include "node/monitoring/internal.h"
 #include "node/monitoring/postgres_advice.h"
 #include "node/monitoring/remedies.h"
+#include "node/monitoring/rollback_advice.h"
 #include "node/monitoring/tolerance.h"
 #include "node/postgres/postgres.h"
 #include "settings/text.h"
@@ -117,6 +118,8 @@ static void add_own(struct report *report, const struct findings *findings,
             .meaning = check->meaning,
             .action = check->action,
             .advice = advice_of(report, check)};
+        rollback_advice_apply(report->node,
+                              &report->findings[report->count - 1]);
         postgres_advice_apply(report->node,
                               &report->findings[report->count - 1]);
     }

@@ -125,8 +125,8 @@ static bool allows(void *arg, uint64_t sandbox, size_t to)
 {
     struct node *node = (struct node *)arg;
 
-    return selector_allows_move(node, (struct sandbox *)(uintptr_t)sandbox,
-                                node->scheduling->dry_run.rows[to]);
+    return rebalancer_allows_move(node, (struct sandbox *)(uintptr_t)sandbox,
+                                  node->scheduling->dry_run.rows[to]);
 }
 
 /* Chooses all moves from a worker, since its sandboxes may be gone in the next

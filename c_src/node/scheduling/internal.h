@@ -322,6 +322,11 @@ uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
  * are asked. */
 bool rebalancer_knows_tasks(struct node *node);
 
+/* As selector_allows_move(), but keeps a sandbox away from code under which the
+ * states of its module fail. Workers report these together with their tasks. */
+bool rebalancer_allows_move(struct node *node, const struct sandbox *sandbox,
+                            const struct worker *to) MUST_USE;
+
 /* The rows of a move are in the order of the registry's workers. */
 typedef void shedder_move_cb(struct node *node, const struct planner_move *move,
                              const struct worker *to);

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Tells a planner which sandboxes may move, and which of them have tasks. */
+#include "base/crc32c.h"
 #include "etf/term.h"
 #include "node/scheduling/internal.h"
 #include "registry/relocations.h"
 #include "registry/troubles.h"
+
+#include <string.h>
 
 enum {
     TASKS_MS = 500, /* until the workers are asked for their tasks again */
@@ -73,6 +76,59 @@ void rebalancer_note_veto(const struct node *node,
     } else if (local != NULL && local->is_sent_away) {
         local->stayed_ms = node->now_ms;
     }
+}
+
+/* --- Code that fails ------------------------------------------------------ */
+
+/* All servers have one start function, and their module begins their ids. */
+uint64_t rebalancer_module_of(const struct sandbox *sandbox)
+{
+    struct bytes start = term_has_type(sandbox->spec, ETF_MAP)
+                             ? term_get(sandbox->spec, "start")
+                             : sandbox->spec;
+    const uint8_t *slash = memchr(sandbox->id.data, '/', sandbox->id.size);
+
+    if (slash != NULL && term_is(term_at(start, 0), "quorate_server")) {
+        return crc32c(
+            0, bytes_of(sandbox->id.data, (size_t)(slash - sandbox->id.data)));
+    }
+    return missing_code_module(sandbox->spec);
+}
+
+void rebalancer_note_failing(struct node *node, struct worker *worker,
+                             uint64_t module)
+{
+    struct worker_local *local = worker_local(node, worker);
+
+    if (local == NULL) {
+        return;
+    }
+    if (local->failing_lease != worker->lease) {
+        memset(&local->failing, 0, sizeof(local->failing));
+        local->failing_lease = worker->lease;
+    }
+    missing_code_add(&local->failing, module, node->now_ms);
+}
+
+static bool may_fail_on(const struct node *node, const struct sandbox *sandbox,
+                        const struct worker *worker)
+{
+    const struct worker_local *local =
+        worker == NULL ? NULL : worker->user_data;
+
+    return local != NULL && local->failing_lease == worker->lease &&
+           missing_code_has(&local->failing, rebalancer_module_of(sandbox),
+                            node->now_ms);
+}
+
+/* A sandbox that already runs under such code may move, or one damaged state
+ * would stop the rebalancing of its whole module. */
+bool rebalancer_allows_move(struct node *node, const struct sandbox *sandbox,
+                            const struct worker *to)
+{
+    return (!may_fail_on(node, sandbox, to) ||
+            may_fail_on(node, sandbox, sandbox->worker)) &&
+           selector_allows_move(node, sandbox, to);
 }
 
 /* --- Offers --------------------------------------------------------------- */

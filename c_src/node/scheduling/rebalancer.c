@@ -188,8 +188,8 @@ static bool allows(void *arg, uint64_t sandbox, size_t to)
 {
     struct node *node = (struct node *)arg;
 
-    return selector_allows_move(node, (struct sandbox *)(uintptr_t)sandbox,
-                                node->scheduling->rebalancer.rows[to]);
+    return rebalancer_allows_move(node, (struct sandbox *)(uintptr_t)sandbox,
+                                  node->scheduling->rebalancer.rows[to]);
 }
 
 /* Offers the sandboxes of a worker, and returns the number of moves. */

@@ -100,6 +100,14 @@ bool rebalancer_asks_for_tasks(struct node *node);
 void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox);
 void rebalancer_tasks_known(struct node *node);
 
+/* Returns a hash of the user's module, for a server too; 0: not recognized. */
+uint64_t rebalancer_module_of(const struct sandbox *sandbox);
+
+/* Notes that saved states of a module fail to start under a worker's code. That
+ * expires unless it is repeated. */
+void rebalancer_note_failing(struct node *node, struct worker *worker,
+                             uint64_t module);
+
 /* Returns whether a sandbox may move to a worker in order to try its code. */
 bool rebalancer_may_sample(struct node *node, struct sandbox *sandbox,
                            const struct worker *to);

@@ -125,7 +125,8 @@ static void offer_all(struct choice *choice, const struct worker *worker)
 static bool may_go(struct node *node, const struct sandbox *sandbox,
                    const struct worker *target)
 {
-    return selector_allows_move(node, sandbox, target) &&
+    (void)rebalancer_knows_tasks(node); /* also asks for failed starts */
+    return rebalancer_allows_move(node, sandbox, target) &&
            selector_takes_move(node, sandbox, target);
 }
 

@@ -87,6 +87,9 @@ struct worker_local {
                             refused; 0: none */
     uint64_t refused_last_ms; /* last refusal */
     struct missing_code missing;
+    /* Leader: modules whose saved states fail under this worker's code. */
+    struct missing_code failing;
+    uint64_t failing_lease;
     uint64_t code; /* leader: identifies its code under `code_lease` */
     uint64_t code_lease;
     uint64_t code_asked_lease;

@@ -23,7 +23,7 @@ static struct bytes undef_stack(struct bytes reason)
 }
 
 /* {cannot_restore, Path, {newer_state, Saved, Code}} */
-static bool is_newer_tree(struct bytes reason)
+bool missing_code_is_newer_tree(struct bytes reason)
 {
     return term_is(term_at(reason, 0), "cannot_restore") &&
            term_is(term_at(term_at(reason, 2), 0), "newer_state");
@@ -33,7 +33,7 @@ bool missing_code_is(struct bytes reason)
 {
     return term_is(reason, "undef") || undef_stack(reason).size > 0 ||
            term_untag(reason, "cannot_isolate").size > 0 ||
-           is_newer_tree(reason);
+           missing_code_is_newer_tree(reason);
 }
 
 struct bytes missing_code_reason(void)
@@ -93,11 +93,18 @@ void missing_code_note(struct missing_code *missing, struct bytes spec,
 {
     struct term_iterator stack = term_elements(undef_stack(reason));
     uint64_t module = term_next(&stack) ? read_module(stack.value) : 0;
+
+    if (needs(missing_code_module(spec), module)) {
+        missing_code_add(missing, module, now_ms);
+    }
+}
+
+void missing_code_add(struct missing_code *missing, uint64_t module,
+                      uint64_t now_ms)
+{
     uint32_t oldest = 0;
 
-    if (!needs(missing_code_module(spec), module)) {
-        return;
-    }
+    module &= ~IN_TREE;
     for (uint32_t i = 0; i < MISSING_CODE_MODULES; i++) {
         if (missing->rows[i].module == module) {
             oldest = i;

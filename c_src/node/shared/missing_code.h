@@ -36,6 +36,7 @@ struct missing_code_leases {
  * that can't enforce a policy, `{cannot_isolate, Why}`, is treated alike, and
  * so is one whose code is older than the state of a tree. */
 bool missing_code_is(struct bytes reason);
+bool missing_code_is_newer_tree(struct bytes reason);
 
 /* Returns `undef` alone, which replaces a reason that is too long for the
  * log. */
@@ -49,6 +50,8 @@ uint64_t missing_code_module(struct bytes spec);
  * function, called by it, is missing. */
 void missing_code_note(struct missing_code *missing, struct bytes spec,
                        struct bytes reason, uint64_t now_ms);
+void missing_code_add(struct missing_code *missing, uint64_t module,
+                      uint64_t now_ms);
 bool missing_code_has(const struct missing_code *missing, uint64_t module,
                       uint64_t now_ms);
 

@@ -5,14 +5,11 @@
  * under its code (quorate_start_review). A new worker may not have tried any,
  * so the answer also has a plan for load_rebalancer:execute/1, which would
  * bring it a few sandboxes of each module from the workers with other code. */
-#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/numbers.h"
 #include "etf/match.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
-
-#include <string.h>
 
 enum {
     CODE_MS = 30000,
@@ -76,25 +73,10 @@ struct samples {
     size_t examined;
 };
 
-/* All servers have one start function, and their module begins their ids. */
-static uint64_t module_of(const struct sandbox *sandbox)
-{
-    struct bytes start = term_has_type(sandbox->spec, ETF_MAP)
-                             ? term_get(sandbox->spec, "start")
-                             : sandbox->spec;
-    const uint8_t *slash = memchr(sandbox->id.data, '/', sandbox->id.size);
-
-    if (slash != NULL && term_is(term_at(start, 0), "quorate_server")) {
-        return crc32c(
-            0, bytes_of(sandbox->id.data, (size_t)(slash - sandbox->id.data)));
-    }
-    return missing_code_module(sandbox->spec);
-}
-
 static void add_sample(struct node *node, struct samples *samples,
                        struct sandbox *sandbox)
 {
-    uint64_t module = module_of(sandbox);
+    uint64_t module = rebalancer_module_of(sandbox);
     size_t others = 0;
 
     for (size_t i = 0; i < samples->count; i++) {
@@ -217,6 +199,7 @@ static void report(struct node *node, struct request *request,
         struct bytes same = term_get(row.term, "workers");
 
         pair_raw(&map, "review", row.term);
+        pair_u64(&map, "sandboxes", worker->sandbox_count);
         pair_bool(&map, "arriving", may_get_more(registry, worker));
         put_starting(registry, same, &map);
         put_plan(node, worker, same, pair_map(&map, "samples"));

@@ -48,7 +48,8 @@ loaded(_, {retry, _}, _) -> ok.
 %% @doc Notes that a saved state has failed to load, even if the server then moves to other code.
 -spec not_started(init | load, Reason :: term(), quorate:id()) -> ok.
 not_started(init, _, _) -> ok;
-not_started(load, {newer_state, _, _}, _) -> ok;
+not_started(load, {newer_state, Saved, Own}, Id) ->
+    tell(start, quorate_reason:newer_state(Saved, Own), Id);
 not_started(load, Reason, Id) -> tell(start, quorate_reason:kind(Reason), Id).
 
 %% @doc Runs when the server begins to wait for a message. Checks the timers the `first' time, and

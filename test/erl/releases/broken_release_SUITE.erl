@@ -13,6 +13,7 @@
 -define(WAIT, #{timeout => 30000}).
 %% A move, during which the leader may change.
 -define(MOVE_MS, 4000).
+-define(VERSIONS, "saved with vsn 2, but the code has vsn 1").
 -define(ISOLATED, "isolation => #{priority => normal}, ").
 
 suite() -> [{timetrap, {minutes, 3}}].
@@ -20,7 +21,8 @@ suite() -> [{timetrap, {minutes, 3}}].
 all() ->
     [three_nodes, two_nodes, only_idle_servers_fail, an_isolated_load_hangs,
      beside_earlier_failures, failures_on_another_node_count, other_code_ends_backoffs,
-     retry_takes_all, a_crash_is_named].
+     retry_takes_all, a_crash_is_named, a_tree_is_rolled_back, a_server_is_rolled_back,
+     the_rebalancer_avoids_broken_code, a_silent_worker_is_no_evidence].
 
 init_per_testcase(Case, Config) -> [{context, quorate_ct:start(Case)} | Config].
 
@@ -34,8 +36,13 @@ three_nodes(Config) ->
     ok = refuses(Config, Broken),
     ?awaitMatch(#{verdict := ok, notes := [_ | _]}, health(C)),
     ?assertWithin(?MOVE_MS, longest_call(C, Watcher)),
+    ok = says(0, ["c@\\S+ passes", "c@\\S+ is an old node", "a@\\S+ has other code, which fails"],
+              wait(Config, C, "starts")),
+    ok = says(0, ["--worker is ignored"],
+              ct_fleet:cli(?config(context, Config), C, ["wait", "--worker", "a@127.0.0.1"])),
     Fixed = replace(Config, Broken, fixed, [B, C]),
-    ?assertEqual({0, <<>>, <<>>}, wait(Config, Fixed, "starts")),
+    ok = says(0, ["^quorate: a@\\S+ passes: tried \\d saved state.*$"],
+              wait(Config, Fixed, "starts")),
     ?awaitMatch(#{notes := []}, health(C)),
     ok = all_answer(C).
 
@@ -50,10 +57,82 @@ two_nodes(Config) ->
     ok = all_answer(B),
     Fixed = passes(Config, replace(Config, Broken, fixed, [B])),
     Last = passes(Config, replace(Config, B, fixed, [Fixed])),
-    ok = on(Last, fun() -> lists:foreach(fun(Key) -> set(Key, 8) end, ?KEYS) end),
-    %% `newer_state' is no failure of the old release.
-    _ = passes(Config, replace(Config, Fixed, first, [Last])),
-    ?assertMatch(#{notes := []}, health(Last)).
+    ok = all_answer(Last).
+
+%% The releases differ only in the attribute `vsn'.
+a_tree_is_rolled_back(Config) ->
+    {Undone, Last} = roll_back(Config, new_room),
+    ok = refuses(Config, replace(Config, Last, first, [Undone])),
+    ?awaitMatch([<<"Some were saved with a higher `vsn`", _/binary>>],
+                [Advice || #{name := sandboxes_unplaced, advice := Advice}
+                               <- map_get(findings, health(Undone))]).
+
+a_server_is_rolled_back(Config) ->
+    {Undone, Last} = roll_back(Config, new_cart),
+    _ = passes(Config, replace(Config, Undone, new_cart, [Last])),
+    ?awaitMatch(#{notes := []}, health(Last)).
+
+%% Deploys a release to two nodes, and undoes it on the first.
+roll_back(Config, Release) ->
+    [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
+    New = replace(Config, A, Release, [B]),
+    ok = says(0, ["tried [1-6] saved state"], wait(Config, New, "starts")),
+    ok = save_all(New),
+    %% That brings the old node newer states, which is normal during a deployment.
+    ok = says(0, ["is an old node"], wait(Config, B, "starts")),
+    ?assertMatch([_ | _], quorate_ct:call(B, quorate_start_failures, list, [])),
+    ?assertEqual(#{}, quorate_ct:call(B, quorate_start_failures, summary, [])),
+    ok = says(0, ["^.* passes: .*$"], wait(Config, New, "starts")),
+    Last = passes(Config, replace(Config, B, Release, [New])),
+    ok = save_all(Last),
+    Undone = replace(Config, New, first, [Last]),
+    ok = says(75, [?VERSIONS, "only the newer release"], wait(Config, Undone, "starts")),
+    ?awaitMatch(#{notes := [#{detail := <<"newer_state (", ?VERSIONS, _/binary>>} | _]},
+                health(Last)),
+    ok = all_answer(Last),
+    {Undone, Last}.
+
+%% One room fails, and the others then stay away from both broken nodes.
+the_rebalancer_avoids_broken_code(Config) ->
+    [A, B, C] = cluster(Config, ["a", "b", "c"], [{settings, #{rebalance => none}}]),
+    Names = [Name || #{node := Name} <- [A, B]],
+    ok = on(C, fun() ->
+        [?awaitMatch({ok, _}, quorate:move_sandbox(Id, node(), ?WAIT))
+         || #{id := Id, node := Node} <- quorate:sandboxes(), Node =/= node()],
+        ok
+    end),
+    First = replace(Config, A, broken_room, [B, C]),
+    {0, _, _} = wait(Config, First, "tolerance"),
+    Second = replace(Config, B, broken_room, [First, C]),
+    Failures = fun(Node) -> quorate_ct:call(Node, quorate_start_failures, list, []) end,
+    ?awaitMatch([_], begin
+                         _ = quorate_ct:call(C, quorate, move_sandbox, [room(1), hd(Names), ?WAIT]),
+                         Failures(First)
+                     end),
+    ok = refuses(Config, First),
+    ok = all_answer(C),
+    ?awaitMatch([<<"cart">>], planned(C)),
+    ?awaitMatch([], begin _ = quorate_ct:call(C, quorate, rebalance_cluster, []), planned(C) end),
+    ?assertEqual([room(1)], lists:usort([Id || {Id, _, _} <- Failures(First) ++ Failures(Second)])),
+    _ = replace(Config, First, fixed, [Second, C]),
+    ?awaitMatch(true, lists:member(<<"room">>, planned(C))).
+
+planned(Node) ->
+    case quorate_ct:call(Node, quorate, plan_moves, []) of
+        {ok, #{moves := Moves}} -> lists:usort([binary_part(Id, 0, 4) || #{id := Id} <- Moves]);
+        {error, Reason} -> [Reason]
+    end.
+
+%% The worker keeps its lease, but waits for the lock on the identity of its code.
+a_silent_worker_is_no_evidence(Config) ->
+    [A, B] = cluster(Config, ["a", "b"], []),
+    true = on(B, fun() ->
+        _ = persistent_term:erase(quorate_code_identity),
+        register(quorate_code_identity, spawn(fun() -> receive unlock -> ok end end))
+    end),
+    ok = gives_up(Config, A, "gets no answer from b@"),
+    unlock = on(B, fun() -> quorate_code_identity ! unlock end),
+    _ = passes(Config, A).
 
 only_idle_servers_fail(Config) ->
     [A, B] = cluster(Config, ["a", "b"], [{settings, #{rebalance => none}}]),
@@ -160,6 +239,8 @@ start_unless_broken(Reason, _) ->
 
 modules(first) -> [room(1, "{ok, N}"), cart(1, "N")];
 modules(fixed) -> [room(2, "{ok, N}"), cart(2, "N")];
+modules(new_room) -> [room(2, "{ok, N}"), cart(1, "N")];
+modules(new_cart) -> [room(1, "{ok, N}"), cart(2, "N")];
 modules(broken) -> [room(2, "error(N)"), cart(2, "error(N)")];
 modules(broken_room) -> [room(2, "error(N)"), cart(1, "N")];
 modules(broken_cart) -> [room(1, "{ok, N}"), cart(2, "error(N)")];
@@ -222,15 +303,16 @@ passes(Config, Node) ->
     ?assertMatch({0, _, _}, wait(Config, Node, "starts")),
     Node.
 
-refuses(Config, Node) ->
-    {Code, _, Why} = wait(Config, Node, "starts"),
-    ct:log("~ts", [Why]),
-    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, "fails to start saved states"), Why}).
+refuses(Config, Node) -> says(75, ["fails to start saved states"], wait(Config, Node, "starts")).
 
 gives_up(Config, Node, Pattern) ->
-    {Code, _, Why} = ct_fleet:cli(?config(context, Config), Node,
-                                  ["wait", "--for", "starts", "--timeout", "15"]),
-    ?assertMatch({75, {match, _}, _}, {Code, re:run(Why, Pattern), Why}).
+    says(75, [Pattern], ct_fleet:cli(?config(context, Config), Node,
+                                     ["wait", "--for", "starts", "--timeout", "15"])).
+
+says(Expected, Patterns, {Code, Output, Text}) ->
+    ct:log("~ts", [Text]),
+    Missing = [Pattern || Pattern <- Patterns, re:run(Text, Pattern) =:= nomatch],
+    ?assertMatch({Expected, <<>>, [], _}, {Code, Output, Missing, Text}).
 
 health(Node) ->
     #{notes := Notes} = Health = quorate_ct:call(Node, quorate, perform_health_check, []),
@@ -247,6 +329,9 @@ set(Key, State) ->
     {ok, ok} = quorate:call(room(Key), {set, State}, ?WAIT#{save => true}),
     {ok, ok} = quorate_server:call({cart, Key}, {set, State}, ?WAIT),
     ok.
+
+%% A server writes only a state that has changed.
+save_all(Node) -> on(Node, fun() -> _ = [set(Key, N) || N <- [8, 7], Key <- ?KEYS], ok end).
 
 %% Returns the longest time that a call has taken.
 call_all() ->
