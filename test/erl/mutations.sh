@@ -80,6 +80,9 @@ try removal_missed erl/cluster/quorate_merge_transfer.erl 's/Lasting -> maps:key
     merge_steps_SUITE removed_ones_stay_away
 try doubt_ignored erl/cluster/quorate_merge_call.erl 's/repeat(merge_once, /repeat(merge, /' \
     merge_steps_SUITE a_late_copy_replaces_nothing
+try gate_ignores_a_silent_worker erl/sandbox/quorate_start_review.erl \
+    's/Silent -> #{silent => Silent}/_ -> conclude(Own, Reports)/' \
+    broken_release_SUITE a_silent_worker_is_no_evidence
 
 # Writes and graceful stops. The random sequences of the property test have to find each of these.
 try number_after_reading erl/sandbox/quorate_checkpoint_scheduler.erl \
