@@ -26,8 +26,8 @@
                      durable => boolean(), carry => all | state, wake_for_timers => boolean(),
                      save_calls => boolean() | {module(), atom()},
                      context => true, adopt => true, resets => [term()],
-                     origin => map(), is_going_to_sleep => boolean()}.
-%% The last two are never stored. The three before are internal.
+                     origin => map(), is_going_to_sleep => boolean(), repeats_enter => true}.
+%% The last three are never stored. The three before are internal.
 %% `context': the start function takes a context. `adopt': the stored
 %% state may be a default checkpoint. `resets': the requests of `quorate_tree:reset/2'.
 -type why() :: options | on_restart | children | carry | wake_for_timers | context | adopt | resets
